@@ -20,7 +20,7 @@ const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(20);
 const BATCH: usize = 500;
 
 /// The load to run.
-pub struct Load {
+pub struct Workload {
     /// Connect string.
     pub servers: String,
     /// Number of sessions, each with a thread.
@@ -116,20 +116,20 @@ struct Outcome {
 ///
 /// # Errors
 /// No session opens, or the znodes cannot be created.
-pub fn run(load: &Load) -> Result<u8, Failure> {
+pub fn run(load: &Workload) -> Result<u8, Failure> {
     let owner = open(&load.servers)?;
     let parent = format!("/oxkeeper-bench-{}", std::process::id());
     let failed =
         |what: &'static str| move |error: Error| Failure::unexpected(format!("{what}: {error}"));
     // Servers before 3.5.3 have no containers.
-    let made = owner.create(&parent, None, &Acl::open(), CreateMode::CONTAINER, -1);
-    let made = match made {
+    let created = owner.create(&parent, None, &Acl::open(), CreateMode::CONTAINER, -1);
+    let created = match created {
         Err(error) if error.code() == ErrorCode::UNIMPLEMENTED => {
             owner.create(&parent, None, &Acl::open(), CreateMode::PERSISTENT, -1)
         }
-        made => made,
+        created => created,
     };
-    made.map_err(failed(
+    created.map_err(failed(
         "cannot create the benchmark's parent znode (use HOST:PORT/PATH with a writable path)",
     ))?;
     let data = vec![b'x'; load.data_bytes];
@@ -155,7 +155,7 @@ pub fn run(load: &Load) -> Result<u8, Failure> {
 }
 
 fn open(servers: &str) -> Result<ZooKeeper, Failure> {
-    let failed = |why: String| Failure::unexpected(format!("{servers}: {why}"));
+    let failed = |reason: String| Failure::unexpected(format!("{servers}: {reason}"));
     let session = ZooKeeper::connect(servers, SESSION_TIMEOUT_MS)
         .map_err(|error| failed(error.to_string()))?;
     if session.wait_connected(TIMEOUT).is_connected() {
@@ -178,7 +178,7 @@ fn each(paths: &[String], send: impl Fn(&str) -> Answer) -> Result<(), Error> {
 }
 
 /// Measures all kinds of requests, and returns the number of errors.
-fn measure(load: &Load, parent: &str, paths: &[String], data: &[u8]) -> Result<u64, Failure> {
+fn measure(load: &Workload, parent: &str, paths: &[String], data: &[u8]) -> Result<u64, Failure> {
     let sessions: Vec<ZooKeeper> =
         (0..load.sessions).map(|_| open(&load.servers)).collect::<Result<_, _>>()?;
     say!(
@@ -202,12 +202,12 @@ fn measure(load: &Load, parent: &str, paths: &[String], data: &[u8]) -> Result<u
     );
     let mut errors = 0;
     for (title, send) in KINDS {
-        let begun = Instant::now();
+        let started = Instant::now();
         let outcomes: Vec<Outcome> = std::thread::scope(|scope| {
             let start = |(index, session)| {
                 let target = Target { session, paths, parent, data };
                 scope.spawn(move || {
-                    drive(load, begun + load.duration, |number| send(&target, index, number))
+                    drive(load, started + load.duration, |number| send(&target, index, number))
                 })
             };
             let running: Vec<_> = sessions.iter().enumerate().map(start).collect();
@@ -216,7 +216,7 @@ fn measure(load: &Load, parent: &str, paths: &[String], data: &[u8]) -> Result<u
                 .map(|thread| thread.join().expect("a load does not panic"))
                 .collect()
         });
-        let seconds = begun.elapsed().as_secs_f64();
+        let seconds = started.elapsed().as_secs_f64();
         let mut latency = histogram();
         outcomes.iter().for_each(|outcome| latency += &outcome.latency);
         let longest = outcomes.iter().map(|outcome| outcome.longest).max().unwrap_or(0);
@@ -239,22 +239,22 @@ fn measure(load: &Load, parent: &str, paths: &[String], data: &[u8]) -> Result<u
 }
 
 /// Keeps as many requests in flight as the load says, until the end.
-fn drive(load: &Load, end: Instant, send: impl Fn(usize) -> Answer) -> Outcome {
+fn drive(load: &Workload, end: Instant, send: impl Fn(usize) -> Answer) -> Outcome {
     let mut outcome = Outcome { latency: histogram(), longest: 0, errors: 0, last_error: None };
-    let mut flying: VecDeque<(Instant, Pending)> = VecDeque::new();
+    let mut in_flight: VecDeque<(Instant, Pending)> = VecDeque::new();
     let mut number = 0;
     loop {
         let is_over = Instant::now() >= end;
         // Pairs of requests belong together: the second one deletes what the first one has created.
-        while (!is_over && flying.len() < load.outstanding) || number % 2 == 1 {
+        while (!is_over && in_flight.len() < load.outstanding) || number % 2 == 1 {
             let sent = Instant::now();
             match send(number) {
-                Ok(pending) => flying.push_back((sent, pending)),
+                Ok(pending) => in_flight.push_back((sent, pending)),
                 Err(error) => outcome.failed(error),
             }
             number += 1;
         }
-        let Some((sent, pending)) = flying.pop_front() else {
+        let Some((sent, pending)) = in_flight.pop_front() else {
             if is_over {
                 return outcome;
             }

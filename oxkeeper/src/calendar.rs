@@ -1,20 +1,20 @@
 //! Formats timestamps in the local time zone, as ISO 8601 or as ZooKeeper's tools do.
-//! [`crate::when`] can parse all of these formats.
+//! [`crate::point_in_time`] can parse all of these formats.
 
 use oxkeeper_datadir::Calendar;
 use oxkeeper_java_text::date::MONTHS;
 use oxkeeper_java_text::{Civil, JavaDate, Zone};
 
 /// The zone of the user.
-pub struct Local(Zone);
+pub struct LocalZone(Zone);
 
-impl Local {
+impl LocalZone {
     pub fn new() -> Self {
         Self(Zone::local())
     }
 
     #[cfg(test)]
-    pub fn of(zone: Zone) -> Self {
+    pub fn from_zone(zone: Zone) -> Self {
         Self(zone)
     }
 
@@ -23,7 +23,7 @@ impl Local {
     }
 
     /// Formats a time by ISO 8601 with its offset.
-    pub fn iso(&self, epoch_ms: i64) -> String {
+    pub fn format_iso(&self, epoch_ms: i64) -> String {
         let seconds = epoch_ms.div_euclid(1000);
         let offset_seconds = self.0.offset_seconds(seconds);
         let Civil { year, month, day, hour, minute, second, .. } =
@@ -51,7 +51,7 @@ fn twelve_hours(civil: &Civil) -> String {
     format!("{}:{:02}:{:02} {half}", (civil.hour + 11) % 12 + 1, civil.minute, civil.second)
 }
 
-impl Calendar for Local {
+impl Calendar for LocalZone {
     fn date(&self, epoch_ms: i64) -> String {
         JavaDate { epoch_ms, zone: &self.0 }.to_string()
     }
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn times_are_printed_as_java_prints_them() {
-        let calendar = Local(Zone::utc());
+        let calendar = LocalZone(Zone::utc());
         for (epoch_ms, date, short, medium) in [
             (
                 0,

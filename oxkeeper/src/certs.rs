@@ -3,7 +3,7 @@
 
 mod ca;
 
-use ca::{CertificateAuthority, Holder, Role, SECONDS_PER_DAY};
+use ca::{CertificateAuthority, CertificateSubject, Role, SECONDS_PER_DAY};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
 use jiff::Timestamp;
 use oxkeeper_datadir::Failure;
@@ -15,13 +15,13 @@ use std::net::IpAddr;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
-const AUTHORITY_FILE: &str = "ca.pem";
-const AUTHORITY_KEY_FILE: &str = "ca.key";
-const AUTHORITY_DAYS: i64 = 3650;
+const CA_FILE: &str = "ca.pem";
+const CA_KEY_FILE: &str = "ca.key";
+const CA_VALIDITY_DAYS: i64 = 3650;
 
 /// Modes of new files with and without a private key.
-const PRIVATE: u32 = 0o600;
-const PUBLIC: u32 = 0o644;
+const PRIVATE_MODE: u32 = 0o600;
+const PUBLIC_MODE: u32 = 0o644;
 
 /// The longest name that leaves room for the rest of a file's name.
 const MAX_NAME_BYTES: usize = 230;
@@ -43,7 +43,7 @@ pub fn arguments(command: Command) -> Command {
                 "Issue a server certificate for the host in its server.N line, and any other \
                  names or addresses",
             )
-            .value_parser(|text: &str| holder(Role::Member, text))
+            .value_parser(|text: &str| subject(Role::Member, text))
             .action(ArgAction::Append),
         )
         .arg(
@@ -52,7 +52,7 @@ pub fn arguments(command: Command) -> Command {
                 "NAME[,URI...]",
                 "Issue a client certificate with the identity x509:CN=NAME",
             )
-            .value_parser(|text: &str| holder(Role::Client, text))
+            .value_parser(|text: &str| subject(Role::Client, text))
             .action(ArgAction::Append),
         )
         .arg(directory("dir", "Output directory").default_value("certs"))
@@ -62,7 +62,7 @@ pub fn arguments(command: Command) -> Command {
         ))
         .arg(
             option("days", "N", "Validity of server and client certificates, in days")
-                .value_parser(value_parser!(i64).range(1..=AUTHORITY_DAYS))
+                .value_parser(value_parser!(i64).range(1..=CA_VALIDITY_DAYS))
                 .default_value("365"),
         )
         .arg(
@@ -79,7 +79,7 @@ pub fn arguments(command: Command) -> Command {
 }
 
 pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
-    let holders = holders(matches)?;
+    let subjects = subjects(matches)?;
     let directory = matches.get_one::<PathBuf>("dir").expect("it has a default");
     let installed = matches.get_one::<PathBuf>("installed-in").unwrap_or(directory);
     let installed = std::path::absolute(installed).map_err(|e| Failure::of_file(installed, &e))?;
@@ -88,31 +88,31 @@ pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
 
     fs::create_dir_all(directory).map_err(|error| Failure::of_file(directory, &error))?;
     let now = Timestamp::now().as_second();
-    let authority = open_authority(directory, now)?;
-    let ends = authority.ends.min(now + days * SECONDS_PER_DAY);
-    for holder in &holders {
-        let (store, settings) = file_names(holder);
-        let pem = authority.issue(holder, now, ends).map_err(|e| Failure::usage(e.to_string()))?;
+    let ca = open_ca(directory, now)?;
+    let not_after = ca.not_after.min(now + days * SECONDS_PER_DAY);
+    for subject in &subjects {
+        let (store, settings) = file_names(subject);
+        let pem = ca.issue(subject, now, not_after).map_err(|e| Failure::usage(e.to_string()))?;
         let (store, settings, lines) = (
             directory.join(&store),
             directory.join(settings),
-            lines(holder.role, &installed.join(store), &installed.join(AUTHORITY_FILE), port),
+            lines(subject.role, &installed.join(store), &installed.join(CA_FILE), port),
         );
-        replace(&store, &pem, PRIVATE)?;
-        replace(&settings, &lines, PUBLIC)?;
+        replace(&store, &pem, PRIVATE_MODE)?;
+        replace(&settings, &lines, PUBLIC_MODE)?;
         say!(
             "{}: key and certificate for {}, valid until {}",
             store.display(),
-            holder.name,
-            day(ends)
+            subject.name,
+            day(not_after)
         );
-        match holder.role {
+        match subject.role {
             Role::Member => say!("{}: add these lines to the server's zoo.cfg", settings.display()),
             Role::Client => say!("{}: use it with -client-configuration", settings.display()),
         }
     }
     say!(
-        "Each server and client needs its own .pem file and {AUTHORITY_FILE} in {}, readable by \
+        "Each server and client needs its own .pem file and {CA_FILE} in {}, readable by \
          its user.",
         installed.display()
     );
@@ -120,13 +120,13 @@ pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
 }
 
 /// Reads the value of `--member` or `--client`.
-fn holder(role: Role, text: &str) -> Result<Holder, String> {
+fn subject(role: Role, text: &str) -> Result<CertificateSubject, String> {
     let mut names = text.split(',').map(|name| {
         let name = name.trim();
         name.strip_prefix('[').and_then(|name| name.strip_suffix(']')).unwrap_or(name).to_owned()
     });
     let name = names.next().unwrap_or_default();
-    let other_names: Vec<String> = names.collect();
+    let alt_names: Vec<String> = names.collect();
     let is_plain = |name: &str, signs: &str| {
         (1..=MAX_NAME_BYTES).contains(&name.len())
             && name.chars().all(|sign| sign.is_ascii_alphanumeric() || signs.contains(sign))
@@ -145,7 +145,7 @@ fn holder(role: Role, text: &str) -> Result<Holder, String> {
         }
         Role::Member | Role::Client => {}
     }
-    for other in other_names.iter().filter(|other| !is_uri(other)) {
+    for other in alt_names.iter().filter(|other| !is_uri(other)) {
         match role {
             Role::Member if is_host(other) => {}
             Role::Member => return Err(no_host(other)),
@@ -154,35 +154,37 @@ fn holder(role: Role, text: &str) -> Result<Holder, String> {
             }
         }
     }
-    Ok(Holder { role, name, other_names })
+    Ok(CertificateSubject { role, name, alt_names })
 }
 
-fn holders(matches: &ArgMatches) -> Result<Vec<Holder>, Failure> {
-    let given = |name| matches.get_many::<Holder>(name).into_iter().flatten().cloned();
-    let mut holders: Vec<Holder> = given("member").chain(given("client")).collect();
-    if holders.is_empty() {
-        let usual = [(Role::Member, "localhost,127.0.0.1,::1"), (Role::Client, "client")];
-        holders.extend(usual.map(|(role, text)| holder(role, text).expect("valid names")));
+fn subjects(matches: &ArgMatches) -> Result<Vec<CertificateSubject>, Failure> {
+    let requested =
+        |name| matches.get_many::<CertificateSubject>(name).into_iter().flatten().cloned();
+    let mut subjects: Vec<CertificateSubject> =
+        requested("member").chain(requested("client")).collect();
+    if subjects.is_empty() {
+        let defaults = [(Role::Member, "localhost,127.0.0.1,::1"), (Role::Client, "client")];
+        subjects.extend(defaults.map(|(role, text)| subject(role, text).expect("valid names")));
     }
     let mut files = BTreeSet::new();
-    match holders.iter().find(|holder| !files.insert(file_names(holder))) {
+    match subjects.iter().find(|subject| !files.insert(file_names(subject))) {
         Some(twice) => Err(Failure::usage(format!("{} is given twice", twice.name))),
-        None => Ok(holders),
+        None => Ok(subjects),
     }
 }
 
 /// Returns the names of a holder's key store and of the file with its settings.
-fn file_names(holder: &Holder) -> (String, String) {
-    let name = holder.name.replace([':', '*'], "_");
-    match holder.role {
+fn file_names(subject: &CertificateSubject) -> (String, String) {
+    let name = subject.name.replace([':', '*'], "_");
+    match subject.role {
         Role::Member => (format!("member-{name}.pem"), format!("member-{name}.cfg")),
         Role::Client => (format!("client-{name}.pem"), format!("client-{name}.properties")),
     }
 }
 
 /// Loads the directory's CA, or creates one.
-fn open_authority(directory: &Path, now: i64) -> Result<CertificateAuthority, Failure> {
-    let (file, key_file) = (directory.join(AUTHORITY_FILE), directory.join(AUTHORITY_KEY_FILE));
+fn open_ca(directory: &Path, now: i64) -> Result<CertificateAuthority, Failure> {
+    let (file, key_file) = (directory.join(CA_FILE), directory.join(CA_KEY_FILE));
     let read = |path: &Path| match fs::read(path) {
         Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -196,25 +198,25 @@ fn open_authority(directory: &Path, now: i64) -> Result<CertificateAuthority, Fa
             key_file.display()
         ))
     };
-    let authority = match (read(&file)?, read(&key_file)?) {
+    let ca = match (read(&file)?, read(&key_file)?) {
         (Some(pem), Some(key)) => {
             CertificateAuthority::read(pem, &key).map_err(|error| refusal(&error))?
         }
         (None, None) => {
-            let authority = CertificateAuthority::new(now, now + AUTHORITY_DAYS * SECONDS_PER_DAY)
+            let ca = CertificateAuthority::new(now, now + CA_VALIDITY_DAYS * SECONDS_PER_DAY)
                 .map_err(|error| Failure::unexpected(error.to_string()))?;
-            replace(&key_file, &authority.key_pem(), PRIVATE)?;
-            replace(&file, &authority.pem, PUBLIC)?;
-            say!("{}: new CA certificate, valid until {}", file.display(), day(authority.ends));
+            replace(&key_file, &ca.key_pem(), PRIVATE_MODE)?;
+            replace(&file, &ca.pem, PUBLIC_MODE)?;
+            say!("{}: new CA certificate, valid until {}", file.display(), day(ca.not_after));
             say!("{}: CA private key; keep it secret and off the servers", key_file.display());
-            authority
+            ca
         }
         _ => return Err(refusal(&"one of them is missing")),
     };
-    if authority.ends <= now {
-        return Err(refusal(&format!("the CA expired on {}", day(authority.ends))));
+    if ca.not_after <= now {
+        return Err(refusal(&format!("the CA expired on {}", day(ca.not_after))));
     }
-    Ok(authority)
+    Ok(ca)
 }
 
 /// Returns the settings of a holder. They work for Apache ZooKeeper too, which needs Netty for TLS.

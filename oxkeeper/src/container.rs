@@ -9,9 +9,9 @@ mod client_tls;
 mod security_settings;
 mod variables;
 
-use crate::locate::{self, Destination};
-use crate::{ended, four_letter, security};
-use oxkeeper_config::{Outline, environment};
+use crate::locate::{self, StatusTarget};
+use crate::{four_letter, security, to_exit_code};
+use oxkeeper_config::{PartialConfig, environment};
 use oxkeeper_datadir::Failure;
 use oxkeeper_driver::Properties;
 use std::collections::BTreeMap;
@@ -52,11 +52,11 @@ fn variable_or_file(name: &str) -> Option<String> {
 }
 
 /// Runs the script that the binary was called as. Returns `None` for other names.
-pub fn run(program: &str, arguments: &[String]) -> Option<ExitCode> {
-    let name = Path::new(program).file_name()?.to_str()?;
+pub fn run(invoked_as: &str, arguments: &[String]) -> Option<ExitCode> {
+    let name = Path::new(invoked_as).file_name()?.to_str()?;
     let variable = variable_or_file;
     Some(match name {
-        "docker-entrypoint.sh" => ended(enter(arguments, &variable)),
+        "docker-entrypoint.sh" => to_exit_code(enter(arguments, &variable)),
         "zkServer.sh" => server(arguments, &variable),
         "zkCli.sh" => {
             let mut words = [&["cli".to_owned()], arguments].concat();
@@ -117,9 +117,11 @@ const JAAS_OPTION: &str = "-Djava.security.auth.login.config=";
 fn jaas_option(section: &str, variable: Variable<'_>) -> Option<String> {
     let has_section =
         |file: &PathBuf| fs::read_to_string(file).is_ok_and(|text| text.contains(section));
-    let [usual, spare] = jaas_files(variable);
-    let files =
-        [Some(spare).filter(|_| security_settings::requires_client_sasl(variable)), Some(usual)];
+    let [default_file, fallback_file] = jaas_files(variable);
+    let files = [
+        Some(fallback_file).filter(|_| security_settings::requires_client_sasl(variable)),
+        Some(default_file),
+    ];
     let file =
         files.into_iter().flatten().find(has_section).filter(|_| !names_jaas_file(variable))?;
     Some(format!("{JAAS_OPTION}{}", file.display()))
@@ -146,23 +148,24 @@ fn jaas_files(variable: Variable<'_>) -> [PathBuf; 2] {
 fn write_jaas_file(
     zoo_cfg: &Path,
     variable: Variable<'_>,
-    is_given_away: bool,
+    needs_chown: bool,
 ) -> Result<(), Failure> {
-    let [usual, spare] = jaas_files(variable);
+    let [default_file, fallback_file] = jaas_files(variable);
     let set = settings(zoo_cfg, variable)?;
-    if usual.exists() || names_jaas_file(&|name| set.get(name).cloned().or_else(|| variable(name)))
+    if default_file.exists()
+        || names_jaas_file(&|name| set.get(name).cloned().or_else(|| variable(name)))
     {
         return Ok(());
     }
     // Quorum SASL needs options in zoo.cfg. The server warns if they are missing.
-    let Some(jaas) = security_settings::jaas(&|name| {
+    let Some(jaas) = security_settings::jaas_content(&|name| {
         variable(name).filter(|_| name != "ZOO_ENABLE_QUORUM_AUTH")
     })?
     else {
         return Ok(());
     };
-    let _ = fs::remove_file(&spare);
-    write_once(&spare, &jaas, is_given_away)
+    let _ = fs::remove_file(&fallback_file);
+    write_once(&fallback_file, &jaas, needs_chown)
 }
 
 fn configuration_file(variable: Variable<'_>) -> PathBuf {
@@ -196,16 +199,20 @@ fn enter(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> {
     }
     let file = configuration_file(variable);
     if !file.exists() {
-        if let Some(jaas) = security_settings::jaas(variable)? {
+        if let Some(jaas) = security_settings::jaas_content(variable)? {
             write_once(
                 &file.with_file_name(security_settings::JAAS_FILE),
                 &jaas,
                 is_server && is_root,
             )?;
         }
-        let further =
-            std::env::vars().filter_map(|(name, value)| variables::any_option(&name, &value));
-        write_once(&file, &variables::configuration(variable, further), is_server && is_root)?;
+        let extra_lines = std::env::vars()
+            .filter_map(|(name, value)| variables::generic_option_line(&name, &value));
+        write_once(
+            &file,
+            &variables::generate_zoo_cfg(variable, extra_lines),
+            is_server && is_root,
+        )?;
     } else if starts && security_settings::requires_client_sasl(variable) {
         write_jaas_file(&file, variable, is_root)?;
     }
@@ -217,7 +224,7 @@ fn enter(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> {
         let my_id = variables::my_id(variable, host.trim().split('.').next().unwrap_or_default());
         write_once(&id_file, &format!("{my_id}\n"), is_server && is_root)?;
     }
-    if starts && variables::names_my_id(variable) {
+    if starts && variables::specifies_my_id(variable) {
         copy_my_id(&id_file, &named_file(&arguments[1..], variable), is_root)?;
     }
     for (name, _) in
@@ -236,18 +243,19 @@ fn enter(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> {
 
 /// Copies `myid` if zoo.cfg has a dataDir other than `ZOO_DATA_DIR`. A missing dataDir is not
 /// created, since its volume may not be mounted.
-fn copy_my_id(id_file: &Path, zoo_cfg: &Path, is_given_away: bool) -> Result<(), Failure> {
+fn copy_my_id(id_file: &Path, zoo_cfg: &Path, needs_chown: bool) -> Result<(), Failure> {
     // The server reports what is wrong with its configuration.
-    let outline = Outline::read(zoo_cfg).ok().filter(|outline| outline.is_member);
-    let data = outline.and_then(|outline| outline.data_dir);
+    let partial_config =
+        PartialConfig::read(zoo_cfg).ok().filter(|partial_config| partial_config.is_member);
+    let data = partial_config.and_then(|partial_config| partial_config.data_dir);
     let Some(data) = data.filter(|data| data.is_dir() && !data.join("myid").exists()) else {
         return Ok(());
     };
     let my_id = fs::read_to_string(id_file).map_err(|error| Failure::of_file(id_file, &error))?;
-    write_once(&data.join("myid"), &my_id, is_given_away)
+    write_once(&data.join("myid"), &my_id, needs_chown)
 }
 
-fn write_once(file: &Path, text: &str, is_given_away: bool) -> Result<(), Failure> {
+fn write_once(file: &Path, text: &str, needs_chown: bool) -> Result<(), Failure> {
     if file.exists() {
         return Ok(());
     }
@@ -268,7 +276,7 @@ fn write_once(file: &Path, text: &str, is_given_away: bool) -> Result<(), Failur
         .open(file)
         .and_then(|mut file| file.write_all(text.as_bytes()))
         .map_err(failed)?;
-    if is_given_away {
+    if needs_chown {
         chown(file, Some(USER), Some(USER)).map_err(failed)?;
     }
     Ok(())
@@ -303,11 +311,11 @@ fn server(arguments: &[String], variable: Variable<'_>) -> ExitCode {
     match arguments.first().map(String::as_str) {
         Some("start-foreground") => {
             eprintln!("ZooKeeper JMX enabled by default\nUsing config: {}", file.display());
-            start(&file, variable).unwrap_or_else(|failure| ended(Err(failure)))
+            start(&file, variable).unwrap_or_else(|failure| to_exit_code(Err(failure)))
         }
         Some("status") => {
             eprintln!("ZooKeeper JMX enabled by default\nUsing config: {}", file.display());
-            ended(status(&file))
+            to_exit_code(status(&file))
         }
         Some("version") => {
             crate::java::run(&["org.apache.zookeeper.version.VersionInfoMain".to_owned()])
@@ -369,28 +377,36 @@ fn log_options(variable: Variable<'_>) -> Vec<String> {
 
 /// Enables TLS for four-letter commands. Settings missing from `CLIENT_JVMFLAGS` are taken from the
 /// server, since one CA usually signs both server and client certificates.
-fn use_server_certificate(outline: &Outline) -> Result<(), Failure> {
+fn use_server_certificate(partial_config: &PartialConfig) -> Result<(), Failure> {
     let mut own = Properties::default();
-    client_tls::stores(outline).iter().for_each(|definition| own.define(definition));
+    client_tls::store_properties(partial_config)
+        .iter()
+        .for_each(|definition| own.define(definition));
     let mut all = Properties::of_environment(|name| std::env::var(name).ok()).after(own);
     all.define("zookeeper.client.secure=true");
-    security::set_without_sasl(all)
+    security::apply_without_sasl(all)
 }
 
 fn status(file: &Path) -> Result<u8, Failure> {
     // A probe fails with 1 whatever the reason is: Docker reserves the exit code 2.
-    let outline = locate::outline(file).map_err(|failure| Failure::unexpected(failure.message))?;
-    say!("{}", locate::search_report(Some(&outline)));
-    let Some(Destination { host, port, is_secure }) = Destination::of(&outline) else {
+    let partial_config = locate::read_partial_config(file)
+        .map_err(|failure| Failure::unexpected(failure.message))?;
+    say!("{}", locate::port_search_report(Some(&partial_config)));
+    let Some(StatusTarget { host, port, is_secure }) = StatusTarget::from_config(&partial_config)
+    else {
         return Ok(1);
     };
     if is_secure {
-        use_server_certificate(&outline)?;
+        use_server_certificate(&partial_config)?;
     }
-    let answer =
-        four_letter::ask(&host, port, "srvr", Duration::from_millis(four_letter::TIMEOUT_MS))
-            .unwrap_or_default();
-    match oxkeeper_cli::srvr::Srvr(&answer).mode() {
+    let response = four_letter::send_command(
+        &host,
+        port,
+        "srvr",
+        Duration::from_millis(four_letter::TIMEOUT_MS),
+    )
+    .unwrap_or_default();
+    match oxkeeper_cli::srvr::Srvr(&response).mode() {
         Some(mode) => {
             say!("Mode: {mode}");
             Ok(0)

@@ -15,8 +15,8 @@ pub const FLAG: &str = "--preflight";
 /// # Errors
 /// The arguments name no zoo.cfg, or a data file cannot be read.
 pub fn run(arguments: &[String]) -> Result<u8, Failure> {
-    let asks_members = arguments.first().is_some_and(|first| first == "--members");
-    let arguments = &arguments[usize::from(asks_members)..];
+    let queries_members = arguments.first().is_some_and(|first| first == "--members");
+    let arguments = &arguments[usize::from(queries_members)..];
     // The checks read the environment themselves.
     match args::parse(arguments.iter().cloned(), |_| None) {
         Ok(Invocation::Serve(Request {
@@ -27,7 +27,7 @@ pub fn run(arguments: &[String]) -> Result<u8, Failure> {
             }
             let definitions: Vec<String> =
                 definitions.iter().map(|one| format!("{}={}", one.key, one.value)).collect();
-            crate::preflight::run(&file, &definitions, asks_members)
+            crate::preflight::run(&file, &definitions, queries_members)
         }
         Ok(_) => Err(Failure::usage(format!("{FLAG} needs a command line with a zoo.cfg"))),
         Err(error) => {

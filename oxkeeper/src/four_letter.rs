@@ -11,20 +11,23 @@ use std::time::Duration;
 pub const TIMEOUT_MS: u64 = 5000;
 
 /// Returns a server's name and port; the defaults are `localhost` and 2181.
-pub fn address(text: &str) -> Result<(String, u16), Failure> {
-    address_or(text, 2181)
+pub fn parse_address(text: &str) -> Result<(String, u16), Failure> {
+    parse_address_with_default_port(text, 2181)
 }
 
-/// Like [`address`], with another default port.
-pub fn address_or(text: &str, default_port: u16) -> Result<(String, u16), Failure> {
-    let wrong = || Failure::usage(format!("Invalid address {text}: expected host:port"));
-    let port = |text: &str| text.parse::<u16>().ok().filter(|port| *port > 0).ok_or_else(wrong);
+/// Like [`parse_address`], with another default port.
+pub fn parse_address_with_default_port(
+    text: &str,
+    default_port: u16,
+) -> Result<(String, u16), Failure> {
+    let invalid = || Failure::usage(format!("Invalid address {text}: expected host:port"));
+    let port = |text: &str| text.parse::<u16>().ok().filter(|port| *port > 0).ok_or_else(invalid);
     if let Some(rest) = text.strip_prefix('[') {
-        let (host, after) = rest.split_once(']').ok_or_else(wrong)?;
+        let (host, after) = rest.split_once(']').ok_or_else(invalid)?;
         return match after.strip_prefix(':') {
             Some(number) => Ok((host.to_owned(), port(number)?)),
             None if after.is_empty() => Ok((host.to_owned(), default_port)),
-            None => Err(wrong()),
+            None => Err(invalid()),
         };
     }
     match text.rsplit_once(':') {
@@ -36,7 +39,7 @@ pub fn address_or(text: &str, default_port: u16) -> Result<(String, u16), Failur
         None if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) => {
             Ok(("localhost".to_owned(), port(text)?))
         }
-        None if text.is_empty() => Err(wrong()),
+        None if text.is_empty() => Err(invalid()),
         None => Ok((text.to_owned(), default_port)),
     }
 }
@@ -46,45 +49,54 @@ pub fn address_or(text: &str, default_port: u16) -> Result<(String, u16), Failur
 ///
 /// # Errors
 /// The server does not answer in time. The message has the remedy.
-pub fn ask(host: &str, port: u16, word: &str, timeout: Duration) -> Result<String, Failure> {
-    let shown = joined(host, port);
+pub fn send_command(
+    host: &str,
+    port: u16,
+    command: &str,
+    timeout: Duration,
+) -> Result<String, Failure> {
+    let display_address = format_address(host, port);
     let security = Security::of_process();
-    let reason = match oxkeeper_driver::ask_host(&security, host, port, word, timeout) {
+    let reason = match oxkeeper_driver::ask_host(&security, host, port, command, timeout) {
         // Java's TLS ports close plain connections without an answer.
-        Ok(answer) if answer.is_empty() && !security.has_tls() => format!(
-            "{shown}: connection closed without a response. Either the server does not know the \
-             command {word}{}, or this is its secureClientPort, which needs {}",
-            if word == "ftfl" { " (it needs oxkeeper.clickhouse.enabled=true)" } else { "" },
-            security::HINT
+        Ok(response) if response.is_empty() && !security.has_tls() => format!(
+            "{display_address}: connection closed without a response. Either the server does not \
+             know the command {command}{}, or this is its secureClientPort, which needs {}",
+            if command == "ftfl" { " (it needs oxkeeper.clickhouse.enabled=true)" } else { "" },
+            security::TLS_HINT
         ),
-        Ok(answer) => return Ok(answer),
+        Ok(response) => return Ok(response),
         Err(error) => match error.kind() {
             ErrorKind::NotFound => format!("{host}: unknown host"),
             ErrorKind::ConnectionRefused => format!(
-                "{shown}: connection refused. Check that the server is running, and that this is \
-                 its clientPort"
+                "{display_address}: connection refused. Check that the server is running, and that \
+                 this is its clientPort"
             ),
-            ErrorKind::TimedOut => format!("{shown}: timed out after {} ms", timeout.as_millis()),
-            _ => format!("{shown}: {error}"),
+            ErrorKind::TimedOut => {
+                format!("{display_address}: timed out after {} ms", timeout.as_millis())
+            }
+            _ => format!("{display_address}: {error}"),
         },
     };
     Err(Failure::unexpected(reason))
 }
 
 /// Returns the answer to a command, unless the server is unreachable or its whitelist refuses it.
-pub fn ask_if_allowed(host: &str, port: u16, word: &str, timeout: Duration) -> Option<String> {
-    ask(host, port, word, timeout).ok().filter(|text| !text.contains("is not executed because"))
+pub fn try_send_command(host: &str, port: u16, command: &str, timeout: Duration) -> Option<String> {
+    send_command(host, port, command, timeout)
+        .ok()
+        .filter(|text| !text.contains("is not executed because"))
 }
 
 /// Returns `host:port`, with an IPv6 address in brackets.
-pub fn joined(host: &str, port: u16) -> String {
+pub fn format_address(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 /// Runs FourLetterWordMain: `<host> <port> <command> [secure]`. Of the JVM `flags`, only `-D`
 /// options are used.
-pub fn java(flags: &[String], arguments: &[String]) -> Result<u8, Failure> {
-    let [host, port, word, rest @ ..] = arguments else {
+pub fn run_four_letter_word_main(flags: &[String], arguments: &[String]) -> Result<u8, Failure> {
+    let [host, port, command, rest @ ..] = arguments else {
         say!("Usage: FourLetterWordMain <host> <port> <cmd> <secure(optional)>");
         return Ok(0);
     };
@@ -99,13 +111,13 @@ pub fn java(flags: &[String], arguments: &[String]) -> Result<u8, Failure> {
         .filter_map(|flag| flag.strip_prefix("-D"))
         .for_each(|definition| properties.define(definition));
     properties.define(&format!("zookeeper.client.secure={secure}"));
-    security::set_without_sasl(properties)?;
+    security::apply_without_sasl(properties)?;
     let number =
         port.parse::<u16>().map_err(|_| Failure::unexpected(format!("Invalid port: {port}")))?;
-    let answer = ask(host, number, word, Duration::from_millis(TIMEOUT_MS))?;
+    let response = send_command(host, number, command, Duration::from_millis(TIMEOUT_MS))?;
     // Java ends each line, and then the answer, with a newline.
-    let end = if answer.is_empty() || answer.ends_with('\n') { "" } else { "\n" };
-    say!("{answer}{end}");
+    let end = if response.is_empty() || response.ends_with('\n') { "" } else { "\n" };
+    say!("{response}{end}");
     Ok(0)
 }
 
@@ -130,7 +142,7 @@ mod tests {
             ("", None),
         ] {
             assert_eq!(
-                address(text).ok(),
+                parse_address(text).ok(),
                 expected.map(|(host, port)| (host.to_owned(), port)),
                 "{text}"
             );

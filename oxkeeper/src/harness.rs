@@ -8,7 +8,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 
-const PROGRAM: &str = "oxkeeper-bench";
+const BINARY: &str = "oxkeeper-bench";
 
 /// The first arguments of `oxkeeper bench` that name a command of the harness, not a server.
 pub const COMMANDS: &[&str] = &["compare", "ensemble", "document", "load", "storm", "echo"];
@@ -18,13 +18,13 @@ pub const COMMANDS: &[&str] = &["compare", "ensemble", "document", "load", "stor
 ///
 /// A harness beside this binary is preferred to one in `PATH`: it comes from the same build.
 pub fn exec(arguments: &[String]) -> Failure {
-    let beside = std::env::current_exe().ok().map(|own| own.with_file_name(PROGRAM));
-    let program = beside.filter(|path| path.is_file()).unwrap_or_else(|| PathBuf::from(PROGRAM));
-    let error = Command::new(&program).args(arguments).exec();
+    let sibling = std::env::current_exe().ok().map(|own| own.with_file_name(BINARY));
+    let binary = sibling.filter(|path| path.is_file()).unwrap_or_else(|| PathBuf::from(BINARY));
+    let error = Command::new(&binary).args(arguments).exec();
     let command = arguments.first().map_or("", String::as_str);
     Failure::unexpected(if error.kind() == ErrorKind::NotFound {
         format!(
-            "`oxkeeper bench {command}` needs {PROGRAM}, which was not found next to oxkeeper or \
+            "`oxkeeper bench {command}` needs {BINARY}, which was not found next to oxkeeper or \
              in PATH. Install it from Oxkeeper's sources with `cargo install --path dev/bench`. \
              `oxkeeper bench HOST:PORT` measures running servers without it."
         )
@@ -32,7 +32,7 @@ pub fn exec(arguments: &[String]) -> Failure {
         format!(
             "`oxkeeper bench {command}` cannot start {}: {}. Check its permissions and those of \
              the directories in PATH, or install it with `cargo install --path dev/bench`.",
-            program.display(),
+            binary.display(),
             system_text(&error)
         )
     })

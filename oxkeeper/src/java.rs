@@ -1,8 +1,8 @@
 //! Emulates the main classes of ZooKeeper's tools, with their options, output and exit codes, so
 //! that scripts can run `oxkeeper` in place of `java`. JVM flags are ignored.
 
-use crate::calendar::Local;
-use crate::{ended, four_letter, output};
+use crate::calendar::LocalZone;
+use crate::{four_letter, output, to_exit_code};
 use oxkeeper_auth::{DigestAlgorithm, UnknownAlgorithm};
 use oxkeeper_config::jvm;
 use oxkeeper_datadir::txnlog::{self, Recovery};
@@ -31,8 +31,8 @@ const CLASSES: &[(&str, Class)] = &[
 
 /// Runs the class that the arguments name, if they name one.
 pub fn run(arguments: &[String]) -> Option<ExitCode> {
-    let at = jvm::main_class(arguments)?;
-    let class = arguments[at].strip_prefix(jvm::PACKAGE)?;
+    let at = jvm::main_class_index(arguments)?;
+    let class = arguments[at].strip_prefix(jvm::MAIN_CLASS_PREFIX)?;
     if class == "ZooKeeperMain" {
         // The client's properties come before the class.
         let properties = arguments[..at].iter().filter(|flag| flag.starts_with("-D"));
@@ -40,7 +40,10 @@ pub fn run(arguments: &[String]) -> Option<ExitCode> {
         return Some(oxkeeper_cli::main(words, &version::full()));
     }
     if class == "client.FourLetterWordMain" {
-        return Some(ended(four_letter::java(&arguments[..at], &arguments[at + 1..])));
+        return Some(to_exit_code(four_letter::run_four_letter_word_main(
+            &arguments[..at],
+            &arguments[at + 1..],
+        )));
     }
     if class == "server.auth.DigestAuthenticationProvider" {
         let property = "-Dzookeeper.DigestAuthenticationProvider.digestAlg=";
@@ -49,10 +52,10 @@ pub fn run(arguments: &[String]) -> Option<ExitCode> {
             .rev()
             .find_map(|flag| flag.strip_prefix(property))
             .unwrap_or("SHA1");
-        return Some(ended(digests(algorithm, &arguments[at + 1..])));
+        return Some(to_exit_code(digests(algorithm, &arguments[at + 1..])));
     }
     let (_, main) = CLASSES.iter().find(|(name, _)| *name == class)?;
-    Some(ended(main(&arguments[at + 1..])))
+    Some(to_exit_code(main(&arguments[at + 1..])))
 }
 
 fn digests(algorithm: &str, texts: &[String]) -> Result<u8, Failure> {
@@ -89,8 +92,8 @@ fn txn_log_toolkit(arguments: &[String]) -> Result<u8, Failure> {
     let help = || print_help(TXN_LOG_USAGE, &TXN_LOG_OPTIONS);
     let parsed = match TXN_LOG_OPTIONS.parse(arguments) {
         Ok(parsed) => parsed,
-        Err(complaint) => {
-            eprintln!("{complaint}\n");
+        Err(usage_error) => {
+            eprintln!("{usage_error}\n");
             help();
             return Ok(EXIT_UNEXPECTED_ERROR);
         }
@@ -104,10 +107,10 @@ fn txn_log_toolkit(arguments: &[String]) -> Result<u8, Failure> {
         return Ok(EXIT_UNEXPECTED_ERROR);
     };
     let path = Path::new(file);
-    let calendar = Local::new();
-    let mut out = output::buffered();
+    let calendar = LocalZone::new();
+    let mut out = output::buffered_stdout();
     if let (true, Some(text)) = (parsed.has("c"), parsed.value("z")) {
-        let zxid = crate::when::zxid(text)
+        let zxid = crate::point_in_time::parse_zxid(text)
             .map_err(|error| Failure::unexpected(format!("-z {text}: {error}")))?;
         // Java reports the error and exits with 0.
         txnlog::chop(path, zxid, &mut out, &mut io::stderr())?;
@@ -156,19 +159,19 @@ fn snapshot_formatter(arguments: &[String]) -> Result<u8, Failure> {
 /// Prints a snapshot. Unlike Java's tool it also reports corruption after the znodes.
 pub fn show_snapshot(file: &str, data: bool, json: bool) -> Result<(), Failure> {
     let loaded = snapshot::load(Path::new(file))?;
-    let mut out = output::buffered();
+    let mut out = output::buffered_stdout();
     if json {
         let now_ms = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .map_or(0, |since| since.as_millis() as i64);
         formatter::json(&loaded, now_ms, &mut out)?;
     } else {
-        formatter::text(&loaded, data, &Local::new(), &mut out)?;
+        formatter::text(&loaded, data, &LocalZone::new(), &mut out)?;
     }
     out.flush()?;
     if let Err(reason) = loaded.end {
         writeln!(
-            output::errors(),
+            output::stderr(),
             "{file}: the snapshot is corrupt, so this output may be wrong: {reason}"
         )?;
     }
@@ -200,8 +203,8 @@ const COMPARER_USAGE: &str = "java -cp <classPath> org.apache.zookeeper.server.S
 fn snapshot_comparer(arguments: &[String]) -> Result<u8, Failure> {
     let parsed = match COMPARER_OPTIONS.parse(arguments) {
         Ok(parsed) => parsed,
-        Err(complaint) => {
-            eprintln!("{complaint}");
+        Err(usage_error) => {
+            eprintln!("{usage_error}");
             print_help(COMPARER_USAGE, &COMPARER_OPTIONS);
             return Ok(EXIT_INVALID_INVOCATION);
         }
@@ -227,14 +230,14 @@ fn snapshot_comparer(arguments: &[String]) -> Result<u8, Failure> {
 
 /// Compares two files.
 pub fn compare_snapshots(files: [&str; 2], options: comparer::Options) -> Result<(), Failure> {
-    let mut out = output::buffered();
+    let mut out = output::buffered_stdout();
     let mut prepared = Vec::new();
     for file in files {
-        let begun = Instant::now();
+        let started = Instant::now();
         let path = Path::new(file);
         let loaded = snapshot::load(path)?;
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        prepared.push(comparer::prepare(&loaded, &name, begun.elapsed(), &mut out)?);
+        prepared.push(comparer::prepare(&loaded, &name, started.elapsed(), &mut out)?);
     }
     let done =
         comparer::compare(&prepared[0], &prepared[1], options, &mut io::stdin().lock(), &mut out);
@@ -255,23 +258,23 @@ fn snapshot_recursive_summary(arguments: &[String]) -> Result<u8, Failure> {
     };
     let [file, start, depth] = arguments else { return Err(usage()) };
     let depth = depth.parse::<i32>().map_err(|_| usage())?;
-    summarise(file, start, depth)?;
+    summarise_snapshot(file, start, depth)?;
     Ok(0)
 }
 
 /// Sums up one file.
-pub fn summarise(file: &str, start: &str, depth: i32) -> Result<(), Failure> {
+pub fn summarise_snapshot(file: &str, start: &str, depth: i32) -> Result<(), Failure> {
     let loaded = snapshot::load(Path::new(file))?;
-    let mut out = output::buffered();
+    let mut out = output::buffered_stdout();
     summary::print(&loaded, start, depth, &mut out)?;
     out.flush()?;
     Ok(())
 }
 
 fn purge_txn_log(arguments: &[String]) -> Result<u8, Failure> {
-    let usage = |complaint: &str| {
-        if !complaint.is_empty() {
-            eprintln!("{complaint}");
+    let usage = |usage_error: &str| {
+        if !usage_error.is_empty() {
+            eprintln!("{usage_error}");
         }
         say!(
             "Usage:\n\
@@ -302,14 +305,14 @@ fn purge_txn_log(arguments: &[String]) -> Result<u8, Failure> {
     if option != "-n" {
         return usage("");
     }
-    clean_up(Path::new(log), Path::new(snap), number)?;
+    purge_old_files(Path::new(log), Path::new(snap), number)?;
     Ok(0)
 }
 
 /// Deletes old files.
-pub fn clean_up(log: &Path, snap: &Path, retain: i32) -> Result<(), Failure> {
+pub fn purge_old_files(log: &Path, snap: &Path, retain: i32) -> Result<(), Failure> {
     let retain = usize::try_from(retain).unwrap_or(usize::MAX);
-    purge::purge(log, snap, retain, &Local::new(), &mut io::stdout(), &mut io::stderr())
+    purge::purge(log, snap, retain, &LocalZone::new(), &mut io::stdout(), &mut io::stderr())
 }
 
 fn version_info(_: &[String]) -> Result<u8, Failure> {

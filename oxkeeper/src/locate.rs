@@ -1,7 +1,7 @@
 //! `oxkeeper locate`: prints a server's directories and client port as shell assignments, so that
 //! scripts need not parse zoo.cfg.
 
-use oxkeeper_config::{Outline, PortSource};
+use oxkeeper_config::{PartialConfig, PortSource};
 use oxkeeper_datadir::Failure;
 use std::io::Write as _;
 use std::os::unix::ffi::OsStrExt as _;
@@ -11,12 +11,12 @@ use std::path::Path;
 ///
 /// # Errors
 /// The file cannot be read or parsed.
-pub fn outline(file: &Path) -> Result<Outline, Failure> {
-    Outline::read(file).map_err(|error| Failure::usage(error.message))
+pub fn read_partial_config(file: &Path) -> Result<PartialConfig, Failure> {
+    PartialConfig::read(file).map_err(|error| Failure::usage(error.message))
 }
 
 /// The address that `zkServer.sh status` queries.
-pub struct Destination {
+pub struct StatusTarget {
     /// The name or address of the host.
     pub host: String,
     /// The client port.
@@ -25,10 +25,10 @@ pub struct Destination {
     pub is_secure: bool,
 }
 
-impl Destination {
+impl StatusTarget {
     /// Returns `None` if the configuration has no client port.
-    pub fn of(outline: &Outline) -> Option<Self> {
-        let found = outline.client_port.as_ref()?;
+    pub fn from_config(partial_config: &PartialConfig) -> Option<Self> {
+        let found = partial_config.client_port.as_ref()?;
         Some(Self {
             host: found.host.clone().unwrap_or_else(|| "localhost".to_owned()),
             port: found.port,
@@ -38,7 +38,7 @@ impl Destination {
 }
 
 /// Returns the lines in which ZooKeeper's `zkServer.sh status` reports its search for the port.
-pub fn search_report(outline: Option<&Outline>) -> String {
+pub fn port_search_report(partial_config: Option<&PartialConfig>) -> String {
     const NO_ID: &str =
         "myid could not be determined, will not able to locate clientPort in the server configs.";
     const NOT_STATIC: &str =
@@ -46,8 +46,10 @@ pub fn search_report(outline: Option<&Outline>) -> String {
     const NOT_DYNAMIC: &str = "Client port not found in the server configs";
     const NOT_PLAIN: &str =
         "Client port not found. Looking for secureClientPort in the static config.";
-    let source = outline.and_then(|outline| outline.client_port.as_ref()).map(|port| port.source);
-    let has_id = outline.is_some_and(|outline| outline.my_id.is_some());
+    let source = partial_config
+        .and_then(|partial_config| partial_config.client_port.as_ref())
+        .map(|port| port.source);
+    let has_id = partial_config.is_some_and(|partial_config| partial_config.my_id.is_some());
     let mut lines = match source {
         Some(PortSource::ClientPort | PortSource::StaticLine) => vec![],
         Some(PortSource::DynamicLine) => vec![NOT_STATIC],
@@ -56,8 +58,8 @@ pub fn search_report(outline: Option<&Outline>) -> String {
         }
         Some(PortSource::SecureClientPort) | None => vec![NO_ID, NOT_PLAIN],
     };
-    let result = match outline.and_then(Destination::of) {
-        Some(Destination { host, port, is_secure }) => {
+    let result = match partial_config.and_then(StatusTarget::from_config) {
+        Some(StatusTarget { host, port, is_secure }) => {
             format!("Client port found: {port}. Client address: {host}. Client SSL: {is_secure}.")
         }
         None => "Unable to find either secure or unsecure client port in any configs. Terminating."
@@ -73,27 +75,35 @@ pub fn search_report(outline: Option<&Outline>) -> String {
 /// # Errors
 /// The file cannot be read or parsed, or has no dataDir.
 pub fn run(file: &Path) -> Result<u8, Failure> {
-    let read = outline(file);
-    let outline = read.as_ref().ok();
+    let read = read_partial_config(file);
+    let partial_config = read.as_ref().ok();
     let directory =
         |path: Option<&Path>| path.map_or(Vec::new(), |path| path.as_os_str().as_bytes().to_vec());
-    let destination = outline.and_then(Destination::of);
-    let part = |of: fn(&Destination) -> String| {
+    let destination = partial_config.and_then(StatusTarget::from_config);
+    let part = |of: fn(&StatusTarget) -> String| {
         destination.as_ref().map(of).unwrap_or_default().into_bytes()
     };
     let mut text = Vec::new();
     for (name, value) in [
-        ("dataDir", directory(outline.and_then(|outline| outline.data_dir.as_deref()))),
-        ("dataLogDir", directory(outline.and_then(|outline| outline.data_log_dir.as_deref()))),
-        ("formerPidDir", former_pid_directory(&std::fs::read(file).unwrap_or_default())),
+        (
+            "dataDir",
+            directory(partial_config.and_then(|partial_config| partial_config.data_dir.as_deref())),
+        ),
+        (
+            "dataLogDir",
+            directory(
+                partial_config.and_then(|partial_config| partial_config.data_log_dir.as_deref()),
+            ),
+        ),
+        ("formerPidDir", legacy_pid_directory(&std::fs::read(file).unwrap_or_default())),
         ("clientPortAddress", part(|destination| destination.host.clone())),
         ("clientPort", part(|destination| destination.port.to_string())),
         ("isSSL", part(|destination| destination.is_secure.to_string())),
-        ("clientPortReport", search_report(outline).into_bytes()),
+        ("clientPortReport", port_search_report(partial_config).into_bytes()),
     ] {
         text.extend([name.as_bytes(), b"=", &quoted(&value), b"\n"].concat());
     }
-    crate::output::standard().write_all(&text)?;
+    crate::output::stdout().write_all(&text)?;
     match read?.data_dir {
         Some(_) => Ok(0),
         None => Err(Failure::usage(format!(
@@ -109,7 +119,7 @@ pub fn run(file: &Path) -> Result<u8, Failure> {
 /// That is not always the data directory. But a server that one of those scripts has started is
 /// still running when the scripts are replaced, and the new ones have to find it in order to stop
 /// it.
-fn former_pid_directory(zoo_cfg: &[u8]) -> Vec<u8> {
+fn legacy_pid_directory(zoo_cfg: &[u8]) -> Vec<u8> {
     let values: Vec<&[u8]> = zoo_cfg
         .split(|byte| *byte == b'\n')
         .filter(|line| line.trim_ascii_start().starts_with(b"dataDir"))
@@ -148,7 +158,7 @@ mod tests {
             ("dataDir:/a\n", "dataDir:/a"),
             ("dataLogDir=/a\n", ""),
         ] {
-            assert_eq!(former_pid_directory(text.as_bytes()), directory.as_bytes(), "{text}");
+            assert_eq!(legacy_pid_directory(text.as_bytes()), directory.as_bytes(), "{text}");
         }
     }
 }

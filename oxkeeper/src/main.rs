@@ -13,7 +13,7 @@
 macro_rules! say {
     ($($text:tt)*) => {{
         use std::io::Write as _;
-        let _ = writeln!($crate::output::standard(), $($text)*);
+        let _ = writeln!($crate::output::stdout(), $($text)*);
     }};
 }
 
@@ -32,12 +32,12 @@ mod locate;
 mod manual;
 mod members;
 mod output;
+mod point_in_time;
 mod preflight;
 mod security;
 mod status;
 mod url;
 mod wait_voters;
-mod when;
 
 use oxkeeper_config::jvm;
 use oxkeeper_datadir::Failure;
@@ -46,15 +46,15 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     let mut arguments = Vec::new();
-    let mut given = std::env::args_os();
-    let program = given.next().unwrap_or_default().to_string_lossy().into_owned();
-    for argument in given {
+    let mut os_arguments = std::env::args_os();
+    let invoked_as = os_arguments.next().unwrap_or_default().to_string_lossy().into_owned();
+    for argument in os_arguments {
         match argument.into_string() {
             Ok(argument) => arguments.push(argument),
-            Err(odd) => {
+            Err(invalid) => {
                 eprintln!(
                     "oxkeeper: argument {} is not UTF-8; if it is a file, rename it",
-                    odd.display()
+                    invalid.display()
                 );
                 return ExitCode::from(2);
             }
@@ -65,7 +65,7 @@ fn main() -> ExitCode {
     if arguments.first().is_some_and(|first| first == oxkeeper_server::CHECK_FLAG) {
         arguments.remove(0);
     }
-    if let Some(code) = container::run(&program, &arguments) {
+    if let Some(code) = container::run(&invoked_as, &arguments) {
         return code;
     }
     container::add_auth_options(&mut arguments);
@@ -73,11 +73,11 @@ fn main() -> ExitCode {
         return code;
     }
     if arguments.first().is_some_and(|first| first == dry_run::FLAG) {
-        return ended(dry_run::run(&arguments[1..]));
+        return to_exit_code(dry_run::run(&arguments[1..]));
     }
     // An argument file may contain the main class. If it cannot be read, a tool must not run
     // without its properties: the server's parser reports the error.
-    let Ok(arguments) = jvm::expand_files(arguments.clone()) else {
+    let Ok(arguments) = jvm::expand_argument_files(arguments.clone()) else {
         return oxkeeper_server::main(arguments);
     };
     if let Some(code) = java::run(&arguments) {
@@ -94,13 +94,13 @@ fn main() -> ExitCode {
 }
 
 /// Prints a tool's error, if any, and returns its exit code.
-fn ended(result: Result<u8, Failure>) -> ExitCode {
+fn to_exit_code(result: Result<u8, Failure>) -> ExitCode {
     match result {
         Ok(code) => ExitCode::from(code),
         Err(Failure { exit_code, message }) => {
             if !message.is_empty() {
                 // Without standard error there is no way to report anything.
-                let _ = writeln!(output::errors(), "{message}");
+                let _ = writeln!(output::stderr(), "{message}");
             }
             ExitCode::from(exit_code)
         }

@@ -5,7 +5,7 @@ use clap::{Arg, ArgAction, Command};
 use clap_mangen::Man;
 use clap_mangen::roff::{Inline, Roff, bold, italic, roman};
 use oxkeeper_cli::manual::{Entry, commands, options};
-use oxkeeper_config::table::{self, Place, Status};
+use oxkeeper_config::table::{self, Scope, Status};
 use oxkeeper_datadir::Failure;
 use oxkeeper_monitor::version;
 use std::io;
@@ -51,12 +51,16 @@ fn option_of(option: &Entry, words: &str) -> Option<Arg> {
 }
 
 /// Writes all pages into a directory.
-pub fn write(directory: &Path, program: Command, subcommands: Vec<Command>) -> Result<(), Failure> {
+pub fn write(
+    directory: &Path,
+    root_command: Command,
+    subcommands: Vec<Command>,
+) -> Result<(), Failure> {
     let failed = |error: io::Error| Failure::of_file(directory, &error);
     std::fs::create_dir_all(directory).map_err(failed)?;
     let put =
         |name: &str, page: Vec<u8>| std::fs::write(directory.join(name), page).map_err(failed);
-    put("oxkeeper.1", page_of(program, "oxkeeper").map_err(failed)?)?;
+    put("oxkeeper.1", page_of(root_command, "oxkeeper").map_err(failed)?)?;
     for subcommand in subcommands {
         let name = format!("oxkeeper-{}", subcommand.get_name());
         let page =
@@ -145,21 +149,21 @@ fn configuration_page() -> io::Result<Vec<u8>> {
     )]);
     page.control("SH", ["OPTIONS"]);
     for row in table::rows().filter(|row| !matches!(row.status, Status::Ignored(_))) {
-        let mut notes = vec![row.kind.allowed()];
+        let mut notes = vec![row.kind.describe_allowed()];
         notes.extend((!row.unit.is_empty()).then(|| row.unit.to_owned()));
         notes.extend((!row.default.is_empty()).then(|| format!("default {}", row.default)));
         notes.extend(
-            match row.place {
-                Place::File => Some("only in zoo.cfg"),
-                Place::BareProperty => Some("only as -D, without zookeeper. in front"),
-                Place::FileOrProperty | Place::FileOrEitherProperty => None,
+            match row.scope {
+                Scope::File => Some("only in zoo.cfg"),
+                Scope::BareProperty => Some("only as -D, without zookeeper. in front"),
+                Scope::FileOrProperty | Scope::FileOrEitherProperty => None,
             }
             .map(str::to_owned),
         );
         let status = match row.status {
             Status::EnsembleOnly(_) => " For members of an ensemble.".to_owned(),
-            Status::Unsupported(why) | Status::UnsupportedSecurity(why) => {
-                format!(" Not supported: {why}")
+            Status::Unsupported(reason) | Status::UnsupportedSecurity(reason) => {
+                format!(" Not supported: {reason}")
             }
             Status::Supported(_) | Status::Ignored(_) => String::new(),
         };

@@ -18,7 +18,7 @@ use probe::{ProbeFailure, ServerInfo};
 use std::collections::BTreeMap;
 
 /// Metrics in `mntr` that show the use of a feature, and the option that enables it.
-const TRACES: &[(&str, &str)] = &[
+const FEATURE_METRICS: &[(&str, &str)] = &[
     ("zk_local_sessions", "localSessionsEnabled"),
     ("zk_observer_master_connections", "observerMasterPort"),
     ("zk_observer_masters_connections", "observerMasterPort"),
@@ -33,46 +33,50 @@ pub fn check(
     config: &ServerConfig,
     ensemble: &EnsembleConfig,
 ) -> Vec<Release> {
-    let own_port = (ensemble.takes_clients && config.clients.client_port > 0)
+    let own_port = (ensemble.has_client_port && config.clients.client_port > 0)
         .then_some((ensemble.my_id, config.clients.client_port));
     let port = |sid: Sid| client_port(&ensemble.config, sid, own_port);
     let answers: Answers = std::thread::scope(|scope| {
-        let asked: Vec<_> = (ensemble.config.members.iter())
-            .map(|(sid, member)| (*sid, scope.spawn(move || probe::ask(member, port(*sid)))))
+        let probes: Vec<_> = (ensemble.config.members.iter())
+            .map(|(sid, member)| {
+                (*sid, scope.spawn(move || probe::query_member(member, port(*sid))))
+            })
             .collect();
-        asked
+        probes
             .into_iter()
             .map(|(sid, thread)| (sid, thread.join().expect("asking does not panic")))
             .collect()
     });
-    let may_run = |sid: Sid| answers[&sid].as_ref().err().is_none_or(|silence| silence.may_run);
-    if !answers.keys().any(|sid| may_run(*sid)) {
-        report.odd("no server of the ensemble is responding; skipping the ensemble checks");
+    let may_be_running = |sid: Sid| {
+        answers[&sid].as_ref().err().is_none_or(|probe_failure| probe_failure.may_be_running)
+    };
+    if !answers.keys().any(|sid| may_be_running(*sid)) {
+        report.warn("no server of the ensemble is responding; skipping the ensemble checks");
         return Vec::new();
     }
-    let is_running = may_run(ensemble.my_id);
+    let is_running = may_be_running(ensemble.my_id);
     for (sid, answer) in &answers {
         let is_own = *sid == ensemble.my_id;
         let name = format!("server.{sid}{}", if is_own { " (this server)" } else { "" });
         match answer {
-            Ok(seen) if seen.mode.is_empty() => report.odd(&format!(
+            Ok(info) if info.mode.is_empty() => report.warn(&format!(
                 "{name} at {} is running but not serving: it is not part of a quorum",
-                seen.address
+                info.address
             )),
-            Ok(seen) if seen.mode == "standalone" => check_standalone(report, &name, seen, is_own),
-            Ok(seen) => {
-                check_version(report, &name, seen);
-                check_membership(report, &name, (*sid, seen), ensemble, is_running);
-                check_options(report, &name, seen, config, ensemble);
+            Ok(info) if info.mode == "standalone" => check_standalone(report, &name, info, is_own),
+            Ok(info) => {
+                check_version(report, &name, info);
+                check_membership(report, &name, (*sid, info), ensemble, is_running);
+                check_options(report, &name, info, config, ensemble);
             }
-            Err(_) if is_own && !is_running => report.good(&format!("{name} is not running")),
-            Err(silence) => report.odd(&format!("{name}: {}", silence.reason)),
+            Err(_) if is_own && !is_running => report.ok(&format!("{name} is not running")),
+            Err(probe_failure) => report.warn(&format!("{name}: {}", probe_failure.reason)),
         }
     }
     let leaders: Vec<Sid> =
         answers.keys().copied().filter(|sid| mode_of(&answers, *sid) == "leader").collect();
     if leaders.len() > 1 {
-        report.bad(
+        report.fail(
             EXIT_UNEXPECTED_ERROR,
             &format!(
                 "{} all report being leader: either they are separate ensembles, or an election \
@@ -89,10 +93,10 @@ pub fn check(
             check_safe_to_stop(report, &answers, &leaders, ensemble);
         } else {
             let remedy = remedy_for_ports(&names(&unknown), Security::of_process().has_tls());
-            report.odd(&format!("cannot tell whether it is safe to stop this server: {remedy}"));
+            report.warn(&format!("cannot tell whether it is safe to stop this server: {remedy}"));
         }
     }
-    answers.values().flatten().filter_map(|seen| Release::of_zookeeper(&seen.version)).collect()
+    answers.values().flatten().filter_map(|info| Release::parse_zookeeper(&info.version)).collect()
 }
 
 /// Returns the release of the ZooKeeper server on the client port of a standalone configuration.
@@ -102,8 +106,9 @@ pub fn standalone_release(config: &ServerConfig) -> Option<Release> {
     }
     let address = config.clients.client_port_address.filter(|address| !address.is_unspecified());
     let host = address.map_or_else(|| "localhost".to_owned(), |address| address.to_string());
-    let srvr = four_letter::ask(&host, config.clients.client_port, "srvr", probe::TIMEOUT).ok()?;
-    Release::of_zookeeper(probe::version(&srvr))
+    let srvr = four_letter::send_command(&host, config.clients.client_port, "srvr", probe::TIMEOUT)
+        .ok()?;
+    Release::parse_zookeeper(probe::parse_version(&srvr))
 }
 
 /// Says how to learn of members whose client ports are not known.
@@ -138,25 +143,25 @@ fn client_port(members: &Config, sid: Sid, own: Option<(Sid, u16)>) -> Option<u1
     (sid == me || !shares_machine).then_some(port)
 }
 
-fn check_standalone(report: &mut Report, name: &str, seen: &ServerInfo, is_own: bool) {
-    let text = format!("{name} at {} runs standalone, outside the ensemble", seen.address);
+fn check_standalone(report: &mut Report, name: &str, info: &ServerInfo, is_own: bool) {
+    let text = format!("{name} at {} runs standalone, outside the ensemble", info.address);
     if is_own {
         // Restarting it with this configuration is the remedy.
-        report.odd(&text);
+        report.warn(&text);
     } else {
-        report.bad(EXIT_UNEXPECTED_ERROR, &format!("{text}: see docs/runbooks/split-brain.md"));
+        report.fail(EXIT_UNEXPECTED_ERROR, &format!("{text}: see docs/runbooks/split-brain.md"));
     }
 }
 
-fn check_version(report: &mut Report, name: &str, seen: &ServerInfo) {
-    let Some(release) = Release::of_zookeeper(&seen.version) else { return };
+fn check_version(report: &mut Report, name: &str, info: &ServerInfo) {
+    let Some(release) = Release::parse_zookeeper(&info.version) else { return };
     if release.is_too_old() {
-        report.bad(
+        report.fail(
             EXIT_UNEXPECTED_ERROR,
             &format!("{name} runs {release}: upgrade the ensemble to 3.4 or later first"),
         );
     } else if let Some(caveat) = release.caveat() {
-        report.odd(&format!("{name} runs {release}, {caveat}"));
+        report.warn(&format!("{name} runs {release}, {caveat}"));
     }
 }
 
@@ -164,21 +169,21 @@ fn check_version(report: &mut Report, name: &str, seen: &ServerInfo) {
 fn check_membership(
     report: &mut Report,
     name: &str,
-    (sid, seen): (Sid, &ServerInfo),
+    (sid, info): (Sid, &ServerInfo),
     ensemble: &EnsembleConfig,
     is_running: bool,
 ) {
-    let ServerInfo { address, version, mode, zxid, .. } = seen;
+    let ServerInfo { address, version, mode, zxid, .. } = info;
     let summary = format!("{name} at {address}: {version}, {mode}, zxid {zxid}");
-    let ours = &ensemble.config;
-    let (differences, agreement) = match &seen.config {
-        Ok(theirs) => (comparison::of_lists(ours, theirs), "the same members"),
+    let local = &ensemble.config;
+    let (differences, agreement) = match &info.config {
+        Ok(remote) => (comparison::diff_members(local, remote), "the same members"),
         // ZooKeeper 3.4 tells only its own line.
-        Err(_) if seen.options.contains_key("quorumPort") => {
-            (comparison::of_own_line(ours, sid, &seen.options), "the same id, ports and role")
+        Err(_) if info.options.contains_key("quorumPort") => {
+            (comparison::diff_server_line(local, sid, &info.options), "the same id, ports and role")
         }
-        Err(why) => {
-            return report.odd(&format!("{summary}; cannot read its configuration: {why}"));
+        Err(reason) => {
+            return report.warn(&format!("{summary}; cannot read its configuration: {reason}"));
         }
     };
     let mut is_same = true;
@@ -186,46 +191,46 @@ fn check_membership(
         match unlisted {
             // A leader accepts observers that it does not list, which makes a trial possible.
             Some((sid, true)) if sid == ensemble.my_id => continue,
-            Some((_, true)) => report.odd(&format!("{name} lists different observers: {text}")),
+            Some((_, true)) => report.warn(&format!("{name} lists different observers: {text}")),
             // The majorities before and after adding one voter overlap.
-            Some((sid, false)) if sid == ensemble.my_id && !is_running => report.odd(&format!(
+            Some((sid, false)) if sid == ensemble.my_id && !is_running => report.warn(&format!(
                 "{name} does not list this server yet: add it with reconfig, or by a rolling \
                  restart"
             )),
             _ => report
-                .bad(EXIT_UNEXPECTED_ERROR, &format!("{name} has a different membership: {text}")),
+                .fail(EXIT_UNEXPECTED_ERROR, &format!("{name} has a different membership: {text}")),
         }
         is_same = false;
     }
-    match &seen.config {
+    match &info.config {
         _ if !is_same => {}
-        Ok(theirs) if theirs.version != ours.version => report.odd(&format!(
+        Ok(remote) if remote.version != local.version => report.warn(&format!(
             "{summary}, {agreement}, but configuration version {:x} (local: {:x})",
-            theirs.version, ours.version
+            remote.version, local.version
         )),
-        _ => report.good(&format!("{summary}, {agreement}")),
+        _ => report.ok(&format!("{summary}, {agreement}")),
     }
 }
 
 fn check_options(
     report: &mut Report,
     name: &str,
-    seen: &ServerInfo,
+    info: &ServerInfo,
     config: &ServerConfig,
     ensemble: &EnsembleConfig,
 ) {
-    let ours = [
+    let local = [
         ("tickTime", config.tick_time_ms),
         ("initLimit", ensemble.options.init_limit),
         ("syncLimit", ensemble.options.sync_limit),
     ];
-    for (key, value) in ours {
-        if let Some(theirs) = seen.options.get(key).filter(|theirs| **theirs != value.to_string()) {
-            report.odd(&format!("{name} has {key}={theirs}, but this configuration has {value}"));
+    for (key, value) in local {
+        if let Some(remote) = info.options.get(key).filter(|remote| **remote != value.to_string()) {
+            report.warn(&format!("{name} has {key}={remote}, but this configuration has {value}"));
         }
     }
-    if let Some(algorithm) = seen.options.get("electionAlg").filter(|it| *it != "3") {
-        report.bad(
+    if let Some(algorithm) = info.options.get("electionAlg").filter(|it| *it != "3") {
+        report.fail(
             EXIT_UNEXPECTED_ERROR,
             &format!(
                 "{name} has electionAlg={algorithm}, which Oxkeeper does not support: restart the \
@@ -233,17 +238,17 @@ fn check_options(
             ),
         );
     }
-    for (figure, option) in TRACES {
-        let in_use = seen
-            .figures
-            .get(*figure)
+    for (metric, option) in FEATURE_METRICS {
+        let in_use = info
+            .metrics
+            .get(*metric)
             .is_some_and(|value| value.parse::<f64>().is_ok_and(|value| value > 0.0));
         if in_use
             && table::find(option).is_some_and(|row| matches!(row.status, Status::Unsupported(_)))
         {
-            report.bad(
+            report.fail(
                 EXIT_UNEXPECTED_ERROR,
-                &format!("{name} uses {option} (see {figure} in mntr), which is not supported yet"),
+                &format!("{name} uses {option} (see {metric} in mntr), which is not supported yet"),
             );
         }
     }
@@ -255,7 +260,7 @@ fn names(sids: &[Sid]) -> String {
 
 /// Returns the mode of a member; empty if it does not serve.
 fn mode_of(answers: &Answers, sid: Sid) -> &str {
-    answers.get(&sid).and_then(|answer| answer.as_ref().ok()).map_or("", |seen| &seen.mode)
+    answers.get(&sid).and_then(|answer| answer.as_ref().ok()).map_or("", |info| &info.mode)
 }
 
 /// Judges whether the ensemble can do without this running voter.
@@ -271,21 +276,22 @@ fn check_safe_to_stop(
     let serving = others.clone().filter(|sid| serves(**sid)).count();
     match *leaders {
         [leader] => {
-            let figures = answers[&leader].as_ref().map(|seen| &seen.figures);
-            let figure =
-                |key: &str| figures.ok().and_then(|figures| figures.get(key)?.parse::<f64>().ok());
+            let metrics = answers[&leader].as_ref().map(|info| &info.metrics);
+            let metric =
+                |key: &str| metrics.ok().and_then(|metrics| metrics.get(key)?.parse::<f64>().ok());
             let followers = quorum.voters().len() - 1;
             if let Some(synced) =
-                figure("zk_synced_followers").filter(|synced| *synced < followers as f64)
+                metric("zk_synced_followers").filter(|synced| *synced < followers as f64)
             {
-                report
-                    .odd(&format!("leader {leader} has {synced} of {followers} followers in sync"));
+                report.warn(&format!(
+                    "leader {leader} has {synced} of {followers} followers in sync"
+                ));
             }
             if leader == ensemble.my_id {
-                report.odd("this server is the leader: migrate it last");
+                report.warn("this server is the leader: migrate it last");
             }
         }
-        [] => report.bad(
+        [] => report.fail(
             EXIT_UNEXPECTED_ERROR,
             "no leader found: the ensemble has no quorum, or its leader is unreachable from this \
              host",
@@ -298,9 +304,9 @@ fn check_safe_to_stop(
             "stopping this server would lose quorum: only {serving} of the {others} other voters \
              are serving. Bring the others back first"
         );
-        report.bad(EXIT_UNEXPECTED_ERROR, &text);
+        report.fail(EXIT_UNEXPECTED_ERROR, &text);
     } else if serving < others {
-        report.bad(
+        report.fail(
             EXIT_UNEXPECTED_ERROR,
             &format!(
                 "{} of the other voters not serving: bring them back first, or one more failure \
@@ -309,18 +315,18 @@ fn check_safe_to_stop(
             ),
         );
     } else if leaders.len() == 1 {
-        report.good(&format!("all {others} other voters are serving: this server can be stopped"));
+        report.ok(&format!("all {others} other voters are serving: this server can be stopped"));
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::probe::membership;
+    use super::probe::parse_membership;
     use super::*;
 
     #[test]
     fn client_port_is_not_guessed_for_members_on_the_same_host() {
-        let members = membership(
+        let members = parse_membership(
             "server.1=a:2888:3888\nserver.2=a:2889:3889\nserver.3=b:2888:3888\nserver.4=a:1:2;\
              2184\n",
         )

@@ -7,38 +7,38 @@
 use std::io::{self, BufWriter, IsTerminal, Write};
 
 /// A stream that escapes control characters if it leads to a terminal.
-pub struct Guarded<W> {
+pub struct EscapingWriter<W> {
     stream: W,
     is_terminal: bool,
 }
 
 /// Returns standard output.
-pub fn standard() -> Guarded<io::Stdout> {
-    guard_stdout(io::stdout())
+pub fn stdout() -> EscapingWriter<io::Stdout> {
+    wrap_stdout(io::stdout())
 }
 
 /// Guards a stream that writes to standard output.
-pub fn guard_stdout<W>(stream: W) -> Guarded<W> {
-    Guarded { stream, is_terminal: io::stdout().is_terminal() }
+pub fn wrap_stdout<W>(stream: W) -> EscapingWriter<W> {
+    EscapingWriter { stream, is_terminal: io::stdout().is_terminal() }
 }
 
 /// Returns standard output for long texts. `flush` writes the rest.
-pub fn buffered() -> Guarded<BufWriter<io::StdoutLock<'static>>> {
-    guard_stdout(BufWriter::with_capacity(64 << 10, io::stdout().lock()))
+pub fn buffered_stdout() -> EscapingWriter<BufWriter<io::StdoutLock<'static>>> {
+    wrap_stdout(BufWriter::with_capacity(64 << 10, io::stdout().lock()))
 }
 
 /// Returns standard error.
-pub fn errors() -> Guarded<io::Stderr> {
-    Guarded { stream: io::stderr(), is_terminal: io::stderr().is_terminal() }
+pub fn stderr() -> EscapingWriter<io::Stderr> {
+    EscapingWriter { stream: io::stderr(), is_terminal: io::stderr().is_terminal() }
 }
 
-impl<W: Write> Write for Guarded<W> {
+impl<W: Write> Write for EscapingWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if !self.is_terminal {
             return self.stream.write(bytes);
         }
-        let shown = oxkeeper_cli::for_terminal(&String::from_utf8_lossy(bytes));
-        self.stream.write_all(shown.as_bytes()).map(|()| bytes.len())
+        let escaped = oxkeeper_cli::for_terminal(&String::from_utf8_lossy(bytes));
+        self.stream.write_all(escaped.as_bytes()).map(|()| bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -11,7 +11,7 @@ use crate::{members, security};
 use oxkeeper_config::args::{PACKAGE_ENV_FILE, Request, SCRIPT_ENV_FILES};
 use oxkeeper_config::{self as config, EXIT_UNABLE_TO_ACCESS_DATADIR, ServerConfig};
 use oxkeeper_datadir::{EXIT_UNEXPECTED_ERROR, Failure, snapshot, txnlog};
-use oxkeeper_monitor::health::{MEMBER_FILES_REMEDY, member_files_text};
+use oxkeeper_monitor::health::{FORMER_MEMBER_REMEDY, former_member_message};
 use oxkeeper_proto::Zxid;
 use oxkeeper_server::preflight::{self as start, Finding};
 use oxkeeper_store::disk::Lock;
@@ -29,16 +29,16 @@ pub struct Report {
 }
 
 impl Report {
-    pub fn good(&self, what: &str) {
-        say!("ok       {what}");
+    pub fn ok(&self, message: &str) {
+        say!("ok       {message}");
     }
 
-    pub fn odd(&self, what: &str) {
-        say!("warning  {what}");
+    pub fn warn(&self, message: &str) {
+        say!("warning  {message}");
     }
 
-    pub fn bad(&mut self, code: u8, what: &str) {
-        say!("PROBLEM  {what}");
+    pub fn fail(&mut self, code: u8, message: &str) {
+        say!("PROBLEM  {message}");
         if self.code == 0 {
             self.code = code;
         }
@@ -47,9 +47,9 @@ impl Report {
     fn add(&mut self, findings: Vec<Finding>) {
         for finding in findings {
             match finding {
-                Finding::Good(what) => self.good(&what),
-                Finding::Warning(what) => self.odd(&what),
-                Finding::Bad(failure) => self.bad(code_of(failure.exit_code), &failure.message),
+                Finding::Passed(message) => self.ok(&message),
+                Finding::Warning(message) => self.warn(&message),
+                Finding::Failed(failure) => self.fail(code_of(failure.exit_code), &failure.message),
             }
         }
     }
@@ -93,50 +93,52 @@ fn check_security(report: &mut Report, config: &ServerConfig) {
 /// are those of the client that asks the other members.
 pub fn definitions(arguments: &[String]) -> impl Iterator<Item = String> {
     let is_secure = arguments.iter().any(|word| word.starts_with("-Dzookeeper.client.secure="));
-    let is_of_client = move |word: &str| {
+    let is_client_property = move |word: &str| {
         is_secure
             && word.starts_with("-Dzookeeper.ssl.")
             && !word.starts_with("-Dzookeeper.ssl.quorum.")
     };
     arguments
         .iter()
-        .filter(move |word| word.starts_with("-D") && word.contains('=') && !is_of_client(word))
+        .filter(move |word| {
+            word.starts_with("-D") && word.contains('=') && !is_client_property(word)
+        })
         .cloned()
 }
 
 /// Runs all checks and prints a line for each. Returns the exit code of the server; 1 if it would
 /// start without options that the scripts set or without its logs, or if the ensemble, which is
-/// asked if `asks_members`, is not ready for a rolling migration.
-pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8, Failure> {
+/// asked if `queries_members`, is not ready for a rolling migration.
+pub fn run(file: &Path, definitions: &[String], queries_members: bool) -> Result<u8, Failure> {
     let mut report = Report::default();
-    let mut request = Request::of_file(file, |name| std::env::var(name).ok());
-    definitions.iter().for_each(|definition| request.define(&format!("-D{definition}")));
+    let mut request = Request::from_file(file, |name| std::env::var(name).ok());
+    definitions.iter().for_each(|definition| request.add_definition(&format!("-D{definition}")));
     let loaded = match config::load(&request) {
         Ok(loaded) => Some(loaded),
         Err(error) => {
             let code = code_of(error.exit_code);
             for line in error.message.lines() {
-                report.bad(code, line);
+                report.fail(code, line);
             }
             None
         }
     };
     for notice in request.unapplied_definitions(SCRIPT_ENV_FILES) {
-        report.bad(EXIT_UNEXPECTED_ERROR, &notice.message);
+        report.fail(EXIT_UNEXPECTED_ERROR, &notice.message);
     }
     // The file exists if a package's service reads it.
     for notice in request.unapplied_definitions(&[PACKAGE_ENV_FILE]) {
-        report.odd(&notice.message);
+        report.warn(&notice.message);
     }
     for name in ["logback.xml", "log4j.properties"] {
         let file = file.with_file_name(name);
         let mut appenders = fs::read(&file)
-            .map(|text| own_appenders(&String::from_utf8_lossy(&text)))
+            .map(|text| custom_appenders(&String::from_utf8_lossy(&text)))
             .unwrap_or_default();
         // zkServer.sh passes this one on.
         appenders.retain(|name| !request.root_logger().is_some_and(|root| root.contains(name)));
         if !appenders.is_empty() {
-            report.odd(&format!(
+            report.warn(&format!(
                 "{} logs to {}, but Oxkeeper does not read it: set \
                  ZOO_LOG4J_PROP=INFO,ROLLINGFILE to log to a rolling file in ZOO_LOG_DIR",
                 file.display(),
@@ -145,15 +147,15 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
         }
     }
     for warning in java_only::warnings(file, definitions) {
-        report.odd(&warning);
+        report.warn(&warning);
     }
     if let Some(loaded) = &loaded {
-        report.good(&format!("{} can be read", file.display()));
+        report.ok(&format!("{} can be read", file.display()));
         for notice in loaded.notices.iter().filter(|notice| notice.level <= log::Level::Warn) {
-            report.odd(&notice.message);
+            report.warn(&notice.message);
         }
     }
-    let places = match &loaded {
+    let data_dirs = match &loaded {
         Some(loaded) => Some(Directories {
             data: loaded.config.data_dir.clone(),
             log: loaded.config.data_log_dir.clone(),
@@ -164,33 +166,33 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
     // Same order as at startup, so that the first problem determines the exit code.
     let refusal = loaded.as_ref().and_then(|loaded| loaded.config.check_directories().err());
     if let Some(error) = &refusal {
-        report.bad(code_of(error.exit_code), &error.message);
+        report.fail(code_of(error.exit_code), &error.message);
     }
-    let places = places.filter(|_| refusal.is_none());
-    let usable = places.as_ref().filter(|places| check_directories(&mut report, places));
+    let data_dirs = data_dirs.filter(|_| refusal.is_none());
+    let usable = data_dirs.as_ref().filter(|data_dirs| check_directories(&mut report, data_dirs));
     if let Some(loaded) = &loaded {
         start::prepare(&request, &loaded.config);
         check_security(&mut report, &loaded.config);
         report.add(start::check_ports(&loaded.config));
         report.add(start::check_own_address(&loaded.config));
         report.add(start::check_disk_space(&loaded.config));
-        if let Some(id) = loaded.config.former_member() {
-            report.odd(&format!("{}: {MEMBER_FILES_REMEDY}", member_files_text(id)));
+        if let Some(id) = loaded.config.former_member_id() {
+            report.warn(&format!("{}: {FORMER_MEMBER_REMEDY}", former_member_message(id)));
         }
     }
-    if let Some(places) = &places {
+    if let Some(data_dirs) = &data_dirs {
         let is_member = loaded.as_ref().is_some_and(|loaded| loaded.config.ensemble.is_some());
-        check_log_directory(&mut report, places, is_member);
+        check_log_directory(&mut report, data_dirs, is_member);
     }
-    if let Some(places) = usable {
+    if let Some(data_dirs) = usable {
         let trusts_logs = loaded.as_ref().is_none_or(|it| it.config.storage.trust_empty_snapshot);
-        check_first_snapshot(&mut report, places, trusts_logs);
-        check_files(&mut report, places)?;
-        if let Some(warning) = clickhouse::warning(places) {
-            report.odd(&warning);
+        check_first_snapshot(&mut report, data_dirs, trusts_logs);
+        check_files(&mut report, data_dirs)?;
+        if let Some(warning) = clickhouse::warning(data_dirs) {
+            report.warn(&warning);
         }
     }
-    if let Some(loaded) = loaded.filter(|_| asks_members) {
+    if let Some(loaded) = loaded.filter(|_| queries_members) {
         check_running_servers(&mut report, &loaded.config);
     }
     Ok(report.code)
@@ -201,9 +203,9 @@ fn check_running_servers(report: &mut Report, config: &ServerConfig) {
     let releases =
         match config.ensemble.as_ref().map(|it| security::with_reachable_ports(config, it)) {
             Some(Ok((config, ensemble))) => members::check(report, &config, &ensemble),
-            Some(Err(why)) => {
-                return report.odd(&format!(
-                    "cannot query the servers, which accept only TLS clients: {why}"
+            Some(Err(reason)) => {
+                return report.warn(&format!(
+                    "cannot query the servers, which accept only TLS clients: {reason}"
                 ));
             }
             None => members::standalone_release(config).into_iter().collect(),
@@ -214,7 +216,7 @@ fn check_running_servers(report: &mut Report, config: &ServerConfig) {
 }
 
 /// Returns the outputs beside the console in a configuration of Java's log.
-fn own_appenders(text: &str) -> Vec<String> {
+fn custom_appenders(text: &str) -> Vec<String> {
     let mut appenders: Vec<String> = Vec::new();
     // XML: references outside of comments.
     let mut rest = text;
@@ -223,7 +225,7 @@ fn own_appenders(text: &str) -> Vec<String> {
         let named =
             live.split("<appender-ref").skip(1).filter_map(|tag| tag.split(['"', '\'']).nth(1));
         appenders.extend(named.map(str::to_owned));
-        rest = comment.split_once("-->").map_or("", |(_, behind)| behind);
+        rest = comment.split_once("-->").map_or("", |(_, remainder)| remainder);
     }
     // Properties: a level, then appenders. A variable stands for zookeeper.root.logger, which has
     // an effect here, too.
@@ -241,29 +243,29 @@ fn own_appenders(text: &str) -> Vec<String> {
 }
 
 /// Returns whether both directories are there and can be read.
-fn check_directories(report: &mut Report, places: &Directories) -> bool {
+fn check_directories(report: &mut Report, data_dirs: &Directories) -> bool {
     let unusable = u8::try_from(EXIT_UNABLE_TO_ACCESS_DATADIR).unwrap_or(EXIT_UNEXPECTED_ERROR);
-    let (snapshots, logs) = (places.snapshots(), places.logs());
+    let (snapshots, logs) = (data_dirs.snapshots(), data_dirs.logs());
     let mut directories = vec![&snapshots];
     if logs != snapshots {
         directories.push(&logs);
     }
-    let mut are_there = true;
+    let mut all_exist = true;
     for directory in directories {
         match fs::metadata(directory) {
             Err(_) => {
-                are_there = false;
+                all_exist = false;
                 let result =
                     if snapshots.exists() { "" } else { " and start with an empty database" };
-                report.odd(&format!(
+                report.warn(&format!(
                     "{} does not exist: the server will create it{result}",
                     directory.display()
                 ));
                 continue;
             }
             Ok(metadata) if !metadata.is_dir() => {
-                are_there = false;
-                report.bad(unusable, &format!("{} is not a directory", directory.display()));
+                all_exist = false;
+                report.fail(unusable, &format!("{} is not a directory", directory.display()));
                 continue;
             }
             Ok(_) => {}
@@ -271,8 +273,8 @@ fn check_directories(report: &mut Report, places: &Directories) -> bool {
         let lock = directory.join(names::LOCK);
         match RealDisk.list(directory) {
             Err(error) => {
-                are_there = false;
-                report.bad(
+                all_exist = false;
+                report.fail(
                     unusable,
                     &format!(
                         "{} cannot be read ({error}): run this as the server's user",
@@ -282,22 +284,24 @@ fn check_directories(report: &mut Report, places: &Directories) -> bool {
             }
             Ok(_) => match lock.exists().then(|| RealDisk.lock(&lock)) {
                 Some(Ok(None)) => {
-                    report.odd(&format!("{} is in use by a running server", directory.display()));
+                    report.warn(&format!("{} is in use by a running server", directory.display()));
                 }
-                Some(Ok(Some(Lock { warning: Some(warning), .. }))) => report.odd(&warning),
-                _ => report.good(&format!("{} can be read", directory.display())),
+                Some(Ok(Some(Lock { warning: Some(warning), .. }))) => report.warn(&warning),
+                _ => report.ok(&format!("{} can be read", directory.display())),
             },
         }
     }
-    are_there
+    all_exist
 }
 
 /// Checks that the logs are those that belong to the data directory.
-fn check_log_directory(report: &mut Report, places: &Directories, is_member: bool) {
+fn check_log_directory(report: &mut Report, data_dirs: &Directories, is_member: bool) {
     // What cannot be read is reported by the other checks.
-    let Ok(Some(mismatch)) = LogDirectory::new(&RealDisk::shared(), places).check() else { return };
-    if places.log.join(INITIALIZE).exists() {
-        return report.odd(&format!(
+    let Ok(Some(mismatch)) = LogDirectory::new(&RealDisk::shared(), data_dirs).check() else {
+        return;
+    };
+    if data_dirs.log.join(INITIALIZE).exists() {
+        return report.warn(&format!(
             "{mismatch} The server will start anyway, because the file `initialize` exists."
         ));
     }
@@ -306,17 +310,17 @@ fn check_log_directory(report: &mut Report, places: &Directories, is_member: boo
         text += " That file is not needed while the rest of the ensemble is serving: this server \
                  starts without voting and syncs all data from the leader.";
     }
-    report.bad(EXIT_UNEXPECTED_ERROR, &text);
+    report.fail(EXIT_UNEXPECTED_ERROR, &text);
 }
 
 /// Checks that transaction logs have a snapshot. `trusts_logs` is `snapshot.trust.empty`.
-fn check_first_snapshot(report: &mut Report, places: &Directories, trusts_logs: bool) {
+fn check_first_snapshot(report: &mut Report, data_dirs: &Directories, trusts_logs: bool) {
     let list = |directory: &Path| RealDisk.list(directory).unwrap_or_default();
-    let has_logs = list(&places.logs()).iter().any(|file| names::log_zxid(&file.name).is_some());
+    let has_logs = list(&data_dirs.logs()).iter().any(|file| names::log_zxid(&file.name).is_some());
     let has_snapshots =
-        list(&places.snapshots()).iter().any(|file| names::is_plain_snapshot(&file.name));
+        list(&data_dirs.snapshots()).iter().any(|file| names::is_plain_snapshot(&file.name));
     if has_logs && !has_snapshots && !trusts_logs {
-        report.bad(
+        report.fail(
             EXIT_UNEXPECTED_ERROR,
             "set snapshot.trust.empty=true if this directory is from ZooKeeper 3.4: it has \
              transaction logs but no snapshot. If it is from a later version, a snapshot was \
@@ -325,9 +329,9 @@ fn check_first_snapshot(report: &mut Report, places: &Directories, trusts_logs: 
     }
 }
 
-fn check_files(report: &mut Report, places: &Directories) -> Result<(), Failure> {
-    let base = check_snapshots(report, places)?;
-    let logs = places.logs();
+fn check_files(report: &mut Report, data_dirs: &Directories) -> Result<(), Failure> {
+    let base = check_snapshots(report, data_dirs)?;
+    let logs = data_dirs.logs();
     let entries = RealDisk.list(&logs).unwrap_or_default();
     let firsts = entries.iter().filter_map(|entry| names::log_zxid(&entry.name));
     let first_needed = base.and_then(|base| firsts.filter(|first| *first <= base.next()).max());
@@ -336,14 +340,14 @@ fn check_files(report: &mut Report, places: &Directories) -> Result<(), Failure>
             let verdict = txnlog::verify(&logs.join(&entry.name))?;
             match (verdict.problem, verdict.note) {
                 (Some(problem), _) if names::log_zxid(&entry.name) < first_needed => {
-                    report.odd(&format!("{}: {problem}; not needed for recovery", entry.name))
+                    report.warn(&format!("{}: {problem}; not needed for recovery", entry.name))
                 }
                 (Some(problem), _) => {
-                    report.bad(EXIT_UNEXPECTED_ERROR, &format!("{}: {problem}", entry.name))
+                    report.fail(EXIT_UNEXPECTED_ERROR, &format!("{}: {problem}", entry.name))
                 }
-                (None, Some(note)) => report.odd(&format!("{}: {note}", entry.name)),
+                (None, Some(note)) => report.warn(&format!("{}: {note}", entry.name)),
                 (None, None) => {
-                    report.good(&format!("{}: {} transactions", entry.name, verdict.records))
+                    report.ok(&format!("{}: {} transactions", entry.name, verdict.records))
                 }
             }
         }
@@ -352,8 +356,8 @@ fn check_files(report: &mut Report, places: &Directories) -> Result<(), Failure>
 }
 
 /// Checks the newest complete snapshot, which a start would load, and returns its zxid.
-fn check_snapshots(report: &mut Report, places: &Directories) -> Result<Option<Zxid>, Failure> {
-    let directory = places.snapshots();
+fn check_snapshots(report: &mut Report, data_dirs: &Directories) -> Result<Option<Zxid>, Failure> {
+    let directory = data_dirs.snapshots();
     let mut found: Vec<_> = RealDisk
         .list(&directory)
         .unwrap_or_default()
@@ -366,25 +370,23 @@ fn check_snapshots(report: &mut Report, places: &Directories) -> Result<Option<Z
     for (zxid, name) in found.into_iter().rev() {
         let verdict = snapshot::verify(&directory.join(&name))?;
         match verdict.problem {
-            Some(problem) => report.odd(&format!("{name} cannot be used: {problem}")),
+            Some(problem) => report.warn(&format!("{name} cannot be used: {problem}")),
             None => {
-                report.good(&format!(
-                    "{name}: {} nodes, {} sessions",
-                    verdict.nodes, verdict.sessions
-                ));
+                report
+                    .ok(&format!("{name}: {} nodes, {} sessions", verdict.nodes, verdict.sessions));
                 return Ok(Some(zxid));
             }
         }
     }
     if count > 0 {
-        report.bad(EXIT_UNEXPECTED_ERROR, "no valid snapshot: restore one from a backup");
+        report.fail(EXIT_UNEXPECTED_ERROR, "no valid snapshot: restore one from a backup");
     }
     Ok(None)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::own_appenders;
+    use super::custom_appenders;
 
     #[test]
     fn non_console_log_appenders_are_detected() {
@@ -402,7 +404,7 @@ mod tests {
             ("log4j.rootLogger = INFO, CONSOLE, ROLLINGFILE\n", &["ROLLINGFILE"]),
             ("<!-- never closed <appender-ref ref=\"X\"/>", &[]),
         ] {
-            assert_eq!(own_appenders(text), expected, "{text}");
+            assert_eq!(custom_appenders(text), expected, "{text}");
         }
     }
 }

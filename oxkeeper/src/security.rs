@@ -9,11 +9,11 @@ use oxkeeper_java_text::encoding;
 use std::path::Path;
 
 /// The options needed for a secure client port, for error messages.
-pub const HINT: &str = "-Dzookeeper.client.secure=true with \
+pub const TLS_HINT: &str = "-Dzookeeper.client.secure=true with \
                         -Dzookeeper.ssl.trustStore.location=FILE and, for a client certificate, \
                         -Dzookeeper.ssl.keyStore.location=FILE";
 
-/// Help for [`take`].
+/// Help for [`extract_client_properties`].
 pub const HELP: &str = "For TLS or SASL, set ZooKeeper's client properties, such as \
                         -Dzookeeper.client.secure=true and \
                         -Dzookeeper.ssl.trustStore.location=FILE. Pass them as arguments, in \
@@ -24,7 +24,10 @@ pub const HELP: &str = "For TLS or SASL, set ZooKeeper's client properties, such
 ///
 /// # Errors
 /// A file is unreadable, or a setting is invalid or unsupported.
-pub fn take(subcommand: &str, arguments: &[String]) -> Result<Vec<String>, Failure> {
+pub fn extract_client_properties(
+    subcommand: &str,
+    arguments: &[String],
+) -> Result<Vec<String>, Failure> {
     let mut properties = Properties::of_environment(|name| std::env::var(name).ok());
     let (mut rest, mut words) = (Vec::new(), arguments.iter());
     let mut file = None;
@@ -47,7 +50,7 @@ pub fn take(subcommand: &str, arguments: &[String]) -> Result<Vec<String>, Failu
     if matches!(subcommand, "preflight" | "bench") {
         set(&properties)?
     } else {
-        set_without_sasl(properties)?
+        apply_without_sasl(properties)?
     }
     Ok(rest)
 }
@@ -56,8 +59,8 @@ pub fn take(subcommand: &str, arguments: &[String]) -> Result<Vec<String>, Failu
 /// not use.
 ///
 /// # Errors
-/// As [`take`].
-pub fn set_without_sasl(mut properties: Properties) -> Result<(), Failure> {
+/// As [`extract_client_properties`].
+pub fn apply_without_sasl(mut properties: Properties) -> Result<(), Failure> {
     properties.define("zookeeper.sasl.client=false");
     set(&properties)
 }
@@ -66,7 +69,7 @@ pub fn set_without_sasl(mut properties: Properties) -> Result<(), Failure> {
 /// requests carry credentials.
 ///
 /// # Errors
-/// As [`take`].
+/// As [`extract_client_properties`].
 pub fn for_https<'a>(
     definitions: impl Iterator<Item = &'a String>,
     file: Option<&Path>,
@@ -132,7 +135,7 @@ pub fn with_reachable_ports(
     let Some(secured) = config.security.secure_client_address else {
         return Ok((config, ensemble));
     };
-    if !ensemble.takes_clients && !Security::of_process().has_tls() {
+    if !ensemble.has_client_port && !Security::of_process().has_tls() {
         let mut properties = Properties::default();
         config
             .security
@@ -146,7 +149,7 @@ pub fn with_reachable_ports(
             .set_for_process();
     }
     if Security::of_process().has_tls() {
-        ensemble.takes_clients = true;
+        ensemble.has_client_port = true;
         config.clients.client_port = secured.port();
         // The client ports in `server.N` lines are plaintext ports.
         ensemble.config.members.values_mut().for_each(|member| member.client = None);

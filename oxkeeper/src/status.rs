@@ -5,13 +5,13 @@ mod cluster;
 mod split_brain;
 mod view;
 
-use crate::four_letter::{address, ask};
+use crate::four_letter::{parse_address, send_command};
 use oxkeeper_cli::health::{self, Finding, Health};
 use oxkeeper_cli::srvr::Srvr;
 use oxkeeper_datadir::Failure;
 use split_brain::Conflict;
 use std::time::Duration;
-use view::View;
+use view::ServerView;
 
 /// How often the servers are asked again before a conflict is reported, and the pause before each
 /// time. A ZooKeeper leader notices within half a tick, 1 s by default, that its followers have
@@ -20,18 +20,19 @@ const CONFIRMATIONS: usize = 2;
 const CONFIRMATION_PAUSE: Duration = Duration::from_secs(1);
 
 /// What one server answers.
-struct Answers {
+struct Responses {
     srvr: Result<String, Failure>,
     hlth: Option<String>,
 }
 
-impl Answers {
-    fn ask(host: &str, port: u16, timeout: Duration) -> Self {
-        let srvr = ask(host, port, "srvr", timeout);
+impl Responses {
+    fn query(host: &str, port: u16, timeout: Duration) -> Self {
+        let srvr = send_command(host, port, "srvr", timeout);
         // ZooKeeper does not know `hlth`. A server that does not serve does not tell its version.
         let may_be_oxkeeper =
             srvr.as_ref().is_ok_and(|text| Srvr(text).is_oxkeeper() || Srvr(text).is_not_serving());
-        let hlth = may_be_oxkeeper.then(|| ask(host, port, "hlth", timeout).ok()).flatten();
+        let hlth =
+            may_be_oxkeeper.then(|| send_command(host, port, "hlth", timeout).ok()).flatten();
         Self { srvr, hlth }
     }
 }
@@ -60,7 +61,7 @@ pub fn run(arguments: &[String], timeout: Duration) -> Result<u8, Failure> {
     let servers = listed(arguments);
     let addresses = servers
         .iter()
-        .map(|server| Ok((*server, address(server)?)))
+        .map(|server| Ok((*server, parse_address(server)?)))
         .collect::<Result<Vec<_>, Failure>>()?;
     let width = servers.iter().map(|server| server.len()).max().unwrap_or(0);
     let mut code = 0;
@@ -68,9 +69,12 @@ pub fn run(arguments: &[String], timeout: Duration) -> Result<u8, Failure> {
     let mut ports: Vec<(&str, String)> = Vec::new();
     let mut serving = Vec::new();
     for (server, (host, port)) in addresses {
-        let Answers { srvr: answer, hlth } = Answers::ask(&host, port, timeout);
+        let Responses { srvr: answer, hlth } = Responses::query(&host, port, timeout);
         serving.extend(
-            answer.as_ref().ok().and_then(|srvr| View::new(&host, port, srvr, hlth.as_deref())),
+            answer
+                .as_ref()
+                .ok()
+                .and_then(|srvr| ServerView::new(&host, port, srvr, hlth.as_deref())),
         );
         if let Some(health) = hlth.as_deref().and_then(Health::read) {
             code = if health.serves_all { code } else { 1 };
@@ -117,7 +121,7 @@ pub fn run(arguments: &[String], timeout: Duration) -> Result<u8, Failure> {
     {
         say!("{}: {text}", finding.severity);
     }
-    for conflict in lasting_conflicts(serving, timeout) {
+    for conflict in persistent_conflicts(serving, timeout) {
         say!("critical: split brain: {conflict}");
         code = 1;
     }
@@ -126,28 +130,28 @@ pub fn run(arguments: &[String], timeout: Duration) -> Result<u8, Failure> {
 
 /// Returns the conflicts that persist. The servers answer one after the other, so around an
 /// election a single round can show both the old leader and the new one.
-fn lasting_conflicts(mut views: Vec<View>, timeout: Duration) -> Vec<Conflict> {
+fn persistent_conflicts(mut views: Vec<ServerView>, timeout: Duration) -> Vec<Conflict> {
     let mut conflicts = find_conflicts(&mut views, timeout);
     for _ in 0..CONFIRMATIONS {
         if conflicts.is_empty() {
             break;
         }
         std::thread::sleep(CONFIRMATION_PAUSE);
-        let ask_again = |View { host, port, .. }: &View| {
-            let Answers { srvr, hlth } = Answers::ask(host, *port, timeout);
-            View::new(host, *port, &srvr.ok()?, hlth.as_deref())
+        let query_again = |ServerView { host, port, .. }: &ServerView| {
+            let Responses { srvr, hlth } = Responses::query(host, *port, timeout);
+            ServerView::new(host, *port, &srvr.ok()?, hlth.as_deref())
         };
-        views = views.iter().filter_map(ask_again).collect();
+        views = views.iter().filter_map(query_again).collect();
         let current = find_conflicts(&mut views, timeout);
         conflicts.retain(|conflict| current.contains(conflict));
     }
     conflicts
 }
 
-fn find_conflicts(views: &mut [View], timeout: Duration) -> Vec<Conflict> {
+fn find_conflicts(views: &mut [ServerView], timeout: Duration) -> Vec<Conflict> {
     // Monitoring runs `status` often, so a healthy ensemble is not asked for more.
     if split_brain::is_suspected(views) {
-        views.iter_mut().for_each(|view| view.ask_for_members(timeout));
+        views.iter_mut().for_each(|view| view.query_members(timeout));
     }
     split_brain::conflicts(views, &view::resolve)
 }
@@ -164,24 +168,24 @@ mod tests {
         let arguments = ["zk1", "zk2:1,[::1]:2,zk3/kafka/a,b"].map(str::to_owned);
         assert_eq!(listed(&arguments), ["zk1", "zk2:1", "[::1]:2", "zk3"]);
         assert!(
-            listed(&["zk1,,zk2".to_owned()]).iter().any(|server| address(server).is_err()),
+            listed(&["zk1,,zk2".to_owned()]).iter().any(|server| parse_address(server).is_err()),
             "a comma too many is told"
         );
     }
 
     /// Serves `srvr` and `hlth` as member `id` of two. It leads in the first `rounds` rounds of
-    /// questions, and then follows the other one.
+    /// requests, and then follows the other one.
     fn member(listener: TcpListener, id: usize, ports: [u16; 2], rounds: usize) {
         let line = |sid: usize| {
             let client = format!("127.0.0.1:{}", ports[sid - 1]);
             json!({"sid": sid, "is_self": sid == id, "address": client, "client": client})
         };
         for (index, stream) in listener.incoming().enumerate() {
-            let (mut stream, mut word) = (stream.unwrap(), [0; 4]);
-            stream.read_exact(&mut word).unwrap();
+            let (mut stream, mut command) = (stream.unwrap(), [0; 4]);
+            stream.read_exact(&mut command).unwrap();
             let (mode, leader) =
                 if index / 2 < rounds { ("leader", id) } else { ("follower", 3 - id) };
-            let answer = match &word {
+            let answer = match &command {
                 b"srvr" => format!("Zookeeper version: 3.9.6-oxkeeper\nMode: {mode}\n"),
                 _ => json!({"leader": leader, "members": [line(1), line(2)]}).to_string(),
             };

@@ -30,7 +30,7 @@ impl Url {
             )));
         }
         let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-        let (host, port) = four_letter::address_or(authority, default_port)?;
+        let (host, port) = four_letter::parse_address_with_default_port(authority, default_port)?;
         Ok(Self { is_https, host, port, path: path.trim_end_matches('/').to_owned() })
     }
 }
@@ -38,7 +38,7 @@ impl Url {
 /// Shows host and port.
 impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&four_letter::joined(&self.host, self.port))
+        f.write_str(&four_letter::format_address(&self.host, self.port))
     }
 }
 

@@ -34,13 +34,13 @@ struct Report {
 
 /// The result of querying one address.
 #[derive(Default)]
-struct Answer {
+struct PollResult {
     report: Option<Report>,
     /// The server says that it is not serving. Silence says nothing: it may be a network policy.
     is_not_serving: bool,
 }
 
-impl Answer {
+impl PollResult {
     fn fetch(server: &Url, address: SocketAddr) -> Option<Self> {
         let connection =
             Connection::open(&Security::default(), &server.host, address, REQUEST_TIMEOUT).ok()?;
@@ -130,17 +130,17 @@ pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
 }
 
 /// Queries every address of every name in parallel. A headless Service has one for each pod.
-fn poll(servers: &[Url]) -> Vec<Answer> {
+fn poll(servers: &[Url]) -> Vec<PollResult> {
     thread::scope(|scope| {
         let mut answers = Vec::new();
         let mut requests = Vec::new();
         for server in servers {
             let Ok(addresses) = (&*server.host, server.port).to_socket_addrs() else {
-                answers.push(Answer::default());
+                answers.push(PollResult::default());
                 continue;
             };
             for address in addresses {
-                requests.push(scope.spawn(move || Answer::fetch(server, address)));
+                requests.push(scope.spawn(move || PollResult::fetch(server, address)));
             }
         }
         for request in requests {

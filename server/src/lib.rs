@@ -35,7 +35,7 @@ pub mod tls;
 pub use lifecycle::reload::{CHECK_FLAG, Outcome, request_reload};
 pub use system::failure::Failure;
 
-use lifecycle::reload::{self, InheritedState, Origin, Reloader};
+use lifecycle::reload::{self, InheritedState, LaunchContext, Reloader};
 use oxkeeper_config as config;
 use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_java_text::Zone;
@@ -68,7 +68,7 @@ fn run(
     variable: impl Fn(&str) -> Option<String>,
 ) -> Result<(), Failure> {
     let failed = |e: config::ConfigError| Failure { exit_code: e.exit_code, message: e.message };
-    let origin = Origin::of_process();
+    let launch_context = LaunchContext::capture();
     let mut request = match args::parse(arguments, variable).map_err(failed)? {
         Invocation::Help => {
             println!("{}", args::USAGE);
@@ -81,15 +81,15 @@ fn run(
         Invocation::Serve(request) => request,
     };
     use_kerberos_configuration(&request);
-    if origin.is_check() {
-        reload::answer_check(request);
+    if launch_context.is_check() {
+        reload::check_in_child(request);
         return Ok(());
     }
     oxkeeper_kernel::limit_arenas();
     oxkeeper_net::reserve_descriptors();
-    let (reloader, mut heritage) = Reloader::begin(origin)?;
-    request.content = heritage.as_mut().and_then(InheritedState::take_content);
-    let config::Loaded { config, notices } = config::load(&request).map_err(failed)?;
+    let (reloader, mut inherited_state) = Reloader::begin(launch_context)?;
+    request.content = inherited_state.as_mut().and_then(InheritedState::take_zoo_cfg);
+    let config::LoadedConfig { config, notices } = config::load(&request).map_err(failed)?;
     oxkeeper_net::set_ipv4_only(config.ipv4_only);
     let unknown_zone = config.time_zone.as_ref().filter(|name| !Zone::set_local(name));
     let operator = &config.operator;
@@ -101,11 +101,11 @@ fn run(
         file_backups: operator.log_file_backups,
         json: operator.log_json,
     });
-    let lost = [args::SCRIPT_ENV_FILES, &[args::PACKAGE_ENV_FILE]]
+    let unapplied = [args::SCRIPT_ENV_FILES, &[args::PACKAGE_ENV_FILE]]
         .map(|files| request.unapplied_definitions(files));
-    notices.iter().chain(lost.iter().flatten()).for_each(config::Notice::log);
+    notices.iter().chain(unapplied.iter().flatten()).for_each(config::Notice::log);
     if let Some(name) = unknown_zone {
         log::warn!("Time zone {name} (user.timezone) not found on this machine; using UTC");
     }
-    lifecycle::serve(config, reloader, heritage)
+    lifecycle::serve(config, reloader, inherited_state)
 }

@@ -30,11 +30,11 @@ const EXIT_ADMIN_SERVER: i32 = 4;
 #[derive(Debug)]
 pub enum Finding {
     /// The check passed.
-    Good(String),
+    Passed(String),
     /// A warning: the server can start anyway, or the problem may be temporary.
     Warning(String),
     /// The server does not start.
-    Bad(Failure),
+    Failed(Failure),
 }
 
 /// Applies the process-wide settings that the checks need. Call it before spawning any thread.
@@ -52,27 +52,27 @@ pub fn check_security(config: &ServerConfig) -> Vec<Finding> {
         .as_ref()
         .filter(|_| matches!(config.operator.metrics, MetricsProvider::Prometheus { .. }));
     let metrics = metrics.map(|port| open(config, Family::Metrics, Some(port.client_auth)));
-    let clients = config.security.takes_tls_clients().then(|| open(config, Family::Client, None));
-    let judge = |part: &str, outcome: Result<Option<()>, Failure>| match outcome {
-        Ok(used) => used.map(|()| Finding::Good(format!("{part} loaded successfully"))),
-        Err(failure) => Some(Finding::Bad(failure)),
+    let clients = config.security.accepts_tls_clients().then(|| open(config, Family::Client, None));
+    let to_finding = |part: &str, outcome: Result<Option<()>, Failure>| match outcome {
+        Ok(used) => used.map(|()| Finding::Passed(format!("{part} loaded successfully"))),
+        Err(failure) => Some(Finding::Failed(failure)),
     };
-    let admin = match judge("the AdminServer certificate", open_admin(config)) {
+    let admin = match to_finding("the AdminServer certificate", open_admin(config)) {
         // As in ZooKeeper, a member runs without its AdminServer if necessary.
-        Some(Finding::Bad(failure)) if config.ensemble.is_some() => {
+        Some(Finding::Failed(failure)) if config.ensemble.is_some() => {
             Some(Finding::Warning(failure.message))
         }
         finding => finding,
     };
     let findings = [
-        judge(
+        to_finding(
             "the quorum TLS and SASL settings",
             LinkSecurity::open(config).map(|security| security.map(drop)),
         ),
-        judge("the metrics port certificate", metrics.transpose()),
+        to_finding("the metrics port certificate", metrics.transpose()),
         admin,
-        judge("the client port certificate", clients.transpose()),
-        judge("the client authentication files", check_schemes(config)),
+        to_finding("the client port certificate", clients.transpose()),
+        to_finding("the client authentication files", check_schemes(config)),
     ];
     findings.into_iter().flatten().collect()
 }
@@ -93,7 +93,7 @@ fn open(
 fn open_admin(config: &ServerConfig) -> Result<Option<()>, Failure> {
     let Some(admin) = &config.operator.admin else { return Ok(None) };
     let client_auth = admin
-        .tls()
+        .tls_client_auth()
         .map_err(|error| Failure { exit_code: EXIT_INVALID_INVOCATION, message: error.message })?;
     client_auth.map(|client_auth| open(config, Family::Quorum, Some(client_auth))).transpose()
 }
@@ -113,8 +113,8 @@ fn check_schemes(config: &ServerConfig) -> Result<Option<()>, Failure> {
 #[must_use]
 pub fn check_disk_space(config: &ServerConfig) -> Vec<Finding> {
     let disks = limits::disks(config, |path| path);
-    limits::of_disks(&disks)
-        .filter(Usage::is_near)
+    limits::disk_usages(&disks)
+        .filter(Usage::is_near_limit)
         .map(|usage| Finding::Warning(usage.warning()))
         .collect()
 }
@@ -220,7 +220,7 @@ impl Ports {
         let error = match bind(port) {
             Ok(listener) => {
                 self.bound.push((option, port, Box::new(listener)));
-                self.findings.push(Finding::Good(format!("{option} {port} is free")));
+                self.findings.push(Finding::Passed(format!("{option} {port} is free")));
                 return;
             }
             Err(error) => error,
@@ -243,7 +243,7 @@ impl Ports {
             _ => (text, exit_code),
         };
         self.findings.push(match exit_code {
-            Some(exit_code) => Finding::Bad(Failure { exit_code, message: text }),
+            Some(exit_code) => Finding::Failed(Failure { exit_code, message: text }),
             None => Finding::Warning(text),
         });
     }

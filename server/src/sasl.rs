@@ -48,9 +48,10 @@ pub(crate) fn scheme_options_with_registry(
     metrics: &Metrics,
 ) -> Result<(SchemeOptions, Arc<SaslRegistry>), Failure> {
     let security = &config.security;
-    let (login, authority) = find_login(config)?.unzip();
+    let (login, credentials) = find_login(config)?.unzip();
     let scheme = Arc::new(sasl_scheme(config, login.as_ref())?);
-    let book = SaslRegistry::new(authority.unwrap_or(CredentialSource::Nobody), scheme.clone());
+    let sasl_registry =
+        SaslRegistry::new(credentials.unwrap_or(CredentialSource::Nobody), scheme.clone());
     let mut proven: Vec<(&'static str, Arc<dyn ProvenScheme>)> = Vec::new();
     if security.providers.sasl {
         proven.push(("sasl", scheme.clone()));
@@ -68,7 +69,7 @@ pub(crate) fn scheme_options_with_registry(
              -Djava.security.auth.login.config to a JAAS file with a Server section",
         ));
     }
-    let logins = login.map(|login| logins(login, scheme, book.clone()));
+    let logins = login.map(|login| logins(login, scheme, sasl_registry.clone()));
     let names = || Ensemble {
         observer: Some(Arc::new(NameChecks(Mutex::new(metrics.recorder())))),
         ..Ensemble::from_option(security.ensemble_names.as_deref())
@@ -76,7 +77,8 @@ pub(crate) fn scheme_options_with_registry(
     let options = SchemeOptions {
         ensemble: security.providers.ensemble.then(names),
         proven,
-        sasl: logins.map(|logins| Sasl { logins, keeps_failed: security.sasl.keeps_failed }),
+        sasl: logins
+            .map(|logins| Sasl { logins, keeps_failed: security.sasl.allows_failed_clients }),
         enforced: security
             .enforced_schemes
             .as_ref()
@@ -84,7 +86,7 @@ pub(crate) fn scheme_options_with_registry(
         session_secret: session_secret(config)?,
         ..config.scheme_options()
     };
-    Ok((options, book))
+    Ok((options, sasl_registry))
 }
 
 /// Counts the checks of the scheme `ensemble`.
@@ -132,13 +134,16 @@ fn session_secret(config: &ServerConfig) -> Result<Option<SessionSecret>, Failur
 pub fn x509_scheme(config: &ServerConfig) -> X509Scheme {
     X509Scheme {
         super_user: config.security.x509_super_user.clone(),
-        alternative: config.security.x509_alternative.clone(),
+        alternative: config.security.x509_san_identity.clone(),
     }
 }
 
 /// Returns the identities of a trusted certificate, or logs why it has none. Every port that
 /// authenticates by certificate asks here.
-pub(crate) fn identify(scheme: &X509Scheme, certificate: &Certificate) -> Option<Vec<Identity>> {
+pub(crate) fn certificate_identities(
+    scheme: &X509Scheme,
+    certificate: &Certificate,
+) -> Option<Vec<Identity>> {
     let report = |cause: &_| {
         warn!(
             "Client certificate {:?} has no usable x509 identity: {cause}",
@@ -160,7 +165,7 @@ fn unreadable(option: &str, path: &Path, error: &std::io::Error) -> String {
 
 /// Returns a system property: one that is given, or one that a JVM would set.
 fn property(config: &ServerConfig, name: &str) -> Option<String> {
-    config.raw.0.get(name).cloned().or_else(|| system::property(name))
+    config.properties.0.get(name).cloned().or_else(|| system::property(name))
 }
 
 /// Returns what the properties say about Kerberos.
@@ -210,7 +215,7 @@ pub(crate) fn read_jaas(config: &ServerConfig, path: &Path) -> Result<JaasFile, 
 /// It cannot be read, and no properties name realm and KDC in its place.
 pub fn check_kerberos_file(config: &ServerConfig) -> Result<(), Failure> {
     const OPTION: &str = "java.security.krb5.conf";
-    let Some(path) = config.raw.0.get(OPTION).map(Path::new) else { return Ok(()) };
+    let Some(path) = config.properties.0.get(OPTION).map(Path::new) else { return Ok(()) };
     match std::fs::read(path) {
         Err(error) if !kerberos_settings(config).name_realm() => {
             Err(refusal(&unreadable(OPTION, path, &error)))
@@ -237,7 +242,7 @@ impl Acceptor {
 }
 
 /// Opens the first usable login module of a JAAS section, and warns about options without effect.
-/// `place` prefixes each message.
+/// `location` prefixes each message.
 ///
 /// # Errors
 /// No login can be opened. The message has the remarks, too, since a misspelled option may be the
@@ -245,7 +250,7 @@ impl Acceptor {
 pub(crate) fn open_section<T, E: fmt::Display>(
     config: &ServerConfig,
     mut section: Section,
-    place: &str,
+    location: &str,
     open: impl Fn(&Login) -> Result<T, E>,
 ) -> Result<T, Failure> {
     let mut is_kerberos = false;
@@ -260,9 +265,9 @@ pub(crate) fn open_section<T, E: fmt::Display>(
     let opened = opened.map_err(|error| {
         let parts: Vec<String> =
             [error.to_string()].into_iter().chain(section.remarks.drain(..)).collect();
-        Failure::unexpected(format!("{place}: {}", parts.join(". Also, ")))
+        Failure::unexpected(format!("{location}: {}", parts.join(". Also, ")))
     })?;
-    section.remarks.iter().for_each(|remark| warn!("{place}: {remark}"));
+    section.remarks.iter().for_each(|remark| warn!("{location}: {remark}"));
     Ok(opened)
 }
 
@@ -305,8 +310,8 @@ fn read_login(
         SectionError::Missing(_) => missing(error.to_string()),
         _ => Failure::unexpected(format!("{JAAS_FILE}={}: {error}", path.display())),
     })?;
-    let place = format!("{JAAS_FILE}={}, section {section}", path.display());
-    open_section(config, logins, &place, |login| open_for_clients(config, login)).map(Some)
+    let location = format!("{JAAS_FILE}={}, section {section}", path.display());
+    open_section(config, logins, &location, |login| open_for_clients(config, login)).map(Some)
 }
 
 fn open_for_clients(
@@ -323,8 +328,9 @@ fn open_for_clients(
             Ok((Acceptor::Digest(users.clone()), CredentialSource::Passwords(users)))
         }
         Login::Kerberos(own) => {
-            let authority = CredentialSource::of_keytab(&kerberos_settings(config).complete(own));
-            Ok((Acceptor::open(config, login)?, authority))
+            let credentials =
+                CredentialSource::from_keytab(&kerberos_settings(config).complete(own));
+            Ok((Acceptor::open(config, login)?, credentials))
         }
     }
 }
@@ -332,11 +338,11 @@ fn open_for_clients(
 fn logins(
     login: Acceptor,
     scheme: Arc<SaslScheme>,
-    book: Arc<SaslRegistry>,
+    sasl_registry: Arc<SaslRegistry>,
 ) -> Arc<dyn MechanismFactory> {
     match login {
-        Acceptor::Digest(users) => Arc::new(Passwords { users, scheme, book }),
-        Acceptor::Kerberos(acceptor) => Arc::new(Tickets { acceptor, scheme, book }),
+        Acceptor::Digest(users) => Arc::new(Passwords { users, scheme, sasl_registry }),
+        Acceptor::Kerberos(acceptor) => Arc::new(Tickets { acceptor, scheme, sasl_registry }),
     }
 }
 
@@ -363,22 +369,26 @@ fn sasl_scheme(config: &ServerConfig, login: Option<&Acceptor>) -> Result<SaslSc
         String::new()
     };
     // Where no rule applies, ZooKeeper takes the authorization id, which a client chooses freely.
-    let unmapped =
-        if uses_kerberos { Unmapped::with_rules(&options.rules) } else { Unmapped::WholeName };
+    let unmapped = if uses_kerberos {
+        Unmapped::with_rules(&options.auth_to_local_rules)
+    } else {
+        Unmapped::WholeName
+    };
     if uses_kerberos && unmapped == Unmapped::WholeName {
         info!(
             "security.auth_to_local is empty: Kerberos clients are identified by their full \
              principal names"
         );
     }
-    let rules = PrincipalRules::parse(&options.rules, &realm, unmapped);
-    let mut rules = rules
-        .map_err(|error| refusal(&format!("security.auth_to_local={}: {error}", options.rules)))?;
+    let rules = PrincipalRules::parse(&options.auth_to_local_rules, &realm, unmapped);
+    let mut rules = rules.map_err(|error| {
+        refusal(&format!("security.auth_to_local={}: {error}", options.auth_to_local_rules))
+    })?;
     (rules.removes_host, rules.removes_realm) = (options.removes_host, options.removes_realm);
     Ok(SaslScheme {
         rules,
         super_users: options.super_users.clone(),
-        anybody: options.anybody.clone(),
+        anybody: options.let_any_user_do.clone(),
     })
 }
 
@@ -391,14 +401,14 @@ fn refusal(message: &str) -> Failure {
 struct Passwords {
     users: Arc<Users>,
     scheme: Arc<SaslScheme>,
-    book: Arc<SaslRegistry>,
+    sasl_registry: Arc<SaslRegistry>,
 }
 
 impl MechanismFactory for Passwords {
     fn begin(&self) -> Box<dyn Mechanism> {
         let acceptor =
             DigestAcceptor::new(Service::Clients, self.users.clone(), oxkeeper_tls::random());
-        Box::new(ClientLogin::new(self.book.watch(acceptor), self.scheme.clone()))
+        Box::new(ClientLogin::new(self.sasl_registry.wrap_acceptor(acceptor), self.scheme.clone()))
     }
 
     fn may_block(&self) -> bool {
@@ -410,7 +420,7 @@ impl MechanismFactory for Passwords {
 struct Tickets {
     acceptor: oxkeeper_kerberos::Acceptor,
     scheme: Arc<SaslScheme>,
-    book: Arc<SaslRegistry>,
+    sasl_registry: Arc<SaslRegistry>,
 }
 
 impl fmt::Debug for Tickets {
@@ -422,7 +432,7 @@ impl fmt::Debug for Tickets {
 impl MechanismFactory for Tickets {
     fn begin(&self) -> Box<dyn Mechanism> {
         Box::new(ClientLogin::new(
-            self.book.watch(GssAcceptor::new(self.acceptor.context())),
+            self.sasl_registry.wrap_acceptor(GssAcceptor::new(self.acceptor.context())),
             self.scheme.clone(),
         ))
     }

@@ -6,7 +6,7 @@ use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
 use log::{Level, info, log, warn};
 use oxkeeper_config::{EXIT_INVALID_INVOCATION, ServerConfig};
-use oxkeeper_monitor::health::certificates::{Credentials, judge};
+use oxkeeper_monitor::health::certificates::{CertificateStatus, check_certificates};
 use oxkeeper_tls::Cause;
 pub use oxkeeper_tls::{
     Certificate, ClientAuth, Context, Family, FirstBytes, HostnameMismatch, Options, Phase,
@@ -47,34 +47,34 @@ pub fn open(options: Options, side: Side) -> Result<Arc<Context>, Failure> {
     let context = Arc::new(Context::open(options, side).map_err(|error| refusal(&error))?);
     context.remarks().iter().for_each(|remark| warn!("{remark}"));
     // `preflight` shows these, too.
-    for concern in judge(&[credentials(&context)], clock::now().wall_ms) {
-        warn!("{}: {}", concern.what, concern.remedy);
+    for finding in check_certificates(&[certificate_status(&context)], clock::now().wall_ms) {
+        warn!("{}: {}", finding.message, finding.remedy);
     }
-    let mut followed = lock();
-    followed.contexts.retain(|context| context.strong_count() > 0);
-    followed.contexts.push(Arc::downgrade(&context));
-    if !followed.has_thread {
-        let thread = Builder::new().name("CertReload".to_owned()).spawn(follow);
-        thread.map_err(Failure::of("cannot start the certificate reload thread"))?;
-        followed.has_thread = true;
+    let mut watched = lock();
+    watched.contexts.retain(|context| context.strong_count() > 0);
+    watched.contexts.push(Arc::downgrade(&context));
+    if !watched.has_thread {
+        let thread = Builder::new().name("CertReload".to_owned()).spawn(watch_files);
+        thread.map_err(Failure::with_context("cannot start the certificate reload thread"))?;
+        watched.has_thread = true;
     }
     Ok(context)
 }
 
 /// Returns the contexts that are in use.
-pub fn in_use() -> Vec<Arc<Context>> {
+pub fn active_contexts() -> Vec<Arc<Context>> {
     lock().contexts.iter().filter_map(Weak::upgrade).collect()
 }
 
 /// Returns a context's certificate lifetimes and file problems, for the health checks.
-pub fn credentials(context: &Context) -> Credentials {
+pub fn certificate_status(context: &Context) -> CertificateStatus {
     let purpose = match (context.options().family(), context.side()) {
         (Family::Client, _) => "the client port",
         (Family::Quorum, Side::Server) => "the AdminServer",
         (Family::Quorum, _) => "the quorum and election ports",
         (Family::Metrics, _) => "the metrics port",
     };
-    Credentials { purpose, lifetimes: context.lifetimes(), problems: context.problems() }
+    CertificateStatus { purpose, lifetimes: context.lifetimes(), problems: context.problems() }
 }
 
 fn lock() -> MutexGuard<'static, WatchedContexts> {
@@ -86,10 +86,10 @@ fn refusal(error: &oxkeeper_tls::OptionError) -> Failure {
 }
 
 /// Polls the files until the process exits. The thread holds nothing that a shutdown must wait for.
-fn follow() {
+fn watch_files() {
     loop {
         thread::sleep(POLL_INTERVAL);
-        in_use().iter().for_each(|context| reload(context));
+        active_contexts().iter().for_each(|context| reload(context));
     }
 }
 
@@ -102,9 +102,9 @@ fn reload(context: &Context) {
             context.remarks().iter().for_each(|remark| warn!("{remark}"));
         }
         Reload::Failed(error) => {
-            let is_early = matches!(error.cause, Cause::NotYetValid(_));
+            let is_not_yet_valid = matches!(error.cause, Cause::NotYetValid(_));
             log!(
-                if is_early { Level::Warn } else { Level::Error },
+                if is_not_yet_valid { Level::Warn } else { Level::Error },
                 "Certificate reload failed: {error}. The previous certificates stay in use, and \
                  the reload will be retried"
             );

@@ -54,13 +54,13 @@ pub struct Host {
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct EnsembleClients {
     pub clients: Vec<OnMember<Usage>>,
-    pub members: Vec<OnMember<Hosts>>,
+    pub members: Vec<OnMember<ConnectionsByHost>>,
     pub missing: Vec<MissingMember>,
 }
 
 /// The connections of a member, by host.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Hosts {
+pub struct ConnectionsByHost {
     pub connection_count: u64,
     pub addresses: Vec<Host>,
 }
@@ -76,6 +76,7 @@ pub struct SessionDetails {
     pub ephemeral_count: usize,
     pub ephemerals: Vec<String>,
     pub watches: Vec<Watch>,
+    /// Whether an `endsession` request is pending.
     pub is_ending: bool,
     pub missing: Vec<MissingMember>,
 }

@@ -17,7 +17,7 @@ pub struct Response<'a, T> {
 
 /// The response of a command that reports an error as its own field, which Java prints first.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct OwnError<'a> {
+pub struct CommandError<'a> {
     pub error: &'a str,
     pub command: &'a str,
 }
@@ -166,7 +166,7 @@ pub struct Observer<'a> {
 
 /// `restore`
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Restored {
+pub struct RestoreResponse {
     pub last_zxid: i64,
 }
 
@@ -226,7 +226,7 @@ pub struct ShedRequest {
 
 /// `shed_connections`
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Shed {
+pub struct ShedResponse {
     pub connections_shed: usize,
     pub percentage_requested: u8,
 }

@@ -12,6 +12,7 @@ pub struct Overview {
     pub mode: String,
     /// Whether the console may change znodes.
     pub edit: bool,
+    /// Whether `oxkeeper.endSession.enabled` is set.
     pub ends_sessions: bool,
     /// The URL of ZooKeeper's commands.
     pub commands: String,
@@ -113,7 +114,9 @@ pub struct Member {
 pub struct Elections {
     pub last_ms: u64,
     pub last_leaderless_ms: u64,
+    /// Client connections that stayed open during elections.
     pub kept: u64,
+    /// Requests that were resent to a new leader.
     pub handed_on: u64,
 }
 
@@ -134,10 +137,11 @@ pub struct WatchedPath {
 
 /// The response of `/api/largest`.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Largest {
+pub struct LargestNodes {
     pub searched: usize,
     /// The limit of `searched`.
     pub most: usize,
+    /// Whether the search covered the entire tree.
     pub is_whole: bool,
     pub by_data: Vec<LargeNode>,
     pub by_children: Vec<LargeNode>,
@@ -168,6 +172,7 @@ pub struct Incident {
     pub at_ms: i64,
     /// `None` while it lasts.
     pub until_ms: Option<i64>,
+    /// The description.
     pub what: String,
 }
 
@@ -181,6 +186,7 @@ pub struct Node {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encoding: Option<Encoding>,
     pub data: Option<String>,
+    /// Whether `data` is truncated.
     pub is_cut_off: bool,
     pub acl: Vec<String>,
     pub child_count: usize,
@@ -228,7 +234,7 @@ pub enum Encoding {
 
 /// The response to a POST to `/api/node`.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Edited {
+pub struct EditResponse {
     pub done: bool,
 }
 
@@ -284,6 +290,7 @@ pub struct Data {
     pub encoding: Encoding,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data: Option<String>,
+    /// Whether `data` is truncated.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub is_cut_off: Option<bool>,
 }

@@ -38,6 +38,7 @@ pub struct Finding {
     pub severity: String,
     pub member: Option<i64>,
     pub since_ms: i64,
+    /// The description of the problem.
     pub what: String,
     pub remedy: String,
 }
@@ -52,6 +53,7 @@ pub struct Member {
     pub state: String,
     pub role: String,
     pub since_ms: i64,
+    /// The time of the last message from it, in ms since 1970.
     pub heard_ms: Option<i64>,
     /// Transactions that it has not acknowledged.
     pub behind: Option<u64>,
@@ -72,6 +74,7 @@ pub struct Port {
     /// `off`, `optional` or `required`.
     pub tls: String,
     pub needs_certificate: bool,
+    /// Whether authentication is required.
     pub needs_login: bool,
     /// All of this as a phrase.
     pub protection: String,

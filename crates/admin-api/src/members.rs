@@ -105,10 +105,11 @@ pub struct DisconnectResponse {
     pub count: u64,
     /// The longest session timeout among them.
     pub timeout_ms: i32,
-    /// Whether the client has tried to resume its barred session.
+    /// Whether the client has tried to resume its banned session.
     pub has_returned: bool,
     /// Whether the session is local to this member.
     pub is_local: bool,
+    /// Whether the member accepts client connections.
     pub takes_clients: bool,
 }
 
@@ -132,7 +133,7 @@ mod tests {
     use crate::to_line;
     use serde::de::DeserializeOwned;
 
-    fn again<T: Serialize + DeserializeOwned>(text: &str) -> String {
+    fn round_trip<T: Serialize + DeserializeOwned>(text: &str) -> String {
         to_line(&serde_json::from_str::<T>(text).expect(text))
     }
 
@@ -147,22 +148,22 @@ mod tests {
             r#"{"ask":"disconnect","except":5,"host":"::1","port":7}"#,
             r#"{"ask":"close","session":"0x1"}"#,
         ] {
-            assert_eq!(again::<Request>(text), text);
+            assert_eq!(round_trip::<Request>(text), text);
         }
         let nulls = r#"{"ask":"disconnect","except":null,"host":null,"port":null,"session":"0x1"}"#;
-        assert_eq!(again::<Request>(nulls), r#"{"ask":"disconnect","session":"0x1"}"#);
+        assert_eq!(round_trip::<Request>(nulls), r#"{"ask":"disconnect","session":"0x1"}"#);
         for text in
             [r#"{"ask":"end","now":true,"target":"1"}"#, r#"{"ask":"has_ended","target":"1"}"#]
         {
-            assert_eq!(again::<Inquiry>(text), text);
+            assert_eq!(round_trip::<Inquiry>(text), text);
         }
         for text in [
             r#"{"closed":[{"address":"[::1]:7","connected_ms":1,"identities":[],"member":null,"session":null}],"closed_count":1,"missing":[]}"#,
             r#"{"closed":[],"closed_count":0,"has_ended":false,"is_told_first":true,"missing":[],"session":"0x1","within_ms":9}"#,
         ] {
-            assert_eq!(again::<Stopped>(text), text);
+            assert_eq!(round_trip::<Stopped>(text), text);
         }
-        assert_eq!(again::<ClientResponse>(r#"{"of_a_later_release":1}"#), "{}");
+        assert_eq!(round_trip::<ClientResponse>(r#"{"of_a_later_release":1}"#), "{}");
         assert!(serde_json::from_str::<CloseResponse>("null").is_err());
         assert!(serde_json::from_str::<Request>(r#"{"ask":"of_a_later_release"}"#).is_err());
     }

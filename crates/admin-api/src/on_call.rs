@@ -97,12 +97,12 @@ pub struct Stopped {
     pub missing: Vec<MissingMember>,
     /// Only if a session is to be closed.
     #[serde(flatten)]
-    pub ending: Option<Ending>,
+    pub ending: Option<TerminationStatus>,
 }
 
 /// How far the closing of a session is.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ending {
+pub struct TerminationStatus {
     pub session: Session,
     pub has_ended: bool,
     pub within_ms: u64,

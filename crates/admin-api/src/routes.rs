@@ -92,7 +92,7 @@ queries! {
     /// For the command `snapshot`.
     SnapshotQuery { streaming, persist }
     /// For [`Route::Disconnect`] and [`Route::EndSession`].
-    StopQuery { session, address, now }
+    DisconnectQuery { session, address, now }
     /// For the command `set_trace_mask`.
     TraceMaskQuery { #[serde(rename = "traceMask")] trace_mask }
     /// For [`Route::Who`].
@@ -107,7 +107,7 @@ pub struct LogLevel {
 
 /// The response of [`Route::MoveLeader`].
 #[derive(Clone, Debug, Serialize)]
-pub struct LeaderMoved {
+pub struct MoveLeaderResponse {
     /// `this server` or `another server`.
     pub leader: &'static str,
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use log::Level;
 use oxkeeper_java_text::properties::is_utf16;
 
-use super::security_requests::{self, SecurityRequest};
+use super::security_settings::{self, SecuritySetting};
 use super::table::{self, Status};
 use super::{ConfigError, EXIT_INVALID_INVOCATION, Notice};
 use super::{jvm, rows};
@@ -57,29 +57,29 @@ pub struct Request {
     /// Notices about the command line itself.
     pub notices: Vec<Notice>,
     /// Security settings found in other environment variables.
-    pub security_requests: Vec<SecurityRequest>,
+    pub security_settings: Vec<SecuritySetting>,
     /// The content of the zoo.cfg in `source`, if a reload has read it already.
     pub content: Option<Vec<u8>>,
 }
 
 impl Request {
     /// Reads the definitions in the environment, without a source.
-    fn of_variables(variable: impl Fn(&str) -> Option<String>) -> Self {
+    fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Self {
         let mut request = Self {
-            security_requests: security_requests::of_environment(&variable),
+            security_settings: security_settings::from_environment(&variable),
             ..Self::default()
         };
         // Every JVM reads these, so they may also hold properties for other programs.
         for name in ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", OVERRIDING_VARIABLE] {
             let words = split_words(&variable(name).unwrap_or_default());
-            let words = jvm::expand_files(words.clone()).unwrap_or(words);
+            let words = jvm::expand_argument_files(words.clone()).unwrap_or(words);
             let definitions = words.iter().filter_map(|word| definition(word, name));
             definitions.filter(|it| has_effect(&it.key)).for_each(|it| request.add(it));
         }
         // zkServer.sh puts SERVER_JVMFLAGS before JVMFLAGS, and the last -D flag for a key wins.
         for name in ["SERVER_JVMFLAGS", "JVMFLAGS"] {
             let words = split_words(&variable(name).unwrap_or_default());
-            let words = jvm::expand_files(words.clone()).unwrap_or_else(|error| {
+            let words = jvm::expand_argument_files(words.clone()).unwrap_or_else(|error| {
                 let message = format!("{name}: {}", error.message);
                 request.notices.push(Notice { level: Level::Warn, message });
                 words
@@ -98,8 +98,8 @@ impl Request {
                 self.add(definition);
             } else if jvm::takes_value(flag) {
                 flags.next();
-            } else if is_unreplaced(flag) {
-                self.notices.push(unreplaced(flag));
+            } else if is_unexpanded_variable(flag) {
+                self.notices.push(unexpanded_variable_notice(flag));
             } else if flag.starts_with('-') {
                 // Without its value: a flag such as -javaagent:... may contain a password.
                 let message = format!("{prefix}Ignoring JVM flag {}", flag_name(flag));
@@ -117,12 +117,12 @@ impl Request {
 
     /// Returns the request of a server that is started with this zoo.cfg and this environment.
     #[must_use]
-    pub fn of_file(file: &Path, variable: impl Fn(&str) -> Option<String>) -> Self {
-        Self { source: Source::File(file.to_owned()), ..Self::of_variables(variable) }
+    pub fn from_file(file: &Path, variable: impl Fn(&str) -> Option<String>) -> Self {
+        Self { source: Source::File(file.to_owned()), ..Self::from_environment(variable) }
     }
 
     /// Adds a `-D` flag from the command line.
-    pub fn define(&mut self, word: &str) {
+    pub fn add_definition(&mut self, word: &str) {
         definition(word, COMMAND_LINE).into_iter().for_each(|it| self.add(it));
     }
 
@@ -133,7 +133,7 @@ impl Request {
 
     /// Returns the security settings in the scripts' environment files that were not passed to the
     /// server.
-    pub(super) fn unapplied_security_requests(&self) -> Vec<SecurityRequest> {
+    pub(super) fn unapplied_security_settings(&self) -> Vec<SecuritySetting> {
         let Source::File(zoo_cfg) = &self.source else { return Vec::new() };
         let mut found = Vec::new();
         for file in SCRIPT_ENV_FILES
@@ -150,7 +150,7 @@ impl Request {
                     .rsplit_once(&format!("-D{key}="))
                     .and_then(|(_, rest)| rest.split_whitespace().next());
                 found.extend(value.and_then(|value| {
-                    SecurityRequest::of(key, value, &file.display().to_string())
+                    SecuritySetting::from_option(key, value, &file.display().to_string())
                 }));
             }
         }
@@ -164,7 +164,7 @@ impl Request {
     pub fn unapplied_definitions(&self, files: &[&str]) -> Vec<Notice> {
         let Source::File(zoo_cfg) = &self.source else { return Vec::new() };
         // Installed copies of `after-upgrade` match "would miss" and "is missed" in these texts.
-        let lost = |name: &&str| {
+        let unapplied = |name: &&str| {
             let file = zoo_cfg.with_file_name(name);
             let warn = |message: String| {
                 Some(Notice {
@@ -220,7 +220,7 @@ impl Request {
                 warn(format!("defines {}, which the server would miss: {remedy}", keys.join(", ")))
             }
         };
-        files.iter().filter_map(lost).collect()
+        files.iter().filter_map(unapplied).collect()
     }
 
     /// Returns the value of `-Dzookeeper.root.logger`. The log starts before the rest is read.
@@ -272,12 +272,12 @@ pub struct Definition {
 impl std::fmt::Debug for Definition {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let (key, value) =
-            (super::shown_key(&self.key, &self.value), super::shown(&self.key, &self.value));
+            (super::mask_key(&self.key, &self.value), super::mask_value(&self.key, &self.value));
         write!(formatter, "-D{key}={value} ({})", self.origin)
     }
 }
 
-/// Reads the arguments, without the program's name, and the environment.
+/// Reads the arguments, without the binary's name, and the environment.
 ///
 /// # Errors
 /// Exit code 2 for an unknown option or more than four words, as in Java. Java also refuses an
@@ -287,11 +287,11 @@ pub fn parse(
     arguments: impl IntoIterator<Item = String>,
     variable: impl Fn(&str) -> Option<String>,
 ) -> Result<Invocation, ConfigError> {
-    let mut request = Request::of_variables(variable);
+    let mut request = Request::from_environment(variable);
     let mut words = Vec::new();
-    let mut arguments = jvm::expand_files(arguments.into_iter().collect())?;
+    let mut arguments = jvm::expand_argument_files(arguments.into_iter().collect())?;
     // Scripts call this binary in place of `java`, with any flag that a JVM accepts.
-    if let Some(at) = jvm::main_class(&arguments)
+    if let Some(at) = jvm::main_class_index(&arguments)
         && SERVER_CLASSES.contains(&arguments[at].as_str())
     {
         if let Some(invocation) = arguments[..at].iter().find_map(|flag| information(flag)) {
@@ -307,11 +307,11 @@ pub fn parse(
         }
         match argument.as_str() {
             flag if jvm::takes_value(flag) => drop(arguments.next()),
-            flag if is_jvm_flag(flag) || is_unreplaced(flag) => {
+            flag if is_jvm_flag(flag) || is_unexpanded_variable(flag) => {
                 request.add_jvm_flags(&[argument], COMMAND_LINE);
             }
             flag if flag.starts_with('-') && flag.parse::<i64>().is_err() => {
-                return Err(usage(&format!("unknown option {}", flag_name(flag))));
+                return Err(usage_error(&format!("unknown option {}", flag_name(flag))));
             }
             _ => words.push(argument),
         }
@@ -323,7 +323,7 @@ pub fn parse(
         0 => Source::Defaults,
         1 => Source::File(words.remove(0).into()),
         2..=4 => Source::Positional(words),
-        count => return Err(usage(&format!("too many arguments ({count})"))),
+        count => return Err(usage_error(&format!("too many arguments ({count})"))),
     };
     Ok(Invocation::Serve(request))
 }
@@ -337,7 +337,7 @@ fn information(flag: &str) -> Option<Invocation> {
 }
 
 /// Returns the error for a wrong invocation: the reason and the usage.
-pub(super) fn usage(reason: &str) -> ConfigError {
+pub(super) fn usage_error(reason: &str) -> ConfigError {
     ConfigError {
         exit_code: EXIT_INVALID_INVOCATION,
         message: format!("Invalid arguments: {reason}\n{USAGE}"),
@@ -363,7 +363,7 @@ fn defined_keys(script: &str) -> Vec<&str> {
         let code = line.split(" #").next().unwrap_or(line);
         // A word begins behind a blank, a quote or the name of a variable.
         for (at, _) in code.match_indices("-D") {
-            let begins = code[..at]
+            let starts_word = code[..at]
                 .chars()
                 .next_back()
                 .is_none_or(|before| before.is_whitespace() || matches!(before, '"' | '\'' | '='));
@@ -372,7 +372,7 @@ fn defined_keys(script: &str) -> Vec<&str> {
                 .find(|c: char| !c.is_ascii_alphanumeric() && !matches!(c, '.' | '_' | '-'))
                 .unwrap_or(rest.len());
             let key = &rest[..end];
-            if begins && !key.is_empty() && !keys.contains(&key) {
+            if starts_word && !key.is_empty() && !keys.contains(&key) {
                 keys.push(key);
             }
         }
@@ -388,7 +388,7 @@ fn has_effect(key: &str) -> bool {
 
 /// Whether a word is the name of a variable that was not replaced: systemd does not expand
 /// `JAVA_OPTS="$JAVA_OPTS -Dx=y"` in an `EnvironmentFile`.
-fn is_unreplaced(word: &str) -> bool {
+fn is_unexpanded_variable(word: &str) -> bool {
     let name = word
         .strip_prefix('$')
         .map(|name| name.strip_prefix('{').and_then(|name| name.strip_suffix('}')).unwrap_or(name));
@@ -397,7 +397,7 @@ fn is_unreplaced(word: &str) -> bool {
     })
 }
 
-fn unreplaced(word: &str) -> Notice {
+fn unexpanded_variable_notice(word: &str) -> Notice {
     let message = format!("{word} is ignored: the variable was not expanded by a shell");
     Notice { level: Level::Warn, message }
 }
@@ -407,7 +407,7 @@ fn unreplaced(word: &str) -> Notice {
 fn is_jvm_flag(word: &str) -> bool {
     ["-X", "-ea", "-da", "-esa", "-dsa", "-javaagent:", "-agent", "-verbose:", "--add-"]
         .iter()
-        .any(|beginning| word.starts_with(beginning))
+        .any(|prefix| word.starts_with(prefix))
         || matches!(word, "-server" | "-client")
         || definition(word, COMMAND_LINE).is_some()
 }
@@ -488,9 +488,9 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let script = "if [ \"$BIG\" ]; then JVMFLAGS=\"-Djute.maxbuffer=8388608\"; fi\n";
         fs::write(directory.path().join("java.env"), script).unwrap();
-        let mut request = Request::of_file(&directory.path().join("zoo.cfg"), |_| None);
+        let mut request = Request::from_file(&directory.path().join("zoo.cfg"), |_| None);
         assert_eq!(request.unapplied_definitions(SCRIPT_ENV_FILES).len(), 1);
-        request.define("-Dzookeeper.log.file=zookeeper.log");
+        request.add_definition("-Dzookeeper.log.file=zookeeper.log");
         assert_eq!(request.unapplied_definitions(SCRIPT_ENV_FILES), []);
     }
 
@@ -538,9 +538,9 @@ mod tests {
         for (argument, expected) in [("--version", Invocation::Version), ("-h", Invocation::Help)] {
             assert_eq!(parse([argument.to_owned()], |_| None), Ok(expected));
         }
-        for wrong in [&["1", "2", "3", "4", "5"][..], &["--frobnicate"], &["-D"], &["-D=x"]] {
-            let error = serve(wrong, "", "").unwrap_err();
-            assert_eq!(error.exit_code, 2, "{wrong:?}");
+        for invalid in [&["1", "2", "3", "4", "5"][..], &["--frobnicate"], &["-D"], &["-D=x"]] {
+            let error = serve(invalid, "", "").unwrap_err();
+            assert_eq!(error.exit_code, 2, "{invalid:?}");
             assert!(error.message.contains("Usage: "), "{}", error.message);
         }
     }
@@ -606,15 +606,15 @@ mod tests {
                       -Dzookeeper.jmx.log4j.disable=true \
                       -Djute.maxbuffer=1'\nCLIENT_JVMFLAGS=-Dzookeeper.snapCount=1\n";
         fs::write(directory.join("java.env"), script).unwrap();
-        let lost = |flags: &str| {
-            let request = Request::of_file(&directory.join("zoo.cfg"), |name| {
+        let unapplied = |flags: &str| {
+            let request = Request::from_file(&directory.join("zoo.cfg"), |name| {
                 (name == "JVMFLAGS").then(|| flags.to_owned())
             });
             request.unapplied_definitions(&["java.env"])
         };
-        let (all, one) = (lost(""), lost("-Djute.maxbuffer=8388608"));
+        let (all, one) = (unapplied(""), unapplied("-Djute.maxbuffer=8388608"));
         let none =
-            lost("-Djute.maxbuffer=1 -Dzookeeper.DigestAuthenticationProvider.superDigest=x");
+            unapplied("-Djute.maxbuffer=1 -Dzookeeper.DigestAuthenticationProvider.superDigest=x");
         let [all, one] = [all, one].map(|notices| {
             assert_eq!((notices.len(), notices[0].level), (1, Level::Warn), "{notices:?}");
             notices[0].message.clone()
@@ -644,8 +644,8 @@ mod tests {
         let temporary = tempfile::tempdir().unwrap();
         let directory = temporary.path();
         let script = "\u{feff}JVMFLAGS=-Djute.maxbuffer=5\r\n";
-        let request = Request::of_file(&directory.join("zoo.cfg"), |_| None);
-        let told = [
+        let request = Request::from_file(&directory.join("zoo.cfg"), |_| None);
+        let warnings = [
             script.as_bytes().to_vec(),
             script.encode_utf16().flat_map(u16::to_le_bytes).collect(),
         ]
@@ -658,11 +658,11 @@ mod tests {
                 .unwrap_or_default()
         });
         assert!(
-            told[0].contains("environment defines jute.maxbuffer")
-                && told[0].contains("byte order mark"),
-            "{told:?}"
+            warnings[0].contains("environment defines jute.maxbuffer")
+                && warnings[0].contains("byte order mark"),
+            "{warnings:?}"
         );
-        assert!(told[1].contains("UTF-16"), "{told:?}");
+        assert!(warnings[1].contains("UTF-16"), "{warnings:?}");
     }
 
     #[test]
@@ -683,8 +683,8 @@ mod tests {
     #[test]
     fn last_root_logger_property_wins() {
         let flags = "-Dzookeeper.root.logger=INFO,CONSOLE";
-        let given = ["-Dzookeeper.root.logger=DEBUG"];
-        assert_eq!(serve(&given, flags, "").unwrap().root_logger(), Some("DEBUG"));
+        let arguments = ["-Dzookeeper.root.logger=DEBUG"];
+        assert_eq!(serve(&arguments, flags, "").unwrap().root_logger(), Some("DEBUG"));
         assert_eq!(serve(&[], flags, "").unwrap().root_logger(), Some("INFO,CONSOLE"));
         assert_eq!(serve(&[], "", "").unwrap().root_logger(), None);
     }

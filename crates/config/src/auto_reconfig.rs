@@ -7,7 +7,7 @@
 //! accepted epoch at shutdown. If that differs at the next start, another server has used the
 //! directory and the record is discarded.
 
-use crate::dynamic::read_copy;
+use crate::dynamic::read_recorded_membership;
 use oxkeeper_store::disk::{Disk, OpenMode};
 use oxkeeper_store::names::ACCEPTED_EPOCH;
 use oxkeeper_zab::membership::recorded_membership;
@@ -24,7 +24,7 @@ const EPOCH_AT_STOP: &str = "oxkeeper.members.epoch";
 ///
 /// # Errors
 /// Those of the file system.
-pub fn note_start(data: &dyn Disk, snap_dir: &Path) -> io::Result<()> {
+pub fn record_start(data: &dyn Disk, snap_dir: &Path) -> io::Result<()> {
     let remove = |name: &str| match data.remove(&snap_dir.join(name)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed.and_then(|()| data.sync_directory(snap_dir)),
@@ -39,21 +39,21 @@ pub fn note_start(data: &dyn Disk, snap_dir: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// Those of the file system.
-pub fn note_stop(data: &dyn Disk, snap_dir: &Path) -> io::Result<()> {
+pub fn record_stop(data: &dyn Disk, snap_dir: &Path) -> io::Result<()> {
     let epoch = data.read(&snap_dir.join(ACCEPTED_EPOCH))?;
     data.open(&snap_dir.join(EPOCH_AT_STOP), OpenMode::Create)?.write_all_at(&epoch, 0)
 }
 
 fn was_used_by_another(snap_dir: &Path) -> bool {
-    let [noted, accepted] =
+    let [recorded, accepted] =
         [EPOCH_AT_STOP, ACCEPTED_EPOCH].map(|name| fs::read(snap_dir.join(name)).ok());
     // A power failure or a full disk may have left the note empty.
-    noted.is_some_and(|noted| !noted.is_empty() && Some(noted) != accepted)
+    recorded.is_some_and(|recorded| !recorded.is_empty() && Some(recorded) != accepted)
 }
 
 /// Returns the copy, prepared to count in place of the `listed` members, or `None` if those count.
 /// `discarded` is `oxkeeper.discardMembership`.
-pub(crate) fn copy(
+pub(crate) fn load_membership(
     me: Sid,
     listed: &Config,
     snap_dir: &Path,
@@ -62,7 +62,7 @@ pub(crate) fn copy(
     if was_used_by_another(snap_dir) {
         return Ok(None);
     }
-    let copy = read_copy(&snap_dir.join(ConfigCopy::NAME))?;
+    let copy = read_recorded_membership(&snap_dir.join(ConfigCopy::NAME))?;
     Ok(copy.and_then(|copy| recorded_membership(me, listed, copy, discarded)))
 }
 
@@ -79,7 +79,7 @@ mod tests {
     }
 
     /// Returns the directory of a member that began with three members and last had five.
-    fn grown() -> TempDir {
+    fn scaled_up_data_dir() -> TempDir {
         let directory = tempfile::tempdir().unwrap();
         let mut copy = ConfigCopy::new(members("zk", 3, 0));
         copy.activate(&members("zk", 5, 7));
@@ -89,13 +89,13 @@ mod tests {
     }
 
     fn voters_at_start(listed: Config, snap_dir: &Path) -> usize {
-        let copy = copy(Sid(1), &listed, snap_dir, None).unwrap();
+        let copy = load_membership(Sid(1), &listed, snap_dir, None).unwrap();
         ConfigCopy::begin(Sid(1), listed, None, copy).in_force.voters().count()
     }
 
     #[test]
     fn recorded_membership_overrides_zoo_cfg_of_the_same_ensemble() {
-        let directory = grown();
+        let directory = scaled_up_data_dir();
         for (host, listed, voters) in
             [("zk", 2, 5), ("zk", 3, 5), ("zk", 4, 5), ("zk", 7, 5), ("zk", 1, 5), ("other", 3, 3)]
         {
@@ -106,18 +106,18 @@ mod tests {
 
     #[test]
     fn recorded_membership_is_discarded_after_another_server_used_the_directory() {
-        let directory = grown();
+        let directory = scaled_up_data_dir();
         let voters = || voters_at_start(members("zk", 4, 0), directory.path());
         let accept = |epoch| fs::write(directory.path().join(ACCEPTED_EPOCH), epoch).unwrap();
-        note_stop(&RealDisk, directory.path()).unwrap();
+        record_stop(&RealDisk, directory.path()).unwrap();
         assert_eq!(voters(), 5, "after a stop");
-        note_start(&RealDisk, directory.path()).unwrap();
+        record_start(&RealDisk, directory.path()).unwrap();
         accept("5");
         assert_eq!(voters(), 5, "after an election and a crash");
-        note_stop(&RealDisk, directory.path()).unwrap();
+        record_stop(&RealDisk, directory.path()).unwrap();
         accept("6");
         assert_eq!(voters(), 4, "after another server's election");
-        note_start(&RealDisk, directory.path()).unwrap();
+        record_start(&RealDisk, directory.path()).unwrap();
         assert_eq!(voters(), 4, "after a crash that follows");
     }
 }

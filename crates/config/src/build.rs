@@ -11,7 +11,7 @@ mod compatibility;
 mod limits;
 mod members;
 mod operator;
-mod outline;
+mod partial_config;
 mod paths;
 mod recorded_members;
 mod security;
@@ -29,15 +29,15 @@ use oxkeeper_zab::{Config, KnownConfigs, Sid};
 
 use crate::args::{Request, Source};
 use crate::key::{FromValue, Key};
-use crate::security_requests::SecurityRequest;
+use crate::security_settings::SecuritySetting;
 use crate::table::OptionRow;
 use crate::value::Value;
 use crate::{
     ConfigError, EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, EffectiveProperties,
-    EnsembleConfig, Loaded, Notice, Secret, ServerConfig, legible, rows,
+    EnsembleConfig, LoadedConfig, Notice, Secret, ServerConfig, message_text, rows,
 };
 
-pub use outline::{ClientPort, Outline, PortSource};
+pub use partial_config::{ClientPort, PartialConfig, PortSource};
 pub(crate) use sources::is_quorum_key;
 
 /// Reads the configuration that a command line asks for. It reads files and resolves host names,
@@ -45,19 +45,19 @@ pub(crate) use sources::is_quorum_key;
 ///
 /// # Errors
 /// Exit code 2, with a line for each problem.
-pub fn load(request: &Request) -> Result<Loaded, ConfigError> {
+pub fn load(request: &Request) -> Result<LoadedConfig, ConfigError> {
     let mut loader = Loader { notices: request.notices.clone(), ..Loader::default() };
     if let Source::File(path) = &request.source {
         loader.file.clone_from(path);
         loader.verbatim.push(path.display().to_string());
     }
     let config = read(&mut loader, request);
-    let legible = |message: &str| legible::message(message, &loader.verbatim);
+    let readable = |message: &str| message_text::sanitize_message(message, &loader.verbatim);
     let notices = loader.notices.iter();
-    let notices = notices.map(|notice| Notice { message: legible(&notice.message), ..*notice });
+    let notices = notices.map(|notice| Notice { message: readable(&notice.message), ..*notice });
     match config {
-        Ok(config) => Ok(Loaded { config, notices: notices.collect() }),
-        Err(error) => Err(ConfigError { message: legible(&error.message), ..error }),
+        Ok(config) => Ok(LoadedConfig { config, notices: notices.collect() }),
+        Err(error) => Err(ConfigError { message: readable(&error.message), ..error }),
     }
 }
 
@@ -75,7 +75,7 @@ fn read(loader: &mut Loader, request: &Request) -> Result<ServerConfig, ConfigEr
     }
     loader.reject_ineffective_security();
     // Warnings about the text of the file often explain an error, and the log has not started yet.
-    let odd: Vec<String> = loader
+    let warnings: Vec<String> = loader
         .notices
         .iter()
         .filter(|notice| notice.level == Level::Warn)
@@ -83,13 +83,13 @@ fn read(loader: &mut Loader, request: &Request) -> Result<ServerConfig, ConfigEr
         .collect();
     let config = loader.build(config_file, initial_config);
     let refuse = |exit_code, mut lines: Vec<String>| {
-        lines.extend(odd);
+        lines.extend(warnings);
         Err(ConfigError { exit_code, message: lines.join("\n") })
     };
     match config {
         Some(mut config) if loader.problems.is_empty() => match loader.unexpected.take() {
             None => {
-                config.security.dropped = loader.unenforced_requests(request, &config);
+                config.security.unenforced = loader.unenforced_settings(request, &config);
                 Ok(config)
             }
             Some(message) => refuse(EXIT_UNEXPECTED_ERROR, vec![message]),
@@ -106,7 +106,7 @@ enum Origin {
     /// `-D` on the command line or in a variable.
     Definition(&'static str),
     /// A command-line argument.
-    Word,
+    Argument,
     /// The default of a server without configuration.
     Default,
 }
@@ -116,7 +116,7 @@ impl fmt::Display for Origin {
         match self {
             Origin::File { path, line } => write!(formatter, "{}:{line}", path.display()),
             Origin::Definition(origin) => write!(formatter, "-D ({origin})"),
-            Origin::Word => formatter.write_str("command line"),
+            Origin::Argument => formatter.write_str("command line"),
             Origin::Default => formatter.write_str("default"),
         }
     }
@@ -155,9 +155,9 @@ struct Loader {
     unexpected: Option<String>,
     /// Security options that an ineffective key was meant to enable, with the message about that
     /// key.
-    wanted_protections: Vec<(String, String)>,
+    intended_security_options: Vec<(String, String)>,
     /// The security settings that zoo.cfg and `-D` flags request, including by ineffective keys.
-    security_requests: Vec<SecurityRequest>,
+    security_settings: Vec<SecuritySetting>,
     /// Paths that messages show as they are, even if they look like misread UTF-8.
     verbatim: Vec<String>,
     notices: Vec<Notice>,
@@ -174,8 +174,11 @@ impl Loader {
     ) -> Option<ServerConfig> {
         self.read_values();
         self.report_unsupported();
-        if !self.is_written(rows::DATA_DIR) {
-            self.miss("dataDir is not set", "add a line such as dataDir=/var/lib/zookeeper");
+        if !self.is_set_explicitly(rows::DATA_DIR) {
+            self.report_missing(
+                "dataDir is not set",
+                "add a line such as dataDir=/var/lib/zookeeper",
+            );
         }
         let members = self.read_members();
         let data_dir = self.get(rows::DATA_DIR);
@@ -191,7 +194,7 @@ impl Loader {
             (Some(files), Some(config_file), Some(data_dir), Some(my_id))
                 if self.get(rows::RECONFIG_ENABLED) =>
             {
-                Some(self.later_members(files, Sid(my_id), config_file, data_dir))
+                Some(self.latest_members(files, Sid(my_id), config_file, data_dir))
             }
             (members, ..) => members,
         };
@@ -206,10 +209,10 @@ impl Loader {
         let (client_port, client_port_address) = self.client_address(own, my_id);
         let secure_client_address = self.secure_client_address();
         let has_no_port = client_port.is_none()
-            && !self.is_written(rows::CLIENT_PORT)
-            && !self.is_written(rows::SECURE_CLIENT_PORT);
+            && !self.is_set_explicitly(rows::CLIENT_PORT)
+            && !self.is_set_explicitly(rows::SECURE_CLIENT_PORT);
         if has_no_port && !is_distributed && (members.is_some() || self.quorum_lines.is_empty()) {
-            self.miss("clientPort is not set", "add the line clientPort=2181");
+            self.report_missing("clientPort is not set", "add the line clientPort=2181");
         }
         if has_no_port && is_distributed {
             self.warn(format!(
@@ -218,26 +221,30 @@ impl Loader {
                 self.file.display()
             ));
         }
-        self.compare_ports(client_port, client_port_address, secure_client_address);
+        self.reject_equal_client_ports(client_port, client_port_address, secure_client_address);
         let (mut config, member) = self.apply_setters();
         // As in Java, a standalone server does not start with it either.
-        if let Some(contradiction) = member.logins.contradiction() {
-            self.problems.push(format!("{}: {contradiction}", self.file.display()));
+        if let Some(conflict_reason) = member.sasl.conflict_reason() {
+            self.problems.push(format!("{}: {conflict_reason}", self.file.display()));
         }
         let takes_clients = client_port.is_some();
         config.reconfig_enabled |= listed.is_some();
         config.ensemble = members
             .filter(|_| is_distributed)
-            .and_then(|members| self.ensemble(members, my_id, member))
-            .map(|ensemble| EnsembleConfig { takes_clients, listed, ..ensemble });
-        self.limits(&mut config);
+            .and_then(|members| self.build_ensemble(members, my_id, member))
+            .map(|ensemble| EnsembleConfig {
+                has_client_port: takes_clients,
+                static_config: listed,
+                ..ensemble
+            });
+        self.apply_limits(&mut config);
         self.restrict_to_version(&mut config);
         config.four_letter_whitelist = self.four_letter_whitelist();
         config.access.super_digest = self.super_digest();
         config.security.secure_client_address = secure_client_address;
         config.security.is_secure_only = client_port.is_none() && secure_client_address.is_some();
-        self.security(&mut config.security);
-        self.operator(&mut config.operator);
+        self.apply_security_options(&mut config.security);
+        self.apply_operator_options(&mut config.operator);
         self.warn_of_admin_bypass(&config);
         config.clients.client_port = client_port.unwrap_or(0);
         config.clients.client_port_address = client_port_address.map(|address| address.ip());
@@ -254,7 +261,7 @@ impl Loader {
             my_id,
             data_log_dir: self.get(rows::DATA_LOG_DIR).unwrap_or_else(|| data_dir.clone()),
             data_dir,
-            raw: EffectiveProperties(std::mem::take(&mut self.raw)),
+            properties: EffectiveProperties(std::mem::take(&mut self.raw)),
             ..config
         })
     }
@@ -268,7 +275,7 @@ impl Loader {
     }
 
     /// Reports a setting that zoo.cfg must contain.
-    fn miss(&mut self, what: &str, remedy: &str) {
+    fn report_missing(&mut self, what: &str, remedy: &str) {
         self.problems.push(format!("{}: {what}: {remedy}", self.file.display()));
     }
 
@@ -283,7 +290,7 @@ impl Loader {
     }
 
     /// Whether an option was set, even if to a wrong value.
-    fn is_written<T>(&self, key: Key<T>) -> bool {
+    fn is_set_explicitly<T>(&self, key: Key<T>) -> bool {
         self.settings.contains_key(key.name)
     }
 

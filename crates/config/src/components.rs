@@ -126,19 +126,20 @@ impl ServerConfig {
     /// time for which a partitioned ZooKeeper follower also serves reads.
     pub fn keep_clients_ms(&self) -> u64 {
         let Some(ensemble) = &self.ensemble else { return 0 };
-        let most_ms = u64::from(self.tick_time_ms) * u64::from(ensemble.options.sync_limit);
-        ensemble.options.keep_clients_ms.map_or(most_ms, |ms| ms.min(most_ms))
+        let max_ms = u64::from(self.tick_time_ms) * u64::from(ensemble.options.sync_limit);
+        ensemble.options.keep_clients_ms.map_or(max_ms, |ms| ms.min(max_ms))
     }
 
     pub fn front_options(&self, now: Now) -> FrontOptions {
         // As in Java, the members share the limit, since all their writes meet at the leader.
-        let sharing = self
+        let sharing_servers = self
             .ensemble
             .as_ref()
             .map_or(1, |ensemble| ensemble.config.voters().count().saturating_sub(1))
             .max(1);
         let outstanding_limit =
-            (usize::try_from(self.clients.global_outstanding_limit).unwrap_or(0) / sharing).max(1);
+            (usize::try_from(self.clients.global_outstanding_limit).unwrap_or(0) / sharing_servers)
+                .max(1);
         let throttled =
             self.clients.request_throttle_max_requests.map_or(usize::MAX, |n| n as usize);
         FrontOptions {
@@ -166,10 +167,11 @@ impl ServerConfig {
             let local = connections.local_session_weight;
             // As in Java, no kind of session weighs less than a local one.
             let global = u64::from(connections.global_session_weight.max(local));
-            let fresh = if self.has_local_sessions() { u64::from(local) } else { global };
+            let new_session_weight =
+                if self.has_local_sessions() { u64::from(local) } else { global };
             let weights = Weights {
                 global,
-                fresh,
+                fresh: new_session_weight,
                 renewal: u64::from(connections.renew_session_weight.max(local)),
             };
             let options = ThrottleOptions {
@@ -220,9 +222,9 @@ impl ServerConfig {
             max_notification_ms: options.election.max_notification_ms,
             finalize_wait_ms: options.election.finalize_wait_ms,
             epoch_timeout_ms: options.max_time_to_wait_for_epoch_ms.map(u64::from),
-            last_counter: u32::MAX - options.unused_counters,
+            last_counter: u32::MAX - options.unused_zxid_counters,
             reconfig_enabled: self.reconfig_enabled,
-            listed_voters: ensemble.listed.as_ref().map(|listed| listed.voters().collect()),
+            listed_voters: ensemble.static_config.as_ref().map(|listed| listed.voters().collect()),
             bootstrap_timeout_ms: options.bootstrap_timeout_ms,
             has_size_signal: options.size_file.is_some(),
             standalone_enabled: options.standalone_enabled,
@@ -246,9 +248,9 @@ impl ServerConfig {
             data,
             self.snap_dir(),
             ensemble.my_id,
-            ensemble.known(),
+            ensemble.known_configs(),
         );
-        Some(if ensemble.listed.is_some() { files.copy_only() } else { files })
+        Some(if ensemble.static_config.is_some() { files.data_dir_only() } else { files })
     }
 
     /// Returns how snapshots are compressed.

@@ -21,16 +21,16 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 /// The ending of temporary files.
-const UNFINISHED: &str = ".oxkeeper-new";
+const TEMPORARY_SUFFIX: &str = ".oxkeeper-new";
 
 /// The files of one member.
 pub struct DynamicFiles {
     config_file: PathBuf,
-    files_beside: DynamicConfigFiles,
+    config_dir_files: DynamicConfigFiles,
     data: DiskRef,
     copy_file: PathBuf,
     copy: ConfigCopy,
-    is_copy_only: bool,
+    is_data_dir_only: bool,
 }
 
 impl DynamicFiles {
@@ -46,14 +46,15 @@ impl DynamicFiles {
         known: KnownConfigs,
     ) -> Self {
         let KnownConfigs { in_force, last_seen, copy, is_from_copy } = known;
-        let (files_beside, at_once) = DynamicConfigFiles::new(me, &in_force, last_seen.as_ref());
+        let (config_dir_files, initial_steps) =
+            DynamicConfigFiles::new(me, &in_force, last_seen.as_ref());
         let copy_file = snap_dir.join(ConfigCopy::NAME);
         let mut files =
-            Self { config_file, files_beside, data, copy_file, copy, is_copy_only: false };
+            Self { config_file, config_dir_files, data, copy_file, copy, is_data_dir_only: false };
         if let Err(failure) = files.remove_temporary_files() {
             warn!("Cannot remove leftover temporary files next to zoo.cfg: {failure}");
         }
-        if let Some(Err(failure)) = at_once.map(|step| files.carry_out(step)) {
+        if let Some(Err(failure)) = initial_steps.map(|step| files.execute(step)) {
             // The file has no effect.
             warn!("Cannot remove an outdated dynamic configuration file: {failure}");
         }
@@ -62,14 +63,14 @@ impl DynamicFiles {
         }
         if is_from_copy && files.copy.was_active(&in_force) {
             // A warning with the reason was logged when the configuration was read.
-            let _ = files.activate_beside(&in_force);
+            let _ = files.activate_in_config_dir(&in_force);
         }
         files
     }
 
     /// Leaves zoo.cfg and the files beside it as they are from now on.
-    pub(crate) fn copy_only(self) -> Self {
-        Self { is_copy_only: true, ..self }
+    pub(crate) fn data_dir_only(self) -> Self {
+        Self { is_data_dir_only: true, ..self }
     }
 
     /// Stores a proposed configuration. If it is the active one, an earlier proposal is deleted.
@@ -79,11 +80,11 @@ impl DynamicFiles {
     pub fn propose(&mut self, config: &Config) -> io::Result<()> {
         self.copy.propose(config);
         let copied = self.write_copy();
-        if self.is_copy_only {
+        if self.is_data_dir_only {
             return copied;
         }
-        let step = self.files_beside.propose(config);
-        self.either(copied, self.carry_out(step))
+        let step = self.config_dir_files.propose(config);
+        self.require_either(copied, self.execute(step))
     }
 
     /// Stores the active configuration in a file of its own, and then names that file in zoo.cfg.
@@ -93,11 +94,11 @@ impl DynamicFiles {
     pub fn activate(&mut self, config: &Config) -> io::Result<()> {
         self.copy.activate(config);
         let copied = self.write_copy();
-        if self.is_copy_only {
+        if self.is_data_dir_only {
             return copied;
         }
-        let written = self.activate_beside(config);
-        self.either(copied, written)
+        let written = self.activate_in_config_dir(config);
+        self.require_either(copied, written)
     }
 
     fn write_copy(&self) -> io::Result<()> {
@@ -106,7 +107,7 @@ impl DynamicFiles {
     }
 
     /// Succeeds if one of the two places could be written.
-    fn either(&self, copied: io::Result<()>, written: io::Result<()>) -> io::Result<()> {
+    fn require_either(&self, copied: io::Result<()>, written: io::Result<()>) -> io::Result<()> {
         let (config_file, copy_file) = (self.config_file.display(), self.copy_file.display());
         match (copied, written) {
             (Ok(()), Ok(())) => Ok(()),
@@ -131,9 +132,9 @@ impl DynamicFiles {
 
     /// Renames a proposal that an earlier run left behind, so that it neither counts nor is lost.
     fn set_next_aside(&self) {
-        let next = beside(&self.config_file, DynamicConfigFiles::NEXT);
+        let next = sibling_path(&self.config_file, DynamicConfigFiles::NEXT);
         if next.exists() {
-            let aside = beside(&next, ".aside");
+            let aside = sibling_path(&next, ".aside");
             match fs::rename(&next, &aside) {
                 Ok(()) => warn!(
                     "Renamed stale proposed configuration {} to {}",
@@ -150,30 +151,34 @@ impl DynamicFiles {
         }
     }
 
-    fn activate_beside(&mut self, config: &Config) -> io::Result<()> {
-        self.files_beside.activate(config).into_iter().try_for_each(|step| self.carry_out(step))?;
+    fn activate_in_config_dir(&mut self, config: &Config) -> io::Result<()> {
+        self.config_dir_files
+            .activate(config)
+            .into_iter()
+            .try_for_each(|step| self.execute(step))?;
         info!(
             "Saved dynamic configuration {:x} next to {}",
             config.version,
             self.config_file.display()
         );
-        self.files_beside.activated(config).map_or(Ok(()), |step| self.carry_out(step))
+        self.config_dir_files.activated(config).map_or(Ok(()), |step| self.execute(step))
     }
 
-    fn carry_out(&self, step: ConfigFileStep) -> io::Result<()> {
+    fn execute(&self, step: ConfigFileStep) -> io::Result<()> {
         match step {
             ConfigFileStep::Replace { suffix, text } => {
-                replace(&beside(&self.config_file, &suffix), text.as_bytes())
+                replace(&sibling_path(&self.config_file, &suffix), text.as_bytes())
             }
             ConfigFileStep::Point { suffix, has_client_port } => {
-                let dynamic = fs::canonicalize(beside(&self.config_file, &suffix))?;
+                let dynamic = fs::canonicalize(sibling_path(&self.config_file, &suffix))?;
                 // Follows a link, so that it stays one.
                 let config_file = fs::canonicalize(&self.config_file)?;
-                let text = pointing_to(&fs::read(&config_file)?, &dynamic, has_client_port);
+                let text =
+                    rewrite_static_config(&fs::read(&config_file)?, &dynamic, has_client_port);
                 replace(&config_file, &text)
             }
             ConfigFileStep::ForgetNext => {
-                let next = beside(&self.config_file, DynamicConfigFiles::NEXT);
+                let next = sibling_path(&self.config_file, DynamicConfigFiles::NEXT);
                 // On a read-only file system this fails even if there is no file.
                 if next.exists() { fs::remove_file(next) } else { Ok(()) }
             }
@@ -185,7 +190,7 @@ impl DynamicFiles {
         for entry in fs::read_dir(directory_of(&self.config_file))? {
             let path = entry?.path();
             let name = path.file_name().unwrap_or_default().as_encoded_bytes();
-            if name.starts_with(own) && name.ends_with(UNFINISHED.as_bytes()) {
+            if name.starts_with(own) && name.ends_with(TEMPORARY_SUFFIX.as_bytes()) {
                 fs::remove_file(&path)?;
             }
         }
@@ -195,15 +200,15 @@ impl DynamicFiles {
 
 /// Copies a zoo.cfg that lists the members itself before a reconfiguration removes them, as Java
 /// does.
-pub fn back_up(config_file: &Path) {
+pub fn back_up_static_config(config_file: &Path) {
     let copied =
-        fs::read(config_file).and_then(|text| replace(&beside(config_file, ".bak"), &text));
+        fs::read(config_file).and_then(|text| replace(&sibling_path(config_file, ".bak"), &text));
     if let Err(failure) = copied {
         warn!("Cannot back up {} to .bak: {failure}", config_file.display());
     }
 }
 
-pub(super) fn beside(config_file: &Path, suffix: &str) -> PathBuf {
+pub(super) fn sibling_path(config_file: &Path, suffix: &str) -> PathBuf {
     let mut name = config_file.as_os_str().to_owned();
     name.push(suffix);
     PathBuf::from(name)
@@ -211,7 +216,7 @@ pub(super) fn beside(config_file: &Path, suffix: &str) -> PathBuf {
 
 /// Returns a zoo.cfg without the entries of the dynamic file and with the name of that file. Unlike
 /// in Java, comments, order and escapes stay.
-fn pointing_to(text: &[u8], dynamic: &Path, has_client_port: bool) -> Vec<u8> {
+fn rewrite_static_config(text: &[u8], dynamic: &Path, has_client_port: bool) -> Vec<u8> {
     let has_moved = |key: &str| {
         let is_member = is_quorum_key(key)
             || key.starts_with(rows::DYNAMIC_CONFIG_FILE.name)
@@ -272,9 +277,9 @@ fn physical_lines(text: &[u8]) -> Vec<&[u8]> {
     let mut rest = text;
     while let Some(at) = rest.iter().position(|byte| matches!(byte, b'\n' | b'\r')) {
         let end = at + if rest[at..].starts_with(b"\r\n") { 2 } else { 1 };
-        let (line, behind) = rest.split_at(end);
+        let (line, remainder) = rest.split_at(end);
         lines.push(line);
-        rest = behind;
+        rest = remainder;
     }
     if !rest.is_empty() {
         lines.push(rest);
@@ -284,7 +289,7 @@ fn physical_lines(text: &[u8]) -> Vec<&[u8]> {
 
 /// Replaces a file durably and keeps its permissions.
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let temporary = beside(path, UNFINISHED);
+    let temporary = sibling_path(path, TEMPORARY_SUFFIX);
     let mut file = File::create(&temporary)?;
     if let Ok(before) = fs::metadata(path) {
         file.set_permissions(before.permissions())?;
@@ -299,7 +304,7 @@ fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
 ///
 /// # Errors
 /// The file cannot be read, or is corrupt.
-pub(super) fn read_copy(path: &Path) -> io::Result<Option<ConfigCopy>> {
+pub(super) fn read_recorded_membership(path: &Path) -> io::Result<Option<ConfigCopy>> {
     match fs::read_to_string(path) {
         Ok(text) => text.parse::<ConfigCopy>().map(Some).map_err(io::Error::other),
         Err(failure) if failure.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -330,7 +335,7 @@ mod tests {
                  x=\\\n  server.2\ndynamicConfigFile=/d\\\\e/\\u00e4.5\n"
             );
             let expected = expected.as_bytes();
-            let edited = pointing_to(text, Path::new("/d\\e/\u{e4}.5"), has_client_port);
+            let edited = rewrite_static_config(text, Path::new("/d\\e/\u{e4}.5"), has_client_port);
             assert_eq!(edited.escape_ascii().to_string(), expected.escape_ascii().to_string());
             let again = properties::parse(&edited).unwrap();
             assert_eq!(again.last().map(|entry| entry.value.as_str()), Some("/d\\e/\u{e4}.5"));
@@ -379,7 +384,7 @@ mod tests {
                 !["server.", "group", "clientPort"].iter().any(|start| key.starts_with(start))
             });
             expected.push(("dynamicConfigFile".to_owned(), "/d".to_owned()));
-            let mut found = read(&pointing_to(text.as_bytes(), Path::new("/d"), true));
+            let mut found = read(&rewrite_static_config(text.as_bytes(), Path::new("/d"), true));
             // An unfinished last line is an entry without a name, which has no effect.
             for entries in [&mut expected, &mut found] {
                 entries.retain(|(key, _)| !key.is_empty());
@@ -415,7 +420,7 @@ mod tests {
         let data = directory.join("data");
         fs::create_dir_all(&data).unwrap();
         let begin = |files: &Config, next: Option<&Config>| {
-            let copy = read_copy(&data.join(ConfigCopy::NAME)).unwrap();
+            let copy = read_recorded_membership(&data.join(ConfigCopy::NAME)).unwrap();
             DynamicFiles::new(
                 config_file.clone(),
                 oxkeeper_store::RealDisk::shared(),
@@ -490,7 +495,7 @@ mod tests {
                 (is_stored, is_stored)
             );
         }
-        let copy = read_copy(&directory.join(ConfigCopy::NAME)).unwrap();
+        let copy = read_recorded_membership(&directory.join(ConfigCopy::NAME)).unwrap();
         assert_eq!(ConfigCopy::begin(Sid(1), first, None, copy).in_force, second);
     }
 }

@@ -28,9 +28,9 @@ pub struct EnsembleConfig {
     pub is_observer: bool,
     /// Whether there is a client port. Without clientPort and without one on its own line a member
     /// has none, and `ServerConfig::client_port` has no meaning.
-    pub takes_clients: bool,
+    pub has_client_port: bool,
     /// With `oxkeeper.autoReconfig`, the members in zoo.cfg.
-    pub listed: Option<Config>,
+    pub static_config: Option<Config>,
     /// The options that only members have.
     pub options: MemberOptions,
 }
@@ -91,17 +91,17 @@ pub struct MemberOptions {
     /// leader.maxTimeToWaitForEpoch; `None`: off.
     pub max_time_to_wait_for_epoch_ms: Option<u32>,
     /// leader.ackLoggingFrequency: one proposal of so many is timed; 0: none.
-    pub timed_acks_one_of: i64,
+    pub ack_logging_frequency: i64,
     /// messageTracker.BufferSize, if messageTracker.Enabled is set: packets in the history of each
     /// link.
-    pub tracked_packets: Option<u32>,
+    pub message_tracker_size: Option<u32>,
     /// leaderConnectDelayDuringRetryMs.
     pub leader_connect_delay_ms: u32,
     /// multiAddress.enabled.
     pub multi_address_enabled: bool,
     /// The lower half of testingonly.initialZxid, as in Java: unused counters at the end of each
     /// epoch.
-    pub unused_counters: u32,
+    pub unused_zxid_counters: u32,
     /// oxkeeper.bootstrapTimeoutMs; `None` for no limit.
     pub bootstrap_timeout_ms: Option<u64>,
     /// oxkeeper.ensembleSizeFile.
@@ -111,7 +111,7 @@ pub struct MemberOptions {
     /// sslQuorum and portUnification.
     pub tls: LinkTlsOptions,
     /// quorum.auth.*.
-    pub logins: QuorumSaslOptions,
+    pub sasl: QuorumSaslOptions,
 }
 
 /// TLS between servers. Each field is one of [`super::table::rows`]; the certificates are
@@ -119,9 +119,9 @@ pub struct MemberOptions {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LinkTlsOptions {
     /// sslQuorum: this server uses TLS where it connects, and on its own ports.
-    pub dials: bool,
+    pub ssl_quorum: bool,
     /// portUnification: its ports take TLS and plain connections.
-    pub accepts_both: bool,
+    pub port_unification: bool,
 }
 
 /// Authentication between servers. Each field is one of [`super::table::rows`].
@@ -130,9 +130,9 @@ pub struct QuorumSaslOptions {
     /// quorum.auth.enableSasl: the JAAS file is read, and servers that connect may authenticate.
     pub enabled: bool,
     /// quorum.auth.learnerRequireSasl: this server authenticates where it connects.
-    pub learner_requires: bool,
+    pub learner_requires_sasl: bool,
     /// quorum.auth.serverRequireSasl: servers that connect must authenticate.
-    pub server_requires: bool,
+    pub server_requires_sasl: bool,
     /// quorum.auth.learner.saslLoginContext.
     pub learner_section: String,
     /// quorum.auth.server.saslLoginContext.
@@ -143,17 +143,17 @@ pub struct QuorumSaslOptions {
 
 impl QuorumSaslOptions {
     /// Returns why these options exclude each other, in ZooKeeper's wording.
-    pub(crate) fn contradiction(&self) -> Option<&'static str> {
+    pub(crate) fn conflict_reason(&self) -> Option<&'static str> {
         match self {
-            Self { enabled: false, learner_requires: true, .. } => Some(
+            Self { enabled: false, learner_requires_sasl: true, .. } => Some(
                 "quorum.auth.enableSasl is disabled, so cannot enable \
                  quorum.auth.learnerRequireSasl",
             ),
-            Self { enabled: false, server_requires: true, .. } => Some(
+            Self { enabled: false, server_requires_sasl: true, .. } => Some(
                 "quorum.auth.enableSasl is disabled, so cannot enable \
                  quorum.auth.serverRequireSasl",
             ),
-            Self { learner_requires: false, server_requires: true, .. } => Some(
+            Self { learner_requires_sasl: false, server_requires_sasl: true, .. } => Some(
                 "quorum.auth.learnerRequireSasl is disabled, so cannot enable \
                  quorum.auth.serverRequireSasl",
             ),
@@ -165,7 +165,7 @@ impl QuorumSaslOptions {
 impl EnsembleConfig {
     /// Returns the configurations in the files.
     #[must_use]
-    pub fn known(&self) -> KnownConfigs {
+    pub fn known_configs(&self) -> KnownConfigs {
         KnownConfigs {
             in_force: self.config.clone(),
             last_seen: self.last_seen.clone(),
@@ -177,7 +177,7 @@ impl EnsembleConfig {
     /// Returns the addresses at which the other members reach this one.
     #[must_use]
     pub fn own_addresses(&self) -> &[MemberAddress] {
-        let mut configs = [&self.config].into_iter().chain(&self.listed);
+        let mut configs = [&self.config].into_iter().chain(&self.static_config);
         configs.find_map(|it| it.members.get(&self.my_id)).map_or(&[], |member| &member.addresses)
     }
 
@@ -195,30 +195,30 @@ impl EnsembleConfig {
     /// other ports than ours, since members on one machine reach each other in that way, as in
     /// Java.
     #[must_use]
-    pub fn reached(&self) -> (Config, Option<Config>) {
+    pub fn dialable_configs(&self) -> (Config, Option<Config>) {
         let is_own = |address: &MemberAddress| {
             self.own_addresses().iter().any(|own| own.election_port == address.election_port)
         };
-        let reach = |config: &Config| {
+        let make_dialable = |config: &Config| {
             // The record forgets the host of a server that has left.
-            let listed: Vec<&Config> = self.listed.iter().collect();
-            let mut reached = self.copy.with_known_hosts(config).with_hosts_from(&listed);
-            reached.members.values_mut().for_each(|member| {
+            let listed: Vec<&Config> = self.static_config.iter().collect();
+            let mut dialable = self.copy.with_known_hosts(config).with_hosts_from(&listed);
+            dialable.members.values_mut().for_each(|member| {
                 member.addresses.retain(|address| !(address.is_wildcard() && is_own(address)))
             });
             // This server listens where its line says.
-            reached
+            dialable
                 .members
                 .extend(config.members.get(&self.my_id).map(|own| (self.my_id, own.clone())));
-            reached
+            dialable
         };
-        (reach(&self.config), self.last_seen.as_ref().map(reach))
+        (make_dialable(&self.config), self.last_seen.as_ref().map(make_dialable))
     }
 
     /// Returns the hosts of all members, also of those that are only proposed.
     #[must_use]
     pub fn hosts(&self) -> Vec<String> {
-        let (config, last_seen) = self.reached();
+        let (config, last_seen) = self.dialable_configs();
         hosts_of(&config, last_seen.as_ref())
     }
 
@@ -244,7 +244,7 @@ impl EnsembleConfig {
     /// Returns the addresses on which another member, or a proposed one, accepts learners.
     #[must_use]
     pub fn learner_addresses(&self, sid: Sid, port: LearnerPort) -> Vec<HostPort> {
-        let (config, last_seen) = self.reached();
+        let (config, last_seen) = self.dialable_configs();
         let member = config.members.get(&sid).or_else(|| last_seen.as_ref()?.members.get(&sid));
         let addresses = member.map_or(&[][..], |member| &member.addresses);
         addresses

@@ -10,41 +10,46 @@ use std::iter::Peekable;
 use std::str::Chars;
 
 /// Commands that assign nothing.
-const WITHOUT_EFFECT: &[&str] = &["echo", "ulimit", "umask", "set", "true", ":", "unalias"];
+const IGNORED_COMMANDS: &[&str] = &["echo", "ulimit", "umask", "set", "true", ":", "unalias"];
 
 /// A command that needs a shell.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NeedsShell {
+pub struct UnsupportedSyntax {
     /// Number of its line, from 1.
     pub line: usize,
     /// Its beginning, without a value that may be a secret.
-    pub what: String,
+    pub excerpt: String,
 }
 
-impl fmt::Display for NeedsShell {
+impl fmt::Display for UnsupportedSyntax {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             formatter,
             "{} needs a shell; only assignments such as JVMFLAGS=\"-Dname=value $JVMFLAGS\" are \
              supported",
-            self.what
+            self.excerpt
         )
     }
 }
 
-/// Carries out the assignments of a script, and adds them to `set`. `outer` has the variables from
-/// outside.
+/// Executes the assignments of a script, and adds them to `assignments`. `outer` has the variables
+/// from outside.
 ///
 /// # Errors
 /// The first command that is no assignment.
 pub fn read(
     text: &str,
     outer: impl Fn(&str) -> Option<String>,
-    set: &mut BTreeMap<String, String>,
-) -> Result<(), NeedsShell> {
+    assignments: &mut BTreeMap<String, String>,
+) -> Result<(), UnsupportedSyntax> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text).replace("\r\n", "\n");
-    let mut reader =
-        Reader { rest: text.chars().peekable(), line: 1, begun: 1, outer: &outer, set };
+    let mut reader = Reader {
+        rest: text.chars().peekable(),
+        line: 1,
+        command_start_line: 1,
+        outer: &outer,
+        assignments,
+    };
     while reader.command()? {}
     Ok(())
 }
@@ -53,9 +58,9 @@ struct Reader<'a> {
     rest: Peekable<Chars<'a>>,
     line: usize,
     /// The line on which the command began.
-    begun: usize,
+    command_start_line: usize,
     outer: &'a dyn Fn(&str) -> Option<String>,
-    set: &'a mut BTreeMap<String, String>,
+    assignments: &'a mut BTreeMap<String, String>,
 }
 
 impl Reader<'_> {
@@ -65,19 +70,19 @@ impl Reader<'_> {
         character
     }
 
-    fn refuse<T>(&self, what: impl Into<String>) -> Result<T, NeedsShell> {
-        Err(NeedsShell { line: self.begun, what: what.into() })
+    fn refuse<T>(&self, excerpt: impl Into<String>) -> Result<T, UnsupportedSyntax> {
+        Err(UnsupportedSyntax { line: self.command_start_line, excerpt: excerpt.into() })
     }
 
     fn value_of(&self, name: &str) -> Option<String> {
-        self.set.get(name).cloned().or_else(|| (self.outer)(name))
+        self.assignments.get(name).cloned().or_else(|| (self.outer)(name))
     }
 
     /// Reads one command and its end. Returns false at the end of the text.
-    fn command(&mut self) -> Result<bool, NeedsShell> {
+    fn command(&mut self) -> Result<bool, UnsupportedSyntax> {
         let mut is_first = true;
         let mut exports = false;
-        self.begun = self.line;
+        self.command_start_line = self.line;
         loop {
             self.skip_blanks();
             match self.rest.peek() {
@@ -93,7 +98,7 @@ impl Reader<'_> {
                         Some('=') if !name.is_empty() => {
                             self.next();
                             let value = self.word()?;
-                            self.set.insert(name, value);
+                            self.assignments.insert(name, value);
                         }
                         Some(' ' | '\t' | '\n' | ';') | None if is_first && name == "export" => {
                             exports = true
@@ -101,13 +106,13 @@ impl Reader<'_> {
                         // `export NAME` of a variable that is set already.
                         Some(' ' | '\t' | '\n' | ';') | None if exports && !name.is_empty() => {}
                         _ if is_first
-                            && WITHOUT_EFFECT.contains(&self.rest_of_word(&name).as_str()) =>
+                            && IGNORED_COMMANDS.contains(&self.rest_of_word(&name).as_str()) =>
                         {
                             self.skip_line()
                         }
                         _ => {
-                            let what = self.rest_of_word(&name);
-                            return self.refuse(what);
+                            let excerpt = self.rest_of_word(&name);
+                            return self.refuse(excerpt);
                         }
                     }
                     is_first = false;
@@ -147,17 +152,17 @@ impl Reader<'_> {
     }
 
     /// Reads the rest of a word, up to a value or a blank, for messages.
-    fn rest_of_word(&self, beginning: &str) -> String {
+    fn rest_of_word(&self, prefix: &str) -> String {
         let rest = self
             .rest
             .clone()
             .take_while(|c| !c.is_whitespace() && !matches!(c, '=' | ';'))
             .take(20);
-        beginning.chars().chain(rest).collect()
+        prefix.chars().chain(rest).collect()
     }
 
     /// Reads a value with quoted and plain parts, up to a blank or the end of the command.
-    fn word(&mut self) -> Result<String, NeedsShell> {
+    fn word(&mut self) -> Result<String, UnsupportedSyntax> {
         let mut word = String::new();
         while let Some(&character) = self.rest.peek() {
             match character {
@@ -191,14 +196,14 @@ impl Reader<'_> {
     }
 
     /// Returns the next character within quotes, and `None` behind the closing one.
-    fn quoted(&mut self, quote: char) -> Result<Option<char>, NeedsShell> {
+    fn quoted(&mut self, quote: char) -> Result<Option<char>, UnsupportedSyntax> {
         match self.next() {
             None => self.refuse(format!("an unclosed {quote}")),
             Some(character) => Ok(Some(character).filter(|character| *character != quote)),
         }
     }
 
-    fn in_double_quotes(&mut self, word: &mut String) -> Result<(), NeedsShell> {
+    fn in_double_quotes(&mut self, word: &mut String) -> Result<(), UnsupportedSyntax> {
         while let Some(character) = self.quoted('"')? {
             match character {
                 '$' => *word += &self.variable()?,
@@ -216,7 +221,7 @@ impl Reader<'_> {
 
     /// Returns the value of the variable behind a dollar sign: `$NAME`, `${NAME}`,
     /// `${NAME:-default}`, `${NAME-default}`.
-    fn variable(&mut self) -> Result<String, NeedsShell> {
+    fn variable(&mut self) -> Result<String, UnsupportedSyntax> {
         if self.rest.next_if_eq(&'{').is_none() {
             let name = self.name();
             return match self.rest.peek() {
@@ -254,9 +259,10 @@ impl Reader<'_> {
 mod tests {
     use super::*;
 
-    fn run(text: &str) -> Result<BTreeMap<String, String>, NeedsShell> {
-        let mut set = BTreeMap::new();
-        read(text, |name| (name == "OUTER").then(|| "o p".to_owned()), &mut set).map(|()| set)
+    fn run(text: &str) -> Result<BTreeMap<String, String>, UnsupportedSyntax> {
+        let mut assignments = BTreeMap::new();
+        read(text, |name| (name == "OUTER").then(|| "o p".to_owned()), &mut assignments)
+            .map(|()| assignments)
     }
 
     #[test]
@@ -270,18 +276,22 @@ mod tests {
             ("E=\nA=[${E-d}${E:-e}]", "E", ""),
             ("ulimit -n 99\nset -a\nA=b", "A", "b"),
         ] {
-            let set = run(text);
+            let assignments = run(text);
             if text.contains('[') {
-                assert_eq!(set.unwrap_err().what, "[", "a pattern needs the files");
+                assert_eq!(assignments.unwrap_err().excerpt, "[", "a pattern needs the files");
             } else {
-                assert_eq!(set.unwrap().get(name).map(String::as_str), Some(value), "{text:?}");
+                assert_eq!(
+                    assignments.unwrap().get(name).map(String::as_str),
+                    Some(value),
+                    "{text:?}"
+                );
             }
         }
     }
 
     #[test]
     fn unsupported_shell_syntax_is_reported_with_its_line() {
-        for (text, line, what) in [
+        for (text, line, excerpt) in [
             ("A=1\nif [ -n \"$A\" ]; then\nB=2\nfi", 2, "if"),
             ("A=$(hostname)", 1, "$(hostname)"),
             ("\nA=`hostname`", 2, "`"),
@@ -291,7 +301,11 @@ mod tests {
             ("A=${B#x}", 1, "${B...}"),
             (". other", 1, "."),
         ] {
-            assert_eq!(run(text), Err(NeedsShell { line, what: what.to_owned() }), "{text:?}");
+            assert_eq!(
+                run(text),
+                Err(UnsupportedSyntax { line, excerpt: excerpt.to_owned() }),
+                "{text:?}"
+            );
         }
     }
 }

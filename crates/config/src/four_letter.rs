@@ -1,12 +1,12 @@
 //! Defines the four-letter commands and their whitelist. `oxkeeper-monitor` renders the responses.
 
-macro_rules! words {
-    ($($(#[doc = $answer:literal])+ $variant:ident $name:literal [$($need:ident),*];)*) => {
+macro_rules! commands {
+    ($($(#[doc = $description:literal])+ $variant:ident $name:literal [$($part:ident),*];)*) => {
         /// A four-letter command: the first four bytes of a connection. Only `stmk` has an
         /// argument.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum Command {
-            $($(#[doc = $answer])+ $variant,)*
+            $($(#[doc = $description])+ $variant,)*
         }
 
         impl Command {
@@ -21,16 +21,16 @@ macro_rules! words {
             }
 
             /// Returns what the command answers, for the manual.
-            pub const fn answer(self) -> &'static str {
+            pub const fn description(self) -> &'static str {
                 match self {
-                    $(Command::$variant => concat!($($answer),+).trim_ascii_start(),)*
+                    $(Command::$variant => concat!($($description),+).trim_ascii_start(),)*
                 }
             }
 
             /// Returns the parts of a `ServerView` that the command prints.
-            pub const fn needs(self) -> Needs {
+            pub const fn view_parts(self) -> ViewParts {
                 match self {
-                    $(Command::$variant => Needs { $($need: true,)* ..Needs::NOTHING },)*
+                    $(Command::$variant => ViewParts { $($part: true,)* ..ViewParts::NOTHING },)*
                 }
             }
         }
@@ -38,7 +38,7 @@ macro_rules! words {
 }
 
 // What the command answers, its variant, its name, and the parts of the view that it prints.
-words! {
+commands! {
     /// The busiest paths: reads per second, writes per second, path. (Oxkeeper only.)
     Busy "busy" [busy_paths];
     /// The top clients with their CPU time, bytes, watches and ephemerals, as JSON. Includes
@@ -115,19 +115,19 @@ impl Command {
     }
 
     /// Whether the command changes the ensemble, so that the whitelist has to name it.
-    pub const fn moves_leader(self) -> bool {
+    pub const fn transfers_leadership(self) -> bool {
         matches!(self, Command::Rqld | Command::Ydld)
     }
 
     /// Returns the answer to a command that the whitelist does not allow.
-    pub fn refusal(self) -> String {
+    pub fn not_whitelisted_message(self) -> String {
         format!("{} is not executed because it is not in the whitelist.\n", self.name())
     }
 }
 
 /// Parts of a `ServerView`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Needs {
+pub struct ViewParts {
     /// `connections`.
     pub connections: bool,
     /// `statistics`.
@@ -158,8 +158,8 @@ pub struct Needs {
     pub keeper_features: bool,
 }
 
-impl Needs {
-    const NOTHING: Needs = Needs {
+impl ViewParts {
+    const NOTHING: ViewParts = ViewParts {
         connections: false,
         statistics: false,
         configuration: false,
@@ -191,7 +191,8 @@ impl Whitelist {
         let mut allowed = [false; Command::ALL.len()];
         let mut allow = |name: &str| {
             for (command, allowed) in Command::ALL.iter().zip(&mut allowed) {
-                *allowed |= (name == "*" && !command.moves_leader()) || name == command.name();
+                *allowed |=
+                    (name == "*" && !command.transfers_leadership()) || name == command.name();
             }
         };
         allow("srvr");
@@ -272,7 +273,7 @@ mod tests {
             assert!(
                 Command::ALL
                     .into_iter()
-                    .all(|command| list.allows(command) != command.moves_leader()),
+                    .all(|command| list.allows(command) != command.transfers_leadership()),
                 "{all}"
             );
         }

@@ -6,7 +6,7 @@ use std::fs;
 use super::{ConfigError, EXIT_UNEXPECTED_ERROR};
 
 /// The prefix of all main classes that `oxkeeper` replaces.
-pub const PACKAGE: &str = "org.apache.zookeeper.";
+pub const MAIN_CLASS_PREFIX: &str = "org.apache.zookeeper.";
 
 /// Launcher flags whose value may be the next argument.
 const FLAGS_WITH_VALUE: &[&str] = &[
@@ -32,11 +32,11 @@ pub(crate) fn takes_value(flag: &str) -> bool {
 
 /// Returns the index of the main class. Everything before it is meant for the JVM.
 #[must_use]
-pub fn main_class(arguments: &[String]) -> Option<usize> {
+pub fn main_class_index(arguments: &[String]) -> Option<usize> {
     let mut at = 0;
     loop {
         let argument = arguments.get(at)?;
-        if argument.starts_with(PACKAGE) {
+        if argument.starts_with(MAIN_CLASS_PREFIX) {
             return Some(at);
         }
         at += if takes_value(argument) { 2 } else { 1 };
@@ -48,7 +48,7 @@ pub fn main_class(arguments: &[String]) -> Option<usize> {
 ///
 /// # Errors
 /// Exit code 1, as in Java, if a file cannot be read.
-pub fn expand_files(arguments: Vec<String>) -> Result<Vec<String>, ConfigError> {
+pub fn expand_argument_files(arguments: Vec<String>) -> Result<Vec<String>, ConfigError> {
     let mut is_enabled = true;
     let arguments = expand(arguments, |argument| {
         is_enabled &= argument != "--disable-@files";
@@ -68,7 +68,7 @@ fn expand(
 ) -> Result<Vec<String>, ConfigError> {
     let mut expanded = Vec::new();
     let mut arguments = arguments.into_iter();
-    while main_class(&expanded).is_none()
+    while main_class_index(&expanded).is_none()
         && let Some(argument) = arguments.next()
     {
         expanded.extend(replacement(&argument).transpose()?.unwrap_or_else(|| vec![argument]));
@@ -175,16 +175,16 @@ mod tests {
         fs::write(at("DIR/options"), "-Db=2").unwrap();
         fs::write(at("DIR/flags"), at("\u{feff}-Da=1 -XX:VMOptionsFile=DIR/options")).unwrap();
         fs::write(at("DIR/all"), format!("-cp a.jar {MAIN}")).unwrap();
-        for (given, expected) in [
+        for (input, expected) in [
             (format!("@DIR/flags -Dc=3 {MAIN} @x"), format!("-Da=1 -Db=2 -Dc=3 {MAIN} @x")),
             ("@DIR/all @x".to_owned(), format!("-cp a.jar {MAIN} @x")),
             ("@@x @ --disable-@files @x".to_owned(), "@@x @ --disable-@files @x".to_owned()),
         ] {
-            assert_eq!(expand_files(words(&at(&given))).unwrap(), words(&expected));
+            assert_eq!(expand_argument_files(words(&at(&input))).unwrap(), words(&expected));
         }
         fs::write(at("DIR/utf16"), b"\xff\xfe-\0D\0").unwrap();
         for file in ["DIR/missing", "DIR/utf16"].map(at) {
-            let error = expand_files(vec![format!("@{file}")]).unwrap_err();
+            let error = expand_argument_files(vec![format!("@{file}")]).unwrap_err();
             assert!(error.exit_code == 1 && error.message.contains(&file), "{error:?}");
         }
     }
@@ -192,7 +192,7 @@ mod tests {
     #[test]
     fn flag_value_is_not_mistaken_for_the_main_class() {
         let arguments = format!("--add-modules org.apache.zookeeper.jute -verbose:gc {MAIN} a.cfg");
-        assert_eq!(main_class(&words(&arguments)), Some(3));
-        assert_eq!(main_class(&words("-Da=b zoo.cfg")), None);
+        assert_eq!(main_class_index(&words(&arguments)), Some(3));
+        assert_eq!(main_class_index(&words("-Da=b zoo.cfg")), None);
     }
 }

@@ -26,8 +26,11 @@ impl<T> Copy for Key<T> {}
 
 impl<T: FromValue> Key<T> {
     /// Returns the key of a row. In a constant, a `T` that does not fit is a compile error.
-    pub const fn of(row: OptionRow) -> Self {
-        assert!(Shape::of(row.kind) as u8 == T::SHAPE as u8, "a key's type must fit its kind");
+    pub const fn from_row(row: OptionRow) -> Self {
+        assert!(
+            ValueType::from_row(row.kind) as u8 == T::VALUE_TYPE as u8,
+            "a key's type must fit its kind"
+        );
         assert!(
             row.default.is_empty() == T::IS_OPTIONAL,
             "a key's type must be an Option if, and only if, its row has no default"
@@ -46,13 +49,13 @@ impl<T: FromValue> Key<T> {
     }
 
     /// Whether `name` belongs to this family of options.
-    pub fn covers(self, name: &str) -> bool {
+    pub fn matches_prefix(self, name: &str) -> bool {
         name.starts_with(self.prefix())
     }
 }
 
 /// The variants of [`Value`], without their contents.
-pub(crate) enum Shape {
+pub(crate) enum ValueType {
     Int,
     Real,
     Bool,
@@ -61,8 +64,8 @@ pub(crate) enum Shape {
     Text,
 }
 
-impl Shape {
-    const fn of(kind: Kind) -> Self {
+impl ValueType {
+    const fn from_row(kind: Kind) -> Self {
         match kind {
             Kind::Int { .. } | Kind::ZeroOrInt { .. } | Kind::JavaInt { .. } => Self::Int,
             Kind::Real { .. } => Self::Real,
@@ -78,7 +81,7 @@ impl Shape {
 
 /// A type that a [`Key`] can have.
 pub(crate) trait FromValue: Sized {
-    const SHAPE: Shape;
+    const VALUE_TYPE: ValueType;
     const IS_OPTIONAL: bool = false;
 
     fn from_value(value: &Value) -> Self;
@@ -89,7 +92,7 @@ pub(crate) trait FromValue: Sized {
 }
 
 impl<T: FromValue> FromValue for Option<T> {
-    const SHAPE: Shape = T::SHAPE;
+    const VALUE_TYPE: ValueType = T::VALUE_TYPE;
     const IS_OPTIONAL: bool = true;
 
     fn from_value(value: &Value) -> Self {
@@ -102,7 +105,7 @@ impl<T: FromValue> FromValue for Option<T> {
 }
 
 impl FromValue for bool {
-    const SHAPE: Shape = Shape::Bool;
+    const VALUE_TYPE: ValueType = ValueType::Bool;
 
     fn from_value(value: &Value) -> Self {
         value.bool()
@@ -110,7 +113,7 @@ impl FromValue for bool {
 }
 
 impl FromValue for i64 {
-    const SHAPE: Shape = Shape::Int;
+    const VALUE_TYPE: ValueType = ValueType::Int;
 
     fn from_value(value: &Value) -> Self {
         value.int()
@@ -118,7 +121,7 @@ impl FromValue for i64 {
 }
 
 impl FromValue for String {
-    const SHAPE: Shape = Shape::Text;
+    const VALUE_TYPE: ValueType = ValueType::Text;
 
     fn from_value(value: &Value) -> Self {
         value.text().to_owned()
@@ -126,7 +129,7 @@ impl FromValue for String {
 }
 
 impl FromValue for PathBuf {
-    const SHAPE: Shape = Shape::Text;
+    const VALUE_TYPE: ValueType = ValueType::Text;
 
     fn from_value(value: &Value) -> Self {
         value.text().into()
@@ -134,7 +137,7 @@ impl FromValue for PathBuf {
 }
 
 impl FromValue for Vec<String> {
-    const SHAPE: Shape = Shape::List;
+    const VALUE_TYPE: ValueType = ValueType::List;
 
     fn from_value(value: &Value) -> Self {
         match value {

@@ -7,8 +7,8 @@
 //! | [`table`], [`value`] | all options, and the kinds of their values |
 //! | `rows`, `key` | the definition of each option, and the constants by which code names it |
 //! | `manual` | renders `docs/reference/configuration.md` |
-//! | `build` | reads and checks the values: [`load`]; [`Outline`] for scripts and tools |
-//! | `legible` | shows text of zoo.cfg that is not ASCII in messages |
+//! | `build` | reads and checks the values: [`load`]; [`PartialConfig`] for scripts and tools |
+//! | `message_text` | shows text of zoo.cfg that is not ASCII in messages |
 //! | `components` | the options of other crates, made from the configuration |
 //! | [`ensemble`], `operator` | the options of members, and those for operators |
 //! | `secrets` | what is shown as `***` |
@@ -34,13 +34,13 @@ pub mod environment;
 pub mod four_letter;
 pub mod jvm;
 mod key;
-mod legible;
 mod manual;
+mod message_text;
 mod operator;
 pub mod rate_limits;
 mod rows;
 mod secrets;
-pub mod security_requests;
+pub mod security_settings;
 pub mod table;
 pub mod value;
 
@@ -50,11 +50,11 @@ use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-pub use build::{ClientPort, Outline, PortSource, load};
+pub use build::{ClientPort, PartialConfig, PortSource, load};
 pub use ensemble::{EnsembleConfig, MemberOptions};
 pub use operator::{AdminConfig, MetricsProvider, MetricsTls, OperatorConfig};
 pub use oxkeeper_proto::ZooKeeperVersion;
-pub use secrets::{is_secret, shown, shown_key};
+pub use secrets::{is_secret, mask_key, mask_value};
 
 use crate::four_letter::Whitelist;
 use oxkeeper_replica::limits::rates::Rule;
@@ -97,7 +97,7 @@ impl Notice {
 
 /// A configuration and the messages about it.
 #[derive(Debug)]
-pub struct Loaded {
+pub struct LoadedConfig {
     /// The configuration.
     pub config: ServerConfig,
     /// To be logged as soon as the log is there.
@@ -122,20 +122,21 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// The properties that are set, by their names for `-D`. `Debug` and [`Self::shown`] mask secrets.
+/// The properties that are set, by their names for `-D`. `Debug` and [`Self::iter_masked`] mask
+/// secrets.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct EffectiveProperties(pub BTreeMap<String, String>);
 
 impl EffectiveProperties {
     /// Returns names and values, secrets as `***`.
-    pub fn shown(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|(key, value)| (shown_key(key, value), shown(key, value)))
+    pub fn iter_masked(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(key, value)| (mask_key(key, value), mask_value(key, value)))
     }
 }
 
 impl fmt::Debug for EffectiveProperties {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_map().entries(self.shown()).finish()
+        formatter.debug_map().entries(self.iter_masked()).finish()
     }
 }
 
@@ -200,7 +201,7 @@ pub enum SnapshotCompression {
 
 impl SnapshotCompression {
     /// Returns the method with this name in snapshot.compression.method.
-    fn named(name: &str) -> Self {
+    fn from_name(name: &str) -> Self {
         match name {
             "gz" => SnapshotCompression::Gzip,
             "snappy" => SnapshotCompression::Snappy,
@@ -341,11 +342,11 @@ pub struct SaslOptions {
     /// superUser and superUser.*.
     pub super_users: Vec<String>,
     /// letAnySaslUserDoX.
-    pub anybody: Option<String>,
+    pub let_any_user_do: Option<String>,
     /// allowSaslFailedClients.
-    pub keeps_failed: bool,
+    pub allows_failed_clients: bool,
     /// security.auth_to_local.
-    pub rules: String,
+    pub auth_to_local_rules: String,
     /// kerberos.removeHostFromPrincipal.
     pub removes_host: bool,
     /// kerberos.removeRealmFromPrincipal.
@@ -369,7 +370,7 @@ pub struct SecurityOptions {
     /// X509AuthenticationProvider.superUser.
     pub x509_super_user: Option<String>,
     /// ssl.x509.clientCertId*; `None`: the subject of a certificate is its identity.
-    pub x509_alternative: Option<oxkeeper_keystore::SanIdentity>,
+    pub x509_san_identity: Option<oxkeeper_keystore::SanIdentity>,
     /// authProvider.*.
     pub providers: AuthProviders,
     /// ensembleAuthName.
@@ -386,13 +387,13 @@ pub struct SecurityOptions {
     /// `oxkeeper_tls::Options` reads them.
     pub tls: EffectiveProperties,
     /// Security settings that are configured but not enforced.
-    pub dropped: Vec<security_requests::SecurityRequest>,
+    pub unenforced: Vec<security_settings::SecuritySetting>,
 }
 
 impl SecurityOptions {
     /// Whether a client port takes TLS.
     #[must_use]
-    pub fn takes_tls_clients(&self) -> bool {
+    pub fn accepts_tls_clients(&self) -> bool {
         self.secure_client_address.is_some() || self.client_port_unification
     }
 }
@@ -444,14 +445,14 @@ pub struct ServerConfig {
     /// The configuration of a member; `None` on a standalone server.
     pub ensemble: Option<EnsembleConfig>,
     /// All properties that were set.
-    pub raw: EffectiveProperties,
+    pub properties: EffectiveProperties,
 }
 
 impl ServerConfig {
     /// Returns the id in `myid` if this is a standalone server on the data directory of a member.
     /// `myid` alone proves nothing, since container images write it for every server.
     #[must_use]
-    pub fn former_member(&self) -> Option<i64> {
+    pub fn former_member_id(&self) -> Option<i64> {
         self.my_id
             .filter(|_| self.ensemble.is_none() && self.snap_dir().join("currentEpoch").exists())
     }
@@ -522,38 +523,38 @@ impl ServerConfig {
     /// belong to the other one.
     pub fn check_directories(&self) -> Result<(), ConfigError> {
         for (option, directory) in self.named_directories() {
-            let shown = directory.display();
+            let path = directory.display();
             if directory.is_dir() {
                 probe_writable(&directory).map_err(|error| {
-                    unusable(&format!("{shown} ({option}) is not writable: {error}"))
+                    unusable(&format!("{path} ({option}) is not writable: {error}"))
                 })?;
             } else if directory.exists() {
-                return Err(unusable(&format!("{shown} ({option}) is not a directory")));
+                return Err(unusable(&format!("{path} ({option}) is not a directory")));
             } else if !self.storage.data_dir_autocreate {
                 return Err(unusable(&format!(
-                    "{shown} ({option}) is missing, and zookeeper.datadir.autocreate is false"
+                    "{path} ({option}) is missing, and zookeeper.datadir.autocreate is false"
                 )));
             } else if let Some(parent) = directory.ancestors().find(|parent| parent.exists()) {
                 probe_writable(parent).map_err(|error| {
                     unusable(&format!(
-                        "cannot create {shown} ({option}) in {}: {error}",
+                        "cannot create {path} ({option}) in {}: {error}",
                         parent.display()
                     ))
                 })?;
             }
         }
         if self.data_dir != self.data_log_dir {
-            for (directory, beginning, kind, option) in [
+            for (directory, prefix, kind, option) in [
                 (self.log_dir(), "snapshot.", "snapshots", "dataLogDir"),
                 (self.snap_dir(), "log.", "transaction logs", "dataDir"),
             ] {
-                let shown = directory.display();
+                let path = directory.display();
                 if directory.exists()
-                    && holds(&directory, beginning)
-                        .map_err(|error| unusable(&format!("{shown} cannot be read: {error}")))?
+                    && has_file_with_prefix(&directory, prefix)
+                        .map_err(|error| unusable(&format!("{path} cannot be read: {error}")))?
                 {
                     return Err(unusable(&format!(
-                        "{shown} ({option}) contains {kind}; check whether dataDir and dataLogDir \
+                        "{path} ({option}) contains {kind}; check whether dataDir and dataLogDir \
                          were changed or swapped, and move the files to the correct directory"
                     )));
                 }
@@ -592,9 +593,9 @@ fn probe_writable(directory: &Path) -> io::Result<()> {
     })
 }
 
-fn holds(directory: &Path, beginning: &str) -> io::Result<bool> {
+fn has_file_with_prefix(directory: &Path, prefix: &str) -> io::Result<bool> {
     for file in std::fs::read_dir(directory)? {
-        if file?.file_name().to_string_lossy().starts_with(beginning) {
+        if file?.file_name().to_string_lossy().starts_with(prefix) {
             return Ok(true);
         }
     }

@@ -3,8 +3,8 @@
 use std::fmt::{self, Write as _};
 
 use crate::four_letter::Command;
-use crate::rows::SUBJECTS;
-use crate::table::{self, OptionRow, Place, Status};
+use crate::rows::SECTIONS;
+use crate::table::{self, OptionRow, Scope, Status};
 use crate::value::Kind;
 
 const HEAD: &str = "\
@@ -66,8 +66,8 @@ Mistakes are handled as follows:
 - An unknown name causes a warning that suggests the option that was probably meant.
 ";
 
-const WORDS_TITLE: &str = "Four-letter commands";
-const WORDS: &str = "\
+const COMMANDS_TITLE: &str = "Four-letter commands";
+const COMMANDS: &str = "\
 `4lw.commands.whitelist` lists the enabled four-letter commands. Send one to the client port:
 `echo srvr | nc localhost 2181`.
 
@@ -114,29 +114,29 @@ pub fn render_markdown() -> String {
 
 fn write_page(page: &mut String) -> fmt::Result {
     let is_supported = |row: &&OptionRow| reason(row.status).is_none();
-    let subjects =
-        || SUBJECTS.iter().filter(|subject| subject.rows.iter().any(|row| is_supported(&row)));
+    let sections =
+        || SECTIONS.iter().filter(|section| section.rows.iter().any(|row| is_supported(&row)));
 
     writeln!(page, "{HEAD}")?;
-    let mut titles: Vec<&str> = subjects().map(|subject| subject.title).collect();
+    let mut titles: Vec<&str> = sections().map(|section| section.title).collect();
     titles.insert(1, SYNTAX_TITLE);
-    titles.push(WORDS_TITLE);
+    titles.push(COMMANDS_TITLE);
     titles.extend(APPENDICES.iter().map(|appendix| appendix.title));
     for title in titles {
         writeln!(page, "- [{title}](#{})", title.to_lowercase().replace(' ', "-"))?;
     }
 
-    for (index, subject) in subjects().enumerate() {
-        write_section(page, subject.title, subject.introduction)?;
-        write_table(page, subject.rows.iter().filter(is_supported))?;
+    for (index, section) in sections().enumerate() {
+        write_section(page, section.title, section.introduction)?;
+        write_table(page, section.rows.iter().filter(is_supported))?;
         // The common options come before the details of the syntax.
         if index == 0 {
             write_section(page, SYNTAX_TITLE, SYNTAX.trim_end())?;
         }
     }
-    write_section(page, WORDS_TITLE, WORDS)?;
-    for word in Command::ALL {
-        writeln!(page, "| `{}` | {} |", word.name(), word.answer())?;
+    write_section(page, COMMANDS_TITLE, COMMANDS)?;
+    for command in Command::ALL {
+        writeln!(page, "| `{}` | {} |", command.name(), command.description())?;
     }
     for Appendix { title, introduction, has } in APPENDICES {
         write_section(page, title, introduction)?;
@@ -162,14 +162,15 @@ fn write_table<'a>(page: &mut String, rows: impl Iterator<Item = &'a OptionRow>)
         // The description of a duration names its units already.
         let shows_unit = !row.unit.is_empty() && row.kind != Kind::HoursOrDuration;
         let unit = if shows_unit { format!(" ({})", row.unit) } else { String::new() };
-        let place = match row.place {
-            Place::File => "file",
-            Place::FileOrProperty => "file, -D",
-            Place::FileOrEitherProperty => "file, -D, -D bare",
-            Place::BareProperty => "-D bare",
+        let scope = match row.scope {
+            Scope::File => "file",
+            Scope::FileOrProperty => "file, -D",
+            Scope::FileOrEitherProperty => "file, -D, -D bare",
+            Scope::BareProperty => "-D bare",
         };
-        let (name, effect, values) = (row.name, row.effect.replace('|', "\\|"), row.kind.allowed());
-        writeln!(page, "| `{name}` | {default} | {effect}{note} | {values}{unit} | {place} |")?;
+        let (name, effect, values) =
+            (row.name, row.effect.replace('|', "\\|"), row.kind.describe_allowed());
+        writeln!(page, "| `{name}` | {default} | {effect}{note} | {values}{unit} | {scope} |")?;
     }
     Ok(())
 }
@@ -178,8 +179,8 @@ fn write_table<'a>(page: &mut String, rows: impl Iterator<Item = &'a OptionRow>)
 fn reason(status: Status) -> Option<&'static str> {
     match status {
         Status::Supported(_) | Status::EnsembleOnly(_) => None,
-        Status::Unsupported(why) | Status::UnsupportedSecurity(why) | Status::Ignored(why) => {
-            Some(why)
-        }
+        Status::Unsupported(explanation)
+        | Status::UnsupportedSecurity(explanation)
+        | Status::Ignored(explanation) => Some(explanation),
     }
 }

@@ -29,15 +29,15 @@ pub struct OperatorConfig {
     /// oxkeeper.slowRequestMs; `None`: off.
     pub slow_request_ms: Option<u32>,
     /// oxkeeper.busyPaths.enabled.
-    pub busy_paths: bool,
+    pub busy_paths_enabled: bool,
     /// oxkeeper.endSession.enabled.
-    pub ends_sessions: bool,
+    pub end_session_enabled: bool,
 }
 
 impl OperatorConfig {
     /// Returns the options of the AdminServer for their setters, before it is known whether there
     /// is one.
-    pub(super) fn admin(&mut self) -> &mut AdminConfig {
+    pub(super) fn admin_mut(&mut self) -> &mut AdminConfig {
         self.admin.get_or_insert_default()
     }
 }
@@ -86,7 +86,7 @@ impl AdminConfig {
     ///
     /// # Errors
     /// Exit code 2: certificates are required on a port without TLS.
-    pub fn tls(&self) -> Result<Option<ClientAuth>, ConfigError> {
+    pub fn tls_client_auth(&self) -> Result<Option<ClientAuth>, ConfigError> {
         match (self.force_https || self.port_unification, self.need_client_auth) {
             (true, true) => Ok(Some(ClientAuth::Need)),
             (true, false) => Ok(Some(ClientAuth::None)),

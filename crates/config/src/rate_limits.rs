@@ -80,7 +80,7 @@ fn parse(text: &str) -> Result<Vec<Rule>, (usize, String)> {
         let is_same =
             |other: &Rule| (&other.subject, other.only_counts) == (&rule.subject, rule.only_counts);
         if rules.iter().any(is_same) {
-            let subject = shown(&rule.subject.to_string());
+            let subject = quote_truncated(&rule.subject.to_string());
             return Err(fail(format!(
                 "duplicate rule for {subject}; put all its rates on one line"
             )));
@@ -123,7 +123,7 @@ fn rule(words: &[String]) -> Result<Rule, String> {
         "address" => address(name)?,
         "path" => path(name)?,
         _ => {
-            let word = shown(&words[0]);
+            let word = quote_truncated(&words[0]);
             return Err(format!(
                 "unknown rule type {word}; start the line with identity, address or path, or with \
                  # for a comment"
@@ -142,14 +142,17 @@ fn rule(words: &[String]) -> Result<Rule, String> {
             ("mode", Some("="), Some(value)) => {
                 rule.only_counts = value.eq_ignore_ascii_case("count");
                 if !rule.only_counts && !value.eq_ignore_ascii_case("delay") {
-                    return Err(format!("unknown mode {}; use delay or count", shown(value)));
+                    return Err(format!(
+                        "unknown mode {}; use delay or count",
+                        quote_truncated(value)
+                    ));
                 }
             }
             _ => {
                 return Err(format!(
                     "invalid setting {}; use reads=N, writes=N, bytes=N or mode=count, and quote \
                      names that contain spaces",
-                    shown(&setting[0])
+                    quote_truncated(&setting[0])
                 ));
             }
         }
@@ -194,7 +197,7 @@ fn address(text: &str) -> Result<Subject, String> {
         format!(
             "invalid address {}; use an IP address or CIDR range without a port, such as \
              10.1.2.3, 10.1.0.0/16 or fd00::/8",
-            shown(text)
+            quote_truncated(text)
         )
     })
 }
@@ -204,7 +207,7 @@ fn path(text: &str) -> Result<Subject, String> {
     if oxkeeper_proto::path::validate(path).is_err() || path.ends_with('*') {
         return Err(format!(
             "invalid path {}; use a path such as /app, which covers its whole subtree",
-            shown(text)
+            quote_truncated(text)
         ));
     }
     Ok(Subject::Path(path.to_owned()))
@@ -226,12 +229,12 @@ fn rate(key: &str, text: &str, units: &[(&str, u64)]) -> Result<NonZeroU64, Stri
         format!(
             "invalid rate {} for {key}; use a positive integer per second{unit}, or omit it for \
              no limit",
-            shown(text)
+            quote_truncated(text)
         )
     })
 }
 
-fn shown(word: &str) -> String {
+fn quote_truncated(word: &str) -> String {
     format!("{:?}", word.chars().take(MAX_SHOWN_CHARS).collect::<String>())
 }
 

@@ -5,48 +5,49 @@
 //! ```text
 //! /// What the option does. This is the text of the manual.
 //! "snapCount" as SNAP_COUNT: i64 => {
-//!     place: FileOrProperty, kind: ANY_JAVA_INT, default: "100000", unit: "transactions",
+//!     scope: FileOrProperty, kind: ANY_JAVA_INT, default: "100000", unit: "transactions",
 //!     status: Supported(ByKey),
 //! }
 //! ```
 //!
-//! The fields are those of [`OptionRow`], in this order: `place`, `kind`, the optional `default`,
-//! `unit`, `guide_title` and `protects`, and `status`. Most options only fill a field of the
+//! The fields are those of [`OptionRow`], in this order: `scope`, `kind`, the optional `default`,
+//! `unit`, `guide_title` and `secure_when`, and `status`. Most options only fill a field of the
 //! configuration, and have a setter: `Supported(Set(|c, v| ...))`. Code that needs an option for
 //! more than that names its [`Key`], the constant after `as`.
 //!
 //! The compiler checks the link between the two. `ByKey` without a key is an error, and so is a key
 //! whose type does not fit the row. A key that no code uses is reported as dead code.
 
-/// Defines the `SUBJECT` of a file, and a constant for each key.
+/// Defines the `SECTION` of a file, and a constant for each key.
 macro_rules! options {
     (
         title: $title:literal,
         introduction: $introduction:literal,
         $($(#[doc = $effect:literal])+ $name:literal $(as $key:ident: $type:ty)? => $fields:tt)*
     ) => {
-        pub(super) const SUBJECT: Subject = Subject {
+        pub(super) const SECTION: Section = Section {
             title: $title,
             introduction: $introduction,
             rows: &[$(
                 options!(@row $name, concat!($($effect),+).trim_ascii_start(), $fields)
-                    .checked(!stringify!($($key)?).is_empty())
+                    .assert_readable(!stringify!($($key)?).is_empty())
             ),*],
         };
-        $($(pub(crate) const $key: Key<$type> = Key::of(options!(@row $name, "", $fields));)?)*
+        $($(pub(crate) const $key: Key<$type> =
+            Key::from_row(options!(@row $name, "", $fields));)?)*
     };
     (@row $name:literal, $effect:expr, {
-        place: $place:expr, kind: $kind:expr,
+        scope: $scope:expr, kind: $kind:expr,
         $(default: $default:literal,)? $(unit: $unit:literal,)?
-        $(guide_title: $guide_title:literal,)? $(protects: $protects:ident,)?
+        $(guide_title: $guide_title:literal,)? $(secure_when: $secure_when:ident,)?
         status: $status:expr,
     }) => {
         OptionRow {
             $(default: $default,)?
             $(unit: $unit,)?
             $(guide_title: Some($guide_title),)?
-            $(protects: Some(Protects::$protects),)?
-            ..OptionRow::new($name, $effect, $place, $kind, $status)
+            $(secure_when: Some(SecureWhen::$secure_when),)?
+            ..OptionRow::new($name, $effect, $scope, $kind, $status)
         }
     };
 }
@@ -85,10 +86,10 @@ pub(crate) use storage::*;
 use std::path::PathBuf;
 
 use crate::key::Key;
-use crate::table::Place::{BareProperty, File, FileOrEitherProperty, FileOrProperty};
 use crate::table::Reader::{ByKey, ByTls, Set};
+use crate::table::Scope::{BareProperty, File, FileOrEitherProperty, FileOrProperty};
 use crate::table::Status::{EnsembleOnly, Ignored, Supported, Unsupported, UnsupportedSecurity};
-use crate::table::{OptionRow, Protects};
+use crate::table::{OptionRow, SecureWhen};
 use crate::value::Kind::{
     self, Bool, Choice, Class, Host, HoursOrDuration, Int, JavaInt, List, Path, Real, Secret,
     StrictBool, Text, YesNo, ZeroOrInt,
@@ -96,29 +97,29 @@ use crate::value::Kind::{
 use crate::{SnapshotCompression, ZooKeeperVersion};
 
 /// The options of one file, which are a section of the manual.
-pub(crate) struct Subject {
+pub(crate) struct Section {
     pub title: &'static str,
     pub introduction: &'static str,
     pub rows: &'static [OptionRow],
 }
 
 /// All options, in the order of the manual.
-pub(crate) static SUBJECTS: &[Subject] = &[
-    common::SUBJECT,
-    clients::SUBJECT,
-    storage::SUBJECT,
-    nodes::SUBJECT,
-    members::SUBJECT,
-    replication::SUBJECT,
-    access::SUBJECT,
-    sasl::SUBJECT,
-    client_tls::SUBJECT,
-    certificate_ids::SUBJECT,
-    quorum_security::SUBJECT,
-    admin::SUBJECT,
-    metrics::SUBJECT,
-    logging::SUBJECT,
-    java::SUBJECT,
+pub(crate) static SECTIONS: &[Section] = &[
+    common::SECTION,
+    clients::SECTION,
+    storage::SECTION,
+    nodes::SECTION,
+    members::SECTION,
+    replication::SECTION,
+    access::SECTION,
+    sasl::SECTION,
+    client_tls::SECTION,
+    certificate_ids::SECTION,
+    quorum_security::SECTION,
+    admin::SECTION,
+    metrics::SECTION,
+    logging::SECTION,
+    java::SECTION,
 ];
 
 /// The path of the JAAS file. Java takes a URL, too, and a second `=` in front says that no other

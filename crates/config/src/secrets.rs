@@ -10,7 +10,7 @@ use oxkeeper_java_text::properties::{self, trim};
 const MASK: &str = "***";
 
 /// Words in the names of secrets.
-const WORDS: [&str; 6] = ["pass", "pwd", "secret", "superdigest", "credential", "token"];
+const SECRET_KEYWORDS: [&str; 6] = ["pass", "pwd", "secret", "superdigest", "credential", "token"];
 
 /// Prefixes of the JVM's own properties.
 const JVM: [&str; 10] =
@@ -18,7 +18,7 @@ const JVM: [&str; 10] =
 
 /// Returns a value, or `***` if it may be a secret.
 #[must_use]
-pub fn shown<'a>(key: &str, value: &'a str) -> &'a str {
+pub fn mask_value<'a>(key: &str, value: &'a str) -> &'a str {
     if is_secret(key) { MASK } else { value }
 }
 
@@ -31,19 +31,19 @@ pub fn is_secret(key: &str) -> bool {
         return row.kind == Kind::Secret;
     }
     let lower = name.to_ascii_lowercase();
-    let is_jvms = || JVM.iter().any(|beginning| key.starts_with(beginning));
+    let is_jvm_property = || JVM.iter().any(|prefix| key.starts_with(prefix));
     // Options beside a secret differ from it by a few letters.
     let is_harmless = || {
-        table::nearest(name)
+        table::closest_option(name)
             .is_some_and(|near| secrets().all(|secret| family(secret.name) != family(near)))
     };
-    WORDS.iter().any(|word| lower.contains(word)) || !(is_jvms() || is_harmless())
+    SECRET_KEYWORDS.iter().any(|word| lower.contains(word)) || !(is_jvm_property() || is_harmless())
 }
 
 /// Returns the part of a key that is no secret. On a line without `=` the value is a part of the
 /// key.
 #[must_use]
-pub fn shown_key<'a>(key: &'a str, value: &str) -> &'a str {
+pub fn mask_key<'a>(key: &'a str, value: &str) -> &'a str {
     let start = if key.starts_with("zookeeper.") { "zookeeper.".len() } else { 0 };
     let name = &key[start..];
     if table::find(name).is_some() || !is_secret(name) {
@@ -69,14 +69,14 @@ pub fn shown_key<'a>(key: &'a str, value: &str) -> &'a str {
 
 /// Returns the text of a zoo.cfg with masked secrets, also of those in comments.
 #[must_use]
-pub fn masked(text: &str) -> String {
+pub fn mask_config(text: &str) -> String {
     let (mut out, mut rest) = (String::with_capacity(text.len()), text);
     while !rest.is_empty() {
-        let (entry, behind) = rest.split_at(end_of_entry(rest));
-        rest = behind;
+        let (entry, remainder) = rest.split_at(end_of_entry(rest));
+        rest = remainder;
         let end = &entry[entry.trim_end_matches(['\r', '\n']).len()..];
         match masked_entry(entry) {
-            Some(masked) => out.extend([&masked, end]),
+            Some(mask_config) => out.extend([&mask_config, end]),
             None => out.push_str(entry),
         }
     }
@@ -103,16 +103,16 @@ fn end_of_entry(text: &str) -> usize {
 /// Returns a setting with a masked value, or a comment up to the secret that it names; `None` if
 /// there is no secret.
 fn masked_entry(entry: &str) -> Option<String> {
-    let masked = |begin: &str, text: &str, is_meant: &dyn Fn(&str) -> bool| {
+    let mask = |begin: &str, text: &str, is_meant: &dyn Fn(&str) -> bool| {
         let Ok(entries) = properties::parse(text.as_bytes()) else {
             return Some(format!("{begin}{MASK}"));
         };
         let secret =
             entries.iter().find(|entry| is_meant(&entry.key) && is_secret(trim(&entry.key)))?;
-        Some(format!("{begin}{}={MASK}", shown_key(trim(&secret.key), trim(&secret.value))))
+        Some(format!("{begin}{}={MASK}", mask_key(trim(&secret.key), trim(&secret.value))))
     };
     if !entry.trim_start().starts_with(['#', '!']) {
-        return masked("", entry, &|_| true);
+        return mask("", entry, &|_| true);
     }
     // Most words of a comment are no keys.
     let begins_word = |at: usize| {
@@ -121,7 +121,7 @@ fn masked_entry(entry: &str) -> Option<String> {
     };
     entry.char_indices().filter(|(at, _)| begins_word(*at)).find_map(|(at, _)| {
         let (begin, text) = entry.split_at(at);
-        masked(begin, text, &|key| {
+        mask(begin, text, &|key| {
             names_secret(key)
                 || text.get(key.len()..).is_some_and(|rest| rest.trim_start().starts_with('='))
         })
@@ -131,7 +131,7 @@ fn masked_entry(entry: &str) -> Option<String> {
 /// Whether a word of a comment looks like the key of a secret.
 fn names_secret(word: &str) -> bool {
     let lower = word.to_ascii_lowercase();
-    WORDS.iter().any(|word| lower.contains(word))
+    SECRET_KEYWORDS.iter().any(|word| lower.contains(word))
         || secrets().any(|secret| {
             let family = family(secret.name).to_ascii_lowercase();
             lower.strip_prefix(&family).is_some_and(|rest| rest.starts_with('.'))
@@ -196,7 +196,7 @@ mod tests {
             ("maxClientCnxn", "", "maxClientCnxn"),
             ("ssl.keyStore.passwordPath", "", "ssl.keyStore.passwordPath"),
         ] {
-            assert_eq!(shown_key(key, value), expected, "{key}={value}");
+            assert_eq!(mask_key(key, value), expected, "{key}={value}");
         }
     }
 
@@ -228,7 +228,7 @@ mod tests {
                 "# See http://localhost/?a=b, or Note: it\n\n#tickTime=1\n",
             ),
         ] {
-            assert_eq!(masked(text), expected, "{text:?}");
+            assert_eq!(mask_config(text), expected, "{text:?}");
         }
     }
 }

@@ -4,7 +4,7 @@
 //! (`docs/reference/configuration.md`, see [`render_markdown`]). Defaults are those of Java 3.9.6
 //! unless the row says otherwise.
 
-use crate::rows::SUBJECTS;
+use crate::rows::SECTIONS;
 use crate::value::{Kind, Value};
 use crate::{MemberOptions, ServerConfig};
 
@@ -17,7 +17,7 @@ pub struct OptionRow {
     /// any ending.
     pub name: &'static str,
     /// Where it may be set.
-    pub place: Place,
+    pub scope: Scope,
     /// The kind of its value.
     pub kind: Kind,
     /// The default, as one would write it; empty if there is none.
@@ -32,13 +32,13 @@ pub struct OptionRow {
     /// one.
     pub guide_title: Option<&'static str>,
     /// For a security setting, the values that enable it.
-    pub protects: Option<Protects>,
+    pub secure_when: Option<SecureWhen>,
 }
 
 /// Where an option may be set. A zoo.cfg key that is no option of its own there becomes the
 /// property `zookeeper.<key>`, and overrides one given with `-D`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Place {
+pub enum Scope {
     /// zoo.cfg only.
     File,
     /// zoo.cfg, or `-Dzookeeper.<name>`.
@@ -50,20 +50,20 @@ pub enum Place {
 }
 
 /// The values that enable a security setting. Such a value is reported if it is set where it has no
-/// effect; see [`crate::security_requests`].
+/// effect; see [`crate::security_settings`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Protects {
+pub enum SecureWhen {
     /// `true`.
-    WhenTrue,
+    True,
     /// `true`. In addition, the server refuses to start if the key is misspelled or misplaced, or
     /// if the value is wrong, even where Java would read it as false.
-    WhenTrueStrictly,
+    TrueStrictly,
     /// `false`: the option enables something that widens access.
-    WhenFalse,
+    False,
     /// Any value: the option restricts something by being set.
-    WhenSet,
+    Present,
     /// `need`.
-    WhenNeed,
+    Need,
 }
 
 /// Sets the field of an option.
@@ -100,25 +100,25 @@ impl OptionRow {
     pub(crate) const fn new(
         name: &'static str,
         effect: &'static str,
-        place: Place,
+        scope: Scope,
         kind: Kind,
         status: Status,
     ) -> Self {
         Self {
             name,
-            place,
+            scope,
             kind,
             default: "",
             unit: "",
             effect,
             status,
             guide_title: None,
-            protects: None,
+            secure_when: None,
         }
     }
 
     /// Stops the compilation if a supported option could not be read by any code.
-    pub(crate) const fn checked(self, has_key: bool) -> Self {
+    pub(crate) const fn assert_readable(self, has_key: bool) -> Self {
         if let Status::Supported(Reader::ByKey) | Status::EnsembleOnly(Reader::ByKey) = self.status
         {
             assert!(has_key, "a row that is read by its key must define one, with `as NAME: Type`");
@@ -130,7 +130,7 @@ impl OptionRow {
     #[must_use]
     pub fn matches(&self, name: &str) -> bool {
         match self.name.strip_suffix('*') {
-            Some(beginning) => name.len() > beginning.len() && name.starts_with(beginning),
+            Some(prefix) => name.len() > prefix.len() && name.starts_with(prefix),
             None => name == self.name,
         }
     }
@@ -138,7 +138,7 @@ impl OptionRow {
 
 /// Returns all rows, in the order of the manual.
 pub fn rows() -> impl Iterator<Item = &'static OptionRow> {
-    SUBJECTS.iter().flat_map(|subject| subject.rows)
+    SECTIONS.iter().flat_map(|section| section.rows)
 }
 
 /// Returns the row of an option, by its name in zoo.cfg. A complete name counts before a pattern.
@@ -148,24 +148,27 @@ pub fn find(name: &str) -> Option<&'static OptionRow> {
 }
 
 /// Whether an option belongs to the family that is passed on to `oxkeeper_tls`.
-pub(crate) fn is_of_tls(name: &str) -> bool {
+pub(crate) fn is_tls_option(name: &str) -> bool {
     name.starts_with("ssl.") || name.starts_with("metricsProvider.ssl.")
 }
 
 /// Returns the option that a wrong name probably stands for: by a title of the guide, or by the
 /// nearest name.
 #[must_use]
-pub fn nearest(name: &str) -> Option<&'static str> {
+pub fn closest_option(name: &str) -> Option<&'static str> {
     let is_title = |title: &str| title.eq_ignore_ascii_case(name);
     if let Some(row) = rows().find(|row| row.guide_title.is_some_and(is_title)) {
         return Some(row.name);
     }
-    nearest_of(name, rows().map(|row| row.name).filter(|name| !name.ends_with('*')))
+    closest_match(name, rows().map(|row| row.name).filter(|name| !name.ends_with('*')))
 }
 
 /// Returns the known name that is nearest to a wrong one, unless the distance is too large.
 #[must_use]
-pub fn nearest_of(name: &str, known: impl Iterator<Item = &'static str>) -> Option<&'static str> {
+pub fn closest_match(
+    name: &str,
+    known: impl Iterator<Item = &'static str>,
+) -> Option<&'static str> {
     let lower = name.to_ascii_lowercase();
     let length = name.chars().count();
     let allowed = (length / 4).clamp(1, 4);
@@ -183,7 +186,7 @@ pub fn nearest_of(name: &str, known: impl Iterator<Item = &'static str>) -> Opti
             distance <= allowed || (distance == 2 && letters(known) == letters(name))
         })
         .min()
-        .map(|(_, nearest)| nearest)
+        .map(|(_, closest_option)| closest_option)
 }
 
 /// Returns Levenshtein's distance.
@@ -209,7 +212,7 @@ mod tests {
     #[test]
     fn tls_options_are_passed_to_the_tls_crate() {
         for row in rows().filter(|row| matches!(row.status, Status::Supported(Reader::ByTls))) {
-            assert!(is_of_tls(row.name), "{}", row.name);
+            assert!(is_tls_option(row.name), "{}", row.name);
         }
     }
 }

@@ -79,7 +79,7 @@ pub enum Value {
 impl Value {
     /// Returns the value as one would write it.
     #[must_use]
-    pub fn written(&self) -> String {
+    pub fn to_text(&self) -> String {
         match self {
             Value::Int(number) | Value::DurationMs(number) => number.to_string(),
             Value::Real(number) => number.to_string(),
@@ -149,7 +149,7 @@ impl Value {
 
     /// A number of kilobytes as bytes; 0 and less mean off.
     #[must_use]
-    pub fn bytes_of_kb(&self) -> Option<u64> {
+    pub fn kb_to_bytes(&self) -> Option<u64> {
         u64::try_from(self.int())
             .ok()
             .filter(|&kilobytes| kilobytes > 0)
@@ -158,7 +158,7 @@ impl Value {
 
     /// Of the kind for fractions.
     #[must_use]
-    pub fn real(&self) -> f64 {
+    pub fn f64(&self) -> f64 {
         match self {
             Value::Real(value) => *value,
             other => unreachable!("{other:?} is no fraction"),
@@ -167,14 +167,14 @@ impl Value {
 
     /// A text; an empty one is none.
     #[must_use]
-    pub fn some_text(&self) -> Option<String> {
+    pub fn non_empty_text(&self) -> Option<String> {
         Some(self.text().to_owned()).filter(|text| !text.is_empty())
     }
 
     /// A secret; an empty one is none.
     #[must_use]
     pub fn secret(&self) -> Option<super::Secret> {
-        self.some_text().map(super::Secret)
+        self.non_empty_text().map(super::Secret)
     }
 
     /// Of all kinds that are texts.
@@ -244,7 +244,7 @@ impl Kind {
     /// Returns the text that Java uses, without a message, in place of one that is not allowed.
     /// `None` if Java refuses it, too, or accepts the number.
     #[must_use]
-    pub fn instead(self, text: &str, default: &'static str) -> Option<&'static str> {
+    pub fn java_fallback(self, text: &str, default: &'static str) -> Option<&'static str> {
         match self {
             Kind::Bool => Some("false"),
             Kind::YesNo => Some(default),
@@ -255,7 +255,7 @@ impl Kind {
 
     /// Describes what is allowed.
     #[must_use]
-    pub fn allowed(self) -> String {
+    pub fn describe_allowed(self) -> String {
         match self {
             Kind::Int { min, max } if min == max => min.to_string(),
             Kind::Int { min, max } => format!("integer{}", range(min, max)),
@@ -283,7 +283,7 @@ impl Kind {
     /// Whether a tail ` # comment` may be ignored. With yes and no it may not: Java takes
     /// `skipACL=yes # x` for no, and ignoring the tail would open the server.
     #[must_use]
-    pub fn tail_is_comment(self) -> bool {
+    pub fn allows_inline_comment(self) -> bool {
         matches!(
             self,
             Kind::Int { .. }
@@ -299,7 +299,7 @@ impl Kind {
 
 /// Returns the text before a blank and `#`; `None` without such a tail.
 #[must_use]
-pub fn before_comment(text: &str) -> Option<&str> {
+pub fn strip_inline_comment(text: &str) -> Option<&str> {
     let tail =
         text.match_indices('#').find(|&(index, _)| text[..index].ends_with([' ', '\t', '\x0c']))?.0;
     Some(trim(&text[..tail]))
@@ -345,7 +345,7 @@ mod tests {
         let ratio = Kind::Real { min: 0.0, max: 1.0 };
         let method = Kind::Choice(&["", "gz"]);
         let text = |text: &str| Some(Value::Text(text.to_owned()));
-        for (kind, written, expected) in [
+        for (kind, input, expected) in [
             (port, "2181", Some(Value::Int(2181))),
             (port, "+1", Some(Value::Int(1))),
             (port, "65536", None),
@@ -393,7 +393,7 @@ mod tests {
             (Kind::List, " a, b,,c ", Some(Value::List(["a", "b", "c"].map(String::from).into()))),
             (Kind::Text, "", text("")),
         ] {
-            assert_eq!(kind.parse(written), expected, "{kind:?} from {written:?}");
+            assert_eq!(kind.parse(input), expected, "{kind:?} from {input:?}");
         }
     }
 
@@ -408,7 +408,7 @@ mod tests {
             ("2181", None),
             ("# x", None),
         ] {
-            assert_eq!(before_comment(text), expected, "{text:?}");
+            assert_eq!(strip_inline_comment(text), expected, "{text:?}");
         }
     }
 }

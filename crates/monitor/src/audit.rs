@@ -23,7 +23,7 @@ use oxkeeper_config::OperatorConfig;
 
 /// The limits in ZooKeeper's logback.xml.
 const FILE_BYTES: u64 = 10 << 20;
-const FILES_KEPT: u32 = 10;
+const MAX_BACKUPS: u32 = 10;
 
 /// Writes the lines.
 pub struct AuditLog {
@@ -42,7 +42,7 @@ impl AuditLog {
         if !config.audit {
             return Ok(None);
         }
-        let open = |path| RollingFile::open(path, FILE_BYTES, FILES_KEPT).map(Mutex::new);
+        let open = |path| RollingFile::open(path, FILE_BYTES, MAX_BACKUPS).map(Mutex::new);
         let file = config.audit_file.as_deref().map(open).transpose()?;
         let environment = crate::four_letter::environment::gather("");
         let user = environment
@@ -53,10 +53,10 @@ impl AuditLog {
     }
 
     /// Records a client's change.
-    pub fn change(&self, line: &AuditLine) {
+    pub fn log_change(&self, line: &AuditLine) {
         let mut text = format!("session={}", line.session);
         let mut add = |key: &str, value: &str| {
-            let _ = write!(text, "\t{key}={}", cleaned(value));
+            let _ = write!(text, "\t{key}={}", sanitize(value));
         };
         if let Some(users) = &line.users {
             add("user", users);
@@ -77,9 +77,15 @@ impl AuditLog {
     }
 
     /// Records an operator's request to the AdminServer, which has no session.
-    pub fn operation(&self, ids: &[Identity], peer: IpAddr, operation: &str, success: bool) {
+    pub fn log_admin_operation(
+        &self,
+        ids: &[Identity],
+        peer: IpAddr,
+        operation: &str,
+        success: bool,
+    ) {
         let names: Vec<&str> = ids.iter().map(user_name).filter(|name| !name.is_empty()).collect();
-        let (users, address) = (cleaned(&names.join(",")), Identity::ip(peer).id);
+        let (users, address) = (sanitize(&names.join(",")), Identity::ip(peer).id);
         let (level, result) =
             if success { (Level::Info, "success") } else { (Level::Error, "failure") };
         self.write(
@@ -89,7 +95,7 @@ impl AuditLog {
     }
 
     /// Records that an ephemeral node was deleted with its session.
-    pub fn ephemeral_gone(&self, session: SessionId, path: &str) {
+    pub fn log_ephemeral_deletion(&self, session: SessionId, path: &str) {
         let user = &self.server_user;
         let operation = "ephemeralZNodeDeletionOnSessionCloseOrExpire";
         self.write(
@@ -102,7 +108,7 @@ impl AuditLog {
     }
 
     /// Records that the server has started, or has failed to.
-    pub fn started(&self, success: bool) {
+    pub fn log_server_start(&self, success: bool) {
         let (level, result) =
             if success { (Level::Info, "success") } else { (Level::Error, "failure") };
         self.write(
@@ -112,7 +118,7 @@ impl AuditLog {
     }
 
     /// Records that the server is stopping.
-    pub fn stopping(&self) {
+    pub fn log_server_stop(&self) {
         self.write(
             Level::Info,
             &format!("user={}\toperation=serverStop\tresult=invoked", self.server_user),
@@ -126,11 +132,11 @@ impl AuditLog {
                 logging::write_audit_line(&mut line, SystemTime::now(), &self.zone, level, text);
                 unpoisoned(file.lock()).write(&line);
             }
-            None => logging::always(level, "Slf4jAuditLogger", text),
+            None => logging::log_unfiltered(level, "Slf4jAuditLogger", text),
         }
     }
 }
 
-fn cleaned(value: &str) -> String {
+fn sanitize(value: &str) -> String {
     value.replace(|character| character < ' ', "")
 }

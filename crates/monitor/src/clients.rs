@@ -1,6 +1,6 @@
 //! Resource usage per client, for `/api/clients` and the four-letter command `clts`.
 //!
-//! The response lists the top connections by every [`Measure`], so that the caller can sort by any
+//! The response lists the top connections by every [`SortKey`], so that the caller can sort by any
 //! of them. Rates are computed on the server: ranked by totals, a client that has only just become
 //! busy would be hidden among thousands of others.
 
@@ -49,7 +49,7 @@ pub struct Client {
 
 /// What clients are ranked by. The first four are rates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Measure {
+pub enum SortKey {
     /// CPU time.
     Cpu,
     /// Requests.
@@ -66,8 +66,8 @@ pub enum Measure {
     Ephemerals,
 }
 
-impl Measure {
-    /// Every one, with its name in questions and answers.
+impl SortKey {
+    /// Every one, with its name in requests and responses.
     pub const ALL: [(Self, &'static str); 7] = [
         (Self::Cpu, "cpu"),
         (Self::Requests, "requests"),
@@ -83,7 +83,7 @@ impl Measure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Selection {
     /// The order of the list.
-    pub sort: Measure,
+    pub sort: SortKey,
     /// So many of the heaviest are listed for each measure.
     pub limit: usize,
     /// Lists only the connection of this session.
@@ -94,7 +94,7 @@ pub struct Selection {
 
 impl Default for Selection {
     fn default() -> Self {
-        Self { sort: Measure::Cpu, limit: DEFAULT_LIMIT, session: None, shows_identities: true }
+        Self { sort: SortKey::Cpu, limit: DEFAULT_LIMIT, session: None, shows_identities: true }
     }
 }
 
@@ -102,7 +102,7 @@ impl Default for Selection {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadParameter {
-    /// `sort` names no [`Measure`].
+    /// `sort` names no [`SortKey`].
     #[error("invalid sort: expected cpu, requests, in, out, unsent, watches or ephemerals")]
     Sort,
     /// `limit` is no number.
@@ -123,7 +123,7 @@ impl Selection {
             .map(|text| text.as_deref().map(str::trim).filter(|text| !text.is_empty()));
         let mut selection = Self::default();
         if let Some(text) = sort {
-            let found = Measure::ALL.iter().find(|(_, name)| name.eq_ignore_ascii_case(text));
+            let found = SortKey::ALL.iter().find(|(_, name)| name.eq_ignore_ascii_case(text));
             selection.sort = found.ok_or(BadParameter::Sort)?.0;
         }
         if let Some(text) = limit {
@@ -136,7 +136,7 @@ impl Selection {
     }
 }
 
-/// The totals behind the rates, in the order of [`Measure`].
+/// The totals behind the rates, in the order of [`SortKey`].
 type Totals = [u64; 4];
 
 #[derive(Default)]
@@ -147,17 +147,17 @@ struct Sample {
 
 /// Keeps the totals from earlier requests, to compute rates at the next one.
 #[derive(Default)]
-pub struct Rates {
+pub struct RateTracker {
     /// At least [`MIN_SPAN_MS`] old, however often somebody asks.
     older: Sample,
     newer: Sample,
 }
 
-/// A client with a session, and its figure for each [`Measure`].
+/// A client with a session, and its figure for each [`SortKey`].
 struct Row<'a> {
     client: &'a Client,
     session: &'a ConnectionSession,
-    figures: [f64; Measure::ALL.len()],
+    values: [f64; SortKey::ALL.len()],
 }
 
 impl Client {
@@ -166,9 +166,9 @@ impl Client {
     }
 }
 
-impl Rates {
+impl RateTracker {
     /// Returns the answer. `clients` are all connections of the server.
-    pub fn answer(&mut self, now: Now, clients: &[Client], selection: Selection) -> Clients {
+    pub fn report(&mut self, now: Now, clients: &[Client], selection: Selection) -> Clients {
         let with_session = || {
             clients.iter().filter_map(|client| Some((client, client.connection.session.as_ref()?)))
         };
@@ -186,7 +186,7 @@ impl Rates {
         let listed = heaviest(&rows, selection).into_iter();
         Clients {
             connection_count: clients.len() as u64,
-            sort: Measure::ALL[selection.sort as usize].1.to_owned(),
+            sort: SortKey::ALL[selection.sort as usize].1.to_owned(),
             clients: listed.map(|at| usage(&rows[at], selection.shows_identities)).collect(),
             addresses: hosts(clients),
         }
@@ -201,30 +201,30 @@ impl Rates {
         let totals = client.totals();
         let [cpu, requests, bytes_in, bytes_out] = std::array::from_fn(|at| {
             // A total that has shrunk was reset by `crst`.
-            let grown = totals[at].checked_sub(before[at]).unwrap_or(totals[at]);
-            grown as f64 * 1000.0 / span_ms.max(MIN_SPAN_MS) as f64
+            let increase = totals[at].checked_sub(before[at]).unwrap_or(totals[at]);
+            increase as f64 * 1000.0 / span_ms.max(MIN_SPAN_MS) as f64
         });
         let [unsent, watches, ephemerals] =
             [client.unsent_bytes, client.watches, client.ephemerals].map(|level| level as f64);
-        let figures = [cpu / 1e7, requests, bytes_in, bytes_out, unsent, watches, ephemerals];
-        Row { client, session, figures }
+        let values = [cpu / 1e7, requests, bytes_in, bytes_out, unsent, watches, ephemerals];
+        Row { client, session, values }
     }
 }
 
 /// Returns the positions of the rows that are listed, in their order.
 fn heaviest(rows: &[Row<'_>], Selection { sort, limit, .. }: Selection) -> Vec<usize> {
     // Ties go by CPU time, so that a measure which is 0 for all adds no further rows.
-    let order = |measure: Measure| {
+    let order = |sort_key: SortKey| {
         move |one: &usize, other: &usize| {
-            let by = |at: usize| rows[*other].figures[at].total_cmp(&rows[*one].figures[at]);
-            by(measure as usize).then(by(Measure::Cpu as usize)).then(one.cmp(other))
+            let by = |at: usize| rows[*other].values[at].total_cmp(&rows[*one].values[at]);
+            by(sort_key as usize).then(by(SortKey::Cpu as usize)).then(one.cmp(other))
         }
     };
     let mut all: Vec<usize> = (0..rows.len()).collect();
     if limit < all.len() {
         let mut listed = Vec::new();
-        for (measure, _) in Measure::ALL {
-            listed.extend_from_slice(all.select_nth_unstable_by(limit, order(measure)).0);
+        for (sort_key, _) in SortKey::ALL {
+            listed.extend_from_slice(all.select_nth_unstable_by(limit, order(sort_key)).0);
         }
         all = listed;
     }
@@ -233,15 +233,15 @@ fn heaviest(rows: &[Row<'_>], Selection { sort, limit, .. }: Selection) -> Vec<u
     all
 }
 
-fn usage(Row { client, session, figures }: &Row<'_>, shows_identities: bool) -> Usage {
-    let proven = client.identities.iter().filter(|identity| &*identity.scheme != "ip");
-    let most = if shows_identities { MAX_IDENTITIES } else { 0 };
+fn usage(Row { client, session, values }: &Row<'_>, shows_identities: bool) -> Usage {
+    let authenticated = client.identities.iter().filter(|identity| &*identity.scheme != "ip");
+    let max_identities = if shows_identities { MAX_IDENTITIES } else { 0 };
     let [cpu_percent, requests_per_s, bytes_in_per_s, bytes_out_per_s, ..] =
-        figures.map(|rate| (rate * 1000.0).round() / 1000.0);
+        values.map(|rate| (rate * 1000.0).round() / 1000.0);
     Usage {
         address: client.connection.address.to_string(),
         session: Session(session.id),
-        identities: proven.take(most).map(shown).collect(),
+        identities: authenticated.take(max_identities).map(format_identity).collect(),
         established_ms: session.established_ms,
         timeout_ms: session.timeout_ms,
         last_operation: session.last_operation.to_owned(),
@@ -264,7 +264,7 @@ fn usage(Row { client, session, figures }: &Row<'_>, shows_identities: bool) -> 
 }
 
 /// Returns an identity as `whoAmI` shows it, without the hash of a password.
-fn shown(identity: &Identity) -> String {
+fn format_identity(identity: &Identity) -> String {
     let name: String = user_name(identity).chars().take(MAX_IDENTITY_CHARS).collect();
     format!("{}:{name}", identity.scheme)
 }
@@ -308,7 +308,7 @@ mod tests {
             connection: ConnectionView {
                 address,
                 interest_ops: 1,
-                is_by_secure_port: false,
+                is_on_secure_port: false,
                 queued: 0,
                 received: 1000,
                 sent: 1000,
@@ -326,9 +326,9 @@ mod tests {
         }
     }
 
-    fn ask(rates: &mut Rates, at_ms: u64, clients: &[Client], selection: Selection) -> Value {
+    fn ask(rates: &mut RateTracker, at_ms: u64, clients: &[Client], selection: Selection) -> Value {
         let now = Now { mono_ms: at_ms, wall_ms: at_ms as i64 };
-        oxkeeper_admin_api::to_value(&rates.answer(now, clients, selection))
+        oxkeeper_admin_api::to_value(&rates.report(now, clients, selection))
     }
 
     #[test]
@@ -336,7 +336,7 @@ mod tests {
         let mut clients: Vec<Client> = (0..1000).map(client).collect();
         // It has used more than any other, but is idle now.
         clients[1].cpu_ns *= 50;
-        let mut rates = Rates::default();
+        let mut rates = RateTracker::default();
         let first = ask(&mut rates, 100_000, &clients, Selection::default());
         assert_eq!(first["clients"][0]["cpu_percent"], 50.0);
         assert_eq!(first["clients"].as_array().map(Vec::len), Some(DEFAULT_LIMIT));
@@ -351,12 +351,12 @@ mod tests {
         clients[0x106].ephemerals = 5;
         let keys = ["cpu_percent", "requests_per_s", "bytes_in_per_s", "bytes_out_per_s"];
         let keys = keys.into_iter().chain(["unsent_bytes", "watches", "ephemerals"]);
-        for ((sort, _), key) in Measure::ALL.into_iter().zip(keys) {
+        for ((sort, _), key) in SortKey::ALL.into_iter().zip(keys) {
             let selection = Selection { sort, limit: 1, ..Selection::default() };
             let answer = ask(&mut rates, 102_000, &clients, selection);
             let top = &answer["clients"][0];
             assert_eq!(top["session"], format!("0x10{}", sort as usize));
-            assert_eq!(top[key].as_f64(), Some(if sort == Measure::Cpu { 75.0 } else { 5.0 }));
+            assert_eq!(top[key].as_f64(), Some(if sort == SortKey::Cpu { 75.0 } else { 5.0 }));
             assert_eq!(answer["clients"].as_array().map(Vec::len), Some(7));
         }
     }
@@ -366,7 +366,7 @@ mod tests {
         for (shows_identities, shown) in [(true, json!(["digest:alice"])), (false, json!([]))] {
             let selection =
                 Selection { session: Some(SessionId(2)), shows_identities, ..Selection::default() };
-            let answer = ask(&mut Rates::default(), 5000, &[client(1), client(2)], selection);
+            let answer = ask(&mut RateTracker::default(), 5000, &[client(1), client(2)], selection);
             assert_eq!(answer["clients"][0]["address"], "10.0.0.1:2");
             assert_eq!(answer["clients"][0]["identities"], shown);
             assert!(answer["clients"][1].is_null());
@@ -375,19 +375,19 @@ mod tests {
 
     #[test]
     fn query_parameters_are_parsed_and_validated() {
-        let usual = Selection::default();
+        let default = Selection::default();
         for (key, text, expected) in [
-            ("sort", "", Some(usual)),
-            ("sort", " OUT", Some(Selection { sort: Measure::Out, ..usual })),
+            ("sort", "", Some(default)),
+            ("sort", " OUT", Some(Selection { sort: SortKey::Out, ..default })),
             ("sort", "size", None),
-            ("limit", "0", Some(Selection { limit: 0, ..usual })),
+            ("limit", "0", Some(Selection { limit: 0, ..default })),
             ("limit", "-1", None),
             (
                 "session",
                 "0xffffffffffffffff",
-                Some(Selection { session: Some(SessionId(-1)), ..usual }),
+                Some(Selection { session: Some(SessionId(-1)), ..default }),
             ),
-            ("session", "-7", Some(Selection { session: Some(SessionId(-7)), ..usual })),
+            ("session", "-7", Some(Selection { session: Some(SessionId(-7)), ..default })),
             ("session", "0x", None),
         ] {
             let parsed = Selection::parse(&ClientsQuery::from_pairs(&[(key.into(), text.into())]));

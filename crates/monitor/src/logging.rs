@@ -44,7 +44,7 @@ pub fn start(options: &LogOptions) {
         Ok(filter) if !filter.is_empty() => builder.parse_filters(&filter),
         _ => builder.filter_level(level_of(options.root_logger.as_deref())),
     };
-    let appenders = Appenders::of(options.root_logger.as_deref());
+    let appenders = Appenders::parse(options.root_logger.as_deref());
     let mut problem = None;
     let file = (appenders != Appenders::Console)
         .then(|| RollingFile::open(&options.file, options.file_bytes, options.file_backups));
@@ -82,13 +82,13 @@ pub fn set_level(level: Option<LevelFilter>) {
 }
 
 /// Writes a line whatever the level of the log is.
-pub fn always(level: Level, module: &str, text: &str) {
+pub fn log_unfiltered(level: Level, module: &str, text: &str) {
     let mut record = Record::builder();
     record.level(level).target(UNFILTERED).module_path(Some(module)).line(Some(0));
     log::logger().log(&record.args(format_args!("{text}")).build());
 }
 
-/// The target of the lines of [`always`].
+/// The target of the lines of [`log_unfiltered`].
 const UNFILTERED: &str = "audit";
 
 static LOG: OnceLock<ServerLog> = OnceLock::new();
@@ -129,12 +129,12 @@ impl Log for ServerLog {
             line.clear();
             let thread = std::thread::current();
             let thread = thread.name().unwrap_or("unnamed");
-            let written = if self.json {
+            let result = if self.json {
                 write_json(&mut *line, SystemTime::now(), &self.my_id, thread, record)
             } else {
                 write_line(&mut *line, SystemTime::now(), &self.zone, &self.my_id, thread, record)
             };
-            if written.is_err() {
+            if result.is_err() {
                 return;
             }
             if self.to_stderr {
@@ -154,7 +154,7 @@ impl Log for ServerLog {
 pub struct RollingFile {
     path: PathBuf,
     max_bytes: u64,
-    kept: u32,
+    max_backups: u32,
     file: Option<File>,
     bytes: u64,
 }
@@ -164,14 +164,14 @@ impl RollingFile {
     ///
     /// # Errors
     /// Those of the system.
-    pub fn open(path: &Path, max_bytes: u64, kept: u32) -> io::Result<Self> {
+    pub fn open(path: &Path, max_bytes: u64, max_backups: u32) -> io::Result<Self> {
         if let Some(directory) = path.parent().filter(|directory| !directory.as_os_str().is_empty())
         {
             fs::create_dir_all(directory)?;
         }
         let file = File::options().create(true).append(true).open(path)?;
         let bytes = file.metadata()?.len();
-        Ok(Self { path: path.to_owned(), max_bytes, kept, file: Some(file), bytes })
+        Ok(Self { path: path.to_owned(), max_bytes, max_backups, file: Some(file), bytes })
     }
 
     /// Writes a line. A line that cannot be written is lost.
@@ -180,7 +180,7 @@ impl RollingFile {
             self.roll();
         }
         if self.file.is_none()
-            && let Ok(again) = Self::open(&self.path, self.max_bytes, self.kept)
+            && let Ok(again) = Self::open(&self.path, self.max_bytes, self.max_backups)
         {
             *self = again;
         }
@@ -195,16 +195,16 @@ impl RollingFile {
     /// attempt may succeed.
     fn roll(&mut self) {
         let name = |number: u32| PathBuf::from(format!("{}.{number}", self.path.display()));
-        for number in (1..self.kept).rev() {
+        for number in (1..self.max_backups).rev() {
             let _ = fs::rename(name(number), name(number + 1));
         }
         self.file = None;
-        let aside = if self.kept > 0 {
+        let rotated = if self.max_backups > 0 {
             fs::rename(&self.path, name(1))
         } else {
             fs::remove_file(&self.path)
         };
-        if aside.is_err() {
+        if rotated.is_err() {
             // If renaming failed, the file may grow to twice its size.
             self.max_bytes = self.max_bytes.saturating_mul(2);
         }
@@ -222,7 +222,7 @@ enum Appenders {
 
 impl Appenders {
     /// Returns the appenders in a value of `zookeeper.root.logger`.
-    fn of(root_logger: Option<&str>) -> Self {
+    fn parse(root_logger: Option<&str>) -> Self {
         let words: Vec<String> = root_logger
             .unwrap_or_default()
             .split(',')
@@ -358,9 +358,9 @@ impl fmt::Display for Timestamp<'_> {
 }
 
 /// Shows a client's text as one field of a line: tabs are escaped, too.
-pub struct Field<'a>(pub &'a str);
+pub struct EscapedField<'a>(pub &'a str);
 
-impl fmt::Display for Field<'_> {
+impl fmt::Display for EscapedField<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         Escaped::new(self.0, Notation::Rust).fmt(formatter)
     }
@@ -410,7 +410,7 @@ mod tests {
 
     #[test]
     fn line_breaks_in_messages_are_escaped() {
-        for (message, shown) in [
+        for (message, expected) in [
             ("a\nb", "a\\nb"),
             ("\r\n", "\\r\\n"),
             ("x\u{1b}[2Jy\0", "x\\u{1b}[2Jy\\u{0}"),
@@ -418,7 +418,7 @@ mod tests {
             ("tab\there\u{7f}", "tab\there\\u{7f}"),
         ] {
             let line = line(0, "", "a\nb", Level::Warn, message);
-            assert!(line.ends_with(&format!("[a\\nb:build@42] - {shown}\n")), "{line:?}");
+            assert!(line.ends_with(&format!("[a\\nb:build@42] - {expected}\n")), "{line:?}");
             assert_eq!(line.matches('\n').count(), 1);
         }
     }
@@ -459,7 +459,7 @@ mod tests {
             (Some("ROLLINGFILE"), Appenders::Console),
             (Some("INFO,TRACEFILE"), Appenders::Console),
         ] {
-            assert_eq!(Appenders::of(value), appenders, "{value:?}");
+            assert_eq!(Appenders::parse(value), appenders, "{value:?}");
         }
     }
 

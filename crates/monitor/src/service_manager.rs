@@ -17,7 +17,7 @@ const MAX_SLEEP: Duration = Duration::from_millis(100);
 /// Notifies the service manager that the server stops when it is dropped.
 pub struct Notifier {
     manager: Option<Manager>,
-    ended: Arc<AtomicBool>,
+    is_stopped: Arc<AtomicBool>,
 }
 
 struct Manager {
@@ -51,21 +51,21 @@ impl Manager {
 }
 
 /// Shows a line in the status of the service, if there is a service manager.
-pub fn show_status(text: &str) {
-    tell(&format!("STATUS={text}"));
+pub fn notify_status(text: &str) {
+    notify(&format!("STATUS={text}"));
 }
 
 /// Notifies the service manager that a reload begins, at this time of the monotonic clock.
-pub fn reloading(monotonic: Duration) {
-    tell(&format!("RELOADING=1\nMONOTONIC_USEC={}", monotonic.as_micros()));
+pub fn notify_reloading(monotonic: Duration) {
+    notify(&format!("RELOADING=1\nMONOTONIC_USEC={}", monotonic.as_micros()));
 }
 
 /// Notifies the service manager that the reload was aborted and the server continues.
-pub fn not_reloaded() {
-    tell("READY=1");
+pub fn notify_reload_aborted() {
+    notify("READY=1");
 }
 
-fn tell(text: &str) {
+fn notify(text: &str) {
     let Some(manager) = Manager::open() else { return };
     // A manager that reads nothing must not hold the server up.
     if manager.socket.set_nonblocking(true).is_ok() {
@@ -76,27 +76,27 @@ fn tell(text: &str) {
 /// Notifies the service manager that the server is ready, and, if it runs a watchdog, that the
 /// server is alive: each time `check` returns. If `check` blocks forever, the watchdog kills the
 /// server.
-pub fn serving(status: &str, check: impl Fn() + Send + 'static) -> Notifier {
+pub fn notify_ready(status: &str, check: impl Fn() + Send + 'static) -> Notifier {
     begin(&format!("READY=1\nSTATUS={status}"), check)
 }
 
 /// Keeps pinging the watchdog while the new binary loads its data during a reload.
-pub fn loading() -> Notifier {
+pub fn ping_watchdog_while_loading() -> Notifier {
     // Ping immediately, or a quick series of reloads could postpone the first ping forever.
     begin(if watchdog_interval().is_some() { "WATCHDOG=1" } else { "STATUS=Reloading" }, || ())
 }
 
 fn begin(first: &str, check: impl Fn() + Send + 'static) -> Notifier {
-    let ended = Arc::new(AtomicBool::new(false));
-    let Some(manager) = Manager::open() else { return Notifier { manager: None, ended } };
+    let is_stopped = Arc::new(AtomicBool::new(false));
+    let Some(manager) = Manager::open() else { return Notifier { manager: None, is_stopped } };
     manager.send(first);
     if let (Some(interval), Some(manager)) = (watchdog_interval(), Manager::open()) {
-        let ended = ended.clone();
+        let is_stopped = is_stopped.clone();
         let watch = move || {
             // Twice as often as required.
             let pause = interval / 2;
             let mut last = Instant::now();
-            while !ended.load(Ordering::SeqCst) {
+            while !is_stopped.load(Ordering::SeqCst) {
                 if last.elapsed() >= pause {
                     last = Instant::now();
                     check();
@@ -109,12 +109,12 @@ fn begin(first: &str, check: impl Fn() + Send + 'static) -> Notifier {
             warn!("Cannot start the systemd watchdog thread: {error}");
         }
     }
-    Notifier { manager: Some(manager), ended }
+    Notifier { manager: Some(manager), is_stopped }
 }
 
 impl Notifier {
     /// Drops the notifier without a notification, since another one has taken over.
-    pub fn release(mut self) {
+    pub fn disarm(mut self) {
         self.manager = None;
     }
 }
@@ -123,14 +123,14 @@ impl Notifier {
 fn watchdog_interval() -> Option<Duration> {
     let microseconds: u64 =
         env::var("WATCHDOG_USEC").ok()?.parse().ok().filter(|interval| *interval > 0)?;
-    let is_for_us =
+    let is_for_this_process =
         env::var("WATCHDOG_PID").ok().is_none_or(|id| id == std::process::id().to_string());
-    is_for_us.then_some(Duration::from_micros(microseconds))
+    is_for_this_process.then_some(Duration::from_micros(microseconds))
 }
 
 impl Drop for Notifier {
     fn drop(&mut self) {
-        self.ended.store(true, Ordering::SeqCst);
+        self.is_stopped.store(true, Ordering::SeqCst);
         if let Some(manager) = &self.manager {
             manager.send("STOPPING=1");
         }

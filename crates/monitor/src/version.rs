@@ -53,7 +53,7 @@ mod tests {
     #[test]
     fn version_string_has_the_zookeeper_format() {
         let hash = "293c895a8d966a3ecb92872be4a1daf87d725da2";
-        let ours = format!("3.9.6-oxkeeper-{OXKEEPER}, built on 2026-12-29 00:00 UTC");
+        let default_version = format!("3.9.6-oxkeeper-{OXKEEPER}, built on 2026-12-29 00:00 UTC");
         for (revision, built, expected) in [
             // The form of ZooKeeper's own text.
             (
@@ -61,8 +61,8 @@ mod tests {
                 Some("1770841080"),
                 format!("3.9.6-{hash}, built on 2026-02-11 20:18 UTC"),
             ),
-            (None, None, ours.clone()),
-            (Some("v1, dirty"), Some("yesterday"), ours),
+            (None, None, default_version.clone()),
+            (Some("v1, dirty"), Some("yesterday"), default_version),
         ] {
             assert_eq!(text(revision, built), expected);
         }

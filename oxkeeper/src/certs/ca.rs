@@ -37,12 +37,12 @@ pub enum Role {
 
 /// The holder of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Holder {
+pub struct CertificateSubject {
     pub role: Role,
     /// The common name: a member's host, or a client's name.
     pub name: String,
     /// Further hosts and addresses of a member, or URIs.
-    pub other_names: Vec<String>,
+    pub alt_names: Vec<String>,
 }
 
 pub struct CertificateAuthority {
@@ -50,16 +50,16 @@ pub struct CertificateAuthority {
     /// Its certificate.
     pub pem: String,
     /// When its certificate expires, in seconds since 1970.
-    pub ends: i64,
+    pub not_after: i64,
 }
 
 impl CertificateAuthority {
     /// Creates a CA with a new key. Times are in seconds since 1970.
-    pub fn new(now: i64, ends: i64) -> Result<Self, Error> {
+    pub fn new(now: i64, not_after: i64) -> Result<Self, Error> {
         let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
-        let params = with_validity(own_params(&key), now, ends);
+        let params = with_validity(own_params(&key), now, not_after);
         let pem = params.self_signed(&key)?.pem();
-        Ok(Self { issuer: Issuer::new(params, key), pem, ends })
+        Ok(Self { issuer: Issuer::new(params, key), pem, not_after })
     }
 
     /// Loads a CA that [`Self::new`] created.
@@ -69,8 +69,8 @@ impl CertificateAuthority {
         let store = store.map_err(|_| Error::Foreign)?;
         let subject = format!("CN={}", name_of(&key));
         let own = store.trusted.iter().find(|certificate| certificate.subject() == subject);
-        let ends = own.ok_or(Error::Foreign)?.not_after();
-        Ok(Self { issuer: Issuer::new(own_params(&key), key), pem, ends })
+        let not_after = own.ok_or(Error::Foreign)?.not_after();
+        Ok(Self { issuer: Issuer::new(own_params(&key), key), pem, not_after })
     }
 
     pub fn key_pem(&self) -> String {
@@ -78,24 +78,28 @@ impl CertificateAuthority {
     }
 
     /// Returns a new key followed by its certificate, which is the form of ZooKeeper's PEM stores.
-    pub fn issue(&self, holder: &Holder, now: i64, ends: i64) -> Result<String, Error> {
-        let mut params = with_validity(named(&holder.name), now, ends);
+    pub fn issue(
+        &self,
+        subject: &CertificateSubject,
+        now: i64,
+        not_after: i64,
+    ) -> Result<String, Error> {
+        let mut params = with_validity(params_for(&subject.name), now, not_after);
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        let first_name = match holder.role {
+        let first_name = match subject.role {
             Role::Member => {
                 params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
-                holder.name.as_str()
+                subject.name.as_str()
             }
             // Servers also trust this CA for quorum connections, where only hostname verification
             // tells a server from a client. Without a DNS SAN, the common name would be matched
             // instead, so a client named after its host could join the ensemble.
             Role::Client => "client.invalid",
         };
-        let names =
-            std::iter::once(first_name).chain(holder.other_names.iter().map(String::as_str));
+        let names = std::iter::once(first_name).chain(subject.alt_names.iter().map(String::as_str));
         params.subject_alt_names = names.map(alternative_name).collect::<Result<_, _>>()?;
         let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         Ok(key.serialize_pem() + &params.signed_by(&key, &self.issuer)?.pem())
@@ -111,24 +115,24 @@ fn name_of(key: &KeyPair) -> String {
 }
 
 fn own_params(key: &KeyPair) -> CertificateParams {
-    let mut params = named(&name_of(key));
+    let mut params = params_for(&name_of(key));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params
 }
 
-fn named(common_name: &str) -> CertificateParams {
+fn params_for(common_name: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);
     params
 }
 
-fn with_validity(mut params: CertificateParams, now: i64, ends: i64) -> CertificateParams {
+fn with_validity(mut params: CertificateParams, now: i64, not_after: i64) -> CertificateParams {
     let time = |seconds: i64| {
         rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds.try_into().unwrap_or(0))
     };
-    (params.not_before, params.not_after) = (time(now - BACKDATED_SECONDS), time(ends));
+    (params.not_before, params.not_after) = (time(now - BACKDATED_SECONDS), time(not_after));
     params
 }
 

@@ -1,9 +1,9 @@
 //! Runs subcommands: turns parsed arguments into library calls, prints the result and returns the
 //! exit code. Larger subcommands have their own modules.
 
-use super::{SUBCOMMANDS, command_of, program};
-use crate::calendar::Local;
-use crate::{bench, download, four_letter, java, locate, manual, output, preflight, when};
+use super::{SUBCOMMANDS, command_of, root_command};
+use crate::calendar::LocalZone;
+use crate::{bench, download, four_letter, java, locate, manual, output, point_in_time, preflight};
 use clap::ArgMatches;
 use oxkeeper_base::escape::{Escaped, Notation};
 use oxkeeper_cli::progress::Progress;
@@ -39,12 +39,13 @@ fn directories(data: Option<&Path>, log: Option<&Path>) -> Directories {
 }
 
 fn zxid(option: &str, text: &str) -> Result<Zxid, Failure> {
-    when::zxid(text).map_err(|error| Failure::usage(format!("--{option} {text}: {error}")))
+    point_in_time::parse_zxid(text)
+        .map_err(|error| Failure::usage(format!("--{option} {text}: {error}")))
 }
 
-pub(super) fn measure(matches: &ArgMatches) -> Result<u8, Failure> {
+pub(super) fn bench(matches: &ArgMatches) -> Result<u8, Failure> {
     let number = |name| *matches.get_one::<u32>(name).expect("it has a default") as usize;
-    bench::run(&bench::Load {
+    bench::run(&bench::Workload {
         servers: text(matches, "servers").expect("it has a default").to_owned(),
         sessions: number("sessions"),
         outstanding: number("outstanding"),
@@ -63,8 +64,8 @@ pub(super) fn status(matches: &ArgMatches) -> Result<u8, Failure> {
 pub(super) fn reload(matches: &ArgMatches) -> Result<u8, Failure> {
     let read = |file: &Path| {
         let text = std::fs::read_to_string(file).map_err(|error| Failure::of_file(file, &error))?;
-        let wrong = |_| Failure::unexpected(format!("No process id in {}", file.display()));
-        text.trim().parse().map_err(wrong)
+        let invalid_pid = |_| Failure::unexpected(format!("No process id in {}", file.display()));
+        text.trim().parse().map_err(invalid_pid)
     };
     let process = match path(matches, "pid-file") {
         Some(file) => read(file),
@@ -81,37 +82,38 @@ pub(super) fn reload(matches: &ArgMatches) -> Result<u8, Failure> {
     Ok(0)
 }
 
-pub(super) fn word(matches: &ArgMatches) -> Result<u8, Failure> {
-    let (host, port) = four_letter::address(text(matches, "server").expect("it has a default"))?;
-    let word = text(matches, "word").expect("required");
-    if word.len() != 4 {
-        return Err(Failure::usage(format!("{word} is not a four-letter command")));
+pub(super) fn four_letter_command(matches: &ArgMatches) -> Result<u8, Failure> {
+    let (host, port) =
+        four_letter::parse_address(text(matches, "server").expect("it has a default"))?;
+    let command = text(matches, "word").expect("required");
+    if command.len() != 4 {
+        return Err(Failure::usage(format!("{command} is not a four-letter command")));
     }
     // ZooKeeper's servers print the paths of watches as clients sent them, with any control
     // characters, which a terminal would act on.
-    let answer = four_letter::ask(&host, port, word, wait(matches))?;
-    let answer = Escaped::new(answer, Notation::Placeholder('\u{fffd}'))
+    let response = four_letter::send_command(&host, port, command, wait(matches))?;
+    let response = Escaped::new(response, Notation::Placeholder('\u{fffd}'))
         .keeping(&['\n', '\t'])
         .controls_only(!io::stdout().is_terminal())
         .to_string();
-    let end = if answer.ends_with('\n') || answer.is_empty() { "" } else { "\n" };
-    io::stdout().write_all(format!("{answer}{end}").as_bytes())?;
-    if answer.starts_with(&format!("{word} is not executed because")) {
+    let end = if response.ends_with('\n') || response.is_empty() { "" } else { "\n" };
+    io::stdout().write_all(format!("{response}{end}").as_bytes())?;
+    if response.starts_with(&format!("{command} is not executed because")) {
         return Err(Failure::unexpected(format!(
-            "The server rejected {word}: add it to 4lw.commands.whitelist in its zoo.cfg"
+            "The server rejected {command}: add it to 4lw.commands.whitelist in its zoo.cfg"
         )));
     }
-    if answer.is_empty() {
+    if response.is_empty() {
         return Err(Failure::unexpected(format!(
-            "The server closed the connection without a response: unknown command {word}"
+            "The server closed the connection without a response: unknown command {command}"
         )));
     }
     Ok(0)
 }
 
 pub(super) fn txnlog(matches: &ArgMatches) -> Result<u8, Failure> {
-    let calendar = Local::new();
-    let mut out = output::buffered();
+    let calendar = LocalZone::new();
+    let mut out = output::buffered_stdout();
     let mut code = 0;
     for file in texts(matches, "file") {
         let path = Path::new(&file);
@@ -120,8 +122,8 @@ pub(super) fn txnlog(matches: &ArgMatches) -> Result<u8, Failure> {
                 let range = verdict
                     .zxids
                     .map_or(String::new(), |(first, last)| format!(", zxid {first} to {last}"));
-                let word = if verdict.problem.is_some() { "DAMAGED" } else { "ok" };
-                writeln!(out, "{file}: {word}: {} transactions{range}", verdict.records)?;
+                let label = if verdict.problem.is_some() { "DAMAGED" } else { "ok" };
+                writeln!(out, "{file}: {label}: {} transactions{range}", verdict.records)?;
                 for line in verdict.problem.iter().chain(&verdict.note) {
                     writeln!(out, "  {line}")?;
                 }
@@ -165,17 +167,17 @@ pub(super) fn snapshots(matches: &ArgMatches) -> Result<u8, Failure> {
     for file in files {
         if matches.get_flag("verify") {
             let verdict = snapshot::verify(Path::new(&file))?;
-            let word = if verdict.problem.is_some() { "DAMAGED" } else { "ok" };
+            let label = if verdict.problem.is_some() { "DAMAGED" } else { "ok" };
             let digest = verdict.digest.map_or(String::new(), |digest| {
                 format!(", digest {:#x} at {}", digest.digest, digest.zxid)
             });
-            say!("{file}: {word}: {} nodes, {} sessions{digest}", verdict.nodes, verdict.sessions);
+            say!("{file}: {label}: {} nodes, {} sessions{digest}", verdict.nodes, verdict.sessions);
             for line in verdict.problem.iter().chain(&verdict.note) {
                 say!("  {line}");
             }
             code = code.max(u8::from(verdict.problem.is_some()));
         } else if let Some(start) = text(matches, "summary") {
-            java::summarise(
+            java::summarise_snapshot(
                 &file,
                 start,
                 *matches.get_one::<i32>("depth").expect("it has a default"),
@@ -225,7 +227,7 @@ pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
             eprintln!("{note}");
         }
         if let Some(retain) = retain.filter(|_| !pass.snapshots.is_empty()) {
-            shipping.retain(retain, &Local::new())?;
+            shipping.retain(retain, &LocalZone::new())?;
         }
         if is_once || !pass.snapshots.is_empty() || pass.transactions > 0 {
             let through = pass
@@ -245,7 +247,7 @@ pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
     }
 }
 
-pub(super) fn restore_state(matches: &ArgMatches) -> Result<u8, Failure> {
+pub(super) fn restore_backup(matches: &ArgMatches) -> Result<u8, Failure> {
     let target = server_directories(matches, "to")?;
     if let Some(to) = target.as_ref().filter(|_| matches.get_flag("if-empty"))
         && restore::has_data(to)?
@@ -253,12 +255,12 @@ pub(super) fn restore_state(matches: &ArgMatches) -> Result<u8, Failure> {
         say!("Restore skipped: {} already contains data", to.data.display());
         return Ok(0);
     }
-    let local = Local::new();
+    let local = LocalZone::new();
     let from = directories(path(matches, "from"), path(matches, "from-log-dir"));
     let point = match (text(matches, "to-zxid"), text(matches, "to-time")) {
         (Some(text), _) => restore::Point::Zxid(zxid("to-zxid", text)?),
         (_, Some(text)) => restore::Point::Time(
-            when::time_ms(text, &local, when::now_ms())
+            point_in_time::parse_time_ms(text, &local, point_in_time::now_ms())
                 .map_err(|error| Failure::usage(format!("--to-time {text}: {error}")))?,
         ),
         _ => restore::Point::End,
@@ -315,7 +317,7 @@ fn server_directories(matches: &ArgMatches, name: &str) -> Result<Option<Directo
 
 /// Whether a configuration belongs to a member of an ensemble.
 fn names_an_ensemble(file: &Path) -> Result<bool, Failure> {
-    Ok(locate::outline(file)?.is_member)
+    Ok(locate::read_partial_config(file)?.is_member)
 }
 
 /// Returns the directories in a configuration. The rest of it may be incomplete or from a later
@@ -323,11 +325,11 @@ fn names_an_ensemble(file: &Path) -> Result<bool, Failure> {
 pub fn directories_of(file: &Path) -> Result<Directories, Failure> {
     // An unreadable file is not a usage error, so it has a different exit code.
     std::fs::File::open(file).map_err(|error| Failure::of_file(file, &error))?;
-    let outline = locate::outline(file)?;
-    let Some(data) = outline.data_dir else {
+    let partial_config = locate::read_partial_config(file)?;
+    let Some(data) = partial_config.data_dir else {
         return Err(Failure::usage(format!("Unable to determine dataDir from {}", file.display())));
     };
-    Ok(Directories { log: outline.data_log_dir.unwrap_or_else(|| data.clone()), data })
+    Ok(Directories { log: partial_config.data_log_dir.unwrap_or_else(|| data.clone()), data })
 }
 
 pub(super) fn clean_up(matches: &ArgMatches) -> Result<u8, Failure> {
@@ -343,7 +345,7 @@ pub(super) fn clean_up(matches: &ArgMatches) -> Result<u8, Failure> {
             )));
         }
     }
-    java::clean_up(
+    java::purge_old_files(
         &server_directories.log,
         &server_directories.data,
         *matches.get_one::<i32>("count").expect("it has a default"),
@@ -394,7 +396,7 @@ pub(super) fn locate(matches: &ArgMatches) -> Result<u8, Failure> {
     locate::run(path(matches, "config").expect("required"))
 }
 
-pub(super) fn check(matches: &ArgMatches) -> Result<u8, Failure> {
+pub(super) fn preflight(matches: &ArgMatches) -> Result<u8, Failure> {
     preflight::run(
         Path::new(text(matches, "config").expect("required")),
         &texts(matches, "define"),
@@ -411,9 +413,9 @@ pub(super) fn digest(matches: &ArgMatches) -> Result<u8, Failure> {
         say!("{}", java::digest(algorithm, user)?);
         Ok(())
     };
-    let given = texts(matches, "user");
-    given.iter().try_for_each(|user| show(user))?;
-    if given.is_empty() {
+    let credentials = texts(matches, "user");
+    credentials.iter().try_for_each(|user| show(user))?;
+    if credentials.is_empty() {
         io::stdin().lines().try_for_each(|line| show(&line?))?;
     }
     Ok(0)
@@ -422,13 +424,13 @@ pub(super) fn digest(matches: &ArgMatches) -> Result<u8, Failure> {
 pub(super) fn completions(matches: &ArgMatches) -> Result<u8, Failure> {
     let shell = *matches.get_one::<clap_complete::Shell>("shell").expect("required");
     let mut text = Vec::new();
-    clap_complete::generate(shell, &mut program(), "oxkeeper", &mut text);
+    clap_complete::generate(shell, &mut root_command(), "oxkeeper", &mut text);
     io::stdout().write_all(&text)?;
     Ok(0)
 }
 
 pub(super) fn write_manual(matches: &ArgMatches) -> Result<u8, Failure> {
     let subcommands = SUBCOMMANDS.iter().map(command_of).collect();
-    manual::write(path(matches, "to").expect("it has a default"), program(), subcommands)?;
+    manual::write(path(matches, "to").expect("it has a default"), root_command(), subcommands)?;
     Ok(0)
 }

@@ -1,6 +1,6 @@
 //! The arguments and help texts of the subcommands, a function for each.
 
-use crate::{security, when};
+use crate::{point_in_time, security};
 use clap::{Arg, ArgAction, Command, value_parser};
 use std::path::PathBuf;
 
@@ -23,7 +23,7 @@ fn path_option(name: &'static str, value: &'static str, help: &'static str) -> A
 }
 
 /// An option that takes a time, which may be written as `-2h`.
-fn moment(name: &'static str, value: &'static str, help: &'static str) -> Arg {
+fn point_in_time_option(name: &'static str, value: &'static str, help: &'static str) -> Arg {
     option(name, value, help).allow_hyphen_values(true)
 }
 
@@ -42,7 +42,7 @@ fn define(help: &'static str) -> Arg {
 
 fn timeout() -> Arg {
     option("timeout", "MS", "Response timeout, in ms or with a unit such as 5s")
-        .value_parser(when::duration_ms)
+        .value_parser(point_in_time::parse_duration_ms)
         .default_value("5000")
 }
 
@@ -115,7 +115,7 @@ pub(super) fn status(command: Command) -> Command {
         ))
 }
 
-pub(super) fn word(command: Command) -> Command {
+pub(super) fn four_letter_command(command: Command) -> Command {
     command
         .arg(
             Arg::new("word")
@@ -171,8 +171,8 @@ pub(super) fn history(command: Command) -> Command {
             )
             .allow_negative_numbers(true),
         )
-        .arg(moment("since", "WHEN", "Start at this zxid or time"))
-        .arg(moment("until", "WHEN", "Stop at this zxid or time"))
+        .arg(point_in_time_option("since", "WHEN", "Start at this zxid or time"))
+        .arg(point_in_time_option("until", "WHEN", "Stop at this zxid or time"))
         .arg(switch("only", "Exclude the znode's descendants").requires("path"))
         .arg(switch("data", "Print the data written by each change"))
         .arg(switch("diff", "Print a diff against the previous value"))
@@ -182,15 +182,23 @@ pub(super) fn history(command: Command) -> Command {
                 .conflicts_with_all(LISTING_OPTIONS),
         )
         .arg(
-            moment("at", "WHEN", "With --export: the state at this zxid or time (default: latest)")
-                .requires("export")
-                .conflicts_with_all(LISTING_OPTIONS),
+            point_in_time_option(
+                "at",
+                "WHEN",
+                "With --export: the state at this zxid or time (default: latest)",
+            )
+            .requires("export")
+            .conflicts_with_all(LISTING_OPTIONS),
         )
         .arg(
-            moment("before", "WHEN", "With --export: the state just before this zxid or time")
-                .requires("export")
-                .conflicts_with("at")
-                .conflicts_with_all(LISTING_OPTIONS),
+            point_in_time_option(
+                "before",
+                "WHEN",
+                "With --export: the state just before this zxid or time",
+            )
+            .requires("export")
+            .conflicts_with("at")
+            .conflicts_with_all(LISTING_OPTIONS),
         )
         .arg(
             switch("ephemerals", "With --export: include ephemeral znodes, which import skips")
@@ -326,7 +334,7 @@ pub(super) fn backup(command: Command) -> Command {
         .arg(switch("once", "Copy the existing files and exit"))
         .arg(
             option("interval", "MS", "Polling interval, in ms or with a unit such as 5s")
-                .value_parser(when::duration_ms)
+                .value_parser(point_in_time::parse_duration_ms)
                 .default_value("1000"),
         )
         .arg(
@@ -381,7 +389,7 @@ pub(super) fn restore(command: Command) -> Command {
             )
             .conflicts_with("to-time"),
         )
-        .arg(moment(
+        .arg(point_in_time_option(
             "to-time",
             "TIME",
             "Restore to a time: 2026-11-23T03:45:32Z (local time if it has no zone), `2h ago`, or \

@@ -10,7 +10,7 @@ mod arguments;
 
 pub use actions::directories_of;
 
-use crate::{certs, ended, harness, history, manual, preflight, security, wait_voters};
+use crate::{certs, harness, history, manual, preflight, security, to_exit_code, wait_voters};
 use clap::{ArgMatches, Command};
 use oxkeeper_config::table;
 use oxkeeper_datadir::{EXIT_INVALID_INVOCATION, Failure};
@@ -64,8 +64,8 @@ const SUBCOMMANDS: &[Subcommand] = &[
     Subcommand {
         name: "4lw",
         about: "Send a four-letter command to a server",
-        arguments: arguments::word,
-        run: Run::Parsed(actions::word),
+        arguments: arguments::four_letter_command,
+        run: Run::Parsed(actions::four_letter_command),
     },
     Subcommand {
         name: "history",
@@ -95,7 +95,7 @@ const SUBCOMMANDS: &[Subcommand] = &[
         name: "restore",
         about: "Restore a backup, optionally to a point in time",
         arguments: arguments::restore,
-        run: Run::Parsed(actions::restore_state),
+        run: Run::Parsed(actions::restore_backup),
     },
     Subcommand {
         name: "cleanup",
@@ -119,7 +119,7 @@ const SUBCOMMANDS: &[Subcommand] = &[
         name: "preflight",
         about: "Check a configuration and its directories before a start or an upgrade",
         arguments: arguments::preflight,
-        run: Run::Parsed(actions::check),
+        run: Run::Parsed(actions::preflight),
     },
     Subcommand {
         name: "wait-voters",
@@ -164,7 +164,7 @@ pub fn run(arguments: &[String]) -> Option<ExitCode> {
     let first = arguments.first()?.as_str();
     match first {
         "--help" | "-h" | "help" if arguments.len() == 1 => {
-            let _ = program().print_long_help();
+            let _ = root_command().print_long_help();
             return Some(ExitCode::SUCCESS);
         }
         "help" if SUBCOMMANDS.iter().any(|subcommand| subcommand.name == arguments[1]) => {
@@ -177,13 +177,15 @@ pub fn run(arguments: &[String]) -> Option<ExitCode> {
         Run::Raw(main) => main(&arguments[1..]),
         Run::Parsed(main) => {
             let rest = match first {
-                "status" | "4lw" | "preflight" => match security::take(first, &arguments[1..]) {
-                    Ok(rest) if first == "preflight" => {
-                        preflight::definitions(&arguments[1..]).chain(rest).collect()
+                "status" | "4lw" | "preflight" => {
+                    match security::extract_client_properties(first, &arguments[1..]) {
+                        Ok(rest) if first == "preflight" => {
+                            preflight::definitions(&arguments[1..]).chain(rest).collect()
+                        }
+                        Ok(rest) => rest,
+                        Err(failure) => return Some(to_exit_code(Err(failure))),
                     }
-                    Ok(rest) => rest,
-                    Err(failure) => return Some(ended(Err(failure))),
-                },
+                }
                 _ => arguments[1..].to_vec(),
             };
             parse_and_run(command_of(subcommand), rest, *main)
@@ -195,7 +197,7 @@ pub fn run(arguments: &[String]) -> Option<ExitCode> {
 fn parse_and_run(command: Command, arguments: Vec<String>, action: Action) -> ExitCode {
     let name = format!("oxkeeper {}", command.get_name());
     match command.bin_name(&name).try_get_matches_from(std::iter::once(name).chain(arguments)) {
-        Ok(matches) => ended(action(&matches)),
+        Ok(matches) => to_exit_code(action(&matches)),
         Err(error) => {
             let _ = error.print();
             // The exit code for a wrong option is the same in Java and in clap.
@@ -209,7 +211,7 @@ fn parse_and_run(command: Command, arguments: Vec<String>, action: Action) -> Ex
 pub fn suggestion(arguments: &[String]) -> Option<String> {
     let is_word =
         |word: &&String| word.chars().all(|c| c.is_ascii_alphabetic()) && !Path::new(word).exists();
-    let is_of_client = |word: &String| {
+    let is_cli_command = |word: &String| {
         oxkeeper_cli::manual::commands().iter().any(|command| command.name == *word)
     };
     let with_cli = || {
@@ -220,16 +222,16 @@ pub fn suggestion(arguments: &[String]) -> Option<String> {
     if let [flag, servers, rest @ ..] = arguments
         && matches!(flag.as_str(), "-server" | "--server")
         && !servers.starts_with('-')
-        && rest.first().filter(is_word).is_some_and(is_of_client)
+        && rest.first().filter(is_word).is_some_and(is_cli_command)
     {
         return Some(with_cli());
     }
     let first = arguments.first().filter(is_word)?;
-    let nearest = table::nearest_of(first, SUBCOMMANDS.iter().map(|subcommand| subcommand.name));
+    let nearest = table::closest_match(first, SUBCOMMANDS.iter().map(|subcommand| subcommand.name));
     let has_path = arguments.iter().any(|word| word.starts_with('/'));
     match nearest {
         _ if first == "version" => Some("--version".to_owned()),
-        _ if first != "help" && is_of_client(first) && (has_path || nearest.is_none()) => {
+        _ if first != "help" && is_cli_command(first) && (has_path || nearest.is_none()) => {
             Some(with_cli())
         }
         nearest => nearest.map(str::to_owned),
@@ -251,7 +253,7 @@ fn command_of(subcommand: &Subcommand) -> Command {
 }
 
 /// Returns the complete command tree, for help, completions and man pages.
-fn program() -> Command {
+fn root_command() -> Command {
     Command::new("oxkeeper")
         .version(version::OXKEEPER)
         .about("A drop-in replacement for Apache ZooKeeper: server and command-line tools")
@@ -281,11 +283,11 @@ fn server(arguments: &[String]) -> ExitCode {
 
 fn bench(arguments: &[String]) -> ExitCode {
     if arguments.first().is_some_and(|first| harness::COMMANDS.contains(&first.as_str())) {
-        return ended(Err(harness::exec(arguments)));
+        return to_exit_code(Err(harness::exec(arguments)));
     }
-    match security::take("bench", arguments) {
-        Ok(rest) => parse_and_run(arguments::bench(Command::new("bench")), rest, actions::measure),
-        Err(failure) => ended(Err(failure)),
+    match security::extract_client_properties("bench", arguments) {
+        Ok(rest) => parse_and_run(arguments::bench(Command::new("bench")), rest, actions::bench),
+        Err(failure) => to_exit_code(Err(failure)),
     }
 }
 
@@ -295,7 +297,7 @@ mod tests {
 
     #[test]
     fn subcommand_table_is_consistent() {
-        program().debug_assert();
+        root_command().debug_assert();
     }
 
     #[test]

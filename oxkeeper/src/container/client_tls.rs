@@ -1,6 +1,6 @@
 //! Lets the tools in a container connect to a secure client port with the server's own certificate.
 
-use oxkeeper_config::{Outline, PortSource};
+use oxkeeper_config::{PartialConfig, PortSource};
 use oxkeeper_driver::Properties;
 use std::path::Path;
 
@@ -9,8 +9,8 @@ const KEY_STORE: &str = "zookeeper.ssl.keyStore.";
 const TRUST_STORE: &str = "zookeeper.ssl.trustStore.";
 
 /// Returns the server's key store and trust store as client properties, in the form `name=value`.
-pub fn stores(outline: &Outline) -> Vec<String> {
-    let properties = || outline.properties.0.iter();
+pub fn store_properties(partial_config: &PartialConfig) -> Vec<String> {
+    let properties = || partial_config.properties.0.iter();
     let mut stores: Vec<String> = properties()
         .filter(|(name, _)| name.starts_with(KEY_STORE) || name.starts_with(TRUST_STORE))
         .map(|(name, value)| format!("{name}={value}"))
@@ -38,11 +38,11 @@ pub fn options(
     if environment.get(SECURE).is_some() || rest.iter().any(is_explicit) {
         return None;
     }
-    let outline = Outline::read(zoo_cfg).ok()?;
+    let partial_config = PartialConfig::read(zoo_cfg).ok()?;
     let mut file = Properties::default();
     file.load_file(zoo_cfg).ok()?;
     let port = format!(":{}", file.get("secureClientPort")?);
-    let is_tls_only = outline.client_port.as_ref()?.source == PortSource::SecureClientPort;
+    let is_tls_only = partial_config.client_port.as_ref()?.source == PortSource::SecureClientPort;
     let local = format!("localhost{port}");
     let (server, mut options) = match (subcommand.as_str(), cli_server(rest)) {
         ("cli", Some(server)) => (server, vec![]),
@@ -55,7 +55,7 @@ pub fn options(
         _ => return None,
     };
     let hosts = server.split('/').next().filter(|hosts| hosts.ends_with(&port))?;
-    let mut definitions = stores(&outline);
+    let mut definitions = store_properties(&partial_config);
     definitions.push(format!("{SECURE}=true"));
     // The certificate names the pod and its Service, but rarely localhost.
     if hosts == local {

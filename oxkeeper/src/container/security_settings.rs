@@ -69,7 +69,7 @@ pub fn client_sasl_lines(variable: Variable<'_>) -> Vec<String> {
 }
 
 /// Returns the lines of zoo.cfg.
-pub fn lines(variable: Variable<'_>) -> Vec<String> {
+pub fn zoo_cfg_lines(variable: Variable<'_>) -> Vec<String> {
     let mut lines = Vec::new();
     if is_enabled(variable, "ZOO_TLS_CLIENT_ENABLE") {
         lines.push(format!(
@@ -97,11 +97,11 @@ pub fn lines(variable: Variable<'_>) -> Vec<String> {
     lines
 }
 
-fn stores(variable: Variable<'_>, beginning: &str, option: &str) -> Vec<String> {
+fn stores(variable: Variable<'_>, prefix: &str, option: &str) -> Vec<String> {
     let mut lines = Vec::new();
     for (store, of_option) in [("KEYSTORE", "keyStore"), ("TRUSTSTORE", "trustStore")] {
         for (part, of_store) in [("FILE", "location"), ("PASSWORD", "password"), ("TYPE", "type")] {
-            let value = variable(&format!("{beginning}_{store}_{part}"));
+            let value = variable(&format!("{prefix}_{store}_{part}"));
             lines.extend(
                 value.map(|value| {
                     format!("{option}.{of_option}.{of_store}={}", escape_value(&value))
@@ -138,7 +138,7 @@ pub fn super_digest_option(
 ///
 /// # Errors
 /// Users or passwords are missing, or cannot be represented in a JAAS file.
-pub fn jaas(variable: Variable<'_>) -> Result<Option<String>, Failure> {
+pub fn jaas_content(variable: Variable<'_>) -> Result<Option<String>, Failure> {
     let mut text = String::new();
     if is_enabled(variable, "ZOO_ENABLE_AUTH") {
         text += &server_section(variable, "Server", ["ZOO_SERVER_USERS", "ZOO_SERVER_PASSWORDS"])?;
@@ -185,9 +185,9 @@ fn server_section(
     let is_plain = |user: &str| {
         user.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte))
     };
-    if let Some(odd) = users.iter().find(|user| !is_plain(user)) {
+    if let Some(invalid) = users.iter().find(|user| !is_plain(user)) {
         return Err(Failure::usage(format!(
-            "{}: invalid user name {odd}; use only letters, digits and _ - .",
+            "{}: invalid user name {invalid}; use only letters, digits and _ - .",
             names[0]
         )));
     }
@@ -232,7 +232,7 @@ fn quoted(name: &str, value: &str) -> Result<String, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::variables::tests::of;
+    use super::super::variables::tests::fake_environment;
     use super::*;
 
     const STORES: &[(&str, &str)] = &[
@@ -246,7 +246,7 @@ mod tests {
     #[test]
     fn tls_variables_become_zoo_cfg_options() {
         assert_eq!(
-            lines(&of(STORES)),
+            zoo_cfg_lines(&fake_environment(STORES)),
             [
                 "secureClientPort=3181",
                 "ssl.keyStore.location=/certs/server.p12",
@@ -261,11 +261,15 @@ mod tests {
             ("ZOO_TLS_QUORUM_KEYSTORE_TYPE", "PEM"),
         ];
         assert_eq!(
-            lines(&of(&quorum)),
+            zoo_cfg_lines(&fake_environment(&quorum)),
             ["sslQuorum=true", "ssl.quorum.keyStore.location=/k", "ssl.quorum.keyStore.type=PEM"]
         );
         assert!(
-            lines(&of(&[("ZOO_TLS_CLIENT_ENABLE", "false"), ("ZOO_ENABLE_AUTH", "no")])).is_empty()
+            zoo_cfg_lines(&fake_environment(&[
+                ("ZOO_TLS_CLIENT_ENABLE", "false"),
+                ("ZOO_ENABLE_AUTH", "no")
+            ]))
+            .is_empty()
         );
         assert!(STORES.iter().chain(&quorum).all(|(name, _)| VARIABLES.contains(name)));
     }
@@ -277,7 +281,7 @@ mod tests {
             ("ZOO_SERVER_USERS", "alice,bob"),
             ("ZOO_SERVER_PASSWORDS", "won\"der;pass\\word"),
         ];
-        let text = jaas(&of(&users)).expect("valid").expect("a file");
+        let text = jaas_content(&fake_environment(&users)).expect("valid").expect("a file");
         let file = oxkeeper_sasl::JaasFile::parse(&text, &|_| None).expect("a JAAS file");
         let options = &file.section("Server").expect("a section")[0].options;
         assert_eq!(
@@ -285,7 +289,7 @@ mod tests {
             ("won\"der", "pass\\word")
         );
         assert!(file.section("Client").is_none());
-        assert_eq!(jaas(&|_| None).expect("valid"), None);
+        assert_eq!(jaas_content(&|_| None).expect("valid"), None);
     }
 
     #[test]
@@ -325,7 +329,7 @@ mod tests {
                 "ZOO_QUORUM_LEARNER_USER is not set",
             ),
         ] {
-            let refused = jaas(&of(variables)).expect_err(cause).to_string();
+            let refused = jaas_content(&fake_environment(variables)).expect_err(cause).to_string();
             assert!(refused.contains(cause) && !refused.contains("user.home"), "{refused}");
         }
     }

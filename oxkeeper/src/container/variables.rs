@@ -39,7 +39,7 @@ const OPTIONS: &[(&str, &[&str], Option<&str>)] = &[
 ];
 
 /// Variables that are read elsewhere, or accepted and ignored.
-const OTHERS: &[&str] = &[
+const OTHER_VARIABLES: &[&str] = &[
     "ZOO_CFG_EXTRA",
     "ZOO_CONF_DIR",
     "ZOO_ENABLE_PROMETHEUS_METRICS",
@@ -56,16 +56,16 @@ const OTHERS: &[&str] = &[
 ];
 
 /// Prefix of variables that set any option: `ZOO_CFG_ssl_crl` sets `ssl.crl`.
-const ANY_OPTION: &str = "ZOO_CFG_";
+const GENERIC_OPTION_PREFIX: &str = "ZOO_CFG_";
 
 pub fn is_yes(value: &str) -> bool {
     ["yes", "true", "1"].iter().any(|yes| value.eq_ignore_ascii_case(yes))
 }
 
 /// Returns the line of zoo.cfg for a variable such as `ZOO_CFG_ssl_crl`.
-pub fn any_option(name: &str, value: &str) -> Option<String> {
+pub fn generic_option_line(name: &str, value: &str) -> Option<String> {
     let option = name
-        .strip_prefix(ANY_OPTION)
+        .strip_prefix(GENERIC_OPTION_PREFIX)
         .filter(|option| !option.is_empty() && name != "ZOO_CFG_EXTRA")?;
     Some(format!("{}={value}", option.replace('_', ".")))
 }
@@ -74,20 +74,23 @@ pub fn any_option(name: &str, value: &str) -> Option<String> {
 /// Kubernetes sets `ZOO_SERVICE_HOST`, `ZOO_PORT` and others for a service with the name `zoo`.
 pub fn is_unsupported(name: &str) -> bool {
     let is_known = |name: &str| {
-        OTHERS.contains(&name)
+        OTHER_VARIABLES.contains(&name)
             || security_settings::VARIABLES.contains(&name)
             || OPTIONS.iter().any(|(_, names, _)| names.contains(&name))
     };
     let is_read = is_known(name)
         || name.strip_suffix(super::FILE_SUFFIX).is_some_and(is_known)
-        || name.starts_with(ANY_OPTION);
-    let is_meant =
+        || name.starts_with(GENERIC_OPTION_PREFIX);
+    let looks_like_image_variable =
         name.starts_with("ZOO_") || name.starts_with("ZOOKEEPER_") || name == "KAFKA_OPTS";
-    is_meant && !is_read && !name.contains("_SERVICE_") && !name.contains("_PORT")
+    looks_like_image_variable && !is_read && !name.contains("_SERVICE_") && !name.contains("_PORT")
 }
 
 /// Returns a zoo.cfg made from the variables, and from further lines.
-pub fn configuration(variable: Variable<'_>, further: impl Iterator<Item = String>) -> String {
+pub fn generate_zoo_cfg(
+    variable: Variable<'_>,
+    extra_lines: impl Iterator<Item = String>,
+) -> String {
     let mut lines: Vec<String> = Vec::new();
     for (option, names, default) in OPTIONS {
         let value =
@@ -113,9 +116,9 @@ pub fn configuration(variable: Variable<'_>, further: impl Iterator<Item = Strin
         lines.push("electionPortBindRetry=0".to_owned());
     }
     lines.extend(servers.into_iter().map(|(_, line)| line));
-    lines.extend(security_settings::lines(variable));
+    lines.extend(security_settings::zoo_cfg_lines(variable));
     // The last value of a key wins.
-    lines.extend(further);
+    lines.extend(extra_lines);
     lines.extend(
         variable("ZOO_CFG_EXTRA")
             .iter()
@@ -157,7 +160,7 @@ fn servers(variable: Variable<'_>) -> Vec<(String, String)> {
 }
 
 /// Whether the variables say anything about the server id.
-pub fn names_my_id(variable: Variable<'_>) -> bool {
+pub fn specifies_my_id(variable: Variable<'_>) -> bool {
     ["ZOO_MY_ID", "ZOO_SERVER_ID", "ZOO_SERVERS"].iter().any(|name| variable(name).is_some())
 }
 
@@ -195,7 +198,9 @@ pub mod tests {
     use super::*;
 
     /// Answers with the variables in a list.
-    pub fn of<'a>(variables: &'a [(&'a str, &'a str)]) -> impl Fn(&str) -> Option<String> + 'a {
+    pub fn fake_environment<'a>(
+        variables: &'a [(&'a str, &'a str)],
+    ) -> impl Fn(&str) -> Option<String> + 'a {
         |wanted| {
             variables.iter().find(|(name, _)| *name == wanted).map(|(_, value)| (*value).to_owned())
         }
@@ -221,7 +226,7 @@ pub mod tests {
             ("server.3=localhost:2888:3888;2181", "zk-1", None, "3"),
         ] {
             let variables = [("ZOO_SERVERS", servers), (more.unwrap_or("x"), "9")];
-            assert_eq!(my_id(&of(&variables), host), expected, "{servers} on {host}");
+            assert_eq!(my_id(&fake_environment(&variables), host), expected, "{servers} on {host}");
         }
         assert_eq!(my_id(&|_| None, "zk-3"), "1");
     }
@@ -245,8 +250,10 @@ pub mod tests {
     #[test]
     fn zoo_servers_accepts_ipv6_addresses_with_and_without_server_ids() {
         let list = "[fd00:1::1]:2888:3888::7,[::1]:1:2,[::]:3:4:observer::9,[::1]:5:6|[::2]:5:6";
-        let lines: Vec<String> =
-            servers(&of(&[("ZOO_SERVERS", list)])).into_iter().map(|(_, line)| line).collect();
+        let lines: Vec<String> = servers(&fake_environment(&[("ZOO_SERVERS", list)]))
+            .into_iter()
+            .map(|(_, line)| line)
+            .collect();
         assert_eq!(
             lines,
             [
@@ -261,15 +268,15 @@ pub mod tests {
     #[test]
     fn zoo_cfg_variables_set_arbitrary_options() {
         assert_eq!(
-            any_option("ZOO_CFG_admin_idleTimeout", "5").as_deref(),
+            generic_option_line("ZOO_CFG_admin_idleTimeout", "5").as_deref(),
             Some("admin.idleTimeout=5")
         );
-        assert_eq!(any_option("ZOO_CFG_EXTRA", "a=1 b=2"), None);
+        assert_eq!(generic_option_line("ZOO_CFG_EXTRA", "a=1 b=2"), None);
     }
 
     #[test]
     fn generated_zoo_cfg_matches_the_official_image() {
-        let none = configuration(&|_| None, std::iter::empty());
+        let none = generate_zoo_cfg(&|_| None, std::iter::empty());
         for line in [
             "dataDir=/data",
             "dataLogDir=/datalog",
@@ -280,8 +287,8 @@ pub mod tests {
             assert!(none.lines().any(|one| one == line), "{line}: {none}");
         }
         assert!(!none.contains("clientPort") && !none.contains("BindRetry"), "{none}");
-        let set = configuration(
-            &of(&[
+        let set = generate_zoo_cfg(
+            &fake_environment(&[
                 ("ZOO_SERVERS", "server.1=a:1:2;3 server.2=b:1:2;3"),
                 ("ZOO_CFG_EXTRA", "x=1 y=2"),
                 ("ZOO_4LW_COMMANDS_WHITELIST", "ruok, stat"),
@@ -304,8 +311,8 @@ pub mod tests {
 
     #[test]
     fn bitnami_image_variables_are_supported() {
-        let set = configuration(
-            &of(&[
+        let set = generate_zoo_cfg(
+            &fake_environment(&[
                 ("ZOO_SERVERS", "zk-0.zk:2888:3888::1 zk-1.zk:2888:3888::2,zk-2.zk:2888:3888"),
                 ("ZOO_PORT_NUMBER", "2182"),
                 ("ZOO_ENABLE_ADMIN_SERVER", "no"),

@@ -4,8 +4,8 @@
 //! while `--before` takes the newest earlier one and warns that changes may be missing.
 
 use super::{export, text};
-use crate::calendar::Local;
-use crate::when;
+use crate::calendar::LocalZone;
+use crate::point_in_time;
 use clap::ArgMatches;
 use jiff::{civil::DateTime, tz::Offset};
 use oxkeeper_cli::progress::Progress;
@@ -97,31 +97,38 @@ impl Downloads {
     pub fn export(&self, matches: &ArgMatches, root: &str) -> Result<(), Failure> {
         let before = self.bound(matches, "before")?;
         let file = self.select(self.bound(matches, "at")?, before)?;
-        let shown = file.path.display();
+        let display_path = file.path.display();
         let verified = file.verified.clone().map_or_else(|| Verified::load(&file.path), Ok)?;
-        let past = History::of_snapshot(&file.path, verified.zxid, Budget::UNLIMITED)
+        let exported_state = History::of_snapshot(&file.path, verified.zxid, Budget::UNLIMITED)
             .export(root, Point::End)
-            .map_err(|error| self.refusal(&format!("{shown}: {error}")))?;
+            .map_err(|error| self.refusal(&format!("{display_path}: {error}")))?;
         let mut warnings = vec![match before {
             Some(_) => format!(
-                "Read {shown}, the newest snapshot before the requested point. Any changes \
+                "Read {display_path}, the newest snapshot before the requested point. Any changes \
                  between the two are missing."
             ),
-            None => format!("Read {shown}."),
+            None => format!("Read {display_path}."),
         }];
         warnings.extend(verified.inconsistency.map(|evidence| {
             format!("The snapshot is fuzzy ({evidence}), so the znodes may be inconsistent.")
         }));
-        export::print(matches, root, &past, warnings.into_iter().chain(self.warning.clone()))
+        export::print(
+            matches,
+            root,
+            &exported_state,
+            warnings.into_iter().chain(self.warning.clone()),
+        )
     }
 
     fn bound(&self, matches: &ArgMatches, option: &str) -> Result<Option<Bound>, Failure> {
-        let Some(given) = matches.get_one::<String>(option) else { return Ok(None) };
+        let Some(argument) = matches.get_one::<String>(option) else { return Ok(None) };
         let zxids = || self.files.iter().map(|file| file.zxid);
         let range = || zxids().min().unwrap_or_default()..=zxids().max().unwrap_or_default();
-        when::bound(given, &Local::new(), when::now_ms(), range).map(Some).map_err(|reason| {
-            Failure::usage(format!("--{option} {}: {reason}", text::one_line(given)))
-        })
+        point_in_time::parse_bound(argument, &LocalZone::new(), point_in_time::now_ms(), range)
+            .map(Some)
+            .map_err(|reason| {
+                Failure::usage(format!("--{option} {}: {reason}", text::escape_line(argument)))
+            })
     }
 
     fn select(&self, at: Option<Bound>, before: Option<Bound>) -> Result<&Download, Failure> {

@@ -1,7 +1,7 @@
 //! Prints a past subtree in the format of `oxkeeper cli import`.
 
 use super::{entry_of, json};
-use crate::calendar::Local;
+use crate::calendar::LocalZone;
 use crate::output;
 use clap::ArgMatches;
 use oxkeeper_cli::export;
@@ -13,13 +13,13 @@ use std::io::Write as _;
 pub fn print(
     matches: &ArgMatches,
     root: &str,
-    past: &Export,
+    exported_state: &Export,
     warnings: impl IntoIterator<Item = String>,
 ) -> Result<(), Failure> {
     let is_only = matches.get_flag("only");
     // The whole subtree is read even for one znode, whose counter depends on its children.
-    let nodes = past.nodes.iter().filter(|(path, _)| !is_only || *path == root);
-    let mut out = output::buffered();
+    let nodes = exported_state.nodes.iter().filter(|(path, _)| !is_only || *path == root);
+    let mut out = output::buffered_stdout();
     writeln!(out, "{}", export::header(root))?;
     let (mut count, mut left_out) = (0, 0);
     for (path, node) in nodes.filter(|(path, _)| !export::is_left_out(root, path)) {
@@ -48,13 +48,15 @@ pub fn print(
     writeln!(out, "{}", export::end(count))?;
     out.flush()?;
 
-    let time = past.time_ms.map_or(String::new(), |ms| format!(" ({})", Local::new().iso(ms)));
+    let time = exported_state
+        .time_ms
+        .map_or(String::new(), |ms| format!(" ({})", LocalZone::new().format_iso(ms)));
     let mut remarks = vec![format!(
         "Exported {count} znodes of {root} as of zxid {}{time}; skipped {left_out} ephemeral \
          znodes.",
-        past.zxid
+        exported_state.zxid
     )];
-    remarks.extend(past.misfit.map(|zxid| {
+    remarks.extend(exported_state.misfit.map(|zxid| {
         format!(
             "Transaction {zxid} is inconsistent with the preceding state; a log is probably \
              missing. Compare with another server or a backup."
@@ -64,7 +66,7 @@ pub fn print(
     for remark in remarks {
         let line = if matches.get_flag("json") { json::remark(&remark) } else { remark };
         // Without standard error there is no way to report anything.
-        let _ = writeln!(output::errors(), "{line}");
+        let _ = writeln!(output::stderr(), "{line}");
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 //! in milliseconds.
 
 use super::{Printer, masked};
-use crate::calendar::Local;
+use crate::calendar::LocalZone;
 use oxkeeper_cli::{escape_controls, export};
 use oxkeeper_history::{
     Action, Cause, Client, Data, Ending, Entry, Event, Fact, Gap, Kind, Line, Moment, Note,
@@ -12,15 +12,15 @@ use oxkeeper_history::{
 use serde_json::{Value, json};
 use std::io::{self, Write};
 
-pub struct Lines<'a, W> {
+pub struct JsonLines<'a, W> {
     pub out: W,
-    pub local: &'a Local,
+    pub local: &'a LocalZone,
     /// Whether changes have `before` and `difference`.
     pub diff: bool,
 }
 
 /// Returns the line of an error, for standard error.
-pub fn failure(message: &str) -> String {
+pub fn error_line(message: &str) -> String {
     escape_controls(&json!({"type": "error", "message": message}).to_string())
 }
 
@@ -29,7 +29,7 @@ pub fn remark(message: &str) -> String {
     escape_controls(&json!({"type": "remark", "message": message}).to_string())
 }
 
-impl<W: Write> Lines<'_, W> {
+impl<W: Write> JsonLines<'_, W> {
     fn print(&mut self, value: &Value) -> io::Result<()> {
         writeln!(self.out, "{}", escape_controls(&value.to_string()))
     }
@@ -39,7 +39,7 @@ impl<W: Write> Lines<'_, W> {
         json!({
             "type": kind,
             "zxid": at.map(|at| at.zxid.to_string()),
-            "time": at.map(|at| self.local.iso(at.time_ms)),
+            "time": at.map(|at| self.local.format_iso(at.time_ms)),
             "timeMs": at.map(|at| at.time_ms),
         })
     }
@@ -88,7 +88,7 @@ impl<W: Write> Lines<'_, W> {
         let mut object = json!({
             "type": "note",
             "session": session.to_string(),
-            "time": self.local.iso(*time_ms),
+            "time": self.local.format_iso(*time_ms),
             "timeMs": time_ms,
         });
         match fact {
@@ -99,12 +99,12 @@ impl<W: Write> Lines<'_, W> {
             Fact::Closed => {}
             Fact::Ended { by } => object["operator"] = by.as_str().into(),
         }
-        object["operation"] = super::text::name_of(fact).into();
+        object["operation"] = super::text::event_name(fact).into();
         object
     }
 }
 
-impl<W: Write> Printer for Lines<'_, W> {
+impl<W: Write> Printer for JsonLines<'_, W> {
     fn begin(&mut self, first: Option<Moment>) -> io::Result<()> {
         self.print(&self.object("begin", first))
     }

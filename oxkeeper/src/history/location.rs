@@ -23,16 +23,16 @@ impl Location {
         let directories = match (path("config"), path("from")) {
             (Some(config), _) => directories_of(config)?,
             (None, from) => {
-                let data = above_version(from.expect("one of them is required"))?;
+                let data = strip_version_dir(from.expect("one of them is required"))?;
                 match path("log-dir") {
-                    Some(log) => Directories { data, log: above_version(log)? },
+                    Some(log) => Directories { data, log: strip_version_dir(log)? },
                     None => with_recorded_logs(Directories::one(data)),
                 }
             }
         };
         let others = matches.get_many::<PathBuf>("clients-from").into_iter().flatten();
         let notes = others.map(|other| {
-            Ok(files_of(&with_recorded_logs(Directories::one(above_version(other)?)).log))
+            Ok(files_of(&with_recorded_logs(Directories::one(strip_version_dir(other)?)).log))
         });
         let source = Source {
             aside: matches.get_one::<String>("aside").cloned(),
@@ -43,7 +43,7 @@ impl Location {
     }
 
     /// Converts an error from opening the directories.
-    pub fn failure(&self, error: &Error) -> Failure {
+    pub fn explain_error(&self, error: &Error) -> Failure {
         match (error, &self.source.aside) {
             (Error::Empty(_), Some(label)) => no_such_label(label),
             _ => Failure::unexpected(system_text(error)),
@@ -108,16 +108,17 @@ fn no_such_label(label: &str) -> Failure {
 }
 
 /// Checks a directory, and takes its `version-2` for the directory itself.
-fn above_version(given: &Path) -> Result<PathBuf, Failure> {
-    let metadata = fs::metadata(given).map_err(|error| Failure::of_file(given, &error))?;
+fn strip_version_dir(argument: &Path) -> Result<PathBuf, Failure> {
+    let metadata = fs::metadata(argument).map_err(|error| Failure::of_file(argument, &error))?;
     if !metadata.is_dir() {
         return Err(Failure::usage(format!(
             "{} is a file. Pass a dataDir or a backup directory, or a zoo.cfg with --config",
-            given.display()
+            argument.display()
         )));
     }
-    let is_version = given.ends_with(VERSION_DIRECTORY) && !given.join(VERSION_DIRECTORY).exists();
-    Ok(given.parent().filter(|_| is_version).unwrap_or(given).to_owned())
+    let is_version =
+        argument.ends_with(VERSION_DIRECTORY) && !argument.join(VERSION_DIRECTORY).exists();
+    Ok(argument.parent().filter(|_| is_version).unwrap_or(argument).to_owned())
 }
 
 /// Returns the `version-2` of a directory, or the directory itself if files were copied into it.

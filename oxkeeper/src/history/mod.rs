@@ -8,8 +8,8 @@ mod json;
 mod location;
 mod text;
 
-use crate::calendar::Local;
-use crate::{output, when};
+use crate::calendar::LocalZone;
+use crate::{output, point_in_time};
 use clap::ArgMatches;
 use downloads::Downloads;
 use location::Location;
@@ -36,23 +36,23 @@ trait Printer {
 }
 
 pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
-    answer(matches).map(|()| 0).map_err(|Failure { exit_code, message }| {
+    execute(matches).map(|()| 0).map_err(|Failure { exit_code, message }| {
         let is_json = matches.get_flag("json") && !message.is_empty();
-        Failure { exit_code, message: if is_json { json::failure(&message) } else { message } }
+        Failure { exit_code, message: if is_json { json::error_line(&message) } else { message } }
     })
 }
 
-fn answer(matches: &ArgMatches) -> Result<(), Failure> {
+fn execute(matches: &ArgMatches) -> Result<(), Failure> {
     let path = matches.get_one::<String>("path").map_or("/", String::as_str);
     // A shell's completion, or habit, adds the slash.
     let path = path.strip_suffix('/').filter(|rest| !rest.is_empty()).unwrap_or(path);
     path::validate(path).map_err(|error| {
-        Failure::usage(format!("Invalid znode path {}: {error}", text::one_line(path)))
+        Failure::usage(format!("Invalid znode path {}: {error}", text::escape_line(path)))
     })?;
     if let Some(downloads) = Downloads::find(matches)? {
         return downloads.export(matches, path);
     }
-    let place = Location::find(matches)?;
+    let location = Location::find(matches)?;
     let progress = &Progress::bytes("Searching");
     let proceed = || {
         // The budget is asked after each MiB.
@@ -60,46 +60,51 @@ fn answer(matches: &ArgMatches) -> Result<(), Failure> {
         true
     };
     let budget = Budget { proceed: &proceed, ..Budget::UNLIMITED };
-    let history = History::open(&place.source, budget).map_err(|e| place.failure(&e))?;
-    place.check_label(&history)?;
-    let first = history.beginning().map_err(|error| place.failure(&error))?;
-    let question = Search { matches, path, place, history, first, local: Local::new(), progress };
-    if matches.get_flag("export") { question.export() } else { question.list() }
+    let history =
+        History::open(&location.source, budget).map_err(|e| location.explain_error(&e))?;
+    location.check_label(&history)?;
+    let first = history.beginning().map_err(|error| location.explain_error(&error))?;
+    let search =
+        Search { matches, path, location, history, first, local: LocalZone::new(), progress };
+    if matches.get_flag("export") { search.export() } else { search.list() }
 }
 
 struct Search<'a> {
     matches: &'a ArgMatches,
     path: &'a str,
-    place: Location,
+    location: Location,
     history: History<'a>,
     first: Option<Moment>,
-    local: Local,
+    local: LocalZone,
     progress: &'a Progress,
 }
 
 impl Search<'_> {
-    fn when(&self, option: &str) -> Result<Option<Bound>, Failure> {
-        let Some(given) = self.matches.get_one::<String>(option) else { return Ok(None) };
+    fn parse_bound(&self, option: &str) -> Result<Option<Bound>, Failure> {
+        let Some(argument) = self.matches.get_one::<String>(option) else { return Ok(None) };
         // An unreadable log is reported by the search itself.
         let zxids = || {
             let last = self.history.last_zxid().unwrap_or(self.history.newest_name());
             self.first.map_or(last, |first| first.zxid)..=last
         };
-        when::bound(given, &self.local, when::now_ms(), zxids).map(Some).map_err(|reason| {
-            Failure::usage(format!("--{option} {}: {reason}", text::one_line(given)))
-        })
+        point_in_time::parse_bound(argument, &self.local, point_in_time::now_ms(), zxids)
+            .map(Some)
+            .map_err(|reason| {
+                Failure::usage(format!("--{option} {}: {reason}", text::escape_line(argument)))
+            })
     }
 
     /// Builds an error that also says where the history starts and where else to look.
     fn failure(&self, cause: &str) -> Failure {
-        let known = text::beginning(self.first, &self.local);
-        let lines = [format!("{cause}."), known].into_iter().chain(self.place.hints(&self.history));
+        let known = text::describe_history_start(self.first, &self.local);
+        let lines =
+            [format!("{cause}."), known].into_iter().chain(self.location.hints(&self.history));
         Failure::unexpected(lines.collect::<Vec<_>>().join("\n"))
     }
 
     fn query(&self) -> Result<Query, Failure> {
         let is_set = |name| self.matches.get_flag(name);
-        let (since, until) = (self.when("since")?, self.when("until")?);
+        let (since, until) = (self.parse_bound("since")?, self.parse_bound("until")?);
         if let (Some(Bound::Zxid(Zxid(since))), Some(Bound::Zxid(Zxid(until))))
         | (Some(Bound::Time(since)), Some(Bound::Time(until))) = (since, until)
             && since > until
@@ -123,12 +128,12 @@ impl Search<'_> {
 
     fn list(&self) -> Result<(), Failure> {
         let query = self.query()?;
-        self.place.check_logs()?;
+        self.location.check_logs()?;
         let (data, diff) = (self.matches.get_flag("data"), self.matches.get_flag("diff"));
         let mut out =
-            output::guard_stdout(BufWriter::with_capacity(64 << 10, self.progress.stdout()));
+            output::wrap_stdout(BufWriter::with_capacity(64 << 10, self.progress.stdout()));
         let done = if self.matches.get_flag("json") {
-            self.print(&query, &mut json::Lines { out: &mut out, local: &self.local, diff })
+            self.print(&query, &mut json::JsonLines { out: &mut out, local: &self.local, diff })
         } else {
             self.print(&query, &mut text::Table::new(&mut out, &self.local, data, diff))
         };
@@ -138,12 +143,12 @@ impl Search<'_> {
 
     fn print(&self, query: &Query, printer: &mut impl Printer) -> Result<(), Failure> {
         printer.begin(self.first)?;
-        let (mut events, mut newest, mut damage, mut printed) = (0, None, None, Ok(()));
+        let (mut events, mut newest, mut corruption, mut printed) = (0, None, None, Ok(()));
         let searched = self.history.search(query, |entry| {
             match &entry {
                 Entry::Event(event) => (events, newest) = (events + 1, Some(event.zxid)),
                 Entry::Gap(gap @ Gap { cause: Cause::Corrupt { .. }, .. }) => {
-                    damage.get_or_insert_with(|| gap.to_string());
+                    corruption.get_or_insert_with(|| gap.to_string());
                 }
                 Entry::Gap(_) | Entry::Note(_) => {}
             }
@@ -156,7 +161,8 @@ impl Search<'_> {
             return Err(self.failure(&format!("--until: {}", Error::BeforeHistory)));
         }
         // A caller that polls asks for the zxid after the last one.
-        if let (Some(Bound::Zxid(wanted)), Some(last), None) = (query.since, searched.last, &damage)
+        if let (Some(Bound::Zxid(wanted)), Some(last), None) =
+            (query.since, searched.last, &corruption)
             && query.until.is_none()
             && wanted.0 - 1 > last.zxid.0
         {
@@ -180,14 +186,16 @@ impl Search<'_> {
         }
         remarks.extend(newest.and_then(|zxid| self.uncommitted_warning(zxid)));
         let unread = self.history.unread_notes().iter();
-        remarks.extend(unread.map(|why| format!("Cannot read the session records in {why}.")));
-        for remark in remarks.into_iter().chain(self.place.hints(&self.history)) {
+        remarks
+            .extend(unread.map(|reason| format!("Cannot read the session records in {reason}.")));
+        for remark in remarks.into_iter().chain(self.location.hints(&self.history)) {
             printer.remark(&remark)?;
         }
         printer.end(searched.last, events)?;
-        damage.map_or(Ok(()), |damage| {
+        corruption.map_or(Ok(()), |corruption| {
             Err(Failure::unexpected(format!(
-                "The list is incomplete. {damage}. Another server or a backup may have the rest."
+                "The list is incomplete. {corruption}. Another server or a backup may have the \
+                 rest."
             )))
         })
     }
@@ -210,7 +218,7 @@ impl Search<'_> {
     }
 
     fn export(&self) -> Result<(), Failure> {
-        let point = match (self.when("at")?, self.when("before")?) {
+        let point = match (self.parse_bound("at")?, self.parse_bound("before")?) {
             (Some(Bound::Zxid(zxid)), _) => Point::Zxid(zxid),
             (Some(Bound::Time(time_ms)), _) => Point::Time(time_ms),
             (None, Some(Bound::Zxid(zxid))) => Point::Before(zxid),
@@ -219,19 +227,21 @@ impl Search<'_> {
         };
         // Without its logs a directory's newest snapshot would pass for its newest state.
         if matches!(point, Point::End | Point::Time(_)) {
-            self.place.check_logs()?;
+            self.location.check_logs()?;
         }
         let root = self.path;
-        let past = self.history.export(root, point).map_err(|error| match error {
+        let exported_state = self.history.export(root, point).map_err(|error| match error {
             Error::NoNode(..) => self.failure(&format!(
                 "{error}. Run without --export to see when it was created and deleted"
             )),
             error => self.failure(&error.to_string()),
         })?;
         self.progress.finish();
-        let remarks =
-            self.uncommitted_warning(past.zxid).into_iter().chain(self.place.hints(&self.history));
-        export::print(self.matches, root, &past, remarks)
+        let remarks = self
+            .uncommitted_warning(exported_state.zxid)
+            .into_iter()
+            .chain(self.location.hints(&self.history));
+        export::print(self.matches, root, &exported_state, remarks)
     }
 }
 
@@ -244,9 +254,9 @@ fn unknown_session(session: SessionId, query: &Query) -> String {
     )
 }
 
-fn parse_session(given: &str) -> Result<SessionId, Failure> {
-    given.parse().map_err(|_| {
-        Failure::usage(format!("Invalid session id {given}: use the form 0x100001234560000"))
+fn parse_session(argument: &str) -> Result<SessionId, Failure> {
+    argument.parse().map_err(|_| {
+        Failure::usage(format!("Invalid session id {argument}: use the form 0x100001234560000"))
     })
 }
 
@@ -272,7 +282,7 @@ mod tests {
 
     #[test]
     fn session_ids_are_parsed_as_servers_print_them() {
-        for (given, id) in [
+        for (argument, id) in [
             ("0x100001234ab0000", Some(0x100_0012_34ab_0000)),
             (" 0X0100001234AB0000", Some(0x100_0012_34ab_0000)),
             ("100001234ab0000", Some(0x100_0012_34ab_0000)),
@@ -284,7 +294,7 @@ mod tests {
             ("/lock", None),
             ("0x1ffffffffffffffff", None),
         ] {
-            assert_eq!(parse_session(given).ok(), id.map(SessionId), "{given}");
+            assert_eq!(parse_session(argument).ok(), id.map(SessionId), "{argument}");
         }
     }
 }

@@ -2,7 +2,7 @@
 //! so that data cannot be mistaken for a row.
 
 use super::{Printer, masked};
-use crate::calendar::Local;
+use crate::calendar::LocalZone;
 use oxkeeper_base::escape::{Escaped, Notation, is_unsafe};
 use oxkeeper_cli::{export, permissions};
 use oxkeeper_history::{
@@ -26,7 +26,7 @@ type Who = (SessionId, Option<Arc<Client>>);
 
 pub struct Table<'a, W> {
     out: W,
-    local: &'a Local,
+    local: &'a LocalZone,
     shows_data: bool,
     shows_differences: bool,
     has_heading: bool,
@@ -37,7 +37,7 @@ pub struct Table<'a, W> {
 }
 
 impl<'a, W: Write> Table<'a, W> {
-    pub fn new(out: W, local: &'a Local, shows_data: bool, shows_differences: bool) -> Self {
+    pub fn new(out: W, local: &'a LocalZone, shows_data: bool, shows_differences: bool) -> Self {
         let (time, who) = Default::default();
         Self { out, local, shows_data, shows_differences, has_heading: false, time, who }
     }
@@ -50,7 +50,7 @@ impl<'a, W: Write> Table<'a, W> {
         who: Who,
     ) -> io::Result<()> {
         if self.time.0 != Some(time_ms) {
-            self.time = (Some(time_ms), self.local.iso(time_ms));
+            self.time = (Some(time_ms), self.local.format_iso(time_ms));
         }
         if self.who.0.as_ref() != Some(&who) {
             let session =
@@ -83,14 +83,14 @@ impl<'a, W: Write> Table<'a, W> {
     fn event(&mut self, event: &Event) -> io::Result<()> {
         let who = (event.session, event.client.clone());
         self.begin_row((event.time_ms, Some(event.zxid.0)), event.action.name(), who)?;
-        let path = if event.path.is_empty() { "-".into() } else { one_line(&event.path) };
+        let path = if event.path.is_empty() { "-".into() } else { escape_line(&event.path) };
         match event.size {
             Some(size) => write!(self.out, "  {size:SIZE$}  {path}"),
             None => write!(self.out, "  {:>SIZE$}  {path}", "-"),
         }?;
         match remarks(event).as_str() {
             "" => writeln!(self.out),
-            remarks => writeln!(self.out, "  ({})", one_line(remarks)),
+            remarks => writeln!(self.out, "  ({})", escape_line(remarks)),
         }?;
         if let Some(after) =
             event.after.as_ref().filter(|_| self.shows_data && event.size.is_some())
@@ -168,15 +168,15 @@ impl<'a, W: Write> Table<'a, W> {
             Fact::Ended { by } => (None, Some(ending(&Ending::Operator(by.clone())))),
         };
         let who = (note.session, client.map(Arc::new));
-        self.begin_row((note.time_ms, None), name_of(&note.fact), who)?;
-        let remark = remark.map_or(String::new(), |remark| format!("  ({})", one_line(&remark)));
+        self.begin_row((note.time_ms, None), event_name(&note.fact), who)?;
+        let remark = remark.map_or(String::new(), |remark| format!("  ({})", escape_line(&remark)));
         writeln!(self.out, "  {:>SIZE$}  -{remark}", "-")
     }
 }
 
 impl<W: Write> Printer for Table<'_, W> {
     fn begin(&mut self, first: Option<Moment>) -> io::Result<()> {
-        writeln!(self.out, "{}", beginning(first, self.local))
+        writeln!(self.out, "{}", describe_history_start(first, self.local))
     }
 
     fn entry(&mut self, entry: &Entry) -> io::Result<()> {
@@ -184,8 +184,9 @@ impl<W: Write> Printer for Table<'_, W> {
             Entry::Event(event) => self.event(event),
             Entry::Note(note) => self.note(note),
             Entry::Gap(gap) => {
-                let time =
-                    |time_ms: Option<i64>| time_ms.map_or("?".into(), |ms| self.local.iso(ms));
+                let time = |time_ms: Option<i64>| {
+                    time_ms.map_or("?".into(), |ms| self.local.format_iso(ms))
+                };
                 let (from, to) = (time(gap.after_ms), time(gap.before_ms));
                 writeln!(self.out, "--- gap from {from} to {to}. {gap}.")
             }
@@ -193,7 +194,7 @@ impl<W: Write> Printer for Table<'_, W> {
     }
 
     fn remark(&mut self, remark: &str) -> io::Result<()> {
-        writeln!(self.out, "{}", one_line(remark))
+        writeln!(self.out, "{}", escape_line(remark))
     }
 
     fn end(&mut self, last: Option<Moment>, events: u64) -> io::Result<()> {
@@ -203,19 +204,19 @@ impl<W: Write> Printer for Table<'_, W> {
             _ => format!("{events} changes"),
         };
         let Some(Moment { zxid, time_ms }) = last else { return writeln!(self.out, "{found}.") };
-        writeln!(self.out, "{found} up to zxid {zxid} ({}).", self.local.iso(time_ms))
+        writeln!(self.out, "{found} up to zxid {zxid} ({}).", self.local.format_iso(time_ms))
     }
 }
 
 /// Reports where the retained history starts.
-pub fn beginning(first: Option<Moment>, local: &Local) -> String {
+pub fn describe_history_start(first: Option<Moment>, local: &LocalZone) -> String {
     first.map_or("No history available: the logs contain no transactions.".to_owned(), |first| {
-        format!("History starts at zxid {} ({}).", first.zxid, local.iso(first.time_ms))
+        format!("History starts at zxid {} ({}).", first.zxid, local.format_iso(first.time_ms))
     })
 }
 
 /// Returns the word for a note in the place of an operation.
-pub fn name_of(fact: &Fact) -> &'static str {
+pub fn event_name(fact: &Fact) -> &'static str {
     match fact {
         Fact::Connected(_) => "connected",
         Fact::Identified(_) => "identified",
@@ -237,9 +238,11 @@ fn remarks(event: &Event) -> String {
             event.after.iter().flat_map(|after| &after.acl).map(|acl| acl_text(acl)).collect()
         }
         Action::Reap => "empty container or expired TTL".to_owned(),
-        Action::DeleteWithSession(how) => format!("ephemeral, its session {}", short_ending(how)),
+        Action::DeleteWithSession(reason) => {
+            format!("ephemeral, its session {}", short_ending(reason))
+        }
         Action::Open { timeout_ms } => format!("opened, timeout {timeout_ms} ms"),
-        Action::End(how) => ending(how),
+        Action::End(reason) => ending(reason),
         Action::Refused(code) => code.name().map_or_else(|| format!("code {}", code.0), Into::into),
     };
     let identities = event.client.as_deref().and_then(identities);
@@ -254,8 +257,8 @@ fn identities(client: &Client) -> Option<String> {
     (!client.identities.is_empty()).then(|| format!("as {}", client.identities.join(", ")))
 }
 
-fn ending(how: &Ending) -> String {
-    match how {
+fn ending(reason: &Ending) -> String {
+    match reason {
         Ending::Closed => "closed by its client".to_owned(),
         Ending::ClosedAfterResume => "closed by a reconnected client or an operator".to_owned(),
         Ending::Expired => "expired: no heartbeat within the session timeout".to_owned(),
@@ -264,8 +267,8 @@ fn ending(how: &Ending) -> String {
     }
 }
 
-fn short_ending(how: &Ending) -> &'static str {
-    match how {
+fn short_ending(reason: &Ending) -> &'static str {
+    match reason {
         Ending::Closed | Ending::ClosedAfterResume => "was closed",
         Ending::Expired => "expired",
         Ending::Operator(_) => "was closed by an operator",
@@ -277,11 +280,11 @@ fn acl_text(acl: &[AclEntry]) -> String {
     let entries = masked(acl).into_iter();
     let entries =
         entries.map(|entry| format!("{}:{}:{}", entry.scheme, entry.id, permissions(entry.perms)));
-    one_line(&entries.collect::<Vec<_>>().join(",")).into_owned()
+    escape_line(&entries.collect::<Vec<_>>().join(",")).into_owned()
 }
 
 /// Escapes whatever would end a line, or make a terminal do more than show the text.
-pub fn one_line(text: &str) -> Cow<'_, str> {
+pub fn escape_line(text: &str) -> Cow<'_, str> {
     escaped(text, false)
 }
 

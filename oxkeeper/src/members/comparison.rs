@@ -19,32 +19,39 @@ impl From<String> for Difference {
 }
 
 /// Returns the differences between two lists of members.
-pub fn of_lists(ours: &Config, theirs: &Config) -> Vec<Difference> {
-    let sids: BTreeSet<Sid> = ours.members.keys().chain(theirs.members.keys()).copied().collect();
+pub fn diff_members(local: &Config, remote: &Config) -> Vec<Difference> {
+    let sids: BTreeSet<Sid> = local.members.keys().chain(remote.members.keys()).copied().collect();
     let mut found = Vec::new();
     for sid in sids {
-        let [here, there] = [ours, theirs].map(|config| config.members.get(&sid));
-        let unlisted = match (here, there) {
-            (Some(here), Some(there)) if is_same(here, there) => continue,
+        let [local_value, remote_value] = [local, remote].map(|config| config.members.get(&sid));
+        let unlisted = match (local_value, remote_value) {
+            (Some(local_value), Some(remote_value)) if is_same(local_value, remote_value) => {
+                continue;
+            }
             (Some(only), None) | (None, Some(only)) => Some((sid, is_observer(only))),
             _ => None,
         };
         let text = format!(
             "server.{sid} is {} on that server, but {} in this configuration",
-            shown(there),
-            shown(here)
+            format_member(remote_value),
+            format_member(local_value)
         );
         found.push(Difference { text, unlisted });
     }
-    if ours.groups != theirs.groups || (ours.is_hierarchical() && ours.weights != theirs.weights) {
+    if local.groups != remote.groups || (local.is_hierarchical() && local.weights != remote.weights)
+    {
         found.push("groups or weights differ".to_owned().into());
     }
     found
 }
 
 /// Returns the differences between the line of member `sid` and what its `conf` says about itself.
-pub fn of_own_line(ours: &Config, sid: Sid, conf: &BTreeMap<String, String>) -> Vec<Difference> {
-    let member = &ours.members[&sid];
+pub fn diff_server_line(
+    local: &Config,
+    sid: Sid,
+    conf: &BTreeMap<String, String>,
+) -> Vec<Difference> {
+    let member = &local.members[&sid];
     let Some(address) = member.addresses.first() else { return Vec::new() };
     let expected = [
         ("serverId", sid.to_string()),
@@ -52,9 +59,14 @@ pub fn of_own_line(ours: &Config, sid: Sid, conf: &BTreeMap<String, String>) -> 
         ("electionPort", address.election_port.to_string()),
         ("peerType", u8::from(is_observer(member)).to_string()),
     ];
-    let difference = |(key, here): (&str, String)| {
-        let there = conf.get(key).filter(|there| **there != here)?;
-        Some(format!("{key} is {there} on that server, but {here} in this configuration").into())
+    let difference = |(key, local_value): (&str, String)| {
+        let remote_value = conf.get(key).filter(|remote_value| **remote_value != local_value)?;
+        Some(
+            format!(
+                "{key} is {remote_value} on that server, but {local_value} in this configuration"
+            )
+            .into(),
+        )
     };
     expected.into_iter().filter_map(difference).collect()
 }
@@ -64,31 +76,31 @@ fn is_observer(member: &Member) -> bool {
 }
 
 /// A member behind NAT has a wildcard in its own line, where the others have its host.
-fn is_same(here: &Member, there: &Member) -> bool {
+fn is_same(local_value: &Member, remote_value: &Member) -> bool {
     let is_same_address = |(a, b): (&MemberAddress, &MemberAddress)| {
         (a.quorum_port, a.election_port) == (b.quorum_port, b.election_port)
             && (a.host.eq_ignore_ascii_case(&b.host) || a.is_wildcard() || b.is_wildcard())
     };
-    here.role == there.role
-        && here.addresses.len() == there.addresses.len()
-        && here.addresses.iter().zip(&there.addresses).all(is_same_address)
+    local_value.role == remote_value.role
+        && local_value.addresses.len() == remote_value.addresses.len()
+        && local_value.addresses.iter().zip(&remote_value.addresses).all(is_same_address)
 }
 
-fn shown(member: Option<&Member>) -> String {
+fn format_member(member: Option<&Member>) -> String {
     let Some(member) = member else { return "absent".to_owned() };
-    let places = (member.addresses.iter())
+    let addresses = (member.addresses.iter())
         .map(|at| format!("{}:{}:{}", at.host, at.quorum_port, at.election_port));
     let role = if is_observer(member) { "observer" } else { "participant" };
-    format!("{}:{role}", places.collect::<Vec<_>>().join("|"))
+    format!("{}:{role}", addresses.collect::<Vec<_>>().join("|"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::members::probe::membership;
+    use crate::members::probe::parse_membership;
 
-    fn ours() -> Config {
-        membership("server.1=a:2888:3888\nserver.2=b:2888:3888\n").unwrap()
+    fn local() -> Config {
+        parse_membership("server.1=a:2888:3888\nserver.2=b:2888:3888\n").unwrap()
     }
 
     fn texts(differences: Vec<Difference>) -> Vec<String> {
@@ -97,7 +109,7 @@ mod tests {
 
     #[test]
     fn configurations_are_compared_line_by_line() {
-        let compare = |text: &str| texts(of_lists(&ours(), &membership(text).unwrap()));
+        let compare = |text: &str| texts(diff_members(&local(), &parse_membership(text).unwrap()));
         let same = "clientPort=2181\nmembership: \nserver.1=a:2888:3888:participant;0.0.0.0:2181\n\
                     server.2=b:2888:3888:participant\nversion=0\n";
         assert_eq!(compare(same), [""; 0]);
@@ -124,9 +136,9 @@ mod tests {
             ("peerType", "0"),
         ];
         let conf = conf.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-        assert_eq!(texts(of_own_line(&ours(), Sid(2), &conf)), [""; 0]);
+        assert_eq!(texts(diff_server_line(&local(), Sid(2), &conf)), [""; 0]);
         assert_eq!(
-            texts(of_own_line(&ours(), Sid(1), &conf)),
+            texts(diff_server_line(&local(), Sid(1), &conf)),
             ["serverId is 2 on that server, but 1 in this configuration"]
         );
     }

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
-/// Limit for each question.
+/// Limit for each request.
 pub const TIMEOUT: Duration = Duration::from_secs(3);
 const SESSION_TIMEOUT_MS: i32 = 4000;
 
@@ -21,7 +21,7 @@ const SESSION_TIMEOUT_MS: i32 = 4000;
 pub struct ServerInfo {
     /// Its client address, and its name in the report.
     pub address: String,
-    /// As [`version`] returns it.
+    /// As [`parse_version`] returns it.
     pub version: String,
     /// As in `srvr`; empty if it does not answer requests.
     pub mode: String,
@@ -31,7 +31,7 @@ pub struct ServerInfo {
     /// The lines of `conf`, if it is allowed.
     pub options: BTreeMap<String, String>,
     /// The lines of `mntr`, if it is allowed.
-    pub figures: BTreeMap<String, String>,
+    pub metrics: BTreeMap<String, String>,
 }
 
 /// Why a member has not answered.
@@ -39,69 +39,71 @@ pub struct ServerInfo {
 pub struct ProbeFailure {
     pub reason: String,
     /// Whether its election port is open.
-    pub may_run: bool,
+    pub may_be_running: bool,
 }
 
 /// Asks a member on its client port, if that is known.
-pub fn ask(member: &Member, client_port: Option<u16>) -> Result<ServerInfo, ProbeFailure> {
+pub fn query_member(member: &Member, client_port: Option<u16>) -> Result<ServerInfo, ProbeFailure> {
     let Some(own) = member.addresses.first() else {
-        return Err(ProbeFailure { reason: "it has no address".to_owned(), may_run: true });
+        return Err(ProbeFailure { reason: "it has no address".to_owned(), may_be_running: true });
     };
     let client = member.client.as_ref().filter(|client| !client.is_wildcard());
     let host = client.map_or(&own.host, |client| &client.host);
-    let port = client_port.ok_or_else(|| silence(own, "its client port is not known"))?;
-    let srvr = four_letter::ask(host, port, "srvr", TIMEOUT)
-        .map_err(|failure| silence(own, &failure.message))?;
+    let port = client_port.ok_or_else(|| probe_failure(own, "its client port is not known"))?;
+    let srvr = four_letter::send_command(host, port, "srvr", TIMEOUT)
+        .map_err(|failure| probe_failure(own, &failure.message))?;
     let field = |name: &str| Srvr(&srvr).field(name).unwrap_or_default().to_owned();
-    let mut seen = ServerInfo {
-        address: four_letter::joined(host, port),
-        version: version(&srvr).to_owned(),
+    let mut info = ServerInfo {
+        address: four_letter::format_address(host, port),
+        version: parse_version(&srvr).to_owned(),
         mode: field("Mode"),
         zxid: field("Zxid"),
         config: Err("it is not serving".to_owned()),
         options: BTreeMap::new(),
-        figures: BTreeMap::new(),
+        metrics: BTreeMap::new(),
     };
-    if !seen.mode.is_empty() {
-        let mntr = four_letter::ask_if_allowed(host, port, "mntr", TIMEOUT);
-        seen.figures = pairs(&mntr.unwrap_or_default(), '\t');
-        (seen.options, seen.config) = configuration(host, port, TIMEOUT);
+    if !info.mode.is_empty() {
+        let mntr = four_letter::try_send_command(host, port, "mntr", TIMEOUT);
+        info.metrics = pairs(&mntr.unwrap_or_default(), '\t');
+        (info.options, info.config) = fetch_configuration(host, port, TIMEOUT);
     }
-    Ok(seen)
+    Ok(info)
 }
 
-fn silence(member: &MemberAddress, failure: &str) -> ProbeFailure {
-    let may_run = (member.host.as_str(), member.election_port).to_socket_addrs().is_ok_and(
+fn probe_failure(member: &MemberAddress, failure: &str) -> ProbeFailure {
+    let may_be_running = (member.host.as_str(), member.election_port).to_socket_addrs().is_ok_and(
         |mut addresses| {
             addresses.any(|address| TcpStream::connect_timeout(&address, TIMEOUT).is_ok())
         },
     );
-    let state = if may_run {
+    let state = if may_be_running {
         "is open: check its client port"
     } else {
         "is also closed: the server is down or unreachable from this host"
     };
     ProbeFailure {
         reason: format!("{failure}; its election port {} {state}", member.election()),
-        may_run,
+        may_be_running,
     }
 }
 
 /// Returns the version in the answer to `srvr`: Oxkeeper's in full, ZooKeeper's without the build.
-pub fn version(srvr: &str) -> &str {
+pub fn parse_version(srvr: &str) -> &str {
     let srvr = Srvr(srvr);
     if srvr.is_oxkeeper() { srvr.version() } else { srvr.release() }.unwrap_or_default()
 }
 
 /// Returns the lines of a server's `conf`, and its members or why they are not known.
-pub fn configuration(
+pub fn fetch_configuration(
     host: &str,
     port: u16,
     timeout: Duration,
 ) -> (BTreeMap<String, String>, Result<Config, String>) {
-    match four_letter::ask_if_allowed(host, port, "conf", timeout) {
-        Some(text) => (pairs(&text, '='), membership(&text)),
-        None => (BTreeMap::new(), read_config_znode(&four_letter::joined(host, port), timeout)),
+    match four_letter::try_send_command(host, port, "conf", timeout) {
+        Some(text) => (pairs(&text, '='), parse_membership(&text)),
+        None => {
+            (BTreeMap::new(), read_config_znode(&four_letter::format_address(host, port), timeout))
+        }
     }
 }
 
@@ -111,16 +113,18 @@ fn pairs(text: &str, separator: char) -> BTreeMap<String, String> {
 }
 
 /// Parses the lines of `conf` or `/zookeeper/config` that describe members.
-pub fn membership(text: &str) -> Result<Config, String> {
+pub fn parse_membership(text: &str) -> Result<Config, String> {
     if !text.lines().any(|line| line.starts_with("server.")) {
         return Err("it lists no members".to_owned());
     }
-    let is_ours = |key: &str| {
+    let is_membership_key = |key: &str| {
         ["server.", "group.", "weight."].iter().any(|start| key.starts_with(start))
             || key == "version"
     };
-    let entries =
-        text.lines().filter_map(|line| line.trim().split_once('=')).filter(|(key, _)| is_ours(key));
+    let entries = text
+        .lines()
+        .filter_map(|line| line.trim().split_once('='))
+        .filter(|(key, _)| is_membership_key(key));
     Config::from_entries(entries).map_err(|error| error.to_string())
 }
 
@@ -135,7 +139,7 @@ fn read_config_znode(address: &str, timeout: Duration) -> Result<Config, String>
     let read = session.get_config(false);
     session.close();
     let (data, _) = read.map_err(failed)?;
-    membership(&String::from_utf8_lossy(&data.unwrap_or_default()))
+    parse_membership(&String::from_utf8_lossy(&data.unwrap_or_default()))
 }
 
 #[cfg(test)]
@@ -149,12 +153,17 @@ mod tests {
             ("3.4.5-cdh6.3.2--1, built on 11/08/2019 13:15 GMT", "3.4.5"),
             ("3.9.6-oxkeeper-0.3.0, built on 2026-01-01", "3.9.6-oxkeeper-0.3.0"),
         ] {
-            assert_eq!(version(&format!("Zookeeper version: {line}\nMode: leader\n")), expected);
+            assert_eq!(
+                parse_version(&format!("Zookeeper version: {line}\nMode: leader\n")),
+                expected
+            );
         }
     }
 
     #[test]
     fn conf_of_zookeeper_3_4_is_not_parsed_as_an_empty_ensemble() {
-        assert!(membership("clientPort=2181\nserverId=1\nquorumPort=2888\npeerType=0\n").is_err());
+        assert!(
+            parse_membership("clientPort=2181\nserverId=1\nquorumPort=2888\npeerType=0\n").is_err()
+        );
     }
 }

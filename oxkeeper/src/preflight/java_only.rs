@@ -26,7 +26,7 @@ const FLAG_VARIABLES: &[&str] = &[
 /// Variables of those scripts that have a meaning by themselves.
 const OTHER_VARIABLES: &[&str] = &["JMXPORT", "JMX_PORT", "ZOOMAIN"];
 
-const OF_ZOOKEEPER: &str = "org.apache.zookeeper.";
+const ZOOKEEPER_PACKAGE: &str = "org.apache.zookeeper.";
 const NO_AGENT: &str = "there is no JVM to load the agent";
 const NO_EXPORTER: &str = "there is no JVM to load the agent, and its port will be closed. Scrape \
                            /metrics (docs/operate/monitor.md), or let the exporter read the JMX \
@@ -49,24 +49,24 @@ pub fn warnings(zoo_cfg: &Path, definitions: &[String]) -> Vec<String> {
         origin: "command line".to_owned(),
         words: definitions.iter().map(|definition| format!("-D{definition}")).collect(),
     }];
-    sources.push(of_configuration(zoo_cfg));
-    sources.extend(of_environment(|name| std::env::var(name).ok()));
+    sources.push(from_zoo_cfg(zoo_cfg));
+    sources.extend(from_environment(|name| std::env::var(name).ok()));
     sources.extend(scripts_of(zoo_cfg).iter().filter_map(|file| {
         let words = words_of_script(&String::from_utf8_lossy(&fs::read(file).ok()?));
         Some(Source { origin: file.display().to_string(), words })
     }));
-    sources.extend(of_running_servers(process::all(), zoo_cfg));
-    judge(&sources)
+    sources.extend(from_running_servers(process::all(), zoo_cfg));
+    collect_warnings(&sources)
 }
 
 /// Names each thing once, with the first place that has it.
-fn judge(sources: &[Source]) -> Vec<String> {
+fn collect_warnings(sources: &[Source]) -> Vec<String> {
     let (mut seen, mut warnings) = (Vec::new(), Vec::new());
     for Source { origin, words } in sources {
-        for (what, why) in words.iter().filter_map(|word| dropped(word)) {
-            if !seen.contains(&what) {
-                warnings.push(format!("{origin}: {what} is ignored: {why}"));
-                seen.push(what);
+        for (setting, reason) in words.iter().filter_map(|word| ignored_setting(word)) {
+            if !seen.contains(&setting) {
+                warnings.push(format!("{origin}: {setting} is ignored: {reason}"));
+                seen.push(setting);
             }
         }
     }
@@ -74,18 +74,18 @@ fn judge(sources: &[Source]) -> Vec<String> {
 }
 
 /// If an argument enables a JVM-only feature, returns its display name and the consequence.
-fn dropped(word: &str) -> Option<(String, &'static str)> {
+fn ignored_setting(word: &str) -> Option<(String, &'static str)> {
     // The options of an agent follow the `=`. They are not shown, since they may have a password.
     let (name, value) = word.split_once('=').unwrap_or((word, ""));
-    let begins = |beginnings: &[&str]| beginnings.iter().any(|begin| name.starts_with(begin));
-    if begins(&["-javaagent:", "-agentlib:", "-agentpath:", "-Xrun"]) {
-        let why = if name.contains("prometheus") { NO_EXPORTER } else { NO_AGENT };
-        return Some((name.to_owned(), why));
+    let has_prefix = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
+    if has_prefix(&["-javaagent:", "-agentlib:", "-agentpath:", "-Xrun"]) {
+        let reason = if name.contains("prometheus") { NO_EXPORTER } else { NO_AGENT };
+        return Some((name.to_owned(), reason));
     }
-    if begins(&["-Xbootclasspath", "--patch-module"]) {
+    if has_prefix(&["-Xbootclasspath", "--patch-module"]) {
         return Some((name.to_owned(), NO_CLASS));
     }
-    let why = match name {
+    let reason = match name {
         "-Djava.security.manager" if matches!(value, "allow" | "disallow") => return None,
         "-Djava.security.manager" | "-XX:StartFlightRecording" => {
             return Some((name.to_owned(), NO_JVM));
@@ -105,12 +105,12 @@ fn dropped(word: &str) -> Option<(String, &'static str)> {
         }
         _ => return None,
     };
-    Some((word.to_owned(), why))
+    Some((word.to_owned(), reason))
 }
 
 /// Scripts also put flags before the main class, and build a value from its earlier one.
 fn is_own_class(value: &str) -> bool {
-    !value.starts_with(['-', '$']) && !value.starts_with(OF_ZOOKEEPER)
+    !value.starts_with(['-', '$']) && !value.starts_with(ZOOKEEPER_PACKAGE)
 }
 
 /// Returns whether an option names a class, and a start passes over it without a warning.
@@ -120,7 +120,7 @@ fn is_ignored_class(option: &str) -> bool {
 }
 
 /// ZooKeeper makes the property `zookeeper.<key>` of each key that names a class.
-fn of_configuration(zoo_cfg: &Path) -> Source {
+fn from_zoo_cfg(zoo_cfg: &Path) -> Source {
     let entries = fs::read(zoo_cfg).ok().and_then(|bytes| properties::parse(&bytes).ok());
     let words = entries.iter().flatten().map(|entry| {
         format!("-Dzookeeper.{}={}", properties::trim(&entry.key), properties::trim(&entry.value))
@@ -128,14 +128,14 @@ fn of_configuration(zoo_cfg: &Path) -> Source {
     Source { origin: zoo_cfg.display().to_string(), words: words.collect() }
 }
 
-fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<Source> {
-    let of_flags = FLAG_VARIABLES.iter().filter_map(|name| {
+fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<Source> {
+    let from_flags = FLAG_VARIABLES.iter().filter_map(|name| {
         Some(Source { origin: (*name).to_owned(), words: words_of_script(&variable(name)?) })
     });
     let others =
         OTHER_VARIABLES.iter().filter_map(|name| Some(format!("{name}={}", variable(name)?)));
     let others = others.flat_map(|assignment| words_of_script(&assignment)).collect();
-    of_flags.chain([Source { origin: "environment".to_owned(), words: others }]).collect()
+    from_flags.chain([Source { origin: "environment".to_owned(), words: others }]).collect()
 }
 
 /// Returns the files that ZooKeeper's scripts and packages read for a server with this zoo.cfg.
@@ -164,11 +164,11 @@ fn words_of_script(text: &str) -> Vec<String> {
 
 /// Returns the command lines of the JVMs that run with this zoo.cfg. They also show what a unit of
 /// systemd or a script of the user's own has added.
-fn of_running_servers(processes: impl Iterator<Item = Process>, zoo_cfg: &Path) -> Vec<Source> {
+fn from_running_servers(processes: impl Iterator<Item = Process>, zoo_cfg: &Path) -> Vec<Source> {
     let Ok(zoo_cfg) = fs::canonicalize(zoo_cfg) else { return Vec::new() };
-    let of_process = |Process { id, mut words, directory }| {
-        let [program, .., main, file] = words.as_slice() else { return None };
-        if !Path::new(program).ends_with("java")
+    let from_process = |Process { id, mut words, directory }| {
+        let [executable, .., main, file] = words.as_slice() else { return None };
+        if !Path::new(executable).ends_with("java")
             || fs::canonicalize(directory.join(file)).ok()? != zoo_cfg
         {
             return None;
@@ -176,16 +176,16 @@ fn of_running_servers(processes: impl Iterator<Item = Process>, zoo_cfg: &Path) 
         words.push(format!("ZOOMAIN={main}"));
         Some(Source { origin: format!("the running server (process {id})"), words })
     };
-    processes.filter_map(of_process).collect()
+    processes.filter_map(from_process).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn dropped_by(script: &str) -> Vec<String> {
+    fn ignored_settings_in(script: &str) -> Vec<String> {
         let words = words_of_script(script);
-        words.iter().filter_map(|word| dropped(word)).map(|(what, _)| what).collect()
+        words.iter().filter_map(|word| ignored_setting(word)).map(|(setting, _)| setting).collect()
     }
 
     #[test]
@@ -212,7 +212,7 @@ mod tests {
             ("A=-Dzookeeper.ssl.keyStore.password=a.B -Djava.security.manager=allow", &[]),
             ("#A=-javaagent:/a.jar\nexport CLIENT_JVMFLAGS=-javaagent:/b.jar", &[]),
         ] {
-            assert_eq!(dropped_by(script), expected, "{script}");
+            assert_eq!(ignored_settings_in(script), expected, "{script}");
         }
     }
 
@@ -227,7 +227,7 @@ mod tests {
             format!("JVMFLAGS: -javaagent:/a.jar is ignored: {NO_AGENT}"),
             format!("environment: JMXPORT=9999 is ignored: {NO_JMX}"),
         ];
-        assert_eq!(judge(&of_environment(variable)), expected);
+        assert_eq!(collect_warnings(&from_environment(variable)), expected);
     }
 
     #[test]
@@ -251,6 +251,9 @@ mod tests {
             format!("the running server (process 7): -javaagent:/ours.jar is ignored: {NO_AGENT}"),
             format!("the running server (process 7): ZOOMAIN=a.Main is ignored: {NO_CLASS}"),
         ];
-        assert_eq!(judge(&of_running_servers(processes.into_iter(), &zoo_cfg)), expected);
+        assert_eq!(
+            collect_warnings(&from_running_servers(processes.into_iter(), &zoo_cfg)),
+            expected
+        );
     }
 }

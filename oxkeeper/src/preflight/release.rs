@@ -10,7 +10,7 @@ pub struct Release(pub u32, pub u32, pub u32);
 
 impl Release {
     /// Parses a version such as `3.4.14` or a vendor's `3.5.5.7.1.6.0`. `None` for Oxkeeper's.
-    pub fn of_zookeeper(version: &str) -> Option<Self> {
+    pub fn parse_zookeeper(version: &str) -> Option<Self> {
         if version.contains("-oxkeeper") {
             return None;
         }
@@ -19,7 +19,7 @@ impl Release {
     }
 
     /// Returns the value of `oxkeeper.compatibleWith` for this release, if there is one.
-    pub fn line(self) -> Option<ZooKeeperVersion> {
+    pub fn compatible_with_value(self) -> Option<ZooKeeperVersion> {
         ZooKeeperVersion::of_release(&self.to_string())
     }
 
@@ -40,7 +40,9 @@ impl Release {
                 "but 3.4.6 is the oldest tested release: try an observer and a test ensemble first",
             ),
             Self(3, 5, ..5) => Some("an alpha or beta release: upgrade it to 3.5.5 or later first"),
-            _ if self.line().is_none() => Some("but migration is tested with 3.4 to 3.9 only"),
+            _ if self.compatible_with_value().is_none() => {
+                Some("but migration is tested with 3.4 to 3.9 only")
+            }
             _ => None,
         }
     }
@@ -67,13 +69,13 @@ mod tests {
             ("v24.3", None),
             ("", None),
         ] {
-            assert_eq!(Release::of_zookeeper(version), expected, "{version}");
+            assert_eq!(Release::parse_zookeeper(version), expected, "{version}");
         }
     }
 
     #[test]
     fn only_untested_and_faulty_releases_have_a_caveat() {
-        let has_caveat = |version| Release::of_zookeeper(version).unwrap().caveat().is_some();
+        let has_caveat = |version| Release::parse_zookeeper(version).unwrap().caveat().is_some();
         assert_eq!(["3.4.5", "3.5.4", "3.9.3", "3.10.0"].map(has_caveat), [true; 4]);
         let sound = ["3.4.6", "3.5.5", "3.6.0", "3.7.2", "3.8.3", "3.9.2", "3.9.30", "3.9.4"];
         assert_eq!(sound.map(has_caveat), [false; 8]);

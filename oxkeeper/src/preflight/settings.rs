@@ -18,7 +18,7 @@ struct ChangedDefault {
     /// Continues "ZooKeeper 3.4.6 ".
     reason: &'static str,
     /// Whether the configuration makes the line unnecessary.
-    is_settled: fn(&ServerConfig) -> bool,
+    is_configured: fn(&ServerConfig) -> bool,
 }
 
 const CHANGED_DEFAULTS: &[ChangedDefault] = &[
@@ -26,28 +26,28 @@ const CHANGED_DEFAULTS: &[ChangedDefault] = &[
         releases: Release(3, 8, 0)..Release(3, 8, 4),
         line: "oxkeeper.compatibleWith=3.8",
         reason: "may misread a multi that contains create2, which few clients send",
-        is_settled: |config| config.compatible_with.is_some_and(|set| set <= UNRESTRICTED),
+        is_configured: |config| config.compatible_with.is_some_and(|set| set <= UNRESTRICTED),
     },
     ChangedDefault {
         releases: Release(3, 4, 0)..Release(3, 4, 10),
         line: "4lw.commands.whitelist=*",
         reason: "allows all four-letter commands, but Oxkeeper only srvr and hlth. Monitoring \
                  usually needs ruok, stat and mntr",
-        is_settled: |config| is_set(config, "4lw.commands.whitelist"),
+        is_configured: |config| is_set(config, "4lw.commands.whitelist"),
     },
     ChangedDefault {
         releases: Release(3, 4, 10)..Release(3, 5, 0),
         line: "4lw.commands.whitelist=conf,cons,crst,dump,envi,gtmk,isro,mntr,ruok,srst,srvr,stat,\
                stmk,wchs",
         reason: "allows these four-letter commands by default, but Oxkeeper only srvr and hlth",
-        is_settled: |config| is_set(config, "4lw.commands.whitelist"),
+        is_configured: |config| is_set(config, "4lw.commands.whitelist"),
     },
     ChangedDefault {
         releases: Release(3, 4, 0)..Release(3, 5, 0),
         line: "admin.enableServer=false",
         reason: "has no AdminServer, but Oxkeeper opens one on port 8080, which Ambari, Spark or \
                  HBase REST may need. To use it, set admin.serverPort instead",
-        is_settled: |config| {
+        is_configured: |config| {
             is_set(config, "admin.enableServer") || is_set(config, "admin.serverPort")
         },
     },
@@ -56,30 +56,30 @@ const CHANGED_DEFAULTS: &[ChangedDefault] = &[
         line: "admin.snapshot.enabled=false",
         reason: "has no AdminServer command that downloads all data, but Oxkeeper enables one by \
                  default",
-        is_settled: |it| it.operator.admin.is_none() || is_set(it, "admin.snapshot.enabled"),
+        is_configured: |it| it.operator.admin.is_none() || is_set(it, "admin.snapshot.enabled"),
     },
     ChangedDefault {
         releases: Release(3, 5, 0)..Release(3, 9, 0),
         line: "admin.restore.enabled=false",
         reason: "has no AdminServer command that replaces all data, but Oxkeeper enables one by \
                  default",
-        is_settled: |it| it.operator.admin.is_none() || is_set(it, "admin.restore.enabled"),
+        is_configured: |it| it.operator.admin.is_none() || is_set(it, "admin.restore.enabled"),
     },
 ];
 
 /// Reports what this configuration needs beside, or in place of, this release.
 pub fn check(report: &mut Report, config: &ServerConfig, release: &Release) {
     match missing_option(config, *release) {
-        Some(text) if config.ensemble.is_some() => report.bad(EXIT_UNEXPECTED_ERROR, &text),
+        Some(text) if config.ensemble.is_some() => report.fail(EXIT_UNEXPECTED_ERROR, &text),
         // Nothing has to follow a standalone server, so only a rollback depends on the option.
-        Some(text) => report.odd(&text),
+        Some(text) => report.warn(&text),
         None => {}
     }
-    warnings(config, *release).iter().for_each(|text| report.odd(text));
+    warnings(config, *release).iter().for_each(|text| report.warn(text));
 }
 
 fn missing_option(config: &ServerConfig, release: Release) -> Option<String> {
-    let needed = release.line().filter(|line| *line < UNRESTRICTED)?;
+    let needed = release.compatible_with_value().filter(|line| *line < UNRESTRICTED)?;
     config.compatible_with.is_none_or(|set| set > needed).then(|| {
         format!(
             "set oxkeeper.compatibleWith={needed}: otherwise Oxkeeper writes transactions and \
@@ -91,7 +91,7 @@ fn missing_option(config: &ServerConfig, release: Release) -> Option<String> {
 fn warnings(config: &ServerConfig, release: Release) -> Vec<String> {
     let changed = CHANGED_DEFAULTS
         .iter()
-        .filter(|it| it.releases.contains(&release) && !(it.is_settled)(config))
+        .filter(|it| it.releases.contains(&release) && !(it.is_configured)(config))
         .map(|it| format!("set {}: ZooKeeper {release} {}", it.line, it.reason));
     let ignored = options_in_use(config).filter(|(_, since)| release < *since).map(|(name, since)| {
         format!(
@@ -108,27 +108,31 @@ fn warnings(config: &ServerConfig, release: Release) -> Vec<String> {
              get Unimplemented for create2 under an Oxkeeper leader: set it to the running version"
         )
     });
-    let is_unheard = release < Release(3, 5, 0)
+    let is_unreachable_observer = release < Release(3, 5, 0)
         && config.ensemble.as_ref().is_some_and(|it| {
             it.is_observer && it.config.quorum().voters().iter().any(|voter| *voter > it.my_id)
         });
-    let unheard = is_unheard.then(|| {
+    let unreachable_observer = is_unreachable_observer.then(|| {
         format!(
             "choose a higher server ID: ZooKeeper {release} ignores an observer that it does not \
              list if the observer's ID is lower than its own"
         )
     });
-    changed.chain(ignored).chain(too_strict).chain(unheard).collect()
+    changed.chain(ignored).chain(too_strict).chain(unreachable_observer).collect()
 }
 
 /// Returns the active options that all members must support, each with its first release.
 fn options_in_use(config: &ServerConfig) -> impl Iterator<Item = (&'static str, Release)> {
     let options = config.ensemble.iter().map(|ensemble| &ensemble.options).flat_map(|member| {
         [
-            (member.logins.learner_requires, "quorum.auth.learnerRequireSasl", Release(3, 4, 10)),
-            (member.logins.server_requires, "quorum.auth.serverRequireSasl", Release(3, 4, 10)),
+            (
+                member.sasl.learner_requires_sasl,
+                "quorum.auth.learnerRequireSasl",
+                Release(3, 4, 10),
+            ),
+            (member.sasl.server_requires_sasl, "quorum.auth.serverRequireSasl", Release(3, 4, 10)),
             (member.local_sessions_enabled, "localSessionsEnabled", Release(3, 5, 0)),
-            (member.tls.dials, "sslQuorum", Release(3, 5, 5)),
+            (member.tls.ssl_quorum, "sslQuorum", Release(3, 5, 5)),
             (member.observer_master_port.is_some(), "observerMasterPort", Release(3, 6, 0)),
         ]
     });
@@ -137,7 +141,7 @@ fn options_in_use(config: &ServerConfig) -> impl Iterator<Item = (&'static str, 
 
 /// Whether the operator has chosen a value, in zoo.cfg or with `-D`.
 fn is_set(config: &ServerConfig, option: &str) -> bool {
-    config.raw.0.contains_key(&format!("zookeeper.{option}"))
+    config.properties.0.contains_key(&format!("zookeeper.{option}"))
 }
 
 #[cfg(test)]
@@ -155,7 +159,7 @@ mod tests {
             directory.path().display()
         );
         std::fs::write(&file, text).unwrap();
-        oxkeeper_config::load(&Request::of_file(&file, |_| None)).unwrap().config
+        oxkeeper_config::load(&Request::from_file(&file, |_| None)).unwrap().config
     }
 
     fn heading(text: &str) -> &str {

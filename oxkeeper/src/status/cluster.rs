@@ -1,8 +1,8 @@
 //! `status --cluster`: finds the client addresses of all members from the servers that were named.
 
-use super::Answers;
-use super::view::{self, Listed, Membership};
-use crate::four_letter::{address, joined};
+use super::Responses;
+use super::view::{self, Membership, ServerLine};
+use crate::four_letter::{format_address, parse_address};
 use oxkeeper_cli::srvr::Srvr;
 use oxkeeper_datadir::Failure;
 use std::net::IpAddr;
@@ -26,13 +26,13 @@ pub fn discover(named: &[&str], timeout: Duration) -> Result<Cluster, Failure> {
     let mut seen: Vec<Found> = Vec::new();
     let id_at = |address: &Address| membership(address, timeout)?.0;
     for server in named {
-        let asked = address(server)?;
-        let found = match membership(&asked, timeout) {
+        let queried = parse_address(server)?;
+        let found = match membership(&queried, timeout) {
             Some(listed) => {
-                addresses(asked, &listed, &view::resolve, &id_at, &mut cluster.problems)
+                addresses(queried, &listed, &view::resolve, &id_at, &mut cluster.problems)
             }
             // `run` reports a server that is down.
-            None => vec![(None, asked)],
+            None => vec![(None, queried)],
         };
         for (id, address) in found {
             let is_same = |(known_id, known): &Found| {
@@ -40,7 +40,7 @@ pub fn discover(named: &[&str], timeout: Duration) -> Result<Cluster, Failure> {
                 !is_other_member && may_be_same(known, &address, &view::resolve)
             };
             if !seen.iter().any(is_same) {
-                cluster.servers.push(joined(&address.0, address.1));
+                cluster.servers.push(format_address(&address.0, address.1));
                 seen.push((id, address));
             }
         }
@@ -52,11 +52,11 @@ pub fn discover(named: &[&str], timeout: Duration) -> Result<Cluster, Failure> {
 
 /// Asks a server for its id and its members; `None` if it is down or standalone.
 fn membership((host, port): &Address, timeout: Duration) -> Option<Membership> {
-    let Answers { srvr, hlth } = Answers::ask(host, *port, timeout);
+    let Responses { srvr, hlth } = Responses::query(host, *port, timeout);
     srvr.ok().filter(|srvr| Srvr(srvr).mode() != Some("standalone"))?;
     Some(match hlth.and_then(|text| serde_json::from_str(&text).ok()) {
         Some(health) => view::members_in_health(&health),
-        None => view::ask_for_members(host, *port, timeout),
+        None => view::query_members(host, *port, timeout),
     })
 }
 
@@ -68,17 +68,17 @@ fn may_be_same(one: &Address, other: &Address, resolve: &dyn Fn(&str) -> Vec<IpA
     one.1 == other.1 && (one.0 == other.0 || share_ip())
 }
 
-/// Returns the client addresses of the members that the server at `asked` lists, by their ids.
+/// Returns the client addresses of the members that the server at `queried` lists, by their ids.
 /// `id_at` asks an address for the id of its server.
 fn addresses(
-    asked: Address,
+    queried: Address,
     (own_id, members): &Membership,
     resolve: &dyn Fn(&str) -> Vec<IpAddr>,
     id_at: &dyn Fn(&Address) -> Option<i64>,
     problems: &mut Vec<String>,
 ) -> Vec<Found> {
     if members.is_empty() {
-        let server = joined(&asked.0, asked.1);
+        let server = format_address(&queried.0, queried.1);
         problems.push(format!(
             "{server} does not report its ensemble members. List all servers explicitly"
         ));
@@ -87,12 +87,12 @@ fn addresses(
     let is_loopback = |host: &str| resolve(host).first().is_some_and(IpAddr::is_loopback);
     // Such hosts mean the machine of the server that lists them.
     let reachable = |host: &str| {
-        let is_relative = is_wildcard(host) || (is_loopback(host) && !is_loopback(&asked.0));
-        if is_relative { asked.0.clone() } else { host.to_owned() }
+        let is_relative = is_wildcard(host) || (is_loopback(host) && !is_loopback(&queried.0));
+        if is_relative { queried.0.clone() } else { host.to_owned() }
     };
     // Servers that do not tell their ids cannot be told apart on the addresses of one machine.
-    let shares_host = |line: &Listed| {
-        let is_shared = |other: &&Listed| {
+    let shares_host = |line: &ServerLine| {
+        let is_shared = |other: &&ServerLine| {
             other.host == line.host
                 || (own_id.is_none() && is_loopback(&line.host) && is_loopback(&other.host))
         };
@@ -112,7 +112,7 @@ fn addresses(
         let address = match &line.client {
             // The name that was given may be a load balancer's, but it is known to work.
             _ if *own_id == Some(id) => {
-                found.push((Some(id), asked.clone()));
+                found.push((Some(id), queried.clone()));
                 continue;
             }
             Some((host, port)) if is_wildcard(host) => (reachable(&line.host), *port),
@@ -121,7 +121,7 @@ fn addresses(
             }
             Some((host, port)) => (reachable(host), *port),
             // Members on machines of their own nearly always have the same client port.
-            None if !shares_host(line) => (reachable(&line.host), asked.1),
+            None if !shares_host(line) => (reachable(&line.host), queried.1),
             None => {
                 not_found(format!(
                     "it shares the host {} with another server, and its server.N line has no \
@@ -131,7 +131,7 @@ fn addresses(
                 continue;
             }
         };
-        let name = joined(&address.0, address.1);
+        let name = format_address(&address.0, address.1);
         match id_at(&address) {
             Some(other) if other != id => not_found(format!("{name} answers as server.{other}")),
             None if found.iter().any(|(_, known)| may_be_same(known, &address, resolve)) => {
@@ -141,7 +141,7 @@ fn addresses(
         }
     }
     if own_id.is_none() && (found.is_empty() || !problems.is_empty()) {
-        found.push((None, asked));
+        found.push((None, queried));
     }
     found
 }
@@ -151,23 +151,35 @@ mod tests {
     use super::*;
 
     /// Returns the addresses and the number of problems. Lines are `HOST[;CLIENT_ADDRESS]`.
-    fn found(asked: &str, own_id: Option<i64>, lines: &str) -> (String, usize) {
+    fn found(queried: &str, own_id: Option<i64>, lines: &str) -> (String, usize) {
         let listed = |line: &str| {
             let (host, client) = line.split_once(';').unwrap_or((line, ""));
-            Listed { host: host.into(), quorum_port: 1, client: address(client).ok(), is_up: true }
+            ServerLine {
+                host: host.into(),
+                quorum_port: 1,
+                client: parse_address(client).ok(),
+                is_up: true,
+            }
         };
         let membership = (own_id, (1..).zip(lines.split_whitespace().map(listed)).collect());
         let (resolve, mut problems) = (|host: &str| host.parse().into_iter().collect(), Vec::new());
         // A host such as `is2` answers with that id.
         let id_at = |(host, _): &Address| host.strip_prefix("is")?.parse().ok();
-        let all = addresses(address(asked).unwrap(), &membership, &resolve, &id_at, &mut problems);
-        let all: Vec<String> = all.iter().map(|(_, (host, port))| joined(host, *port)).collect();
+        let all = addresses(
+            parse_address(queried).unwrap(),
+            &membership,
+            &resolve,
+            &id_at,
+            &mut problems,
+        );
+        let all: Vec<String> =
+            all.iter().map(|(_, (host, port))| format_address(host, *port)).collect();
         (all.join(" "), problems.len())
     }
 
     #[test]
     fn member_discovery_does_not_guess_ports_on_a_shared_host() {
-        for (asked, own_id, lines, expected, problems) in [
+        for (queried, own_id, lines, expected, problems) in [
             ("b:7", Some(2), "a b c", "a:7 b:7 c:7", 0),
             ("x:7", None, "a;0.0.0.0:1 b;[::]:2 c;d:3", "a:1 b:2 d:3", 0),
             ("x:1", Some(1), "127.0.0.1;0.0.0.0:1 127.0.0.1;0.0.0.0:2", "x:1 x:2", 0),
@@ -179,7 +191,7 @@ mod tests {
             ("127.0.0.1:1", None, "127.0.0.1 127.0.0.2", "127.0.0.1:1", 2),
             ("a:1", None, "", "a:1", 1),
         ] {
-            assert_eq!(found(asked, own_id, lines), (expected.to_owned(), problems), "{lines}");
+            assert_eq!(found(queried, own_id, lines), (expected.to_owned(), problems), "{lines}");
         }
     }
 }

@@ -5,7 +5,7 @@
 //! because unrelated container ensembles all use `zoo1` to `zoo3`. Hosts are therefore compared by
 //! address, and ambiguous cases are not reported.
 
-use super::view::{Listed, Role, View};
+use super::view::{Role, ServerLine, ServerView};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
@@ -51,7 +51,7 @@ impl fmt::Display for Conflict {
 }
 
 /// Whether the roles alone show several leaders or standalone servers, with a member among them.
-pub fn is_suspected(views: &[View]) -> bool {
+pub fn is_suspected(views: &[ServerView]) -> bool {
     let count = |role: Role| views.iter().filter(|view| view.role == role).count();
     let leaders: BTreeSet<i64> = views.iter().filter_map(reported_leader).collect();
     (1..views.len()).contains(&count(Role::Standalone))
@@ -61,7 +61,7 @@ pub fn is_suspected(views: &[View]) -> bool {
 }
 
 /// Returns the conflicts, at most one for each standalone server and each pair of leaders.
-pub fn conflicts(views: &[View], resolve: &dyn Fn(&str) -> Vec<IpAddr>) -> Vec<Conflict> {
+pub fn conflicts(views: &[ServerView], resolve: &dyn Fn(&str) -> Vec<IpAddr>) -> Vec<Conflict> {
     // A ZooKeeper leader beside Oxkeeper followers is not suspect, yet it may not be their leader.
     let has_unnamed_leader = views.iter().any(|it| it.role == Role::Leader && it.id.is_none())
         && views.iter().any(|it| reported_leader(it).is_some());
@@ -84,7 +84,7 @@ pub fn conflicts(views: &[View], resolve: &dyn Fn(&str) -> Vec<IpAddr>) -> Vec<C
 }
 
 /// ZooKeeper 3.4 and standalone servers list no members, so the data directory has to decide.
-fn unlisted_conflict(views: &[View], server: &View) -> Option<Conflict> {
+fn unlisted_conflict(views: &[ServerView], server: &ServerView) -> Option<Conflict> {
     let other = views.iter().find(|other| {
         server.has_member_files
             && other.name() != server.name()
@@ -109,7 +109,7 @@ fn is_same_split(a: &Conflict, b: &Conflict) -> bool {
     }
 }
 
-fn reported_leader(view: &View) -> Option<i64> {
+fn reported_leader(view: &ServerView) -> Option<i64> {
     match view.role {
         Role::Leader => view.id,
         Role::Learner(leader) => leader,
@@ -119,12 +119,12 @@ fn reported_leader(view: &View) -> Option<i64> {
 
 /// The asked servers, with the addresses of every host that they name.
 struct Servers<'a> {
-    views: &'a [View],
+    views: &'a [ServerView],
     addresses: BTreeMap<&'a str, Vec<IpAddr>>,
 }
 
 impl<'a> Servers<'a> {
-    fn new(views: &'a [View], resolve: &dyn Fn(&str) -> Vec<IpAddr>) -> Self {
+    fn new(views: &'a [ServerView], resolve: &dyn Fn(&str) -> Vec<IpAddr>) -> Self {
         let lines = views.iter().flat_map(|view| view.members.values());
         let hosts: BTreeSet<&str> = lines
             .flat_map(|line| line.client.iter().map(|(host, _)| host).chain([&line.host]))
@@ -134,13 +134,13 @@ impl<'a> Servers<'a> {
         Self { views, addresses: hosts.into_iter().map(|host| (host, resolve(host))).collect() }
     }
 
-    fn conflict(&self, lister: &View, other: &View) -> Option<Conflict> {
+    fn conflict(&self, lister: &ServerView, other: &ServerView) -> Option<Conflict> {
         if std::ptr::eq(lister, other) || self.ids(lister, other).is_empty() {
             return None;
         }
         let leaders = [lister, other].map(|server| match (reported_leader(server), server.role) {
             (None, Role::Leader) => self.ids(lister, server),
-            (told, _) => BTreeSet::from_iter(told),
+            (reported, _) => BTreeSet::from_iter(reported),
         });
         let [first, second] = &leaders;
         // Leaders on one machine may have no known ids, but one server has only one list.
@@ -156,7 +156,7 @@ impl<'a> Servers<'a> {
     }
 
     /// Returns the ids of those lines of `lister` that may describe `server`.
-    fn ids(&self, lister: &View, server: &View) -> BTreeSet<i64> {
+    fn ids(&self, lister: &ServerView, server: &ServerView) -> BTreeSet<i64> {
         let lines = lister.members.iter();
         lines
             .filter(|(id, line)| self.is_line_of(lister, **id, line, server))
@@ -164,7 +164,13 @@ impl<'a> Servers<'a> {
             .collect()
     }
 
-    fn is_line_of(&self, lister: &View, id: i64, line: &Listed, server: &View) -> bool {
+    fn is_line_of(
+        &self,
+        lister: &ServerView,
+        id: i64,
+        line: &ServerLine,
+        server: &ServerView,
+    ) -> bool {
         let is_on_host = self.is_on_host(lister, line, server);
         let has_port = line.client.as_ref().map(|(_, port)| *port == server.port);
         if !server.members.is_empty() {
@@ -185,24 +191,30 @@ impl<'a> Servers<'a> {
     }
 
     /// Guesses whether a server on the host of a line without a client port is that member.
-    fn is_likely_at(&self, lister: &View, id: i64, line: &Listed, server: &View) -> bool {
+    fn is_likely_at(
+        &self,
+        lister: &ServerView,
+        id: i64,
+        line: &ServerLine,
+        server: &ServerView,
+    ) -> bool {
         let lines_on_host =
             lister.members.values().filter(|it| self.is_on_host(lister, it, server));
         let is_alone = lines_on_host.count() == 1;
         // Members on machines of their own nearly always share one client port.
-        let has_usual_port = is_alone && server.port == lister.port;
+        let has_default_port = is_alone && server.port == lister.port;
         if server.role != Role::Standalone {
-            return has_usual_port;
+            return has_default_port;
         }
         let is_elsewhere = line.is_up
             || (self.views.iter().filter(|view| view.role != Role::Standalone))
                 .any(|member| self.is_line_of(lister, id, line, member));
         let was_member = server.has_epoch || server.has_member_files;
-        !is_elsewhere && (has_usual_port || (!is_alone && was_member))
+        !is_elsewhere && (has_default_port || (!is_alone && was_member))
     }
 
     /// Whether a line of `lister` names the machine on which `server` was asked.
-    fn is_on_host(&self, lister: &View, line: &Listed, server: &View) -> bool {
+    fn is_on_host(&self, lister: &ServerView, line: &ServerLine, server: &ServerView) -> bool {
         let is_lister_local = self.of(&lister.host).iter().any(IpAddr::is_loopback);
         let is_at = |host: &str| {
             // A wildcard means the lister's own machine, and so does loopback on another machine.
@@ -240,29 +252,29 @@ mod tests {
     const ONE_MACHINE: &str = "1=a:2888 2=a:2889 3=a:2890";
 
     /// `lines` are `ID=HOST:QUORUM_PORT[;CLIENT_PORT]`.
-    fn view(address: &str, role: Role, id: Option<i64>, lines: &str) -> View {
+    fn view(address: &str, role: Role, id: Option<i64>, lines: &str) -> ServerView {
         let line = |text: &str| {
             let parts: Vec<&str> = text.split(['=', ':', ';']).collect();
             let client = parts.get(3).map(|port| ("0.0.0.0".to_owned(), port.parse().unwrap()));
             let (host, quorum_port) = (parts[1].to_owned(), parts[2].parse().unwrap());
-            (parts[0].parse().unwrap(), Listed { host, quorum_port, client, is_up: false })
+            (parts[0].parse().unwrap(), ServerLine { host, quorum_port, client, is_up: false })
         };
-        let (host, port) = crate::four_letter::address(address).unwrap();
+        let (host, port) = crate::four_letter::parse_address(address).unwrap();
         let members = lines.split_whitespace().map(line).collect();
         let has_epoch = role != Standalone;
-        View { host, port, role, has_epoch, has_member_files: false, id, members }
+        ServerView { host, port, role, has_epoch, has_member_files: false, id, members }
     }
 
-    fn alone(address: &str) -> View {
+    fn alone(address: &str) -> ServerView {
         view(address, Standalone, None, "")
     }
 
-    fn former_member(address: &str) -> View {
-        View { has_member_files: true, ..alone(address) }
+    fn former_member(address: &str) -> ServerView {
+        ServerView { has_member_files: true, ..alone(address) }
     }
 
     /// Hosts of one letter have an address, and other names none.
-    fn count(views: &[View]) -> usize {
+    fn count(views: &[ServerView]) -> usize {
         let resolve = |host: &str| match host.as_bytes() {
             [letter] => vec![IpAddr::from([192, 0, 2, *letter])],
             _ => host.parse().into_iter().collect(),
@@ -283,7 +295,7 @@ mod tests {
             vec![view("a:2181", Leader, Some(1), with_ports), alone("a:2183")],
             vec![
                 view("a", Leader, Some(1), ONE_MACHINE),
-                View { has_epoch: true, ..alone("a:2183") },
+                ServerView { has_epoch: true, ..alone("a:2183") },
             ],
             vec![view("a", Leader, Some(1), THREE), view("c", Leader, Some(3), THREE)],
             vec![

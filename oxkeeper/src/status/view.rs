@@ -24,7 +24,7 @@ pub enum Role {
 
 /// A `server.N` line.
 #[derive(Clone, Debug)]
-pub struct Listed {
+pub struct ServerLine {
     pub host: String,
     pub quorum_port: u16,
     /// The client address, if the line has one.
@@ -35,7 +35,7 @@ pub struct Listed {
 
 /// One serving server.
 #[derive(Clone, Debug)]
-pub struct View {
+pub struct ServerView {
     /// Where it was asked.
     pub host: String,
     pub port: u16,
@@ -47,10 +47,10 @@ pub struct View {
     /// Its server id, if it tells it.
     pub id: Option<i64>,
     /// Its members by id; empty if it does not tell them.
-    pub members: BTreeMap<i64, Listed>,
+    pub members: BTreeMap<i64, ServerLine>,
 }
 
-impl View {
+impl ServerView {
     /// Reads the answers to `srvr` and `hlth`. `None` if the server has no leader, since it then
     /// acknowledges no write.
     pub fn new(host: &str, port: u16, srvr: &str, hlth: Option<&str>) -> Option<Self> {
@@ -78,21 +78,21 @@ impl View {
     }
 
     /// Asks a ZooKeeper member for its id and its members.
-    pub fn ask_for_members(&mut self, timeout: Duration) {
+    pub fn query_members(&mut self, timeout: Duration) {
         if self.role == Role::Standalone || !self.members.is_empty() {
             return;
         }
-        (self.id, self.members) = ask_for_members(&self.host, self.port, timeout);
+        (self.id, self.members) = query_members(&self.host, self.port, timeout);
     }
 
     /// Returns the address for messages.
     pub fn name(&self) -> String {
-        four_letter::joined(&self.host, self.port)
+        four_letter::format_address(&self.host, self.port)
     }
 }
 
 /// The id of a server and its members, as far as it tells them.
-pub type Membership = (Option<i64>, BTreeMap<i64, Listed>);
+pub type Membership = (Option<i64>, BTreeMap<i64, ServerLine>);
 
 /// Reads the answer to `hlth`, which has the members even without a leader.
 pub fn members_in_health(health: &Health) -> Membership {
@@ -102,8 +102,8 @@ pub fn members_in_health(health: &Health) -> Membership {
 }
 
 /// Asks a server that does not answer `hlth`.
-pub fn ask_for_members(host: &str, port: u16, timeout: Duration) -> Membership {
-    let (conf, config) = probe::configuration(host, port, timeout);
+pub fn query_members(host: &str, port: u16, timeout: Duration) -> Membership {
+    let (conf, config) = probe::fetch_configuration(host, port, timeout);
     let members = config.iter().flat_map(|config| &config.members);
     (
         conf.get("serverId").and_then(|id| id.parse().ok()),
@@ -111,17 +111,17 @@ pub fn ask_for_members(host: &str, port: u16, timeout: Duration) -> Membership {
     )
 }
 
-fn listed_in_health(member: &health::Member) -> Option<(i64, Listed)> {
-    let (host, quorum_port) = four_letter::address(&member.address).ok()?;
-    let client = four_letter::address(&member.client).ok().filter(|_| is_plain());
+fn listed_in_health(member: &health::Member) -> Option<(i64, ServerLine)> {
+    let (host, quorum_port) = four_letter::parse_address(&member.address).ok()?;
+    let client = four_letter::parse_address(&member.client).ok().filter(|_| is_plain());
     let is_up = member.state == "up";
-    Some((member.sid, Listed { host, quorum_port, client, is_up }))
+    Some((member.sid, ServerLine { host, quorum_port, client, is_up }))
 }
 
-fn listed_in_config(member: &Member) -> Option<Listed> {
+fn listed_in_config(member: &Member) -> Option<ServerLine> {
     let address = member.addresses.first()?;
     let client = member.client.as_ref().filter(|_| is_plain());
-    Some(Listed {
+    Some(ServerLine {
         host: address.host.clone(),
         quorum_port: address.quorum_port,
         client: client.map(|client| (client.host.clone(), client.port)),

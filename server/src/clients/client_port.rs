@@ -3,7 +3,7 @@
 
 use crate::clients::connection::Accepted;
 use crate::clients::deadlines::earlier;
-use crate::clients::fd_reserve::{Arrival, Reserve};
+use crate::clients::fd_reserve::{Arrival, FdReserve};
 use crate::dispatch::services::Services;
 use log::{debug, error, info, warn};
 use oxkeeper_config::ServerConfig;
@@ -39,11 +39,11 @@ pub struct ClientPort {
     /// When connections may be waiting.
     accept_at_ms: Option<u64>,
     pending_move: Option<Move>,
-    reserve: Reserve,
+    reserve: FdReserve,
 }
 
 /// The result of one accept attempt.
-pub enum Next {
+pub enum AcceptOutcome {
     Connection(Accepted),
     /// A connection that was closed: a limit is reached, or its socket has failed.
     Refused,
@@ -57,7 +57,7 @@ struct Move {
 }
 
 /// Logs and counts a connection that a limit has rejected.
-pub fn note_refusal(refusal: Refusal, peer: SocketAddr, recorder: &Recorder) {
+pub fn record_refusal(refusal: Refusal, peer: SocketAddr, recorder: &Recorder) {
     match refusal {
         Refusal::PerAddress(count) => {
             warn!("Too many connections from /{} - max is {count}", peer.ip())
@@ -74,7 +74,7 @@ pub fn note_refusal(refusal: Refusal, peer: SocketAddr, recorder: &Recorder) {
 }
 
 /// Returns the limits for one port.
-pub fn limits_of(config: &ServerConfig) -> Arc<ConnectionLimits> {
+pub fn connection_limits(config: &ServerConfig) -> Arc<ConnectionLimits> {
     let per_address = usize::try_from(config.clients.max_client_cnxns).unwrap_or(0);
     ConnectionLimits::new(per_address, config.clients.max_cnxns.map_or(0, |n| n as usize))
 }
@@ -87,7 +87,7 @@ impl ClientPort {
             handshake_limits: None,
             accept_at_ms: None,
             pending_move: None,
-            reserve: Reserve::default(),
+            reserve: FdReserve::default(),
         }
     }
 
@@ -97,7 +97,7 @@ impl ClientPort {
     pub fn secure(listener: Listener, config: &ServerConfig, handshakes: usize) -> Self {
         Self {
             handshake_limits: Some(ConnectionLimits::new(handshakes, 0)),
-            ..Self::new(Some(listener), limits_of(config))
+            ..Self::new(Some(listener), connection_limits(config))
         }
     }
 
@@ -119,13 +119,13 @@ impl ClientPort {
         }
     }
 
-    /// Returns when [`Self::accept`] or [`Self::move_if_due`] has something to do.
+    /// Returns when [`Self::accept`] or [`Self::rebind_if_due`] has something to do.
     pub fn next_timer_ms(&self) -> Option<u64> {
         earlier(self.accept_at_ms, self.pending_move.map(|pending| pending.at_ms))
     }
 
     /// Records that connections may be waiting from this time on.
-    pub fn accept_at(&mut self, at_ms: u64) {
+    pub fn schedule_accept(&mut self, at_ms: u64) {
         self.accept_at_ms = Some(at_ms);
     }
 
@@ -135,23 +135,28 @@ impl ClientPort {
     }
 
     /// Accepts the next connection if the limits allow it.
-    pub fn accept(&mut self, services: &Services, recorder: &Recorder, now_ms: u64) -> Next {
-        let Some(listener) = &self.listener else { return Next::Nothing };
-        let takes_words = self.handshake_limits.is_none();
-        let (stream, peer) = match self.reserve.accept(listener, takes_words, now_ms) {
+    pub fn accept(
+        &mut self,
+        services: &Services,
+        recorder: &Recorder,
+        now_ms: u64,
+    ) -> AcceptOutcome {
+        let Some(listener) = &self.listener else { return AcceptOutcome::Nothing };
+        let accepts_commands = self.handshake_limits.is_none();
+        let (stream, peer) = match self.reserve.accept(listener, accepts_commands, now_ms) {
             Ok(Arrival::Connection(stream, peer)) => (stream, peer),
             Ok(Arrival::Refused) => {
                 recorder.add(Counter::ConnectionRejected, 1);
-                return Next::Refused;
+                return AcceptOutcome::Refused;
             }
             Ok(Arrival::Nothing) => {
                 self.accept_at_ms = self.reserve.next_poll_ms(now_ms);
-                return Next::Nothing;
+                return AcceptOutcome::Nothing;
             }
             Err(error) => {
                 warn!("Error accepting new connection: {error}");
                 self.accept_at_ms = Some(now_ms + ACCEPT_PAUSE_MS);
-                return Next::Nothing;
+                return AcceptOutcome::Nothing;
             }
         };
         let admission = match &self.handshake_limits {
@@ -161,41 +166,41 @@ impl ClientPort {
         let admission = match admission {
             Ok(admission) => admission,
             Err(refusal) => {
-                note_refusal(refusal, peer, recorder);
+                record_refusal(refusal, peer, recorder);
                 stream.abort();
-                return Next::Refused;
+                return AcceptOutcome::Refused;
             }
         };
-        let is_by_secure_port = self.handshake_limits.is_some();
-        let limits_after_handshake = is_by_secure_port.then(|| self.limits.clone());
+        let is_on_secure_port = self.handshake_limits.is_some();
+        let limits_after_handshake = is_on_secure_port.then(|| self.limits.clone());
         if round_trip(&stream).is_some_and(|time| time <= MAX_LOCAL_ROUND_TRIP) {
             // The connection works without the limit, which some sandboxed kernels lack.
             let _ = limit_unsent(&stream, MAX_KERNEL_UNSENT_BYTES);
         }
         match stream.set_client_options(services.config.clients.client_tcp_keep_alive) {
-            Ok(()) => Next::Connection(Accepted {
+            Ok(()) => AcceptOutcome::Connection(Accepted {
                 stream,
                 peer,
                 admission,
                 limits_after_handshake,
-                is_by_secure_port,
+                is_on_secure_port,
                 identities: Vec::new(),
             }),
             Err(error) => {
                 debug!("Closing the connection from {}: {error}", JavaAddress(peer));
-                Next::Refused
+                AcceptOutcome::Refused
             }
         }
     }
 
     /// Moves to another address in the next turn.
-    pub fn move_to(&mut self, address: SocketAddr, now_ms: u64) {
+    pub fn schedule_rebind(&mut self, address: SocketAddr, now_ms: u64) {
         self.pending_move = Some(Move { address, at_ms: now_ms });
     }
 
     /// Rebinds to the pending address. Unlike in ZooKeeper, the old port stays open until that
     /// succeeds, unless both have the same number.
-    pub fn move_if_due(
+    pub fn rebind_if_due(
         &mut self,
         registry: &Registry,
         token: Token,

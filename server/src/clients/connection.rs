@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     /// The first four bytes tell whether it is a four-letter command or a client.
-    Beginning,
+    DetectingProtocol,
     /// Requests are read.
     Requests,
     /// The client has started TLS, so the connection moves to a handshake thread.
@@ -20,7 +20,7 @@ pub enum Phase {
     /// A four-letter command is being answered. Nothing more is read.
     FourLetterCommand,
     /// The answer to a four-letter command is being sent.
-    Answer,
+    Responding,
     /// The connection is closed when everything has been sent.
     Closing,
     /// The answer has been sent, and our side is closed. What the peer sends is discarded: closing
@@ -30,19 +30,21 @@ pub enum Phase {
 
 impl Phase {
     pub fn reads_requests(self) -> bool {
-        matches!(self, Self::Beginning | Self::Requests)
+        matches!(self, Self::DetectingProtocol | Self::Requests)
     }
 
     /// Whether the connection ends when its output has been sent.
-    pub fn is_ending(self) -> bool {
-        matches!(self, Self::Answer | Self::Closing | Self::Lingering)
+    pub fn is_closing(self) -> bool {
+        matches!(self, Self::Responding | Self::Closing | Self::Lingering)
     }
 
     /// The phase that follows when the connection has to end.
-    pub fn ended(self) -> Self {
+    pub fn closing_phase(self) -> Self {
         match self {
-            Self::Beginning | Self::Requests | Self::Handshake | Self::Closing => Self::Closing,
-            Self::FourLetterCommand | Self::Answer => Self::Answer,
+            Self::DetectingProtocol | Self::Requests | Self::Handshake | Self::Closing => {
+                Self::Closing
+            }
+            Self::FourLetterCommand | Self::Responding => Self::Responding,
             Self::Lingering => Self::Lingering,
         }
     }
@@ -50,10 +52,10 @@ impl Phase {
 
 /// The times that the deadline of a connection is computed from.
 #[derive(Clone, Copy)]
-pub struct Times {
-    pub begun_ms: u64,
+pub struct ActivityTimes {
+    pub start_ms: u64,
     /// When bytes were last received or sent.
-    pub active_ms: u64,
+    pub last_active_ms: u64,
 }
 
 pub struct Connection {
@@ -63,26 +65,26 @@ pub struct Connection {
     /// Counts the connection in the limits, until a four-letter command has been answered.
     pub admission: Option<Admission>,
     pub serial: u64,
-    pub times: Times,
+    pub times: ActivityTimes,
     pub phase: Phase,
     /// The socket may have bytes to read.
     pub is_readable: bool,
     /// The last write to the socket would have blocked.
     pub is_blocked: bool,
     /// The limit on unsent bytes in the kernel has been lifted.
-    pub is_unlimited: bool,
+    pub is_kernel_buffer_unlimited: bool,
     /// The peer has closed its side. Reading continues until it returns the end.
     pub is_closed_by_peer: bool,
     /// The connection is in the reactor's list of those to read.
-    pub is_listed: bool,
+    pub is_in_ready_queue: bool,
     /// It used up its last time slice, so it is read after the other connections.
     pub is_heavy: bool,
     /// A deadline is set for the peer to read the remaining output.
     pub has_final_deadline: bool,
     /// Boxed, because only four-letter commands use it.
-    pub answer: Option<Box<UnsentAnswer>>,
+    pub unsent_response: Option<Box<UnsentResponse>>,
     /// Dropped with the connection, which cancels its pending four-letter command.
-    pub alive: Option<Arc<()>>,
+    pub liveness_token: Option<Arc<()>>,
 }
 
 impl Connection {
@@ -97,18 +99,18 @@ impl Connection {
             peer,
             admission: Some(admission),
             serial,
-            times: Times { begun_ms: now_ms, active_ms: now_ms },
-            phase: Phase::Beginning,
+            times: ActivityTimes { start_ms: now_ms, last_active_ms: now_ms },
+            phase: Phase::DetectingProtocol,
             // Most clients have sent their first bytes already.
             is_readable: true,
             is_blocked: false,
-            is_unlimited: false,
+            is_kernel_buffer_unlimited: false,
             is_closed_by_peer: false,
-            is_listed: false,
+            is_in_ready_queue: false,
             is_heavy: false,
             has_final_deadline: false,
-            answer: None,
-            alive: None,
+            unsent_response: None,
+            liveness_token: None,
         }
     }
 
@@ -124,25 +126,25 @@ pub struct Accepted {
     pub admission: Admission,
     /// The limits that replace those of `admission` once the TLS handshake is complete.
     pub limits_after_handshake: Option<Arc<ConnectionLimits>>,
-    pub is_by_secure_port: bool,
+    pub is_on_secure_port: bool,
     /// The identities from the client's TLS certificate.
     pub identities: Vec<Identity>,
 }
 
 /// Adds the size of a four-letter command's response to a shared total until it is dropped.
-pub struct UnsentAnswer {
+pub struct UnsentResponse {
     sum: Arc<AtomicUsize>,
     bytes: usize,
 }
 
-impl UnsentAnswer {
+impl UnsentResponse {
     pub fn new(sum: &Arc<AtomicUsize>, bytes: usize) -> Self {
         sum.fetch_add(bytes, Ordering::Relaxed);
         Self { sum: sum.clone(), bytes }
     }
 }
 
-impl Drop for UnsentAnswer {
+impl Drop for UnsentResponse {
     fn drop(&mut self) {
         self.sum.fetch_sub(self.bytes, Ordering::Relaxed);
     }
@@ -156,7 +158,7 @@ mod tests {
     #[test]
     fn connection_struct_stays_small() {
         // mio's sockets have another field in builds with debug assertions.
-        let most = if cfg!(debug_assertions) { 168 } else { 160 };
-        assert!(size_of::<Connection>() <= most, "{} bytes", size_of::<Connection>());
+        let max_bytes = if cfg!(debug_assertions) { 168 } else { 160 };
+        assert!(size_of::<Connection>() <= max_bytes, "{} bytes", size_of::<Connection>());
     }
 }

@@ -6,7 +6,7 @@
 //! depend on them. To tell the two apart, a few connections wait here for their first bytes.
 
 use log::warn;
-use oxkeeper_monitor::four_letter::{Command, may_be_long};
+use oxkeeper_monitor::four_letter::{Command, has_long_response};
 use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 use oxkeeper_net::{DescriptorSupply, Listener, Stream, end_input, peek};
 use std::collections::VecDeque;
@@ -29,7 +29,7 @@ pub enum Arrival {
 
 /// Accepts the connections of one client port.
 #[derive(Default)]
-pub struct Reserve {
+pub struct FdReserve {
     waiting: VecDeque<Unclassified>,
 }
 
@@ -40,20 +40,20 @@ struct Unclassified {
     until_ms: u64,
 }
 
-impl Reserve {
-    /// Returns the next connection that may be served. `takes_words` is false on the secure port,
-    /// where a four-letter command cannot be recognised before the handshake.
+impl FdReserve {
+    /// Returns the next connection that may be served. `accepts_commands` is false on the secure
+    /// port, where a four-letter command cannot be recognised before the handshake.
     ///
     /// # Errors
     /// See [`Listener::accept`].
     pub fn accept(
         &mut self,
         listener: &Listener,
-        takes_words: bool,
+        accepts_commands: bool,
         now_ms: u64,
     ) -> io::Result<Arrival> {
         loop {
-            if let Some(decided) = self.decide(now_ms) {
+            if let Some(decided) = self.classify(now_ms) {
                 return Ok(decided);
             }
             let Some((stream, peer)) = listener.accept()? else { return Ok(Arrival::Nothing) };
@@ -62,7 +62,7 @@ impl Reserve {
                 return Ok(Arrival::Connection(stream, peer));
             }
             let new = Unclassified { stream, peer, supply, until_ms: now_ms + MAX_WAIT_MS };
-            if !takes_words || supply.is_exhausted() {
+            if !accepts_commands || supply.is_exhausted() {
                 return Ok(new.refuse());
             }
             self.waiting.push_back(new);
@@ -80,34 +80,36 @@ impl Reserve {
     }
 
     /// Removes the first waiting connection that has sent four bytes, closed or timed out.
-    fn decide(&mut self, now_ms: u64) -> Option<Arrival> {
-        let (at, word) = self.waiting.iter().enumerate().find_map(|(at, unknown)| {
+    fn classify(&mut self, now_ms: u64) -> Option<Arrival> {
+        let (at, command) = self.waiting.iter().enumerate().find_map(|(at, unclassified)| {
             let mut first = [0; 4];
-            match peek(&unknown.stream, &mut first) {
+            match peek(&unclassified.stream, &mut first) {
                 Some(4) => Some((at, Command::parse(&first))),
-                Some(_) if now_ms < unknown.until_ms => None,
+                Some(_) if now_ms < unclassified.until_ms => None,
                 _ => Some((at, None)),
             }
         })?;
-        let known = self.waiting.remove(at)?;
-        if word.is_none_or(|word| may_be_long(word) && !known.supply.admits_long_word()) {
-            return Some(known.refuse());
+        let classified = self.waiting.remove(at)?;
+        if command.is_none_or(|command| {
+            has_long_response(command) && !classified.supply.admits_long_word()
+        }) {
+            return Some(classified.refuse());
         }
         // A reactor waits for the peer to close after an answer. A collector that never does would
         // hold a descriptor of the reserve.
-        end_input(&known.stream);
-        Some(Arrival::Connection(known.stream, known.peer))
+        end_input(&classified.stream);
+        Some(Arrival::Connection(classified.stream, classified.peer))
     }
 }
 
 impl Unclassified {
     fn refuse(self) -> Arrival {
         static REFUSED: SharedLogLimiter = SharedLogLimiter::new();
-        if let Some(more) = REFUSED.allow() {
+        if let Some(suppressed) = REFUSED.allow() {
             warn!(
                 "Too many open files: closing the connection from /{} because {}. Find the host \
                  with the most connections (`cons`, /api/clients) and set maxClientCnxns, or \
-                 raise the limit (LimitNOFILE, ulimit -n){more}",
+                 raise the limit (LimitNOFILE, ulimit -n){suppressed}",
                 self.peer.ip(),
                 self.supply
             );

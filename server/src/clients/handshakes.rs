@@ -5,17 +5,17 @@
 //! The sockets are non-blocking, so a slow client costs memory but never blocks a thread.
 //! Established connections are passed to a reactor.
 
-use crate::clients::client_port::{Next, note_refusal};
+use crate::clients::client_port::{AcceptOutcome, record_refusal};
 use crate::clients::connection::Accepted;
 use crate::clients::deadlines::{ConnectionId, Deadlines};
-use crate::clients::tasks::{ReactorTask, Tasks};
+use crate::clients::tasks::{ReactorTask, TaskQueues};
 use crate::dispatch::services::Services;
 use crate::system::failure::Failure;
 use crate::system::thread_group::{ShutdownStage, ThreadGroup};
 use crate::tls::{Context, Phase, PortMode, Session};
 use log::{debug, info, warn};
 use oxkeeper_monitor::four_letter::JavaAddress;
-use oxkeeper_monitor::metrics::{Counter, Lasting, Recorder};
+use oxkeeper_monitor::metrics::{Counter, LifetimeCounter, Recorder};
 use oxkeeper_net::mio::event::Source;
 use oxkeeper_net::mio::{Events, Interest, Poll, Token};
 use oxkeeper_net::{FlushOutcome, Queue, Wakeup, WriteBuffer};
@@ -39,7 +39,7 @@ const DISCARDED_READS: usize = 16;
 /// Nice increment of the handshake threads.
 const NICENESS: i32 = 10;
 /// New handshakes to start before the thread polls those in progress again.
-const BEGUN_PER_TURN: usize = 4;
+const STARTS_PER_TURN: usize = 4;
 
 /// A handle for submitting connections to the pool.
 pub struct Handshakes {
@@ -54,7 +54,7 @@ struct PendingHandshake {
     accepted: Accepted,
     /// Bytes that a reactor has already read to detect TLS.
     received: Vec<u8>,
-    _place: HandshakePermit,
+    _permit: HandshakePermit,
 }
 
 /// Counts a handshake until it is dropped.
@@ -74,13 +74,14 @@ impl Handshakes {
     pub fn start(
         threads: &mut ThreadGroup,
         services: &Arc<Services>,
-        tasks: &Tasks,
+        tasks: &TaskQueues,
         context: &Arc<Context>,
     ) -> Result<Arc<Self>, Failure> {
         let mut queues = Vec::new();
         for index in 1..=tasks.len() {
-            let poll = Poll::new().map_err(Failure::of("epoll"))?;
-            let wakeup = Wakeup::of_poll(poll.registry(), WAKE).map_err(Failure::of("epoll"))?;
+            let poll = Poll::new().map_err(Failure::with_context("epoll"))?;
+            let wakeup =
+                Wakeup::of_poll(poll.registry(), WAKE).map_err(Failure::with_context("epoll"))?;
             let queue = Queue::new(MAX_HANDSHAKES, wakeup.clone());
             let thread = Handshaker::new(
                 services.clone(),
@@ -90,7 +91,7 @@ impl Handshakes {
                 queue.clone(),
                 wakeup.clone(),
             );
-            threads.spawn_until(
+            threads.spawn_with_stop(
                 ShutdownStage::Reactors,
                 &format!("TlsHandshake-{index}"),
                 move || wakeup.wake(),
@@ -119,12 +120,12 @@ impl Handshakes {
     /// Begins a handshake, unless there are too many. `received` are bytes that have been read
     /// already.
     pub fn begin(&self, accepted: Accepted, received: Vec<u8>, recorder: &Recorder) {
-        let place = HandshakePermit(self.in_progress.clone());
+        let permit = HandshakePermit(self.in_progress.clone());
         let before = self.in_progress.fetch_add(1, Ordering::Relaxed);
         let peer = accepted.peer;
         let thread = &self.threads[self.next.fetch_add(1, Ordering::Relaxed) % self.threads.len()];
         if before >= self.max_concurrent
-            || thread.push(PendingHandshake { accepted, received, _place: place }).is_err()
+            || thread.push(PendingHandshake { accepted, received, _permit: permit }).is_err()
         {
             warn!(
                 "Too many concurrent TLS handshakes ({before}); closing the connection from {}",
@@ -135,11 +136,11 @@ impl Handshakes {
     }
 
     /// Submits a connection from the secure port. Returns false if the accept queue was empty.
-    pub fn take(&self, next: Next, recorder: &Recorder) -> bool {
+    pub fn submit_accepted(&self, next: AcceptOutcome, recorder: &Recorder) -> bool {
         match next {
-            Next::Connection(accepted) => self.begin(accepted, Vec::new(), recorder),
-            Next::Refused => {}
-            Next::Nothing => return false,
+            AcceptOutcome::Connection(accepted) => self.begin(accepted, Vec::new(), recorder),
+            AcceptOutcome::Refused => {}
+            AcceptOutcome::Nothing => return false,
         }
         true
     }
@@ -148,7 +149,7 @@ impl Handshakes {
 /// The state of one handshake thread.
 struct Handshaker {
     services: Arc<Services>,
-    tasks: Tasks,
+    tasks: TaskQueues,
     context: Arc<Context>,
     x509: X509Scheme,
     recorder: Recorder,
@@ -163,7 +164,7 @@ struct Handshaker {
     next_serial: u64,
     deadlines: Deadlines,
     /// Total busy time of this thread, which does not count towards handshake timeouts.
-    worked: Duration,
+    busy_time: Duration,
     waiting_bytes: usize,
     scratch: Vec<u8>,
     next_reactor: usize,
@@ -171,7 +172,7 @@ struct Handshaker {
 
 /// A client in a handshake.
 struct Client {
-    guest: PendingHandshake,
+    pending: PendingHandshake,
     session: Session,
     /// Application data that the client sent right after its handshake.
     plain: Vec<u8>,
@@ -185,8 +186,8 @@ struct Client {
 
 /// The state of a handshake after a step.
 enum Progress {
-    Waits,
-    IsOpen,
+    Pending,
+    Complete,
     /// The client violated the protocol, or its certificate was rejected.
     Refused(String),
 }
@@ -194,7 +195,7 @@ enum Progress {
 impl Handshaker {
     fn new(
         services: Arc<Services>,
-        tasks: Tasks,
+        tasks: TaskQueues,
         context: Arc<Context>,
         poll: Poll,
         queue: Arc<Queue<PendingHandshake>>,
@@ -214,7 +215,7 @@ impl Handshaker {
             free: Vec::new(),
             next_serial: 0,
             deadlines: Deadlines::default(),
-            worked: Duration::ZERO,
+            busy_time: Duration::ZERO,
             waiting_bytes: 0,
             scratch: vec![0; SCRATCH_BYTES],
             next_reactor: 0,
@@ -223,7 +224,7 @@ impl Handshaker {
 
     /// Returns the clock for handshake timeouts: monotonic time minus this thread's busy time.
     fn timeout_clock_ms(&self) -> u64 {
-        self.services.now().mono_ms.saturating_sub(self.worked.as_millis() as u64)
+        self.services.now().mono_ms.saturating_sub(self.busy_time.as_millis() as u64)
     }
 
     fn run(mut self) {
@@ -231,7 +232,7 @@ impl Handshaker {
             debug!("Cannot lower the priority of the TLS handshake thread: {error}");
         }
         let mut events = Events::with_capacity(EVENTS_PER_TURN);
-        let mut guests = Vec::new();
+        let mut incoming = Vec::new();
         while !self.services.is_stopping() {
             let timeout = self.deadlines.next_ms().map(|at_ms| {
                 Duration::from_millis(at_ms.saturating_sub(self.timeout_clock_ms()).max(1))
@@ -247,9 +248,9 @@ impl Handshaker {
             {
                 panic!("epoll: {error}");
             }
-            let begun = Instant::now();
-            self.queue.take(&mut guests);
-            guests.drain(..).for_each(|guest| self.take_in(guest));
+            let started = Instant::now();
+            self.queue.take(&mut incoming);
+            incoming.drain(..).for_each(|pending| self.register(pending));
             let mut count = 0;
             for event in &events {
                 count += 1;
@@ -257,8 +258,8 @@ impl Handshaker {
                     self.advance(event.token().0 as u32);
                 }
             }
-            self.begin_some();
-            self.worked += begun.elapsed();
+            self.start_batch();
+            self.busy_time += started.elapsed();
             // After a full batch of events, a client that has sent something may still be waiting
             // for its event.
             if count < EVENTS_PER_TURN {
@@ -267,23 +268,23 @@ impl Handshaker {
         }
     }
 
-    fn take_in(&mut self, mut guest: PendingHandshake) {
+    fn register(&mut self, mut pending: PendingHandshake) {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.clients.push(None);
             self.clients.len() as u32 - 1
         });
         let interest = Interest::READABLE | Interest::WRITABLE;
         if let Err(error) =
-            guest.accepted.stream.register(self.poll.registry(), Token(slot as usize), interest)
+            pending.accepted.stream.register(self.poll.registry(), Token(slot as usize), interest)
         {
             warn!(
                 "Cannot poll the connection from {}; closing it: {error}",
-                JavaAddress(guest.accepted.peer)
+                JavaAddress(pending.accepted.peer)
             );
             self.free.push(slot);
             return;
         }
-        let address = guest.accepted.peer.ip().to_string();
+        let address = pending.accepted.peer.ip().to_string();
         let session = self.context.accept(PortMode::Tls, &[&address]);
         let serial = self.next_serial;
         self.next_serial += 1;
@@ -291,7 +292,7 @@ impl Handshaker {
         self.deadlines
             .add(self.timeout_clock_ms() + timeout_clock_ms, ConnectionId { slot, serial });
         self.clients[slot as usize] = Some(Client {
-            guest,
+            pending,
             session,
             plain: Vec::new(),
             unsent: WriteBuffer::default(),
@@ -302,8 +303,8 @@ impl Handshaker {
         self.not_started.push_back(slot);
     }
 
-    fn begin_some(&mut self) {
-        for _ in 0..BEGUN_PER_TURN {
+    fn start_batch(&mut self) {
+        for _ in 0..STARTS_PER_TURN {
             let Some(slot) = self.not_started.pop_front() else { return };
             if let Some(client) = &mut self.clients[slot as usize] {
                 client.is_newcomer = false;
@@ -320,32 +321,33 @@ impl Handshaker {
         };
         // Without a yield, a runnable reactor may wait for the next scheduler tick, up to 4 ms.
         std::thread::yield_now();
-        let peer = client.guest.accepted.peer;
+        let peer = client.pending.accepted.peer;
         self.waiting_bytes -= client.session.waiting_bytes();
         let progress = if client.is_refused {
             client.discard_input(&mut self.scratch)
         } else {
             client.advance(&mut self.scratch)
         };
-        let held = client.session.waiting_bytes();
+        let buffered_bytes = client.session.waiting_bytes();
         let reason = match progress {
-            Ok(Progress::Waits)
-                if self.waiting_bytes + held <= MAX_WAITING_BYTES || held < SCRATCH_BYTES =>
+            Ok(Progress::Pending)
+                if self.waiting_bytes + buffered_bytes <= MAX_WAITING_BYTES
+                    || buffered_bytes < SCRATCH_BYTES =>
             {
-                self.waiting_bytes += held;
+                self.waiting_bytes += buffered_bytes;
                 self.clients[slot as usize] = Some(client);
                 return;
             }
-            Ok(Progress::Waits) => {
+            Ok(Progress::Pending) => {
                 "the memory limit for incomplete TLS handshakes is reached".to_owned()
             }
-            Ok(Progress::IsOpen) => match self.admit(client) {
+            Ok(Progress::Complete) => match self.admit(client) {
                 Ok(()) => return self.free.push(slot),
                 Err(reason) => reason,
             },
             Ok(Progress::Refused(reason)) => {
                 client.is_refused = true;
-                self.waiting_bytes += held;
+                self.waiting_bytes += buffered_bytes;
                 self.clients[slot as usize] = Some(client);
                 return self.refuse(peer, &reason);
             }
@@ -358,26 +360,26 @@ impl Handshaker {
 
     /// Gives an open connection to a reactor.
     fn admit(&mut self, client: Client) -> Result<(), String> {
-        let Client { guest, session, plain, .. } = client;
+        let Client { pending, session, plain, .. } = client;
         let PendingHandshake {
             accepted:
                 Accepted {
-                    mut stream, peer, admission, limits_after_handshake, is_by_secure_port, ..
+                    mut stream, peer, admission, limits_after_handshake, is_on_secure_port, ..
                 },
             ..
-        } = guest;
+        } = pending;
         let admission = match limits_after_handshake.map(|limits| limits.admit(peer.ip())) {
             None => admission,
             Some(Ok(counted)) => counted,
             Some(Err(refusal)) => {
-                note_refusal(refusal, peer, &self.recorder);
+                record_refusal(refusal, peer, &self.recorder);
                 return Ok(());
             }
         };
         stream.deregister(self.poll.registry()).map_err(|error| error.to_string())?;
         let identities = session
             .peer()
-            .and_then(|peer| crate::sasl::identify(&self.x509, &peer))
+            .and_then(|peer| crate::sasl::certificate_identities(&self.x509, &peer))
             .unwrap_or_default();
         if let Some(identity) = identities.last() {
             info!("Authenticated Id '{}' for Scheme 'x509'", identity.id);
@@ -394,18 +396,18 @@ impl Handshaker {
             peer,
             admission,
             limits_after_handshake: None,
-            is_by_secure_port,
+            is_on_secure_port,
             identities,
         };
-        let given = self.tasks[self.next_reactor].push(ReactorTask::Serve(accepted));
-        given.map_err(|_| "the client I/O thread is overloaded".to_owned())
+        let submitted = self.tasks[self.next_reactor].push(ReactorTask::Serve(accepted));
+        submitted.map_err(|_| "the client I/O thread is overloaded".to_owned())
     }
 
     fn refuse(&self, peer: std::net::SocketAddr, reason: &str) {
         // Operators search for ZooKeeper's wording.
         warn!("Unsuccessful handshake with session 0x0 of {}: {reason}", JavaAddress(peer));
         self.recorder.add(Counter::UnsuccessfulHandshake, 1);
-        self.services.metrics.count_lasting(Lasting::AuthFailed);
+        self.services.metrics.increment_lifetime_counter(LifetimeCounter::AuthFailed);
     }
 
     /// Closes connections whose clients have not finished their handshakes in time.
@@ -417,7 +419,7 @@ impl Handshaker {
                 self.waiting_bytes -= client.session.waiting_bytes();
                 self.free.push(slot);
                 if !client.is_refused {
-                    self.refuse(client.guest.accepted.peer, "the TLS handshake timed out");
+                    self.refuse(client.pending.accepted.peer, "the TLS handshake timed out");
                 }
             }
         }
@@ -426,8 +428,8 @@ impl Handshaker {
 
 impl Client {
     fn advance(&mut self, scratch: &mut [u8]) -> Result<Progress, String> {
-        let stream = &mut self.guest.accepted.stream;
-        let mut received = std::mem::take(&mut self.guest.received);
+        let stream = &mut self.pending.accepted.stream;
+        let mut received = std::mem::take(&mut self.pending.received);
         while self.session.phase() != Phase::Open {
             let bytes = if received.is_empty() {
                 match stream.read(scratch) {
@@ -444,8 +446,9 @@ impl Client {
                 Ok(Phase::Ended) => return Err("the client closed the TLS session".to_owned()),
                 Ok(_) => {}
                 Err(refusal) => {
-                    let is_told = self.unsent.flush(stream).and_then(|_| stream.shutdown_write());
-                    return is_told
+                    let alert_result =
+                        self.unsent.flush(stream).and_then(|_| stream.shutdown_write());
+                    return alert_result
                         .map(|()| Progress::Refused(refusal.to_string()))
                         .map_err(|_| refusal.to_string());
                 }
@@ -453,8 +456,8 @@ impl Client {
             received.clear();
         }
         match self.unsent.flush(stream) {
-            Ok(FlushOutcome::Done) if self.session.phase() == Phase::Open => Ok(Progress::IsOpen),
-            Ok(_) => Ok(Progress::Waits),
+            Ok(FlushOutcome::Done) if self.session.phase() == Phase::Open => Ok(Progress::Complete),
+            Ok(_) => Ok(Progress::Pending),
             Err(error) => Err(error.to_string()),
         }
     }
@@ -462,13 +465,13 @@ impl Client {
     /// Discards what a refused client sends, until it closes the connection.
     fn discard_input(&mut self, scratch: &mut [u8]) -> Result<Progress, String> {
         for _ in 0..DISCARDED_READS {
-            match self.guest.accepted.stream.read(scratch) {
+            match self.pending.accepted.stream.read(scratch) {
                 Ok(0) => return Err("the client closed the connection".to_owned()),
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(error) => return Err(error.to_string()),
             }
         }
-        Ok(Progress::Waits)
+        Ok(Progress::Pending)
     }
 }

@@ -21,14 +21,14 @@ mod shutdown;
 mod stopwatch;
 
 pub use event_loop::SharedReactor;
-pub use reloading::Adopted;
+pub use reloading::InheritedConnection;
 
-use crate::clients::client_port::{ClientPort, Next};
+use crate::clients::client_port::{AcceptOutcome, ClientPort};
 use crate::clients::connection::{Accepted, Connection, Phase};
 use crate::clients::deadlines::{ConnectionId, Deadlines, earlier};
 use crate::clients::handshakes::Handshakes;
 use crate::clients::sasl_pool::Step;
-use crate::clients::tasks::{FourLetterRequest, ReactorTask, Tasks};
+use crate::clients::tasks::{FourLetterRequest, ReactorTask, TaskQueues};
 use crate::dispatch::dispatcher::{Dispatcher, LazyTreeGuard};
 use crate::dispatch::reactor_handle::WAKE;
 use crate::dispatch::services::Services;
@@ -39,7 +39,7 @@ use outputs::Outputs;
 use oxkeeper_base::log_limiter::LogLimiter;
 use oxkeeper_monitor::four_letter::{Command, JavaAddress};
 use oxkeeper_monitor::metrics::{
-    Counter, Lasting, Recorder, RequestKind, ResponseSizes, Summary, SummarySet,
+    Counter, LifetimeCounter, Recorder, RequestKind, ResponseSizes, Summary, SummarySet,
 };
 use oxkeeper_net::mio::event::{Event, Source};
 use oxkeeper_net::mio::{Events, Interest, Poll, Registry, Token};
@@ -47,7 +47,7 @@ use oxkeeper_net::{Prefix, ReadOutcome};
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::{AnsweredRun, Flow, Front, FrontStats, Outlets, Sizes};
 use oxkeeper_replica::request::Now;
-use ready::Ready;
+use ready::ReadyQueues;
 use std::collections::VecDeque;
 use std::io::{self, Read};
 use std::mem::take;
@@ -88,18 +88,18 @@ impl Ports {
 
 /// Handles to the threads that do slow work for the reactors.
 #[derive(Clone)]
-pub struct Helpers {
-    pub words: Sender<FourLetterRequest>,
+pub struct Workers {
+    pub four_letter_commands: Sender<FourLetterRequest>,
     /// `None` if no port takes TLS.
     pub handshakes: Option<Arc<Handshakes>>,
     /// `None` if SASL steps never block.
-    pub logins: Option<Sender<Step>>,
+    pub sasl_steps: Option<Sender<Step>>,
 }
 
 pub struct Reactor {
     dispatcher: Arc<Dispatcher>,
     services: Arc<Services>,
-    queues: Tasks,
+    queues: TaskQueues,
     index: usize,
     registry: Registry,
     ports: Ports,
@@ -109,12 +109,12 @@ pub struct Reactor {
     is_quiesced: bool,
     /// The reactor that gets the next accepted connection.
     next_reactor: usize,
-    helpers: Helpers,
+    workers: Workers,
     recorder: Recorder,
     /// Boxed, because a connection is moved out while it is read.
     connections: Vec<Option<Box<Connection>>>,
     outputs: Outputs,
-    ready: Ready,
+    ready: ReadyQueues,
     stopwatch: Stopwatch,
     /// The connections that have submitted writes in this turn, each with the size of its writes.
     writers: Vec<(u32, u64)>,
@@ -147,11 +147,11 @@ impl Reactor {
     /// There is no descriptor left for its poll.
     pub fn open(
         dispatcher: &Arc<Dispatcher>,
-        queues: &Tasks,
+        queues: &TaskQueues,
         index: usize,
         poll: &Poll,
         mut ports: Ports,
-        helpers: Helpers,
+        workers: Workers,
     ) -> io::Result<Self> {
         let registry = poll.registry().try_clone()?;
         for (port, token) in [(&mut ports.plain, LISTEN), (&mut ports.secure, LISTEN_SECURE)] {
@@ -169,10 +169,10 @@ impl Reactor {
             is_accepting: true,
             is_quiesced: false,
             next_reactor: 0,
-            helpers,
+            workers,
             connections: Vec::new(),
             outputs: Outputs::new(&dispatcher.reactors[index].limits.unsent),
-            ready: Ready::default(),
+            ready: ReadyQueues::default(),
             stopwatch: Stopwatch::default(),
             writers: Vec::new(),
             last_heavy: None,
@@ -203,44 +203,46 @@ impl Reactor {
         self.wakes_by_ms.map(|at_ms| Duration::from_millis(at_ms.saturating_sub(now_ms).max(1)))
     }
 
-    /// Runs one loop iteration. `has_mail` means that other threads may have queued tasks or inbox
-    /// items without waking the poll.
+    /// Runs one loop iteration. `has_inbox_work` means that other threads may have queued tasks or
+    /// inbox items without waking the poll.
     fn turn(
         &mut self,
         now: Now,
         front: &mut Front,
         events: &Events,
-        mut has_mail: bool,
+        mut has_inbox_work: bool,
         tree: LazyTreeGuard<'_>,
     ) {
         let late_ms = self.wakes_by_ms.map_or(0, |by_ms| now.mono_ms.saturating_sub(by_ms));
         if late_ms > u64::from(self.services.config.tick_time_ms) / 2 {
             self.delayed_ms = now.mono_ms;
         }
-        front.balance(&mut self.outputs.ledger);
+        front.balance(&mut self.outputs.account);
         front.follow_rates(&mut self.outputs);
         let mut count = 0;
         for event in events {
             count += 1;
             match event.token() {
-                WAKE => has_mail = true,
-                LISTEN => self.ports.plain.iter_mut().for_each(|port| port.accept_at(0)),
-                LISTEN_SECURE => self.ports.secure.iter_mut().for_each(|port| port.accept_at(0)),
+                WAKE => has_inbox_work = true,
+                LISTEN => self.ports.plain.iter_mut().for_each(|port| port.schedule_accept(0)),
+                LISTEN_SECURE => {
+                    self.ports.secure.iter_mut().for_each(|port| port.schedule_accept(0))
+                }
                 Token(slot) => self.on_event(now, front, slot as u32, event),
             }
         }
         let is_due = self.front_timer_ms.is_some_and(|at_ms| at_ms <= now.mono_ms);
-        if is_due || front.has_closed_slots() || (has_mail && self.has_inbox_items()) {
+        if is_due || front.has_closed_slots() || (has_inbox_work && self.has_inbox_items()) {
             self.drain(now, front);
         }
-        if has_mail {
+        if has_inbox_work {
             self.run_tasks(now, front);
         }
         if self.ports.next_timer_ms().is_some_and(|at_ms| at_ms <= now.mono_ms) {
             self.accept(now, front);
             self.accept_secure(now);
             if let Some(port) = &mut self.ports.plain {
-                port.move_if_due(&self.registry, LISTEN, &self.services, now.mono_ms);
+                port.rebind_if_due(&self.registry, LISTEN, &self.services, now.mono_ms);
             }
         }
         self.read_ready(now, front, tree);
@@ -259,7 +261,7 @@ impl Reactor {
         }
         // Closed connections have inputs for the core, too.
         self.submit(now, front);
-        front.balance(&mut self.outputs.ledger);
+        front.balance(&mut self.outputs.account);
         self.front_timer_ms = front.next_timer_ms();
         self.record(now, front);
     }
@@ -277,7 +279,7 @@ impl Reactor {
             if is_closed {
                 front.left(slot);
             }
-            self.ready.list(connection, slot);
+            self.ready.enqueue(connection, slot);
             let arrival = &mut self.ready.arrivals[slot as usize];
             arrival.event_ms = arrival.event_ms.min(now.mono_ms);
             let is_unread = !front.may_read(slot, self.outputs.pending_bytes(slot));
@@ -287,7 +289,7 @@ impl Reactor {
         }
         if event.is_writable() && connection.is_blocked {
             connection.is_blocked = false;
-            self.outputs.mark(slot);
+            self.outputs.mark_dirty(slot);
         }
     }
 
@@ -308,7 +310,7 @@ impl Reactor {
         for slot in self.outputs.resumes.drain(..) {
             if let Some(connection) = self.connections[slot as usize].as_deref_mut() {
                 connection.is_readable = true;
-                self.ready.list(connection, slot);
+                self.ready.enqueue(connection, slot);
             }
         }
     }
@@ -318,9 +320,9 @@ impl Reactor {
     fn submit(&mut self, now: Now, front: &mut Front) {
         if !front.sasl_steps().is_empty() {
             for step in front.sasl_steps().drain(..) {
-                if let Some(logins) = &self.helpers.logins {
+                if let Some(sasl_steps) = &self.workers.sasl_steps {
                     // Cannot fail: the pool outlives the reactors.
-                    let _ = logins.send(Step { reactor: self.index, step });
+                    let _ = sasl_steps.send(Step { reactor: self.index, step });
                 }
             }
         }
@@ -357,22 +359,28 @@ impl Reactor {
         for task in tasks.drain(..) {
             match task {
                 ReactorTask::Serve(accepted) => self.serve(now, front, accepted),
-                ReactorTask::Login(step) => front.finish_sasl_step(step, &mut self.outputs),
+                ReactorTask::SaslResult(step) => front.finish_sasl_step(step, &mut self.outputs),
                 ReactorTask::Reload(step, report) => {
                     // The reload may have given up waiting.
-                    let _ = report.send(self.take_reload_step(front, step));
+                    let _ = report.send(self.run_reload_step(front, step));
                 }
-                ReactorTask::Move(address) => {
-                    self.ports.plain.iter_mut().for_each(|port| port.move_to(address, now.mono_ms))
-                }
-                ReactorTask::Answer { connection: ConnectionId { slot, serial }, text, unsent } => {
+                ReactorTask::Move(address) => self
+                    .ports
+                    .plain
+                    .iter_mut()
+                    .for_each(|port| port.schedule_rebind(address, now.mono_ms)),
+                ReactorTask::Respond {
+                    connection: ConnectionId { slot, serial },
+                    text,
+                    unsent,
+                } => {
                     let connection = self.connections[slot as usize]
                         .as_mut()
                         .filter(|connection| connection.serial == serial);
                     let Some(connection) = connection else { continue };
-                    connection.phase = connection.phase.ended();
-                    connection.times.active_ms = now.mono_ms;
-                    connection.answer = Some(Box::new(unsent));
+                    connection.phase = connection.phase.closing_phase();
+                    connection.times.last_active_ms = now.mono_ms;
+                    connection.unsent_response = Some(Box::new(unsent));
                     let out = self.outputs.out(slot);
                     if out.is_empty() {
                         *out = text;
@@ -395,20 +403,20 @@ impl Reactor {
         }
         for id in self.deadlines.take_due(now.mono_ms) {
             let Some(connection) = self.find(id) else { continue };
-            let active_ms = connection.times.active_ms.max(self.delayed_ms);
+            let last_active_ms = connection.times.last_active_ms.max(self.delayed_ms);
             let end_ms = match connection.phase {
                 Phase::Handshake
                 | Phase::FourLetterCommand
-                | Phase::Answer
+                | Phase::Responding
                 | Phase::Closing
-                | Phase::Lingering => active_ms + limit_ms,
+                | Phase::Lingering => last_active_ms + limit_ms,
                 // The extra tick lets a dead client's session expire first.
-                Phase::Beginning | Phase::Requests if front.has_session(id.slot) => {
-                    active_ms
+                Phase::DetectingProtocol | Phase::Requests if front.has_session(id.slot) => {
+                    last_active_ms
                         + front.timeout_ms(id.slot)
                         + u64::from(self.services.config.tick_time_ms)
                 }
-                Phase::Beginning | Phase::Requests => connection.times.begun_ms + limit_ms,
+                Phase::DetectingProtocol | Phase::Requests => connection.times.start_ms + limit_ms,
             };
             if end_ms > now.mono_ms {
                 self.deadlines.add(end_ms, id);
@@ -443,7 +451,7 @@ fn may_have_pings(now: Now, front: &Front, slot: u32, connection: &mut Connectio
     let is_open =
         !connection.is_closed_by_peer && connection.phase.reads_requests() && front.is_open(slot);
     if is_open {
-        connection.times.active_ms = now.mono_ms;
+        connection.times.last_active_ms = now.mono_ms;
     }
     is_open
 }

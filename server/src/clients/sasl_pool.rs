@@ -1,7 +1,7 @@
 //! A thread pool for SASL steps that may block, such as Kerberos reading its keytab. Running them
 //! here keeps a slow disk from stalling the client I/O threads.
 
-use crate::clients::tasks::{ReactorTask, Tasks};
+use crate::clients::tasks::{ReactorTask, TaskQueues};
 use crate::dispatch::services::Services;
 use crate::system::clock;
 use crate::system::failure::Failure;
@@ -30,7 +30,7 @@ pub struct Step {
 pub fn start(
     threads: &mut ThreadGroup,
     services: &Services,
-    tasks: &Tasks,
+    tasks: &TaskQueues,
 ) -> Result<Option<Sender<Step>>, Failure> {
     if !services.schemes.sasl().is_some_and(|sasl| sasl.logins.may_block()) {
         return Ok(None);
@@ -48,17 +48,17 @@ pub fn start(
     Ok(Some(sender))
 }
 
-fn run(tasks: &Tasks, steps: &Mutex<Receiver<Step>>) {
-    let mut gate: LogLimiter = LogLimiter::default();
+fn run(tasks: &TaskQueues, steps: &Mutex<Receiver<Step>>) {
+    let mut log_limiter: LogLimiter = LogLimiter::default();
     // The lock is held while waiting, and not during a step.
     while let Ok(Step { reactor, mut step }) = { unpoisoned(steps.lock()).recv() } {
         step.run();
-        if tasks[reactor].push(ReactorTask::Login(step)).is_err()
-            && let Some(more) = gate.pass(clock::now_ms())
+        if tasks[reactor].push(ReactorTask::SaslResult(step)).is_err()
+            && let Some(suppressed) = log_limiter.pass(clock::now_ms())
         {
             warn!(
                 "Dropped a SASL response because a client I/O thread is overloaded; the client \
-                 must authenticate again. Add CPUs, or reduce the connection rate{more}"
+                 must authenticate again. Add CPUs, or reduce the connection rate{suppressed}"
             );
         }
     }

@@ -1,7 +1,7 @@
 //! The messages between the reactors (client I/O threads) and other threads: new connections,
 //! four-letter commands and their responses, SASL results and reload steps.
 
-use crate::clients::connection::{Accepted, UnsentAnswer};
+use crate::clients::connection::{Accepted, UnsentResponse};
 use crate::clients::deadlines::ConnectionId;
 use crate::dispatch::reactor_handle::ReactorHandle;
 use oxkeeper_monitor::four_letter::Command;
@@ -20,22 +20,22 @@ pub enum ReactorTask {
     /// Moves the client port.
     Move(SocketAddr),
     /// Sends the answer to a four-letter command, and ends the connection.
-    Answer {
+    Respond {
         connection: ConnectionId,
         text: Vec<u8>,
-        unsent: UnsentAnswer,
+        unsent: UnsentResponse,
     },
     /// Answers a client after a step of its SASL exchange.
-    Login(SaslStep),
+    SaslResult(SaslStep),
     /// Performs a reload step, and reports the work that is still in progress.
-    Reload(ReloadStep, Sender<Unfinished>),
+    Reload(ReloadStep, Sender<PendingWork>),
 }
 
 /// The stages in which a reload pauses a reactor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReloadStep {
     /// Stops accepting connections, and closes TLS connections when they are idle.
-    Settle,
+    StopAccepting,
     /// Also stops reading, except for SASL exchanges in progress.
     Quiesce,
     /// Returns to normal operation.
@@ -44,30 +44,30 @@ pub enum ReloadStep {
 
 /// What a reload waits for.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Unfinished {
+pub struct PendingWork {
     pub requests: bool,
-    pub logins: bool,
+    pub sasl_steps: bool,
     /// Four-letter commands, and the last output of other connections that are being ended.
-    pub words: bool,
+    pub four_letter_commands: bool,
     /// Connections with TLS that are still served.
     pub tls: bool,
 }
 
-impl Unfinished {
-    pub fn and(self, other: Self) -> Self {
+impl PendingWork {
+    pub fn merge(self, other: Self) -> Self {
         Self {
             requests: self.requests || other.requests,
-            logins: self.logins || other.logins,
-            words: self.words || other.words,
+            sasl_steps: self.sasl_steps || other.sasl_steps,
+            four_letter_commands: self.four_letter_commands || other.four_letter_commands,
             tls: self.tls || other.tls,
         }
     }
 }
 
 /// The queue of tasks of each reactor. A new task wakes its reactor.
-pub type Tasks = Arc<[Arc<Queue<ReactorTask>>]>;
+pub type TaskQueues = Arc<[Arc<Queue<ReactorTask>>]>;
 
-pub fn queues(reactors: &[ReactorHandle]) -> Tasks {
+pub fn queues(reactors: &[ReactorHandle]) -> TaskQueues {
     reactors.iter().map(|reactor| Queue::new(MAX_TASKS, reactor.wakeup.clone())).collect()
 }
 
@@ -80,5 +80,5 @@ pub struct FourLetterRequest {
     /// The argument of `stmk`.
     pub mask: Option<i64>,
     /// Expires with the connection.
-    pub alive: Weak<()>,
+    pub liveness_token: Weak<()>,
 }

@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 const MAX_REPAIRS: usize = 3;
 
 #[derive(Clone, Copy)]
-pub enum Depth {
+pub enum CheckDepth {
     /// Presence, identity and length.
     Quick,
     /// Checksums, too. This also brings the files into the page cache.
@@ -28,15 +28,18 @@ pub enum Depth {
 }
 
 /// A reload holds this lock until the exec, so that no repair is in progress then.
-pub type SharedFileGuard = Arc<Mutex<FileGuard>>;
+pub type SharedIntegrityChecker = Arc<Mutex<IntegrityChecker>>;
 
-pub struct FileGuard {
+pub struct IntegrityChecker {
     dispatcher: Arc<Dispatcher>,
     snapshots: SnapshotRequests,
 }
 
-impl FileGuard {
-    pub fn shared(dispatcher: Arc<Dispatcher>, snapshots: SnapshotRequests) -> SharedFileGuard {
+impl IntegrityChecker {
+    pub fn shared(
+        dispatcher: Arc<Dispatcher>,
+        snapshots: SnapshotRequests,
+    ) -> SharedIntegrityChecker {
         Arc::new(Mutex::new(Self { dispatcher, snapshots }))
     }
 
@@ -44,12 +47,12 @@ impl FileGuard {
     ///
     /// # Errors
     /// A restart might not recover the current state from the files.
-    pub fn ensure(&self, depth: Depth) -> io::Result<()> {
+    pub fn check_and_repair(&self, depth: CheckDepth) -> io::Result<()> {
         let services = &self.dispatcher.services;
         self.report_directories();
         let mut repairs = 0;
-        while let Some(damage) = self.find(depth)?.first() {
-            let found = report(&self.dispatcher, damage);
+        while let Some(corruption) = self.find(depth)?.first() {
+            let found = report(&self.dispatcher, corruption);
             repairs += 1;
             let outcome = match repairs {
                 ..=MAX_REPAIRS => repair::run(&self.dispatcher, &self.snapshots, None),
@@ -57,27 +60,29 @@ impl FileGuard {
             };
             if let Err(error) = outcome {
                 let repair = Repair::Failed(error.to_string());
-                services.health.set_file_damage(FileCorruption { repair, ..found });
-                return Err(io::Error::other(format!("{damage}, and the repair failed: {error}")));
+                services.health.set_file_corruption(FileCorruption { repair, ..found });
+                return Err(io::Error::other(format!(
+                    "{corruption}, and the repair failed: {error}"
+                )));
             }
         }
         // An operator may have put the files back.
         services.log_gate.set_held(false);
-        if let Some(damage) =
+        if let Some(corruption) =
             services.health.file_corruption().filter(|it| it.repair != Repair::Done)
         {
             record(&self.dispatcher, None);
             let (since_ms, repair) = (clock::now_ms(), Repair::Done);
-            services.health.set_file_damage(FileCorruption { since_ms, repair, ..damage });
+            services.health.set_file_corruption(FileCorruption { since_ms, repair, ..corruption });
             info!("Data files are intact again");
         }
         Ok(())
     }
 
-    fn find(&self, depth: Depth) -> io::Result<Vec<Damage>> {
+    fn find(&self, depth: CheckDepth) -> io::Result<Vec<Damage>> {
         match depth {
-            Depth::Quick => self.store().check(),
-            Depth::Full => verify(&self.dispatcher.services.store),
+            CheckDepth::Quick => self.store().check(),
+            CheckDepth::Full => verify(&self.dispatcher.services.store),
         }
     }
 
@@ -86,7 +91,7 @@ impl FileGuard {
         let health = &self.dispatcher.services.health;
         let warning = self.store().warning();
         let problem = warning.map(|warning| DirectoryProblem {
-            what: warning.to_string(),
+            message: warning.to_string(),
             remedy: match warning {
                 DirectoryWarning::Moved(..) => {
                     "the server keeps writing there. To keep that data, make dataDir and \
@@ -100,10 +105,10 @@ impl FileGuard {
             since_ms: clock::now_ms(),
         });
         match (&problem, health.directory_problem()) {
-            (Some(now), Some(before)) if now.what == before.what => return,
-            (Some(now), _) => warn!("Data directory check: {}; {}", now.what, now.remedy),
+            (Some(now), Some(before)) if now.message == before.message => return,
+            (Some(now), _) => warn!("Data directory check: {}; {}", now.message, now.remedy),
             (None, Some(before)) => {
-                info!("Data directory check no longer reports: {}", before.what)
+                info!("Data directory check no longer reports: {}", before.message)
             }
             (None, None) => {}
         }
@@ -116,25 +121,26 @@ impl FileGuard {
 }
 
 /// Runs the quick check. An inconclusive one finds nothing.
-pub fn first_damage(dispatcher: &Dispatcher) -> Option<Damage> {
+pub fn find_corruption(dispatcher: &Dispatcher) -> Option<Damage> {
     unpoisoned(dispatcher.services.store.lock()).check().ok()?.into_iter().next()
 }
 
-/// Reports damage in the log and in health.
-pub fn report(dispatcher: &Dispatcher, damage: &Damage) -> FileCorruption {
+/// Reports corruption in the log and in health.
+pub fn report(dispatcher: &Dispatcher, corruption: &Damage) -> FileCorruption {
     let health = &dispatcher.services.health;
     let earlier = health.file_corruption().filter(|it| it.repair != Repair::Done);
     let since_ms = earlier.as_ref().map_or(clock::now_ms(), |earlier| earlier.since_ms);
-    let found = FileCorruption { what: damage.to_string(), since_ms, repair: Repair::Running };
+    let found =
+        FileCorruption { message: corruption.to_string(), since_ms, repair: Repair::Running };
     if earlier.is_none() {
-        warn!("Data files are missing or corrupt: {damage}. Trying to repair them");
-        health.set_file_damage(found.clone());
+        warn!("Data files are missing or corrupt: {corruption}. Trying to repair them");
+        health.set_file_corruption(found.clone());
     }
     found
 }
 
 /// Saves the tree before an exit with missing or corrupt files. Returns the text to log.
-pub fn rescue(dispatcher: &Dispatcher) -> String {
+pub fn write_rescue_snapshot(dispatcher: &Dispatcher) -> String {
     let (config, store) = (&dispatcher.services.config, &dispatcher.services.store);
     let mut store = unpoisoned(store.lock());
     let mut tree = dispatcher.tree_for_writing();

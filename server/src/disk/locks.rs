@@ -28,7 +28,7 @@ impl LockingDisk {
     }
 
     /// Returns the files whose locks are held.
-    pub fn held(&self) -> Vec<Arc<File>> {
+    pub fn held_locks(&self) -> Vec<Arc<File>> {
         unpoisoned(self.locks.lock()).iter().filter_map(Weak::upgrade).collect()
     }
 
@@ -36,7 +36,7 @@ impl LockingDisk {
         let id = |found: io::Result<fs::Metadata>| found.ok().map(|file| (file.dev(), file.ino()));
         let wanted = id(fs::metadata(path));
         let is_wanted = |file: &Arc<File>| wanted.is_some() && id(file.metadata()) == wanted;
-        if let Some(file) = self.held().into_iter().find(is_wanted) {
+        if let Some(file) = self.held_locks().into_iter().find(is_wanted) {
             return Ok(file);
         }
         let file =
@@ -99,16 +99,16 @@ mod tests {
     fn held_directory_lock_is_acquired_only_with_the_inherited_descriptor() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("lock");
-        let gets = |inherited: &[Arc<File>]| LockingDisk::new(inherited).lock(&path).unwrap();
+        let try_lock = |inherited: &[Arc<File>]| LockingDisk::new(inherited).lock(&path).unwrap();
         let first = LockingDisk::new(&[]);
         let lock = first.lock(&path).unwrap().expect("it is free");
-        let inherited = first.held();
+        let inherited = first.held_locks();
         drop(lock);
-        assert!(gets(&[]).is_none());
-        let second = gets(&inherited).expect("the heir");
+        assert!(try_lock(&[]).is_none());
+        let second = try_lock(&inherited).expect("the heir");
         drop(inherited);
-        assert!(gets(&[]).is_none());
+        assert!(try_lock(&[]).is_none());
         drop(second);
-        assert!(gets(&[]).is_some());
+        assert!(try_lock(&[]).is_some());
     }
 }

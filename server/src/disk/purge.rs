@@ -50,10 +50,10 @@ fn verify_and_remove(dispatcher: &Dispatcher) -> io::Result<()> {
         while pause()? == Pace::Background && is_release_queue_full() {
             std::thread::sleep(RELEASE_POLL_INTERVAL);
         }
-        let shown = services.data.current_path(path);
-        let at = shown.metadata().and_then(|file| file.modified()).unwrap_or(UNIX_EPOCH);
+        let current_path = services.data.current_path(path);
+        let at = current_path.metadata().and_then(|file| file.modified()).unwrap_or(UNIX_EPOCH);
         store().remove_obsolete(&obsolete, path)?;
-        info!("Removing file: {}\t{}", JavaDateTime { at, zone: &zone }, shown.display());
+        info!("Removing file: {}\t{}", JavaDateTime { at, zone: &zone }, current_path.display());
         std::thread::sleep(LOCK_GAP);
     }
     Ok(())

@@ -3,7 +3,7 @@
 //! that later ones still trigger the clients' watches.
 
 use crate::disk::locks::LockingDisk;
-use crate::disk::transaction_writer::Replayed;
+use crate::disk::transaction_writer::ReplayStats;
 use crate::dispatch::dispatcher::prepare_tree;
 use crate::system::failure::Failure;
 use log::{error, info, warn};
@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 
 /// How long to wait for the data directory lock after a restore. An AdminServer request may briefly
 /// keep the old server instance alive.
-const RELEASE_LIMIT: Duration = Duration::from_secs(60);
+const LOCK_RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Recovered {
     pub store: Store,
@@ -31,7 +31,7 @@ pub struct Recovered {
     /// The zxid of the newest snapshot.
     pub snapshot_zxid: Option<Zxid>,
     /// The transactions replayed on top of it.
-    pub replayed: Replayed,
+    pub replayed: ReplayStats,
     /// After a reload, the logged but unapplied transactions. `None` unless the tree matches that
     /// of the previous binary.
     pub tail: Option<Tail>,
@@ -48,12 +48,12 @@ pub fn recover_after_restore(
     metrics: &Metrics,
     now: Now,
 ) -> Result<Recovered, Failure> {
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
         match recover(config, metrics, now) {
             Err(failure)
                 if failure.exit_code == EXIT_UNABLE_TO_ACCESS_DATADIR
-                    && begun.elapsed() < RELEASE_LIMIT =>
+                    && started.elapsed() < LOCK_RELEASE_TIMEOUT =>
             {
                 thread::sleep(Duration::from_millis(20));
             }
@@ -82,7 +82,7 @@ pub fn recover_after_reload(
     locks: &[Arc<File>],
     applied: Option<Milestone>,
 ) -> Result<Recovered, Failure> {
-    let (begun, disk) = (Instant::now(), LockingDisk::new(locks));
+    let (started, disk) = (Instant::now(), LockingDisk::new(locks));
     let opened = oxkeeper_ledger::open(
         &(disk.clone() as DiskRef),
         &config.directories(),
@@ -91,7 +91,7 @@ pub fn recover_after_reload(
     )?;
     opened.notes.iter().for_each(|note| warn!("{note}"));
     let recorder = metrics.recorder();
-    recorder.observe(Summary::StartupSnapLoadTime, begun.elapsed().as_millis() as i64);
+    recorder.observe(Summary::StartupSnapLoadTime, started.elapsed().as_millis() as i64);
     let (last_zxid, needs_snapshot) = (opened.last_zxid, opened.needs_snapshot);
     let mut recovered = load(config, (opened, disk), applied, &recorder)?;
     let tree = &mut recovered.tree;
@@ -106,7 +106,7 @@ pub fn recover_after_reload(
     }
     info!(
         "Snapshot loaded in {} ms, highest zxid is {last_zxid}, digest is {}",
-        begun.elapsed().as_millis(),
+        started.elapsed().as_millis(),
         tree.digest() as i64
     );
     if config.compatible_with == Some(ZooKeeperVersion::V3_4)
@@ -117,13 +117,13 @@ pub fn recover_after_reload(
              support"
         );
     }
-    recorder.observe(Summary::DbInitTime, begun.elapsed().as_millis() as i64);
+    recorder.observe(Summary::DbInitTime, started.elapsed().as_millis() as i64);
     // Neither ZooKeeper nor Oxkeeper starts from a log without a snapshot, so write one first
     // (`snapshot-before-log`). Deleting orphans logs no transaction, so that needs a snapshot too
     // (`removed-without-a-record`).
     if needs_snapshot || !orphaned.is_empty() {
         write_first_snapshot(config, &mut recovered, &recorder)
-            .map_err(Failure::of("cannot write the initial snapshot"))?;
+            .map_err(Failure::with_context("cannot write the initial snapshot"))?;
     }
     Ok(recovered)
 }
@@ -135,7 +135,7 @@ fn load(
     applied: Option<Milestone>,
     recorder: &Recorder,
 ) -> Result<Recovered, Failure> {
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut snapshot_zxid = None;
     let mut tree = match opened.snapshot {
         Some(snapshot) => {
@@ -150,12 +150,12 @@ fn load(
         }
         None => Tree::new(config.tree_options()),
     };
-    let mut replayed = Replayed::default();
-    let report = |wrong: DigestMismatch| {
+    let mut replayed = ReplayStats::default();
+    let report = |mismatch: DigestMismatch| {
         error!(
             "Digests are not matching at zxid {} during log replay: expected {:#x}, computed \
              {:#x}",
-            wrong.zxid, wrong.announced, wrong.actual
+            mismatch.zxid, mismatch.announced, mismatch.actual
         );
     };
     let count = |_, payload: &[u8]| {
@@ -169,7 +169,7 @@ fn load(
     replayed.has_diverged = !is_right;
     // As in ZooKeeper, an empty database has loaded nothing.
     if snapshot_zxid.is_some() {
-        recorder.observe(Summary::StartupTxnsLoadTime, begun.elapsed().as_millis() as i64);
+        recorder.observe(Summary::StartupTxnsLoadTime, started.elapsed().as_millis() as i64);
         recorder.observe(Summary::StartupTxnsLoaded, replayed.txns as i64);
     }
     Ok(Recovered { store: opened.store, tree, snapshot_zxid, replayed, tail, disk })
@@ -180,15 +180,15 @@ fn write_first_snapshot(
     recovered: &mut Recovered,
     recorder: &Recorder,
 ) -> io::Result<()> {
-    let begun = Instant::now();
+    let started = Instant::now();
     let Recovered { store, tree, .. } = recovered;
     let (zxid, digest) = (tree.last_zxid(), tree.digest());
     info!("Snapshotting: {zxid} to {}", config.snapshot_path(zxid).display());
     let writer = store.snapshot_writer(zxid, config.compression())?;
     let file = oxkeeper_ledger::write_whole(tree, writer, config.snapshot_end(zxid, digest))?;
     store.note_verified(&file);
-    recorder.observe(Summary::SnapshotTime, begun.elapsed().as_millis() as i64);
+    recorder.observe(Summary::SnapshotTime, started.elapsed().as_millis() as i64);
     recovered.snapshot_zxid = Some(zxid);
-    recovered.replayed = Replayed::default();
+    recovered.replayed = ReplayStats::default();
     Ok(())
 }

@@ -44,7 +44,7 @@ impl RepairedServer for Server<'_> {
         let gate = &self.dispatcher.services.log_gate;
         gate.request_roll();
         // This only wakes an idle writer. One that waits for its disk cannot pause, but it rolls.
-        drop(PausedWriter::wait_for(self.dispatcher, Duration::ZERO));
+        drop(PausedWriter::acquire(self.dispatcher, Duration::ZERO));
         if wait_until(|| !gate.must_roll()) { Ok(()) } else { Err(stalled()) }
     }
 
@@ -61,7 +61,7 @@ impl RepairedServer for Server<'_> {
             if wait_until(|| !is_serving() || Some(applied()) >= through) && is_serving() {
                 return Ok(TreeState::Serving(applied()));
             }
-            self.paused = Some(PausedWriter::wait_for(dispatcher, TIMEOUT).ok_or_else(stalled)?);
+            self.paused = Some(PausedWriter::acquire(dispatcher, TIMEOUT).ok_or_else(stalled)?);
         }
         let committed = dispatcher.core().peer().committed_tree();
         Ok(committed.map_or(TreeState::Uncommitted, TreeState::Committed))
@@ -80,9 +80,9 @@ impl RepairedServer for Server<'_> {
 
 /// Returns false after a timeout.
 fn wait_until(is_done: impl Fn() -> bool) -> bool {
-    let begun = Instant::now();
+    let started = Instant::now();
     while !is_done() {
-        if begun.elapsed() > TIMEOUT {
+        if started.elapsed() > TIMEOUT {
             return false;
         }
         std::thread::sleep(Duration::from_millis(1));

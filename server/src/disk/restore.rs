@@ -23,16 +23,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// Bytes that are received between two checks whether the server is stopping.
-const PIECE_BYTES: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 /// Interval of these checks while nothing is received.
 pub const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// An upload without progress ends after this time.
-const IDLE_LIMIT: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A complete and checked snapshot in a temporary file, which the next start deletes if it is not
 /// installed.
 #[derive(Debug)]
-pub struct Staged {
+pub struct StagedSnapshot {
     path: PathBuf,
     compression: Compression,
     /// The last transaction that it contains.
@@ -41,7 +41,7 @@ pub struct Staged {
 
 /// Asks the main thread to stop the server and install a staged snapshot.
 pub struct RestoreRequest {
-    staged: Mutex<Option<Staged>>,
+    staged: Mutex<Option<StagedSnapshot>>,
     signals: Handle,
 }
 
@@ -51,12 +51,12 @@ impl RestoreRequest {
         Self { staged: Mutex::default(), signals }
     }
 
-    pub fn submit(&self, staged: Staged) {
+    pub fn submit(&self, staged: StagedSnapshot) {
         *unpoisoned(self.staged.lock()) = Some(staged);
         self.signals.close();
     }
 
-    pub fn take(&self) -> Option<Staged> {
+    pub fn take(&self) -> Option<StagedSnapshot> {
         unpoisoned(self.staged.lock()).take()
     }
 }
@@ -65,7 +65,7 @@ impl RestoreRequest {
 ///
 /// # Errors
 /// The snapshot is invalid, the upload timed out, the server is stopping, or the disk failed.
-pub fn stage(services: &Services, from: &mut dyn Read) -> io::Result<Staged> {
+pub fn stage(services: &Services, from: &mut dyn Read) -> io::Result<StagedSnapshot> {
     // The restart that installs the snapshot opens the configured paths.
     services.data.check_in_place()?;
     // An upload that has stalled may still have its file when the next one comes.
@@ -83,29 +83,29 @@ pub fn stage(services: &Services, from: &mut dyn Read) -> io::Result<Staged> {
 
 fn receive(services: &Services, from: &mut dyn Read, path: &Path) -> io::Result<()> {
     let mut file = File::create(path)?;
-    let mut piece = vec![0; PIECE_BYTES];
+    let mut chunk = vec![0; CHUNK_BYTES];
     let mut received_at = Instant::now();
     loop {
         // A slow upload must not delay the shutdown.
         if services.is_stopping() {
             return Err(io::Error::new(io::ErrorKind::Interrupted, "the server is shutting down"));
         }
-        match from.read(&mut piece) {
+        match from.read(&mut chunk) {
             Ok(0) => return file.sync_all(),
             Ok(count) => {
-                file.write_all(&piece[..count])?;
+                file.write_all(&chunk[..count])?;
                 received_at = Instant::now();
             }
             Err(error)
                 if error.kind() == io::ErrorKind::TimedOut
-                    && received_at.elapsed() < IDLE_LIMIT => {}
+                    && received_at.elapsed() < IDLE_TIMEOUT => {}
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(error),
         }
     }
 }
 
-fn check(services: &Services, path: PathBuf) -> io::Result<Staged> {
+fn check(services: &Services, path: PathBuf) -> io::Result<StagedSnapshot> {
     let config = &services.config;
     let invalid = |reason: String| io::Error::new(io::ErrorKind::InvalidData, reason);
     let compression = compression_of(&RealDisk::shared(), &path)?;
@@ -134,7 +134,7 @@ fn check(services: &Services, path: PathBuf) -> io::Result<Staged> {
         tree.node_count(),
         tree.session_count()
     );
-    Ok(Staged { path, compression, zxid })
+    Ok(StagedSnapshot { path, compression, zxid })
 }
 
 /// Makes a staged snapshot the only history. All threads that write files must have ended.
@@ -144,7 +144,7 @@ fn check(services: &Services, path: PathBuf) -> io::Result<Staged> {
 ///
 /// # Errors
 /// Those of the disk.
-pub fn install(dispatcher: &Dispatcher, staged: &Staged) -> io::Result<()> {
+pub fn install(dispatcher: &Dispatcher, staged: &StagedSnapshot) -> io::Result<()> {
     let directory = dispatcher.services.config.snap_dir();
     let zxid = staged.zxid.max(dispatcher.tree().last_zxid());
     fs::rename(

@@ -37,8 +37,8 @@ impl SessionListener for SessionRecorder {
         }
         let address = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         let client = || {
-            let proved = identities.iter().filter(|identity| &*identity.scheme != "ip");
-            let names = proved.map(|id| format!("{}:{}", id.scheme, user_name(id)));
+            let authenticated = identities.iter().filter(|identity| &*identity.scheme != "ip");
+            let names = authenticated.map(|id| format!("{}:{}", id.scheme, user_name(id)));
             Client { address, identities: names.take(Client::MAX_IDENTITIES).collect() }
         };
         let fact = match what {

@@ -29,7 +29,7 @@ const READ_THROTTLE_PERCENT: [u32; 3] = [800, 400, 100];
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A written snapshot.
-pub type Taken = (Zxid, PathBuf);
+pub type WrittenSnapshot = (Zxid, PathBuf);
 
 /// A snapshot to be written.
 pub struct Job {
@@ -37,12 +37,12 @@ pub struct Job {
     zxid: Zxid,
     digest: u64,
     /// Receives the outcome if somebody waits for it.
-    done: Option<SyncSender<io::Result<Taken>>>,
+    done: Option<SyncSender<io::Result<WrittenSnapshot>>>,
 }
 
 impl Job {
     /// Opens a view of the tree's current state.
-    fn begin(tree: &mut Tree, done: Option<SyncSender<io::Result<Taken>>>) -> Self {
+    fn begin(tree: &mut Tree, done: Option<SyncSender<io::Result<WrittenSnapshot>>>) -> Self {
         let digest = tree.digest();
         let view = tree.begin_view();
         Self { view, zxid: tree.last_zxid(), digest, done }
@@ -68,22 +68,22 @@ pub struct SnapshotRequests {
 
 /// Whether a snapshot could be begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Begun {
-    Yes,
+pub enum StartOutcome {
+    Started,
     /// Another one is being written.
     Busy,
 }
 
 impl SnapshotRequests {
     /// Starts a snapshot in the background, unless one is running.
-    pub fn begin(&self, dispatcher: &Dispatcher) -> Begun {
+    pub fn begin(&self, dispatcher: &Dispatcher) -> StartOutcome {
         if self.state.is_running.swap(true, Ordering::SeqCst) {
-            return Begun::Busy;
+            return StartOutcome::Busy;
         }
         self.state.urgency.store(0, Ordering::Relaxed);
         let job = Job::begin(&mut dispatcher.tree_for_writing(), None);
         self.submit(job);
-        Begun::Yes
+        StartOutcome::Started
     }
 
     pub fn is_running(&self) -> bool {
@@ -108,7 +108,7 @@ impl SnapshotRequests {
     ///
     /// # Errors
     /// The server is not serving, another snapshot takes too long, or the disk has failed.
-    pub fn take(&self, dispatcher: &Dispatcher) -> io::Result<Taken> {
+    pub fn take(&self, dispatcher: &Dispatcher) -> io::Result<WrittenSnapshot> {
         self.wait_for_turn(&dispatcher.services)?;
         self.write(dispatcher, |_| dispatcher.services.status.get().is_serving())
     }
@@ -117,15 +117,15 @@ impl SnapshotRequests {
     ///
     /// # Errors
     /// Also if the tree is not at `committed`.
-    pub fn take_at(&self, dispatcher: &Dispatcher, committed: Zxid) -> io::Result<Taken> {
+    pub fn take_at(&self, dispatcher: &Dispatcher, committed: Zxid) -> io::Result<WrittenSnapshot> {
         self.wait_for_turn(&dispatcher.services)?;
         self.write(dispatcher, |zxid| zxid == committed)
     }
 
     fn wait_for_turn(&self, services: &Services) -> io::Result<()> {
-        let begun = Instant::now();
+        let started = Instant::now();
         while self.state.is_running.swap(true, Ordering::SeqCst) {
-            if begun.elapsed() > QUEUE_TIMEOUT || services.is_stopping() {
+            if started.elapsed() > QUEUE_TIMEOUT || services.is_stopping() {
                 return Err(io::Error::new(
                     io::ErrorKind::ResourceBusy,
                     "another snapshot is being written",
@@ -142,7 +142,7 @@ impl SnapshotRequests {
         &self,
         dispatcher: &Dispatcher,
         may_write: impl FnOnce(Zxid) -> bool,
-    ) -> io::Result<Taken> {
+    ) -> io::Result<WrittenSnapshot> {
         let mut tree = dispatcher.tree_for_writing();
         if !may_write(tree.last_zxid()) {
             self.state.is_running.store(false, Ordering::SeqCst);
@@ -166,12 +166,12 @@ impl SnapshotRequests {
 }
 
 /// The state of the snapshot thread.
-pub struct Snapshots {
+pub struct SnapshotThread {
     jobs: Receiver<Job>,
     state: Arc<SnapshotState>,
 }
 
-impl Snapshots {
+impl SnapshotThread {
     pub fn new() -> (SnapshotRequests, Self) {
         let (sender, jobs) = sync_channel(1);
         let state = Arc::new(SnapshotState::default());
@@ -182,14 +182,14 @@ impl Snapshots {
     pub fn run(self, dispatcher: &Dispatcher) {
         let recorder = dispatcher.services.metrics.recorder();
         while let Ok(job) = self.jobs.recv() {
-            self.carry_out(dispatcher, &recorder, job);
+            self.execute(dispatcher, &recorder, job);
             self.state.is_running.store(false, Ordering::SeqCst);
         }
     }
 
-    fn carry_out(&self, dispatcher: &Dispatcher, recorder: &Recorder, job: Job) {
+    fn execute(&self, dispatcher: &Dispatcher, recorder: &Recorder, job: Job) {
         let Job { mut view, zxid, digest, done } = job;
-        let begun = Instant::now();
+        let started = Instant::now();
         let written = self.write(dispatcher, &mut view, zxid, digest);
         let replaced_znodes = dispatcher.tree_for_writing().end_view(view);
         drop(replaced_znodes);
@@ -205,7 +205,7 @@ impl Snapshots {
         }
         match written {
             Ok(file) => {
-                let elapsed_ms = begun.elapsed().as_millis() as i64;
+                let elapsed_ms = started.elapsed().as_millis() as i64;
                 info!(
                     "Snapshot taken in {elapsed_ms} ms: {}, {} bytes",
                     file.name, file.size_bytes

@@ -35,9 +35,9 @@ pub fn begin(
     wait: WaitForRoom,
 ) -> io::Result<SnapshotStream> {
     let services = &dispatcher.services;
-    let begun = Instant::now();
+    let started = Instant::now();
     while dispatcher.tree().last_zxid() < through {
-        if begun.elapsed() > APPLY_TIMEOUT || services.is_stopping() {
+        if started.elapsed() > APPLY_TIMEOUT || services.is_stopping() {
             return Err(io::Error::other(format!("zxid {through} has not been applied yet")));
         }
         std::thread::sleep(Duration::from_millis(1));
@@ -47,7 +47,7 @@ pub fn begin(
     // `only-committed-is-served`. The role is checked after the state is fixed, since it can end at
     // any time. A leader that is not established yet may need this learner for its quorum. Its tree
     // holds only transactions of the history that it offers.
-    if services.status.get().is_serving() || dispatcher.leads() {
+    if services.status.get().is_serving() || dispatcher.orders_writes() {
         Ok(stream)
     } else {
         Err(io::Error::other("this server is no longer part of a quorum"))

@@ -11,18 +11,18 @@ mod waiting;
 pub use pausing::PausedWriter;
 
 use self::rollback::RollbackSnapshot;
-use self::waiting::{Appended, Stopped};
-use crate::disk::snapshots::{Begun, SnapshotRequests};
+use self::waiting::{AppendOutcome, Stopped};
+use crate::disk::snapshots::{SnapshotRequests, StartOutcome};
 use crate::disk::{integrity, repair};
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::ensemble_metrics;
-use crate::dispatch::log_work::{Backlog, LogEntry, LogWork};
+use crate::dispatch::log_work::{LogEntry, LogWork, ReplayBacklog};
 use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use log::{error, info, warn};
 use oxkeeper_config::dynamic::DynamicFiles;
 use oxkeeper_ledger::{Ledger, StepOutcome};
-use oxkeeper_monitor::metrics::{Batch, Counter, Lasting, Recorder, Stage, Summary};
+use oxkeeper_monitor::metrics::{Batch, Counter, LifetimeCounter, Recorder, Stage, Summary};
 use oxkeeper_net::Wakeup;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::core::Input;
@@ -54,9 +54,9 @@ struct SnapshotSchedule {
     random: u64,
     /// Log volume since the last snapshot started that `txns` no longer counts, because a due
     /// snapshot was skipped.
-    skipped: Backlog,
+    skipped: ReplayBacklog,
     /// Log volume between the last two snapshots.
-    covered: Backlog,
+    covered: ReplayBacklog,
     rollback: RollbackSnapshot,
 }
 
@@ -88,15 +88,15 @@ impl SnapshotSchedule {
 /// The transactions replayed at startup. They count towards the next snapshot; otherwise a server
 /// that restarts often would never take one, and would replay more each time.
 #[derive(Clone, Copy, Default)]
-pub struct Replayed {
+pub struct ReplayStats {
     pub txns: u64,
     pub bytes: u64,
     /// The tree's digest does not match that of the last transaction.
     pub has_diverged: bool,
 }
 
-impl From<Replayed> for Backlog {
-    fn from(Replayed { txns, bytes, .. }: Replayed) -> Self {
+impl From<ReplayStats> for ReplayBacklog {
+    fn from(ReplayStats { txns, bytes, .. }: ReplayStats) -> Self {
         Self { txns, bytes }
     }
 }
@@ -118,9 +118,9 @@ pub struct TransactionWriter {
     pub recorder: Recorder,
     pub snapshots: SnapshotRequests,
     /// Sends preallocation jobs to [`preallocate`].
-    pub zeros: SyncSender<ZeroAhead>,
+    pub preallocations: SyncSender<ZeroAhead>,
     pub seed: u64,
-    pub replayed: Replayed,
+    pub replayed: ReplayStats,
     /// Where a member stores a configuration that may change.
     pub dynamic_files: Option<DynamicFiles>,
 }
@@ -135,7 +135,7 @@ impl TransactionWriter {
         }
         match self.ledger.close() {
             Ok(()) => info!("Closed the transaction log"),
-            Err(failure) => die(&failure.reason),
+            Err(failure) => exit_fatally(&failure.reason),
         }
     }
 
@@ -184,17 +184,17 @@ impl TransactionWriter {
             }
             if let Some(work) = self.ledger.log().prepare_for(pace.txns_left()) {
                 // If the helper is busy, the log extends its file itself, which is slower.
-                let _ = self.zeros.try_send(work);
+                let _ = self.preallocations.try_send(work);
             }
         }
     }
 
     fn begin_pace(&mut self) -> SnapshotSchedule {
-        let replayed = Backlog::from(self.replayed);
+        let replayed = ReplayBacklog::from(self.replayed);
         // A standalone server has already started a snapshot that covers them.
-        let (Backlog { txns, bytes }, covered) = match self.dispatcher.links {
-            Some(_) => (replayed, Backlog::default()),
-            None => (Backlog::default(), replayed),
+        let (ReplayBacklog { txns, bytes }, covered) = match self.dispatcher.links {
+            Some(_) => (replayed, ReplayBacklog::default()),
+            None => (ReplayBacklog::default(), replayed),
         };
         let bytes_at_last = self.ledger.log().total_bytes().saturating_sub(bytes);
         let config = &self.dispatcher.services.config;
@@ -205,7 +205,7 @@ impl TransactionWriter {
             txns_due: 0,
             bytes_due: None,
             random: self.seed | 1,
-            skipped: Backlog::default(),
+            skipped: ReplayBacklog::default(),
             covered,
             rollback: RollbackSnapshot::new(config.compatible_with.is_some()),
         };
@@ -225,13 +225,13 @@ impl TransactionWriter {
         }
         let dispatcher = self.dispatcher.clone();
         let taken_us = clock::now_us();
-        if self.append(entries)? == Appended::Refused {
+        if self.append(entries)? == AppendOutcome::Refused {
             entries.clear();
             return Ok(());
         }
         let written_us = clock::now_us();
         let (through, synced_us) = self.sync(written_us);
-        let now = clock::at(entries[0].queued, synced_us / 1000);
+        let now = clock::advance_to(entries[0].queued, synced_us / 1000);
         self.record(entries, [taken_us, written_us, synced_us]);
         let is_member = dispatcher.links.is_some();
         if is_member {
@@ -242,7 +242,7 @@ impl TransactionWriter {
         let applied = reports.then(|| Input::Applied { through: dispatcher.tree().last_zxid() });
         dispatcher.handle(now, applied.into_iter().chain([Input::LogSynced { through }]));
         pace.txns += entries.len() as u64;
-        pace.rollback.note_written(entries[0].zxid);
+        pace.rollback.record_written(entries[0].zxid);
         entries.clear();
         self.snapshot_if_due(pace);
         Ok(())
@@ -262,7 +262,7 @@ impl TransactionWriter {
         let sync_us = synced_us.saturating_sub(written_us);
         recorder.observe_stage(Stage::LogSync, sync_us as i64);
         recorder.observe(Summary::FsyncTime, (sync_us / 1000) as i64);
-        recorder.observe_times(
+        recorder.observe_repeated(
             Summary::SyncProcessorQueueFlushTime,
             synced_ms.saturating_sub(written_ms) as i64,
             count as u64,
@@ -281,31 +281,31 @@ impl TransactionWriter {
         let Some(ensemble) = ensemble else { return };
         ensemble_metrics::record_proposals(&self.recorder, entries, !status.leads_ensemble(), now);
         if self.dispatcher.acks.is_running() {
-            self.dispatcher.acks.acknowledged(&self.recorder, ensemble.my_id, through, now.wall_ms);
+            self.dispatcher.acks.record_ack(&self.recorder, ensemble.my_id, through, now.wall_ms);
         }
     }
 
     /// Fsyncs the log. Returns the last durable zxid and the completion time in microseconds.
-    fn sync(&mut self, begun_us: u64) -> (Zxid, u64) {
+    fn sync(&mut self, start_us: u64) -> (Zxid, u64) {
         let services = &self.dispatcher.services;
-        services.health.sync_begins(begun_us / 1000);
+        services.health.fsync_started(start_us / 1000);
         let synced = match self.ledger.sync() {
             Ok(synced) => synced,
-            Err(failure) => die(&failure.reason),
+            Err(failure) => exit_fatally(&failure.reason),
         };
         let ended_us = clock::now_us();
-        let sync_us = ended_us.saturating_sub(begun_us);
+        let sync_us = ended_us.saturating_sub(start_us);
         let sync_ms = sync_us / 1000;
         let is_slow = i64::try_from(sync_ms).unwrap_or(i64::MAX)
             > services.config.storage.fsync_warning_threshold_ms;
-        services.health.sync_ended(ended_us / 1000, is_slow.then_some(sync_ms));
+        services.health.fsync_finished(ended_us / 1000, is_slow.then_some(sync_ms));
         let threshold_ms = services.config.storage.fsync_warning_threshold_ms;
         if is_slow
             && let Some(warning) =
                 synced.warning("SyncThread:0", Duration::from_micros(sync_us), threshold_ms)
         {
             warn!("{warning}");
-            services.metrics.count_lasting(Lasting::FsyncThresholdExceeded);
+            services.metrics.increment_lifetime_counter(LifetimeCounter::FsyncThresholdExceeded);
         }
         if services
             .config
@@ -355,7 +355,7 @@ impl TransactionWriter {
         }
         let links =
             dispatcher.links.as_ref().filter(|_| matches!(step, DiskStep::InstallSnapshot(_)));
-        let received = links.and_then(|links| unpoisoned(links.received.lock()).take());
+        let received = links.and_then(|links| unpoisoned(links.received_snapshot.lock()).take());
         if replaces_tree {
             // A snapshot may be reading the old tree.
             self.snapshots.cancel();
@@ -378,11 +378,14 @@ impl TransactionWriter {
                     .handle(dispatcher.services.now(), link.map(|link| Input::LinkDown { link }));
             }
             Err(failure) => {
-                if integrity::first_damage(&dispatcher).is_some() {
+                if integrity::find_corruption(&dispatcher).is_some() {
                     self.snapshots.cancel();
-                    error!("Data files are missing or corrupt. {}", integrity::rescue(&dispatcher));
+                    error!(
+                        "Data files are missing or corrupt. {}",
+                        integrity::write_rescue_snapshot(&dispatcher)
+                    );
                 }
-                die(&failure.reason)
+                exit_fatally(&failure.reason)
             }
         }
         Ok(())
@@ -394,8 +397,8 @@ impl TransactionWriter {
         if self.ledger.is_staging() {
             return;
         }
-        let Some(damage) = integrity::first_damage(&self.dispatcher) else { return };
-        integrity::report(&self.dispatcher, &damage);
+        let Some(corruption) = integrity::find_corruption(&self.dispatcher) else { return };
+        integrity::report(&self.dispatcher, &corruption);
         let log = Some(self.ledger.log());
         if let Err(error) = repair::run(&self.dispatcher, &self.snapshots, log) {
             warn!("Cannot repair the data files before joining the quorum: {error}");
@@ -424,14 +427,14 @@ impl TransactionWriter {
         let config = &self.dispatcher.services.config;
         let is_due_by_size = pace.txns <= pace.txns_due;
         pace.skipped_txns += pace.txns;
-        pace.skipped = pace.skipped + Backlog { txns: pace.txns, bytes };
+        pace.skipped = pace.skipped + ReplayBacklog { txns: pace.txns, bytes };
         pace.draw(config.storage.snap_count, config.storage.snap_size_limit_bytes);
         pace.txns = 0;
         pace.bytes_at_last = self.ledger.log().total_bytes();
         if let Err(failure) = self.ledger.log().roll_if_possible() {
-            die(&failure.0);
+            exit_fatally(&failure.0);
         }
-        if self.snapshots.begin(&self.dispatcher) == Begun::Busy {
+        if self.snapshots.begin(&self.dispatcher) == StartOutcome::Busy {
             warn!("Too busy to snap, skipping");
             if is_due_by_size || pace.skipped_txns > URGENT_TXNS {
                 pace.skipped_txns = 0;
@@ -464,7 +467,7 @@ pub fn preallocate(work: Receiver<ZeroAhead>) {
 
 /// Exits the process. After a failed write or fsync, nothing more may be written or acknowledged
 /// (`first-sync-counts`).
-fn die(reason: &str) -> ! {
+fn exit_fatally(reason: &str) -> ! {
     error!(
         "Severe unrecoverable error, from the transaction log: {reason}. Exiting without further \
          writes"

@@ -9,20 +9,20 @@
 
 mod effects;
 
-use crate::dispatch::ensemble_metrics::{AckClock, CommitRound};
+use crate::dispatch::ensemble_metrics::{AckLatencyTracker, CommitBatch};
 use crate::dispatch::log_work::LogWork;
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::dispatch::services::Services;
 use crate::dispatch::status::Status;
 use crate::dispatch::watermarks::InputWatermarks;
 use crate::dispatch::write_metrics::{
-    ApplyMeter, ApplyRecorder, BatchTimes, PreparationRecorder, TIMED_INPUTS,
+    ApplyMeter, ApplyRecorder, BatchTimes, MIN_TIMED_INPUTS, PreparationRecorder,
 };
 use crate::peers::Host;
 use crate::peers::links::Links;
 use crate::system::clock;
 use crate::system::lock_profile::{self, Lock, Timed};
-use crate::system::locks::{TreeGuard, Waiters, assert_without_tree, unpoisoned};
+use crate::system::locks::{TreeGuard, Waiters, assert_tree_not_locked, unpoisoned};
 use effects::{AfterUnlock, CoreEffects};
 use log::error;
 use oxkeeper_monitor::metrics::{Counter, Summary, SummarySet};
@@ -81,13 +81,13 @@ pub struct Dispatcher {
     commits: Mutex<Unapplied>,
     /// Threads that wait for the core or the tree.
     waiters: Waiters,
-    /// See [`Dispatcher::tick_on_this_thread`].
+    /// See [`Dispatcher::register_tick_thread`].
     ticker: OnceLock<Thread>,
     /// The shared part of each reactor's front.
     fronts: Vec<Arc<FrontShared>>,
     /// When the oldest unapplied commit became ready; 0 if there is none.
     committed_ms: AtomicU64,
-    pub acks: AckClock,
+    pub acks: AckLatencyTracker,
     /// Never contended, because it is only locked under the tree's write lock.
     application: Mutex<ApplyRecorder>,
 }
@@ -166,18 +166,18 @@ impl Dispatcher {
         mut core: Core,
         tree: Tree,
     ) -> Arc<Self> {
-        lock_profile::begin_if_asked();
+        lock_profile::enable_if_requested();
         let now_ms = clock::now_ms();
         core.set_heard_through(now_ms);
         core.set_dialect(services.dialect.clone());
-        let one_of = services
+        let ack_sample_interval = services
             .config
             .ensemble
             .as_ref()
-            .map_or(0, |ensemble| ensemble.options.timed_acks_one_of);
+            .map_or(0, |ensemble| ensemble.options.ack_logging_frequency);
         let dispatcher = Arc::new(Self {
             committed_ms: AtomicU64::new(0),
-            acks: AckClock::new(one_of),
+            acks: AckLatencyTracker::new(ack_sample_interval),
             watermarks: InputWatermarks::new(reactors.len(), links.is_some(), now_ms),
             waiters: Waiters::default(),
             ticker: OnceLock::new(),
@@ -204,7 +204,7 @@ impl Dispatcher {
 
     #[track_caller]
     pub fn core(&self) -> CoreGuard<'_> {
-        assert_without_tree();
+        assert_tree_not_locked();
         let core = self.core.try_lock().ok().unwrap_or_else(|| self.wait_for_core());
         Timed::new(Lock::Core, core)
     }
@@ -217,7 +217,7 @@ impl Dispatcher {
     /// contention.
     #[track_caller]
     fn core_since(&self, now: Now) -> (CoreGuard<'_>, u64) {
-        assert_without_tree();
+        assert_tree_not_locked();
         let (core, since_ms) = match self.core.try_lock() {
             Ok(core) => (core, now.mono_ms),
             Err(_) => (self.wait_for_core(), clock::now_ms()),
@@ -227,14 +227,14 @@ impl Dispatcher {
 
     #[track_caller]
     pub fn tree(&self) -> TreeGuard<RwLockReadGuard<'_, Tree>> {
-        assert_without_tree();
+        assert_tree_not_locked();
         let wait = || unpoisoned(self.waiters.wait(|| self.tree.read()));
         TreeGuard::new(self.tree.try_read().ok().unwrap_or_else(wait))
     }
 
     #[track_caller]
     pub fn tree_for_writing(&self) -> TreeGuard<RwLockWriteGuard<'_, Tree>> {
-        assert_without_tree();
+        assert_tree_not_locked();
         self.waiting_writers.fetch_add(1, Ordering::Relaxed);
         let tree = unpoisoned(self.waiters.wait(|| self.tree.write()));
         self.waiting_writers.fetch_sub(1, Ordering::Relaxed);
@@ -245,23 +245,23 @@ impl Dispatcher {
     /// contention.
     #[track_caller]
     fn tree_for_writing_since(&self, now: Now) -> (TreeGuard<RwLockWriteGuard<'_, Tree>>, Now) {
-        assert_without_tree();
+        assert_tree_not_locked();
         match self.tree.try_write() {
             Ok(tree) => (TreeGuard::new(tree), now),
-            Err(_) => (self.tree_for_writing(), clock::later(now)),
+            Err(_) => (self.tree_for_writing(), clock::now_from(now)),
         }
     }
 
     /// Yields to threads that are waiting for the core or the tree. Call it between slices of work,
     /// with no lock held.
     pub fn yield_to_waiters(&self) {
-        assert_without_tree();
+        assert_tree_not_locked();
         self.waiters.yield_to_waiters();
     }
 
     /// Registers the current thread to be unparked when the core has deferred work. It must then
     /// send [`Input::Tick`].
-    pub fn tick_on_this_thread(&self) {
+    pub fn register_tick_thread(&self) {
         let _ = self.ticker.set(std::thread::current());
     }
 
@@ -280,7 +280,7 @@ impl Dispatcher {
     }
 
     /// Whether this server orders writes, as a leader or a standalone server.
-    pub fn leads(&self) -> bool {
+    pub fn orders_writes(&self) -> bool {
         self.core().peer().role() == Role::Leading
     }
 
@@ -302,7 +302,7 @@ impl Dispatcher {
         }
         // Proposals and acknowledgements go first: a quorum waits for them, and they take longer
         // than our own log. Commits for learners go after the replies to our own clients.
-        let links_first = after.is_urgent || !after.answers;
+        let links_first = after.is_urgent || !after.has_waiting_client;
         if links_first && !after.links.is_empty() {
             self.links().flush(&after.links);
         }
@@ -310,13 +310,13 @@ impl Dispatcher {
             self.log.wake();
         }
         self.wake(now, after.fronts);
-        if after.applies {
+        if after.has_commits {
             self.apply(now, after.is_reactor);
         }
         if !links_first && !after.links.is_empty() {
             self.links().flush(&after.links);
         }
-        if after.catches_up {
+        if after.needs_applied_zxid {
             let through = self.tree().last_zxid();
             self.handle(self.services.now(), [Input::Applied { through }]);
         }
@@ -331,7 +331,7 @@ impl Dispatcher {
         inputs: &mut impl Iterator<Item = Input>,
         after: &mut AfterUnlock,
     ) -> bool {
-        let (mut locked, begun_ms) = self.core_since(read);
+        let (mut locked, start_ms) = self.core_since(read);
         let RecordedCore { core, preparation } = &mut *locked;
         let (mut requests, mut count, mut has_more) = (0, 0, false);
         {
@@ -353,11 +353,17 @@ impl Dispatcher {
                 }
             }
         }
-        after.has_work_left = core.has_work_left(begun_ms);
-        let handled_ms = if count > TIMED_INPUTS { clock::now_ms() } else { begun_ms };
-        CoreEffects::new(self, core, clock::at(read, handled_ms), &mut preparation.log_work, after)
-            .carry_out();
-        if after.applies && self.links.is_some() {
+        after.has_work_left = core.has_work_left(start_ms);
+        let handled_ms = if count > MIN_TIMED_INPUTS { clock::now_ms() } else { start_ms };
+        CoreEffects::new(
+            self,
+            core,
+            clock::advance_to(read, handled_ms),
+            &mut preparation.log_work,
+            after,
+        )
+        .carry_out();
+        if after.has_commits && self.links.is_some() {
             let _ = self.committed_ms.compare_exchange(
                 0,
                 handled_ms,
@@ -365,7 +371,7 @@ impl Dispatcher {
                 Ordering::Relaxed,
             );
         }
-        let times = BatchTimes { read_ms: read.mono_ms, begun_ms, handled_ms };
+        let times = BatchTimes { read_ms: read.mono_ms, start_ms, handled_ms };
         preparation.record(&self.services, core, requests, &times);
         if after.unwritten_bytes > 0 && self.links.is_some() {
             self.unwritten_bytes.fetch_add(after.unwritten_bytes, Ordering::Relaxed);
@@ -394,7 +400,7 @@ impl Dispatcher {
     fn apply(&self, mut now: Now, is_reactor: bool) {
         while self.apply_slice(now, is_reactor) {
             self.yield_to_waiters();
-            now = clock::later(now);
+            now = clock::now_from(now);
         }
     }
 
@@ -410,12 +416,12 @@ impl Dispatcher {
             waiting.is_claimed &= !waiting.commits.is_empty();
             !(waiting.commits.is_empty() || is_reactor && waiting.is_claimed)
         };
-        let now = if commits.len() as u64 > TIMED_INPUTS { clock::later(now) } else { now };
-        paths.note_one_of(services.busy_paths.one_of());
+        let now = if commits.len() as u64 > MIN_TIMED_INPUTS { clock::now_from(now) } else { now };
+        paths.note_one_of(services.busy_paths.sample_interval());
         let status = services.status.get();
         let since_ms = || self.committed_ms.swap(0, Ordering::Relaxed);
         let round = self.links.is_some().then(|| {
-            CommitRound::begin(recorder, commits, status.leads_ensemble(), since_ms(), now)
+            CommitBatch::begin(recorder, commits, status.leads_ensemble(), since_ms(), now)
         });
         let mut meter = ApplyMeter {
             recorder,
@@ -441,7 +447,7 @@ impl Dispatcher {
             &mut meter,
         );
         meter.finish();
-        let way_ms =
+        let delay_ms =
             meter.min_delay_ms.filter(|_| meter.latency == Some(Summary::CommitPropagationLatency));
         if let Some(round) = round {
             round.end(recorder, clock::now_ms());
@@ -452,13 +458,13 @@ impl Dispatcher {
         let deleted_ephemerals = meter.deleted_ephemerals;
         drop(tree);
         commits.clear();
-        if let Some(way_ms) = way_ms {
-            services.health.record_propagation_delay(now.mono_ms, way_ms);
+        if let Some(delay_ms) = delay_ms {
+            services.health.record_propagation_delay(now.mono_ms, delay_ms);
         }
-        services.note_paths(now, paths);
+        services.record_paths(now, paths);
         drop(application);
         if let (Some(audit), Some(deleted)) = (&services.audit, deleted_ephemerals) {
-            deleted.iter().for_each(|(session, path)| audit.ephemeral_gone(*session, path));
+            deleted.iter().for_each(|(session, path)| audit.log_ephemeral_deletion(*session, path));
         }
         for mismatch in &effects.digest_mismatches {
             error!(
@@ -468,9 +474,9 @@ impl Dispatcher {
         }
         self.wake(now, effects.fronts);
         if !effects.digest_mismatches.is_empty() && self.links.is_some() {
-            let diverged = |wrong: &DigestMismatch| Input::Diverged {
-                zxid: wrong.zxid,
-                by: wrong.actual.wrapping_sub(wrong.announced),
+            let diverged = |digest_mismatch: &DigestMismatch| Input::Diverged {
+                zxid: digest_mismatch.zxid,
+                by: digest_mismatch.actual.wrapping_sub(digest_mismatch.announced),
             };
             self.handle(services.now(), effects.digest_mismatches.iter().map(diverged));
         }
@@ -485,7 +491,7 @@ impl Dispatcher {
                 && let Some(voter) = self.links().get(*link).and_then(|link| link.learner())
             {
                 self.services.metrics.record(|recorder| {
-                    self.acks.acknowledged(recorder, voter, packet.zxid, now.wall_ms)
+                    self.acks.record_ack(recorder, voter, packet.zxid, now.wall_ms)
                 });
             }
         }
@@ -493,7 +499,7 @@ impl Dispatcher {
 
     /// Withdraws all queued transactions from this zxid on, because they cannot be logged. The core
     /// lock keeps new ones out meanwhile.
-    pub fn refuse_log(&self, from: Zxid) {
+    pub fn reject_unlogged_from(&self, from: Zxid) {
         debug_assert!(
             self.links.is_none(),
             "full-disk-withdraws: other servers may already have these proposals"
@@ -570,7 +576,7 @@ impl Dispatcher {
             let bytes = path::CONFIG.len() + self.core().peer().config().to_text().len();
             let name = namespace(path::CONFIG).expect("the path is not the root");
             self.services.metrics.record(|recorder| {
-                recorder.observe_for(SummarySet::WritePerNamespace, name, bytes as i64)
+                recorder.observe_for_key(SummarySet::WritePerNamespace, name, bytes as i64)
             });
         }
     }
@@ -600,12 +606,12 @@ impl Host for Dispatcher {
 
     fn next_timer_ms(&self) -> Option<u64> {
         // The `QuorumPeer` thread calls this once per iteration, before it polls.
-        self.watermarks.peers_begin_round(clock::now_ms());
+        self.watermarks.begin_peer_iteration(clock::now_ms());
         self.core().next_timer_ms()
     }
 
     fn handle_inputs(&self, now: Now, inputs: &mut Vec<Input>) {
-        self.services.health.hear(now.mono_ms, inputs);
+        self.services.health.record_peer_inputs(now.mono_ms, inputs);
         if self.acks.is_running() {
             self.time_acks(now, inputs);
         }
@@ -690,7 +696,7 @@ mod tests {
         };
         dispatcher.handle(clock::now(), (0..3).map(open));
         dispatcher.handle(clock::now(), [Input::LogSynced { through: Zxid(2) }]);
-        dispatcher.refuse_log(Zxid(3));
+        dispatcher.reject_unlogged_from(Zxid(3));
         assert_eq!(dispatcher.tree().session_count(), 2);
         assert_eq!(dispatcher.core().in_flight(), 0);
         assert_eq!(dispatcher.core().last_proposed(), Zxid(2));

@@ -15,7 +15,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Returns the leader's timestamp of a transaction, in Unix milliseconds.
-fn made_ms(payload: &[u8]) -> Option<i64> {
+fn txn_time_ms(payload: &[u8]) -> Option<i64> {
     TxnHeader::read(&mut Reader::new(payload)).ok().map(|header| header.time)
 }
 
@@ -30,20 +30,24 @@ fn observe_latency(recorder: &Recorder, summary: Summary, latency_ms: i64) {
 /// Records how long proposals took to arrive here, and to be acknowledged.
 pub fn record_proposals(recorder: &Recorder, entries: &[LogEntry], is_learner: bool, now: Now) {
     for entry in entries {
-        let Some(made_ms) = made_ms(&entry.payload) else { continue };
+        let Some(txn_time_ms) = txn_time_ms(&entry.payload) else { continue };
         if is_learner {
             // Both clocks truncate to milliseconds, so the difference may be one too low.
             let waited_ms = (now.mono_ms.saturating_sub(entry.queued.mono_ms) as i64 - 1).max(0);
-            observe_latency(recorder, Summary::ProposalLatency, now.wall_ms - waited_ms - made_ms);
+            observe_latency(
+                recorder,
+                Summary::ProposalLatency,
+                now.wall_ms - waited_ms - txn_time_ms,
+            );
         }
-        observe_latency(recorder, Summary::ProposalAckCreationLatency, now.wall_ms - made_ms);
+        observe_latency(recorder, Summary::ProposalAckCreationLatency, now.wall_ms - txn_time_ms);
     }
 }
 
 /// A batch of commits that is applied in one go. ZooKeeper's commit processor takes them one by
 /// one.
-pub struct CommitRound {
-    begun_ms: u64,
+pub struct CommitBatch {
+    start_ms: u64,
     txns: u64,
     /// Reads that clients had submitted between two of their writes.
     reads: u64,
@@ -51,7 +55,7 @@ pub struct CommitRound {
     sessions: u64,
 }
 
-impl CommitRound {
+impl CommitBatch {
     /// Records the queueing metrics of a batch whose first commit was ready at `since_ms`. As in
     /// ZooKeeper, a leader counts all writes as local.
     pub fn begin(
@@ -62,7 +66,7 @@ impl CommitRound {
         now: Now,
     ) -> Self {
         let waited_ms = now.mono_ms.saturating_sub(since_ms) as i64;
-        let mut round = Self { begun_ms: now.mono_ms, txns: 0, reads: 0, sessions: 0 };
+        let mut round = Self { start_ms: now.mono_ms, txns: 0, reads: 0, sessions: 0 };
         let mut last = SessionId::NONE;
         for commit in commits.iter().filter(|commit| matches!(commit.outcome, Outcome::Txn { .. }))
         {
@@ -101,13 +105,17 @@ impl CommitRound {
         if self.txns == 0 {
             return;
         }
-        let took_ms = now_ms.saturating_sub(self.begun_ms) as i64;
+        let took_ms = now_ms.saturating_sub(self.start_ms) as i64;
         recorder.observe(Summary::WriteBatchTimeInCommitProcessor, took_ms);
         recorder.observe(Summary::CommitProcessTime, took_ms);
         recorder.observe(Summary::WriteCommitProcIssued, self.txns as i64);
         recorder.observe(Summary::ReadsIssuedFromSessionQueue, self.reads as i64);
         recorder.observe(Summary::SessionQueuesDrained, self.sessions as i64);
-        recorder.observe_times(Summary::WriteFinalProcTime, took_ms / self.txns as i64, self.txns);
+        recorder.observe_repeated(
+            Summary::WriteFinalProcTime,
+            took_ms / self.txns as i64,
+            self.txns,
+        );
     }
 }
 
@@ -117,9 +125,9 @@ const MAX_AGE_MS: i64 = 60_000;
 
 /// Times how long each voter takes to acknowledge a proposal of this leader: one proposal in
 /// `leader.ackLoggingFrequency`.
-pub struct AckClock {
+pub struct AckLatencyTracker {
     /// The sampling interval; 0 disables sampling.
-    one_of: i64,
+    sample_interval: i64,
     timed: Mutex<VecDeque<Timed>>,
     /// The length of `timed`, readable without the lock.
     count: AtomicUsize,
@@ -127,26 +135,30 @@ pub struct AckClock {
 
 struct Timed {
     zxid: Zxid,
-    made_ms: i64,
+    txn_time_ms: i64,
     acknowledged: Vec<Sid>,
 }
 
-impl AckClock {
-    pub fn new(one_of: i64) -> Self {
-        Self { one_of: one_of.max(0), timed: Mutex::default(), count: AtomicUsize::new(0) }
+impl AckLatencyTracker {
+    pub fn new(sample_interval: i64) -> Self {
+        Self {
+            sample_interval: sample_interval.max(0),
+            timed: Mutex::default(),
+            count: AtomicUsize::new(0),
+        }
     }
 
     /// Records a proposal.
-    pub fn proposed(&self, zxid: Zxid, payload: &[u8]) {
-        if self.one_of == 0 || zxid.0 % self.one_of != 0 {
+    pub fn record_proposal(&self, zxid: Zxid, payload: &[u8]) {
+        if self.sample_interval == 0 || zxid.0 % self.sample_interval != 0 {
             return;
         }
-        let Some(made_ms) = made_ms(payload) else { return };
+        let Some(txn_time_ms) = txn_time_ms(payload) else { return };
         let mut timed = unpoisoned(self.timed.lock());
         if timed.len() >= MAX_TIMED {
             timed.pop_front();
         }
-        timed.push_back(Timed { zxid, made_ms, acknowledged: Vec::new() });
+        timed.push_back(Timed { zxid, txn_time_ms, acknowledged: Vec::new() });
         self.count.store(timed.len(), Ordering::Relaxed);
     }
 
@@ -156,21 +168,21 @@ impl AckClock {
     }
 
     /// Records that a voter has acknowledged everything through this zxid.
-    pub fn acknowledged(&self, recorder: &Recorder, voter: Sid, through: Zxid, now_ms: i64) {
+    pub fn record_ack(&self, recorder: &Recorder, voter: Sid, through: Zxid, now_ms: i64) {
         let mut timed = unpoisoned(self.timed.lock());
         for one in
             timed.iter_mut().filter(|one| one.zxid <= through && !one.acknowledged.contains(&voter))
         {
             one.acknowledged.push(voter);
-            if now_ms >= one.made_ms {
-                recorder.observe_for(
+            if now_ms >= one.txn_time_ms {
+                recorder.observe_for_key(
                     SummarySet::AckLatency,
                     &voter.0.to_string(),
-                    now_ms - one.made_ms,
+                    now_ms - one.txn_time_ms,
                 );
             }
         }
-        timed.retain(|one| now_ms - one.made_ms < MAX_AGE_MS);
+        timed.retain(|one| now_ms - one.txn_time_ms < MAX_AGE_MS);
         self.count.store(timed.len(), Ordering::Relaxed);
     }
 }
@@ -190,24 +202,24 @@ mod tests {
     fn ack_latency_is_recorded_once_per_voter_and_proposal() {
         let metrics = Metrics::new();
         let recorder = metrics.recorder();
-        let acks = AckClock::new(10);
-        acks.proposed(Zxid(11), &payload(1_000));
+        let acks = AckLatencyTracker::new(10);
+        acks.record_proposal(Zxid(11), &payload(1_000));
         assert!(!acks.is_running());
-        acks.proposed(Zxid(20), &payload(1_000));
+        acks.record_proposal(Zxid(20), &payload(1_000));
         assert!(acks.is_running());
         for (voter, through, now_ms) in
             [(1, 19, 1_001), (1, 21, 1_005), (1, 22, 1_090), (2, 20, 1_007), (3, 20, 999)]
         {
-            acks.acknowledged(&recorder, Sid(voter), Zxid(through), now_ms);
+            acks.record_ack(&recorder, Sid(voter), Zxid(through), now_ms);
         }
-        let seen: Vec<(String, u64, i64)> = metrics
+        let recorded: Vec<(String, u64, i64)> = metrics
             .read()
             .summary_set(SummarySet::AckLatency)
             .iter()
             .map(|(sid, summary)| (sid.clone(), summary.count, summary.sum))
             .collect();
-        assert_eq!(seen, [("1".to_owned(), 1, 5), ("2".to_owned(), 1, 7)]);
-        acks.acknowledged(&recorder, Sid(1), Zxid(30), 1_000 + MAX_AGE_MS);
+        assert_eq!(recorded, [("1".to_owned(), 1, 5), ("2".to_owned(), 1, 7)]);
+        acks.record_ack(&recorder, Sid(1), Zxid(30), 1_000 + MAX_AGE_MS);
         assert!(!acks.is_running());
     }
 
@@ -215,9 +227,9 @@ mod tests {
     fn clock_skew_does_not_cause_negative_latencies() {
         let metrics = Metrics::new();
         let recorder = metrics.recorder();
-        let entry = |made_ms, mono_ms| LogEntry {
+        let entry = |txn_time_ms, mono_ms| LogEntry {
             zxid: Zxid(1),
-            payload: payload(made_ms).into(),
+            payload: payload(txn_time_ms).into(),
             queued: Now { mono_ms, wall_ms: 0 },
         };
         let now = Now { mono_ms: 500, wall_ms: 10_000 };
@@ -228,8 +240,8 @@ mod tests {
             now,
         );
         let reading = metrics.read();
-        let seen = |summary| (reading.summary(summary).count, reading.summary(summary).sum);
-        assert_eq!(seen(Summary::ProposalLatency), (1, 6));
-        assert_eq!(seen(Summary::ProposalAckCreationLatency), (2, 12));
+        let recorded = |summary| (reading.summary(summary).count, reading.summary(summary).sum);
+        assert_eq!(recorded(Summary::ProposalLatency), (1, 6));
+        assert_eq!(recorded(Summary::ProposalAckCreationLatency), (2, 12));
     }
 }

@@ -27,7 +27,7 @@ pub enum RequestedRole {
 
 /// Requests a leadership transfer unless this server already has that role. Returns false if none
 /// is possible, for example because the other servers run ZooKeeper.
-pub fn ask(dispatcher: &Dispatcher, requested: RequestedRole) -> bool {
+pub fn request(dispatcher: &Dispatcher, requested: RequestedRole) -> bool {
     let to = {
         let core = dispatcher.core();
         let peer = core.peer();
@@ -60,7 +60,7 @@ pub fn set_stopping(dispatcher: &Dispatcher, is_stopping: bool) {
 /// Drains the client connections, then transfers the leadership if this server has it.
 pub fn before_stop(dispatcher: &Dispatcher) {
     set_stopping(dispatcher, true);
-    dispatcher.services.leave();
+    dispatcher.services.start_draining();
     dispatcher.reactors.iter().for_each(|reactor| reactor.wakeup.wake());
     let has_clients = || {
         dispatcher
@@ -68,7 +68,7 @@ pub fn before_stop(dispatcher: &Dispatcher) {
             .iter()
             .any(|reactor| unpoisoned(reactor.front.lock()).connections().any(|c| c.timeout_ms > 0))
     };
-    if !waits_for(DRAIN_TIMEOUT, || !has_clients()) {
+    if !wait_until(DRAIN_TIMEOUT, || !has_clients()) {
         info!(
             "Timed out waiting for outstanding requests at shutdown; closing their connections \
              without a response"
@@ -80,17 +80,17 @@ pub fn before_stop(dispatcher: &Dispatcher) {
             dispatcher.services.now(),
             [Input::HandOver { departure: Departure::Stop, to: None }],
         );
-        if !waits_for(TRANSFER_TIMEOUT, || !leads()) {
+        if !wait_until(TRANSFER_TIMEOUT, || !leads()) {
             warn!("Leadership transfer timed out; shutting down while still the leader");
         }
     }
 }
 
 /// Returns whether it was done within the limit.
-fn waits_for(limit: Duration, is_done: impl Fn() -> bool) -> bool {
-    let begun = Instant::now();
+fn wait_until(timeout: Duration, is_done: impl Fn() -> bool) -> bool {
+    let started = Instant::now();
     while !is_done() {
-        if begun.elapsed() > limit {
+        if started.elapsed() > timeout {
             return false;
         }
         thread::sleep(INTERVAL);

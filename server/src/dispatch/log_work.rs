@@ -44,7 +44,7 @@ impl LogGate {
         self.must_roll.load(Ordering::SeqCst)
     }
 
-    pub fn note_rolled(&self) {
+    pub fn mark_rolled(&self) {
         self.must_roll.store(false, Ordering::SeqCst);
     }
 
@@ -69,21 +69,21 @@ impl LogGate {
 
 /// The writer's side of the channels that control a pause.
 pub struct Pause {
-    pub paused: Sender<Backlog>,
+    pub paused: Sender<ReplayBacklog>,
     /// A message tells the writer to close the log. Dropping the sender resumes it.
-    pub orders: Receiver<()>,
+    pub close_requests: Receiver<()>,
     /// Whether the log has been closed.
     pub closed: Sender<bool>,
 }
 
 /// Transactions that no finished snapshot contains.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Backlog {
+pub struct ReplayBacklog {
     pub txns: u64,
     pub bytes: u64,
 }
 
-impl Add for Backlog {
+impl Add for ReplayBacklog {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {

@@ -6,7 +6,7 @@
 
 pub mod dispatcher;
 pub mod ensemble_metrics;
-pub mod health_notes;
+pub mod health_observations;
 pub mod leadership_transfer;
 pub mod log_lag;
 pub mod log_work;

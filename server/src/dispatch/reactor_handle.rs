@@ -41,7 +41,7 @@ pub struct ReactorHandle {
     /// The same for all reactors.
     pub limits: Arc<Limits>,
     /// 0 between two turns.
-    turn_began_ms: AtomicU64,
+    turn_started_ms: AtomicU64,
     /// Weak, since the reactor holds the dispatcher, which holds this handle.
     reactor: OnceLock<Weak<dyn RunningReactor>>,
 }
@@ -74,7 +74,7 @@ impl ReactorHandle {
             front: Mutex::new(front),
             wakeup,
             limits,
-            turn_began_ms: AtomicU64::new(0),
+            turn_started_ms: AtomicU64::new(0),
             reactor: OnceLock::new(),
         })
     }
@@ -113,21 +113,21 @@ impl ReactorHandle {
     }
 
     /// Records when the current turn began, or with `None` that it has ended.
-    pub fn note_turn(&self, began_ms: Option<u64>) {
-        self.turn_began_ms.store(began_ms.unwrap_or(0), Ordering::Relaxed);
+    pub fn set_turn_start(&self, began_ms: Option<u64>) {
+        self.turn_started_ms.store(began_ms.unwrap_or(0), Ordering::Relaxed);
     }
 
     /// Returns when the current turn began, or `None` while the reactor waits for events. Takes no
     /// lock.
-    pub fn turn_began_ms(&self) -> Option<u64> {
-        Some(self.turn_began_ms.load(Ordering::Relaxed)).filter(|began_ms| *began_ms > 0)
+    pub fn turn_started_ms(&self) -> Option<u64> {
+        Some(self.turn_started_ms.load(Ordering::Relaxed)).filter(|began_ms| *began_ms > 0)
     }
 
     /// Blocks until the current turn has finished. Taking the reactor's lock instead could starve,
     /// because a busy reactor relocks immediately.
     pub fn wait_for_end_of_turn(&self) {
-        let began_ms = self.turn_began_ms();
-        while began_ms.is_some() && self.turn_began_ms() == began_ms {
+        let began_ms = self.turn_started_ms();
+        while began_ms.is_some() && self.turn_started_ms() == began_ms {
             thread::sleep(POLL_INTERVAL);
         }
     }

@@ -1,7 +1,7 @@
 //! State that all threads share besides the core and the tree: configuration, status, metrics, logs
 //! and files.
 
-use crate::dispatch::health_notes::HealthObservations;
+use crate::dispatch::health_observations::HealthObservations;
 use crate::dispatch::log_work::LogGate;
 use crate::dispatch::status::{SharedStatus, Status};
 use crate::system::clock;
@@ -40,8 +40,8 @@ pub struct Services {
     pub log_gate: LogGate,
     pub slow_sync: SlowSync,
     pub health: HealthObservations,
-    /// [`ServerConfig::former_member`] at the start: a health check must not wait for the disk.
-    pub former_member: Option<i64>,
+    /// [`ServerConfig::former_member_id`] at the start: a health check must not wait for the disk.
+    pub former_member_id: Option<i64>,
     /// Counted by the core and read by the fronts.
     pub reports: Arc<Reports>,
     /// Which flags of the ClickHouse Keeper extensions are offered.
@@ -58,10 +58,10 @@ pub struct Services {
     pub tls_handshakes: Arc<AtomicUsize>,
     /// Whether the service manager knows that the server is ready. What the server shows of its
     /// health comes later and would be replaced by that message.
-    pub is_announced: AtomicBool,
+    pub is_ready_notified: AtomicBool,
     serving_since_ms: AtomicU64,
-    is_leaving: AtomicBool,
-    holds_reading: AtomicBool,
+    is_draining: AtomicBool,
+    is_reading_paused: AtomicBool,
 }
 
 impl Services {
@@ -80,27 +80,27 @@ impl Services {
                 Status::Serving
             }),
             exporter: Exporter::default(),
-            busy_paths: BusyPaths::new(config.operator.busy_paths, now_ms),
+            busy_paths: BusyPaths::new(config.operator.busy_paths_enabled, now_ms),
             audit: None,
             session_notes: Arc::default(),
             earlier_connections_end_ms: None,
             log_gate: LogGate::default(),
             slow_sync: SlowSync::default(),
             health: HealthObservations::new(now_ms, config.ensemble.is_none()),
-            former_member: config.former_member(),
+            former_member_id: config.former_member_id(),
             reports: Arc::default(),
             dialect: Arc::new(Dialect::new(config.clients.clickhouse_enabled)),
             trace_mask: AtomicI64::new(TRACE_MASK_DEFAULT),
             client_port: AtomicU16::new(0),
             secure_client_port: None,
             membership: config.ensemble.as_ref().and_then(|own| {
-                Some(Arc::new(Mutex::new(Membership::new(own.my_id, own.listed.clone()?))))
+                Some(Arc::new(Mutex::new(Membership::new(own.my_id, own.static_config.clone()?))))
             }),
             tls_handshakes: Arc::default(),
-            is_announced: AtomicBool::new(false),
+            is_ready_notified: AtomicBool::new(false),
             serving_since_ms: AtomicU64::new(now_ms),
-            is_leaving: AtomicBool::new(false),
-            holds_reading: AtomicBool::new(false),
+            is_draining: AtomicBool::new(false),
+            is_reading_paused: AtomicBool::new(false),
             config,
             schemes,
             metrics,
@@ -119,29 +119,29 @@ impl Services {
 
     /// Starts draining for shutdown: reactors stop reading requests, and close each connection once
     /// its replies are sent.
-    pub fn leave(&self) {
-        self.hold_reading(true);
-        self.is_leaving.store(true, Ordering::SeqCst);
+    pub fn start_draining(&self) {
+        self.set_reading_paused(true);
+        self.is_draining.store(true, Ordering::SeqCst);
     }
 
     /// Pauses or resumes reading requests.
-    pub fn hold_reading(&self, is_held: bool) {
-        self.holds_reading.store(is_held, Ordering::SeqCst);
+    pub fn set_reading_paused(&self, is_paused: bool) {
+        self.is_reading_paused.store(is_paused, Ordering::SeqCst);
     }
 
-    pub fn holds_reading(&self) -> bool {
-        self.holds_reading.load(Ordering::Relaxed)
+    pub fn is_reading_paused(&self) -> bool {
+        self.is_reading_paused.load(Ordering::Relaxed)
     }
 
-    pub fn is_leaving(&self) -> bool {
-        self.is_leaving.load(Ordering::Relaxed)
+    pub fn is_draining(&self) -> bool {
+        self.is_draining.load(Ordering::Relaxed)
     }
 
     /// Begins a new period of service, with new statistics: Java has a new server object in each
     /// term.
     pub fn begin_service(&self, now_ms: u64) {
         self.serving_since_ms.store(now_ms, Ordering::Relaxed);
-        self.metrics.begin_server();
+        self.metrics.reset_server_stats();
     }
 
     /// Returns how long the present period of service has lasted.
@@ -150,9 +150,9 @@ impl Services {
     }
 
     /// Moves paths from a log to the statistics of the busiest ones.
-    pub fn note_paths(&self, now: Now, paths: &mut PathLog) {
+    pub fn record_paths(&self, now: Now, paths: &mut PathLog) {
         if !paths.is_empty() {
-            self.busy_paths.note(now.mono_ms, |note| paths.drain(note));
+            self.busy_paths.record(now.mono_ms, |add_sample| paths.drain(add_sample));
         }
     }
 
@@ -175,7 +175,7 @@ impl SlowSync {
     }
 
     /// Returns the duration of the sync if it took most of a request that has just ended.
-    pub fn delayed(&self, now_ms: u64, latency_ms: u64) -> Option<u64> {
+    pub fn delay_caused_ms(&self, now_ms: u64, latency_ms: u64) -> Option<u64> {
         let duration_ms = self.duration_ms.load(Ordering::Relaxed);
         let was_within = now_ms.saturating_sub(self.ended_ms.load(Ordering::Relaxed)) <= latency_ms;
         (was_within && duration_ms * 2 >= latency_ms).then_some(duration_ms)

@@ -22,13 +22,13 @@ impl Status {
     const ALL: [Self; 5] =
         [Self::Joining, Self::Serving, Self::Leading, Self::LeadingWithoutClients, Self::Stopping];
 
-    /// Whether the tree holds committed transactions only, and writes are carried out.
+    /// Whether the tree holds committed transactions only, and writes are executed.
     pub fn is_serving(self) -> bool {
         matches!(self, Self::Serving | Self::Leading | Self::LeadingWithoutClients)
     }
 
     /// Whether clients may connect and write.
-    pub fn takes_clients(self) -> bool {
+    pub fn accepts_clients(self) -> bool {
         matches!(self, Self::Serving | Self::Leading)
     }
 

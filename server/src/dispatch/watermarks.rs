@@ -54,16 +54,16 @@ impl InputWatermarks {
     /// may have had more events than the turn took.
     #[inline]
     pub fn finish_reactor_turn(&self, reactor: usize, began_ms: u64, is_full: bool) {
-        let heard = &self.reactors[reactor];
+        let watermark = &self.reactors[reactor];
         if !is_full {
-            heard.through_ms.store(began_ms, Ordering::Release);
-        } else if heard.full_turns.fetch_add(1, Ordering::Relaxed).is_multiple_of(FULL_TURNS) {
-            heard.next_round(began_ms);
+            watermark.through_ms.store(began_ms, Ordering::Release);
+        } else if watermark.full_turns.fetch_add(1, Ordering::Relaxed).is_multiple_of(FULL_TURNS) {
+            watermark.next_round(began_ms);
         }
     }
 
     /// Records that the `QuorumPeer` thread has finished an iteration and starts the next.
-    pub fn peers_begin_round(&self, now_ms: u64) {
+    pub fn begin_peer_iteration(&self, now_ms: u64) {
         self.peers.iter().for_each(|peers| peers.next_round(now_ms));
     }
 
@@ -85,9 +85,9 @@ mod tests {
         let watermarks = InputWatermarks::new(2, true, 100);
         watermarks.finish_reactor_turn(0, 300, false);
         watermarks.finish_reactor_turn(1, 200, false);
-        watermarks.peers_begin_round(400);
+        watermarks.begin_peer_iteration(400);
         assert_eq!(watermarks.through_ms(500), 100, "the round of the peers is not finished");
-        watermarks.peers_begin_round(450);
+        watermarks.begin_peer_iteration(450);
         assert_eq!(watermarks.through_ms(500), 200);
         assert_eq!(watermarks.through_ms(1000 + MAX_DELAY_MS), 1000);
     }

@@ -14,7 +14,7 @@ use oxkeeper_replica::meter::{Meter, NamespaceLog, PathLog, PathUse, STAT_BYTES,
 use oxkeeper_zab::{Peer, PeerCounts, Role};
 
 /// Smaller batches finish within the clock's resolution, so they are not timed.
-pub const TIMED_INPUTS: u64 = 16;
+pub const MIN_TIMED_INPUTS: u64 = 16;
 
 /// Interval between warnings about one quota that stays exceeded.
 const QUOTA_WARNING_INTERVAL_MS: u64 = 1000;
@@ -24,7 +24,7 @@ pub struct BatchTimes {
     /// The batch was read from its connections.
     pub read_ms: u64,
     /// The core began to handle it.
-    pub begun_ms: u64,
+    pub start_ms: u64,
     /// The core had handled the batch.
     pub handled_ms: u64,
 }
@@ -60,7 +60,7 @@ impl OwnCounts {
 /// The last warning about a quota.
 struct QuotaWarning {
     path: String,
-    is_of_bytes: bool,
+    is_byte_quota: bool,
     at_ms: u64,
 }
 
@@ -91,13 +91,13 @@ impl PreparationRecorder {
         }
         let recorder = self.recorder.batch();
         let ms = |from: u64, to: u64| to.saturating_sub(from) as i64;
-        let BatchTimes { read_ms, begun_ms, handled_ms } = *times;
+        let BatchTimes { read_ms, start_ms, handled_ms } = *times;
         if requests > 0 {
             recorder.add(Counter::PrepProcessorRequestQueued, requests);
             recorder.observe(Summary::PrepProcessorQueueSize, requests as i64);
-            recorder.observe_times(
+            recorder.observe_repeated(
                 Summary::PrepProcessorQueueTime,
-                ms(read_ms, begun_ms),
+                ms(read_ms, start_ms),
                 requests,
             );
             if is_member {
@@ -110,17 +110,18 @@ impl PreparationRecorder {
         let before = std::mem::replace(&mut self.before, after);
         let prepared = after.prepared - before.prepared;
         if prepared > 0 {
-            recorder.observe_times(Summary::PrepProcessTime, ms(begun_ms, handled_ms), prepared);
-            let passed_on_ms = if prepared > TIMED_INPUTS { clock::now_ms() } else { handled_ms };
-            recorder.observe_times(
+            recorder.observe_repeated(Summary::PrepProcessTime, ms(start_ms, handled_ms), prepared);
+            let passed_on_ms =
+                if prepared > MIN_TIMED_INPUTS { clock::now_ms() } else { handled_ms };
+            recorder.observe_repeated(
                 Summary::ProposalProcessTime,
                 ms(handled_ms, passed_on_ms),
                 prepared,
             );
         }
-        recorder.observe_times(
+        recorder.observe_repeated(
             Summary::CloseSessionPrepTime,
-            ms(begun_ms, handled_ms),
+            ms(start_ms, handled_ms),
             after.closes - before.closes,
         );
         recorder.add(Counter::StaleSessionsExpired, after.expired - before.expired);
@@ -157,18 +158,18 @@ impl PreparationRecorder {
             if excess.is_hard
                 && let Some(name) = namespace(&excess.name)
             {
-                services.metrics.count_for(CounterSet::QuotaExceededErrorPerNamespace, name, 1);
+                services.metrics.add_for_key(CounterSet::QuotaExceededErrorPerNamespace, name, 1);
             }
             let is_repeated = self.quota_warning.as_ref().is_some_and(|warning| {
                 warning.path == excess.root
-                    && warning.is_of_bytes == excess.of_bytes
+                    && warning.is_byte_quota == excess.of_bytes
                     && now_ms < warning.at_ms + QUOTA_WARNING_INTERVAL_MS
             });
             if !is_repeated {
                 warn!("{excess}");
                 self.quota_warning = Some(QuotaWarning {
                     path: excess.root,
-                    is_of_bytes: excess.of_bytes,
+                    is_byte_quota: excess.of_bytes,
                     at_ms: now_ms,
                 });
             }
@@ -256,18 +257,23 @@ impl ApplyMeter<'_> {
         self.record_delays();
         let recorder = self.recorder;
         self.written.drain(|name, bytes, times| {
-            recorder.observe_times_for(SummarySet::WritePerNamespace, name, bytes as i64, times)
+            recorder.observe_repeated_for_key(
+                SummarySet::WritePerNamespace,
+                name,
+                bytes as i64,
+                times,
+            )
         });
     }
 
     fn record_delays(&mut self) {
-        let (way_ms, times) = self.delays;
+        let (delay_ms, times) = self.delays;
         // Skips transactions from the future: a clock was set back.
-        if way_ms >= 0 {
+        if delay_ms >= 0 {
             let recorder = self.recorder.batch();
-            recorder.observe_times(Summary::PropagationLatency, way_ms, times);
+            recorder.observe_repeated(Summary::PropagationLatency, delay_ms, times);
             if let Some(latency) = self.latency {
-                recorder.observe_times(latency, way_ms, times);
+                recorder.observe_repeated(latency, delay_ms, times);
             }
         }
     }
@@ -278,7 +284,7 @@ impl Meter for ApplyMeter<'_> {
         self.paths.note(path, PathUse::Read);
         if let Some(name) = namespace(path) {
             let value = java_length(path) + bytes + STAT_BYTES as usize;
-            self.recorder.observe_for(SummarySet::ReadPerNamespace, name, value as i64);
+            self.recorder.observe_for_key(SummarySet::ReadPerNamespace, name, value as i64);
         }
     }
 
@@ -295,14 +301,14 @@ impl Meter for ApplyMeter<'_> {
         if zxid <= self.replayed_through {
             return;
         }
-        let way_ms = self.now_ms.saturating_sub(time_ms);
+        let delay_ms = self.now_ms.saturating_sub(time_ms);
         self.min_delay_ms =
-            Some(self.min_delay_ms.map_or(way_ms, |shortest_ms| shortest_ms.min(way_ms)));
-        if way_ms != self.delays.0 {
+            Some(self.min_delay_ms.map_or(delay_ms, |shortest_ms| shortest_ms.min(delay_ms)));
+        if delay_ms != self.delays.0 {
             if self.delays.1 > 0 {
                 self.record_delays();
             }
-            self.delays = (way_ms, 0);
+            self.delays = (delay_ms, 0);
         }
         self.delays.1 += 1;
     }

@@ -1,7 +1,7 @@
 //! Binds `clientPort` and `secureClientPort` at startup, or reuses the sockets inherited from a
 //! reload. Bind errors name the option to change.
 
-use crate::clients::client_port::limits_of;
+use crate::clients::client_port::connection_limits;
 use crate::operator::ports::{CLIENTS, SECURE_CLIENTS, Sockets};
 use crate::system::failure::Failure;
 use log::info;
@@ -21,7 +21,7 @@ pub struct Listeners {
 
 pub fn has_plain_port(config: &ServerConfig) -> bool {
     let has_none = config.security.is_secure_only
-        || config.ensemble.as_ref().is_some_and(|ensemble| !ensemble.takes_clients);
+        || config.ensemble.as_ref().is_some_and(|ensemble| !ensemble.has_client_port);
     config.clients.client_port != 0 || !has_none
 }
 
@@ -32,28 +32,28 @@ impl Listeners {
         let plain = if !has_plain_port(config) {
             None
         } else {
-            let shown = match config.clients.client_port_address {
+            let display_address = match config.clients.client_port_address {
                 Some(_) => config.client_address().to_string(),
                 None => format!("0.0.0.0/0.0.0.0:{}", config.clients.client_port),
             };
-            Some(bind(config, sockets, config.client_address(), &shown, CLIENTS)?)
+            Some(bind(config, sockets, config.client_address(), &display_address, CLIENTS)?)
         };
         let secure = config.security.secure_client_address;
         let secure = secure
             .map(|address| bind(config, sockets, address, &address.to_string(), SECURE_CLIENTS))
             .transpose()?;
-        Ok(Self { plain, secure, limits: limits_of(config) })
+        Ok(Self { plain, secure, limits: connection_limits(config) })
     }
 
     pub fn ready_message(&self, is_member: bool) -> String {
-        let begins = if is_member { "Looking for a leader; listening on" } else { "Serving on" };
+        let prefix = if is_member { "Looking for a leader; listening on" } else { "Serving on" };
         let address = |listener: &Option<Listener>| {
             listener.as_ref().and_then(|listener| listener.local_address().ok())
         };
         match (address(&self.plain), address(&self.secure)) {
-            (Some(plain), Some(secure)) => format!("{begins} {plain}, and with TLS on {secure}"),
-            (Some(plain), None) => format!("{begins} {plain}"),
-            (None, Some(secure)) => format!("{begins} {secure} (TLS only)"),
+            (Some(plain), Some(secure)) => format!("{prefix} {plain}, and with TLS on {secure}"),
+            (Some(plain), None) => format!("{prefix} {plain}"),
+            (None, Some(secure)) => format!("{prefix} {secure} (TLS only)"),
             (None, None) => "Started without a client port".to_owned(),
         }
     }
@@ -68,14 +68,14 @@ fn bind(
     config: &ServerConfig,
     sockets: &mut Sockets,
     address: SocketAddr,
-    shown: &str,
+    display_address: &str,
     option: &str,
 ) -> Result<Listener, Failure> {
     if let Some(inherited) = sockets.take(option) {
         return Listener::adopt(inherited)
-            .map_err(Failure::of("cannot reuse a listening socket after the reload"));
+            .map_err(Failure::with_context("cannot reuse a listening socket after the reload"));
     }
-    info!("binding to port {shown}");
+    info!("binding to port {display_address}");
     Listener::bind(address, config.clients.client_port_listen_backlog).map_err(|error| {
         let remedy = match error.kind() {
             std::io::ErrorKind::AddrInUse => {
@@ -93,7 +93,8 @@ fn bind(
             _ => String::new(),
         };
         Failure::unexpected(format!(
-            "Unexpected exception, exiting abnormally: cannot bind to {shown}: {error}{remedy}"
+            "Unexpected exception, exiting abnormally: cannot bind to {display_address}: \
+             {error}{remedy}"
         ))
     })
 }

@@ -6,8 +6,8 @@
 use crate::disk::purge::purge;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::log_lag;
-use crate::lifecycle::trimming::Trimmer;
-use crate::operator::health::HealthWatch;
+use crate::lifecycle::trimming::MemoryTrimmer;
+use crate::operator::health::HealthReporter;
 use crate::system::pause_detector::PauseDetector;
 use log::warn;
 use oxkeeper_config::ContainerReaping;
@@ -21,9 +21,9 @@ use std::time::Duration;
 /// The maximum sleep, which is the resolution of all timers here.
 const MAX_SLEEP_MS: u64 = 50;
 /// Container and TTL znodes to examine per acquisition of the tree lock.
-const SEARCHED_AT_ONCE: usize = 8192;
+const SEARCH_BATCH_SIZE: usize = 8192;
 /// Znodes to delete per acquisition of the core lock. Each deletion is logged.
-const REAPED_AT_ONCE: usize = 256;
+const DELETE_BATCH_SIZE: usize = 256;
 
 pub struct Maintenance {
     dispatcher: Arc<Dispatcher>,
@@ -32,8 +32,8 @@ pub struct Maintenance {
     /// The last purge, on a thread of its own: it may read gigabytes, and sessions must expire in
     /// time.
     purge: Option<JoinHandle<()>>,
-    trimmer: Trimmer,
-    health: HealthWatch,
+    trimmer: MemoryTrimmer,
+    health: HealthReporter,
 }
 
 /// Deletes container and TTL znodes at a limited rate, like ZooKeeper's `ContainerManager`.
@@ -50,10 +50,10 @@ struct Reaper {
 
 impl Maintenance {
     pub fn new(dispatcher: Arc<Dispatcher>) -> Self {
-        let begun_ms = dispatcher.services.now().mono_ms;
+        let start_ms = dispatcher.services.now().mono_ms;
         let options = dispatcher.services.config.nodes.container_reaping.clone();
         let search_interval_ms = u64::from(options.check_interval_ms).max(1);
-        let next_search_ms = begun_ms + search_interval_ms;
+        let next_search_ms = start_ms + search_interval_ms;
         let reaper = Reaper {
             options,
             search_interval_ms,
@@ -65,10 +65,10 @@ impl Maintenance {
         Self {
             dispatcher,
             reaper,
-            next_purge_ms: begun_ms,
+            next_purge_ms: start_ms,
             purge: None,
-            trimmer: Trimmer::new(),
-            health: HealthWatch::default(),
+            trimmer: MemoryTrimmer::new(),
+            health: HealthReporter::default(),
         }
     }
 
@@ -76,17 +76,17 @@ impl Maintenance {
     pub fn run(mut self) {
         let dispatcher = self.dispatcher.clone();
         let services = &dispatcher.services;
-        dispatcher.tick_on_this_thread();
+        dispatcher.register_tick_thread();
         let longest_ms = MAX_SLEEP_MS.min(self.reaper.search_interval_ms);
-        let mut pulse = PauseDetector::new(
+        let mut pause_detector = PauseDetector::new(
             services.now().mono_ms,
             MAX_SLEEP_MS,
             u64::from(services.config.tick_time_ms),
         );
         while !services.is_stopping() {
             let now = services.now();
-            services.health.awake.wake(now.mono_ms);
-            if let Some(pause) = pulse.beat(now.mono_ms) {
+            services.health.pause_tracker.record_wakeup(now.mono_ms);
+            if let Some(pause) = pause_detector.tick(now.mono_ms) {
                 dispatcher.handle(now, [pause]);
             }
             let sleep_ms = self.tick(now).min(longest_ms);
@@ -94,8 +94,8 @@ impl Maintenance {
             let is_trimming = self.trimmer.run(&dispatcher, now.mono_ms);
             self.purge_if_due(now.mono_ms);
             log_lag::resign_if_behind(&dispatcher);
-            self.health.look(&dispatcher, now.mono_ms);
-            services.health.awake.fall_asleep();
+            self.health.poll(&dispatcher, now.mono_ms);
+            services.health.pause_tracker.record_sleep();
             dispatcher.yield_to_waiters();
             if sleep_ms > 0 && !is_reaping && !is_trimming {
                 std::thread::park_timeout(Duration::from_millis(sleep_ms));
@@ -109,11 +109,11 @@ impl Maintenance {
     /// thread may sleep.
     fn tick(&self, now: Now) -> u64 {
         let dispatcher = &*self.dispatcher;
-        let heard_ms = dispatcher.watermarks.through_ms(now.mono_ms);
+        let watermark_ms = dispatcher.watermarks.through_ms(now.mono_ms);
         let (work_ms, deadline_ms) = {
             let mut core = dispatcher.core();
-            dispatcher.services.health.watch_writes(&core, now.mono_ms);
-            core.set_heard_through(heard_ms);
+            dispatcher.services.health.sample_write_progress(&core, now.mono_ms);
+            core.set_heard_through(watermark_ms);
             (core.next_work_ms(), core.next_deadline_ms())
         };
         let mut sleep_ms = MAX_SLEEP_MS;
@@ -121,14 +121,14 @@ impl Maintenance {
             Some(at_ms) if at_ms > now.mono_ms => sleep_ms = at_ms - now.mono_ms,
             // A ping may still be unprocessed. Wake the I/O threads, because only a completed
             // iteration advances their watermarks.
-            Some(at_ms) if at_ms > heard_ms => {
+            Some(at_ms) if at_ms > watermark_ms => {
                 dispatcher.reactors.iter().for_each(|reactor| reactor.wakeup.wake());
                 dispatcher.links.iter().for_each(|links| links.wakeup.wake());
                 sleep_ms = (now.mono_ms - at_ms).max(1);
             }
             _ => {}
         }
-        // The core ignores deadlines after `heard_ms`, so any work that it reports is due.
+        // The core ignores deadlines after `watermark_ms`, so any work that it reports is due.
         if work_ms.is_some() {
             dispatcher.handle(dispatcher.services.now(), [Input::Tick]);
             return 0;
@@ -165,25 +165,32 @@ impl Reaper {
     fn run(&mut self, dispatcher: &Dispatcher, now: Now) -> bool {
         let max_never_used_ms = self.options.max_never_used_interval_ms.map_or(0, |ms| ms as i64);
         if self.due.is_empty() {
-            if self.search.is_none() && now.mono_ms >= self.next_search_ms && dispatcher.leads() {
+            if self.search.is_none()
+                && now.mono_ms >= self.next_search_ms
+                && dispatcher.orders_writes()
+            {
                 self.next_search_ms = now.mono_ms + self.search_interval_ms;
                 self.search = Some(Search::FIRST);
             }
             if let Some(from) = self.search {
                 let times = (now.wall_ms, max_never_used_ms);
-                self.search =
-                    dispatcher.tree().search_reapable(from, SEARCHED_AT_ONCE, times, &mut self.due);
+                self.search = dispatcher.tree().search_reapable(
+                    from,
+                    SEARCH_BATCH_SIZE,
+                    times,
+                    &mut self.due,
+                );
                 self.due.reverse();
                 self.next_deletion_ms = self.next_deletion_ms.max(now.mono_ms as f64);
             }
         }
         let mut inputs = Vec::new();
-        while self.next_deletion_ms <= now.mono_ms as f64 && inputs.len() < REAPED_AT_ONCE {
+        while self.next_deletion_ms <= now.mono_ms as f64 && inputs.len() < DELETE_BATCH_SIZE {
             let Some(path) = self.due.pop() else { break };
             inputs.push(Input::Reap { path, max_never_used_ms });
             self.next_deletion_ms += 60_000.0 / f64::from(self.options.max_per_minute.max(1));
         }
-        let has_more = inputs.len() == REAPED_AT_ONCE;
+        let has_more = inputs.len() == DELETE_BATCH_SIZE;
         if !inputs.is_empty() {
             dispatcher.handle(now, inputs);
         }

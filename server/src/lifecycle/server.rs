@@ -4,15 +4,15 @@
 //! ([`super::reload`]), the first two also adopt the inherited connections. A snapshot restore
 //! repeats the cycle within the same process.
 
-use crate::clients::tasks::{self, Tasks};
-use crate::disk::integrity::{Depth, rescue};
+use crate::clients::tasks::{self, TaskQueues};
+use crate::disk::integrity::{CheckDepth, write_rescue_snapshot};
 use crate::disk::last_committed;
 use crate::disk::locks::LockingDisk;
 use crate::disk::recovery::{self, Recovered};
 use crate::disk::restore::{self, RestoreRequest};
 use crate::disk::session_notes;
 use crate::disk::snapshots::SnapshotRequests;
-use crate::disk::transaction_writer::{Replayed, TransactionWriter, preallocate};
+use crate::disk::transaction_writer::{ReplayStats, TransactionWriter, preallocate};
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::leadership_transfer;
 use crate::dispatch::reactor_handle::ReactorHandle;
@@ -20,11 +20,14 @@ use crate::dispatch::services::Services;
 use crate::dispatch::status::Status;
 use crate::lifecycle::listeners::{Listeners, port_of};
 use crate::lifecycle::reload::{
-    InheritedState, Load, PendingReload, Reloader, Running, SignalRequests, Speed, StopReason,
+    InheritedState, PendingReload, RecoverySpeed, Reloader, RunningServer, SignalRequests,
+    StateSize, StopReason,
 };
 use crate::lifecycle::thread_dump;
-use crate::lifecycle::threads::{open_reactors, start_helpers, start_peers, start_reactors};
-use crate::operator::admin::{AdminServer, Attached};
+use crate::lifecycle::threads::{
+    open_reactors, start_background_threads, start_peers, start_reactors,
+};
+use crate::operator::admin::{AdminServer, AttachedServer};
 use crate::operator::client_admin::ClientAdmin;
 use crate::operator::membership::Membership;
 use crate::operator::metrics_server::MetricsServer;
@@ -65,21 +68,21 @@ use std::time::Instant;
 pub fn serve(
     config: ServerConfig,
     reloader: Reloader,
-    heritage: Option<InheritedState>,
+    inherited_state: Option<InheritedState>,
 ) -> Result<(), Failure> {
     let audit = AuditLog::open(&config.operator)
-        .map_err(Failure::of("cannot open the audit log"))?
+        .map_err(Failure::with_context("cannot open the audit log"))?
         .map(Arc::new);
     if let (Some(ensemble), Some(config_file)) = (&config.ensemble, &config.config_file)
         && config.reconfig_enabled
         && ensemble.dynamic_config_file.is_none()
     {
-        dynamic::back_up(config_file);
+        dynamic::back_up_static_config(config_file);
     }
-    let process = Process { reloader, heritage, sockets: Sockets::default() };
+    let process = Process { reloader, inherited_state, sockets: Sockets::default() };
     let outcome = run(config, audit.as_ref(), process);
     if let (Err(_), Some(audit)) = (&outcome, &audit) {
-        audit.started(false);
+        audit.log_server_start(false);
     }
     outcome
 }
@@ -88,7 +91,7 @@ pub fn serve(
 struct Process {
     reloader: Reloader,
     /// The state inherited from a reload, until the first server instance takes it.
-    heritage: Option<InheritedState>,
+    inherited_state: Option<InheritedState>,
     sockets: Sockets,
 }
 
@@ -111,8 +114,8 @@ fn run_in_directories(
     audit: Option<&Arc<AuditLog>>,
     mut process: Process,
 ) -> Result<(), Failure> {
-    if let Some(heritage) = &mut process.heritage {
-        process.sockets.inherited = heritage.take_ports(&config);
+    if let Some(inherited_state) = &mut process.inherited_state {
+        process.sockets.inherited = inherited_state.take_ports(&config);
     }
     config
         .prepare_directories()
@@ -126,8 +129,8 @@ fn run_in_directories(
             Opened::open(config.clone(), audit.cloned(), restored.is_some(), &mut process)?;
         let mut server = opened.start(&operators, security.clone(), client_tls.as_ref())?;
         match restored.take() {
-            Some(restored) => restored.notifier.release(),
-            None => audit.iter().for_each(|audit| audit.started(true)),
+            Some(restored) => restored.notifier.disarm(),
+            None => audit.iter().for_each(|audit| audit.log_server_start(true)),
         }
         let end = server.wait(&process.reloader);
         let Some(next) = server.stop(end, &operators)? else { return Ok(()) };
@@ -143,7 +146,7 @@ fn run_in_directories(
 
 /// Reads the certificates for the ports that take TLS from clients.
 fn open_client_tls(config: &ServerConfig) -> Result<Option<Arc<tls::Context>>, Failure> {
-    let takes_tls = config.security.takes_tls_clients();
+    let takes_tls = config.security.accepts_tls_clients();
     takes_tls
         .then(|| tls::open(tls::options(config, tls::Family::Client)?, tls::Side::Server))
         .transpose()
@@ -175,16 +178,16 @@ impl OperatorPorts {
         dispatcher: &Arc<Dispatcher>,
         snapshots: &SnapshotRequests,
         restore: &Arc<RestoreRequest>,
-        tasks: &Tasks,
-        on_call: Arc<ClientAdmin>,
+        tasks: &TaskQueues,
+        client_admin: Arc<ClientAdmin>,
     ) {
         if let Some(admin) = &self.admin {
-            admin.attach(Attached::new(
+            admin.attach(AttachedServer::new(
                 dispatcher.clone(),
                 tasks.clone(),
                 snapshots.clone(),
                 restore.clone(),
-                on_call,
+                client_admin,
             ));
         }
         if let Some(metrics) = &self.metrics {
@@ -204,21 +207,21 @@ impl OperatorPorts {
 
 /// A server that has recovered its state and bound its port. It has no threads yet.
 struct Opened {
-    begun: Instant,
+    started: Instant,
     now: Now,
-    orders: SignalRequests,
+    signal_requests: SignalRequests,
     services: Arc<Services>,
     listeners: Listeners,
     core: Core,
     tree: Tree,
     ledger: Ledger,
     snapshot_zxid: Option<Zxid>,
-    replayed: Replayed,
+    replayed: ReplayStats,
     /// The state inherited from a reload, with the logged but unapplied transactions.
-    heritage: Option<(InheritedState, Option<Tail>)>,
+    inherited_state: Option<(InheritedState, Option<Tail>)>,
     locks: Arc<LockingDisk>,
-    book: Arc<SaslRegistry>,
-    speed: Speed,
+    sasl_registry: Arc<SaslRegistry>,
+    speed: RecoverySpeed,
 }
 
 impl Opened {
@@ -228,8 +231,8 @@ impl Opened {
         is_restored: bool,
         process: &mut Process,
     ) -> Result<Self, Failure> {
-        let begun = Instant::now();
-        let orders = process.reloader.orders()?;
+        let started = Instant::now();
+        let signal_requests = process.reloader.signal_requests()?;
         raise_file_limit();
         log_options(&config);
         let now = clock::now();
@@ -239,32 +242,37 @@ impl Opened {
             now.wall_ms as u64 ^ u64::from(std::process::id()) << 40,
         );
         let metrics = Metrics::new();
-        let (scheme_options, book) = sasl::scheme_options_with_registry(&config, &metrics)?;
+        let (scheme_options, sasl_registry) =
+            sasl::scheme_options_with_registry(&config, &metrics)?;
         let schemes = Schemes::new(&scheme_options).map_err(|error| Failure {
             exit_code: EXIT_INVALID_INVOCATION,
             message: error.to_string(),
         })?;
         let schemes = Arc::new(schemes);
         let listeners = Listeners::bind(&config, &mut process.sockets)?;
-        let mut heritage = process.heritage.take();
-        heritage.iter_mut().for_each(|it| it.judge(&config, (&schemes, &book), &listeners));
+        let mut inherited_state = process.inherited_state.take();
+        inherited_state
+            .iter_mut()
+            .for_each(|it| it.revalidate(&config, (&schemes, &sasl_registry), &listeners));
         if matches!(config.operator.metrics, MetricsProvider::Prometheus { .. }) {
             metrics.keep_all_distributions();
         }
         if config.ensemble.is_some() {
-            metrics.join_ensemble();
+            metrics.enable_ensemble_metrics();
         }
-        let earlier_connections_end_ms = (config.ensemble.is_some() && heritage.is_none())
+        let earlier_connections_end_ms = (config.ensemble.is_some() && inherited_state.is_none())
             .then(|| session_notes::last_logged_ms(&config.log_dir()))
             .flatten();
-        let recover = || match &heritage {
+        let recover = || match &inherited_state {
             Some(it) => {
                 recovery::recover_after_reload(&config, &metrics, now, it.locks(), it.applied())
             }
             None if is_restored => recovery::recover_after_restore(&config, &metrics, now),
             None => recovery::recover(&config, &metrics, now),
         };
-        let (recovered, speed) = Speed::of(recover, |it| Load::of(&it.tree, it.replayed.into()))?;
+        let (recovered, speed) = RecoverySpeed::measure(recover, |it| {
+            StateSize::from_tree(&it.tree, it.replayed.into())
+        })?;
         let Recovered { store, tree, snapshot_zxid, replayed, tail, disk: locks } = recovered;
         // Timers count from here: loading may have taken longer than any of them.
         let now = clock::now();
@@ -274,7 +282,7 @@ impl Opened {
             store.clone(),
             LedgerOptions { tree: config.tree_options(), log: config.log_options() },
         )
-        .map_err(Failure::of("cannot open the transaction log"))?;
+        .map_err(Failure::with_context("cannot open the transaction log"))?;
         let core_options = config.core_options();
         let reports = core_options.reports.clone();
         let core = match peer {
@@ -298,9 +306,9 @@ impl Opened {
         services.client_port = AtomicU16::new(port_of(listeners.plain.as_ref()).unwrap_or(0));
         services.secure_client_port = port_of(listeners.secure.as_ref());
         Ok(Self {
-            begun,
+            started,
             now,
-            orders,
+            signal_requests,
             services: Arc::new(services),
             listeners,
             core,
@@ -308,9 +316,9 @@ impl Opened {
             ledger,
             snapshot_zxid,
             replayed,
-            heritage: heritage.map(|heritage| (heritage, tail)),
+            inherited_state: inherited_state.map(|inherited_state| (inherited_state, tail)),
             locks,
-            book,
+            sasl_registry,
             speed,
         })
     }
@@ -322,9 +330,9 @@ impl Opened {
         client_tls: Option<&Arc<tls::Context>>,
     ) -> Result<Server, Failure> {
         let Self {
-            begun,
+            started,
             now,
-            orders,
+            signal_requests,
             services,
             listeners,
             mut core,
@@ -332,9 +340,9 @@ impl Opened {
             ledger,
             snapshot_zxid,
             replayed,
-            heritage,
+            inherited_state,
             locks,
-            book,
+            sasl_registry,
             speed,
         } = self;
         let ready = listeners.ready_message(services.config.ensemble.is_some());
@@ -345,8 +353,8 @@ impl Opened {
                 unpoisoned(reactor.front.lock()).set_lease(core.peer().leases().lease())
             });
         }
-        let installed = heritage.map(|(heritage, tail)| {
-            heritage.adopt(&services, (&mut tree, tail), &mut core, &reactors)
+        let installed = inherited_state.map(|(inherited_state, tail)| {
+            inherited_state.adopt(&services, (&mut tree, tail), &mut core, &reactors)
         });
         let mut threads = ThreadGroup::default();
         // The waker of the log's queue needs the thread, and the thread needs what is made below.
@@ -361,24 +369,25 @@ impl Opened {
         let sockets = match &services.config.ensemble {
             Some(ensemble) => Some(
                 PeerSockets::open(ensemble, link_security, &services.metrics)
-                    .map_err(Failure::of("epoll"))?,
+                    .map_err(Failure::with_context("epoll"))?,
             ),
             None => None,
         };
         let links = sockets.as_ref().map(|sockets| sockets.links().clone());
         let log = Queue::new(usize::MAX, log_wakeup.clone());
         let dispatcher = Dispatcher::new(services.clone(), reactors, log, links, core, tree);
-        thread_dump::watch(&dispatcher);
-        let (snapshots, files) = start_helpers(&mut threads, &dispatcher)?;
-        let (zeros, zero_work) = mpsc::sync_channel(1);
-        threads.spawn(ShutdownStage::LogSpace, "ZeroAhead", move || preallocate(zero_work))?;
+        thread_dump::set_server(&dispatcher);
+        let (snapshots, files) = start_background_threads(&mut threads, &dispatcher)?;
+        let (preallocations, preallocation_jobs) = mpsc::sync_channel(1);
+        threads
+            .spawn(ShutdownStage::LogSpace, "ZeroAhead", move || preallocate(preallocation_jobs))?;
         let writer = TransactionWriter {
             dispatcher: dispatcher.clone(),
             ledger,
             wakeup: log_wakeup,
             recorder: services.metrics.recorder(),
             snapshots: snapshots.clone(),
-            zeros,
+            preallocations,
             seed: now.wall_ms as u64,
             replayed,
             dynamic_files: services.config.dynamic_files(services.data.clone()),
@@ -391,17 +400,17 @@ impl Opened {
         if is_snapshot_old && dispatcher.links.is_none() {
             snapshots.begin(&dispatcher);
         }
-        let restore = Arc::new(RestoreRequest::new(orders.handle()));
+        let restore = Arc::new(RestoreRequest::new(signal_requests.handle()));
         let tasks = tasks::queues(&dispatcher.reactors);
-        let on_call = ClientAdmin::start(&mut threads, &dispatcher, &tasks, sockets.as_ref())?;
+        let client_admin = ClientAdmin::start(&mut threads, &dispatcher, &tasks, sockets.as_ref())?;
         let membership = Membership::start(&mut threads, &dispatcher, &tasks, sockets.as_ref())?;
-        operators.attach(&dispatcher, &snapshots, &restore, &tasks, on_call.clone());
+        operators.attach(&dispatcher, &snapshots, &restore, &tasks, client_admin.clone());
         if installed.is_some() {
             // The fronts must learn the service level before they read inherited requests.
             dispatcher.handle(clock::now(), []);
         }
         let count = dispatcher.reactors.len();
-        let (adopted, taken) = installed.map(|it| it.release(&services, count)).unzip();
+        let (adopted, pending_reload) = installed.map(|it| it.release(&services, count)).unzip();
         let reactors = start_reactors(
             &mut threads,
             &dispatcher,
@@ -415,24 +424,41 @@ impl Opened {
         }
         info!(
             "{ready} after {} ms with {} reactors (client I/O threads)",
-            begun.elapsed().as_millis(),
+            started.elapsed().as_millis(),
             dispatcher.reactors.len()
         );
         let notifier = notify(&dispatcher, &ready);
         let http_ports = operators.sockets.clone();
-        let running =
-            Running { dispatcher, tasks, reactors, on_call, http_ports, locks, book, speed, files };
-        Ok(Server { running, taken, threads, orders, restore, notifier, membership })
+        let running = RunningServer {
+            dispatcher,
+            tasks,
+            reactors,
+            client_admin,
+            http_ports,
+            locks,
+            sasl_registry,
+            speed,
+            files,
+        };
+        Ok(Server {
+            running,
+            pending_reload,
+            threads,
+            signal_requests,
+            restore,
+            notifier,
+            membership,
+        })
     }
 }
 
 /// A server whose threads run.
 struct Server {
-    running: Running,
+    running: RunningServer,
     /// The remaining steps of the reload that started this server, if any.
-    taken: Option<PendingReload>,
+    pending_reload: Option<PendingReload>,
     threads: ThreadGroup,
-    orders: SignalRequests,
+    signal_requests: SignalRequests,
     restore: Arc<RestoreRequest>,
     notifier: Notifier,
     membership: Option<Membership>,
@@ -449,13 +475,13 @@ struct Restored {
 impl Server {
     /// Handles reloads until a shutdown is requested. Does not return after a successful reload.
     fn wait(&mut self, reloader: &Reloader) -> StopReason {
-        if let Some(taken) = self.taken.take() {
-            taken.finish(&self.running, &mut self.orders);
+        if let Some(pending_reload) = self.pending_reload.take() {
+            pending_reload.finish(&self.running, &mut self.signal_requests);
         }
         loop {
-            match self.orders.wait() {
+            match self.signal_requests.wait() {
                 Some(end) => return end,
-                None => reloader.reload(&self.running, &mut self.orders),
+                None => reloader.reload(&self.running, &mut self.signal_requests),
             }
         }
     }
@@ -463,15 +489,15 @@ impl Server {
     /// Ends all threads. Returns what the next server needs if a snapshot has been restored.
     fn stop(self, end: StopReason, operators: &OperatorPorts) -> Result<Option<Restored>, Failure> {
         let Self { running, threads, restore, notifier, membership, .. } = self;
-        let Running { dispatcher, files, .. } = { running };
+        let RunningServer { dispatcher, files, .. } = { running };
         let services = &dispatcher.services;
         let notifier = match end {
             StopReason::Signal(signal) => {
                 drop(notifier);
                 info!("Signal {signal} received: shutting down");
-                services.audit.iter().for_each(|audit| audit.stopping());
+                services.audit.iter().for_each(|audit| audit.log_server_stop());
                 // A repair needs the other threads. A failure is handled below.
-                let _ = unpoisoned(files.lock()).ensure(Depth::Quick);
+                let _ = unpoisoned(files.lock()).check_and_repair(CheckDepth::Quick);
                 membership.iter().for_each(Membership::before_stop);
                 leadership_transfer::before_stop(&dispatcher);
                 None
@@ -492,22 +518,22 @@ impl Server {
         if let Some(warning) = unpoisoned(services.store.lock()).warning() {
             warn!("Check dataDir and dataLogDir before the next start: {warning}");
         }
-        let damage = unpoisoned(services.store.lock()).check();
-        match damage.as_deref() {
+        let corruption = unpoisoned(services.store.lock()).check();
+        match corruption.as_deref() {
             Ok([]) => {
                 // A member with a full disk applies what the others have logged.
                 let logged = unpoisoned(services.store.lock()).last_logged().unwrap_or(last);
                 let last = last.min(logged);
                 info!("Shutdown complete: all transactions up to zxid {last} are on disk");
             }
-            Ok([damage, ..]) if notifier.is_none() => {
-                let outcome = rescue(&dispatcher);
+            Ok([corruption, ..]) if notifier.is_none() => {
+                let outcome = write_rescue_snapshot(&dispatcher);
                 return Err(Failure::unexpected(format!(
-                    "Shutdown at zxid {last} with missing or corrupt data files: {damage}. \
+                    "Shutdown at zxid {last} with missing or corrupt data files: {corruption}. \
                      {outcome}"
                 )));
             }
-            Ok([damage, ..]) => error!("Shutdown complete at zxid {last}, but {damage}"),
+            Ok([corruption, ..]) => error!("Shutdown complete at zxid {last}, but {corruption}"),
             Err(error) => {
                 warn!("Shutdown complete at zxid {last}; cannot check the data files: {error}")
             }
@@ -518,7 +544,7 @@ impl Server {
             Failure::unexpected(format!(
                 "cannot install the restored snapshot {}: {error}. {}",
                 staged.zxid,
-                rescue(&dispatcher)
+                write_rescue_snapshot(&dispatcher)
             ))
         })?;
         let (client_port, secure_client_port) =
@@ -533,10 +559,10 @@ fn open_peer(
     config: &mut ServerConfig,
     store: &Store,
     tree: &Tree,
-    replayed: Replayed,
+    replayed: ReplayStats,
     now: Now,
 ) -> Result<Option<Peer>, Failure> {
-    let unexpected = |damaged: Corrupt| Failure::unexpected(damaged.to_string());
+    let unexpected = |corrupt: Corrupt| Failure::unexpected(corrupt.to_string());
     let Some(ensemble) = &mut config.ensemble else {
         store.epochs().load_alone(store.found(), store.logged()).map_err(unexpected)?;
         return Ok(None);
@@ -552,7 +578,7 @@ fn open_peer(
         durable.distrust_tree();
     }
     if config.reconfig_enabled {
-        let mut known = ensemble.known();
+        let mut known = ensemble.known_configs();
         oxkeeper_ledger::last_seen(ensemble.my_id, &mut known, tree, durable.current);
         ensemble.last_seen = known.last_seen;
     }
@@ -575,14 +601,14 @@ fn open_peer(
 fn notify(dispatcher: &Arc<Dispatcher>, status: &str) -> Notifier {
     // While a snapshot is restored there is no dispatcher, and the process counts as alive.
     let guarded = Arc::downgrade(dispatcher);
-    let notifier = service_manager::serving(status, move || {
+    let notifier = service_manager::notify_ready(status, move || {
         if let Some(dispatcher) = guarded.upgrade() {
             drop(dispatcher.core());
             drop(dispatcher.tree());
             dispatcher.reactors.iter().for_each(ReactorHandle::wait_for_end_of_turn);
         }
     });
-    dispatcher.services.is_announced.store(true, Ordering::SeqCst);
+    dispatcher.services.is_ready_notified.store(true, Ordering::SeqCst);
     notifier
 }
 
@@ -624,7 +650,7 @@ fn log_options(config: &ServerConfig) {
 /// clients.
 fn raise_file_limit() {
     let limit = getrlimit(Resource::Nofile);
-    let shown =
+    let format_limit =
         |files: Option<u64>| files.map_or("unlimited".to_owned(), |files| files.to_string());
     let highest = oxkeeper_kernel::resources::highest_file_limit();
     if limit.current == highest {
@@ -632,12 +658,16 @@ fn raise_file_limit() {
     }
     match setrlimit(Resource::Nofile, Rlimit { current: highest, ..limit }) {
         Ok(()) => {
-            info!("Raised the open file limit from {} to {}", shown(limit.current), shown(highest))
+            info!(
+                "Raised the open file limit from {} to {}",
+                format_limit(limit.current),
+                format_limit(highest)
+            )
         }
         Err(error) => warn!(
             "Cannot raise the open file limit from {} to {}: {error}",
-            shown(limit.current),
-            shown(highest)
+            format_limit(limit.current),
+            format_limit(highest)
         ),
     }
 }

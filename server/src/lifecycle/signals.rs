@@ -9,9 +9,9 @@ use signal_hook::iterator::Signals;
 ///
 /// # Errors
 /// A signal handler cannot be installed.
-pub fn catch() -> Result<Signals, Failure> {
+pub fn register_shutdown_signals() -> Result<Signals, Failure> {
     let signals = [SIGTERM, SIGINT, SIGHUP]
         .into_iter()
         .filter(|&signal| signal == SIGTERM || !oxkeeper_kernel::process::ignores(signal));
-    Signals::new(signals).map_err(Failure::of("cannot set up signal handling"))
+    Signals::new(signals).map_err(Failure::with_context("cannot set up signal handling"))
 }

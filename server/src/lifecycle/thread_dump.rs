@@ -61,7 +61,7 @@ const PURPOSES: &[(&str, &str)] = &[
 ///
 /// # Errors
 /// The signal cannot be caught, or a thread cannot be spawned.
-pub fn answer_sigquit() -> io::Result<()> {
+pub fn handle_sigquit() -> io::Result<()> {
     let mut signals = Signals::new([SIGQUIT])?;
     let answer = move || {
         for _ in signals.forever() {
@@ -73,7 +73,7 @@ pub fn answer_sigquit() -> io::Result<()> {
 }
 
 /// Sets the server that a dump describes.
-pub fn watch(dispatcher: &Arc<Dispatcher>) {
+pub fn set_server(dispatcher: &Arc<Dispatcher>) {
     *unpoisoned(SERVER.lock()) = Arc::downgrade(dispatcher);
 }
 
@@ -103,7 +103,7 @@ fn describe(Thread { id, name, processor_time, activity }: &Thread) -> String {
         "main" => "starts the server, then waits for a shutdown or reload signal",
         _ => PURPOSES
             .iter()
-            .find(|(beginning, _)| name.starts_with(beginning))
+            .find(|(prefix, _)| name.starts_with(prefix))
             .map_or("helper thread", |(_, purpose)| purpose),
     };
     let seconds = processor_time.as_secs_f64();

@@ -3,13 +3,13 @@
 
 use crate::clients::client_port::ClientPort;
 use crate::clients::handshakes::Handshakes;
-use crate::clients::reactor::{Adopted, Helpers, Ports, Reactor, SharedReactor};
+use crate::clients::reactor::{InheritedConnection, Ports, Reactor, SharedReactor, Workers};
 use crate::clients::sasl_pool;
-use crate::clients::tasks::Tasks;
-use crate::disk::integrity::{FileGuard, SharedFileGuard};
+use crate::clients::tasks::TaskQueues;
+use crate::disk::integrity::{IntegrityChecker, SharedIntegrityChecker};
 use crate::disk::milestones;
 use crate::disk::session_notes::{self, SessionRecorder};
-use crate::disk::snapshots::{SnapshotRequests, Snapshots};
+use crate::disk::snapshots::{SnapshotRequests, SnapshotThread};
 use crate::disk::streaming;
 use crate::dispatch::dispatcher::{Dispatcher, MAX_REACTORS};
 use crate::dispatch::reactor_handle::ReactorHandle;
@@ -40,7 +40,7 @@ pub fn open_reactors(
     now: Now,
 ) -> Result<(Vec<ReactorHandle>, Vec<Poll>), Failure> {
     // Tests set this variable; whatever follows a slash is ignored.
-    let of_test = || {
+    let test_override = || {
         std::env::var("OXKEEPER_REACTORS")
             .ok()?
             .split('/')
@@ -55,7 +55,7 @@ pub fn open_reactors(
         .config
         .clients
         .reactors
-        .or_else(of_test)
+        .or_else(test_override)
         .unwrap_or_else(|| processors().min(MAX_DEFAULT_REACTORS))
         .min(MAX_REACTORS);
     let options =
@@ -65,18 +65,20 @@ pub fn open_reactors(
         let poll = Poll::new()?;
         Ok((ReactorHandle::new(index, &poll, services, options.clone(), &in_flight)?, poll))
     };
-    let (reactors, polls): (Vec<_>, _) =
-        (0..count).map(open).collect::<std::io::Result<_>>().map_err(Failure::of("epoll"))?;
+    let (reactors, polls): (Vec<_>, _) = (0..count)
+        .map(open)
+        .collect::<std::io::Result<_>>()
+        .map_err(Failure::with_context("epoll"))?;
     FrontShared::index_watches(reactors.iter().map(|reactor| &reactor.shared));
     Ok((reactors, polls))
 }
 
 /// Starts the background threads for snapshots, file checks, session records and huge pages.
-pub fn start_helpers(
+pub fn start_background_threads(
     threads: &mut ThreadGroup,
     dispatcher: &Arc<Dispatcher>,
-) -> Result<(SnapshotRequests, SharedFileGuard), Failure> {
-    let (requests, snapshots) = Snapshots::new();
+) -> Result<(SnapshotRequests, SharedIntegrityChecker), Failure> {
+    let (requests, snapshots) = SnapshotThread::new();
     let for_snapshots = dispatcher.clone();
     threads.spawn(ShutdownStage::Snapshots, "Snapshot Thread", move || {
         snapshots.run(&for_snapshots)
@@ -97,18 +99,18 @@ pub fn start_helpers(
     *unpoisoned(dispatcher.milestones.lock()) = Some(sender);
     let for_stop = dispatcher.clone();
     let close_channel = move || drop(unpoisoned(for_stop.milestones.lock()).take());
-    let files = FileGuard::shared(dispatcher.clone(), requests.clone());
+    let files = IntegrityChecker::shared(dispatcher.clone(), requests.clone());
     let (for_milestones, guard) = (dispatcher.clone(), files.clone());
-    threads.spawn_until(ShutdownStage::Milestones, "Milestones", close_channel, move || {
+    threads.spawn_with_stop(ShutdownStage::Milestones, "Milestones", close_channel, move || {
         milestones::run(&for_milestones, &guard, &recorded)
     })?;
     start_session_notes(threads, dispatcher)?;
-    let (end, ended) = mpsc::channel();
-    threads.spawn_until(
+    let (stop_sender, stop_receiver) = mpsc::channel();
+    threads.spawn_with_stop(
         ShutdownStage::HugePages,
         "HugePages",
-        move || drop(end),
-        move || huge_pages::run(&ended),
+        move || drop(stop_sender),
+        move || huge_pages::run(&stop_receiver),
     )?;
     Ok((requests, files))
 }
@@ -118,14 +120,14 @@ fn start_session_notes(
     dispatcher: &Arc<Dispatcher>,
 ) -> Result<(), Failure> {
     let queue = dispatcher.services.session_notes.clone();
-    let taker = Arc::new(SessionRecorder(queue.clone()));
+    let recorder = Arc::new(SessionRecorder(queue.clone()));
     for reactor in &dispatcher.reactors {
-        unpoisoned(reactor.front.lock()).set_session_listener(taker.clone());
+        unpoisoned(reactor.front.lock()).set_session_listener(recorder.clone());
     }
     let dispatcher = dispatcher.clone();
     let run = move || session_notes::run(&dispatcher);
     threads
-        .spawn_until(ShutdownStage::Milestones, "SessionNotes", move || queue.close(), run)
+        .spawn_with_stop(ShutdownStage::Milestones, "SessionNotes", move || queue.close(), run)
         .map(drop)
 }
 
@@ -134,14 +136,16 @@ fn start_session_notes(
 pub fn start_reactors(
     threads: &mut ThreadGroup,
     dispatcher: &Arc<Dispatcher>,
-    tasks: &Tasks,
-    (polls, mut adopted): (Vec<Poll>, Option<Vec<Vec<Adopted>>>),
+    tasks: &TaskQueues,
+    (polls, mut adopted): (Vec<Poll>, Option<Vec<Vec<InheritedConnection>>>),
     listeners: Listeners,
     client_tls: Option<&Arc<tls::Context>>,
 ) -> Result<Vec<Weak<SharedReactor>>, Failure> {
-    let (questions, asked) = mpsc::channel();
-    let words = FourLetterCommands::new(dispatcher.clone(), tasks.clone());
-    threads.spawn(ShutdownStage::FourLetterCommands, "CommandThread", move || words.run(&asked))?;
+    let (command_sender, command_receiver) = mpsc::channel();
+    let commands = FourLetterCommands::new(dispatcher.clone(), tasks.clone());
+    threads.spawn(ShutdownStage::FourLetterCommands, "CommandThread", move || {
+        commands.run(&command_receiver)
+    })?;
     let maintenance = Maintenance::new(dispatcher.clone());
     threads.spawn(ShutdownStage::Maintenance, "SessionTracker", move || maintenance.run())?;
     let services = dispatcher.services.clone();
@@ -152,15 +156,15 @@ pub fn start_reactors(
     let handshakes = client_tls
         .map(|context| Handshakes::start(threads, &dispatcher.services, tasks, context))
         .transpose()?;
-    let helpers = Helpers {
-        words: questions,
+    let workers = Workers {
+        four_letter_commands: command_sender,
         handshakes,
-        logins: sasl_pool::start(threads, &dispatcher.services, tasks)?,
+        sasl_steps: sasl_pool::start(threads, &dispatcher.services, tasks)?,
     };
     let config = &dispatcher.services.config;
     // Limits count for each port, as in ZooKeeper.
     let handshakes =
-        helpers.handshakes.as_ref().map_or(0, |handshakes| handshakes.max_per_address());
+        workers.handshakes.as_ref().map_or(0, |handshakes| handshakes.max_per_address());
     let secure = listeners.secure.map(|listener| ClientPort::secure(listener, config, handshakes));
     let mut ports =
         Ports { plain: Some(ClientPort::new(listeners.plain, listeners.limits)), secure };
@@ -168,8 +172,8 @@ pub fn start_reactors(
     let mut reactors = Vec::new();
     for (index, poll) in polls.into_iter().enumerate() {
         let ports = std::mem::take(&mut ports);
-        let reactor = Reactor::open(dispatcher, tasks, index, &poll, ports, helpers.clone());
-        let mut reactor = reactor.map_err(Failure::of("epoll"))?;
+        let reactor = Reactor::open(dispatcher, tasks, index, &poll, ports, workers.clone());
+        let mut reactor = reactor.map_err(Failure::with_context("epoll"))?;
         if let Some(adopted) = &mut adopted {
             let mut front = unpoisoned(dispatcher.reactors[index].front.lock());
             reactor.adopt(clock::now(), &mut front, std::mem::take(&mut adopted[index]));
@@ -179,7 +183,7 @@ pub fn start_reactors(
     let running = reactors.iter().map(|(reactor, _)| Arc::downgrade(reactor)).collect();
     for (number, (reactor, poll)) in (1..).zip(reactors) {
         let name = format!("NIOWorkerThread-{number}");
-        threads.spawn(ShutdownStage::Reactors, &name, move || reactor.drive(poll))?;
+        threads.spawn(ShutdownStage::Reactors, &name, move || reactor.run(poll))?;
     }
     Ok(running)
 }
@@ -194,17 +198,17 @@ pub fn start_peers(
         (config.tick_time_ms, usize::try_from(config.max_length()).unwrap_or(usize::MAX));
     let wakeup = sockets.links().wakeup.clone();
     let leases = dispatcher.core().peer().leases().clone();
-    let (peers, beats) =
+    let (peers, heartbeats) =
         Peers::new(dispatcher.clone(), sockets, leases, dispatcher.services.store.clone(), longest);
-    let election = beats.election.wakeup.clone();
-    threads.spawn_until(
+    let election = heartbeats.election.wakeup.clone();
+    threads.spawn_with_stop(
         ShutdownStage::Peers,
         "Heartbeats",
         move || election.wake(),
-        move || beats.run(),
+        move || heartbeats.run(),
     )?;
     threads
-        .spawn_until(
+        .spawn_with_stop(
             ShutdownStage::Peers,
             "QuorumPeer",
             move || wakeup.wake(),

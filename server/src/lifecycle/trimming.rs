@@ -17,7 +17,7 @@ const MIN_LOSS_DIVISOR: u64 = 8;
 /// Trimming locks the allocator, so wait this multiple of its duration before the next check.
 const PAUSES_PER_TRIM: u64 = 20;
 
-pub struct Trimmer {
+pub struct MemoryTrimmer {
     was_serving: bool,
     next_check_ms: u64,
     /// The peak size since the last trim. `None` forces a trim.
@@ -28,7 +28,7 @@ pub struct Trimmer {
     awaits_snapshot: bool,
 }
 
-impl Trimmer {
+impl MemoryTrimmer {
     pub fn new() -> Self {
         Self {
             was_serving: false,
@@ -76,10 +76,10 @@ impl Trimmer {
 
     fn trim(&mut self, dispatcher: &Dispatcher) {
         dispatcher.shrink_queues();
-        let begun_ms = clock::now_ms();
+        let start_ms = clock::now_ms();
         oxkeeper_kernel::return_freed_memory();
         let now_ms = clock::now_ms();
-        self.next_check_ms = now_ms + INTERVAL_MS.max((now_ms - begun_ms) * PAUSES_PER_TRIM);
+        self.next_check_ms = now_ms + INTERVAL_MS.max((now_ms - start_ms) * PAUSES_PER_TRIM);
     }
 }
 

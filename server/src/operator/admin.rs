@@ -2,17 +2,17 @@
 //! web console.
 //!
 //! It listens before the database is loaded and until shutdown completes, so that probes get a
-//! response throughout. [`AdminServer::attach`] connects it to the running server. [`guard`]
-//! authorises requests.
+//! response throughout. [`AdminServer::attach`] connects it to the running server.
+//! [`authorization`] authorises requests.
 
-mod answers;
+mod authorization;
 mod beans;
+mod commands;
 mod console;
 mod download;
-mod guard;
 mod shedding;
 
-use crate::clients::tasks::Tasks;
+use crate::clients::tasks::TaskQueues;
 use crate::disk::restore;
 use crate::disk::restore::RestoreRequest;
 use crate::disk::snapshots::SnapshotRequests;
@@ -28,11 +28,12 @@ use crate::operator::ports::{ADMIN, Sockets};
 use crate::operator::views::Views;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
-use guard::{Action, Refusal};
+use authorization::{Action, Refusal};
 use log::{info, warn};
-use oxkeeper_admin_api::commands::{Restored, TraceMask};
+use oxkeeper_admin_api::commands::{RestoreResponse, TraceMask};
 use oxkeeper_admin_api::routes::{
-    LeaderMoved, LogLevel, LogLevelQuery, Route, SnapshotQuery, StopQuery, TraceMaskQuery,
+    DisconnectQuery, LogLevel, LogLevelQuery, MoveLeaderResponse, Route, SnapshotQuery,
+    TraceMaskQuery,
 };
 use oxkeeper_admin_api::{ErrorResponse, to_line};
 use oxkeeper_config::{AdminConfig, MetricsProvider, ServerConfig};
@@ -65,15 +66,15 @@ pub const EXIT_ADMIN_SERVER: i32 = 4;
 
 pub struct AdminServer {
     config: AdminConfig,
-    attached: RwLock<Option<Arc<Attached>>>,
+    attached: RwLock<Option<Arc<AttachedServer>>>,
     /// Counts calls of [`Self::attach`]. A restore waits for the next one.
     attachments: Mutex<u64>,
     attached_again: Condvar,
     /// Serialises the rendering of responses, since a large one needs much memory.
-    turn: Mutex<()>,
+    response_lock: Mutex<()>,
     snapshots: Mutex<RateLimiter>,
     restores: Mutex<RateLimiter>,
-    moves: Mutex<RateLimiter>,
+    transfer_limiter: Mutex<RateLimiter>,
     level_changes: Mutex<RateLimiter>,
     /// The name of this machine.
     host: String,
@@ -81,17 +82,17 @@ pub struct AdminServer {
 }
 
 /// The running server, as far as the AdminServer needs it.
-pub struct Attached {
+pub struct AttachedServer {
     pub dispatcher: Arc<Dispatcher>,
     pub services: Arc<Services>,
     views: Views,
-    largest: console::Largest,
+    largest: console::LargestNodes,
     history: console::History,
-    on_call: Arc<ClientAdmin>,
+    client_admin: Arc<ClientAdmin>,
     /// For searches in the logs.
     searches: Throttle,
-    barriers: console::Barriers,
-    tasks: Tasks,
+    barriers: console::BarrierCache,
+    tasks: TaskQueues,
     downloads: download::Downloads,
     snapshots: SnapshotRequests,
     restore: Arc<RestoreRequest>,
@@ -107,22 +108,24 @@ impl AdminServer {
         sockets: &mut Sockets,
     ) -> Result<Option<Arc<Self>>, Failure> {
         let Some(admin) = &config.operator.admin else { return Ok(None) };
-        let tls = https::of_admin_server(config, admin)?;
+        let tls = https::admin_server_tls(config, admin)?;
         let outcome = match config.ensemble {
             Some(_) => "Continuing without an AdminServer",
             None => "Unable to start AdminServer, exiting abnormally",
         };
         let config = admin;
-        let shown = config.address.map_or("0.0.0.0".to_owned(), |address| address.to_string());
+        let display_address =
+            config.address.map_or("0.0.0.0".to_owned(), |address| address.to_string());
         let refuse = |error: io::Error| Failure {
             exit_code: EXIT_ADMIN_SERVER,
             message: format!(
-                "{outcome}: Problem starting AdminServer on address {shown}, port {} and command \
-                 URL {}: {error} (change admin.serverPort, or set admin.enableServer=false)",
+                "{outcome}: Problem starting AdminServer on address {display_address}, port {} and \
+                 command URL {}: {error} (change admin.serverPort, or set \
+                 admin.enableServer=false)",
                 config.port, config.command_url
             ),
         };
-        let listener = sockets.for_http(ADMIN, config.address, config.port).map_err(refuse)?;
+        let listener = sockets.http_listener(ADMIN, config.address, config.port).map_err(refuse)?;
         let port = listener.local_addr().map_err(refuse)?.port();
         // Java takes the number for microseconds in the command snapshot, and for milliseconds in
         // restore.
@@ -131,10 +134,10 @@ impl AdminServer {
             attached: RwLock::default(),
             attachments: Mutex::default(),
             attached_again: Condvar::new(),
-            turn: Mutex::default(),
+            response_lock: Mutex::default(),
             snapshots: Mutex::new(RateLimiter::new(1, Duration::from_micros(interval))),
             restores: Mutex::new(RateLimiter::new(1, Duration::from_millis(interval))),
-            moves: Mutex::new(RateLimiter::new(1, OPERATION_INTERVAL)),
+            transfer_limiter: Mutex::new(RateLimiter::new(1, OPERATION_INTERVAL)),
             level_changes: Mutex::new(RateLimiter::new(MAX_LEVEL_CHANGES, OPERATION_INTERVAL)),
             host: environment::host_name().unwrap_or_default(),
             page: Page::new(),
@@ -148,7 +151,7 @@ impl AdminServer {
             .spawn(move || http::serve(&listener, idle_time, &handler, tls.as_ref()))
             .map_err(refuse)?;
         info!(
-            "Started AdminServer on address {shown}, port {port} and command URL {}",
+            "Started AdminServer on address {display_address}, port {port} and command URL {}",
             config.command_url
         );
         if config.console_enabled {
@@ -163,7 +166,7 @@ impl AdminServer {
     }
 
     /// Connects the AdminServer with a running server.
-    pub fn attach(&self, attached: Attached) {
+    pub fn attach(&self, attached: AttachedServer) {
         *unpoisoned(self.attached.write()) = Some(Arc::new(attached));
         *unpoisoned(self.attachments.lock()) += 1;
         self.attached_again.notify_all();
@@ -172,10 +175,10 @@ impl AdminServer {
     /// Disconnects the server, when the present command has been answered.
     pub fn detach(&self) {
         *unpoisoned(self.attached.write()) = None;
-        drop(unpoisoned(self.turn.lock()));
+        drop(unpoisoned(self.response_lock.lock()));
     }
 
-    fn attached(&self) -> Option<Arc<Attached>> {
+    fn attached(&self) -> Option<Arc<AttachedServer>> {
         unpoisoned(self.attached.read()).clone()
     }
 
@@ -188,28 +191,31 @@ impl AdminServer {
         let serving = attached
             .as_ref()
             .filter(|attached| !attached.services.is_stopping() && attached.views.is_serving());
-        if serving.is_none() && (command.needs_service() || command == AdminCommand::Monitor) {
+        if serving.is_none() && (command.requires_serving() || command == AdminCommand::Monitor) {
             // Java fails with a null pointer when it has no server to ask for metrics.
-            return refuse(if command.needs_service() { 200 } else { 500 }, NOT_SERVING);
+            return refuse(if command.requires_serving() { 200 } else { 500 }, NOT_SERVING);
         }
         // `shed_connections` checks its caller itself, so that a refusal is audited.
         if matches!(command, AdminCommand::Snapshot | AdminCommand::Restore)
             && let Some(attached) = serving
-            && let Err((status, error)) = guard::admit_to_command(attached, request)
+            && let Err((status, error)) = authorization::authorize_command(attached, request)
         {
             return refuse(status, error);
         }
-        if command.is_posted() != (request.method == "POST") {
+        if command.requires_post() != (request.method == "POST") {
             // Here, too, Java fails with a null pointer.
-            let wanted = if command.is_posted() { "POST" } else { "GET, HEAD" };
-            return refuse(405, &format!("{name} requires method {wanted}")).with("Allow", wanted);
+            let allowed_methods = if command.requires_post() { "POST" } else { "GET, HEAD" };
+            return refuse(405, &format!("{name} requires method {allowed_methods}"))
+                .with_header("Allow", allowed_methods);
         }
-        let action = match (command.is_guarded(), command.acts()) {
+        let action = match (command.requires_auth(), command.has_side_effects()) {
             (true, _) => Action::Guarded,
             (false, true) => Action::Change,
             (false, false) => Action::Report,
         };
-        if let Err((status, error)) = guard::check_site(&self.config, &self.host, request, action) {
+        if let Err((status, error)) =
+            authorization::reject_cross_site(&self.config, &self.host, request, action)
+        {
             return refuse(status, error);
         }
         match (command, serving) {
@@ -219,15 +225,15 @@ impl AdminServer {
                 None => refuse(200, NOT_SERVING),
             },
             (AdminCommand::ShedConnections, Some(attached)) => {
-                shedding::answer(&self.config, attached, request, body)
+                shedding::handle(&self.config, attached, request, body)
             }
             (AdminCommand::SetTraceMask, _) => set_trace_mask(attached.as_deref(), request),
-            _ => self.print(command, attached.as_deref()),
+            _ => self.render(command, attached.as_deref()),
         }
     }
 
-    fn print(&self, command: AdminCommand, attached: Option<&Attached>) -> Response {
-        let _turn = unpoisoned(self.turn.lock());
+    fn render(&self, command: AdminCommand, attached: Option<&AttachedServer>) -> Response {
+        let _response_guard = unpoisoned(self.response_lock.lock());
         let Some(attached) = attached else { return json(200, without_server(command)) };
         match command {
             AdminCommand::StatReset => attached.services.metrics.reset(),
@@ -235,13 +241,13 @@ impl AdminServer {
             AdminCommand::ObserverConnectionStatReset => attached.reset_traffic(),
             _ => {}
         }
-        json(200, attached.print(command))
+        json(200, attached.render(command))
     }
 
-    fn snapshot(&self, attached: &Arc<Attached>, request: &Request) -> Response {
+    fn snapshot(&self, attached: &Arc<AttachedServer>, request: &Request) -> Response {
         let name = AdminCommand::Snapshot.name();
-        let refuse = |status, why: &str| {
-            warn!("{why}");
+        let refuse = |status, reason: &str| {
+            warn!("{reason}");
             json(status, responses::success(name, ()))
         };
         let services = &attached.services;
@@ -261,14 +267,14 @@ impl AdminServer {
         let SnapshotQuery { streaming, persist } = request.parameters();
         let streams = streaming.is_none_or(|value| value.eq_ignore_ascii_case("true"));
         let persists = persist.is_none_or(|value| !value.eq_ignore_ascii_case("false"));
-        let taken = match (persists, streams) {
+        let result = match (persists, streams) {
             (true, _) => write_snapshot(attached, streams),
             (false, true) => download::begin(attached, request.peer),
             (false, false) => {
                 return json(400, responses::failure(name, "persist=false needs streaming=true"));
             }
         };
-        match taken {
+        match result {
             Ok(response) => response,
             Err(failure) => {
                 services.metrics.record(|recorder| recorder.add(Counter::SnapshotErrorCount, 1));
@@ -283,10 +289,10 @@ impl AdminServer {
         }
     }
 
-    fn restore(&self, attached: Arc<Attached>, body: &mut Body<'_, '_>) -> Response {
+    fn restore(&self, attached: Arc<AttachedServer>, body: &mut Body<'_, '_>) -> Response {
         let name = AdminCommand::Restore.name();
-        let refuse = |status, why: &str| {
-            warn!("{why}");
+        let refuse = |status, reason: &str| {
+            warn!("{reason}");
             json(status, responses::success(name, ()))
         };
         let services = &attached.services;
@@ -305,11 +311,11 @@ impl AdminServer {
         }
         if services.config.ensemble.is_some() {
             services.metrics.record(|recorder| recorder.add(Counter::RestoreErrorCount, 1));
-            return json(500, responses::failure(name, RESTORE_BY_HAND));
+            return json(500, responses::failure(name, MANUAL_RESTORE_ADVICE));
         }
-        let begun = Instant::now();
-        body.allow(RESTORE_TIMEOUT);
-        body.look_up_after(restore::STOP_CHECK_INTERVAL);
+        let started = Instant::now();
+        body.extend_deadline(RESTORE_TIMEOUT);
+        body.set_read_timeout(restore::STOP_CHECK_INTERVAL);
         let staged = match restore::stage(services, body) {
             Ok(staged) => staged,
             Err(failure) => {
@@ -329,19 +335,19 @@ impl AdminServer {
         // The old server must release the data directory before the new one can start.
         drop(attached);
         let mut attachments = unpoisoned(self.attachments.lock());
-        while *attachments == before && begun.elapsed() < RESTORE_TIMEOUT {
+        while *attachments == before && started.elapsed() < RESTORE_TIMEOUT {
             attachments =
                 unpoisoned(self.attached_again.wait_timeout(attachments, Duration::from_secs(1))).0;
         }
         drop(attachments);
         if let Some(restored) = self.attached() {
-            let elapsed_ms = begun.elapsed().as_millis() as i64;
+            let elapsed_ms = started.elapsed().as_millis() as i64;
             restored
                 .services
                 .metrics
                 .record(|recorder| recorder.observe(Summary::RestoreTime, elapsed_ms));
         }
-        json(200, responses::success(name, Restored { last_zxid: zxid.0 }))
+        json(200, responses::success(name, RestoreResponse { last_zxid: zxid.0 }))
     }
 }
 
@@ -350,12 +356,13 @@ const RESTORE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// A single restored member would have a history that the others do not have, or would be
 /// synchronised again.
-const RESTORE_BY_HAND: &str = "A running ensemble member cannot be restored. Stop all members, \
-                               run `oxkeeper restore --from BACKUP --config zoo.cfg --move-aside` \
-                               on each, then start them (docs/operate/backup.md)";
+const MANUAL_RESTORE_ADVICE: &str = "A running ensemble member cannot be restored. Stop all \
+                                     members, run `oxkeeper restore --from BACKUP --config zoo.cfg \
+                                     --move-aside` on each, then start them \
+                                     (docs/operate/backup.md)";
 
 impl Handler for AdminServer {
-    fn note_plaintext(&self) {
+    fn on_plaintext_connection(&self) {
         if let Some(attached) = self.attached() {
             attached
                 .services
@@ -372,10 +379,10 @@ impl Handler for AdminServer {
         match request.method.as_str() {
             "GET" | "HEAD" | "POST" => {}
             "OPTIONS" if under_commands.is_some() => {
-                return Response::empty(200).with("Allow", "GET, HEAD, POST, OPTIONS");
+                return Response::empty(200).with_header("Allow", "GET, HEAD, POST, OPTIONS");
             }
             "TRACE" => return Response::empty(403),
-            _ => return Response::empty(405).with("Allow", "GET, HEAD, POST, OPTIONS"),
+            _ => return Response::empty(405).with_header("Allow", "GET, HEAD, POST, OPTIONS"),
         }
         match under_commands {
             Some("" | "/") => return list(commands),
@@ -386,7 +393,7 @@ impl Handler for AdminServer {
         if path.starts_with("/api/")
             && route != Some(Route::Health)
             && let Err((status, error)) =
-                guard::check_site(&self.config, &self.host, request, Action::Guarded)
+                authorization::reject_cross_site(&self.config, &self.host, request, Action::Guarded)
         {
             return refuse(status, error);
         }
@@ -398,25 +405,29 @@ impl Handler for AdminServer {
                 attached.as_deref().map(|attached| &*attached.dispatcher),
             ),
             Some(Route::Quorumz) => probe(&health_of(attached.as_deref(), request), true),
-            Some(Route::Health) => json(200, health_of(attached.as_deref(), request).json()),
+            Some(Route::Health) => json(200, health_of(attached.as_deref(), request).to_json()),
             Some(Route::Metrics) => metrics(attached.as_deref(), request),
             Some(Route::Beans) => {
-                let _turn = unpoisoned(self.turn.lock());
-                beans::answer(attached.as_deref(), request)
+                let _response_guard = unpoisoned(self.response_lock.lock());
+                beans::handle(attached.as_deref(), request)
             }
             Some(Route::LogLevel) => self.log_level(attached.as_deref(), request),
             Some(Route::MoveLeader) => self.move_leader(attached.as_deref(), request),
-            Some(Route::Disconnect) => order(attached.as_deref(), request, EndAction::Disconnect),
-            Some(Route::EndSession) => order(attached.as_deref(), request, EndAction::End),
+            Some(Route::Disconnect) => {
+                execute_end_action(attached.as_deref(), request, EndAction::Disconnect)
+            }
+            Some(Route::EndSession) => {
+                execute_end_action(attached.as_deref(), request, EndAction::End)
+            }
             _ if self.config.console_enabled => console::handle(
                 &self.page,
                 &self.config,
                 attached.as_deref(),
-                &self.turn,
+                &self.response_lock,
                 request,
                 body,
             ),
-            _ => Response::failure(404, "Not found."),
+            _ => Response::error_page(404, "Not found."),
         }
     }
 }
@@ -439,12 +450,13 @@ fn list(commands: &str) -> Response {
         format!("<a href=\"{commands}/{name}\">{name}</a>\n<br/>\n", name = command.name())
     };
     let page: String = AdminCommand::ALL.iter().map(line).collect();
-    // The guard knows these links by their `Referer`.
-    Response::text(200, "text/html;charset=utf-8", page).with("Referrer-Policy", "same-origin")
+    // `reject_cross_site` recognises these links by their `Referer`.
+    Response::text(200, "text/html;charset=utf-8", page)
+        .with_header("Referrer-Policy", "same-origin")
 }
 
 /// Writes a snapshot to `dataDir`, as ZooKeeper's command does, and optionally sends the file.
-fn write_snapshot(attached: &Attached, streams: bool) -> io::Result<Response> {
+fn write_snapshot(attached: &AttachedServer, streams: bool) -> io::Result<Response> {
     let (zxid, path) = attached.snapshots.take(&attached.dispatcher)?;
     let file = File::open(path)?;
     let length = file.metadata()?.len();
@@ -453,14 +465,16 @@ fn write_snapshot(attached: &Attached, streams: bool) -> io::Result<Response> {
     } else {
         json(200, responses::success(AdminCommand::Snapshot.name(), ()))
     };
-    Ok(response.with("last_zxid", zxid.to_string()).with("snapshot_size", length.to_string()))
+    Ok(response
+        .with_header("last_zxid", zxid.to_string())
+        .with_header("snapshot_size", length.to_string()))
 }
 
 /// Returns the server's health, which is "starting" until it is attached.
-fn health_of(attached: Option<&Attached>, request: &Request) -> Health {
+fn health_of(attached: Option<&AttachedServer>, request: &Request) -> Health {
     match attached {
         Some(attached) => {
-            let ids = guard::caller(attached, request);
+            let ids = authorization::caller_identities(attached, request);
             let audience = ids.as_deref().map_or(Audience::Unauthorized, Audience::Client);
             health::check_for(&attached.dispatcher, audience)
         }
@@ -471,7 +485,7 @@ fn health_of(attached: Option<&Attached>, request: &Request) -> Health {
 }
 
 /// Answers the liveness probe. It takes no lock, so it responds even while the core is stuck.
-fn liveness(attached: Option<&Attached>) -> Response {
+fn liveness(attached: Option<&AttachedServer>) -> Response {
     match attached.map_or(0, |attached| health::longest_turn_ms(&attached.dispatcher)) {
         ..=MAX_REACTOR_STALL_MS => Response::text(200, PLAIN, "ok\n"),
         turn_ms => Response::text(
@@ -486,17 +500,21 @@ fn liveness(attached: Option<&Attached>) -> Response {
 fn probe(health: &Health, needs_quorum: bool) -> Response {
     let is_ok = if needs_quorum { health.serving == Serving::All } else { health.is_ready() };
     let verdict = if needs_quorum { health.quorum_line() } else { health.verdict_line() };
-    Response::text(if is_ok { 200 } else { 503 }, PLAIN, format!("{verdict}\n{}", health.lines()))
+    Response::text(
+        if is_ok { 200 } else { 503 },
+        PLAIN,
+        format!("{verdict}\n{}", health.finding_lines()),
+    )
 }
 
 /// Answers `/metrics`, which needs no metrics provider.
-fn metrics(attached: Option<&Attached>, request: &Request) -> Response {
+fn metrics(attached: Option<&AttachedServer>, request: &Request) -> Response {
     match attached {
         Some(attached) if attached.services.config.operator.metrics == MetricsProvider::Null => {
-            Response::failure(404, "Metrics are disabled by metricsProvider.className.")
+            Response::error_page(404, "Metrics are disabled by metricsProvider.className.")
         }
-        Some(attached) => metrics_page::print(attached.views.families(true), request),
-        None => metrics_page::print(prometheus::process(), request),
+        Some(attached) => metrics_page::render(attached.views.families(true), request),
+        None => metrics_page::render(prometheus::process(), request),
     }
 }
 
@@ -515,16 +533,16 @@ fn refuse(status: u16, error: &str) -> Response {
 /// The operations that ZooKeeper does not have.
 impl AdminServer {
     /// Returns the log level. POST changes it until the server exits.
-    fn log_level(&self, attached: Option<&Attached>, request: &Request) -> Response {
-        let change = |_: &Attached| {
+    fn log_level(&self, attached: Option<&AttachedServer>, request: &Request) -> Response {
+        let change = |_: &AttachedServer| {
             if !self.config.log_level_enabled {
                 return Err((403, "disabled by oxkeeper.admin.logLevel.enabled=false"));
             }
             let level = request
                 .parameters::<LogLevelQuery>()
                 .level
-                .filter(|word| !word.is_empty())
-                .map(|word| word.parse())
+                .filter(|level_name| !level_name.is_empty())
+                .map(|level_name| level_name.parse())
                 .transpose();
             let level = level.map_err(|_| {
                 (
@@ -539,14 +557,14 @@ impl AdminServer {
             oxkeeper_monitor::logging::set_level(level);
             let text =
                 format!("Log level set to {}, requested by {}", log::max_level(), request.peer);
-            oxkeeper_monitor::logging::always(log::Level::Info, module_path!(), &text);
+            oxkeeper_monitor::logging::log_unfiltered(log::Level::Info, module_path!(), &text);
             Ok(())
         };
         let outcome = match request.method.as_str() {
-            "POST" => operate(attached, request, "setLogLevel", change),
+            "POST" => run_operation(attached, request, "setLogLevel", change),
             _ => attached
                 .ok_or((503, NOT_SERVING))
-                .and_then(|attached| guard::caller(attached, request))
+                .and_then(|attached| authorization::caller_identities(attached, request))
                 .map(drop),
         };
         let level = log::max_level().to_string().to_ascii_lowercase();
@@ -554,26 +572,26 @@ impl AdminServer {
     }
 
     /// Transfers leadership away from this server if it leads, and to this server otherwise.
-    fn move_leader(&self, attached: Option<&Attached>, request: &Request) -> Response {
+    fn move_leader(&self, attached: Option<&AttachedServer>, request: &Request) -> Response {
         if request.method != "POST" {
-            return refuse(405, "leadership transfer requires POST").with("Allow", "POST");
+            return refuse(405, "leadership transfer requires POST").with_header("Allow", "POST");
         }
-        let change = |attached: &Attached| {
+        let change = |attached: &AttachedServer| {
             if !self.config.move_leader_enabled {
                 return Err((403, "disabled by oxkeeper.admin.moveLeader.enabled=false"));
             }
-            let mut moves = unpoisoned(self.moves.lock());
-            if !moves.allow(Instant::now()) {
+            let mut transfer_limiter = unpoisoned(self.transfer_limiter.lock());
+            if !transfer_limiter.allow(Instant::now()) {
                 return Err((429, "too many leadership transfers: try again in 10 s"));
             }
-            let requested = if attached.dispatcher.leads() {
+            let requested = if attached.dispatcher.orders_writes() {
                 RequestedRole::Follow
             } else {
                 RequestedRole::Lead
             };
             info!("Leadership transfer requested by {}", request.peer);
-            if !leadership_transfer::ask(&attached.dispatcher, requested) {
-                moves.refund();
+            if !leadership_transfer::request(&attached.dispatcher, requested) {
+                transfer_limiter.refund();
                 return Err((
                     409,
                     "cannot transfer leadership: there is no leader, or a member runs ZooKeeper \
@@ -583,30 +601,36 @@ impl AdminServer {
             Ok(if requested == RequestedRole::Lead { "this server" } else { "another server" })
         };
         answer(
-            operate(attached, request, "moveLeader", change).map(|leader| LeaderMoved { leader }),
+            run_operation(attached, request, "moveLeader", change)
+                .map(|leader| MoveLeaderResponse { leader }),
         )
     }
 }
 
 /// Closes a connection or ends a session.
-fn order(attached: Option<&Attached>, request: &Request, order: EndAction) -> Response {
+fn execute_end_action(
+    attached: Option<&AttachedServer>,
+    request: &Request,
+    action: EndAction,
+) -> Response {
     if request.method != "POST" {
-        return refuse(405, "closing a connection or session requires POST").with("Allow", "POST");
+        return refuse(405, "closing a connection or session requires POST")
+            .with_header("Allow", "POST");
     }
     let Some(attached) = attached else { return refuse(503, NOT_SERVING) };
     let mut ids = Vec::new();
-    let admission = guard::admit_with(attached, request, &mut ids, &[perms::ADMIN]).map_err(
-        |(status, error)| {
-            let remedy = "authenticate as a user with ADMIN permission on /";
-            client_admin::Refusal(status, format!("{}: {remedy}.", error.trim_end_matches('.')))
-        },
-    );
+    let admission =
+        authorization::authorize_with_permissions(attached, request, &mut ids, &[perms::ADMIN])
+            .map_err(|(status, error)| {
+                let remedy = "authenticate as a user with ADMIN permission on /";
+                client_admin::Refusal(status, format!("{}: {remedy}.", error.trim_end_matches('.')))
+            });
     let operator = Operator { ids: &ids, address: request.peer.ip(), session: SessionId::NONE };
-    let StopQuery { session, address, now } = request.parameters();
-    let is_now = order == EndAction::End && now.as_deref() == Some("true");
-    let order = if is_now { EndAction::EndNow } else { order };
+    let DisconnectQuery { session, address, now } = request.parameters();
+    let is_now = action == EndAction::End && now.as_deref() == Some("true");
+    let action = if is_now { EndAction::EndNow } else { action };
     let target = session.or(address).unwrap_or_default();
-    one_line(attached.on_call.order(&operator, admission, order, &target))
+    one_line(attached.client_admin.execute_end_action(&operator, admission, action, &target))
 }
 
 /// Answers on one line, as the routes that share their responses with the command line do.
@@ -620,25 +644,25 @@ fn one_line(outcome: Result<impl Serialize, client_admin::Refusal>) -> Response 
 }
 
 /// Authorises and runs an operation, and writes each attempt to the audit log.
-fn operate<T>(
-    attached: Option<&Attached>,
+fn run_operation<T>(
+    attached: Option<&AttachedServer>,
     request: &Request,
     operation: &str,
-    change: impl FnOnce(&Attached) -> Result<T, Refusal>,
+    change: impl FnOnce(&AttachedServer) -> Result<T, Refusal>,
 ) -> Result<T, Refusal> {
     let attached = attached.ok_or((503, NOT_SERVING))?;
     let mut ids = Vec::new();
-    let outcome =
-        guard::admit_operator(attached, request, &mut ids).and_then(|()| change(attached));
+    let outcome = authorization::authorize_operator(attached, request, &mut ids)
+        .and_then(|()| change(attached));
     if let Some(audit) = &attached.services.audit {
-        audit.operation(&ids, request.peer.ip(), operation, outcome.is_ok());
+        audit.log_admin_operation(&ids, request.peer.ip(), operation, outcome.is_ok());
     }
     outcome
 }
 
-fn set_trace_mask(attached: Option<&Attached>, request: &Request) -> Response {
+fn set_trace_mask(attached: Option<&AttachedServer>, request: &Request) -> Response {
     let name = AdminCommand::SetTraceMask.name();
-    let refuse = |error: String| json(200, responses::own_failure(name, &error));
+    let refuse = |error: String| json(200, responses::command_failure(name, &error));
     let Some(text) = request.parameters::<TraceMaskQuery>().trace_mask else {
         return refuse("setTraceMask requires long traceMask argument".to_owned());
     };
@@ -668,18 +692,18 @@ fn without_server(command: AdminCommand) -> String {
         properties: &[],
         last_snapshot: None,
         uptime_ms: 0,
-        monotonic_less_wall_ms: 0,
+        monotonic_offset_ms: 0,
     };
-    responses::of_view(command, &view)
+    responses::render(command, &view)
 }
 
-impl Attached {
+impl AttachedServer {
     pub fn new(
         dispatcher: Arc<Dispatcher>,
-        tasks: Tasks,
+        tasks: TaskQueues,
         snapshots: SnapshotRequests,
         restore: Arc<RestoreRequest>,
-        on_call: Arc<ClientAdmin>,
+        client_admin: Arc<ClientAdmin>,
     ) -> Self {
         let (services, views) = (dispatcher.services.clone(), Views::new(dispatcher.clone()));
         let history = console::History::start(&dispatcher);
@@ -689,7 +713,7 @@ impl Attached {
             views,
             history,
             largest: Default::default(),
-            on_call,
+            client_admin,
             searches: Throttle::by_elapsed_time(),
             barriers: Default::default(),
             tasks,

@@ -2,13 +2,13 @@
 //! the health checks.
 
 use crate::tls::{self, Side};
-use oxkeeper_monitor::health::certificates::Credentials;
+use oxkeeper_monitor::health::certificates::CertificateStatus;
 
 /// Returns the credentials of all active TLS contexts, without reading any file.
-pub fn in_use() -> Vec<Credentials> {
-    let mut contexts = tls::in_use();
+pub fn active_certificates() -> Vec<CertificateStatus> {
+    let mut contexts = tls::active_contexts();
     // A certificate that the AdminServer shares with the quorum connections is reported once, for
     // the links, where it matters more.
     contexts.sort_by_key(|context| context.side() != Side::Both);
-    contexts.iter().map(|context| tls::credentials(context)).collect()
+    contexts.iter().map(|context| tls::certificate_status(context)).collect()
 }

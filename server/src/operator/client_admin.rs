@@ -26,11 +26,11 @@ mod who;
 pub use clients::may_see_clients;
 pub use end_session::{EndAction, Operator};
 
-use crate::clients::tasks::Tasks;
+use crate::clients::tasks::TaskQueues;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::operator::views::Views;
 use crate::peers::PeerSockets;
-use crate::peers::rpc::{Members, RpcError};
+use crate::peers::rpc::{PeerRpc, RpcError};
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
 use crate::system::thread_group::{ShutdownStage, ThreadGroup};
@@ -57,15 +57,15 @@ impl Refusal {
 /// What the AdminServer and the threads of this module share.
 pub struct ClientAdmin {
     dispatcher: Arc<Dispatcher>,
-    tasks: Tasks,
+    tasks: TaskQueues,
     views: Views,
     /// `None` on a standalone server.
-    members: Option<Members>,
+    members: Option<PeerRpc>,
     /// Throttles requests from local callers.
-    gate: Throttle,
+    throttle: Throttle,
     /// Throttles queries from other servers.
-    answers: Throttle,
-    endings: end_session::Endings,
+    rpc_throttle: Throttle,
+    terminations: end_session::SessionTerminations,
 }
 
 impl ClientAdmin {
@@ -76,38 +76,38 @@ impl ClientAdmin {
     pub fn start(
         threads: &mut ThreadGroup,
         dispatcher: &Arc<Dispatcher>,
-        tasks: &Tasks,
+        tasks: &TaskQueues,
         sockets: Option<&PeerSockets>,
     ) -> Result<Arc<Self>, Failure> {
         let this = Arc::new(Self {
             dispatcher: dispatcher.clone(),
             tasks: tasks.clone(),
             views: Views::new(dispatcher.clone()),
-            members: sockets.map(PeerSockets::members),
-            gate: Throttle::by_cpu_time(),
-            answers: Throttle::by_cpu_time(),
-            endings: end_session::Endings::default(),
+            members: sockets.map(PeerSockets::rpc),
+            throttle: Throttle::by_cpu_time(),
+            rpc_throttle: Throttle::by_cpu_time(),
+            terminations: end_session::SessionTerminations::default(),
         });
-        let inquiries = this.spawn(threads, "Inquiries", cli_requests::answer)?;
+        let admin_requests = this.spawn(threads, "Inquiries", cli_requests::handle)?;
         for reactor in &dispatcher.reactors {
-            unpoisoned(reactor.front.lock()).set_admin_handler(enqueuer(inquiries.clone()));
+            unpoisoned(reactor.front.lock()).set_admin_handler(enqueuer(admin_requests.clone()));
         }
         // Other members are answered by a thread that never waits for them. Otherwise two members
         // that ask at the same moment would wait for each other.
         if let Some(members) = &this.members {
-            members.take_questions(enqueuer(this.spawn(
+            members.set_request_handler(enqueuer(this.spawn(
                 threads,
                 "Answers",
-                handlers::answer_member,
+                handlers::handle_peer_request,
             )?));
         }
-        if dispatcher.services.config.operator.ends_sessions {
+        if dispatcher.services.config.operator.end_session_enabled {
             let for_thread = this.clone();
             let thread =
                 threads.spawn(ShutdownStage::FourLetterCommands, "Endings", move || {
                     end_session::run(&for_thread)
                 })?;
-            this.endings.connect(thread);
+            this.terminations.set_thread(thread);
         }
         Ok(this)
     }
@@ -128,7 +128,7 @@ impl ClientAdmin {
                 }
             }
         };
-        threads.spawn_until(
+        threads.spawn_with_stop(
             ShutdownStage::FourLetterCommands,
             name,
             move || drop(for_stop.send(None)),
@@ -151,12 +151,12 @@ impl ClientAdmin {
         }
         // ZooKeeper and Oxkeeper 0.2.0 do not support this query, so they count as serving if
         // reachable.
-        let answers =
-            members.ask(&others, to_line(&Request::Serving).into(), || self.is_stopping());
+        let responses =
+            members.call(&others, to_line(&Request::Serving).into(), || self.is_stopping());
         let outside = [Err(RpcError::Unreachable), Ok(b"false".to_vec())];
         let serves = |sid| {
-            let mut answers = others.iter().zip(&answers);
-            answers.any(|(other, answer)| *other == sid && !outside.contains(answer))
+            let mut responses = others.iter().zip(&responses);
+            responses.any(|(other, answer)| *other == sid && !outside.contains(answer))
         };
         !quorum.is_reached(serves)
     }
@@ -176,7 +176,7 @@ fn session_of(text: &str) -> Option<SessionId> {
 
 fn parse_session(text: &str) -> Result<SessionId, Refusal> {
     session_of(text).ok_or_else(|| {
-        let text = shortened(text, 40);
+        let text = truncate(text, 40);
         Refusal(
             400,
             format!("Invalid session id {text:?}: expected a value such as 0x100000a2b3c0001."),
@@ -185,8 +185,8 @@ fn parse_session(text: &str) -> Result<SessionId, Refusal> {
 }
 
 /// Truncates client-supplied text.
-pub fn shortened(text: &str, most_characters: usize) -> String {
-    match text.char_indices().nth(most_characters) {
+pub fn truncate(text: &str, max_chars: usize) -> String {
+    match text.char_indices().nth(max_chars) {
         Some((end, _)) => format!("{}...", &text[..end]),
         None => text.to_owned(),
     }

@@ -8,8 +8,8 @@ use crate::operator::limits::{self, Audience};
 use crate::system::clock;
 use crate::tls;
 use log::{info, warn};
-use oxkeeper_monitor::health::clickhouse::MARKS;
-use oxkeeper_monitor::health::{Facts, Finding, Health, Kind, ServiceFacts, Severity, shown_time};
+use oxkeeper_monitor::health::clickhouse::KEEPER_ZNODES;
+use oxkeeper_monitor::health::{Facts, Finding, Health, Kind, ServiceFacts, Severity, format_time};
 use oxkeeper_monitor::service_manager;
 use oxkeeper_proto::ZooKeeperVersion;
 use oxkeeper_zab::{ElectionCause, PeerCounts, Role, Sid};
@@ -27,53 +27,65 @@ pub fn check(dispatcher: &Dispatcher) -> Health {
 /// Returns the current health. Briefly locks the core and the tree.
 pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
     let services = &dispatcher.services;
-    let (config, notes, now) = (&services.config, &services.health, services.now());
-    let (ensemble, is_read_only, status, write_waits_since_ms, (since_ms, terms_ms)) = {
+    let (config, observations, now) = (&services.config, &services.health, services.now());
+    let (ensemble, is_read_only, status, write_pending_since_ms, (since_ms, leader_changes_ms)) = {
         let core = dispatcher.core();
-        let ensemble =
-            config.ensemble.as_ref().map(|own| notes.ensemble(own, core.peer(), now.mono_ms));
-        let waits_since_ms = notes.watch_writes(&core, now.mono_ms);
-        (ensemble, core.is_read_only(), services.status.get(), waits_since_ms, notes.service())
+        let ensemble = config
+            .ensemble
+            .as_ref()
+            .map(|own| observations.ensemble(own, core.peer(), now.mono_ms));
+        let waits_since_ms = observations.sample_write_progress(&core, now.mono_ms);
+        (
+            ensemble,
+            core.is_read_only(),
+            services.status.get(),
+            waits_since_ms,
+            observations.service_history(),
+        )
     };
-    let (keeper_marks, has_newer_znodes) = {
+    let (keeper_znodes, has_newer_znodes) = {
         let tree = dispatcher.tree();
         let is_for_3_4 = config.compatible_with == Some(ZooKeeperVersion::V3_4);
         (
-            MARKS.into_iter().filter(|mark| tree.get(mark).is_some()).collect(),
+            KEEPER_ZNODES.into_iter().filter(|mark| tree.get(mark).is_some()).collect(),
             is_for_3_4 && tree.any_container_or_ttl_node().is_some(),
         )
     };
     let (wanted_voters, membership_wait) = super::membership::report(dispatcher);
-    let health = notes.assess(&Facts {
+    let health = observations.assess(&Facts {
         now,
         tick_ms: config.tick_time_ms.into(),
-        started_ms: notes.started_ms,
-        awake_since_ms: notes.awake.since_ms(now.mono_ms),
+        started_ms: observations.started_ms,
+        unpaused_since_ms: observations.pause_tracker.since_ms(now.mono_ms),
         service: ServiceFacts {
             is_stopping: status == Status::Stopping,
             is_serving: status.is_serving(),
             is_read_only,
             since_ms,
-            terms_ms,
+            leader_changes_ms,
         },
         ensemble,
-        former_member: services.former_member,
+        former_member_id: services.former_member_id,
         membership_wait,
         longest_turn_ms: longest_turn_ms(dispatcher),
         over_budget_since_ms: dispatcher.reactors[0].limits.unsent.exceeded_since_ms(now.mono_ms),
-        disk_full_since_ms: notes.disk_full_since_ms(),
-        file_corruption: notes.file_corruption(),
-        directory_problem: notes.directory_problem(),
-        is_log_held: dispatcher.services.log_gate.is_blocked(),
-        write_waits_since_ms,
+        disk_full_since_ms: observations.disk_full_since_ms(),
+        file_corruption: observations.file_corruption(),
+        directory_problem: observations.directory_problem(),
+        is_log_blocked: dispatcher.services.log_gate.is_blocked(),
+        write_pending_since_ms,
         usages: limits::usages(dispatcher, audience, now.mono_ms),
-        syncs: notes.fsyncs(config.storage.fsync_warning_threshold_ms.max(1).unsigned_abs()),
-        clock: notes.clock(now),
-        certificates: super::certificates::in_use(),
-        dropped: config.security.dropped.clone(),
-        keeper_marks,
+        fsyncs: observations
+            .fsyncs(config.storage.fsync_warning_threshold_ms.max(1).unsigned_abs()),
+        clock: observations.clock(now),
+        certificates: super::certificates::active_certificates(),
+        unenforced_security: config.security.unenforced.clone(),
+        keeper_znodes,
         has_newer_znodes,
-        misfits: tls::in_use().iter().flat_map(|context| context.misfits()).collect(),
+        hostname_mismatches: tls::active_contexts()
+            .iter()
+            .flat_map(|context| context.misfits())
+            .collect(),
     });
     Health { ports: super::ports::list(services), wanted_voters, ..health }
 }
@@ -85,7 +97,7 @@ pub fn longest_turn_ms(dispatcher: &Dispatcher) -> u64 {
     dispatcher
         .reactors
         .iter()
-        .filter_map(ReactorHandle::turn_began_ms)
+        .filter_map(ReactorHandle::turn_started_ms)
         .min()
         .map_or(0, |began_ms| now_ms.saturating_sub(began_ms))
 }
@@ -107,7 +119,7 @@ pub fn describe_election(leader: Sid, counts: &PeerCounts) -> String {
 
 /// Reports each change once: to the log, and to the service manager.
 #[derive(Default)]
-pub struct HealthWatch {
+pub struct HealthReporter {
     next_ms: u64,
     /// Leaders that were found, as far as the log has them.
     leaders: u64,
@@ -116,8 +128,8 @@ pub struct HealthWatch {
     summary: String,
 }
 
-impl HealthWatch {
-    pub fn look(&mut self, dispatcher: &Dispatcher, now_ms: u64) {
+impl HealthReporter {
+    pub fn poll(&mut self, dispatcher: &Dispatcher, now_ms: u64) {
         if now_ms < self.next_ms {
             return;
         }
@@ -125,7 +137,7 @@ impl HealthWatch {
         self.report_leader(dispatcher);
         let health = check_for(dispatcher, Audience::Operator);
         self.report(&health);
-        if dispatcher.services.is_announced.load(Ordering::SeqCst) {
+        if dispatcher.services.is_ready_notified.load(Ordering::SeqCst) {
             self.show(health.summary());
         }
     }
@@ -151,34 +163,34 @@ impl HealthWatch {
 
     fn report(&mut self, health: &Health) {
         let key = |finding: &Finding| (finding.kind, finding.member, finding.subject.clone());
-        let lasting: Vec<&Finding> =
+        let active: Vec<&Finding> =
             health.findings.iter().filter(|finding| finding.severity > Severity::Note).collect();
         self.reported.retain(|known, (_, what)| {
             // Without a quorum its finding names the missing ones.
             let is_named =
                 known.0 == Kind::MemberMissing && health.finding(Kind::NoQuorum).is_some();
-            let lasts = is_named || lasting.iter().any(|finding| key(finding) == *known);
-            if !lasts {
+            let is_active = is_named || active.iter().any(|finding| key(finding) == *known);
+            if !is_active {
                 info!("Health: resolved: {what}");
             }
-            lasts
+            is_active
         });
-        for finding in lasting {
+        for finding in active {
             if self.reported.get(&key(finding)).is_none_or(|(known, _)| *known < finding.severity) {
                 warn!(
                     "Health: {} since {}: {}",
-                    finding.what,
-                    shown_time(finding.since_ms),
+                    finding.message,
+                    format_time(finding.since_ms),
                     finding.remedy
                 );
-                self.reported.insert(key(finding), (finding.severity, finding.what.clone()));
+                self.reported.insert(key(finding), (finding.severity, finding.message.clone()));
             }
         }
     }
 
     fn show(&mut self, summary: String) {
         if self.summary != summary {
-            service_manager::show_status(&summary);
+            service_manager::notify_status(&summary);
             self.summary = summary;
         }
     }

@@ -14,12 +14,12 @@ use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 ///
 /// # Errors
 /// The stores cannot be used, or certificates are asked for on a port without TLS.
-pub fn of_admin_server(
+pub fn admin_server_tls(
     config: &ServerConfig,
     admin: &AdminConfig,
 ) -> Result<Option<TlsPort>, Failure> {
     let client_auth = admin
-        .tls()
+        .tls_client_auth()
         .map_err(|error| Failure { exit_code: EXIT_INVALID_INVOCATION, message: error.message })?;
     let mode = if admin.force_https { PortMode::Tls } else { PortMode::Either };
     client_auth.map(|client_auth| open(config, Family::Quorum, client_auth, mode)).transpose()
@@ -29,7 +29,7 @@ pub fn of_admin_server(
 ///
 /// # Errors
 /// The stores cannot be used.
-pub fn of_metrics(
+pub fn metrics_tls(
     config: &ServerConfig,
     metrics: &MetricsTls,
     mode: PortMode,
@@ -60,22 +60,22 @@ fn open(
 /// must be trusted by the client trust store, so both must be the same file.
 pub fn identities(config: &ServerConfig, certificate: &Certificate) -> Option<Vec<Identity>> {
     static OTHER_STORES: SharedLogLimiter = SharedLogLimiter::new();
-    if !trusts_clients(config) {
-        if let Some(more) = OTHER_STORES.allow() {
+    if !shares_client_trust_store(config) {
+        if let Some(suppressed) = OTHER_STORES.allow() {
             warn!(
                 "The AdminServer rejected x509 authentication. To enable it, set \
                  ssl.trustStore.location and ssl.quorum.trustStore.location to the same file; if \
                  ssl.revocationList.location is set, ssl.quorum.revocationList.location must \
-                 match it too{more}"
+                 match it too{suppressed}"
             );
         }
         return None;
     }
-    crate::sasl::identify(&crate::sasl::x509_scheme(config), certificate)
+    crate::sasl::certificate_identities(&crate::sasl::x509_scheme(config), certificate)
 }
 
 /// Returns whether the AdminServer has the trust store and the CRLs of the client port.
-pub fn trusts_clients(config: &ServerConfig) -> bool {
+pub fn shares_client_trust_store(config: &ServerConfig) -> bool {
     let texts = &config.security.tls.0;
     let of_servers = texts.get("ssl.quorum.trustStore.location");
     let lists = texts.get("ssl.revocationList.location").filter(|file| !file.is_empty());

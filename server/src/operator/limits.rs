@@ -3,7 +3,7 @@
 //! values and never walks the tree.
 
 use crate::dispatch::dispatcher::Dispatcher;
-use crate::dispatch::health_notes::Resources;
+use crate::dispatch::health_observations::Resources;
 use crate::dispatch::services::Services;
 use oxkeeper_auth::{Identity, Schemes};
 use oxkeeper_config::ServerConfig;
@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Number of znodes or clients to report per limit.
-const MAX_NAMED: usize = 3;
+const MAX_REPORTED: usize = 3;
 /// Range of the resource polling interval.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_INTERVAL: Duration = Duration::from_secs(10);
@@ -47,7 +47,9 @@ impl Audience<'_> {
 
     fn sees_path(self, services: &Services, tree: &Tree, path: &str) -> bool {
         match self {
-            Self::Client(ids) => self.sees_clients(services) && may_find(services, tree, ids, path),
+            Self::Client(ids) => {
+                self.sees_clients(services) && can_read_path(services, tree, ids, path)
+            }
             Self::Operator | Self::Unauthorized => self.sees_clients(services),
         }
     }
@@ -55,17 +57,16 @@ impl Audience<'_> {
 
 /// Returns whether these identities may read the znode at a path and each one above it. Only the
 /// znode itself may be missing: the ACL of a deleted parent may have hidden the name.
-pub fn may_find(services: &Services, tree: &Tree, ids: &[Identity], path: &str) -> bool {
+pub fn can_read_path(services: &Services, tree: &Tree, ids: &[Identity], path: &str) -> bool {
     let schemes = &services.schemes;
     let readable = tree.nodes_along(path).try_fold(0, |count, node| {
         schemes.permits(node.acl(), perms::READ, ids).then_some(count + 1)
     });
-    readable
-        .is_some_and(|count| count >= path.matches('/').count() || passes_every_acl(schemes, ids))
+    readable.is_some_and(|count| count >= path.matches('/').count() || bypasses_acls(schemes, ids))
 }
 
 /// Returns whether no ACL can deny these identities anything, as for the super user.
-pub fn passes_every_acl(schemes: &Schemes, ids: &[Identity]) -> bool {
+pub fn bypasses_acls(schemes: &Schemes, ids: &[Identity]) -> bool {
     let nobody = [AclEntry { perms: 0, scheme: "world".into(), id: "anyone".into() }];
     schemes.permits(&nobody, perms::READ, ids)
 }
@@ -74,11 +75,11 @@ pub fn passes_every_acl(schemes: &Schemes, ids: &[Identity]) -> bool {
 /// hung disk blocks neither probes nor session expiry.
 pub fn watch_resources(services: &Services) {
     while !services.is_stopping() {
-        let begun = Instant::now();
+        let started = Instant::now();
         let disks = disks(&services.config, |path| services.data.current_path(&path));
         let (descriptors, memory) = (resources::descriptors(), resources::memory());
         services.health.limits.set_resources(Resources { disks, descriptors, memory });
-        let interval = begun.elapsed() * POLL_INTERVAL_FACTOR;
+        let interval = started.elapsed() * POLL_INTERVAL_FACTOR;
         std::thread::park_timeout(interval.clamp(MIN_INTERVAL, MAX_INTERVAL));
     }
 }
@@ -99,15 +100,15 @@ pub fn disks(config: &ServerConfig, locate: impl Fn(PathBuf) -> PathBuf) -> Vec<
 /// Returns what is used of each limit. Takes the core and then the tree, each for a moment.
 pub fn usages(dispatcher: &Dispatcher, audience: Audience<'_>, now_ms: u64) -> Vec<Usage> {
     let services = &*dispatcher.services;
-    let mut usages = of_resources(services.health.limits.resources());
+    let mut usages = resource_usages(services.health.limits.resources());
     let mut sessions: Vec<_> = dispatcher.core().sessions_near_ephemeral_limit().collect();
     sessions.sort_by_key(|(_, used, _)| std::cmp::Reverse(*used));
-    usages.extend(sessions.into_iter().take(MAX_NAMED).map(|(session, used, most)| Usage {
+    usages.extend(sessions.into_iter().take(MAX_REPORTED).map(|(session, used, max)| Usage {
         limit: Limit::Ephemerals,
         subject: session.to_string(),
         is_visible: audience.sees_clients(services),
         used: used as u64,
-        most: most.max(1) as u64,
+        max: max.max(1) as u64,
     }));
     let buffer_bytes = u64::from(services.config.jute_max_buffer_bytes).max(1);
     // Assume that a raised `jute.maxbuffer` was also raised on the clients.
@@ -115,41 +116,41 @@ pub fn usages(dispatcher: &Dispatcher, audience: Audience<'_>, now_ms: u64) -> V
     let frames = services.health.limits.long_frames(now_ms);
     let tree = dispatcher.tree();
     for measure in Measure::ALL {
-        let (limit, most) = match measure {
+        let (limit, max) = match measure {
             Measure::ChildList => (Limit::ChildList, reply_bytes),
             Measure::Data => (Limit::Data, buffer_bytes),
             Measure::Sequence => (Limit::Sequence, i32::MAX as u64),
             Measure::Version => (Limit::Version, i32::MAX as u64),
         };
-        usages.extend(tree.outliers(measure, MAX_NAMED).into_iter().map(|(path, used)| {
+        usages.extend(tree.outliers(measure, MAX_REPORTED).into_iter().map(|(path, used)| {
             let is_visible = audience.sees_path(services, &tree, &path);
-            Usage { limit, subject: path, is_visible, used, most }
+            Usage { limit, subject: path, is_visible, used, max }
         }));
     }
-    for (limit, most) in [(Limit::Reply, reply_bytes), (Limit::Request, buffer_bytes)] {
+    for (limit, max) in [(Limit::Reply, reply_bytes), (Limit::Request, buffer_bytes)] {
         let counts = |frame: &&LongFrame| {
             frame.is_request == (limit == Limit::Request) && could_recur(frame, &tree)
         };
-        usages.extend(frames.iter().filter(counts).take(MAX_NAMED).map(|frame| {
+        usages.extend(frames.iter().filter(counts).take(MAX_REPORTED).map(|frame| {
             let is_visible = match &frame.path {
                 Some(path) => audience.sees_path(services, &tree, path),
                 None => audience.sees_clients(services),
             };
-            Usage { limit, subject: describe(frame), is_visible, used: frame.bytes as u64, most }
+            Usage { limit, subject: describe(frame), is_visible, used: frame.bytes as u64, max }
         }));
     }
     usages
 }
 
-fn of_resources(Resources { disks, descriptors, memory }: Resources) -> Vec<Usage> {
-    of_disks(&disks)
+fn resource_usages(Resources { disks, descriptors, memory }: Resources) -> Vec<Usage> {
+    disk_usages(&disks)
         .chain(usage(Limit::Descriptors, "", descriptors))
         .chain(usage(Limit::Memory, "", memory))
         .collect()
 }
 
 /// Returns the bytes and inodes that are used on these disks.
-pub fn of_disks(disks: &[(PathBuf, Disk)]) -> impl Iterator<Item = Usage> {
+pub fn disk_usages(disks: &[(PathBuf, Disk)]) -> impl Iterator<Item = Usage> {
     disks
         .iter()
         .flat_map(|(directory, disk)| {
@@ -160,18 +161,18 @@ pub fn of_disks(disks: &[(PathBuf, Disk)]) -> impl Iterator<Item = Usage> {
 }
 
 fn usage(limit: Limit, subject: &str, share: Option<Share>) -> Option<Usage> {
-    let Share { used, most } = share?;
-    Some(Usage { limit, subject: subject.to_owned(), is_visible: true, used, most })
+    let Share { used, most: max } = share?;
+    Some(Usage { limit, subject: subject.to_owned(), is_visible: true, used, max })
 }
 
 /// Returns false if the znode that has caused a long reply has shrunk since, or is gone.
 fn could_recur(frame: &LongFrame, tree: &Tree) -> bool {
     /// What a reply has beside the data: a header, their length, and a Stat.
-    const AROUND_DATA_BYTES: u64 = 16 + 4 + 68;
+    const REPLY_OVERHEAD_BYTES: u64 = 16 + 4 + 68;
     let Some(path) = &frame.path else { return true };
     tree.get(path).is_some_and(|node| {
         let bytes = match frame.op {
-            OpCode::GET_DATA => Measure::Data.of(node) + AROUND_DATA_BYTES,
+            OpCode::GET_DATA => Measure::Data.of(node) + REPLY_OVERHEAD_BYTES,
             _ => Measure::ChildList.of(node),
         };
         bytes >= LONG_REPLY_BYTES as u64

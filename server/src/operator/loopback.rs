@@ -4,7 +4,7 @@
 //! The request is thus authorised and audited like any other, and needs no port.
 
 use crate::clients::connection::Accepted;
-use crate::clients::tasks::{ReactorTask, Tasks};
+use crate::clients::tasks::{ReactorTask, TaskQueues};
 use oxkeeper_auth::Identity;
 use oxkeeper_net::{ConnectionLimits, mio};
 use oxkeeper_proto::acl::{self, AclList};
@@ -20,9 +20,9 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 /// Limit for each step.
-const STEP_LIMIT: Duration = Duration::from_secs(10);
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Answers consist of a path and a Stat.
-const MAX_ANSWER_BYTES: usize = 1 << 20;
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// A change of a znode.
 pub enum Change<'a> {
@@ -53,8 +53,8 @@ impl From<io::Error> for ChangeError {
 ///
 /// # Errors
 /// The server refuses the change or does not answer.
-pub fn change(
-    tasks: &Tasks,
+pub fn execute_change(
+    tasks: &TaskQueues,
     peer: SocketAddr,
     identities: Vec<Identity>,
     path: &str,
@@ -97,9 +97,9 @@ pub fn change(
 /// Takes a session over and closes it, unless it has ended already.
 ///
 /// # Errors
-/// As [`change`].
+/// As [`execute_change`].
 pub fn close_session(
-    tasks: &Tasks,
+    tasks: &TaskQueues,
     identities: Vec<Identity>,
     session: SessionId,
     password: &[u8],
@@ -112,43 +112,44 @@ pub fn close_session(
 
 /// Opens or resumes a session. Returns `None` if the server denies it.
 fn connect(
-    tasks: &Tasks,
+    tasks: &TaskQueues,
     peer: SocketAddr,
     identities: Vec<Identity>,
     session: SessionId,
     password: &[u8],
 ) -> io::Result<Option<UnixStream>> {
-    let (mut stream, served) = UnixStream::pair()?;
-    served.set_nonblocking(true)?;
+    let (mut stream, server_end) = UnixStream::pair()?;
+    server_end.set_nonblocking(true)?;
     let accepted = Accepted {
         // A reactor only polls, reads, writes and closes it, which is the same for both kinds of
         // socket.
-        stream: mio::net::TcpStream::from_std(OwnedFd::from(served).into()).into(),
+        stream: mio::net::TcpStream::from_std(OwnedFd::from(server_end).into()).into(),
         peer,
         // The AdminServer bounds the number of its requests.
         admission: ConnectionLimits::new(0, 0)
             .admit(peer.ip())
             .map_err(|_| io::Error::other("too many connections"))?,
         limits_after_handshake: None,
-        is_by_secure_port: false,
+        is_on_secure_port: false,
         identities,
     };
     tasks[0]
         .push(ReactorTask::Serve(accepted))
         .map_err(|_| io::Error::other("too many connections at once"))?;
-    stream.set_read_timeout(Some(STEP_LIMIT))?;
-    stream.set_write_timeout(Some(STEP_LIMIT))?;
-    let hello = ConnectRequest {
+    stream.set_read_timeout(Some(STEP_TIMEOUT))?;
+    stream.set_write_timeout(Some(STEP_TIMEOUT))?;
+    let connect_request = ConnectRequest {
         protocol_version: 0,
         last_zxid_seen: 0,
         time_out: 10_000,
         session_id: session.0,
         passwd: Some(password),
     };
-    send(&mut stream, |out| hello.write(out))?;
-    let welcome = receive(&mut stream)?;
-    let welcome = ConnectResponse::read(&mut Reader::new(&welcome)).map_err(io::Error::other)?;
-    Ok((welcome.session_id != 0).then_some(stream))
+    send(&mut stream, |out| connect_request.write(out))?;
+    let connect_response = receive(&mut stream)?;
+    let connect_response =
+        ConnectResponse::read(&mut Reader::new(&connect_response)).map_err(io::Error::other)?;
+    Ok((connect_response.session_id != 0).then_some(stream))
 }
 
 fn request(
@@ -162,8 +163,8 @@ fn request(
         fill(out);
     })?;
     loop {
-        let answer = receive(stream)?;
-        let header = ReplyHeader::read(&mut Reader::new(&answer)).map_err(io::Error::other)?;
+        let response = receive(stream)?;
+        let header = ReplyHeader::read(&mut Reader::new(&response)).map_err(io::Error::other)?;
         if header.xid == xid {
             return if header.err == 0 {
                 Ok(())
@@ -186,10 +187,10 @@ fn receive(stream: &mut UnixStream) -> io::Result<Vec<u8>> {
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length) as usize;
-    if length > MAX_ANSWER_BYTES {
+    if length > MAX_RESPONSE_BYTES {
         return Err(io::ErrorKind::InvalidData.into());
     }
-    let mut answer = vec![0; length];
-    stream.read_exact(&mut answer)?;
-    Ok(answer)
+    let mut response = vec![0; length];
+    stream.read_exact(&mut response)?;
+    Ok(response)
 }

@@ -1,15 +1,15 @@
 //! Runs `oxkeeper.autoReconfig`: a thread gathers the inputs of [`oxkeeper_zab::membership`], which
-//! makes all decisions, and carries out its actions.
+//! makes all decisions, and executes its actions.
 
 mod polls;
 mod size_file;
 
 use super::loopback::{self, Change, ChangeError};
-use crate::clients::tasks::Tasks;
+use crate::clients::tasks::TaskQueues;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::leadership_transfer;
 use crate::peers::PeerSockets;
-use crate::peers::rpc::Members;
+use crate::peers::rpc::PeerRpc;
 use crate::system::clock;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
@@ -49,7 +49,7 @@ impl Membership {
     pub fn start(
         threads: &mut ThreadGroup,
         dispatcher: &Arc<Dispatcher>,
-        tasks: &Tasks,
+        tasks: &TaskQueues,
         sockets: Option<&PeerSockets>,
     ) -> Result<Option<Self>, Failure> {
         let services = &dispatcher.services;
@@ -60,14 +60,14 @@ impl Membership {
         };
         let snap_dir = services.config.snap_dir();
         let data = services.data.clone();
-        auto_reconfig::note_start(&*data, &snap_dir)
+        auto_reconfig::record_start(&*data, &snap_dir)
             .map_err(|error| Failure::unexpected(format!("{}: {error}", snap_dir.display())))?;
-        let note_stop = move || {
-            if let Err(error) = auto_reconfig::note_stop(&*data, &snap_dir) {
+        let record_stop = move || {
+            if let Err(error) = auto_reconfig::record_stop(&*data, &snap_dir) {
                 warn!("Cannot record the epoch at shutdown in {}: {error}", snap_dir.display());
             }
         };
-        let context = Context { dispatcher: dispatcher.clone(), peers: sockets.members(), state };
+        let context = Context { dispatcher: dispatcher.clone(), peers: sockets.rpc(), state };
         polls::serve(threads, context.clone())?;
         let size_file = ensemble.options.size_file.clone().map(SizeFile::new);
         let (running, exited) = mpsc::channel();
@@ -78,7 +78,7 @@ impl Membership {
         };
         // Stopped after the transaction writer, which stores the epochs.
         let thread =
-            threads.spawn_until(ShutdownStage::Milestones, "Membership", note_stop, body)?;
+            threads.spawn_with_stop(ShutdownStage::Milestones, "Membership", record_stop, body)?;
         Ok(Some(Self { context, thread, exited }))
     }
 
@@ -121,13 +121,13 @@ pub fn readiness(response: Response, dispatcher: Option<&Dispatcher>) -> Respons
 #[derive(Clone)]
 struct Context {
     dispatcher: Arc<Dispatcher>,
-    peers: Members,
+    peers: PeerRpc,
     state: Arc<Mutex<membership::Membership>>,
 }
 
 impl Context {
     /// Runs until the server may exit, or stops for another reason.
-    fn run(&self, tasks: &Tasks, mut size_file: Option<SizeFile>) {
+    fn run(&self, tasks: &TaskQueues, mut size_file: Option<SizeFile>) {
         let services = &self.dispatcher.services;
         let (mut answers, mut backoff) = (None::<Answers>, RETRY_INTERVAL);
         while !services.is_stopping() {
@@ -141,7 +141,7 @@ impl Context {
                 Action::Idle => thread::park_timeout(IDLE_INTERVAL),
                 Action::Retry => thread::park_timeout(RETRY_INTERVAL),
                 Action::Poll { servers, probes } => {
-                    answers = Some(polls::ask(self, &servers, probes))
+                    answers = Some(polls::query_status(self, &servers, probes))
                 }
                 Action::Transfer(to) => {
                     let transfer = Input::HandOver { departure: Departure::Follow, to: Some(to) };
@@ -162,12 +162,12 @@ impl Context {
     fn view(&self) -> View {
         let mut view = View::of(self.dispatcher.core().peer());
         view.is_listening = self.peers.is_listening();
-        view.takes_clients = self.dispatcher.services.status.get().takes_clients();
+        view.takes_clients = self.dispatcher.services.status.get().accepts_clients();
         view
     }
 
     /// Requests a configuration. Returns whether it, or that of another server, was accepted.
-    fn reconfigure(&self, tasks: &Tasks, next: &Config) -> bool {
+    fn reconfigure(&self, tasks: &TaskQueues, next: &Config) -> bool {
         let ids: Vec<String> = next.members.keys().map(Sid::to_string).collect();
         info!("Requesting reconfiguration to servers {} (oxkeeper.autoReconfig)", ids.join(", "));
         let lines: Vec<String> =
@@ -176,7 +176,7 @@ impl Context {
         let schemes = &self.dispatcher.services.schemes;
         let enforced = ["sasl", "x509", "digest"].into_iter().filter(|name| schemes.enforces(name));
         let identities = enforced.map(|scheme| Identity::new(scheme, "oxkeeper.autoReconfig"));
-        let outcome = loopback::change(
+        let outcome = loopback::execute_change(
             tasks,
             ([127, 0, 0, 1], 0).into(),
             identities.chain([Identity::super_user()]).collect(),

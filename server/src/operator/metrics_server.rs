@@ -20,7 +20,7 @@ use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 /// Idle connections are closed after this time.
-const IDLE_TIME: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// ZooKeeper's exit code for any unexpected error.
 const EXIT_METRICS: i32 = 1;
 
@@ -55,7 +55,7 @@ impl MetricsServer {
                 sockets,
                 address,
                 secured.port,
-                Some(https::of_metrics(config, secured, mode)?),
+                Some(https::metrics_tls(config, secured, mode)?),
             )?;
         }
         Ok(Some(server))
@@ -68,27 +68,27 @@ impl MetricsServer {
         port: u16,
         tls: Option<TlsPort>,
     ) -> Result<(), Failure> {
-        let shown = address.map_or("0.0.0.0".to_owned(), |address| address.to_string());
+        let display_address = address.map_or("0.0.0.0".to_owned(), |address| address.to_string());
         let (scheme, option) =
             if tls.is_some() { ("HTTPS", SECURE_METRICS) } else { ("HTTP", METRICS) };
         let refuse = |error: io::Error| Failure {
             exit_code: EXIT_METRICS,
             message: format!(
                 "Cannot boot MetricsProvider \
-                 org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider on {shown}, \
-                 port {port}: {error} (set {option} to use another port)"
+                 org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider on \
+                 {display_address}, port {port}: {error} (set {option} to use another port)"
             ),
         };
-        let listener = sockets.for_http(option, address, port).map_err(refuse)?;
+        let listener = sockets.http_listener(option, address, port).map_err(refuse)?;
         let bound = listener.local_addr().map_err(refuse)?.port();
         let handler: Arc<dyn Handler> = self.clone();
         std::thread::Builder::new()
             .name("metrics".to_owned())
-            .spawn(move || http::serve(&listener, IDLE_TIME, &handler, tls.as_ref()))
+            .spawn(move || http::serve(&listener, IDLE_TIMEOUT, &handler, tls.as_ref()))
             .map_err(refuse)?;
         info!(
-            "Starting /metrics {scheme} endpoint at host: {shown}, port: {bound}, exportJvmInfo: \
-             {}",
+            "Starting /metrics {scheme} endpoint at host: {display_address}, port: {bound}, \
+             exportJvmInfo: {}",
             self.process_info
         );
         Ok(())
@@ -110,10 +110,10 @@ impl Handler for MetricsServer {
         match request.method.as_str() {
             "GET" | "HEAD" | "POST" => {}
             "TRACE" => return Response::empty(403),
-            _ => return Response::empty(405).with("Allow", "GET, HEAD, POST"),
+            _ => return Response::empty(405).with_header("Allow", "GET, HEAD, POST"),
         }
         if request.path != "/metrics" {
-            return Response::failure(404, "Metrics are at <a href=\"/metrics\">/metrics</a>.");
+            return Response::error_page(404, "Metrics are at <a href=\"/metrics\">/metrics</a>.");
         }
         let views = unpoisoned(self.views.read()).clone();
         let families = match views {
@@ -121,6 +121,6 @@ impl Handler for MetricsServer {
             None if self.process_info => prometheus::process(),
             None => Vec::new(),
         };
-        metrics_page::print(families, request)
+        metrics_page::render(families, request)
     }
 }

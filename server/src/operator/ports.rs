@@ -36,7 +36,7 @@ impl Sockets {
     ///
     /// # Errors
     /// See [`http::bind`].
-    pub fn for_http(
+    pub fn http_listener(
         &mut self,
         option: &'static str,
         address: Option<IpAddr>,
@@ -60,28 +60,31 @@ pub fn list(services: &Services) -> Vec<Port> {
         number,
         tls,
         needs_certificate: false,
-        needs_login: false,
+        needs_auth: false,
     };
     let mut ports = Vec::new();
 
-    let needs_login = config.security.enforced_schemes.is_some();
+    let needs_auth = config.security.enforced_schemes.is_some();
     if services.client_port() != 0 {
         let tls = mode(false, config.security.client_port_unification);
-        ports.push(Port { needs_login, ..port("clients", Some(services.client_port()), tls) });
+        ports.push(Port { needs_auth, ..port("clients", Some(services.client_port()), tls) });
     }
     if let Some(number) = services.secure_client_port {
         let secure = port("clients", Some(number), PortTls::Required);
         ports.push(Port {
-            needs_login,
+            needs_auth,
             needs_certificate: needs_certificate(Family::Client),
             ..secure
         });
     }
     if let Some(options) = config.ensemble.as_ref().map(|ensemble| &ensemble.options) {
-        let tls = mode(options.tls.dials && !options.tls.accepts_both, options.tls.accepts_both);
+        let tls = mode(
+            options.tls.ssl_quorum && !options.tls.port_unification,
+            options.tls.port_unification,
+        );
         ports.push(Port {
             needs_certificate: tls == PortTls::Required && needs_certificate(Family::Quorum),
-            needs_login: options.logins.server_requires,
+            needs_auth: options.sasl.server_requires_sasl,
             ..port("members", None, tls)
         });
     }

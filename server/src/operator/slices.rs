@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 /// Items in a slice; a long path counts as several. That is less than a millisecond.
-pub const SLICE: usize = 2048;
+pub const ITEMS_PER_SLICE: usize = 2048;
 /// Long enough for a thread that has been woken to run.
 const PAUSE: Duration = Duration::from_micros(50);
 
@@ -12,7 +12,7 @@ const PAUSE: Duration = Duration::from_micros(50);
 /// that it needs, and the caller holds none.
 pub fn walk<C>(first: C, mut slice: impl FnMut(C, &mut usize) -> Option<C>) {
     let mut cursor = first;
-    while let Some(next) = slice(cursor, &mut { SLICE }) {
+    while let Some(next) = slice(cursor, &mut { ITEMS_PER_SLICE }) {
         cursor = next;
         pause();
     }

@@ -18,10 +18,10 @@ use crate::system::locks::unpoisoned;
 use oxkeeper_config::MetricsProvider;
 use oxkeeper_java_text::Zone;
 use oxkeeper_kernel::resources;
-use oxkeeper_monitor::clients::Rates;
+use oxkeeper_monitor::clients::RateTracker;
 use oxkeeper_monitor::four_letter::environment;
 use oxkeeper_monitor::four_letter::{
-    ConfigurationView, DigestView, MetricsView, Mode, Needs, ServerView, Statistics,
+    ConfigurationView, DigestView, MetricsView, Mode, ServerView, Statistics, ViewParts,
 };
 use oxkeeper_monitor::metrics::{Family, Gauge, GaugeSet, GaugeValues, prometheus};
 use oxkeeper_proto::{Zxid, path};
@@ -42,7 +42,7 @@ pub struct Views {
     services: Arc<Services>,
     version: String,
     zone: Zone,
-    rates: Mutex<Rates>,
+    rates: Mutex<RateTracker>,
 }
 
 impl Views {
@@ -59,7 +59,7 @@ impl Views {
 
     /// Gathers what the AdminServer needs, under one lock at a time, and passes it to `with`. A
     /// leader without clients answers, too.
-    pub fn gather<R>(&self, needs: Needs, with: impl FnOnce(&ServerView<'_>) -> R) -> R {
+    pub fn gather<R>(&self, needs: ViewParts, with: impl FnOnce(&ServerView<'_>) -> R) -> R {
         self.gather_as(needs, Status::is_serving, with)
     }
 
@@ -71,14 +71,14 @@ impl Views {
     /// As [`Self::gather`]; `serves` decides whether the server counts as serving.
     pub fn gather_as<R>(
         &self,
-        needs: Needs,
+        needs: ViewParts,
         serves: fn(Status) -> bool,
         with: impl FnOnce(&ServerView<'_>) -> R,
     ) -> R {
         let reading = LazyCell::new(|| self.services.metrics.read());
         let (mode, serving) = self.mode_and_service(serves);
         let gauges = match needs.metrics {
-            true if !serving => GaugeValues::without_server(),
+            true if !serving => GaugeValues::not_serving(),
             true => self.gauges(mode),
             false => GaugeValues::default(),
         };
@@ -111,14 +111,14 @@ impl Views {
                 statistics.outstanding = core.in_flight() as u64;
                 (core.peer().leading(), core.peer().epoch())
             };
-            if let Some([last, least, most]) = leading.and_then(|view| view.proposal_sizes) {
-                statistics.proposal_sizes = [last, least, most].map(|size| size as i64);
+            if let Some([last, min, max]) = leading.and_then(|view| view.proposal_sizes) {
+                statistics.proposal_sizes = [last, min, max].map(|size| size as i64);
             }
             let tree = self.dispatcher.tree();
             // As in ZooKeeper, a leader reports at least the first zxid of its epoch; a learner
             // does not.
-            let begun = if mode == Mode::Leader { Zxid(epoch << 32) } else { Zxid::ZERO };
-            statistics.zxid = tree.last_zxid().max(begun);
+            let started = if mode == Mode::Leader { Zxid(epoch << 32) } else { Zxid::ZERO };
+            statistics.zxid = tree.last_zxid().max(started);
             statistics.nodes = tree.node_count() as u64;
             view.statistics = statistics;
         }
@@ -150,7 +150,7 @@ impl Views {
         services.metrics.keep_all_distributions();
         let reading = services.metrics.read();
         let (mode, serving) = self.mode_and_service(Status::is_serving);
-        let gauges = if serving { self.gauges(mode) } else { GaugeValues::without_server() };
+        let gauges = if serving { self.gauges(mode) } else { GaugeValues::not_serving() };
         let mut families =
             services.exporter.families(&services.metrics, &reading, &gauges, Instant::now());
         families.extend(prometheus::health(&health::check(dispatcher), &self.version));
@@ -200,7 +200,7 @@ impl Views {
         (mode, serves(status.get()))
     }
 
-    fn fill<'v>(&'v self, needs: Needs, view: &mut ServerView<'v>) {
+    fn fill<'v>(&'v self, needs: ViewParts, view: &mut ServerView<'v>) {
         let Self { dispatcher, services, .. } = self;
         view.trace_mask = services.trace_mask.load(Ordering::Relaxed);
         if needs.connections {
@@ -215,7 +215,8 @@ impl Views {
                 unpoisoned(services.store.lock()).sizes().unwrap_or_default();
         }
         if needs.configuration {
-            view.configuration = ConfigurationView::of(&services.config, services.client_port());
+            view.configuration =
+                ConfigurationView::from_config(&services.config, services.client_port());
             view.configuration.secure_client_port =
                 services.secure_client_port.map_or(-1, i32::from);
             if services.config.security.is_secure_only {
@@ -223,7 +224,7 @@ impl Views {
             }
             if let Some(quorum) = &mut view.configuration.quorum {
                 let core = dispatcher.core();
-                quorum.show(core.peer());
+                quorum.update_from(core.peer());
                 if core.is_read_only() {
                     quorum.membership = None;
                 }
@@ -358,10 +359,10 @@ impl Views {
                     continue;
                 };
                 gauges
-                    .set_for(GaugeSet::QuotaCountLimitPerNamespace, name, quota.limit.count())
-                    .set_for(GaugeSet::QuotaBytesLimitPerNamespace, name, quota.limit.bytes())
-                    .set_for(GaugeSet::QuotaCountUsagePerNamespace, name, quota.usage.count())
-                    .set_for(GaugeSet::QuotaBytesUsagePerNamespace, name, quota.usage.bytes());
+                    .set_for_key(GaugeSet::QuotaCountLimitPerNamespace, name, quota.limit.count())
+                    .set_for_key(GaugeSet::QuotaBytesLimitPerNamespace, name, quota.limit.bytes())
+                    .set_for_key(GaugeSet::QuotaCountUsagePerNamespace, name, quota.usage.count())
+                    .set_for_key(GaugeSet::QuotaBytesUsagePerNamespace, name, quota.usage.bytes());
             }
             None
         });

@@ -22,10 +22,10 @@ use std::time::Duration;
 pub struct SocketOptions {
     pub keep_alive: bool,
     /// Whether TCP retransmits at least once a second.
-    pub limits_backoff: bool,
+    pub caps_retransmit_backoff: bool,
     /// Sent bytes that are not acknowledged for this long break the connection; `None` leaves that
     /// to the system, which waits for a quarter of an hour.
-    pub acknowledge_within: Option<Duration>,
+    pub tcp_user_timeout: Option<Duration>,
 }
 
 /// A socket that is registered with the poll.
@@ -45,10 +45,10 @@ impl Connection {
         options: SocketOptions,
     ) -> io::Result<Self> {
         stream.socket().set_client_options(options.keep_alive)?;
-        if options.limits_backoff {
+        if options.caps_retransmit_backoff {
             stream.socket().limit_backoff()?;
         }
-        if let Some(limit) = options.acknowledge_within {
+        if let Some(limit) = options.tcp_user_timeout {
             stream.socket().set_user_timeout(limit)?;
         }
         stream.register(registry, token, Interest::READABLE | Interest::WRITABLE)?;
@@ -56,7 +56,7 @@ impl Connection {
     }
 
     /// Has the poll report the present state in a new event, for the next owner of the connection.
-    pub fn report_again(&mut self, registry: &Registry) -> io::Result<()> {
+    pub fn rearm(&mut self, registry: &Registry) -> io::Result<()> {
         self.stream.reregister(registry, self.token, Interest::READABLE | Interest::WRITABLE)
     }
 
@@ -80,12 +80,12 @@ impl Connection {
 
 /// Hands out tokens that no other range contains. They are not used again: a range lasts for 2^56
 /// of them.
-pub struct Tokens {
+pub struct TokenAllocator {
     next: usize,
 }
 
-impl Tokens {
-    pub const fn of_range(range: u8) -> Self {
+impl TokenAllocator {
+    pub const fn in_range(range: u8) -> Self {
         Self { next: (range as usize) << 56 }
     }
 

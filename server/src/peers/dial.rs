@@ -1,7 +1,7 @@
 //! Connects to other servers: resolves their names and tries their addresses until one answers.
 
-use super::connection::{Connection, SocketOptions, Tokens};
-use super::names::{self, Answer, Lookups};
+use super::connection::{Connection, SocketOptions, TokenAllocator};
+use super::names::{self, LookupResult, Lookups};
 use super::transport::Transport;
 use oxkeeper_net::mio::{Registry, Token};
 use oxkeeper_zab::HostPort;
@@ -14,7 +14,7 @@ const MAX_ADDRESSES: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
 pub struct DialOptions {
-    pub attempts: Attempts,
+    pub attempts: DialStrategy,
     /// The next address is tried when the one before has not answered for so long.
     pub next_address_ms: u64,
     pub socket: SocketOptions,
@@ -22,18 +22,18 @@ pub struct DialOptions {
 
 /// How the addresses of one server are tried.
 #[derive(Clone, Copy, Debug)]
-pub enum Attempts {
+pub enum DialStrategy {
     /// The next attempt runs beside the earlier ones, each of which has this limit.
-    SideBySide { limit_ms: u64 },
+    Parallel { limit_ms: u64 },
     /// The next attempt replaces the earlier one. The last address has no limit; meanwhile the
     /// names are looked up again, since the server may be about to start elsewhere.
-    OneByOne,
+    Sequential,
 }
 
 /// What has come of a dial to the server that the caller knows as `K`.
 pub enum DialEvent<K> {
     /// The dial has ended with a connection.
-    Connected(Dialled<K>),
+    Connected(OutboundConnection<K>),
     /// An attempt has failed; other addresses may be left.
     AddressFailed { to: K, address: SocketAddr, reason: io::Error },
     /// A name could not be resolved; other names may be left.
@@ -43,7 +43,7 @@ pub enum DialEvent<K> {
 }
 
 /// A connection that a dial has made.
-pub struct Dialled<K> {
+pub struct OutboundConnection<K> {
     pub to: K,
     /// The host as it was given, by which the server is known.
     pub host: String,
@@ -53,7 +53,7 @@ pub struct Dialled<K> {
 /// All dials of one port.
 pub struct Dialer<K> {
     options: DialOptions,
-    tokens: Tokens,
+    tokens: TokenAllocator,
     dials: BTreeMap<K, Dial>,
     lookups: Lookups<Host<K>>,
     events: Vec<DialEvent<K>>,
@@ -118,7 +118,7 @@ impl Dial {
 }
 
 impl<K: Copy + Ord + Send + 'static> Dialer<K> {
-    pub fn new(options: DialOptions, tokens: Tokens) -> Self {
+    pub fn new(options: DialOptions, tokens: TokenAllocator) -> Self {
         Self {
             options,
             tokens,
@@ -159,7 +159,7 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
     /// Repeats the oldest attempt of a dial on a second socket, which replaces the last such one.
     /// TCP sends a lost SYN again only after a second or more. The first socket stays, since the
     /// path may just be slow.
-    pub fn repeat(&mut self, registry: &Registry, to: K, now_ms: u64) {
+    pub fn retry_connect(&mut self, registry: &Registry, to: K, now_ms: u64) {
         let is_due = |dial: &&mut Dial| dial.untried.is_empty() && dial.next_at_ms <= now_ms;
         let Some(dial) = self.dials.get_mut(&to).filter(is_due) else { return };
         let Some(&Attempt { candidate, deadline_ms, .. }) = dial.attempts.first() else { return };
@@ -195,7 +195,8 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
         }
         let dials = self.dials.values().flat_map(|dial| {
             let tries_next = !dial.untried.is_empty()
-                || matches!(self.options.attempts, Attempts::OneByOne) && !dial.attempts.is_empty();
+                || matches!(self.options.attempts, DialStrategy::Sequential)
+                    && !dial.attempts.is_empty();
             let deadlines = dial.attempts.iter().filter_map(|attempt| attempt.deadline_ms);
             deadlines.chain(tries_next.then_some(dial.next_at_ms))
         });
@@ -203,8 +204,8 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
     }
 
     pub fn tick(&mut self, registry: &Registry, now_ms: u64) {
-        for Answer { key: Host { to, serial, index }, found, is_late } in
-            self.lookups.take_answers(now_ms)
+        for LookupResult { key: Host { to, serial, index }, found, is_late } in
+            self.lookups.take_results(now_ms)
         {
             let Some(dial) = self.dials.get_mut(&to).filter(|dial| dial.serial == serial) else {
                 continue;
@@ -251,10 +252,14 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
                 };
                 let Attempt { candidate, mut connection, .. } = attempts.swap_remove(at);
                 attempts.into_iter().for_each(|attempt| attempt.connection.close(registry));
-                match connection.report_again(registry) {
+                match connection.rearm(registry) {
                     Ok(()) => {
                         let host = hosts.swap_remove(candidate.host).host;
-                        self.events.push(DialEvent::Connected(Dialled { to, host, connection }));
+                        self.events.push(DialEvent::Connected(OutboundConnection {
+                            to,
+                            host,
+                            connection,
+                        }));
                     }
                     Err(_) => self.events.push(DialEvent::Unreachable { to }),
                 }
@@ -272,7 +277,7 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
     fn resolve(&mut self, to: K, now_ms: u64) {
         let Some(dial) = self.dials.get_mut(&to) else { return };
         for (index, host) in dial.hosts.clone().into_iter().enumerate() {
-            match names::numeric(&host) {
+            match names::parse_ip_literal(&host) {
                 Some(address) => dial.add(index, &[address], now_ms),
                 None => {
                     dial.lookups += 1;
@@ -292,8 +297,8 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
                 return self.wait_or_end(to, now_ms);
             }
             let deadline_ms = match self.options.attempts {
-                Attempts::SideBySide { limit_ms } => Some(now_ms.saturating_add(limit_ms)),
-                Attempts::OneByOne => {
+                DialStrategy::Parallel { limit_ms } => Some(now_ms.saturating_add(limit_ms)),
+                DialStrategy::Sequential => {
                     while self.dials.get(&to).is_some_and(|dial| !dial.attempts.is_empty()) {
                         self.fail(
                             registry,
@@ -337,8 +342,8 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
                 self.dials.remove(&to);
                 self.events.push(DialEvent::Unreachable { to });
             }
-            Attempts::SideBySide { .. } => {}
-            Attempts::OneByOne => {
+            DialStrategy::Parallel { .. } => {}
+            DialStrategy::Sequential => {
                 dial.next_at_ms = now_ms + self.options.next_address_ms;
                 self.resolve(to, now_ms);
             }
@@ -367,7 +372,7 @@ fn connect(
 impl<K: Copy> DialEvent<K> {
     fn to(&self) -> K {
         match self {
-            Self::Connected(Dialled { to, .. })
+            Self::Connected(OutboundConnection { to, .. })
             | Self::AddressFailed { to, .. }
             | Self::NotResolved { to, .. }
             | Self::Unreachable { to } => *to,
@@ -384,18 +389,21 @@ mod tests {
     #[test]
     fn connect_retry_replaces_the_previous_retry_and_keeps_the_first_socket() {
         let (poll, listener) = (Poll::new().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
-        let socket =
-            SocketOptions { keep_alive: false, limits_backoff: true, acknowledge_within: None };
-        let attempts = Attempts::SideBySide { limit_ms: 5000 };
+        let socket = SocketOptions {
+            keep_alive: false,
+            caps_retransmit_backoff: true,
+            tcp_user_timeout: None,
+        };
+        let attempts = DialStrategy::Parallel { limit_ms: 5000 };
         let mut dialer = Dialer::new(
             DialOptions { attempts, next_address_ms: 250, socket },
-            Tokens::of_range(0),
+            TokenAllocator::in_range(0),
         );
         let port = listener.local_addr().unwrap().port();
         dialer.dial(poll.registry(), 1, vec![HostPort { host: "127.0.0.1".into(), port }], 0);
         for (now_ms, expected) in [(100, &[1][..]), (300, &[1, 2]), (400, &[1, 2]), (600, &[1, 3])]
         {
-            dialer.repeat(poll.registry(), 1, now_ms);
+            dialer.retry_connect(poll.registry(), 1, now_ms);
             let tokens = dialer.dials[&1].attempts.iter().map(|it| it.connection.token.0);
             assert_eq!(tokens.collect::<Vec<_>>(), expected);
         }

@@ -11,12 +11,12 @@
 
 pub(super) mod rpc_frame;
 
-use super::connection::{Connection, SocketOptions, Tokens};
-use super::dial::{Attempts, DialEvent, DialOptions, Dialer, Dialled};
-use super::handshakes::{Finished, Handshakes, Port};
+use super::connection::{Connection, SocketOptions, TokenAllocator};
+use super::dial::{DialEvent, DialOptions, DialStrategy, Dialer, OutboundConnection};
+use super::handshakes::{FinishedHandshake, Handshakes, Port};
 use super::listen::{ListenEvent, ListenOptions, Listeners, warn_evicted};
 use super::security::LinkSecurity;
-use super::stages::{Greeting, Ready, Refused};
+use super::stages::{Established, HandshakeFailure, Preamble};
 use bytes::Bytes;
 use log::{debug, error, info, warn};
 use oxkeeper_config::ensemble::hosts_of;
@@ -34,7 +34,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Accepted connections without an opening. A new one replaces the oldest.
+/// Accepted connections without an initial message. A new one replaces the oldest.
 const MAX_UNIDENTIFIED: usize = 64;
 /// Servers outside the configuration: joiners, and observers without an id. A new one replaces the
 /// oldest.
@@ -54,15 +54,15 @@ const NEXT_ADDRESS_MS: u64 = 250;
 /// connection it is opening.
 const CONNECT_BACK_MS: u64 = 500;
 /// The same with a handshake, for which a JVM that has just started needs long.
-const PROTECTED_CONNECT_BACK_MS: u64 = 3000;
+const SECURE_CONNECT_BACK_MS: u64 = 3000;
 /// Bounds of the pause before a server is dialed again: an eighth of the age of the queued
 /// notification. Java waits for the next notification, which may take a minute after a partition.
 const REDIAL_MS: (u64, u64) = (250, 5000);
 /// Bounds of the pause after an authentication failure, which doubles with each. They are those of
 /// Java's elections, which set its pauses.
-const REFUSED_MS: (u64, u64) = (250, 60_000);
+const AUTH_BACKOFF_MS: (u64, u64) = (250, 60_000);
 /// The minimum interval between connection attempts triggered by heartbeats.
-const BEAT_DIAL_MS: u64 = 1000;
+const HEARTBEAT_DIAL_MS: u64 = 1000;
 /// A connection is replaced if sent bytes stay unacknowledged for this long beyond the silence
 /// timeout.
 const RETRANSMIT_MS: u64 = 300;
@@ -92,11 +92,11 @@ pub struct ElectionLinks {
     sends_all_addresses: bool,
     listens_on_all: bool,
     bind_retries: u32,
-    opening_limit_ms: u64,
+    initial_message_timeout_ms: u64,
     /// How long an open connection retransmits, if this server uses heartbeats.
     retransmit_limit: Option<Duration>,
     /// This server's own opening.
-    opening: InitialMessage,
+    initial_message: InitialMessage,
     /// The election addresses of the members.
     members: BTreeMap<Sid, Vec<HostPort>>,
     /// With `oxkeeper.autoReconfig`, the servers in zoo.cfg. They count as members here.
@@ -117,9 +117,9 @@ pub struct ElectionLinks {
     next_anonymous: i64,
     received: VecDeque<(Sid, Bytes)>,
     /// The heartbeats of this turn, which bounds them.
-    beats: Vec<(Sid, LeaseMessage)>,
+    heartbeats: Vec<(Sid, LeaseMessage)>,
     /// The RPC frames of this turn.
-    letters: Vec<(Sid, rpc_frame::RpcFrame)>,
+    rpc_frames: Vec<(Sid, rpc_frame::RpcFrame)>,
     /// Servers whose connection has been opened or closed.
     changed: BTreeSet<Sid>,
     /// Servers that have refused a connection.
@@ -137,15 +137,15 @@ struct Remote {
     link: Option<Token>,
     redial_at_ms: Option<u64>,
     /// When a heartbeat may cause the next dial.
-    beat_dial_ms: u64,
+    heartbeat_dial_ms: u64,
     /// No connection attempt is made before this time, while waiting for the server to connect back
     /// or after an authentication failure.
-    silent_until_ms: u64,
+    backoff_until_ms: u64,
     /// Consecutive authentication failures: ours, or presumably the other side's if it has not
     /// connected back.
     refusals: u32,
     warned_at_ms: Option<u64>,
-    /// The addresses in its opening.
+    /// The addresses in its initial message.
     announced: Vec<HostPort>,
 }
 
@@ -166,12 +166,12 @@ struct Link {
 /// The stages of a connection after it has been made.
 #[derive(Clone, Copy)]
 enum Stage {
-    /// Sends our opening to a server with a higher id, and is closed then.
+    /// Sends our initial message to a server with a higher id, and is closed then.
     Introducing {
         to: Sid,
         deadline_ms: u64,
     },
-    /// Accepted, without an opening yet.
+    /// Accepted, without an initial message yet.
     Unidentified {
         deadline_ms: u64,
     },
@@ -184,23 +184,23 @@ impl ElectionLinks {
     /// Listens on this server's election addresses from the first [`Self::tick`] on. An address
     /// that is in use is tried again until [`Self::failure`] reports the end.
     pub fn open(ensemble: &EnsembleConfig, registry: &Registry) -> Self {
-        let opening_limit_ms = u64::from(ensemble.options.quorum_cnxn_timeout_ms);
+        let initial_message_timeout_ms = u64::from(ensemble.options.quorum_cnxn_timeout_ms);
         // A host behind a dead router must not hold up the next election.
-        let acknowledge_within = Some(Duration::from_millis(opening_limit_ms.max(1000)));
+        let tcp_user_timeout = Some(Duration::from_millis(initial_message_timeout_ms.max(1000)));
         let socket = SocketOptions {
             keep_alive: ensemble.options.tcp_keep_alive,
-            limits_backoff: ensemble.options.leader_silence_ms > 0,
-            acknowledge_within,
+            caps_retransmit_backoff: ensemble.options.leader_silence_ms > 0,
+            tcp_user_timeout,
         };
         let dial = DialOptions {
-            attempts: Attempts::SideBySide { limit_ms: ensemble.options.cnx_timeout_ms.into() },
+            attempts: DialStrategy::Parallel { limit_ms: ensemble.options.cnx_timeout_ms.into() },
             next_address_ms: NEXT_ADDRESS_MS,
             socket,
         };
         let listen = ListenOptions {
             retry_ms: BIND_PAUSE_MS,
             max_attempts: ensemble.options.election_port_bind_retry,
-            is_one_enough: false,
+            allows_partial_bind: false,
             max_unidentified: MAX_NON_MEMBERS.min(MAX_UNIDENTIFIED),
             socket,
         };
@@ -209,40 +209,40 @@ impl ElectionLinks {
             sends_all_addresses: ensemble.options.multi_address_enabled,
             listens_on_all: ensemble.options.quorum_listen_on_all_ips,
             bind_retries: ensemble.options.election_port_bind_retry,
-            opening_limit_ms,
+            initial_message_timeout_ms,
             retransmit_limit: Some(ensemble.options.leader_silence_ms)
                 .filter(|silence_ms| *silence_ms > 0)
                 .map(|silence_ms| Duration::from_millis(silence_ms + RETRANSMIT_MS)),
-            opening: InitialMessage { sid: ensemble.my_id, addresses: Vec::new() },
+            initial_message: InitialMessage { sid: ensemble.my_id, addresses: Vec::new() },
             members: BTreeMap::new(),
-            listed: ensemble.listed.clone(),
+            listed: ensemble.static_config.clone(),
             hosts: Vec::new(),
             remotes: BTreeMap::new(),
             links: BTreeMap::new(),
-            dialer: Dialer::new(dial, Tokens::of_range(0)),
-            listeners: Listeners::new(listen, Tokens::of_range(1)),
+            dialer: Dialer::new(dial, TokenAllocator::in_range(0)),
+            listeners: Listeners::new(listen, TokenAllocator::in_range(1)),
             handshakes: None,
             unfinished: BTreeSet::new(),
             max_non_members: MAX_NON_MEMBERS,
             next_anonymous: -1,
             received: VecDeque::new(),
-            beats: Vec::new(),
-            letters: Vec::new(),
+            heartbeats: Vec::new(),
+            rpc_frames: Vec::new(),
             changed: BTreeSet::new(),
             refusing: BTreeSet::new(),
             failure: None,
             scratch: vec![0; SCRATCH_BYTES],
         };
-        let (config, last_seen) = ensemble.reached();
+        let (config, last_seen) = ensemble.dialable_configs();
         links.set_config(registry, &config, last_seen.as_ref());
         links
     }
 
-    /// Protects all connections from now on. `wakeup` is that of the thread that calls
-    /// [`Self::tick`].
-    pub fn protect(&mut self, security: Arc<LinkSecurity>, wakeup: Arc<Wakeup>) {
+    /// Enables TLS or SASL for all connections from now on. `wakeup` is that of the thread that
+    /// calls [`Self::tick`].
+    pub fn enable_security(&mut self, security: Arc<LinkSecurity>, wakeup: Arc<Wakeup>) {
         let mut handshakes =
-            Handshakes::new(security, Port::Election, self.opening_limit_ms, wakeup);
+            Handshakes::new(security, Port::Election, self.initial_message_timeout_ms, wakeup);
         handshakes.set_hosts(self.hosts.clone());
         self.handshakes = Some(handshakes);
     }
@@ -259,11 +259,12 @@ impl ElectionLinks {
         }
         self.hosts = hosts_of(config, next);
         self.handshakes.iter_mut().for_each(|handshakes| handshakes.set_hosts(self.hosts.clone()));
-        let Some(own) = self.members.get(&self.me).filter(|own| **own != self.opening.addresses)
+        let Some(own) =
+            self.members.get(&self.me).filter(|own| **own != self.initial_message.addresses)
         else {
             return;
         };
-        self.opening.addresses = own.clone();
+        self.initial_message.addresses = own.clone();
         let mut addresses = own.clone();
         if self.listens_on_all {
             addresses
@@ -300,8 +301,8 @@ impl ElectionLinks {
         remote.queued = Some(Notification { bytes: message, at_ms: now_ms });
         match remote.link {
             Some(token) => self.flush(registry, token, now_ms),
-            None if remote.silent_until_ms > now_ms => {
-                remote.redial_at_ms = Some(remote.silent_until_ms)
+            None if remote.backoff_until_ms > now_ms => {
+                remote.redial_at_ms = Some(remote.backoff_until_ms)
             }
             None => self.dial(registry, to, now_ms),
         }
@@ -309,36 +310,36 @@ impl ElectionLinks {
 
     /// Sends a heartbeat if that does not block. Otherwise drops it, since the next one supersedes
     /// it.
-    pub fn send_beat(&mut self, registry: &Registry, beat: &LeaseMessage, now_ms: u64) {
-        let remote = self.remote(registry, beat.to());
+    pub fn send_heartbeat(&mut self, registry: &Registry, heartbeat: &LeaseMessage, now_ms: u64) {
+        let remote = self.remote(registry, heartbeat.to());
         let Some(token) = remote.link else {
-            if now_ms >= remote.beat_dial_ms.max(remote.silent_until_ms) {
-                remote.beat_dial_ms = now_ms + BEAT_DIAL_MS;
-                self.dial(registry, beat.to(), now_ms);
+            if now_ms >= remote.heartbeat_dial_ms.max(remote.backoff_until_ms) {
+                remote.heartbeat_dial_ms = now_ms + HEARTBEAT_DIAL_MS;
+                self.dial(registry, heartbeat.to(), now_ms);
             }
-            return self.dialer.repeat(registry, beat.to(), now_ms);
+            return self.dialer.retry_connect(registry, heartbeat.to(), now_ms);
         };
         if let Some(link) =
             self.links.get_mut(&token).filter(|link| link.output.pending_bytes() == 0)
         {
-            link.output.frame(|out| out.extend_from_slice(&beat.encode()));
+            link.output.frame(|out| out.extend_from_slice(&heartbeat.encode()));
             self.flush(registry, token, now_ms);
         }
     }
 
     /// Returns the heartbeats since the last call, each with the server at the other end of its
     /// connection.
-    pub fn take_beats(&mut self) -> Vec<(Sid, LeaseMessage)> {
-        std::mem::take(&mut self.beats)
+    pub fn take_heartbeats(&mut self) -> Vec<(Sid, LeaseMessage)> {
+        std::mem::take(&mut self.heartbeats)
     }
 
     /// Returns the servers that have refused a connection since the last call.
-    pub fn take_refusing(&mut self) -> BTreeSet<Sid> {
+    pub fn take_refusing_peers(&mut self) -> BTreeSet<Sid> {
         std::mem::take(&mut self.refusing)
     }
 
     /// Whether there are notifications, changes or a failure to be taken.
-    pub fn has_news(&self) -> bool {
+    pub fn has_events(&self) -> bool {
         !self.received.is_empty() || !self.changed.is_empty() || self.failure.is_some()
     }
 
@@ -390,11 +391,15 @@ impl ElectionLinks {
         self.handle_listen_events();
         self.accept(registry, now_ms);
         self.finish_handshakes(registry, now_ms);
-        let is_late =
+        let is_expired =
             |link: &Link| link.stage.deadline_ms().is_some_and(|deadline_ms| deadline_ms <= now_ms);
-        let late: Vec<Token> =
-            self.links.iter().filter(|(_, link)| is_late(link)).map(|(token, _)| *token).collect();
-        late.into_iter().for_each(|token| self.close(registry, token, "timed out", now_ms));
+        let expired: Vec<Token> = self
+            .links
+            .iter()
+            .filter(|(_, link)| is_expired(link))
+            .map(|(token, _)| *token)
+            .collect();
+        expired.into_iter().for_each(|token| self.close(registry, token, "timed out", now_ms));
         for sid in self.remotes.keys().copied().collect::<Vec<_>>() {
             let remote = self
                 .remotes
@@ -429,18 +434,18 @@ impl ElectionLinks {
     /// guest.
     fn remote(&mut self, registry: &Registry, sid: Sid) -> &mut Remote {
         if !self.remotes.contains_key(&sid) && !self.members.contains_key(&sid) {
-            let mut guests: Vec<Sid> = self
+            let mut non_members: Vec<Sid> = self
                 .remotes
                 .keys()
                 .filter(|sid| !self.members.contains_key(sid))
                 .copied()
                 .collect();
             // Prefers guests that have been answered, the one with the oldest answer first.
-            guests.sort_by_key(|sid| {
+            non_members.sort_by_key(|sid| {
                 self.remotes[sid].last_sent.as_ref().map_or(u64::MAX, |sent| sent.at_ms)
             });
-            guests.truncate((guests.len() + 1).saturating_sub(self.max_non_members));
-            guests.into_iter().for_each(|oldest| self.forget(registry, oldest));
+            non_members.truncate((non_members.len() + 1).saturating_sub(self.max_non_members));
+            non_members.into_iter().for_each(|oldest| self.forget(registry, oldest));
         }
         self.remotes.entry(sid).or_default()
     }
@@ -502,8 +507,8 @@ impl ElectionLinks {
                 }
                 DialEvent::Unreachable { to } => {
                     // It may be about to start again, with another password.
-                    self.remotes.entry(to).and_modify(Remote::forget_refusals);
-                    self.plan_redial(to, now_ms);
+                    self.remotes.entry(to).and_modify(Remote::reset_backoff);
+                    self.schedule_redial(to, now_ms);
                 }
             }
         }
@@ -518,7 +523,7 @@ impl ElectionLinks {
     }
 
     /// Dials a server again later if a recent notification is queued for it.
-    fn plan_redial(&mut self, sid: Sid, now_ms: u64) {
+    fn schedule_redial(&mut self, sid: Sid, now_ms: u64) {
         let Some(remote) = self.remotes.get_mut(&sid) else { return };
         let Some(queued) = &remote.queued else { return };
         let age_ms = now_ms.saturating_sub(queued.at_ms);
@@ -527,30 +532,30 @@ impl ElectionLinks {
         }
     }
 
-    /// Sends our opening over a connection that we have made.
-    fn connected(&mut self, registry: &Registry, dialled: Dialled<Sid>, now_ms: u64) {
+    /// Sends our initial message over a connection that we have made.
+    fn connected(&mut self, registry: &Registry, dialled: OutboundConnection<Sid>, now_ms: u64) {
         let to = dialled.to;
         if to > self.me && self.remotes.get(&to).is_some_and(|remote| remote.link.is_some()) {
             // It has connected meanwhile. Another opening would make it replace that connection.
             return dialled.connection.close(registry);
         }
-        let opening = self.opening.encode(self.sends_all_addresses);
+        let initial_message = self.initial_message.encode(self.sends_all_addresses);
         if let Some(handshakes) =
-            self.handshakes.as_mut().filter(|handshakes| handshakes.protects_dials())
+            self.handshakes.as_mut().filter(|handshakes| handshakes.needs_outbound_handshake())
         {
             return handshakes.dial(
                 registry,
                 dialled,
-                Greeting { bytes: opening, is_all: to > self.me },
+                Preamble { bytes: initial_message, closes_after_send: to > self.me },
                 now_ms,
             );
         }
         let connection = dialled.connection;
         let token = connection.token;
-        let deadline_ms = now_ms.saturating_add(self.opening_limit_ms);
+        let deadline_ms = now_ms.saturating_add(self.initial_message_timeout_ms);
         let mut link = Link::new(connection, Stage::Introducing { to, deadline_ms });
         // One write: Java reads the addresses with a single call, which has to return all of them.
-        link.output.tail().extend(opening);
+        link.output.tail().extend(initial_message);
         self.links.insert(token, link);
         if to > self.me {
             self.flush(registry, token, now_ms);
@@ -565,7 +570,7 @@ impl ElectionLinks {
         let earlier = remote.link.replace(token);
         remote.redial_at_ms = None;
         remote.warned_at_ms = None;
-        remote.forget_refusals();
+        remote.reset_backoff();
         if remote.queued.is_none() {
             remote.queued = remote.last_sent.clone();
         }
@@ -626,7 +631,7 @@ impl ElectionLinks {
             }
             self.limit_unidentified(registry, supply.max_unidentified(MAX_UNIDENTIFIED));
             let (token, deadline_ms) =
-                (connection.token, now_ms.saturating_add(self.opening_limit_ms));
+                (connection.token, now_ms.saturating_add(self.initial_message_timeout_ms));
             self.links.insert(token, Link::new(connection, Stage::Unidentified { deadline_ms }));
             // Most openings have arrived already, and then the connection does not count as
             // unidentified.
@@ -637,38 +642,49 @@ impl ElectionLinks {
     /// Takes over TLS or SASL connections, whose first messages have been exchanged.
     fn finish_handshakes(&mut self, registry: &Registry, now_ms: u64) {
         let Some(handshakes) = &mut self.handshakes else { return };
-        for Finished { dialled, address, outcome } in handshakes.take_finished(registry, now_ms) {
+        for FinishedHandshake { dialled, address, outcome } in
+            handshakes.take_finished(registry, now_ms)
+        {
             match (outcome, dialled) {
                 (Ok(ready), _) => self.finished(registry, dialled, ready, now_ms),
-                (Err(Refused { reason, is_login_refused, .. }), Some(to)) => {
+                (Err(HandshakeFailure { reason, is_auth_refused, .. }), Some(to)) => {
                     self.warn_unreachable(to, address, &reason, now_ms);
-                    match self.remotes.get_mut(&to).filter(|_| is_login_refused) {
-                        Some(remote) => remote.wait_longer(REFUSED_MS.0, now_ms),
-                        None => self.plan_redial(to, now_ms),
+                    match self.remotes.get_mut(&to).filter(|_| is_auth_refused) {
+                        Some(remote) => remote.back_off(AUTH_BACKOFF_MS.0, now_ms),
+                        None => self.schedule_redial(to, now_ms),
                     }
                 }
-                (Err(Refused { reason, is_silent: true, .. }), None) => {
+                (Err(HandshakeFailure { reason, is_silent: true, .. }), None) => {
                     debug!("Connection from {address} closed: {reason}")
                 }
-                (Err(Refused { reason, .. }), None) => {
+                (Err(HandshakeFailure { reason, .. }), None) => {
                     warn!("Closed election connection from {address}: {reason}")
                 }
             }
         }
     }
 
-    fn finished(&mut self, registry: &Registry, dialled: Option<Sid>, ready: Ready, now_ms: u64) {
-        let Ready { connection, opening, received } = ready;
-        let (token, deadline_ms) = (connection.token, now_ms.saturating_add(self.opening_limit_ms));
+    fn finished(
+        &mut self,
+        registry: &Registry,
+        dialled: Option<Sid>,
+        ready: Established,
+        now_ms: u64,
+    ) {
+        let Established { connection, initial_message, received } = ready;
+        let (token, deadline_ms) =
+            (connection.token, now_ms.saturating_add(self.initial_message_timeout_ms));
         let stage = dialled.map_or(Stage::Unidentified { deadline_ms }, |to| Stage::Introducing {
             to,
             deadline_ms,
         });
         self.links.insert(token, Link { input: received, ..Link::new(connection, stage) });
-        match (dialled, opening) {
+        match (dialled, initial_message) {
             (Some(to), _) if to > self.me => return self.introduced(registry, token, to, now_ms),
             (Some(to), _) => self.keep(registry, token, to, now_ms),
-            (None, Some(opening)) => self.identified(registry, token, opening, now_ms),
+            (None, Some(initial_message)) => {
+                self.identified(registry, token, initial_message, now_ms)
+            }
             (None, None) => {
                 unreachable!("a connection to the election port begins with an opening")
             }
@@ -678,8 +694,9 @@ impl ElectionLinks {
         }
     }
 
-    /// Drops the oldest connections without an opening, so that a new one makes at most `most`.
-    fn limit_unidentified(&mut self, registry: &Registry, most: usize) {
+    /// Drops the oldest connections without an initial message, so that a new one makes at most
+    /// `max`.
+    fn limit_unidentified(&mut self, registry: &Registry, max: usize) {
         // Tokens are handed out in ascending order.
         let unidentified: Vec<(Token, SocketAddr)> = self
             .links
@@ -687,21 +704,21 @@ impl ElectionLinks {
             .filter(|(_, link)| matches!(link.stage, Stage::Unidentified { .. }))
             .map(|(token, link)| (*token, link.connection.address))
             .collect();
-        for (token, address) in &unidentified[..(unidentified.len() + 1).saturating_sub(most)] {
+        for (token, address) in &unidentified[..(unidentified.len() + 1).saturating_sub(max)] {
             warn_evicted(*address);
             self.drop_link(registry, *token);
         }
     }
 
-    /// Decides by the number in its opening whether an accepted connection is kept.
+    /// Decides by the number in its initial message whether an accepted connection is kept.
     fn identified(
         &mut self,
         registry: &Registry,
         token: Token,
-        opening: InitialMessage,
+        initial_message: InitialMessage,
         now_ms: u64,
     ) {
-        let InitialMessage { mut sid, addresses } = opening;
+        let InitialMessage { mut sid, addresses } = initial_message;
         if sid == ANONYMOUS {
             sid = Sid(self.next_anonymous);
             self.next_anonymous = self.next_anonymous.checked_sub(1).unwrap_or(-1);
@@ -759,14 +776,15 @@ impl ElectionLinks {
         let Some(link) = self.links.get_mut(&token) else { return Ok(()) };
         if let Stage::Unidentified { .. } = link.stage {
             debug_assert!(link.input.len() <= 20 + MAX_ADDRESS_BYTES + SCRATCH_BYTES);
-            let opening = InitialMessage::decode(&link.input).map_err(|error| error.to_string())?;
-            let Some((opening, length)) = opening else { return Ok(()) };
+            let initial_message =
+                InitialMessage::decode(&link.input).map_err(|error| error.to_string())?;
+            let Some((initial_message, length)) = initial_message else { return Ok(()) };
             link.input.drain(..length);
-            self.identified(registry, token, opening, now_ms);
+            self.identified(registry, token, initial_message, now_ms);
         }
         let Some(link) = self.links.get_mut(&token) else { return Ok(()) };
         let Stage::Open { peer } = link.stage else {
-            // The other side has nothing to send while it gets our opening.
+            // The other side has nothing to send while it gets our initial message.
             link.input.clear();
             return Ok(());
         };
@@ -777,14 +795,14 @@ impl ElectionLinks {
                 .ok()
                 .filter(|length| (1..=MAX_MESSAGE_BYTES).contains(length));
             let length = length.ok_or_else(|| format!("invalid message length {announced}"))?;
-            let Some((message, behind)) = body.split_at_checked(length) else { break };
-            rest = behind;
-            if let Some(beat) = LeaseMessage::decode(message) {
-                self.beats.push((peer, beat));
+            let Some((message, remainder)) = body.split_at_checked(length) else { break };
+            rest = remainder;
+            if let Some(heartbeat) = LeaseMessage::decode(message) {
+                self.heartbeats.push((peer, heartbeat));
                 continue;
             }
-            if let Some(letter) = rpc_frame::RpcFrame::decode(message) {
-                self.letters.push((peer, letter));
+            if let Some(frame) = rpc_frame::RpcFrame::decode(message) {
+                self.rpc_frames.push((peer, frame));
                 continue;
             }
             if self.received.len() >= MAX_RECEIVED {
@@ -792,8 +810,8 @@ impl ElectionLinks {
             }
             self.received.push_back((peer, Bytes::copy_from_slice(message)));
         }
-        let taken = link.input.len() - rest.len();
-        link.input.drain(..taken);
+        let consumed = link.input.len() - rest.len();
+        link.input.drain(..consumed);
         if link.input.is_empty() {
             link.input = Vec::new();
         }
@@ -824,20 +842,20 @@ impl ElectionLinks {
         }
     }
 
-    /// Closes the connection over which a server with a higher id has got our opening, and gives it
-    /// time to connect back.
+    /// Closes the connection over which a server with a higher id has got our initial message, and
+    /// gives it time to connect back.
     fn introduced(&mut self, registry: &Registry, token: Token, to: Sid, now_ms: u64) {
         debug!("Sent the initial message to server {to}; it has the higher id and connects back");
         self.drop_link(registry, token);
-        let is_protected = self.handshakes.is_some();
+        let is_secure = self.handshakes.is_some();
         if let Some(remote) = self.remotes.get_mut(&to).filter(|remote| remote.link.is_none()) {
-            if is_protected {
+            if is_secure {
                 // We may have refused its authentication, and will do so again whenever we make it
                 // connect back.
-                return remote.wait_longer(PROTECTED_CONNECT_BACK_MS, now_ms);
+                return remote.back_off(SECURE_CONNECT_BACK_MS, now_ms);
             }
-            remote.silent_until_ms = now_ms + CONNECT_BACK_MS;
-            remote.redial_at_ms = remote.queued.as_ref().map(|_| remote.silent_until_ms);
+            remote.backoff_until_ms = now_ms + CONNECT_BACK_MS;
+            remote.redial_at_ms = remote.queued.as_ref().map(|_| remote.backoff_until_ms);
         }
     }
 
@@ -864,7 +882,7 @@ impl ElectionLinks {
             }
             Stage::Introducing { to, .. } => {
                 debug!("Cannot send the initial message to server {to} at {address}: {reason}");
-                self.plan_redial(to, now_ms);
+                self.schedule_redial(to, now_ms);
             }
             Stage::Open { peer } => {
                 info!("Connection broken for id {peer}, my id = {}: {reason}", self.me);
@@ -879,7 +897,7 @@ impl ElectionLinks {
                 if remote.queued.is_none() {
                     remote.queued = remote.last_sent.clone();
                 }
-                self.plan_redial(peer, now_ms);
+                self.schedule_redial(peer, now_ms);
             }
         }
     }
@@ -887,15 +905,15 @@ impl ElectionLinks {
 
 impl Remote {
     /// Schedules the next attempt with exponential backoff.
-    fn wait_longer(&mut self, first_ms: u64, now_ms: u64) {
-        let pause_ms = first_ms.saturating_mul(1 << self.refusals.min(16)).min(REFUSED_MS.1);
+    fn back_off(&mut self, first_ms: u64, now_ms: u64) {
+        let pause_ms = first_ms.saturating_mul(1 << self.refusals.min(16)).min(AUTH_BACKOFF_MS.1);
         self.refusals = self.refusals.saturating_add(1);
-        self.silent_until_ms = now_ms.saturating_add(pause_ms);
-        self.redial_at_ms = self.queued.as_ref().map(|_| self.silent_until_ms);
+        self.backoff_until_ms = now_ms.saturating_add(pause_ms);
+        self.redial_at_ms = self.queued.as_ref().map(|_| self.backoff_until_ms);
     }
 
-    fn forget_refusals(&mut self) {
-        (self.refusals, self.silent_until_ms) = (0, 0);
+    fn reset_backoff(&mut self) {
+        (self.refusals, self.backoff_until_ms) = (0, 0);
     }
 }
 

@@ -21,7 +21,7 @@ pub struct SharedElection {
     registry: Registry,
     /// Wakes the thread of [`ElectionThread`].
     pub wakeup: Arc<Wakeup>,
-    pub questions: RpcState,
+    pub rpc: RpcState,
 }
 
 impl SharedElection {
@@ -36,7 +36,7 @@ impl SharedElection {
         let (registry, wakeup) =
             (poll.registry().try_clone()?, Wakeup::of_poll(poll.registry(), WAKE)?);
         let links = Mutex::new(open(&registry, &wakeup));
-        Ok((Arc::new(Self { links, registry, wakeup, questions: RpcState::default() }), poll))
+        Ok((Arc::new(Self { links, registry, wakeup, rpc: RpcState::default() }), poll))
     }
 
     pub fn lock(&self) -> MutexGuard<'_, ElectionLinks> {
@@ -44,7 +44,7 @@ impl SharedElection {
     }
 
     /// Changes the connections from another thread, which may set timers.
-    pub fn change(&self, change: impl FnOnce(&mut ElectionLinks, &Registry)) {
+    pub fn update(&self, change: impl FnOnce(&mut ElectionLinks, &Registry)) {
         change(&mut self.lock(), &self.registry);
         self.wakeup.wake();
     }
@@ -76,17 +76,20 @@ impl ElectionThread {
             // it was requested.
             let now_ms = self.host.now().mono_ms;
             let answers = links
-                .take_beats()
+                .take_heartbeats()
                 .into_iter()
-                .filter_map(|(from, beat)| self.leases.hear(now_ms, from, beat));
-            for beat in answers.chain(self.leases.tick(now_ms)) {
-                links.send_beat(registry, &beat, now_ms);
+                .filter_map(|(from, heartbeat)| self.leases.hear(now_ms, from, heartbeat));
+            for heartbeat in answers.chain(self.leases.tick(now_ms)) {
+                links.send_heartbeat(registry, &heartbeat, now_ms);
             }
-            links.take_refusing().into_iter().for_each(|sid| self.leases.refused(now_ms, sid));
-            self.election.questions.hear(&mut links, registry, now_ms);
-            let has_news = links.has_news();
+            links
+                .take_refusing_peers()
+                .into_iter()
+                .for_each(|sid| self.leases.refused(now_ms, sid));
+            self.election.rpc.handle_frames(&mut links, registry, now_ms);
+            let has_events = links.has_events();
             drop(links);
-            if has_news {
+            if has_events {
                 self.peers.wake();
             }
         }

@@ -5,10 +5,10 @@
 //! block others. The connection limits shrink when file descriptors are scarce.
 
 use super::connection::Connection;
-use super::dial::Dialled;
+use super::dial::OutboundConnection;
 use super::listen::warn_evicted;
 use super::security::LinkSecurity;
-use super::stages::{Greeting, Ready, Refused, Stages, Stop};
+use super::stages::{CancelHandle, Established, Handshake, HandshakeFailure, Preamble};
 use oxkeeper_net::mio::Registry;
 use oxkeeper_net::{DescriptorSupply, Queue, Wakeup, peek};
 use std::collections::{BTreeMap, VecDeque};
@@ -21,14 +21,14 @@ const MAX_ACCEPTED: usize = 128;
 /// Accepted connections that wait for a thread. A new one replaces the oldest silent one.
 const MAX_WAITING: usize = 1024;
 /// A handshake that runs has a socket, a poll and a waker.
-const DESCRIPTORS_OF_RUNNING: usize = 3;
+const DESCRIPTORS_PER_HANDSHAKE: usize = 3;
 /// Connections that we have made whose handshakes run, also those that nobody waits for any more: a
 /// KDC may be silent for minutes.
 const MAX_DIALLED: usize = 128;
 /// Age from which a handshake ends if others wait.
 const SLOW_MS: u64 = 1000;
 /// The minimum handshake timeout, regardless of tickTime. A JVM's first handshake takes seconds.
-const MIN_LIMIT_MS: u64 = 10_000;
+const MIN_TIMEOUT_MS: u64 = 10_000;
 /// Time for a thread to report that its limit is over.
 const GRACE_MS: u64 = 500;
 
@@ -42,18 +42,18 @@ pub enum Port {
 }
 
 /// A handshake that has ended.
-pub struct Finished<K> {
+pub struct FinishedHandshake<K> {
     /// The server that we have dialled; `None` if the connection was accepted.
     pub dialled: Option<K>,
     pub address: SocketAddr,
-    pub outcome: Result<Ready, Refused>,
+    pub outcome: Result<Established, HandshakeFailure>,
 }
 
 /// The handshakes of one port.
 pub struct Handshakes<K> {
     security: Arc<LinkSecurity>,
     port: Port,
-    limit_ms: u64,
+    timeout_ms: u64,
     /// The hosts of all members, which may authenticate.
     hosts: Arc<[String]>,
     reports: Arc<Queue<Report<K>>>,
@@ -63,27 +63,27 @@ pub struct Handshakes<K> {
     /// [`MAX_ACCEPTED`], or fewer if descriptors were scarce at the last accept.
     max_accepted: usize,
     /// Handshakes that could not begin.
-    refused: Vec<Finished<K>>,
+    refused: Vec<FinishedHandshake<K>>,
     next_number: u64,
 }
 
 /// The end of a handshake, by its number.
 struct Report<K> {
     number: u64,
-    finished: Finished<K>,
+    finished: FinishedHandshake<K>,
 }
 
 struct Running<K> {
     dialled: Option<K>,
     address: SocketAddr,
-    begun_ms: u64,
+    start_ms: u64,
     /// `None` once nobody waits for the outcome.
-    stop: Option<Arc<Stop>>,
+    stop: Option<Arc<CancelHandle>>,
 }
 
 /// What a thread does.
 enum Work {
-    Dial { host: String, greeting: Greeting },
+    Dial { host: String, greeting: Preamble },
     Accept { hosts: Arc<[String]>, port: Port },
 }
 
@@ -92,13 +92,13 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
     pub fn new(
         security: Arc<LinkSecurity>,
         port: Port,
-        limit_ms: u64,
+        timeout_ms: u64,
         wakeup: Arc<Wakeup>,
     ) -> Self {
         Self {
             security,
             port,
-            limit_ms: limit_ms.max(MIN_LIMIT_MS),
+            timeout_ms: timeout_ms.max(MIN_TIMEOUT_MS),
             hosts: Arc::default(),
             // As many reports as handshakes.
             reports: Queue::new(usize::MAX, wakeup),
@@ -115,8 +115,8 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
         self.hosts = hosts.into();
     }
 
-    pub fn protects_dials(&self) -> bool {
-        self.security.protects_dials()
+    pub fn needs_outbound_handshake(&self) -> bool {
+        self.security.needs_outbound_handshake()
     }
 
     pub fn is_dialling(&self, to: K) -> bool {
@@ -139,18 +139,18 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
             .map(|running| self.late_at_ms(running))
             .min();
         let oldest = self.oldest_accepted().filter(|_| !self.waiting.is_empty());
-        late.into_iter().chain(oldest.map(|(_, begun_ms)| begun_ms + SLOW_MS)).min()
+        late.into_iter().chain(oldest.map(|(_, start_ms)| start_ms + SLOW_MS)).min()
     }
 
     /// Begins the handshake of a connection that we have made.
     pub fn dial(
         &mut self,
         registry: &Registry,
-        dialled: Dialled<K>,
-        greeting: Greeting,
+        dialled: OutboundConnection<K>,
+        preamble: Preamble,
         now_ms: u64,
     ) {
-        let Dialled { to, host, connection } = dialled;
+        let OutboundConnection { to, host, connection } = dialled;
         if self.running.values().filter(|running| running.dialled.is_some()).count() >= MAX_DIALLED
         {
             let reason =
@@ -158,7 +158,7 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
             return self.refuse(Some(to), connection.address, reason);
         }
         let connection = connection.suspend(registry);
-        self.begin(Some(to), connection, Work::Dial { host, greeting }, now_ms);
+        self.begin(Some(to), connection, Work::Dial { host, greeting: preamble }, now_ms);
     }
 
     /// Begins the handshake of a connection that we have accepted, or lets it wait for a thread.
@@ -170,13 +170,13 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
         now_ms: u64,
     ) {
         let descriptors =
-            supply.max_unidentified(MAX_ACCEPTED * DESCRIPTORS_OF_RUNNING + MAX_WAITING);
-        self.max_accepted = (descriptors / (DESCRIPTORS_OF_RUNNING + 1)).clamp(1, MAX_ACCEPTED);
+            supply.max_unidentified(MAX_ACCEPTED * DESCRIPTORS_PER_HANDSHAKE + MAX_WAITING);
+        self.max_accepted = (descriptors / (DESCRIPTORS_PER_HANDSHAKE + 1)).clamp(1, MAX_ACCEPTED);
         // Two at least, so that a server that has spoken outlasts silent newcomers.
-        let most_waiting =
-            descriptors.saturating_sub(self.max_accepted * DESCRIPTORS_OF_RUNNING).max(2);
-        while self.waiting.len() >= most_waiting {
-            let silent = self.waiting.iter().position(|waiting| !has_spoken(waiting));
+        let max_waiting =
+            descriptors.saturating_sub(self.max_accepted * DESCRIPTORS_PER_HANDSHAKE).max(2);
+        while self.waiting.len() >= max_waiting {
+            let silent = self.waiting.iter().position(|waiting| !has_received_data(waiting));
             if let Some(replaced) = self.waiting.remove(silent.unwrap_or(0)) {
                 warn_evicted(replaced.address);
             }
@@ -188,15 +188,15 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
     /// Ends a handshake with a server that we have dialled, without a report.
     pub fn cancel(&mut self, to: K) {
         for running in self.running.values_mut().filter(|running| running.dialled == Some(to)) {
-            running.stop.take().iter().for_each(|stop| stop.set());
+            running.stop.take().iter().for_each(|stop| stop.cancel());
         }
     }
 
     /// Returns the handshakes that have ended. Their connections are registered again.
-    pub fn take_finished(&mut self, registry: &Registry, now_ms: u64) -> Vec<Finished<K>> {
+    pub fn take_finished(&mut self, registry: &Registry, now_ms: u64) -> Vec<FinishedHandshake<K>> {
         let mut reports = Vec::new();
         self.reports.take(&mut reports);
-        let mut ended = std::mem::take(&mut self.refused);
+        let mut completed = std::mem::take(&mut self.refused);
         for Report { number, mut finished } in reports {
             let Some(Running { stop: Some(_), .. }) = self.running.remove(&number) else {
                 continue;
@@ -204,21 +204,21 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
             if let Ok(ready) = &mut finished.outcome
                 && let Err(error) = ready.connection.resume(registry)
             {
-                finished.outcome = Err(Refused {
+                finished.outcome = Err(HandshakeFailure {
                     reason: error.to_string(),
                     is_silent: false,
-                    is_login_refused: false,
+                    is_auth_refused: false,
                 });
             }
-            ended.push(finished);
+            completed.push(finished);
         }
-        self.give_up_late(now_ms, &mut ended);
+        self.abort_expired(now_ms, &mut completed);
         self.serve_waiting(now_ms);
-        ended
+        completed
     }
 
     /// Reports handshakes that hang in a call that cannot be ended, as one to a KDC.
-    fn give_up_late(&mut self, now_ms: u64, ended: &mut Vec<Finished<K>>) {
+    fn abort_expired(&mut self, now_ms: u64, completed: &mut Vec<FinishedHandshake<K>>) {
         let is_late = |running: &Running<K>| {
             running.dialled.is_some()
                 && running.stop.is_some()
@@ -232,15 +232,20 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
             .collect();
         for number in late {
             let Some(running) = self.running.get_mut(&number) else { continue };
-            running.stop.take().iter().for_each(|stop| stop.set());
+            running.stop.take().iter().for_each(|stop| stop.cancel());
             let reason = "authentication timed out; check that the KDC is reachable".to_owned();
-            let outcome = Err(Refused { reason, is_silent: false, is_login_refused: false });
-            ended.push(Finished { dialled: running.dialled, address: running.address, outcome });
+            let outcome =
+                Err(HandshakeFailure { reason, is_silent: false, is_auth_refused: false });
+            completed.push(FinishedHandshake {
+                dialled: running.dialled,
+                address: running.address,
+                outcome,
+            });
         }
     }
 
     fn late_at_ms(&self, running: &Running<K>) -> u64 {
-        running.begun_ms.saturating_add(self.limit_ms + GRACE_MS)
+        running.start_ms.saturating_add(self.timeout_ms + GRACE_MS)
     }
 
     /// The number and the beginning of the oldest handshake with a peer that has connected.
@@ -249,7 +254,7 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
             .running
             .iter()
             .filter(|(_, running)| running.dialled.is_none() && running.stop.is_some());
-        accepted.next().map(|(number, running)| (*number, running.begun_ms))
+        accepted.next().map(|(number, running)| (*number, running.start_ms))
     }
 
     fn serve_waiting(&mut self, now_ms: u64) {
@@ -260,20 +265,20 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
                 .filter(|running| running.dialled.is_none() && running.stop.is_some())
                 .count();
             if running >= self.max_accepted
-                && let Some((oldest, begun_ms)) = self.oldest_accepted()
+                && let Some((oldest, start_ms)) = self.oldest_accepted()
             {
-                if begun_ms + SLOW_MS > now_ms {
+                if start_ms + SLOW_MS > now_ms {
                     return;
                 }
                 self.running
                     .get_mut(&oldest)
                     .and_then(|running| running.stop.take())
                     .iter()
-                    .for_each(|stop| stop.set());
+                    .for_each(|stop| stop.cancel());
                 continue;
             }
             // Peeking consumes a pending reset, by which a reachability probe is recognised.
-            let is_next = |connection| self.waiting.len() == 1 || has_spoken(connection);
+            let is_next = |connection| self.waiting.len() == 1 || has_received_data(connection);
             let next = self.waiting.iter().position(is_next).unwrap_or(0);
             let Some(connection) = self.waiting.remove(next) else { return };
             self.begin(
@@ -287,28 +292,30 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
 
     fn begin(&mut self, dialled: Option<K>, connection: Connection, work: Work, now_ms: u64) {
         let address = connection.address;
-        let stages = match Stages::new(connection, Duration::from_millis(self.limit_ms)) {
-            Ok(stages) => stages,
+        let handshake = match Handshake::new(connection, Duration::from_millis(self.timeout_ms)) {
+            Ok(handshake) => handshake,
             Err(error) => return self.refuse(dialled, address, error.to_string()),
         };
-        let (number, stop) = (self.next_number, stages.stop());
+        let (number, stop) = (self.next_number, handshake.cancel_handle());
         let (security, reports) = (self.security.clone(), self.reports.clone());
         let run = move || {
             let outcome = match work {
-                Work::Dial { host, greeting } => stages.dial(&security, &host, greeting),
+                Work::Dial { host, greeting: preamble } => {
+                    handshake.dial(&security, &host, preamble)
+                }
                 Work::Accept { hosts, port } => {
-                    stages.accept(&security, &hosts, port == Port::Election)
+                    handshake.accept(&security, &hosts, port == Port::Election)
                 }
             };
-            let _ =
-                reports.push(Report { number, finished: Finished { dialled, address, outcome } });
+            let _ = reports
+                .push(Report { number, finished: FinishedHandshake { dialled, address, outcome } });
         };
         match std::thread::Builder::new().name("QuorumConnectionThread".to_owned()).spawn(run) {
             Ok(_) => {
                 self.next_number += 1;
                 self.running.insert(
                     number,
-                    Running { dialled, address, begun_ms: now_ms, stop: Some(stop) },
+                    Running { dialled, address, start_ms: now_ms, stop: Some(stop) },
                 );
             }
             Err(error) => {
@@ -319,16 +326,16 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
 
     /// Reports a handshake that could not begin.
     fn refuse(&mut self, dialled: Option<K>, address: SocketAddr, reason: String) {
-        self.refused.push(Finished {
+        self.refused.push(FinishedHandshake {
             dialled,
             address,
-            outcome: Err(Refused { reason, is_silent: false, is_login_refused: false }),
+            outcome: Err(HandshakeFailure { reason, is_silent: false, is_auth_refused: false }),
         });
     }
 }
 
 /// Returns whether bytes of the peer have arrived. A server speaks at once, and a leaked connection
 /// or a port scan does not.
-fn has_spoken(connection: &Connection) -> bool {
+fn has_received_data(connection: &Connection) -> bool {
     peek(connection.stream.socket(), &mut [0]) == Some(1)
 }

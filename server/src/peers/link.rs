@@ -3,7 +3,7 @@
 //!
 //! Any thread may send. Only the peer thread reads (`readers`).
 
-use super::traffic::{Counts, PacketHistory, QueueMeter, Traffic};
+use super::traffic::{LearnerTraffic, PacketCounts, PacketHistory, QueueMeter};
 use super::transport::Transport;
 use crate::system::locks::unpoisoned;
 use bytes::Bytes;
@@ -70,7 +70,7 @@ struct State {
     /// A thread waits on [`Link::writable`]. Notifying is a system call even when none does.
     has_waiter: bool,
     meter: QueueMeter,
-    counts: Counts,
+    counts: PacketCounts,
     history: Option<PacketHistory>,
 }
 
@@ -138,13 +138,13 @@ impl PacketQueue {
 pub struct MembersChanged;
 
 impl Link {
-    /// `tracked_packets` is the length of the history that is logged at the end of the link, if
-    /// there is to be one.
+    /// `message_tracker_size` is the length of the history that is logged at the end of the link,
+    /// if there is to be one.
     pub fn new(
         id: LinkId,
         peer: SocketAddr,
         stream: Transport,
-        tracked_packets: Option<u32>,
+        message_tracker_size: Option<u32>,
     ) -> Arc<Self> {
         let is_emptied_by_short_read = stream.is_emptied_by_short_read();
         let socket = Mutex::new(Socket { stream, sending: WriteBuffer::default() });
@@ -158,8 +158,8 @@ impl Link {
             has_failed: false,
             has_waiter: false,
             meter: QueueMeter::default(),
-            counts: Counts::default(),
-            history: tracked_packets.map(PacketHistory::new),
+            counts: PacketCounts::default(),
+            history: message_tracker_size.map(PacketHistory::new),
         };
         let established_ms =
             SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
@@ -235,15 +235,15 @@ impl Link {
         }
     }
 
-    pub fn traffic(&self) -> Traffic {
+    pub fn traffic(&self) -> LearnerTraffic {
         let state = self.lock();
         let queued_packets = state.meter.packets.unsigned_abs();
-        Traffic {
+        LearnerTraffic {
             established_ms: self.established_ms,
             queued_packets,
             queued_bytes: (state.unsent_bytes() + state.queue.bytes) as u64,
             received: state.counts.received,
-            sent: state.counts.queued_ever.saturating_sub(queued_packets),
+            sent: state.counts.total_queued.saturating_sub(queued_packets),
             requests: state.counts.requests,
             last_zxid: state.counts.last_zxid,
         }
@@ -254,7 +254,7 @@ impl Link {
     pub fn reset_traffic(&self) {
         let mut state = self.lock();
         let queued = state.meter.packets.unsigned_abs();
-        (state.counts.received, state.counts.requests, state.counts.queued_ever) = (0, 0, queued);
+        (state.counts.received, state.counts.requests, state.counts.total_queued) = (0, 0, queued);
     }
 
     /// Queues a packet; [`Self::flush`] sends it.
@@ -349,7 +349,8 @@ impl Link {
         self.lock().is_synchronising = true;
     }
 
-    /// Waits for a short time at most. Returns whether [`Self::send_synchronisation`] would not block.
+    /// Waits for a short time at most. Returns whether [`Self::send_synchronisation`] would not
+    /// block.
     pub fn wait_for_room(&self) -> bool {
         let mut state = self.lock();
         if state.unsent_bytes() <= SYNC_WINDOW_BYTES || state.has_failed {

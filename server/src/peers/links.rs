@@ -52,7 +52,7 @@ pub struct Links {
     /// Wakes the peer thread.
     pub wakeup: Arc<Wakeup>,
     /// A snapshot from the leader that has not been installed yet.
-    pub received: Mutex<Option<Received>>,
+    pub received_snapshot: Mutex<Option<Received>>,
     /// For learners that cannot be synchronised from the log. Absent before the server runs.
     pub snapshotter: OnceLock<Box<Snapshotter>>,
     /// For learners on ZooKeeper 3.4. Absent before the server runs.
@@ -68,7 +68,7 @@ impl Links {
             links: Mutex::default(),
             tasks,
             wakeup,
-            received: Mutex::default(),
+            received_snapshot: Mutex::default(),
             snapshotter: OnceLock::default(),
             container_search: OnceLock::default(),
             metrics,
@@ -205,7 +205,7 @@ impl Synchronisation {
 
     /// ZooKeeper 3.4 takes containers and TTL nodes for the ephemerals of an expired session. Once
     /// it is elected, it deletes them from its own tree, and their children are lost with them.
-    fn snapshot_objection(&self) -> Option<String> {
+    fn snapshot_refusal(&self) -> Option<String> {
         self.job.reader.filter(|reader| reader.version == ZooKeeperVersion::V3_4)?;
         let path = self.links.container_search.get()?()?;
         Some(format!(
@@ -215,7 +215,7 @@ impl Synchronisation {
     }
 
     fn send(&self) -> Result<Served, SyncError> {
-        let objection = self.snapshot_objection();
+        let refusal = self.snapshot_refusal();
         let progress = Progress::local(&self.links, self.link.id);
         let mut send = |bytes: &[u8]| {
             self.link.send_synchronisation(bytes)?;
@@ -231,13 +231,13 @@ impl Synchronisation {
         };
         let mut attempts = LOG_ATTEMPTS;
         loop {
-            let means = SyncResources {
+            let resources = SyncResources {
                 log_share: self.log_share,
                 waits_for_log: attempts > 0,
                 take: Some(&mut take),
-                snapshot_objection: objection.as_deref(),
+                snapshot_objection: refusal.as_deref(),
             };
-            match synchronise_within(&self.store, &self.job, means, &mut send) {
+            match synchronise_within(&self.store, &self.job, resources, &mut send) {
                 Err(SyncError::TooEarly(_)) if attempts > 0 => {
                     attempts -= 1;
                     std::thread::sleep(LOG_RETRY_INTERVAL);

@@ -1,8 +1,8 @@
 //! Listens for connections from other servers: resolves and binds this server's addresses, with
 //! retries.
 
-use super::connection::{Connection, SocketOptions, Tokens};
-use super::names::{self, Answer, Lookups};
+use super::connection::{Connection, SocketOptions, TokenAllocator};
+use super::names::{self, LookupResult, Lookups};
 use log::warn;
 use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 use oxkeeper_net::mio::event::Source;
@@ -23,7 +23,7 @@ pub struct ListenOptions {
     /// Attempts to bind one address; 0: no limit.
     pub max_attempts: u32,
     /// Whether an address that cannot be bound is left alone while another one is bound.
-    pub is_one_enough: bool,
+    pub allows_partial_bind: bool,
     /// The limit on unidentified connections while file descriptors are plentiful. One iteration
     /// accepts a quarter of it, so that a real server is answered before a flood can evict it.
     pub max_unidentified: usize,
@@ -39,10 +39,10 @@ pub enum ListenEvent {
 /// Warns that an unidentified connection was evicted by a new one.
 pub fn warn_evicted(address: SocketAddr) {
     static REPLACED: SharedLogLimiter = SharedLogLimiter::new();
-    if let Some(more) = REPLACED.allow() {
+    if let Some(suppressed) = REPLACED.allow() {
         warn!(
             "Too many unidentified connections; closed the one from {address}. Let only members \
-             reach the quorum and election ports{more}"
+             reach the quorum and election ports{suppressed}"
         );
     }
 }
@@ -50,7 +50,7 @@ pub fn warn_evicted(address: SocketAddr) {
 /// The addresses on which one port is open.
 pub struct Listeners {
     options: ListenOptions,
-    tokens: Tokens,
+    tokens: TokenAllocator,
     ports: Vec<Port>,
     /// Counts calls of [`Self::open`], to tell answers for earlier addresses.
     generation: u64,
@@ -80,7 +80,7 @@ enum PortState {
 }
 
 impl Listeners {
-    pub fn new(options: ListenOptions, tokens: Tokens) -> Self {
+    pub fn new(options: ListenOptions, tokens: TokenAllocator) -> Self {
         Self {
             options,
             tokens,
@@ -156,7 +156,8 @@ impl Listeners {
 
     /// Binds the addresses that are due.
     pub fn tick(&mut self, registry: &Registry, now_ms: u64) {
-        for Answer { key: (generation, index), found, is_late } in self.lookups.take_answers(now_ms)
+        for LookupResult { key: (generation, index), found, is_late } in
+            self.lookups.take_results(now_ms)
         {
             if generation == self.generation && !is_late {
                 self.bind(registry, index, found, now_ms);
@@ -172,7 +173,10 @@ impl Listeners {
             // A server that has just been elected must not wait for a name server. If the known
             // address is an old one, binding fails, and the next attempt looks the name up.
             let last_known = || names::last_known(&port.address).filter(|_| port.failures == 0);
-            match names::numeric(&port.address).map(|address| vec![address]).or_else(last_known) {
+            match names::parse_ip_literal(&port.address)
+                .map(|address| vec![address])
+                .or_else(last_known)
+            {
                 Some(found) => self.bind(registry, index, Ok(found), now_ms),
                 None => {
                     self.lookups.begin((self.generation, index), port.address.clone(), now_ms);
@@ -190,14 +194,14 @@ impl Listeners {
     ) -> Vec<(Connection, DescriptorSupply)> {
         static NOT_ACCEPTED: SharedLogLimiter = SharedLogLimiter::new();
         let mut accepted = Vec::new();
-        let (mut count, mut most) = (0, usize::MAX);
+        let (mut count, mut max) = (0, usize::MAX);
         for port in &mut self.ports {
             let PortState::Open { listener, accept_at_ms, .. } = &mut port.state else { continue };
             if accept_at_ms.take_if(|at_ms| *at_ms <= now_ms).is_none() {
                 continue;
             }
             loop {
-                if count >= most {
+                if count >= max {
                     *accept_at_ms = Some(now_ms);
                     break;
                 }
@@ -205,7 +209,7 @@ impl Listeners {
                     Ok(Some((stream, address))) => {
                         let supply = DescriptorSupply::at(&stream);
                         count += 1;
-                        most = most.min(supply.max_unidentified(self.options.max_unidentified) / 4);
+                        max = max.min(supply.max_unidentified(self.options.max_unidentified) / 4);
                         match Connection::register(
                             registry,
                             stream.into(),
@@ -221,9 +225,9 @@ impl Listeners {
                     }
                     Ok(None) => break,
                     Err(error) => {
-                        if let Some(more) = NOT_ACCEPTED.allow() {
+                        if let Some(suppressed) = NOT_ACCEPTED.allow() {
                             warn!(
-                                "A connection to {} cannot be accepted: {error}{more}",
+                                "A connection to {} cannot be accepted: {error}{suppressed}",
                                 port.address
                             );
                         }
@@ -237,7 +241,7 @@ impl Listeners {
     }
 
     fn may_bind(&self, port: &Port) -> bool {
-        port.failures == 0 || !self.options.is_one_enough || self.bound().next().is_none()
+        port.failures == 0 || !self.options.allows_partial_bind || self.bound().next().is_none()
     }
 
     fn bind(
@@ -250,7 +254,7 @@ impl Listeners {
         let port = &mut self.ports[index];
         let token = self.tokens.next();
         let bound = found.and_then(|found| {
-            let address = names::first_choice(&found)
+            let address = names::preferred_address(&found)
                 .ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
             let mut listener = Listener::bind(address, -1)?;
             listener.register(registry, token, Interest::READABLE)?;

@@ -9,7 +9,7 @@ use std::thread;
 
 /// Returns the address that a server would bind or dial for a host. It may wait for a name server.
 pub fn resolve(host: &str) -> Option<IpAddr> {
-    names::first_choice(&names::look_up(host, 0).ok()?).map(|address| address.ip())
+    names::preferred_address(&names::look_up(host, 0).ok()?).map(|address| address.ip())
 }
 
 /// Returns the warning for a member that listens on `address`, to which its `host` resolves.

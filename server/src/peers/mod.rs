@@ -29,11 +29,11 @@ pub mod traffic;
 mod transport;
 
 use crate::system::pause_detector::PauseDetector;
-use connection::{Connection, SocketOptions, Tokens};
-use dial::{Attempts, DialEvent, DialOptions, Dialer};
+use connection::{Connection, SocketOptions, TokenAllocator};
+use dial::{DialEvent, DialOptions, DialStrategy, Dialer};
 use election_links::{ElectionLinks, LinkChange};
 use election_thread::{ElectionThread, SharedElection};
-use handshakes::{Finished, Handshakes, Port};
+use handshakes::{FinishedHandshake, Handshakes, Port};
 use link::Link;
 use links::{Links, Task};
 use listen::{ListenEvent, ListenOptions, Listeners};
@@ -50,7 +50,7 @@ use oxkeeper_store::Store;
 use oxkeeper_zab::{ConfigStep, Leases, LinkId, PeerStep, Sid};
 use readers::Readers;
 use security::LinkSecurity;
-use stages::{Greeting, Ready, Refused};
+use stages::{Established, HandshakeFailure, Preamble};
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::net::SocketAddr;
@@ -98,7 +98,7 @@ pub struct PeerSockets {
 }
 
 impl PeerSockets {
-    /// `security` protects the links, if they are protected.
+    /// `security` holds the quorum TLS and SASL settings, if any.
     ///
     /// # Errors
     /// The poll instance cannot be created.
@@ -111,7 +111,9 @@ impl PeerSockets {
         let links = Links::new(Wakeup::of_poll(poll.registry(), WAKE)?, metrics.clone());
         let (election, election_poll) = SharedElection::open(|registry, wakeup| {
             let mut election = ElectionLinks::open(ensemble, registry);
-            security.iter().for_each(|security| election.protect(security.clone(), wakeup.clone()));
+            security
+                .iter()
+                .for_each(|security| election.enable_security(security.clone(), wakeup.clone()));
             election
         })?;
         Ok(Self { poll, ensemble: ensemble.clone(), links, election, election_poll, security })
@@ -150,22 +152,22 @@ pub struct Peers {
 /// The file that decides for an ensemble of two (`oraclePath`).
 #[derive(Default)]
 struct Oracle {
-    says: Option<bool>,
+    decision: Option<bool>,
     read_again_ms: u64,
 }
 
 impl Peers {
-    /// Returns this thread and that of the election connections. `longest_transaction` bounds the
+    /// Returns this thread and that of the election connections. `max_txn_bytes` bounds the
     /// packets.
     pub fn new(
         host: Arc<dyn Host>,
         sockets: PeerSockets,
         leases: Arc<Leases>,
         store: Arc<Mutex<Store>>,
-        longest_transaction: usize,
+        max_txn_bytes: usize,
     ) -> (Self, ElectionThread) {
         let PeerSockets { poll, ensemble, links, election, election_poll, security } = sockets;
-        let beats = ElectionThread {
+        let heartbeats = ElectionThread {
             host: host.clone(),
             poll: election_poll,
             election: election.clone(),
@@ -173,7 +175,7 @@ impl Peers {
             peers: links.wakeup.clone(),
         };
         let handshakes = security.map(|security| {
-            let limit_ms = security.learner_limit_ms;
+            let limit_ms = security.learner_timeout_ms;
             let mut handshakes =
                 Handshakes::new(security, Port::Learners, limit_ms, links.wakeup.clone());
             handshakes.set_hosts(ensemble.hosts());
@@ -181,15 +183,18 @@ impl Peers {
         });
         let socket = SocketOptions {
             keep_alive: ensemble.options.tcp_keep_alive,
-            limits_backoff: ensemble.options.leader_silence_ms > 0,
-            acknowledge_within: None,
+            caps_retransmit_backoff: ensemble.options.leader_silence_ms > 0,
+            tcp_user_timeout: None,
         };
-        let dial =
-            DialOptions { attempts: Attempts::OneByOne, next_address_ms: NEXT_ADDRESS_MS, socket };
+        let dial = DialOptions {
+            attempts: DialStrategy::Sequential,
+            next_address_ms: NEXT_ADDRESS_MS,
+            socket,
+        };
         let listen = ListenOptions {
             retry_ms: BIND_PAUSE_MS,
             max_attempts: 0,
-            is_one_enough: true,
+            allows_partial_bind: true,
             max_unidentified: MAX_UNIDENTIFIED,
             socket,
         };
@@ -197,10 +202,10 @@ impl Peers {
             host,
             poll,
             election,
-            dialer: Dialer::new(dial, Tokens::of_range(2)),
-            listeners: Listeners::new(listen, Tokens::of_range(3)),
+            dialer: Dialer::new(dial, TokenAllocator::in_range(2)),
+            listeners: Listeners::new(listen, TokenAllocator::in_range(3)),
             handshakes,
-            readers: Readers::new(links.clone(), store, longest_transaction),
+            readers: Readers::new(links.clone(), store, max_txn_bytes),
             links,
             ensemble,
             max_unidentified: MAX_UNIDENTIFIED,
@@ -209,25 +214,26 @@ impl Peers {
             tasks: Vec::new(),
             inputs: Vec::new(),
         };
-        (peers, beats)
+        (peers, heartbeats)
     }
 
     /// Runs until the server stops. `tick_ms` is the configured tickTime.
     pub fn run(mut self, tick_ms: u32) {
         let host = self.host.clone();
         let mut events = Events::with_capacity(256);
-        let mut pulse = PauseDetector::new(host.now().mono_ms, MAX_SLEEP_MS, tick_ms.into());
+        let mut pause_detector =
+            PauseDetector::new(host.now().mono_ms, MAX_SLEEP_MS, tick_ms.into());
         // The core of a member wants to elect at once.
         host.handle_inputs(host.now(), &mut self.inputs);
         while !host.is_stopping() {
             let core_timer_ms = host.next_timer_ms();
             self.sleep(core_timer_ms, &mut events);
             let now = host.now();
-            self.inputs.extend(pulse.beat(now.mono_ms));
+            self.inputs.extend(pause_detector.tick(now.mono_ms));
             for event in events.iter().filter(|event| event.token() != WAKE) {
                 self.on_event(event, now.mono_ms);
             }
-            self.carry_out_tasks(now.mono_ms);
+            self.execute_tasks(now.mono_ms);
             self.connect_learners(now.mono_ms);
             self.readers.read_ready(self.poll.registry(), &*host, &mut self.inputs);
             let is_tick_due = core_timer_ms.is_some_and(|at_ms| at_ms <= now.mono_ms);
@@ -259,8 +265,9 @@ impl Peers {
             .flatten()
             .min()
             .map_or(longest_ms, |at_ms| at_ms.saturating_sub(now_ms).min(longest_ms));
-        let has_finished =
-            || handshakes.is_some_and(Handshakes::has_finished) || self.election.lock().has_news();
+        let has_finished = || {
+            handshakes.is_some_and(Handshakes::has_finished) || self.election.lock().has_events()
+        };
         let has_task = || !self.links.tasks.is_empty() || self.host.is_stopping() || has_finished();
         let may_sleep =
             !self.readers.has_work() && wait_ms > 0 && self.links.wakeup.fall_asleep(has_task);
@@ -283,7 +290,7 @@ impl Peers {
         }
     }
 
-    fn carry_out_tasks(&mut self, now_ms: u64) {
+    fn execute_tasks(&mut self, now_ms: u64) {
         let mut tasks = std::mem::take(&mut self.tasks);
         self.links.tasks.take(&mut tasks);
         for task in tasks.drain(..) {
@@ -303,7 +310,7 @@ impl Peers {
         let registry = self.poll.registry();
         match step {
             PeerStep::Notify { to, message } => {
-                self.election.change(|links, registry| links.send(registry, to, message, now_ms))
+                self.election.update(|links, registry| links.send(registry, to, message, now_ms))
             }
             PeerStep::Dial { link, leader, port } => {
                 self.dialer.dial(
@@ -349,9 +356,9 @@ impl Peers {
                 ensemble.activate(*config);
             }
         }
-        let (config, last_seen) = ensemble.reached();
+        let (config, last_seen) = ensemble.dialable_configs();
         self.election
-            .change(|links, registry| links.set_config(registry, &config, last_seen.as_ref()));
+            .update(|links, registry| links.set_config(registry, &config, last_seen.as_ref()));
         if let Some(handshakes) = &mut self.handshakes {
             handshakes.set_hosts(ensemble.hosts());
         }
@@ -362,7 +369,7 @@ impl Peers {
 
     /// Moves the client port to where the configuration has it. Open connections stay.
     fn move_client_port(&mut self) {
-        let config = self.ensemble.listed.as_ref().unwrap_or(&self.ensemble.config);
+        let config = self.ensemble.static_config.as_ref().unwrap_or(&self.ensemble.config);
         let own = config.members.get(&self.ensemble.my_id);
         let Some(client) = own.and_then(|own| own.client.clone()) else { return };
         let host = self.host.clone();
@@ -371,7 +378,7 @@ impl Peers {
             match names::look_up(&client.host, client.port)
                 .ok()
                 .as_deref()
-                .and_then(names::first_choice)
+                .and_then(names::preferred_address)
             {
                 Some(address) => host.move_client_port(address),
                 None => error!("Cannot move the client port: {client} is not a local address"),
@@ -390,11 +397,11 @@ impl Peers {
                 DialEvent::Connected(dialled) => match self
                     .handshakes
                     .as_mut()
-                    .filter(|handshakes| handshakes.protects_dials())
+                    .filter(|handshakes| handshakes.needs_outbound_handshake())
                 {
                     Some(handshakes) => {
                         self.inputs.push(Input::Progress { link: dialled.to });
-                        handshakes.dial(self.poll.registry(), dialled, Greeting::default(), now_ms)
+                        handshakes.dial(self.poll.registry(), dialled, Preamble::default(), now_ms)
                     }
                     None => self.add_link(dialled.to, dialled.connection),
                 },
@@ -428,13 +435,13 @@ impl Peers {
             // configured members always have room, each also while its last link is still open.
             let of_members =
                 2 * self.ensemble.config.members.len() + self.readers.unidentified().len();
-            let most = if supply.is_exhausted() { of_members } else { MAX_LINKS };
-            if self.readers.len() >= most {
-                if let Some(more) = TOO_MANY.allow() {
+            let max = if supply.is_exhausted() { of_members } else { MAX_LINKS };
+            if self.readers.len() >= max {
+                if let Some(suppressed) = TOO_MANY.allow() {
                     warn!(
-                        "Too many learner connections; refused {} (limit {most}). Raise the open \
+                        "Too many learner connections; refused {} (limit {max}). Raise the open \
                          file limit if it is low, or let observers connect to followers with \
-                         observerMasterPort{more}",
+                         observerMasterPort{suppressed}",
                         connection.address
                     );
                 }
@@ -468,26 +475,26 @@ impl Peers {
 
     fn finish_handshakes(&mut self, now_ms: u64) {
         let Some(handshakes) = &mut self.handshakes else { return };
-        for Finished { dialled, address, outcome } in
+        for FinishedHandshake { dialled, address, outcome } in
             handshakes.take_finished(self.poll.registry(), now_ms)
         {
             match (outcome, dialled) {
-                (Ok(Ready { connection, received, .. }), _) => {
+                (Ok(Established { connection, received, .. }), _) => {
                     let id = dialled.unwrap_or_else(|| self.new_link());
                     self.add_link(id, connection);
                     self.readers.take(self.poll.registry(), id, &received, &mut self.inputs);
                 }
-                (Err(Refused { reason, .. }), Some(id)) => {
+                (Err(HandshakeFailure { reason, .. }), Some(id)) => {
                     warn!(
                         "Unexpected exception, when connecting to the leader at {address}: \
                          {reason}"
                     );
                     self.inputs.push(Input::LinkDown { link: id });
                 }
-                (Err(Refused { reason, is_silent: true, .. }), None) => {
+                (Err(HandshakeFailure { reason, is_silent: true, .. }), None) => {
                     debug!("Connection from {address} closed: {reason}")
                 }
-                (Err(Refused { reason, .. }), None) => {
+                (Err(HandshakeFailure { reason, .. }), None) => {
                     warn!("Refused the learner at {address}: {reason}")
                 }
             }
@@ -497,7 +504,7 @@ impl Peers {
     fn add_link(&mut self, id: LinkId, connection: Connection) {
         let Connection { stream, address, token } = connection;
         self.readers
-            .add(Link::new(id, address, stream, self.ensemble.options.tracked_packets), token);
+            .add(Link::new(id, address, stream, self.ensemble.options.message_tracker_size), token);
         self.inputs.push(Input::LinkUp { link: id });
     }
 
@@ -534,14 +541,14 @@ impl Peers {
         self.oracle.read_again_ms = now_ms + MAX_SLEEP_MS;
         let mut first = [0];
         let read = File::open(path).and_then(|mut file| file.read(&mut first));
-        let says = Some(matches!(read, Ok(1)) && first[0] == b'1');
-        if self.oracle.says != says {
+        let decision = Some(matches!(read, Ok(1)) && first[0] == b'1');
+        if self.oracle.decision != decision {
             match read {
-                Ok(_) => info!("The oracle {} says {}", path.display(), says == Some(true)),
+                Ok(_) => info!("The oracle {} says {}", path.display(), decision == Some(true)),
                 Err(error) => warn!("The oracle {} cannot be read: {error}", path.display()),
             }
-            self.oracle.says = says;
-            self.inputs.push(Input::Oracle { says });
+            self.oracle.decision = decision;
+            self.inputs.push(Input::Oracle { says: decision });
         }
     }
 }

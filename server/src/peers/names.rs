@@ -14,8 +14,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// Limit for a lookup when earlier addresses are known.
-const ANSWER_LIMIT: Duration = Duration::from_millis(250);
-/// Bound on the cache: any program that reaches the election port can send names.
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(250);
+/// Bound on the cache: any process that reaches the election port can send names.
 const MAX_NAMES: usize = 200;
 /// Callbacks that wait for one late answer. Further callers look the name up again with their next
 /// attempt.
@@ -37,21 +37,21 @@ struct Names {
 }
 
 struct Pending {
-    begun: Instant,
+    started: Instant,
     /// Receive the answer if it is late.
     callbacks: Vec<Callback>,
 }
 
 /// Lookups on threads of their own. `K` says what an address is for.
 pub struct Lookups<K> {
-    sender: Sender<Answer<K>>,
-    receiver: Receiver<Answer<K>>,
+    sender: Sender<LookupResult<K>>,
+    receiver: Receiver<LookupResult<K>>,
     outstanding: usize,
     check_at_ms: u64,
 }
 
 /// The addresses of one name.
-pub struct Answer<K> {
+pub struct LookupResult<K> {
     pub key: K,
     pub found: io::Result<Vec<SocketAddr>>,
     /// A second answer to the same lookup: the first one held the last known addresses.
@@ -72,17 +72,17 @@ impl<K: Copy + Send + 'static> Lookups<K> {
             let late = sender.clone();
             // Sending fails only when the server has stopped.
             let found = look_up_twice(&host, port, move |found| {
-                drop(late.send(Answer { key, found: Ok(found), is_late: true }))
+                drop(late.send(LookupResult { key, found: Ok(found), is_late: true }))
             });
-            let _ = sender.send(Answer { key, found, is_late: false });
+            let _ = sender.send(LookupResult { key, found, is_late: false });
         };
         if let Err(error) = thread::Builder::new().name("Resolver".to_owned()).spawn(look_up) {
-            let _ = self.sender.send(Answer { key, found: Err(error), is_late: false });
+            let _ = self.sender.send(LookupResult { key, found: Err(error), is_late: false });
         }
     }
 
     /// Returns the answers since the last call.
-    pub fn take_answers(&mut self, now_ms: u64) -> Vec<Answer<K>> {
+    pub fn take_results(&mut self, now_ms: u64) -> Vec<LookupResult<K>> {
         self.check_at_ms = now_ms + CHECK_INTERVAL_MS;
         let answers: Vec<_> = self.receiver.try_iter().collect();
         self.outstanding -= answers.iter().filter(|answer| !answer.is_late).count();
@@ -124,7 +124,7 @@ fn look_up_twice(
 }
 
 /// Returns the address if the host is one and not a name.
-pub fn numeric(HostPort { host, port }: &HostPort) -> Option<SocketAddr> {
+pub fn parse_ip_literal(HostPort { host, port }: &HostPort) -> Option<SocketAddr> {
     host.parse::<IpAddr>().ok().map(|address| SocketAddr::new(address, *port))
 }
 
@@ -134,7 +134,7 @@ pub fn last_known(HostPort { host, port }: &HostPort) -> Option<Vec<SocketAddr>>
 }
 
 /// Returns the address to bind or to announce: the first IPv4 one, as Java.
-pub fn first_choice(addresses: &[SocketAddr]) -> Option<SocketAddr> {
+pub fn preferred_address(addresses: &[SocketAddr]) -> Option<SocketAddr> {
     addresses.iter().find(|address| address.is_ipv4()).or(addresses.first()).copied()
 }
 
@@ -154,19 +154,21 @@ fn look_up_by(
         names
             .pending
             .entry(host.to_owned())
-            .or_insert_with(|| Pending { begun: Instant::now(), callbacks: Vec::new() });
+            .or_insert_with(|| Pending { started: Instant::now(), callbacks: Vec::new() });
         (before, is_pending)
     };
     let found = match (&before, is_pending) {
         // One thread that waits for a name server is enough.
         (Some(_), true) => Err(io::ErrorKind::TimedOut.into()),
-        _ => query_within(host, query, if before.is_some() { ANSWER_LIMIT } else { Duration::MAX }),
+        _ => {
+            query_within(host, query, if before.is_some() { LOOKUP_TIMEOUT } else { Duration::MAX })
+        }
     };
     let Some(before) = before else { return found.map(|found| with_port(found, port)) };
     match found {
         Ok(found) => Ok(with_port(found, port)),
         Err(error) if error.kind() == io::ErrorKind::TimedOut => {
-            Ok(with_port(await_late_answer(host, before, port, late), port))
+            Ok(with_port(await_late_result(host, before, port, late), port))
         }
         Err(error) => {
             warn!(
@@ -215,14 +217,14 @@ fn query_within(
 
 /// Registers `late` for an answer that is outstanding. Returns the addresses to use until then:
 /// `before`, unless the answer has just arrived.
-fn await_late_answer(
+fn await_late_result(
     host: &str,
     before: Vec<SocketAddr>,
     port: u16,
     late: impl FnOnce(Vec<SocketAddr>) + Send + 'static,
 ) -> Vec<SocketAddr> {
     let mut names = names();
-    let Some(Pending { begun, callbacks }) = names.pending.get_mut(host) else {
+    let Some(Pending { started, callbacks }) = names.pending.get_mut(host) else {
         return names.last.get(host).cloned().unwrap_or(before);
     };
     if callbacks.len() < MAX_CALLBACKS {
@@ -233,7 +235,7 @@ fn await_late_answer(
             }
         }));
     }
-    let is_late = begun.elapsed() >= ANSWER_LIMIT;
+    let is_late = started.elapsed() >= LOOKUP_TIMEOUT;
     drop(names);
     // Otherwise another link has just asked.
     if is_late {

@@ -3,7 +3,7 @@
 use super::connection::Connection;
 use super::names;
 use super::security::LinkSecurity;
-use super::stages::{Greeting, Stages};
+use super::stages::{Handshake, Preamble};
 use oxkeeper_net::{Stream, mio};
 use oxkeeper_zab::HostPort;
 use std::io::{self, ErrorKind, Read as _};
@@ -20,7 +20,7 @@ const ALERT_DELAY: Duration = Duration::from_millis(200);
 /// # Errors
 /// The host name does not resolve.
 pub fn own_address(host: &str, port: u16) -> io::Result<SocketAddr> {
-    names::first_choice(&names::look_up(host, port)?).ok_or(ErrorKind::NotFound.into())
+    names::preferred_address(&names::look_up(host, port)?).ok_or(ErrorKind::NotFound.into())
 }
 
 /// Connects to another member, authenticates, and closes the connection.
@@ -42,10 +42,10 @@ pub fn connect(to: &HostPort, security: Option<&LinkSecurity>) -> io::Result<()>
     let address = socket.peer_addr()?;
     let stream = Stream::from(mio::net::TcpStream::from_std(socket)).into();
     let connection = Connection { stream, address, token: mio::Token(0) };
-    let mut ready = Stages::new(connection, HANDSHAKE_TIMEOUT)?
-        .dial(security, &to.host, Greeting::default())
+    let mut ready = Handshake::new(connection, HANDSHAKE_TIMEOUT)?
+        .dial(security, &to.host, Preamble::default())
         .map_err(|refused| io::Error::other(refused.reason))?;
-    if security.tls.as_ref().is_none_or(|tls| !tls.dials) {
+    if security.tls.as_ref().is_none_or(|tls| !tls.is_used_outbound) {
         return Ok(());
     }
     std::thread::sleep(ALERT_DELAY);

@@ -23,7 +23,7 @@ pub struct Progress {
     /// Weak, because the links own a received snapshot, and that owns one of these.
     links: Weak<Links>,
     link: LinkId,
-    tells_leader: bool,
+    reports_to_leader: bool,
     reported: Cell<Instant>,
 }
 
@@ -31,13 +31,13 @@ impl Progress {
     /// Reports to this server's core only.
     pub fn local(links: &Arc<Links>, link: LinkId) -> Self {
         let reported = Cell::new(Instant::now());
-        Self { links: Arc::downgrade(links), link, tells_leader: false, reported }
+        Self { links: Arc::downgrade(links), link, reports_to_leader: false, reported }
     }
 
     /// Also reports to the leader, which must have asked for it: ZooKeeper and Oxkeeper 0.2.0 would
     /// close the link.
     pub fn to_leader(links: &Arc<Links>, link: LinkId) -> Self {
-        Self { tells_leader: true, ..Self::local(links, link) }
+        Self { reports_to_leader: true, ..Self::local(links, link) }
     }
 
     pub fn report(&self) {
@@ -47,7 +47,7 @@ impl Progress {
         self.reported.set(Instant::now());
         let Some(links) = self.links.upgrade() else { return };
         links.submit(Task::Progress(self.link));
-        if let Some(link) = links.get(self.link).filter(|_| self.tells_leader) {
+        if let Some(link) = links.get(self.link).filter(|_| self.reports_to_leader) {
             link.push(&progress_packet());
             links.flush(&[link]);
         }

@@ -31,7 +31,7 @@ const UNIDENTIFIED_BYTES: usize = 16 << 10;
 pub struct Readers {
     links: Arc<Links>,
     store: Arc<Mutex<Store>>,
-    longest_packet: usize,
+    max_packet_bytes: usize,
     readers: HashMap<LinkId, Reader>,
     by_token: HashMap<Token, LinkId>,
     /// Links that may have bytes to read.
@@ -53,18 +53,18 @@ struct Reader {
 }
 
 /// What a turn has left in a link.
-enum Rest {
+enum ReadOutcome {
     Empty,
     More,
 }
 
 impl Readers {
-    /// `longest_transaction` is the limit for the transactions in packets.
-    pub fn new(links: Arc<Links>, store: Arc<Mutex<Store>>, longest_transaction: usize) -> Self {
+    /// `max_txn_bytes` is the limit for the transactions in packets.
+    pub fn new(links: Arc<Links>, store: Arc<Mutex<Store>>, max_txn_bytes: usize) -> Self {
         Self {
             links,
             store,
-            longest_packet: longest_transaction.saturating_add(PACKET_OVERHEAD_BYTES),
+            max_packet_bytes: max_txn_bytes.saturating_add(PACKET_OVERHEAD_BYTES),
             readers: HashMap::new(),
             by_token: HashMap::new(),
             ready: VecDeque::new(),
@@ -114,15 +114,10 @@ impl Readers {
         unidentified
     }
 
-    /// Closes the oldest of these, so that a new one makes at most `most`.
-    pub fn limit_unidentified(
-        &mut self,
-        registry: &Registry,
-        most: usize,
-        inputs: &mut Vec<Input>,
-    ) {
+    /// Closes the oldest of these, so that a new one makes at most `max`.
+    pub fn limit_unidentified(&mut self, registry: &Registry, max: usize, inputs: &mut Vec<Input>) {
         let unidentified = self.unidentified();
-        for (id, address) in &unidentified[..(unidentified.len() + 1).saturating_sub(most)] {
+        for (id, address) in &unidentified[..(unidentified.len() + 1).saturating_sub(max)] {
             warn_evicted(*address);
             self.fail(registry, *id, "evicted by a new connection", inputs);
         }
@@ -161,7 +156,7 @@ impl Readers {
             return;
         };
         let store = (id.0 & LinkId::DIALLED != 0).then_some(&*self.store);
-        let longest = if store.is_some() { self.longest_packet } else { UNIDENTIFIED_BYTES };
+        let longest = if store.is_some() { self.max_packet_bytes } else { UNIDENTIFIED_BYTES };
         let links = &self.links;
         if let Err(error) = reader.input.feed(received, longest, store, |arrival| {
             arrived(links, &reader.link, &mut reader.progress, arrival, inputs)
@@ -183,19 +178,19 @@ impl Readers {
                 continue;
             }
             match self.read(id, inputs) {
-                Ok(Rest::More) => self.ready.push_back(id),
-                Ok(Rest::Empty) => {}
+                Ok(ReadOutcome::More) => self.ready.push_back(id),
+                Ok(ReadOutcome::Empty) => {}
                 Err(error) => self.fail(registry, id, &error.to_string(), inputs),
             }
         }
     }
 
-    fn read(&mut self, id: LinkId, inputs: &mut Vec<Input>) -> io::Result<Rest> {
-        let Some(reader) = self.readers.get_mut(&id) else { return Ok(Rest::Empty) };
+    fn read(&mut self, id: LinkId, inputs: &mut Vec<Input>) -> io::Result<ReadOutcome> {
+        let Some(reader) = self.readers.get_mut(&id) else { return Ok(ReadOutcome::Empty) };
         // Only a leader sends snapshots, and the link to it was dialled.
         let store = (id.0 & LinkId::DIALLED != 0).then_some(&*self.store);
         let is_unidentified = store.is_none() && reader.link.learner().is_none();
-        let longest = if is_unidentified { UNIDENTIFIED_BYTES } else { self.longest_packet };
+        let longest = if is_unidentified { UNIDENTIFIED_BYTES } else { self.max_packet_bytes };
         let links = &self.links;
         let mut total = 0;
         loop {
@@ -225,15 +220,15 @@ impl Readers {
                         && !reader.is_closed_by_peer
                     {
                         reader.is_readable = false;
-                        return Ok(Rest::Empty);
+                        return Ok(ReadOutcome::Empty);
                     }
                     if total >= TURN_BYTES {
-                        return Ok(Rest::More);
+                        return Ok(ReadOutcome::More);
                     }
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     reader.is_readable = false;
-                    return Ok(Rest::Empty);
+                    return Ok(ReadOutcome::Empty);
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
@@ -308,7 +303,7 @@ fn arrived(
         Arrival::Snapshot(mut received) => {
             let progress = progress.clone().unwrap_or_else(|| Progress::local(links, link.id));
             received.on_progress = Box::new(move || progress.report());
-            *unpoisoned(links.received.lock()) = Some(received);
+            *unpoisoned(links.received_snapshot.lock()) = Some(received);
             inputs.push(Input::SnapshotReceived { link: link.id });
         }
     }

@@ -17,42 +17,42 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
-/// The size of a part of an answer, and the usual bound of a question. TCP sends as much without
+/// The size of a chunk of a response, and the normal limit of a request. TCP sends as much without
 /// waiting for an acknowledgement.
-pub const PART_BYTES: usize = 12 << 10;
+pub const CHUNK_BYTES: usize = 12 << 10;
 /// Begins the requests of `oxkeeper.autoReconfig`; all others are JSON.
 pub const MEMBERSHIP_PREFIX: &[u8] = b"membership";
-/// Bound on an answer.
-const MAX_ANSWER_BYTES: usize = 4 << 20;
-/// Answers whose further parts can be fetched. A new one replaces the oldest.
-const MAX_HELD: usize = 16;
-/// Time for a connection to be made, and then for the member to take the question.
+/// Bound on a response.
+const MAX_RESPONSE_BYTES: usize = 4 << 20;
+/// Responses whose further chunks can be fetched. A new one replaces the oldest.
+const MAX_PENDING_RESPONSES: usize = 16;
+/// Time for a connection to be made, and then for the member to take the request.
 const ACCEPT_TIMEOUT_MS: u64 = 1500;
-/// Time for each part of an answer.
-const PART_MS: u64 = 5000;
-/// Time for all answers.
-const ALL_MS: u64 = 15_000;
+/// Time for each chunk of a response.
+const CHUNK_TIMEOUT_MS: u64 = 5000;
+/// Time for all responses.
+const TOTAL_TIMEOUT_MS: u64 = 15_000;
 /// A server that has ignored a request gets no more on that connection for this long. This spares
 /// callers the timeout, and keeps requests from pushing votes out of its queue.
 const IGNORED_MS: u64 = 5000;
-/// Interval at which a question is tried again that could not be sent.
+/// Interval at which a request is tried again that could not be sent.
 const RETRY: Duration = Duration::from_millis(20);
 
 /// Why a member has not answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RpcError {
     Unreachable,
-    /// It is connected and ignores the question.
+    /// It is connected and ignores the request.
     Silent,
-    /// It has taken the question, or has too many.
+    /// It has taken the request, or has too many.
     Busy,
 }
 
-/// A question of another member.
+/// A request of another member.
 pub struct RpcRequest {
     pub from: Sid,
     id: u64,
-    pub question: Bytes,
+    pub payload: Bytes,
 }
 
 /// What the asking threads share with the election thread. Its lock comes after that of the
@@ -66,23 +66,28 @@ pub struct RpcState {
 #[derive(Default)]
 struct State {
     last_id: u64,
-    /// For each open question of ours, the latest RPC frame of each member.
+    /// For each open request of ours, the latest RPC frame of each member.
     open: BTreeMap<u64, BTreeMap<Sid, RpcFrame>>,
-    held: VecDeque<(Sid, u64, Bytes)>,
-    /// Handles a question without blocking, or returns false.
+    pending_responses: VecDeque<(Sid, u64, Bytes)>,
+    /// Handles a request without blocking, or returns false.
     handler: Option<Box<dyn Fn(RpcRequest) -> bool + Send>>,
     /// The same for those that begin with [`MEMBERSHIP_PREFIX`].
     membership_handler: Option<Box<dyn Fn(RpcRequest) -> bool + Send>>,
-    /// The connection that a member had when it failed to take a question, and until when that
+    /// The connection that a member had when it failed to take a request, and until when that
     /// counts.
     ignored: BTreeMap<Sid, (Option<Token>, u64)>,
 }
 
 impl RpcState {
     /// Handles the RPC frames that have arrived. Never waits.
-    pub(super) fn hear(&self, links: &mut ElectionLinks, registry: &Registry, now_ms: u64) {
-        for (from, letter) in links.take_rpc_frames() {
-            let reply = unpoisoned(self.state.lock()).hear(from, letter);
+    pub(super) fn handle_frames(
+        &self,
+        links: &mut ElectionLinks,
+        registry: &Registry,
+        now_ms: u64,
+    ) {
+        for (from, frame) in links.take_rpc_frames() {
+            let reply = unpoisoned(self.state.lock()).handle_frame(from, frame);
             match reply {
                 Some(reply) => drop(links.send_rpc_frame(registry, from, &reply, now_ms)),
                 None => self.arrived.notify_all(),
@@ -92,69 +97,72 @@ impl RpcState {
 }
 
 impl State {
-    fn hear(&mut self, from: Sid, letter: RpcFrame) -> Option<RpcFrame> {
+    fn handle_frame(&mut self, from: Sid, frame: RpcFrame) -> Option<RpcFrame> {
         self.ignored.remove(&from);
-        let id = letter.id;
-        match letter.kind {
-            Kind::Question => {
-                let asked = RpcRequest { from, id, question: letter.content };
-                let is_membership = asked.question.starts_with(MEMBERSHIP_PREFIX);
+        let id = frame.id;
+        match frame.kind {
+            Kind::Request => {
+                let request = RpcRequest { from, id, payload: frame.content };
+                let is_membership = request.payload.starts_with(MEMBERSHIP_PREFIX);
                 let handler = self.membership_handler.as_ref().filter(|_| is_membership);
-                let is_taken =
-                    handler.or(self.handler.as_ref()).is_some_and(|handler| handler(asked));
-                Some(RpcFrame::new(if is_taken { Kind::Taken } else { Kind::Busy }, id))
+                let is_accepted =
+                    handler.or(self.handler.as_ref()).is_some_and(|handler| handler(request));
+                Some(RpcFrame::new(if is_accepted { Kind::Accepted } else { Kind::Busy }, id))
             }
-            Kind::More => {
-                Some(self.part(from, id, letter.offset).unwrap_or(RpcFrame::new(Kind::Busy, id)))
+            Kind::NextChunk => {
+                Some(self.chunk(from, id, frame.offset).unwrap_or(RpcFrame::new(Kind::Busy, id)))
             }
-            Kind::Taken | Kind::Busy | Kind::Part => {
-                self.open.get_mut(&id)?.insert(from, letter);
+            Kind::Accepted | Kind::Busy | Kind::Chunk => {
+                self.open.get_mut(&id)?.insert(from, frame);
                 None
             }
         }
     }
 
-    /// Returns a part of a held answer, and forgets the answer with its last part.
-    fn part(&mut self, to: Sid, id: u64, offset: usize) -> Option<RpcFrame> {
-        let at = self.held.iter().position(|held| (held.0, held.1) == (to, id))?;
-        let answer = self.held[at].2.clone();
-        let end = offset + answer.len().checked_sub(offset)?.min(PART_BYTES);
-        if end == answer.len() {
-            self.held.remove(at);
+    /// Returns a chunk of a held answer, and forgets the response with its last chunk.
+    fn chunk(&mut self, to: Sid, id: u64, offset: usize) -> Option<RpcFrame> {
+        let at = self
+            .pending_responses
+            .iter()
+            .position(|pending_responses| (pending_responses.0, pending_responses.1) == (to, id))?;
+        let response = self.pending_responses[at].2.clone();
+        let end = offset + response.len().checked_sub(offset)?.min(CHUNK_BYTES);
+        if end == response.len() {
+            self.pending_responses.remove(at);
         }
-        let content = answer.slice(offset..end);
-        Some(RpcFrame { offset, total: answer.len(), content, ..RpcFrame::new(Kind::Part, id) })
+        let content = response.slice(offset..end);
+        Some(RpcFrame { offset, total: response.len(), content, ..RpcFrame::new(Kind::Chunk, id) })
     }
 }
 
-/// The progress of a question to one member.
+/// The progress of a request to one member.
 struct Exchange {
     member: Sid,
     unsent: Option<RpcFrame>,
-    /// The connection on which the question was sent.
+    /// The connection on which the request was sent.
     link: Option<Token>,
-    is_taken: bool,
+    is_accepted: bool,
     deadline_ms: u64,
     received: Vec<u8>,
     outcome: Option<Result<(), RpcError>>,
 }
 
 impl Exchange {
-    fn receive(&mut self, letter: RpcFrame, now_ms: u64) {
-        (self.is_taken, self.deadline_ms) = (true, now_ms + PART_MS);
-        let end = self.received.len() + letter.content.len();
-        let fits = letter.offset == self.received.len()
-            && end <= letter.total
-            && letter.total <= MAX_ANSWER_BYTES;
-        match letter.kind {
-            Kind::Taken => {}
-            Kind::Part if fits => {
-                self.received.extend_from_slice(&letter.content);
-                self.outcome = (end == letter.total).then_some(Ok(()));
+    fn receive(&mut self, frame: RpcFrame, now_ms: u64) {
+        (self.is_accepted, self.deadline_ms) = (true, now_ms + CHUNK_TIMEOUT_MS);
+        let end = self.received.len() + frame.content.len();
+        let fits = frame.offset == self.received.len()
+            && end <= frame.total
+            && frame.total <= MAX_RESPONSE_BYTES;
+        match frame.kind {
+            Kind::Accepted => {}
+            Kind::Chunk if fits => {
+                self.received.extend_from_slice(&frame.content);
+                self.outcome = (end == frame.total).then_some(Ok(()));
                 self.unsent =
-                    Some(RpcFrame { offset: end, ..RpcFrame::new(Kind::More, letter.id) });
+                    Some(RpcFrame { offset: end, ..RpcFrame::new(Kind::NextChunk, frame.id) });
             }
-            Kind::Part | Kind::Busy | Kind::Question | Kind::More => {
+            Kind::Chunk | Kind::Busy | Kind::Request | Kind::NextChunk => {
                 self.outcome = Some(Err(RpcError::Busy))
             }
         }
@@ -162,7 +170,7 @@ impl Exchange {
 
     fn give_up(&mut self) {
         self.outcome = Some(Err(match self.link {
-            _ if self.is_taken => RpcError::Busy,
+            _ if self.is_accepted => RpcError::Busy,
             Some(_) => RpcError::Silent,
             None => RpcError::Unreachable,
         }));
@@ -171,30 +179,30 @@ impl Exchange {
 
 /// The other members, for any thread.
 #[derive(Clone)]
-pub struct Members(Arc<SharedElection>);
+pub struct PeerRpc(Arc<SharedElection>);
 
 impl PeerSockets {
-    pub fn members(&self) -> Members {
-        // An answer to a question of an earlier process must not match one of ours.
-        unpoisoned(self.election.questions.state.lock()).last_id =
+    pub fn rpc(&self) -> PeerRpc {
+        // A response to a request of an earlier process must not match one of ours.
+        unpoisoned(self.election.rpc.state.lock()).last_id =
             clock::now().wall_ms.cast_unsigned() << 16;
-        Members(self.election.clone())
+        PeerRpc(self.election.clone())
     }
 }
 
-impl Members {
+impl PeerRpc {
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        unpoisoned(self.0.questions.state.lock())
+        unpoisoned(self.0.rpc.state.lock())
     }
 
-    /// Passes the questions of other members to `handler` from now on. It must not block, and
+    /// Passes the requests of other members to `handler` from now on. It must not block, and
     /// returns false if it is busy.
-    pub fn take_questions(&self, handler: Box<dyn Fn(RpcRequest) -> bool + Send>) {
+    pub fn set_request_handler(&self, handler: Box<dyn Fn(RpcRequest) -> bool + Send>) {
         self.state().handler = Some(handler);
     }
 
-    /// As [`Self::take_questions`], for those that begin with [`MEMBERSHIP_PREFIX`].
-    pub fn take_membership_requests(&self, handler: Box<dyn Fn(RpcRequest) -> bool + Send>) {
+    /// As [`Self::set_request_handler`], for those that begin with [`MEMBERSHIP_PREFIX`].
+    pub fn set_membership_handler(&self, handler: Box<dyn Fn(RpcRequest) -> bool + Send>) {
         self.state().membership_handler = Some(handler);
     }
 
@@ -208,27 +216,27 @@ impl Members {
         self.0.lock().addresses(sid)
     }
 
-    pub fn answer(&self, RpcRequest { from, id, .. }: RpcRequest, answer: Vec<u8>) {
+    pub fn respond(&self, RpcRequest { from, id, .. }: RpcRequest, response: Vec<u8>) {
         let mut state = self.state();
-        if state.held.len() >= MAX_HELD {
-            state.held.pop_front();
+        if state.pending_responses.len() >= MAX_PENDING_RESPONSES {
+            state.pending_responses.pop_front();
         }
-        state.held.push_back((from, id, answer.into()));
-        let Some(first) = state.part(from, id, 0) else { return };
+        state.pending_responses.push_back((from, id, response.into()));
+        let Some(first) = state.chunk(from, id, 0) else { return };
         drop(state);
-        self.0.change(|links, registry| {
+        self.0.update(|links, registry| {
             links.send_rpc_frame(registry, from, &first, clock::now_ms());
         });
     }
 
     /// Asks these members at once, and returns their answers in the same order.
-    pub fn ask(
+    pub fn call(
         &self,
         members: &[Sid],
-        question: Bytes,
+        payload: Bytes,
         is_stopping: impl Fn() -> bool,
     ) -> Vec<Result<Vec<u8>, RpcError>> {
-        let begun_ms = clock::now_ms();
+        let start_ms = clock::now_ms();
         let id = {
             let mut state = self.state();
             state.last_id += 1;
@@ -238,13 +246,10 @@ impl Members {
         };
         let begin = |member: &Sid| Exchange {
             member: *member,
-            unsent: Some(RpcFrame {
-                content: question.clone(),
-                ..RpcFrame::new(Kind::Question, id)
-            }),
+            unsent: Some(RpcFrame { content: payload.clone(), ..RpcFrame::new(Kind::Request, id) }),
             link: None,
-            is_taken: false,
-            deadline_ms: begun_ms + ACCEPT_TIMEOUT_MS,
+            is_accepted: false,
+            deadline_ms: start_ms + ACCEPT_TIMEOUT_MS,
             received: Vec::new(),
             outcome: None,
         };
@@ -252,19 +257,19 @@ impl Members {
         let is_open = |exchange: &Exchange| exchange.outcome.is_none();
         while exchanges.iter().any(is_open) {
             exchanges.iter_mut().filter(|exchange| is_open(exchange)).for_each(|e| self.send(e));
-            let mut letters = self.wait(id);
+            let mut rpc_frames = self.wait(id);
             let now_ms = clock::now_ms();
             for exchange in exchanges.iter_mut().filter(|exchange| is_open(exchange)) {
-                if let Some(letter) = letters.remove(&exchange.member) {
-                    exchange.receive(letter, now_ms);
+                if let Some(frame) = rpc_frames.remove(&exchange.member) {
+                    exchange.receive(frame, now_ms);
                 } else if now_ms >= exchange.deadline_ms {
                     exchange.give_up();
-                    if !exchange.is_taken {
+                    if !exchange.is_accepted {
                         let entry = (exchange.link, now_ms + IGNORED_MS);
                         self.state().ignored.insert(exchange.member, entry);
                     }
                 }
-                if is_open(exchange) && (now_ms >= begun_ms + ALL_MS || is_stopping()) {
+                if is_open(exchange) && (now_ms >= start_ms + TOTAL_TIMEOUT_MS || is_stopping()) {
                     exchange.give_up();
                 }
             }
@@ -275,26 +280,26 @@ impl Members {
     }
 
     fn send(&self, exchange: &mut Exchange) {
-        let Some(letter) = exchange.unsent.take() else { return };
-        self.0.change(|links, registry| {
+        let Some(frame) = exchange.unsent.take() else { return };
+        self.0.update(|links, registry| {
             let (member, now_ms) = (exchange.member, clock::now_ms());
-            let link = links.reach(registry, member, now_ms);
+            let link = links.ensure_connected(registry, member, now_ms);
             let ignored = self.state().ignored.get(&member).copied();
             if ignored.is_some_and(|(then, until_ms)| then == link && until_ms > now_ms) {
                 exchange.link = link;
                 exchange.give_up();
-            } else if !links.send_rpc_frame(registry, member, &letter, now_ms) {
-                exchange.unsent = Some(letter);
-            } else if !exchange.is_taken {
+            } else if !links.send_rpc_frame(registry, member, &frame, now_ms) {
+                exchange.unsent = Some(frame);
+            } else if !exchange.is_accepted {
                 (exchange.link, exchange.deadline_ms) = (link, now_ms + ACCEPT_TIMEOUT_MS);
             }
         });
     }
 
-    /// Waits a moment for RPC frames about a question, and returns them.
+    /// Waits a moment for RPC frames about a request, and returns them.
     fn wait(&self, id: u64) -> BTreeMap<Sid, RpcFrame> {
         let has_none = |state: &mut State| state.open.get(&id).is_some_and(BTreeMap::is_empty);
-        let waited = self.0.questions.arrived.wait_timeout_while(self.state(), RETRY, has_none);
+        let waited = self.0.rpc.arrived.wait_timeout_while(self.state(), RETRY, has_none);
         let (mut state, _) = unpoisoned(waited);
         state.open.insert(id, BTreeMap::new()).unwrap_or_default()
     }
@@ -309,7 +314,7 @@ mod tests {
             member: Sid(2),
             unsent: None,
             link: None,
-            is_taken: false,
+            is_accepted: false,
             deadline_ms: 0,
             received: Vec::new(),
             outcome: None,
@@ -318,29 +323,32 @@ mod tests {
 
     #[test]
     fn rpc_response_is_fetched_in_chunks_and_then_released() {
-        for (length, expected) in [(0, 1), (PART_BYTES, 1), (2 * PART_BYTES + 1, 3)] {
-            let answer: Vec<u8> = (0..length).map(|at| (at % 251) as u8).collect();
-            let (mut state, mut exchange, mut parts) = (State::default(), exchange(), 0);
-            state.held.push_back((Sid(1), 7, answer.clone().into()));
+        for (length, expected) in [(0, 1), (CHUNK_BYTES, 1), (2 * CHUNK_BYTES + 1, 3)] {
+            let response: Vec<u8> = (0..length).map(|at| (at % 251) as u8).collect();
+            let (mut state, mut exchange, mut chunks) = (State::default(), exchange(), 0);
+            state.pending_responses.push_back((Sid(1), 7, response.clone().into()));
             // Neither another member nor an offset after the end gets anything.
-            assert_eq!((state.part(Sid(3), 7, 0), state.part(Sid(1), 7, usize::MAX)), (None, None));
-            let mut more = RpcFrame::new(Kind::More, 7);
+            assert_eq!(
+                (state.chunk(Sid(3), 7, 0), state.chunk(Sid(1), 7, usize::MAX)),
+                (None, None)
+            );
+            let mut more = RpcFrame::new(Kind::NextChunk, 7);
             while exchange.outcome.is_none() {
-                exchange.receive(state.hear(Sid(1), more).expect("a reply"), 0);
-                (more, parts) = (exchange.unsent.take().expect("a request"), parts + 1);
+                exchange.receive(state.handle_frame(Sid(1), more).expect("a reply"), 0);
+                (more, chunks) = (exchange.unsent.take().expect("a request"), chunks + 1);
             }
-            assert_eq!((exchange.outcome, parts), (Some(Ok(())), expected));
-            assert!(exchange.received == answer && state.held.is_empty());
+            assert_eq!((exchange.outcome, chunks), (Some(Ok(())), expected));
+            assert!(exchange.received == response && state.pending_responses.is_empty());
         }
     }
 
     #[test]
     fn chunk_with_invalid_offset_or_length_fails_the_rpc() {
-        for (offset, total) in [(1, 9), (0, 2), (0, MAX_ANSWER_BYTES + 1)] {
+        for (offset, total) in [(1, 9), (0, 2), (0, MAX_RESPONSE_BYTES + 1)] {
             let mut exchange = exchange();
             let content = "abc".into();
             exchange
-                .receive(RpcFrame { offset, total, content, ..RpcFrame::new(Kind::Part, 1) }, 0);
+                .receive(RpcFrame { offset, total, content, ..RpcFrame::new(Kind::Chunk, 1) }, 0);
             assert_eq!((exchange.outcome, exchange.received.len()), (Some(Err(RpcError::Busy)), 0));
         }
     }

@@ -20,7 +20,7 @@ const ANY_HOST: &str = "_HOST";
 /// How servers authenticate to each other.
 pub struct QuorumSasl {
     /// Whether a server that connects must authenticate.
-    pub are_required: bool,
+    pub is_required: bool,
     acceptor: Acceptor,
     /// `None`: this server does not authenticate to others.
     initiator: Option<Initiator>,
@@ -87,7 +87,7 @@ impl QuorumSasl {
         let initiator = file.initiator(&options.learner_section, &options.service_principal)?;
         if matches!(acceptor, Acceptor::Digest(_)) || matches!(initiator, Initiator::Digest { .. })
         {
-            match config.raw.0.get("zookeeper.fips-mode") {
+            match config.properties.0.get("zookeeper.fips-mode") {
                 Some(mode) if mode.eq_ignore_ascii_case("true") => {
                     let message = format!(
                         "{}: FIPS does not allow DIGEST-MD5 for quorum authentication: set \
@@ -107,13 +107,17 @@ impl QuorumSasl {
         }
         info!(
             "quorum.auth: connecting servers {} authenticate; outgoing connections {}",
-            if options.server_requires { "must" } else { "may" },
-            if options.learner_requires { "are authenticated" } else { "are not authenticated" }
+            if options.server_requires_sasl { "must" } else { "may" },
+            if options.learner_requires_sasl {
+                "are authenticated"
+            } else {
+                "are not authenticated"
+            }
         );
         Ok(Some(Self {
-            are_required: options.server_requires,
+            is_required: options.server_requires_sasl,
             acceptor,
-            initiator: options.learner_requires.then_some(initiator),
+            initiator: options.learner_requires_sasl.then_some(initiator),
         }))
     }
 
@@ -128,14 +132,14 @@ impl QuorumSasl {
             Acceptor::Digest(users) => {
                 let acceptor =
                     DigestAcceptor::new(Service::Servers, users.clone(), oxkeeper_tls::random());
-                QuorumAcceptor::new(Box::new(acceptor), Members::AnyUser, self.are_required)
+                QuorumAcceptor::new(Box::new(acceptor), Members::AnyUser, self.is_required)
             }
             Acceptor::Kerberos(acceptor) => {
                 let acceptor = GssAcceptor::new(acceptor.context());
                 QuorumAcceptor::new(
                     Box::new(acceptor),
                     Members::Hosts(hosts.to_vec()),
-                    self.are_required,
+                    self.is_required,
                 )
             }
         }
@@ -187,8 +191,8 @@ impl Sections<'_> {
         let logins = self.file.logins(section).map_err(|error| {
             Failure::unexpected(format!("{path}, for quorum authentication: {error}"))
         })?;
-        let place = format!("{path}, section {section}, for quorum authentication");
-        open_section(self.config, logins, &place, open)
+        let location = format!("{path}, section {section}, for quorum authentication");
+        open_section(self.config, logins, &location, open)
     }
 
     fn acceptor(&self, section: &str) -> Result<Acceptor, Failure> {

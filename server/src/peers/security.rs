@@ -13,9 +13,9 @@ use std::time::Duration;
 /// The quorum TLS and SASL settings, fixed for the life of the process.
 pub struct LinkSecurity {
     pub tls: Option<LinkTls>,
-    pub logins: Option<QuorumSasl>,
+    pub sasl: Option<QuorumSasl>,
     /// Limit for the handshakes of links with learners: initLimit, as in Java.
-    pub learner_limit_ms: u64,
+    pub learner_timeout_ms: u64,
 }
 
 impl LinkSecurity {
@@ -27,19 +27,19 @@ impl LinkSecurity {
     pub fn open(config: &ServerConfig) -> Result<Option<Arc<Self>>, Failure> {
         let Some(ensemble) = &config.ensemble else { return Ok(None) };
         let tls = LinkTls::open(config, ensemble.options.tls)?;
-        let logins = QuorumSasl::open(config, &ensemble.options.logins)?;
-        if tls.is_none() && logins.is_none() {
+        let sasl = QuorumSasl::open(config, &ensemble.options.sasl)?;
+        if tls.is_none() && sasl.is_none() {
             return Ok(None);
         }
-        let learner_limit_ms =
+        let learner_timeout_ms =
             u64::from(config.tick_time_ms) * u64::from(ensemble.options.init_limit);
-        Ok(Some(Arc::new(Self { tls, logins, learner_limit_ms })))
+        Ok(Some(Arc::new(Self { tls, sasl, learner_timeout_ms })))
     }
 
     /// Whether a connection that we make has a handshake before it is open.
-    pub fn protects_dials(&self) -> bool {
-        self.tls.as_ref().is_some_and(|tls| tls.dials)
-            || self.logins.as_ref().is_some_and(QuorumSasl::has_initiator)
+    pub fn needs_outbound_handshake(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.is_used_outbound)
+            || self.sasl.as_ref().is_some_and(QuorumSasl::has_initiator)
     }
 }
 
@@ -47,16 +47,16 @@ impl LinkSecurity {
 pub struct LinkTls {
     context: Arc<Context>,
     /// Whether connections that we make use it.
-    pub dials: bool,
+    pub is_used_outbound: bool,
     /// What our ports take.
     mode: PortMode,
     /// Time for a peer to show whether it uses TLS.
-    pub detection_limit: Duration,
+    pub detection_timeout: Duration,
 }
 
 impl LinkTls {
     fn open(config: &ServerConfig, options: LinkTlsOptions) -> Result<Option<Self>, Failure> {
-        if !options.dials && !options.accepts_both {
+        if !options.ssl_quorum && !options.port_unification {
             return Ok(None);
         }
         let context = tls::open(tls::options(config, Family::Quorum)?, Side::Both)?;
@@ -75,12 +75,12 @@ impl LinkTls {
                 .map(|address| address.ip().to_string());
             context.expect_own_host([own.host.clone()].into_iter().chain(addresses).collect());
         }
-        context.misfits().iter().for_each(|misfit| {
-            log::warn!("{}: {}", hostname_mismatch_text(misfit), HOSTNAME_REMEDY)
+        context.misfits().iter().for_each(|mismatch| {
+            log::warn!("{}: {}", hostname_mismatch_text(mismatch), HOSTNAME_REMEDY)
         });
-        let detection_limit = Duration::from_millis(context.options().detection_ms());
-        let mode = if options.accepts_both { PortMode::Either } else { PortMode::Tls };
-        Ok(Some(Self { context, dials: options.dials, mode, detection_limit }))
+        let detection_timeout = Duration::from_millis(context.options().detection_ms());
+        let mode = if options.port_unification { PortMode::Either } else { PortMode::Tls };
+        Ok(Some(Self { context, is_used_outbound: options.ssl_quorum, mode, detection_timeout }))
     }
 
     /// Begins a session with a server that we have dialled. Its certificate must name the host of

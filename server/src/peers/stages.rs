@@ -22,17 +22,17 @@ const SCRATCH_BYTES: usize = 16 << 10;
 
 /// Time for a server that has connected to the election port to begin its authentication, if it
 /// need not authenticate. One that does not may have nothing to say before it hears from us.
-const OPTIONAL_LOGIN_WAIT: Duration = Duration::from_secs(2);
+const OPTIONAL_AUTH_WAIT: Duration = Duration::from_secs(2);
 
 /// Ends the wait of a handshake from another thread.
-pub struct Stop {
-    is_set: AtomicBool,
+pub struct CancelHandle {
+    is_cancelled: AtomicBool,
     waker: Waker,
 }
 
-impl Stop {
-    pub fn set(&self) {
-        self.is_set.store(true, Ordering::SeqCst);
+impl CancelHandle {
+    pub fn cancel(&self) {
+        self.is_cancelled.store(true, Ordering::SeqCst);
         // Without it the handshake ends at its deadline.
         let _ = self.waker.wake();
     }
@@ -40,29 +40,29 @@ impl Stop {
 
 /// Why a connection is not open.
 #[derive(Debug)]
-pub struct Refused {
+pub struct HandshakeFailure {
     pub reason: String,
     /// The peer has not sent a byte, as port scans and health checks do. False on a port for TLS
     /// alone, where Java logs them, too.
     pub is_silent: bool,
     /// One of the two sides has refused the other's authentication, or we have nothing to
     /// authenticate with. The next attempt will hardly fare better.
-    pub is_login_refused: bool,
+    pub is_auth_refused: bool,
 }
 
 /// What a server that connects says first.
 #[derive(Default)]
-pub struct Greeting {
+pub struct Preamble {
     pub bytes: Vec<u8>,
     /// Nothing else is said: the other server connects back.
-    pub is_all: bool,
+    pub closes_after_send: bool,
 }
 
 /// A connection that is open.
-pub struct Ready {
+pub struct Established {
     pub connection: Connection,
     /// The first message of a server that has connected to the election port.
-    pub opening: Option<InitialMessage>,
+    pub initial_message: Option<InitialMessage>,
     /// What the peer has sent after the handshake.
     pub received: Vec<u8>,
 }
@@ -78,24 +78,24 @@ enum Arrival {
 }
 
 /// A connection that is not open yet.
-pub struct Stages {
+pub struct Handshake {
     connection: Connection,
     poll: Poll,
-    stop: Arc<Stop>,
+    stop: Arc<CancelHandle>,
     deadline: Instant,
     received: Vec<u8>,
-    has_spoken: bool,
+    has_received_data: bool,
     /// The peer speaks no TLS, and the port takes nothing else.
     is_insecure: bool,
-    is_login_refused: bool,
+    is_auth_refused: bool,
 }
 
-impl Stages {
+impl Handshake {
     /// Takes a connection that is registered nowhere.
-    pub fn new(mut connection: Connection, limit: Duration) -> io::Result<Self> {
+    pub fn new(mut connection: Connection, timeout: Duration) -> io::Result<Self> {
         let poll = Poll::new()?;
-        let stop = Arc::new(Stop {
-            is_set: AtomicBool::new(false),
+        let stop = Arc::new(CancelHandle {
+            is_cancelled: AtomicBool::new(false),
             waker: Waker::new(poll.registry(), STOP)?,
         });
         connection.stream.register(
@@ -107,15 +107,15 @@ impl Stages {
             connection,
             poll,
             stop,
-            deadline: Instant::now() + limit,
+            deadline: Instant::now() + timeout,
             received: Vec::new(),
-            has_spoken: false,
+            has_received_data: false,
             is_insecure: false,
-            is_login_refused: false,
+            is_auth_refused: false,
         })
     }
 
-    pub fn stop(&self) -> Arc<Stop> {
+    pub fn cancel_handle(&self) -> Arc<CancelHandle> {
         self.stop.clone()
     }
 
@@ -124,15 +124,15 @@ impl Stages {
         mut self,
         security: &LinkSecurity,
         host: &str,
-        greeting: Greeting,
-    ) -> Result<Ready, Refused> {
-        let secured = match security.tls.as_ref().filter(|tls| tls.dials) {
+        preamble: Preamble,
+    ) -> Result<Established, HandshakeFailure> {
+        let secured = match security.tls.as_ref().filter(|tls| tls.is_used_outbound) {
             Some(tls) => self.secure(tls.dial(host, self.connection.address.ip()), tls),
             None => Ok(()),
         };
         let outcome =
-            secured.and_then(|()| self.log_in(security.logins.as_ref(), host, greeting.bytes));
-        if greeting.is_all && outcome.is_ok() {
+            secured.and_then(|()| self.authenticate(security.sasl.as_ref(), host, preamble.bytes));
+        if preamble.closes_after_send && outcome.is_ok() {
             self.wait_for_end();
         }
         self.finish(outcome.map(|()| None))
@@ -147,15 +147,15 @@ impl Stages {
         }
     }
 
-    /// Opens a connection that we have accepted. `has_opening` tells whether its port expects a
-    /// first message.
+    /// Opens a connection that we have accepted. `expects_initial_message` tells whether its port
+    /// expects a first message.
     pub fn accept(
         mut self,
         security: &LinkSecurity,
         hosts: &[String],
-        has_opening: bool,
-    ) -> Result<Ready, Refused> {
-        let outcome = self.accept_by(security, hosts, has_opening);
+        expects_initial_message: bool,
+    ) -> Result<Established, HandshakeFailure> {
+        let outcome = self.accept_by(security, hosts, expects_initial_message);
         self.finish(outcome)
     }
 
@@ -163,27 +163,28 @@ impl Stages {
         &mut self,
         security: &LinkSecurity,
         hosts: &[String],
-        has_opening: bool,
+        expects_initial_message: bool,
     ) -> Result<Option<InitialMessage>, String> {
         if let Some(tls) = &security.tls {
             self.secure(tls.accept(hosts, self.connection.address.ip()), tls)?;
         }
-        let opening = if has_opening { Some(self.read_opening()?) } else { None };
-        if let Some(logins) = &security.logins {
-            let has_first_word = !has_opening || logins.are_required;
-            let begins_by = if has_first_word {
+        let initial_message =
+            if expects_initial_message { Some(self.read_initial_message()?) } else { None };
+        if let Some(sasl) = &security.sasl {
+            let has_first_bytes = !expects_initial_message || sasl.is_required;
+            let begins_by = if has_first_bytes {
                 self.deadline
             } else {
-                self.deadline.min(Instant::now() + OPTIONAL_LOGIN_WAIT)
+                self.deadline.min(Instant::now() + OPTIONAL_AUTH_WAIT)
             };
-            self.admit(logins, hosts, begins_by)?;
+            self.admit(sasl, hosts, begins_by)?;
         }
-        Ok(opening)
+        Ok(initial_message)
     }
 
     /// Does the TLS handshake. A port that takes both lets plain connections pass.
     fn secure(&mut self, mut session: Session, tls: &LinkTls) -> Result<(), String> {
-        let detected_until = self.deadline.min(Instant::now() + tls.detection_limit);
+        let detected_until = self.deadline.min(Instant::now() + tls.detection_timeout);
         let mut unsent = Vec::new();
         loop {
             let mut encrypted = std::mem::take(&mut self.received);
@@ -193,7 +194,7 @@ impl Stages {
             let phase = outcome.map_err(|error| self.refuse(&error))?;
             // The peer may have said everything already, and closed the connection.
             if phase == Phase::Open || phase == Phase::Ended && !self.received.is_empty() {
-                self.connection.stream.secure(session);
+                self.connection.stream.enable_tls(session);
                 return Ok(());
             }
             sent?;
@@ -230,43 +231,50 @@ impl Stages {
         }
     }
 
-    fn finish(mut self, outcome: Result<Option<InitialMessage>, String>) -> Result<Ready, Refused> {
-        let outcome = outcome.and_then(|opening| {
+    fn finish(
+        mut self,
+        outcome: Result<Option<InitialMessage>, String>,
+    ) -> Result<Established, HandshakeFailure> {
+        let outcome = outcome.and_then(|initial_message| {
             self.connection
                 .stream
                 .deregister(self.poll.registry())
                 .map_err(|error| error.to_string())?;
-            Ok(opening)
+            Ok(initial_message)
         });
         match outcome {
-            Ok(opening) => {
+            Ok(initial_message) => {
                 // The poll does not know of bytes that have been decrypted.
                 self.connection.stream.take_decrypted(&mut self.received);
-                Ok(Ready { connection: self.connection, opening, received: self.received })
+                Ok(Established {
+                    connection: self.connection,
+                    initial_message,
+                    received: self.received,
+                })
             }
-            Err(reason) => Err(Refused {
+            Err(reason) => Err(HandshakeFailure {
                 reason,
-                is_silent: !self.has_spoken && !self.is_insecure,
-                is_login_refused: self.is_login_refused,
+                is_silent: !self.has_received_data && !self.is_insecure,
+                is_auth_refused: self.is_auth_refused,
             }),
         }
     }
 
     /// Sends the greeting, and authenticates if we do so. The first packet of the authentication is
     /// made before anything is sent, since a KDC may be slow and the peer's time is limited.
-    fn log_in(
+    fn authenticate(
         &mut self,
-        logins: Option<&QuorumSasl>,
+        sasl: Option<&QuorumSasl>,
         host: &str,
         mut unsent: Vec<u8>,
     ) -> Result<(), String> {
-        let login =
-            logins.map_or(Ok(None), |logins| logins.dial(host).map_err(|error| error.to_string()));
-        self.is_login_refused = login.is_err();
-        let Some(mut login) = login? else { return self.send(&mut unsent) };
+        let exchange =
+            sasl.map_or(Ok(None), |sasl| sasl.dial(host).map_err(|error| error.to_string()));
+        self.is_auth_refused = exchange.is_err();
+        let Some(mut exchange) = exchange? else { return self.send(&mut unsent) };
         loop {
-            let progress = login.receive(&mut self.received, &mut unsent);
-            self.is_login_refused = progress.is_err();
+            let progress = exchange.receive(&mut self.received, &mut unsent);
+            self.is_auth_refused = progress.is_err();
             let progress = progress.map_err(|error| error.to_string())?;
             self.send(&mut unsent)?;
             if progress != Progress::Waiting {
@@ -280,13 +288,13 @@ impl Stages {
         }
     }
 
-    fn read_opening(&mut self) -> Result<InitialMessage, String> {
+    fn read_initial_message(&mut self) -> Result<InitialMessage, String> {
         loop {
-            if let Some((opening, length)) =
+            if let Some((initial_message, length)) =
                 InitialMessage::decode(&self.received).map_err(|error| error.to_string())?
             {
                 self.received.drain(..length);
-                return Ok(opening);
+                return Ok(initial_message);
             }
             self.wait_for_more()?;
         }
@@ -296,14 +304,14 @@ impl Stages {
     /// connection after its first message.
     fn admit(
         &mut self,
-        logins: &QuorumSasl,
+        sasl: &QuorumSasl,
         hosts: &[String],
         begins_by: Instant,
     ) -> Result<(), String> {
-        let mut login = logins.accept(hosts);
+        let mut exchange = sasl.accept(hosts);
         let (mut unsent, mut has_begun) = (Vec::new(), false);
         loop {
-            let progress = login.receive(&mut self.received, &mut unsent);
+            let progress = exchange.receive(&mut self.received, &mut unsent);
             has_begun |= !unsent.is_empty();
             let sent = self.send(&mut unsent);
             let address = self.connection.address;
@@ -333,7 +341,7 @@ impl Stages {
             sent?;
             match self.receive(if has_begun { self.deadline } else { begins_by })? {
                 Arrival::Bytes => {}
-                _ if !has_begun && !logins.are_required => return Ok(()),
+                _ if !has_begun && !sasl.is_required => return Ok(()),
                 end => return Err(end.reason()),
             }
         }
@@ -353,7 +361,7 @@ impl Stages {
             match self.connection.stream.read(&mut scratch) {
                 Ok(0) => return Ok(Arrival::End),
                 Ok(count) => {
-                    self.has_spoken = true;
+                    self.has_received_data = true;
                     self.received.extend_from_slice(&scratch[..count]);
                     return Ok(Arrival::Bytes);
                 }
@@ -384,10 +392,10 @@ impl Stages {
     /// Waits for the socket. Returns false when the time is over.
     fn wait(&mut self, until: Instant) -> Result<bool, String> {
         let mut events = Events::with_capacity(2);
-        let left = until.saturating_duration_since(Instant::now());
-        match self.poll.poll(&mut events, Some(left)) {
+        let remaining = until.saturating_duration_since(Instant::now());
+        match self.poll.poll(&mut events, Some(remaining)) {
             Err(error) if error.kind() != ErrorKind::Interrupted => return Err(error.to_string()),
-            _ if self.stop.is_set.load(Ordering::SeqCst) => {
+            _ if self.stop.is_cancelled.load(Ordering::SeqCst) => {
                 return Err(
                     "slow handshake aborted because other connections are waiting".to_owned()
                 );

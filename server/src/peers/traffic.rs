@@ -1,7 +1,7 @@
 //! Statistics about the packets of one link, for the AdminServer, the metrics and the log.
 
 use oxkeeper_java_text::Zone;
-pub use oxkeeper_monitor::admin::commands::Traffic;
+pub use oxkeeper_monitor::admin::commands::LearnerTraffic;
 use oxkeeper_monitor::logging::Timestamp;
 use oxkeeper_monitor::metrics::{Metrics, Recorder, SummarySet};
 use oxkeeper_proto::Zxid;
@@ -13,15 +13,15 @@ use std::time::{Instant, SystemTime};
 /// Counts packets as Java does: received ones from the first ACK on, sent ones from after
 /// LEADERINFO on.
 #[derive(Default)]
-pub struct Counts {
-    pub queued_ever: u64,
+pub struct PacketCounts {
+    pub total_queued: u64,
     pub last_zxid: Zxid,
     is_synchronised: bool,
     pub received: u64,
     pub requests: u64,
 }
 
-impl Counts {
+impl PacketCounts {
     pub fn receive(&mut self, kind: PacketKind) {
         self.received += u64::from(self.is_synchronised);
         self.requests += u64::from(self.is_synchronised && kind == PacketKind::REQUEST);
@@ -29,7 +29,7 @@ impl Counts {
     }
 
     pub fn queue(&mut self, packet: &Packet) {
-        self.queued_ever += u64::from(packet.kind != PacketKind::LEADERINFO);
+        self.total_queued += u64::from(packet.kind != PacketKind::LEADERINFO);
         if packet.zxid > Zxid::ZERO {
             self.last_zxid = packet.zxid;
         }
@@ -64,7 +64,7 @@ impl QueueMeter {
         if let Some((recorder, learner)) = &self.recorder
             && self.packets > 0
         {
-            recorder.observe_for(SummarySet::LearnerHandlerQpSize, learner, self.packets - 1);
+            recorder.observe_for_key(SummarySet::LearnerHandlerQpSize, learner, self.packets - 1);
         }
     }
 
@@ -72,7 +72,7 @@ impl QueueMeter {
     pub fn finish(&mut self) {
         self.packets = 0;
         if let (Some(since), Some((recorder, learner))) = (self.since.take(), &self.recorder) {
-            recorder.observe_for(
+            recorder.observe_for_key(
                 SummarySet::LearnerHandlerQpTime,
                 learner,
                 since.elapsed().as_millis() as i64,

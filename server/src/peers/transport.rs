@@ -26,11 +26,11 @@ impl Transport {
     }
 
     /// Puts a session whose handshake is complete between the socket and the caller.
-    pub fn secure(&mut self, session: Session) {
+    pub fn enable_tls(&mut self, session: Session) {
         self.tls = Some(Box::new(Tls {
             session,
             plain: Vec::new(),
-            taken: 0,
+            consumed: 0,
             unsent: WriteBuffer::default(),
         }));
     }
@@ -57,8 +57,8 @@ impl Transport {
     /// Appends bytes that have been decrypted and not been read.
     pub fn take_decrypted(&mut self, into: &mut Vec<u8>) {
         if let Some(tls) = &mut self.tls {
-            into.extend_from_slice(&tls.plain[tls.taken..]);
-            (tls.plain, tls.taken) = (Vec::new(), 0);
+            into.extend_from_slice(&tls.plain[tls.consumed..]);
+            (tls.plain, tls.consumed) = (Vec::new(), 0);
         }
     }
 
@@ -121,9 +121,9 @@ impl Source for Transport {
 /// A session that is open.
 struct Tls {
     session: Session,
-    /// Decrypted input, of which the first `taken` bytes have been read.
+    /// Decrypted input, of which the first `consumed` bytes have been read.
     plain: Vec<u8>,
-    taken: usize,
+    consumed: usize,
     /// Encrypted bytes that the socket has not taken.
     unsent: WriteBuffer,
 }
@@ -143,7 +143,7 @@ impl Tls {
                 self.session.receive(&mut into[..count], &mut self.plain, self.unsent.tail());
             // Answers to a change of keys, or an alert.
             let sent = self.unsent.flush(socket);
-            outcome.map_err(|error| broken(socket, &error))?;
+            outcome.map_err(|error| tls_error(socket, &error))?;
             sent?;
         }
         Ok(self.take(into))
@@ -151,12 +151,12 @@ impl Tls {
 
     /// Moves decrypted bytes to the caller.
     fn take(&mut self, into: &mut [u8]) -> usize {
-        let rest = &self.plain[self.taken..];
+        let rest = &self.plain[self.consumed..];
         let count = rest.len().min(into.len());
         into[..count].copy_from_slice(&rest[..count]);
-        self.taken += count;
-        if self.taken == self.plain.len() {
-            self.taken = 0;
+        self.consumed += count;
+        if self.consumed == self.plain.len() {
+            self.consumed = 0;
             self.plain.clear();
             if self.plain.capacity() > KEPT_CAPACITY {
                 self.plain = Vec::new();
@@ -166,7 +166,7 @@ impl Tls {
     }
 }
 
-fn broken(socket: &Stream, error: &SessionError) -> io::Error {
+fn tls_error(socket: &Stream, error: &SessionError) -> io::Error {
     // The peer's verdict on our certificate may come after the handshake, and no other message
     // tells of it.
     let peer =
@@ -190,7 +190,7 @@ impl Write for Encrypting<'_> {
         let count = bytes.len().min(ENCRYPTED_AHEAD_BYTES);
         session
             .send(&bytes[..count], unsent.tail())
-            .map_err(|error| broken(self.socket, &error))?;
+            .map_err(|error| tls_error(self.socket, &error))?;
         unsent.flush(self.socket)?;
         Ok(count)
     }
@@ -209,8 +209,8 @@ mod tests {
     const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/keystore/tests/stores/");
 
     /// Returns what has come. An empty result says that nothing has.
-    fn arrived(transport: &mut Transport, most: usize) -> Vec<u8> {
-        let mut bytes = vec![0; most];
+    fn arrived(transport: &mut Transport, max: usize) -> Vec<u8> {
+        let mut bytes = vec![0; max];
         match transport.read(&mut bytes) {
             Ok(count) => bytes.truncate(count),
             Err(error) => {
@@ -252,7 +252,7 @@ mod tests {
             }
         }
         ends.map(|(mut transport, session)| {
-            transport.secure(session);
+            transport.enable_tls(session);
             transport
         })
     }
@@ -267,8 +267,8 @@ mod tests {
         // The socket is full before anything is read.
         while client.send(&mut out).unwrap() == FlushOutcome::WouldBlock {
             was_full = true;
-            let most = if received.len() % 2 == 0 { 701 } else { 100_000 };
-            received.extend(arrived(&mut server, most));
+            let max = if received.len() % 2 == 0 { 701 } else { 100_000 };
+            received.extend(arrived(&mut server, max));
         }
         client.shutdown().unwrap();
         while received.len() < sent.len() {

@@ -27,7 +27,7 @@ pub enum CredentialSource {
 }
 
 impl CredentialSource {
-    pub fn of_keytab(login: &KerberosLogin) -> Self {
+    pub fn from_keytab(login: &KerberosLogin) -> Self {
         let keys = login.keytab.as_ref().and_then(|file| std::fs::read(file).ok());
         let principal = login.principal.clone().unwrap_or_default();
         Self::Keytab { principal, keys: keys.unwrap_or_default() }
@@ -35,7 +35,7 @@ impl CredentialSource {
 }
 
 pub struct SaslRegistry {
-    authority: CredentialSource,
+    credentials: CredentialSource,
     scheme: Arc<SaslScheme>,
     /// Holds only authenticated names, so the JAAS file or the KDC bounds its size.
     names: Mutex<BTreeSet<String>>,
@@ -48,25 +48,25 @@ impl fmt::Debug for SaslRegistry {
 }
 
 impl SaslRegistry {
-    pub fn new(authority: CredentialSource, scheme: Arc<SaslScheme>) -> Arc<Self> {
-        Arc::new(Self { authority, scheme, names: Mutex::default() })
+    pub fn new(credentials: CredentialSource, scheme: Arc<SaslScheme>) -> Arc<Self> {
+        Arc::new(Self { credentials, scheme, names: Mutex::default() })
     }
 
     /// Wraps an acceptor so that it records each authenticated name.
-    pub fn watch(self: &Arc<Self>, acceptor: impl Acceptor + 'static) -> Box<dyn Acceptor> {
-        Box::new(Watched { acceptor, book: self.clone() })
+    pub fn wrap_acceptor(self: &Arc<Self>, acceptor: impl Acceptor + 'static) -> Box<dyn Acceptor> {
+        Box::new(RecordingAcceptor { acceptor, sasl_registry: self.clone() })
     }
 
-    /// Serialises the users with these ids for [`Self::judge`] in the new binary. Includes the
+    /// Serialises the users with these ids for [`Self::revalidate`] in the new binary. Includes the
     /// Kerberos replay cache, so that used tokens cannot be replayed after a reload.
-    pub fn describe(&self, ids: &BTreeSet<&str>) -> Value {
+    pub fn export(&self, ids: &BTreeSet<&str>) -> Value {
         let describe = |name: &String| {
             let (id, is_super) = self.rights_of(name).filter(|(id, _)| ids.contains(&**id))?;
             Some(json!({"name": name, "id": id, "is_super": is_super, "password": self.hash(name)}))
         };
         let logins: Vec<Value> =
             unpoisoned(self.names.lock()).iter().filter_map(describe).collect();
-        let keytab = match &self.authority {
+        let keytab = match &self.credentials {
             CredentialSource::Keytab { principal, keys } => {
                 json!({"principal": principal, "bytes": keys.len(), "hash": hash(keys)})
             }
@@ -78,17 +78,17 @@ impl SaslRegistry {
 
     /// Revalidates the users from before a reload, and records those that are still valid. Returns
     /// each id, with a reason if its connections must be closed.
-    pub fn judge(&self, described: &Value) -> BTreeMap<String, Option<&'static str>> {
+    pub fn revalidate(&self, exported: &Value) -> BTreeMap<String, Option<&'static str>> {
         // Versions before 0.3.0 send none.
-        let replay_cache = described["replay_cache"].as_str().unwrap_or_default();
+        let replay_cache = exported["replay_cache"].as_str().unwrap_or_default();
         oxkeeper_kerberos::import_replay_cache(&STANDARD.decode(replay_cache).unwrap_or_default());
-        let of_all = self.keytab_close_reason(&described["keytab"]);
+        let keytab_reason = self.keytab_close_reason(&exported["keytab"]);
         let mut verdicts = BTreeMap::new();
-        for login in described["logins"].as_array().into_iter().flatten() {
+        for login in exported["logins"].as_array().into_iter().flatten() {
             let (Some(name), Some(id)) = (login["name"].as_str(), login["id"].as_str()) else {
                 continue;
             };
-            let close_reason = of_all.or_else(|| self.close_reason(name, login));
+            let close_reason = keytab_reason.or_else(|| self.close_reason(name, login));
             if close_reason.is_none() {
                 unpoisoned(self.names.lock()).insert(name.to_owned());
             }
@@ -99,7 +99,7 @@ impl SaslRegistry {
     }
 
     fn keytab_close_reason(&self, before: &Value) -> Option<&'static str> {
-        match &self.authority {
+        match &self.credentials {
             CredentialSource::Nobody => Some("SASL authentication is now disabled"),
             CredentialSource::Passwords(_) => {
                 (!before.is_null()).then_some("Kerberos authentication is now disabled")
@@ -113,8 +113,8 @@ impl SaslRegistry {
             CredentialSource::Keytab { keys, .. } => {
                 // A rotation appends keys, and tickets for the earlier ones stay valid.
                 let length = before["bytes"].as_u64().and_then(|bytes| bytes.try_into().ok());
-                let beginning = length.and_then(|length| keys.get(..length));
-                let has_keys = beginning.is_some_and(|beginning| before["hash"] == hash(beginning));
+                let prefix = length.and_then(|length| keys.get(..length));
+                let has_keys = prefix.is_some_and(|prefix| before["hash"] == hash(prefix));
                 (!has_keys).then_some("the server's keytab has been replaced")
             }
         }
@@ -144,7 +144,7 @@ impl SaslRegistry {
 
     /// Returns the hash of a user's password.
     fn hash(&self, name: &str) -> Option<String> {
-        let CredentialSource::Passwords(users) = &self.authority else { return None };
+        let CredentialSource::Passwords(users) = &self.credentials else { return None };
         users.password(name).map(|password| hash(password.as_bytes()))
     }
 }
@@ -153,16 +153,16 @@ fn hash(bytes: &[u8]) -> String {
     STANDARD.encode(Sha256::digest(bytes))
 }
 
-struct Watched<A> {
+struct RecordingAcceptor<A> {
     acceptor: A,
-    book: Arc<SaslRegistry>,
+    sasl_registry: Arc<SaslRegistry>,
 }
 
-impl<A: Acceptor> Acceptor for Watched<A> {
+impl<A: Acceptor> Acceptor for RecordingAcceptor<A> {
     fn step(&mut self, token: &[u8]) -> Result<Verdict, Refusal> {
         let verdict = self.acceptor.step(token)?;
         if let Verdict::Done(client) = &verdict {
-            unpoisoned(self.book.names.lock()).insert(client.name.clone());
+            unpoisoned(self.sasl_registry.names.lock()).insert(client.name.clone());
         }
         Ok(verdict)
     }
@@ -173,15 +173,15 @@ mod tests {
     use super::*;
     use oxkeeper_sasl::{JaasFile, Login, PrincipalRules, Unmapped};
 
-    fn book(
-        authority: CredentialSource,
+    fn sasl_registry(
+        credentials: CredentialSource,
         removes_host: bool,
         super_users: &[&str],
     ) -> Arc<SaslRegistry> {
         let mut rules = PrincipalRules::parse("DEFAULT", "A", Unmapped::WholeName).expect("valid");
         rules.removes_host = removes_host;
         let super_users = super_users.iter().map(|&id| id.to_owned()).collect();
-        SaslRegistry::new(authority, Arc::new(SaslScheme { rules, super_users, anybody: None }))
+        SaslRegistry::new(credentials, Arc::new(SaslScheme { rules, super_users, anybody: None }))
     }
 
     fn passwords(users: &str) -> CredentialSource {
@@ -205,16 +205,16 @@ mod tests {
         before.names.lock().expect("no panic").insert(name.to_owned());
         let (id, _) = before.rights_of(name).expect("an id");
         let ids = BTreeSet::from([&*id]);
-        let verdict = after.judge(&before.describe(&ids))[&*id];
-        let is_entered = after.describe(&ids)["logins"] != json!([]);
+        let verdict = after.revalidate(&before.export(&ids))[&*id];
+        let is_entered = after.export(&ids)["logins"] != json!([]);
         assert_eq!(is_entered, verdict.is_none(), "the next reload has to know it");
         verdict.unwrap_or("none")
     }
 
     #[test]
     fn sasl_user_survives_a_reload_unless_password_or_privileges_change() {
-        let before = book(passwords(r#"user_a="1" user_b="2""#), false, &[]);
-        for (authority, super_users, expected) in [
+        let before = sasl_registry(passwords(r#"user_a="1" user_b="2""#), false, &[]);
+        for (credentials, super_users, expected) in [
             (passwords(r#"user_a="1" user_c="3""#), &["b"][..], "none"),
             (passwords(r#"user_a="9" user_b="2""#), &[], "password of its SASL user"),
             (passwords(r#"user_b="2""#), &[], "removed"),
@@ -222,14 +222,14 @@ mod tests {
             (keytab("zk/h", "keys"), &[], "requires Kerberos"),
             (CredentialSource::Nobody, &[], "SASL authentication is now disabled"),
         ] {
-            let found = close_reason(&before, "a", &book(authority, false, super_users));
+            let found = close_reason(&before, "a", &sasl_registry(credentials, false, super_users));
             assert!(found.contains(expected), "{found:?} instead of {expected:?}");
         }
     }
 
     #[test]
     fn principal_survives_a_reload_unless_keytab_or_mapped_id_changes() {
-        for (name, authority, removes_host, expected) in [
+        for (name, credentials, removes_host, expected) in [
             ("app/h@A", keytab("zk/h", "keys and newer ones"), false, "none"),
             ("app@A", keytab("zk/h", "keys"), true, "none"),
             ("app/h@A", keytab("zk/h", "keys"), true, "same SASL id"),
@@ -238,8 +238,8 @@ mod tests {
             ("app@A", keytab("zk/g", "keys"), false, "Kerberos principal has changed"),
             ("app@A", passwords(r#"user_app="1""#), false, "Kerberos authentication is now"),
         ] {
-            let before = book(keytab("zk/h", "keys"), false, &[]);
-            let found = close_reason(&before, name, &book(authority, removes_host, &[]));
+            let before = sasl_registry(keytab("zk/h", "keys"), false, &[]);
+            let found = close_reason(&before, name, &sasl_registry(credentials, removes_host, &[]));
             assert!(found.contains(expected), "{name}: {found:?} instead of {expected:?}");
         }
     }

@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Offset for the monotonic clock, which starts at boot, so that subtracting a duration does not
 /// underflow.
-const BEGINNING_S: u64 = 86_400;
+const MONOTONIC_OFFSET_S: u64 = 86_400;
 
 /// Reads both clocks. Wall time comes from libc, so that a preloaded library can fake it, as it can
 /// for a JVM.
@@ -18,7 +18,7 @@ pub fn now() -> Now {
 
 /// A clock for hot loops, which reads the wall clock only occasionally.
 #[derive(Default)]
-pub struct FrequentClock {
+pub struct CachedClock {
     /// When the wall clock was read last.
     read: Now,
 }
@@ -26,13 +26,13 @@ pub struct FrequentClock {
 /// A change of the wall clock is seen after this time.
 const WALL_CLOCK_AGE_MS: u64 = 10;
 
-impl FrequentClock {
+impl CachedClock {
     /// Returns both clocks.
     #[inline]
     pub fn now(&mut self) -> Now {
         let mono_ms = now_ms();
         if mono_ms.saturating_sub(self.read.mono_ms) < WALL_CLOCK_AGE_MS {
-            return at(self.read, mono_ms);
+            return advance_to(self.read, mono_ms);
         }
         self.read = now();
         self.read
@@ -40,25 +40,25 @@ impl FrequentClock {
 }
 
 /// Returns the current time, assuming that the wall clock has not been set since `then`.
-pub fn later(then: Now) -> Now {
-    at(then, now_ms())
+pub fn now_from(then: Now) -> Now {
+    advance_to(then, now_ms())
 }
 
 /// Advances `then` to a later monotonic time.
-pub fn at(then: Now, mono_ms: u64) -> Now {
+pub fn advance_to(then: Now, mono_ms: u64) -> Now {
     Now { mono_ms, wall_ms: then.wall_ms + mono_ms.saturating_sub(then.mono_ms).cast_signed() }
 }
 
 /// Returns the monotonic clock.
 pub fn now_ms() -> u64 {
     let Timespec { tv_sec, tv_nsec } = clock_gettime(ClockId::Monotonic);
-    (tv_sec.cast_unsigned() + BEGINNING_S) * 1000 + tv_nsec.cast_unsigned() / 1_000_000
+    (tv_sec.cast_unsigned() + MONOTONIC_OFFSET_S) * 1000 + tv_nsec.cast_unsigned() / 1_000_000
 }
 
 /// Returns the monotonic clock in microseconds.
 pub fn now_us() -> u64 {
     let Timespec { tv_sec, tv_nsec } = clock_gettime(ClockId::Monotonic);
-    (tv_sec.cast_unsigned() + BEGINNING_S) * 1_000_000 + tv_nsec.cast_unsigned() / 1000
+    (tv_sec.cast_unsigned() + MONOTONIC_OFFSET_S) * 1_000_000 + tv_nsec.cast_unsigned() / 1000
 }
 
 #[cfg(test)]
@@ -71,20 +71,20 @@ mod tests {
         let wall_ms =
             SystemTime::now().duration_since(UNIX_EPOCH).expect("a time after 1970").as_millis()
                 as i64;
-        let last = later(then);
+        let last = now_from(then);
         assert!(first_ms <= us / 1000 && us / 1000 <= then.mono_ms && then.mono_ms <= last.mono_ms);
         assert!(
-            then.wall_ms.abs_diff(wall_ms) < BEGINNING_S * 1000,
+            then.wall_ms.abs_diff(wall_ms) < MONOTONIC_OFFSET_S * 1000,
             "{} instead of {wall_ms}",
             then.wall_ms
         );
         assert_eq!(last.wall_ms - then.wall_ms, (last.mono_ms - then.mono_ms) as i64);
-        let mut frequent = FrequentClock::default();
+        let mut frequent = CachedClock::default();
         for _ in 0..3 {
             let (before, read) = (now(), frequent.now());
             assert!(
                 before.mono_ms <= read.mono_ms
-                    && read.wall_ms.abs_diff(before.wall_ms) < BEGINNING_S * 1000,
+                    && read.wall_ms.abs_diff(before.wall_ms) < MONOTONIC_OFFSET_S * 1000,
                 "{}",
                 read.wall_ms
             );

@@ -18,9 +18,9 @@ impl Failure {
         Self { exit_code: EXIT_UNEXPECTED_ERROR, message: message.into() }
     }
 
-    /// Returns a closure for `map_err` that prefixes the error with `part`.
-    pub fn of<E: Display>(part: &'static str) -> impl Fn(E) -> Self {
-        move |error| Self::unexpected(format!("{part}: {error}"))
+    /// Returns a closure for `map_err` that prefixes the error with `context`.
+    pub fn with_context<E: Display>(context: &'static str) -> impl Fn(E) -> Self {
+        move |error| Self::unexpected(format!("{context}: {error}"))
     }
 }
 

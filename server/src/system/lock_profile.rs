@@ -25,13 +25,13 @@ const NAMES: [&str; 3] = ["core_hold", "tree_hold", "turn"];
 /// Microseconds, and the line that took the lock.
 type Hold = (u64, &'static Location<'static>);
 
-static IS_ON: AtomicBool = AtomicBool::new(false);
+static IS_ENABLED: AtomicBool = AtomicBool::new(false);
 static MAX_HOLDS: Mutex<[Option<Hold>; 3]> = Mutex::new([None; 3]);
 
 /// Begins to measure if the environment asks for it.
-pub fn begin_if_asked() {
+pub fn enable_if_requested() {
     if std::env::var_os("OXKEEPER_MEASURE_HOLDS").is_some_and(|value| value == "1") {
-        IS_ON.store(true, Ordering::Relaxed);
+        IS_ENABLED.store(true, Ordering::Relaxed);
     }
 }
 
@@ -40,14 +40,14 @@ pub fn reset() {
 }
 
 /// Returns the lines for `mntr`; none unless holds are measured.
-pub fn lines() -> String {
+pub fn mntr_lines() -> String {
     let longest = *unpoisoned(MAX_HOLDS.lock());
     let lines = NAMES.iter().zip(longest).map(|(name, hold)| {
         let (us, at) = hold
             .map_or((0, "-".to_owned()), |(us, at)| (us, format!("{}:{}", at.file(), at.line())));
         format!("zk_oxkeeper_longest_{name}_us\t{us}\nzk_oxkeeper_longest_{name}_at\t{at}\n")
     });
-    if IS_ON.load(Ordering::Relaxed) { lines.collect() } else { String::new() }
+    if IS_ENABLED.load(Ordering::Relaxed) { lines.collect() } else { String::new() }
 }
 
 #[cold]
@@ -63,7 +63,7 @@ impl Stopwatch {
     #[inline]
     #[track_caller]
     pub fn start(lock: Lock) -> Self {
-        if IS_ON.load(Ordering::Relaxed) {
+        if IS_ENABLED.load(Ordering::Relaxed) {
             Self(Some((lock, (cpu_time_us(), Location::caller()))))
         } else {
             Self(None)
@@ -74,15 +74,15 @@ impl Stopwatch {
 impl Drop for Stopwatch {
     #[inline]
     fn drop(&mut self) {
-        if let Some((lock, begun)) = self.0 {
-            note(lock, begun);
+        if let Some((lock, started)) = self.0 {
+            record(lock, started);
         }
     }
 }
 
 #[cold]
-fn note(lock: Lock, (begun_us, at): Hold) {
-    let us = cpu_time_us() - begun_us;
+fn record(lock: Lock, (start_us, at): Hold) {
+    let us = cpu_time_us() - start_us;
     let longest = &mut unpoisoned(MAX_HOLDS.lock())[lock as usize];
     if longest.is_none_or(|(longest_us, _)| us > longest_us) {
         *longest = Some((us, at));

@@ -23,7 +23,7 @@ thread_local! {
 ///
 /// # Panics
 /// In builds with debug assertions, if this thread holds the tree.
-pub fn assert_without_tree() {
+pub fn assert_tree_not_locked() {
     debug_assert!(
         !HOLDS_TREE.get(),
         "lock order: a thread that holds the tree lock must not lock the core or the tree"
@@ -72,8 +72,8 @@ impl<G: DerefMut> DerefMut for TreeGuard<G> {
 /// lock again long before a waiting one has woken up, and so hold it for all of its work after all.
 #[derive(Default)]
 pub struct Waiters {
-    begun: AtomicU64,
-    ended: AtomicU64,
+    started: AtomicU64,
+    finished: AtomicU64,
 }
 
 impl Waiters {
@@ -84,16 +84,16 @@ impl Waiters {
     /// Calls `lock`, which blocks.
     #[cold]
     pub fn wait<G>(&self, lock: impl FnOnce() -> G) -> G {
-        self.begun.fetch_add(1, Ordering::Relaxed);
+        self.started.fetch_add(1, Ordering::Relaxed);
         let guard = lock();
-        self.ended.fetch_add(1, Ordering::Relaxed);
+        self.finished.fetch_add(1, Ordering::Relaxed);
         guard
     }
 
     /// Blocks until as many threads have acquired their locks as are waiting now.
     pub fn yield_to_waiters(&self) {
-        let waiting = self.begun.load(Ordering::Relaxed);
-        let has_waiters = || self.ended.load(Ordering::Relaxed) < waiting;
+        let waiting = self.started.load(Ordering::Relaxed);
+        let has_waiters = || self.finished.load(Ordering::Relaxed) < waiting;
         if has_waiters() {
             let since = Instant::now();
             while has_waiters() && since.elapsed() < Self::MAX_YIELD {
@@ -110,11 +110,11 @@ mod tests {
     #[test]
     fn locking_while_holding_the_tree_lock_panics() {
         let tree = std::sync::RwLock::new(1);
-        assert_without_tree();
+        assert_tree_not_locked();
         let guard = TreeGuard::new(tree.read().expect("no thread has panicked"));
         assert_eq!(*guard, 1);
-        assert!(std::panic::catch_unwind(assert_without_tree).is_err());
+        assert!(std::panic::catch_unwind(assert_tree_not_locked).is_err());
         drop(guard);
-        assert_without_tree();
+        assert_tree_not_locked();
     }
 }

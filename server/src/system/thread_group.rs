@@ -25,7 +25,7 @@ pub struct ThreadGroup {
 }
 
 struct Member {
-    place: ShutdownStage,
+    stage: ShutdownStage,
     thread: JoinHandle<()>,
     /// Tells the thread to exit, if the `Stopping` status is not enough.
     stop: Box<dyn FnOnce() + Send>,
@@ -38,20 +38,20 @@ impl ThreadGroup {
     /// A thread cannot be spawned.
     pub fn spawn(
         &mut self,
-        place: ShutdownStage,
+        stage: ShutdownStage,
         name: &str,
         body: impl FnOnce() + Send + 'static,
     ) -> Result<Thread, Failure> {
-        self.spawn_until(place, name, || (), body)
+        self.spawn_with_stop(stage, name, || (), body)
     }
 
     /// Starts a thread with a `stop` callback, which runs once the earlier stages have exited.
     ///
     /// # Errors
     /// As [`Self::spawn`].
-    pub fn spawn_until(
+    pub fn spawn_with_stop(
         &mut self,
-        place: ShutdownStage,
+        stage: ShutdownStage,
         name: &str,
         stop: impl FnOnce() + Send + 'static,
         body: impl FnOnce() + Send + 'static,
@@ -64,13 +64,13 @@ impl ThreadGroup {
             ))
         })?;
         let handle = thread.thread().clone();
-        self.members.push(Member { place, thread, stop: Box::new(stop) });
+        self.members.push(Member { stage, thread, stop: Box::new(stop) });
         Ok(handle)
     }
 
     /// Stops and joins the threads in order. The server's status must be `Stopping`.
     pub fn join(mut self) {
-        self.members.sort_by_key(|member| member.place);
+        self.members.sort_by_key(|member| member.stage);
         for Member { thread, stop, .. } in self.members {
             stop();
             thread.thread().unpark();
@@ -88,20 +88,20 @@ mod tests {
 
     #[test]
     fn threads_stop_in_shutdown_stage_order_not_spawn_order() {
-        let (sender, ended) = channel();
+        let (sender, receiver) = channel();
         let mut group = ThreadGroup::default();
-        for place in [ShutdownStage::Log, ShutdownStage::HugePages, ShutdownStage::Reactors] {
+        for stage in [ShutdownStage::Log, ShutdownStage::HugePages, ShutdownStage::Reactors] {
             let (stop, stopped) = channel::<()>();
             let sender = sender.clone();
             let body = move || {
                 let _ = stopped.recv();
-                sender.send(place).expect("the test receives");
+                sender.send(stage).expect("the test receives");
             };
-            group.spawn_until(place, "test", move || drop(stop), body).expect("a thread");
+            group.spawn_with_stop(stage, "test", move || drop(stop), body).expect("a thread");
         }
         group.join();
         assert_eq!(
-            ended.try_iter().collect::<Vec<_>>(),
+            receiver.try_iter().collect::<Vec<_>>(),
             [ShutdownStage::Reactors, ShutdownStage::Log, ShutdownStage::HugePages]
         );
     }

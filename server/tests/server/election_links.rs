@@ -1,5 +1,5 @@
-//! The connections of the election port over real sockets, with peers that keep to the protocol and
-//! peers that do not. Time is an argument: nothing here waits for a timeout.
+//! Tests election connections over real sockets, with correct and misbehaving peers. The tests
+//! control the clock, so none waits for a timeout.
 
 use bytes::Bytes;
 use oxkeeper_config::args::{self, Invocation};
@@ -92,19 +92,19 @@ impl Node {
     }
 }
 
-fn until(nodes: &mut [&mut Node], mut holds: impl FnMut(&[&mut Node]) -> bool) {
+fn run_until(nodes: &mut [&mut Node], mut condition: impl FnMut(&[&mut Node]) -> bool) {
     let begin = Instant::now();
-    while !holds(nodes) {
+    while !condition(nodes) {
         assert!(begin.elapsed() < TIMEOUT, "it did not happen");
         nodes.iter_mut().for_each(|node| node.turn());
     }
 }
 
 /// A peer that is only a socket.
-struct Fake(TcpStream);
+struct FakePeer(TcpStream);
 
-impl Fake {
-    fn call(node: &Node, bytes: &[u8]) -> Self {
+impl FakePeer {
+    fn connect(node: &Node, bytes: &[u8]) -> Self {
         let mut stream = TcpStream::connect(node.address()).unwrap();
         stream.set_nonblocking(true).unwrap();
         stream.write_all(bytes).unwrap();
@@ -114,7 +114,7 @@ impl Fake {
     fn accept(node: &mut Node, listener: &TcpListener) -> Self {
         listener.set_nonblocking(true).unwrap();
         let mut accepted = None;
-        until(&mut [node], |_| {
+        run_until(&mut [node], |_| {
             accepted = listener.accept().ok();
             accepted.is_some()
         });
@@ -133,7 +133,7 @@ impl Fake {
 
     fn read(&mut self, node: &mut Node, count: usize) -> Vec<u8> {
         let mut bytes = Vec::new();
-        until(&mut [node], |_| {
+        run_until(&mut [node], |_| {
             let mut part = vec![0; count - bytes.len()];
             match self.0.read(&mut part) {
                 Ok(0) => panic!("closed after {bytes:?}"),
@@ -152,7 +152,7 @@ impl Fake {
     }
 }
 
-fn opening(sid: i64, port: u16) -> Vec<u8> {
+fn initial_message(sid: i64, port: u16) -> Vec<u8> {
     InitialMessage {
         sid: Sid(sid),
         addresses: vec![HostPort { host: "127.0.0.1".to_owned(), port }],
@@ -177,7 +177,7 @@ fn all_peers_exchange_messages_in_any_connection_order() {
             }
         }
         let mut nodes: Vec<&mut Node> = nodes.iter_mut().collect();
-        until(&mut nodes, |nodes| {
+        run_until(&mut nodes, |nodes| {
             (1..=3).all(|from| {
                 (1..=3).all(|to| {
                     from == to || nodes[to as usize - 1].has(from, &format!("from {from}"))
@@ -190,7 +190,7 @@ fn all_peers_exchange_messages_in_any_connection_order() {
             let message = format!("again {count}");
             nodes[0].send(3, &message);
             nodes[2].send(1, &message);
-            until(&mut nodes, |nodes| nodes[0].has(3, &message) && nodes[2].has(1, &message));
+            run_until(&mut nodes, |nodes| nodes[0].has(3, &message) && nodes[2].has(1, &message));
         }
         assert_eq!((nodes[0].received.len(), nodes[2].received.len()), (20, 20));
     }
@@ -206,7 +206,7 @@ fn only_the_newest_message_is_queued_and_it_is_resent_on_reconnect() {
             node.turn();
         }
         let mut peer = Node::new(&ensemble(other, &text));
-        until(&mut [&mut node, &mut peer], |nodes| nodes[1].has(me, "newest"));
+        run_until(&mut [&mut node, &mut peer], |nodes| nodes[1].has(me, "newest"));
         assert_eq!(peer.received.len(), 1, "{:?}", peer.received);
         // It goes, comes back and hears it again, without anybody sending anything.
         for _ in 0..3 {
@@ -215,7 +215,7 @@ fn only_the_newest_message_is_queued_and_it_is_resent_on_reconnect() {
                 node.turn();
             }
             peer = Node::new(&ensemble(other, &text));
-            until(&mut [&mut node, &mut peer], |nodes| nodes[1].has(me, "newest"));
+            run_until(&mut [&mut node, &mut peer], |nodes| nodes[1].has(me, "newest"));
         }
         assert!(node.received.is_empty());
     }
@@ -224,38 +224,38 @@ fn only_the_newest_message_is_queued_and_it_is_resent_on_reconnect() {
 #[test]
 fn connection_from_a_higher_id_is_kept_and_replaces_the_previous_one() {
     let mut node = Node::new(&ensemble(1, &lines(&ports::<3>())));
-    let mut first = Fake::call(&node, &opening(3, 1));
+    let mut first = FakePeer::connect(&node, &initial_message(3, 1));
     first.0.write_all(&framed("one")).unwrap();
-    until(&mut [&mut node], |nodes| nodes[0].has(3, "one"));
+    run_until(&mut [&mut node], |nodes| nodes[0].has(3, "one"));
     node.send(3, "hello");
     assert_eq!(first.message(&mut node), "hello");
-    let mut second = Fake::call(&node, &opening(3, 1));
+    let mut second = FakePeer::connect(&node, &initial_message(3, 1));
     assert_eq!(second.message(&mut node), "hello");
-    until(&mut [&mut node], |_| first.is_closed());
+    run_until(&mut [&mut node], |_| first.is_closed());
     node.send(3, "there");
     assert_eq!(second.message(&mut node), "there");
 }
 
 #[test]
 fn lower_id_is_dialled_back_at_its_configured_or_announced_address() {
-    let [own, configured, said] = ports::<3>();
+    let [own, configured, announced] = ports::<3>();
     let text = format!(
         "server.2=127.0.0.1:1:{configured}\nserver.3=127.0.0.1:1:{own}\nserver.5=127.0.0.1:1:2\n"
     );
-    for (sid, port) in [(2, configured), (1, said)] {
+    for (sid, port) in [(2, configured), (1, announced)] {
         let listener = TcpListener::bind(("127.0.0.1", port)).unwrap();
         let mut node = Node::new(&ensemble(3, &text));
-        let mut caller = Fake::call(&node, &opening(sid, port));
-        let mut back = Fake::accept(&mut node, &listener);
-        assert_eq!(back.read(&mut node, opening(3, own).len()), opening(3, own));
-        until(&mut [&mut node], |_| caller.is_closed());
+        let mut caller = FakePeer::connect(&node, &initial_message(sid, port));
+        let mut back = FakePeer::accept(&mut node, &listener);
+        assert_eq!(back.read(&mut node, initial_message(3, own).len()), initial_message(3, own));
+        run_until(&mut [&mut node], |_| caller.is_closed());
         back.0.write_all(&framed("hi")).unwrap();
-        until(&mut [&mut node], |nodes| nodes[0].has(sid, "hi"));
+        run_until(&mut [&mut node], |nodes| nodes[0].has(sid, "hi"));
         // It calls again: what there was is given up, and made anew.
-        let _caller = Fake::call(&node, &opening(sid, port));
-        let mut again = Fake::accept(&mut node, &listener);
-        again.read(&mut node, opening(3, own).len());
-        until(&mut [&mut node], |_| back.is_closed());
+        let _caller = FakePeer::connect(&node, &initial_message(sid, port));
+        let mut again = FakePeer::accept(&mut node, &listener);
+        again.read(&mut node, initial_message(3, own).len());
+        run_until(&mut [&mut node], |_| back.is_closed());
         node.send(sid, "yes");
         assert_eq!(again.message(&mut node), "yes");
     }
@@ -267,15 +267,15 @@ fn lower_id_sends_its_initial_message_and_disconnects() {
     let listener = TcpListener::bind(("127.0.0.1", other)).unwrap();
     let mut node = Node::new(&ensemble(1, &lines(&[own, other])));
     node.send(2, "vote");
-    let mut called = Fake::accept(&mut node, &listener);
-    assert_eq!(called.read(&mut node, opening(1, own).len()), opening(1, own));
-    until(&mut [&mut node], |_| called.is_closed());
+    let mut called = FakePeer::accept(&mut node, &listener);
+    assert_eq!(called.read(&mut node, initial_message(1, own).len()), initial_message(1, own));
+    run_until(&mut [&mut node], |_| called.is_closed());
     // More to say is no reason to call again at once; the message goes when the other has
     // connected.
     node.send(2, "newer");
     node.turn();
     assert!(listener.accept().is_err());
-    let mut back = Fake::call(&node, &opening(2, other));
+    let mut back = FakePeer::connect(&node, &initial_message(2, other));
     assert_eq!(back.message(&mut node), "newer");
 }
 
@@ -283,7 +283,7 @@ fn lower_id_sends_its_initial_message_and_disconnects() {
 fn peer_connects_and_disconnects_are_reported() {
     let mut node = Node::new(&ensemble(1, &lines(&ports::<3>())));
     let mut changes = Vec::new();
-    let fake = Fake::call(&node, &opening(3, 1));
+    let fake = FakePeer::connect(&node, &initial_message(3, 1));
     let mut expect = |node: &mut Node, expected: &[(i64, bool)]| {
         let begin = Instant::now();
         while changes.len() < expected.len() {
@@ -298,7 +298,7 @@ fn peer_connects_and_disconnects_are_reported() {
     };
     expect(&mut node, &[(3, true)]);
     // Another connection of the same server is no end.
-    let again = Fake::call(&node, &opening(3, 1));
+    let again = FakePeer::connect(&node, &initial_message(3, 1));
     expect(&mut node, &[(3, true)]);
     drop(fake);
     drop(again);
@@ -315,11 +315,11 @@ fn peer_connects_and_disconnects_are_reported() {
 fn fragmented_messages_are_reassembled() {
     let mut node = Node::new(&ensemble(1, &lines(&ports::<3>())));
     let big = "x".repeat(100_000);
-    let mut all = opening(3, 1);
+    let mut all = initial_message(3, 1);
     all.extend(framed("small"));
     all.extend(framed(&big));
     all.extend(framed("end"));
-    let mut fake = Fake::call(&node, &[]);
+    let mut fake = FakePeer::connect(&node, &[]);
     fake.0.set_nodelay(true).unwrap();
     for (index, piece) in all.chunks(1).take(60).chain(all[60..].chunks(30_000)).enumerate() {
         fake.0.set_nonblocking(false).unwrap();
@@ -328,7 +328,7 @@ fn fragmented_messages_are_reassembled() {
             node.turn();
         }
     }
-    until(&mut [&mut node], |nodes| nodes[0].has(3, "end"));
+    run_until(&mut [&mut node], |nodes| nodes[0].has(3, "end"));
     assert!(node.has(3, "small") && node.has(3, &big));
     assert_eq!(node.received.len(), 3);
 }
@@ -337,34 +337,37 @@ fn fragmented_messages_are_reassembled() {
 fn legacy_and_anonymous_peers_are_accepted() {
     let mut node = Node::new(&ensemble(1, &lines(&ports::<3>())));
     // Before 3.5: the number alone.
-    let mut old = Fake::call(&node, &2i64.to_be_bytes());
+    let mut old = FakePeer::connect(&node, &2i64.to_be_bytes());
     old.0.write_all(&framed("old")).unwrap();
-    until(&mut [&mut node], |nodes| nodes[0].has(2, "old"));
+    run_until(&mut [&mut node], |nodes| nodes[0].has(2, "old"));
     // Several addresses, whatever our own configuration says.
     let several =
         [HostPort { host: "a".to_owned(), port: 1 }, HostPort { host: "b".to_owned(), port: 2 }];
-    let mut fake = Fake::call(
+    let mut fake = FakePeer::connect(
         &node,
         &InitialMessage { sid: Sid(3), addresses: several.to_vec() }.encode(true),
     );
     fake.0.write_all(&framed("several")).unwrap();
-    until(&mut [&mut node], |nodes| nodes[0].has(3, "several"));
+    run_until(&mut [&mut node], |nodes| nodes[0].has(3, "several"));
     // Each gets a number below zero and is called back.
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     for sid in [-1, -2] {
-        let _fake = Fake::call(&node, &opening(i64::MAX, listener.local_addr().unwrap().port()));
-        let mut back = Fake::accept(&mut node, &listener);
-        back.read(&mut node, opening(1, 12345).len());
+        let _fake = FakePeer::connect(
+            &node,
+            &initial_message(i64::MAX, listener.local_addr().unwrap().port()),
+        );
+        let mut back = FakePeer::accept(&mut node, &listener);
+        back.read(&mut node, initial_message(1, 12345).len());
         back.0.write_all(&framed("observer")).unwrap();
-        until(&mut [&mut node], |nodes| nodes[0].has(sid, "observer"));
+        run_until(&mut [&mut node], |nodes| nodes[0].has(sid, "observer"));
     }
 }
 
 #[test]
 fn malformed_input_closes_only_its_own_connection() {
     let mut node = Node::new(&ensemble(1, &lines(&ports::<3>())));
-    let mut good = Fake::call(&node, &opening(3, 1));
-    let with = |tail: &[u8]| [&opening(2, 1)[..], tail].concat();
+    let mut good = FakePeer::connect(&node, &initial_message(3, 1));
+    let with = |tail: &[u8]| [&initial_message(2, 1)[..], tail].concat();
     let raw = |version: i64, length: i32, text: &[u8]| {
         [&version.to_be_bytes()[..], &2i64.to_be_bytes(), &length.to_be_bytes(), text].concat()
     };
@@ -375,19 +378,19 @@ fn malformed_input_closes_only_its_own_connection() {
         raw(-65536, 2049, b""),
         raw(-65536, 3, b"aaa"),
         raw(-65536, 3, b"\xff\xff\xff"),
-        opening(1, 1),
+        initial_message(1, 1),
         with(&[0, 0, 0, 0]),
         with(&[0xff; 4]),
         with(&(512 * 1024 + 1u32).to_be_bytes()),
         b"GET / HTTP/1.1\r\n\r\n".iter().map(|byte| byte | 0x80).collect(),
     ] {
-        let mut fake = Fake::call(&node, &bytes);
-        until(&mut [&mut node], |_| fake.is_closed());
+        let mut fake = FakePeer::connect(&node, &bytes);
+        run_until(&mut [&mut node], |_| fake.is_closed());
     }
     // One that goes away in the middle.
-    drop(Fake::call(&node, &opening(2, 1)[..15]));
+    drop(FakePeer::connect(&node, &initial_message(2, 1)[..15]));
     good.0.write_all(&framed("still here")).unwrap();
-    until(&mut [&mut node], |nodes| nodes[0].has(3, "still here"));
+    run_until(&mut [&mut node], |nodes| nodes[0].has(3, "still here"));
     node.send(3, "me too");
     assert_eq!(good.message(&mut node), "me too");
     assert_eq!(node.received.len(), 1);
@@ -396,51 +399,51 @@ fn malformed_input_closes_only_its_own_connection() {
 #[test]
 fn unidentified_connection_times_out() {
     let mut node = Node::new(&ensemble(1, &lines(&ports::<3>())));
-    let mut silent = Fake::call(&node, &[]);
-    let mut slow = Fake::call(&node, &opening(3, 1)[..1]);
-    let mut known = Fake::call(&node, &opening(2, 1));
+    let mut silent = FakePeer::connect(&node, &[]);
+    let mut slow = FakePeer::connect(&node, &initial_message(3, 1)[..1]);
+    let mut known = FakePeer::connect(&node, &initial_message(2, 1));
     known.0.write_all(&framed("known")).unwrap();
-    until(&mut [&mut node], |nodes| nodes[0].has(2, "known"));
+    run_until(&mut [&mut node], |nodes| nodes[0].has(2, "known"));
     // A byte now and then does not help: the limit is tickTime times syncLimit for all of it.
     let begin = node.now_ms;
-    for (index, byte) in opening(3, 1)[1..5].iter().enumerate() {
+    for (index, byte) in initial_message(3, 1)[1..5].iter().enumerate() {
         node.now_ms = begin + 900 * (index as u64 + 1);
         slow.0.write_all(&[*byte]).unwrap();
         node.turn();
         assert!(!slow.is_closed() && !silent.is_closed());
     }
     node.now_ms = begin + 4000;
-    until(&mut [&mut node], |_| silent.is_closed());
-    until(&mut [&mut node], |_| slow.is_closed());
+    run_until(&mut [&mut node], |_| silent.is_closed());
+    run_until(&mut [&mut node], |_| slow.is_closed());
     assert!(!known.is_closed());
 }
 
 #[test]
 fn flood_of_unidentified_connections_does_not_block_a_member() {
     let mut node = Node::new(&ensemble(1, &lines(&ports::<3>())));
-    let mut crowd = Vec::new();
+    let mut flood = Vec::new();
     for _ in 0..300 {
-        crowd.push(Fake::call(&node, &[0xff]));
+        flood.push(FakePeer::connect(&node, &[0xff]));
         node.turn();
     }
-    let mut fake = Fake::call(&node, &opening(3, 1));
+    let mut fake = FakePeer::connect(&node, &initial_message(3, 1));
     fake.0.write_all(&framed("in")).unwrap();
-    until(&mut [&mut node], |nodes| nodes[0].has(3, "in"));
-    let open = crowd.iter_mut().filter_map(|fake| (!fake.is_closed()).then_some(())).count();
+    run_until(&mut [&mut node], |nodes| nodes[0].has(3, "in"));
+    let open = flood.iter_mut().filter_map(|fake| (!fake.is_closed()).then_some(())).count();
     assert!(open <= 64, "{open}");
 }
 
 #[test]
 fn receive_queue_is_bounded() {
     let mut node = Node::new(&ensemble(1, &lines(&ports::<3>())));
-    let mut fake = Fake::call(&node, &opening(3, 1));
+    let mut fake = FakePeer::connect(&node, &initial_message(3, 1));
     node.turn();
     let all: Vec<u8> = (0..1000).flat_map(|count| framed(&format!("{count:04}"))).collect();
     fake.0.set_nonblocking(false).unwrap();
     fake.0.write_all(&all).unwrap();
-    let mut most = 0;
-    until(&mut [&mut node], |nodes| {
-        most = most.max(nodes[0].received.len());
+    let mut max = 0;
+    run_until(&mut [&mut node], |nodes| {
+        max = max.max(nodes[0].received.len());
         nodes[0].has(3, "0999")
     });
     // The newest are there, in order, at most a hundred of a turn.
@@ -457,7 +460,7 @@ fn receive_queue_is_bounded() {
 #[test]
 fn binding_a_port_in_use_is_retried_and_then_stops_the_server() {
     let [port] = ports();
-    let taken = TcpListener::bind(("127.0.0.1", port)).unwrap();
+    let occupier = TcpListener::bind(("127.0.0.1", port)).unwrap();
     for (more, attempts) in
         [("", 3), ("electionPortBindRetry=5\n", 5), ("electionPortBindRetry=-1\n", 3)]
     {
@@ -478,9 +481,9 @@ fn binding_a_port_in_use_is_retried_and_then_stops_the_server() {
         node.turn();
         assert_eq!((node.links.failure(), node.links.listening().count()), (None, 0));
     }
-    drop(taken);
+    drop(occupier);
     node.now_ms += 1000;
-    until(&mut [&mut node], |nodes| nodes[0].links.listening().count() == 1);
+    run_until(&mut [&mut node], |nodes| nodes[0].links.listening().count() == 1);
 }
 
 #[test]
@@ -492,17 +495,17 @@ fn host_names_are_resolved_and_all_addresses_are_tried() {
          invalid:1:3\nserver.2=localhost:1:{own}\n"
     );
     let mut node = Node::new(&ensemble(2, &text));
-    until(&mut [&mut node], |nodes| {
+    run_until(&mut [&mut node], |nodes| {
         nodes[0].links.listening().any(|address| address.port() == own)
     });
     node.send(1, "hello");
-    let mut called = Fake::accept(&mut node, &listener);
-    let opening = InitialMessage {
+    let mut called = FakePeer::accept(&mut node, &listener);
+    let initial_message = InitialMessage {
         sid: Sid(2),
         addresses: vec![HostPort { host: "localhost".to_owned(), port: own }],
     }
     .encode(true);
-    assert_eq!(called.read(&mut node, opening.len()), opening);
+    assert_eq!(called.read(&mut node, initial_message.len()), initial_message);
     assert_eq!(called.message(&mut node), "hello");
 }
 
@@ -517,12 +520,12 @@ fn listeners_honour_listen_on_all_ips_and_follow_reconfiguration() {
     );
     let mut node = Node::new(&ensemble);
     // A connection of another test may hold the port for a moment.
-    until(&mut [&mut node], |nodes| nodes[0].links.listening().next().is_some());
+    run_until(&mut [&mut node], |nodes| nodes[0].links.listening().next().is_some());
     assert!(node.address().ip().is_unspecified() && node.address().port() == first);
     let mut moved = ensemble.config.clone();
     moved.members.get_mut(&Sid(1)).unwrap().addresses[0].election_port = second;
     node.links.set_config(node.poll.registry(), &moved, None);
-    until(&mut [&mut node], |nodes| {
+    run_until(&mut [&mut node], |nodes| {
         nodes[0].links.listening().any(|address| address.port() == second)
     });
     assert!(TcpStream::connect(("127.0.0.1", first)).is_err());
@@ -532,11 +535,11 @@ fn listeners_honour_listen_on_all_ips_and_follow_reconfiguration() {
 #[test]
 fn hundreds_of_simultaneous_peers_are_all_answered() {
     let mut node = Node::new(&ensemble(1, &lines(&ports::<2>())));
-    let mut callers: Vec<Fake> = (100..300)
+    let mut callers: Vec<FakePeer> = (100..300)
         .map(|sid| {
-            let mut bytes = opening(sid, 1);
+            let mut bytes = initial_message(sid, 1);
             bytes.extend(framed("vote"));
-            Fake::call(&node, &bytes)
+            FakePeer::connect(&node, &bytes)
         })
         .collect();
     let begin = Instant::now();

@@ -1,4 +1,4 @@
-//! The parts of the server form layers: each uses only those before it.
+//! Tests that each module of the server depends only on lower layers.
 
 const LAYERS: [&str; 10] = [
     "system",

@@ -13,18 +13,21 @@ const MEMBERS: &str = "initLimit=5\nsyncLimit=2\nserver.1=127.0.0.1:1:0\nserver.
 
 /// Reads a zoo.cfg beside a JAAS file, with `STORES` and `HERE` for the two directories.
 fn load(name: &str, lines: &str) -> ServerConfig {
-    let here: PathBuf = [env!("CARGO_TARGET_TMPDIR"), "preflight", name].iter().collect();
-    std::fs::create_dir_all(&here).unwrap();
-    std::fs::write(here.join("myid"), "1").unwrap();
+    let directory: PathBuf = [env!("CARGO_TARGET_TMPDIR"), "preflight", name].iter().collect();
+    std::fs::create_dir_all(&directory).unwrap();
+    std::fs::write(directory.join("myid"), "1").unwrap();
     std::fs::write(
-        here.join("jaas.conf"),
+        directory.join("jaas.conf"),
         "Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_a=\"b\"; };\n",
     )
     .unwrap();
-    let path = here.join("zoo.cfg");
-    let lines = lines.replace("STORES", STORES).replace("HERE", &here.display().to_string());
-    std::fs::write(&path, format!("dataDir={}\nadmin.enableServer=false\n{lines}", here.display()))
-        .unwrap();
+    let path = directory.join("zoo.cfg");
+    let lines = lines.replace("STORES", STORES).replace("HERE", &directory.display().to_string());
+    std::fs::write(
+        &path,
+        format!("dataDir={}\nadmin.enableServer=false\n{lines}", directory.display()),
+    )
+    .unwrap();
     let jaas = lines.lines().find_map(|line| line.strip_prefix("#jaas="));
     let flags = jaas.map(|jaas| format!("-Djava.security.auth.login.config={jaas}"));
     match args::parse([path.display().to_string()], |name| {
@@ -38,11 +41,11 @@ fn load(name: &str, lines: &str) -> ServerConfig {
 }
 
 fn problems(findings: Vec<Finding>) -> Vec<(i32, String)> {
-    let bad = findings.into_iter().filter_map(|finding| match finding {
-        Finding::Bad(failure) => Some((failure.exit_code, failure.message)),
-        Finding::Good(_) | Finding::Warning(_) => None,
+    let failures = findings.into_iter().filter_map(|finding| match finding {
+        Finding::Failed(failure) => Some((failure.exit_code, failure.message)),
+        Finding::Passed(_) | Finding::Warning(_) => None,
     });
-    bad.collect()
+    failures.collect()
 }
 
 #[test]
@@ -128,7 +131,7 @@ fn invalid_authentication_settings_are_reported() {
 #[test]
 fn each_port_in_use_is_reported() {
     let ports = [(); 5].map(|()| free_port().unwrap());
-    let taken = ports.map(|port| TcpListener::bind(("127.0.0.1", port)).unwrap());
+    let listeners = ports.map(|port| TcpListener::bind(("127.0.0.1", port)).unwrap());
     let port = |index: usize| ports[index];
     let config = load(
         "ports",
@@ -143,12 +146,12 @@ fn each_port_in_use_is_reported() {
             MEMBERS.replace("127.0.0.1:1:0", &format!("127.0.0.1:1:{}", port(4)))
         ),
     );
-    let taken_ones = |findings: Vec<Finding>| {
-        let odd = findings.into_iter().filter_map(|finding| match finding {
+    let ports_in_use = |findings: Vec<Finding>| {
+        let warnings = findings.into_iter().filter_map(|finding| match finding {
             Finding::Warning(text) => text.split(" cannot be bound").next().map(str::to_owned),
-            Finding::Good(_) | Finding::Bad(_) => None,
+            Finding::Passed(_) | Finding::Failed(_) => None,
         });
-        odd.collect::<Vec<_>>()
+        warnings.collect::<Vec<_>>()
     };
     let expected = [
         format!("metricsProvider.httpPort {}", port(3)),
@@ -157,10 +160,10 @@ fn each_port_in_use_is_reported() {
         format!("secureClientPort {}", port(1)),
         format!("the election port {}", port(4)),
     ];
-    assert_eq!(taken_ones(check_ports(&config)), expected);
+    assert_eq!(ports_in_use(check_ports(&config)), expected);
     let free = port(0);
-    drop(taken);
-    assert_eq!(taken_ones(check_ports(&config)), Vec::<String>::new());
+    drop(listeners);
+    assert_eq!(ports_in_use(check_ports(&config)), Vec::<String>::new());
     let config = load(
         "twice",
         &format!("clientPort={free}\nadmin.enableServer=true\nadmin.serverPort={free}\n"),

@@ -20,9 +20,9 @@ const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/keystore/te
 /// Long enough for whatever is expected to come.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const MAGIC: [u8; 8] = [0x5f, 0x24, 0x35, 0x01, 0x35, 0x01, 0xed, 0xcc];
-/// Options for logins in order, each of which needs the ones before.
-const LOGIN: &str = "quorum.auth.enableSasl=true\nquorum.auth.learnerRequireSasl=true\nquorum.\
-                     auth.serverRequireSasl=true\n";
+/// SASL options in order, each of which needs the ones before.
+const SASL_OPTIONS: &str = "quorum.auth.enableSasl=true\nquorum.auth.learnerRequireSasl=true\n\
+                            quorum.auth.serverRequireSasl=true\n";
 
 fn tls_lines() -> String {
     format!(
@@ -55,10 +55,10 @@ fn load(my_id: i64, lines: &str, password: &str) -> ServerConfig {
         directory.display()
     );
     fs::write(&file, text).unwrap();
-    let named = lines
+    let jaas_flag = lines
         .contains("enableSasl=true")
         .then(|| format!("-Djava.security.auth.login.config={}", jaas.display()));
-    let arguments = named.into_iter().chain([file.display().to_string()]);
+    let arguments = jaas_flag.into_iter().chain([file.display().to_string()]);
     let parsed = args::parse(arguments, |_| None).unwrap();
     let Invocation::Serve(request) = parsed else { panic!("{parsed:?}") };
     config::load(&request).unwrap().config
@@ -74,7 +74,7 @@ struct Node {
     poll: Poll,
     links: ElectionLinks,
     received: Vec<(Sid, Bytes)>,
-    begun: Instant,
+    started: Instant,
     /// A time that the test has set.
     clock_ms: Option<u64>,
 }
@@ -86,16 +86,19 @@ impl Node {
         if let Some(security) =
             LinkSecurity::open(config).unwrap_or_else(|failure| panic!("{failure:?}"))
         {
-            links.protect(security, Wakeup::of_poll(poll.registry(), Token(usize::MAX)).unwrap());
+            links.enable_security(
+                security,
+                Wakeup::of_poll(poll.registry(), Token(usize::MAX)).unwrap(),
+            );
         }
         let mut node =
-            Self { poll, links, received: Vec::new(), begun: Instant::now(), clock_ms: None };
+            Self { poll, links, received: Vec::new(), started: Instant::now(), clock_ms: None };
         node.turn();
         node
     }
 
     fn now_ms(&self) -> u64 {
-        self.clock_ms.unwrap_or_else(|| 1000 + self.begun.elapsed().as_millis() as u64)
+        self.clock_ms.unwrap_or_else(|| 1000 + self.started.elapsed().as_millis() as u64)
     }
 
     fn turn(&mut self) {
@@ -128,24 +131,23 @@ impl Node {
     }
 }
 
-fn until(nodes: &mut [&mut Node], mut holds: impl FnMut(&[&mut Node]) -> bool) {
-    let begun = Instant::now();
-    while !holds(nodes) {
-        assert!(begun.elapsed() < TIMEOUT, "it did not happen");
+fn run_until(nodes: &mut [&mut Node], mut condition: impl FnMut(&[&mut Node]) -> bool) {
+    let started = Instant::now();
+    while !condition(nodes) {
+        assert!(started.elapsed() < TIMEOUT, "it did not happen");
         nodes.iter_mut().for_each(|node| node.turn());
     }
 }
 
-/// Both hear each other, whoever begins, and with each combination of options that a change in
-/// steps passes through.
+/// Either member may connect first.
 #[test]
 fn members_connect_at_each_step_of_a_rolling_tls_or_sasl_upgrade() {
     let (plain, tls) = (String::new(), tls_lines());
     let both = format!("portUnification=true\n{tls}");
     let dials = format!("portUnification=true\nsslQuorum=true\n{tls}");
     let only = format!("sslQuorum=true\n{tls}");
-    let step = |count: usize| LOGIN.split_inclusive('\n').take(count).collect::<String>();
-    let all = format!("{only}{LOGIN}");
+    let step = |count: usize| SASL_OPTIONS.split_inclusive('\n').take(count).collect::<String>();
+    let all = format!("{only}{SASL_OPTIONS}");
     let pairs = [
         (&plain, &both),
         (&both, &dials),
@@ -159,38 +161,38 @@ fn members_connect_at_each_step_of_a_rolling_tls_or_sasl_upgrade() {
     ];
     for (one, other) in pairs {
         for (first, second) in [(one, other), (other, one)] {
-            for beginner in [1, 2] {
-                println!("{first:?} and {second:?}, {beginner} begins");
+            for initiator in [1, 2] {
+                println!("{first:?} and {second:?}, {initiator} begins");
                 let members = two_members();
                 let mut low = Node::new(&load(1, &format!("{members}{first}"), "secret"));
                 let mut high = Node::new(&load(2, &format!("{members}{second}"), "secret"));
-                if beginner == 1 {
+                if initiator == 1 {
                     low.send(2, "first")
                 } else {
                     high.send(1, "first")
                 }
                 let has_first = |nodes: &[&mut Node]| {
-                    if beginner == 1 { nodes[1].has(1, "first") } else { nodes[0].has(2, "first") }
+                    if initiator == 1 { nodes[1].has(1, "first") } else { nodes[0].has(2, "first") }
                 };
-                until(&mut [&mut low, &mut high], has_first);
-                if beginner == 1 {
+                run_until(&mut [&mut low, &mut high], has_first);
+                if initiator == 1 {
                     high.send(1, "answer")
                 } else {
                     low.send(2, "answer")
                 }
                 let has_answer = |nodes: &[&mut Node]| {
-                    if beginner == 1 {
+                    if initiator == 1 {
                         nodes[0].has(2, "answer")
                     } else {
                         nodes[1].has(1, "answer")
                     }
                 };
-                until(&mut [&mut low, &mut high], has_answer);
+                run_until(&mut [&mut low, &mut high], has_answer);
                 // Long messages over many records, and the other way at the same time.
                 let long = "x".repeat(300_000);
                 low.send(2, &long);
                 high.send(1, &long);
-                until(&mut [&mut low, &mut high], |nodes| {
+                run_until(&mut [&mut low, &mut high], |nodes| {
                     nodes[0].has(2, &long) && nodes[1].has(1, &long)
                 });
             }
@@ -198,7 +200,7 @@ fn members_connect_at_each_step_of_a_rolling_tls_or_sasl_upgrade() {
     }
 }
 
-fn opening(sid: i64) -> Vec<u8> {
+fn initial_message(sid: i64) -> Vec<u8> {
     InitialMessage {
         sid: Sid(sid),
         addresses: vec![HostPort { host: "127.0.0.1".to_owned(), port: 1 }],
@@ -216,7 +218,7 @@ fn answer(node: &mut Node, bytes: &[u8]) -> Vec<u8> {
     stream.write_all(bytes).unwrap();
     stream.set_nonblocking(true).unwrap();
     let mut answer = Vec::new();
-    until(&mut [node], |_| {
+    run_until(&mut [node], |_| {
         let mut part = [0; 1024];
         match stream.read(&mut part) {
             Ok(count) => answer.extend_from_slice(&part[..count]),
@@ -230,41 +232,49 @@ fn answer(node: &mut Node, bytes: &[u8]) -> Vec<u8> {
 
 #[test]
 fn peers_without_valid_credentials_are_refused() {
-    let mut node = Node::new(&load(1, &format!("{}{LOGIN}", two_members()), "secret"));
-    let begun = |rest: Vec<u8>| [opening(2), rest].concat();
+    let mut node = Node::new(&load(1, &format!("{}{SASL_OPTIONS}", two_members()), "secret"));
+    let after_initial_message = |rest: Vec<u8>| [initial_message(2), rest].concat();
     let message = [&5_i32.to_be_bytes()[..], b"hello"].concat();
-    assert_eq!(answer(&mut node, &begun(message)), b"", "whoever does not log in gets no answer");
     assert_eq!(
-        answer(&mut node, &begun([&MAGIC[..], &[0; 4], &i32::MAX.to_be_bytes()].concat())),
+        answer(&mut node, &after_initial_message(message)),
+        b"",
+        "whoever does not log in gets no answer"
+    );
+    assert_eq!(
+        answer(
+            &mut node,
+            &after_initial_message([&MAGIC[..], &[0; 4], &i32::MAX.to_be_bytes()].concat())
+        ),
         b"",
         "a token without end"
     );
     let guess =
         b"username=\"test\",realm=\"zk-quorum-sasl-md5\",nonce=\"x\",cnonce=\"y\",response=0";
-    let refused = answer(&mut node, &begun([packet(0, b""), packet(0, guess)].concat()));
+    let refused =
+        answer(&mut node, &after_initial_message([packet(0, b""), packet(0, guess)].concat()));
     assert!(refused.starts_with(&MAGIC) && refused.ends_with(&packet(-1, b"")), "{refused:?}");
     assert!(node.received.is_empty());
 
     let members = two_members();
-    let mut node = Node::new(&load(1, &format!("{members}{LOGIN}"), "secret"));
-    let mut stranger = Node::new(&load(2, &format!("{members}{LOGIN}"), "guess"));
-    stranger.send(1, "let me in");
+    let mut node = Node::new(&load(1, &format!("{members}{SASL_OPTIONS}"), "secret"));
+    let mut unknown_peer = Node::new(&load(2, &format!("{members}{SASL_OPTIONS}"), "guess"));
+    unknown_peer.send(1, "let me in");
     node.send(2, "who is there?");
     for _ in 0..500 {
         node.turn();
-        stranger.turn();
+        unknown_peer.turn();
     }
-    assert!(node.received.is_empty() && stranger.received.is_empty());
+    assert!(node.received.is_empty() && unknown_peer.received.is_empty());
 }
 
 #[test]
 fn stalled_handshakes_do_not_block_a_member() {
-    for lines in [LOGIN.to_owned(), format!("sslQuorum=true\n{}", tls_lines())] {
+    for lines in [SASL_OPTIONS.to_owned(), format!("sslQuorum=true\n{}", tls_lines())] {
         let members = two_members();
         let config = load(1, &format!("{members}quorumCnxnTimeoutMs=600000\n{lines}"), "secret");
         let mut node = Node::new(&config);
         // More than there are threads, and some of them begin to say something.
-        let strangers: Vec<TcpStream> = (0..300)
+        let stalled_peers: Vec<TcpStream> = (0..300)
             .map(|count| {
                 let mut stream = TcpStream::connect(node.address()).unwrap();
                 stream.write_all(&[0x16, 3, 1][..count % 4]).unwrap();
@@ -276,8 +286,8 @@ fn stalled_handshakes_do_not_block_a_member() {
         }
         let mut member = Node::new(&load(2, &format!("{members}{lines}"), "secret"));
         member.send(1, "hello");
-        until(&mut [&mut node, &mut member], |nodes| nodes[0].has(2, "hello"));
-        drop(strangers);
+        run_until(&mut [&mut node, &mut member], |nodes| nodes[0].has(2, "hello"));
+        drop(stalled_peers);
     }
 }
 
@@ -388,11 +398,11 @@ fn missing_kerberos_keytab_fails_startup() {
 fn learner_login_without_kerberos_keys_or_ticket_fails_startup() {
     let config = load(1, &format!("{}quorum.auth.enableSasl=true\n", two_members()), "secret");
     let jaas = config.security.sasl.jaas_file.as_ref().unwrap();
-    let place = |name: &str| jaas.with_file_name(name).display().to_string();
-    fs::write(place("right"), keytab("TEST.LOCAL", "zk", "host")).unwrap();
-    fs::write(place("other"), keytab("TEST.LOCAL", "zk", "elsewhere")).unwrap();
-    fs::write(place("junk"), "junk").unwrap();
-    fs::write(place("empty"), "").unwrap();
+    let path_of = |name: &str| jaas.with_file_name(name).display().to_string();
+    fs::write(path_of("right"), keytab("TEST.LOCAL", "zk", "host")).unwrap();
+    fs::write(path_of("other"), keytab("TEST.LOCAL", "zk", "elsewhere")).unwrap();
+    fs::write(path_of("junk"), "junk").unwrap();
+    fs::write(path_of("empty"), "").unwrap();
     let open = |options: &str| {
         let text = format!(
             "QuorumServer {{ org.apache.zookeeper.server.auth.DigestLoginModule required user_a=\"b\"; }};
@@ -403,25 +413,25 @@ fn learner_login_without_kerberos_keys_or_ticket_fails_startup() {
             .map(drop)
             .map_err(|failure| (failure.exit_code, failure.message))
     };
-    assert_eq!(open(&format!("useKeyTab=true keyTab=\"{}\"", place("right"))), Ok(()));
+    assert_eq!(open(&format!("useKeyTab=true keyTab=\"{}\"", path_of("right"))), Ok(()));
     for name in ["missing", "other", "junk", "empty"] {
         let (exit_code, message) =
-            open(&format!("useKeyTab=true keyTab=\"{}\"", place(name))).expect_err(name);
+            open(&format!("useKeyTab=true keyTab=\"{}\"", path_of(name))).expect_err(name);
         println!("{message}");
         assert_eq!(exit_code, 1, "{message}");
         let expected = format!(
             "{}, section QuorumLearner, for quorum authentication: Kerberos: keyTab={}: ",
             jaas.display(),
-            place(name)
+            path_of(name)
         );
         assert!(message.starts_with(&expected) && !message.contains('\n'), "{message}");
     }
     let (exit_code, message) =
-        open(&format!("useTicketCache=true ticketCache=\"{}\"", place("missing"))).unwrap_err();
+        open(&format!("useTicketCache=true ticketCache=\"{}\"", path_of("missing"))).unwrap_err();
     println!("{message}");
     assert_eq!(exit_code, 1, "{message}");
     assert!(
-        message.contains("section QuorumLearner") && message.contains(&place("missing")),
+        message.contains("section QuorumLearner") && message.contains(&path_of("missing")),
         "{message}"
     );
 }
@@ -473,7 +483,7 @@ fn reconnects_back_off_after_authentication_failures() {
         members.lines().nth(sid - 1).unwrap().rsplit_once(':').unwrap().1.parse().unwrap()
     };
     let listen = |sid: usize| TcpListener::bind((Ipv4Addr::LOCALHOST, address(sid))).unwrap();
-    let config = load(2, &format!("{members}{LOGIN}"), "secret");
+    let config = load(2, &format!("{members}{SASL_OPTIONS}"), "secret");
     let (mut high, listener) = (Node::new(&config), listen(1));
     let attempts = attempts_in_a_minute(&mut high, 1, &listener, |stream| {
         let (mut received, mut byte) = (Vec::new(), [0]);
@@ -487,9 +497,9 @@ fn reconnects_back_off_after_authentication_failures() {
     // The other side starts again, with the right password. Its first word ends the pause: no more
     // time passes here.
     drop(listener);
-    let mut low = Node::new(&load(1, &format!("{members}{LOGIN}"), "secret"));
+    let mut low = Node::new(&load(1, &format!("{members}{SASL_OPTIONS}"), "secret"));
     low.send(2, "I am back");
-    until(&mut [&mut low, &mut high], |nodes| {
+    run_until(&mut [&mut low, &mut high], |nodes| {
         nodes[1].has(1, "I am back") && nodes[0].has(2, "hello")
     });
 

@@ -34,8 +34,9 @@ fn quorum_and_metrics_options_create_separate_tls_contexts() {
     let metrics = tls::open(metrics, Side::Server).unwrap();
     assert!(quorum.not_after().is_some() && metrics.not_after().is_some());
     assert_eq!(quorum.dial(&["localhost"]).phase(), tls::Phase::Handshake);
-    let families =
-        || tls::in_use().iter().map(|context| context.options().family()).collect::<Vec<_>>();
+    let families = || {
+        tls::active_contexts().iter().map(|context| context.options().family()).collect::<Vec<_>>()
+    };
     assert!(families().contains(&Family::Metrics));
     drop(metrics);
     assert!(!families().contains(&Family::Metrics), "a context that nobody has is not followed");

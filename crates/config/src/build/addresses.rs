@@ -18,7 +18,7 @@ impl Loader {
         my_id: Option<i64>,
     ) -> (Option<u16>, Option<SocketAddr>) {
         let port = self.get(rows::CLIENT_PORT).and_then(|port| u16::try_from(port).ok());
-        let set = self.is_written(rows::CLIENT_PORT);
+        let set = self.is_set_explicitly(rows::CLIENT_PORT);
         let host = self.get(rows::CLIENT_PORT_ADDRESS);
         let address = host.and_then(|host| {
             let origin = self.origin(rows::CLIENT_PORT_ADDRESS);
@@ -56,7 +56,7 @@ impl Loader {
         let port = self.get(rows::SECURE_CLIENT_PORT).and_then(|port| u16::try_from(port).ok());
         let origin = self.origin(rows::SECURE_CLIENT_PORT_ADDRESS);
         let address = match self.get(rows::SECURE_CLIENT_PORT_ADDRESS) {
-            Some(_) if !self.is_written(rows::SECURE_CLIENT_PORT) => {
+            Some(_) if !self.is_set_explicitly(rows::SECURE_CLIENT_PORT) => {
                 self.problems.push(format!(
                     "{origin}: secureClientPortAddress is set but secureClientPort is not set"
                 ));
@@ -72,21 +72,21 @@ impl Loader {
     }
 
     /// Rejects a `secureClientPort` equal to `clientPort`. Java fails to bind the second one.
-    pub(super) fn compare_ports(
+    pub(super) fn reject_equal_client_ports(
         &mut self,
         port: Option<u16>,
         address: Option<SocketAddr>,
-        secured: Option<SocketAddr>,
+        secure_address: Option<SocketAddr>,
     ) {
-        let Some(secured) =
-            secured.filter(|secured| port == Some(secured.port()) && secured.port() > 0)
-        else {
+        let Some(secure_address) = secure_address.filter(|secure_address| {
+            port == Some(secure_address.port()) && secure_address.port() > 0
+        }) else {
             return;
         };
-        if address
-            .is_none_or(|address| secured.ip().is_unspecified() || address.ip() == secured.ip())
-        {
-            let (origin, port) = (self.origin(rows::SECURE_CLIENT_PORT), secured.port());
+        if address.is_none_or(|address| {
+            secure_address.ip().is_unspecified() || address.ip() == secure_address.ip()
+        }) {
+            let (origin, port) = (self.origin(rows::SECURE_CLIENT_PORT), secure_address.port());
             self.unexpected = Some(format!(
                 "{origin}: secureClientPort={port} is the same as clientPort: change one of them, \
                  or replace secureClientPort with client.portUnification=true to accept TLS and \
@@ -96,7 +96,7 @@ impl Loader {
     }
 
     /// Resolves an option that names a host. A wildcard becomes `None`.
-    pub(super) fn host(&mut self, key: Key<String>) -> Option<IpAddr> {
+    pub(super) fn resolve_host(&mut self, key: Key<String>) -> Option<IpAddr> {
         let (origin, host) = (self.origin(key), self.get(key));
         self.resolve(&origin, key.name, &host).map(|address| address.ip())
     }

@@ -7,7 +7,7 @@ use oxkeeper_keystore::{NameKind, SanIdentity};
 use super::Loader;
 use crate::key::Key;
 use crate::rows;
-use crate::security_requests::SecurityRequest;
+use crate::security_settings::SecuritySetting;
 
 impl Loader {
     /// Returns `None` if the subject is the identity, or if `problems` has a new one.
@@ -60,9 +60,9 @@ impl Loader {
         ]
         .into_iter();
         if let Some(name) = names.find(|name| self.values.contains_key(*name)) {
-            let place = self.origin_of(name).to_string();
-            self.warn(format!("{place}: {name} has no effect without {option}=SAN"));
-            self.security_requests.push(SecurityRequest { option, place });
+            let location = self.origin_of(name).to_string();
+            self.warn(format!("{location}: {name} has no effect without {option}=SAN"));
+            self.security_settings.push(SecuritySetting { option, location });
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::{ServerConfig, rate_limits, rows};
 
 impl Loader {
     /// Sets the limits that depend on each other or have a minimum.
-    pub(super) fn limits(&mut self, config: &mut ServerConfig) {
+    pub(super) fn apply_limits(&mut self, config: &mut ServerConfig) {
         (config.clients.min_session_timeout_ms, config.clients.max_session_timeout_ms) =
             self.session_timeouts();
         config.storage.snap_count = self.at_least(rows::SNAP_COUNT, 2);
@@ -68,15 +68,15 @@ impl Loader {
     }
 
     /// Returns a value, raised to the smallest allowed one with a warning, as Java does.
-    pub(super) fn at_least(&mut self, key: Key<i64>, smallest: u32) -> u32 {
-        self.raised(key, self.get(key), smallest)
+    pub(super) fn at_least(&mut self, key: Key<i64>, minimum: u32) -> u32 {
+        self.raised(key, self.get(key), minimum)
     }
 
-    fn raised<T>(&mut self, key: Key<T>, value: i64, smallest: u32) -> u32 {
-        if value < i64::from(smallest) {
+    fn raised<T>(&mut self, key: Key<T>, value: i64, minimum: u32) -> u32 {
+        if value < i64::from(minimum) {
             let (origin, name) = (self.origin(key), key.name);
-            self.warn(format!("{origin}: {name}={value} is too small; raised to {smallest}"));
+            self.warn(format!("{origin}: {name}={value} is too small; raised to {minimum}"));
         }
-        clamp(value).max(smallest)
+        clamp(value).max(minimum)
     }
 }

@@ -18,14 +18,14 @@ impl Loader {
     /// Reads members, groups and weights. Returns `None` after adding to `problems` if a line is
     /// wrong.
     pub(super) fn read_members(&mut self) -> Option<Config> {
-        let several = self.get(rows::MULTI_ADDRESS_ENABLED);
+        let is_multi_address = self.get(rows::MULTI_ADDRESS_ENABLED);
         let mut problems = Vec::new();
         for (key, (text, origin)) in &self.quorum_lines {
             let Some(number) = key.strip_prefix(rows::SERVERS.prefix()) else {
                 continue;
             };
             match number.parse().map(|sid| Member::parse(Sid(sid), text)) {
-                Ok(Ok(member)) if several || member.addresses.len() == 1 => {}
+                Ok(Ok(member)) if is_multi_address || member.addresses.len() == 1 => {}
                 Ok(Ok(_)) => problems.push(format!(
                     "{origin}: {key}={text}: several addresses need multiAddress.enabled=true"
                 )),
@@ -49,7 +49,7 @@ impl Loader {
                     let origin = self
                         .quorum_lines
                         .iter()
-                        .rfind(|(key, _)| !rows::SERVERS.covers(key))
+                        .rfind(|(key, _)| !rows::SERVERS.matches_prefix(key))
                         .map(|(_, (_, origin))| origin);
                     problems.push(
                         origin.map_or_else(
@@ -66,7 +66,7 @@ impl Loader {
 
     /// Returns the members in the files next to zoo.cfg, or in the copy in the data directory if
     /// that is later.
-    pub(super) fn later_members(
+    pub(super) fn latest_members(
         &mut self,
         files: Config,
         me: Sid,
@@ -76,7 +76,7 @@ impl Loader {
         let (version, files_directory) =
             (files.version, dynamic::directory_of(config_file).to_owned());
         let path = data_dir.join("version-2").join(ConfigCopy::NAME);
-        let copy = dynamic::read_copy(&path).unwrap_or_else(|reason| {
+        let copy = dynamic::read_recorded_membership(&path).unwrap_or_else(|reason| {
             self.warn(format!(
                 "{}: {reason}; using the configuration files next to {}",
                 path.display(),
@@ -141,7 +141,7 @@ impl Loader {
 
     /// Builds a member's configuration. Returns `None` after adding to `problems` if something is
     /// missing.
-    pub(super) fn ensemble(
+    pub(super) fn build_ensemble(
         &mut self,
         config: Config,
         my_id: Option<i64>,
@@ -195,11 +195,11 @@ impl Loader {
             ));
         }
         let is_observer = config.observers().any(|sid| sid == my_id);
-        let named = self.get(rows::PEER_TYPE);
-        if (named == "observer") != is_observer {
+        let peer_type = self.get(rows::PEER_TYPE);
+        if (peer_type == "observer") != is_observer {
             let role = if is_observer { "observer" } else { "participant" };
             self.warn(format!(
-                "peerType={named} conflicts with the server list; using the listed role, {role}"
+                "peerType={peer_type} conflicts with the server list; using the listed role, {role}"
             ));
         }
         let tick_time_ms = clamp(self.get(rows::TICK_TIME));
@@ -226,8 +226,8 @@ impl Loader {
             is_from_copy: known.is_from_copy,
             dynamic_config_file: self.dynamic_file.clone(),
             is_observer,
-            takes_clients: true,
-            listed: None,
+            has_client_port: true,
+            static_config: None,
             options: MemberOptions {
                 init_limit,
                 sync_limit,
@@ -238,7 +238,7 @@ impl Loader {
                     .positive(rows::QUORUM_CNXN_TIMEOUT)
                     .unwrap_or_else(|| tick_time_ms.saturating_mul(sync_limit)),
                 commit_log_count: self.at_least(rows::COMMIT_LOG_COUNT, 500),
-                tracked_packets: if self.get(rows::MESSAGE_TRACKER_ENABLED) {
+                message_tracker_size: if self.get(rows::MESSAGE_TRACKER_ENABLED) {
                     self.positive(rows::MESSAGE_TRACKER_SIZE)
                 } else {
                     None
@@ -252,8 +252,11 @@ impl Loader {
     fn limit(&mut self, key: Key<i64>) -> u32 {
         let (name, ticks) = (key.name, self.positive(key));
         // A wrong value has been reported already.
-        if ticks.is_none() && self.has_value(key) == self.is_written(key) {
-            self.miss(&format!("{name} is not set"), &format!("add a line such as {name}=10"));
+        if ticks.is_none() && self.has_value(key) == self.is_set_explicitly(key) {
+            self.report_missing(
+                &format!("{name} is not set"),
+                &format!("add a line such as {name}=10"),
+            );
         }
         ticks.unwrap_or(1)
     }
@@ -275,7 +278,7 @@ impl Loader {
         let first_line = text.split(['\n', '\r']).next().unwrap_or_default();
         let my_id = first_line.parse().ok();
         if my_id.is_none() {
-            let saved = match () {
+            let encoding_hint = match () {
                 () if properties::is_utf16(&bytes) => {
                     "; the file is saved as UTF-16: save it as ASCII"
                 }
@@ -285,7 +288,8 @@ impl Loader {
                 () => "",
             };
             self.problems.push(format!(
-                "{}:1: {first_line:?} is invalid; allowed: only a number on the line{saved}",
+                "{}:1: {first_line:?} is invalid; allowed: only a number on the \
+                 line{encoding_hint}",
                 path.display()
             ));
         }

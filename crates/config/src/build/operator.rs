@@ -12,7 +12,7 @@ use crate::{AdminConfig, MetricsProvider, MetricsTls, OperatorConfig, rows};
 
 impl Loader {
     /// Sets the options for operators that have no setter in their row.
-    pub(super) fn operator(&mut self, config: &mut OperatorConfig) {
+    pub(super) fn apply_operator_options(&mut self, config: &mut OperatorConfig) {
         match &mut config.admin {
             Some(admin) if self.get(rows::ADMIN_ENABLE_SERVER) => self.admin(admin),
             _ => config.admin = None,
@@ -26,17 +26,17 @@ impl Loader {
     }
 
     fn admin(&mut self, config: &mut AdminConfig) {
-        let written = self.get(rows::ADMIN_COMMAND_URL);
-        config.command_url = written.trim_end_matches('/').to_owned();
+        let command_url = self.get(rows::ADMIN_COMMAND_URL);
+        config.command_url = command_url.trim_end_matches('/').to_owned();
         if !config.command_url.starts_with('/') || config.command_url.contains(['?', '#', '%', '*'])
         {
             let origin = self.origin(rows::ADMIN_COMMAND_URL);
             self.problems.push(format!(
-                "{origin}: admin.commandURL={written} is invalid; allowed: a path such as \
+                "{origin}: admin.commandURL={command_url} is invalid; allowed: a path such as \
                  /commands"
             ));
         }
-        config.address = self.host(rows::ADMIN_ADDRESS);
+        config.address = self.resolve_host(rows::ADMIN_ADDRESS);
         config.host_names = self.get(rows::ADMIN_HOST_NAMES).unwrap_or_default();
     }
 
@@ -47,7 +47,7 @@ impl Loader {
             "org.apache.zookeeper.metrics.impl.NullMetricsProvider" => MetricsProvider::Null,
             "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider" => {
                 MetricsProvider::Prometheus {
-                    address: self.host(rows::METRICS_HOST),
+                    address: self.resolve_host(rows::METRICS_HOST),
                     port: port(self.get(rows::METRICS_HTTP_PORT)),
                     process_info: self.get(rows::METRICS_EXPORT_JVM_INFO),
                 }
@@ -108,11 +108,13 @@ impl Loader {
     pub(super) fn four_letter_whitelist(&mut self) -> Whitelist {
         let key = rows::FOUR_LETTER_WHITELIST;
         let listed = self.get(key).unwrap_or_default();
-        let unknown: BTreeSet<&String> =
-            listed.iter().filter(|word| *word != "*" && Command::find(word).is_none()).collect();
-        for word in unknown {
+        let unknown: BTreeSet<&String> = listed
+            .iter()
+            .filter(|command| *command != "*" && Command::find(command).is_none())
+            .collect();
+        for command in unknown {
             let (origin, name) = (self.origin(key), key.name);
-            self.warn(format!("{origin}: {name}: unknown four-letter command {word}"));
+            self.warn(format!("{origin}: {name}: unknown four-letter command {command}"));
         }
         Whitelist::new(Some(&listed.join(",")), self.get(rows::READ_ONLY_MODE_ENABLED))
     }

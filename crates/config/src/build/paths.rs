@@ -10,21 +10,21 @@ use std::path::Path;
 use oxkeeper_java_text::properties::as_utf8;
 
 use super::{Loader, Origin};
-use crate::legible::decoded;
-use crate::value::before_comment;
+use crate::message_text::repair_utf8;
+use crate::value::strip_inline_comment;
 
 impl Loader {
     /// Returns the path that a value names, and warns if its author may have meant another one.
     pub(super) fn read_path(&mut self, origin: &Origin, name: &str, text: &str) -> String {
-        let head = before_comment(text).filter(|head| !head.is_empty());
+        let head = strip_inline_comment(text).filter(|head| !head.is_empty());
         let others: Vec<String> = [head.map(str::to_owned), as_utf8(text), head.and_then(as_utf8)]
             .into_iter()
             .flatten()
             .collect();
         let path = choose(text, head, &others);
-        let setting = format!("{origin}: {name}={}", decoded(text));
-        let has_comment = before_comment(text).is_some();
-        if has_comment && before_comment(path).is_none() {
+        let setting = format!("{origin}: {name}={}", repair_utf8(text));
+        let has_comment = strip_inline_comment(text).is_some();
+        if has_comment && strip_inline_comment(path).is_none() {
             self.warn(format!("{setting}: inline comments are not supported; read as {path}"));
         } else if has_comment {
             self.warn(format!(
@@ -44,10 +44,10 @@ impl Loader {
         if path.starts_with('~') || path.contains('$') {
             self.warn(format!("{setting}: ~ and $ are not expanded; use the full path"));
         }
-        if let Some(meant) = as_utf8(path) {
+        if let Some(intended) = as_utf8(path) {
             self.warn(format!(
                 "{setting}: the file is read as ISO-8859-1, as in Java, so the path is {path}; to \
-                 use {meant}, escape non-ASCII characters as \\uXXXX"
+                 use {intended}, escape non-ASCII characters as \\uXXXX"
             ));
             self.verbatim.push(path.to_owned());
         } else if !text.starts_with(path) {

@@ -19,8 +19,8 @@ impl Loader {
         }
         let snap_dir = data_dir.join("version-2");
         let discarded = self.discarded_version();
-        let copy =
-            auto_reconfig::copy(me, &listed, &snap_dir, discarded).unwrap_or_else(|reason| {
+        let copy = auto_reconfig::load_membership(me, &listed, &snap_dir, discarded)
+            .unwrap_or_else(|reason| {
                 let path = snap_dir.join(ConfigCopy::NAME);
                 self.warn(format!("{}: {reason}; using the server.N lines", path.display()));
                 None
@@ -51,9 +51,9 @@ impl Loader {
 
     /// Warns about options that need `oxkeeper.autoReconfig` if that is off.
     pub(super) fn check_membership_options(&mut self) {
-        let is_used = self.is_written(rows::ENSEMBLE_SIZE_FILE)
-            || self.is_written(rows::DISCARD_MEMBERSHIP)
-            || self.is_written(rows::BOOTSTRAP_TIMEOUT);
+        let is_used = self.is_set_explicitly(rows::ENSEMBLE_SIZE_FILE)
+            || self.is_set_explicitly(rows::DISCARD_MEMBERSHIP)
+            || self.is_set_explicitly(rows::BOOTSTRAP_TIMEOUT);
         if is_used && !self.get(rows::AUTO_RECONFIG) {
             self.warn(format!(
                 "{}: oxkeeper.bootstrapTimeoutMs, oxkeeper.ensembleSizeFile and \

@@ -8,20 +8,20 @@ use crate::{
 
 impl Loader {
     /// Sets the options of TLS and SASL that depend on each other.
-    pub(super) fn security(&mut self, config: &mut SecurityOptions) {
+    pub(super) fn apply_security_options(&mut self, config: &mut SecurityOptions) {
         config.tls = self.tls_texts();
         config.sasl.super_users = self
             .values
             .iter()
             .filter(|(name, _)| {
-                *name == rows::SUPER_USER.name || rows::MORE_SUPER_USERS.covers(name)
+                *name == rows::SUPER_USER.name || rows::MORE_SUPER_USERS.matches_prefix(name)
             })
-            .filter_map(|(_, value)| value.some_text())
+            .filter_map(|(_, value)| value.non_empty_text())
             .collect();
         config.ensemble_names = self.get(rows::ENSEMBLE_AUTH_NAME).map(|names| names.join(","));
-        config.x509_alternative = self.certificate_id();
+        config.x509_san_identity = self.certificate_id();
         config.providers = self.auth_providers();
-        if config.takes_tls_clients() {
+        if config.accepts_tls_clients() {
             let name = self.get(rows::TLS_AUTH_PROVIDER);
             let provider = format!("{}{name}", rows::AUTH_PROVIDERS.prefix());
             let is_known = name == "x509" || self.values.contains_key(&provider);
@@ -33,7 +33,9 @@ impl Loader {
                 ));
             }
             config.providers.x509 = true;
-        } else if self.has_value(rows::KEY_STORE) && !self.is_written(rows::SECURE_CLIENT_PORT) {
+        } else if self.has_value(rows::KEY_STORE)
+            && !self.is_set_explicitly(rows::SECURE_CLIENT_PORT)
+        {
             let origin = self.origin(rows::KEY_STORE);
             self.warn(format!(
                 "{origin}: ssl.keyStore.location has no effect without secureClientPort or \
@@ -57,7 +59,7 @@ impl Loader {
         let mut providers = AuthProviders::default();
         let mut problems = Vec::new();
         for (name, value) in
-            self.values.iter().filter(|(name, _)| rows::AUTH_PROVIDERS.covers(name))
+            self.values.iter().filter(|(name, _)| rows::AUTH_PROVIDERS.matches_prefix(name))
         {
             let class = value.text();
             match class.strip_prefix("org.apache.zookeeper.server.auth.") {
@@ -133,8 +135,8 @@ impl Loader {
         let texts = self
             .values
             .iter()
-            .filter(|(name, _)| table::is_of_tls(name))
-            .map(|(name, value)| (name.clone(), value.written()));
+            .filter(|(name, _)| table::is_tls_option(name))
+            .map(|(name, value)| (name.clone(), value.to_text()));
         EffectiveProperties(texts.collect())
     }
 
@@ -154,11 +156,11 @@ impl Loader {
     /// authentication than the client port.
     pub(super) fn warn_of_admin_bypass(&mut self, config: &ServerConfig) {
         let Some(admin) = &config.operator.admin else { return };
-        let needs_login = config.security.enforced_schemes.is_some();
+        let needs_auth = config.security.enforced_schemes.is_some();
         let needs_certificate = config.security.is_secure_only
             && self.get(rows::TLS_CLIENT_AUTH).eq_ignore_ascii_case("need");
         let is_open =
-            needs_login || needs_certificate && !(admin.force_https && admin.need_client_auth);
+            needs_auth || needs_certificate && !(admin.force_https && admin.need_client_auth);
         for (name, is_enabled) in
             [("snapshot", admin.snapshot_enabled), ("restore", admin.restore_enabled)]
         {

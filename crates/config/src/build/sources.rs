@@ -9,8 +9,8 @@ use oxkeeper_zab::{Config, DynamicConfigFiles};
 
 use super::{Loader, Origin, Setting};
 use crate::args::{self, Request};
-use crate::table::{self, OptionRow, Place};
-use crate::{ConfigError, EXIT_INVALID_INVOCATION, dynamic, rows, secrets, shown_key};
+use crate::table::{self, OptionRow, Scope};
+use crate::{ConfigError, EXIT_INVALID_INVOCATION, dynamic, mask_key, rows, secrets};
 
 impl Loader {
     /// Sets up the standalone server that runs when there is no configuration at all.
@@ -41,52 +41,52 @@ impl Loader {
         }
         for (&key, &(text, origin)) in &last {
             let text = trim(text);
-            let place = Origin::Definition(origin);
+            let location = Origin::Definition(origin);
             self.raw.insert(key.to_owned(), text.to_owned());
-            self.note_security_request(key, text, &place, key.starts_with("zookeeper."));
+            self.record_security_setting(key, text, &location, key.starts_with("zookeeper."));
             let (name, prefixed) = match key.strip_prefix("zookeeper.") {
                 Some(name) => (name, true),
                 None => (key, false),
             };
             match table::find(name) {
-                Some(row) if prefixed => match row.place {
-                    Place::FileOrProperty | Place::FileOrEitherProperty => {
-                        self.insert(name, row, text, place, key);
+                Some(row) if prefixed => match row.scope {
+                    Scope::FileOrProperty | Scope::FileOrEitherProperty => {
+                        self.insert(name, row, text, location, key);
                     }
-                    Place::File => {
+                    Scope::File => {
                         self.warn_no_effect(
                             Some(name),
                             text,
                             format!(
-                                "{place}: {key} has no effect: {name} is read from zoo.cfg only"
+                                "{location}: {key} has no effect: {name} is read from zoo.cfg only"
                             ),
                         );
                     }
-                    Place::BareProperty => {
-                        self.warn(format!("{place}: {key} has no effect: use -D{name}"))
+                    Scope::BareProperty => {
+                        self.warn(format!("{location}: {key} has no effect: use -D{name}"))
                     }
                 },
-                None if prefixed => self.warn_unknown(&place, key, name, text),
-                Some(row) if row.place == Place::BareProperty => {
-                    self.insert(name, row, text, place, key);
+                None if prefixed => self.warn_unknown(&location, key, name, text),
+                Some(row) if row.scope == Scope::BareProperty => {
+                    self.insert(name, row, text, location, key);
                 }
-                Some(row) if row.place == Place::FileOrEitherProperty => {
+                Some(row) if row.scope == Scope::FileOrEitherProperty => {
                     if !last.contains_key(format!("zookeeper.{name}").as_str()) {
-                        self.insert(name, row, text, place, key);
+                        self.insert(name, row, text, location, key);
                     }
                 }
-                Some(row) if row.place == Place::FileOrProperty && !row.name.ends_with('*') => {
+                Some(row) if row.scope == Scope::FileOrProperty && !row.name.ends_with('*') => {
                     self.warn_no_effect(
                         Some(name),
                         text,
-                        format!("{place}: {key} has no effect: use -Dzookeeper.{name}"),
+                        format!("{location}: {key} has no effect: use -Dzookeeper.{name}"),
                     );
                 }
-                Some(row) if row.place == Place::File && !row.name.ends_with('*') => {
+                Some(row) if row.scope == Scope::File && !row.name.ends_with('*') => {
                     self.warn_no_effect(
                         Some(name),
                         text,
-                        format!("{place}: {key} has no effect: it is read from zoo.cfg only"),
+                        format!("{location}: {key} has no effect: it is read from zoo.cfg only"),
                     );
                 }
                 // Properties of the JVM or of other programs.
@@ -109,20 +109,20 @@ impl Loader {
         );
     }
 
-    fn warn_unknown(&mut self, place: &Origin, key: &str, name: &str, text: &str) {
-        let readable = shown_key(key, text);
+    fn warn_unknown(&mut self, location: &Origin, key: &str, name: &str, text: &str) {
+        let readable = mask_key(key, text);
         if readable != key {
             let option = table::find(readable.strip_prefix("zookeeper.").unwrap_or(readable));
             let remedy = option.map_or_else(String::new, |option| {
                 format!("; is = missing after {}?", option.name)
             });
-            self.warn(format!("{place}: unknown option {readable}...{remedy}"));
+            self.warn(format!("{location}: unknown option {readable}...{remedy}"));
             return;
         }
-        let nearest = table::nearest(name);
-        let question =
+        let nearest = table::closest_option(name);
+        let suggestion =
             nearest.map_or_else(String::new, |nearest| format!("; did you mean {nearest}?"));
-        self.warn_no_effect(nearest, text, format!("{place}: unknown option {key}{question}"));
+        self.warn_no_effect(nearest, text, format!("{location}: unknown option {key}{suggestion}"));
     }
 
     /// Reads a zoo.cfg, unless its content is known. Returns its text with masked secrets.
@@ -145,7 +145,7 @@ impl Loader {
             if let Some((earlier, line)) = last.insert(key, (text, entry.line))
                 && earlier != text
             {
-                let key = shown_key(key, text);
+                let key = mask_key(key, text);
                 self.warn(format!(
                     "{}:{}: {key} is already set on line {line}; the last one wins",
                     path.display(),
@@ -168,7 +168,7 @@ impl Loader {
             self.dynamic_file = Some(dynamic);
             self.read_last_seen(path);
         }
-        Ok(secrets::masked(&String::from_utf8_lossy(&bytes)))
+        Ok(secrets::mask_config(&String::from_utf8_lossy(&bytes)))
     }
 
     /// Warns of a byte order mark. As in Java, it counts as a part of the first key, whose line
@@ -190,7 +190,7 @@ impl Loader {
     }
 
     fn add_file_entry(&mut self, key: &str, text: &str, origin: Origin, has_dynamic_file: bool) {
-        self.note_security_request(key, text, &origin, true);
+        self.record_security_setting(key, text, &origin, true);
         if is_quorum_key(key) {
             if has_dynamic_file {
                 self.problems.push(format!("{origin}: {key} must be in the dynamicConfigFile"));
@@ -200,13 +200,13 @@ impl Loader {
             return;
         }
         match table::find(key) {
-            Some(row) if row.place == Place::File => {
+            Some(row) if row.scope == Scope::File => {
                 self.settings.insert(
                     key.to_owned(),
                     Setting { row, text: text.to_owned(), origin, property: None },
                 );
             }
-            Some(row) if row.place != Place::BareProperty => {
+            Some(row) if row.scope != Scope::BareProperty => {
                 let property = format!("zookeeper.{key}");
                 if let Some(earlier) = self.settings.get(key).filter(|earlier| earlier.text != text)
                 {
@@ -255,7 +255,7 @@ impl Loader {
             if is_quorum_key(key) {
                 self.quorum_lines.insert(key.to_owned(), (text.to_owned(), origin));
             } else {
-                let key = shown_key(key, text);
+                let key = mask_key(key, text);
                 self.problems.push(format!(
                     "{origin}: {key} is not allowed in a dynamic configuration: only server.N, \
                      group.N, weight.N"
@@ -268,7 +268,7 @@ impl Loader {
     /// Reads the configuration that was proposed before the last stop. As in Java, an unreadable
     /// file is ignored, and a wrong one is an error.
     fn read_last_seen(&mut self, config_file: &Path) {
-        let path = dynamic::beside(config_file, DynamicConfigFiles::NEXT);
+        let path = dynamic::sibling_path(config_file, DynamicConfigFiles::NEXT);
         if !path.exists() {
             return;
         }
@@ -286,7 +286,7 @@ impl Loader {
 
     /// Reads `<port> <dataDir> [tickTime] [maxClientCnxns]`. As in Java, connections of one address
     /// are not limited by default.
-    pub(super) fn add_positional(&mut self, words: &[String]) -> Result<(), ConfigError> {
+    pub(super) fn add_positional(&mut self, arguments: &[String]) -> Result<(), ConfigError> {
         self.set(rows::MAX_CLIENT_CNXNS.name, "0", Origin::Default);
         let options = [
             (rows::CLIENT_PORT.name, rows::CLIENT_PORT.kind),
@@ -294,14 +294,14 @@ impl Loader {
             (rows::TICK_TIME.name, rows::TICK_TIME.kind),
             (rows::MAX_CLIENT_CNXNS.name, rows::MAX_CLIENT_CNXNS.kind),
         ];
-        for ((name, kind), text) in options.into_iter().zip(words) {
+        for ((name, kind), text) in options.into_iter().zip(arguments) {
             if kind.parse(text).is_none() {
-                return Err(args::usage(&format!(
+                return Err(args::usage_error(&format!(
                     "{name}={text} is invalid; allowed: {}",
-                    kind.allowed()
+                    kind.describe_allowed()
                 )));
             }
-            self.set(name, text, Origin::Word);
+            self.set(name, text, Origin::Argument);
         }
         Ok(())
     }
@@ -309,7 +309,7 @@ impl Loader {
 
 /// Whether a key belongs to the list of members.
 pub(crate) fn is_quorum_key(key: &str) -> bool {
-    [rows::SERVERS, rows::GROUPS, rows::WEIGHTS].iter().any(|family| family.covers(key))
+    [rows::SERVERS, rows::GROUPS, rows::WEIGHTS].iter().any(|family| family.matches_prefix(key))
 }
 
 /// Returns the bytes and the entries of a file.

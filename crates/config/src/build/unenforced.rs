@@ -5,19 +5,20 @@ use oxkeeper_java_text::properties;
 
 use super::{Loader, Origin};
 use crate::args::Request;
-use crate::security_requests::SecurityRequest;
-use crate::table::{self, Protects};
+use crate::security_settings::SecuritySetting;
+use crate::table::{self, SecureWhen};
 use crate::{ServerConfig, rows};
 
 impl Loader {
-    /// Warns about a key that has no effect. If the intended option, `meant`, is a strict security
+    /// Warns about a key that has no effect. If the `intended` option is a strict security
     /// setting, the decision is deferred to [`Self::reject_ineffective_security`].
-    pub(super) fn warn_no_effect(&mut self, meant: Option<&str>, text: &str, message: String) {
-        let protects = |meant: &&str| {
-            table::find(meant).is_some_and(|row| row.protects == Some(Protects::WhenTrueStrictly))
+    pub(super) fn warn_no_effect(&mut self, intended: Option<&str>, text: &str, message: String) {
+        let is_strict_security = |intended: &&str| {
+            table::find(intended)
+                .is_some_and(|row| row.secure_when == Some(SecureWhen::TrueStrictly))
         };
-        match meant.filter(protects).filter(|_| text.eq_ignore_ascii_case("true")) {
-            Some(meant) => self.wanted_protections.push((meant.to_owned(), message)),
+        match intended.filter(is_strict_security).filter(|_| text.eq_ignore_ascii_case("true")) {
+            Some(intended) => self.intended_security_options.push((intended.to_owned(), message)),
             None => self.warn(message),
         }
     }
@@ -25,7 +26,7 @@ impl Loader {
     /// Rejects ineffective keys that were meant to enable a security setting, unless another key
     /// enabled it. Call this after reading all keys.
     pub(super) fn reject_ineffective_security(&mut self) {
-        for (option, message) in std::mem::take(&mut self.wanted_protections) {
+        for (option, message) in std::mem::take(&mut self.intended_security_options) {
             if self
                 .settings
                 .get(&option)
@@ -42,7 +43,7 @@ impl Loader {
 
     /// Records a requested security setting. `may_be_misspelled` is false for properties that may
     /// be those of other programs.
-    pub(super) fn note_security_request(
+    pub(super) fn record_security_setting(
         &mut self,
         key: &str,
         text: &str,
@@ -50,26 +51,27 @@ impl Loader {
         may_be_misspelled: bool,
     ) {
         let key = key.trim_start_matches(properties::BYTE_ORDER_MARK);
-        let (name, place) = (key.strip_prefix("zookeeper.").unwrap_or(key), origin.to_string());
-        let meant =
-            || table::nearest(name).filter(|_| may_be_misspelled && table::find(name).is_none());
-        self.security_requests.extend(
-            SecurityRequest::of(name, text, &place)
-                .or_else(|| SecurityRequest::of(meant()?, text, &place)),
+        let (name, location) = (key.strip_prefix("zookeeper.").unwrap_or(key), origin.to_string());
+        let intended = || {
+            table::closest_option(name).filter(|_| may_be_misspelled && table::find(name).is_none())
+        };
+        self.security_settings.extend(
+            SecuritySetting::from_option(name, text, &location)
+                .or_else(|| SecuritySetting::from_option(intended()?, text, &location)),
         );
     }
 
     /// Returns the security settings that are not enforced, and warns about those not yet reported.
-    pub(super) fn unenforced_requests(
+    pub(super) fn unenforced_settings(
         &mut self,
         request: &Request,
         config: &ServerConfig,
-    ) -> Vec<SecurityRequest> {
+    ) -> Vec<SecuritySetting> {
         let has_links = config.ensemble.as_ref().is_some_and(|ensemble| {
-            ensemble.options.tls.dials || ensemble.options.tls.accepts_both
+            ensemble.options.tls.ssl_quorum || ensemble.options.tls.port_unification
         });
         let has_tls = has_links
-            || config.security.takes_tls_clients()
+            || config.security.accepts_tls_clients()
             || config.operator.metrics_tls.is_some()
             || config
                 .operator
@@ -81,7 +83,7 @@ impl Loader {
             rows::ENFORCE_AUTH_ENABLED.name,
             rows::REQUIRE_CLIENT_SASL.name,
         ];
-        let is_dropped = |requested: &&SecurityRequest| match requested.option {
+        let is_unenforced = |requested: &&SecuritySetting| match requested.option {
             _ if requested.is_for_jvm() => has_tls,
             option if option.starts_with("ssl.") && !has_tls => false,
             option if enforcing.contains(&option) => config.security.enforced_schemes.is_none(),
@@ -92,10 +94,10 @@ impl Loader {
             {
                 true
             }
-            option => !requested.is_met_by(self.values.get(option)),
+            option => !requested.is_enforced_by(self.values.get(option)),
         };
         // A valid value may override an earlier one, as a line of zoo.cfg overrides a property.
-        let is_overridden = |requested: &&SecurityRequest| {
+        let is_overridden = |requested: &&SecuritySetting| {
             let option = if requested.option == rows::ENFORCE_AUTH_SCHEMES.name {
                 rows::ENFORCE_AUTH_ENABLED.name
             } else {
@@ -106,32 +108,38 @@ impl Loader {
                 .get(option)
                 .is_some_and(|setting| setting.row.kind.parse(&setting.text).is_some());
             is_valid
-                && (option != requested.option || !requested.is_met_by(self.values.get(option)))
+                && (option != requested.option
+                    || !requested.is_enforced_by(self.values.get(option)))
         };
-        let (lost, own) = (
-            request.unapplied_security_requests(),
-            self.security_requests.iter().filter(|requested| !is_overridden(requested)),
+        let (unapplied, own) = (
+            request.unapplied_security_settings(),
+            self.security_settings.iter().filter(|requested| !is_overridden(requested)),
         );
-        let mut dropped: Vec<SecurityRequest> =
-            own.chain(&lost).filter(is_dropped).cloned().collect();
+        let mut unenforced: Vec<SecuritySetting> =
+            own.chain(&unapplied).filter(is_unenforced).cloned().collect();
         // The packaged scripts pass `JAVA_OPTS` on the command line, which is already checked.
-        let is_new = |requested: &&SecurityRequest| {
+        let is_new = |requested: &&SecuritySetting| {
             !request
                 .definitions
                 .iter()
                 .any(|given| given.key.strip_prefix("zookeeper.") == Some(requested.option))
         };
-        let of_variables: Vec<SecurityRequest> =
-            request.security_requests.iter().filter(is_new).filter(is_dropped).cloned().collect();
-        let is_silent = |requested: &&SecurityRequest| {
+        let from_environment: Vec<SecuritySetting> = request
+            .security_settings
+            .iter()
+            .filter(is_new)
+            .filter(is_unenforced)
+            .cloned()
+            .collect();
+        let is_silent = |requested: &&SecuritySetting| {
             requested.is_for_jvm()
                 || requested.option == rows::QUORUM_CLIENT_HOSTNAME_VERIFICATION.name
         };
-        for requested in dropped.iter().filter(is_silent).chain(&of_variables) {
-            self.warn(format!("{}: {}", requested.text(), requested.remedy()));
+        for requested in unenforced.iter().filter(is_silent).chain(&from_environment) {
+            self.warn(format!("{}: {}", requested.description(), requested.remedy()));
         }
-        dropped.extend(of_variables);
-        dropped
+        unenforced.extend(from_environment);
+        unenforced
     }
 
     /// Returns whether members check no host names only because `ssl.quorum.hostnameVerification`

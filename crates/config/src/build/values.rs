@@ -4,9 +4,9 @@
 use log::Level;
 
 use super::{Loader, Setting};
-use crate::table::{self, OptionRow, Place, Protects, Reader, Status};
+use crate::table::{self, OptionRow, Reader, Scope, SecureWhen, Status};
 use crate::value::{self, Kind, Value};
-use crate::{MemberOptions, Notice, ServerConfig, rows, shown};
+use crate::{MemberOptions, Notice, ServerConfig, mask_value, rows};
 
 impl Loader {
     /// Reads the value of each setting, or reports a problem.
@@ -21,7 +21,7 @@ impl Loader {
 
     fn read_value(&mut self, name: &str, setting: &Setting) -> Option<Value> {
         let Setting { row, text, origin, property } = setting;
-        if text.is_empty() && (row.place != Place::File || row.kind == Kind::Host) {
+        if text.is_empty() && (row.scope != Scope::File || row.kind == Kind::Host) {
             let read = row.kind.parse(text);
             return match row.kind {
                 // As InetAddress.getByName.
@@ -46,12 +46,12 @@ impl Loader {
             };
         }
         let path = (row.kind == Kind::Path).then(|| self.read_path(origin, name, text));
-        let head = value::before_comment(text).filter(|_| row.kind.tail_is_comment());
+        let head = value::strip_inline_comment(text).filter(|_| row.kind.allows_inline_comment());
         if let Some(head) = head {
             self.warn(format!(
                 "{origin}: {name}={}: inline comments are not supported; read as {}",
-                shown(name, text),
-                shown(name, head)
+                mask_value(name, text),
+                mask_value(name, head)
             ));
         }
         let effective = path.as_deref().or(head).unwrap_or(text);
@@ -62,23 +62,25 @@ impl Loader {
         if read.is_some() {
             return read;
         }
-        let (written, allowed) = (shown(name, text), row.kind.allowed());
+        let (masked_value, allowed) = (mask_value(name, text), row.kind.describe_allowed());
         // A server must not start without a requested security setting. A member with a
         // jute.maxbuffer that is too small cannot read what the others write.
         let is_strict = matches!(row.status, Status::UnsupportedSecurity(_))
-            || row.protects == Some(Protects::WhenTrueStrictly)
+            || row.secure_when == Some(SecureWhen::TrueStrictly)
             || name == rows::JUTE_MAX_BUFFER.name;
-        if let Some(instead) = row.kind.instead(effective, row.default).filter(|_| !is_strict) {
-            let counts = if instead.is_empty() { "the default" } else { instead };
+        if let Some(fallback) =
+            row.kind.java_fallback(effective, row.default).filter(|_| !is_strict)
+        {
+            let counts = if fallback.is_empty() { "the default" } else { fallback };
             self.warn(format!(
-                "{origin}: {name}={written} is invalid; using {counts}, as ZooKeeper does; \
+                "{origin}: {name}={masked_value} is invalid; using {counts}, as ZooKeeper does; \
                  allowed: {allowed}"
             ));
-            return row.kind.parse(instead);
+            return row.kind.parse(fallback);
         }
         let unit = unit_hint(row);
         self.problems.push(format!(
-            "{origin}: {name}={written} is invalid; allowed: {allowed}{unit}{}",
+            "{origin}: {name}={masked_value} is invalid; allowed: {allowed}{unit}{}",
             likely_cause(text)
         ));
         None
@@ -95,7 +97,7 @@ impl Loader {
                 continue;
             };
             let Setting { row, text, origin, .. } = setting;
-            let text = shown(name, text);
+            let text = mask_value(name, text);
             match row.status {
                 // Scripts share options of TLS between clients and servers.
                 Status::UnsupportedSecurity(_)
@@ -103,25 +105,25 @@ impl Loader {
                         && name.starts_with("ssl.")
                         && !name.starts_with("ssl.quorum.") => {}
                 // Without an AdminServer its security settings do not matter.
-                Status::UnsupportedSecurity(why)
+                Status::UnsupportedSecurity(reason)
                     if enables_security(name, value)
                         && !(no_admin && name.starts_with("admin.")) =>
                 {
                     self.problems.push(format!(
-                        "{origin}: {name}={text} is an unsupported security setting: {why} \
+                        "{origin}: {name}={text} is an unsupported security setting: {reason} \
                          Refusing to start"
                     ));
                 }
-                Status::Unsupported(why)
+                Status::Unsupported(reason)
                     if *value != Value::Bool(false)
                         && row.kind.parse(row.default).as_ref() != Some(value) =>
                 {
-                    notices.push(format!("{origin}: {name}={text} is not supported yet: {why}"));
+                    notices.push(format!("{origin}: {name}={text} is not supported yet: {reason}"));
                 }
-                Status::Ignored(why) => {
+                Status::Ignored(reason) => {
                     self.notices.push(Notice {
                         level: Level::Info,
-                        message: format!("{origin}: {name}={text} has no effect: {why}"),
+                        message: format!("{origin}: {name}={text} has no effect: {reason}"),
                     });
                 }
                 _ => {}
@@ -152,7 +154,7 @@ impl Loader {
 /// Whether this value enables a security setting.
 fn enables_security(name: &str, value: &Value) -> bool {
     match value {
-        Value::Bool(asked) => *asked,
+        Value::Bool(is_enabled) => *is_enabled,
         Value::List(words) => !words.is_empty(),
         Value::Text(text) => !text.is_empty() && text != "none",
         // Among the numeric options, only the HTTPS port enables anything.
@@ -167,7 +169,7 @@ pub(super) fn likely_cause(text: &str) -> &'static str {
         () if text.starts_with(['"', '\'']) => {
             "; remove the quotes, which are read as part of the value"
         }
-        () if value::before_comment(text).is_some() => "; inline comments are not supported",
+        () if value::strip_inline_comment(text).is_some() => "; inline comments are not supported",
         () if !text.is_ascii() => {
             "; the value contains a non-ASCII character, such as a no-break space"
         }

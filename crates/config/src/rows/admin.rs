@@ -9,71 +9,71 @@ options! {
 
     /// The address on which the AdminServer listens.
     "admin.serverAddress" as ADMIN_ADDRESS: String => {
-        place: FileOrProperty, kind: Host, default: "0.0.0.0", protects: WhenSet,
+        scope: FileOrProperty, kind: Host, default: "0.0.0.0", secure_when: Present,
         status: Supported(ByKey),
     }
 
     /// The URL path of the AdminServer's commands.
     "admin.commandURL" as ADMIN_COMMAND_URL: String => {
-        place: FileOrProperty, kind: Text, default: "/commands",
+        scope: FileOrProperty, kind: Text, default: "/commands",
         status: Supported(ByKey),
     }
 
     /// The AdminServer closes a connection that is idle for this long.
     "admin.idleTimeout" => {
-        place: FileOrProperty, kind: ANY_JAVA_INT, default: "30000", unit: "ms",
+        scope: FileOrProperty, kind: ANY_JAVA_INT, default: "30000", unit: "ms",
         status: Supported(Set(|c, v| {
-            c.operator.admin().idle_timeout_ms = v.positive().unwrap_or(30_000);
+            c.operator.admin_mut().idle_timeout_ms = v.positive().unwrap_or(30_000);
         })),
     }
 
     /// The AdminServer accepts both TLS and plaintext connections. It uses the stores of
     /// `ssl.quorum.*`.
     "admin.portUnification" => {
-        place: FileOrProperty, kind: StrictBool, default: "false",
-        status: Supported(Set(|c, v| c.operator.admin().port_unification = v.bool())),
+        scope: FileOrProperty, kind: StrictBool, default: "false",
+        status: Supported(Set(|c, v| c.operator.admin_mut().port_unification = v.bool())),
     }
 
     /// The AdminServer accepts only TLS. It uses the stores of `ssl.quorum.*`.
     "admin.forceHttps" => {
-        place: FileOrProperty, kind: StrictBool, default: "false", protects: WhenTrue,
-        status: Supported(Set(|c, v| c.operator.admin().force_https = v.bool())),
+        scope: FileOrProperty, kind: StrictBool, default: "false", secure_when: True,
+        status: Supported(Set(|c, v| c.operator.admin_mut().force_https = v.bool())),
     }
 
     /// Clients that connect to the AdminServer with TLS must present a certificate.
     "admin.needClientAuth" => {
-        place: FileOrProperty, kind: StrictBool, default: "false", protects: WhenTrue,
-        status: Supported(Set(|c, v| c.operator.admin().need_client_auth = v.bool())),
+        scope: FileOrProperty, kind: StrictBool, default: "false", secure_when: True,
+        status: Supported(Set(|c, v| c.operator.admin_mut().need_client_auth = v.bool())),
     }
 
     /// Enables the command `snapshot`.
     "admin.snapshot.enabled" => {
-        place: FileOrProperty, kind: Bool, default: "true", protects: WhenFalse,
-        status: Supported(Set(|c, v| c.operator.admin().snapshot_enabled = v.bool())),
+        scope: FileOrProperty, kind: Bool, default: "true", secure_when: False,
+        status: Supported(Set(|c, v| c.operator.admin_mut().snapshot_enabled = v.bool())),
     }
 
     /// Enables the command `restore`.
     "admin.restore.enabled" => {
-        place: FileOrProperty, kind: Bool, default: "true", protects: WhenFalse,
-        status: Supported(Set(|c, v| c.operator.admin().restore_enabled = v.bool())),
+        scope: FileOrProperty, kind: Bool, default: "true", secure_when: False,
+        status: Supported(Set(|c, v| c.operator.admin_mut().restore_enabled = v.bool())),
     }
 
     /// Restricts the `snapshot` and `restore` commands to the super user and to users named in the
     /// ACL of `/`. Otherwise a `world:anyone` entry admits any password. (Oxkeeper only.)
     "oxkeeper.admin.snapshot.requireAuth" => {
-        place: FileOrProperty, kind: StrictBool, default: "false", protects: WhenTrue,
-        status: Supported(Set(|c, v| c.operator.admin().snapshot_requires_auth = v.bool())),
+        scope: FileOrProperty, kind: StrictBool, default: "false", secure_when: True,
+        status: Supported(Set(|c, v| c.operator.admin_mut().snapshot_requires_auth = v.bool())),
     }
 
     /// The minimum time between snapshots requested through the AdminServer.
     "admin.rateLimiterIntervalInMS" => {
-        place: FileOrProperty, kind: ANY_INT, default: "300000", unit: "ms",
-        status: Supported(Set(|c, v| c.operator.admin().rate_limiter_interval = v.u64())),
+        scope: FileOrProperty, kind: ANY_INT, default: "300000", unit: "ms",
+        status: Supported(Set(|c, v| c.operator.admin_mut().rate_limiter_interval = v.u64())),
     }
 
     /// The HTTP version of the AdminServer's TLS port, 10 or 11.
     "admin.httpVersion" => {
-        place: FileOrProperty, kind: ANY_JAVA_INT, default: "11",
+        scope: FileOrProperty, kind: ANY_JAVA_INT, default: "11",
         status: Ignored("Responses always use HTTP/1.1, which HTTP/1.0 clients understand."),
     }
 
@@ -81,46 +81,46 @@ options! {
     /// and the machine's name; `*` allows all. If unset, other names are refused only on a loopback
     /// address. (Oxkeeper only.)
     "oxkeeper.admin.hostNames" as ADMIN_HOST_NAMES: Option<Vec<String>> => {
-        place: FileOrProperty, kind: List, protects: WhenSet,
+        scope: FileOrProperty, kind: List, secure_when: Present,
         status: Supported(ByKey),
     }
 
     /// Enables `POST /api/move_leader`. (Oxkeeper only.)
     "oxkeeper.admin.moveLeader.enabled" => {
-        place: FileOrProperty, kind: StrictBool, default: "true", protects: WhenFalse,
-        status: Supported(Set(|c, v| c.operator.admin().move_leader_enabled = v.bool())),
+        scope: FileOrProperty, kind: StrictBool, default: "true", secure_when: False,
+        status: Supported(Set(|c, v| c.operator.admin_mut().move_leader_enabled = v.bool())),
     }
 
     /// Enables `POST /commands/shed_connections`. (Oxkeeper only.)
     "oxkeeper.admin.shedConnections.enabled" => {
-        place: FileOrProperty, kind: StrictBool, default: "true", protects: WhenFalse,
-        status: Supported(Set(|c, v| c.operator.admin().shed_connections_enabled = v.bool())),
+        scope: FileOrProperty, kind: StrictBool, default: "true", secure_when: False,
+        status: Supported(Set(|c, v| c.operator.admin_mut().shed_connections_enabled = v.bool())),
     }
 
     /// Lets users with ADMIN on `/` close any connection or session in the ensemble through this
     /// server, with `oxkeeper cli disconnect` and `endsession`, HTTP or the console. (Oxkeeper
     /// only.)
     "oxkeeper.endSession.enabled" => {
-        place: FileOrProperty, kind: StrictBool, default: "false",
-        status: Supported(Set(|c, v| c.operator.ends_sessions = v.bool())),
+        scope: FileOrProperty, kind: StrictBool, default: "false",
+        status: Supported(Set(|c, v| c.operator.end_session_enabled = v.bool())),
     }
 
     /// Enables `POST /api/log_level`. (Oxkeeper only.)
     "oxkeeper.admin.logLevel.enabled" => {
-        place: FileOrProperty, kind: StrictBool, default: "true", protects: WhenFalse,
-        status: Supported(Set(|c, v| c.operator.admin().log_level_enabled = v.bool())),
+        scope: FileOrProperty, kind: StrictBool, default: "true", secure_when: False,
+        status: Supported(Set(|c, v| c.operator.admin_mut().log_level_enabled = v.bool())),
     }
 
     /// Serves the console at `/` of the AdminServer. (Oxkeeper only.)
     "oxkeeper.console.enabled" => {
-        place: FileOrProperty, kind: Bool, default: "true", protects: WhenFalse,
-        status: Supported(Set(|c, v| c.operator.admin().console_enabled = v.bool())),
+        scope: FileOrProperty, kind: Bool, default: "true", secure_when: False,
+        status: Supported(Set(|c, v| c.operator.admin_mut().console_enabled = v.bool())),
     }
 
     /// Lets the console create, change and delete znodes, with the authenticated user's
     /// permissions. (Oxkeeper only.)
     "oxkeeper.console.edit" => {
-        place: FileOrProperty, kind: Bool, default: "false",
-        status: Supported(Set(|c, v| c.operator.admin().console_edit = v.bool())),
+        scope: FileOrProperty, kind: Bool, default: "false",
+        status: Supported(Set(|c, v| c.operator.admin_mut().console_edit = v.bool())),
     }
 }

@@ -11,32 +11,32 @@ options! {
     /// `SDN`: the subject. `SAN`: a subject alternative name; exactly one must match, or the client
     /// has no identity.
     "ssl.x509.clientCertIdType" as CERTIFICATE_ID_TYPE: String => {
-        place: FileOrProperty, kind: Choice(&["SDN", "SAN"]), default: "SDN", protects: WhenSet,
+        scope: FileOrProperty, kind: Choice(&["SDN", "SAN"]), default: "SDN", secure_when: Present,
         status: Supported(ByKey),
     }
 
     /// The SAN type: 1 email address, 2 DNS name, 4 directory name, 6 URI, 7 IP address, 8 object
     /// identifier.
     "ssl.x509.clientCertIdSanMatchType" as CERTIFICATE_ID_KIND: i64 => {
-        place: FileOrProperty, kind: int(0, 8), default: "6", protects: WhenSet,
+        scope: FileOrProperty, kind: int(0, 8), default: "6", secure_when: Present,
         status: Supported(ByKey),
     }
 
     /// A Java regular expression that must match part of the SAN. Anchor it with `^` and `$`.
     "ssl.x509.clientCertIdSanMatchRegex" as CERTIFICATE_ID_MATCH: String => {
-        place: FileOrProperty, kind: Text, default: ".*", protects: WhenSet,
+        scope: FileOrProperty, kind: Text, default: ".*", secure_when: Present,
         status: Supported(ByKey),
     }
 
     /// A Java regular expression that extracts the identity from the SAN.
     "ssl.x509.clientCertIdSanExtractRegex" as CERTIFICATE_ID_EXTRACT: String => {
-        place: FileOrProperty, kind: Text, default: ".*", protects: WhenSet,
+        scope: FileOrProperty, kind: Text, default: ".*", secure_when: Present,
         status: Supported(ByKey),
     }
 
     /// The capture group that holds the identity; 0 is the whole match.
     "ssl.x509.clientCertIdSanExtractMatcherGroupIndex" as CERTIFICATE_ID_GROUP: i64 => {
-        place: FileOrProperty, kind: int(0, i32::MAX as i64), default: "0", protects: WhenSet,
+        scope: FileOrProperty, kind: int(0, i32::MAX as i64), default: "0", secure_when: Present,
         status: Supported(ByKey),
     }
 }

@@ -9,32 +9,32 @@ options! {
     /// The TCP listen backlog. With -1, ZooKeeper uses the JDK's default of 50, and Oxkeeper a
     /// larger one.
     "clientPortListenBacklog" => {
-        place: File, kind: ANY_INT, default: "-1", unit: "connections",
+        scope: File, kind: ANY_INT, default: "-1", unit: "connections",
         status: Supported(Set(|c, v| c.clients.client_port_listen_backlog = v.i32())),
     }
 
     /// Enables TCP keep-alive on client connections.
     "clientTcpKeepAlive" => {
-        place: FileOrProperty, kind: Bool, default: "false",
+        scope: FileOrProperty, kind: Bool, default: "false",
         status: Supported(Set(|c, v| c.clients.client_tcp_keep_alive = v.bool())),
     }
 
     /// The maximum number of connections in total; 0 means no limit.
     "maxCnxns" as MAX_CNXNS: i64 => {
-        place: FileOrProperty, kind: ANY_JAVA_INT, default: "0", unit: "connections",
+        scope: FileOrProperty, kind: ANY_JAVA_INT, default: "0", unit: "connections",
         status: Supported(Set(|c, v| c.clients.max_cnxns = v.positive())),
     }
 
     /// A connection that has no session after this time is closed.
     "nio.sessionlessCnxnTimeout" => {
-        place: FileOrProperty, kind: POSITIVE, default: "10000", unit: "ms",
+        scope: FileOrProperty, kind: POSITIVE, default: "10000", unit: "ms",
         status: Supported(Set(|c, v| c.clients.sessionless_cnxn_timeout_ms = v.u32())),
     }
 
     /// The number of threads that serve client connections. Defaults to one per CPU allowed by
     /// affinity and cgroup quota, up to 8. (Oxkeeper only.)
     "oxkeeper.reactors" => {
-        place: FileOrProperty, kind: int(1, 64), unit: "threads",
+        scope: FileOrProperty, kind: int(1, 64), unit: "threads",
         status: Supported(Set(|c, v| c.clients.reactors = Some(v.u32() as usize))),
     }
 
@@ -43,7 +43,7 @@ options! {
     /// the budget. Defaults to the smaller of 64 MiB and an eighth of the container's memory.
     /// (Oxkeeper only.)
     "oxkeeper.maxUnsentBytes" => {
-        place: FileOrProperty, kind: int(1 << 20, 1 << 40), unit: "bytes",
+        scope: FileOrProperty, kind: int(1 << 20, 1 << 40), unit: "bytes",
         status: Supported(Set(|c, v| {
             c.clients.max_unsent_bytes = Some(usize::try_from(v.int()).unwrap_or(usize::MAX));
         })),
@@ -52,7 +52,7 @@ options! {
     /// A file with rate limits for identities, addresses and paths. Changes take effect while the
     /// server runs. (Oxkeeper only.)
     "oxkeeper.rateLimitsFile" as RATE_LIMITS_FILE: Option<PathBuf> => {
-        place: FileOrProperty, kind: Path,
+        scope: FileOrProperty, kind: Path,
         status: Supported(ByKey),
     }
 
@@ -60,19 +60,19 @@ options! {
     /// clients are unaffected. Set it on all servers: the write extensions also need it on the
     /// leader. (Oxkeeper only.)
     "oxkeeper.clickhouse.enabled" => {
-        place: FileOrProperty, kind: Bool, default: "false",
+        scope: FileOrProperty, kind: Bool, default: "false",
         status: Supported(Set(|c, v| c.clients.clickhouse_enabled = v.bool())),
     }
 
     /// Wildcard listeners bind to IPv4 only.
     "java.net.preferIPv4Stack" => {
-        place: BareProperty, kind: Bool, default: "false",
+        scope: BareProperty, kind: Bool, default: "false",
         status: Supported(Set(|c, v| c.ipv4_only = v.bool())),
     }
 
     /// The server stops reading from connections while more requests than this are in progress.
     "globalOutstandingLimit" => {
-        place: FileOrProperty, kind: ANY_JAVA_INT, default: "1000", unit: "requests",
+        scope: FileOrProperty, kind: ANY_JAVA_INT, default: "1000", unit: "requests",
         status: Supported(Set(|c, v| c.clients.global_outstanding_limit = v.i32())),
     }
 
@@ -80,34 +80,34 @@ options! {
     /// that have a request outstanding. The smaller of this and `globalOutstandingLimit` applies; 0
     /// disables it.
     "request_throttle_max_requests" => {
-        place: FileOrProperty, kind: ANY_JAVA_INT, default: "0", unit: "requests",
+        scope: FileOrProperty, kind: ANY_JAVA_INT, default: "0", unit: "requests",
         guide_title: "requestThrottleLimit",
         status: Supported(Set(|c, v| c.clients.request_throttle_max_requests = v.positive())),
     }
 
     /// How long the request throttler stalls a request at a time.
     "request_throttle_stall_time" => {
-        place: FileOrProperty, kind: COUNT, default: "100", unit: "ms",
+        scope: FileOrProperty, kind: COUNT, default: "100", unit: "ms",
         guide_title: "requestThrottleStallTime",
         status: Ignored("A throttled connection resumes as soon as there is capacity."),
     }
 
     /// The request throttler drops the requests of closed connections.
     "request_throttle_drop_stale" => {
-        place: FileOrProperty, kind: Bool, default: "true", guide_title: "requestThrottleDropStale",
+        scope: FileOrProperty, kind: Bool, default: "true", guide_title: "requestThrottleDropStale",
         status: Ignored(UNREAD_REQUESTS),
     }
 
     /// A request is stale if its connection is closed.
     "request_stale_connection_check" => {
-        place: FileOrProperty, kind: Bool, default: "true",
+        scope: FileOrProperty, kind: Bool, default: "true",
         guide_title: "requestStaleConnectionCheck",
         status: Ignored(UNREAD_REQUESTS),
     }
 
     /// A request is stale if it is older than its session's timeout.
     "request_stale_latency_check" => {
-        place: FileOrProperty, kind: Bool, default: "false",
+        scope: FileOrProperty, kind: Bool, default: "false",
         guide_title: "requestStaleLatencyCheck",
         status: Ignored(
             "Requests are read only when they can be processed, so none goes stale in a queue.",
@@ -116,14 +116,14 @@ options! {
 
     /// How long shutdown waits for requests in progress.
     "request_throttler.shutdownTimeout" => {
-        place: FileOrProperty, kind: COUNT, default: "10000", unit: "ms",
+        scope: FileOrProperty, kind: COUNT, default: "10000", unit: "ms",
         status: Ignored("Shutdown always completes requests in progress, which takes one fsync."),
     }
 
     /// A request that has waited longer in the throttler is answered with ThrottledOp; 0 disables
     /// this.
     "throttled_op_wait_time" => {
-        place: FileOrProperty, kind: ANY_JAVA_INT, default: "0", unit: "ms",
+        scope: FileOrProperty, kind: ANY_JAVA_INT, default: "0", unit: "ms",
         guide_title: "throttledOpWaitTime",
         status: Ignored(
             "Throttled requests stay unread in the socket, so their wait is unknown; all are \
@@ -133,34 +133,34 @@ options! {
 
     /// Requests above this size count as large; -1 disables the limit on large requests.
     "largeRequestThreshold" as LARGE_REQUEST_THRESHOLD: i64 => {
-        place: FileOrProperty, kind: ANY_JAVA_INT, default: "-1", unit: "bytes",
+        scope: FileOrProperty, kind: ANY_JAVA_INT, default: "-1", unit: "bytes",
         status: Supported(Set(|c, v| c.clients.large_requests.threshold_bytes = v.positive())),
     }
 
     /// The maximum total size of large requests in progress. A request that exceeds it closes its
     /// connection.
     "largeRequestMaxBytes" => {
-        place: FileOrProperty, kind: POSITIVE, default: "104857600", unit: "bytes",
+        scope: FileOrProperty, kind: POSITIVE, default: "104857600", unit: "bytes",
         status: Supported(Set(|c, v| c.clients.large_requests.max_bytes = v.u32())),
     }
 
     /// The size of the token bucket that throttles new connections; 0 disables the throttle.
     "connection_throttle_tokens" => {
-        place: FileOrProperty, kind: ANY_JAVA_INT, default: "0", unit: "tokens",
+        scope: FileOrProperty, kind: ANY_JAVA_INT, default: "0", unit: "tokens",
         guide_title: "connectionMaxTokens",
         status: Supported(Set(|c, v| c.clients.connection_throttle.tokens = v.positive())),
     }
 
     /// The time between refills of the bucket.
     "connection_throttle_fill_time" => {
-        place: FileOrProperty, kind: POSITIVE, default: "1", unit: "ms",
+        scope: FileOrProperty, kind: POSITIVE, default: "1", unit: "ms",
         guide_title: "connectionTokenFillTime",
         status: Supported(Set(|c, v| c.clients.connection_throttle.fill_time_ms = v.u32())),
     }
 
     /// How many tokens a refill adds.
     "connection_throttle_fill_count" => {
-        place: FileOrProperty, kind: POSITIVE, default: "1", unit: "tokens",
+        scope: FileOrProperty, kind: POSITIVE, default: "1", unit: "tokens",
         guide_title: "connectionTokenFillCount",
         status: Supported(Set(|c, v| c.clients.connection_throttle.fill_count = v.u32())),
     }
@@ -168,41 +168,41 @@ options! {
     /// The time between adjustments of the probability of dropping a new connection; -1 disables
     /// dropping by probability.
     "connection_throttle_freeze_time" => {
-        place: FileOrProperty, kind: ANY_JAVA_INT, default: "-1", unit: "ms",
+        scope: FileOrProperty, kind: ANY_JAVA_INT, default: "-1", unit: "ms",
         guide_title: "connectionFreezeTime",
         status: Supported(Set(|c, v| c.clients.connection_throttle.freeze_time_ms = v.positive())),
     }
 
     /// The step by which the drop probability rises.
     "connection_throttle_drop_increase" => {
-        place: FileOrProperty, kind: Real { min: 0.0, max: 1.0 }, default: "0.02",
+        scope: FileOrProperty, kind: Real { min: 0.0, max: 1.0 }, default: "0.02",
         guide_title: "connectionDropIncrease",
-        status: Supported(Set(|c, v| c.clients.connection_throttle.drop_increase = v.real())),
+        status: Supported(Set(|c, v| c.clients.connection_throttle.drop_increase = v.f64())),
     }
 
     /// The step by which the drop probability falls.
     "connection_throttle_drop_decrease" => {
-        place: FileOrProperty, kind: Real { min: 0.0, max: 1.0 }, default: "0.002",
+        scope: FileOrProperty, kind: Real { min: 0.0, max: 1.0 }, default: "0.002",
         guide_title: "connectionDropDecrease",
-        status: Supported(Set(|c, v| c.clients.connection_throttle.drop_decrease = v.real())),
+        status: Supported(Set(|c, v| c.clients.connection_throttle.drop_decrease = v.f64())),
     }
 
     /// The drop probability falls while the share of free tokens is above this.
     "connection_throttle_decrease_ratio" => {
-        place: FileOrProperty, kind: Real { min: 0.0, max: 1.0 }, default: "0",
+        scope: FileOrProperty, kind: Real { min: 0.0, max: 1.0 }, default: "0",
         guide_title: "connectionDecreaseRatio",
-        status: Supported(Set(|c, v| c.clients.connection_throttle.decrease_ratio = v.real())),
+        status: Supported(Set(|c, v| c.clients.connection_throttle.decrease_ratio = v.f64())),
     }
 
     /// Charges a connection by the kind of its session, with the following three weights.
     "connection_throttle_weight_enabled" => {
-        place: FileOrProperty, kind: Bool, default: "false",
+        scope: FileOrProperty, kind: Bool, default: "false",
         status: Supported(Set(|c, v| c.clients.connection_throttle.weight_enabled = v.bool())),
     }
 
     /// The cost of a new session.
     "connection_throttle_global_session_weight" => {
-        place: FileOrProperty, kind: POSITIVE, default: "3", unit: "tokens",
+        scope: FileOrProperty, kind: POSITIVE, default: "3", unit: "tokens",
         status: Supported(Set(|c, v| {
             c.clients.connection_throttle.global_session_weight = v.u32();
         })),
@@ -210,13 +210,13 @@ options! {
 
     /// The cost of a new local session.
     "connection_throttle_local_session_weight" => {
-        place: FileOrProperty, kind: POSITIVE, default: "1", unit: "tokens",
+        scope: FileOrProperty, kind: POSITIVE, default: "1", unit: "tokens",
         status: Supported(Set(|c, v| c.clients.connection_throttle.local_session_weight = v.u32())),
     }
 
     /// The cost of reconnecting to an existing session.
     "connection_throttle_renew_session_weight" => {
-        place: FileOrProperty, kind: POSITIVE, default: "2", unit: "tokens",
+        scope: FileOrProperty, kind: POSITIVE, default: "2", unit: "tokens",
         status: Supported(Set(|c, v| c.clients.connection_throttle.renew_session_weight = v.u32())),
     }
 }

@@ -9,51 +9,51 @@ options! {
 
     /// The basic unit of time. Session timeouts are rounded up to a multiple of it.
     "tickTime" as TICK_TIME: i64 => {
-        place: File, kind: int(1, MAX_TICK_TIME_MS), default: "3000", unit: "ms",
+        scope: File, kind: int(1, MAX_TICK_TIME_MS), default: "3000", unit: "ms",
         status: Supported(Set(|c, v| c.tick_time_ms = v.u32())),
     }
 
     /// The directory for snapshots, `myid` and the epoch files. Required in a zoo.cfg.
     "dataDir" as DATA_DIR: Option<PathBuf> => {
-        place: File, kind: Path,
+        scope: File, kind: Path,
         status: Supported(ByKey),
     }
 
     /// The directory for transaction logs. Defaults to `dataDir`.
     "dataLogDir" as DATA_LOG_DIR: Option<PathBuf> => {
-        place: File, kind: Path,
+        scope: File, kind: Path,
         status: Supported(ByKey),
     }
 
     /// The TCP port for clients; 0 picks a free one. Required in a zoo.cfg, unless this server's
     /// `server.N` line has a client port or `secureClientPort` is set.
     "clientPort" as CLIENT_PORT: Option<i64> => {
-        place: File, kind: PORT,
+        scope: File, kind: PORT,
         status: Supported(ByKey),
     }
 
     /// The address on which `clientPort` listens. Defaults to all addresses. Requires `clientPort`.
     "clientPortAddress" as CLIENT_PORT_ADDRESS: Option<String> => {
-        place: File, kind: Host, protects: WhenSet,
+        scope: File, kind: Host, secure_when: Present,
         status: Supported(ByKey),
     }
 
     /// A client port that accepts only TLS, in addition to `clientPort` or instead of it. The
     /// certificates come from `ssl.keyStore.location` and `ssl.trustStore.location`.
     "secureClientPort" as SECURE_CLIENT_PORT: Option<i64> => {
-        place: File, kind: PORT, protects: WhenSet,
+        scope: File, kind: PORT, secure_when: Present,
         status: Supported(ByKey),
     }
 
     /// How long a follower may take to connect to the leader and synchronise. Required.
     "initLimit" as INIT_LIMIT: i64 => {
-        place: File, kind: ANY_INT, default: "0", unit: "ticks",
+        scope: File, kind: ANY_INT, default: "0", unit: "ticks",
         status: EnsembleOnly(ByKey),
     }
 
     /// How far a follower may lag behind the leader. Required.
     "syncLimit" as SYNC_LIMIT: i64 => {
-        place: File, kind: ANY_INT, default: "0", unit: "ticks",
+        scope: File, kind: ANY_INT, default: "0", unit: "ticks",
         status: EnsembleOnly(ByKey),
     }
 
@@ -61,20 +61,20 @@ options! {
     /// `multiAddress.enabled`, several addresses can be joined by `|`. A single voting member runs
     /// standalone, unless `standaloneEnabled` is false.
     "server.*" as SERVERS: Option<String> => {
-        place: File, kind: Text,
+        scope: File, kind: Text,
         status: Supported(ByKey),
     }
 
     /// Whether a configuration with one voting server runs standalone.
     "standaloneEnabled" as STANDALONE_ENABLED: bool => {
-        place: File, kind: StrictBool, default: "true",
+        scope: File, kind: StrictBool, default: "true",
         status: Supported(ByKey),
     }
 
     /// Allows `reconfig` requests. A standalone server refuses them either way, with the
     /// appropriate error.
     "reconfigEnabled" as RECONFIG_ENABLED: bool => {
-        place: File, kind: StrictBool, default: "false",
+        scope: File, kind: StrictBool, default: "false",
         status: Supported(Set(|c, v| c.reconfig_enabled = v.bool())),
     }
 
@@ -83,7 +83,7 @@ options! {
     /// listed id. Implies `reconfigEnabled`; zoo.cfg is never rewritten. The Helm chart sets it.
     /// (Oxkeeper only.)
     "oxkeeper.autoReconfig" as AUTO_RECONFIG: bool => {
-        place: File, kind: StrictBool, default: "false",
+        scope: File, kind: StrictBool, default: "false",
         status: EnsembleOnly(ByKey),
     }
 
@@ -91,7 +91,7 @@ options! {
     /// voters, one of which may have the data. Then a majority may found an empty ensemble. Set -1,
     /// for no limit, after the first installation; 0 disables the wait. (Oxkeeper only.)
     "oxkeeper.bootstrapTimeoutMs" as BOOTSTRAP_TIMEOUT: i64 => {
-        place: File, kind: Int { min: -1, max: i32::MAX as i64 }, default: "300000", unit: "ms",
+        scope: File, kind: Int { min: -1, max: i32::MAX as i64 }, default: "300000", unit: "ms",
         status: EnsembleOnly(Set(|m, v| m.bootstrap_timeout_ms = u64::try_from(v.int()).ok())),
     }
 
@@ -100,7 +100,7 @@ options! {
     /// when they restart. Without it, each server after the third leaves while it is stopped.
     /// (Oxkeeper only.)
     "oxkeeper.ensembleSizeFile" as ENSEMBLE_SIZE_FILE: Option<PathBuf> => {
-        place: File, kind: Path,
+        scope: File, kind: Path,
         status: EnsembleOnly(Set(|m, v| m.size_file = Some(v.text().into()))),
     }
 
@@ -108,7 +108,7 @@ options! {
     /// hexadecimal version, and uses the `server.N` lines. This can lose acknowledged writes. The
     /// health check `membership` prints the version. (Oxkeeper only.)
     "oxkeeper.discardMembership" as DISCARD_MEMBERSHIP: Option<String> => {
-        place: File, kind: Text,
+        scope: File, kind: Text,
         status: EnsembleOnly(ByKey),
     }
 
@@ -117,72 +117,72 @@ options! {
     /// rollback is no longer needed. See [its effects](compatibility.md#older-zookeeper-versions).
     /// (Oxkeeper only.)
     "oxkeeper.compatibleWith" => {
-        place: FileOrProperty, kind: Choice(&ZooKeeperVersion::NAMES),
+        scope: FileOrProperty, kind: Choice(&ZooKeeperVersion::NAMES),
         status: Supported(Set(|c, v| c.compatible_with = ZooKeeperVersion::of_release(v.text()))),
     }
 
     /// How many snapshots a purge retains. A value below 3 is raised to 3 with a warning.
     "autopurge.snapRetainCount" as SNAP_RETAIN_COUNT: i64 => {
-        place: File, kind: ANY_INT, default: "3", unit: "snapshots",
+        scope: File, kind: ANY_INT, default: "3", unit: "snapshots",
         status: Supported(ByKey),
     }
 
     /// The time between purges of old snapshots and transaction logs; 0 or less disables purging.
     /// (The suffixes come from ZooKeeper 3.10.)
     "autopurge.purgeInterval" => {
-        place: File, kind: HoursOrDuration, default: "0",
+        scope: File, kind: HoursOrDuration, default: "0",
         unit: "hours, or with a suffix ms, s, m, h, d",
         status: Supported(Set(|c, v| c.storage.autopurge_interval_ms = v.positive_ms())),
     }
 
     /// A snapshot is taken when the log has grown by 50 to 100 % of this number. At least 2.
     "snapCount" as SNAP_COUNT: i64 => {
-        place: FileOrProperty, kind: ANY_JAVA_INT, default: "100000", unit: "transactions",
+        scope: FileOrProperty, kind: ANY_JAVA_INT, default: "100000", unit: "transactions",
         status: Supported(ByKey),
     }
 
     /// The maximum number of connections from one address; 0 or less means no limit.
     "maxClientCnxns" as MAX_CLIENT_CNXNS: i64 => {
-        place: File, kind: ANY_INT, default: "60", unit: "connections",
+        scope: File, kind: ANY_INT, default: "60", unit: "connections",
         status: Supported(Set(|c, v| c.clients.max_client_cnxns = v.i32())),
     }
 
     /// The shortest session timeout that the server grants. -1 means 2 ticks; a lower value means
     /// 0.
     "minSessionTimeout" as MIN_SESSION_TIMEOUT: i64 => {
-        place: File, kind: ANY_INT, default: "-1", unit: "ms",
+        scope: File, kind: ANY_INT, default: "-1", unit: "ms",
         status: Supported(ByKey),
     }
 
     /// The longest session timeout that the server grants. -1 means 20 ticks.
     "maxSessionTimeout" as MAX_SESSION_TIMEOUT: i64 => {
-        place: File, kind: int(-1, i32::MAX as i64), default: "-1", unit: "ms",
+        scope: File, kind: int(-1, i32::MAX as i64), default: "-1", unit: "ms",
         status: Supported(ByKey),
     }
 
     /// The maximum size of a request, and of the data of a znode.
     "jute.maxbuffer" as JUTE_MAX_BUFFER: i64 => {
-        place: BareProperty, kind: POSITIVE, default: "1048575", unit: "bytes",
+        scope: BareProperty, kind: POSITIVE, default: "1048575", unit: "bytes",
         status: Supported(Set(|c, v| c.jute_max_buffer_bytes = v.u32())),
     }
 
     /// The enabled [four-letter commands](#four-letter-commands). `*` allows all except
     /// `rqld` and `ydld`, which must be listed by name. `srvr` and `hlth` are always allowed.
     "4lw.commands.whitelist" as FOUR_LETTER_WHITELIST: Option<Vec<String>> => {
-        place: FileOrProperty, kind: List,
+        scope: FileOrProperty, kind: List,
         status: Supported(ByKey),
     }
 
     /// Runs the AdminServer, the HTTP server for administration and the console. (The default is
     /// false in ZooKeeper 3.10.)
     "admin.enableServer" as ADMIN_ENABLE_SERVER: bool => {
-        place: FileOrProperty, kind: Bool, default: "true", protects: WhenFalse,
+        scope: FileOrProperty, kind: Bool, default: "true", secure_when: False,
         status: Supported(ByKey),
     }
 
     /// The port of the AdminServer.
     "admin.serverPort" => {
-        place: FileOrProperty, kind: java_int(0, 65535), default: "8080",
-        status: Supported(Set(|c, v| c.operator.admin().port = v.port())),
+        scope: FileOrProperty, kind: java_int(0, 65535), default: "8080",
+        status: Supported(Set(|c, v| c.operator.admin_mut().port = v.port())),
     }
 }

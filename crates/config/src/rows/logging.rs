@@ -9,44 +9,44 @@ options! {
     /// `LEVEL[,APPENDER]` sets the log level; RUST_LOG takes precedence. It works only with `-D`,
     /// since logging starts before zoo.cfg is read.
     "root.logger" as ROOT_LOGGER: String => {
-        place: FileOrProperty, kind: Text, default: "INFO",
+        scope: FileOrProperty, kind: Text, default: "INFO",
         status: Supported(ByKey),
     }
 
     /// The directory of the log file.
     "log.dir" as LOG_DIR: PathBuf => {
-        place: FileOrProperty, kind: Path, default: ".",
+        scope: FileOrProperty, kind: Path, default: ".",
         status: Supported(ByKey),
     }
 
     /// The name of the log file, which is written if `zookeeper.root.logger` names ROLLINGFILE.
     "log.file" as LOG_FILE: PathBuf => {
-        place: FileOrProperty, kind: Path, default: "zookeeper.log",
+        scope: FileOrProperty, kind: Path, default: "zookeeper.log",
         status: Supported(ByKey),
     }
 
     /// The size at which the log file is rotated.
     "log.maxfilesize" as LOG_MAX_FILE_SIZE: String => {
-        place: FileOrProperty, kind: Text, default: "256MB", unit: "bytes, or with KB, MB, GB",
+        scope: FileOrProperty, kind: Text, default: "256MB", unit: "bytes, or with KB, MB, GB",
         status: Supported(ByKey),
     }
 
     /// How many rotated log files are retained.
     "log.maxbackupindex" => {
-        place: FileOrProperty, kind: int(0, 1000), default: "20", unit: "files",
+        scope: FileOrProperty, kind: int(0, 1000), default: "20", unit: "files",
         status: Supported(Set(|c, v| c.operator.log_file_backups = v.u32())),
     }
 
     /// The format of the log: ZooKeeper's lines, or one JSON object per line. (Oxkeeper only.)
     "oxkeeper.log.format" => {
-        place: FileOrProperty, kind: Choice(&["text", "json"]), default: "text",
+        scope: FileOrProperty, kind: Choice(&["text", "json"]), default: "text",
         status: Supported(Set(|c, v| c.operator.log_json = v.text() == "json")),
     }
 
     /// The time zone of the log and of all dates, such as `Europe/Berlin` or `GMT+2`. Defaults to
     /// the machine's.
     "user.timezone" => {
-        place: BareProperty, kind: Text,
+        scope: BareProperty, kind: Text,
         status: Supported(Set(|c, v| {
             c.time_zone = Some(v.text().to_owned()).filter(|name| !name.is_empty());
         })),
@@ -55,80 +55,80 @@ options! {
     /// A request that takes longer is logged with the cause of the delay; 0 disables this.
     /// (Oxkeeper only.)
     "oxkeeper.slowRequestMs" => {
-        place: FileOrProperty, kind: int(0, i32::MAX as i64), default: "0", unit: "ms",
+        scope: FileOrProperty, kind: int(0, i32::MAX as i64), default: "0", unit: "ms",
         status: Supported(Set(|c, v| c.operator.slow_request_ms = v.positive())),
     }
 
     /// Enables the audit log: a line for each change, with its author and outcome.
     "audit.enable" => {
-        place: FileOrProperty, kind: Bool, default: "false", protects: WhenTrue,
+        scope: FileOrProperty, kind: Bool, default: "false", secure_when: True,
         status: Supported(Set(|c, v| c.operator.audit = v.bool())),
     }
 
     /// The file of the audit log, in `log.dir`. Ten rotated files of 10 MB are retained. If unset,
     /// audit lines go to the server's log.
     "auditlog.file" as AUDIT_LOG_FILE: Option<PathBuf> => {
-        place: FileOrProperty, kind: Path,
+        scope: FileOrProperty, kind: Path,
         status: Supported(ByKey),
     }
 
     /// When a connection between a learner and the leader closes, its last packets are logged.
     "messageTracker.Enabled" as MESSAGE_TRACKER_ENABLED: bool => {
-        place: FileOrProperty, kind: Bool, default: "false",
+        scope: FileOrProperty, kind: Bool, default: "false",
         status: EnsembleOnly(ByKey),
     }
 
     /// How many packets are logged for each direction.
     "messageTracker.BufferSize" as MESSAGE_TRACKER_SIZE: i64 => {
-        place: FileOrProperty, kind: POSITIVE, default: "10", unit: "packets",
+        scope: FileOrProperty, kind: POSITIVE, default: "10", unit: "packets",
         status: EnsembleOnly(ByKey),
     }
 
     /// The Java class that writes the audit log.
     "audit.impl.class" => {
-        place: FileOrProperty, kind: Class, default: "org.apache.zookeeper.audit.Slf4jAuditLogger",
+        scope: FileOrProperty, kind: Class, default: "org.apache.zookeeper.audit.Slf4jAuditLogger",
         status: Unsupported("The audit log always has the format of Slf4jAuditLogger."),
     }
 
     /// The logback configuration of the Java server.
     "logback.configurationFile" => {
-        place: BareProperty, kind: Path,
+        scope: BareProperty, kind: Path,
         status: Unsupported(OWN_LOG),
     }
 
     /// The log4j configuration of the Java server, up to ZooKeeper 3.7.
     "log4j.configuration" => {
-        place: BareProperty, kind: Path,
+        scope: BareProperty, kind: Path,
         status: Unsupported(OWN_LOG),
     }
 
     /// Level of the log file.
     "log.threshold" => {
-        place: FileOrProperty, kind: Text,
+        scope: FileOrProperty, kind: Text,
         status: Ignored(ONE_LEVEL),
     }
 
     /// Level on the console.
     "console.threshold" => {
-        place: FileOrProperty, kind: Text,
+        scope: FileOrProperty, kind: Text,
         status: Ignored(ONE_LEVEL),
     }
 
     /// Level of the audit log.
     "auditlog.threshold" => {
-        place: FileOrProperty, kind: Text, default: "INFO",
+        scope: FileOrProperty, kind: Text, default: "INFO",
         status: Ignored("All audit events are logged."),
     }
 
     /// Directory of the trace log.
     "tracelog.dir" => {
-        place: FileOrProperty, kind: Path,
+        scope: FileOrProperty, kind: Path,
         status: Ignored(LOGS_TO_STDERR),
     }
 
     /// Name of the trace log.
     "tracelog.file" => {
-        place: FileOrProperty, kind: Path,
+        scope: FileOrProperty, kind: Path,
         status: Ignored(LOGS_TO_STDERR),
     }
 }

@@ -10,89 +10,89 @@ options! {
     /// A file that holds the `server.N`, `group.N` and `weight.N` lines. A hexadecimal number after
     /// the last dot of its name is the version of the configuration.
     "dynamicConfigFile" as DYNAMIC_CONFIG_FILE: Option<PathBuf> => {
-        place: File, kind: Path,
+        scope: File, kind: Path,
         status: Supported(ByKey),
     }
 
     /// The role of this server. The `server.N` lines take precedence.
     "peerType" as PEER_TYPE: String => {
-        place: File, kind: Choice(&["participant", "observer"]), default: "participant",
+        scope: File, kind: Choice(&["participant", "observer"]), default: "participant",
         status: EnsembleOnly(ByKey),
     }
 
     /// `group.N=sid:sid:...` declares a group of a hierarchical quorum.
     "group*" as GROUPS: Option<String> => {
-        place: File, kind: Text,
+        scope: File, kind: Text,
         status: EnsembleOnly(ByKey),
     }
 
     /// `weight.N=n` gives server N its weight in a hierarchical quorum, 1 by default. A server with
     /// weight 0 cannot lead.
     "weight*" as WEIGHTS: Option<String> => {
-        place: File, kind: Text,
+        scope: File, kind: Text,
         status: EnsembleOnly(ByKey),
     }
 
     /// For an ensemble of two: a file written by an external oracle. If its first character is `1`,
     /// one of the two servers may continue alone. The file is read repeatedly.
     "oraclePath" as ORACLE_PATH: Option<PathBuf> => {
-        place: File, kind: Path,
+        scope: File, kind: Path,
         status: EnsembleOnly(Set(|m, v| m.oracle_path = Some(v.text().into()))),
     }
 
     /// The quorum and election ports listen on all addresses.
     "quorumListenOnAllIPs" => {
-        place: File, kind: StrictBool, default: "false",
+        scope: File, kind: StrictBool, default: "false",
         status: EnsembleOnly(Set(|m, v| m.quorum_listen_on_all_ips = v.bool())),
     }
 
     /// Allows several addresses in a `server.N` line.
     "multiAddress.enabled" as MULTI_ADDRESS_ENABLED: bool => {
-        place: FileOrProperty, kind: StrictBool, default: "false",
+        scope: FileOrProperty, kind: StrictBool, default: "false",
         status: EnsembleOnly(Set(|m, v| m.multi_address_enabled = v.bool())),
     }
 
     /// Uses ICMP to find a reachable address of a server.
     "multiAddress.reachabilityCheckEnabled" => {
-        place: FileOrProperty, kind: StrictBool, default: "true",
+        scope: FileOrProperty, kind: StrictBool, default: "true",
         status: Ignored(OWN_ADDRESSES),
     }
 
     /// The timeout of the reachability check.
     "multiAddress.reachabilityCheckTimeoutMs" => {
-        place: FileOrProperty, kind: ANY_INT, default: "1000", unit: "ms",
+        scope: FileOrProperty, kind: ANY_INT, default: "1000", unit: "ms",
         status: Ignored(OWN_ADDRESSES),
     }
 
     /// With `no`, the leader accepts no clients.
     "leaderServes" => {
-        place: FileOrProperty, kind: YesNo, default: "yes",
+        scope: FileOrProperty, kind: YesNo, default: "yes",
         status: EnsembleOnly(Set(|m, v| m.leader_serves = v.bool())),
     }
 
     /// A member that finds no leader for two seconds, or for one tick if that is longer, serves
     /// reads. On a standalone server it only allows the four-letter command `isro`.
     "readonlymode.enabled" as READ_ONLY_MODE_ENABLED: bool => {
-        place: BareProperty, kind: Bool, default: "false",
+        scope: BareProperty, kind: Bool, default: "false",
         status: Supported(Set(|c, v| c.read_only_mode_enabled = v.bool())),
     }
 
     /// Enables local sessions, which are known only to the server that created them.
     "localSessionsEnabled" => {
-        place: File, kind: StrictBool, default: "false",
+        scope: File, kind: StrictBool, default: "false",
         status: EnsembleOnly(Set(|m, v| m.local_sessions_enabled = v.bool())),
     }
 
     /// A local session becomes global when it creates its first ephemeral node.
     "localSessionsUpgradingEnabled" => {
-        place: File, kind: StrictBool, default: "false",
+        scope: File, kind: StrictBool, default: "false",
         status: EnsembleOnly(Set(|m, v| m.local_sessions_upgrading_enabled = v.bool())),
     }
 
     /// The port on which each follower serves observers, and to which observers connect; 0 or less
     /// disables observer masters.
     "observerMasterPort" => {
-        place: File, kind: int(i32::MIN as i64, 65535), default: "0",
+        scope: File, kind: int(i32::MIN as i64, 65535), default: "0",
         status: EnsembleOnly(Set(|m, v| {
             m.observer_master_port = v.positive().and_then(|port| u16::try_from(port).ok());
         })),
@@ -100,7 +100,7 @@ options! {
 
     /// The size of the packets that a follower buffers for observers.
     "observerMaster.sizeLimit" => {
-        place: FileOrProperty, kind: ANY_JAVA_INT, default: "33554432", unit: "bytes",
+        scope: FileOrProperty, kind: ANY_JAVA_INT, default: "33554432", unit: "bytes",
         status: Ignored(
             "Observers sync from the in-memory commit log (commitLogCount) and the transaction \
              log, without a separate buffer.",
@@ -109,26 +109,26 @@ options! {
 
     /// How long an observer waits before it joins an election.
     "observer.election.DelayMs" => {
-        place: FileOrProperty, kind: LONG, default: "200", unit: "ms",
+        scope: FileOrProperty, kind: LONG, default: "200", unit: "ms",
         status: EnsembleOnly(Set(|m, v| m.observer_election_delay_ms = v.u64())),
     }
 
     /// The maximum wait before an observer reconnects. With observer masters, it waits once it has
     /// tried all of them.
     "observer.reconnectDelayMs" => {
-        place: FileOrProperty, kind: LONG, default: "0", unit: "ms",
+        scope: FileOrProperty, kind: LONG, default: "0", unit: "ms",
         status: EnsembleOnly(Set(|m, v| m.observer_reconnect_delay_ms = v.u64())),
     }
 
     /// Observers write transaction logs and snapshots.
     "syncEnabled" => {
-        place: File, kind: StrictBool, default: "true",
+        scope: File, kind: StrictBool, default: "true",
         status: Ignored(OBSERVERS_SYNC),
     }
 
     /// Overrides `syncEnabled`.
     "observer.syncEnabled" => {
-        place: FileOrProperty, kind: Bool,
+        scope: FileOrProperty, kind: Bool,
         status: Ignored(OBSERVERS_SYNC),
     }
 }

@@ -11,7 +11,7 @@ options! {
     /// it, and it grows temporarily after leader pauses. With 0, `syncLimit` applies, as in
     /// ZooKeeper, and session leases are disabled. (Oxkeeper only.)
     "oxkeeper.leaderSilenceMs" => {
-        place: FileOrProperty, kind: ZeroOrInt { min: 300, max: i32::MAX as i64 }, default: "700",
+        scope: FileOrProperty, kind: ZeroOrInt { min: 300, max: i32::MAX as i64 }, default: "700",
         unit: "ms",
         status: EnsembleOnly(Set(|m, v| m.leader_silence_ms = v.u64())),
     }
@@ -22,44 +22,44 @@ options! {
     /// leader disconnects all clients, as ZooKeeper does, except during a leadership transfer.
     /// (Oxkeeper only.)
     "oxkeeper.keepClientsMs" => {
-        place: FileOrProperty, kind: int(0, i32::MAX as i64), unit: "ms",
+        scope: FileOrProperty, kind: int(0, i32::MAX as i64), unit: "ms",
         status: EnsembleOnly(Set(|m, v| m.keep_clients_ms = Some(v.u64()))),
     }
 
     /// The election algorithm. The value is only checked, since 3 is the only one.
     "electionAlg" => {
-        place: File, kind: int(3, 3), default: "3",
+        scope: File, kind: int(3, 3), default: "3",
         status: EnsembleOnly(Set(|_, _| {})),
     }
 
     /// How many times to try to bind the election port; 0 means forever.
     "electionPortBindRetry" as ELECTION_PORT_BIND_RETRY: i64 => {
-        place: FileOrProperty, kind: ANY_JAVA_INT, default: "3",
+        scope: FileOrProperty, kind: ANY_JAVA_INT, default: "3",
         status: EnsembleOnly(ByKey),
     }
 
     /// The timeout for opening an election connection.
     "cnxTimeout" => {
-        place: FileOrProperty, kind: ANY_INT, default: "5000", unit: "ms",
+        scope: FileOrProperty, kind: ANY_INT, default: "5000", unit: "ms",
         status: EnsembleOnly(Set(|m, v| m.cnx_timeout_ms = v.positive().unwrap_or(u32::MAX))),
     }
 
     /// How long a peer that connects to the election port may take to identify itself. -1 means
     /// `tickTime` times `syncLimit`.
     "quorumCnxnTimeoutMs" as QUORUM_CNXN_TIMEOUT: i64 => {
-        place: FileOrProperty, kind: ANY_JAVA_INT, default: "-1", unit: "ms",
+        scope: FileOrProperty, kind: ANY_JAVA_INT, default: "-1", unit: "ms",
         status: EnsembleOnly(ByKey),
     }
 
     /// Enables TCP keep-alive on election connections.
     "tcpKeepAlive" => {
-        place: FileOrProperty, kind: Bool, default: "false",
+        scope: FileOrProperty, kind: Bool, default: "false",
         status: EnsembleOnly(Set(|m, v| m.tcp_keep_alive = v.bool())),
     }
 
     /// The minimum wait for votes in an election.
     "fastleader.minNotificationInterval" => {
-        place: FileOrProperty, kind: ANY_JAVA_INT, default: "200", unit: "ms",
+        scope: FileOrProperty, kind: ANY_JAVA_INT, default: "200", unit: "ms",
         status: EnsembleOnly(Set(|m, v| {
             m.election.min_notification_ms = v.positive().unwrap_or(1).into();
         })),
@@ -67,7 +67,7 @@ options! {
 
     /// The maximum wait for votes in an election.
     "fastleader.maxNotificationInterval" => {
-        place: FileOrProperty, kind: ANY_JAVA_INT, default: "60000", unit: "ms",
+        scope: FileOrProperty, kind: ANY_JAVA_INT, default: "60000", unit: "ms",
         status: EnsembleOnly(Set(|m, v| {
             m.election.max_notification_ms = v.positive().unwrap_or(1).into();
         })),
@@ -77,7 +77,7 @@ options! {
     /// as one of its voters starts a new election. With -1 it gives up when the remaining voters
     /// cannot form a quorum.
     "leader.maxTimeToWaitForEpoch" => {
-        place: FileOrProperty, kind: ANY_JAVA_INT, default: "-1", unit: "ms",
+        scope: FileOrProperty, kind: ANY_JAVA_INT, default: "-1", unit: "ms",
         guide_title: "maxTimeToWaitForEpoch",
         status: EnsembleOnly(Set(|m, v| {
             m.max_time_to_wait_for_epoch_ms = u32::try_from(v.int()).ok();
@@ -87,7 +87,7 @@ options! {
     /// How long a learner may take to connect to the leader; 0 means `initLimit`. The first
     /// attempt is limited to 2 s, and each further one to twice as long.
     "connectToLearnerMasterLimit" => {
-        place: File, kind: ANY_INT, default: "0", unit: "ticks",
+        scope: File, kind: ANY_INT, default: "0", unit: "ticks",
         status: EnsembleOnly(Set(|m, v| {
             m.connect_to_learner_master_limit = v.positive().unwrap_or(0);
         })),
@@ -95,13 +95,13 @@ options! {
 
     /// The maximum pause between attempts to connect to the leader. The first pause is 10 ms.
     "leaderConnectDelayDuringRetryMs" => {
-        place: FileOrProperty, kind: ANY_JAVA_INT, default: "100", unit: "ms",
+        scope: FileOrProperty, kind: ANY_JAVA_INT, default: "100", unit: "ms",
         status: EnsembleOnly(Set(|m, v| m.leader_connect_delay_ms = v.positive().unwrap_or(0))),
     }
 
     /// How many transactions stay in memory for learners that catch up. At least 500.
     "commitLogCount" as COMMIT_LOG_COUNT: i64 => {
-        place: FileOrProperty, kind: ANY_INT, default: "500", unit: "transactions",
+        scope: FileOrProperty, kind: ANY_INT, default: "500", unit: "transactions",
         status: EnsembleOnly(ByKey),
     }
 
@@ -110,22 +110,22 @@ options! {
     /// unset or 0, the limit is the size of the newest snapshot, or 16 MiB if that is more.
     /// (ZooKeeper uses 0.33 and counts whole files.)
     "snapshotSizeFactor" => {
-        place: FileOrProperty, kind: Real { min: f64::MIN, max: f64::MAX },
+        scope: FileOrProperty, kind: Real { min: f64::MIN, max: f64::MAX },
         status: EnsembleOnly(Set(|m, v| {
-            m.snapshot_size_factor = Some(v.real()).filter(|factor| *factor != 0.0);
+            m.snapshot_size_factor = Some(v.f64()).filter(|factor| *factor != 0.0);
         })),
     }
 
     /// Learners always catch up from a snapshot.
     "forceSnapshotSync" => {
-        place: FileOrProperty, kind: Bool, default: "false",
+        scope: FileOrProperty, kind: Bool, default: "false",
         status: EnsembleOnly(Set(|m, v| m.force_snapshot_sync = v.bool())),
     }
 
     /// The maximum number of concurrent learner syncs from files. Only observers are rejected above
     /// it.
     "leader.maxConcurrentSnapSyncs" => {
-        place: FileOrProperty, kind: ANY_JAVA_INT, default: "10", unit: "learners",
+        scope: FileOrProperty, kind: ANY_JAVA_INT, default: "10", unit: "learners",
         guide_title: "maxConcurrentSnapSyncs",
         status: EnsembleOnly(Set(|m, v| m.max_concurrent_snap_syncs = v.positive().unwrap_or(1))),
     }
@@ -133,7 +133,7 @@ options! {
     /// The maximum number of concurrent learner syncs from memory. Only observers are rejected
     /// above it.
     "leader.maxConcurrentDiffSyncs" => {
-        place: FileOrProperty, kind: ANY_JAVA_INT, default: "100", unit: "learners",
+        scope: FileOrProperty, kind: ANY_JAVA_INT, default: "100", unit: "learners",
         guide_title: "maxConcurrentDiffSyncs",
         status: EnsembleOnly(Set(|m, v| m.max_concurrent_diff_syncs = v.positive().unwrap_or(1))),
     }
@@ -141,79 +141,79 @@ options! {
     /// In ZooKeeper, the first zxid counter of each epoch, for testing counter rollover. Oxkeeper
     /// ends each epoch that many transactions early instead, and skips no counter.
     "testingonly.initialZxid" => {
-        place: FileOrProperty, kind: LONG,
-        status: EnsembleOnly(Set(|m, v| m.unused_counters = v.int() as u32)),
+        scope: FileOrProperty, kind: LONG,
+        status: EnsembleOnly(Set(|m, v| m.unused_zxid_counters = v.int() as u32)),
     }
 
     /// Threads for election connections.
     "quorum.cnxn.threads.size" => {
-        place: File, kind: ANY_INT, default: "0", unit: "threads",
+        scope: File, kind: ANY_INT, default: "0", unit: "threads",
         status: Ignored(OWN_THREADS),
     }
 
     /// Threads that answer reads; the number of cores if not set.
     "commitProcessor.numWorkerThreads" => {
-        place: FileOrProperty, kind: ANY_JAVA_INT, unit: "threads",
+        scope: FileOrProperty, kind: ANY_JAVA_INT, unit: "threads",
         status: Ignored(OWN_THREADS),
     }
 
     /// How many reads are processed between two writes.
     "commitProcessor.maxReadBatchSize" => {
-        place: FileOrProperty, kind: ANY_JAVA_INT, default: "-1", unit: "requests",
+        scope: FileOrProperty, kind: ANY_JAVA_INT, default: "-1", unit: "requests",
         status: Ignored(OWN_THREADS),
     }
 
     /// How many writes are processed between two reads.
     "commitProcessor.maxCommitBatchSize" => {
-        place: FileOrProperty, kind: ANY_JAVA_INT, default: "1", unit: "requests",
+        scope: FileOrProperty, kind: ANY_JAVA_INT, default: "1", unit: "requests",
         status: Ignored(OWN_THREADS),
     }
 
     /// How long shutdown waits for the commit processor's threads.
     "commitProcessor.shutdownTimeout" => {
-        place: FileOrProperty, kind: LONG, default: "5000", unit: "ms",
+        scope: FileOrProperty, kind: LONG, default: "5000", unit: "ms",
         status: Ignored(OWN_THREADS),
     }
 
     /// A follower's own writes skip its commit processor.
     "follower.skipLearnerRequestToNextProcessor" => {
-        place: FileOrProperty, kind: Bool, default: "false",
+        scope: FileOrProperty, kind: Bool, default: "false",
         status: Ignored(OWN_CHAIN),
     }
 
     /// Learners' writes skip the leader's commit processor.
     "forward_learner_requests_to_commit_processor_disabled" => {
-        place: FileOrProperty, kind: Bool, default: "false",
+        scope: FileOrProperty, kind: Bool, default: "false",
         status: Ignored(OWN_CHAIN),
     }
 
     /// The leader closes learners' sockets in the background.
     "leader.closeSocketAsync" => {
-        place: FileOrEitherProperty, kind: Bool, default: "false",
+        scope: FileOrEitherProperty, kind: Bool, default: "false",
         status: Ignored(NEVER_BLOCKS),
     }
 
     /// A learner closes its socket in the background.
     "learner.closeSocketAsync" => {
-        place: FileOrEitherProperty, kind: Bool, default: "false",
+        scope: FileOrEitherProperty, kind: Bool, default: "false",
         status: Ignored(NEVER_BLOCKS),
     }
 
     /// A learner sends in the background.
     "learner.asyncSending" => {
-        place: FileOrEitherProperty, kind: Bool, default: "false",
+        scope: FileOrEitherProperty, kind: Bool, default: "false",
         status: Ignored(NEVER_BLOCKS),
     }
 
     /// TCP_NODELAY on the leader's links.
     "leader.nodelay" => {
-        place: BareProperty, kind: Bool, default: "true",
+        scope: BareProperty, kind: Bool, default: "true",
         status: Ignored(NO_DELAY),
     }
 
     /// TCP_NODELAY on a follower's link.
     "follower.nodelay" => {
-        place: BareProperty, kind: Bool, default: "true",
+        scope: BareProperty, kind: Bool, default: "true",
         status: Ignored(NO_DELAY),
     }
 }

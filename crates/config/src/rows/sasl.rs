@@ -9,112 +9,114 @@ options! {
     /// The JAAS file: users and passwords for DIGEST-MD5, or the keytab for Kerberos. Defaults to
     /// `.java.login.config` in the user's home directory, if that exists.
     "java.security.auth.login.config" as JAAS_FILE: Option<PathBuf> => {
-        place: BareProperty, kind: Path, protects: WhenSet,
+        scope: BareProperty, kind: Path, secure_when: Present,
         status: Supported(Set(|c, v| c.security.sasl.jaas_file = Some(jaas_path(v.text())))),
     }
 
     /// The section of the JAAS file against which clients authenticate.
     "sasl.serverconfig" => {
-        place: FileOrProperty, kind: Text, default: "Server",
+        scope: FileOrProperty, kind: Text, default: "Server",
         status: Supported(Set(|c, v| v.text().clone_into(&mut c.security.sasl.section))),
     }
 
     /// Serves only clients that have authenticated with SASL. Overrides `enforce.auth.*`.
     "sessionRequireClientSASLAuth" as REQUIRE_CLIENT_SASL: bool => {
-        place: FileOrProperty, kind: Bool, default: "false", protects: WhenTrueStrictly,
+        scope: FileOrProperty, kind: Bool, default: "false", secure_when: TrueStrictly,
         status: Supported(ByKey),
     }
 
     /// A client whose SASL authentication fails is served without an identity, unless SASL is
     /// required.
     "allowSaslFailedClients" => {
-        place: FileOrProperty, kind: Bool, default: "false",
-        status: Supported(Set(|c, v| c.security.sasl.keeps_failed = v.bool())),
+        scope: FileOrProperty, kind: Bool, default: "false",
+        status: Supported(Set(|c, v| c.security.sasl.allows_failed_clients = v.bool())),
     }
 
     /// The password of the DIGEST-MD5 user `super`. It replaces the one in the JAAS file.
     "SASLAuthenticationProvider.superPassword" => {
-        place: FileOrProperty, kind: Secret,
+        scope: FileOrProperty, kind: Secret,
         status: Supported(Set(|c, v| c.security.sasl.super_password = v.secret())),
     }
 
     /// The SASL identity of the superuser.
     "superUser" as SUPER_USER: Option<String> => {
-        place: FileOrProperty, kind: Text,
+        scope: FileOrProperty, kind: Text,
         status: Supported(ByKey),
     }
 
     /// Additional SASL superusers.
     "superUser.*" as MORE_SUPER_USERS: Option<String> => {
-        place: FileOrProperty, kind: Text,
+        scope: FileOrProperty, kind: Text,
         status: Supported(ByKey),
     }
 
     /// An id that, in an ACL, matches every client with a SASL identity.
     "letAnySaslUserDoX" => {
-        place: FileOrProperty, kind: Text,
-        status: Supported(Set(|c, v| c.security.sasl.anybody = v.some_text())),
+        scope: FileOrProperty, kind: Text,
+        status: Supported(Set(|c, v| c.security.sasl.let_any_user_do = v.non_empty_text())),
     }
 
     /// The Kerberos configuration file. Defaults to the file in the environment variable
     /// KRB5_CONFIG, and then to the system's.
     "java.security.krb5.conf" as KRB5_CONF: Option<PathBuf> => {
-        place: BareProperty, kind: Path,
+        scope: BareProperty, kind: Path,
         status: Supported(ByKey),
     }
 
     /// The default realm, in place of that of `krb5.conf`. It needs `java.security.krb5.kdc`.
     "java.security.krb5.realm" as KRB5_REALM: Option<String> => {
-        place: BareProperty, kind: Text,
+        scope: BareProperty, kind: Text,
         status: Supported(ByKey),
     }
 
     /// The KDCs of `java.security.krb5.realm`, separated by colons.
     "java.security.krb5.kdc" as KRB5_KDC: Option<String> => {
-        place: BareProperty, kind: Text,
+        scope: BareProperty, kind: Text,
         status: Supported(ByKey),
     }
 
     /// The server refuses to start if `krb5.conf` has no default realm.
     "requireKerberosConfig" => {
-        place: FileOrProperty, kind: Bool, default: "false",
+        scope: FileOrProperty, kind: Bool, default: "false",
         status: Supported(Set(|c, v| c.security.sasl.requires_realm = v.bool())),
     }
 
     /// Rules that map Kerberos principals to short names. A principal that matches no rule is
     /// refused, unless this option is empty. An unmatched DIGEST-MD5 user keeps its name.
     "security.auth_to_local" => {
-        place: FileOrProperty, kind: Text, default: "DEFAULT",
-        status: Supported(Set(|c, v| v.text().clone_into(&mut c.security.sasl.rules))),
+        scope: FileOrProperty, kind: Text, default: "DEFAULT",
+        status: Supported(Set(|c, v| {
+            v.text().clone_into(&mut c.security.sasl.auth_to_local_rules);
+        })),
     }
 
     /// Removes the principal's host from the SASL identity.
     "kerberos.removeHostFromPrincipal" => {
-        place: FileOrProperty, kind: Bool, default: "false",
+        scope: FileOrProperty, kind: Bool, default: "false",
         status: Supported(Set(|c, v| c.security.sasl.removes_host = v.bool())),
     }
 
     /// Removes the principal's realm from the SASL identity.
     "kerberos.removeRealmFromPrincipal" => {
-        place: FileOrProperty, kind: Bool, default: "false",
+        scope: FileOrProperty, kind: Bool, default: "false",
         status: Supported(Set(|c, v| c.security.sasl.removes_realm = v.bool())),
     }
 
     /// Canonicalizes host names for Kerberos by a lookup.
     "kerberos.canonicalizeHostNames" => {
-        place: FileOrProperty, kind: Bool, default: "false",
+        scope: FileOrProperty, kind: Bool, default: "false",
         status: Unsupported("Hostnames are used exactly as configured."),
     }
 
     /// The minimum time between Kerberos logins.
     "kerberos.minReLoginTimeMs" => {
-        place: FileOrProperty, kind: ANY_JAVA_INT, default: "60000", unit: "ms",
+        scope: FileOrProperty, kind: ANY_JAVA_INT, default: "60000", unit: "ms",
         status: Ignored(OWN_TICKETS),
     }
 
     /// The command that renews Kerberos tickets.
     "kinit" => {
-        place: FileOrProperty, kind: Path, default: "/usr/bin/kinit",
+        scope: FileOrProperty, kind: Path, default: "/usr/bin/kinit",
         status: Ignored(OWN_TICKETS),
     }
 }

@@ -9,86 +9,86 @@ options! {
     /// A snapshot is taken when the transaction log has grown by 50 to 100 % of this size. A
     /// negative value disables it.
     "snapSizeLimitInKb" as SNAP_SIZE_LIMIT: i64 => {
-        place: FileOrProperty, kind: LONG, default: "4194304", unit: "KB",
-        status: Supported(Set(|c, v| c.storage.snap_size_limit_bytes = v.bytes_of_kb())),
+        scope: FileOrProperty, kind: LONG, default: "4194304", unit: "KB",
+        status: Supported(Set(|c, v| c.storage.snap_size_limit_bytes = v.kb_to_bytes())),
     }
 
     /// Transaction log files are preallocated in steps of this size; 0 or less disables
     /// preallocation.
     "preAllocSize" => {
-        place: FileOrProperty, kind: int(i64::MIN / 1024, i64::MAX / 1024), default: "65536",
+        scope: FileOrProperty, kind: int(i64::MIN / 1024, i64::MAX / 1024), default: "65536",
         unit: "KB",
-        status: Supported(Set(|c, v| c.storage.pre_alloc_bytes = v.bytes_of_kb().unwrap_or(0))),
+        status: Supported(Set(|c, v| c.storage.pre_alloc_bytes = v.kb_to_bytes().unwrap_or(0))),
     }
 
     /// A transaction log file that exceeds this size is closed and a new one is started; 0 or less
     /// means no limit.
     "txnLogSizeLimitInKb" => {
-        place: FileOrProperty, kind: java_int(i64::MIN / 1024, i64::MAX / 1024), default: "-1",
+        scope: FileOrProperty, kind: java_int(i64::MIN / 1024, i64::MAX / 1024), default: "-1",
         unit: "KB",
-        status: Supported(Set(|c, v| c.storage.txn_log_size_limit_bytes = v.bytes_of_kb())),
+        status: Supported(Set(|c, v| c.storage.txn_log_size_limit_bytes = v.kb_to_bytes())),
     }
 
     /// With `no`, transactions are not flushed to disk with fsync. Dangerous.
     "forceSync" => {
-        place: FileOrProperty, kind: YesNo, default: "yes",
+        scope: FileOrProperty, kind: YesNo, default: "yes",
         status: Supported(Set(|c, v| c.storage.force_sync = v.bool())),
     }
 
     /// An fsync that takes longer is logged as a warning.
     "fsync.warningthresholdms" => {
-        place: FileOrEitherProperty, kind: LONG, default: "1000", unit: "ms",
+        scope: FileOrEitherProperty, kind: LONG, default: "1000", unit: "ms",
         status: Supported(Set(|c, v| c.storage.fsync_warning_threshold_ms = v.int())),
     }
 
     /// How snapshots are compressed; empty means no compression.
     "snapshot.compression.method" => {
-        place: FileOrProperty, kind: Choice(&["", "gz", "snappy"]),
+        scope: FileOrProperty, kind: Choice(&["", "gz", "snappy"]),
         status: Supported(Set(|c, v| {
-            c.storage.snapshot_compression = SnapshotCompression::named(v.text());
+            c.storage.snapshot_compression = SnapshotCompression::from_name(v.text());
         })),
     }
 
     /// Allows a start from transaction logs without any snapshot. Dangerous.
     "snapshot.trust.empty" => {
-        place: FileOrProperty, kind: Bool, default: "false",
+        scope: FileOrProperty, kind: Bool, default: "false",
         status: Supported(Set(|c, v| c.storage.trust_empty_snapshot = v.bool())),
     }
 
     /// Writes the last processed zxid into each snapshot.
     "serializeLastProcessedZxid.enabled" => {
-        place: FileOrProperty, kind: Bool, default: "true",
+        scope: FileOrProperty, kind: Bool, default: "true",
         status: Supported(Set(|c, v| c.storage.serialize_last_processed_zxid = v.bool())),
     }
 
     /// Creates missing data directories.
     "datadir.autocreate" => {
-        place: FileOrProperty, kind: Bool, default: "true",
+        scope: FileOrProperty, kind: Bool, default: "true",
         status: Supported(Set(|c, v| c.storage.data_dir_autocreate = v.bool())),
     }
 
     /// Creates an empty database in an empty data directory.
     "db.autocreate" as DB_AUTOCREATE: bool => {
-        place: FileOrProperty, kind: Bool, default: "true",
+        scope: FileOrProperty, kind: Bool, default: "true",
         status: Supported(Set(|c, v| c.storage.db_autocreate = v.bool())),
     }
 
     /// Maintains a digest of the tree, writes it to the transaction log and checks it.
     "digest.enabled" => {
-        place: FileOrProperty, kind: Bool, default: "true",
+        scope: FileOrProperty, kind: Bool, default: "true",
         status: Supported(Set(|c, v| c.nodes.digest_enabled = v.bool())),
     }
 
     /// The transaction that closes a session lists the ephemeral nodes that it deletes.
     "closeSessionTxn.enabled" => {
-        place: FileOrProperty, kind: Bool, default: "true",
+        scope: FileOrProperty, kind: Bool, default: "true",
         status: Supported(Set(|c, v| c.nodes.close_session_txn_enabled = v.bool())),
     }
 
     /// Added to `jute.maxbuffer` when reading files and quorum packets. Defaults to
     /// `jute.maxbuffer`; at least 1024.
     "jute.maxbuffer.extrasize" as JUTE_MAX_BUFFER_EXTRA: Option<i64> => {
-        place: FileOrProperty, kind: COUNT, unit: "bytes",
+        scope: FileOrProperty, kind: COUNT, unit: "bytes",
         status: Supported(ByKey),
     }
 }

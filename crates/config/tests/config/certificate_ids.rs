@@ -1,10 +1,10 @@
-//! The options that make an alternative name the identity of a certificate.
+//! Tests the options that take a client's identity from a subject alternative name (SAN).
 
 use oxkeeper_config::args::{self, Invocation};
-use oxkeeper_config::{ConfigError, Loaded};
+use oxkeeper_config::{ConfigError, LoadedConfig};
 use oxkeeper_keystore::NameKind;
 
-fn load(options: &[&str]) -> Result<Loaded, ConfigError> {
+fn load(options: &[&str]) -> Result<LoadedConfig, ConfigError> {
     let directory = tempfile::tempdir().unwrap();
     let mut text = format!("dataDir={}\nsecureClientPort=2281\n", directory.path().display());
     text.extend(options.iter().map(|option| format!("ssl.x509.clientCertId{option}\n")));
@@ -18,16 +18,23 @@ fn load(options: &[&str]) -> Result<Loaded, ConfigError> {
 #[test]
 fn san_identity_defaults_to_the_uri_name() {
     let security = load(&["Type=SAN"]).unwrap().config.security;
-    let choice = security.x509_alternative.unwrap();
-    assert_eq!((choice.kind, choice.group, security.dropped), (NameKind::Uri, 0, Vec::new()));
+    let identity = security.x509_san_identity.unwrap();
+    assert_eq!(
+        (identity.kind, identity.group, security.unenforced),
+        (NameKind::Uri, 0, Vec::new())
+    );
 }
 
 #[test]
 fn ineffective_san_option_is_reported_as_unenforced() {
     for options in [&["SanMatchRegex=^spiffe:"][..], &["Typ=SAN"]] {
         let security = load(options).unwrap().config.security;
-        let dropped: Vec<_> = security.dropped.iter().map(|requested| requested.option).collect();
-        assert_eq!((security.x509_alternative, dropped), (None, vec!["ssl.x509.clientCertIdType"]));
+        let unenforced: Vec<_> =
+            security.unenforced.iter().map(|requested| requested.option).collect();
+        assert_eq!(
+            (security.x509_san_identity, unenforced),
+            (None, vec!["ssl.x509.clientCertIdType"])
+        );
     }
 }
 

@@ -1,5 +1,5 @@
-//! Our exit code for each invocation of `compat-tests/vectors/config/exit-codes.tsv` against the
-//! one that Java gave (the script beside it says how).
+//! Compares exit codes with ZooKeeper's, for each command line in
+//! `compat-tests/vectors/config/exit-codes.tsv`. The script in that directory recorded them.
 
 use std::path::{Path, PathBuf};
 
@@ -53,66 +53,72 @@ fn exit_codes_match_zookeeper() {
         PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../compat-tests/vectors/config");
     let table = std::fs::read_to_string(vectors.join("exit-codes.tsv")).expect("Java's answers");
     let base = tempfile::tempdir().expect("a directory");
-    let mut wrong = Vec::new();
+    let mut mismatches = Vec::new();
     let mut count = 0;
     for (index, line) in table.lines().enumerate() {
-        let [java, flags, words] = line.split('\t').collect::<Vec<_>>()[..] else {
+        let [java, flags, command_line] = line.split('\t').collect::<Vec<_>>()[..] else {
             panic!("line {}: {line}", index + 1)
         };
         let expected = DIFFERENCES
             .iter()
-            .find(|difference| (difference.0, difference.1) == (flags, words))
+            .find(|difference| (difference.0, difference.1) == (flags, command_line))
             .map_or(java, |difference| difference.2);
         let directory = base.path().join(index.to_string());
         std::fs::create_dir_all(&directory).expect("a directory");
-        let ours = match invoke(flags, words, &directory) {
+        let oxkeeper = match invoke(flags, command_line, &directory) {
             Ok(()) => "runs".to_owned(),
             Err(error) => error.exit_code.to_string(),
         };
-        if ours != expected {
-            wrong.push(format!("{flags} {words}: {ours} instead of {expected}"));
+        if oxkeeper != expected {
+            mismatches.push(format!("{flags} {command_line}: {oxkeeper} instead of {expected}"));
         }
         count += 1;
     }
-    for (flags, words, ours, reason) in DIFFERENCES {
-        let same = format!("{ours}\t{flags}\t{words}");
+    for (flags, command_line, oxkeeper, reason) in DIFFERENCES {
+        let same = format!("{oxkeeper}\t{flags}\t{command_line}");
         assert!(
             !table.lines().any(|line| line == same),
-            "no difference any more: {words}: {reason}"
+            "no difference any more: {command_line}: {reason}"
         );
-        let suffix = format!("\t{flags}\t{words}");
-        assert!(table.lines().any(|line| line.ends_with(&suffix)), "no such case: {words}");
+        let suffix = format!("\t{flags}\t{command_line}");
+        assert!(table.lines().any(|line| line.ends_with(&suffix)), "no such case: {command_line}");
     }
-    assert_eq!(wrong, Vec::<String>::new());
+    assert_eq!(mismatches, Vec::<String>::new());
     assert!(count >= 50, "only {count} cases");
 }
 
 /// What a start does before it opens a port.
-fn invoke(flags: &str, words: &str, directory: &Path) -> Result<(), ConfigError> {
-    let place = directory.display().to_string();
-    let words = match words.strip_prefix("myid=").and_then(|words| words.split_once(' ')) {
-        Some((number, words)) => {
+fn invoke(flags: &str, command_line: &str, directory: &Path) -> Result<(), ConfigError> {
+    let directory_name = directory.display().to_string();
+    let command_line = match command_line
+        .strip_prefix("myid=")
+        .and_then(|command_line| command_line.split_once(' '))
+    {
+        Some((number, command_line)) => {
             std::fs::write(directory.join("myid"), format!("{number}\n")).expect("a file");
-            words
+            command_line
         }
-        None => words,
+        None => command_line,
     };
-    let arguments = match words.strip_prefix("cfg:") {
-        _ if words == "-" => Vec::new(),
+    let arguments = match command_line.strip_prefix("cfg:") {
+        _ if command_line == "-" => Vec::new(),
         Some(text) => {
             let file = directory.join("zoo.cfg");
             // As the shell's %b: \n is a line's end, and two backslashes are one.
-            let text = text.replace("{D}", &place).replace("\\\\", "\0").replace("\\n", "\n");
+            let text =
+                text.replace("{D}", &directory_name).replace("\\\\", "\0").replace("\\n", "\n");
             std::fs::write(&file, text.replace('\0', "\\")).expect("a file");
             vec![file.display().to_string()]
         }
-        None => words.replace("{D}", &place).split(' ').map(str::to_owned).collect(),
+        None => {
+            command_line.replace("{D}", &directory_name).split(' ').map(str::to_owned).collect()
+        }
     };
     let flags = if flags == "-" { "" } else { flags };
     let invocation = args::parse(arguments, |name| (name == "JVMFLAGS").then(|| flags.to_owned()))?;
-    let Invocation::Serve(request) = invocation else { panic!("{words}: {invocation:?}") };
+    let Invocation::Serve(request) = invocation else { panic!("{command_line}: {invocation:?}") };
     let loaded = config::load(&request)?;
-    if words == "-" {
+    if command_line == "-" {
         // Its data would be in the current directory.
         return Ok(());
     }

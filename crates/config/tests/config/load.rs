@@ -1,4 +1,4 @@
-//! What becomes of a configuration: each rule with its cases as data.
+//! Table-driven tests of loading and validating a configuration.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -8,9 +8,9 @@ use log::Level;
 use oxkeeper_config as config;
 use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_config::four_letter::Command;
-use oxkeeper_config::table::{OptionRow, Place, Reader, Status, rows};
+use oxkeeper_config::table::{OptionRow, Reader, Scope, Status, rows};
 use oxkeeper_config::{
-    self, ConfigError, EnsembleConfig, Loaded, MemberOptions, MetricsProvider, ServerConfig,
+    self, ConfigError, EnsembleConfig, LoadedConfig, MemberOptions, MetricsProvider, ServerConfig,
     SnapshotCompression, value::Kind,
 };
 use oxkeeper_zab::Sid;
@@ -36,7 +36,7 @@ impl Sandbox {
     }
 }
 
-fn run(arguments: &[String], flags: &str) -> Result<Loaded, ConfigError> {
+fn run(arguments: &[String], flags: &str) -> Result<LoadedConfig, ConfigError> {
     let variable = |name: &str| (name == "SERVER_JVMFLAGS").then(|| flags.to_owned());
     match args::parse(arguments.iter().cloned(), variable)? {
         Invocation::Serve(request) => config::load(&request),
@@ -45,11 +45,11 @@ fn run(arguments: &[String], flags: &str) -> Result<Loaded, ConfigError> {
 }
 
 /// Loads a file of these lines behind `dataDir` and `clientPort`, with these flags.
-fn load(lines: &str, flags: &str) -> Result<Loaded, ConfigError> {
-    load_whole(&format!("dataDir=/nonexistent/data\nclientPort=2181\n{lines}"), flags)
+fn load(lines: &str, flags: &str) -> Result<LoadedConfig, ConfigError> {
+    load_file(&format!("dataDir=/nonexistent/data\nclientPort=2181\n{lines}"), flags)
 }
 
-fn load_whole(text: &str, flags: &str) -> Result<Loaded, ConfigError> {
+fn load_file(text: &str, flags: &str) -> Result<LoadedConfig, ConfigError> {
     let sandbox = Sandbox::new();
     let file = sandbox.write("zoo.cfg", text);
     run(&[file.display().to_string()], flags)
@@ -116,7 +116,7 @@ fn minimal_zoo_cfg_gets_zookeeper_defaults() {
     assert!(!config.four_letter_whitelist.allows(Command::Ruok));
     assert!(!config.four_letter_whitelist.allows(Command::Isro));
     assert_eq!(config.access.digest_algorithm, "SHA1");
-    assert_eq!(config.raw.0.len(), 0);
+    assert_eq!(config.properties.0.len(), 0);
 }
 
 #[test]
@@ -134,22 +134,23 @@ fn server_without_configuration_runs_standalone() {
 
 #[test]
 fn positional_arguments_replace_zoo_cfg() {
-    let words = |text: &str| run(&text.split(' ').map(str::to_owned).collect::<Vec<_>>(), "");
-    let config = words("2182 /d").unwrap().config;
+    let run_positional =
+        |text: &str| run(&text.split(' ').map(str::to_owned).collect::<Vec<_>>(), "");
+    let config = run_positional("2182 /d").unwrap().config;
     assert_eq!(
         (config.clients.client_port, config.tick_time_ms, config.clients.max_client_cnxns),
         (2182, 3000, 0)
     );
     assert_eq!(config.data_dir, Path::new("/d"));
-    let config = words("server 0 d 500 -1").unwrap().config;
+    let config = run_positional("server 0 d 500 -1").unwrap().config;
     assert_eq!(
         (config.clients.client_port, config.tick_time_ms, config.clients.max_client_cnxns),
         (0, 500, -1)
     );
-    for wrong in ["xx /d", "70000 /d", "2181 /d xx", "2181 /d 0", "2181 /d 2000 xx"] {
-        let error = words(wrong).unwrap_err();
-        assert_eq!(error.exit_code, 2, "{wrong}");
-        assert!(error.message.contains("Usage: "), "{wrong}: {error}");
+    for invalid in ["xx /d", "70000 /d", "2181 /d xx", "2181 /d 0", "2181 /d 2000 xx"] {
+        let error = run_positional(invalid).unwrap_err();
+        assert_eq!(error.exit_code, 2, "{invalid}");
+        assert!(error.message.contains("Usage: "), "{invalid}: {error}");
     }
 }
 
@@ -202,11 +203,11 @@ fn options_set_their_config_fields() {
         // Not read from zoo.cfg, as in Java.
         ("jute.maxbuffer=5", "", |c| c.jute_max_buffer_bytes == 1_048_575),
         ("4lw.commands.whitelist= ruok , stat", "", |c| {
-            let words = &c.four_letter_whitelist;
-            words.allows(Command::Ruok)
-                && words.allows(Command::Stat)
-                && words.allows(Command::Srvr)
-                && !words.allows(Command::Mntr)
+            let whitelist = &c.four_letter_whitelist;
+            whitelist.allows(Command::Ruok)
+                && whitelist.allows(Command::Stat)
+                && whitelist.allows(Command::Srvr)
+                && !whitelist.allows(Command::Mntr)
         }),
         ("4lw.commands.whitelist=*", "", |c| c.four_letter_whitelist.allows(Command::Wchp)),
         ("", "-Dreadonlymode.enabled=true", |c| {
@@ -251,8 +252,8 @@ fn options_set_their_config_fields() {
         ("enforce.auth.enabled=false\nsessionRequireClientSASLAuth=false", "", |_| true),
         ("clientPort=2182", "", |c| c.clients.client_port == 2182),
     ];
-    for (lines, flags, holds) in cases {
-        assert!(holds(&config(lines, flags)), "{lines:?} {flags:?}");
+    for (lines, flags, predicate) in cases {
+        assert!(predicate(&config(lines, flags)), "{lines:?} {flags:?}");
     }
 }
 
@@ -285,7 +286,7 @@ fn invalid_options_are_reported_with_exit_code_2() {
         ("tickTime=10\nminSessionTimeout=500", "", "maxSessionTimeout (200 ms)"),
         ("clientPortAddress=no.such.host.invalid", "", "cannot resolve host no.such.host.invalid"),
         ("snapSizeLimitInKb=0", "", "snapSizeLimitInKb=0"),
-        // Where Java goes on with less protection, or with another limit than the other members
+        // Where Java continues with weaker security, or with another limit than the other members
         // have.
         (
             "sessionRequireClientSASLAuth=yes",
@@ -311,7 +312,7 @@ fn invalid_options_are_reported_with_exit_code_2() {
         ("admin.commandURL=commands", "", "admin.commandURL=commands is invalid"),
         ("admin.commandURL=/", "", "admin.commandURL=/ is invalid"),
         ("log.maxfilesize=many", "", "log.maxfilesize=many is invalid"),
-        // Protection.
+        // Security settings.
         (
             "secureClientPortAddress=127.0.0.1",
             "",
@@ -394,7 +395,7 @@ fn invalid_options_are_reported_with_exit_code_2() {
         ),
         ("dataDir=/d\nclientPort=x\ntickTime=y\n", "tickTime=y is invalid"),
     ] {
-        let error = load_whole(text, "").unwrap_err();
+        let error = load_file(text, "").unwrap_err();
         assert_eq!(error.exit_code, 2);
         assert!(error.message.contains(part), "{text:?}: {error}");
     }
@@ -405,8 +406,7 @@ fn invalid_options_are_reported_with_exit_code_2() {
     }
 }
 
-/// A start that fails tells what is odd about the file, too: the log, where warnings go, has not
-/// begun.
+/// A startup error includes the warnings about the file, because logging has not started yet.
 #[test]
 fn startup_error_explains_file_encoding_problems() {
     let text = "dataDir=/nonexistent/data\r\nclientPort=2181\r\n";
@@ -445,7 +445,7 @@ fn startup_error_explains_file_encoding_problems() {
         }
     }
     // In front of a comment the mark does no harm.
-    let harmless = load_whole(&format!("\u{feff}# mine\n{text}"), "").unwrap();
+    let harmless = load_file(&format!("\u{feff}# mine\n{text}"), "").unwrap();
     assert!(
         harmless.notices.iter().all(|notice| notice.level > Level::Warn),
         "{:?}",
@@ -497,7 +497,7 @@ fn member_without_a_client_port_causes_a_warning() {
     let loaded =
         member("1", "server.1=localhost:1:2\nserver.2=localhost:3:4\nserver.3=localhost:5:6", &[])
             .unwrap();
-    assert!(!loaded.config.ensemble.unwrap().takes_clients);
+    assert!(!loaded.config.ensemble.unwrap().has_client_port);
     assert!(
         loaded.notices.iter().any(|notice| notice.level == Level::Warn
             && notice.message.contains("clients cannot connect"))
@@ -525,7 +525,7 @@ fn suspicious_options_cause_warnings() {
             "",
             "dataLogDir=/nonexistent/${HOST}: ~ and $ are not expanded",
         ),
-        // What Java takes without a word though it means something else.
+        // Values that Java silently misinterprets.
         (
             "skipACL=true",
             "",
@@ -631,12 +631,12 @@ fn inline_comment_is_stripped_from_a_path_only_if_the_result_exists() {
     let sandbox = Sandbox::new();
     let exists = sandbox.path().display();
     let text = format!("clientPort=2181\ndataDir={exists} # data\n");
-    assert_eq!(load_whole(&text, "").unwrap().config.data_dir, sandbox.path());
+    assert_eq!(load_file(&text, "").unwrap().config.data_dir, sandbox.path());
     let both = sandbox.path().join("a # b");
     std::fs::create_dir_all(&both).unwrap();
     std::fs::create_dir_all(sandbox.path().join("a")).unwrap();
     let text = format!("clientPort=2181\ndataDir={}\n", both.display());
-    assert_eq!(load_whole(&text, "").unwrap().config.data_dir, both);
+    assert_eq!(load_file(&text, "").unwrap().config.data_dir, both);
 }
 
 /// A value that the row allows.
@@ -692,9 +692,9 @@ fn every_option_behaves_according_to_its_support_status() {
         ) {
             continue;
         }
-        let (lines, flags) = match row.place {
-            Place::BareProperty => (String::new(), format!("-D{name}={text}")),
-            // Without a port for TLS nobody asks for its protection.
+        let (lines, flags) = match row.scope {
+            Scope::BareProperty => (String::new(), format!("-D{name}={text}")),
+            // TLS settings apply only if there is a TLS port.
             _ if name.starts_with("ssl.") && !name.starts_with("ssl.quorum.") => {
                 (format!("secureClientPort=2281\n{name}={text}"), String::new())
             }
@@ -764,20 +764,20 @@ fn client_port_is_taken_from_the_own_server_line() {
     let dynamic = sandbox.write("zoo.cfg.dynamic", "server.3=localhost:2888:3888;127.0.0.1:2199\n");
     let text =
         format!("dataDir={}\ndynamicConfigFile={}\n", sandbox.path().display(), dynamic.display());
-    let config = load_whole(&text, "").unwrap().config;
+    let config = load_file(&text, "").unwrap().config;
     assert_eq!((config.clients.client_port, config.my_id), (2199, Some(3)));
     assert_eq!(config.clients.client_port_address, Some(IpAddr::V4(Ipv4Addr::LOCALHOST)));
-    let error = load_whole(&format!("{text}clientPort=2181\n"), "").unwrap_err();
+    let error = load_file(&format!("{text}clientPort=2181\n"), "").unwrap_err();
     assert!(error.message.contains("differ"), "{error}");
-    let error = load_whole(&format!("{text}server.3=a:1:2\n"), "").unwrap_err();
+    let error = load_file(&format!("{text}server.3=a:1:2\n"), "").unwrap_err();
     assert!(error.message.contains("must be in the dynamicConfigFile"), "{error}");
     sandbox.write("myid", " 3\n");
-    let error = load_whole(&text, "").unwrap_err();
+    let error = load_file(&text, "").unwrap_err();
     assert!(error.message.contains("myid:1"), "{error}");
 }
 
 /// A member's configuration: myid, the lines behind dataDir, initLimit and syncLimit, other files.
-fn member(my_id: &str, lines: &str, files: &[(&str, &str)]) -> Result<Loaded, ConfigError> {
+fn member(my_id: &str, lines: &str, files: &[(&str, &str)]) -> Result<LoadedConfig, ConfigError> {
     let sandbox = Sandbox::new();
     sandbox.write("myid", my_id);
     for (name, text) in files {
@@ -799,7 +799,7 @@ fn ensemble_options_are_parsed() {
     let config = member("2\n", THREE, &[]).unwrap().config;
     let ensemble = config.ensemble.unwrap();
     assert_eq!((config.my_id, ensemble.my_id, config.clients.client_port), (Some(2), Sid(2), 2182));
-    assert!(!ensemble.is_observer && ensemble.takes_clients);
+    assert!(!ensemble.is_observer && ensemble.has_client_port);
     assert_eq!(
         (
             ensemble.options.init_limit,
@@ -841,17 +841,17 @@ fn ensemble_options_are_parsed() {
         "server.1=a:2888:3888:participant\nserver.2=b:2888:3888:participant;0.0.0.0:2182\nserver.\
          3=c:2888:3888:observer;127.0.0.1:2183\nversion=0"
     );
-    type Holds = fn(&ServerConfig, &EnsembleConfig) -> bool;
-    let cases: &[(&str, &str, Holds)] = &[
+    type Predicate = fn(&ServerConfig, &EnsembleConfig) -> bool;
+    let cases: &[(&str, &str, Predicate)] = &[
         ("3", "", |c, e| {
             e.is_observer && c.clients.client_port_address == Some(IpAddr::V4(Ipv4Addr::LOCALHOST))
         }),
         // Without a port it serves no clients; one in the file is not part of the configuration
         // that others see.
-        ("1", "", |_, e| !e.takes_clients),
+        ("1", "", |_, e| !e.has_client_port),
         ("1", "clientPort=2181", |c, e| {
             c.clients.client_port == 2181
-                && e.takes_clients
+                && e.has_client_port
                 && e.config.members[&Sid(1)].client.is_none()
         }),
         ("2", "tickTime=100\nconnectToLearnerMasterLimit=7", |_, e| {
@@ -915,12 +915,12 @@ fn ensemble_options_are_parsed() {
             e.config.voters().count() == 1 && !e.options.standalone_enabled
         }),
     ];
-    for (my_id, lines, holds) in cases {
+    for (my_id, lines, predicate) in cases {
         let config = member(my_id, &format!("{THREE}{lines}"), &[])
             .unwrap_or_else(|error| panic!("{lines}: {error}"))
             .config;
         let ensemble = config.ensemble.clone().unwrap_or_else(|| panic!("{lines}: standalone"));
-        assert!(holds(&config, &ensemble), "{lines}: {ensemble:?}");
+        assert!(predicate(&config, &ensemble), "{lines}: {ensemble:?}");
     }
 }
 
@@ -1066,8 +1066,8 @@ fn secrets_are_not_shown() {
     assert!(!format!("{loaded:?}").contains("hunter2"));
     let config = loaded.config;
     assert!(!config.initial_config.unwrap().reveal().contains("hunter2"));
-    assert_eq!(config.raw.0["zookeeper.my.own.password"], "hunter2");
-    assert!(config.raw.shown().all(|(_, shown)| shown == "***"));
+    assert_eq!(config.properties.0["zookeeper.my.own.password"], "hunter2");
+    assert!(config.properties.iter_masked().all(|(_, shown)| shown == "***"));
 }
 
 #[test]
@@ -1075,7 +1075,7 @@ fn secret_of_a_misspelled_option_is_not_shown() {
     let lines = "ssl.trustStore.pasword=hunter2\nssl.keyStore.pass=hunter2\nssl.quorum.keyStore.\
                  pwd=hunter2\nssl.keyStore.passwordhunter2\nssl.keyStore.paswordhunter2\n";
     let loaded = load(lines, "-Dzookeeper.ssl.keyStore.pasword=hunter2").unwrap();
-    let shown: Vec<_> = loaded.config.raw.shown().collect();
+    let shown: Vec<_> = loaded.config.properties.iter_masked().collect();
     assert!(shown.len() == 6 && shown.iter().all(|(_, value)| *value == "***"), "{shown:?}");
     let text = format!(
         "{shown:?}{:?}{}",
@@ -1134,7 +1134,7 @@ fn misspelled_or_misplaced_security_option_fails_startup() {
             "{lines} {flags}"
         );
     }
-    // The right key beside it gives the protection.
+    // The correctly spelled key also enables the setting.
     let found = warnings("sslQuorum=true", "-DsslQuorum=true");
     assert!(
         found.iter().any(|warning| warning.contains("has no effect: it is read from zoo.cfg only")),
@@ -1154,7 +1154,7 @@ fn invalid_port_is_reported_only_once() {
         let sandbox = Sandbox::new();
         sandbox.write("myid", "1");
         let error =
-            load_whole(&format!("dataDir={}\n{lines}", sandbox.path().display()), "").unwrap_err();
+            load_file(&format!("dataDir={}\n{lines}", sandbox.path().display()), "").unwrap_err();
         assert!(error.exit_code == 2 && error.message.lines().count() == 1, "{lines}: {error}");
     }
 }
@@ -1180,7 +1180,7 @@ fn directories_that_cannot_be_used_give_exit_code_3() {
     let sandbox = Sandbox::new();
     let base = sandbox.path().display().to_string();
     let configured =
-        |lines: &str| load_whole(&format!("clientPort=2181\n{lines}"), "").unwrap().config;
+        |lines: &str| load_file(&format!("clientPort=2181\n{lines}"), "").unwrap().config;
     let prepare = |lines: &str| configured(lines).prepare_directories();
     configured(&format!("dataDir={base}/a\n")).check_directories().unwrap();
     assert!(!sandbox.path().join("a").exists(), "a check makes nothing");

@@ -3,6 +3,6 @@
 mod certificate_ids;
 mod exit_codes;
 mod load;
-mod outline;
+mod partial_config;
 mod properties;
 mod random;

@@ -1,12 +1,11 @@
-//! The files of `compat-tests/vectors/config`, which Java's reader of properties was asked about,
-//! as a configuration.
+//! Loads each Java properties test vector in `compat-tests/vectors/config` as a zoo.cfg.
 
 use std::path::PathBuf;
 
 use oxkeeper_config as config;
 use oxkeeper_config::args::{Request, Source};
 
-/// None of these files is a configuration for us, and none may be more than an error with a reason.
+/// None of these files is a valid configuration, so each must produce an error message.
 #[test]
 fn properties_test_vectors_are_rejected_without_panicking() {
     let directory =

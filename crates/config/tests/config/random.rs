@@ -1,5 +1,5 @@
-//! Files that nobody thought of, made by a seeded generator: what is read ourselves never panics,
-//! and means what the judge says.
+//! Tests the parsers with seeded random files. They must not panic, and must agree with the
+//! generator or with bash.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -15,9 +15,9 @@ fn pick<'a>(random: &mut Rng, choices: &[&'a str]) -> &'a str {
     choices[random.usize(..choices.len())]
 }
 
-/// Joins up to `most` of the choices.
-fn mixture(random: &mut Rng, choices: &[&str], most: usize) -> String {
-    (0..random.usize(..=most)).map(|_| pick(random, choices)).collect()
+/// Joins up to `max_pieces` of the choices.
+fn mixture(random: &mut Rng, choices: &[&str], max_pieces: usize) -> String {
+    (0..random.usize(..=max_pieces)).map(|_| pick(random, choices)).collect()
 }
 
 /// A text as `Properties.store` could write it, in any of the forms that it may have.
@@ -261,10 +261,10 @@ fn random_env_files_are_parsed_like_bash() {
         .env("PATH", "/usr/bin:/bin")
         .output()
         .expect("bash runs");
-    let judged = String::from_utf8(output.stdout).unwrap();
-    let judged: Vec<&str> = judged.split_terminator('\0').collect();
-    assert_eq!(judged.len(), expected.len(), "{}", String::from_utf8_lossy(&output.stderr));
-    for (judged, (ours, text)) in judged.iter().zip(&expected) {
-        assert_eq!(ours, judged, "{text:?}");
+    let bash_result = String::from_utf8(output.stdout).unwrap();
+    let bash_result: Vec<&str> = bash_result.split_terminator('\0').collect();
+    assert_eq!(bash_result.len(), expected.len(), "{}", String::from_utf8_lossy(&output.stderr));
+    for (bash_result, (parsed, text)) in bash_result.iter().zip(&expected) {
+        assert_eq!(parsed, bash_result, "{text:?}");
     }
 }

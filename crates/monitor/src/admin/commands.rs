@@ -5,7 +5,7 @@
 
 use oxkeeper_proto::Zxid;
 
-use crate::four_letter::{Needs, ServerView};
+use crate::four_letter::{ServerView, ViewParts};
 
 /// The error while the server does not answer requests.
 pub const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
@@ -78,7 +78,7 @@ impl AdminCommand {
 
     /// Whether the command needs a server that answers requests.
     #[must_use]
-    pub const fn needs_service(self) -> bool {
+    pub const fn requires_serving(self) -> bool {
         !matches!(
             self,
             C::Environment
@@ -92,19 +92,19 @@ impl AdminCommand {
 
     /// Whether the user needs all permissions on `/`.
     #[must_use]
-    pub const fn is_guarded(self) -> bool {
+    pub const fn requires_auth(self) -> bool {
         matches!(self, C::Snapshot | C::Restore | C::ShedConnections)
     }
 
     /// Whether the method is POST.
     #[must_use]
-    pub const fn is_posted(self) -> bool {
+    pub const fn requires_post(self) -> bool {
         matches!(self, C::Restore | C::ShedConnections)
     }
 
     /// Whether the command changes anything, at least a counter.
     #[must_use]
-    pub const fn acts(self) -> bool {
+    pub const fn has_side_effects(self) -> bool {
         matches!(
             self,
             C::ConnectionStatReset
@@ -119,9 +119,9 @@ impl AdminCommand {
 
     /// Returns the parts of the view that the command prints.
     #[must_use]
-    pub const fn needs(self) -> Needs {
+    pub const fn view_parts(self) -> ViewParts {
         let statistics = matches!(self, C::ServerStats | C::Stats);
-        Needs {
+        ViewParts {
             connections: matches!(self, C::Connections | C::Stats),
             statistics: statistics || matches!(self, C::ZabState),
             configuration: matches!(self, C::Configuration),
@@ -157,7 +157,7 @@ pub struct AdminView<'a> {
     pub uptime_ms: u64,
     /// Difference between the monotonic clock, in which Java prints expiry times, and the wall
     /// clock.
-    pub monotonic_less_wall_ms: i64,
+    pub monotonic_offset_ms: i64,
 }
 
 /// The ensemble, as a member sees it.
@@ -204,7 +204,7 @@ pub struct MemberView {
 
 /// What the AdminServer shows about the link of a learner.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Traffic {
+pub struct LearnerTraffic {
     /// Since 1970.
     pub established_ms: i64,
     /// Packets that have not been sent yet.
@@ -227,5 +227,5 @@ pub struct ObserverView {
     /// Its number.
     pub sid: i64,
     /// Statistics of its link.
-    pub traffic: Traffic,
+    pub traffic: LearnerTraffic,
 }

@@ -15,14 +15,14 @@ pub use wire::Body;
 use crate::log_limiter::SharedLogLimiter;
 use oxkeeper_admin_api::routes::Query;
 use oxkeeper_net::DescriptorSupply;
-use pause::Busy;
+use pause::RequestGuard;
 use slots::{Priority, Slot, Slots};
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
-use wire::{Wire, reason, serve_requests};
+use wire::{HttpStream, reason_phrase, serve_requests};
 
 use log::{debug, warn};
 use oxkeeper_java_text::date::{Civil, MONTHS, WEEKDAYS};
@@ -44,7 +44,7 @@ const MIN_BYTES_PER_SECOND: u64 = 64 << 10;
 /// If more than this remains of an unread body, the connection is closed instead of drained.
 const DRAINED_BYTES: usize = 64 << 10;
 /// Bytes of a file that are read and sent at once.
-const PIECE_BYTES: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 /// Requests on one connection.
 const MAX_REQUESTS: usize = 10_000;
 /// Idle limit for a connection without a thread of its own, since all others wait for it.
@@ -60,7 +60,7 @@ pub struct Request {
     /// Decoded keys and values, in order.
     pub query: Vec<(String, String)>,
     /// Names in lower case, and values.
-    fields: Vec<(String, String)>,
+    headers: Vec<(String, String)>,
     /// The socket's peer address, never taken from a header. IPv4-mapped addresses appear as IPv4.
     pub peer: SocketAddr,
     /// The client's certificate, which the port's trust store knows.
@@ -70,8 +70,8 @@ pub struct Request {
 impl Request {
     /// Returns the first field of this name, which is in lower case.
     #[must_use]
-    pub fn field(&self, name: &str) -> Option<&str> {
-        self.fields.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
     /// Returns the parameters of the query.
@@ -98,7 +98,7 @@ pub trait Stream: std::fmt::Debug {
     ///
     /// # Errors
     /// The body cannot be completed. The connection is then closed without the last chunk.
-    fn next_piece(&mut self) -> io::Result<Option<Vec<u8>>>;
+    fn next_body_chunk(&mut self) -> io::Result<Option<Vec<u8>>>;
 }
 
 /// A response. `Date`, `Content-Length` and the security headers are added when it is sent.
@@ -107,7 +107,7 @@ pub struct Response {
     /// The status code.
     pub status: u16,
     /// More fields. They replace those that would be added.
-    pub fields: Vec<(&'static str, String)>,
+    pub headers: Vec<(&'static str, String)>,
     /// The body.
     pub content: Content,
 }
@@ -117,32 +117,32 @@ impl Response {
     pub fn text(status: u16, content_type: &str, text: impl Into<Vec<u8>>) -> Self {
         Self {
             status,
-            fields: vec![("Content-Type", content_type.to_owned())],
+            headers: vec![("Content-Type", content_type.to_owned())],
             content: Content::Bytes(text.into()),
         }
     }
 
     /// Returns an answer without a body.
     pub fn empty(status: u16) -> Self {
-        Self { status, fields: Vec::new(), content: Content::Bytes(Vec::new()) }
+        Self { status, headers: Vec::new(), content: Content::Bytes(Vec::new()) }
     }
 
     /// Returns a page with an error. `message` is not escaped, so it must not come from the
     /// request.
-    pub fn failure(status: u16, message: &str) -> Self {
-        let reason = reason(status);
+    pub fn error_page(status: u16, message: &str) -> Self {
+        let reason_phrase = reason_phrase(status);
         let page = format!(
-            "<!doctype html><html lang=\"en\"><title>{status} {reason}</title><h1>{status} \
-             {reason}</h1><p>{message}</p></html>\n"
+            "<!doctype html><html lang=\"en\"><title>{status} {reason_phrase}</title><h1>{status} \
+             {reason_phrase}</h1><p>{message}</p></html>\n"
         );
         Self::text(status, "text/html;charset=utf-8", page)
     }
 
     /// Adds a field. Characters that would end the field are removed from its value.
     #[must_use]
-    pub fn with(mut self, name: &'static str, value: impl Into<String>) -> Self {
+    pub fn with_header(mut self, name: &'static str, value: impl Into<String>) -> Self {
         let value: String = value.into();
-        self.fields
+        self.headers
             .push((name, value.chars().filter(|character| !character.is_control()).collect()));
         self
     }
@@ -154,7 +154,7 @@ pub trait Handler: Send + Sync + 'static {
     fn handle(&self, request: &Request, body: &mut Body<'_, '_>) -> Response;
 
     /// Notes a plain connection to a port that takes TLS, too.
-    fn note_plaintext(&self) {}
+    fn on_plaintext_connection(&self) {}
 }
 
 /// Listens on an address; `None`: on all.
@@ -196,29 +196,30 @@ pub fn serve(
     handler: &Arc<dyn Handler>,
     tls: Option<&TlsPort>,
 ) {
-    let places = Arc::new(Slots::default());
-    let (no_connection, no_thread) = (SharedLogLimiter::new(), SharedLogLimiter::new());
+    let slots = Arc::new(Slots::default());
+    let (accept_error_limiter, spawn_error_limiter) =
+        (SharedLogLimiter::new(), SharedLogLimiter::new());
     loop {
         oxkeeper_net::wait_for_connection(listener);
-        let busy = Busy::after_pause();
+        let busy = RequestGuard::after_pause();
         let (stream, peer) = match listener.accept() {
             Ok((stream, peer)) => (Arc::new(stream), peer),
             Err(error) => {
                 // Most likely there are no free descriptors, which only time can change.
-                if let Some(more) = no_connection.allow() {
-                    warn!("Cannot accept an HTTP connection: {error}{more}");
+                if let Some(suppressed) = accept_error_limiter.allow() {
+                    warn!("Cannot accept an HTTP connection: {error}{suppressed}");
                 }
                 std::thread::sleep(Duration::from_millis(50));
                 continue;
             }
         };
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-        let most = DescriptorSupply::at(&stream).max_unidentified(MAX_CONNECTIONS);
-        let place = places.take(&stream, peer, most);
+        let max_connections = DescriptorSupply::at(&stream).max_unidentified(MAX_CONNECTIONS);
+        let slot = slots.acquire(&stream, peer, max_connections);
         let connection = Arc::new(Connection {
             stream,
             peer,
-            place,
+            slot,
             handler: handler.clone(),
             tls: tls.cloned(),
             first_request: Mutex::new(Some(busy)),
@@ -229,8 +230,11 @@ pub fn serve(
             .stack_size(1 << 20)
             .spawn(move || of_thread.serve(idle_time, MAX_REQUESTS));
         if let Err(error) = spawned {
-            if let Some(more) = no_thread.allow() {
-                warn!("Cannot start an HTTP thread; serving requests one at a time: {error}{more}");
+            if let Some(suppressed) = spawn_error_limiter.allow() {
+                warn!(
+                    "Cannot start an HTTP thread; serving requests one at a time: \
+                     {error}{suppressed}"
+                );
             }
             connection.serve(idle_time.min(INLINE_IDLE_TIMEOUT), 1);
         }
@@ -241,28 +245,28 @@ pub fn serve(
 struct Connection {
     stream: Arc<TcpStream>,
     peer: SocketAddr,
-    place: Slot,
+    slot: Slot,
     handler: Arc<dyn Handler>,
     tls: Option<TlsPort>,
     /// Counts from the accept on, since the request may not have arrived yet.
-    first_request: Mutex<Option<Busy>>,
+    first_request: Mutex<Option<RequestGuard>>,
 }
 
 impl Connection {
-    fn serve(&self, idle_time: Duration, most_requests: usize) {
+    fn serve(&self, idle_time: Duration, max_requests: usize) {
         let tls = self
             .tls
             .as_ref()
             .map(|tls| tls.context.accept(tls.mode, &[&self.peer.ip().to_string()]));
-        let mut wire = Wire {
+        let mut wire = HttpStream {
             stream: &self.stream,
             buffer: Vec::new(),
             idle_time,
             tls,
             handler: &*self.handler,
-            place: &self.place,
+            slot: &self.slot,
         };
-        if let Err(error) = serve_requests(&mut wire, self, most_requests) {
+        if let Err(error) = serve_requests(&mut wire, self, max_requests) {
             debug!("HTTP connection from {} closed: {error}", self.peer);
         }
     }
@@ -288,7 +292,7 @@ mod tests {
                 "/stuck" => drop(self.lock.read()),
                 "/long" => {
                     let content = Content::File(File::open("/dev/zero").expect("Linux"), 1 << 40);
-                    return Response { status: 200, fields: Vec::new(), content };
+                    return Response { status: 200, headers: Vec::new(), content };
                 }
                 _ => {}
             }
@@ -320,17 +324,21 @@ mod tests {
                 stream.write_all(request.as_bytes()).expect("it is open");
                 stream
             };
-            let mut crowd = Vec::new();
+            let mut flood = Vec::new();
             for number in 0..all {
-                crowd.push(send(&request));
+                flood.push(send(&request));
                 if number < handled {
                     entries.recv_timeout(BODY_TIMEOUT).expect(&request);
                 }
             }
             for probe in ["/livez", "/readyz"] {
-                let mut answer = String::new();
-                let _ = send(&format!("GET {probe} HTTP/1.0\r\n\r\n")).read_to_string(&mut answer);
-                assert!(answer.starts_with("HTTP/1.1 200"), "{probe} beside {request:?}: {answer}");
+                let mut response = String::new();
+                let _ =
+                    send(&format!("GET {probe} HTTP/1.0\r\n\r\n")).read_to_string(&mut response);
+                assert!(
+                    response.starts_with("HTTP/1.1 200"),
+                    "{probe} beside {request:?}: {response}"
+                );
             }
         }
     }

@@ -4,19 +4,19 @@ use crate::admin::http::{Request, Response};
 use crate::metrics::{Family, prometheus};
 
 /// Prints metrics, or those that the request asks for with `name[]`.
-pub fn print(mut families: Vec<Family>, request: &Request) -> Response {
-    let wanted: Vec<&str> = request
+pub fn render(mut families: Vec<Family>, request: &Request) -> Response {
+    let requested_names: Vec<&str> = request
         .query
         .iter()
         .filter(|(key, _)| key == "name[]")
         .map(|(_, name)| name.as_str())
         .collect();
-    if !wanted.is_empty() {
+    if !requested_names.is_empty() {
         for family in &mut families {
             let name = family.name.clone();
-            family
-                .samples
-                .retain(|sample| wanted.contains(&format!("{name}{}", sample.suffix).as_str()));
+            family.samples.retain(|sample| {
+                requested_names.contains(&format!("{name}{}", sample.suffix).as_str())
+            });
         }
         families.retain(|family| !family.samples.is_empty());
     }

@@ -40,7 +40,7 @@ impl Page {
     #[must_use]
     pub fn response(&self) -> Response {
         Response::text(200, "text/html;charset=utf-8", PAGE)
-            .with("Content-Security-Policy", self.policy.as_str())
+            .with_header("Content-Security-Policy", self.policy.as_str())
     }
 }
 

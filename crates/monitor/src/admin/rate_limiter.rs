@@ -5,15 +5,15 @@ use std::time::{Duration, Instant};
 
 /// Allows so many requests in each interval.
 pub struct RateLimiter {
-    most: usize,
+    max_requests: usize,
     interval: Duration,
     /// When those of the last interval came, oldest first.
     allowed: VecDeque<Instant>,
 }
 
 impl RateLimiter {
-    pub fn new(most: usize, interval: Duration) -> Self {
-        Self { most, interval, allowed: VecDeque::new() }
+    pub fn new(max_requests: usize, interval: Duration) -> Self {
+        Self { max_requests, interval, allowed: VecDeque::new() }
     }
 
     /// Does not count the last request, which has had no effect.
@@ -23,7 +23,7 @@ impl RateLimiter {
 
     pub fn allow(&mut self, now: Instant) -> bool {
         self.allowed.retain(|at| now.saturating_duration_since(*at) <= self.interval);
-        let free = self.allowed.len() < self.most;
+        let free = self.allowed.len() < self.max_requests;
         if free {
             self.allowed.push_back(now);
         }

@@ -6,7 +6,9 @@ use crate::four_letter::{
     ConnectionView, DigestView, Entry, JavaAddress, Listing, Mode, ServerView, SessionsView,
 };
 use crate::json::pretty;
-use crate::metrics::{JavaDouble, Lasting, ResponseSizes, Value, report, report_own};
+use crate::metrics::{
+    JavaDouble, LifetimeCounter, ResponseSizes, Value, report, report_oxkeeper_keys,
+};
 use oxkeeper_admin_api::commands as api;
 use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::DIGEST_VERSION;
@@ -27,13 +29,13 @@ pub fn failure(command: &str, error: &str) -> String {
 
 /// Returns the response of a command that has failed by itself.
 #[must_use]
-pub fn own_failure(command: &str, error: &str) -> String {
-    pretty(&api::OwnError { error, command })
+pub fn command_failure(command: &str, error: &str) -> String {
+    pretty(&api::CommandError { error, command })
 }
 
 /// Returns the response of a command.
 #[must_use]
-pub fn of_view(command: AdminCommand, view: &AdminView<'_>) -> String {
+pub fn render(command: AdminCommand, view: &AdminView<'_>) -> String {
     use AdminCommand as C;
     let (name, server) = (command.name(), view.server);
     match command {
@@ -74,7 +76,7 @@ pub fn of_view(command: AdminCommand, view: &AdminView<'_>) -> String {
             Some(&QuorumView { is_leader, leader_id, ref leader_host, .. }) => {
                 success(name, api::Leader { is_leader, leader_id, leader_ip: leader_host })
             }
-            None => own_failure(name, "server is not initialized"),
+            None => command_failure(name, "server is not initialized"),
         },
         C::Monitor => success(name, Monitor(server)),
         C::Observers => {
@@ -140,7 +142,7 @@ fn connections(server: &ServerView<'_>, with_sessions: bool) -> api::Connections
         server
             .connections
             .iter()
-            .filter(|view| view.is_by_secure_port == is_secure)
+            .filter(|view| view.is_on_secure_port == is_secure)
             .map(one)
             .collect()
     });
@@ -181,7 +183,7 @@ fn dump<'a>(view: &AdminView<'a>) -> api::Dump<Lists<'a>> {
     // A learner does not know when sessions expire, and prints none.
     if let SessionsView::Tracked { local, global } = &view.server.sessions {
         for bucket in local.iter().flatten().chain(global) {
-            let ids = buckets.entry(bucket.expires_ms + view.monotonic_less_wall_ms).or_default();
+            let ids = buckets.entry(bucket.expires_ms + view.monotonic_offset_ms).or_default();
             ids.extend(bucket.sessions.iter().map(|session| session.0));
         }
     }
@@ -200,14 +202,15 @@ fn statistics<'a>(view: &AdminView<'a>, connections: Option<api::Connections>) -
     let sizes =
         server.metrics.map_or(ResponseSizes::NONE, |metrics| metrics.reading.response_sizes);
     let sizes = buffer_sizes([sizes.last, sizes.min, sizes.max]);
-    let lasting = |what| server.metrics.map_or(0, |metrics| metrics.reading.lasting(what));
+    let lifetime_count =
+        |counter| server.metrics.map_or(0, |metrics| metrics.reading.lifetime_counter(counter));
     api::Stats {
         version: server.version,
         read_only: server.mode == Mode::ReadOnly,
         server_stats: api::ServerStats {
             packets_sent: statistics.packets_sent,
             packets_received: statistics.packets_received,
-            fsync_threshold_exceed_count: lasting(Lasting::FsyncThresholdExceeded),
+            fsync_threshold_exceed_count: lifetime_count(LifetimeCounter::FsyncThresholdExceeded),
             client_response_stats: sizes.clone(),
             uptime: view.uptime_ms,
             data_dir_size: server.data_dir_size_bytes,
@@ -215,14 +218,14 @@ fn statistics<'a>(view: &AdminView<'a>, connections: Option<api::Connections>) -
             provider_null: false,
             last_processed_zxid: statistics.zxid.0,
             outstanding_requests: statistics.outstanding,
-            server_state: server.mode.word(),
+            server_state: server.mode.as_str(),
             avg_latency: statistics.latency_average_ms,
             max_latency: statistics.latency_max_ms,
             min_latency: statistics.latency_min_ms,
             num_alive_client_connections: statistics.connections,
-            auth_failed_count: lasting(Lasting::AuthFailed),
-            non_mtlsremote_conn_count: lasting(Lasting::NonMtlsRemote),
-            non_mtlslocal_conn_count: lasting(Lasting::NonMtlsLocal),
+            auth_failed_count: lifetime_count(LifetimeCounter::AuthFailed),
+            non_mtlsremote_conn_count: lifetime_count(LifetimeCounter::NonMtlsRemote),
+            non_mtlslocal_conn_count: lifetime_count(LifetimeCounter::NonMtlsLocal),
         },
         client_response: sizes,
         proposal_stats: (server.mode == Mode::Leader)
@@ -315,21 +318,21 @@ impl Serialize for Lists<'_> {
             Some(List::Paths(session, paths)) => map.serialize_entry(&session, &paths),
             None => Ok(()),
         };
-        let (mut open, mut written) = (None, Ok(()));
+        let (mut open, mut result) = (None, Ok(()));
         let mut each = |entry: Entry<'_>| {
             match (entry, &mut open) {
                 (Entry::Session(id), Some(List::Sessions(_, sessions))) => sessions.push(id.0),
                 (Entry::Path(path), Some(List::Paths(_, paths))) => paths.push(path.to_owned()),
-                (Entry::Session(id), _) => written = write(open.replace(List::Paths(id.0, vec![]))),
+                (Entry::Session(id), _) => result = write(open.replace(List::Paths(id.0, vec![]))),
                 (Entry::Path(path), _) => {
-                    written = write(open.replace(List::Sessions(path.to_owned(), vec![])))
+                    result = write(open.replace(List::Sessions(path.to_owned(), vec![])))
                 }
             }
-            if written.is_ok() { Ok(()) } else { Err(std::fmt::Error) }
+            if result.is_ok() { Ok(()) } else { Err(std::fmt::Error) }
         };
-        // A walk fails only if `each` does, whose error is in `written`.
+        // A walk fails only if `each` does, whose error is in `result`.
         let _ = self.0.map(|listing| listing.walk(&mut each));
-        written?;
+        result?;
         write(open)?;
         map.end()
     }
@@ -342,7 +345,7 @@ impl Serialize for Monitor<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let (server, mut map) = (self.0, serializer.serialize_map(None)?);
         map.serialize_entry("version", server.version)?;
-        map.serialize_entry("server_state", server.mode.word())?;
+        map.serialize_entry("server_state", server.mode.as_str())?;
         let Some(metrics) = server.metrics else { return map.end() };
         if let Some(peer_state) = metrics.peer_state {
             map.serialize_entry("peer_state", peer_state)?;
@@ -351,15 +354,15 @@ impl Serialize for Monitor<'_> {
             map.serialize_entry("observer_master_id", &id)?;
         }
         if let Some(families) = metrics.families {
-            let mut written = Ok(());
-            for family in families.iter().filter(|family| !family.is_own()) {
-                family.each_key(|key, value| {
-                    if written.is_ok() {
-                        written = map.serialize_entry(key, &JavaDouble(value));
+            let mut result = Ok(());
+            for family in families.iter().filter(|family| !family.is_oxkeeper_only()) {
+                family.for_each_key(|key, value| {
+                    if result.is_ok() {
+                        result = map.serialize_entry(key, &JavaDouble(value));
                     }
                 });
             }
-            written?;
+            result?;
         } else {
             report(metrics.reading, metrics.gauges, |key, value| match value {
                 Value::Integer(number) => map.serialize_entry(key, &number),
@@ -368,7 +371,7 @@ impl Serialize for Monitor<'_> {
             })?;
         }
         if let Some(health) = &server.health {
-            report_own(health, server.elections.as_ref(), |key, value| {
+            report_oxkeeper_keys(health, server.elections.as_ref(), |key, value| {
                 map.serialize_entry(key, &value)
             })?;
         }

@@ -7,6 +7,6 @@ pub mod environment;
 pub mod render;
 pub mod view;
 
-pub use oxkeeper_config::four_letter::{Command, Needs, Whitelist};
-pub use render::{Chunks, may_be_long, render};
+pub use oxkeeper_config::four_letter::{Command, ViewParts, Whitelist};
+pub use render::{ChunkWriter, has_long_response, render};
 pub use view::*;

@@ -1,7 +1,7 @@
 //! Formats the responses to four-letter commands as ZooKeeper 3.9.6 does.
 //!
-//! Paths are escaped with [`Field`], because the path of a watch or a failed request can contain
-//! any character.
+//! Paths are escaped with [`EscapedField`], because the path of a watch or a failed request can
+//! contain any character.
 
 use std::fmt::{self, Write};
 
@@ -10,19 +10,21 @@ use oxkeeper_proto::SessionId;
 
 use super::Command;
 use super::view::*;
-use crate::logging::Field;
-use crate::metrics::{JavaDouble, PathRate, Value, report, report_own, report_provider};
+use crate::logging::EscapedField;
+use crate::metrics::{
+    JavaDouble, PathRate, Value, report, report_oxkeeper_keys, report_provider_keys,
+};
 
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
 
 /// Returns whether the answer grows with the connections, the sessions or the watches.
-pub fn may_be_long(command: Command) -> bool {
-    let needs = command.needs();
+pub fn has_long_response(command: Command) -> bool {
+    let needs = command.view_parts();
     needs.connections || needs.sessions || needs.watches_by_path || needs.watches_by_session
 }
 
-/// Writes the answer to an allowed word into a `String`, or into [`Chunks`] if it may be long. The
-/// caller has carried out `srst`, `crst` and `stmk` already. [`Command::TelnetClose`] has no
+/// Writes the answer to an allowed command into a `String`, or into [`ChunkWriter`] if it may be
+/// long. The caller has executed `srst`, `crst` and `stmk` already. [`Command::TelnetClose`] has no
 /// answer.
 pub fn render(command: Command, view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
     match command {
@@ -31,7 +33,7 @@ pub fn render(command: Command, view: &ServerView<'_>, out: &mut impl Write) -> 
         Command::Gtmk | Command::Stmk => return write!(out, "{}", view.trace_mask),
         Command::TelnetClose => return Ok(()),
         Command::Hlth => {
-            return view.health.iter().try_for_each(|health| writeln!(out, "{}", health.json()));
+            return view.health.iter().try_for_each(|health| writeln!(out, "{}", health.to_json()));
         }
         Command::Isro if !view.serving => return out.write_str("null"),
         Command::Hash if !view.serving => return out.write_str(NOT_SERVING),
@@ -40,7 +42,7 @@ pub fn render(command: Command, view: &ServerView<'_>, out: &mut impl Write) -> 
     }
     match command {
         Command::Busy => view.busy_paths.iter().try_for_each(|PathRate { path, reads, writes }| {
-            writeln!(out, "{reads:.1}\t{writes:.1}\t{}", Field(path))
+            writeln!(out, "{reads:.1}\t{writes:.1}\t{}", EscapedField(path))
         }),
         Command::Conf => configuration(view, out),
         Command::Cons => {
@@ -176,7 +178,7 @@ fn statistics(view: &ServerView<'_>, with_clients: bool, out: &mut impl Write) -
     writeln!(out, "Connections: {}", statistics.connections)?;
     writeln!(out, "Outstanding: {}", statistics.outstanding)?;
     writeln!(out, "Zxid: {}", statistics.zxid)?;
-    writeln!(out, "Mode: {}", view.mode.word())?;
+    writeln!(out, "Mode: {}", view.mode.as_str())?;
     writeln!(out, "Node count: {}", statistics.nodes)?;
     if view.mode == Mode::Leader {
         let [last, min, max] = statistics.proposal_sizes;
@@ -222,7 +224,7 @@ fn dump(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
     if let Some(ephemerals) = view.ephemerals {
         ephemerals.walk(&mut |entry| match entry {
             Entry::Session(session) => writeln!(out, "{session}:"),
-            Entry::Path(path) => writeln!(out, "\t{}", Field(path)),
+            Entry::Path(path) => writeln!(out, "\t{}", EscapedField(path)),
         })?;
     }
     writeln!(out, "Connections dump:")?;
@@ -257,19 +259,19 @@ fn bucket_head(members: usize, expires_ms: i64, zone: &Zone, out: &mut impl Writ
 fn watches(listing: Option<&dyn Listing>, by_path: bool, out: &mut impl Write) -> fmt::Result {
     if let Some(listing) = listing {
         listing.walk(&mut |entry| match (entry, by_path) {
-            (Entry::Path(path), true) => writeln!(out, "{}", Field(path)),
+            (Entry::Path(path), true) => writeln!(out, "{}", EscapedField(path)),
             (Entry::Session(session), true) => writeln!(out, "\t{session}"),
             (Entry::Session(session), false) => writeln!(out, "{session}"),
-            (Entry::Path(path), false) => writeln!(out, "\t{}", Field(path)),
+            (Entry::Path(path), false) => writeln!(out, "\t{}", EscapedField(path)),
         })?;
     }
     writeln!(out)
 }
 
 fn monitor(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
-    let mut line = |key: &str, value: Value<'_>| writeln!(out, "zk_{}\t{value}", Field(key));
+    let mut line = |key: &str, value: Value<'_>| writeln!(out, "zk_{}\t{value}", EscapedField(key));
     line("version", Value::Text(view.version))?;
-    line("server_state", Value::Text(view.mode.word()))?;
+    line("server_state", Value::Text(view.mode.as_str()))?;
     let Some(metrics) = view.metrics else { return Ok(()) };
     if let Some(peer_state) = metrics.peer_state {
         line("peer_state", Value::Text(peer_state))?;
@@ -283,41 +285,43 @@ fn monitor(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
     // Beside the Prometheus provider Java prints only that provider's keys. Collectors need the
     // plain ones, so both are printed.
     report(metrics.reading, metrics.gauges, &mut line)?;
-    report_provider(metrics.families.unwrap_or_default(), &mut line)?;
+    report_provider_keys(metrics.families.unwrap_or_default(), &mut line)?;
     let Some(health) = &view.health else { return Ok(()) };
-    report_own(health, view.elections.as_ref(), |key, value| line(key, Value::Integer(value)))
+    report_oxkeeper_keys(health, view.elections.as_ref(), |key, value| {
+        line(key, Value::Integer(value))
+    })
 }
 
 /// Collects text and passes it on in chunks, so that a long answer needs little memory here. The
 /// receiver ends the answer with an error if it is too long.
-pub struct Chunks<F: FnMut(&[u8]) -> fmt::Result> {
+pub struct ChunkWriter<F: FnMut(&[u8]) -> fmt::Result> {
     buffer: String,
-    take: F,
+    sink: F,
 }
 
-impl<F: FnMut(&[u8]) -> fmt::Result> Chunks<F> {
+impl<F: FnMut(&[u8]) -> fmt::Result> ChunkWriter<F> {
     /// Least length of a chunk, which may be longer by one line.
     pub const CHUNK_BYTES: usize = 16 * 1024;
 
-    /// `take` receives the chunks.
-    pub fn new(take: F) -> Self {
-        Self { buffer: String::new(), take }
+    /// `sink` receives the chunks.
+    pub fn new(sink: F) -> Self {
+        Self { buffer: String::new(), sink }
     }
 
     /// Passes on the last chunk.
     pub fn finish(mut self) -> fmt::Result {
-        if self.buffer.is_empty() { Ok(()) } else { (self.take)(self.buffer.as_bytes()) }
+        if self.buffer.is_empty() { Ok(()) } else { (self.sink)(self.buffer.as_bytes()) }
     }
 }
 
-impl<F: FnMut(&[u8]) -> fmt::Result> Write for Chunks<F> {
+impl<F: FnMut(&[u8]) -> fmt::Result> Write for ChunkWriter<F> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         self.buffer.push_str(text);
         if self.buffer.len() < Self::CHUNK_BYTES {
             return Ok(());
         }
-        let handed = (self.take)(self.buffer.as_bytes());
+        let result = (self.sink)(self.buffer.as_bytes());
         self.buffer.clear();
-        handed
+        result
     }
 }

@@ -1,5 +1,5 @@
 //! The server state that four-letter commands print. The server collects only the parts that
-//! [`super::Command::needs`] lists.
+//! [`super::Command::view_parts`] lists.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -90,7 +90,7 @@ pub enum Mode {
 
 impl Mode {
     /// The word after `Mode: `.
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Mode::Standalone => "standalone",
             Mode::Leader => "leader",
@@ -150,7 +150,7 @@ pub struct ConnectionView {
     /// both.
     pub interest_ops: u32,
     /// Whether it has come by `secureClientPort`.
-    pub is_by_secure_port: bool,
+    pub is_on_secure_port: bool,
     /// Requests admitted and not answered.
     pub queued: u64,
     /// Packets received.
@@ -217,7 +217,7 @@ pub struct ConfigurationView {
 
 impl ConfigurationView {
     /// Of a standalone server that listens on this port.
-    pub fn of(config: &ServerConfig, client_port: u16) -> Self {
+    pub fn from_config(config: &ServerConfig, client_port: u16) -> Self {
         // Java prints absolute paths and resolves nothing in them.
         let absolute =
             |path: PathBuf| std::path::absolute(&path).unwrap_or(path).display().to_string();
@@ -275,7 +275,7 @@ pub struct QuorumConfigurationView {
 
 impl QuorumConfigurationView {
     /// Shows the active configuration. A server that has left the ensemble keeps its addresses.
-    pub fn show(&mut self, peer: &Peer) {
+    pub fn update_from(&mut self, peer: &Peer) {
         let config = peer.config();
         if let Some(own) = config.members.get(&peer.me()) {
             self.election_ports =

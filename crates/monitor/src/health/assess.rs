@@ -6,8 +6,8 @@ mod limits;
 mod membership;
 mod versions;
 
-use super::facts::{Contact, EnsembleFacts, Facts, FileCorruption, Repair};
-use super::{Finding, Health, Kind, MemberHealth, Presence, Serving, Severity, ShownRole};
+use super::facts::{EnsembleFacts, Facts, FileCorruption, PeerContact, Repair};
+use super::{DisplayRole, Finding, Health, Kind, MemberHealth, MemberState, Serving, Severity};
 use super::{certificates, clickhouse};
 use oxkeeper_base::duration::precise as duration;
 use oxkeeper_proto::Zxid;
@@ -29,13 +29,13 @@ pub fn hostname_mismatch_text(HostnameMismatch { host, subject }: &HostnameMisma
 }
 
 /// What to do about a standalone server on a member's files.
-pub const MEMBER_FILES_REMEDY: &str = "if the ensemble still exists, stop this server: its writes \
+pub const FORMER_MEMBER_REMEDY: &str = "if the ensemble still exists, stop this server: its writes \
                                        are not replicated (docs/runbooks/split-brain.md). \
                                        Otherwise delete the myid file and reload the server";
 
 /// Says that a standalone server has the files of this member.
 #[must_use]
-pub fn member_files_text(my_id: i64) -> String {
+pub fn former_member_message(my_id: i64) -> String {
     format!("the server runs standalone on the data directory of ensemble member {my_id}")
 }
 
@@ -43,15 +43,15 @@ pub fn member_files_text(my_id: i64) -> String {
 /// if that is longer.
 const GRACE_PERIOD_MS: u64 = 3_000;
 /// An election, fsync or event loop iteration that takes longer is critical.
-pub(super) const LONG_MS: u64 = 10_000;
+pub(super) const CRITICAL_DURATION_MS: u64 = 10_000;
 /// Maximum interval between the election notifications of a LOOKING server.
 const MAX_NOTIFICATION_INTERVAL_MS: u64 = 70_000;
 /// Time that a newly started server needs to connect to its peers.
 const FIRST_CONTACT_MS: u64 = 1_000;
 /// Slow syncs are a finding for this long after the last one.
-const SYNCS_LAST_MS: u64 = 60_000;
+const SLOW_FSYNC_RETENTION_MS: u64 = 60_000;
 /// A jump of the clock is a finding for this long.
-const JUMP_LASTS_MS: u64 = 600_000;
+const CLOCK_JUMP_RETENTION_MS: u64 = 600_000;
 /// Assumed maximum replication delay. A clock that is ahead by less cannot be detected.
 const MAX_REPLICATION_DELAY_MS: i64 = 10_000;
 /// A transaction from the future by so much proves that the clocks differ.
@@ -64,27 +64,27 @@ const ELECTION_WINDOW_MS: u64 = 900_000;
 #[derive(Debug, Default)]
 pub struct HealthHistory {
     findings: BTreeMap<(Kind, Option<Sid>, String), u64>,
-    members: BTreeMap<Sid, (Presence, u64)>,
+    members: BTreeMap<Sid, (MemberState, u64)>,
     trends: limits::Trends,
 }
 
 /// A finding without its age.
-struct Draft {
+struct DraftFinding {
     kind: Kind,
     severity: Severity,
     member: Option<Sid>,
     subject: String,
     /// `None`: since it was first seen.
     since_ms: Option<u64>,
-    what: String,
+    message: String,
     remedy: String,
 }
 
-impl Draft {
+impl DraftFinding {
     fn new(
         kind: Kind,
         severity: Severity,
-        what: impl Into<String>,
+        message: impl Into<String>,
         remedy: impl Into<String>,
     ) -> Self {
         Self {
@@ -93,7 +93,7 @@ impl Draft {
             member: None,
             subject: String::new(),
             since_ms: None,
-            what: what.into(),
+            message: message.into(),
             remedy: remedy.into(),
         }
     }
@@ -102,14 +102,14 @@ impl Draft {
         Self { since_ms: Some(since_ms), ..self }
     }
 
-    fn of(self, member: Sid) -> Self {
+    fn for_member(self, member: Sid) -> Self {
         Self { member: Some(member), ..self }
     }
 }
 
 /// Runs all health checks.
 #[must_use]
-pub fn assess(facts: &Facts, past: &mut HealthHistory) -> Health {
+pub fn assess(facts: &Facts, history: &mut HealthHistory) -> Health {
     let now = facts.now;
     let wall = |mono_ms: u64| now.wall_ms - now.mono_ms.saturating_sub(mono_ms) as i64;
     let members: Vec<MemberHealth> = match &facts.ensemble {
@@ -117,56 +117,73 @@ pub fn assess(facts: &Facts, past: &mut HealthHistory) -> Health {
             .config
             .members
             .iter()
-            .map(|(sid, member)| describe(facts, ensemble, (*sid, member), past))
+            .map(|(sid, member)| describe(facts, ensemble, (*sid, member), history))
             .collect(),
         None => Vec::new(),
     };
-    let mut drafts: Vec<Draft> = joining::findings(facts, &members);
+    let mut drafts: Vec<DraftFinding> = joining::findings(facts, &members);
     let has_quorum = drafts.iter().all(|draft| draft.kind != Kind::NoQuorum);
     let stall = writes(facts);
     let is_stalled = stall.is_some();
     drafts.extend(stall);
-    let headroom = past.trends.headroom(now.mono_ms, &facts.usages);
+    let headroom = history.trends.headroom(now.mono_ms, &facts.usages);
     drafts.extend(headroom.iter().filter_map(|headroom| limits::finding(facts, headroom)));
-    drafts.extend(facts.former_member.map(|id| {
-        Draft::new(Kind::MemberFiles, Severity::Warning, member_files_text(id), MEMBER_FILES_REMEDY)
+    drafts.extend(facts.former_member_id.map(|id| {
+        DraftFinding::new(
+            Kind::MemberFiles,
+            Severity::Warning,
+            former_member_message(id),
+            FORMER_MEMBER_REMEDY,
+        )
     }));
-    drafts.extend(membership::finding(facts, past));
+    drafts.extend(membership::finding(facts, history));
     drafts.extend(reactors(facts));
     drafts.extend(output_backlog(facts));
     drafts.extend(disk(facts));
     drafts.extend(clock(facts));
-    for concern in certificates::judge(&facts.certificates, now.wall_ms) {
-        let draft = Draft::new(Kind::Certificate, concern.severity, concern.what, concern.remedy);
-        drafts.push(Draft { subject: concern.subject, ..draft });
+    for issue in certificates::check_certificates(&facts.certificates, now.wall_ms) {
+        let draft =
+            DraftFinding::new(Kind::Certificate, issue.severity, issue.message, issue.remedy);
+        drafts.push(DraftFinding { subject: issue.subject, ..draft });
     }
     drafts.extend(
         facts
-            .misfits
+            .hostname_mismatches
             .iter()
-            .filter_map(|misfit| hostname_mismatch(misfit, facts.ensemble.as_ref()?)),
+            .filter_map(|mismatch| hostname_mismatch(mismatch, facts.ensemble.as_ref()?)),
     );
-    drafts.extend(facts.dropped.iter().map(|requested| {
-        Draft::new(Kind::Protection, Severity::Warning, requested.text(), requested.remedy())
+    drafts.extend(facts.unenforced_security.iter().map(|requested| {
+        DraftFinding::new(
+            Kind::UnenforcedSecurity,
+            Severity::Warning,
+            requested.description(),
+            requested.remedy(),
+        )
     }));
-    if !facts.keeper_marks.is_empty() {
-        let what = clickhouse::text(&facts.keeper_marks);
-        drafts.push(Draft::new(Kind::KeeperZnodes, Severity::Warning, what, clickhouse::REMEDY));
+    if !facts.keeper_znodes.is_empty() {
+        let message = clickhouse::message(&facts.keeper_znodes);
+        drafts.push(DraftFinding::new(
+            Kind::KeeperZnodes,
+            Severity::Warning,
+            message,
+            clickhouse::REMEDY,
+        ));
     }
     drafts.extend(versions::newer_data(facts));
-    drafts.extend(terms(facts));
+    drafts.extend(frequent_elections(facts));
     // Without a quorum its finding names the missing ones.
     drafts.extend(
         facts.ensemble.iter().flat_map(|ensemble| others(facts, ensemble, &members, has_quorum)),
     );
-    let seen = std::mem::take(&mut past.findings);
+    let previous_findings = std::mem::take(&mut history.findings);
     let mut findings: Vec<Finding> = drafts
         .into_iter()
-        .map(|Draft { kind, severity, member, subject, since_ms, what, remedy }| {
+        .map(|DraftFinding { kind, severity, member, subject, since_ms, message, remedy }| {
             let key = (kind, member, subject.clone());
-            let since_ms = since_ms.or_else(|| seen.get(&key).copied()).unwrap_or(now.mono_ms);
-            past.findings.insert(key, since_ms);
-            Finding { kind, severity, member, subject, since_ms: wall(since_ms), what, remedy }
+            let since_ms =
+                since_ms.or_else(|| previous_findings.get(&key).copied()).unwrap_or(now.mono_ms);
+            history.findings.insert(key, since_ms);
+            Finding { kind, severity, member, subject, since_ms: wall(since_ms), message, remedy }
         })
         .collect();
     findings.sort_by_key(|finding| (Reverse(finding.severity), finding.kind, finding.member));
@@ -175,7 +192,7 @@ pub fn assess(facts: &Facts, past: &mut HealthHistory) -> Health {
         _ if service.is_stopping => Serving::None,
         _ if service.is_read_only => Serving::Reads,
         _ if !service.is_serving => Serving::None,
-        _ if facts.disk_full_since_ms.is_some() || facts.is_log_held || is_stalled => {
+        _ if facts.disk_full_since_ms.is_some() || facts.is_log_blocked || is_stalled => {
             Serving::Reads
         }
         _ => Serving::All,
@@ -194,15 +211,15 @@ pub fn assess(facts: &Facts, past: &mut HealthHistory) -> Health {
     }
 }
 
-fn own_role(facts: &Facts) -> ShownRole {
+fn own_role(facts: &Facts) -> DisplayRole {
     match &facts.ensemble {
-        None => ShownRole::Standalone,
-        Some(_) if facts.service.is_read_only => ShownRole::ReadOnly,
+        None => DisplayRole::Standalone,
+        Some(_) if facts.service.is_read_only => DisplayRole::ReadOnly,
         Some(ensemble) => match ensemble.role {
-            Role::Leading => ShownRole::Leader,
-            Role::Following => ShownRole::Follower,
-            Role::Observing => ShownRole::Observer,
-            Role::Looking => ShownRole::Looking,
+            Role::Leading => DisplayRole::Leader,
+            Role::Following => DisplayRole::Follower,
+            Role::Observing => DisplayRole::Observer,
+            Role::Looking => DisplayRole::Looking,
         },
     }
 }
@@ -218,7 +235,7 @@ fn age_ms(facts: &Facts, at_ms: u64) -> u64 {
 
 /// How long this process has waited for something, without the time before its last pause.
 fn waited_ms(facts: &Facts, since_ms: u64) -> u64 {
-    age_ms(facts, since_ms.max(facts.awake_since_ms))
+    age_ms(facts, since_ms.max(facts.unpaused_since_ms))
 }
 
 /// Describes a member, and notes since when its state lasts.
@@ -226,31 +243,31 @@ fn describe(
     facts: &Facts,
     ensemble: &EnsembleFacts,
     (sid, member): (Sid, &Member),
-    past: &mut HealthHistory,
+    history: &mut HealthHistory,
 ) -> MemberHealth {
     let is_self = sid == ensemble.me;
     let contact = ensemble.contacts.get(&sid);
     let learner = ensemble.learners.iter().find(|learner| learner.sid == sid);
     let (presence, began_ms) = match is_self {
-        true if facts.service.is_serving => (Presence::Up, Some(facts.service.since_ms)),
-        true => (Presence::Joining, Some(facts.service.since_ms)),
+        true if facts.service.is_serving => (MemberState::Up, Some(facts.service.since_ms)),
+        true => (MemberState::Joining, Some(facts.service.since_ms)),
         false => presence(facts, ensemble, sid, learner),
     };
-    let known = past
+    let known = history
         .members
         .get(&sid)
         .filter(|(before, _)| *before == presence)
         .map(|(_, since_ms)| *since_ms);
     let since_ms = began_ms.or(known).unwrap_or(facts.now.mono_ms);
-    past.members.insert(sid, (presence, since_ms));
+    history.members.insert(sid, (presence, since_ms));
     let is_upstream = ensemble.leader == Some(sid) && !is_self;
     let by_link = learner
         .map(|learner| learner.heard_ms)
-        .or_else(|| ensemble.leader_heard_ms.filter(|_| is_upstream));
-    let heard_ms = if is_self {
+        .or_else(|| ensemble.last_leader_contact_ms.filter(|_| is_upstream));
+    let last_contact_ms = if is_self {
         Some(facts.now.mono_ms)
     } else {
-        by_link.max(contact.and_then(|contact| contact.heard_ms))
+        by_link.max(contact.and_then(|contact| contact.last_contact_ms))
     };
     let wall = |mono_ms: u64| facts.now.wall_ms - age_ms(facts, mono_ms) as i64;
     MemberHealth {
@@ -258,23 +275,23 @@ fn describe(
         is_self,
         presence,
         role: match member.role {
-            MemberRole::Observer => ShownRole::Observer,
+            MemberRole::Observer => DisplayRole::Observer,
             MemberRole::Participant
-                if ensemble.leader == Some(sid) && presence != Presence::Missing =>
+                if ensemble.leader == Some(sid) && presence != MemberState::Missing =>
             {
-                ShownRole::Leader
+                DisplayRole::Leader
             }
-            MemberRole::Participant => ShownRole::Follower,
+            MemberRole::Participant => DisplayRole::Follower,
         },
         since_ms: wall(since_ms),
-        heard_ms: heard_ms.map(wall),
-        behind: learner
+        last_contact_ms: last_contact_ms.map(wall),
+        lag_txns: learner
             .filter(|learner| !learner.is_observer)
-            .map(|learner| behind(learner, ensemble.last_proposed)),
-        agrees: if is_self {
+            .map(|learner| lag_txns(learner, ensemble.last_proposed)),
+        has_same_voters: if is_self {
             Some(true)
         } else {
-            contact.and_then(|contact| agrees(contact, ensemble))
+            contact.and_then(|contact| has_same_voters(contact, ensemble))
         },
         address: member
             .addresses
@@ -290,20 +307,20 @@ fn presence(
     ensemble: &EnsembleFacts,
     sid: Sid,
     learner: Option<&LearnerView>,
-) -> (Presence, Option<u64>) {
+) -> (MemberState, Option<u64>) {
     let grace_period_ms = grace_period_ms(facts);
     let contact = ensemble.contacts.get(&sid);
     if let Some(learner) = learner {
         // A learner says nothing while it waits for its leader or loads a snapshot, and nothing
         // before this leader has begun to ask it.
-        let is_asked = learner.is_synced && facts.service.is_serving;
+        let is_pinged = learner.is_synced && facts.service.is_serving;
         let silent_ms = waited_ms(facts, learner.heard_ms.max(facts.service.since_ms));
         return match learner {
-            _ if is_asked && silent_ms > grace_period_ms => {
-                (Presence::Missing, Some(learner.heard_ms))
+            _ if is_pinged && silent_ms > grace_period_ms => {
+                (MemberState::Missing, Some(learner.heard_ms))
             }
-            _ if learner.is_synced => (Presence::Up, None),
-            _ => (Presence::Joining, None),
+            _ if learner.is_synced => (MemberState::Up, None),
+            _ => (MemberState::Joining, None),
         };
     }
     let is_voter = ensemble.config.is_voter(sid);
@@ -316,39 +333,40 @@ fn presence(
             || waited_ms(facts, facts.service.since_ms) <= grace_period_ms);
     match contact {
         // The quorum connection is better evidence than the election connection.
-        _ if ensemble.leader == Some(sid) && facts.service.is_serving => (Presence::Up, None),
-        Some(contact) if !contact.is_connected && is_uninformed => (Presence::Unknown, None),
-        Some(contact) if !contact.is_connected => (Presence::Missing, Some(contact.changed_ms)),
+        _ if ensemble.leader == Some(sid) && facts.service.is_serving => (MemberState::Up, None),
+        Some(contact) if !contact.is_connected && is_uninformed => (MemberState::Unknown, None),
+        Some(contact) if !contact.is_connected => (MemberState::Missing, Some(contact.changed_ms)),
         // It has time to connect after an election, its start, or a pause. Observers may learn from
         // another member.
         Some(contact) if is_leader && is_voter => {
             let asked_ms = ensemble.applicants.get(&sid).map_or(0, |one| one.first_ms);
             let since_ms = facts.service.since_ms.max(contact.changed_ms).max(asked_ms);
             match waited_ms(facts, since_ms) > grace_period_ms {
-                true => (Presence::Missing, None),
-                false => (Presence::Joining, None),
+                true => (MemberState::Missing, None),
+                false => (MemberState::Joining, None),
             }
         }
         // A paused process keeps its connections open but sends no votes.
         Some(contact) if is_electing && is_voter => {
-            let is_silent =
-                contact.heard_ms.is_none_or(|heard_ms| heard_ms < facts.service.since_ms);
+            let is_silent = contact
+                .last_contact_ms
+                .is_none_or(|last_contact_ms| last_contact_ms < facts.service.since_ms);
             match is_silent && waited_ms(facts, facts.service.since_ms) > grace_period_ms {
-                true => (Presence::Missing, contact.heard_ms),
-                false => (Presence::Up, None),
+                true => (MemberState::Missing, contact.last_contact_ms),
+                false => (MemberState::Up, None),
             }
         }
-        Some(_) => (Presence::Up, None),
-        None if ensemble.leader == Some(sid) => (Presence::Up, None),
+        Some(_) => (MemberState::Up, None),
+        None if ensemble.leader == Some(sid) => (MemberState::Up, None),
         // This server may not have had the time to connect.
-        None if age_ms(facts, facts.started_ms) <= FIRST_CONTACT_MS => (Presence::Unknown, None),
-        None if is_voter && !is_uninformed => (Presence::Missing, None),
-        None => (Presence::Unknown, None),
+        None if age_ms(facts, facts.started_ms) <= FIRST_CONTACT_MS => (MemberState::Unknown, None),
+        None if is_voter && !is_uninformed => (MemberState::Missing, None),
+        None => (MemberState::Unknown, None),
     }
 }
 
 /// Returns the number of proposals that a follower has not acknowledged.
-fn behind(learner: &LearnerView, last_proposed: Zxid) -> u64 {
+fn lag_txns(learner: &LearnerView, last_proposed: Zxid) -> u64 {
     let is_same_epoch = learner.acknowledged.0 >> 32 == last_proposed.0 >> 32;
     match learner.lags_since_ms {
         None => 0,
@@ -361,23 +379,23 @@ fn behind(learner: &LearnerView, last_proposed: Zxid) -> u64 {
 
 /// Compares the voter sets. `None` while the versions differ, since a reconfig is still
 /// propagating.
-fn agrees(contact: &Contact, ensemble: &EnsembleFacts) -> Option<bool> {
+fn has_same_voters(contact: &PeerContact, ensemble: &EnsembleFacts) -> Option<bool> {
     let (version, voters) = contact.voters.as_ref()?;
     (*version == ensemble.config.version)
         .then(|| voters.iter().copied().eq(ensemble.config.voters()))
 }
 
 /// Detects stalled writes, from this server's pending writes or from the leader's report.
-fn writes(facts: &Facts) -> Option<Draft> {
+fn writes(facts: &Facts) -> Option<DraftFinding> {
     let (service, ensemble) = (&facts.service, facts.ensemble.as_ref());
     // The leader, which looks twice in a tick, notices a stall within the same time.
     let longest_ms = stall_ms(facts.tick_ms) * 3 / 2;
     let since_ms = facts
-        .write_waits_since_ms
-        .map(|since_ms| since_ms.max(service.since_ms).max(facts.awake_since_ms))
+        .write_pending_since_ms
+        .map(|since_ms| since_ms.max(service.since_ms).max(facts.unpaused_since_ms))
         .filter(|since_ms| age_ms(facts, *since_ms) > longest_ms);
-    let is_told = ensemble.is_some_and(|ensemble| ensemble.is_stalled);
-    if !service.is_serving || !(since_ms.is_some() || is_told) {
+    let is_reported_by_leader = ensemble.is_some_and(|ensemble| ensemble.is_stalled);
+    if !service.is_serving || !(since_ms.is_some() || is_reported_by_leader) {
         return None;
     }
     let remedy = match ensemble.map(|ensemble| (ensemble.role, ensemble.leader)) {
@@ -392,17 +410,19 @@ fn writes(facts: &Facts) -> Option<Draft> {
                 .to_owned()
         }
     };
-    let draft = Draft::new(Kind::WritesStalled, Severity::Critical, "writes are stalled", remedy);
-    Some(Draft { since_ms, ..draft })
+    let draft =
+        DraftFinding::new(Kind::WritesStalled, Severity::Critical, "writes are stalled", remedy);
+    Some(DraftFinding { since_ms, ..draft })
 }
 
-fn reactors(facts: &Facts) -> Option<Draft> {
-    let turn_ms = Some(facts.longest_turn_ms.min(age_ms(facts, facts.awake_since_ms)))
+fn reactors(facts: &Facts) -> Option<DraftFinding> {
+    let turn_ms = Some(facts.longest_turn_ms.min(age_ms(facts, facts.unpaused_since_ms)))
         .filter(|turn_ms| *turn_ms > GRACE_PERIOD_MS)?;
-    let severity = if turn_ms > LONG_MS { Severity::Critical } else { Severity::Warning };
+    let severity =
+        if turn_ms > CRITICAL_DURATION_MS { Severity::Critical } else { Severity::Warning };
     let remedy = "check whether log output is blocked; get a thread dump with kill -3; restart \
                   the server if this persists";
-    let draft = Draft::new(
+    let draft = DraftFinding::new(
         Kind::ReactorStalled,
         severity,
         "a client I/O thread (reactor) is stalled and its clients get no responses",
@@ -411,12 +431,12 @@ fn reactors(facts: &Facts) -> Option<Draft> {
     Some(draft.since(facts.now.mono_ms.saturating_sub(turn_ms)))
 }
 
-fn output_backlog(facts: &Facts) -> Option<Draft> {
+fn output_backlog(facts: &Facts) -> Option<DraftFinding> {
     /// A shorter overrun is a burst that clients absorb.
     const SUSTAINED_MS: u64 = 3_000;
     let since_ms =
         facts.over_budget_since_ms.filter(|ms| facts.now.mono_ms >= ms + SUSTAINED_MS)?;
-    let draft = Draft::new(
+    let draft = DraftFinding::new(
         Kind::OutputBacklog,
         Severity::Warning,
         "unsent replies and events exceed the memory budget, so slow clients may be disconnected",
@@ -425,21 +445,23 @@ fn output_backlog(facts: &Facts) -> Option<Draft> {
     Some(draft.since(since_ms))
 }
 
-fn files(facts: &Facts) -> Option<Draft> {
+fn files(facts: &Facts) -> Option<DraftFinding> {
     if let Some(problem) = &facts.directory_problem
-        && facts.file_corruption.as_ref().is_none_or(|damage| damage.repair == Repair::Done)
+        && facts.file_corruption.as_ref().is_none_or(|corruption| corruption.repair == Repair::Done)
     {
         // `packaging/systemd/after-upgrade` looks for this text in the status of the service.
-        let what = format!("the configured data directory is unusable: {}", problem.what);
-        let severity = if facts.is_log_held { Severity::Critical } else { Severity::Warning };
-        let draft = Draft::new(Kind::FilesDamaged, severity, what, problem.remedy);
+        let message = format!("the configured data directory is unusable: {}", problem.message);
+        let severity = if facts.is_log_blocked { Severity::Critical } else { Severity::Warning };
+        let draft = DraftFinding::new(Kind::FilesCorrupt, severity, message, problem.remedy);
         return Some(draft.since(problem.since_ms));
     }
-    let FileCorruption { what, since_ms, repair } =
-        facts.file_corruption.as_ref().filter(|damage| damage.is_reported(facts.now.mono_ms))?;
+    let FileCorruption { message, since_ms, repair } = facts
+        .file_corruption
+        .as_ref()
+        .filter(|corruption| corruption.is_reported(facts.now.mono_ms))?;
     // `packaging/systemd/after-upgrade` looks for this text in the status of the service.
-    let lost = format!("a restart would lose data: {what}");
-    let (severity, what, remedy) = match repair {
+    let lost = format!("a restart would lose data: {message}");
+    let (severity, message, remedy) = match repair {
         Repair::Running => {
             (Severity::Critical, lost, "wait for the repair snapshot to finish".to_owned())
         }
@@ -453,50 +475,57 @@ fn files(facts: &Facts) -> Option<Draft> {
         ),
         Repair::Done => (
             Severity::Warning,
-            format!("the data files were repaired ({what})"),
+            format!("the data files were repaired ({message})"),
             "find out what changed them, such as a cleanup job or a failing disk".to_owned(),
         ),
     };
-    Some(Draft::new(Kind::FilesDamaged, severity, what, remedy).since(*since_ms))
+    Some(DraftFinding::new(Kind::FilesCorrupt, severity, message, remedy).since(*since_ms))
 }
 
-fn disk(facts: &Facts) -> Vec<Draft> {
+fn disk(facts: &Facts) -> Vec<DraftFinding> {
     let mut drafts = Vec::from_iter(files(facts));
     if let Some(since_ms) = facts.disk_full_since_ms {
         let remedy = "free space in dataLogDir and dataDir; writes resume automatically";
         drafts.push(
-            Draft::new(Kind::DiskFull, Severity::Critical, "the disk is full", remedy)
+            DraftFinding::new(Kind::DiskFull, Severity::Critical, "the disk is full", remedy)
                 .since(since_ms),
         );
     }
-    let syncs = &facts.syncs;
-    let running_ms = syncs.running_since_ms.map_or(0, |since_ms| waited_ms(facts, since_ms));
+    let fsyncs = &facts.fsyncs;
+    let running_ms = fsyncs.running_since_ms.map_or(0, |since_ms| waited_ms(facts, since_ms));
     let remedy = "check for other I/O on the disk, or move dataLogDir to a dedicated disk";
-    if running_ms > syncs.threshold_ms {
-        let severity = if running_ms > LONG_MS { Severity::Critical } else { Severity::Warning };
-        let what = "an fsync of the transaction log is still running";
+    if running_ms > fsyncs.threshold_ms {
+        let severity =
+            if running_ms > CRITICAL_DURATION_MS { Severity::Critical } else { Severity::Warning };
+        let message = "an fsync of the transaction log is still running";
         let since_ms = facts.now.mono_ms - running_ms;
-        drafts.push(Draft::new(Kind::SlowSyncs, severity, what, remedy).since(since_ms));
-    } else if syncs.slow > 0 && age_ms(facts, syncs.last_ms) < SYNCS_LAST_MS {
-        let what = match syncs.slow {
-            1 => format!("an fsync of the transaction log took {}", duration(syncs.longest_ms)),
+        drafts.push(DraftFinding::new(Kind::SlowSyncs, severity, message, remedy).since(since_ms));
+    } else if fsyncs.slow_count > 0 && age_ms(facts, fsyncs.last_ms) < SLOW_FSYNC_RETENTION_MS {
+        let message = match fsyncs.slow_count {
+            1 => format!("an fsync of the transaction log took {}", duration(fsyncs.longest_ms)),
             many => {
                 format!(
                     "{many} fsyncs of the transaction log took up to {}",
-                    duration(syncs.longest_ms)
+                    duration(fsyncs.longest_ms)
                 )
             }
         };
         drafts.push(
-            Draft::new(Kind::SlowSyncs, Severity::Warning, what, remedy).since(syncs.first_ms),
+            DraftFinding::new(Kind::SlowSyncs, Severity::Warning, message, remedy)
+                .since(fsyncs.first_ms),
         );
     }
     drafts
 }
 
-fn clock(facts: &Facts) -> Option<Draft> {
-    let draft = |what: String| {
-        Draft::new(Kind::Clock, Severity::Warning, what, "synchronise all server clocks with NTP")
+fn clock(facts: &Facts) -> Option<DraftFinding> {
+    let draft = |message: String| {
+        DraftFinding::new(
+            Kind::Clock,
+            Severity::Warning,
+            message,
+            "synchronise all server clocks with NTP",
+        )
     };
     // Tools for clocks show offsets in seconds.
     let seconds = |ms: i64| match ms.unsigned_abs() {
@@ -515,64 +544,72 @@ fn clock(facts: &Facts) -> Option<Draft> {
         }
     }
     let (jump_ms, at_ms) =
-        facts.clock.jump.filter(|(_, at_ms)| age_ms(facts, *at_ms) < JUMP_LASTS_MS)?;
+        facts.clock.jump.filter(|(_, at_ms)| age_ms(facts, *at_ms) < CLOCK_JUMP_RETENTION_MS)?;
     let direction = if jump_ms < 0 { "back" } else { "forward" };
     Some(draft(format!("the clock jumped {direction} by {}", seconds(jump_ms))).since(at_ms))
 }
 
 /// Reports a certificate as long as its host is that of a member.
-fn hostname_mismatch(misfit: &HostnameMismatch, ensemble: &EnsembleFacts) -> Option<Draft> {
+fn hostname_mismatch(
+    mismatch: &HostnameMismatch,
+    ensemble: &EnsembleFacts,
+) -> Option<DraftFinding> {
     let mut members = ensemble
         .config
         .members
         .iter()
-        .filter(|(_, member)| member.addresses.iter().any(|at| at.host == misfit.host));
+        .filter(|(_, member)| member.addresses.iter().any(|at| at.host == mismatch.host));
     let (&sid, _) = members.next()?;
-    let draft = Draft::new(
+    let draft = DraftFinding::new(
         Kind::CertificateHost,
         Severity::Warning,
-        hostname_mismatch_text(misfit),
+        hostname_mismatch_text(mismatch),
         HOSTNAME_REMEDY,
     );
     // The host does not tell members on one machine apart.
-    Some(if sid == ensemble.me || members.next().is_some() { draft } else { draft.of(sid) })
+    Some(if sid == ensemble.me || members.next().is_some() { draft } else { draft.for_member(sid) })
 }
 
-fn terms(facts: &Facts) -> Option<Draft> {
+fn frequent_elections(facts: &Facts) -> Option<DraftFinding> {
     let recent: Vec<u64> = facts
         .service
-        .terms_ms
+        .leader_changes_ms
         .iter()
         .copied()
         .filter(|at_ms| age_ms(facts, *at_ms) < ELECTION_WINDOW_MS)
         .collect();
     let first_ms =
         *recent.first().filter(|_| recent.len() > MAX_ELECTIONS && facts.ensemble.is_some())?;
-    let what = format!(
+    let message = format!(
         "the leader has changed {} times in {} minutes",
         recent.len(),
         ELECTION_WINDOW_MS / 60_000
     );
     let remedy =
         "check the leader's host, disk and network; the logs give the reason for each election";
-    Some(Draft::new(Kind::Elections, Severity::Warning, what, remedy).since(first_ms))
+    Some(DraftFinding::new(Kind::Elections, Severity::Warning, message, remedy).since(first_ms))
 }
 
 /// Tells a member that is gone from one that runs and does not join this leader.
-fn absence(facts: &Facts, ensemble: &EnsembleFacts, member: &MemberHealth) -> Draft {
+fn missing_member(facts: &Facts, ensemble: &EnsembleFacts, member: &MemberHealth) -> DraftFinding {
     let (sid, address) = (member.sid, &member.address);
     let is_connected = ensemble.contacts.get(&sid).is_some_and(|contact| contact.is_connected);
-    let asks = ensemble
+    let is_requesting_leader = ensemble
         .applicants
         .get(&sid)
         .is_some_and(|one| age_ms(facts, one.last_ms) < MAX_NOTIFICATION_INTERVAL_MS);
-    if ensemble.role == Role::Leading && is_connected && asks {
-        let what = format!("server {sid} is running but cannot join the ensemble");
+    if ensemble.role == Role::Leading && is_connected && is_requesting_leader {
+        let message = format!("server {sid} is running but cannot join the ensemble");
         let remedy = "check that server's health for the cause and the fix";
-        return Draft::new(Kind::MemberOutside, Severity::Warning, what, remedy);
+        return DraftFinding::new(Kind::MemberOutside, Severity::Warning, message, remedy);
     }
     let remedy = format!("start it, or check the network connection to {address}");
-    Draft::new(Kind::MemberMissing, Severity::Warning, format!("server {sid} is missing"), remedy)
+    DraftFinding::new(
+        Kind::MemberMissing,
+        Severity::Warning,
+        format!("server {sid} is missing"),
+        remedy,
+    )
 }
 
 /// Finds what is wrong with other members.
@@ -581,53 +618,59 @@ fn others(
     ensemble: &EnsembleFacts,
     members: &[MemberHealth],
     has_quorum: bool,
-) -> Vec<Draft> {
+) -> Vec<DraftFinding> {
     let mut drafts = Vec::new();
     for member in members.iter().filter(|member| !member.is_self) {
         let (sid, address) = (member.sid, &member.address);
         let missing_ms = (facts.now.wall_ms - member.since_ms).unsigned_abs();
         if let Some(incompatible) = versions::incompatible_member(facts, ensemble, sid) {
             drafts.push(incompatible);
-        } else if member.presence == Presence::Missing
+        } else if member.presence == MemberState::Missing
             && has_quorum
             && missing_ms >= grace_period_ms(facts)
         {
             let since_ms = facts.now.mono_ms.saturating_sub(missing_ms);
-            drafts.push(absence(facts, ensemble, member).of(sid).since(since_ms));
+            drafts.push(missing_member(facts, ensemble, member).for_member(sid).since(since_ms));
         }
         let learner =
             ensemble.learners.iter().find(|learner| learner.sid == sid && learner.is_synced);
         let lags_since_ms = learner
             .and_then(|learner| learner.lags_since_ms)
             .filter(|since_ms| waited_ms(facts, *since_ms) > grace_period_ms(facts));
-        if let Some(since_ms) = lags_since_ms.filter(|_| member.presence == Presence::Up) {
-            let what = format!(
+        if let Some(since_ms) = lags_since_ms.filter(|_| member.presence == MemberState::Up) {
+            let message = format!(
                 "server {sid} has not acknowledged the last {} transactions",
-                member.behind.unwrap_or(1)
+                member.lag_txns.unwrap_or(1)
             );
-            let draft = Draft::new(
+            let draft = DraftFinding::new(
                 Kind::MemberBehind,
                 Severity::Warning,
-                what,
+                message,
                 "check whether its disk is full or slow",
             );
-            drafts.push(draft.of(sid).since(since_ms));
+            drafts.push(draft.for_member(sid).since(since_ms));
         }
         if ensemble.config.members[&sid].addresses.iter().all(MemberAddress::is_wildcard) {
-            let what = format!(
+            let message = format!(
                 "server {sid} has only the wildcard address {address}, which other hosts cannot \
                  reach"
             );
             let remedy = format!(
                 "set its real address in server.{sid} (use reconfig if reconfigEnabled is set)"
             );
-            drafts.push(Draft::new(Kind::MemberAddress, Severity::Warning, what, remedy).of(sid));
+            drafts.push(
+                DraftFinding::new(Kind::MemberAddress, Severity::Warning, message, remedy)
+                    .for_member(sid),
+            );
         }
-        if member.agrees == Some(false) {
-            let what = format!("server {sid} is configured with a different set of voters");
+        if member.has_same_voters == Some(false) {
+            let message = format!("server {sid} is configured with a different set of voters");
             let remedy =
                 "use the same server.N lines on all servers, and restart the ones you change";
-            drafts.push(Draft::new(Kind::MemberDiffers, Severity::Warning, what, remedy).of(sid));
+            drafts.push(
+                DraftFinding::new(Kind::MemberDiffers, Severity::Warning, message, remedy)
+                    .for_member(sid),
+            );
         }
     }
     drafts
@@ -635,7 +678,7 @@ fn others(
 
 #[cfg(test)]
 mod tests {
-    use super::super::facts::{ClockFacts, ServiceFacts, SyncFacts};
+    use super::super::facts::{ClockFacts, FsyncFacts, ServiceFacts};
     use super::*;
     use oxkeeper_replica::request::Now;
     use oxkeeper_zab::{Config, LinkId, Obstacle, Waiting};
@@ -647,34 +690,34 @@ mod tests {
         NOW.mono_ms - seconds * 1000
     }
 
-    pub(super) fn alone() -> Facts {
+    pub(super) fn standalone_facts() -> Facts {
         Facts {
             now: NOW,
             tick_ms: 500,
             started_ms: LONG_AGO_MS,
-            awake_since_ms: LONG_AGO_MS,
+            unpaused_since_ms: LONG_AGO_MS,
             service: ServiceFacts {
                 is_serving: true,
                 since_ms: LONG_AGO_MS,
                 ..ServiceFacts::default()
             },
             ensemble: None,
-            former_member: None,
+            former_member_id: None,
             membership_wait: None,
             longest_turn_ms: 0,
             over_budget_since_ms: None,
             disk_full_since_ms: None,
             file_corruption: None,
             directory_problem: None,
-            is_log_held: false,
-            write_waits_since_ms: None,
+            is_log_blocked: false,
+            write_pending_since_ms: None,
             usages: Vec::new(),
-            syncs: SyncFacts { threshold_ms: 1000, ..SyncFacts::default() },
+            fsyncs: FsyncFacts { threshold_ms: 1000, ..FsyncFacts::default() },
             clock: ClockFacts::default(),
             certificates: Vec::new(),
-            misfits: Vec::new(),
-            dropped: Vec::new(),
-            keeper_marks: Vec::new(),
+            hostname_mismatches: Vec::new(),
+            unenforced_security: Vec::new(),
+            keeper_znodes: Vec::new(),
             has_newer_znodes: false,
         }
     }
@@ -688,10 +731,10 @@ mod tests {
         let observer =
             Member { role: MemberRole::Observer, ..Member::participant("localhost", 2889, 3889) };
         config.members.insert(Sid(4), observer);
-        let contact = Contact {
+        let contact = PeerContact {
             is_connected: true,
             changed_ms: LONG_AGO_MS,
-            heard_ms: Some(LONG_AGO_MS),
+            last_contact_ms: Some(LONG_AGO_MS),
             voters: Some((0, sids.into())),
         };
         let learner = |sid: i64| LearnerView {
@@ -709,7 +752,7 @@ mod tests {
             role,
             leader: Some(leader).filter(|_| role != Role::Looking),
             config,
-            leader_heard_ms: None,
+            last_leader_contact_ms: None,
             contacts: [2, 3, 4].map(|sid| (Sid(sid), contact.clone())).into(),
             learners: if role == Role::Leading {
                 vec![learner(2), learner(3), learner(4)]
@@ -730,7 +773,7 @@ mod tests {
             since_ms: LONG_AGO_MS,
             ..ServiceFacts::default()
         };
-        Facts { ensemble: Some(ensemble), service, ..alone() }
+        Facts { ensemble: Some(ensemble), service, ..standalone_facts() }
     }
 
     fn found(facts: &Facts) -> Vec<(Kind, Severity, Option<i64>)> {
@@ -751,7 +794,7 @@ mod tests {
     #[test]
     fn serving_server_without_findings_is_healthy() {
         for (facts, summary) in [
-            (alone(), "ok, standalone"),
+            (standalone_facts(), "ok, standalone"),
             (member(Role::Leading), "ok, leader"),
             (member(Role::Following), "ok, follower"),
             (member(Role::Observing), "ok, observer"),
@@ -759,14 +802,12 @@ mod tests {
             let health = assess(&facts, &mut HealthHistory::default());
             assert_eq!(health.findings, []);
             assert_eq!(
-                (health.summary().as_str(), health.worst(), health.is_ready()),
+                (health.summary().as_str(), health.worst_severity(), health.is_ready()),
                 (summary, Severity::Note, true)
             );
             assert!(
-                health
-                    .members
-                    .iter()
-                    .all(|member| member.presence == Presence::Up && member.agrees == Some(true))
+                health.members.iter().all(|member| member.presence == MemberState::Up
+                    && member.has_same_voters == Some(true))
             );
         }
     }
@@ -774,88 +815,115 @@ mod tests {
     #[test]
     fn standalone_health_covers_reactors_disk_clock_and_certificates() {
         let certificate = |days: i64| {
-            let (part, ends) = (oxkeeper_tls::Part::Own, NOW.wall_ms / 1000 + days * 86_400);
-            let (name, begins) = ("CN=zk".to_owned(), ends - 180 * 86_400);
-            let lifetimes = vec![oxkeeper_tls::Lifetime { part, name, begins, ends }];
-            certificates::Credentials { purpose: "clients", lifetimes, problems: Vec::new() }
+            let (part, not_after) = (oxkeeper_tls::Part::Own, NOW.wall_ms / 1000 + days * 86_400);
+            let (name, not_before) = ("CN=zk".to_owned(), not_after - 180 * 86_400);
+            let lifetimes =
+                vec![oxkeeper_tls::Lifetime { part, name, begins: not_before, ends: not_after }];
+            certificates::CertificateStatus { purpose: "clients", lifetimes, problems: Vec::new() }
         };
         let cases: [(Facts, Option<(Kind, Severity)>); 18] = [
-            (Facts { longest_turn_ms: 3_000, ..alone() }, None),
-            (Facts { over_budget_since_ms: Some(seconds_ago(2)), ..alone() }, None),
+            (Facts { longest_turn_ms: 3_000, ..standalone_facts() }, None),
+            (Facts { over_budget_since_ms: Some(seconds_ago(2)), ..standalone_facts() }, None),
             (
-                Facts { over_budget_since_ms: Some(seconds_ago(3)), ..alone() },
+                Facts { over_budget_since_ms: Some(seconds_ago(3)), ..standalone_facts() },
                 Some((Kind::OutputBacklog, Severity::Warning)),
             ),
             (
-                Facts { longest_turn_ms: 3_001, ..alone() },
+                Facts { longest_turn_ms: 3_001, ..standalone_facts() },
                 Some((Kind::ReactorStalled, Severity::Warning)),
             ),
             (
-                Facts { longest_turn_ms: 10_001, ..alone() },
+                Facts { longest_turn_ms: 10_001, ..standalone_facts() },
                 Some((Kind::ReactorStalled, Severity::Critical)),
             ),
             (
-                Facts { disk_full_since_ms: Some(seconds_ago(9)), ..alone() },
+                Facts { disk_full_since_ms: Some(seconds_ago(9)), ..standalone_facts() },
                 Some((Kind::DiskFull, Severity::Critical)),
             ),
             (
                 Facts {
-                    syncs: SyncFacts { running_since_ms: Some(seconds_ago(2)), ..alone().syncs },
-                    ..alone()
+                    fsyncs: FsyncFacts {
+                        running_since_ms: Some(seconds_ago(2)),
+                        ..standalone_facts().fsyncs
+                    },
+                    ..standalone_facts()
                 },
                 Some((Kind::SlowSyncs, Severity::Warning)),
             ),
             (
                 Facts {
-                    syncs: SyncFacts { running_since_ms: Some(seconds_ago(11)), ..alone().syncs },
-                    ..alone()
+                    fsyncs: FsyncFacts {
+                        running_since_ms: Some(seconds_ago(11)),
+                        ..standalone_facts().fsyncs
+                    },
+                    ..standalone_facts()
                 },
                 Some((Kind::SlowSyncs, Severity::Critical)),
             ),
             (
                 Facts {
-                    syncs: SyncFacts { slow: 1, last_ms: seconds_ago(59), ..alone().syncs },
-                    ..alone()
+                    fsyncs: FsyncFacts {
+                        slow_count: 1,
+                        last_ms: seconds_ago(59),
+                        ..standalone_facts().fsyncs
+                    },
+                    ..standalone_facts()
                 },
                 Some((Kind::SlowSyncs, Severity::Warning)),
             ),
             (
                 Facts {
-                    syncs: SyncFacts { slow: 1, last_ms: seconds_ago(61), ..alone().syncs },
-                    ..alone()
+                    fsyncs: FsyncFacts {
+                        slow_count: 1,
+                        last_ms: seconds_ago(61),
+                        ..standalone_facts().fsyncs
+                    },
+                    ..standalone_facts()
                 },
                 None,
             ),
             (
                 Facts {
                     clock: ClockFacts { jump: Some((-60_000, seconds_ago(9))), ahead_ms: None },
-                    ..alone()
+                    ..standalone_facts()
                 },
                 Some((Kind::Clock, Severity::Warning)),
             ),
             (
                 Facts {
                     clock: ClockFacts { jump: Some((-60_000, seconds_ago(601))), ahead_ms: None },
-                    ..alone()
+                    ..standalone_facts()
                 },
                 None,
             ),
             (
-                Facts { clock: ClockFacts { jump: None, ahead_ms: Some(-1_001) }, ..alone() },
+                Facts {
+                    clock: ClockFacts { jump: None, ahead_ms: Some(-1_001) },
+                    ..standalone_facts()
+                },
                 Some((Kind::Clock, Severity::Warning)),
             ),
-            (Facts { clock: ClockFacts { jump: None, ahead_ms: Some(9_000) }, ..alone() }, None),
             (
-                Facts { clock: ClockFacts { jump: None, ahead_ms: Some(10_001) }, ..alone() },
+                Facts {
+                    clock: ClockFacts { jump: None, ahead_ms: Some(9_000) },
+                    ..standalone_facts()
+                },
+                None,
+            ),
+            (
+                Facts {
+                    clock: ClockFacts { jump: None, ahead_ms: Some(10_001) },
+                    ..standalone_facts()
+                },
                 Some((Kind::Clock, Severity::Warning)),
             ),
-            (Facts { certificates: vec![certificate(30)], ..alone() }, None),
+            (Facts { certificates: vec![certificate(30)], ..standalone_facts() }, None),
             (
-                Facts { certificates: vec![certificate(29)], ..alone() },
+                Facts { certificates: vec![certificate(29)], ..standalone_facts() },
                 Some((Kind::Certificate, Severity::Warning)),
             ),
             (
-                Facts { certificates: vec![certificate(-1)], ..alone() },
+                Facts { certificates: vec![certificate(-1)], ..standalone_facts() },
                 Some((Kind::Certificate, Severity::Critical)),
             ),
         ];
@@ -865,7 +933,7 @@ mod tests {
             assert_eq!(found(&facts), expected, "{facts:?}");
         }
         let full = assess(
-            &Facts { disk_full_since_ms: Some(seconds_ago(9)), ..alone() },
+            &Facts { disk_full_since_ms: Some(seconds_ago(9)), ..standalone_facts() },
             &mut HealthHistory::default(),
         );
         assert_eq!(
@@ -879,13 +947,17 @@ mod tests {
     fn leader_reports_missing_lagging_and_differently_configured_members() {
         let missing = changed(member(Role::Leading), |_, ensemble| {
             ensemble.learners.remove(0);
-            ensemble
-                .contacts
-                .insert(Sid(2), Contact { changed_ms: seconds_ago(20), ..Contact::default() });
+            ensemble.contacts.insert(
+                Sid(2),
+                PeerContact { changed_ms: seconds_ago(20), ..PeerContact::default() },
+            );
         });
         assert_eq!(found(&missing), [(Kind::MemberMissing, Severity::Warning, Some(2))]);
         let health = assess(&missing, &mut HealthHistory::default());
-        assert_eq!((health.findings[0].since_ms, health.missing()), (NOW.wall_ms - 20_000, 1));
+        assert_eq!(
+            (health.findings[0].since_ms, health.missing_member_count()),
+            (NOW.wall_ms - 20_000, 1)
+        );
         assert!(
             health.summary().starts_with("leader, but server 2 is missing (since "),
             "{}",
@@ -896,12 +968,12 @@ mod tests {
             ensemble.learners[1].heard_ms = seconds_ago(4)
         });
         assert_eq!(found(&paused), [(Kind::MemberMissing, Severity::Warning, Some(3))]);
-        let behind = changed(member(Role::Leading), |_, ensemble| {
+        let lagging = changed(member(Role::Leading), |_, ensemble| {
             ensemble.last_proposed = Zxid::new(1, 12);
             ensemble.learners[0].lags_since_ms = Some(seconds_ago(4));
         });
-        assert_eq!(found(&behind), [(Kind::MemberBehind, Severity::Warning, Some(2))]);
-        assert_eq!(assess(&behind, &mut HealthHistory::default()).members[1].behind, Some(5));
+        assert_eq!(found(&lagging), [(Kind::MemberBehind, Severity::Warning, Some(2))]);
+        assert_eq!(assess(&lagging, &mut HealthHistory::default()).members[1].lag_txns, Some(5));
         let differs = changed(member(Role::Leading), |_, ensemble| {
             ensemble.contacts.get_mut(&Sid(3)).expect("connected").voters =
                 Some((0, vec![Sid(1), Sid(3)]));
@@ -932,7 +1004,7 @@ mod tests {
 
     #[test]
     fn leaderless_member_reports_the_reason() {
-        let gone = Contact { changed_ms: seconds_ago(20), ..Contact::default() };
+        let gone = PeerContact { changed_ms: seconds_ago(20), ..PeerContact::default() };
         let isolated = changed(member(Role::Looking), |facts, ensemble| {
             facts.service.since_ms = seconds_ago(20);
             ensemble.contacts = [(Sid(2), gone.clone()), (Sid(3), gone.clone())].into();
@@ -954,7 +1026,7 @@ mod tests {
         let health = assess(&read_only, &mut HealthHistory::default());
         assert_eq!(
             (health.serving, health.role, health.is_ready()),
-            (Serving::Reads, ShownRole::ReadOnly, true)
+            (Serving::Reads, DisplayRole::ReadOnly, true)
         );
 
         let electing = |seconds: u64| {
@@ -963,14 +1035,17 @@ mod tests {
                 ensemble
                     .contacts
                     .values_mut()
-                    .for_each(|contact| contact.heard_ms = Some(seconds_ago(0)));
+                    .for_each(|contact| contact.last_contact_ms = Some(seconds_ago(0)));
             })
         };
         assert_eq!(found(&electing(2)), [(Kind::Electing, Severity::Note, None)]);
         assert_eq!(found(&electing(11)), [(Kind::Electing, Severity::Critical, None)]);
         // Processes that stand still do not vote.
         let paused = changed(electing(11), |_, ensemble| {
-            ensemble.contacts.values_mut().for_each(|contact| contact.heard_ms = Some(LONG_AGO_MS))
+            ensemble
+                .contacts
+                .values_mut()
+                .for_each(|contact| contact.last_contact_ms = Some(LONG_AGO_MS))
         });
         assert_eq!(found(&paused), [(Kind::NoQuorum, Severity::Critical, None)]);
         let joining = changed(member(Role::Following), |facts, ensemble| {
@@ -986,11 +1061,11 @@ mod tests {
         let looking = |seconds: u64| {
             changed(member(Role::Looking), |facts, ensemble| {
                 facts.service.since_ms = seconds_ago(seconds);
-                let lost = |changed_ms| Contact { changed_ms, ..Contact::default() };
-                let first = Contact { is_connected: true, ..lost(LONG_AGO_MS) };
+                let lost = |changed_ms| PeerContact { changed_ms, ..PeerContact::default() };
+                let first = PeerContact { is_connected: true, ..lost(LONG_AGO_MS) };
                 ensemble.me = Sid(4);
                 ensemble.contacts = [
-                    (Sid(1), Contact { heard_ms: Some(seconds_ago(0)), ..first }),
+                    (Sid(1), PeerContact { last_contact_ms: Some(seconds_ago(0)), ..first }),
                     (Sid(2), lost(LONG_AGO_MS)),
                     (Sid(3), lost(seconds_ago(seconds))),
                 ]
@@ -1006,13 +1081,16 @@ mod tests {
     #[test]
     fn unreachable_leader_is_reported_only_while_its_election_link_is_up() {
         let blocked = changed(member(Role::Looking), |_, ensemble| {
-            ensemble.contacts.values_mut().for_each(|one| one.heard_ms = Some(seconds_ago(1)));
+            ensemble
+                .contacts
+                .values_mut()
+                .for_each(|one| one.last_contact_ms = Some(seconds_ago(1)));
             let obstacle = Some(Obstacle::Unreachable(Sid(3)));
             ensemble.waiting = Some(Waiting { step: JoinStep::Electing, obstacle });
         });
         assert_eq!(found(&blocked), [(Kind::LeaderUnreachable, Severity::Critical, Some(3))]);
         let gone = changed(blocked, |_, ensemble| {
-            ensemble.contacts.insert(Sid(3), Contact::default());
+            ensemble.contacts.insert(Sid(3), PeerContact::default());
         });
         assert_eq!(
             found(&gone),
@@ -1025,19 +1103,21 @@ mod tests {
 
     #[test]
     fn write_stall_fails_the_quorum_probe_immediately_and_readiness_later() {
-        let waiting = |ms| Facts { write_waits_since_ms: Some(NOW.mono_ms - ms), ..alone() };
+        let waiting =
+            |ms| Facts { write_pending_since_ms: Some(NOW.mono_ms - ms), ..standalone_facts() };
         assert_eq!(found(&waiting(1_500)), []);
-        let told = changed(member(Role::Observing), |_, ensemble| ensemble.is_stalled = true);
-        for facts in [waiting(1_501), told] {
-            let mut past = HealthHistory::default();
-            let health = assess(&facts, &mut past);
+        let reported_by_leader =
+            changed(member(Role::Observing), |_, ensemble| ensemble.is_stalled = true);
+        for facts in [waiting(1_501), reported_by_leader] {
+            let mut history = HealthHistory::default();
+            let health = assess(&facts, &mut history);
             assert_eq!(found(&facts), [(Kind::WritesStalled, Severity::Critical, None)]);
             assert_eq!(
                 (health.serving, health.is_ready(), health.quorum_line().as_str()),
                 (Serving::Reads, true, "writes do not complete: reads only")
             );
             let now = Now { mono_ms: NOW.mono_ms + 11_000, wall_ms: NOW.wall_ms + 11_000 };
-            assert!(!assess(&Facts { now, ..facts }, &mut past).is_ready());
+            assert!(!assess(&Facts { now, ..facts }, &mut history).is_ready());
         }
     }
 
@@ -1045,27 +1125,32 @@ mod tests {
     fn process_pause_causes_no_false_health_findings() {
         let woken = changed(member(Role::Leading), |facts, ensemble| {
             facts.longest_turn_ms = 20_000;
-            facts.syncs.running_since_ms = Some(seconds_ago(20));
-            facts.write_waits_since_ms = Some(seconds_ago(20));
+            facts.fsyncs.running_since_ms = Some(seconds_ago(20));
+            facts.write_pending_since_ms = Some(seconds_ago(20));
             ensemble.learners[0].heard_ms = seconds_ago(20);
             ensemble.learners[1].lags_since_ms = Some(seconds_ago(20));
         });
         assert_eq!(found(&woken).len(), 5);
-        assert_eq!(found(&Facts { awake_since_ms: seconds_ago(0), ..woken }), []);
+        assert_eq!(found(&Facts { unpaused_since_ms: seconds_ago(0), ..woken }), []);
     }
 
     #[test]
     fn findings_keep_their_start_time_and_frequent_elections_are_reported() {
-        let mut past = HealthHistory::default();
-        let sick = changed(member(Role::Following), |facts, _| facts.clock.ahead_ms = Some(-5_000));
-        let first = assess(&sick, &mut past).findings[0].since_ms;
+        let mut history = HealthHistory::default();
+        let skewed =
+            changed(member(Role::Following), |facts, _| facts.clock.ahead_ms = Some(-5_000));
+        let first = assess(&skewed, &mut history).findings[0].since_ms;
         let later = Now { mono_ms: NOW.mono_ms + 7_000, wall_ms: NOW.wall_ms + 7_000 };
-        assert_eq!(assess(&Facts { now: later, ..sick }, &mut past).findings[0].since_ms, first);
-        let restless = changed(member(Role::Following), |facts, _| {
-            facts.service.terms_ms = [899, 600, 300, 60].map(seconds_ago).into()
+        assert_eq!(
+            assess(&Facts { now: later, ..skewed }, &mut history).findings[0].since_ms,
+            first
+        );
+        let unstable = changed(member(Role::Following), |facts, _| {
+            facts.service.leader_changes_ms = [899, 600, 300, 60].map(seconds_ago).into()
         });
-        assert_eq!(found(&restless), [(Kind::Elections, Severity::Warning, None)]);
-        let calm = changed(restless, |facts, _| facts.service.terms_ms[0] = seconds_ago(901));
-        assert_eq!(found(&calm), []);
+        assert_eq!(found(&unstable), [(Kind::Elections, Severity::Warning, None)]);
+        let stable =
+            changed(unstable, |facts, _| facts.service.leader_changes_ms[0] = seconds_ago(901));
+        assert_eq!(found(&stable), []);
     }
 }

@@ -9,21 +9,21 @@ use oxkeeper_tls::{Cause, Date, Lifetime, OptionError, Part};
 const DAY: i64 = 86_400;
 
 /// A fraction of the validity period, with a cap in seconds.
-struct Share {
-    one_of: i64,
+struct Threshold {
+    divisor: i64,
     longest: i64,
 }
 
 /// Tools that renew certificates do so when a half, a third or a fifth is left. A later warning
 /// means that they have failed.
-const WARNING: Share = Share { one_of: 6, longest: 90 * DAY };
-const CRITICAL: Share = Share { one_of: 50, longest: 7 * DAY };
+const WARNING: Threshold = Threshold { divisor: 6, longest: 90 * DAY };
+const CRITICAL: Threshold = Threshold { divisor: 50, longest: 7 * DAY };
 /// CAs publish the next CRL only shortly before it is due.
-const CRL_WARNING: Share = Share { one_of: 12, longest: 30 * DAY };
+const CRL_WARNING: Threshold = Threshold { divisor: 12, longest: 30 * DAY };
 
 /// What the handshakes of one kind of port depend on.
 #[derive(Clone, Debug)]
-pub struct Credentials {
+pub struct CertificateStatus {
     /// What they are used for, such as the client port.
     pub purpose: &'static str,
     /// The dates of what is in use.
@@ -34,59 +34,61 @@ pub struct Credentials {
 
 /// A finding of the kind `certificate`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Concern {
+pub struct CertificateFinding {
     /// How bad it is.
     pub severity: Severity,
     /// The certificate, list or option that it is about.
     pub subject: String,
     /// What is wrong.
-    pub what: String,
+    pub message: String,
     /// What to do.
     pub remedy: &'static str,
 }
 
 /// Returns what is wrong at a time in ms since 1970, the worst first.
 #[must_use]
-pub fn judge(all: &[Credentials], now_ms: i64) -> Vec<Concern> {
-    let mut concerns = Vec::new();
+pub fn check_certificates(all: &[CertificateStatus], now_ms: i64) -> Vec<CertificateFinding> {
+    let mut findings = Vec::new();
     // The AdminServer and the links between servers share their files.
     let mut seen = Vec::new();
-    for Credentials { purpose, lifetimes, problems } in all {
+    for CertificateStatus { purpose, lifetimes, problems } in all {
         let dates = lifetimes.iter().filter(|lifetime| !seen.contains(lifetime));
-        let dates = dates.filter_map(|lifetime| of_dates(purpose, lifetime, now_ms / 1000));
-        for concern in dates.chain(problems.iter().map(of_file)) {
-            if !concerns.contains(&concern) {
-                concerns.push(concern);
+        let dates = dates.filter_map(|lifetime| check_validity(purpose, lifetime, now_ms / 1000));
+        for finding in dates.chain(problems.iter().map(file_finding)) {
+            if !findings.contains(&finding) {
+                findings.push(finding);
             }
         }
         seen.extend(lifetimes);
     }
-    concerns.sort_by_key(|concern| std::cmp::Reverse(concern.severity));
-    concerns
+    findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
+    findings
 }
 
-fn of_dates(purpose: &str, lifetime: &Lifetime, now: i64) -> Option<Concern> {
-    let &Lifetime { part, ref name, begins, ends } = lifetime;
-    let is_within = |share: Share| ends - now < ((ends - begins) / share.one_of).min(share.longest);
+fn check_validity(purpose: &str, lifetime: &Lifetime, now: i64) -> Option<CertificateFinding> {
+    let &Lifetime { part, ref name, begins: not_before, ends: not_after } = lifetime;
+    let is_within = |threshold: Threshold| {
+        not_after - now < ((not_after - not_before) / threshold.divisor).min(threshold.longest)
+    };
     if part == Part::RevocationList {
-        let (severity, state) = match now > ends {
+        let (severity, state) = match now > not_after {
             true => (Severity::Critical, "has expired"),
             false if is_within(CRL_WARNING) => (Severity::Warning, "expires soon"),
             false => return None,
         };
-        let what =
-            format!("a CRL for {purpose} in {name} {state} (next update due {})", Date(ends));
+        let message =
+            format!("a CRL for {purpose} in {name} {state} (next update due {})", Date(not_after));
         let remedy =
             "replace it with a current CRL; until then, newly revoked certificates are accepted";
-        return Some(Concern { severity, subject: name.clone(), what, remedy });
+        return Some(CertificateFinding { severity, subject: name.clone(), message, remedy });
     }
-    let (severity, state) = if now < begins {
-        (Severity::Critical, format!("is not yet valid (valid from {})", Date(begins)))
-    } else if now > ends {
-        (Severity::Critical, format!("expired on {}", Date(ends)))
+    let (severity, state) = if now < not_before {
+        (Severity::Critical, format!("is not yet valid (valid from {})", Date(not_before)))
+    } else if now > not_after {
+        (Severity::Critical, format!("expired on {}", Date(not_after)))
     } else if is_within(WARNING) {
         let severity = if is_within(CRITICAL) { Severity::Critical } else { Severity::Warning };
-        (severity, format!("expires soon, on {}", Date(ends)))
+        (severity, format!("expires soon, on {}", Date(not_after)))
     } else {
         return None;
     };
@@ -109,20 +111,25 @@ fn of_dates(purpose: &str, lifetime: &Lifetime, now: i64) -> Option<Concern> {
             "renew it, also in the trust stores of peers, or remove it if it is not needed",
         ),
     };
-    let remedy = if now < begins { "check the clocks of this host and the CA" } else { remedy };
-    let what = format!("the {noun} {name:?} for {purpose} {state}");
-    Some(Concern { severity: severity.min(worst), subject: name.clone(), what, remedy })
+    let remedy = if now < not_before { "check the clocks of this host and the CA" } else { remedy };
+    let message = format!("the {noun} {name:?} for {purpose} {state}");
+    Some(CertificateFinding {
+        severity: severity.min(worst),
+        subject: name.clone(),
+        message,
+        remedy,
+    })
 }
 
-fn of_file(problem: &OptionError) -> Concern {
+fn file_finding(problem: &OptionError) -> CertificateFinding {
     let (severity, remedy) = match problem.cause {
         Cause::NotYetValid(_) => {
             (Severity::Note, "it is loaded automatically when it becomes valid")
         }
         _ => (Severity::Warning, "fix the file; the server retries every few seconds"),
     };
-    let what = format!("cannot reload a TLS file; still using its previous content ({problem})");
-    Concern { severity, subject: problem.option.clone(), what, remedy }
+    let message = format!("cannot reload a TLS file; still using its previous content ({problem})");
+    CertificateFinding { severity, subject: problem.option.clone(), message, remedy }
 }
 
 #[cfg(test)]
@@ -133,15 +140,16 @@ mod tests {
     /// 2026-12-23 16:15:00 UTC.
     const NOW: i64 = 1_798_042_500;
 
-    fn credentials(part: Part, life: i64, left: i64) -> Credentials {
-        let (begins, ends) = (NOW + left - life, NOW + left);
-        let lifetimes = vec![Lifetime { part, name: "CN=zk".to_owned(), begins, ends }];
-        Credentials { purpose: "the client port", lifetimes, problems: Vec::new() }
+    fn credentials(part: Part, validity: i64, remaining: i64) -> CertificateStatus {
+        let (not_before, not_after) = (NOW + remaining - validity, NOW + remaining);
+        let lifetimes =
+            vec![Lifetime { part, name: "CN=zk".to_owned(), begins: not_before, ends: not_after }];
+        CertificateStatus { purpose: "the client port", lifetimes, problems: Vec::new() }
     }
 
     #[test]
     fn expiry_severity_depends_on_the_remaining_fraction_of_validity() {
-        for (part, life, left, expected) in [
+        for (part, validity, remaining, expected) in [
             (Part::Own, DAY, DAY - 300, None),
             (Part::Own, DAY, 4 * 3600, None),
             (Part::Own, DAY, 4 * 3600 - 1, Some(Warning)),
@@ -163,9 +171,9 @@ mod tests {
             (Part::RevocationList, DAY, 3600, Some(Warning)),
             (Part::RevocationList, DAY, -1, Some(Critical)),
         ] {
-            let found = judge(&[credentials(part, life, left)], NOW * 1000);
-            let found: Vec<_> = found.iter().map(|concern| concern.severity).collect();
-            assert_eq!(found, Vec::from_iter(expected), "{part:?} {life} {left}");
+            let found = check_certificates(&[credentials(part, validity, remaining)], NOW * 1000);
+            let found: Vec<_> = found.iter().map(|finding| finding.severity).collect();
+            assert_eq!(found, Vec::from_iter(expected), "{part:?} {validity} {remaining}");
         }
     }
 
@@ -173,17 +181,17 @@ mod tests {
     fn each_certificate_finding_is_reported_once_with_its_date() {
         let problem = |cause| OptionError { option: "ssl.x".to_owned(), file: None, cause };
         let problems = vec![problem(Cause::NotYetValid(NOW + 8)), problem(Cause::OtherKey)];
-        let one = Credentials { problems, ..credentials(Part::Own, DAY, -60) };
-        let other = Credentials { purpose: "the AdminServer", ..one.clone() };
-        let found = judge(&[one, other], NOW * 1000);
+        let one = CertificateStatus { problems, ..credentials(Part::Own, DAY, -60) };
+        let other = CertificateStatus { purpose: "the AdminServer", ..one.clone() };
+        let found = check_certificates(&[one, other], NOW * 1000);
         assert_eq!(
             found.iter().map(|it| it.severity).collect::<Vec<_>>(),
             [Critical, Warning, Note]
         );
         assert_eq!(
-            found[0].what,
+            found[0].message,
             "the certificate \"CN=zk\" for the client port expired on 2026-12-23 16:14:00 UTC"
         );
-        assert!(found[2].what.contains("not valid before 2026-12-23 16:15:08 UTC"), "{found:?}");
+        assert!(found[2].message.contains("not valid before 2026-12-23 16:15:08 UTC"), "{found:?}");
     }
 }

@@ -7,18 +7,18 @@
 use oxkeeper_proto::clickhouse::FLAGS_PATH;
 
 /// ClickHouse reads the second znode if the first is missing, so deleting the first is not enough.
-pub const MARKS: [&str; 2] = [FLAGS_PATH, "/keeper/api_version"];
+pub const KEEPER_ZNODES: [&str; 2] = [FLAGS_PATH, "/keeper/api_version"];
 
 /// What to do about them.
 pub const REMEDY: &str = "delete the copied znodes with `oxkeeper cli deleteall /keeper`, and \
                           restart the ClickHouse servers that hang. oxkeeper.clickhouse.enabled \
                           has no effect while /keeper/feature_flags exists";
 
-/// Says what is wrong with a tree that has these of [`MARKS`].
+/// Says what is wrong with a tree that has these of [`KEEPER_ZNODES`].
 #[must_use]
-pub fn text(marks: &[&str]) -> String {
+pub fn message(znodes: &[&str]) -> String {
     format!(
         "ClickHouse would hang because the tree contains {} from ClickHouse Keeper",
-        marks.join(" and ")
+        znodes.join(" and ")
     )
 }

@@ -2,8 +2,8 @@
 //! milliseconds, except for certificate dates.
 
 use super::Kind;
-use super::certificates::Credentials;
-use oxkeeper_config::security_requests::SecurityRequest;
+use super::certificates::CertificateStatus;
+use oxkeeper_config::security_settings::SecuritySetting;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::request::Now;
 use oxkeeper_tls::HostnameMismatch;
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug)]
 pub struct FileCorruption {
     /// The first such file, and what is wrong with it.
-    pub what: String,
+    pub message: String,
     /// When it was found; after the repair, when that ended.
     pub since_ms: u64,
     /// The state of the repair.
@@ -44,7 +44,7 @@ pub enum Repair {
 #[derive(Clone, Debug)]
 pub struct DirectoryProblem {
     /// The path, and what happened to it.
-    pub what: String,
+    pub message: String,
     /// What the operator can do.
     pub remedy: &'static str,
     /// When it was found.
@@ -62,13 +62,13 @@ pub struct Facts {
     pub started_ms: u64,
     /// Since when this process has run without a pause. What happened during one is still unread,
     /// so that time says nothing about other members, the disk or the threads.
-    pub awake_since_ms: u64,
+    pub unpaused_since_ms: u64,
     /// What clients get.
     pub service: ServiceFacts,
     /// The ensemble; `None` on a standalone server.
     pub ensemble: Option<EnsembleFacts>,
     /// On a standalone server, the id of the member whose data directory it has.
-    pub former_member: Option<i64>,
+    pub former_member_id: Option<i64>,
     /// What `oxkeeper.autoReconfig` waits for.
     pub membership_wait: Option<oxkeeper_zab::membership::Wait>,
     /// Duration so far of the longest event loop iteration in progress.
@@ -77,28 +77,28 @@ pub struct Facts {
     pub over_budget_since_ms: Option<u64>,
     /// Since when the disk has no room for the transaction log.
     pub disk_full_since_ms: Option<u64>,
-    /// The latest damage to the data files.
+    /// The latest corruption of the data files.
     pub file_corruption: Option<FileCorruption>,
     /// Why a restart might not reach the data files.
     pub directory_problem: Option<DirectoryProblem>,
     /// Whether writes are stopped because the log is lost or not writable.
-    pub is_log_held: bool,
+    pub is_log_blocked: bool,
     /// Since when a write has waited while none was committed here.
-    pub write_waits_since_ms: Option<u64>,
+    pub write_pending_since_ms: Option<u64>,
     /// What is used of each limit.
     pub usages: Vec<Usage>,
     /// Slow syncs of the log.
-    pub syncs: SyncFacts,
+    pub fsyncs: FsyncFacts,
     /// What is known of the clock.
     pub clock: ClockFacts,
     /// The certificates in use.
-    pub certificates: Vec<Credentials>,
+    pub certificates: Vec<CertificateStatus>,
     /// The certificates of members that do not name their hosts.
-    pub misfits: Vec<HostnameMismatch>,
+    pub hostname_mismatches: Vec<HostnameMismatch>,
     /// Security settings that are configured but not enforced.
-    pub dropped: Vec<SecurityRequest>,
-    /// Those of [`super::clickhouse::MARKS`] that the tree has.
-    pub keeper_marks: Vec<&'static str>,
+    pub unenforced_security: Vec<SecuritySetting>,
+    /// Those of [`super::clickhouse::KEEPER_ZNODES`] that the tree has.
+    pub keeper_znodes: Vec<&'static str>,
     /// Whether the tree has kinds of znodes that the version in `oxkeeper.compatibleWith` lacks.
     pub has_newer_znodes: bool,
 }
@@ -115,7 +115,7 @@ pub struct ServiceFacts {
     /// When this changed last.
     pub since_ms: u64,
     /// When this member found each of the last leaders that replaced a failed one.
-    pub terms_ms: Vec<u64>,
+    pub leader_changes_ms: Vec<u64>,
 }
 
 /// The ensemble, as this member sees it.
@@ -130,9 +130,9 @@ pub struct EnsembleFacts {
     /// The active configuration, with real hosts in place of wildcards where they are known.
     pub config: Config,
     /// When something came in from that server last, if this one learns from it.
-    pub leader_heard_ms: Option<u64>,
+    pub last_leader_contact_ms: Option<u64>,
     /// What is known of the others by their election messages.
-    pub contacts: BTreeMap<Sid, Contact>,
+    pub contacts: BTreeMap<Sid, PeerContact>,
     /// The learners, on a leader.
     pub learners: Vec<LearnerView>,
     /// The members that have asked for a leader, and have not joined this one.
@@ -154,26 +154,26 @@ pub struct EnsembleFacts {
 /// What is known of another member by the connection for elections, which stays open between two
 /// elections.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Contact {
+pub struct PeerContact {
     /// Whether it is connected.
     pub is_connected: bool,
     /// When it was connected or lost.
     pub changed_ms: u64,
     /// When something came in from it last.
-    pub heard_ms: Option<u64>,
+    pub last_contact_ms: Option<u64>,
     /// The version and the voters of its configuration, if it has said.
     pub voters: Option<(u64, Vec<Sid>)>,
 }
 
 /// Slow syncs of the transaction log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SyncFacts {
+pub struct FsyncFacts {
     /// `fsync.warningthresholdms`.
     pub threshold_ms: u64,
-    /// When the sync began that is being carried out.
+    /// When the sync began that is being executed.
     pub running_since_ms: Option<u64>,
     /// Slow syncs that followed each other.
-    pub slow: u64,
+    pub slow_count: u64,
     /// When the first of them ended.
     pub first_ms: u64,
     /// When the last of them ended.
@@ -266,13 +266,13 @@ pub struct Usage {
     /// What is used. It may be more than the limit.
     pub used: u64,
     /// The limit, which is not 0.
-    pub most: u64,
+    pub max: u64,
 }
 
 impl Usage {
     /// Returns the used part; 1 at the limit.
     #[must_use]
     pub fn ratio(&self) -> f64 {
-        self.used as f64 / self.most as f64
+        self.used as f64 / self.max as f64
     }
 }

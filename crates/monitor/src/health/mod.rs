@@ -12,15 +12,15 @@ mod text;
 mod units;
 
 pub use assess::{
-    HOSTNAME_REMEDY, HealthHistory, MEMBER_FILES_REMEDY, assess, hostname_mismatch_text,
-    member_files_text,
+    FORMER_MEMBER_REMEDY, HOSTNAME_REMEDY, HealthHistory, assess, former_member_message,
+    hostname_mismatch_text,
 };
 pub use facts::{
-    ClockFacts, Contact, DirectoryProblem, EnsembleFacts, Facts, FileCorruption, Limit, Repair,
-    ServiceFacts, SyncFacts, Usage,
+    ClockFacts, DirectoryProblem, EnsembleFacts, Facts, FileCorruption, FsyncFacts, Limit,
+    PeerContact, Repair, ServiceFacts, Usage,
 };
 pub use ports::{Port, PortTls};
-pub use text::shown_time;
+pub use text::format_time;
 
 use oxkeeper_zab::Sid;
 
@@ -45,7 +45,7 @@ macro_rules! kinds {
 kinds! {
     Stopping        "stopping"       "The server is shutting down.";
     Starting        "starting"       "The server is loading its data.";
-    FilesDamaged    "files-damaged"  "Files needed for recovery were removed, corrupted, moved or \
+    FilesCorrupt    "files-damaged"  "Files needed for recovery were removed, corrupted, moved or \
                                       made inaccessible while the server was running.";
     DiskFull        "disk-full"      "The transaction log disk is full.";
     ReactorStalled  "reactor-stalled" "A client I/O thread is stalled.";
@@ -80,7 +80,7 @@ kinds! {
     Certificate     "certificate"    "A certificate or CRL expires soon or is invalid, or its \
                                       file cannot be loaded.";
     CertificateHost "certificate-host" "A server's certificate does not match its hostname.";
-    Protection      "protection"     "A security setting is configured but not enforced.";
+    UnenforcedSecurity      "protection"     "A security setting is configured but not enforced.";
     KeeperZnodes    "keeper-znodes"  "The tree has znodes of ClickHouse Keeper, which make ClickHouse hang.";
     NewerData       "newer-data"     "The version in `oxkeeper.compatibleWith` cannot use the tree or the log.";
     Elections       "elections"      "The leader changes frequently.";
@@ -121,7 +121,7 @@ pub enum Serving {
 
 /// The role, as people call it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ShownRole {
+pub enum DisplayRole {
     /// Not part of an ensemble.
     Standalone,
     /// Leads, or is about to.
@@ -150,7 +150,7 @@ pub struct Finding {
     /// Since when, ms since 1970.
     pub since_ms: i64,
     /// What is wrong: begins in lower case, without a full stop.
-    pub what: String,
+    pub message: String,
     /// What to do, in the same form.
     pub remedy: String,
 }
@@ -161,12 +161,12 @@ pub struct Headroom {
     /// What is used, and of what.
     pub usage: Usage,
     /// When the limit is reached at the present rate; `None` if the use does not grow.
-    pub left_ms: Option<u64>,
+    pub time_to_limit_ms: Option<u64>,
 }
 
 /// Whether a member takes part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Presence {
+pub enum MemberState {
     /// It serves, as far as this server knows.
     Up,
     /// It is connected, and not synchronised yet.
@@ -185,18 +185,18 @@ pub struct MemberHealth {
     /// Whether it is this server.
     pub is_self: bool,
     /// Whether it takes part.
-    pub presence: Presence,
+    pub presence: MemberState,
     /// Its role; what the configuration gives it if it is missing.
-    pub role: ShownRole,
+    pub role: DisplayRole,
     /// Since when it is present or missing, ms since 1970.
     pub since_ms: i64,
     /// When it was last heard of, ms since 1970.
-    pub heard_ms: Option<i64>,
+    pub last_contact_ms: Option<i64>,
     /// Transactions that it has not acknowledged. Only the leader knows them, and only of
     /// followers.
-    pub behind: Option<u64>,
+    pub lag_txns: Option<u64>,
     /// Whether its configuration has the same voters; `None` if it has not said.
-    pub agrees: Option<bool>,
+    pub has_same_voters: Option<bool>,
     /// Where other members reach it.
     pub address: String,
     /// Where clients reach it; empty if the configuration does not say.
@@ -211,7 +211,7 @@ pub struct Health {
     /// What clients get.
     pub serving: Serving,
     /// The role.
-    pub role: ShownRole,
+    pub role: DisplayRole,
     /// The leader, unless there is none or the server is alone.
     pub leader: Option<Sid>,
     /// Since when the server serves, or does not, ms since 1970.
@@ -239,14 +239,14 @@ impl Health {
             member: None,
             subject: String::new(),
             since_ms: now_ms,
-            what: "the server is starting".to_owned(),
+            message: "the server is starting".to_owned(),
             remedy: "wait; the log shows its progress".to_owned(),
         };
         let findings = vec![finding];
         Self {
             wanted_voters: None,
             serving: Serving::None,
-            role: ShownRole::Looking,
+            role: DisplayRole::Looking,
             leader: None,
             since_ms: now_ms,
             now_ms,
@@ -265,7 +265,7 @@ impl Health {
 
     /// Returns the severity of the worst finding; `Note` if there is none.
     #[must_use]
-    pub fn worst(&self) -> Severity {
+    pub fn worst_severity(&self) -> Severity {
         let of_service =
             if self.serving == Serving::All { Severity::Note } else { Severity::Warning };
         self.findings
@@ -278,14 +278,14 @@ impl Health {
 
     /// Returns the number of members that are not heard of.
     #[must_use]
-    pub fn missing(&self) -> usize {
-        self.members.iter().filter(|member| member.presence == Presence::Missing).count()
+    pub fn missing_member_count(&self) -> usize {
+        self.members.iter().filter(|member| member.presence == MemberState::Missing).count()
     }
 
     /// Whether a load balancer should send clients here.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        let files = self.finding(Kind::FilesDamaged).map(|finding| finding.severity);
+        let files = self.finding(Kind::FilesCorrupt).map(|finding| finding.severity);
         let has_no_log = self.serving == Serving::Reads && files == Some(Severity::Critical);
         self.serving != Serving::None
             && !has_no_log
@@ -297,8 +297,9 @@ impl Health {
     /// Whether writes have not completed for long. A stall usually concerns all members, so a short
     /// one must not take all of them out of a load balancer: their clients can still read.
     fn are_writes_stuck(&self) -> bool {
-        self.finding(Kind::WritesStalled)
-            .is_some_and(|finding| self.now_ms - finding.since_ms > assess::LONG_MS as i64)
+        self.finding(Kind::WritesStalled).is_some_and(|finding| {
+            self.now_ms - finding.since_ms > assess::CRITICAL_DURATION_MS as i64
+        })
     }
 
     /// Whether a reactor has left its clients without answers for long.

@@ -25,22 +25,22 @@ pub struct Port {
     /// Whether a caller with TLS must show a certificate.
     pub needs_certificate: bool,
     /// Whether authentication is required.
-    pub needs_login: bool,
+    pub needs_auth: bool,
 }
 
 impl Port {
     /// Summarises the settings, listing only requirements that are enforced.
-    fn protection(&self) -> String {
+    fn security_summary(&self) -> String {
         let tls = match (self.tls, self.needs_certificate) {
             (PortTls::Off, _) => "plain",
             (PortTls::Optional, _) => "plain or TLS",
             (PortTls::Required, false) => "TLS",
             (PortTls::Required, true) => "TLS with certificate",
         };
-        format!("{tls}{}", if self.needs_login { ", login required" } else { "" })
+        format!("{tls}{}", if self.needs_auth { ", login required" } else { "" })
     }
 
-    pub(super) fn describe(&self) -> api::Port {
+    pub(super) fn api_view(&self) -> api::Port {
         let tls = match self.tls {
             PortTls::Off => "off",
             PortTls::Optional => "optional",
@@ -51,8 +51,8 @@ impl Port {
             port: self.number,
             tls: tls.to_owned(),
             needs_certificate: self.needs_certificate && self.tls == PortTls::Required,
-            needs_login: self.needs_login,
-            protection: self.protection(),
+            needs_login: self.needs_auth,
+            protection: self.security_summary(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Renders [`Health`] as text for probes and systemd, and as JSON for `hlth` and `/api/health`.
 
-use super::{Health, Kind, MemberHealth, Presence, Serving, Severity, ShownRole};
+use super::{DisplayRole, Health, Kind, MemberHealth, MemberState, Serving, Severity};
 use crate::json::pretty;
 use crate::logging::Timestamp;
 use oxkeeper_admin_api::health as api;
@@ -11,7 +11,7 @@ const STALLED: &str = "writes do not complete: reads only";
 
 impl Severity {
     /// The word in JSON.
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Severity::Note => "note",
             Severity::Warning => "warning",
@@ -22,7 +22,7 @@ impl Severity {
 
 impl Serving {
     /// The word in JSON.
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Serving::None => "none",
             Serving::Reads => "reads",
@@ -31,35 +31,35 @@ impl Serving {
     }
 }
 
-impl ShownRole {
+impl DisplayRole {
     /// The word in all texts.
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
-            ShownRole::Standalone => "standalone",
-            ShownRole::Leader => "leader",
-            ShownRole::Follower => "follower",
-            ShownRole::Observer => "observer",
-            ShownRole::ReadOnly => "read-only",
-            ShownRole::Looking => "looking",
+            DisplayRole::Standalone => "standalone",
+            DisplayRole::Leader => "leader",
+            DisplayRole::Follower => "follower",
+            DisplayRole::Observer => "observer",
+            DisplayRole::ReadOnly => "read-only",
+            DisplayRole::Looking => "looking",
         }
     }
 }
 
-impl Presence {
+impl MemberState {
     /// The word in JSON.
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
-            Presence::Up => "up",
-            Presence::Joining => "joining",
-            Presence::Missing => "missing",
-            Presence::Unknown => "unknown",
+            MemberState::Up => "up",
+            MemberState::Joining => "joining",
+            MemberState::Missing => "missing",
+            MemberState::Unknown => "unknown",
         }
     }
 }
 
 /// Returns a time in the zone of the log, without its fractions.
 #[must_use]
-pub fn shown_time(at_ms: i64) -> String {
+pub fn format_time(at_ms: i64) -> String {
     let at = UNIX_EPOCH + Duration::from_millis(u64::try_from(at_ms).unwrap_or_default());
     let text = Timestamp(at, &Zone::local()).to_string();
     text.split(',').next().unwrap_or_default().to_owned()
@@ -73,14 +73,14 @@ impl Health {
             .findings
             .iter()
             .find(|finding| finding.severity > Severity::Note || self.serving != Serving::All);
-        let role = self.role.word();
+        let role = self.role.as_str();
         let Some(worst) = worst else {
             return match self.serving {
                 Serving::None => self.verdict_line().to_owned(),
                 Serving::Reads | Serving::All => format!("ok, {role}"),
             };
         };
-        let why = format!("{} (since {})", worst.what, shown_time(worst.since_ms));
+        let reason = format!("{} (since {})", worst.message, format_time(worst.since_ms));
         let more = match self
             .findings
             .iter()
@@ -91,9 +91,9 @@ impl Health {
             findings => format!(" (and {} more)", findings - 1),
         };
         match self.serving {
-            Serving::None => format!("not serving: {why}{more}"),
-            Serving::Reads => format!("reads only: {why}{more}"),
-            Serving::All => format!("{role}, but {why}{more}"),
+            Serving::None => format!("not serving: {reason}{more}"),
+            Serving::Reads => format!("reads only: {reason}{more}"),
+            Serving::All => format!("{role}, but {reason}{more}"),
         }
     }
 
@@ -107,7 +107,7 @@ impl Health {
             }
             _ if self.is_stalled() => "a reactor takes no turns".to_owned(),
             _ if self.are_writes_stuck() => STALLED.to_owned(),
-            Serving::Reads | Serving::All => format!("ok, {}", self.role.word()),
+            Serving::Reads | Serving::All => format!("ok, {}", self.role.as_str()),
         }
     }
 
@@ -115,7 +115,7 @@ impl Health {
     #[must_use]
     pub fn quorum_line(&self) -> String {
         match self.role {
-            ShownRole::ReadOnly => "no quorum: reads only".to_owned(),
+            DisplayRole::ReadOnly => "no quorum: reads only".to_owned(),
             _ if self.is_ready() && self.serving == Serving::Reads => STALLED.to_owned(),
             _ => self.verdict_line(),
         }
@@ -123,32 +123,32 @@ impl Health {
 
     /// Returns a line for each finding, with its remedy.
     #[must_use]
-    pub fn lines(&self) -> String {
+    pub fn finding_lines(&self) -> String {
         let line = |finding: &super::Finding| {
-            let (severity, since) = (finding.severity.word(), shown_time(finding.since_ms));
-            format!("{severity}: {} (since {since}): {}\n", finding.what, finding.remedy)
+            let (severity, since) = (finding.severity.as_str(), format_time(finding.since_ms));
+            format!("{severity}: {} (since {since}): {}\n", finding.message, finding.remedy)
         };
         self.findings.iter().map(line).collect()
     }
 
     /// Returns everything as a JSON object.
     #[must_use]
-    pub fn json(&self) -> String {
-        let verdict = match self.worst() {
+    pub fn to_json(&self) -> String {
+        let verdict = match self.worst_severity() {
             Severity::Note => "well",
-            worse => worse.word(),
+            worse => worse.as_str(),
         };
         pretty(&api::Health {
             verdict: verdict.to_owned(),
             summary: self.summary(),
-            serving: self.serving.word().to_owned(),
-            role: self.role.word().to_owned(),
+            serving: self.serving.as_str().to_owned(),
+            role: self.role.as_str().to_owned(),
             leader: self.leader.map(|leader| leader.0),
             since_ms: self.since_ms,
             now_ms: self.now_ms,
             findings: self.findings.iter().map(finding).collect(),
             members: self.members.iter().map(member).collect(),
-            ports: self.ports.iter().map(super::Port::describe).collect(),
+            ports: self.ports.iter().map(super::Port::api_view).collect(),
         })
     }
 }
@@ -156,10 +156,10 @@ impl Health {
 fn finding(finding: &super::Finding) -> api::Finding {
     api::Finding {
         kind: finding.kind.name().to_owned(),
-        severity: finding.severity.word().to_owned(),
+        severity: finding.severity.as_str().to_owned(),
         member: finding.member.map(|sid| sid.0),
         since_ms: finding.since_ms,
-        what: finding.what.clone(),
+        what: finding.message.clone(),
         remedy: finding.remedy.clone(),
     }
 }
@@ -168,12 +168,12 @@ fn member(member: &MemberHealth) -> api::Member {
     api::Member {
         sid: member.sid.0,
         is_self: member.is_self,
-        state: member.presence.word().to_owned(),
-        role: member.role.word().to_owned(),
+        state: member.presence.as_str().to_owned(),
+        role: member.role.as_str().to_owned(),
         since_ms: member.since_ms,
-        heard_ms: member.heard_ms,
-        behind: member.behind,
-        agrees: member.agrees,
+        heard_ms: member.last_contact_ms,
+        behind: member.lag_txns,
+        agrees: member.has_same_voters,
         address: member.address.clone(),
         client: member.client.clone(),
     }

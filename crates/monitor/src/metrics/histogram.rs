@@ -40,7 +40,7 @@ impl Histogram {
     }
 
     /// Adds these counts to a reader's own.
-    pub(super) fn add_to(&self, merged: &mut Merged) {
+    pub(super) fn add_to(&self, merged: &mut MergedHistogram) {
         for (sum, cell) in merged.counts.iter_mut().zip(&self.counts) {
             *sum += cell.load(Relaxed);
         }
@@ -70,11 +70,11 @@ fn middle(bucket: usize) -> i64 {
 }
 
 /// The sum of several threads' distributions.
-pub(super) struct Merged {
+pub(super) struct MergedHistogram {
     counts: Box<[u64; BUCKETS]>,
 }
 
-impl Merged {
+impl MergedHistogram {
     pub(super) fn new() -> Self {
         Self { counts: Box::new([0; BUCKETS]) }
     }
@@ -86,8 +86,8 @@ impl Merged {
 
     /// Only what is there.
     pub(super) fn distribution(&self) -> Distribution {
-        let there = self.counts.iter().enumerate().filter(|(_, count)| **count > 0);
-        Distribution(there.map(|(bucket, count)| (bucket as u16, *count)).collect())
+        let non_empty = self.counts.iter().enumerate().filter(|(_, count)| **count > 0);
+        Distribution(non_empty.map(|(bucket, count)| (bucket as u16, *count)).collect())
     }
 
     /// The value below which the part `quantile` (0 to 1) lies, with the interpolation between two
@@ -111,10 +111,10 @@ impl Merged {
 
     /// The value of a rank, counted from 1.
     fn ranked(&self, rank: u64) -> i64 {
-        let mut seen = 0;
+        let mut cumulative = 0;
         for (bucket, count) in self.counts.iter().enumerate() {
-            seen += count;
-            if seen >= rank {
+            cumulative += count;
+            if cumulative >= rank {
                 return middle(bucket);
             }
         }
@@ -159,10 +159,10 @@ impl Distribution {
     /// The value that the part `quantile` (0 to 1) does not exceed; not a number without values.
     pub fn quantile(&self, quantile: f64) -> f64 {
         let rank = ((quantile * self.count() as f64).ceil() as u64).max(1);
-        let mut seen = 0;
+        let mut cumulative = 0;
         for (bucket, count) in &self.0 {
-            seen += count;
-            if seen >= rank {
+            cumulative += count;
+            if cumulative >= rank {
                 return middle(usize::from(*bucket)) as f64;
             }
         }
@@ -170,7 +170,7 @@ impl Distribution {
     }
 
     /// How many values do not exceed a bound.
-    pub fn up_to(&self, bound: i64) -> u64 {
+    pub fn count_up_to(&self, bound: i64) -> u64 {
         self.0
             .iter()
             .filter(|(bucket, _)| middle(usize::from(*bucket)) <= bound)
@@ -188,7 +188,7 @@ mod tests {
         for value in values {
             histogram.observe(value, 1);
         }
-        let mut merged = Merged::new();
+        let mut merged = MergedHistogram::new();
         histogram.add_to(&mut merged);
         [0.5, 0.95, 0.99, 0.999].map(|q| merged.quantile(q))
     }
@@ -208,8 +208,8 @@ mod tests {
     fn bucket_error_is_at_most_one_sixteenth() {
         let mut value = 0i64;
         while value < 1 << TOP_BIT {
-            let shown = middle(bucket(value));
-            assert!((shown - value).abs() * 16 <= value, "{value} is shown as {shown}");
+            let estimate = middle(bucket(value));
+            assert!((estimate - value).abs() * 16 <= value, "{value} is shown as {estimate}");
             value += 1 + value / 37;
         }
         assert_eq!(bucket(i64::MAX), BUCKETS - 1);
@@ -218,25 +218,25 @@ mod tests {
     #[test]
     fn earlier_distribution_can_be_subtracted() {
         let histogram = Histogram::new();
-        let taken = |histogram: &Histogram| {
-            let mut merged = Merged::new();
+        let snapshot = |histogram: &Histogram| {
+            let mut merged = MergedHistogram::new();
             histogram.add_to(&mut merged);
             merged.distribution()
         };
-        let nothing = taken(&histogram);
+        let nothing = snapshot(&histogram);
         assert!(nothing.quantile(0.5).is_nan());
         [1, 1, 5, 300].iter().for_each(|value| histogram.observe(*value, 1));
-        let earlier = taken(&histogram);
-        assert_eq!((earlier.count(), earlier.up_to(5), earlier.up_to(0)), (4, 3, 0));
+        let earlier = snapshot(&histogram);
+        assert_eq!((earlier.count(), earlier.count_up_to(5), earlier.count_up_to(0)), (4, 3, 0));
         assert_eq!((earlier.quantile(0.5), earlier.quantile(0.75)), (1.0, 5.0));
         assert_eq!(earlier.since(&nothing), earlier);
         [5, 7, 9].iter().for_each(|value| histogram.observe(*value, 1));
-        let later = taken(&histogram).since(&earlier);
+        let later = snapshot(&histogram).since(&earlier);
         assert_eq!((later.count(), later.quantile(0.5), later.quantile(1.0)), (3, 7.0, 9.0));
         histogram.clear();
         histogram.observe(2, 1);
         // Something was forgotten: all that is left counts.
-        assert_eq!(taken(&histogram).since(&earlier).count(), 1);
+        assert_eq!(snapshot(&histogram).since(&earlier).count(), 1);
     }
 
     #[test]

@@ -28,8 +28,8 @@ pub use number::JavaDouble;
 pub use paths::{BusyPaths, PathRate};
 pub use prometheus::{Exporter, Family};
 pub use registry::{
-    Batch, Distributions, Lasting, Metrics, Reading, Recorder, RequestKind, ResponseSizes, Stage,
-    SummaryReading,
+    Batch, Distributions, LifetimeCounter, Metrics, Reading, Recorder, RequestKind, ResponseSizes,
+    Stage, SummaryReading,
 };
-pub use report::{GaugeValues, Value, report, report_own, report_provider};
+pub use report::{GaugeValues, Value, report, report_oxkeeper_keys, report_provider_keys};
 pub use table::{Counter, CounterSet, Detail, Gauge, GaugeKind, GaugeSet, Summary, SummarySet};

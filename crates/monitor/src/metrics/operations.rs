@@ -3,7 +3,7 @@
 use super::table::Counter;
 use oxkeeper_proto::{ControlKind, InternalKind, OpCode, OpKind, ReadKind, WriteKind};
 
-/// Returns the counter of an operation. Logins have none, as in ZooKeeper.
+/// Returns the counter of an operation. Authentication requests have none, as in ZooKeeper.
 #[inline]
 pub(super) fn counter_of(op: OpCode) -> Option<Counter> {
     Some(match op.kind()? {

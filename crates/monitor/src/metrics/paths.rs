@@ -1,6 +1,6 @@
 //! The busiest paths of the last seconds, in bounded memory.
 //!
-//! Each of two windows counts at most `PLACES` paths by the space-saving algorithm: a new path
+//! Each of two windows counts at most `MAX_PATHS` paths by the space-saving algorithm: a new path
 //! replaces the one with the lowest count and inherits that count as its error, which is subtracted
 //! again when it is shown. A path with more than its share of the requests is always found, and
 //! none is shown with more than it had. `/parent/*` stands for all children of a znode when no
@@ -15,13 +15,13 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
 /// Paths in a window. Finding the lowest count takes some hundreds of nanoseconds.
-const PLACES: usize = 256;
+const MAX_PATHS: usize = 256;
 /// Length of a window. Figures cover the last one to two.
 const WINDOW_MS: u64 = 10_000;
 /// Samples that a window should have. Each costs about a microsecond.
-const NOTED_IN_WINDOW: u64 = 4_000;
+const SAMPLES_PER_WINDOW: u64 = 4_000;
 /// Factor by which fewer requests are sampled after a window has had enough samples before its end.
-const THINNER: u32 = 4;
+const DOWNSAMPLING_FACTOR: u32 = 4;
 
 /// The load of a path, per second.
 #[derive(Clone, Debug, PartialEq)]
@@ -30,7 +30,7 @@ pub struct PathRate {
     pub path: String,
     /// Reads of this server's clients.
     pub reads: f64,
-    /// Writes of all members' clients that were carried out.
+    /// Writes of all members' clients that were executed.
     pub writes: f64,
 }
 
@@ -62,39 +62,39 @@ fn siblings(path: &str, name: &mut String) -> bool {
 #[derive(Default)]
 struct Window {
     paths: HashMap<Box<str>, Counts>,
-    noted: u64,
-    stand_for: u64,
+    samples: u64,
+    represented_requests: u64,
     name: String,
 }
 
 impl Window {
-    fn note(&mut self, path: &str, what: PathUse, count: u32) {
-        self.noted += 1;
-        self.stand_for += u64::from(count);
-        self.count(path, what, count);
+    fn record(&mut self, path: &str, path_use: PathUse, count: u32) {
+        self.samples += 1;
+        self.represented_requests += u64::from(count);
+        self.count(path, path_use, count);
         let mut name = std::mem::take(&mut self.name);
         if siblings(path, &mut name) {
-            self.count(&name, what, count);
+            self.count(&name, path_use, count);
         }
         self.name = name;
     }
 
-    fn count(&mut self, path: &str, what: PathUse, count: u32) {
-        let add = |counts: &mut Counts| match what {
+    fn count(&mut self, path: &str, path_use: PathUse, count: u32) {
+        let add = |counts: &mut Counts| match path_use {
             PathUse::Read => counts.reads += u64::from(count),
             PathUse::Written => counts.writes += u64::from(count),
         };
         if let Some(counts) = self.paths.get_mut(path) {
             return add(counts);
         }
-        let inherited = if self.paths.len() < PLACES { 0 } else { self.make_room() };
+        let inherited = if self.paths.len() < MAX_PATHS { 0 } else { self.evict_lowest() };
         add(self.paths.entry(path.into()).or_insert(Counts { inherited, ..Counts::default() }));
     }
 
     /// Removes the path with the lowest count, and returns that count.
-    fn make_room(&mut self) -> u64 {
-        let least = self.paths.iter().min_by_key(|(_, counts)| counts.inherited + counts.own());
-        let Some((path, counts)) = least.map(|(path, counts)| (path.clone(), *counts)) else {
+    fn evict_lowest(&mut self) -> u64 {
+        let lowest = self.paths.iter().min_by_key(|(_, counts)| counts.inherited + counts.own());
+        let Some((path, counts)) = lowest.map(|(path, counts)| (path.clone(), *counts)) else {
             return 0;
         };
         self.paths.remove(&path);
@@ -114,49 +114,52 @@ struct Windows {
 /// The counters of the busiest paths. No other lock may be taken while theirs is held.
 pub struct BusyPaths {
     windows: Mutex<Windows>,
-    one_of: AtomicU32,
-    is_on: bool,
+    sample_interval: AtomicU32,
+    is_enabled: bool,
 }
 
 impl BusyPaths {
     /// Begins to count, unless the configuration has disabled it.
     #[must_use]
-    pub fn new(is_on: bool, now_ms: u64) -> Self {
+    pub fn new(is_enabled: bool, now_ms: u64) -> Self {
         let windows = Mutex::new(Windows { began_ms: now_ms, ..Windows::default() });
-        Self { windows, one_of: AtomicU32::new(u32::from(is_on)), is_on }
+        Self { windows, sample_interval: AtomicU32::new(u32::from(is_enabled)), is_enabled }
     }
 
     /// Whether anything is counted.
     #[must_use]
-    pub fn is_on(&self) -> bool {
-        self.is_on
+    pub fn is_enabled(&self) -> bool {
+        self.is_enabled
     }
 
     /// Returns how many requests one sample stands for; 0: nothing is sampled.
     #[must_use]
-    pub fn one_of(&self) -> u32 {
-        self.one_of.load(Ordering::Relaxed)
+    pub fn sample_interval(&self) -> u32 {
+        self.sample_interval.load(Ordering::Relaxed)
     }
 
     /// Adds samples. `each` is called with a function that takes a path, its use and the number of
     /// requests.
-    pub fn note(&self, now_ms: u64, each: impl FnOnce(&mut dyn FnMut(&str, PathUse, u32))) {
+    pub fn record(&self, now_ms: u64, each: impl FnOnce(&mut dyn FnMut(&str, PathUse, u32))) {
         let mut windows = self.windows_at(now_ms);
-        each(&mut |path, what, count| windows.now.note(path, what, count));
+        each(&mut |path, path_use, count| windows.now.record(path, path_use, count));
         // After a sudden load, fewer and fewer requests are sampled until the window ends.
-        let noted = windows.now.noted;
-        if noted > NOTED_IN_WINDOW {
-            windows.now.noted = NOTED_IN_WINDOW - NOTED_IN_WINDOW / u64::from(THINNER);
-            self.one_of
-                .store(self.one_of().saturating_mul(THINNER).min(1 << 20), Ordering::Relaxed);
+        let samples = windows.now.samples;
+        if samples > SAMPLES_PER_WINDOW {
+            windows.now.samples =
+                SAMPLES_PER_WINDOW - SAMPLES_PER_WINDOW / u64::from(DOWNSAMPLING_FACTOR);
+            self.sample_interval.store(
+                self.sample_interval().saturating_mul(DOWNSAMPLING_FACTOR).min(1 << 20),
+                Ordering::Relaxed,
+            );
         }
     }
 
     /// Returns the busiest paths, in descending order.
     #[must_use]
-    pub fn busiest(&self, now_ms: u64, most: usize) -> Vec<PathRate> {
+    pub fn busiest(&self, now_ms: u64, limit: usize) -> Vec<PathRate> {
         let windows = self.windows_at(now_ms);
-        let lasted_ms = windows.before_ms + now_ms.saturating_sub(windows.began_ms);
+        let elapsed_ms = windows.before_ms + now_ms.saturating_sub(windows.began_ms);
         let mut sums: HashMap<&str, Counts> = HashMap::new();
         for (path, counts) in windows.before.paths.iter().chain(&windows.now.paths) {
             let sum = sums.entry(path).or_default();
@@ -168,42 +171,42 @@ impl BusyPaths {
         let mut name = String::new();
         for (path, counts) in sums.iter().filter(|(path, _)| !path.ends_with("/*")) {
             if siblings(path, &mut name) {
-                let most = largest.entry(name.clone()).or_default();
-                *most = counts.own().max(*most);
+                let max = largest.entry(name.clone()).or_default();
+                *max = counts.own().max(*max);
             }
         }
-        let is_told = |path: &str, counts: &Counts| {
-            !path.ends_with("/*") || largest.get(path).is_none_or(|most| *most * 2 < counts.own())
+        let is_reported = |path: &str, counts: &Counts| {
+            !path.ends_with("/*") || largest.get(path).is_none_or(|limit| *limit * 2 < counts.own())
         };
         let mut sorted: Vec<(&str, Counts)> =
-            sums.into_iter().filter(|(path, counts)| is_told(path, counts)).collect();
+            sums.into_iter().filter(|(path, counts)| is_reported(path, counts)).collect();
         sorted.sort_unstable_by_key(|(path, counts)| (Reverse(counts.own()), *path));
-        let rate = |count: u64| count as f64 * 1000.0 / lasted_ms.max(1000) as f64;
+        let rate = |count: u64| count as f64 * 1000.0 / elapsed_ms.max(1000) as f64;
         let row = |(path, counts): (&str, Counts)| PathRate {
             path: path.to_owned(),
             reads: rate(counts.reads),
             writes: rate(counts.writes),
         };
-        sorted.into_iter().take(most).map(row).collect()
+        sorted.into_iter().take(limit).map(row).collect()
     }
 
     fn windows_at(&self, now_ms: u64) -> MutexGuard<'_, Windows> {
         let mut windows = unpoisoned(self.windows.lock());
-        let lasted_ms = now_ms.saturating_sub(windows.began_ms);
-        if lasted_ms >= WINDOW_MS {
+        let elapsed_ms = now_ms.saturating_sub(windows.began_ms);
+        if elapsed_ms >= WINDOW_MS {
             // After a long silence both windows are outdated.
-            let is_old = lasted_ms >= 2 * WINDOW_MS;
-            let ended = std::mem::take(&mut windows.now);
-            if self.is_on {
-                let one_of = if is_old {
+            let is_old = elapsed_ms >= 2 * WINDOW_MS;
+            let finished = std::mem::take(&mut windows.now);
+            if self.is_enabled {
+                let sample_interval = if is_old {
                     1
                 } else {
-                    ended.stand_for.div_ceil(NOTED_IN_WINDOW).clamp(1, 1 << 20)
+                    finished.represented_requests.div_ceil(SAMPLES_PER_WINDOW).clamp(1, 1 << 20)
                 };
-                self.one_of.store(one_of as u32, Ordering::Relaxed);
+                self.sample_interval.store(sample_interval as u32, Ordering::Relaxed);
             }
             (windows.before, windows.before_ms) =
-                if is_old { Default::default() } else { (ended, lasted_ms) };
+                if is_old { Default::default() } else { (finished, elapsed_ms) };
             windows.began_ms = now_ms;
         }
         windows
@@ -215,7 +218,7 @@ mod tests {
     use super::*;
 
     fn read(paths: &BusyPaths, now_ms: u64, path: &str, count: u32) {
-        paths.note(now_ms, |note| note(path, PathUse::Read, count));
+        paths.record(now_ms, |record| record(path, PathUse::Read, count));
     }
 
     #[test]
@@ -224,7 +227,7 @@ mod tests {
         for round in 0..5000_u64 {
             read(&paths, 1, &format!("/once/{round}"), 1);
             read(&paths, 1, "/busy", 3);
-            paths.note(1, |note| note("/busy", PathUse::Written, 1));
+            paths.record(1, |record| record("/busy", PathUse::Written, 1));
             if round % 10 == 0 {
                 read(&paths, 1, "/deep/second", 9);
             }
@@ -244,7 +247,7 @@ mod tests {
             paths.busiest(10_000 - 1, 500).iter().all(|row| row.path != "/deep/*"),
             "one child has all of it"
         );
-        assert!(paths.windows.lock().expect("not poisoned").now.paths.len() <= PLACES);
+        assert!(paths.windows.lock().expect("not poisoned").now.paths.len() <= MAX_PATHS);
     }
 
     #[test]
@@ -253,12 +256,12 @@ mod tests {
         read(&paths, 5_000, "/early", 1);
         read(&paths, 12_000, "/late", 4);
         // 12 s of the first window, 4 of the second.
-        let told = paths.busiest(16_000, 9);
+        let rates = paths.busiest(16_000, 9);
         assert_eq!(
-            told.iter().map(|row| row.path.as_str()).collect::<Vec<_>>(),
+            rates.iter().map(|row| row.path.as_str()).collect::<Vec<_>>(),
             ["/late", "/early"]
         );
-        assert!((told[0].reads - 0.25).abs() < 1e-9, "{told:?}");
+        assert!((rates[0].reads - 0.25).abs() < 1e-9, "{rates:?}");
         assert_eq!(paths.busiest(23_000, 9).len(), 1, "the window of the early one is over");
         assert!(paths.busiest(60_000, 9).is_empty());
     }
@@ -266,20 +269,21 @@ mod tests {
     #[test]
     fn sampling_rate_drops_under_load_and_recovers() {
         let paths = BusyPaths::new(true, 0);
-        assert_eq!(paths.one_of(), 1);
-        (0..=NOTED_IN_WINDOW).for_each(|_| read(&paths, 1, "/a", 1));
-        assert_eq!(paths.one_of(), THINNER);
-        (0..=NOTED_IN_WINDOW / u64::from(THINNER)).for_each(|_| read(&paths, 1, "/a", THINNER));
-        assert_eq!(paths.one_of(), THINNER * THINNER);
-        read(&paths, 2, "/a", 20 * NOTED_IN_WINDOW as u32);
+        assert_eq!(paths.sample_interval(), 1);
+        (0..=SAMPLES_PER_WINDOW).for_each(|_| read(&paths, 1, "/a", 1));
+        assert_eq!(paths.sample_interval(), DOWNSAMPLING_FACTOR);
+        (0..=SAMPLES_PER_WINDOW / u64::from(DOWNSAMPLING_FACTOR))
+            .for_each(|_| read(&paths, 1, "/a", DOWNSAMPLING_FACTOR));
+        assert_eq!(paths.sample_interval(), DOWNSAMPLING_FACTOR * DOWNSAMPLING_FACTOR);
+        read(&paths, 2, "/a", 20 * SAMPLES_PER_WINDOW as u32);
         read(&paths, 10_000, "/a", 1);
         // The first noted, each of the second kind for four, and twenty: as much as that in one
         // window.
-        assert_eq!(paths.one_of(), 23);
+        assert_eq!(paths.sample_interval(), 23);
         read(&paths, 50_000, "/a", 1);
-        assert_eq!(paths.one_of(), 1);
+        assert_eq!(paths.sample_interval(), 1);
         let off = BusyPaths::new(false, 0);
         read(&off, 90_000, "/a", 1);
-        assert_eq!((off.one_of(), off.is_on()), (0, false));
+        assert_eq!((off.sample_interval(), off.is_enabled()), (0, false));
     }
 }

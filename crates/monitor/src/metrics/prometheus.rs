@@ -72,12 +72,12 @@ impl Family {
 
     /// Whether ZooKeeper lacks this family.
     #[must_use]
-    pub fn is_own(&self) -> bool {
+    pub fn is_oxkeeper_only(&self) -> bool {
         self.name.starts_with("oxkeeper_")
     }
 
     /// Calls `each` with the key and the value of each sample, as `mntr` prints them.
-    pub fn each_key(&self, mut each: impl FnMut(&str, f64)) {
+    pub fn for_each_key(&self, mut each: impl FnMut(&str, f64)) {
         for sample in &self.samples {
             let mut key = format!("{}{}", self.name, sample.suffix);
             if !sample.labels.is_empty() {
@@ -133,7 +133,7 @@ pub fn text(families: &[Family]) -> String {
 /// Makes the families. It keeps earlier distributions for the quantiles.
 #[derive(Default)]
 pub struct Exporter {
-    past: Mutex<VecDeque<(Instant, Distributions)>>,
+    history: Mutex<VecDeque<(Instant, Distributions)>>,
 }
 
 impl Exporter {
@@ -148,10 +148,10 @@ impl Exporter {
         let current = metrics.distributions();
         let earlier = self.earlier(&current, now);
         let mut families = Vec::new();
-        gauges.each_filled(reading, |gauge, value| {
+        gauges.for_each_gauge(reading, |gauge, value| {
             families.push(Family::new(gauge.name(), "gauge", gauge.meaning()).plain(value))
         });
-        for (set, values) in gauges.each_set() {
+        for (set, values) in gauges.gauge_sets() {
             let mut family = Family::new(set.name(), "gauge", set.meaning());
             values.iter().for_each(|(key, value)| family.push("", &[("key", key)], *value as f64));
             families.push(family);
@@ -179,7 +179,7 @@ impl Exporter {
         for set in SummarySet::ALL {
             let mut family = Family::new(set.name(), "summary", set.meaning());
             for (key, summary) in reading.summary_set(*set) {
-                let recent = current.of_key(*set, key).since(&earlier.of_key(*set, key));
+                let recent = current.for_key(*set, key).since(&earlier.for_key(*set, key));
                 push_summary(&mut family, Some(key), set.detail(), &recent, summary);
             }
             families.push(family);
@@ -191,15 +191,16 @@ impl Exporter {
     /// Returns the distributions at the beginning of the present window, and keeps `current` for
     /// later ones.
     fn earlier(&self, current: &Distributions, now: Instant) -> Distributions {
-        let mut past = unpoisoned(self.past.lock());
+        let mut history = unpoisoned(self.history.lock());
         // Of the outdated ones the latest stays, so that the window is never too short.
-        while past.get(1).is_some_and(|(at, _)| now.saturating_duration_since(*at) >= WINDOW) {
-            past.pop_front();
+        while history.get(1).is_some_and(|(at, _)| now.saturating_duration_since(*at) >= WINDOW) {
+            history.pop_front();
         }
-        if past.back().is_none_or(|(at, _)| now.saturating_duration_since(*at) >= WINDOW / STEPS) {
-            past.push_back((now, current.clone()));
+        if history.back().is_none_or(|(at, _)| now.saturating_duration_since(*at) >= WINDOW / STEPS)
+        {
+            history.push_back((now, current.clone()));
         }
-        match past.front() {
+        match history.front() {
             Some((at, earlier)) if now.saturating_duration_since(*at) >= WINDOW => earlier.clone(),
             _ => Distributions::default(),
         }
@@ -289,7 +290,7 @@ fn push_histogram(
         family.push(
             "_bucket",
             &[label, ("le", &bound)],
-            distribution.up_to(bound_us / unit_us) as f64,
+            distribution.count_up_to(bound_us / unit_us) as f64,
         );
     }
     let count = distribution.count() as f64;
@@ -325,7 +326,7 @@ pub fn health(health: &Health, version: &str) -> Vec<Family> {
         gauge("oxkeeper_disk_full", "1 while the transaction log disk is full.")
             .plain(flag(health.finding(Kind::DiskFull).is_some())),
         gauge("oxkeeper_missing_members", "Ensemble members that this server cannot reach.")
-            .plain(health.missing() as f64),
+            .plain(health.missing_member_count() as f64),
         gauge("oxkeeper_wanted_voters", "The number in oxkeeper.ensembleSizeFile, or 0.")
             .plain(health.wanted_voters.unwrap_or(0) as f64),
         findings,
@@ -354,12 +355,12 @@ fn limits(headroom: &[Headroom]) -> [Family; 4] {
     for limit in Limit::ALL {
         let label = [("kind", limit.kind().name())];
         used.push("", &label, of(limit).map(|one| one.usage.ratio()).fold(0.0, f64::max));
-        let left_ms = of(limit).filter_map(|one| one.left_ms).min();
+        let left_ms = of(limit).filter_map(|one| one.time_to_limit_ms).min();
         left.push("", &label, left_ms.map_or(f64::INFINITY, |ms| ms as f64 / 1000.0));
     }
     let free = |limit: Limit, mut family: Family| {
         for Headroom { usage, .. } in of(limit) {
-            let free = usage.most.saturating_sub(usage.used);
+            let free = usage.max.saturating_sub(usage.used);
             family.push("", &[("directory", &usage.subject)], free as f64);
         }
         family
@@ -441,10 +442,10 @@ pub fn process() -> Vec<Family> {
     );
     let open = resources::open_descriptors().map(|files| files as f64);
     add("process_open_fds", "gauge", "Number of open file descriptors.", open);
-    let most = rustix::process::getrlimit(rustix::process::Resource::Nofile)
+    let max = rustix::process::getrlimit(rustix::process::Resource::Nofile)
         .current
         .map(|files| files as f64);
-    add("process_max_fds", "gauge", "Maximum number of open file descriptors.", most);
+    add("process_max_fds", "gauge", "Maximum number of open file descriptors.", max);
     let all = process::virtual_bytes().map(|bytes| bytes as f64);
     add("process_virtual_memory_bytes", "gauge", "Virtual memory size in bytes.", all);
     let resident = process::resident_bytes().map(|bytes| bytes as f64);
@@ -459,7 +460,7 @@ mod tests {
 
     fn families(metrics: &Metrics) -> Vec<Family> {
         let mut gauges = GaugeValues::default();
-        gauges.set(Gauge::ZnodeCount, 5).set_for(
+        gauges.set(Gauge::ZnodeCount, 5).set_for_key(
             GaugeSet::QuotaCountLimitPerNamespace,
             "a\"b\\c\nd",
             7,
@@ -477,7 +478,7 @@ mod tests {
                 .iter()
                 .for_each(|ms| recorder.request_done(super::super::RequestKind::Read, *ms));
             recorder.observe(Summary::FsyncTime, 4);
-            recorder.observe_for(SummarySet::ReadPerNamespace, "words", 75);
+            recorder.observe_for_key(SummarySet::ReadPerNamespace, "words", 75);
             recorder.batch().observe_stage(Stage::LogSync, 300);
         });
         let text = text(&families(&metrics));
@@ -525,13 +526,13 @@ mod tests {
     fn quantiles_exclude_values_outside_the_time_window() {
         let metrics = Metrics::new();
         let exporter = Exporter::default();
-        let begun = Instant::now();
+        let started = Instant::now();
         let p50_after = |minutes: u64| {
             let families = exporter.families(
                 &metrics,
                 &metrics.read(),
                 &GaugeValues::default(),
-                begun + Duration::from_secs(60 * minutes),
+                started + Duration::from_secs(60 * minutes),
             );
             families
                 .iter()

@@ -19,7 +19,7 @@ use std::marker::PhantomData;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use super::histogram::{Distribution, Histogram, Merged};
+use super::histogram::{Distribution, Histogram, MergedHistogram};
 use super::number::average;
 use super::table::{Counter, CounterSet, Detail, Summary, SummarySet};
 use crate::log_limiter::SharedLogLimiter;
@@ -27,11 +27,11 @@ use crate::log_limiter::SharedLogLimiter;
 use Ordering::{Acquire, Relaxed, Release};
 
 /// Values below this are only counted, each apart: nearly all are some milliseconds.
-const SMALL: usize = 16;
+const SMALL_VALUE_LIMIT: usize = 16;
 
 /// Bound on the keys of a set; further keys are not recorded. Without it, clients
 /// could fill the memory by creating top-level znodes.
-const KEYS_MAX: usize = 4096;
+const MAX_KEYS: usize = 4096;
 /// Longer keys are not recorded either. A key stays when its znode is deleted, and each answer
 /// prints it several times.
 pub(super) const MAX_KEY_BYTES: usize = 512;
@@ -58,14 +58,14 @@ struct Shared {
     idle: Mutex<Vec<Arc<Shard>>>,
     sets: [Mutex<keyed::Cells>; SummarySet::ALL.len()],
     counter_sets: [Mutex<BTreeMap<String, u64>>; CounterSet::ALL.len()],
-    lasting: [AtomicU64; Lasting::COUNT],
+    lifetime_counters: [AtomicU64; LifetimeCounter::COUNT],
     /// Every distribution keeps the buckets of its larger values, which only some need otherwise.
     keeps_all: AtomicBool,
     /// The server is a member of an ensemble.
     is_member: AtomicBool,
     /// A key was not recorded since the metrics were last read. Recorders may hold the tree, so the
     /// reader writes the warning.
-    has_left_out_key: AtomicBool,
+    has_dropped_key: AtomicBool,
 }
 
 impl Shared {
@@ -80,19 +80,19 @@ impl Shared {
     }
 
     /// Returns whether a set with so many keys takes this new one.
-    fn takes_key(&self, keys: usize, key: &str) -> bool {
-        let has_room = keys < KEYS_MAX && key.len() <= MAX_KEY_BYTES;
-        if !has_room && !self.has_left_out_key.load(Relaxed) {
-            self.has_left_out_key.store(true, Relaxed);
+    fn accepts_key(&self, keys: usize, key: &str) -> bool {
+        let has_room = keys < MAX_KEYS && key.len() <= MAX_KEY_BYTES;
+        if !has_room && !self.has_dropped_key.load(Relaxed) {
+            self.has_dropped_key.store(true, Relaxed);
         }
         has_room
     }
 
-    fn warn_of_left_out_keys(&self) {
-        static LEFT_OUT: SharedLogLimiter = SharedLogLimiter::new();
-        if self.has_left_out_key.swap(false, Relaxed) && LEFT_OUT.allow().is_some() {
+    fn warn_of_dropped_keys(&self) {
+        static DROPPED_KEYS_LOG: SharedLogLimiter = SharedLogLimiter::new();
+        if self.has_dropped_key.swap(false, Relaxed) && DROPPED_KEYS_LOG.allow().is_some() {
             log::warn!(
-                "Metrics *_per_namespace are incomplete: they cover at most {KEYS_MAX} top-level \
+                "Metrics *_per_namespace are incomplete: they cover at most {MAX_KEYS} top-level \
                  znodes, with names of up to {MAX_KEY_BYTES} bytes. Move the others under a \
                  common parent"
             );
@@ -124,7 +124,7 @@ impl Stage {
 
 /// Counters that `srst` does not reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lasting {
+pub enum LifetimeCounter {
     /// Authentications that failed.
     AuthFailed,
     /// Plain connections of clients on other machines.
@@ -135,7 +135,7 @@ pub enum Lasting {
     FsyncThresholdExceeded,
 }
 
-impl Lasting {
+impl LifetimeCounter {
     const COUNT: usize = 4;
 }
 
@@ -157,10 +157,10 @@ impl Metrics {
             idle: Mutex::default(),
             sets: Default::default(),
             counter_sets: [const { Mutex::new(BTreeMap::new()) }; CounterSet::ALL.len()],
-            lasting: [const { AtomicU64::new(0) }; Lasting::COUNT],
+            lifetime_counters: [const { AtomicU64::new(0) }; LifetimeCounter::COUNT],
             keeps_all: AtomicBool::new(false),
             is_member: AtomicBool::new(false),
-            has_left_out_key: AtomicBool::new(false),
+            has_dropped_key: AtomicBool::new(false),
         });
         let common = Arc::new(Mutex::new(Recorder::new(shared.clone())));
         Self { shared, common }
@@ -177,21 +177,21 @@ impl Metrics {
     }
 
     /// Counts for a key of a set: one short lock, for rare events.
-    pub fn count_for(&self, set: CounterSet, key: &str, amount: u64) {
+    pub fn add_for_key(&self, set: CounterSet, key: &str, amount: u64) {
         let mut counts = lock(&self.shared.counter_sets[set.index()]);
         if let Some(count) = counts.get_mut(key) {
             *count += amount;
-        } else if self.shared.takes_key(counts.len(), key) {
+        } else if self.shared.accepts_key(counts.len(), key) {
             counts.insert(key.to_owned(), amount);
         }
     }
 
     /// Increments a counter that `srst` does not reset.
-    pub fn count_lasting(&self, what: Lasting) {
-        self.shared.lasting[what as usize].fetch_add(1, Relaxed);
+    pub fn increment_lifetime_counter(&self, counter: LifetimeCounter) {
+        self.shared.lifetime_counters[counter as usize].fetch_add(1, Relaxed);
     }
 
-    /// Resets everything but the [`Lasting`] counters, as `srst` does. Sets keep their keys.
+    /// Resets everything but each [`LifetimeCounter`], as `srst` does. Sets keep their keys.
     pub fn reset(&self) {
         self.shared.generation.fetch_add(ONE_RESET, Release);
         SummarySet::ALL.iter().for_each(|set| self.shared.reset_set(*set));
@@ -202,7 +202,7 @@ impl Metrics {
 
     /// Resets latencies, packets and response sizes, as ZooKeeper does with each new term. Other
     /// counters continue.
-    pub fn begin_server(&self) {
+    pub fn reset_server_stats(&self) {
         self.shared.generation.fetch_add(1, Release);
     }
 
@@ -213,7 +213,7 @@ impl Metrics {
     }
 
     /// Records from now on what only members of an ensemble have.
-    pub fn join_ensemble(&self) {
+    pub fn enable_ensemble_metrics(&self) {
         self.shared.is_member.store(true, Relaxed);
     }
 
@@ -227,9 +227,9 @@ impl Metrics {
             .filter(|shard| is_same_reset(shard.generation.load(Acquire), generation))
             .collect();
         let merge = |cells: &mut dyn Iterator<Item = &SummaryCell>| {
-            let mut merged: Option<Merged> = None;
+            let mut merged: Option<MergedHistogram> = None;
             for cell in cells.filter(|cell| cell.count() > 0) {
-                cell.add_to(merged.get_or_insert_with(Merged::new));
+                cell.add_to(merged.get_or_insert_with(MergedHistogram::new));
             }
             merged.map_or_else(Distribution::default, |merged| merged.distribution())
         };
@@ -305,9 +305,11 @@ impl Metrics {
                 .iter()
                 .map(|shard| shard.response_sizes.load())
                 .fold(ResponseSizes::NONE, ResponseSizes::merge),
-            lasting: std::array::from_fn(|index| self.shared.lasting[index].load(Relaxed)),
+            lifetime_counters: std::array::from_fn(|index| {
+                self.shared.lifetime_counters[index].load(Relaxed)
+            }),
         };
-        self.shared.warn_of_left_out_keys();
+        self.shared.warn_of_dropped_keys();
         reading
     }
 }
@@ -393,7 +395,7 @@ impl SizeCells {
 /// One writer's part of a distribution.
 struct SummaryCell {
     /// How often each small value was observed.
-    small: [AtomicU64; SMALL],
+    small: [AtomicU64; SMALL_VALUE_LIMIT],
     /// Count, sum and limits of all other values.
     count: AtomicU64,
     sum: AtomicI64,
@@ -406,7 +408,7 @@ struct SummaryCell {
 impl SummaryCell {
     fn new() -> Self {
         Self {
-            small: [const { AtomicU64::new(0) }; SMALL],
+            small: [const { AtomicU64::new(0) }; SMALL_VALUE_LIMIT],
             count: AtomicU64::new(0),
             sum: AtomicI64::new(0),
             min: AtomicI64::new(i64::MAX),
@@ -462,7 +464,7 @@ impl SummaryCell {
         self.small().next_back().map_or(i64::MIN, |(value, _)| value).max(self.max.load(Relaxed))
     }
 
-    fn add_to(&self, merged: &mut Merged) {
+    fn add_to(&self, merged: &mut MergedHistogram) {
         self.small().for_each(|(value, count)| merged.add(value, count));
         if let Some(histogram) = self.histogram.get() {
             histogram.add_to(merged);
@@ -511,7 +513,7 @@ mod tests {
                         recorder.add(Counter::ResponseBytes, 3);
                         recorder.observe(Summary::FsyncTime, thread * 1000 + value);
                         recorder.request_done(RequestKind::Read, value % 10);
-                        recorder.observe_for(
+                        recorder.observe_for_key(
                             SummarySet::ReadPerNamespace,
                             ["a", "b"][value as usize % 2],
                             5,
@@ -564,7 +566,7 @@ mod tests {
             recorder.batch().packets_received(2);
             recorder.batch().packets_sent(3);
         }
-        metrics.begin_server();
+        metrics.reset_server_stats();
         one.request_done(RequestKind::Update, 4);
         let reading = metrics.read();
         assert_eq!((reading.latency.count, reading.latency.max), (1, 4));
@@ -583,14 +585,14 @@ mod tests {
         let (one, two) = (metrics.recorder(), metrics.recorder());
         for recorder in [&one, &two] {
             recorder.add(Counter::SnapCount, 1);
-            recorder.observe_for(SummarySet::AckLatency, "1", 9);
+            recorder.observe_for_key(SummarySet::AckLatency, "1", 9);
             recorder.request_done(RequestKind::Update, 4);
             recorder.batch().response_sizes(one_size(30));
             recorder.batch().packets_received(2);
             recorder.batch().packets_sent(3);
         }
-        metrics.count_for(CounterSet::QuotaExceededErrorPerNamespace, "q", 2);
-        metrics.count_lasting(Lasting::AuthFailed);
+        metrics.add_for_key(CounterSet::QuotaExceededErrorPerNamespace, "q", 2);
+        metrics.increment_lifetime_counter(LifetimeCounter::AuthFailed);
         metrics.reset();
         let zero = SummaryReading { percentiles: Some([0; 4]), ..Default::default() };
         for after in [0, 7] {
@@ -611,7 +613,7 @@ mod tests {
                 reading.counter_set(CounterSet::QuotaExceededErrorPerNamespace),
                 [("q".to_owned(), 0)]
             );
-            assert_eq!(reading.lasting(Lasting::AuthFailed), 1);
+            assert_eq!(reading.lifetime_counter(LifetimeCounter::AuthFailed), 1);
         }
     }
 
@@ -621,7 +623,7 @@ mod tests {
         for _ in 0..100 {
             let recorder = metrics.recorder();
             recorder.add(Counter::SnapCount, 1);
-            recorder.observe_for(SummarySet::AckLatency, "1", 1);
+            recorder.observe_for_key(SummarySet::AckLatency, "1", 1);
         }
         let reading = metrics.read();
         assert_eq!(reading.counter(Counter::SnapCount), 100);
@@ -635,17 +637,17 @@ mod tests {
         let metrics = Metrics::new();
         let recorder = metrics.recorder();
         let long = [MAX_KEY_BYTES + 1, MAX_KEY_BYTES].map(|bytes| "x".repeat(bytes));
-        for key in long.iter().cloned().chain((0..KEYS_MAX + 10).map(|key| key.to_string())) {
-            recorder.observe_for(SummarySet::WritePerNamespace, &key, 1);
-            metrics.count_for(CounterSet::QuotaExceededErrorPerNamespace, &key, 1);
+        for key in long.iter().cloned().chain((0..MAX_KEYS + 10).map(|key| key.to_string())) {
+            recorder.observe_for_key(SummarySet::WritePerNamespace, &key, 1);
+            metrics.add_for_key(CounterSet::QuotaExceededErrorPerNamespace, &key, 1);
         }
-        metrics.recorder().observe_for(SummarySet::WritePerNamespace, "of another thread", 1);
+        metrics.recorder().observe_for_key(SummarySet::WritePerNamespace, "of another thread", 1);
         let reading = metrics.read();
-        assert_eq!(reading.summary_set(SummarySet::WritePerNamespace)[KEYS_MAX - 1].0, long[1]);
+        assert_eq!(reading.summary_set(SummarySet::WritePerNamespace)[MAX_KEYS - 1].0, long[1]);
         let counts = reading.counter_set(CounterSet::QuotaExceededErrorPerNamespace);
-        assert_eq!(counts[KEYS_MAX - 1].0, long[1]);
-        assert_eq!(reading.summary_set(SummarySet::WritePerNamespace).len(), KEYS_MAX);
-        assert_eq!(reading.counter_set(CounterSet::QuotaExceededErrorPerNamespace).len(), KEYS_MAX);
+        assert_eq!(counts[MAX_KEYS - 1].0, long[1]);
+        assert_eq!(reading.summary_set(SummarySet::WritePerNamespace).len(), MAX_KEYS);
+        assert_eq!(reading.counter_set(CounterSet::QuotaExceededErrorPerNamespace).len(), MAX_KEYS);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::fmt;
 
 use super::number::JavaDouble;
 use super::prometheus::Family;
-use super::registry::{Lasting, Reading, SummaryReading};
+use super::registry::{LifetimeCounter, Reading, SummaryReading};
 use super::table::{Counter, CounterSet, Gauge, GaugeKind, GaugeSet, Summary, SummarySet};
 use crate::health::{Health, Kind, Serving, Severity};
 use oxkeeper_replica::core::CoreCounts;
@@ -39,7 +39,7 @@ impl fmt::Display for Value<'_> {
 #[derive(Clone, Debug)]
 pub struct GaugeValues {
     /// Whether there is no server, and so no gauges.
-    is_without_server: bool,
+    is_not_serving: bool,
     values: [Option<Value<'static>>; Gauge::ALL.len()],
     sets: [BTreeMap<String, i64>; GaugeSet::ALL.len()],
 }
@@ -47,7 +47,7 @@ pub struct GaugeValues {
 impl Default for GaugeValues {
     fn default() -> Self {
         Self {
-            is_without_server: false,
+            is_not_serving: false,
             values: [None; Gauge::ALL.len()],
             sets: [const { BTreeMap::new() }; GaugeSet::ALL.len()],
         }
@@ -56,13 +56,13 @@ impl Default for GaugeValues {
 
 impl GaugeValues {
     /// Returns the gauges of a member without a leader: as in ZooKeeper, all but one disappear.
-    pub fn without_server() -> Self {
-        Self { is_without_server: true, ..Self::default() }
+    pub fn not_serving() -> Self {
+        Self { is_not_serving: true, ..Self::default() }
     }
 
     /// Whether the gauge is printed.
     fn has(&self, gauge: Gauge) -> bool {
-        !self.is_without_server || gauge == Gauge::OutstandingTlsHandshake
+        !self.is_not_serving || gauge == Gauge::OutstandingTlsHandshake
     }
 
     /// Sets a gauge. One that only some roles have is printed from then on.
@@ -82,7 +82,7 @@ impl GaugeValues {
     }
 
     /// Sets the gauge of a key, unless that is too long for the name of a metric.
-    pub fn set_for(&mut self, set: GaugeSet, key: &str, value: i64) -> &mut Self {
+    pub fn set_for_key(&mut self, set: GaugeSet, key: &str, value: i64) -> &mut Self {
         if key.len() <= super::registry::MAX_KEY_BYTES {
             self.sets[set.index()].insert(key.to_owned(), value);
         }
@@ -90,7 +90,7 @@ impl GaugeValues {
     }
 
     /// Calls `each` with every printed gauge and its value.
-    pub(super) fn each_filled(&self, reading: &Reading, mut each: impl FnMut(Gauge, f64)) {
+    pub(super) fn for_each_gauge(&self, reading: &Reading, mut each: impl FnMut(Gauge, f64)) {
         let mut filled = self.clone();
         filled.fill(reading);
         for gauge in Gauge::ALL.iter().filter(|gauge| self.has(**gauge)) {
@@ -104,8 +104,8 @@ impl GaugeValues {
     }
 
     /// Returns the printed sets with their values by key.
-    pub(super) fn each_set(&self) -> impl Iterator<Item = (GaugeSet, &BTreeMap<String, i64>)> {
-        let sets = if self.is_without_server { &[] } else { GaugeSet::ALL };
+    pub(super) fn gauge_sets(&self) -> impl Iterator<Item = (GaugeSet, &BTreeMap<String, i64>)> {
+        let sets = if self.is_not_serving { &[] } else { GaugeSet::ALL };
         sets.iter().map(|set| (*set, &self.sets[set.index()]))
     }
 
@@ -119,9 +119,18 @@ impl GaugeValues {
             .set(Gauge::LastClientResponseSize, reading.response_sizes.last)
             .set(Gauge::MinClientResponseSize, reading.response_sizes.min)
             .set(Gauge::MaxClientResponseSize, reading.response_sizes.max)
-            .set(Gauge::AuthFailedCount, reading.lasting(Lasting::AuthFailed) as i64)
-            .set(Gauge::NonMtlsRemoteConnCount, reading.lasting(Lasting::NonMtlsRemote) as i64)
-            .set(Gauge::NonMtlsLocalConnCount, reading.lasting(Lasting::NonMtlsLocal) as i64);
+            .set(
+                Gauge::AuthFailedCount,
+                reading.lifetime_counter(LifetimeCounter::AuthFailed) as i64,
+            )
+            .set(
+                Gauge::NonMtlsRemoteConnCount,
+                reading.lifetime_counter(LifetimeCounter::NonMtlsRemote) as i64,
+            )
+            .set(
+                Gauge::NonMtlsLocalConnCount,
+                reading.lifetime_counter(LifetimeCounter::NonMtlsLocal) as i64,
+            );
     }
 }
 
@@ -168,7 +177,7 @@ pub fn report<E>(
 /// Calls `each` with the keys that `mntr` gains beside the Prometheus provider: the `_count` and
 /// `_sum` of summaries, and the metrics of the process. Keys with labels are left out, because
 /// collectors such as telegraf give up at the first brace.
-pub fn report_provider<E>(
+pub fn report_provider_keys<E>(
     families: &[Family],
     mut each: impl FnMut(&str, Value<'_>) -> Result<(), E>,
 ) -> Result<(), E> {
@@ -182,7 +191,7 @@ pub fn report_provider<E>(
 }
 
 /// Calls `each` with Oxkeeper's additional keys: health and election statistics.
-pub fn report_own<E>(
+pub fn report_oxkeeper_keys<E>(
     health: &Health,
     elections: Option<&CoreCounts>,
     mut each: impl FnMut(&str, i64) -> Result<(), E>,
@@ -191,7 +200,7 @@ pub fn report_own<E>(
         health.findings.iter().filter(|finding| finding.severity > Severity::Note).count();
     each("oxkeeper_serving", i64::from(health.serving == Serving::All))?;
     each("oxkeeper_disk_full", i64::from(health.finding(Kind::DiskFull).is_some()))?;
-    each("oxkeeper_missing_members", health.missing() as i64)?;
+    each("oxkeeper_missing_members", health.missing_member_count() as i64)?;
     each("oxkeeper_findings", findings as i64)?;
     let Some(CoreCounts { kept, handed_on, peer, .. }) = elections else { return Ok(()) };
     for (cause, count) in ElectionCause::ALL.iter().zip(peer.found_after) {
@@ -251,13 +260,13 @@ mod tests {
             assert!(fresh.iter().any(|line| line == present), "{present}");
         }
         assert!(!fresh.iter().any(|line| line.starts_with("learners ")));
-        metrics.count_lasting(Lasting::NonMtlsLocal);
+        metrics.increment_lifetime_counter(LifetimeCounter::NonMtlsLocal);
         metrics.record(|recorder| recorder.request_done(super::super::RequestKind::Read, 3));
         gauges
             .set(Gauge::ZnodeCount, 5)
             .set(Gauge::Learners, 0)
             .set(Gauge::ConnectionDropProbability, 1);
-        gauges.set_for(GaugeSet::QuotaCountLimitPerNamespace, "app", 10);
+        gauges.set_for_key(GaugeSet::QuotaCountLimitPerNamespace, "app", 10);
         let filled = lines(&metrics, &gauges);
         for present in [
             "znode_count 5",
@@ -277,20 +286,20 @@ mod tests {
 
     #[test]
     fn server_gauges_are_omitted_while_not_serving() {
-        let gauges = GaugeValues::without_server();
-        let mut there = Vec::new();
-        gauges.each_filled(&Metrics::new().read(), |gauge, _| there.push(gauge.name()));
-        assert_eq!(there, ["outstanding_tls_handshake"]);
-        assert_eq!(gauges.each_set().count(), 0);
+        let gauges = GaugeValues::not_serving();
+        let mut printed = Vec::new();
+        gauges.for_each_gauge(&Metrics::new().read(), |gauge, _| printed.push(gauge.name()));
+        assert_eq!(printed, ["outstanding_tls_handshake"]);
+        assert_eq!(gauges.gauge_sets().count(), 0);
     }
 
     #[test]
     fn report_stops_at_the_first_error() {
         let mut calls = 0;
-        let ended = report(&Metrics::new().read(), &GaugeValues::default(), |_, _| {
+        let result = report(&Metrics::new().read(), &GaugeValues::default(), |_, _| {
             calls += 1;
             if calls == 3 { Err("full") } else { Ok(()) }
         });
-        assert_eq!((ended, calls), (Err("full"), 3));
+        assert_eq!((result, calls), (Err("full"), 3));
     }
 }

@@ -1,13 +1,12 @@
-//! What a member of an ensemble answers to the AdminServer's commands, against answers of ZooKeeper
-//! 3.9.5 (see `vectors/admin/capture.sh`). Commands of a standalone server are compared live in
-//! compat-tests.
+//! Compares the AdminServer responses of ensemble members with those of ZooKeeper 3.9.5 (see
+//! `vectors/admin/capture.sh`). `compat-tests` compares those of a standalone server live.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use oxkeeper_admin_api::routes::Route;
 use oxkeeper_monitor::admin::commands::{
-    AdminCommand, AdminView, MemberView, ObserverView, QuorumView, Traffic,
+    AdminCommand, AdminView, LearnerTraffic, MemberView, ObserverView, QuorumView,
 };
 use oxkeeper_monitor::admin::responses;
 use oxkeeper_monitor::four_letter::{MetricsView, Mode, ServerView, Statistics};
@@ -42,7 +41,7 @@ fn quorum(my_id: i64) -> QuorumView {
     }
 }
 
-fn said(command: AdminCommand, quorum: &QuorumView, server: &ServerView<'_>) -> String {
+fn response(command: AdminCommand, quorum: &QuorumView, server: &ServerView<'_>) -> String {
     let view = AdminView {
         server,
         quorum: Some(quorum),
@@ -50,9 +49,9 @@ fn said(command: AdminCommand, quorum: &QuorumView, server: &ServerView<'_>) -> 
         properties: &[],
         last_snapshot: None,
         uptime_ms: 0,
-        monotonic_less_wall_ms: 0,
+        monotonic_offset_ms: 0,
     };
-    responses::of_view(command, &view)
+    responses::render(command, &view)
 }
 
 fn captured(role: &str, command: AdminCommand) -> String {
@@ -71,29 +70,30 @@ fn ensemble_admin_commands_match_zookeeper() {
         };
         let quorum = quorum(my_id);
         for command in [AdminCommand::Leader, AdminCommand::VotingView] {
-            assert_eq!(said(command, &quorum, &server), captured(role, command), "{role}");
+            assert_eq!(response(command, &quorum, &server), captured(role, command), "{role}");
         }
         // The order of an address's parts is that of Java's reflection, which no run promises to
         // the next.
-        let mine: Value =
-            serde_json::from_str(&said(AdminCommand::ZabState, &quorum, &server)).expect("JSON");
-        let theirs: Value =
+        let actual: Value =
+            serde_json::from_str(&response(AdminCommand::ZabState, &quorum, &server))
+                .expect("JSON");
+        let expected: Value =
             serde_json::from_str(&captured(role, AdminCommand::ZabState)).expect("JSON");
-        assert_eq!(mine, theirs, "{role}");
+        assert_eq!(actual, expected, "{role}");
     }
 }
 
 #[test]
 fn observers_command_lists_the_observers_of_a_leader() {
-    let theirs: Value =
+    let expected: Value =
         serde_json::from_str(&captured("leader", AdminCommand::Observers)).expect("JSON");
-    let seen = &theirs["observers"][0];
-    let number = |key: &str| seen[key].as_i64().expect("a number");
+    let observer = &expected["observers"][0];
+    let number = |key: &str| observer[key].as_i64().expect("a number");
     let mut quorum = quorum(2);
     quorum.observers.push(ObserverView {
-        remote_address: seen["remote_socket_address"].as_str().expect("a text").to_owned(),
+        remote_address: observer["remote_socket_address"].as_str().expect("a text").to_owned(),
         sid: 3,
-        traffic: Traffic {
+        traffic: LearnerTraffic {
             established_ms: number("established"),
             queued_packets: 0,
             queued_bytes: 0,
@@ -103,17 +103,18 @@ fn observers_command_lists_the_observers_of_a_leader() {
             last_zxid: Zxid(number("last_zxid")),
         },
     });
-    let mine = said(AdminCommand::Observers, &quorum, &ServerView::default());
+    let actual = response(AdminCommand::Observers, &quorum, &ServerView::default());
     // Java counts its queue's bytes below zero: packets that never were in it are taken out.
     let size = number("queued_packets_size");
     assert_eq!(
-        mine,
+        actual,
         captured("leader", AdminCommand::Observers)
             .replace(&format!("\"queued_packets_size\" : {size}"), "\"queued_packets_size\" : 0")
     );
     for role in ["follower", "observer"] {
-        let mine = said(AdminCommand::Observers, &QuorumView::default(), &ServerView::default());
-        assert_eq!(mine, captured(role, AdminCommand::Observers));
+        let actual =
+            response(AdminCommand::Observers, &QuorumView::default(), &ServerView::default());
+        assert_eq!(actual, captured(role, AdminCommand::Observers));
     }
 }
 
@@ -134,20 +135,21 @@ fn leader_reports_proposal_statistics() {
         statistics,
         ..ServerView::default()
     };
-    let mine: Value =
-        serde_json::from_str(&said(AdminCommand::ServerStats, &quorum(2), &server)).expect("JSON");
-    let theirs: Value =
+    let actual: Value =
+        serde_json::from_str(&response(AdminCommand::ServerStats, &quorum(2), &server))
+            .expect("JSON");
+    let expected: Value =
         serde_json::from_str(&captured("leader", AdminCommand::ServerStats)).expect("JSON");
     let keys =
         |value: &Value| value.as_object().expect("an object").keys().cloned().collect::<Vec<_>>();
-    assert_eq!(keys(&mine), keys(&theirs));
-    assert_eq!(keys(&mine["server_stats"]), keys(&theirs["server_stats"]));
+    assert_eq!(keys(&actual), keys(&expected));
+    assert_eq!(keys(&actual["server_stats"]), keys(&expected["server_stats"]));
     for key in ["proposal_stats", "client_response", "error", "command", "read_only"] {
-        assert_eq!(mine[key], theirs[key], "{key}");
+        assert_eq!(actual[key], expected[key], "{key}");
     }
-    assert_eq!(mine["server_stats"]["server_state"], theirs["server_stats"]["server_state"]);
+    assert_eq!(actual["server_stats"]["server_state"], expected["server_stats"]["server_state"]);
     let monitor: Value =
-        serde_json::from_str(&said(AdminCommand::Monitor, &quorum(2), &server)).expect("JSON");
+        serde_json::from_str(&response(AdminCommand::Monitor, &quorum(2), &server)).expect("JSON");
     assert_eq!(monitor["peer_state"], Value::String("leading - broadcast".to_owned()));
 }
 

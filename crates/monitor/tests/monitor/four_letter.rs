@@ -1,6 +1,6 @@
-//! The answers to the four-letter words against those that a Java 3.9.5 standalone server gave. The
-//! vectors and the script that captured them are in `vectors/four_letter`; each test builds the
-//! state that the script brought the Java server into.
+//! Compares the responses to four-letter commands with those of a standalone ZooKeeper 3.9.5. The
+//! vectors and the capture script are in `vectors/four_letter`; each test rebuilds the server state
+//! that the script produced.
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Write};
@@ -25,7 +25,7 @@ const EXPIRY_MS: i64 = 1_795_398_000_000;
 const JAVA_VERSION: &str =
     "3.9.5-293c895a8d966a3ecb92872be4a1daf87d725da2, built on 2026-02-11 20:18 UTC";
 
-fn answer(command: Command, view: &ServerView<'_>) -> String {
+fn response(command: Command, view: &ServerView<'_>) -> String {
     let mut out = String::new();
     render(command, view, &mut out).expect("a string takes everything");
     out
@@ -71,7 +71,7 @@ fn connection(
     ConnectionView {
         address: address.parse().expect("an address"),
         interest_ops,
-        is_by_secure_port: false,
+        is_on_secure_port: false,
         queued: 0,
         received,
         sent,
@@ -114,13 +114,13 @@ fn short_command_responses_match_zookeeper() {
         (Command::Wchp, vector!("wchp.fresh")),
         (Command::TelnetClose, vector!("allowed.telnet")),
     ] {
-        assert_eq!(answer(command, &view), expected, "{command:?}");
+        assert_eq!(response(command, &view), expected, "{command:?}");
     }
     let view = ServerView { trace_mask: 1 << 40 | 306, ..serving() };
-    assert_eq!(answer(Command::Stmk, &view), vector!("stmk"));
-    assert_eq!(answer(Command::Isro, &ServerView { mode: Mode::ReadOnly, ..serving() }), "ro");
-    assert_eq!(Command::Ruok.refusal(), vector!("refused.ruok"));
-    assert_eq!(Command::TelnetClose.refusal(), vector!("refused.telnet"));
+    assert_eq!(response(Command::Stmk, &view), vector!("stmk"));
+    assert_eq!(response(Command::Isro, &ServerView { mode: Mode::ReadOnly, ..serving() }), "ro");
+    assert_eq!(Command::Ruok.not_whitelisted_message(), vector!("refused.ruok"));
+    assert_eq!(Command::TelnetClose.not_whitelisted_message(), vector!("refused.telnet"));
 }
 
 #[test]
@@ -138,11 +138,11 @@ fn commands_report_that_the_server_is_not_serving() {
             Command::Gtmk | Command::Stmk => "306".to_owned(),
             Command::Envi => "Environment:\n".to_owned(),
             Command::Hash => sentence.to_owned(),
-            Command::Hlth => Health::starting(1_700_000_000_000).json() + "\n",
+            Command::Hlth => Health::starting(1_700_000_000_000).to_json() + "\n",
             Command::TelnetClose => String::new(),
             _ => format!("{sentence}\n"),
         };
-        assert_eq!(answer(command, &view), expected, "{command:?}");
+        assert_eq!(response(command, &view), expected, "{command:?}");
     }
 }
 
@@ -158,10 +158,10 @@ fn srvr_and_stat_match_zookeeper() {
         nodes: 9,
         ..Statistics::default()
     };
-    assert_eq!(answer(Command::Srvr, &ServerView { statistics, ..serving() }), vector!("srvr"));
+    assert_eq!(response(Command::Srvr, &ServerView { statistics, ..serving() }), vector!("srvr"));
     let later = Statistics { packets_received: 287, packets_sent: 289, ..statistics };
     assert_eq!(
-        answer(
+        response(
             Command::Stat,
             &ServerView { statistics: later, connections: connections_of_stat(), ..serving() }
         ),
@@ -182,7 +182,7 @@ fn srvr_and_stat_match_zookeeper() {
         ..Statistics::from_reading(&metrics.read())
     };
     assert_eq!(
-        answer(Command::Srvr, &ServerView { statistics: reset, ..serving() }),
+        response(Command::Srvr, &ServerView { statistics: reset, ..serving() }),
         vector!("srvr.reset")
     );
 }
@@ -198,12 +198,13 @@ fn connections_of_stat() -> Vec<ConnectionView> {
 fn srvr_output_depends_on_the_role() {
     let view = ServerView { mode: Mode::ReadOnly, ..serving() };
     assert!(
-        answer(Command::Srvr, &view)
+        response(Command::Srvr, &view)
             .contains("UTC\nREAD-ONLY mode; serving only read-only clients\nLatency")
     );
-    assert!(answer(Command::Srvr, &view).contains("\nMode: read-only\n"));
+    assert!(response(Command::Srvr, &view).contains("\nMode: read-only\n"));
     let statistics = Statistics { proposal_sizes: [48, 32, 112], ..Statistics::default() };
-    let leader = answer(Command::Srvr, &ServerView { mode: Mode::Leader, statistics, ..serving() });
+    let leader =
+        response(Command::Srvr, &ServerView { mode: Mode::Leader, statistics, ..serving() });
     assert!(
         leader.ends_with("Mode: leader\nNode count: 0\nProposal sizes last/min/max: 48/32/112\n")
     );
@@ -212,7 +213,7 @@ fn srvr_output_depends_on_the_role() {
 #[test]
 fn cons_matches_zookeeper() {
     assert_eq!(
-        answer(Command::Cons, &ServerView { connections: connections(), ..serving() }),
+        response(Command::Cons, &ServerView { connections: connections(), ..serving() }),
         vector!("cons")
     );
     let reset = vec![
@@ -222,7 +223,7 @@ fn cons_matches_zookeeper() {
         connection("127.0.0.1:40003", 1, 0, 0, None),
     ];
     assert_eq!(
-        answer(Command::Cons, &ServerView { connections: reset, ..serving() }),
+        response(Command::Cons, &ServerView { connections: reset, ..serving() }),
         vector!("cons.reset")
     );
 }
@@ -251,8 +252,8 @@ fn conf_and_dirs_match_zookeeper() {
         log_dir_size_bytes: 67_108_880,
         ..serving()
     };
-    assert_eq!(answer(Command::Conf, &view), vector!("conf"));
-    assert_eq!(answer(Command::Dirs, &view), vector!("dirs"));
+    assert_eq!(response(Command::Conf, &view), vector!("conf"));
+    assert_eq!(response(Command::Dirs, &view), vector!("dirs"));
     let membership =
         "server.1=127.0.0.1:32121:32131:participant;127.0.0.1:32111\nversion=100000000";
     view.configuration.quorum = Some(QuorumConfigurationView {
@@ -266,7 +267,7 @@ fn conf_and_dirs_match_zookeeper() {
     });
     let rows = "initLimit=10\nsyncLimit=5\nelectionAlg=3\nelectionPort=32131|32132\n\
                 quorumPort=32121\npeerType=0\nmembership: \n";
-    assert_eq!(answer(Command::Conf, &view), format!("{}{rows}{membership}", vector!("conf")));
+    assert_eq!(response(Command::Conf, &view), format!("{}{rows}{membership}", vector!("conf")));
 }
 
 #[test]
@@ -299,7 +300,7 @@ fn dump_matches_zookeeper() {
         ],
         ..serving()
     };
-    assert_eq!(answer(Command::Dump, &view), vector!("dump"));
+    assert_eq!(response(Command::Dump, &view), vector!("dump"));
 }
 
 #[test]
@@ -322,7 +323,7 @@ fn dump_output_depends_on_the_role() {
             format!("Local {}Global Sessions(0):\n", sets(ONE)),
         ),
     ] {
-        let text = answer(Command::Dump, &ServerView { sessions, ..serving() });
+        let text = response(Command::Dump, &ServerView { sessions, ..serving() });
         let rest = "ephemeral nodes dump:\nSessions with Ephemerals (0):\nConnections \
                     dump:\nConnections Sets (0)/(0):\n";
         assert_eq!(text, format!("SessionTracker dump:\n{expected}{rest}"));
@@ -336,7 +337,7 @@ fn busy_command_lists_paths_with_their_rates() {
         busy_paths: vec![rate("/a b", 1500.04, 0.5), rate("/c", 0.0, 2.0)],
         ..serving()
     };
-    assert_eq!(answer(Command::Busy, &view), "1500.0\t0.5\t/a b\n0.0\t2.0\t/c\n");
+    assert_eq!(response(Command::Busy, &view), "1500.0\t0.5\t/a b\n0.0\t2.0\t/c\n");
 }
 
 #[test]
@@ -350,9 +351,9 @@ fn hash_and_watch_commands_match_zookeeper() {
         watches_by_session: Some(&by_session),
         ..serving()
     };
-    assert_eq!(answer(Command::Wchs, &view), vector!("wchs"));
-    assert_eq!(answer(Command::Wchp, &view), vector!("wchp"));
-    assert_eq!(answer(Command::Wchc, &view), vector!("wchc"));
+    assert_eq!(response(Command::Wchs, &view), vector!("wchs"));
+    assert_eq!(response(Command::Wchp, &view), vector!("wchp"));
+    assert_eq!(response(Command::Wchc, &view), vector!("wchc"));
     // The digests themselves depend on times: take the zxids and the layout from Java.
     let captured: Vec<DigestView> = vector!("hash")
         .lines()
@@ -367,7 +368,7 @@ fn hash_and_watch_commands_match_zookeeper() {
         [Zxid(0x80), Zxid(0x100)]
     );
     assert_eq!(
-        answer(Command::Hash, &ServerView { digests: captured, ..serving() }),
+        response(Command::Hash, &ServerView { digests: captured, ..serving() }),
         vector!("hash")
     );
 }
@@ -375,7 +376,7 @@ fn hash_and_watch_commands_match_zookeeper() {
 #[test]
 fn envi_keys_and_their_order_match_zookeeper() {
     let view = ServerView { environment: environment::gather(JAVA_VERSION), ..serving() };
-    let text = answer(Command::Envi, &view);
+    let text = response(Command::Envi, &view);
     let masked: String = text
         .lines()
         .map(|line| match line.split_once('=') {
@@ -389,7 +390,7 @@ fn envi_keys_and_their_order_match_zookeeper() {
 
 fn monitor(metrics: &Metrics, gauges: &GaugeValues, peer_state: Option<&str>) -> String {
     let reading = metrics.read();
-    answer(
+    response(
         Command::Mntr,
         &ServerView {
             metrics: Some(MetricsView {
@@ -428,10 +429,10 @@ fn keys(text: &str) -> BTreeSet<(String, &'static str)> {
 
 #[test]
 fn mntr_keys_and_value_types_match_zookeeper_at_startup() {
-    let ours = monitor(&Metrics::new(), &GaugeValues::default(), None);
-    assert_eq!(keys(&ours), keys(vector!("mntr.fresh")));
+    let actual = monitor(&Metrics::new(), &GaugeValues::default(), None);
+    assert_eq!(keys(&actual), keys(vector!("mntr.fresh")));
     // Whatever Java has at zero or -1 on a fresh server is so here; the rest depends on the run.
-    let values: BTreeSet<&str> = ours.lines().collect();
+    let values: BTreeSet<&str> = actual.lines().collect();
     let neutral: Vec<&str> = vector!("mntr.fresh")
         .lines()
         .filter(|line| line.ends_with("\t0") || line.ends_with("\t0.0") || line.ends_with("\t-1"))
@@ -447,10 +448,10 @@ fn mntr_keys_match_zookeeper_after_requests_and_a_reset() {
     let metrics = Metrics::new();
     let recorder = metrics.recorder();
     for bytes in [70, 70, 74] {
-        recorder.observe_for(SummarySet::ReadPerNamespace, "a", bytes);
+        recorder.observe_for_key(SummarySet::ReadPerNamespace, "a", bytes);
     }
-    recorder.observe_for(SummarySet::WritePerNamespace, "a", 7);
-    recorder.observe_for(SummarySet::WritePerNamespace, "q\u{e9}", 3);
+    recorder.observe_for_key(SummarySet::WritePerNamespace, "a", 7);
+    recorder.observe_for_key(SummarySet::WritePerNamespace, "q\u{e9}", 3);
     let text = monitor(&metrics, &GaugeValues::default(), None);
     assert_eq!(keys(&text), keys(vector!("mntr")));
     for suffix in ["a_read_per_namespace", "q\u{e9}_write_per_namespace"] {
@@ -498,7 +499,7 @@ fn mntr_of_an_observer_shows_its_observer_master() {
             peer_state: None,
             observer_master_id: master,
         };
-        let text = answer(Command::Mntr, &ServerView { metrics: Some(view), ..serving() });
+        let text = response(Command::Mntr, &ServerView { metrics: Some(view), ..serving() });
         assert!(text.contains(line), "{text}");
         assert_eq!(text.contains("observer_master_id"), master.is_some());
     }
@@ -527,7 +528,7 @@ fn long_response_is_chunked_and_can_be_aborted() {
     let many = ManyWatches { paths: 1_000_000 };
     let view = ServerView { watches_by_path: Some(&many), ..serving() };
     let (mut bytes, mut longest) = (0, 0);
-    let mut chunks = Chunks::new(|piece: &[u8]| {
+    let mut chunks = ChunkWriter::new(|piece: &[u8]| {
         bytes += piece.len();
         longest = longest.max(piece.len());
         Ok(())
@@ -541,7 +542,7 @@ fn long_response_is_chunked_and_can_be_aborted() {
     assert!(longest < 17 * 1024, "{longest}");
 
     let mut pieces = 0;
-    let mut chunks = Chunks::new(|_: &[u8]| {
+    let mut chunks = ChunkWriter::new(|_: &[u8]| {
         pieces += 1;
         if pieces == 3 { Err(fmt::Error) } else { Ok(()) }
     });
@@ -558,7 +559,7 @@ fn each_command_declares_all_view_parts_that_it_prints() {
     let reading = Metrics::new().read();
     let gauges = GaugeValues::default();
     for command in Command::ALL {
-        let view = |needs: Needs| {
+        let view = |needs: ViewParts| {
             let mut view = serving();
             if needs.connections {
                 view.connections = connections();
@@ -614,7 +615,7 @@ fn each_command_declares_all_view_parts_that_it_prints() {
             }
             view
         };
-        let all = Needs {
+        let all = ViewParts {
             connections: true,
             statistics: true,
             configuration: true,
@@ -631,8 +632,8 @@ fn each_command_declares_all_view_parts_that_it_prints() {
             health: true,
         };
         assert_eq!(
-            answer(command, &view(command.needs())),
-            answer(command, &view(all)),
+            response(command, &view(command.view_parts())),
+            response(command, &view(all)),
             "{command:?}"
         );
     }
@@ -653,7 +654,7 @@ fn conf_prints_known_options_in_zookeeper_order() {
     let config = oxkeeper_config::load(&request).unwrap().config;
     let view = ServerView {
         serving: true,
-        configuration: ConfigurationView::of(&config, 31181),
+        configuration: ConfigurationView::from_config(&config, 31181),
         data_dir_size_bytes: 478,
         log_dir_size_bytes: 479,
         ..ServerView::default()

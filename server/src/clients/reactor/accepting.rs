@@ -14,9 +14,9 @@ impl Reactor {
         for _ in 0..ACCEPTS_PER_TURN {
             let Some(port) = &mut self.ports.plain else { return };
             let accepted = match port.accept(&self.services, &self.recorder, now.mono_ms) {
-                Next::Connection(accepted) => accepted,
-                Next::Refused => continue,
-                Next::Nothing => return,
+                AcceptOutcome::Connection(accepted) => accepted,
+                AcceptOutcome::Refused => continue,
+                AcceptOutcome::Nothing => return,
             };
             let reactor = self.next_reactor;
             self.next_reactor = (reactor + 1) % self.dispatcher.reactors.len();
@@ -26,21 +26,21 @@ impl Reactor {
             }
             let peer = accepted.peer;
             if self.queues[reactor].push(ReactorTask::Serve(accepted)).is_err()
-                && let Some(more) = self.overload_log_limiter.pass(now.mono_ms)
+                && let Some(suppressed) = self.overload_log_limiter.pass(now.mono_ms)
             {
                 warn!(
                     "Closing the new connection from {}: its client I/O thread is overloaded. Add \
-                     CPUs, or set connection_throttle_tokens{more}",
+                     CPUs, or set connection_throttle_tokens{suppressed}",
                     JavaAddress(peer)
                 );
             }
         }
-        self.ports.plain.iter_mut().for_each(|port| port.accept_at(now.mono_ms));
+        self.ports.plain.iter_mut().for_each(|port| port.schedule_accept(now.mono_ms));
     }
 
     /// Accepts connections on the secure port and submits them for their TLS handshakes.
     pub(super) fn accept_secure(&mut self, now: Now) {
-        let (Some(port), Some(handshakes)) = (&mut self.ports.secure, &self.helpers.handshakes)
+        let (Some(port), Some(handshakes)) = (&mut self.ports.secure, &self.workers.handshakes)
         else {
             return;
         };
@@ -48,13 +48,14 @@ impl Reactor {
             return;
         }
         for _ in 0..ACCEPTS_PER_TURN {
-            if !handshakes
-                .take(port.accept(&self.services, &self.recorder, now.mono_ms), &self.recorder)
-            {
+            if !handshakes.submit_accepted(
+                port.accept(&self.services, &self.recorder, now.mono_ms),
+                &self.recorder,
+            ) {
                 return;
             }
         }
-        port.accept_at(now.mono_ms);
+        port.schedule_accept(now.mono_ms);
     }
 
     pub(super) fn serve(&mut self, now: Now, front: &mut Front, mut accepted: Accepted) {
@@ -62,7 +63,7 @@ impl Reactor {
         if !accepted.identities.is_empty() {
             front.identify(slot, std::mem::take(&mut accepted.identities));
         }
-        if accepted.is_by_secure_port {
+        if accepted.is_on_secure_port {
             front.note_secure_port(slot);
         }
         self.install(now, front, slot, accepted);
@@ -91,13 +92,13 @@ impl Reactor {
         let at = slot as usize;
         if at >= self.connections.len() {
             self.connections.resize_with(at + 1, || None);
-            self.outputs.outlets.resize_with(at + 1, Default::default);
+            self.outputs.slots.resize_with(at + 1, Default::default);
             self.ready.arrivals.resize_with(at + 1, Default::default);
         }
         self.outputs.clear(slot);
         self.ready.arrivals[at] = Default::default();
         let connection = self.connections[at].insert(connection);
-        self.ready.list(connection, slot);
+        self.ready.enqueue(connection, slot);
         self.deadlines.add(
             now.mono_ms + u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms),
             connection.id(slot),

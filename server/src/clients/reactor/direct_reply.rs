@@ -34,10 +34,10 @@ impl Reactor {
         self.drain(now, &mut front);
         // The replies go last: the next requests of their clients may wake the thread at once.
         self.record(now, &mut front);
-        self.stopwatch.is_borrowed = true;
+        self.stopwatch.is_on_other_thread = true;
         self.send_outputs(now, &mut front);
-        self.stopwatch.is_borrowed = false;
-        front.balance(&mut self.outputs.ledger);
+        self.stopwatch.is_on_other_thread = false;
+        front.balance(&mut self.outputs.account);
         self.can_stay_asleep(&mut front)
     }
 

@@ -6,7 +6,7 @@ use super::{EVENTS_PER_TURN, Reactor};
 use crate::clients::tasks::ReactorTask;
 use crate::dispatch::dispatcher::{Dispatcher, LazyTreeGuard};
 use crate::dispatch::reactor_handle::{ReactorHandle, RunningReactor};
-use crate::system::clock::FrequentClock;
+use crate::system::clock::CachedClock;
 use crate::system::lock_profile::{Lock, Stopwatch};
 use crate::system::locks::unpoisoned;
 use oxkeeper_net::Queue;
@@ -46,10 +46,10 @@ impl SharedReactor {
     }
 
     /// Polls the reactor's connections and takes its turns, until the server stops.
-    pub fn drive(&self, mut poll: Poll) {
+    pub fn run(&self, mut poll: Poll) {
         let dispatcher = &*self.dispatcher;
         let (handle, services) = (&dispatcher.reactors[self.index], &dispatcher.services);
-        let mut clock = FrequentClock::default();
+        let mut clock = CachedClock::default();
         let mut events = Events::with_capacity(EVENTS_PER_TURN);
         // Other threads wake the poll only while the reactor is marked asleep. Otherwise it must
         // check its task queue and inbox itself.
@@ -62,7 +62,7 @@ impl SharedReactor {
                 _ => {}
             }
             let now = clock.now();
-            handle.note_turn(Some(now.mono_ms));
+            handle.set_turn_start(Some(now.mono_ms));
             handle.wakeup.awake();
             {
                 let mut reactor = unpoisoned(self.reactor.lock());
@@ -76,7 +76,7 @@ impl SharedReactor {
             is_asleep = timeout != Some(Duration::ZERO) && handle.wakeup.fall_asleep(has_work);
             let is_full = events.iter().count() == EVENTS_PER_TURN;
             dispatcher.watermarks.finish_reactor_turn(self.index, now.mono_ms, is_full);
-            handle.note_turn(None);
+            handle.set_turn_start(None);
         }
     }
 }

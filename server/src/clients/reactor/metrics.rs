@@ -35,7 +35,10 @@ impl Reactor {
             );
         }
         if !stats.long_frames.is_empty() {
-            self.services.health.limits.note_frames(now.mono_ms, stats.long_frames.drain(..));
+            self.services
+                .health
+                .limits
+                .record_long_frames(now.mono_ms, stats.long_frames.drain(..));
         }
         if !stats.answered.is_empty() {
             self.record_answered(now, stats);
@@ -52,9 +55,9 @@ impl Reactor {
         let SlowRequest { op, path, session, peer, latency_ms, wait, others } = slowest;
         let now_ms = clock::now_ms();
         self.slow_log_limiter.leave_out(others);
-        let Some(more) = self.slow_log_limiter.pass(now_ms) else { return };
+        let Some(suppressed) = self.slow_log_limiter.pass(now_ms) else { return };
         let heavy = self.last_heavy.filter(|(.., at_ms)| at_ms + latency_ms >= now_ms);
-        let sync_ms = self.services.slow_sync.delayed(now_ms, latency_ms);
+        let sync_ms = self.services.slow_sync.delay_caused_ms(now_ms, latency_ms);
         let behind = if op.is_read() {
             ", and this read was queued behind a write of the same session"
         } else {
@@ -91,7 +94,7 @@ impl Reactor {
         let path = if path.is_empty() { path } else { format!(", path {path}") };
         warn!(
             "Slow request: {} took {latency_ms} ms: {cause}; session {session}, \
-             client {}{path}{more}",
+             client {}{path}{suppressed}",
             op.short_name(),
             JavaAddress(peer)
         );
@@ -105,10 +108,15 @@ impl Reactor {
             recorder.requests_done(kind, latency_ms as i64, count);
             recorder.count_operations(op, count);
         }
-        self.services.note_paths(now, &mut stats.reads.paths);
-        stats.reads.paths.note_one_of(self.services.busy_paths.one_of());
+        self.services.record_paths(now, &mut stats.reads.paths);
+        stats.reads.paths.note_one_of(self.services.busy_paths.sample_interval());
         stats.reads.bytes.drain(|name, bytes, times| {
-            recorder.observe_times_for(SummarySet::ReadPerNamespace, name, bytes as i64, times);
+            recorder.observe_repeated_for_key(
+                SummarySet::ReadPerNamespace,
+                name,
+                bytes as i64,
+                times,
+            );
         });
     }
 }

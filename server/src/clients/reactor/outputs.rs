@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 /// The output buffer of a connection slot. The flags outlive a connection because its queue entries
 /// do.
 #[derive(Default)]
-pub struct Outlet {
+pub struct OutputSlot {
     pub output: Output,
     /// Whether it is in [`Outputs::dirty`].
     pub is_dirty: bool,
@@ -20,8 +20,8 @@ pub struct Outlet {
 /// The output of all connections. It is stored separately because the front writes to it while a
 /// connection is borrowed for reading.
 pub struct Outputs {
-    pub outlets: Vec<Outlet>,
-    pub ledger: OutputAccount,
+    pub slots: Vec<OutputSlot>,
+    pub account: OutputAccount,
     /// Connections with new output, each once.
     pub dirty: Vec<u32>,
     /// Connections with deferred output, served round-robin. Each appears at most once.
@@ -33,8 +33,8 @@ pub struct Outputs {
 impl Outputs {
     pub fn new(budget: &Budget) -> Self {
         Self {
-            outlets: Vec::new(),
-            ledger: OutputAccount::new(budget),
+            slots: Vec::new(),
+            account: OutputAccount::new(budget),
             dirty: Vec::new(),
             queue: VecDeque::new(),
             closes: Vec::new(),
@@ -43,39 +43,39 @@ impl Outputs {
     }
 
     #[inline]
-    pub fn mark(&mut self, slot: u32) {
-        if !std::mem::replace(&mut self.outlets[slot as usize].is_dirty, true) {
+    pub fn mark_dirty(&mut self, slot: u32) {
+        if !std::mem::replace(&mut self.slots[slot as usize].is_dirty, true) {
             self.dirty.push(slot);
         }
     }
 
     pub fn enqueue(&mut self, slot: u32) {
-        if !std::mem::replace(&mut self.outlets[slot as usize].is_queued, true) {
+        if !std::mem::replace(&mut self.slots[slot as usize].is_queued, true) {
             self.queue.push_back(slot);
         }
     }
 
     #[inline]
     pub fn pending_bytes(&self, slot: u32) -> usize {
-        self.outlets[slot as usize].output.pending_bytes()
+        self.slots[slot as usize].output.pending_bytes()
     }
 
     /// Drops the output of a connection that has ended.
     pub fn clear(&mut self, slot: u32) {
-        self.outlets[slot as usize].output.clear(&mut self.ledger);
+        self.slots[slot as usize].output.clear(&mut self.account);
     }
 }
 
 impl Outlets for Outputs {
     #[inline]
     fn out(&mut self, slot: u32) -> &mut Vec<u8> {
-        self.mark(slot);
-        self.outlets[slot as usize].output.tail()
+        self.mark_dirty(slot);
+        self.slots[slot as usize].output.tail()
     }
 
     fn close(&mut self, slot: u32) {
         self.closes.push(slot);
-        self.mark(slot);
+        self.mark_dirty(slot);
     }
 
     fn resume(&mut self, slot: u32) {
@@ -83,14 +83,14 @@ impl Outlets for Outputs {
     }
 
     fn splice(&mut self, slot: u32, gaps: &mut Vec<Gap>) {
-        self.outlets[slot as usize].output.splice(gaps.drain(..), &mut self.ledger);
+        self.slots[slot as usize].output.splice(gaps.drain(..), &mut self.account);
     }
 
     fn pending_bytes(&mut self, slot: u32) -> usize {
-        self.outlets[slot as usize].output.pending_bytes()
+        self.slots[slot as usize].output.pending_bytes()
     }
 
     fn retained(&mut self, slot: u32) -> Retained {
-        self.outlets[slot as usize].output.retained()
+        self.slots[slot as usize].output.retained()
     }
 }

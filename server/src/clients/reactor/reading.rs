@@ -3,7 +3,7 @@
 //! passed to the protocol state machine (`Front`). Each connection gets a bounded time slice, so
 //! that one busy client cannot starve the others.
 
-use super::ready::Stamping;
+use super::ready::TimestampingReader;
 use super::*;
 use oxkeeper_replica::core::Input;
 use oxkeeper_replica::flow::SLICE_US;
@@ -14,7 +14,7 @@ use std::cell::Cell;
 const READING_US: [u64; 2] = [5 * SLICE_US, 2 * SLICE_US];
 /// Minimum number of light connections to read per turn, so that writes are batched even on a slow
 /// machine.
-const MIN_READ: usize = 16;
+const MIN_READS_PER_TURN: usize = 16;
 /// Fixed cost of a write for CPU accounting, expressed in payload bytes.
 const WRITE_BYTES: u64 = 256;
 /// The xid and the operation.
@@ -31,7 +31,9 @@ impl Reactor {
             let until_us = self.stopwatch.now_us + READING_US[queue];
             let mut has_met_heavy = queue == 1;
             for served in 0..count {
-                if self.stopwatch.now_us >= until_us && (has_met_heavy || served >= MIN_READ) {
+                if self.stopwatch.now_us >= until_us
+                    && (has_met_heavy || served >= MIN_READS_PER_TURN)
+                {
                     is_behind = true;
                     break;
                 }
@@ -69,7 +71,7 @@ impl Reactor {
         tree: &mut LazyTreeGuard<'_>,
     ) -> bool {
         let Some(mut connection) = self.connections[slot as usize].take() else { return false };
-        (connection.is_listed, connection.is_heavy) = (false, false);
+        (connection.is_in_ready_queue, connection.is_heavy) = (false, false);
         front.begin_slice(self.stopwatch.now_us);
         let submitted = front.submissions().len();
         let is_alive = self.read(now, front, slot, &mut connection, tree);
@@ -87,17 +89,17 @@ impl Reactor {
         if is_heavy {
             connection.is_heavy = true;
             // Polling is edge-triggered, so the remaining input causes no new event.
-            self.ready.list(&mut connection, slot);
+            self.ready.enqueue(&mut connection, slot);
             if lap_us >= SLICE_US / 2 {
                 let at_ms = self.stopwatch.now_us / 1000;
                 self.last_heavy = Some((front.session(slot), connection.peer, at_ms));
             }
         }
         if self.outputs.pending_bytes(slot) >= sending::LONG_OUTPUT_BYTES {
-            self.outputs.outlets[slot as usize]
+            self.outputs.slots[slot as usize]
                 .output
-                .settle(connection.stream.sealed_bytes(), &mut self.outputs.ledger);
-            front.balance(&mut self.outputs.ledger);
+                .settle(connection.stream.sealed_bytes(), &mut self.outputs.account);
+            front.balance(&mut self.outputs.account);
         }
         if connection.phase == Phase::Handshake {
             self.begin_handshake(front, slot, *connection);
@@ -138,19 +140,19 @@ impl Reactor {
         }
         // A peer that has closed its side may still wait for an answer (`nc -N`).
         let is_held_back = !front.may_read(slot, pending_bytes)
-            || (self.services.holds_reading() && !self.must_finish_sasl(front, slot));
+            || (self.services.is_reading_paused() && !self.must_finish_sasl(front, slot));
         if is_held_back || !connection.is_readable || !connection.phase.reads_requests() {
             return true;
         }
-        if connection.phase == Phase::Beginning {
+        if connection.phase == Phase::DetectingProtocol {
             tree.release();
             match self.detect_protocol(front, slot, connection) {
-                Beginning::Requests => {}
-                Beginning::Wait => return true,
-                Beginning::Broken => return false,
+                DetectedProtocol::Requests => {}
+                DetectedProtocol::Wait => return true,
+                DetectedProtocol::Broken => return false,
             }
         }
-        connection.times.active_ms = now.mono_ms;
+        connection.times.last_active_ms = now.mono_ms;
         self.read_requests(now, front, slot, connection, tree)
     }
 
@@ -165,7 +167,7 @@ impl Reactor {
         let Connection { stream, input, is_closed_by_peer, .. } = connection;
         let (dispatcher, outputs) = (&self.dispatcher, &mut self.outputs);
         let arrival = Cell::new(self.ready.arrivals[slot as usize]);
-        let stream = &mut Stamping { stream, arrival: &arrival, now_ms: now.mono_ms };
+        let stream = &mut TimestampingReader { stream, arrival: &arrival, now_ms: now.mono_ms };
         let mut flow = Flow::Continue;
         let max_buffer = self.services.config.jute_max_buffer_bytes as usize;
         let max_frame = front.max_multi_read_bytes(slot, max_buffer);
@@ -184,11 +186,11 @@ impl Reactor {
                     }
                     front.note_long_request(slot, frame);
                 }
-                let out = &mut outputs.outlets[slot as usize].output;
+                let out = &mut outputs.slots[slot as usize].output;
                 let frame = (frame, arrival.get().read_ms);
                 flow = front.frame_with_gaps(now, tree, slot, frame, out.tail());
                 if !front.gaps().is_empty() {
-                    out.splice(front.gaps().drain(..), &mut outputs.ledger);
+                    out.splice(front.gaps().drain(..), &mut outputs.account);
                 }
                 // One read may bring thousands of requests with answers of a megabyte each.
                 let continues = flow == Flow::Continue
@@ -200,10 +202,10 @@ impl Reactor {
         // header, before the rest of it is buffered.
         if max_frame > max_buffer
             && matches!(outcome, Ok(ReadOutcome::WouldBlock | ReadOutcome::More))
-            && let Some((length, begun)) = input.prefix().split_first_chunk()
+            && let Some((length, started)) = input.prefix().split_first_chunk()
             && u32::from_be_bytes(*length) as usize > max_buffer
-            && begun.len() >= REQUEST_HEADER_BYTES
-            && !front.is_keeper_multi_read(slot, begun)
+            && started.len() >= REQUEST_HEADER_BYTES
+            && !front.is_keeper_multi_read(slot, started)
         {
             oversize = Some(i32::from_be_bytes(*length));
         }
@@ -220,15 +222,15 @@ impl Reactor {
         match flow {
             Flow::Continue | Flow::Pause => {}
             Flow::Drop => return false,
-            Flow::Close => connection.phase = connection.phase.ended(),
+            Flow::Close => connection.phase = connection.phase.closing_phase(),
         }
         match outcome {
             Ok(ReadOutcome::WouldBlock) if connection.stream.has_more() => {
-                self.ready.list(connection, slot)
+                self.ready.enqueue(connection, slot)
             }
             Ok(ReadOutcome::WouldBlock) => connection.is_readable = false,
             Ok(ReadOutcome::Stopped) => {}
-            Ok(ReadOutcome::More) => self.ready.list(connection, slot),
+            Ok(ReadOutcome::More) => self.ready.enqueue(connection, slot),
             Ok(ReadOutcome::Closed) => {
                 info!(
                     "Unable to read additional data from client, it probably closed the socket: \
@@ -269,8 +271,8 @@ impl Reactor {
         }
         // A write has no reply yet.
         let is_idle = self.outputs.pending_bytes(slot) == 0 && !connection.is_readable;
-        if !is_idle || connection.phase.is_ending() {
-            self.outputs.mark(slot);
+        if !is_idle || connection.phase.is_closing() {
+            self.outputs.mark_dirty(slot);
         }
         true
     }
@@ -281,7 +283,7 @@ impl Reactor {
         match connection.stream.read(&mut self.scratch) {
             Ok(0) => false,
             Ok(_) => {
-                self.ready.list(connection, slot);
+                self.ready.enqueue(connection, slot);
                 true
             }
             Err(error) => error.kind() == io::ErrorKind::WouldBlock,
@@ -294,28 +296,28 @@ impl Reactor {
         front: &mut Front,
         slot: u32,
         connection: &mut Connection,
-    ) -> Beginning {
+    ) -> DetectedProtocol {
         match connection.input.read_prefix(&mut connection.stream, 4) {
             Ok(Prefix::Ready) => {}
             Ok(Prefix::WouldBlock) => {
                 connection.is_readable = false;
-                return Beginning::Wait;
+                return DetectedProtocol::Wait;
             }
-            Ok(Prefix::Closed) | Err(_) => return Beginning::Broken,
+            Ok(Prefix::Closed) | Err(_) => return DetectedProtocol::Broken,
         }
-        let word: [u8; 4] = connection.input.prefix()[..4].try_into().expect("four bytes");
-        let Some(command) = Command::parse(&word) else {
+        let prefix: [u8; 4] = connection.input.prefix()[..4].try_into().expect("four bytes");
+        let Some(command) = Command::parse(&prefix) else {
             // A TLS record header cannot be mistaken for a request: as a length it exceeds every
             // limit.
-            let is_tls = first_bytes(&word) != FirstBytes::Plain
+            let is_tls = first_bytes(&prefix) != FirstBytes::Plain
                 && self.services.config.security.client_port_unification;
             if is_tls && !connection.stream.is_protected() {
                 connection.phase = Phase::Handshake;
-                return Beginning::Wait;
+                return DetectedProtocol::Wait;
             }
             self.count_plain(connection);
             connection.phase = Phase::Requests;
-            return Beginning::Requests;
+            return DetectedProtocol::Requests;
         };
         let mut mask = None;
         // The trace mask follows `stmk`. It is not awaited if the command is not whitelisted.
@@ -327,43 +329,48 @@ impl Reactor {
                 }
                 Ok(Prefix::WouldBlock) => {
                     connection.is_readable = false;
-                    return Beginning::Wait;
+                    return DetectedProtocol::Wait;
                 }
-                Ok(Prefix::Closed) | Err(_) => return Beginning::Broken,
+                Ok(Prefix::Closed) | Err(_) => return DetectedProtocol::Broken,
             }
         }
         self.count_plain(connection);
         connection.phase = Phase::FourLetterCommand;
         connection.input.discard_prefix();
-        front.count_received(slot, word.len());
+        front.count_received(slot, prefix.len());
         // The statistics in the response must include this request.
         self.record(clock::now(), front);
         // ZooKeeper logs this as INFO, and `top`, probes and collectors then fill its log.
         debug!(
             "Processing {} command from {}",
-            String::from_utf8_lossy(&word),
+            String::from_utf8_lossy(&prefix),
             JavaAddress(connection.peer)
         );
-        let alive = Arc::downgrade(connection.alive.insert(Arc::new(())));
-        let question = FourLetterRequest {
+        let liveness_token = Arc::downgrade(connection.liveness_token.insert(Arc::new(())));
+        let request = FourLetterRequest {
             reactor: self.index,
             connection: connection.id(slot),
             command,
             mask,
-            alive,
+            liveness_token,
         };
-        if self.helpers.words.send(question).is_ok() { Beginning::Wait } else { Beginning::Broken }
+        if self.workers.four_letter_commands.send(request).is_ok() {
+            DetectedProtocol::Wait
+        } else {
+            DetectedProtocol::Broken
+        }
     }
 
     /// Counts a plaintext connection, but only if TLS is configured: ZooKeeper counts them only
     /// with Netty, which it needs for TLS.
     fn count_plain(&self, connection: &Connection) {
-        if self.services.config.security.takes_tls_clients() && !connection.stream.is_protected() {
+        if self.services.config.security.accepts_tls_clients() && !connection.stream.is_protected()
+        {
             let is_local = connection.peer.ip().to_canonical().is_loopback();
-            self.services.metrics.count_lasting(if is_local {
-                Lasting::NonMtlsLocal
+            self.services.metrics.increment_lifetime_counter(if is_local {
+                LifetimeCounter::NonMtlsLocal
             } else {
-                Lasting::NonMtlsRemote
+                LifetimeCounter::NonMtlsRemote
             });
         }
     }
@@ -373,7 +380,7 @@ impl Reactor {
         front.closed(slot);
         let is_free = connection.stream.deregister(&self.registry).is_ok();
         let (Some(handshakes), Some(admission), true) =
-            (&self.helpers.handshakes, connection.admission, is_free)
+            (&self.workers.handshakes, connection.admission, is_free)
         else {
             return;
         };
@@ -383,7 +390,7 @@ impl Reactor {
             peer: connection.peer,
             admission,
             limits_after_handshake: None,
-            is_by_secure_port: false,
+            is_on_secure_port: false,
             identities: Vec::new(),
         };
         handshakes.begin(accepted, received, &self.recorder);
@@ -406,7 +413,7 @@ fn drain_in_slice(
 }
 
 /// How reading a connection continues after its first bytes.
-enum Beginning {
+enum DetectedProtocol {
     Requests,
     /// The first bytes are incomplete, or another thread takes over for a four-letter command or a
     /// TLS handshake.

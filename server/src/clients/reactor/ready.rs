@@ -9,14 +9,14 @@ use std::io::{self, Read};
 /// Two queues, so that a client with a few cheap requests does not wait behind all that keep the
 /// reactor busy. Each turn serves both.
 #[derive(Default)]
-pub struct Ready {
+pub struct ReadyQueues {
     /// Indexed by [`Connection::is_heavy`].
     pub queues: [VecDeque<u32>; 2],
     /// Indexed by slot.
     pub arrivals: Vec<Arrival>,
 }
 
-impl Ready {
+impl ReadyQueues {
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.queues[0].is_empty() && self.queues[1].is_empty()
@@ -24,8 +24,8 @@ impl Ready {
 
     /// Adds a connection to those that are read in the next turn.
     #[inline]
-    pub fn list(&mut self, connection: &mut Connection, slot: u32) {
-        if !std::mem::replace(&mut connection.is_listed, true) {
+    pub fn enqueue(&mut self, connection: &mut Connection, slot: u32) {
+        if !std::mem::replace(&mut connection.is_in_ready_queue, true) {
             self.queues[usize::from(connection.is_heavy)].push_back(slot);
         }
     }
@@ -48,13 +48,13 @@ impl Default for Arrival {
 }
 
 /// A stream that updates an [`Arrival`] when it is read.
-pub struct Stamping<'a, S> {
+pub struct TimestampingReader<'a, S> {
     pub stream: &'a mut S,
     pub arrival: &'a Cell<Arrival>,
     pub now_ms: u64,
 }
 
-impl<S: Read> Read for Stamping<'_, S> {
+impl<S: Read> Read for TimestampingReader<'_, S> {
     #[inline]
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let read_ms = self.arrival.get().event_ms.min(self.now_ms);

@@ -3,7 +3,7 @@
 //! exec, it adopts the inherited connections.
 
 use super::*;
-use crate::clients::tasks::{ReloadStep, Unfinished};
+use crate::clients::tasks::{PendingWork, ReloadStep};
 use oxkeeper_net::ReadBuffer;
 use oxkeeper_replica::frame::Gap;
 use oxkeeper_replica::reload;
@@ -12,20 +12,20 @@ use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd, RawFd};
 
 /// What a reactor knows of a connection besides its buffers.
 pub struct Socket {
-    pub number: RawFd,
+    pub fd: RawFd,
     pub peer: SocketAddr,
-    pub begun_ms: u64,
+    pub start_ms: u64,
     /// Whether it can survive a reload: it is plaintext and still reads requests.
     pub survives_reload: bool,
     /// Whether this server has begun to close it.
-    pub is_ending: bool,
+    pub is_closing: bool,
 }
 
 /// An inherited connection that already has a slot in the front.
-pub struct Adopted {
+pub struct InheritedConnection {
     pub slot: u32,
     pub accepted: Accepted,
-    pub begun_ms: u64,
+    pub start_ms: u64,
     pub unread: Vec<u8>,
     pub unsent: Vec<u8>,
     pub gaps: Vec<Gap>,
@@ -33,13 +33,13 @@ pub struct Adopted {
 
 impl Reactor {
     /// Performs an idempotent reload step, and returns the work that is still in progress.
-    pub(super) fn take_reload_step(&mut self, front: &mut Front, step: ReloadStep) -> Unfinished {
+    pub(super) fn run_reload_step(&mut self, front: &mut Front, step: ReloadStep) -> PendingWork {
         let is_accepting = step == ReloadStep::Resume;
         if std::mem::replace(&mut self.is_accepting, is_accepting) != is_accepting {
             let backlog = self.services.config.clients.client_port_listen_backlog;
             for port in [&mut self.ports.plain, &mut self.ports.secure].into_iter().flatten() {
                 port.set_backlog(if is_accepting { backlog } else { i32::MAX });
-                port.accept_at(0);
+                port.schedule_accept(0);
             }
         }
         if std::mem::replace(&mut self.is_quiesced, step == ReloadStep::Quiesce) != self.is_quiesced
@@ -47,45 +47,46 @@ impl Reactor {
             front.quiesce(self.is_quiesced, &mut self.outputs);
             self.resume();
         }
-        let mut unfinished = Unfinished { requests: !front.is_quiet(), ..Unfinished::default() };
+        let mut pending_work =
+            PendingWork { requests: !front.is_quiet(), ..PendingWork::default() };
         for (slot, connection) in (0..).zip(&mut self.connections) {
             let Some(connection) = connection else { continue };
             if step == ReloadStep::Resume {
                 // What was left unread meanwhile causes no new event.
                 if connection.is_readable {
-                    self.ready.list(connection, slot);
+                    self.ready.enqueue(connection, slot);
                 }
                 continue;
             }
             let is_authenticating = front.is_authenticating(slot);
-            unfinished.logins |= is_authenticating;
-            unfinished.words |=
-                matches!(connection.phase, Phase::FourLetterCommand | Phase::Answer);
+            pending_work.sasl_steps |= is_authenticating;
+            pending_work.four_letter_commands |=
+                matches!(connection.phase, Phase::FourLetterCommand | Phase::Responding);
             if !connection.stream.is_protected() || !connection.phase.reads_requests() {
                 continue;
             }
             // TLS state cannot survive the exec. Close the connection when it has no outstanding or
             // unread request; once reading has stopped, only outstanding requests count.
-            unfinished.tls = true;
+            pending_work.tls = true;
             let has_unread = connection.is_readable || !connection.input.is_empty();
             if front.is_answered(slot) && !is_authenticating && (self.is_quiesced || !has_unread) {
-                connection.phase = Phase::Answer;
-                self.outputs.mark(slot);
+                connection.phase = Phase::Responding;
+                self.outputs.mark_dirty(slot);
             }
         }
-        unfinished
+        pending_work
     }
 
     /// Returns whether a connection is still read while reading is paused. A SASL exchange cannot
     /// survive a reload, so it must finish first.
     #[cold]
     pub(super) fn must_finish_sasl(&self, front: &Front, slot: u32) -> bool {
-        !self.services.is_leaving() && front.is_authenticating(slot)
+        !self.services.is_draining() && front.is_authenticating(slot)
     }
 
     /// Handles the inbox while the reactor's thread is locked out. Returns false if that has left
     /// work for the thread.
-    pub fn catch_up(&mut self, now: Now, front: &mut Front, tree: &Tree) -> bool {
+    pub fn process_inbox(&mut self, now: Now, front: &mut Front, tree: &Tree) -> bool {
         front.drain(now, tree, &mut self.outputs);
         self.resume();
         self.write_audit_lines(front);
@@ -110,20 +111,20 @@ impl Reactor {
             serial: _,
             is_readable: _,
             is_blocked: _,
-            is_unlimited: _,
+            is_kernel_buffer_unlimited: _,
             is_closed_by_peer: _,
-            is_listed: _,
+            is_in_ready_queue: _,
             is_heavy: _,
             has_final_deadline: _,
-            answer: _,
-            alive: _,
+            unsent_response: _,
+            liveness_token: _,
         } = self.connections.get(slot as usize)?.as_deref()?;
         Some(Socket {
-            number: stream.as_fd().as_raw_fd(),
+            fd: stream.as_fd().as_raw_fd(),
             peer: *peer,
-            begun_ms: times.begun_ms,
+            start_ms: times.start_ms,
             survives_reload: phase.reads_requests() && !stream.is_protected(),
-            is_ending: phase.is_ending(),
+            is_closing: phase.is_closing(),
         })
     }
 
@@ -135,8 +136,8 @@ impl Reactor {
     pub fn copy_buffers(&self, slot: u32, to: &mut reload::Connection) {
         if let Some(connection) = &self.connections[slot as usize] {
             to.unread.extend_from_slice(connection.input.prefix());
-            let outputs::Outlet { output, is_dirty: _, is_queued: _ } =
-                &self.outputs.outlets[slot as usize];
+            let outputs::OutputSlot { output, is_dirty: _, is_queued: _ } =
+                &self.outputs.slots[slot as usize];
             (to.unsent, to.gaps) = output.export();
         }
     }
@@ -151,14 +152,16 @@ impl Reactor {
 
     /// Takes over the connections of the previous binary, before the reactor runs. New ones wait in
     /// the backlog until [`ReloadStep::Resume`].
-    pub fn adopt(&mut self, now: Now, front: &mut Front, connections: Vec<Adopted>) {
+    pub fn adopt(&mut self, now: Now, front: &mut Front, connections: Vec<InheritedConnection>) {
         self.is_accepting = false;
-        for Adopted { slot, accepted, begun_ms, unread, unsent, mut gaps } in connections {
+        for InheritedConnection { slot, accepted, start_ms, unread, unsent, mut gaps } in
+            connections
+        {
             let Some(connection) = self.install(now, front, slot, accepted) else { continue };
             connection.input = ReadBuffer::with(unread);
             if front.has_session(slot) {
                 // Without a session the time since then is limited, and the pause must not count.
-                (connection.phase, connection.times.begun_ms) = (Phase::Requests, begun_ms);
+                (connection.phase, connection.times.start_ms) = (Phase::Requests, start_ms);
             }
             if !unsent.is_empty() || !gaps.is_empty() {
                 *self.outputs.out(slot) = unsent;

@@ -11,7 +11,7 @@ pub const LONG_OUTPUT_BYTES: usize = 32 << 10;
 /// Time per turn for new output, and again for queued output.
 const SENDING_US: u64 = 3000;
 /// Minimum number of connections whose small output is sent per turn, even on a slow machine.
-const MIN_SENT: usize = 16;
+const MIN_SENDS_PER_TURN: usize = 16;
 /// Bytes that are sent on one connection before the next one.
 const SHARE_BYTES: usize = 1 << 20;
 /// Bytes to encrypt at a time; under memory pressure, one TLS record. Unlike plaintext, unsent
@@ -23,9 +23,9 @@ impl Reactor {
     /// Sends new output, and ends the connections that were waiting for that.
     pub(super) fn send_outputs(&mut self, now: Now, front: &mut Front) {
         if front.is_lease_due(clock::now_ms) {
-            self.drain(clock::later(now), front);
+            self.drain(clock::now_from(now), front);
         }
-        if self.services.is_leaving() {
+        if self.services.is_draining() {
             self.close_drained(front);
         }
         // Write the audit log first, so that no client sees a change that is missing from it.
@@ -33,7 +33,7 @@ impl Reactor {
         let limit_ms = u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms);
         while let Some(slot) = self.outputs.closes.pop() {
             if let Some(connection) = self.connections[slot as usize].as_deref_mut() {
-                connection.phase = connection.phase.ended();
+                connection.phase = connection.phase.closing_phase();
                 if connection.is_blocked {
                     add_final_deadline(
                         &mut self.deadlines,
@@ -59,7 +59,7 @@ impl Reactor {
     #[inline(always)]
     pub(super) fn write_audit_lines(&self, front: &mut Front) {
         if let (Some(audit), Some(auditor)) = (&self.services.audit, front.audit()) {
-            auditor.lines.drain(..).for_each(|line| audit.change(&line));
+            auditor.lines.drain(..).for_each(|line| audit.log_change(&line));
         }
     }
 
@@ -69,10 +69,10 @@ impl Reactor {
         // Sending may end a connection, but gives none new output.
         for at in 0..self.outputs.dirty.len() {
             let slot = self.outputs.dirty[at];
-            self.outputs.outlets[slot as usize].is_dirty = false;
+            self.outputs.slots[slot as usize].is_dirty = false;
             let Some(connection) = self.connections[slot as usize].as_deref() else { continue };
             let (is_blocked, pending) = (connection.is_blocked, self.outputs.pending_bytes(slot));
-            let has_time = at < MIN_SENT || self.stopwatch.now_us < until_us;
+            let has_time = at < MIN_SENDS_PER_TURN || self.stopwatch.now_us < until_us;
             if front.is_held(slot) {
                 self.hold_output(now, front, slot);
             } else if is_blocked {
@@ -97,12 +97,12 @@ impl Reactor {
             && !front.is_lease_due(|| self.stopwatch.now_us / 1000)
             && let Some(slot) = self.outputs.queue.pop_front()
         {
-            self.outputs.outlets[slot as usize].is_queued = false;
+            self.outputs.slots[slot as usize].is_queued = false;
             if front.is_held(slot) {
                 self.hold_output(now, front, slot);
             } else {
                 self.send_output(now, front, slot);
-                front.balance(&mut self.outputs.ledger);
+                front.balance(&mut self.outputs.account);
             }
         }
     }
@@ -111,15 +111,15 @@ impl Reactor {
     #[inline(never)]
     fn account_unsent(&mut self, now: Now, front: &mut Front, slot: u32) {
         let Some(connection) = self.connections[slot as usize].as_deref() else { return };
-        let outlet = &mut self.outputs.outlets[slot as usize];
-        outlet.output.settle(connection.stream.sealed_bytes(), &mut self.outputs.ledger);
-        front.output_waits(now, slot, outlet.output.pending_bytes(), connection.is_blocked);
+        let output_slot = &mut self.outputs.slots[slot as usize];
+        output_slot.output.settle(connection.stream.sealed_bytes(), &mut self.outputs.account);
+        front.output_waits(now, slot, output_slot.output.pending_bytes(), connection.is_blocked);
     }
 
     /// Has the front review the waiting connections, and executes its decisions.
     #[inline(never)]
     pub(super) fn review(&mut self, now: Now, front: &mut Front) {
-        front.balance(&mut self.outputs.ledger);
+        front.balance(&mut self.outputs.account);
         front.review(now, &mut self.outputs);
         while let Some((slot, action)) = front.poll_action(now) {
             let Some(connection) = self.connections[slot as usize].as_deref_mut() else { continue };
@@ -133,7 +133,7 @@ impl Reactor {
                 Action::Close(_) => {
                     self.recorder.add(Counter::ConnectionDropCount, 1);
                     self.close(front, slot);
-                    front.balance(&mut self.outputs.ledger);
+                    front.balance(&mut self.outputs.account);
                 }
             }
         }
@@ -143,26 +143,28 @@ impl Reactor {
     fn send_output(&mut self, now: Now, front: &mut Front, slot: u32) {
         debug_assert!(!front.is_held(slot), "told-before-expiry: sending without a lease");
         let Some(connection) = self.connections[slot as usize].as_deref_mut() else { return };
-        let outlet = &mut self.outputs.outlets[slot as usize];
-        let (pending, sealed) = (outlet.output.pending_bytes(), connection.stream.sealed_bytes());
-        let at_once = match (connection.stream.is_protected(), front.flow().pressure()) {
+        let output_slot = &mut self.outputs.slots[slot as usize];
+        let (pending, sealed) =
+            (output_slot.output.pending_bytes(), connection.stream.sealed_bytes());
+        let max_write_bytes = match (connection.stream.is_protected(), front.flow().pressure()) {
             (false, _) => SHARE_BYTES,
             (true, Pressure::Low) => SEALED_BYTES,
             (true, _) => MIN_SEALED_BYTES,
         };
         if front.flow().pressure() >= Pressure::High
             && (connection.is_blocked || pending >= LONG_OUTPUT_BYTES)
-            && !std::mem::replace(&mut connection.is_unlimited, true)
+            && !std::mem::replace(&mut connection.is_kernel_buffer_unlimited, true)
         {
             // Output that the kernel takes needs no budget. 0 restores the system's default.
             let _ = oxkeeper_kernel::sockets::limit_unsent(&connection.stream, 0);
         }
-        let ledger = &mut self.outputs.ledger;
-        let sent = outlet.output.send(&mut connection.stream, at_once, SHARE_BYTES, ledger);
-        let sent_bytes = pending - outlet.output.pending_bytes();
+        let account = &mut self.outputs.account;
+        let sent =
+            output_slot.output.send(&mut connection.stream, max_write_bytes, SHARE_BYTES, account);
+        let sent_bytes = pending - output_slot.output.pending_bytes();
         let has_progressed = sent_bytes > 0 || connection.stream.sealed_bytes() < sealed;
         if has_progressed {
-            connection.times.active_ms = now.mono_ms;
+            connection.times.last_active_ms = now.mono_ms;
         }
         if pending > 0 {
             front.count_time(slot, self.stopwatch.lap());
@@ -174,12 +176,12 @@ impl Reactor {
             SendAttempt { offered_bytes: pending, sent_bytes, has_progressed },
         );
         let is_alive = match (sent, connection.phase) {
-            (Ok(Sent::All), Phase::Answer) => {
+            (Ok(Sent::All), Phase::Responding) => {
                 connection.phase = Phase::Lingering;
                 connection.admission = None;
                 self.lingering.push_back(connection.id(slot));
                 front.hide(slot);
-                self.ready.list(connection, slot);
+                self.ready.enqueue(connection, slot);
                 connection.stream.shutdown_write().is_ok()
             }
             (Ok(Sent::All), phase) => phase != Phase::Closing,
@@ -188,7 +190,7 @@ impl Reactor {
                 true
             }
             (Ok(Sent::WouldBlock), phase) => {
-                if phase.is_ending() {
+                if phase.is_closing() {
                     let limit_ms =
                         u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms);
                     add_final_deadline(
@@ -209,7 +211,7 @@ impl Reactor {
         if (connection.is_readable || front.has_backlog(slot))
             && front.flow().has_room(pending - sent_bytes)
         {
-            self.ready.list(connection, slot);
+            self.ready.enqueue(connection, slot);
         }
         if sent_bytes < pending {
             self.account_unsent(now, front, slot);
@@ -222,8 +224,8 @@ impl Reactor {
     fn hold_output(&mut self, now: Now, front: &mut Front, slot: u32) {
         self.account_unsent(now, front, slot);
         match self.connections[slot as usize].as_deref_mut() {
-            Some(connection) if connection.phase.is_ending() => self.close(front, slot),
-            Some(connection) if connection.is_readable => self.ready.list(connection, slot),
+            Some(connection) if connection.phase.is_closing() => self.close(front, slot),
+            Some(connection) if connection.is_readable => self.ready.enqueue(connection, slot),
             _ => {}
         }
     }
@@ -239,7 +241,7 @@ fn add_final_deadline(
     limit_ms: u64,
 ) {
     if !std::mem::replace(&mut connection.has_final_deadline, true) {
-        connection.times.active_ms = now_ms;
+        connection.times.last_active_ms = now_ms;
         deadlines.add(now_ms + limit_ms, connection.id(slot));
     }
 }

@@ -15,8 +15,8 @@ impl Reactor {
                 && connection.phase == Phase::Requests
                 && front.is_answered(slot)
             {
-                connection.phase = Phase::Answer;
-                self.outputs.mark(slot);
+                connection.phase = Phase::Responding;
+                self.outputs.mark_dirty(slot);
             }
         }
     }

@@ -17,7 +17,7 @@ pub struct Stopwatch {
     /// The last reading of the monotonic clock.
     pub now_us: u64,
     /// Whether another thread is running the reactor, in which case the CPU clock is the wrong one.
-    pub is_borrowed: bool,
+    pub is_on_other_thread: bool,
     /// When the thread's clock was read last.
     marked_us: u64,
     /// That reading, plus the laps since then.
@@ -29,7 +29,7 @@ impl Stopwatch {
     #[inline]
     pub fn start(&mut self) {
         self.now_us = clock::now_us();
-        if self.now_us - self.marked_us > MARK_INTERVAL_US && !self.is_borrowed {
+        if self.now_us - self.marked_us > MARK_INTERVAL_US && !self.is_on_other_thread {
             self.mark();
         }
     }
@@ -37,9 +37,9 @@ impl Stopwatch {
     /// Returns the CPU time of a lap in microseconds, and begins the next one.
     #[inline]
     pub fn lap(&mut self) -> u64 {
-        let begun_us = std::mem::replace(&mut self.now_us, clock::now_us());
-        let lap_us = self.now_us - begun_us;
-        if self.is_borrowed {
+        let start_us = std::mem::replace(&mut self.now_us, clock::now_us());
+        let lap_us = self.now_us - start_us;
+        if self.is_on_other_thread {
             lap_us.min(TRUSTED_US)
         } else if lap_us > TRUSTED_US {
             lap_us.min(self.mark())

@@ -5,9 +5,9 @@
 //! batch. To avoid a deadlock, it first parks at a point where it needs no lock, and on request
 //! flushes the queue without notifying the core.
 
-use super::{SnapshotSchedule, TransactionWriter, die};
+use super::{SnapshotSchedule, TransactionWriter, exit_fatally};
 use crate::dispatch::dispatcher::Dispatcher;
-use crate::dispatch::log_work::{Backlog, LogEntry, LogWork, Pause};
+use crate::dispatch::log_work::{LogEntry, LogWork, Pause, ReplayBacklog};
 use oxkeeper_replica::core::Input;
 use oxkeeper_store::AppendError;
 use std::sync::atomic::Ordering;
@@ -17,25 +17,26 @@ use std::time::Duration;
 /// A guard that keeps the transaction writer paused until it is dropped.
 pub struct PausedWriter {
     /// What a restart would have to replay.
-    pub backlog: Backlog,
-    orders: Sender<()>,
+    pub backlog: ReplayBacklog,
+    close_requests: Sender<()>,
     closed: Receiver<bool>,
 }
 
 impl PausedWriter {
     /// Returns `None` if the writer does not finish its current work within the limit.
-    pub fn wait_for(dispatcher: &Dispatcher, limit: Duration) -> Option<Self> {
-        let ((tell_paused, paused), (orders, ordered), (tell_closed, closed)) =
+    pub fn acquire(dispatcher: &Dispatcher, timeout: Duration) -> Option<Self> {
+        let ((paused_sender, paused), (close_requests, close_receiver), (closed_sender, closed)) =
             (channel(), channel(), channel());
-        let pause = Pause { paused: tell_paused, orders: ordered, closed: tell_closed };
+        let pause =
+            Pause { paused: paused_sender, close_requests: close_receiver, closed: closed_sender };
         dispatcher.log.push(LogWork::Pause(Box::new(pause))).ok()?;
-        Some(Self { backlog: paused.recv_timeout(limit).ok()?, orders, closed })
+        Some(Self { backlog: paused.recv_timeout(timeout).ok()?, close_requests, closed })
     }
 
     /// Flushes the writer's queue and closes the log. The caller holds the core lock. Returns false
     /// if that is currently impossible or times out.
-    pub fn close_log(&self, limit: Duration) -> bool {
-        self.orders.send(()).is_ok() && self.closed.recv_timeout(limit) == Ok(true)
+    pub fn close_log(&self, timeout: Duration) -> bool {
+        self.close_requests.send(()).is_ok() && self.closed.recv_timeout(timeout) == Ok(true)
     }
 }
 
@@ -51,11 +52,11 @@ impl TransactionWriter {
         self.roll_if_requested();
         let dispatcher = self.dispatcher.clone();
         let bytes = self.ledger.log().total_bytes().saturating_sub(pace.bytes_at_last);
-        let mut backlog = Backlog { txns: pace.txns, bytes } + pace.skipped;
+        let mut backlog = ReplayBacklog { txns: pace.txns, bytes } + pace.skipped;
         if self.snapshots.is_running() {
             backlog = backlog + pace.covered;
         }
-        if pause.paused.send(backlog).is_err() || pause.orders.recv().is_err() {
+        if pause.paused.send(backlog).is_err() || pause.close_requests.recv().is_err() {
             return;
         }
         dispatcher.log.take(work);
@@ -63,7 +64,7 @@ impl TransactionWriter {
         let written = entries.filter(|entries| self.write_and_close(entries));
         let _ = pause.closed.send(written.is_some());
         // After a successful exec this never returns.
-        let _ = pause.orders.recv();
+        let _ = pause.close_requests.recv();
         let Some(written) = written else { return };
         pace.txns += written.len() as u64;
         if dispatcher.links.is_some() {
@@ -83,10 +84,10 @@ impl TransactionWriter {
         match self.ledger.append(entries) {
             Ok(()) => {}
             Err(AppendError::NoSpace | AppendError::NoFile(_)) => return false,
-            Err(AppendError::Fatal(reason)) => die(&reason),
+            Err(AppendError::Fatal(reason)) => exit_fatally(&reason),
         }
         if let Err(failure) = self.ledger.log().close_file() {
-            die(&failure.0);
+            exit_fatally(&failure.0);
         }
         true
     }

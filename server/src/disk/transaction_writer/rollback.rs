@@ -24,7 +24,7 @@ impl RollbackSnapshot {
     }
 
     #[inline]
-    pub fn note_written(&mut self, zxid: Zxid) {
+    pub fn record_written(&mut self, zxid: Zxid) {
         if *self == Self::AwaitingWrite {
             *self = Self::AwaitingApply(zxid);
         }

@@ -1,7 +1,7 @@
 //! Makes the transaction writer wait while it cannot write: the disk is full, the directory is not
 //! writable, or the log is lost. It acknowledges nothing meanwhile, and resumes by itself.
 
-use super::{TransactionWriter, die};
+use super::{TransactionWriter, exit_fatally};
 use crate::dispatch::log_work::LogEntry;
 use crate::system::locks::unpoisoned;
 use log::{info, warn};
@@ -26,15 +26,15 @@ const MIN_FREE_BYTES: u64 = 1 << 20;
 pub(super) struct Stopped;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Appended {
-    Yes,
+pub(super) enum AppendOutcome {
+    Written,
     /// A standalone server has withdrawn the batch, and will use its zxids again.
     Refused,
 }
 
 impl TransactionWriter {
     /// Appends a batch as soon as that is possible.
-    pub(super) fn append(&mut self, entries: &[LogEntry]) -> Result<Appended, Stopped> {
+    pub(super) fn append(&mut self, entries: &[LogEntry]) -> Result<AppendOutcome, Stopped> {
         loop {
             let is_held = self.dispatcher.services.log_gate.is_held();
             self.roll_if_requested();
@@ -42,7 +42,7 @@ impl TransactionWriter {
                 true => Err(AppendError::NoFile("data files are missing or were replaced".into())),
                 false => self.ledger.append(entries),
             };
-            let Err(error) = outcome else { return Ok(Appended::Yes) };
+            let Err(error) = outcome else { return Ok(AppendOutcome::Written) };
             if let Some(refused) = self.wait_for_log(entries, &error)? {
                 return Ok(refused);
             }
@@ -72,9 +72,9 @@ impl TransactionWriter {
         let gate = &self.dispatcher.services.log_gate;
         if gate.must_roll() {
             if let Err(failure) = self.ledger.log().roll() {
-                die(&failure.0);
+                exit_fatally(&failure.0);
             }
-            gate.note_rolled();
+            gate.mark_rolled();
         }
     }
 
@@ -84,7 +84,7 @@ impl TransactionWriter {
         &mut self,
         entries: &[LogEntry],
         error: &AppendError,
-    ) -> Result<Option<Appended>, Stopped> {
+    ) -> Result<Option<AppendOutcome>, Stopped> {
         let dispatcher = self.dispatcher.clone();
         // A member cannot take back what was proposed. A standalone server refuses writes, and
         // continues to serve reads.
@@ -94,7 +94,7 @@ impl TransactionWriter {
             false => "writes are refused",
         };
         match error {
-            AppendError::Fatal(reason) => die(reason),
+            AppendError::Fatal(reason) => exit_fatally(reason),
             AppendError::NoSpace => {
                 warn!("No space left for the transaction log: {effect} until disk space is freed");
             }
@@ -114,12 +114,12 @@ impl TransactionWriter {
         };
 
         if !is_member && !is_full {
-            let begun = Instant::now();
-            self.wait_until(|writer| is_writable(writer) || begun.elapsed() > GRACE)?;
+            let started = Instant::now();
+            self.wait_until(|writer| is_writable(writer) || started.elapsed() > GRACE)?;
         }
         let is_refused = !is_member && (is_full || !is_writable(self));
         if is_refused {
-            dispatcher.refuse_log(entries[0].zxid);
+            dispatcher.reject_unlogged_from(entries[0].zxid);
         }
         if is_member || is_refused {
             self.wait_until(|writer| {
@@ -135,7 +135,7 @@ impl TransactionWriter {
             true => info!("Disk space for the transaction log is available again"),
             false => info!("The transaction log is writable again"),
         }
-        Ok(is_refused.then_some(Appended::Refused))
+        Ok(is_refused.then_some(AppendOutcome::Refused))
     }
 
     fn wait_until(&mut self, mut is_done: impl FnMut(&mut Self) -> bool) -> Result<(), Stopped> {
@@ -163,6 +163,6 @@ impl TransactionWriter {
 
     fn report_disk_full(&self, is_full: bool) {
         let services = &self.dispatcher.services;
-        services.health.disk_is_full(is_full, services.now().mono_ms);
+        services.health.set_disk_full(is_full, services.now().mono_ms);
     }
 }

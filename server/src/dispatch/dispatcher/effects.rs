@@ -53,11 +53,11 @@ pub struct AfterUnlock {
     /// Fronts with new items in their inboxes, one bit each.
     pub fronts: u64,
     /// There are commits to apply.
-    pub applies: bool,
+    pub has_commits: bool,
     /// A client of this server waits for one of them.
-    pub answers: bool,
+    pub has_waiting_client: bool,
     /// The core needs the last zxid of the tree.
-    pub catches_up: bool,
+    pub needs_applied_zxid: bool,
 }
 
 impl<'a> CoreEffects<'a> {
@@ -79,7 +79,7 @@ impl Effects for CoreEffects<'_> {
 
     fn append(&mut self, zxid: Zxid, payload: Bytes) {
         if self.dispatcher.links.is_some() && self.core.peer().role() == Role::Leading {
-            self.dispatcher.acks.proposed(zxid, &payload);
+            self.dispatcher.acks.record_proposal(zxid, &payload);
         }
         self.after.unwritten_bytes += payload.len();
         self.log.push(LogWork::Append(LogEntry { zxid, payload, queued: self.handled }));
@@ -121,10 +121,10 @@ impl Effects for CoreEffects<'_> {
     }
 
     fn apply(&mut self, commits: &mut Vec<Commit>) {
-        self.after.answers |= commits.iter().any(|commit| commit.origin.is_some());
+        self.after.has_waiting_client |= commits.iter().any(|commit| commit.origin.is_some());
         let waiting = self.commits.get_or_insert_with(|| self.dispatcher.lock_commits());
         waiting.commits.append(commits);
-        self.after.applies |= !(self.after.is_reactor && waiting.is_claimed);
+        self.after.has_commits |= !(self.after.is_reactor && waiting.is_claimed);
         waiting.is_claimed |= !self.after.is_reactor;
     }
 
@@ -148,6 +148,6 @@ impl Effects for CoreEffects<'_> {
     }
 
     fn catch_up(&mut self) {
-        self.after.catches_up = true;
+        self.after.needs_applied_zxid = true;
     }
 }

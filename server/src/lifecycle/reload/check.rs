@@ -5,12 +5,12 @@
 //! standard input. It runs the startup checks without writing any file, and prints its verdict.
 //! Both messages are JSON, and later releases may only add fields.
 
-use super::origin::{CHECK_FLAG, Executable, cannot_run};
+use super::launch_context::{CHECK_FLAG, Executable, exec_refusal};
 use super::{Refusal, SignalRequests, ensemble, handoff, ports};
 use crate::operator::ports::ADMIN;
 use crate::preflight::{self, Finding};
 use oxkeeper_config::args::Request;
-use oxkeeper_config::{Loaded, ServerConfig};
+use oxkeeper_config::{LoadedConfig, ServerConfig};
 use oxkeeper_kernel::exec::memory_file;
 use oxkeeper_replica::reload;
 use oxkeeper_store::store::integrity::verify_unopened;
@@ -28,84 +28,86 @@ use std::process::{Child, ExitStatus};
 use std::time::{Duration, Instant};
 
 /// Prefix of the output line that holds the verdict.
-const MARK: &str = "oxkeeper-reload-verdict ";
+const VERDICT_PREFIX: &str = "oxkeeper-reload-verdict ";
 /// The child may have to wait for a name server and a KDC.
-const LIMIT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const INTERVAL: Duration = Duration::from_millis(2);
 const MAX_OUTPUT_BYTES: u64 = 1 << 20;
 /// How much of the child's output to quote if it has no verdict.
 const QUOTED_CHARACTERS: usize = 300;
 
-/// Builds the child's input. `content` is the current zoo.cfg, `held` are the listening sockets,
-/// and `members` is the active membership, which a reconfiguration may have changed.
-pub fn question(
+/// Builds the child's input. `content` is the current zoo.cfg, `bound_ports` are the listening
+/// sockets, and `members` is the active membership, which a reconfiguration may have changed.
+pub fn build_input(
     config: &ServerConfig,
     members: &Config,
     content: Option<&[u8]>,
-    held: &[(&str, SocketAddr)],
+    bound_ports: &[(&str, SocketAddr)],
 ) -> Value {
-    let held = held.iter().map(|(option, address)| json!([option, address.to_string()]));
+    let bound_ports =
+        bound_ports.iter().map(|(option, address)| json!([option, address.to_string()]));
     let election = config.ensemble.as_ref().map(|own| ensemble::election_ports(own, members));
     json!({
         "state": reload::VERSION,
         "parcel": handoff::VERSION,
         "content": content.map(handoff::to_base64),
         "are_files_verified": true,
-        "fixed": fixed(config),
-        "ports": held.collect::<Vec<_>>(),
+        "fixed": immutable_settings(config),
+        "ports": bound_ports.collect::<Vec<_>>(),
         "election_ports": election,
     })
 }
 
 /// Lists the settings that only a restart can change. The labels are compared across versions, so
 /// they must not be reworded.
-fn fixed(config: &ServerConfig) -> Value {
-    let real = |path: &Path| path.canonicalize().unwrap_or(path.into()).display().to_string();
+fn immutable_settings(config: &ServerConfig) -> Value {
+    let canonical = |path: &Path| path.canonicalize().unwrap_or(path.into()).display().to_string();
     let my_id = config.ensemble.as_ref().map(|ensemble| ensemble.my_id.0.to_string());
     json!([
         ["the mode", if my_id.is_some() { "ensemble" } else { "standalone" }],
-        ["dataDir", real(&config.data_dir)],
-        ["dataLogDir", real(&config.data_log_dir)],
+        ["dataDir", canonical(&config.data_dir)],
+        ["dataLogDir", canonical(&config.data_log_dir)],
         ["myid", my_id.unwrap_or_default()],
     ])
 }
 
 /// Runs the new binary's check on this input.
-pub fn ask(
-    program: &Executable<'_>,
-    question: &Value,
-    orders: &mut SignalRequests,
+pub fn run_new_binary(
+    binary: &Executable<'_>,
+    check_input: &Value,
+    signal_requests: &mut SignalRequests,
 ) -> Result<(), Refusal> {
-    let broken =
-        |what: String| Refusal::Broken(format!("the binary {} {what}", program.path.display()));
+    let broken = |problem: String| {
+        Refusal::Broken(format!("the binary {} {problem}", binary.path.display()))
+    };
     let prepare = || {
         let (mut input, output) = (memory_file()?, memory_file()?);
-        input.write_all(question.to_string().as_bytes())?;
+        input.write_all(check_input.to_string().as_bytes())?;
         input.rewind()?;
-        let mut command = program.check_command();
+        let mut command = binary.check_command();
         command.stdin(input).stdout(output.try_clone()?).stderr(output.try_clone()?);
         io::Result::Ok((command, output))
     };
     let (mut command, mut output) = prepare()
         .map_err(|error| Refusal::Restart(format!("cannot create an in-memory file: {error}")))?;
     let spawned = command.process_group(0).spawn();
-    let mut child = spawned.map_err(|error| cannot_run(program.path, &error))?;
-    let ended = wait(&mut child, &output, orders);
-    if ended.is_err() {
+    let mut child = spawned.map_err(|error| exec_refusal(binary.path, &error))?;
+    let exit_result = wait(&mut child, &output, signal_requests);
+    if exit_result.is_err() {
         // Kill the whole group, in case the binary is a wrapper script.
         let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
         let _ = child.wait();
     }
-    let status = ended.map_err(|what| what.map_or(Refusal::Stopped, broken))?;
+    let status = exit_result.map_err(|problem| problem.map_or(Refusal::Stopped, broken))?;
     let mut bytes = Vec::new();
     let _ = output.rewind().and_then(|()| output.take(MAX_OUTPUT_BYTES).read_to_end(&mut bytes));
-    read_verdict(&String::from_utf8_lossy(&bytes), status).map_err(|what| match what {
+    read_verdict(&String::from_utf8_lossy(&bytes), status).map_err(|problem| match problem {
         Verdict::Refusal(refusal) => refusal,
-        Verdict::Earlier => Refusal::Restart(format!(
+        Verdict::ReloadUnsupported => Refusal::Restart(format!(
             "the binary {} is Oxkeeper 0.1.0, which does not support reloads",
-            program.path.display()
+            binary.path.display()
         )),
-        Verdict::None(what) => broken(what),
+        Verdict::None(problem) => broken(problem),
     })
 }
 
@@ -114,22 +116,22 @@ pub fn ask(
 fn wait(
     child: &mut Child,
     output: &File,
-    orders: &mut SignalRequests,
+    signal_requests: &mut SignalRequests,
 ) -> Result<Option<ExitStatus>, Option<String>> {
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
         match child.try_wait() {
             Ok(None) => {}
             // The status is lost if this process was started with SIGCHLD ignored.
-            ended => return Ok(ended.ok().flatten()),
+            exit_result => return Ok(exit_result.ok().flatten()),
         }
-        if orders.end().is_some() {
+        if signal_requests.stop_reason().is_some() {
             return Err(None);
         }
-        if begun.elapsed() > LIMIT {
+        if started.elapsed() > TIMEOUT {
             return Err(Some(format!(
                 "did not finish the pre-reload check within {} s",
-                LIMIT.as_secs()
+                TIMEOUT.as_secs()
             )));
         }
         if output.metadata().is_ok_and(|file| file.len() > MAX_OUTPUT_BYTES) {
@@ -144,13 +146,13 @@ fn wait(
 enum Verdict {
     Refusal(Refusal),
     /// The binary is Oxkeeper 0.1.0, which does not support reloads.
-    Earlier,
+    ReloadUnsupported,
     /// The child printed no verdict. The text describes what happened instead.
     None(String),
 }
 
 fn read_verdict(output: &str, status: Option<ExitStatus>) -> Result<(), Verdict> {
-    let line = output.lines().rev().find_map(|line| line.strip_prefix(MARK));
+    let line = output.lines().rev().find_map(|line| line.strip_prefix(VERDICT_PREFIX));
     let verdict: Value = line.and_then(|line| serde_json::from_str(line).ok()).unwrap_or_default();
     let reason = || verdict["reason"].as_str().unwrap_or_default().to_owned();
     match verdict["verdict"].as_str().filter(|_| status.is_none_or(|status| status.success())) {
@@ -163,7 +165,7 @@ fn read_verdict(output: &str, status: Option<ExitStatus>) -> Result<(), Verdict>
     let usages =
         [&format!("oxkeeper: Invalid arguments: unknown option {CHECK_FLAG}"), "Usage: zkS"];
     if usages.iter().any(|usage| output.starts_with(usage)) {
-        return Err(Verdict::Earlier);
+        return Err(Verdict::ReloadUnsupported);
     }
     let status = status.map_or(String::new(), |status| format!(" ({status})"));
     let quoted: String = output.trim().chars().take(QUOTED_CHARACTERS).collect();
@@ -174,37 +176,37 @@ fn read_verdict(output: &str, status: Option<ExitStatus>) -> Result<(), Verdict>
 }
 
 /// The child's entry point: reads the input and prints the verdict.
-pub fn answer(request: Request) {
-    let question = serde_json::from_reader(io::stdin().lock()).unwrap_or_default();
-    let verdict = match judge(request, &question) {
+pub fn check_in_child(request: Request) {
+    let check_input = serde_json::from_reader(io::stdin().lock()).unwrap_or_default();
+    let verdict = match validate(request, &check_input) {
         Ok(()) => json!({"verdict": "good"}),
         Err(Refusal::Broken(reason)) => json!({"verdict": "broken", "reason": reason}),
         Err(refusal) => json!({"verdict": "restart", "reason": refusal.to_string()}),
     };
-    println!("\n{MARK}{verdict}");
+    println!("\n{VERDICT_PREFIX}{verdict}");
 }
 
-fn judge(mut request: Request, question: &Value) -> Result<(), Refusal> {
-    request.content = handoff::from_base64(&question["content"]);
-    let Loaded { config, .. } =
+fn validate(mut request: Request, check_input: &Value) -> Result<(), Refusal> {
+    request.content = handoff::from_base64(&check_input["content"]);
+    let LoadedConfig { config, .. } =
         oxkeeper_config::load(&request).map_err(|error| Refusal::Broken(error.message))?;
     oxkeeper_net::set_ipv4_only(config.ipv4_only);
-    if question["are_files_verified"] != true {
-        verify_files(question).map_err(Refusal::Broken)?;
+    if check_input["are_files_verified"] != true {
+        verify_files(check_input).map_err(Refusal::Broken)?;
     }
     // Report startup errors first, because the refusals below recommend a restart.
-    check_start(&config, question).map_err(Refusal::Broken)?;
-    let version = |name: &str| question[name].as_u64().and_then(|number| number.try_into().ok());
+    check_start(&config, check_input).map_err(Refusal::Broken)?;
+    let version = |name: &str| check_input[name].as_u64().and_then(|number| number.try_into().ok());
     if !version("state").is_some_and(reload::supports_version)
         || version("parcel") != Some(handoff::VERSION)
     {
         return Err(Refusal::Restart(format!(
             "the new binary does not support this server's reload state format (version {}.{})",
-            question["state"], question["parcel"]
+            check_input["state"], check_input["parcel"]
         )));
     }
-    let now = fixed(&config);
-    let pairs = handoff::list(&question["fixed"]).iter().zip(handoff::list(&now));
+    let now = immutable_settings(&config);
+    let pairs = handoff::as_array(&check_input["fixed"]).iter().zip(handoff::as_array(&now));
     let Some((before, now)) = pairs.into_iter().find(|(before, now)| before != now) else {
         return Ok(());
     };
@@ -216,8 +218,8 @@ fn judge(mut request: Request, question: &Value) -> Result<(), Refusal> {
 }
 
 /// Verifies the files on behalf of Oxkeeper 0.2.0, which does not.
-fn verify_files(question: &Value) -> Result<(), String> {
-    let path = |at: usize| question["fixed"][at][1].as_str().unwrap_or_default().into();
+fn verify_files(check_input: &Value) -> Result<(), String> {
+    let path = |at: usize| check_input["fixed"][at][1].as_str().unwrap_or_default().into();
     let directories = Directories { data: path(1), log: path(2) };
     let verify = || verify_unopened(&RealDisk::shared(), &directories);
     // The running server appends and purges meanwhile.
@@ -226,30 +228,31 @@ fn verify_files(question: &Value) -> Result<(), String> {
     })
 }
 
-fn check_start(config: &ServerConfig, question: &Value) -> Result<(), String> {
+fn check_start(config: &ServerConfig, check_input: &Value) -> Result<(), String> {
     let port = |port: &Value| Some((port[0].as_str()?.to_owned(), port[1].as_str()?.parse().ok()?));
-    let mut held: Vec<(String, SocketAddr)> =
-        handoff::list(&question["ports"]).iter().filter_map(port).collect();
+    let mut bound_ports: Vec<(String, SocketAddr)> =
+        handoff::as_array(&check_input["ports"]).iter().filter_map(port).collect();
     // An ensemble member can start without its AdminServer, but a reload must not lose a working
     // one.
-    let needs_admin = config.ensemble.is_none() || held.iter().any(|(option, _)| option == ADMIN);
+    let needs_admin =
+        config.ensemble.is_none() || bound_ports.iter().any(|(option, _)| option == ADMIN);
     config.check_directories().map_err(|error| error.message)?;
     check_audit_file(config)?;
     for finding in preflight::check_security(config) {
         match finding {
-            Finding::Bad(failure) => return Err(failure.message),
+            Finding::Failed(failure) => return Err(failure.message),
             Finding::Warning(message) if needs_admin => return Err(message),
-            Finding::Warning(_) | Finding::Good(_) => {}
+            Finding::Warning(_) | Finding::Passed(_) => {}
         }
     }
-    let mut wanted = ports::wanted(config);
+    let mut wanted = ports::configured_ports(config);
     wanted.retain(|wanted| wanted.option != ADMIN || needs_admin);
-    held.extend(ensemble::held_ports(question));
+    bound_ports.extend(ensemble::bound_election_ports(check_input));
     match &config.ensemble {
-        Some(ensemble) => ensemble::check_ports(ensemble, &wanted, &held)?,
-        None => ports::try_new(&wanted, &held)?,
+        Some(ensemble) => ensemble::check_ports(ensemble, &wanted, &bound_ports)?,
+        None => ports::check_bindable(&wanted, &bound_ports)?,
     }
-    ensemble::check_leader(config, &question["leader"])
+    ensemble::check_leader(config, &check_input["leader"])
 }
 
 /// Checks that the audit log can be opened, without making it.
@@ -273,20 +276,22 @@ mod tests {
     #[test]
     fn reload_requires_the_new_binary_to_pass_its_check_and_exit_cleanly() {
         let (success, crash) = (Some(ExitStatus::from_raw(0)), Some(ExitStatus::from_raw(11)));
-        let good = format!("noise\n{MARK}{{\"verdict\":\"good\"}}\n");
+        let good = format!("noise\n{VERDICT_PREFIX}{{\"verdict\":\"good\"}}\n");
         assert_eq!(read_verdict(&good, success), Ok(()));
         assert_eq!(read_verdict(&good, None), Ok(()));
-        for (output, status) in [(&*good, crash), ("", success), (MARK, success), ("hi", None)] {
+        for (output, status) in
+            [(&*good, crash), ("", success), (VERDICT_PREFIX, success), ("hi", None)]
+        {
             assert!(matches!(read_verdict(output, status), Err(Verdict::None(_))), "{output}");
         }
-        let later = format!("{MARK}{{\"verdict\":\"unheard of\",\"reason\":\"why\"}}");
+        let later = format!("{VERDICT_PREFIX}{{\"verdict\":\"unheard of\",\"reason\":\"why\"}}");
         let refusal = Refusal::Restart("why".to_owned());
         assert_eq!(read_verdict(&later, success), Err(Verdict::Refusal(refusal)));
         for earlier in [
             "oxkeeper: Invalid arguments: unknown option --check-reload\nUsage: oxkeeper",
             "Usage: zkServer.sh {start-foreground|status|version} [zoo.cfg]",
         ] {
-            assert_eq!(read_verdict(earlier, crash), Err(Verdict::Earlier));
+            assert_eq!(read_verdict(earlier, crash), Err(Verdict::ReloadUnsupported));
         }
     }
 }

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 const GREETING: &str = "ready for SIGUSR2\n";
 /// Prefix of the result line that names the binary. The command parses it, also across versions.
-const RUNNING: &str = "The server runs ";
+const BINARY_LINE_PREFIX: &str = "The server runs ";
 /// Limit on the callers that wait. A new one replaces the oldest.
 const MAX_WAITING: usize = 32;
 /// Pause after a failed accept or call.
@@ -41,7 +41,7 @@ pub struct Outcome {
 
 impl Outcome {
     /// The outcome that the new binary reports. `failure` is why it does not serve as before.
-    pub(super) fn replaced(
+    pub(super) fn reloaded(
         failure: Option<&str>,
         pause_ms: u64,
         kept: usize,
@@ -50,11 +50,11 @@ impl Outcome {
         let counts = format!("{kept} connections kept, {closed} closed");
         let (exit_code, result) = match failure {
             None => (0, format!("Reloaded after a pause of {pause_ms} ms: {counts}")),
-            Some(why) => {
-                (EXIT_NO_RESULT, format!("Reload failed: {why}. See the server log\n{counts}"))
+            Some(reason) => {
+                (EXIT_NO_RESULT, format!("Reload failed: {reason}. See the server log\n{counts}"))
             }
         };
-        Self { exit_code, text: format!("{result}\n{RUNNING}{}", this_binary()) }
+        Self { exit_code, text: format!("{result}\n{BINARY_LINE_PREFIX}{}", this_binary()) }
     }
 
     pub(super) fn refused(refusal: &Refusal) -> Self {
@@ -139,7 +139,7 @@ fn greet(listener: &UnixListener, waiting: &Mutex<Vec<UnixStream>>) {
         let users = [0, geteuid().as_raw()];
         if !exec::peer_of(&stream).is_ok_and(|peer| users.contains(&peer.user)) {
             let text = "Permission denied: run this as root or as the server's user".to_owned();
-            tell(vec![stream], &Outcome::no_process(text));
+            send_outcome(vec![stream], &Outcome::no_process(text));
             continue;
         }
         let mut waiting = unpoisoned(waiting.lock());
@@ -154,20 +154,20 @@ fn greet(listener: &UnixListener, waiting: &Mutex<Vec<UnixStream>>) {
 }
 
 /// Tells callers the outcome, without waiting for them.
-pub fn tell(callers: Vec<UnixStream>, outcome: &Outcome) {
+pub fn send_outcome(callers: Vec<UnixStream>, outcome: &Outcome) {
     let text = format!("{}\n{}", outcome.exit_code, outcome.text);
     for mut caller in callers {
         let _ = caller.set_nonblocking(true).and_then(|()| caller.write_all(text.as_bytes()));
     }
 }
 
-/// Reloads the server with this process id and waits for the result. With `only_asks`, only checks
+/// Reloads the server with this process id and waits for the result. With `check_only`, only checks
 /// that it supports reloads. A process that does not is never signalled.
-pub fn request_reload(process: u32, only_asks: bool, limit: Duration) -> Outcome {
+pub fn request_reload(process: u32, check_only: bool, timeout: Duration) -> Outcome {
     let Some(pid) = i32::try_from(process).ok().and_then(Pid::from_raw) else {
         return Outcome::no_process(format!("Invalid process id: {process}"));
     };
-    let begun = Instant::now();
+    let started = Instant::now();
     let error = loop {
         if let Err(error) = test_kill_process(pid) {
             return Outcome::no_process(match error {
@@ -178,9 +178,9 @@ pub fn request_reload(process: u32, only_asks: bool, limit: Duration) -> Outcome
                 ),
             });
         }
-        match call(pid, only_asks, limit.saturating_sub(begun.elapsed())) {
+        match call(pid, check_only, timeout.saturating_sub(started.elapsed())) {
             Ok(Some(outcome)) => return outcome,
-            Ok(None) if begun.elapsed() < limit => thread::sleep(RETRY_PAUSE),
+            Ok(None) if started.elapsed() < timeout => thread::sleep(RETRY_PAUSE),
             Ok(None) => break ErrorKind::TimedOut.into(),
             Err(error) => break error,
         }
@@ -199,7 +199,7 @@ pub fn request_reload(process: u32, only_asks: bool, limit: Duration) -> Outcome
             format!(
                 "Timed out after {} ms waiting for the reload result: see the log of process \
                  {process}",
-                limit.as_millis()
+                timeout.as_millis()
             ),
         ),
         ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => (
@@ -215,10 +215,10 @@ pub fn request_reload(process: u32, only_asks: bool, limit: Duration) -> Outcome
 }
 
 /// Returns `None` if the connection ends without a greeting, as it may during another reload.
-fn call(pid: Pid, only_asks: bool, limit: Duration) -> io::Result<Option<Outcome>> {
+fn call(pid: Pid, check_only: bool, timeout: Duration) -> io::Result<Option<Outcome>> {
     let process = pid.as_raw_nonzero().get().unsigned_abs();
     let stream = exec::call(process)?;
-    stream.set_read_timeout(Some(limit.max(RETRY_PAUSE)))?;
+    stream.set_read_timeout(Some(timeout.max(RETRY_PAUSE)))?;
     let (mut reader, mut line) = (BufReader::new(stream), String::new());
     match reader.read_line(&mut line) {
         Ok(0) => return Ok(None),
@@ -226,7 +226,7 @@ fn call(pid: Pid, only_asks: bool, limit: Duration) -> io::Result<Option<Outcome
         read => read?,
     };
     if line == GREETING {
-        if only_asks {
+        if check_only {
             let text = format!("Process {process} can be reloaded");
             return Ok(Some(Outcome { exit_code: 0, text }));
         }
@@ -238,7 +238,11 @@ fn call(pid: Pid, only_asks: bool, limit: Duration) -> io::Result<Option<Outcome
     let mut text = String::new();
     reader.read_to_string(&mut text)?;
     let own = this_binary();
-    if text.lines().filter_map(|line| line.strip_prefix(RUNNING)).any(|binary| binary != own) {
+    if text
+        .lines()
+        .filter_map(|line| line.strip_prefix(BINARY_LINE_PREFIX))
+        .any(|binary| binary != own)
+    {
         text += &format!(
             "\nWarning: this command is a different binary, {own}. A reload runs the binary at \
              the path that the server was started from; restart the server to change that path"

@@ -23,10 +23,10 @@ const ROW_BYTES: usize = 12;
 const THREAD: &str = "Deadlines";
 
 /// The descriptor and the deadline of each connection of a state.
-pub struct Table(Vec<(RawFd, u64)>);
+pub struct DeadlineTable(Vec<(RawFd, u64)>);
 
-impl Table {
-    pub fn of(state: &State) -> io::Result<Self> {
+impl DeadlineTable {
+    pub fn from_state(state: &State) -> io::Result<Self> {
         let rows = state.connections.iter();
         let rows = rows.map(|it| Some((handoff::decode_socket(&it.extra)?.0, it.deadline_ms)));
         rows.collect::<Option<_>>().map(Self).ok_or(io::ErrorKind::InvalidData.into())
@@ -49,7 +49,7 @@ impl Table {
 }
 
 /// Half-closes a connection, so that replies in flight still arrive.
-pub fn end_output(socket: impl AsFd) {
+pub fn shutdown_write(socket: impl AsFd) {
     // It fails only if the connection has ended.
     let _ = shutdown(socket, Shutdown::Write);
 }
@@ -59,16 +59,19 @@ fn enforce(sockets: &[(impl AsFd, u64)], stop: &Receiver<()>) {
     let mut sockets: Vec<_> = sockets.iter().collect();
     sockets.sort_unstable_by_key(|(_, deadline_ms)| *deadline_ms);
     for (socket, deadline_ms) in sockets {
-        let left = Duration::from_millis(deadline_ms.saturating_sub(clock::now_ms()));
-        if stop.recv_timeout(left) != Err(RecvTimeoutError::Timeout) {
+        let remaining = Duration::from_millis(deadline_ms.saturating_sub(clock::now_ms()));
+        if stop.recv_timeout(remaining) != Err(RecvTimeoutError::Timeout) {
             return;
         }
-        end_output(socket);
+        shutdown_write(socket);
     }
 }
 
 /// Enforces deadlines in the old binary, while `work` runs.
-pub fn during<T>(sockets: &[(impl AsFd + Sync, u64)], work: impl FnOnce() -> T) -> io::Result<T> {
+pub fn enforce_during<T>(
+    sockets: &[(impl AsFd + Sync, u64)],
+    work: impl FnOnce() -> T,
+) -> io::Result<T> {
     thread::scope(|scope| {
         let (_running, stop) = channel();
         let thread = thread::Builder::new().name(THREAD.to_owned());
@@ -85,8 +88,8 @@ pub struct GuardedSockets {
 }
 
 impl GuardedSockets {
-    pub fn inherit(Table(rows): Table) -> io::Result<Self> {
-        let take = |(number, deadline_ms)| Ok((inherit(number)?.into(), deadline_ms));
+    pub fn inherit(DeadlineTable(rows): DeadlineTable) -> io::Result<Self> {
+        let take = |(fd, deadline_ms)| Ok((inherit(fd)?.into(), deadline_ms));
         let sockets = Arc::new(rows.into_iter().map(take).collect::<io::Result<Vec<_>>>()?);
         let ((running, stop), shared) = (channel(), sockets.clone());
         let thread = thread::Builder::new().name(THREAD.to_owned());
@@ -116,7 +119,7 @@ mod tests {
         let [(later, _peer), (due, mut client)] = [0, 1].map(|_| UnixStream::pair().unwrap());
         client.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
         let sockets = [(&later, u64::MAX), (&due, clock::now_ms() + 1)];
-        assert_eq!(during(&sockets, || client.read(&mut [0]).unwrap()).unwrap(), 0);
+        assert_eq!(enforce_during(&sockets, || client.read(&mut [0]).unwrap()).unwrap(), 0);
         (&later).write_all(b"open").unwrap();
     }
 }

@@ -2,7 +2,7 @@
 //! bind its election port, and to connect and authenticate to the leader.
 
 use super::handoff;
-use super::ports::{self, Wanted};
+use super::ports::{self, ConfiguredPort};
 use crate::peers::probe;
 use crate::peers::security::LinkSecurity;
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
@@ -32,9 +32,9 @@ pub fn describe_leader(members: &Config, leader: Sid) -> Value {
 }
 
 /// Returns the election ports of the running server.
-pub fn held_ports(question: &Value) -> impl Iterator<Item = (String, SocketAddr)> {
-    handoff::list(&question["election_ports"]).iter().filter_map(|held| {
-        let (host, port) = (held[0].as_str()?, held[1].as_u64()?.try_into().ok()?);
+pub fn bound_election_ports(check_input: &Value) -> impl Iterator<Item = (String, SocketAddr)> {
+    handoff::as_array(&check_input["election_ports"]).iter().filter_map(|bound_ports| {
+        let (host, port) = (bound_ports[0].as_str()?, bound_ports[1].as_u64()?.try_into().ok()?);
         // The port is held even if its host name no longer resolves.
         let anywhere = SocketAddr::from((Ipv6Addr::UNSPECIFIED, port));
         Some((ELECTION.to_owned(), probe::own_address(host, port).unwrap_or(anywhere)))
@@ -44,13 +44,16 @@ pub fn held_ports(question: &Value) -> impl Iterator<Item = (String, SocketAddr)
 /// Checks that an election port can be bound together with the `other` ports.
 pub fn check_ports(
     ensemble: &EnsembleConfig,
-    other: &[Wanted],
-    held: &[(String, SocketAddr)],
+    other: &[ConfiguredPort],
+    bound_ports: &[(String, SocketAddr)],
 ) -> Result<(), String> {
     any_of(election_ports(ensemble, &ensemble.config), |(host, port)| {
         let address = probe::own_address(&host, port)
             .map_err(|error| format!("cannot resolve this server's host name {host}: {error}"))?;
-        ports::try_new(&[other, &[Wanted { option: ELECTION, address }]].concat(), held)
+        ports::check_bindable(
+            &[other, &[ConfiguredPort { option: ELECTION, address }]].concat(),
+            bound_ports,
+        )
     })
 }
 
@@ -74,9 +77,9 @@ pub fn check_leader(config: &ServerConfig, leader: &Value) -> Result<(), String>
     let security = LinkSecurity::open(config).map_err(|failure| failure.message)?;
     any_of(quorum, |to| connect(to, security.as_deref()))?;
     // Only a changed election port is tried: an ensemble can work with one direction blocked.
-    any_of(addresses(&ensemble.reached().0, Sid(id)), |address| {
+    any_of(addresses(&ensemble.dialable_configs().0, Sid(id)), |address| {
         let is_same =
-            handoff::list(&leader["election_ports"]).contains(&address.election_port.into());
+            handoff::as_array(&leader["election_ports"]).contains(&address.election_port.into());
         if is_same { Ok(()) } else { connect(address.election(), None) }
     })
 }

@@ -4,11 +4,11 @@
 
 mod transfer;
 
-use super::origin::Executable;
-use super::{Load, Refusal, Reloader, SignalRequests, Speed, check, ensemble};
+use super::launch_context::Executable;
+use super::{RecoverySpeed, Refusal, Reloader, SignalRequests, StateSize, check, ensemble};
 use crate::clients::reactor::{Reactor, SharedReactor};
-use crate::clients::tasks::{ReactorTask, ReloadStep, Tasks, Unfinished};
-use crate::disk::integrity::{Depth, FileGuard, SharedFileGuard};
+use crate::clients::tasks::{PendingWork, ReactorTask, ReloadStep, TaskQueues};
+use crate::disk::integrity::{CheckDepth, IntegrityChecker, SharedIntegrityChecker};
 use crate::disk::locks::LockingDisk;
 use crate::disk::transaction_writer::PausedWriter;
 use crate::dispatch::dispatcher::Dispatcher;
@@ -42,7 +42,7 @@ use std::time::{Duration, Instant};
 const INTERVAL: Duration = Duration::from_millis(1);
 /// Attempts before a busy server refuses. Concurrent reloads of several servers interfere with each
 /// other, and the alternative is a restart.
-const ROUNDS: usize = 3;
+const MAX_ATTEMPTS: usize = 3;
 /// Limit for a thread that should answer at once.
 const THREAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for an election, a leadership transfer, or the return of servers that the quorum needs.
@@ -59,62 +59,63 @@ const GRACE_PERIOD: Duration = Duration::from_millis(100);
 const QUIESCING_MS: (u64, u64) = (200, 3000);
 
 /// The parts of the running server that a reload needs.
-pub struct Running {
+pub struct RunningServer {
     pub dispatcher: Arc<Dispatcher>,
-    pub tasks: Tasks,
+    pub tasks: TaskQueues,
     /// Weak, since other threads end when the reactors are dropped.
     pub reactors: Vec<Weak<SharedReactor>>,
-    pub on_call: Arc<ClientAdmin>,
+    pub client_admin: Arc<ClientAdmin>,
     pub http_ports: Vec<(&'static str, Arc<TcpListener>)>,
     pub locks: Arc<LockingDisk>,
-    pub book: Arc<SaslRegistry>,
-    pub speed: Speed,
-    pub files: SharedFileGuard,
+    pub sasl_registry: Arc<SaslRegistry>,
+    pub speed: RecoverySpeed,
+    pub files: SharedIntegrityChecker,
 }
 
 /// Performs the reload. Returns only if it is refused, in which case the server keeps running.
-pub fn hand_over(
+pub fn hand_off(
     reloader: &Reloader,
-    server: &Running,
-    orders: &mut SignalRequests,
+    server: &RunningServer,
+    signal_requests: &mut SignalRequests,
     callers: &[UnixStream],
 ) -> Result<Infallible, Refusal> {
     let config = &server.dispatcher.services.config;
-    let (mut before, begun_ms) = (Baseline::default(), clock::now_ms());
-    before.note(&server.dispatcher);
+    let (mut before, start_ms) = (Baseline::default(), clock::now_ms());
+    before.record(&server.dispatcher);
     // This comes first, because other refusals advise a restart.
     let files = unpoisoned(server.files.lock());
-    files.ensure(Depth::Quick).map_err(unusable_files)?;
+    files.check_and_repair(CheckDepth::Quick).map_err(unusable_files)?;
     check_directories(&server.dispatcher)?;
-    files.ensure(Depth::Full).map_err(unusable_files)?;
-    let program = reloader.origin.program()?;
-    info!("Reload: checking {}", program.path.display());
+    files.check_and_repair(CheckDepth::Full).map_err(unusable_files)?;
+    let binary = reloader.launch_context.open_binary()?;
+    info!("Reload: checking {}", binary.path.display());
     let content = read_configuration(config)?;
     let reactors: Vec<_> = server.reactors.iter().filter_map(Weak::upgrade).collect();
     let ports = server.ports(&reactors[0].lock());
-    let held: Vec<_> = ports.into_iter().map(|(option, _, address)| (option, address)).collect();
+    let bound_ports: Vec<_> =
+        ports.into_iter().map(|(option, _, address)| (option, address)).collect();
     let members = server.dispatcher.core().peer().config().clone();
-    let question = check::question(config, &members, content.as_deref(), &held);
-    check::ask(&program, &question, orders)?;
+    let check_input = check::build_input(config, &members, content.as_deref(), &bound_ports);
+    check::run_new_binary(&binary, &check_input, signal_requests)?;
     let exec = Exec {
         reloader,
         server,
         reactors,
-        program,
+        binary,
         content,
-        question,
+        check_input,
         callers,
         files: &files,
-        begun_ms,
+        start_ms,
     };
-    for _ in 1..ROUNDS {
-        match exec.round(&mut before, orders) {
+    for _ in 1..MAX_ATTEMPTS {
+        match exec.round(&mut before, signal_requests) {
             Err(Refusal::Busy(reason)) => info!("Reload: retrying because {reason}"),
             outcome => return outcome,
         }
-        sleep_unless_stopped(orders, ENSEMBLE_INTERVAL)?;
+        sleep_unless_stopped(signal_requests, ENSEMBLE_INTERVAL)?;
     }
-    exec.round(&mut before, orders)
+    exec.round(&mut before, signal_requests)
 }
 
 /// The baseline for the reported result, accumulated from the start of the reload.
@@ -126,36 +127,42 @@ struct Baseline {
 }
 
 impl Baseline {
-    fn note(&mut self, dispatcher: &Dispatcher) {
+    fn record(&mut self, dispatcher: &Dispatcher) {
         self.was_serving |= dispatcher.services.status.get().is_serving();
         for reactor in &dispatcher.reactors {
-            self.note_clients(&unpoisoned(reactor.front.lock()));
+            self.record_clients(&unpoisoned(reactor.front.lock()));
         }
     }
 
-    fn note_clients(&mut self, front: &Front) {
+    fn record_clients(&mut self, front: &Front) {
         let clients = front.connections().filter(|it| it.session != SessionId::NONE);
         self.clients.extend(clients.map(|client| client.id));
     }
 }
 
 /// Sleeps, unless the server has to stop.
-fn sleep_unless_stopped(orders: &mut SignalRequests, time: Duration) -> Result<(), Refusal> {
-    orders.end().map_or(Ok(()), |_| Err(Refusal::Stopped)).map(|()| thread::sleep(time))
+fn sleep_unless_stopped(
+    signal_requests: &mut SignalRequests,
+    time: Duration,
+) -> Result<(), Refusal> {
+    signal_requests
+        .stop_reason()
+        .map_or(Ok(()), |_| Err(Refusal::Stopped))
+        .map(|()| thread::sleep(time))
 }
 
 /// Polls a condition, and returns whether it became true before the timeout.
 fn wait_until(
-    orders: &mut SignalRequests,
+    signal_requests: &mut SignalRequests,
     (limit, interval): (Duration, Duration),
     mut is_true: impl FnMut() -> bool,
 ) -> Result<bool, Refusal> {
-    let begun = Instant::now();
+    let started = Instant::now();
     while !is_true() {
-        if begun.elapsed() > limit {
+        if started.elapsed() > limit {
             return Ok(false);
         }
-        sleep_unless_stopped(orders, interval)?;
+        sleep_unless_stopped(signal_requests, interval)?;
     }
     Ok(true)
 }
@@ -163,26 +170,28 @@ fn wait_until(
 /// Reads zoo.cfg once for the check and the new binary, so that both see the same.
 fn read_configuration(config: &ServerConfig) -> Result<Option<Vec<u8>>, Refusal> {
     let Some(path) = &config.config_file else { return Ok(None) };
-    let shown = path.display();
+    let display_path = path.display();
     if fs::metadata(path).is_ok_and(|file| !file.is_file() && !file.is_dir()) {
-        return Err(Refusal::Restart(format!("cannot reread {shown}: not a regular file")));
+        return Err(Refusal::Restart(format!("cannot reread {display_path}: not a regular file")));
     }
     let content = fs::read(path);
-    content.map(Some).map_err(|error| Refusal::Broken(format!("cannot read {shown}: {error}")))
+    content
+        .map(Some)
+        .map_err(|error| Refusal::Broken(format!("cannot read {display_path}: {error}")))
 }
 
-impl Running {
+impl RunningServer {
     /// Returns the listening sockets for clients and operators, by option.
     fn ports(&self, first: &Reactor) -> Vec<(&'static str, RawFd, SocketAddr)> {
         let http = self.http_ports.iter().map(|(option, listener)| {
             (*option, listener.local_addr().ok().map(|address| (listener.as_raw_fd(), address)))
         });
         let all = [CLIENTS, SECURE_CLIENTS].into_iter().zip(first.listeners()).chain(http);
-        all.filter_map(|(option, port)| port.map(|(number, at)| (option, number, at))).collect()
+        all.filter_map(|(option, port)| port.map(|(fd, at)| (option, fd, at))).collect()
     }
 
     /// Runs a step on all reactors. Returns `None` if one does not respond.
-    pub(super) fn step(&self, step: ReloadStep) -> Option<Unfinished> {
+    pub(super) fn step(&self, step: ReloadStep) -> Option<PendingWork> {
         let (report, reports) = mpsc::channel();
         let push = |tasks: &Arc<oxkeeper_net::Queue<_>>| {
             // The queue is full only while its reactor is far behind.
@@ -191,8 +200,8 @@ impl Running {
             }
         };
         self.tasks.iter().for_each(push);
-        self.tasks.iter().try_fold(Unfinished::default(), |all, _| {
-            Some(all.and(reports.recv_timeout(THREAD_TIMEOUT).ok()?))
+        self.tasks.iter().try_fold(PendingWork::default(), |all, _| {
+            Some(all.merge(reports.recv_timeout(THREAD_TIMEOUT).ok()?))
         })
     }
 
@@ -204,31 +213,33 @@ impl Running {
     }
 
     /// Waits for a running election to finish if clients are still connected.
-    fn wait_for_leader(&self, orders: &mut SignalRequests) -> Result<(), Refusal> {
+    fn wait_for_leader(&self, signal_requests: &mut SignalRequests) -> Result<(), Refusal> {
         let services = &self.dispatcher.services;
         let is_settled = || {
             services.status.get().is_serving()
                 || services.config.read_only_mode_enabled
                 || self.tolerance().is_none()
         };
-        wait_until(orders, (ENSEMBLE_TIMEOUT, 10 * INTERVAL), is_settled).map(drop)
+        wait_until(signal_requests, (ENSEMBLE_TIMEOUT, 10 * INTERVAL), is_settled).map(drop)
     }
 
     /// Refuses a pause that would be too long. Returns how long requests in flight may take.
-    fn check_pause(&self, orders: &mut SignalRequests) -> Result<Duration, Refusal> {
+    fn check_pause(&self, signal_requests: &mut SignalRequests) -> Result<Duration, Refusal> {
         let dispatcher = &self.dispatcher;
         // Another member may be in its own reload.
-        let has_spare = wait_until(orders, (ENSEMBLE_TIMEOUT, ENSEMBLE_INTERVAL), || {
-            !dispatcher.services.status.get().is_serving() || !self.on_call.is_needed_for_quorum()
-        })?;
+        let has_quorum_without_self =
+            wait_until(signal_requests, (ENSEMBLE_TIMEOUT, ENSEMBLE_INTERVAL), || {
+                !dispatcher.services.status.get().is_serving()
+                    || !self.client_admin.is_needed_for_quorum()
+            })?;
         let backlog =
-            PausedWriter::wait_for(dispatcher, THREAD_TIMEOUT).ok_or_else(stuck_log)?.backlog;
-        let mut load = Load::of(&dispatcher.tree(), backlog);
+            PausedWriter::acquire(dispatcher, THREAD_TIMEOUT).ok_or_else(stuck_log)?.backlog;
+        let mut load = StateSize::from_tree(&dispatcher.tree(), backlog);
         for reactor in &dispatcher.reactors {
             load.connections += unpoisoned(reactor.front.lock()).connection_count() as u64;
             load.watches += reactor.shared.watches().watch_count() as u64;
         }
-        let pause_ms = self.speed.pause_ms(&load, dispatcher.links.is_some());
+        let pause_ms = self.speed.estimate_pause_ms(&load, dispatcher.links.is_some());
         let refuse = |reason: String| {
             Err(Refusal::Restart(format!(
                 "clients would be paused for about {pause_ms} ms to load {} znodes and replay {} \
@@ -245,7 +256,7 @@ impl Running {
                  timeout of {timeout_ms} ms, which allows a pause of {most_ms} ms"
             ));
         }
-        if !has_spare {
+        if !has_quorum_without_self {
             if pause_ms > WITHOUT_PROSPECT_MS {
                 return refuse(format!(
                     "The quorum depends on this server, and the others disconnect their clients \
@@ -260,7 +271,7 @@ impl Running {
     }
 
     /// Lets a follower take over if this member leads, and waits until it follows that one.
-    fn step_down(&self, orders: &mut SignalRequests) -> Result<(), Refusal> {
+    fn transfer_leadership(&self, signal_requests: &mut SignalRequests) -> Result<(), Refusal> {
         let dispatcher = &self.dispatcher;
         let status = || dispatcher.services.status.get();
         // The only voter elects itself again at once.
@@ -270,8 +281,8 @@ impl Running {
         info!("Reload: transferring leadership");
         let limits = (ENSEMBLE_TIMEOUT, INTERVAL);
         // A follower that has just joined can take over only when it has caught up.
-        if !wait_until(orders, limits, || {
-            leadership_transfer::ask(dispatcher, RequestedRole::Follow)
+        if !wait_until(signal_requests, limits, || {
+            leadership_transfer::request(dispatcher, RequestedRole::Follow)
         })? {
             if !status().leads_ensemble() {
                 return Err(Refusal::Busy(Busy::Election.to_string()));
@@ -286,11 +297,11 @@ impl Running {
         let follows = || {
             // A transfer fails while all followers are in reloads of their own.
             if !dispatcher.core().peer().is_handing_over() {
-                leadership_transfer::ask(dispatcher, RequestedRole::Follow);
+                leadership_transfer::request(dispatcher, RequestedRole::Follow);
             }
             status().is_serving() && !status().leads_ensemble()
         };
-        if !wait_until(orders, limits, follows)? {
+        if !wait_until(signal_requests, limits, follows)? {
             let limit_s = ENSEMBLE_TIMEOUT.as_secs();
             let reason = format!("the leadership transfer timed out after {limit_s} s");
             return Err(Refusal::Busy(reason));
@@ -314,45 +325,51 @@ fn stuck_log() -> Refusal {
 
 /// A guard that pauses client and HTTP traffic until it is dropped.
 struct TrafficPause<'a> {
-    server: &'a Running,
+    server: &'a RunningServer,
     http: Pause,
 }
 
 impl TrafficPause<'_> {
-    fn step(&self, step: ReloadStep) -> Result<Unfinished, Refusal> {
+    fn step(&self, step: ReloadStep) -> Result<PendingWork, Refusal> {
         self.server
             .step(step)
             .ok_or_else(|| Refusal::Restart("a client I/O thread is stalled".to_owned()))
     }
 
     /// Stops accepting connections, and waits for work that cannot survive the exec.
-    fn settle(&self, before: &mut Baseline, orders: &mut SignalRequests) -> Result<(), Refusal> {
-        let (services, begun) = (&self.server.dispatcher.services, Instant::now());
+    fn stop_accepting(
+        &self,
+        before: &mut Baseline,
+        signal_requests: &mut SignalRequests,
+    ) -> Result<(), Refusal> {
+        let (services, started) = (&self.server.dispatcher.services, Instant::now());
         self.server
             .http_ports
             .iter()
             .for_each(|(_, port)| oxkeeper_net::set_backlog(port, i32::MAX));
         loop {
             // This step closes TLS connections.
-            before.note(&self.server.dispatcher);
-            let left = self.step(ReloadStep::Settle)?;
+            before.record(&self.server.dispatcher);
+            let pending_work = self.step(ReloadStep::StopAccepting)?;
             let has_handshakes = services.tls_handshakes.load(Ordering::Relaxed) > 0;
             let limit = match () {
-                () if left.logins || left.words => SASL_TIMEOUT,
-                () if left.tls || has_handshakes || !self.http.is_quiet() => DRAIN_TIMEOUT,
+                () if pending_work.sasl_steps || pending_work.four_letter_commands => SASL_TIMEOUT,
+                () if pending_work.tls || has_handshakes || !self.http.is_drained() => {
+                    DRAIN_TIMEOUT
+                }
                 () => Duration::ZERO,
             };
-            if begun.elapsed() >= limit {
+            if started.elapsed() >= limit {
                 return Ok(());
             }
-            sleep_unless_stopped(orders, INTERVAL)?;
+            sleep_unless_stopped(signal_requests, INTERVAL)?;
         }
     }
 }
 
 impl Drop for TrafficPause<'_> {
     fn drop(&mut self) {
-        self.server.dispatcher.services.hold_reading(false);
+        self.server.dispatcher.services.set_reading_paused(false);
         self.server.step(ReloadStep::Resume);
     }
 }
@@ -360,15 +377,15 @@ impl Drop for TrafficPause<'_> {
 /// A binary and a configuration that have passed the pre-reload check.
 struct Exec<'a> {
     reloader: &'a Reloader,
-    server: &'a Running,
+    server: &'a RunningServer,
     reactors: Vec<Arc<SharedReactor>>,
-    program: Executable<'a>,
+    binary: Executable<'a>,
     content: Option<Vec<u8>>,
-    question: Value,
+    check_input: Value,
     callers: &'a [UnixStream],
-    files: &'a FileGuard,
+    files: &'a IntegrityChecker,
     /// When the reload began, by the monotonic clock.
-    begun_ms: u64,
+    start_ms: u64,
 }
 
 impl Exec<'_> {
@@ -376,14 +393,14 @@ impl Exec<'_> {
     fn round(
         &self,
         before: &mut Baseline,
-        orders: &mut SignalRequests,
+        signal_requests: &mut SignalRequests,
     ) -> Result<Infallible, Refusal> {
         let server = self.server;
-        self.files.ensure(Depth::Quick).map_err(unusable_files)?;
-        server.wait_for_leader(orders)?;
-        let limit = server.check_pause(orders)?;
+        self.files.check_and_repair(CheckDepth::Quick).map_err(unusable_files)?;
+        server.wait_for_leader(signal_requests)?;
+        let limit = server.check_pause(signal_requests)?;
         leadership_transfer::set_stopping(&server.dispatcher, true);
-        let refusal = self.pause(limit, before, orders);
+        let refusal = self.pause(limit, before, signal_requests);
         leadership_transfer::set_stopping(&server.dispatcher, false);
         refusal
     }
@@ -393,36 +410,38 @@ impl Exec<'_> {
         &self,
         limit: Duration,
         before: &mut Baseline,
-        orders: &mut SignalRequests,
+        signal_requests: &mut SignalRequests,
     ) -> Result<Infallible, Refusal> {
         let (server, services) = (self.server, &self.server.dispatcher.services);
-        server.step_down(orders)?;
-        self.check_leader(orders)?;
-        let rest = TrafficPause { server, http: Pause::begin() };
-        rest.settle(before, orders)?;
-        let (paused_ms, begun) = (clock::now_ms(), Instant::now());
-        services.hold_reading(true);
-        let mut was_asked = false;
+        server.transfer_leadership(signal_requests)?;
+        self.check_leader(signal_requests)?;
+        let traffic_pause = TrafficPause { server, http: Pause::begin() };
+        traffic_pause.stop_accepting(before, signal_requests)?;
+        let (paused_ms, started) = (clock::now_ms(), Instant::now());
+        services.set_reading_paused(true);
+        let mut is_transfer_requested = false;
         loop {
-            let left = rest.step(ReloadStep::Quiesce)?;
+            let pending_work = traffic_pause.step(ReloadStep::Quiesce)?;
             // Another member that is being reloaded may have made this one the leader since.
-            if !was_asked && services.status.get().leads_ensemble() {
-                was_asked = true;
-                leadership_transfer::ask(&server.dispatcher, RequestedRole::Follow);
+            if !is_transfer_requested && services.status.get().leads_ensemble() {
+                is_transfer_requested = true;
+                leadership_transfer::request(&server.dispatcher, RequestedRole::Follow);
             }
-            if !(left.requests || left.words || left.tls) || begun.elapsed() >= GRACE_PERIOD {
-                let busy = self.attempt(paused_ms, limit, before, orders)?;
-                if begun.elapsed() >= limit {
+            if !(pending_work.requests || pending_work.four_letter_commands || pending_work.tls)
+                || started.elapsed() >= GRACE_PERIOD
+            {
+                let busy = self.attempt(paused_ms, limit, before, signal_requests)?;
+                if started.elapsed() >= limit {
                     return Err(Refusal::Busy(format!("{busy} (waited {} ms)", limit.as_millis())));
                 }
             }
-            sleep_unless_stopped(orders, INTERVAL)?;
+            sleep_unless_stopped(signal_requests, INTERVAL)?;
         }
     }
 
     /// Has the new binary connect to the leader. That comes after a leadership transfer, because
     /// only a leader's quorum port is open.
-    fn check_leader(&self, orders: &mut SignalRequests) -> Result<(), Refusal> {
+    fn check_leader(&self, signal_requests: &mut SignalRequests) -> Result<(), Refusal> {
         let dispatcher = &self.server.dispatcher;
         let leader = || {
             let core = dispatcher.core();
@@ -431,14 +450,17 @@ impl Exec<'_> {
                 peer.leader().filter(|leader| peer.is_serving() && *leader != peer.me())?;
             Some(ensemble::describe_leader(peer.config(), leader))
         };
-        let (Some(probed), begun) = (leader(), Instant::now()) else { return Ok(()) };
-        let mut question = self.question.clone();
-        question["leader"] = probed;
-        let Err(refusal) = check::ask(&self.program, &question, orders) else { return Ok(()) };
+        let (Some(probed), started) = (leader(), Instant::now()) else { return Ok(()) };
+        let mut check_input = self.check_input.clone();
+        check_input["leader"] = probed;
+        let Err(refusal) = check::run_new_binary(&self.binary, &check_input, signal_requests)
+        else {
+            return Ok(());
+        };
         // The leader may have just stepped down for a reload of its own.
-        sleep_unless_stopped(orders, ENSEMBLE_INTERVAL)?;
+        sleep_unless_stopped(signal_requests, ENSEMBLE_INTERVAL)?;
         let has_rejoined =
-            u128::from(dispatcher.services.uptime_ms()) + 1 < begun.elapsed().as_millis();
+            u128::from(dispatcher.services.uptime_ms()) + 1 < started.elapsed().as_millis();
         let has_changed = has_rejoined || leader().is_none();
         Err(if has_changed { Refusal::Busy(Busy::Election.to_string()) } else { refusal })
     }

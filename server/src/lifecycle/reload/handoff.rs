@@ -15,7 +15,7 @@ pub const VERSION: u32 = 1;
 #[derive(Debug, Default, PartialEq)]
 pub struct HandoffState {
     /// The zoo.cfg that was checked.
-    pub content: Option<Vec<u8>>,
+    pub zoo_cfg: Option<Vec<u8>>,
     /// The wall clock time at which the process started, before any reload.
     pub started_ms: i64,
     /// Since when no request has been read, by the monotonic clock.
@@ -31,41 +31,42 @@ pub struct HandoffState {
     pub callers: [Vec<RawFd>; 2],
     /// Connections that are not preserved. The new binary closes them: the exec would do it with a
     /// reset, which destroys the last replies.
-    pub left: Vec<DroppedConnection>,
-    /// Client connections that were closed since the reload began, including those in `left`.
-    pub closed: usize,
+    pub dropped: Vec<DroppedConnection>,
+    /// Client connections that were closed since the reload began, including those in `dropped`.
+    pub closed_count: usize,
     /// The previous authentication settings; see `revalidation`.
-    pub terms: Value,
+    pub auth_settings: Value,
     /// Pending `endsession` requests.
-    pub endings: Value,
+    pub session_terminations: Value,
     /// Warnings to append to the result.
-    pub remarks: Vec<String>,
+    pub warnings: Vec<String>,
     /// The content of `/zookeeper/config`. Oxkeeper 0.2.0 does not pass it.
     pub members: Option<String>,
-    /// The damage to the files that was repaired last, and when.
-    pub repaired: Option<(String, u64)>,
+    /// The corruption of the files that was repaired last, and when.
+    pub last_repair: Option<(String, u64)>,
 }
 
 #[derive(Debug, PartialEq)]
 pub struct DroppedConnection {
-    pub number: RawFd,
+    pub fd: RawFd,
     pub session: SessionId,
     pub peer: SocketAddr,
 }
 
 impl HandoffState {
     pub fn descriptors(&self) -> impl Iterator<Item = RawFd> {
-        let ports = self.ports.iter().map(|(_, number)| number);
-        let left = self.left.iter().map(|left| &left.number);
+        let ports = self.ports.iter().map(|(_, fd)| fd);
+        let dropped = self.dropped.iter().map(|dropped| &dropped.fd);
         let own = self.locks.iter().chain(&self.listener).chain(self.callers.iter().flatten());
-        ports.chain(left).chain(own).copied()
+        ports.chain(dropped).chain(own).copied()
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        let left = self.left.iter().map(|it| json!([it.number, it.session.0, it.peer.to_string()]));
-        let parcel = json!({
+        let dropped =
+            self.dropped.iter().map(|it| json!([it.fd, it.session.0, it.peer.to_string()]));
+        let handoff_state = json!({
             "version": VERSION,
-            "content": self.content.as_deref().map(to_base64),
+            "content": self.zoo_cfg.as_deref().map(to_base64),
             "started_ms": self.started_ms,
             "paused_ms": self.paused_ms,
             "was_serving": self.was_serving,
@@ -73,35 +74,36 @@ impl HandoffState {
             "locks": self.locks,
             "listener": self.listener,
             "callers": self.callers,
-            "left": left.collect::<Vec<_>>(),
-            "closed": self.closed,
-            "terms": self.terms,
-            "endings": self.endings,
-            "remarks": self.remarks,
+            "left": dropped.collect::<Vec<_>>(),
+            "closed": self.closed_count,
+            "terms": self.auth_settings,
+            "endings": self.session_terminations,
+            "remarks": self.warnings,
             "members": self.members,
-            "repaired": self.repaired,
+            "repaired": self.last_repair,
         });
-        parcel.to_string().into_bytes()
+        handoff_state.to_string().into_bytes()
     }
 
     /// Returns `None` for anything that [`Self::encode`] has not made.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let mut parcel: Value = serde_json::from_slice(bytes).ok()?;
-        let parcel =
-            parcel.as_object_mut().filter(|all| all.get("version") == Some(&json!(VERSION)))?;
+        let mut handoff_state: Value = serde_json::from_slice(bytes).ok()?;
+        let handoff_state = handoff_state
+            .as_object_mut()
+            .filter(|all| all.get("version") == Some(&json!(VERSION)))?;
         macro_rules! field {
             ($name:literal) => {
-                serde_json::from_value(parcel.remove($name).unwrap_or_default()).ok()?
+                serde_json::from_value(handoff_state.remove($name).unwrap_or_default()).ok()?
             };
         }
-        let left: Vec<(RawFd, i64, SocketAddr)> = field!("left");
-        let left = left.into_iter().map(|(number, id, peer)| DroppedConnection {
-            number,
+        let dropped: Vec<(RawFd, i64, SocketAddr)> = field!("left");
+        let dropped = dropped.into_iter().map(|(fd, id, peer)| DroppedConnection {
+            fd,
             session: SessionId(id),
             peer,
         });
         Some(Self {
-            content: from_base64(&field!("content")),
+            zoo_cfg: from_base64(&field!("content")),
             started_ms: field!("started_ms"),
             paused_ms: field!("paused_ms"),
             was_serving: field!("was_serving"),
@@ -109,25 +111,25 @@ impl HandoffState {
             locks: field!("locks"),
             listener: field!("listener"),
             callers: field!("callers"),
-            left: left.collect(),
-            closed: field!("closed"),
-            terms: field!("terms"),
-            endings: field!("endings"),
-            remarks: field!("remarks"),
+            dropped: dropped.collect(),
+            closed_count: field!("closed"),
+            auth_settings: field!("terms"),
+            session_terminations: field!("endings"),
+            warnings: field!("remarks"),
             members: field!("members"),
-            repaired: field!("repaired"),
+            last_repair: field!("repaired"),
         })
     }
 }
 
 /// Encodes a connection's file descriptor and a timestamp.
-pub fn encode_socket(number: RawFd, begun_ms: u64) -> Vec<u8> {
-    [&number.to_be_bytes()[..], &begun_ms.to_be_bytes()].concat()
+pub fn encode_socket(fd: RawFd, start_ms: u64) -> Vec<u8> {
+    [&fd.to_be_bytes()[..], &start_ms.to_be_bytes()].concat()
 }
 
 pub fn decode_socket(bytes: &[u8]) -> Option<(RawFd, u64)> {
-    let (number, rest) = bytes.split_first_chunk()?;
-    Some((RawFd::from_be_bytes(*number), u64::from_be_bytes(*rest.first_chunk()?)))
+    let (fd, rest) = bytes.split_first_chunk()?;
+    Some((RawFd::from_be_bytes(*fd), u64::from_be_bytes(*rest.first_chunk()?)))
 }
 
 pub fn to_base64(bytes: &[u8]) -> String {
@@ -139,7 +141,7 @@ pub fn from_base64(text: &Value) -> Option<Vec<u8>> {
 }
 
 /// Returns the elements of a JSON array, and none for any other value.
-pub fn list(value: &Value) -> &[Value] {
+pub fn as_array(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
@@ -148,24 +150,24 @@ mod tests {
     use super::*;
 
     /// A running server of any earlier release may write this.
-    const OF_VERSION_1: &str = r#"{"callers":[[9],[10]],"closed":2,"content":"YT3/","endings":[],
+    const VERSION_1_STATE: &str = r#"{"callers":[[9],[10]],"closed":2,"content":"YT3/","endings":[],
         "left":[[11,-5,"[::1]:7"]],"listener":3,"locks":[7,8],"paused_ms":20,
         "ports":[["clientPort",6]],"remarks":["x"],"started_ms":10,"terms":{},"version":1,
         "was_serving":true}"#;
 
     #[test]
     fn handoff_version_1_is_decoded_and_corrupt_input_does_not_panic() {
-        let parcel = HandoffState::decode(OF_VERSION_1.as_bytes()).expect("valid");
-        assert_eq!(parcel.content.as_deref(), Some(&b"a=\xff"[..]));
-        assert_eq!(parcel.descriptors().collect::<Vec<_>>(), [6, 11, 7, 8, 3, 9, 10]);
-        assert_eq!(HandoffState::decode(&parcel.encode()), Some(parcel));
-        assert_eq!(HandoffState::decode(OF_VERSION_1.replace(":1,", ":2,").as_bytes()), None);
-        for at in 0..OF_VERSION_1.len() {
-            assert_eq!(HandoffState::decode(&OF_VERSION_1.as_bytes()[..at]), None);
+        let handoff_state = HandoffState::decode(VERSION_1_STATE.as_bytes()).expect("valid");
+        assert_eq!(handoff_state.zoo_cfg.as_deref(), Some(&b"a=\xff"[..]));
+        assert_eq!(handoff_state.descriptors().collect::<Vec<_>>(), [6, 11, 7, 8, 3, 9, 10]);
+        assert_eq!(HandoffState::decode(&handoff_state.encode()), Some(handoff_state));
+        assert_eq!(HandoffState::decode(VERSION_1_STATE.replace(":1,", ":2,").as_bytes()), None);
+        for at in 0..VERSION_1_STATE.len() {
+            assert_eq!(HandoffState::decode(&VERSION_1_STATE.as_bytes()[..at]), None);
             for byte in *b"-9\"[{ " {
-                let mut damaged = OF_VERSION_1.as_bytes().to_vec();
-                damaged[at] = byte;
-                HandoffState::decode(&damaged);
+                let mut corrupt = VERSION_1_STATE.as_bytes().to_vec();
+                corrupt[at] = byte;
+                HandoffState::decode(&corrupt);
             }
         }
     }

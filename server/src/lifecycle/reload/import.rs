@@ -2,12 +2,12 @@
 //! closes connections that the new configuration rejects, and enforces connection deadlines while
 //! the tree loads. It then passes the connections to the client I/O threads and reports the result.
 
-use super::deadlines::{GuardedSockets, Table, end_output};
+use super::deadlines::{DeadlineTable, GuardedSockets, shutdown_write};
 use super::handoff::{self, DroppedConnection, HandoffState};
 use super::revalidation::Revalidator;
-use super::{Outcome, Running, SignalRequests, control_socket, ports};
+use super::{Outcome, RunningServer, SignalRequests, control_socket, ports};
 use crate::clients::connection::Accepted;
-use crate::clients::reactor::Adopted;
+use crate::clients::reactor::InheritedConnection;
 use crate::clients::tasks::ReloadStep;
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::dispatch::services::Services;
@@ -45,10 +45,10 @@ use std::time::{Duration, Instant};
 const INTERVAL: Duration = Duration::from_millis(1);
 /// How long new connections wait in the listen backlog for this server to rejoin. After that they
 /// are accepted, and find it not serving.
-const BACKLOG_LIMIT: Duration = Duration::from_secs(2);
+const BACKLOG_TIMEOUT: Duration = Duration::from_secs(2);
 /// The result waits up to `initLimit` for the rejoin, clamped to this range. systemd allows a
 /// reload 90 s.
-const RESULT_LIMITS_MS: (u64, u64) = (10_000, 60_000);
+const RESULT_TIMEOUT_RANGE_MS: (u64, u64) = (10_000, 60_000);
 /// Limit on the input that is discarded before a connection is closed.
 const MAX_DISCARDED_BYTES: u64 = 4 << 20;
 
@@ -62,12 +62,12 @@ pub struct InheritedState {
     ports: Vec<(String, TcpListener)>,
     locks: Vec<Arc<File>>,
     later_callers: Option<(UnixListener, Vec<UnixStream>)>,
-    taken: PendingReload,
+    pending_reload: PendingReload,
 }
 
 /// What is left to do when the reactors have their connections.
 pub struct PendingReload {
-    parcel: HandoffState,
+    handoff_state: HandoffState,
     /// Connections that have been half-closed.
     closed: Vec<(TcpStream, SessionId, SocketAddr)>,
     kept: Vec<(ConnId, SessionId)>,
@@ -77,12 +77,12 @@ pub struct PendingReload {
     has_lost_state: bool,
 }
 
-fn inherit_as<T: From<OwnedFd>>(number: RawFd) -> io::Result<T> {
-    inherit(number).map(T::from)
+fn inherit_as<T: From<OwnedFd>>(fd: RawFd) -> io::Result<T> {
+    inherit(fd).map(T::from)
 }
 
-fn inherit_all<T: From<OwnedFd>>(numbers: &[RawFd]) -> io::Result<Vec<T>> {
-    numbers.iter().map(|number| inherit_as(*number)).collect()
+fn inherit_all<T: From<OwnedFd>>(fds: &[RawFd]) -> io::Result<Vec<T>> {
+    fds.iter().map(|fd| inherit_as(*fd)).collect()
 }
 
 pub(super) fn log_closing(session: SessionId, peer: SocketAddr, reason: &str) {
@@ -93,29 +93,32 @@ pub(super) fn log_closing(session: SessionId, peer: SocketAddr, reason: &str) {
 impl InheritedState {
     /// Reads the state from a descriptor, and takes all descriptors that it names.
     pub(super) fn take(state: RawFd) -> Result<Self, Failure> {
-        Self::read(state)
-            .map_err(Failure::of("cannot read the state that was saved before the reload"))
+        Self::read(state).map_err(Failure::with_context(
+            "cannot read the state that was saved before the reload",
+        ))
     }
 
     fn read(state: RawFd) -> io::Result<Self> {
         let (mut file, mut bytes) = (inherit_as::<File>(state)?, Vec::new());
-        let sockets = Table::read(&file)?.map(GuardedSockets::inherit).transpose()?;
+        let sockets = DeadlineTable::read(&file)?.map(GuardedSockets::inherit).transpose()?;
         file.read_to_end(&mut bytes)?;
         file.set_len(0)?;
         let state = State::decode(&bytes).map_err(io::Error::other)?;
-        let sockets = sockets.map_or_else(|| GuardedSockets::inherit(Table::of(&state)?), Ok)?;
-        let damaged = || io::Error::other("its list of file descriptors is corrupt");
-        let parcel = HandoffState::decode(&state.extra).ok_or_else(damaged)?;
-        let leave = |DroppedConnection { number, session, peer }: &DroppedConnection| {
-            Ok((inherit_as(*number).inspect(|it: &TcpStream| end_output(it))?, *session, *peer))
+        let sockets = sockets
+            .map_or_else(|| GuardedSockets::inherit(DeadlineTable::from_state(&state)?), Ok)?;
+        let corrupt = || io::Error::other("its list of file descriptors is corrupt");
+        let handoff_state = HandoffState::decode(&state.extra).ok_or_else(corrupt)?;
+        let close_dropped = |DroppedConnection { fd, session, peer }: &DroppedConnection| {
+            Ok((inherit_as(*fd).inspect(|it: &TcpStream| shutdown_write(it))?, *session, *peer))
         };
-        let closed = parcel.left.iter().map(leave).collect::<io::Result<_>>()?;
-        let port = |(option, number): &(String, _)| Ok((option.clone(), inherit_as(*number)?));
-        let ports = parcel.ports.iter().map(port).collect::<io::Result<_>>()?;
-        let locks = inherit_all(&parcel.locks)?.into_iter().map(Arc::new).collect();
-        let listener = parcel.listener.map(inherit_as).transpose()?;
-        let (callers, later) = (inherit_all(&parcel.callers[0])?, inherit_all(&parcel.callers[1])?);
-        let (http, watchdog) = (Pause::begin(), service_manager::loading());
+        let closed = handoff_state.dropped.iter().map(close_dropped).collect::<io::Result<_>>()?;
+        let port = |(option, fd): &(String, _)| Ok((option.clone(), inherit_as(*fd)?));
+        let ports = handoff_state.ports.iter().map(port).collect::<io::Result<_>>()?;
+        let locks = inherit_all(&handoff_state.locks)?.into_iter().map(Arc::new).collect();
+        let listener = handoff_state.listener.map(inherit_as).transpose()?;
+        let (callers, later) =
+            (inherit_all(&handoff_state.callers[0])?, inherit_all(&handoff_state.callers[1])?);
+        let (http, watchdog) = (Pause::begin(), service_manager::ping_watchdog_while_loading());
         Ok(Self {
             state,
             sockets,
@@ -123,8 +126,8 @@ impl InheritedState {
             ports,
             locks,
             later_callers: listener.map(|listener| (listener, later)),
-            taken: PendingReload {
-                parcel,
+            pending_reload: PendingReload {
+                handoff_state,
                 closed,
                 kept: Vec::new(),
                 callers,
@@ -140,17 +143,17 @@ impl InheritedState {
     }
 
     pub(super) fn started_ms(&self) -> i64 {
-        self.taken.parcel.started_ms
+        self.pending_reload.handoff_state.started_ms
     }
 
     /// Returns the zoo.cfg that was checked.
-    pub fn take_content(&mut self) -> Option<Vec<u8>> {
-        self.taken.parcel.content.take()
+    pub fn take_zoo_cfg(&mut self) -> Option<Vec<u8>> {
+        self.pending_reload.handoff_state.zoo_cfg.take()
     }
 
     /// Returns the listening sockets that this configuration keeps, and closes the others.
     pub fn take_ports(&mut self, config: &ServerConfig) -> Vec<(&'static str, TcpListener)> {
-        ports::assign(ports::wanted(config), std::mem::take(&mut self.ports))
+        ports::assign_listeners(ports::configured_ports(config), std::mem::take(&mut self.ports))
     }
 
     pub fn locks(&self) -> &[Arc<File>] {
@@ -164,13 +167,18 @@ impl InheritedState {
 
     /// Closes the connections that this configuration would not admit, or admit with other rights.
     /// That is done before the files are loaded, so that their clients can go elsewhere.
-    pub fn judge(
+    pub fn revalidate(
         &mut self,
         config: &ServerConfig,
-        (schemes, book): (&Schemes, &SaslRegistry),
+        (schemes, sasl_registry): (&Schemes, &SaslRegistry),
         listeners: &Listeners,
     ) {
-        let judge = Revalidator::new(&self.taken.parcel.terms, config, schemes, book);
+        let revalidator = Revalidator::new(
+            &self.pending_reload.handoff_state.auth_settings,
+            config,
+            schemes,
+            sasl_registry,
+        );
         let bound = listeners.plain.as_ref().and_then(|listener| listener.local_address().ok());
         let admit = |socket: &TcpStream, connection: &reload::Connection| {
             let local =
@@ -180,7 +188,7 @@ impl InheritedState {
                 return Err("its client port was removed, has moved, or now requires TLS");
             }
             if connection.session != SessionId::NONE {
-                judge
+                revalidator
                     .close_reason(&connection.identities, connection.is_sasl_finished)
                     .map_or(Ok(()), Err)?;
             }
@@ -191,13 +199,13 @@ impl InheritedState {
         };
         // If a connection limit was lowered, the oldest connections stay.
         let mut order: Vec<usize> = (0..self.state.connections.len()).collect();
-        order.sort_by_key(|at| begun_ms(&self.state.connections[*at]));
+        order.sort_by_key(|at| start_ms(&self.state.connections[*at]));
         self.admissions.resize_with(order.len(), || None);
         for at in order {
             let (socket, connection) = (self.sockets.get(at), &self.state.connections[at]);
             let refuse = |reason: &&str| {
                 log_closing(connection.session, connection.peer, reason);
-                end_output(socket);
+                shutdown_write(socket);
             };
             self.admissions[at] = admit(socket, connection).inspect_err(refuse).ok();
         }
@@ -210,8 +218,8 @@ impl InheritedState {
         (tree, tail): (&mut Tree, Option<Tail>),
         core: &mut Core,
         reactors: &[ReactorHandle],
-    ) -> Installed {
-        let Self { mut state, sockets, admissions, mut taken, .. } = self;
+    ) -> InstalledConnections {
+        let Self { mut state, sockets, admissions, mut pending_reload, .. } = self;
         let now = clock::now();
         let mut is_denied = admissions.iter().map(Option::is_none);
         let denied = state.connections.extract_if(.., |_| is_denied.next() == Some(true));
@@ -220,52 +228,53 @@ impl InheritedState {
         let mut fronts: Vec<&mut Front> = fronts.iter_mut().map(|front| &mut **front).collect();
         let is_member = services.config.ensemble.is_some();
         // A member gets what it lacks from its leader.
-        taken.has_lost_state = !is_member && tail.is_none();
+        pending_reload.has_lost_state = !is_member && tail.is_none();
         let ids = reload::adopt(now, tree, core, &mut fronts, &state, tail);
-        if is_member && taken.parcel.members != Some(reload::shown_config(tree)) {
+        if is_member && pending_reload.handoff_state.members != Some(reload::shown_config(tree)) {
             let shared: Vec<_> = reactors.iter().map(|reactor| reactor.shared.clone()).collect();
             reload::announce_config(tree, &shared, &services.schemes);
         }
         state.connections.iter_mut().for_each(|it| it.watches = Vec::new());
         let mut admitted = state.connections.into_iter().zip(ids);
-        let place = |admission: Option<Admission>| match admission {
+        let kept_connection = |admission: Option<Admission>| match admission {
             Some(_) => admitted.next().map(|(connection, id)| (connection, admission, id)),
             None => denied.next().map(|connection| (connection, None, None)),
         };
-        Installed {
-            connections: admissions.into_iter().filter_map(place).collect(),
+        InstalledConnections {
+            connections: admissions.into_iter().filter_map(kept_connection).collect(),
             sockets,
-            taken,
+            pending_reload,
         }
     }
 }
 
 /// Returns when a connection was accepted, by the monotonic clock.
-fn begun_ms(connection: &reload::Connection) -> u64 {
-    handoff::decode_socket(&connection.extra).map_or(0, |(_, begun_ms)| begun_ms)
+fn start_ms(connection: &reload::Connection) -> u64 {
+    handoff::decode_socket(&connection.extra).map_or(0, |(_, start_ms)| start_ms)
 }
 
 /// Connections that the fronts have, and whose sockets wait for the reactors.
-pub struct Installed {
+pub struct InstalledConnections {
     /// In the order of the sockets, with an id if a front has taken it.
     connections: Vec<(reload::Connection, Option<Admission>, Option<ConnId>)>,
     sockets: GuardedSockets,
-    taken: PendingReload,
+    pending_reload: PendingReload,
 }
 
-impl Installed {
+impl InstalledConnections {
     /// Returns the connections of each reactor. From here on the reactors enforce the deadlines.
     pub fn release(
         self,
         services: &Services,
         reactors: usize,
-    ) -> (Vec<Vec<Adopted>>, PendingReload) {
+    ) -> (Vec<Vec<InheritedConnection>>, PendingReload) {
         const TOO_LATE: &str = "the reload took too long for its session timeout";
-        let Self { connections, sockets, mut taken } = self;
+        let Self { connections, sockets, mut pending_reload } = self;
         let sockets = sockets.release();
         // Read after the watchdog has stopped, so that every socket it closed counts as late.
         let now = clock::now();
-        let mut adopted: Vec<Vec<Adopted>> = (0..reactors).map(|_| Vec::new()).collect();
+        let mut adopted: Vec<Vec<InheritedConnection>> =
+            (0..reactors).map(|_| Vec::new()).collect();
         for ((connection, admission, id), socket) in connections.into_iter().zip(sockets) {
             let reload::Connection { session, peer, deadline_ms, .. } = connection;
             let is_late = now.mono_ms >= deadline_ms;
@@ -274,107 +283,116 @@ impl Installed {
                 log_closing(session, peer, if is_late { TOO_LATE } else { other });
             }
             let Some((admission, id)) = admission.zip(id) else {
-                taken.close(socket, &connection);
+                pending_reload.close(socket, &connection);
                 continue;
             };
             if is_late {
                 // The front has already adopted it, so its reactor must observe the close.
                 let _ = socket.shutdown(Shutdown::Both);
-                taken.parcel.closed += 1;
+                pending_reload.handoff_state.closed_count += 1;
             } else {
-                taken.kept.push((id, session));
+                pending_reload.kept.push((id, session));
             }
             // The reserve is sized by the lowest number that a connection has had.
             DescriptorSupply::at(&socket);
             let stream = Stream::from(mio::net::TcpStream::from_std(socket));
             let _ = stream.set_client_options(services.config.clients.client_tcp_keep_alive);
-            let (limits_after_handshake, is_by_secure_port, identities) = (None, false, Vec::new());
-            adopted[usize::from(id.front)].push(Adopted {
+            let (limits_after_handshake, is_on_secure_port, identities) = (None, false, Vec::new());
+            adopted[usize::from(id.front)].push(InheritedConnection {
                 slot: id.slot,
                 accepted: Accepted {
                     stream,
                     peer,
                     admission,
                     limits_after_handshake,
-                    is_by_secure_port,
+                    is_on_secure_port,
                     identities,
                 },
-                begun_ms: begun_ms(&connection),
+                start_ms: start_ms(&connection),
                 unread: connection.unread,
                 unsent: connection.unsent,
                 gaps: connection.gaps,
             });
         }
-        for (_, session, peer) in taken.closed.iter().filter(|closed| closed.1 != SessionId::NONE) {
+        for (_, session, peer) in
+            pending_reload.closed.iter().filter(|closed| closed.1 != SessionId::NONE)
+        {
             let fact = Fact::Disconnected(*peer);
             services.session_notes.push(&Note { session: *session, time_ms: now.wall_ms, fact });
         }
-        (adopted, taken)
+        (adopted, pending_reload)
     }
 }
 
 impl PendingReload {
     fn close(&mut self, socket: TcpStream, connection: &reload::Connection) {
-        end_output(&socket);
+        shutdown_write(&socket);
         self.closed.push((socket, connection.session, connection.peer));
-        self.parcel.closed += 1;
+        self.handoff_state.closed_count += 1;
     }
 
     /// Waits until the server is serving, resumes accepting connections, and reports the result.
-    pub fn finish(self, server: &Running, orders: &mut SignalRequests) {
-        let Self { parcel, closed, kept, callers, http, watchdog, has_lost_state } = self;
-        watchdog.release();
+    pub fn finish(self, server: &RunningServer, signal_requests: &mut SignalRequests) {
+        let Self { handoff_state, closed, kept, callers, http, watchdog, has_lost_state } = self;
+        watchdog.disarm();
         let Services { status, config, health, .. } = &*server.dispatcher.services;
-        let begun = Instant::now();
+        let started = Instant::now();
         let mut serves_within = |limit| {
-            while parcel.was_serving && !status.get().is_serving() {
-                if begun.elapsed() > limit || orders.end().is_some() {
+            while handoff_state.was_serving && !status.get().is_serving() {
+                if started.elapsed() > limit || signal_requests.stop_reason().is_some() {
                     return false;
                 }
                 thread::sleep(INTERVAL);
             }
             true
         };
-        serves_within(BACKLOG_LIMIT);
+        serves_within(BACKLOG_TIMEOUT);
         server.step(ReloadStep::Resume);
         drop(http);
-        server.on_call.resume_endings(&parcel.endings);
+        server.client_admin.import_terminations(&handoff_state.session_terminations);
         let ticks = config.ensemble.as_ref().map_or(0, |ensemble| ensemble.options.init_limit);
         let limit_ms = u64::from(ticks) * u64::from(config.tick_time_ms);
-        let limit = Duration::from_millis(limit_ms.clamp(RESULT_LIMITS_MS.0, RESULT_LIMITS_MS.1));
+        let limit = Duration::from_millis(
+            limit_ms.clamp(RESULT_TIMEOUT_RANGE_MS.0, RESULT_TIMEOUT_RANGE_MS.1),
+        );
         let failure = match serves_within(limit) {
             false => Some("this server has not rejoined the ensemble. Do not reload other servers"),
             true => has_lost_state.then_some(
                 "the data recovered from disk does not match the data before the reload",
             ),
         };
-        let has_ended = |(id, session): &&(ConnId, SessionId)| {
+        let is_closed = |(id, session): &&(ConnId, SessionId)| {
             let front = unpoisoned(server.dispatcher.reactors[usize::from(id.front)].front.lock());
             let is_served = front.is_open(id.slot) && front.session(id.slot) == *session;
             *session != SessionId::NONE && !is_served
         };
         // A member closes them if its leader answers too late, or sends a snapshot.
-        let ended = server.dispatcher.links.as_ref().map(|_| kept.iter().filter(has_ended).count());
-        let ended = ended.unwrap_or(0);
-        let pause_ms = clock::now_ms().saturating_sub(parcel.paused_ms);
-        let mut outcome =
-            Outcome::replaced(failure, pause_ms, kept.len() - ended, parcel.closed + ended);
+        let closed_count =
+            server.dispatcher.links.as_ref().map(|_| kept.iter().filter(is_closed).count());
+        let closed_count = closed_count.unwrap_or(0);
+        let pause_ms = clock::now_ms().saturating_sub(handoff_state.paused_ms);
+        let mut outcome = Outcome::reloaded(
+            failure,
+            pause_ms,
+            kept.len() - closed_count,
+            handoff_state.closed_count + closed_count,
+        );
         let level = if failure.is_some() { Level::Error } else { Level::Info };
         outcome.text.lines().for_each(|line| log!(level, "{line}"));
-        if let Some((what, since_ms)) = parcel.repaired {
-            let damage = FileCorruption { what, since_ms, repair: Repair::Done };
-            if damage.is_reported(clock::now_ms()) && health.file_corruption().is_none() {
-                health.set_file_damage(damage);
+        if let Some((message, since_ms)) = handoff_state.last_repair {
+            let corruption = FileCorruption { message, since_ms, repair: Repair::Done };
+            if corruption.is_reported(clock::now_ms()) && health.file_corruption().is_none() {
+                health.set_file_corruption(corruption);
             }
         }
-        for remark in parcel.remarks {
-            warn!("Reload: {remark}");
-            outcome.text += &format!("\n{remark}");
+        for warning in handoff_state.warnings {
+            warn!("Reload: {warning}");
+            outcome.text += &format!("\n{warning}");
         }
         for (socket, ..) in closed {
             // Unread input would cause a reset.
             let _ = io::copy(&mut socket.take(MAX_DISCARDED_BYTES), &mut io::sink());
         }
-        control_socket::tell(callers, &outcome);
+        control_socket::send_outcome(callers, &outcome);
     }
 }

@@ -7,7 +7,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `origin` | the original command line, and the binary to execute |
+//! | `launch_context` | the original command line, and the binary to execute |
 //! | `signal_handling` | signal handling across the exec |
 //! | `control_socket` | the control socket of `oxkeeper reload` |
 //! | `check` | the pre-reload check, which runs the new binary as a child |
@@ -27,18 +27,18 @@ mod ensemble;
 mod export;
 mod handoff;
 mod import;
-mod origin;
+mod launch_context;
 mod pause;
 mod ports;
 mod revalidation;
 mod signal_handling;
 
-pub use check::answer as answer_check;
+pub use check::check_in_child;
 pub use control_socket::{Outcome, request_reload};
-pub use export::Running;
+pub use export::RunningServer;
 pub use import::{InheritedState, PendingReload};
-pub use origin::{CHECK_FLAG, Origin};
-pub use pause::{Load, Speed};
+pub use launch_context::{CHECK_FLAG, LaunchContext};
+pub use pause::{RecoverySpeed, StateSize};
 pub use signal_handling::{SignalRequests, StopReason};
 
 use crate::lifecycle::{signals, thread_dump};
@@ -84,7 +84,7 @@ impl fmt::Display for Refusal {
 
 /// The reload state that lives as long as the process.
 pub struct Reloader {
-    origin: Origin,
+    launch_context: LaunchContext,
     receiver: Receiver,
     callers: ControlSocket,
     /// The wall clock time at which the process started, before any reload.
@@ -99,42 +99,49 @@ impl Reloader {
     ///
     /// # Errors
     /// A signal handler or thread cannot be set up, or the inherited state is unreadable.
-    pub fn begin(origin: Origin) -> Result<(Self, Option<InheritedState>), Failure> {
-        let blocked = Receiver::block().map_err(Failure::of("cannot set up signal handling"))?;
-        let mut heritage = origin.state.map(InheritedState::take).transpose()?;
-        if let Err(error) = thread_dump::answer_sigquit() {
+    pub fn begin(launch_context: LaunchContext) -> Result<(Self, Option<InheritedState>), Failure> {
+        let blocked =
+            Receiver::block().map_err(Failure::with_context("cannot set up signal handling"))?;
+        let mut inherited_state = launch_context.state_fd.map(InheritedState::take).transpose()?;
+        if let Err(error) = thread_dump::handle_sigquit() {
             eprintln!(
                 "oxkeeper: cannot handle SIGQUIT, so it will kill the server instead of printing \
                  a thread dump: {error}"
             );
         }
         // A SIGTERM may be pending since the exec. It must cause a graceful shutdown.
-        let signals = heritage.is_some().then(signals::catch).transpose()?;
-        let receiver = blocked.receive().map_err(Failure::of("cannot set up signal handling"))?;
+        let signals =
+            inherited_state.is_some().then(signals::register_shutdown_signals).transpose()?;
+        let receiver = blocked
+            .spawn_receiver()
+            .map_err(Failure::with_context("cannot set up signal handling"))?;
         let callers =
-            ControlSocket::listen(heritage.as_mut().and_then(InheritedState::take_callers));
-        let started_ms = heritage.as_ref().map_or(clock::now().wall_ms, InheritedState::started_ms);
-        Ok((Self { origin, receiver, callers, started_ms, signals }, heritage))
+            ControlSocket::listen(inherited_state.as_mut().and_then(InheritedState::take_callers));
+        let started_ms =
+            inherited_state.as_ref().map_or(clock::now().wall_ms, InheritedState::started_ms);
+        Ok((Self { launch_context, receiver, callers, started_ms, signals }, inherited_state))
     }
 
     /// Catches the signals for one server.
     ///
     /// # Errors
     /// A signal handler cannot be installed.
-    pub fn orders(&mut self) -> Result<SignalRequests, Failure> {
-        let signals = self.signals.take().map_or_else(signals::catch, Ok)?;
-        self.receiver.orders(signals).map_err(Failure::of("cannot set up signal handling"))
+    pub fn signal_requests(&mut self) -> Result<SignalRequests, Failure> {
+        let signals = self.signals.take().map_or_else(signals::register_shutdown_signals, Ok)?;
+        self.receiver
+            .signal_requests(signals)
+            .map_err(Failure::with_context("cannot set up signal handling"))
     }
 
     /// Executes the new binary. Returns only if the reload is refused.
-    pub fn reload(&self, server: &Running, orders: &mut SignalRequests) {
+    pub fn reload(&self, server: &RunningServer, signal_requests: &mut SignalRequests) {
         let callers = self.callers.take_waiting();
-        service_manager::reloading(
+        service_manager::notify_reloading(
             rustix::time::clock_gettime(ClockId::Monotonic).try_into().unwrap_or_default(),
         );
-        let Err(refusal) = export::hand_over(self, server, orders, &callers);
+        let Err(refusal) = export::hand_off(self, server, signal_requests, &callers);
         warn!("Reload refused: {refusal}");
-        service_manager::not_reloaded();
-        control_socket::tell(callers, &Outcome::refused(&refusal));
+        service_manager::notify_reload_aborted();
+        control_socket::send_outcome(callers, &Outcome::refused(&refusal));
     }
 }

@@ -5,7 +5,7 @@
 //! for a release build on the machine of `docs/performance.md`. They are scaled by the speed of
 //! this process's own startup.
 
-use crate::dispatch::log_work::Backlog;
+use crate::dispatch::log_work::ReplayBacklog;
 use oxkeeper_tree::Tree;
 use rustix::time::{ClockId, clock_gettime};
 use std::time::{Duration, Instant};
@@ -26,16 +26,16 @@ const MIN_PERCENT: u64 = 50;
 
 /// What a new binary has to load.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Load {
+pub struct StateSize {
     pub nodes: u64,
     pub data_bytes: u64,
-    pub backlog: Backlog,
+    pub backlog: ReplayBacklog,
     pub connections: u64,
     pub watches: u64,
 }
 
-impl Load {
-    pub fn of(tree: &Tree, backlog: Backlog) -> Self {
+impl StateSize {
+    pub fn from_tree(tree: &Tree, backlog: ReplayBacklog) -> Self {
         let data_bytes = tree.approximate_data_size().unsigned_abs();
         Self { nodes: tree.node_count() as u64, data_bytes, backlog, ..Self::default() }
     }
@@ -52,26 +52,26 @@ impl Load {
 
 /// This machine's loading time as a percentage of the baseline.
 #[derive(Clone, Copy, Debug)]
-pub struct Speed(u64);
+pub struct RecoverySpeed(u64);
 
-impl Speed {
+impl RecoverySpeed {
     /// Times a recovery, whose size `load_of` returns.
-    pub fn of<T, E>(
+    pub fn measure<T, E>(
         recover: impl FnOnce() -> Result<T, E>,
-        load_of: impl FnOnce(&T) -> Load,
+        load_of: impl FnOnce(&T) -> StateSize,
     ) -> Result<(T, Self), E> {
         let used =
             || Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
-        let (begun, used_before) = (Instant::now(), used());
+        let (started, used_before) = (Instant::now(), used());
         let recovered = recover()?;
         // The time spent waiting for a cold disk does not count: a reload reads the files before
         // the pause.
-        let took = begun.elapsed().min(used().saturating_sub(used_before));
+        let took = started.elapsed().min(used().saturating_sub(used_before));
         let speed = Self::after(&load_of(&recovered), took);
         Ok((recovered, speed))
     }
 
-    fn after(load: &Load, took: Duration) -> Self {
+    fn after(load: &StateSize, took: Duration) -> Self {
         match load.baseline_ns() {
             ..MIN_CALIBRATION_NS => Self(100),
             baseline_ns => {
@@ -82,7 +82,7 @@ impl Speed {
         }
     }
 
-    pub fn pause_ms(self, load: &Load, is_member: bool) -> u64 {
+    pub fn estimate_pause_ms(self, load: &StateSize, is_member: bool) -> u64 {
         START_MS + u64::from(is_member) * JOINING_MS + load.baseline_ns() / 1_000_000 * self.0 / 100
     }
 }
@@ -93,12 +93,16 @@ mod tests {
 
     #[test]
     fn pause_estimate_is_calibrated_only_by_a_long_startup() {
-        let load = |nodes| Load { nodes, ..Load::default() };
-        let speed = |nodes, took_ms| Speed::after(&load(nodes), Duration::from_millis(took_ms));
+        let load = |nodes| StateSize { nodes, ..StateSize::default() };
+        let speed =
+            |nodes, took_ms| RecoverySpeed::after(&load(nodes), Duration::from_millis(took_ms));
         assert_eq!(
-            speed(1_000_000, START_MS + 2000).pause_ms(&load(3_000_000), false),
+            speed(1_000_000, START_MS + 2000).estimate_pause_ms(&load(3_000_000), false),
             START_MS + 6000
         );
-        assert_eq!(speed(5, 2000).pause_ms(&load(3_000_000), true), START_MS + JOINING_MS + 1500);
+        assert_eq!(
+            speed(5, 2000).estimate_pause_ms(&load(3_000_000), true),
+            START_MS + JOINING_MS + 1500
+        );
     }
 }

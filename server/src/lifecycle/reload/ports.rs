@@ -11,13 +11,13 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener};
 
 /// A port that a configuration asks for.
 #[derive(Clone, Copy, Debug)]
-pub struct Wanted {
+pub struct ConfiguredPort {
     pub option: &'static str,
     pub address: SocketAddr,
 }
 
 /// Returns the client and admin ports.
-pub fn wanted(config: &ServerConfig) -> Vec<Wanted> {
+pub fn configured_ports(config: &ServerConfig) -> Vec<ConfiguredPort> {
     let at = |host: Option<IpAddr>, port| {
         SocketAddr::new(host.unwrap_or(Ipv6Addr::UNSPECIFIED.into()), port)
     };
@@ -32,10 +32,13 @@ pub fn wanted(config: &ServerConfig) -> Vec<Wanted> {
         ports.push((METRICS, has_plain.then(|| at(address, port))));
         ports.push((SECURE_METRICS, secured.map(|secured| at(address, secured.port))));
     }
-    ports.into_iter().filter_map(|(option, at)| Some(Wanted { option, address: at? })).collect()
+    ports
+        .into_iter()
+        .filter_map(|(option, at)| Some(ConfiguredPort { option, address: at? }))
+        .collect()
 }
 
-impl Wanted {
+impl ConfiguredPort {
     /// Returns whether the socket bound for `option` can be reused. Port 0 reuses the socket of the
     /// same option.
     fn is_served_by(self, option: &str, bound: SocketAddr) -> bool {
@@ -62,38 +65,41 @@ pub fn reaches(address: SocketAddr, bound: SocketAddr) -> bool {
 }
 
 /// Gives each wanted port its socket, and closes the others so that their ports can be bound.
-pub fn assign(
-    mut wanted: Vec<Wanted>,
+pub fn assign_listeners(
+    mut configured: Vec<ConfiguredPort>,
     mut sockets: Vec<(String, TcpListener)>,
 ) -> Vec<(&'static str, TcpListener)> {
     // An explicit port number has priority over an ephemeral port that happens to match it.
-    wanted.sort_by_key(|wanted| wanted.address.port() == 0);
-    let find = |wanted: Wanted| {
+    configured.sort_by_key(|configured| configured.address.port() == 0);
+    let find = |configured: ConfiguredPort| {
         let serves = |(option, socket): &(String, TcpListener)| {
-            socket.local_addr().is_ok_and(|bound| wanted.is_served_by(option, bound))
+            socket.local_addr().is_ok_and(|bound| configured.is_served_by(option, bound))
         };
-        Some((wanted.option, sockets.swap_remove(sockets.iter().position(serves)?).1))
+        Some((configured.option, sockets.swap_remove(sockets.iter().position(serves)?).1))
     };
-    wanted.into_iter().filter_map(find).collect()
+    configured.into_iter().filter_map(find).collect()
 }
 
-/// Binds each new port for a moment. `held` are the ports of the running server, by option.
+/// Binds each new port for a moment. `bound_ports` are the ports of the running server, by option.
 ///
 /// # Errors
 /// The first port that the new binary could not bind, and why.
-pub fn try_new(wanted: &[Wanted], held: &[(String, SocketAddr)]) -> Result<(), String> {
-    for (at, new) in wanted.iter().enumerate() {
-        let Wanted { option, mut address } = *new;
+pub fn check_bindable(
+    configured: &[ConfiguredPort],
+    bound_ports: &[(String, SocketAddr)],
+) -> Result<(), String> {
+    for (at, new) in configured.iter().enumerate() {
+        let ConfiguredPort { option, mut address } = *new;
         let port = address.port();
-        if let Some(other) = wanted[..at].iter().find(|other| collide(other.address, address)) {
+        if let Some(other) = configured[..at].iter().find(|other| collide(other.address, address)) {
             let other = other.option;
             return Err(format!("{option} {port} conflicts with {other}: change one of them"));
         }
-        if held.iter().any(|(option, bound)| new.is_served_by(option, *bound)) {
+        if bound_ports.iter().any(|(option, bound)| new.is_served_by(option, *bound)) {
             continue;
         }
         // The running server holds this port until the exec, so only the address can be tested.
-        if held.iter().any(|(_, bound)| collide(*bound, address)) {
+        if bound_ports.iter().any(|(_, bound)| collide(*bound, address)) {
             address.set_port(0);
         }
         if let Err(error) = Listener::bind(address, -1) {
@@ -120,7 +126,7 @@ mod tests {
 
     #[test]
     fn listener_is_reused_only_for_the_same_address() {
-        for (wanted, option, bound, expected) in [
+        for (configured, option, bound, expected) in [
             ("[::]:2181", CLIENTS, "[::]:2181", true),
             ("0.0.0.0:2181", CLIENTS, "[::]:2181", true),
             ("[::]:2181", SECURE_CLIENTS, "[::]:2181", true),
@@ -130,23 +136,32 @@ mod tests {
             ("[::]:0", CLIENTS, "[::]:40000", true),
             ("[::]:0", ADMIN, "[::]:40000", false),
         ] {
-            let wanted = Wanted { option: CLIENTS, address: address(wanted) };
-            assert_eq!(wanted.is_served_by(option, address(bound)), expected, "{wanted:?} {bound}");
+            let configured = ConfiguredPort { option: CLIENTS, address: address(configured) };
+            assert_eq!(
+                configured.is_served_by(option, address(bound)),
+                expected,
+                "{configured:?} {bound}"
+            );
         }
     }
 
     #[test]
     fn new_port_must_not_be_used_by_another_process_or_option() {
         let socket = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let taken = socket.local_addr().expect("bound");
-        let (clients, admin) =
-            (Wanted { option: CLIENTS, address: taken }, Wanted { option: ADMIN, address: taken });
-        let held =
-            |host: &str| [(CLIENTS.to_owned(), address(&format!("{host}:{}", taken.port())))];
-        assert!(try_new(&[clients], &[]).is_err_and(|text| text.contains("listens on this port")));
-        assert_eq!(try_new(&[clients], &held("127.0.0.1")), Ok(()));
-        assert_eq!(try_new(&[clients], &held("[::]")), Ok(()));
-        let twice = try_new(&[clients, admin], &held("127.0.0.1"));
+        let in_use = socket.local_addr().expect("bound");
+        let (clients, admin) = (
+            ConfiguredPort { option: CLIENTS, address: in_use },
+            ConfiguredPort { option: ADMIN, address: in_use },
+        );
+        let bound_ports =
+            |host: &str| [(CLIENTS.to_owned(), address(&format!("{host}:{}", in_use.port())))];
+        assert!(
+            check_bindable(&[clients], &[])
+                .is_err_and(|text| text.contains("listens on this port"))
+        );
+        assert_eq!(check_bindable(&[clients], &bound_ports("127.0.0.1")), Ok(()));
+        assert_eq!(check_bindable(&[clients], &bound_ports("[::]")), Ok(()));
+        let twice = check_bindable(&[clients, admin], &bound_ports("127.0.0.1"));
         assert!(twice.is_err_and(|text| text.contains("change one of them")));
     }
 }

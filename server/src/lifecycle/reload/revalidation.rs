@@ -15,16 +15,16 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// Serialises the authentication settings under which these connections were accepted.
-pub fn terms(
+pub fn auth_settings(
     config: &ServerConfig,
     schemes: &Schemes,
-    book: &SaslRegistry,
+    sasl_registry: &SaslRegistry,
     connections: &[Connection],
 ) -> Value {
     let ids = connections.iter().flat_map(|connection| ids_of("sasl", &connection.identities));
-    let mut terms = options(config, schemes);
-    terms["sasl"] = book.describe(&ids.collect());
-    terms
+    let mut auth_settings = options(config, schemes);
+    auth_settings["sasl"] = sasl_registry.export(&ids.collect());
+    auth_settings
 }
 
 fn options(config: &ServerConfig, schemes: &Schemes) -> Value {
@@ -48,7 +48,7 @@ pub struct Revalidator<'a> {
     schemes: &'a Schemes,
     before: &'a Value,
     now: Value,
-    logins: BTreeMap<String, Option<&'static str>>,
+    sasl_close_reasons: BTreeMap<String, Option<&'static str>>,
 }
 
 impl<'a> Revalidator<'a> {
@@ -56,9 +56,14 @@ impl<'a> Revalidator<'a> {
         before: &'a Value,
         config: &ServerConfig,
         schemes: &'a Schemes,
-        book: &SaslRegistry,
+        sasl_registry: &SaslRegistry,
     ) -> Self {
-        Self { schemes, before, now: options(config, schemes), logins: book.judge(&before["sasl"]) }
+        Self {
+            schemes,
+            before,
+            now: options(config, schemes),
+            sasl_close_reasons: sasl_registry.revalidate(&before["sasl"]),
+        }
     }
 
     /// Returns the reason to close a session's connection, if any. `is_sasl_finished` means that
@@ -82,19 +87,25 @@ impl<'a> Revalidator<'a> {
                 return Some("superDigest has changed for this user");
             }
         }
-        let has_login = ids_of("sasl", identities).next().is_some();
+        let has_sasl_identity = ids_of("sasl", identities).next().is_some();
         for id in ids_of("sasl", identities) {
-            let close_reason =
-                *self.logins.get(id).unwrap_or(&Some("its SASL identity cannot be revalidated"));
+            let close_reason = *self
+                .sasl_close_reasons
+                .get(id)
+                .unwrap_or(&Some("its SASL identity cannot be revalidated"));
             if close_reason.is_some() {
                 return close_reason;
             }
         }
-        if has_login && has_changed("has_sasl_provider") && self.now["has_sasl_provider"] == false {
+        if has_sasl_identity
+            && has_changed("has_sasl_provider")
+            && self.now["has_sasl_provider"] == false
+        {
             return Some("the new configuration has no SASL authProvider");
         }
         let refuses_failed = |sasl: &oxkeeper_auth::Sasl| !sasl.keeps_failed;
-        if is_sasl_finished && !has_login && self.schemes.sasl().is_some_and(refuses_failed) {
+        if is_sasl_finished && !has_sasl_identity && self.schemes.sasl().is_some_and(refuses_failed)
+        {
             return Some("its SASL authentication failed, and allowSaslFailedClients is disabled");
         }
         // Under unchanged rules it is a new client, which is about to authenticate.
@@ -115,9 +126,9 @@ mod tests {
         let flags = properties.split_whitespace().map(|it| format!("-Dzookeeper.{it}"));
         let Ok(Invocation::Serve(request)) = args::parse(flags, |_| None) else { panic!() };
         let config = oxkeeper_config::load(&request).expect("valid").config;
-        let (options, book) =
+        let (options, sasl_registry) =
             scheme_options_with_registry(&config, &Metrics::new()).expect("valid");
-        (config, Schemes::new(&options).expect("valid"), book)
+        (config, Schemes::new(&options).expect("valid"), sasl_registry)
     }
 
     #[test]
@@ -139,13 +150,13 @@ mod tests {
             (enforced, enforced, [false, false, false]),
             ("skipACL=yes", "", [false, false, false]),
         ] {
-            let (config, schemes, book) = server(before);
-            let terms = terms(&config, &schemes, &book, &[]);
-            let (config, schemes, book) = server(after);
-            let judge = Revalidator::new(&terms, &config, &schemes, &book);
+            let (config, schemes, sasl_registry) = server(before);
+            let auth_settings = auth_settings(&config, &schemes, &sasl_registry, &[]);
+            let (config, schemes, sasl_registry) = server(after);
+            let revalidator = Revalidator::new(&auth_settings, &config, &schemes, &sasl_registry);
             let is_closed = |id: Option<&str>| {
                 let identity = id.map(|id| Identity::new("digest", id));
-                judge.close_reason(identity.as_slice(), false).is_some()
+                revalidator.close_reason(identity.as_slice(), false).is_some()
             };
             assert_eq!(
                 [None, Some("a:x"), Some("c:x")].map(is_closed),

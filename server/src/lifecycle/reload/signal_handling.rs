@@ -27,60 +27,66 @@ pub enum StopReason {
 /// The thread that receives the signals.
 pub struct Receiver {
     /// Set by SIGUSR2, also while no server runs.
-    is_wanted: Arc<AtomicBool>,
+    is_reload_requested: Arc<AtomicBool>,
     /// Sends a channel to the signal thread, which blocks signals until that channel is closed.
     holds: mpsc::Sender<mpsc::Receiver<()>>,
 }
 
 /// A [`Receiver`] whose thread does not run yet.
-pub struct Blocked(Arc<AtomicBool>);
+pub struct BlockedSignals(Arc<AtomicBool>);
 
 /// Signals stay pending until this is dropped.
-pub struct Held(#[expect(dead_code, reason = "dropping it ends the hold")] SyncSender<()>);
+pub struct SignalBlockGuard(
+    #[expect(dead_code, reason = "dropping it ends the hold")] SyncSender<()>,
+);
 
 impl Receiver {
     /// Blocks the signals for this thread and for all that it will start.
-    pub fn block() -> io::Result<Blocked> {
+    pub fn block() -> io::Result<BlockedSignals> {
         block_signals(&SIGNALS, true);
-        let is_wanted = Arc::default();
-        signal_hook::flag::register(SIGUSR2, Arc::clone(&is_wanted))?;
-        Ok(Blocked(is_wanted))
+        let is_reload_requested = Arc::default();
+        signal_hook::flag::register(SIGUSR2, Arc::clone(&is_reload_requested))?;
+        Ok(BlockedSignals(is_reload_requested))
     }
 
     /// Adds SIGUSR2 to the signals that end a server.
-    pub fn orders(&self, signals: Signals) -> io::Result<SignalRequests> {
+    pub fn signal_requests(&self, signals: Signals) -> io::Result<SignalRequests> {
         signals.add_signal(SIGUSR2)?;
-        Ok(SignalRequests { signals, end: None, is_wanted: self.is_wanted.clone() })
+        Ok(SignalRequests {
+            signals,
+            end: None,
+            is_reload_requested: self.is_reload_requested.clone(),
+        })
     }
 
     /// Blocks the signals in the signal thread. Once this returns, no handler is running.
-    pub fn hold(&self) -> Held {
+    pub fn hold(&self) -> SignalBlockGuard {
         // On a rendezvous channel, `send` returns only when the thread has received the message.
         let (sender, hold) = sync_channel(0);
         let _ = self.holds.send(hold);
         let _ = sender.send(());
         // Raise a reload request again that arrived during this reload, so that the new binary gets
         // it.
-        if self.is_wanted.swap(false, Ordering::SeqCst) {
+        if self.is_reload_requested.swap(false, Ordering::SeqCst) {
             let _ = kill_process(getpid(), Signal::USR2);
         }
-        Held(sender)
+        SignalBlockGuard(sender)
     }
 }
 
-impl Blocked {
+impl BlockedSignals {
     /// Starts the thread. Signals that have no handler by then have their default effect.
-    pub fn receive(self) -> io::Result<Receiver> {
-        let (holds, wanted) = mpsc::channel::<mpsc::Receiver<()>>();
+    pub fn spawn_receiver(self) -> io::Result<Receiver> {
+        let (holds, hold_requests) = mpsc::channel::<mpsc::Receiver<()>>();
         thread::Builder::new().name("Signals".to_owned()).spawn(move || {
             block_signals(&SIGNALS, false);
-            for hold in wanted {
+            for hold in hold_requests {
                 block_signals(&SIGNALS, true);
                 hold.iter().for_each(drop);
                 block_signals(&SIGNALS, false);
             }
         })?;
-        Ok(Receiver { is_wanted: self.0, holds })
+        Ok(Receiver { is_reload_requested: self.0, holds })
     }
 }
 
@@ -88,7 +94,7 @@ impl Blocked {
 pub struct SignalRequests {
     signals: Signals,
     end: Option<StopReason>,
-    is_wanted: Arc<AtomicBool>,
+    is_reload_requested: Arc<AtomicBool>,
 }
 
 impl SignalRequests {
@@ -98,7 +104,7 @@ impl SignalRequests {
     }
 
     /// Returns the pending shutdown request, if any.
-    pub fn end(&mut self) -> Option<StopReason> {
+    pub fn stop_reason(&mut self) -> Option<StopReason> {
         let signal = self.signals.pending().find(|signal| *signal != SIGUSR2);
         let restore = self.signals.is_closed().then_some(StopReason::Restore);
         self.end = self.end.or(signal.map(StopReason::Signal)).or(restore);
@@ -107,7 +113,9 @@ impl SignalRequests {
 
     /// Blocks until a shutdown or a reload is requested. Returns `None` for a reload.
     pub fn wait(&mut self) -> Option<StopReason> {
-        while self.end().is_none() && !self.is_wanted.swap(false, Ordering::SeqCst) {
+        while self.stop_reason().is_none()
+            && !self.is_reload_requested.swap(false, Ordering::SeqCst)
+        {
             self.end =
                 self.signals.wait().find(|signal| *signal != SIGUSR2).map(StopReason::Signal);
         }

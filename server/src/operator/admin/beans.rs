@@ -5,14 +5,14 @@
 //! attribute, type and value. A name ending in `()` is an operation that returns the value. There
 //! are no per-connection beans.
 
-use super::Attached;
-use super::guard;
+use super::AttachedServer;
+use super::authorization;
 use oxkeeper_config::value::Value as OptionValue;
 use oxkeeper_config::{EnsembleConfig, ServerConfig, table};
 use oxkeeper_java_text::{JavaDate, Zone};
 use oxkeeper_monitor::admin::http::{Request, Response};
-use oxkeeper_monitor::four_letter::{Mode, Needs, ServerView};
-use oxkeeper_monitor::metrics::{Lasting, Value, report};
+use oxkeeper_monitor::four_letter::{Mode, ServerView, ViewParts};
+use oxkeeper_monitor::metrics::{LifetimeCounter, Value, report};
 use oxkeeper_zab::{Config, HostPort, Member, MemberAddress, MemberRole, Sid};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -59,7 +59,7 @@ const OPTIONS: &[(&str, &str, &str)] = &[
 ];
 
 /// Answers the JMX bridge, which forwards its caller's credentials.
-pub fn answer(attached: Option<&Attached>, request: &Request) -> Response {
+pub fn handle(attached: Option<&AttachedServer>, request: &Request) -> Response {
     let text = |status, text: &str| Response::text(status, "text/plain;charset=utf-8", text);
     let Some(attached) = attached.filter(|attached| !attached.services.is_stopping()) else {
         return text(503, "The server is starting or stopping.");
@@ -68,13 +68,13 @@ pub fn answer(attached: Option<&Attached>, request: &Request) -> Response {
     // the bridge.
     let mut of_caller = request.clone();
     of_caller.certificate = None;
-    match guard::caller(attached, &of_caller) {
+    match authorization::caller_identities(attached, &of_caller) {
         Ok(_) => text(200, &lines(attached)),
         Err((status, error)) => text(status, error),
     }
 }
 
-fn lines(attached: &Attached) -> String {
+fn lines(attached: &AttachedServer) -> String {
     let services = &attached.services;
     let membership = services.config.ensemble.as_ref().map(|ensemble| {
         let core = attached.dispatcher.core();
@@ -85,12 +85,12 @@ fn lines(attached: &Attached) -> String {
             pending_revalidations: core.pending_revalidations(),
         }
     });
-    let needs = Needs {
+    let needs = ViewParts {
         statistics: true,
         configuration: true,
         directory_sizes: true,
         metrics: true,
-        ..Needs::default()
+        ..ViewParts::default()
     };
     attached.views.gather(needs, |view| {
         let mut beans = Beans {
@@ -164,7 +164,7 @@ impl Beans<'_> {
 
     fn option(&mut self, attribute: &str, kind: &str, name: &str) {
         let row = table::find(name).expect("the name of an option");
-        let set = self.config.raw.0.get(&format!("zookeeper.{name}"));
+        let set = self.config.properties.0.get(&format!("zookeeper.{name}"));
         match set.and_then(|text| row.kind.parse(text)).or_else(|| row.kind.parse(row.default)) {
             Some(OptionValue::Bool(value)) => self.add(attribute, kind, value),
             Some(OptionValue::Real(value)) => self.add(attribute, kind, value),
@@ -182,8 +182,8 @@ impl Beans<'_> {
         self.add("QuorumSize", "int", config.voters().count());
         self.add("InitLimit", "int", options.init_limit);
         self.add("SyncLimit", "int", options.sync_limit);
-        self.add("SslQuorum", "boolean", options.tls.dials);
-        self.add("PortUnification", "boolean", options.tls.accepts_both);
+        self.add("SslQuorum", "boolean", options.tls.ssl_quorum);
+        self.add("PortUnification", "boolean", options.tls.port_unification);
         self.add("ObserverElectionDelayMS", "long", options.observer_election_delay_ms);
         self.add("DigestEnabled", "boolean", self.config.nodes.digest_enabled);
         for (sid, member) in config.members.iter().filter(|(sid, _)| **sid != me) {
@@ -286,9 +286,9 @@ impl Beans<'_> {
         self.add("JuteMaxBufferSize", "int", self.config.jute_max_buffer_bytes);
         // There is no cache of replies.
         self.add("ResponseCachingEnabled", "boolean", false);
-        let slow = view
-            .metrics
-            .map_or(0, |metrics| metrics.reading.lasting(Lasting::FsyncThresholdExceeded));
+        let slow = view.metrics.map_or(0, |metrics| {
+            metrics.reading.lifetime_counter(LifetimeCounter::FsyncThresholdExceeded)
+        });
         self.add("FsyncThresholdExceedCount", "long", slow);
         // ZooKeeper shows the time of the last fsync. Only the mean is kept here.
         self.metric("TxnLogElapsedSyncTime", "long", "avg_fsynctime");
@@ -304,15 +304,15 @@ impl Beans<'_> {
         self.add("ElectionTimeTaken", "long", election_ms);
         // A follower synchronises learners only as an observer master.
         let has_learners = view.mode == Mode::Leader || options.observer_master_port.is_some();
-        let limit = |most: u32| if has_learners { i64::from(most) } else { -1 };
+        let limit = |max: u32| if has_learners { i64::from(max) } else { -1 };
         self.add("MaxConcurrentSnapSyncs", "int", limit(options.max_concurrent_snap_syncs));
         self.add("MaxConcurrentDiffSyncs", "int", limit(options.max_concurrent_diff_syncs));
         if view.mode == Mode::Leader {
-            let [last, least, most] = view.statistics.proposal_sizes;
+            let [last, min, max] = view.statistics.proposal_sizes;
             self.add("CurrentZxid", "String", format!("{:#x}", view.statistics.zxid.0));
             self.add("LastProposalSize", "int", last);
-            self.add("MinProposalSize", "int", least);
-            self.add("MaxProposalSize", "int", most);
+            self.add("MinProposalSize", "int", min);
+            self.add("MaxProposalSize", "int", max);
         } else if has_learners {
             self.option("ObserverMasterPacketSizeLimit", "int", "observerMaster.sizeLimit");
         } else {

@@ -17,11 +17,11 @@ mod overview;
 mod timeline;
 mod znode;
 
-pub use barrier::Barriers;
-pub use largest::Largest;
+pub use barrier::BarrierCache;
+pub use largest::LargestNodes;
 pub use timeline::History;
 
-use crate::operator::admin::{Attached, answer, guard, one_line, refuse};
+use crate::operator::admin::{AttachedServer, answer, authorization, one_line, refuse};
 use crate::system::locks::unpoisoned;
 use oxkeeper_admin_api::routes::{HistoryQuery, Route, SessionQuery, WhoQuery};
 use oxkeeper_config::AdminConfig;
@@ -31,34 +31,35 @@ use oxkeeper_monitor::clients::Selection;
 use oxkeeper_proto::SessionId;
 use std::sync::Mutex;
 
-/// Handles a console request. `turn` ensures that only one large response is built at a time.
+/// Handles a console request. `response_lock` ensures that only one large response is built at a
+/// time.
 pub fn handle(
     page: &Page,
     config: &AdminConfig,
-    attached: Option<&Attached>,
-    turn: &Mutex<()>,
+    attached: Option<&AttachedServer>,
+    response_lock: &Mutex<()>,
     request: &Request,
     body: &mut Body<'_, '_>,
 ) -> Response {
     let route = Route::find(&request.path);
     if matches!(route, Some(Route::Console | Route::ConsoleIndex)) {
         return if request.method == "POST" {
-            Response::empty(405).with("Allow", "GET, HEAD")
+            Response::empty(405).with_header("Allow", "GET, HEAD")
         } else {
             page.response()
         };
     }
     if !request.path.starts_with("/api/") {
-        return Response::failure(404, "Not found.");
+        return Response::error_page(404, "Not found.");
     }
     let Some(attached) = attached.filter(|attached| !attached.services.is_stopping()) else {
         return refuse(503, "The server is starting or stopping.");
     };
-    let ids = match guard::caller(attached, request) {
+    let ids = match authorization::caller_identities(attached, request) {
         Ok(ids) => ids,
         Err((status, error)) => return refuse(status, error),
     };
-    let on_call = &attached.on_call;
+    let client_admin = &attached.client_admin;
     match (request.method.as_str(), route) {
         ("POST", Some(Route::Node)) if config.console_edit => {
             znode::edit(attached, ids, request, body)
@@ -67,13 +68,13 @@ pub fn handle(
             403,
             "Editing is disabled. Set oxkeeper.console.edit=true in zoo.cfg to enable it.",
         ),
-        ("POST", _) => Response::empty(405).with("Allow", "GET, HEAD"),
+        ("POST", _) => Response::empty(405).with_header("Allow", "GET, HEAD"),
         (_, Some(Route::Overview)) => {
-            let _turn = unpoisoned(turn.lock());
+            let _response_guard = unpoisoned(response_lock.lock());
             answer(Ok(overview::overview(attached, config, &ids, request.peer.ip())))
         }
         (_, Some(Route::Watches)) => {
-            let _turn = unpoisoned(turn.lock());
+            let _response_guard = unpoisoned(response_lock.lock());
             answer(Ok(overview::watches(attached, &ids)))
         }
         (_, Some(Route::History)) => {
@@ -81,29 +82,29 @@ pub fn handle(
             answer(Ok(attached.history.since(since.and_then(|ms| ms.parse().ok()).unwrap_or(0))))
         }
         (_, Some(Route::Clients)) => {
-            match (on_call.admit(&ids), Selection::parse(&request.parameters())) {
+            match (client_admin.authorize(&ids), Selection::parse(&request.parameters())) {
                 (Err(refusal), _) => one_line(Err::<(), _>(refusal)),
                 (Ok(()), Err(error)) => refuse(400, &error.to_string()),
                 (Ok(()), Ok(selection)) => {
-                    let _turn = unpoisoned(turn.lock());
+                    let _response_guard = unpoisoned(response_lock.lock());
                     answer(Ok(attached.views.clients(selection)))
                 }
             }
         }
-        (_, Some(Route::EnsembleClients)) => one_line(on_call.heaviest(&ids)),
+        (_, Some(Route::EnsembleClients)) => one_line(client_admin.heaviest_clients(&ids)),
         (_, Some(Route::Session)) => {
             let SessionQuery { id } = request.parameters();
-            one_line(on_call.client(&ids, &id.unwrap_or_default()))
+            one_line(client_admin.session_details(&ids, &id.unwrap_or_default()))
         }
         (_, Some(Route::Who)) => {
             let WhoQuery { path } = request.parameters();
-            one_line(on_call.who(&ids, SessionId::NONE, &path.unwrap_or_default()))
+            one_line(client_admin.who(&ids, SessionId::NONE, &path.unwrap_or_default()))
         }
         (_, Some(Route::Changes)) => {
-            one_line(changes::answer(attached, &ids, &request.parameters()))
+            one_line(changes::respond(attached, &ids, &request.parameters()))
         }
-        (_, Some(Route::Largest)) => answer(Ok(largest::answer(attached, &ids))),
+        (_, Some(Route::Largest)) => answer(Ok(largest::respond(attached, &ids))),
         (_, Some(Route::Node)) => answer(znode::show(attached, &ids, &request.parameters())),
-        _ => Response::failure(404, "Not found."),
+        _ => Response::error_page(404, "Not found."),
     }
 }

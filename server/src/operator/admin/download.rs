@@ -4,7 +4,7 @@
 //! The connection's thread may block on its socket, so another thread reads the tree. That one
 //! bounds the memory of the view while the client is stalled, and lets a stopping server go.
 
-use super::Attached;
+use super::AttachedServer;
 use log::{info, warn};
 use oxkeeper_ledger::SnapshotStream;
 use oxkeeper_monitor::admin::http::{Content, Response, Stream};
@@ -29,7 +29,7 @@ const MAX_SAVED_BYTES: usize = 16 << 20;
 /// That file leaves this much space to the transaction log, or the download fails.
 const MIN_FREE_BYTES: u64 = 256 << 20;
 /// The pieces that may wait for the socket, which bounds both channels.
-const PIECES_AHEAD: usize = 4;
+const MAX_QUEUED_CHUNKS: usize = 4;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Counts the running downloads.
@@ -45,31 +45,31 @@ pub fn response(content: Content) -> Response {
 ///
 /// # Errors
 /// The server is not serving, or other downloads take too long.
-pub fn begin(attached: &Arc<Attached>, peer: SocketAddr) -> io::Result<Response> {
+pub fn begin(attached: &Arc<AttachedServer>, peer: SocketAddr) -> io::Result<Response> {
     let permit = Permit::wait_for(attached)?;
-    let (begun, zxid) = channel();
-    let (sender, pieces) = channel();
-    let (taken, receipts) = channel();
+    let (started, zxid) = channel();
+    let (sender, chunks) = channel();
+    let (ack_sender, acks) = channel();
     thread::Builder::new().name("SnapshotDownload".to_owned()).spawn(move || {
         let producer =
-            Rc::new(Producer { permit, sender, receipts, room: Cell::new(PIECES_AHEAD) });
-        producer.run(&begun, peer);
+            Rc::new(Producer { permit, sender, acks, credits: Cell::new(MAX_QUEUED_CHUNKS) });
+        producer.run(&started, peer);
     })?;
     let zxid = zxid.recv().map_err(|_| io::Error::other("this server is not part of a quorum"))?;
-    let body = Content::Stream(Box::new(Body { pieces, taken }));
-    Ok(response(body).with("last_zxid", zxid.to_string()))
+    let body = Content::Stream(Box::new(Body { chunks, ack_sender }));
+    Ok(response(body).with_header("last_zxid", zxid.to_string()))
 }
 
-/// One of [`MAX_DOWNLOADS`]. A shutdown waits until [`Attached`] is dropped, so a download never
-/// keeps the data directory locked across a restore.
-struct Permit(Arc<Attached>);
+/// One of [`MAX_DOWNLOADS`]. A shutdown waits until [`AttachedServer`] is dropped, so a download
+/// never keeps the data directory locked across a restore.
+struct Permit(Arc<AttachedServer>);
 
 impl Permit {
-    fn wait_for(attached: &Arc<Attached>) -> io::Result<Self> {
-        let begun = Instant::now();
+    fn wait_for(attached: &Arc<AttachedServer>) -> io::Result<Self> {
+        let started = Instant::now();
         let add = |count| (count < MAX_DOWNLOADS).then_some(count + 1);
         while attached.downloads.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, add).is_err() {
-            if begun.elapsed() > QUEUE_TIMEOUT || attached.services.is_stopping() {
+            if started.elapsed() > QUEUE_TIMEOUT || attached.services.is_stopping() {
                 return Err(io::Error::other("too many downloads are running"));
             }
             thread::sleep(POLL_INTERVAL);
@@ -87,16 +87,16 @@ impl Drop for Permit {
 /// The connection's end of a download.
 #[derive(Debug)]
 struct Body {
-    pieces: Receiver<Option<Vec<u8>>>,
-    taken: Sender<()>,
+    chunks: Receiver<Option<Vec<u8>>>,
+    ack_sender: Sender<()>,
 }
 
 impl Stream for Body {
-    fn next_piece(&mut self) -> io::Result<Option<Vec<u8>>> {
-        let piece = self.pieces.recv().map_err(|_| io::Error::other("the snapshot has failed"))?;
+    fn next_body_chunk(&mut self) -> io::Result<Option<Vec<u8>>> {
+        let chunk = self.chunks.recv().map_err(|_| io::Error::other("the snapshot has failed"))?;
         // The producer exits before its last pieces are taken.
-        let _ = self.taken.send(());
-        Ok(piece)
+        let _ = self.ack_sender.send(());
+        Ok(chunk)
     }
 }
 
@@ -105,14 +105,14 @@ struct Producer {
     permit: Permit,
     sender: Sender<Option<Vec<u8>>>,
     /// One for each piece that the connection has taken.
-    receipts: Receiver<()>,
+    acks: Receiver<()>,
     /// The pieces that may be sent without a further receipt.
-    room: Cell<usize>,
+    credits: Cell<usize>,
 }
 
 impl Producer {
-    fn run(self: Rc<Self>, begun: &Sender<Zxid>, peer: SocketAddr) {
-        let Attached { dispatcher, services, .. } = &*self.permit.0;
+    fn run(self: Rc<Self>, started: &Sender<Zxid>, peer: SocketAddr) {
+        let AttachedServer { dispatcher, services, .. } = &*self.permit.0;
         let producer = self.clone();
         // An error ends the wait, and is reported by the next `send`.
         let wait = Box::new(move || producer.wait_for_room().unwrap_or(true));
@@ -126,7 +126,7 @@ impl Producer {
         let zxid = stream.zxid;
         // `only-committed-is-served`. The role can end at any time, so it is checked after the
         // state is fixed.
-        if !services.status.get().is_serving() || begun.send(zxid).is_err() {
+        if !services.status.get().is_serving() || started.send(zxid).is_err() {
             return;
         }
         match self.encode(stream) {
@@ -154,10 +154,10 @@ impl Producer {
     }
 
     /// The wait is bounded by the timeouts of the connection.
-    fn send(&self, piece: Option<Vec<u8>>) -> io::Result<()> {
+    fn send(&self, chunk: Option<Vec<u8>>) -> io::Result<()> {
         while !self.wait_for_room()? {}
-        self.room.set(self.room.get() - 1);
-        self.sender.send(piece).map_err(|_| disconnected())
+        self.credits.set(self.credits.get() - 1);
+        self.sender.send(chunk).map_err(|_| disconnected())
     }
 
     /// Waits briefly, and returns whether a piece may be sent.
@@ -165,9 +165,9 @@ impl Producer {
         if self.permit.0.services.is_stopping() {
             return Err(io::Error::other("the server is stopping"));
         }
-        if self.room.get() == 0 {
-            match self.receipts.recv_timeout(POLL_INTERVAL) {
-                Ok(()) => self.room.set(1),
+        if self.credits.get() == 0 {
+            match self.acks.recv_timeout(POLL_INTERVAL) {
+                Ok(()) => self.credits.set(1),
                 Err(RecvTimeoutError::Timeout) => return Ok(false),
                 Err(RecvTimeoutError::Disconnected) => return Err(disconnected()),
             }

@@ -2,13 +2,13 @@
 //! percentage of this server's client connections to rebalance the ensemble. Their sessions stay
 //! valid.
 
-use super::guard::Refusal;
-use super::{Attached, json, operate};
-use crate::operator::slices::{self, SLICE};
+use super::authorization::Refusal;
+use super::{AttachedServer, json, run_operation};
+use crate::operator::slices::{self, ITEMS_PER_SLICE};
 use crate::operator::views::connections_of;
 use crate::system::locks::unpoisoned;
 use log::{info, warn};
-use oxkeeper_admin_api::commands::{Shed, ShedRequest};
+use oxkeeper_admin_api::commands::{ShedRequest, ShedResponse};
 use oxkeeper_config::AdminConfig;
 use oxkeeper_monitor::admin::commands::AdminCommand;
 use oxkeeper_monitor::admin::http::{Body, Request, Response};
@@ -20,19 +20,19 @@ use std::hash::{BuildHasher, RandomState};
 
 const MAX_BODY_BYTES: usize = 4096;
 
-pub fn answer(
+pub fn handle(
     config: &AdminConfig,
-    attached: &Attached,
+    attached: &AttachedServer,
     request: &Request,
     body: &mut Body<'_, '_>,
 ) -> Response {
-    let change = |attached: &Attached| {
+    let change = |attached: &AttachedServer| {
         static OFF: SharedLogLimiter = SharedLogLimiter::new();
         if !config.shed_connections_enabled {
-            if let Some(more) = OFF.allow() {
+            if let Some(suppressed) = OFF.allow() {
                 warn!(
                     "Rejected shed_connections from {}: the command is disabled. Set \
-                     oxkeeper.admin.shedConnections.enabled=true to enable it{more}",
+                     oxkeeper.admin.shedConnections.enabled=true to enable it{suppressed}",
                     request.peer
                 );
             }
@@ -44,10 +44,10 @@ pub fn answer(
         let percentage = percentage(&body.read_all(MAX_BODY_BYTES).unwrap_or_default())?;
         let count = shed(attached, percentage);
         info!("Shed {count} connections ({percentage}%) at the request of {}", request.peer);
-        Ok(Shed { connections_shed: count, percentage_requested: percentage })
+        Ok(ShedResponse { connections_shed: count, percentage_requested: percentage })
     };
     let name = AdminCommand::ShedConnections.name();
-    match operate(Some(attached), request, "shedConnections", change) {
+    match run_operation(Some(attached), request, "shedConnections", change) {
         Ok(shed) => json(200, responses::success(name, shed)),
         Err((status, error)) => json(status, responses::failure(name, error)),
     }
@@ -64,7 +64,7 @@ fn percentage(body: &[u8]) -> Result<u8, Refusal> {
 }
 
 /// Closes each connection with this probability. Returns how many it has closed.
-fn shed(attached: &Attached, percentage: u8) -> usize {
+fn shed(attached: &AttachedServer, percentage: u8) -> usize {
     let random = RandomState::new();
     let is_chosen = |session| random.hash_one(session) % 100 < u64::from(percentage);
     let mut count = 0;
@@ -72,7 +72,7 @@ fn shed(attached: &Attached, percentage: u8) -> usize {
         let mut chosen = connections_of(reactor);
         chosen.retain(|info| info.session != SessionId::NONE && is_chosen(info.session));
         count += chosen.len();
-        for slice in chosen.chunks(SLICE) {
+        for slice in chosen.chunks(ITEMS_PER_SLICE) {
             let closes = slice.iter().map(|info| Item::Close { connection: info.id });
             unpoisoned(reactor.shared.inbox.lock()).items.extend(closes);
             reactor.wakeup.wake();

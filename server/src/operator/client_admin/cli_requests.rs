@@ -7,35 +7,37 @@ use oxkeeper_admin_api::on_call::{HasEnded, Inquiry as Request};
 use oxkeeper_admin_api::{ErrorResponse, to_line};
 use oxkeeper_replica::front::AdminRequest;
 
-pub fn answer(on_call: &ClientAdmin, inquiry: AdminRequest) {
-    let told = carry_out(on_call, &inquiry).unwrap_or_else(|Refusal(status, error)| {
-        to_line(&ErrorResponse { error, status: Some(status) })
-    });
-    let dispatcher = &on_call.dispatcher;
-    let reactor = &dispatcher.reactors[usize::from(inquiry.connection.front)];
-    inquiry.answer(dispatcher.services.now(), &reactor.shared, told.as_bytes());
+pub fn handle(client_admin: &ClientAdmin, admin_request: AdminRequest) {
+    let response =
+        execute(client_admin, &admin_request).unwrap_or_else(|Refusal(status, error)| {
+            to_line(&ErrorResponse { error, status: Some(status) })
+        });
+    let dispatcher = &client_admin.dispatcher;
+    let reactor = &dispatcher.reactors[usize::from(admin_request.connection.front)];
+    admin_request.answer(dispatcher.services.now(), &reactor.shared, response.as_bytes());
     reactor.wakeup.wake();
 }
 
-fn carry_out(on_call: &ClientAdmin, inquiry: &AdminRequest) -> Result<String, Refusal> {
-    let request = serde_json::from_slice(&inquiry.text).map_err(|_| {
+fn execute(client_admin: &ClientAdmin, admin_request: &AdminRequest) -> Result<String, Refusal> {
+    let request = serde_json::from_slice(&admin_request.text).map_err(|_| {
         Refusal::new(400, "This server does not support the request: upgrade the server.")
     })?;
-    let (ids, session) = (&inquiry.identities[..], inquiry.session);
-    let operator = Operator { ids, address: inquiry.peer.ip(), session };
+    let (ids, session) = (&admin_request.identities[..], admin_request.session);
+    let operator = Operator { ids, address: admin_request.peer.ip(), session };
     // The port has admitted the caller already.
-    let order =
-        |order, target: &str| Ok(to_line(&on_call.order(&operator, Ok(()), order, target)?));
+    let run = |action, target: &str| {
+        Ok(to_line(&client_admin.execute_end_action(&operator, Ok(()), action, target)?))
+    };
     match request {
-        Request::Who { path } => Ok(to_line(&on_call.who(ids, session, &path)?)),
-        Request::Disconnect { target } => order(EndAction::Disconnect, &target),
+        Request::Who { path } => Ok(to_line(&client_admin.who(ids, session, &path)?)),
+        Request::Disconnect { target } => run(EndAction::Disconnect, &target),
         Request::End { target, now } => {
-            order(if now { EndAction::EndNow } else { EndAction::End }, &target)
+            run(if now { EndAction::EndNow } else { EndAction::End }, &target)
         }
         Request::HasEnded { target } => {
-            on_call.admit(ids)?;
+            client_admin.authorize(ids)?;
             let session = parse_session(&target)?;
-            let has_ended = on_call.dispatcher.tree().session_timeout_ms(session).is_none();
+            let has_ended = client_admin.dispatcher.tree().session_timeout_ms(session).is_none();
             Ok(to_line(&HasEnded { has_ended }))
         }
     }

@@ -2,12 +2,12 @@
 //! session's connection, ephemeral znodes and watches. Both require ADMIN on `/`.
 
 use super::fan_out::FanOut;
-use super::handlers::some_paths;
+use super::handlers::limit_paths;
 use super::{ClientAdmin, Refusal, parse_session};
 use crate::dispatch::dispatcher::Dispatcher;
-use crate::operator::limits::may_find;
+use crate::operator::limits::can_read_path;
 use oxkeeper_admin_api::Session;
-use oxkeeper_admin_api::clients::{EnsembleClients, Hosts, SessionDetails};
+use oxkeeper_admin_api::clients::{ConnectionsByHost, EnsembleClients, SessionDetails};
 use oxkeeper_admin_api::members::{Client, Heaviest};
 use oxkeeper_auth::Identity;
 use oxkeeper_proto::perms;
@@ -22,7 +22,7 @@ pub fn may_see_clients(dispatcher: &Dispatcher, ids: &[Identity]) -> bool {
 impl ClientAdmin {
     /// # Errors
     /// The caller may not see other clients.
-    pub fn admit(&self, ids: &[Identity]) -> Result<(), Refusal> {
+    pub fn authorize(&self, ids: &[Identity]) -> Result<(), Refusal> {
         may_see_clients(&self.dispatcher, ids).then_some(()).ok_or_else(|| {
             Refusal::new(403, "Permission denied: authenticate as a user with ADMIN on /.")
         })
@@ -32,20 +32,23 @@ impl ClientAdmin {
     ///
     /// # Errors
     /// The caller may not see them, or too many queries are running.
-    pub fn heaviest(&self, ids: &[Identity]) -> Result<EnsembleClients, Refusal> {
-        self.admit(ids)?;
+    pub fn heaviest_clients(&self, ids: &[Identity]) -> Result<EnsembleClients, Refusal> {
+        self.authorize(ids)?;
         let work = || {
-            let mut survey = FanOut::new(self);
+            let mut fan_out = FanOut::new(self);
             let (mut clients, mut members) = (Vec::new(), Vec::new());
-            for answer in survey.ask(&Heaviest {}) {
-                let told = &answer.told;
-                clients.extend(told.clients.iter().map(|client| answer.marked(client.clone())));
-                let (connection_count, addresses) = (told.connection_count, told.addresses.clone());
-                members.push(answer.marked(Hosts { connection_count, addresses }));
+            for answer in fan_out.query_all(&Heaviest {}) {
+                let response = &answer.response;
+                clients.extend(
+                    response.clients.iter().map(|client| answer.with_member(client.clone())),
+                );
+                let (connection_count, addresses) =
+                    (response.connection_count, response.addresses.clone());
+                members.push(answer.with_member(ConnectionsByHost { connection_count, addresses }));
             }
-            Ok(EnsembleClients { clients, members, missing: survey.missing() })
+            Ok(EnsembleClients { clients, members, missing: fan_out.missing() })
         };
-        self.gate.pass(|| self.is_stopping(), work)
+        self.throttle.run(|| self.is_stopping(), work)
     }
 
     /// Returns a session's connection and its first ephemerals and watches, omitting paths that
@@ -53,39 +56,46 @@ impl ClientAdmin {
     ///
     /// # Errors
     /// The caller may not see it, too many queries are running, or there is no such session.
-    pub fn client(&self, ids: &[Identity], session: &str) -> Result<SessionDetails, Refusal> {
-        self.admit(ids)?;
+    pub fn session_details(
+        &self,
+        ids: &[Identity],
+        session: &str,
+    ) -> Result<SessionDetails, Refusal> {
+        self.authorize(ids)?;
         let (session, dispatcher) = (parse_session(session)?, &self.dispatcher);
-        let may_see = |path: &str| may_find(&dispatcher.services, &dispatcher.tree(), ids, path);
+        let may_see =
+            |path: &str| can_read_path(&dispatcher.services, &dispatcher.tree(), ids, path);
         let work = || {
-            let mut survey = FanOut::new(self);
-            let answers = survey.ask(&Client { session: Session(session) });
-            let home = answers.iter().find(|answer| answer.told.client.is_some());
+            let mut fan_out = FanOut::new(self);
+            let answers = fan_out.query_all(&Client { session: Session(session) });
+            let owner = answers.iter().find(|answer| answer.response.client.is_some());
             let tree = dispatcher.tree();
             let timeout_ms = tree.session_timeout_ms(session);
             let (ephemeral_count, _) = tree.ephemerals_of(session);
-            let mut ephemerals: Vec<String> = some_paths(tree.ephemerals(session)).collect();
+            let mut ephemerals: Vec<String> = limit_paths(tree.ephemerals(session)).collect();
             drop(tree);
-            if timeout_ms.is_none() && home.is_none() {
-                return Err(super::end_session::unknown(session, &survey));
+            if timeout_ms.is_none() && owner.is_none() {
+                return Err(super::end_session::unknown_session(session, &fan_out));
             }
             ephemerals.retain(|path| may_see(path));
             ephemerals.sort_unstable();
-            let mut watches = home.and_then(|home| home.told.watches.clone()).unwrap_or_default();
+            let mut watches =
+                owner.and_then(|owner| owner.response.watches.clone()).unwrap_or_default();
             watches.retain(|watch| may_see(&watch.path));
             watches.sort_by(|one, other| one.path.cmp(&other.path));
             Ok(SessionDetails {
                 session: Session(session),
                 is_local: timeout_ms.is_none(),
                 timeout_ms,
-                client: home.and_then(|home| Some(home.marked(home.told.client.clone()?))),
+                client: owner
+                    .and_then(|owner| Some(owner.with_member(owner.response.client.clone()?))),
                 ephemeral_count,
                 ephemerals,
                 watches,
-                is_ending: self.endings.contains(session),
-                missing: survey.missing(),
+                is_ending: self.terminations.contains(session),
+                missing: fan_out.missing(),
             })
         };
-        self.gate.pass(|| self.is_stopping(), work)
+        self.throttle.run(|| self.is_stopping(), work)
     }
 }

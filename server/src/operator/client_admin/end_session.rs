@@ -10,7 +10,7 @@
 //! survives. A reload preserves both bans and pending requests.
 
 use super::fan_out::{self, FanOut};
-use super::handlers::identity_texts;
+use super::handlers::format_identities;
 use super::{ClientAdmin, Refusal, parse_session, session_of};
 use crate::operator::loopback::{self, ChangeError};
 use crate::system::clock;
@@ -31,15 +31,15 @@ use std::thread::{self, Thread};
 use std::time::Duration;
 
 /// Limit on pending `endsession` requests per server.
-const MAX_ENDINGS: usize = 32;
+const MAX_TERMINATIONS: usize = 32;
 /// Interval for renewing the bans.
-const ROUND: Duration = Duration::from_millis(250);
+const BAN_RENEWAL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a ban lasts without renewal.
 const BAN_MS: u64 = 20_000;
 /// An `endsession` is abandoned after two session timeouts plus this time.
 const GIVE_UP_MS: u64 = 30_000;
 
-type Answer = fan_out::Answer<DisconnectResponse>;
+type MemberResponse = fan_out::MemberResponse<DisconnectResponse>;
 
 /// The requested action.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -61,7 +61,7 @@ pub struct Operator<'a> {
 impl Operator<'_> {
     fn name(&self) -> String {
         let address = self.address.to_canonical();
-        match identity_texts(self.ids) {
+        match format_identities(self.ids) {
             names if names.is_empty() => address.to_string(),
             names => format!("{} from {address}", names.join(",")),
         }
@@ -77,25 +77,26 @@ struct DisconnectTracker {
     /// Whether the client has tried to resume the session since, and so has noticed.
     has_returned: bool,
     /// Whether all members have answered every time since.
-    is_whole: bool,
+    is_complete: bool,
 }
 
 impl DisconnectTracker {
     fn begin(now_ms: u64, timeout_ms: u64) -> Self {
-        Self { timeout_ms, since_ms: now_ms, has_returned: false, is_whole: true }
+        Self { timeout_ms, since_ms: now_ms, has_returned: false, is_complete: true }
     }
 
     /// Processes the responses of a round that finished at `now_ms`.
-    fn hear(&mut self, now_ms: u64, answers: &[Answer], is_whole: bool) {
-        let told = || answers.iter().map(|answer| &answer.told);
-        if told().any(|told| told.count != 0) {
+    fn record_responses(&mut self, now_ms: u64, answers: &[MemberResponse], is_complete: bool) {
+        let responses = || answers.iter().map(|answer| &answer.response);
+        if responses().any(|responses| responses.count != 0) {
             // An attempt in the same round may have come before this connection was made.
-            let timeouts = told().filter_map(|told| u64::try_from(told.timeout_ms).ok());
+            let timeouts =
+                responses().filter_map(|responses| u64::try_from(responses.timeout_ms).ok());
             *self = Self::begin(now_ms, timeouts.fold(self.timeout_ms, u64::max));
         } else {
-            self.has_returned |= told().any(|told| told.has_returned);
+            self.has_returned |= responses().any(|responses| responses.has_returned);
         }
-        self.is_whole &= is_whole;
+        self.is_complete &= is_complete;
     }
 
     /// Returns when the session may be closed (see `docs/concepts/guarantees.md`). A client that
@@ -104,7 +105,7 @@ impl DisconnectTracker {
     /// when that server's lease expires.
     fn end_ms(&self) -> u64 {
         self.since_ms
-            + match (self.has_returned, self.is_whole) {
+            + match (self.has_returned, self.is_complete) {
                 (true, _) => self.timeout_ms.div_ceil(4),
                 (false, true) => (self.timeout_ms * 2).div_ceil(3),
                 (false, false) => self.timeout_ms,
@@ -113,21 +114,21 @@ impl DisconnectTracker {
 }
 
 #[derive(Clone)]
-struct Ending {
-    notice: DisconnectTracker,
-    by: String,
+struct Termination {
+    tracker: DisconnectTracker,
+    requested_by: String,
     give_up_ms: u64,
 }
 
 /// The pending `endsession` requests that this server coordinates.
 #[derive(Default)]
-pub struct Endings {
-    pending: Mutex<BTreeMap<SessionId, Ending>>,
+pub struct SessionTerminations {
+    pending: Mutex<BTreeMap<SessionId, Termination>>,
     thread: OnceLock<Thread>,
 }
 
-impl Endings {
-    pub fn connect(&self, thread: Thread) {
+impl SessionTerminations {
+    pub fn set_thread(&self, thread: Thread) {
         let _ = self.thread.set(thread);
     }
 
@@ -137,8 +138,8 @@ impl Endings {
 }
 
 /// Returns the error for an unknown session.
-pub fn unknown(session: SessionId, survey: &FanOut<'_>) -> Refusal {
-    let doubt = if survey.is_whole() {
+pub fn unknown_session(session: SessionId, fan_out: &FanOut<'_>) -> Refusal {
+    let caveat = if fan_out.is_complete() {
         ""
     } else {
         " It may also be a local session on a server that did not respond."
@@ -146,20 +147,20 @@ pub fn unknown(session: SessionId, survey: &FanOut<'_>) -> Refusal {
     Refusal(
         404,
         format!(
-            "Session {session} not found: it was closed, has expired, or never existed.{doubt}"
+            "Session {session} not found: it was closed, has expired, or never existed.{caveat}"
         ),
     )
 }
 
 /// Builds the response, which lists the closed connections.
-fn report(answers: &[Answer], survey: &FanOut<'_>) -> Stopped {
-    let closed = answers
-        .iter()
-        .flat_map(|answer| answer.told.closed.iter().map(|client| answer.marked(client.clone())));
+fn report(answers: &[MemberResponse], fan_out: &FanOut<'_>) -> Stopped {
+    let closed = answers.iter().flat_map(|answer| {
+        answer.response.closed.iter().map(|client| answer.with_member(client.clone()))
+    });
     Stopped {
         closed: closed.collect(),
-        closed_count: answers.iter().map(|answer| answer.told.count).sum(),
-        missing: survey.missing(),
+        closed_count: answers.iter().map(|answer| answer.response.count).sum(),
+        missing: fan_out.missing(),
         ending: None,
     }
 }
@@ -174,16 +175,16 @@ impl ClientAdmin {
     ///
     /// # Errors
     /// The feature is disabled, the caller lacks ADMIN on `/`, or there is no such client.
-    pub fn order(
+    pub fn execute_end_action(
         &self,
         operator: &Operator<'_>,
         admission: Result<(), Refusal>,
-        order: EndAction,
+        action: EndAction,
         target: &str,
     ) -> Result<Stopped, Refusal> {
         let services = &self.dispatcher.services;
-        let outcome = admission.and_then(|()| self.admit(operator.ids)).and_then(|()| {
-            if !services.config.operator.ends_sessions {
+        let outcome = admission.and_then(|()| self.authorize(operator.ids)).and_then(|()| {
+            if !services.config.operator.end_session_enabled {
                 let text = "This command is disabled. Set oxkeeper.endSession.enabled=true in \
                             zoo.cfg to enable it.";
                 return Err(Refusal::new(403, text));
@@ -194,15 +195,15 @@ impl ClientAdmin {
                     "This is your own session: use the close command instead.",
                 ));
             }
-            match order {
+            match action {
                 EndAction::Disconnect => self.disconnect(operator, target),
                 EndAction::End | EndAction::EndNow => {
-                    self.end(operator, parse_session(target)?, order)
+                    self.end(operator, parse_session(target)?, action)
                 }
             }
         });
         if let Some(audit) = &services.audit {
-            let name = if order == EndAction::Disconnect { "disconnect" } else { "endSession" };
+            let name = if action == EndAction::Disconnect { "disconnect" } else { "endSession" };
             // Log the parsed target, not the raw text, so that a caller cannot inject audit fields.
             let target = match (address_of(target), session_of(target)) {
                 (Some((host, Some(port))), _) => SocketAddr::new(host, port).to_string(),
@@ -210,7 +211,7 @@ impl ClientAdmin {
                 (None, session) => session.map(|id| id.to_string()).unwrap_or_default(),
             };
             let operation = format!("{name}\ttarget={target}");
-            audit.operation(operator.ids, operator.address, &operation, outcome.is_ok());
+            audit.log_admin_operation(operator.ids, operator.address, &operation, outcome.is_ok());
         }
         outcome
     }
@@ -222,17 +223,17 @@ impl ClientAdmin {
                         address and port (10.0.0.7:53306), or an IP address (10.0.0.7).";
             return Err(Refusal::new(400, text));
         }
-        let mut survey = FanOut::new(self);
-        let answers = survey.ask(&Disconnect {
+        let mut fan_out = FanOut::new(self);
+        let answers = fan_out.query_all(&Disconnect {
             bar_ms: None,
             session: session.map(Session),
             host: address.map(|(host, _)| host),
             port: address.and_then(|(_, port)| port),
             except: (operator.session != SessionId::NONE).then_some(operator.session.0),
         });
-        let (report, target) = (report(&answers, &survey), target.trim());
+        let (report, target) = (report(&answers, &fan_out), target.trim());
         if report.closed_count == 0 {
-            let which = if survey.is_whole() { "No server" } else { "No responding server" };
+            let which = if fan_out.is_complete() { "No server" } else { "No responding server" };
             return Err(Refusal(
                 404,
                 format!("{which} has a client connection that matches {target}."),
@@ -250,56 +251,60 @@ impl ClientAdmin {
         &self,
         operator: &Operator<'_>,
         session: SessionId,
-        order: EndAction,
+        action: EndAction,
     ) -> Result<Stopped, Refusal> {
         if !self.dispatcher.services.status.get().is_serving() {
             return Err(Refusal::new(503, "This server has no leader: try another server."));
         }
-        if unpoisoned(self.endings.pending.lock()).len() >= MAX_ENDINGS {
+        if unpoisoned(self.terminations.pending.lock()).len() >= MAX_TERMINATIONS {
             return Err(Refusal(
                 429,
                 format!(
-                    "Too many pending endsession requests (limit {MAX_ENDINGS}): try again later."
+                    "Too many pending endsession requests (limit {MAX_TERMINATIONS}): try again \
+                     later."
                 ),
             ));
         }
-        let (mut survey, by) = (FanOut::new(self), operator.name());
+        let (mut fan_out, requested_by) = (FanOut::new(self), operator.name());
         let timeout_ms = self.dispatcher.tree().session_timeout_ms(session);
-        let answers = survey.ask(&match timeout_ms {
+        let answers = fan_out.query_all(&match timeout_ms {
             Some(_) => ban_request(session),
             None => Disconnect { bar_ms: None, ..ban_request(session) },
         });
-        let mut report = report(&answers, &survey);
-        let is_home = |answer: &&Answer| answer.told.is_local;
-        let within_ms = match (timeout_ms, answers.iter().find(is_home)) {
-            (None, None) => return Err(unknown(session, &survey)),
+        let mut report = report(&answers, &fan_out);
+        let owns_local_session = |answer: &&MemberResponse| answer.response.is_local;
+        let within_ms = match (timeout_ms, answers.iter().find(owns_local_session)) {
+            (None, None) => return Err(unknown_session(session, &fan_out)),
             // A local session has no ephemerals, and so no lock.
-            (None, Some(home)) => self.finish(&mut survey, Some(home), session, &by).map(|()| 0),
-            (Some(_), _) if order == EndAction::EndNow => {
-                self.finish(&mut survey, closing_member(&answers), session, &by).map(|()| 0)
+            (None, Some(home)) => {
+                self.finish(&mut fan_out, Some(home), session, &requested_by).map(|()| 0)
             }
+            (Some(_), _) if action == EndAction::EndNow => self
+                .finish(&mut fan_out, closing_member(&answers), session, &requested_by)
+                .map(|()| 0),
             (Some(timeout_ms), _) => {
                 let now_ms = clock::now_ms();
-                let mut notice = DisconnectTracker::begin(now_ms, timeout_ms.unsigned_abs().into());
-                notice.hear(now_ms, &answers, survey.is_whole());
+                let mut tracker =
+                    DisconnectTracker::begin(now_ms, timeout_ms.unsigned_abs().into());
+                tracker.record_responses(now_ms, &answers, fan_out.is_complete());
                 info!(
-                    "Disconnected session {session} at the request of {by}; it will be closed \
-                     once its client has had time to notice"
+                    "Disconnected session {session} at the request of {requested_by}; it will be \
+                     closed once its client has had time to notice"
                 );
-                let give_up_ms = now_ms + 2 * notice.timeout_ms + GIVE_UP_MS;
-                let ending = Ending { notice, by, give_up_ms };
-                unpoisoned(self.endings.pending.lock()).entry(session).or_insert(ending);
-                self.endings.thread.get().into_iter().for_each(Thread::unpark);
-                Ok(notice.timeout_ms)
+                let give_up_ms = now_ms + 2 * tracker.timeout_ms + GIVE_UP_MS;
+                let termination = Termination { tracker, requested_by, give_up_ms };
+                unpoisoned(self.terminations.pending.lock()).entry(session).or_insert(termination);
+                self.terminations.thread.get().into_iter().for_each(Thread::unpark);
+                Ok(tracker.timeout_ms)
             }
         };
         let within_ms = within_ms
             .map_err(|cause| Refusal(503, format!("Cannot close session {session}: {cause}.")))?;
-        report.ending = Some(api::Ending {
+        report.ending = Some(api::TerminationStatus {
             session: Session(session),
             has_ended: within_ms == 0,
             within_ms,
-            is_told_first: within_ms > 0 && !survey.has_silent_member(),
+            is_told_first: within_ms > 0 && !fan_out.has_unresponsive_member(),
         });
         Ok(report)
     }
@@ -307,72 +312,87 @@ impl ClientAdmin {
     /// Has a member close the session.
     fn finish(
         &self,
-        survey: &mut FanOut<'_>,
-        member: Option<&Answer>,
+        fan_out: &mut FanOut<'_>,
+        member: Option<&MemberResponse>,
         session: SessionId,
-        by: &str,
+        requested_by: &str,
     ) -> Result<(), String> {
         let member = member.ok_or("no responding server is serving clients")?.member;
-        let question = Close { session: Session(session) };
-        let answer = survey
-            .ask_one(member, &question)
+        let request = Close { session: Session(session) };
+        let answer = fan_out
+            .query_one(member, &request)
             .ok_or("the server that was asked to close it did not respond")?;
-        answer.told.error.map_or(Ok(()), Err)?;
-        self.note_end(session, by);
+        answer.response.error.map_or(Ok(()), Err)?;
+        self.record_termination(session, requested_by);
         Ok(())
     }
 
     /// Serialises the pending requests for a reload.
-    pub fn describe_endings(&self) -> Value {
-        let describe = |(session, ending): (&SessionId, &Ending)| {
-            let Ending { notice, by, give_up_ms } = ending;
-            let DisconnectTracker { timeout_ms, since_ms, has_returned, is_whole } = notice;
-            json!([session.0, by, give_up_ms, timeout_ms, since_ms, has_returned, is_whole])
+    pub fn export_terminations(&self) -> Value {
+        let describe = |(session, termination): (&SessionId, &Termination)| {
+            let Termination { tracker, requested_by, give_up_ms } = termination;
+            let DisconnectTracker { timeout_ms, since_ms, has_returned, is_complete } = tracker;
+            json!([
+                session.0,
+                requested_by,
+                give_up_ms,
+                timeout_ms,
+                since_ms,
+                has_returned,
+                is_complete
+            ])
         };
-        unpoisoned(self.endings.pending.lock()).iter().map(describe).collect()
+        unpoisoned(self.terminations.pending.lock()).iter().map(describe).collect()
     }
 
     /// Resumes the pending requests after a reload, unless the feature is now disabled.
-    pub fn resume_endings(&self, described: &Value) {
-        let Some(thread) = self.endings.thread.get() else { return };
-        let endings: Vec<_> = serde_json::from_value(described.clone()).unwrap_or_default();
-        for (session, by, give_up_ms, timeout_ms, since_ms, has_returned, is_whole) in endings {
-            let notice = DisconnectTracker { timeout_ms, since_ms, has_returned, is_whole };
-            let ending = Ending { notice, by, give_up_ms };
-            unpoisoned(self.endings.pending.lock()).insert(SessionId(session), ending);
+    pub fn import_terminations(&self, exported: &Value) {
+        let Some(thread) = self.terminations.thread.get() else { return };
+        let terminations: Vec<_> = serde_json::from_value(exported.clone()).unwrap_or_default();
+        for (session, requested_by, give_up_ms, timeout_ms, since_ms, has_returned, is_complete) in
+            terminations
+        {
+            let tracker = DisconnectTracker { timeout_ms, since_ms, has_returned, is_complete };
+            let termination = Termination { tracker, requested_by, give_up_ms };
+            unpoisoned(self.terminations.pending.lock()).insert(SessionId(session), termination);
         }
         thread.unpark();
     }
 
-    fn note_end(&self, session: SessionId, by: &str) {
+    fn record_termination(&self, session: SessionId, requested_by: &str) {
         let services = &self.dispatcher.services;
-        let fact = Fact::Ended { by: by.into() };
+        let fact = Fact::Ended { by: requested_by.into() };
         services.session_notes.push(&Note { session, time_ms: services.now().wall_ms, fact });
-        info!("Closed session {session} at the request of {by}");
+        info!("Closed session {session} at the request of {requested_by}");
     }
 
     /// Renews a session's ban, and closes the session when that is safe. Returns whether the
     /// request is finished.
-    fn advance(&self, session: SessionId, ending: &mut Ending) -> bool {
+    fn advance(&self, session: SessionId, termination: &mut Termination) -> bool {
         let is_serving = self.dispatcher.services.status.get().is_serving();
         if is_serving && self.dispatcher.tree().session_timeout_ms(session).is_none() {
-            self.note_end(session, &ending.by);
+            self.record_termination(session, &termination.requested_by);
             return true;
         }
-        let (mut survey, begun_ms) = (FanOut::new(self), clock::now_ms());
-        let answers = survey.ask(&ban_request(session));
-        ending.notice.hear(clock::now_ms(), &answers, survey.is_whole());
+        let (mut fan_out, start_ms) = (FanOut::new(self), clock::now_ms());
+        let answers = fan_out.query_all(&ban_request(session));
+        termination.tracker.record_responses(clock::now_ms(), &answers, fan_out.is_complete());
         // The answers say nothing about the time after the round began.
-        let outcome = match begun_ms >= ending.notice.end_ms() {
-            true => self.finish(&mut survey, closing_member(&answers), session, &ending.by),
+        let outcome = match start_ms >= termination.tracker.end_ms() {
+            true => self.finish(
+                &mut fan_out,
+                closing_member(&answers),
+                session,
+                &termination.requested_by,
+            ),
             false => Err("its client keeps reconnecting".to_owned()),
         };
         match outcome {
-            Err(cause) if begun_ms >= ending.give_up_ms => {
+            Err(cause) if start_ms >= termination.give_up_ms => {
                 warn!(
                     "Gave up closing session {session} (requested by {}): {cause}. The session is \
                      still open",
-                    ending.by
+                    termination.requested_by
                 );
                 true
             }
@@ -382,8 +402,8 @@ impl ClientAdmin {
 }
 
 /// Chooses the server that closes a global session: this one, unless it serves no clients.
-fn closing_member(answers: &[Answer]) -> Option<&Answer> {
-    answers.iter().find(|answer| answer.told.takes_clients)
+fn closing_member(answers: &[MemberResponse]) -> Option<&MemberResponse> {
+    answers.iter().find(|answer| answer.response.takes_clients)
 }
 
 /// Reads `HOST:PORT` or `HOST`, also with the slash that ZooKeeper prints before an address.
@@ -397,13 +417,13 @@ fn address_of(text: &str) -> Option<(IpAddr, Option<u16>)> {
 }
 
 /// Resumes a session on this member, and closes it.
-pub fn close(on_call: &ClientAdmin, session: SessionId) -> Result<(), String> {
-    let schemes = &on_call.dispatcher.services.schemes;
+pub fn close_session(client_admin: &ClientAdmin, session: SessionId) -> Result<(), String> {
+    let schemes = &client_admin.dispatcher.services.schemes;
     // The internal connection must satisfy `enforce.auth.schemes`.
     let enforced = ["digest", "sasl", "x509"].into_iter().filter(|name| schemes.enforces(name));
     let identities = enforced.map(|scheme| Identity::new(scheme, "")).chain([closer()]).collect();
     let password = schemes.session_password(session);
-    loopback::close_session(&on_call.tasks, identities, session, &password).map_err(|error| {
+    loopback::close_session(&client_admin.tasks, identities, session, &password).map_err(|error| {
         match error {
             ChangeError::Refused(code) => {
                 format!("the leader rejected closeSession with error code {}", code.0)
@@ -414,21 +434,23 @@ pub fn close(on_call: &ClientAdmin, session: SessionId) -> Result<(), String> {
 }
 
 /// Drives the pending `endsession` requests until shutdown.
-pub fn run(on_call: &ClientAdmin) {
-    let pending = || unpoisoned(on_call.endings.pending.lock());
-    while !on_call.is_stopping() {
-        let endings = pending().clone();
-        if endings.is_empty() {
+pub fn run(client_admin: &ClientAdmin) {
+    let pending = || unpoisoned(client_admin.terminations.pending.lock());
+    while !client_admin.is_stopping() {
+        let terminations = pending().clone();
+        if terminations.is_empty() {
             thread::park();
             continue;
         }
-        for (session, mut ending) in endings.into_iter().filter(|_| !on_call.is_stopping()) {
-            match on_call.advance(session, &mut ending) {
+        for (session, mut termination) in
+            terminations.into_iter().filter(|_| !client_admin.is_stopping())
+        {
+            match client_admin.advance(session, &mut termination) {
                 true => pending().remove(&session),
-                false => pending().insert(session, ending),
+                false => pending().insert(session, termination),
             };
         }
-        thread::park_timeout(ROUND);
+        thread::park_timeout(BAN_RENEWAL_INTERVAL);
     }
 }
 
@@ -438,14 +460,15 @@ mod tests {
 
     #[test]
     fn endsession_waits_until_the_client_must_have_noticed_the_disconnect() {
-        let told = |count, timeout_ms, has_returned| DisconnectResponse {
+        let response = |count, timeout_ms, has_returned| DisconnectResponse {
             count,
             timeout_ms,
             has_returned,
             ..Default::default()
         };
-        let closed = |timeout_ms| told(1, timeout_ms, false);
-        let (quiet, returned, both) = (told(0, 0, false), told(0, 0, true), told(1, 0, true));
+        let closed = |timeout_ms| response(1, timeout_ms, false);
+        let (quiet, returned, both) =
+            (response(0, 0, false), response(0, 0, true), response(1, 0, true));
         // A round each second: the answer of one member, and whether all have answered.
         for (rounds, end_ms) in [
             (vec![(closed(12_000), true), (returned.clone(), true)], 3000),
@@ -456,12 +479,12 @@ mod tests {
             (vec![(closed(3000), true)], 8000),
             (vec![(quiet, true), (returned, true), (both, true)], 2000 + 8000),
         ] {
-            let mut notice = DisconnectTracker::begin(0, 12_000);
-            for ((told, is_whole), second) in rounds.iter().zip(0..) {
-                let answers = [Answer { member: None, told: told.clone() }];
-                notice.hear(second * 1000, &answers, *is_whole);
+            let mut tracker = DisconnectTracker::begin(0, 12_000);
+            for ((response, is_complete), second) in rounds.iter().zip(0..) {
+                let answers = [MemberResponse { member: None, response: response.clone() }];
+                tracker.record_responses(second * 1000, &answers, *is_complete);
             }
-            assert_eq!(notice.end_ms(), end_ms, "{rounds:?}");
+            assert_eq!(tracker.end_ms(), end_ms, "{rounds:?}");
         }
     }
 

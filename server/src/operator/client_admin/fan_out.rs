@@ -10,69 +10,73 @@ use std::collections::BTreeMap;
 
 /// A series of queries. A server that fails to answer one is skipped afterwards.
 pub struct FanOut<'a> {
-    on_call: &'a ClientAdmin,
+    client_admin: &'a ClientAdmin,
     /// This server's id; `None` when standalone.
     me: Option<Sid>,
     others: BTreeMap<Sid, Option<RpcError>>,
 }
 
 /// What a member has answered.
-pub struct Answer<T> {
+pub struct MemberResponse<T> {
     /// `None` on a standalone server.
     pub member: Option<Sid>,
-    pub told: T,
+    pub response: T,
 }
 
-impl<T> Answer<T> {
+impl<T> MemberResponse<T> {
     /// Tags an item with the id of the responding server.
-    pub fn marked<U>(&self, item: U) -> OnMember<U> {
+    pub fn with_member<U>(&self, item: U) -> OnMember<U> {
         OnMember { item, member: self.member.map(|member| member.0) }
     }
 }
 
 impl<'a> FanOut<'a> {
-    pub fn new(on_call: &'a ClientAdmin) -> Self {
-        if on_call.members.is_none() {
-            return Self { on_call, me: None, others: BTreeMap::new() };
+    pub fn new(client_admin: &'a ClientAdmin) -> Self {
+        if client_admin.members.is_none() {
+            return Self { client_admin, me: None, others: BTreeMap::new() };
         }
-        let core = on_call.dispatcher.core();
+        let core = client_admin.dispatcher.core();
         let me = core.peer().me();
         let others = core.peer().config().members.keys().filter(|sid| **sid != me);
-        Self { on_call, me: Some(me), others: others.map(|sid| (*sid, None)).collect() }
+        Self { client_admin, me: Some(me), others: others.map(|sid| (*sid, None)).collect() }
     }
 
     /// Returns the answers of the members that give one. The first is this member's.
-    pub fn ask<Q: Rpc>(&mut self, question: &Q) -> Vec<Answer<Q::Response>> {
+    pub fn query_all<Q: Rpc>(&mut self, request: &Q) -> Vec<MemberResponse<Q::Response>> {
         let present = self.others.iter().filter(|(_, missing)| missing.is_none());
         let present: Vec<Sid> = present.map(|(sid, _)| *sid).collect();
-        let mut answers = self.ask_one(self.me, question).into_iter().collect::<Vec<_>>();
-        answers.extend(self.ask_others(&present, question));
+        let mut answers = self.query_one(self.me, request).into_iter().collect::<Vec<_>>();
+        answers.extend(self.query_peers(&present, request));
         answers
     }
 
-    pub fn ask_one<Q: Rpc>(
+    pub fn query_one<Q: Rpc>(
         &mut self,
         member: Option<Sid>,
-        question: &Q,
-    ) -> Option<Answer<Q::Response>> {
+        request: &Q,
+    ) -> Option<MemberResponse<Q::Response>> {
         match member.filter(|_| member != self.me) {
-            Some(other) => self.ask_others(&[other], question).pop(),
-            None => Some(Answer { member, told: question.answer(self.on_call) }),
+            Some(other) => self.query_peers(&[other], request).pop(),
+            None => Some(MemberResponse { member, response: request.handle(self.client_admin) }),
         }
     }
 
-    fn ask_others<Q: Rpc>(&mut self, others: &[Sid], question: &Q) -> Vec<Answer<Q::Response>> {
-        let Some(members) = &self.on_call.members else { return Vec::new() };
+    fn query_peers<Q: Rpc>(
+        &mut self,
+        others: &[Sid],
+        request: &Q,
+    ) -> Vec<MemberResponse<Q::Response>> {
+        let Some(members) = &self.client_admin.members else { return Vec::new() };
         let outcomes =
-            members.ask(others, to_line(&question.clone().into_request()).into(), || {
-                self.on_call.is_stopping()
+            members.call(others, to_line(&request.clone().into_request()).into(), || {
+                self.client_admin.is_stopping()
             });
         let mut answers = Vec::new();
         for (member, outcome) in others.iter().zip(outcomes) {
             // A member answers `null` to a request that its release does not know.
             let read = |text: Vec<u8>| serde_json::from_slice(&text).ok();
             match outcome.and_then(|text| read(text).ok_or(RpcError::Silent)) {
-                Ok(told) => answers.push(Answer { member: Some(*member), told }),
+                Ok(response) => answers.push(MemberResponse { member: Some(*member), response }),
                 Err(missing) => drop(self.others.insert(*member, Some(missing))),
             }
         }
@@ -80,13 +84,13 @@ impl<'a> FanOut<'a> {
     }
 
     /// Returns whether every member has answered every request.
-    pub fn is_whole(&self) -> bool {
+    pub fn is_complete(&self) -> bool {
         self.others.values().all(Option::is_none)
     }
 
     /// Returns whether a server is reachable but did not answer. A banned client could reconnect
     /// there.
-    pub fn has_silent_member(&self) -> bool {
+    pub fn has_unresponsive_member(&self) -> bool {
         self.others.values().any(|missing| *missing == Some(RpcError::Silent))
     }
 

@@ -4,7 +4,7 @@
 //! The messages are defined in [`oxkeeper_admin_api::members`]. Each lock is held only for a
 //! bounded number of connections or watches.
 
-use super::{ClientAdmin, end_session, shortened};
+use super::{ClientAdmin, end_session, truncate};
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::peers::rpc::RpcRequest;
 use crate::system::locks::unpoisoned;
@@ -26,16 +26,16 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 /// Connections that are examined under one lock of a front.
-const SLOTS_AT_ONCE: u32 = 1024;
+const SLOTS_PER_SLICE: u32 = 1024;
 /// Limit on the watchers in an answer.
 pub const MAX_WATCHERS: usize = 1000;
 /// Limits on a list of paths in an answer.
 const MAX_PATHS: usize = 500;
 const MAX_PATH_BYTES: usize = 128 << 10;
 /// Limit on the closed connections that an answer names.
-const MAX_NAMED: usize = 100;
+const MAX_LISTED_CONNECTIONS: usize = 100;
 /// Number of connections to list for each load metric.
-const HEAVIEST: usize = 50;
+const MAX_HEAVIEST_CLIENTS: usize = 50;
 /// Limits on the identities that are shown of a connection.
 const MAX_IDENTITIES: usize = 4;
 const MAX_IDENTITY_CHARS: usize = 128;
@@ -47,11 +47,11 @@ pub trait Rpc: Clone {
     fn into_request(self) -> Request;
 
     /// Returns the response of this member.
-    fn answer(&self, on_call: &ClientAdmin) -> Self::Response;
+    fn handle(&self, client_admin: &ClientAdmin) -> Self::Response;
 }
 
-macro_rules! questions {
-    ($($request:ident => $response:ty, $answer:ident;)*) => {
+macro_rules! requests {
+    ($($request:ident => $response:ty, $handle:ident;)*) => {
         $(impl Rpc for $request {
             type Response = $response;
 
@@ -59,21 +59,23 @@ macro_rules! questions {
                 Request::$request(self)
             }
 
-            fn answer(&self, on_call: &ClientAdmin) -> $response {
-                $answer(on_call, self)
+            fn handle(&self, client_admin: &ClientAdmin) -> $response {
+                $handle(client_admin, self)
             }
         })*
 
-        fn respond(on_call: &ClientAdmin, request: &Request) -> String {
+        fn respond(client_admin: &ClientAdmin, request: &Request) -> String {
             match request {
-                Request::Serving => to_line(&on_call.dispatcher.services.status.get().is_serving()),
-                $(Request::$request(question) => to_line(&question.answer(on_call)),)*
+                Request::Serving => {
+                    to_line(&client_admin.dispatcher.services.status.get().is_serving())
+                }
+                $(Request::$request(rpc) => to_line(&rpc.handle(client_admin)),)*
             }
         }
     };
 }
 
-questions! {
+requests! {
     Heaviest => Clients, heaviest;
     Client => ClientResponse, client;
     Lock => LockResponse, lock;
@@ -82,38 +84,38 @@ questions! {
 }
 
 /// Answers the request of another member, with `null` if it is unknown.
-pub fn answer_member(on_call: &ClientAdmin, asked: RpcRequest) {
-    let request = serde_json::from_slice(&asked.question);
-    let work = || Ok(request.map_or(to_line(&()), |request| respond(on_call, &request)));
-    let told = on_call.answers.pass(|| on_call.is_stopping(), work);
-    if let (Some(members), Ok(told)) = (&on_call.members, told) {
-        members.answer(asked, told.into_bytes());
+pub fn handle_peer_request(client_admin: &ClientAdmin, rpc_request: RpcRequest) {
+    let request = serde_json::from_slice(&rpc_request.payload);
+    let work = || Ok(request.map_or(to_line(&()), |request| respond(client_admin, &request)));
+    let response = client_admin.rpc_throttle.run(|| client_admin.is_stopping(), work);
+    if let (Some(members), Ok(response)) = (&client_admin.members, response) {
+        members.respond(rpc_request, response.into_bytes());
     }
 }
 
-fn heaviest(on_call: &ClientAdmin, _: &Heaviest) -> Clients {
-    on_call.views.clients(Selection { limit: HEAVIEST, ..Selection::default() })
+fn heaviest(client_admin: &ClientAdmin, _: &Heaviest) -> Clients {
+    client_admin.views.clients(Selection { limit: MAX_HEAVIEST_CLIENTS, ..Selection::default() })
 }
 
-fn close(on_call: &ClientAdmin, question: &Close) -> CloseResponse {
-    CloseResponse { error: end_session::close(on_call, question.session.0).err() }
+fn close(client_admin: &ClientAdmin, request: &Close) -> CloseResponse {
+    CloseResponse { error: end_session::close_session(client_admin, request.session.0).err() }
 }
 
 /// Passes each connection of this member to `visit`, with its reactor and its locked front.
 fn each_connection(
-    on_call: &ClientAdmin,
+    client_admin: &ClientAdmin,
     mut visit: impl FnMut(&ReactorHandle, &Front, ConnectionInfo),
 ) {
-    for reactor in &on_call.dispatcher.reactors {
-        for first in (0..).step_by(SLOTS_AT_ONCE as usize) {
+    for reactor in &client_admin.dispatcher.reactors {
+        for first in (0..).step_by(SLOTS_PER_SLICE as usize) {
             let front = unpoisoned(reactor.front.lock());
-            let slots = first..front.slot_count().min(first + SLOTS_AT_ONCE);
+            let slots = first..front.slot_count().min(first + SLOTS_PER_SLICE);
             if slots.is_empty() {
                 break;
             }
             front.connections_in(slots).for_each(|info| visit(reactor, &front, info));
             drop(front);
-            on_call.dispatcher.yield_to_waiters();
+            client_admin.dispatcher.yield_to_waiters();
         }
     }
 }
@@ -123,7 +125,7 @@ fn describe(info: &ConnectionInfo, now_ms: i64) -> Connection {
     Connection {
         session: (info.session != SessionId::NONE).then_some(Session(info.session)),
         address: address_of(info).to_string(),
-        identities: identity_texts(&info.identities),
+        identities: format_identities(&info.identities),
         connected_ms: (now_ms - info.established_ms).max(0),
     }
 }
@@ -133,17 +135,17 @@ fn address_of(info: &ConnectionInfo) -> SocketAddr {
 }
 
 /// Formats a client's authenticated identities, without `ip` and without password hashes.
-pub fn identity_texts(identities: &[Identity]) -> Vec<String> {
+pub fn format_identities(identities: &[Identity]) -> Vec<String> {
     let text = |identity: &Identity| match user_name(identity) {
         "" => identity.scheme.to_string(),
-        name => format!("{}:{}", identity.scheme, shortened(name, MAX_IDENTITY_CHARS)),
+        name => format!("{}:{}", identity.scheme, truncate(name, MAX_IDENTITY_CHARS)),
     };
-    let proven = identities.iter().filter(|identity| &*identity.scheme != "ip");
-    proven.take(MAX_IDENTITIES).map(text).collect()
+    let authenticated = identities.iter().filter(|identity| &*identity.scheme != "ip");
+    authenticated.take(MAX_IDENTITIES).map(text).collect()
 }
 
 /// Limits a list of paths by count and total size.
-pub fn some_paths<P: AsRef<str>>(paths: impl Iterator<Item = P>) -> impl Iterator<Item = P> {
+pub fn limit_paths<P: AsRef<str>>(paths: impl Iterator<Item = P>) -> impl Iterator<Item = P> {
     let mut bytes = 0;
     paths.take(MAX_PATHS).take_while(move |path| {
         bytes += path.as_ref().len();
@@ -152,8 +154,8 @@ pub fn some_paths<P: AsRef<str>>(paths: impl Iterator<Item = P>) -> impl Iterato
 }
 
 /// Returns the figures of a session's connection, and its first watches.
-fn client(on_call: &ClientAdmin, question: &Client) -> ClientResponse {
-    let session = question.session.0;
+fn client(client_admin: &ClientAdmin, request: &Client) -> ClientResponse {
+    let session = request.session.0;
     let kinds = [
         (WatcherType::Data, "data"),
         (WatcherType::Children, "children"),
@@ -161,7 +163,7 @@ fn client(on_call: &ClientAdmin, question: &Client) -> ClientResponse {
         (WatcherType::PersistentRecursive, "recursive"),
     ];
     let mut found = None;
-    each_connection(on_call, |reactor, _, info| {
+    each_connection(client_admin, |reactor, _, info| {
         if info.session == session {
             let watches = reactor.shared.watches();
             let watch = |path: &str| {
@@ -171,12 +173,12 @@ fn client(on_call: &ClientAdmin, question: &Client) -> ClientResponse {
                     kinds: own.map(|(_, name)| (*name).to_owned()).collect(),
                 }
             };
-            let paths = some_paths(watches.some_paths_of(info.slot, MAX_PATHS));
+            let paths = limit_paths(watches.some_paths_of(info.slot, MAX_PATHS));
             found = Some(paths.map(watch).collect::<Vec<_>>());
         }
     });
     let selection = Selection { limit: 1, session: Some(session), ..Selection::default() };
-    let client = found.as_ref().and_then(|_| on_call.views.clients(selection).clients.pop());
+    let client = found.as_ref().and_then(|_| client_admin.views.clients(selection).clients.pop());
     ClientResponse { client, watches: found }
 }
 
@@ -197,20 +199,20 @@ const KINDS: [(Table, Mode, &str); 4] = [
 
 /// Returns the connections of `sessions`, and the watchers of the children in `names`. With
 /// `itself`, those of `path` are included, and recursive watchers above it.
-fn lock(on_call: &ClientAdmin, question: &Lock) -> LockResponse {
-    let now_ms = on_call.dispatcher.services.now().wall_ms;
-    let sessions: BTreeSet<SessionId> = question.sessions.iter().copied().map(SessionId).collect();
+fn lock(client_admin: &ClientAdmin, request: &Lock) -> LockResponse {
+    let now_ms = client_admin.dispatcher.services.now().wall_ms;
+    let sessions: BTreeSet<SessionId> = request.sessions.iter().copied().map(SessionId).collect();
     let mut owners = Vec::new();
     if !sessions.is_empty() {
-        each_connection(on_call, |_, _, info| {
+        each_connection(client_admin, |_, _, info| {
             owners.extend(sessions.contains(&info.session).then_some(info));
         });
     }
 
-    let (path, names) = (question.path.as_str(), question.names.iter());
+    let (path, names) = (request.path.as_str(), request.names.iter());
     let children: Vec<String> = names.map(|name| super::who::child_path(path, name)).collect();
     let mut wanted = Vec::new();
-    if question.itself {
+    if request.itself {
         wanted.push(Watched { path, child: None, kinds: &KINDS });
         let above = path.match_indices('/').map(|(at, _)| &path[..at.max(1)]);
         let above = above.filter(|above| *above != path);
@@ -220,7 +222,7 @@ fn lock(on_call: &ClientAdmin, question: &Lock) -> LockResponse {
     wanted.extend(children.iter().map(String::as_str).enumerate().map(of_child));
 
     let (mut found, mut count) = (Vec::new(), 0);
-    for reactor in &on_call.dispatcher.reactors {
+    for reactor in &client_admin.dispatcher.reactors {
         // Without the front's lock a slot could get another connection in between.
         let front = unpoisoned(reactor.front.lock());
         let watches = reactor.shared.watches();
@@ -247,10 +249,10 @@ fn lock(on_call: &ClientAdmin, question: &Lock) -> LockResponse {
 
 /// Closes the connections that match `session`, or `host` and optionally `port`, except that of
 /// session `except`. With `bar_ms`, also bans the session from reconnecting for that long.
-fn disconnect(on_call: &ClientAdmin, question: &Disconnect) -> DisconnectResponse {
-    let Disconnect { session, host, port, except, bar_ms } = *question;
+fn disconnect(client_admin: &ClientAdmin, request: &Disconnect) -> DisconnectResponse {
+    let Disconnect { session, host, port, except, bar_ms } = *request;
     let (session, except) = (session.map(|session| session.0), except.map(SessionId));
-    let dispatcher = &on_call.dispatcher;
+    let dispatcher = &client_admin.dispatcher;
     let now = dispatcher.services.now();
     // Ban on all reactors first. Otherwise the client could reconnect to one that was already
     // searched.
@@ -265,23 +267,24 @@ fn disconnect(on_call: &ClientAdmin, question: &Disconnect) -> DisconnectRespons
         let is_there = host == Some(address.ip()) && port.is_none_or(|port| port == address.port());
         (is_there || Some(info.session) == session) && Some(info.session) != except
     };
-    let (mut named, mut count, mut timeout_ms) = (Vec::new(), 0, 0);
-    each_connection(on_call, |reactor, front, info| {
+    let (mut closed_connections, mut count, mut timeout_ms) = (Vec::new(), 0, 0);
+    each_connection(client_admin, |reactor, front, info| {
         if is_chosen(&info) && front.disconnect(info.slot) {
             reactor.wakeup.wake();
             (count, timeout_ms) = (count + 1, timeout_ms.max(info.timeout_ms));
-            named.extend((named.len() < MAX_NAMED).then_some(info));
+            closed_connections
+                .extend((closed_connections.len() < MAX_LISTED_CONNECTIONS).then_some(info));
         }
     });
     let is_local = |session| {
         dispatcher.core().local_sessions().is_some_and(|local| local.get(session).is_some())
     };
     DisconnectResponse {
-        closed: named.iter().map(|info| describe(info, now.wall_ms)).collect(),
+        closed: closed_connections.iter().map(|info| describe(info, now.wall_ms)).collect(),
         count,
         timeout_ms,
         has_returned,
         is_local: session.is_some_and(is_local),
-        takes_clients: dispatcher.services.status.get().takes_clients(),
+        takes_clients: dispatcher.services.status.get().accepts_clients(),
     }
 }

@@ -44,7 +44,7 @@ impl Throttle {
     ///
     /// # Errors
     /// Too many callers wait, the wait would be too long, or the work fails.
-    pub fn pass<T>(
+    pub fn run<T>(
         &self,
         is_stopping: impl Fn() -> bool,
         work: impl FnOnce() -> Result<T, Refusal>,
@@ -55,13 +55,13 @@ impl Throttle {
         let outcome = match opens_at.filter(|opens_at| **opens_at <= latest) {
             Some(mut opens_at) => {
                 while Instant::now() < *opens_at && !is_stopping() {
-                    let left = opens_at.saturating_duration_since(Instant::now());
-                    std::thread::sleep(left.min(POLL_INTERVAL));
+                    let remaining = opens_at.saturating_duration_since(Instant::now());
+                    std::thread::sleep(remaining.min(POLL_INTERVAL));
                 }
-                let begun = self.read_clock();
+                let started = self.read_clock();
                 let outcome = work();
                 *opens_at =
-                    Instant::now() + self.read_clock().saturating_sub(begun) * COOLDOWN_FACTOR;
+                    Instant::now() + self.read_clock().saturating_sub(started) * COOLDOWN_FACTOR;
                 outcome
             }
             None => Err(Refusal::new(429, "Too many concurrent searches: try again in a moment.")),
@@ -81,20 +81,20 @@ mod tests {
 
     #[test]
     fn throttle_enforces_a_cooldown_and_rejects_excess_callers() {
-        let gate = Throttle::by_elapsed_time();
-        let status = || gate.pass(|| false, || Ok(200)).unwrap_or_else(|refusal| refusal.0);
+        let throttle = Throttle::by_elapsed_time();
+        let status = || throttle.run(|| false, || Ok(200)).unwrap_or_else(|refusal| refusal.0);
         let work = || {
-            let begun = Instant::now();
+            let started = Instant::now();
             std::thread::sleep(Duration::from_millis(2));
-            Ok((Instant::now(), begun.elapsed()))
+            Ok((Instant::now(), started.elapsed()))
         };
-        let (ended, lasted) = gate.pass(|| false, work).expect("admitted");
-        assert!(*unpoisoned(gate.opens_at.lock()) >= ended + lasted * COOLDOWN_FACTOR);
-        gate.callers.store(MAX_CALLERS, Ordering::Relaxed);
+        let (finished_at, duration) = throttle.run(|| false, work).expect("admitted");
+        assert!(*unpoisoned(throttle.opens_at.lock()) >= finished_at + duration * COOLDOWN_FACTOR);
+        throttle.callers.store(MAX_CALLERS, Ordering::Relaxed);
         assert_eq!(status(), 429);
-        gate.callers.fetch_sub(1, Ordering::Relaxed);
+        throttle.callers.fetch_sub(1, Ordering::Relaxed);
         assert_eq!(status(), 200);
-        *unpoisoned(gate.opens_at.lock()) = Instant::now() + 100 * MAX_WAIT;
+        *unpoisoned(throttle.opens_at.lock()) = Instant::now() + 100 * MAX_WAIT;
         assert_eq!(status(), 429);
     }
 }

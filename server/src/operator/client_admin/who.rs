@@ -5,10 +5,10 @@
 //! READ or ADMIN on that child. Another client's address and identities require ADMIN on both the
 //! queried znode and the one that the client owns or watches.
 
-use super::fan_out::{Answer, FanOut};
+use super::fan_out::{FanOut, MemberResponse};
 use super::handlers::MAX_WATCHERS;
-use super::{ClientAdmin, Refusal, shortened};
-use crate::peers::rpc::PART_BYTES;
+use super::{ClientAdmin, Refusal, truncate};
+use crate::peers::rpc::CHUNK_BYTES;
 use oxkeeper_admin_api::members::{self, LockResponse, LockWatcher};
 use oxkeeper_admin_api::on_call::{Connection, Owner, Watcher, Who};
 use oxkeeper_admin_api::{OnMember, Session};
@@ -31,7 +31,7 @@ const SEARCH_TIME: Duration = Duration::from_secs(4);
 
 /// An ephemeral znode, a contender for the lock, or a child with a sequence number that may be one.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Owned {
+struct OwnedNode {
     rank: (u64, i64),
     /// Empty for the znode that was asked for.
     name: String,
@@ -43,7 +43,7 @@ struct Owned {
     is_admin: bool,
 }
 
-impl Owned {
+impl OwnedNode {
     fn is_persistent(&self) -> bool {
         self.owner.is_none() && self.ctime.is_some()
     }
@@ -52,15 +52,15 @@ impl Owned {
 /// Collects the first znodes of a lock.
 #[derive(Default)]
 struct Candidates {
-    first: BinaryHeap<Owned>,
+    first: BinaryHeap<OwnedNode>,
     /// Persistent children that may be entries of a queue.
-    ambiguous: BinaryHeap<Owned>,
+    ambiguous: BinaryHeap<OwnedNode>,
     has_ephemeral_contender: bool,
     ephemeral_count: usize,
 }
 
 impl Candidates {
-    fn offer(&mut self, owned: Owned) {
+    fn offer(&mut self, owned: OwnedNode) {
         self.ephemeral_count += usize::from(!owned.is_persistent());
         self.has_ephemeral_contender |= owned.owner.is_some() && owned.ticket.is_contender();
         let is_ambiguous = owned.is_persistent() && !owned.ticket.is_unambiguous();
@@ -71,7 +71,7 @@ impl Candidates {
         }
     }
 
-    fn into_sorted(mut self) -> Vec<Owned> {
+    fn into_sorted(mut self) -> Vec<OwnedNode> {
         if self.has_ephemeral_contender {
             self.first.append(&mut self.ambiguous);
         }
@@ -84,14 +84,14 @@ impl Candidates {
 /// What the tree says about a znode.
 struct Lock {
     /// In the order of their sequence numbers.
-    owned: Vec<Owned>,
+    owned: Vec<OwnedNode>,
     count: usize,
     is_admin: bool,
 }
 
 /// The caller of one search.
 struct Caller<'a> {
-    on_call: &'a ClientAdmin,
+    client_admin: &'a ClientAdmin,
     ids: &'a [Identity],
     session: SessionId,
     /// Caches ACL checks, because many children may share one long ACL.
@@ -117,18 +117,19 @@ impl ClientAdmin {
             return Err(Refusal(400, text));
         }
         path::validate(path).map_err(|error| Refusal(400, format!("Invalid path: {error}.")))?;
-        let mut caller = Caller { on_call: self, ids, session, permissions: Default::default() };
-        self.gate.pass(|| self.is_stopping(), || caller.who(path))
+        let mut caller =
+            Caller { client_admin: self, ids, session, permissions: Default::default() };
+        self.throttle.run(|| self.is_stopping(), || caller.who(path))
     }
 }
 
 impl Caller<'_> {
     fn permits(&mut self, node: &Node<'_>, permission: i32) -> bool {
-        let schemes = &self.on_call.dispatcher.services.schemes;
+        let schemes = &self.client_admin.dispatcher.services.schemes;
         self.permissions.permits(schemes, node.acl(), permission, self.ids)
     }
 
-    fn owned(&mut self, node: &Node<'_>, name: &str, ticket: Ticket) -> Option<Owned> {
+    fn owned(&mut self, node: &Node<'_>, name: &str, ticket: Ticket) -> Option<OwnedNode> {
         let is_admin = self.permits(node, perms::ADMIN);
         let stat = (is_admin || self.permits(node, perms::READ)).then(|| node.stat());
         let owner = match (&stat, node.owner_kind()) {
@@ -139,13 +140,13 @@ impl Caller<'_> {
             _ => return None,
         };
         let rank = ticket.rank(stat.as_ref().map_or(0, |stat| stat.czxid));
-        let (name, ctime) = (shortened(name, MAX_NAME_BYTES), stat.map(|stat| stat.ctime));
-        Some(Owned { rank, name, ticket, owner, ctime, is_admin })
+        let (name, ctime) = (truncate(name, MAX_NAME_BYTES), stat.map(|stat| stat.ctime));
+        Some(OwnedNode { rank, name, ticket, owner, ctime, is_admin })
     }
 
     /// Finds the first ephemerals. The tree is locked for some hundred children at a time.
     fn read_lock(&mut self, path: &str) -> Result<Lock, Refusal> {
-        let (dispatcher, begun) = (&self.on_call.dispatcher, Instant::now());
+        let (dispatcher, started) = (&self.client_admin.dispatcher, Instant::now());
         let (mut candidates, mut is_admin) = (Candidates::default(), false);
         for part in 0.. {
             let tree = dispatcher.tree();
@@ -172,7 +173,7 @@ impl Caller<'_> {
             }
             drop(tree);
             dispatcher.yield_to_waiters();
-            if begun.elapsed() > SEARCH_TIME || self.on_call.is_stopping() {
+            if started.elapsed() > SEARCH_TIME || self.client_admin.is_stopping() {
                 return Err(Refusal::new(
                     503,
                     "The search timed out: this znode has too many children.",
@@ -184,37 +185,37 @@ impl Caller<'_> {
 
     fn who(&mut self, path: &str) -> Result<Who, Refusal> {
         let lock = self.read_lock(path)?;
-        let now_ms = self.on_call.dispatcher.services.now().wall_ms;
-        let mut survey = FanOut::new(self.on_call);
+        let now_ms = self.client_admin.dispatcher.services.now().wall_ms;
+        let mut fan_out = FanOut::new(self.client_admin);
         let mut owners: BTreeMap<SessionId, OnMember<Connection>> = BTreeMap::new();
         let (mut watchers, mut watch_count) = (Vec::new(), 0);
         let mut may_see_all = lock.is_admin && lock.owned.iter().all(|owned| owned.is_admin);
         for (number, batch) in batches(&lock.owned, path).into_iter().enumerate() {
             let sessions = batch.iter().filter_map(|owned| Some(owned.owner?.0));
-            let children: Vec<&Owned> = batch
+            let children: Vec<&OwnedNode> = batch
                 .iter()
                 .filter(|owned| !owned.name.is_empty() && owned.ctime.is_some())
                 .collect();
-            let answers = survey.ask(&members::Lock {
+            let answers = fan_out.query_all(&members::Lock {
                 path: path.to_owned(),
                 itself: number == 0,
                 sessions: sessions.collect(),
                 names: children.iter().map(|owned| owned.name.clone()).collect(),
             });
             for answer in &answers {
-                for owner in &answer.told.owners {
+                for owner in &answer.response.owners {
                     // A member may still have the connection that a client has left.
                     if let Some(Session(session)) = owner.session
                         && owners
                             .get(&session)
                             .is_none_or(|known| owner.connected_ms < known.item.connected_ms)
                     {
-                        owners.insert(session, answer.marked(owner.clone()));
+                        owners.insert(session, answer.with_member(owner.clone()));
                     }
                 }
-                watch_count += answer.told.watch_count;
-                for told in &answer.told.watchers {
-                    match self.watcher(answer, told, path, &lock, &children) {
+                watch_count += answer.response.watch_count;
+                for lock_watcher in &answer.response.watchers {
+                    match self.watcher(answer, lock_watcher, path, &lock, &children) {
                         Some(watcher) if watchers.len() < 2 * MAX_WATCHERS => {
                             watchers.push(watcher)
                         }
@@ -224,11 +225,11 @@ impl Caller<'_> {
                 }
             }
         }
-        watchers.sort_by_cached_key(|(place, row)| {
-            (*place, row.client.item.session.map(|session| session.0.to_string()))
+        watchers.sort_by_cached_key(|(rank, row)| {
+            (*rank, row.client.item.session.map(|session| session.0.to_string()))
         });
         let mut roles = Roles::default();
-        let row = |owned: &Owned| {
+        let row = |owned: &OwnedNode| {
             let session = owned.owner;
             let client = session.and_then(|session| owners.get(&session));
             let is_shown = (lock.is_admin && owned.is_admin) || session == Some(self.session);
@@ -246,7 +247,7 @@ impl Caller<'_> {
                 age_ms: owned.ctime.map(|ctime| (now_ms - ctime).max(0)),
                 is_connected: match session {
                     Some(_) if client.is_some() => Some(true),
-                    Some(_) => survey.is_whole().then_some(false),
+                    Some(_) => fan_out.is_complete().then_some(false),
                     None => None,
                 },
                 member: client.and_then(|client| client.member),
@@ -263,7 +264,7 @@ impl Caller<'_> {
             watchers: watchers.into_iter().map(|(_, row)| row).collect(),
             watch_count: Some(watch_count),
             may_see_all: Some(may_see_all),
-            missing: survey.missing(),
+            missing: fan_out.missing(),
         })
     }
 
@@ -271,36 +272,36 @@ impl Caller<'_> {
     /// id is then hidden: no client request reveals it, and it can be enough to hijack the session.
     fn watcher(
         &mut self,
-        answer: &Answer<LockResponse>,
-        told: &LockWatcher,
+        answer: &MemberResponse<LockResponse>,
+        lock_watcher: &LockWatcher,
         path: &str,
         lock: &Lock,
-        children: &[&Owned],
+        children: &[&OwnedNode],
     ) -> Option<(Option<(u64, i64)>, Watcher)> {
-        let (place, watched, is_admin) = match told.child {
+        let (rank, watched, is_admin) = match lock_watcher.child {
             Some(at) => {
                 let child = children.get(at)?;
                 (Some(child.rank), child_path(path, &child.name), child.is_admin)
             }
             None => {
-                let watched = path.get(..told.length)?;
-                let tree = self.on_call.dispatcher.tree();
+                let watched = path.get(..lock_watcher.length)?;
+                let tree = self.client_admin.dispatcher.tree();
                 (None, watched.to_owned(), self.permits(&tree.get(watched)?, perms::ADMIN))
             }
         };
-        let is_own = told.client.session == Some(Session(self.session));
-        let client = answer.marked(told.client.clone());
-        let row = Watcher { client, path: watched, kind: told.kind.clone() };
-        (is_own || (is_admin && lock.is_admin)).then_some((place, row))
+        let is_own = lock_watcher.client.session == Some(Session(self.session));
+        let client = answer.with_member(lock_watcher.client.clone());
+        let row = Watcher { client, path: watched, kind: lock_watcher.kind.clone() };
+        (is_own || (is_admin && lock.is_admin)).then_some((rank, row))
     }
 }
 
 /// Splits the ephemerals into as many requests as they need, and at least one.
-fn batches<'a>(owned: &'a [Owned], path: &str) -> Vec<&'a [Owned]> {
+fn batches<'a>(owned: &'a [OwnedNode], path: &str) -> Vec<&'a [OwnedNode]> {
     let (mut batches, mut first, mut bytes) = (Vec::new(), 0, path.len());
     for (at, entry) in owned.iter().enumerate() {
         bytes += entry.name.len() + ENTRY_BYTES;
-        if bytes > PART_BYTES {
+        if bytes > CHUNK_BYTES {
             batches.push(&owned[first..at]);
             (first, bytes) = (at, path.len() + entry.name.len() + ENTRY_BYTES);
         }

@@ -20,10 +20,10 @@ const MAX_QUEUED: usize = 32;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Asks these servers for their status.
-pub(super) fn ask(context: &Context, servers: &[Sid], probes: bool) -> Answers {
+pub(super) fn query_status(context: &Context, servers: &[Sid], probes: bool) -> Answers {
     let request = [MEMBERSHIP_PREFIX, if probes { PROBE_SUFFIX } else { b"" }].concat();
     let is_stopping = || context.dispatcher.services.is_stopping();
-    let outcomes = context.peers.ask(servers, request.into(), is_stopping);
+    let outcomes = context.peers.call(servers, request.into(), is_stopping);
     let answers = servers.iter().zip(outcomes).filter_map(|(sid, outcome)| match outcome {
         Ok(response) => Some((*sid, Answer::decode(&response))),
         Err(RpcError::Silent) => Some((*sid, Answer::Silent)),
@@ -37,20 +37,20 @@ pub(super) fn ask(context: &Context, servers: &[Sid], probes: bool) -> Answers {
 pub(super) fn serve(threads: &mut ThreadGroup, context: Context) -> Result<(), Failure> {
     let (sender, requests) = sync_channel::<Option<RpcRequest>>(MAX_QUEUED);
     let for_stop = sender.clone();
-    context.peers.take_membership_requests(Box::new(move |it| sender.try_send(Some(it)).is_ok()));
+    context.peers.set_membership_handler(Box::new(move |it| sender.try_send(Some(it)).is_ok()));
     let body = move || {
         let is_running = |_: &RpcRequest| !context.dispatcher.services.is_stopping();
         for request in requests.iter().map_while(|request| request.filter(is_running)) {
-            let reaches_sender = request.question.ends_with(PROBE_SUFFIX)
+            let reaches_sender = request.payload.ends_with(PROBE_SUFFIX)
                 && can_connect(context.peers.election_addresses(request.from));
             let view = context.view();
             let status =
                 unpoisoned(context.state.lock()).status(&view, request.from, reaches_sender);
-            context.peers.answer(request, status.encode());
+            context.peers.respond(request, status.encode());
         }
     };
     let stop = move || drop(for_stop.send(None));
-    threads.spawn_until(ShutdownStage::FourLetterCommands, "MemberStatus", stop, body).map(drop)
+    threads.spawn_with_stop(ShutdownStage::FourLetterCommands, "MemberStatus", stop, body).map(drop)
 }
 
 /// Returns whether one of the addresses accepts a connection. A DNS lookup cannot be cancelled, so

@@ -3,7 +3,7 @@
 
 use super::Views;
 use crate::dispatch::reactor_handle::ReactorHandle;
-use crate::operator::slices::{self, SLICE};
+use crate::operator::slices::{self, ITEMS_PER_SLICE};
 use crate::system::locks::unpoisoned;
 use oxkeeper_admin_api::clients::Clients;
 use oxkeeper_monitor::clients::{Client, Selection};
@@ -49,7 +49,7 @@ impl Views {
 
     /// Answers `clts`. Four-letter commands are unauthenticated, so identities are shown only if
     /// anonymous clients are accepted and have ADMIN on `/`.
-    pub fn clients_for_anybody(&self) -> String {
+    pub fn clts_response(&self) -> String {
         let schemes = &self.services.schemes;
         let is_open =
             |root: oxkeeper_tree::Node<'_>| schemes.permits(root.acl(), perms::ADMIN, &[]);
@@ -65,7 +65,7 @@ impl Views {
         let mut clients = Vec::new();
         for reactor in &self.dispatcher.reactors {
             let connections = connections_of(reactor);
-            for (number, slice) in connections.chunks(SLICE).enumerate() {
+            for (number, slice) in connections.chunks(ITEMS_PER_SLICE).enumerate() {
                 if number > 0 {
                     slices::pause();
                 }
@@ -83,7 +83,7 @@ impl Views {
                 }));
             }
         }
-        rates.answer(self.services.now(), &clients, selection)
+        rates.report(self.services.now(), &clients, selection)
     }
 }
 
@@ -106,7 +106,7 @@ pub(super) fn connection_view(info: &ConnectionInfo) -> ConnectionView {
     ConnectionView {
         address: info.peer,
         interest_ops: u32::from(info.session != SessionId::NONE && info.reading),
-        is_by_secure_port: info.is_by_secure_port,
+        is_on_secure_port: info.is_by_secure_port,
         queued: info.queued as u64,
         received: stats.received,
         sent: stats.sent,

@@ -60,16 +60,16 @@ impl Views {
             slices::walk(0, |from, budget| {
                 let watches = reactor.shared.watches();
                 watches.visit_paths(from, budget, |path, watchers| {
-                    let place = text.len()..text.len() + path.len();
+                    let range = text.len()..text.len() + path.len();
                     text.push_str(path);
                     let known =
                         watchers.iter().filter_map(|slot| by_slot.get(*slot as usize)?.as_ref());
                     let current = known.filter(|info| is_current(&watches, info));
-                    pairs.extend(current.map(|info| (place.clone(), info.session)));
+                    pairs.extend(current.map(|info| (range.clone(), info.session)));
                 })
             });
         }
-        let key = |(place, session): &(Range<usize>, SessionId)| (&text[place.clone()], *session);
+        let key = |(range, session): &(Range<usize>, SessionId)| (&text[range.clone()], *session);
         pairs.sort_unstable_by(|one, other| key(one).cmp(&key(other)));
         pairs.dedup_by(|one, other| key(one) == key(other));
         WatchesByPath { text, pairs }
@@ -80,10 +80,10 @@ impl Views {
         for reactor in &self.dispatcher.reactors {
             let connections = connections_of(reactor);
             // The cursor is a connection, and the place in its paths once it has been listed.
-            slices::walk((0, None), |(first, mut place), budget| {
+            slices::walk((0, None), |(first, mut range), budget| {
                 let watches = reactor.shared.watches();
                 for (at, info) in (first..).zip(&connections[first..]) {
-                    let from = place.take();
+                    let from = range.take();
                     if *budget == 0 {
                         return Some((at, from));
                     }
@@ -111,10 +111,10 @@ impl Views {
         by_session
     }
 
-    /// Returns the number of watched paths, and at most `most` of those with the most watchers, in
-    /// descending order. The numbers are exact. A path is missed if it is among the first `most` of
+    /// Returns the number of watched paths, and at most `max` of those with the most watchers, in
+    /// descending order. The numbers are exact. A path is missed if it is among the first `max` of
     /// no single front.
-    pub fn most_watched(&self, most: usize) -> (usize, Vec<(String, u64)>) {
+    pub fn most_watched(&self, max: usize) -> (usize, Vec<(String, u64)>) {
         let mut paths: Vec<(String, u64)> = Vec::new();
         for reactor in &self.dispatcher.reactors {
             // The least watched path is on top of the heap and is evicted first.
@@ -122,9 +122,9 @@ impl Views {
             slices::walk(0, |from, budget| {
                 reactor.shared.watches().visit_paths(from, budget, |path, watchers| {
                     let rank = (Reverse(watchers.len()), path);
-                    if best.len() < most || best.peek().is_some_and(|(n, last)| rank < (*n, last)) {
+                    if best.len() < max || best.peek().is_some_and(|(n, last)| rank < (*n, last)) {
                         best.push((rank.0, path.to_owned()));
-                        if best.len() > most {
+                        if best.len() > max {
                             best.pop();
                         }
                     }
@@ -150,7 +150,7 @@ impl Views {
         }
         paths.retain(|(_, watchers)| *watchers > 0);
         paths.sort_by_key(|(_, watchers)| Reverse(*watchers));
-        paths.truncate(most);
+        paths.truncate(max);
         (self.watch_summary().paths, paths)
     }
 }

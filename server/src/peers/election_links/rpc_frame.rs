@@ -1,4 +1,4 @@
-//! The wire format of [RPCs between servers](crate::peers::questions) on the election connections.
+//! The wire format of [RPCs between servers](crate::peers::rpc) on the election connections.
 //!
 //! Like a heartbeat, an RPC frame parses as a vote with an unknown state and no configuration,
 //! which ZooKeeper and Oxkeeper 0.1.0 ignore.
@@ -12,7 +12,7 @@ use oxkeeper_zab::Sid;
 /// Stands where a vote has the sender's state.
 const MAGIC: &[u8; 4] = b"oxqa";
 /// The head ends with zeros where a vote has its version and the length of its configuration.
-const HEAD_BYTES: usize = 44;
+const HEADER_BYTES: usize = 44;
 /// No frame is queued beyond this many unsent bytes, so that RPCs cannot delay votes.
 const MAX_UNSENT_BYTES: usize = 32 << 10;
 /// The minimum interval between connection attempts triggered by RPCs.
@@ -20,25 +20,25 @@ const DIAL_MS: u64 = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    Question = 1,
-    /// The question is understood, and its answer will follow.
-    Taken,
-    /// Too many questions wait.
+    Request = 1,
+    /// The request is understood, and its response will follow.
+    Accepted,
+    /// Too many requests wait.
     Busy,
-    /// A part of the answer.
-    Part,
-    /// Asks for the next part.
-    More,
+    /// A chunk of the response.
+    Chunk,
+    /// Asks for the next chunk.
+    NextChunk,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RpcFrame {
     pub kind: Kind,
-    /// The number that the asking member has given its question.
+    /// The number that the asking member has given its request.
     pub id: u64,
-    /// Where a part begins in the answer.
+    /// Where a chunk begins in the response.
     pub offset: usize,
-    /// The length of the whole answer.
+    /// The length of the whole response.
     pub total: usize,
     pub content: Bytes,
 }
@@ -50,10 +50,10 @@ impl RpcFrame {
 
     /// Reads a message of the election port; `None` if it is not an RPC frame.
     pub fn decode(message: &[u8]) -> Option<Self> {
-        let (head, content) = message.split_at_checked(HEAD_BYTES)?;
+        let (head, content) = message.split_at_checked(HEADER_BYTES)?;
         let mut head = head.strip_prefix(MAGIC)?;
         let [kind, id, offset, total] = std::array::from_fn(|_| head.get_u64());
-        let kinds = [Kind::Question, Kind::Taken, Kind::Busy, Kind::Part, Kind::More];
+        let kinds = [Kind::Request, Kind::Accepted, Kind::Busy, Kind::Chunk, Kind::NextChunk];
         Some(Self {
             kind: kinds.into_iter().find(|known| *known as u64 == kind)?,
             id,
@@ -74,12 +74,12 @@ impl RpcFrame {
 
 impl ElectionLinks {
     /// Returns the connection with a member, and dials it if there is none.
-    pub fn reach(&mut self, registry: &Registry, to: Sid, now_ms: u64) -> Option<Token> {
+    pub fn ensure_connected(&mut self, registry: &Registry, to: Sid, now_ms: u64) -> Option<Token> {
         let remote = self.remote(registry, to);
         let link = remote.link;
-        let is_due = now_ms >= remote.beat_dial_ms.max(remote.silent_until_ms);
+        let is_due = now_ms >= remote.heartbeat_dial_ms.max(remote.backoff_until_ms);
         if link.is_none() && is_due && remote.redial_at_ms.is_none() {
-            remote.beat_dial_ms = now_ms + DIAL_MS;
+            remote.heartbeat_dial_ms = now_ms + DIAL_MS;
             self.dial(registry, to, now_ms);
         }
         link
@@ -90,7 +90,7 @@ impl ElectionLinks {
         &mut self,
         registry: &Registry,
         to: Sid,
-        letter: &RpcFrame,
+        frame: &RpcFrame,
         now_ms: u64,
     ) -> bool {
         let Some(token) = self.remotes.get(&to).and_then(|remote| remote.link) else {
@@ -100,7 +100,7 @@ impl ElectionLinks {
         let Some(link) = link.filter(|link| link.output.pending_bytes() <= MAX_UNSENT_BYTES) else {
             return false;
         };
-        link.output.frame(|out| letter.encode(out));
+        link.output.frame(|out| frame.encode(out));
         self.flush(registry, token, now_ms);
         true
     }
@@ -108,12 +108,12 @@ impl ElectionLinks {
     /// Returns the RPC frames since the last call. Those of servers outside the configuration are
     /// dropped, except for membership requests: their sender may be about to join, or have left.
     pub fn take_rpc_frames(&mut self) -> Vec<(Sid, RpcFrame)> {
-        let mut letters = std::mem::take(&mut self.letters);
-        letters.retain(|(from, letter)| {
+        let mut rpc_frames = std::mem::take(&mut self.rpc_frames);
+        rpc_frames.retain(|(from, frame)| {
             self.members.contains_key(from)
-                || (letter.kind == Kind::Question && letter.content.starts_with(MEMBERSHIP_PREFIX))
+                || (frame.kind == Kind::Request && frame.content.starts_with(MEMBERSHIP_PREFIX))
         });
-        letters
+        rpc_frames
     }
 }
 
@@ -125,16 +125,16 @@ mod tests {
     #[test]
     fn rpc_frame_round_trips_and_is_not_decoded_as_a_vote_or_heartbeat() {
         for content in ["", "{\"ask\":\"clients\"}"] {
-            let letter = RpcFrame {
+            let frame = RpcFrame {
                 offset: usize::MAX,
                 total: 7,
                 content: content.into(),
-                ..RpcFrame::new(Kind::Question, u64::MAX)
+                ..RpcFrame::new(Kind::Request, u64::MAX)
             };
             let mut message = Vec::new();
-            letter.encode(&mut message);
-            assert_eq!(RpcFrame::decode(&message), Some(letter));
-            assert!((0..HEAD_BYTES).all(|length| RpcFrame::decode(&message[..length]).is_none()));
+            frame.encode(&mut message);
+            assert_eq!(RpcFrame::decode(&message), Some(frame));
+            assert!((0..HEADER_BYTES).all(|length| RpcFrame::decode(&message[..length]).is_none()));
             let vote = Notification::decode(&message).expect("readable");
             assert_eq!((vote.state, vote.version, vote.config), (None, 0, None));
             assert_eq!(LeaseMessage::decode(&message), None);

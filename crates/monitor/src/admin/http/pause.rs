@@ -28,7 +28,7 @@ impl Pause {
     }
 
     /// Returns whether all requests have been answered.
-    pub fn is_quiet(&self) -> bool {
+    pub fn is_drained(&self) -> bool {
         traffic().requests == 0
     }
 }
@@ -40,14 +40,14 @@ impl Drop for Pause {
     }
 }
 
-pub(super) fn is_on() -> bool {
+pub(super) fn is_active() -> bool {
     traffic().is_paused
 }
 
 /// Counts a request until it is dropped.
-pub(super) struct Busy(());
+pub(super) struct RequestGuard(());
 
-impl Busy {
+impl RequestGuard {
     pub(super) fn begin() -> Self {
         traffic().requests += 1;
         Self(())
@@ -61,7 +61,7 @@ impl Busy {
     }
 }
 
-impl Drop for Busy {
+impl Drop for RequestGuard {
     fn drop(&mut self) {
         traffic().requests -= 1;
     }

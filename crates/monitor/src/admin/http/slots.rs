@@ -35,7 +35,7 @@ pub(super) enum Priority {
 }
 
 impl Priority {
-    pub(super) fn of(path: &str) -> Self {
+    pub(super) fn for_path(path: &str) -> Self {
         match path {
             "/livez" => Self::Liveness,
             "/readyz" | "/quorumz" => Self::Readiness,
@@ -43,11 +43,11 @@ impl Priority {
         }
     }
 
-    fn max_working(self, places: usize) -> usize {
-        let usual = (places * 7 / 8).max(1);
+    fn max_working(self, capacity: usize) -> usize {
+        let normal_limit = (capacity * 7 / 8).max(1);
         match self {
-            Self::Normal => usual,
-            Self::Readiness => usual + (places / 16).max(1),
+            Self::Normal => normal_limit,
+            Self::Readiness => normal_limit + (capacity / 16).max(1),
             Self::Liveness => usize::MAX,
         }
     }
@@ -65,7 +65,7 @@ pub(super) struct Slots {
 struct Table {
     next: u64,
     /// The connection limit at the last accept.
-    most: usize,
+    max_connections: usize,
     entries: HashMap<u64, Entry>,
 }
 
@@ -76,15 +76,15 @@ struct Entry {
     /// When the present request or answer began, plus the time that its bytes so far would have
     /// taken at the minimum rate. Never in the future: the kernel's buffers take megabytes for a
     /// client that reads nothing.
-    paid_until: Instant,
+    credited_until: Instant,
     /// Memory of the answer that is being sent.
-    answer_bytes: usize,
+    response_bytes: usize,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
-    Waits,
-    Works,
+    Waiting,
+    Working,
     /// Its socket is shut down, and its thread is about to end.
     Evicted,
 }
@@ -95,10 +95,11 @@ impl Table {
     }
 
     /// Closes the one of these waiting connections that is furthest behind, and returns its peer.
-    fn replace(&mut self, may_go: impl Fn(&Entry) -> bool) -> Option<SocketAddr> {
-        let waiting = self.entries.values_mut().filter(|entry| entry.state == State::Waits);
-        let entry = waiting.filter(|entry| may_go(entry)).min_by_key(|entry| entry.paid_until)?;
-        (entry.state, entry.answer_bytes) = (State::Evicted, 0);
+    fn evict(&mut self, is_evictable: impl Fn(&Entry) -> bool) -> Option<SocketAddr> {
+        let waiting = self.entries.values_mut().filter(|entry| entry.state == State::Waiting);
+        let entry =
+            waiting.filter(|entry| is_evictable(entry)).min_by_key(|entry| entry.credited_until)?;
+        (entry.state, entry.response_bytes) = (State::Evicted, 0);
         let _ = entry.stream.shutdown(Shutdown::Both);
         Some(entry.peer)
     }
@@ -109,21 +110,23 @@ impl Slots {
         unpoisoned(self.table.lock())
     }
 
-    /// Registers a connection, evicting others if it exceeds the limit `most`.
-    pub(super) fn take(
+    /// Registers a connection, evicting others if it exceeds the limit `max_connections`.
+    pub(super) fn acquire(
         self: &Arc<Self>,
         stream: &Arc<TcpStream>,
         peer: SocketAddr,
-        most: usize,
+        max_connections: usize,
     ) -> Slot {
-        static REPLACED: SharedLogLimiter = SharedLogLimiter::new();
+        static EVICTION_LOG: SharedLogLimiter = SharedLogLimiter::new();
         let mut table = self.table();
-        table.most = most;
-        let room = most.saturating_sub(table.count(State::Works)).max(MIN_WAITING.min(most));
-        let too_many = (table.count(State::Waits) + 1).saturating_sub(room);
-        let mut replaced = None;
+        table.max_connections = max_connections;
+        let max_waiting = max_connections
+            .saturating_sub(table.count(State::Working))
+            .max(MIN_WAITING.min(max_connections));
+        let too_many = (table.count(State::Waiting) + 1).saturating_sub(max_waiting);
+        let mut evicted = None;
         if too_many > 0 {
-            (0..too_many).for_each(|_| replaced = table.replace(|_| true));
+            (0..too_many).for_each(|_| evicted = table.evict(|_| true));
             self.changed.notify_all();
             let is_leaving = |table: &mut Table| table.count(State::Evicted) > 0;
             let waited = self.changed.wait_timeout_while(table, EVICTION_TIMEOUT, is_leaving);
@@ -131,25 +134,27 @@ impl Slots {
         }
         let number = table.next;
         table.next += 1;
-        let (stream, paid_until) = (stream.clone(), Instant::now());
-        let entry = Entry { stream, peer, state: State::Waits, paid_until, answer_bytes: 0 };
+        let (stream, credited_until) = (stream.clone(), Instant::now());
+        let entry =
+            Entry { stream, peer, state: State::Waiting, credited_until, response_bytes: 0 };
         table.entries.insert(number, entry);
         drop(table);
-        if let Some(slowest) = replaced
-            && let Some(more) = REPLACED.allow()
+        if let Some(slowest) = evicted
+            && let Some(suppressed) = EVICTION_LOG.allow()
         {
             warn!(
-                "HTTP connection limit reached ({most}); closing the slowest connection, from \
-                 {slowest}. Make that client close its connections, or block it{more}"
+                "HTTP connection limit reached ({max_connections}); closing the slowest \
+                 connection, from {slowest}. Make that client close its connections, or block \
+                 it{suppressed}"
             );
         }
-        Slot { places: self.clone(), number }
+        Slot { slots: self.clone(), number }
     }
 }
 
 /// A connection's entry, removed when this is dropped.
 pub(super) struct Slot {
-    places: Arc<Slots>,
+    slots: Arc<Slots>,
     number: u64,
 }
 
@@ -160,76 +165,77 @@ impl Slot {
 
     /// Notes that the next request is awaited.
     pub(super) fn begin_request(&self) {
-        self.begin_answer(0);
+        self.begin_response(0);
     }
 
     /// Notes that an answer is sent from now on, which takes so much memory.
-    pub(super) fn begin_answer(&self, bytes: usize) {
+    pub(super) fn begin_response(&self, bytes: usize) {
         static STALLED_READER: SharedLogLimiter = SharedLogLimiter::new();
-        let (mut table, now) = (self.places.table(), Instant::now());
+        let (mut table, now) = (self.slots.table(), Instant::now());
         let entry = self.entry(&mut table);
-        (entry.paid_until, entry.answer_bytes) = (now, bytes);
-        let is_stalled = |entry: &Entry| entry.answer_bytes > 0 && entry.paid_until + STALLED < now;
+        (entry.credited_until, entry.response_bytes) = (now, bytes);
+        let is_stalled =
+            |entry: &Entry| entry.response_bytes > 0 && entry.credited_until + STALLED < now;
         let mut closed = None;
-        while table.entries.values().map(|e| e.answer_bytes).sum::<usize>() > MAX_UNSENT_BYTES
-            && let Some(peer) = table.replace(is_stalled)
+        while table.entries.values().map(|e| e.response_bytes).sum::<usize>() > MAX_UNSENT_BYTES
+            && let Some(peer) = table.evict(is_stalled)
         {
             closed = Some(peer);
         }
         drop(table);
         if let Some(peer) = closed
-            && let Some(more) = STALLED_READER.allow()
+            && let Some(suppressed) = STALLED_READER.allow()
         {
             warn!(
                 "Unread HTTP responses exceed {} MiB; closing the connection from {peer}. Make \
-                 that client read its responses, or request smaller ones{more}",
+                 that client read its responses, or request smaller ones{suppressed}",
                 MAX_UNSENT_BYTES >> 20
             );
         }
     }
 
     /// Credits bytes that the client has sent or taken.
-    pub(super) fn transferred(&self, bytes: usize) {
-        let worth = Duration::from_micros(bytes as u64 * 1_000_000 / MIN_BYTES_PER_SECOND);
-        let mut table = self.places.table();
+    pub(super) fn record_transfer(&self, bytes: usize) {
+        let credit = Duration::from_micros(bytes as u64 * 1_000_000 / MIN_BYTES_PER_SECOND);
+        let mut table = self.slots.table();
         let entry = self.entry(&mut table);
-        entry.paid_until = (entry.paid_until + worth).min(Instant::now());
+        entry.credited_until = (entry.credited_until + credit).min(Instant::now());
     }
 
-    /// Waits for the connection's turn to work. It is not replaced until [`Self::pause`].
+    /// Waits for the connection's turn to work. It is not replaced until [`Self::end_work`].
     ///
     /// # Errors
     /// It has been replaced.
-    pub(super) fn work(&self, urgency: Priority) -> io::Result<()> {
+    pub(super) fn begin_work(&self, priority: Priority) -> io::Result<()> {
         let must_wait = |table: &mut Table| {
-            self.entry(table).state == State::Waits
-                && table.count(State::Works) >= urgency.max_working(table.most)
+            self.entry(table).state == State::Waiting
+                && table.count(State::Working) >= priority.max_working(table.max_connections)
         };
-        let waited = self.places.changed.wait_while(self.places.table(), must_wait);
+        let waited = self.slots.changed.wait_while(self.slots.table(), must_wait);
         let mut table = unpoisoned(waited);
         let entry = self.entry(&mut table);
         if entry.state == State::Evicted {
             return Err(io::Error::other("evicted by a new connection"));
         }
-        entry.state = State::Works;
+        entry.state = State::Working;
         Ok(())
     }
 
     /// Notes that the connection waits for its client again.
-    pub(super) fn pause(&self) {
-        let mut table = self.places.table();
+    pub(super) fn end_work(&self) {
+        let mut table = self.slots.table();
         let entry = self.entry(&mut table);
-        if entry.state == State::Works {
-            entry.state = State::Waits;
-            self.places.changed.notify_all();
+        if entry.state == State::Working {
+            entry.state = State::Waiting;
+            self.slots.changed.notify_all();
         }
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.places.table().entries.remove(&self.number);
-        self.places.changed.notify_all();
+        self.slots.table().entries.remove(&self.number);
+        self.slots.changed.notify_all();
     }
 }
 
@@ -239,42 +245,42 @@ mod tests {
     use std::net::TcpListener;
 
     /// Returns places of one port whose connections have waited for 50, 40, 30, 20 and 10 s.
-    fn five() -> (Vec<Slot>, impl Fn() -> Slot) {
+    fn five_slots() -> (Vec<Slot>, impl Fn() -> Slot) {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let (address, places) = (listener.local_addr().expect("bound"), Arc::<Slots>::default());
+        let (address, slots) = (listener.local_addr().expect("bound"), Arc::<Slots>::default());
         let add = move || {
             let _open = &listener;
-            places.take(&Arc::new(TcpStream::connect(address).expect("it listens")), address, 5)
+            slots.acquire(&Arc::new(TcpStream::connect(address).expect("it listens")), address, 5)
         };
         let all: Vec<Slot> = (0..5).map(|_| add()).collect();
-        for (place, seconds) in all.iter().zip([50, 40, 30, 20, 10]) {
-            place.entry(&mut place.places.table()).paid_until -= Duration::from_secs(seconds);
+        for (slot, seconds) in all.iter().zip([50, 40, 30, 20, 10]) {
+            slot.entry(&mut slot.slots.table()).credited_until -= Duration::from_secs(seconds);
         }
         (all, add)
     }
 
-    fn replaced(all: &[Slot]) -> Vec<usize> {
-        let is_gone = |at: &usize| all[*at].work(Priority::Liveness).is_err();
+    fn evicted(all: &[Slot]) -> Vec<usize> {
+        let is_gone = |at: &usize| all[*at].begin_work(Priority::Liveness).is_err();
         (0..all.len()).filter(is_gone).collect()
     }
 
     #[test]
     fn slow_connection_is_evicted_but_working_and_fast_ones_are_kept() {
-        let (all, add) = five();
-        all[0].work(Priority::Normal).expect("it has a place");
-        all[1].transferred(10 << 20);
-        all[2].transferred(100);
+        let (all, add) = five_slots();
+        all[0].begin_work(Priority::Normal).expect("it has a place");
+        all[1].record_transfer(10 << 20);
+        all[2].record_transfer(100);
         let _new = add();
-        assert_eq!(replaced(&all), [2]);
+        assert_eq!(evicted(&all), [2]);
     }
 
     #[test]
     fn stalled_readers_are_evicted_until_responses_fit_the_memory_limit() {
-        let (all, _) = five();
-        for place in &all[1..4] {
-            place.entry(&mut place.places.table()).answer_bytes = MAX_UNSENT_BYTES / 3;
+        let (all, _) = five_slots();
+        for slot in &all[1..4] {
+            slot.entry(&mut slot.slots.table()).response_bytes = MAX_UNSENT_BYTES / 3;
         }
-        all[4].begin_answer(MAX_UNSENT_BYTES / 2);
-        assert_eq!(replaced(&all), [1, 2]);
+        all[4].begin_response(MAX_UNSENT_BYTES / 2);
+        assert_eq!(evicted(&all), [1, 2]);
     }
 }

@@ -1,42 +1,42 @@
 //! HTTP/1.1 framing for one connection: parses request headers, streams bodies and writes
 //! responses, each with a deadline.
 
-use super::pause::{self, Busy};
+use super::pause::{self, RequestGuard};
 use super::*;
 use oxkeeper_base::unpoisoned;
 
 /// A socket with the bytes that have been read and not used yet.
-pub(super) struct Wire<'a> {
+pub(super) struct HttpStream<'a> {
     pub(super) stream: &'a TcpStream,
     pub(super) buffer: Vec<u8>,
     pub(super) idle_time: Duration,
     /// `None` on a plain connection.
     pub(super) tls: Option<Session>,
     pub(super) handler: &'a dyn Handler,
-    pub(super) place: &'a Slot,
+    pub(super) slot: &'a Slot,
 }
 
-impl Wire<'_> {
+impl HttpStream<'_> {
     /// Reads more. Returns false at the end of the stream.
     fn fill(&mut self, deadline: Instant) -> io::Result<bool> {
-        let mut piece = [0; 16 << 10];
+        let mut chunk = [0; 16 << 10];
         loop {
-            let left = deadline.saturating_duration_since(Instant::now()).min(self.idle_time);
-            if left.is_zero() {
+            let remaining = deadline.saturating_duration_since(Instant::now()).min(self.idle_time);
+            if remaining.is_zero() {
                 return Err(io::ErrorKind::TimedOut.into());
             }
-            self.stream.set_read_timeout(Some(left))?;
-            match self.stream.read(&mut piece).inspect(|count| self.place.transferred(*count)) {
+            self.stream.set_read_timeout(Some(remaining))?;
+            match self.stream.read(&mut chunk).inspect(|count| self.slot.record_transfer(*count)) {
                 Ok(0) => return Ok(false),
                 Ok(count) if self.tls.is_some() => {
                     let before = self.buffer.len();
-                    let phase = self.decrypt(&mut piece[..count], deadline)?;
+                    let phase = self.decrypt(&mut chunk[..count], deadline)?;
                     if self.buffer.len() > before || phase == Phase::Ended {
                         return Ok(self.buffer.len() > before);
                     }
                 }
                 Ok(count) => {
-                    self.buffer.extend_from_slice(&piece[..count]);
+                    self.buffer.extend_from_slice(&chunk[..count]);
                     return Ok(true);
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -54,7 +54,7 @@ impl Wire<'_> {
         let mut unsent = Vec::new();
         let outcome = session.receive(received, &mut self.buffer, &mut unsent);
         if let Ok(Phase::Plain) = outcome {
-            self.handler.note_plaintext();
+            self.handler.on_plaintext_connection();
             self.tls = None;
         }
         // After an error this is the alert that tells the client why.
@@ -68,12 +68,12 @@ impl Wire<'_> {
     }
 
     fn send(&mut self, bytes: &[u8], deadline: Instant) -> io::Result<()> {
-        for piece in bytes.chunks(PIECE_BYTES) {
+        for chunk in bytes.chunks(CHUNK_BYTES) {
             match &mut self.tls {
-                None => self.write(piece, deadline)?,
+                None => self.write(chunk, deadline)?,
                 Some(session) => {
-                    let mut encrypted = Vec::with_capacity(piece.len() + 1024);
-                    session.send(piece, &mut encrypted).map_err(io::Error::other)?;
+                    let mut encrypted = Vec::with_capacity(chunk.len() + 1024);
+                    session.send(chunk, &mut encrypted).map_err(io::Error::other)?;
                     self.write(&encrypted, deadline)?;
                 }
             }
@@ -83,17 +83,17 @@ impl Wire<'_> {
 
     pub(super) fn write(&self, bytes: &[u8], deadline: Instant) -> io::Result<()> {
         let mut stream = self.stream;
-        for piece in bytes.chunks(PIECE_BYTES) {
-            let mut left = piece;
-            while !left.is_empty() {
+        for chunk in bytes.chunks(CHUNK_BYTES) {
+            let mut remaining = chunk;
+            while !remaining.is_empty() {
                 let time = deadline.saturating_duration_since(Instant::now()).min(self.idle_time);
                 if time.is_zero() {
                     return Err(io::ErrorKind::TimedOut.into());
                 }
                 self.stream.set_write_timeout(Some(time))?;
-                match stream.write(left).inspect(|count| self.place.transferred(*count)) {
+                match stream.write(remaining).inspect(|count| self.slot.record_transfer(*count)) {
                     Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                    Ok(count) => left = &left[count..],
+                    Ok(count) => remaining = &remaining[count..],
                     Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                     Err(error) => return Err(error),
                 }
@@ -127,15 +127,15 @@ enum Framing {
 
 /// Answers requests until one side closes the connection.
 pub(super) fn serve_requests(
-    wire: &mut Wire<'_>,
+    wire: &mut HttpStream<'_>,
     connection: &Connection,
-    most_requests: usize,
+    max_requests: usize,
 ) -> io::Result<()> {
-    let Connection { peer, place, handler, .. } = connection;
+    let Connection { peer, slot, handler, .. } = connection;
     wire.stream.set_nodelay(true)?;
     let mut busy = unpoisoned(connection.first_request.lock()).take();
-    for left in (0..most_requests).rev() {
-        place.begin_request();
+    for remaining in (0..max_requests).rev() {
+        slot.begin_request();
         if wire.buffer.is_empty() {
             match wire.fill(Instant::now() + wire.idle_time) {
                 Ok(true) => {}
@@ -144,18 +144,24 @@ pub(super) fn serve_requests(
                 Err(error) => return Err(error),
             }
         }
-        busy.get_or_insert_with(Busy::begin);
-        let head_time = if most_requests == 1 { wire.idle_time } else { HEAD_TIMEOUT };
+        busy.get_or_insert_with(RequestGuard::begin);
+        let head_time = if max_requests == 1 { wire.idle_time } else { HEAD_TIMEOUT };
         let head = match read_head(wire, *peer, Instant::now() + head_time) {
             Ok(head) => head,
             Err(HeadError::Broken(error)) => return Err(error),
             Err(HeadError::Refused(status)) => {
-                answer(wire, Response::failure(status, "Invalid request."), false, false, false)?;
-                return hang_up(wire);
+                write_response(
+                    wire,
+                    Response::error_page(status, "Invalid request."),
+                    false,
+                    false,
+                    false,
+                )?;
+                return close_gracefully(wire);
             }
         };
-        let urgency = Priority::of(&head.request.path);
-        place.work(urgency)?;
+        let priority = Priority::for_path(&head.request.path);
+        slot.begin_work(priority)?;
         let is_head = head.request.method == "HEAD";
         let mut body = Body {
             wire,
@@ -163,23 +169,23 @@ pub(super) fn serve_requests(
             expects_continue: head.expects_continue,
             deadline: Instant::now() + BODY_TIMEOUT,
             read_timeout: None,
-            urgency: Some(urgency),
+            priority: Some(priority),
         };
         let response = handler.handle(&head.request, &mut body);
-        body.urgency = None;
-        place.pause();
+        body.priority = None;
+        slot.end_work();
         let ends_by_closing =
             matches!(response.content, Content::Stream(_)) && !head.accepts_chunks;
         // The answer does not wait for a body that the handler has not needed.
         let keep_alive = head.keep_alive
             && !ends_by_closing
-            && left > 0
+            && remaining > 0
             && body.may_be_drained()
-            && !pause::is_on();
-        answer(body.wire, response, is_head, keep_alive, head.accepts_chunks)?;
+            && !pause::is_active();
+        write_response(body.wire, response, is_head, keep_alive, head.accepts_chunks)?;
         busy = None;
         if !keep_alive || !body.drain() {
-            return hang_up(wire);
+            return close_gracefully(wire);
         }
     }
     Ok(())
@@ -187,11 +193,11 @@ pub(super) fn serve_requests(
 
 /// Closes the connection after the peer has had time to read the answer. Unread input would cause a
 /// reset, which destroys it.
-fn hang_up(wire: &mut Wire<'_>) -> io::Result<()> {
+fn close_gracefully(wire: &mut HttpStream<'_>) -> io::Result<()> {
     if let Some(session) = &mut wire.tls {
-        let mut farewell = Vec::new();
-        session.close(&mut farewell);
-        wire.write(&farewell, Instant::now() + wire.idle_time)?;
+        let mut close_notify = Vec::new();
+        session.close(&mut close_notify);
+        wire.write(&close_notify, Instant::now() + wire.idle_time)?;
     }
     wire.stream.shutdown(Shutdown::Write)?;
     let deadline = Instant::now() + Duration::from_secs(1);
@@ -212,7 +218,11 @@ enum HeadError {
     Broken(io::Error),
 }
 
-fn read_head(wire: &mut Wire<'_>, peer: SocketAddr, deadline: Instant) -> Result<Head, HeadError> {
+fn read_head(
+    wire: &mut HttpStream<'_>,
+    peer: SocketAddr,
+    deadline: Instant,
+) -> Result<Head, HeadError> {
     loop {
         match parse_head(&wire.buffer, peer) {
             Ok(Some((mut head, length))) => {
@@ -240,8 +250,8 @@ fn read_head(wire: &mut Wire<'_>, peer: SocketAddr, deadline: Instant) -> Result
 /// Parses a head and returns its length; `None` if it is incomplete. The error is the status of a
 /// refusal.
 fn parse_head(bytes: &[u8], peer: SocketAddr) -> Result<Option<(Head, usize)>, u16> {
-    let mut fields = [httparse::EMPTY_HEADER; MAX_HEADERS];
-    let mut parsed = httparse::Request::new(&mut fields);
+    let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
+    let mut parsed = httparse::Request::new(&mut headers);
     let length = match parsed.parse(bytes) {
         Ok(httparse::Status::Complete(length)) if length <= MAX_HEAD_BYTES => length,
         Ok(httparse::Status::Complete(_)) | Err(httparse::Error::TooManyHeaders) => {
@@ -255,18 +265,18 @@ fn parse_head(bytes: &[u8], peer: SocketAddr) -> Result<Option<(Head, usize)>, u
     else {
         return Err(400);
     };
-    let fields: Vec<(String, String)> = parsed
+    let headers: Vec<(String, String)> = parsed
         .headers
         .iter()
-        .map(|field| {
+        .map(|header| {
             (
-                field.name.to_ascii_lowercase(),
-                String::from_utf8_lossy(field.value).trim().to_owned(),
+                header.name.to_ascii_lowercase(),
+                String::from_utf8_lossy(header.value).trim().to_owned(),
             )
         })
         .collect();
     let all = |name: &'static str| {
-        fields.iter().filter(move |(known, _)| known == name).map(|(_, value)| value.as_str())
+        headers.iter().filter(move |(known, _)| known == name).map(|(_, value)| value.as_str())
     };
     // Two lengths, or a length beside chunks, are a sign of request smuggling.
     let framing = match (
@@ -290,16 +300,16 @@ fn parse_head(bytes: &[u8], peer: SocketAddr) -> Result<Option<(Head, usize)>, u
     if version == 1 && all("host").count() != 1 {
         return Err(400);
     }
-    let says = |word: &str| {
+    let has_token = |token: &str| {
         all("connection")
-            .any(|value| value.split(',').any(|part| part.trim().eq_ignore_ascii_case(word)))
+            .any(|value| value.split(',').any(|part| part.trim().eq_ignore_ascii_case(token)))
     };
-    let keep_alive = if version == 1 { !says("close") } else { says("keep-alive") };
+    let keep_alive = if version == 1 { !has_token("close") } else { has_token("keep-alive") };
     let expects_continue =
         version == 1 && all("expect").any(|value| value.eq_ignore_ascii_case("100-continue"));
     let (path, query) = split_target(target).ok_or(400u16)?;
     let request =
-        Request { method: method.to_owned(), path, query, fields, peer, certificate: None };
+        Request { method: method.to_owned(), path, query, headers, peer, certificate: None };
     Ok(Some((
         Head { request, framing, keep_alive, accepts_chunks: version == 1, expects_continue },
         length,
@@ -330,7 +340,7 @@ fn split_target(target: &str) -> Option<(String, Query)> {
 }
 
 /// Decodes `%41`, and `+` in a query. Returns `None` if the result is not UTF-8.
-fn decode(text: &str, plus_is_blank: bool) -> Option<String> {
+fn decode(text: &str, plus_is_space: bool) -> Option<String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.bytes();
     while let Some(byte) = rest.next() {
@@ -340,7 +350,7 @@ fn decode(text: &str, plus_is_blank: bool) -> Option<String> {
                 let (high, low) = (digit(rest.next())?, digit(rest.next())?);
                 (high * 16 + low) as u8
             }
-            b'+' if plus_is_blank => b' ',
+            b'+' if plus_is_space => b' ',
             other => other,
         });
     }
@@ -349,14 +359,14 @@ fn decode(text: &str, plus_is_blank: bool) -> Option<String> {
 
 /// The body of a request, which is read from the connection on demand.
 pub struct Body<'a, 'w> {
-    wire: &'a mut Wire<'w>,
+    wire: &'a mut HttpStream<'w>,
     framing: Framing,
     expects_continue: bool,
     deadline: Instant,
     /// Limit for one read; by default that of the connection.
     read_timeout: Option<Duration>,
     /// That of the request, as long as the handler works on it.
-    urgency: Option<Priority>,
+    priority: Option<Priority>,
 }
 
 impl Body<'_, '_> {
@@ -367,13 +377,13 @@ impl Body<'_, '_> {
     }
 
     /// Extends the limit for the body, counted from now.
-    pub fn allow(&mut self, time: Duration) {
+    pub fn extend_deadline(&mut self, time: Duration) {
         self.deadline = Instant::now() + time;
     }
 
     /// Lets a read end with [`io::ErrorKind::TimedOut`] when nothing has arrived for so long. It
     /// can be repeated.
-    pub fn look_up_after(&mut self, read_timeout: Duration) {
+    pub fn set_read_timeout(&mut self, read_timeout: Duration) {
         self.read_timeout = Some(read_timeout);
     }
 
@@ -381,17 +391,21 @@ impl Body<'_, '_> {
     ///
     /// # Errors
     /// [`io::ErrorKind::FileTooLarge`] if it is longer than `most`, or those of the connection.
-    pub fn read_all(&mut self, most_bytes: usize) -> io::Result<Vec<u8>> {
+    pub fn read_all(&mut self, max_bytes: usize) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
-        self.take(most_bytes as u64 + 1).read_to_end(&mut bytes)?;
-        if bytes.len() > most_bytes { Err(io::ErrorKind::FileTooLarge.into()) } else { Ok(bytes) }
+        self.take(max_bytes as u64 + 1).read_to_end(&mut bytes)?;
+        if bytes.len() > max_bytes { Err(io::ErrorKind::FileTooLarge.into()) } else { Ok(bytes) }
     }
 
     /// Returns false if it is known that the rest of the body cannot be skipped.
     fn may_be_drained(&self) -> bool {
         match self.framing {
             Framing::Done => true,
-            Framing::Length(left) | Framing::Chunk(left) if left > DRAINED_BYTES as u64 => false,
+            Framing::Length(remaining) | Framing::Chunk(remaining)
+                if remaining > DRAINED_BYTES as u64 =>
+            {
+                false
+            }
             // A client that waits for `100 Continue` has not sent its body.
             _ => !self.expects_continue && Instant::now() < self.deadline,
         }
@@ -404,7 +418,7 @@ impl Body<'_, '_> {
         drained.is_ok() && self.is_empty()
     }
 
-    pub(super) fn line(&mut self) -> io::Result<Vec<u8>> {
+    pub(super) fn read_line(&mut self) -> io::Result<Vec<u8>> {
         /// Reads a line: the size of a chunk or a trailing field.
         const MAX_LINE_BYTES: usize = 4096;
         loop {
@@ -433,22 +447,22 @@ impl Body<'_, '_> {
     /// Lets the connection be replaced while the handler waits for the socket.
     fn wait_for_client<T>(
         &mut self,
-        wait: impl FnOnce(&mut Wire<'_>) -> io::Result<T>,
+        wait: impl FnOnce(&mut HttpStream<'_>) -> io::Result<T>,
     ) -> io::Result<T> {
-        let place = self.wire.place;
-        place.pause();
+        let slot = self.wire.slot;
+        slot.end_work();
         let outcome = wait(self.wire);
-        self.urgency.map_or(Ok(()), |urgency| place.work(urgency)).and(outcome)
+        self.priority.map_or(Ok(()), |priority| slot.begin_work(priority)).and(outcome)
     }
 
     /// Continues with the next chunk, or ends the body.
     fn next_chunk(&mut self, after_chunk: bool) -> io::Result<()> {
-        if after_chunk && !self.line()?.is_empty() {
+        if after_chunk && !self.read_line()?.is_empty() {
             return Err(io::ErrorKind::InvalidData.into());
         }
         // Reading continues here after a timeout.
         self.framing = Framing::ChunkSize { after_chunk: false };
-        let line = self.line()?;
+        let line = self.read_line()?;
         let digits = line.split(|byte| *byte == b';').next().unwrap_or_default();
         let size = std::str::from_utf8(digits)
             .ok()
@@ -464,7 +478,7 @@ impl Body<'_, '_> {
         // Trailing fields are ignored.
         self.read_timeout = None;
         for _ in 0..MAX_HEADERS {
-            if self.line()?.is_empty() {
+            if self.read_line()?.is_empty() {
                 self.framing = Framing::Done;
                 return Ok(());
             }
@@ -483,7 +497,7 @@ impl Read for Body<'_, '_> {
             match self.framing {
                 Framing::Done => return Ok(0),
                 Framing::ChunkSize { after_chunk } => self.next_chunk(after_chunk)?,
-                Framing::Length(left) | Framing::Chunk(left) => {
+                Framing::Length(remaining) | Framing::Chunk(remaining) => {
                     if out.is_empty() {
                         return Ok(0);
                     }
@@ -495,15 +509,15 @@ impl Read for Body<'_, '_> {
                         .buffer
                         .len()
                         .min(out.len())
-                        .min(usize::try_from(left).unwrap_or(usize::MAX));
+                        .min(usize::try_from(remaining).unwrap_or(usize::MAX));
                     out[..count].copy_from_slice(&self.wire.buffer[..count]);
                     self.wire.buffer.drain(..count);
-                    let left = left - count as u64;
+                    let remaining = remaining - count as u64;
                     self.framing = match self.framing {
-                        Framing::Length(_) if left == 0 => Framing::Done,
-                        Framing::Length(_) => Framing::Length(left),
-                        _ if left == 0 => Framing::ChunkSize { after_chunk: true },
-                        _ => Framing::Chunk(left),
+                        Framing::Length(_) if remaining == 0 => Framing::Done,
+                        Framing::Length(_) => Framing::Length(remaining),
+                        _ if remaining == 0 => Framing::ChunkSize { after_chunk: true },
+                        _ => Framing::Chunk(remaining),
                     };
                     return Ok(count);
                 }
@@ -525,30 +539,30 @@ const SECURITY_HEADERS: &[(&str, &str)] = &[
     ),
 ];
 
-pub(super) fn answer(
-    wire: &mut Wire<'_>,
+pub(super) fn write_response(
+    wire: &mut HttpStream<'_>,
     response: Response,
     is_head: bool,
     keep_alive: bool,
     accepts_chunks: bool,
 ) -> io::Result<()> {
-    let Response { status, fields, content } = response;
+    let Response { status, headers, content } = response;
     let length = match &content {
         Content::Bytes(bytes) => bytes.len() as u64,
         Content::File(_, length) => *length,
         Content::Stream(_) => 0,
     };
-    wire.place.begin_answer(if let Content::Bytes(bytes) = &content { bytes.len() } else { 0 });
+    wire.slot.begin_response(if let Content::Bytes(bytes) = &content { bytes.len() } else { 0 });
     let mut head = format!(
         "HTTP/1.1 {status} {}\r\nDate: {}\r\n",
-        reason(status),
+        reason_phrase(status),
         http_date(SystemTime::now())
     );
-    let given = |name: &str| fields.iter().any(|(known, _)| known.eq_ignore_ascii_case(name));
-    for (name, value) in fields
+    let has_header = |name: &str| headers.iter().any(|(known, _)| known.eq_ignore_ascii_case(name));
+    for (name, value) in headers
         .iter()
         .map(|(name, value)| (*name, value.as_str()))
-        .chain(SECURITY_HEADERS.iter().filter(|(name, _)| !given(name)).copied())
+        .chain(SECURITY_HEADERS.iter().filter(|(name, _)| !has_header(name)).copied())
     {
         head.push_str(&format!("{name}: {value}\r\n"));
     }
@@ -570,7 +584,7 @@ pub(super) fn answer(
     let mut head = head.into_bytes();
     match content {
         _ if is_head => wire.send(&head, deadline),
-        Content::Bytes(bytes) if bytes.len() <= PIECE_BYTES => {
+        Content::Bytes(bytes) if bytes.len() <= CHUNK_BYTES => {
             head.extend_from_slice(&bytes);
             wire.send(&head, deadline)
         }
@@ -580,13 +594,13 @@ pub(super) fn answer(
         }
         Content::File(mut file, length) => {
             wire.send(&head, deadline)?;
-            let mut piece = vec![0; PIECE_BYTES];
-            let mut left = length;
-            while left > 0 {
-                let wanted = piece.len().min(usize::try_from(left).unwrap_or(usize::MAX));
-                file.read_exact(&mut piece[..wanted])?;
-                wire.send(&piece[..wanted], deadline)?;
-                left -= wanted as u64;
+            let mut chunk = vec![0; CHUNK_BYTES];
+            let mut remaining = length;
+            while remaining > 0 {
+                let wanted = chunk.len().min(usize::try_from(remaining).unwrap_or(usize::MAX));
+                file.read_exact(&mut chunk[..wanted])?;
+                wire.send(&chunk[..wanted], deadline)?;
+                remaining -= wanted as u64;
             }
             Ok(())
         }
@@ -598,27 +612,27 @@ pub(super) fn answer(
 }
 
 fn send_stream(
-    wire: &mut Wire<'_>,
+    wire: &mut HttpStream<'_>,
     stream: &mut dyn Stream,
     is_chunked: bool,
     mut deadline: Instant,
 ) -> io::Result<()> {
     loop {
-        let asked = Instant::now();
-        let Some(mut piece) = stream.next_piece()? else { break };
+        let requested_at = Instant::now();
+        let Some(mut chunk) = stream.next_body_chunk()? else { break };
         // Only the time spent waiting for the client counts against its minimum rate.
-        deadline += asked.elapsed()
-            + Duration::from_micros(piece.len() as u64 * 1_000_000 / MIN_BYTES_PER_SECOND);
+        deadline += requested_at.elapsed()
+            + Duration::from_micros(chunk.len() as u64 * 1_000_000 / MIN_BYTES_PER_SECOND);
         // An empty chunk would end the body.
-        if is_chunked && !piece.is_empty() {
-            piece = [format!("{:x}\r\n", piece.len()).as_bytes(), &piece, b"\r\n"].concat();
+        if is_chunked && !chunk.is_empty() {
+            chunk = [format!("{:x}\r\n", chunk.len()).as_bytes(), &chunk, b"\r\n"].concat();
         }
-        wire.send(&piece, deadline)?;
+        wire.send(&chunk, deadline)?;
     }
     if is_chunked { wire.send(b"0\r\n\r\n", deadline) } else { Ok(()) }
 }
 
-pub(super) fn reason(status: u16) -> &'static str {
+pub(super) fn reason_phrase(status: u16) -> &'static str {
     match status {
         200 => "OK",
         204 => "No Content",

@@ -2,53 +2,53 @@
 //! reason ([`oxkeeper_zab::Waiting`]); this module assigns a severity based on how long it has
 //! lasted.
 
-use super::{Draft, LONG_MS, age_ms, grace_period_ms};
-use crate::health::{Facts, Kind, MemberHealth, Presence, Severity};
+use super::{CRITICAL_DURATION_MS, DraftFinding, age_ms, grace_period_ms};
+use crate::health::{Facts, Kind, MemberHealth, MemberState, Severity};
 use oxkeeper_zab::{JoinStep, Obstacle, Sid};
 
 /// A synchronisation that takes longer is worth a look.
 const LONG_CATCH_UP_MS: u64 = 60_000;
 
 /// Returns why the server does not serve; nothing if it does.
-pub(super) fn findings(facts: &Facts, members: &[MemberHealth]) -> Vec<Draft> {
+pub(super) fn findings(facts: &Facts, members: &[MemberHealth]) -> Vec<DraftFinding> {
     if facts.service.is_stopping {
-        let (what, remedy) =
+        let (message, remedy) =
             ("the server is shutting down", "wait for it to exit before starting it again");
-        return vec![Draft::new(Kind::Stopping, Severity::Note, what, remedy)];
+        return vec![DraftFinding::new(Kind::Stopping, Severity::Note, message, remedy)];
     }
     if facts.service.is_serving && facts.ensemble.as_ref().is_some_and(|it| it.is_isolated) {
-        let what = "no quorum: the other servers are not responding; refusing new clients";
+        let message = "no quorum: the other servers are not responding; refusing new clients";
         let remedy = "check the network between the servers, and whether they are paused";
-        return vec![Draft::new(Kind::NoQuorum, Severity::Warning, what, remedy)];
+        return vec![DraftFinding::new(Kind::NoQuorum, Severity::Warning, message, remedy)];
     }
     let Some(ensemble) = facts.ensemble.as_ref().filter(|_| !facts.service.is_serving) else {
         return Vec::new();
     };
-    let lasts_ms = age_ms(facts, facts.service.since_ms);
+    let duration_ms = age_ms(facts, facts.service.since_ms);
     let severity =
-        if lasts_ms > grace_period_ms(facts) { Severity::Critical } else { Severity::Note };
+        if duration_ms > grace_period_ms(facts) { Severity::Critical } else { Severity::Note };
     let presence = |sid: Sid| Some(members.iter().find(|member| member.sid == sid)?.presence);
-    let is_missing = |sid: Sid| presence(sid) == Some(Presence::Missing);
-    let may_be_gone = |sid: Sid| is_missing(sid) || presence(sid) == Some(Presence::Unknown);
+    let is_missing = |sid: Sid| presence(sid) == Some(MemberState::Missing);
+    let may_be_gone = |sid: Sid| is_missing(sid) || presence(sid) == Some(MemberState::Unknown);
     let mut drafts = Vec::new();
     if !ensemble.config.quorum().is_reached(|sid| !is_missing(sid)) {
         let missing: Vec<Sid> = ensemble.config.voters().filter(|sid| is_missing(*sid)).collect();
-        let what = format!("no quorum: {} missing", servers(&missing));
+        let message = format!("no quorum: {} missing", servers(&missing));
         let remedy = "start the missing servers, or check the network between the servers";
-        drafts.push(Draft::new(Kind::NoQuorum, severity, what, remedy));
+        drafts.push(DraftFinding::new(Kind::NoQuorum, severity, message, remedy));
     }
     // The reason for a failed join is kept across retries, but dropped if the server it names is
     // down.
     let obstacle = ensemble.waiting.and_then(|waiting| waiting.obstacle);
     if let Some(obstacle) = obstacle.filter(|obstacle| !obstacle.member().is_some_and(may_be_gone))
     {
-        let draft = Draft::new(kind(obstacle), severity, obstacle.what(), obstacle.remedy());
-        drafts.push(Draft { member: obstacle.member(), ..draft });
+        let draft = DraftFinding::new(kind(obstacle), severity, obstacle.what(), obstacle.remedy());
+        drafts.push(DraftFinding { member: obstacle.member(), ..draft });
     }
     if drafts.is_empty() {
-        let draft = progress(facts, ensemble.waiting.map(|waiting| waiting.step), lasts_ms);
+        let draft = progress(facts, ensemble.waiting.map(|waiting| waiting.step), duration_ms);
         let kind = if facts.service.is_read_only { Kind::ReadOnly } else { draft.kind };
-        drafts.push(Draft { kind, ..draft });
+        drafts.push(DraftFinding { kind, ..draft });
     }
     drafts.into_iter().map(|draft| draft.since(facts.service.since_ms)).collect()
 }
@@ -67,15 +67,20 @@ fn kind(obstacle: Obstacle) -> Kind {
 }
 
 /// Describes a step that ends by itself. Without one, the member has its history and applies it.
-fn progress(facts: &Facts, step: Option<JoinStep>, lasts_ms: u64) -> Draft {
+fn progress(facts: &Facts, step: Option<JoinStep>, duration_ms: u64) -> DraftFinding {
     const SNAPSHOT: &str = "wait; a large snapshot takes minutes";
     const MOMENT: &str = "wait; if this persists, check the health of the other servers";
-    let after = |limit_ms, severity| if lasts_ms > limit_ms { severity } else { Severity::Note };
-    let catching_up = |what: &str, remedy| {
-        Draft::new(Kind::CatchingUp, after(LONG_CATCH_UP_MS, Severity::Warning), what, remedy)
+    let after = |limit_ms, severity| if duration_ms > limit_ms { severity } else { Severity::Note };
+    let catching_up = |message: &str, remedy| {
+        DraftFinding::new(
+            Kind::CatchingUp,
+            after(LONG_CATCH_UP_MS, Severity::Warning),
+            message,
+            remedy,
+        )
     };
     match step {
-        Some(JoinStep::Flushing) => Draft::new(
+        Some(JoinStep::Flushing) => DraftFinding::new(
             Kind::AwaitingDisk,
             after(grace_period_ms(facts), Severity::Critical),
             "this server cannot vote until its transaction log is flushed",
@@ -83,8 +88,8 @@ fn progress(facts: &Facts, step: Option<JoinStep>, lasts_ms: u64) -> Draft {
              automatically after the flush",
         ),
         Some(JoinStep::Electing) => {
-            let severity = after(LONG_MS.max(5 * facts.tick_ms), Severity::Critical);
-            Draft::new(Kind::Electing, severity, "leader election is in progress", MOMENT)
+            let severity = after(CRITICAL_DURATION_MS.max(5 * facts.tick_ms), Severity::Critical);
+            DraftFinding::new(Kind::Electing, severity, "leader election is in progress", MOMENT)
         }
         Some(JoinStep::Connecting(sid)) => {
             catching_up(&format!("this server is connecting to server {sid}"), MOMENT)
@@ -112,6 +117,6 @@ fn servers(sids: &[Sid]) -> String {
     match names.as_slice() {
         [] => "no server is".to_owned(),
         [one] => format!("server {one} is"),
-        [most @ .., last] => format!("servers {} and {last} are", most.join(", ")),
+        [max @ .., last] => format!("servers {} and {last} are", max.join(", ")),
     }
 }

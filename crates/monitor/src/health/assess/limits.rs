@@ -1,8 +1,8 @@
 //! Health checks that warn before a resource or protocol limit is reached, with an estimate of the
 //! time left at the current growth rate.
 
-use super::Draft;
-use crate::health::units::size;
+use super::DraftFinding;
+use crate::health::units::format_size;
 use crate::health::{Facts, Headroom, Limit, Severity, Usage};
 use oxkeeper_base::duration::precise as duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -24,7 +24,7 @@ impl Trends {
     /// Notes the usages, and returns them with the time that is left of each.
     pub fn headroom(&mut self, now_ms: u64, usages: &[Usage]) -> Vec<Headroom> {
         let mut before = std::mem::take(&mut self.0);
-        let mut follow = |usage: &Usage| {
+        let mut track = |usage: &Usage| {
             let key = (usage.limit, usage.subject.clone());
             let mut samples = before.remove(&key).unwrap_or_default();
             samples.retain(|(at_ms, _)| now_ms <= at_ms + WINDOW_MS);
@@ -34,16 +34,17 @@ impl Trends {
             // Growth counts from the lowest sample on, since a purge may have made room.
             let lowest = samples.iter().copied().min_by_key(|(_, used)| *used);
             self.0.insert(key, samples);
-            let (at_ms, used_then) = lowest?;
-            let (span_ms, grown) = (now_ms.checked_sub(at_ms)?, usage.used.checked_sub(used_then)?);
-            let left = usage.most.saturating_sub(usage.used);
-            (span_ms >= MIN_SPAN_MS && grown > 0)
-                .then(|| (left as f64 / grown as f64 * span_ms as f64) as u64)
+            let (at_ms, earlier_used) = lowest?;
+            let (span_ms, increase) =
+                (now_ms.checked_sub(at_ms)?, usage.used.checked_sub(earlier_used)?);
+            let remaining = usage.max.saturating_sub(usage.used);
+            (span_ms >= MIN_SPAN_MS && increase > 0)
+                .then(|| (remaining as f64 / increase as f64 * span_ms as f64) as u64)
         };
         let headroom = |usage: &Usage| {
             let is_one_frame = matches!(usage.limit, Limit::Reply | Limit::Request);
-            let left_ms = if is_one_frame { None } else { follow(usage) };
-            Headroom { usage: usage.clone(), left_ms }
+            let time_to_limit_ms = if is_one_frame { None } else { track(usage) };
+            Headroom { usage: usage.clone(), time_to_limit_ms }
         };
         usages.iter().map(headroom).collect()
     }
@@ -53,74 +54,82 @@ impl Usage {
     /// Returns whether 80 % of the limit are used. Counters take years for a tenth of their range,
     /// and the tree reports them only from 90 % on.
     #[must_use]
-    pub fn is_near(&self) -> bool {
-        u128::from(self.used) * 5 >= u128::from(self.most) * 4
+    pub fn is_near_limit(&self) -> bool {
+        u128::from(self.used) * 5 >= u128::from(self.max) * 4
     }
 
     /// Says how much is used, and what to do.
     #[must_use]
     pub fn warning(&self) -> String {
-        format!("{}: {}", what(self), remedy(self.limit))
+        format!("{}: {}", message(self), remedy(self.limit))
     }
 }
 
 /// Returns the warning, if the limit is near.
-pub(super) fn finding(facts: &Facts, Headroom { usage, left_ms }: &Headroom) -> Option<Draft> {
-    let Usage { limit, used, most, .. } = *usage;
+pub(super) fn finding(
+    facts: &Facts,
+    Headroom { usage, time_to_limit_ms }: &Headroom,
+) -> Option<DraftFinding> {
+    let Usage { limit, used, max, .. } = *usage;
     let is_known_as_full = limit == Limit::Disk && facts.disk_full_since_ms.is_some();
-    if !usage.is_near() || is_known_as_full {
+    if !usage.is_near_limit() || is_known_as_full {
         return None;
     }
-    let mut what = what(usage);
-    if let Some(left_ms) = left_ms.filter(|_| used < most) {
-        what += &format!(" (limit reached in about {} at the current rate)", duration(left_ms));
+    let mut message = message(usage);
+    if let Some(time_to_limit_ms) = time_to_limit_ms.filter(|_| used < max) {
+        message += &format!(
+            " (limit reached in about {} at the current rate)",
+            duration(time_to_limit_ms)
+        );
     }
     // Only protocol limits can be exceeded, which breaks clients.
     let severity =
-        if used > most && limit != Limit::Memory { Severity::Critical } else { Severity::Warning };
-    let draft = Draft::new(limit.kind(), severity, what, remedy(limit));
-    Some(Draft { subject: usage.subject.clone(), ..draft })
+        if used > max && limit != Limit::Memory { Severity::Critical } else { Severity::Warning };
+    let draft = DraftFinding::new(limit.kind(), severity, message, remedy(limit));
+    Some(DraftFinding { subject: usage.subject.clone(), ..draft })
 }
 
-fn what(usage: &Usage) -> String {
-    let Usage { limit, used, most, .. } = *usage;
+fn message(usage: &Usage) -> String {
+    let Usage { limit, used, max, .. } = *usage;
     let name = match usage.subject.char_indices().nth(MAX_SUBJECT_CHARS) {
         _ if !usage.is_visible => "(name hidden; see the server log)".to_owned(),
         Some((end, _)) => format!("{}...", &usage.subject[..end]),
         None => usage.subject.clone(),
     };
-    let (percent, left) = (u128::from(used) * 100 / u128::from(most), most.saturating_sub(used));
-    let of_client = || format!("{percent} % of the Java client's {} limit", size(most));
-    let of_buffer = || format!("{percent} % of jute.maxbuffer");
-    let of_counter = || match used > most {
+    let (percent, remaining) = (u128::from(used) * 100 / u128::from(max), max.saturating_sub(used));
+    let client_text = || format!("{percent} % of the Java client's {} limit", format_size(max));
+    let buffer_text = || format!("{percent} % of jute.maxbuffer");
+    let counter_text = || match used > max {
         true => "has overflowed".to_owned(),
         false => format!("has reached {used}, {percent} % of its range"),
     };
     match limit {
-        Limit::Disk => format!("the disk of {name} is {percent} % full, with {} free", size(left)),
+        Limit::Disk => {
+            format!("the disk of {name} is {percent} % full, with {} free", format_size(remaining))
+        }
         Limit::Inodes => {
-            format!("the disk of {name} has used {percent} % of its inodes, with {left} free")
+            format!("the disk of {name} has used {percent} % of its inodes, with {remaining} free")
         }
         Limit::Memory => {
-            format!("the container uses {percent} % of its {} memory limit", size(most))
+            format!("the container uses {percent} % of its {} memory limit", format_size(max))
         }
-        Limit::Descriptors => format!("{used} of {most} file descriptors are in use"),
+        Limit::Descriptors => format!("{used} of {max} file descriptors are in use"),
         Limit::ChildList => {
-            format!("the child list of znode {name} is {}, {}", size(used), of_client())
+            format!("the child list of znode {name} is {}, {}", format_size(used), client_text())
         }
         Limit::Reply => {
-            format!("the reply to {name} had a size of {}, {}", size(used), of_client())
+            format!("the reply to {name} had a size of {}, {}", format_size(used), client_text())
         }
-        Limit::Data => format!("znode {name} holds {}, {}", size(used), of_buffer()),
+        Limit::Data => format!("znode {name} holds {}, {}", format_size(used), buffer_text()),
         Limit::Request => {
-            format!("the request {name} had a size of {}, {}", size(used), of_buffer())
+            format!("the request {name} had a size of {}, {}", format_size(used), buffer_text())
         }
-        Limit::Sequence => format!("the sequence counter of znode {name} {}", of_counter()),
-        Limit::Version => format!("the version of znode {name} {}", of_counter()),
+        Limit::Sequence => format!("the sequence counter of znode {name} {}", counter_text()),
+        Limit::Version => format!("the version of znode {name} {}", counter_text()),
         Limit::Ephemerals => format!(
             "the ephemeral znode paths of session {name} use {percent} % of the {} per-session \
              limit",
-            size(most)
+            format_size(max)
         ),
     }
 }
@@ -171,24 +180,25 @@ fn remedy(limit: Limit) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::alone;
+    use super::super::tests::standalone_facts;
     use super::*;
 
     fn usage(limit: Limit, used: u64) -> Usage {
-        Usage { limit, subject: "/a".to_owned(), is_visible: true, used, most: 1000 }
+        Usage { limit, subject: "/a".to_owned(), is_visible: true, used, max: 1000 }
     }
 
     #[test]
     fn each_limit_warns_at_80_percent_and_hides_restricted_paths() {
         for limit in Limit::ALL {
-            let found = |usage| finding(&alone(), &Headroom { usage, left_ms: None });
+            let found =
+                |usage| finding(&standalone_facts(), &Headroom { usage, time_to_limit_ms: None });
             assert!(found(usage(limit, 799)).is_none(), "{limit:?}");
             let draft = found(usage(limit, 800)).expect("a warning");
             assert_eq!((draft.kind, draft.severity), (limit.kind(), Severity::Warning));
-            let is_of_process = matches!(limit, Limit::Memory | Limit::Descriptors);
-            assert_eq!(draft.what.contains("/a"), !is_of_process, "{}", draft.what);
+            let is_process_wide = matches!(limit, Limit::Memory | Limit::Descriptors);
+            assert_eq!(draft.message.contains("/a"), !is_process_wide, "{}", draft.message);
             let hidden = found(Usage { is_visible: false, ..usage(limit, 800) });
-            assert!(!hidden.expect("a warning").what.contains("/a"));
+            assert!(!hidden.expect("a warning").message.contains("/a"));
         }
     }
 
@@ -205,11 +215,13 @@ mod tests {
             (&[&[0][..], &[800; 16]].concat(), None),
         ] {
             let mut trends = Trends::default();
-            let mut left_ms = None;
+            let mut time_to_limit_ms = None;
             for (minute, used) in (0..).zip::<&[u64]>(uses) {
-                left_ms = trends.headroom(minute * 60_000, &[usage(Limit::Disk, *used)])[0].left_ms;
+                time_to_limit_ms = trends.headroom(minute * 60_000, &[usage(Limit::Disk, *used)])
+                    [0]
+                .time_to_limit_ms;
             }
-            assert_eq!(left_ms, minutes.map(|minutes| minutes * 60_000), "{uses:?}");
+            assert_eq!(time_to_limit_ms, minutes.map(|minutes| minutes * 60_000), "{uses:?}");
         }
     }
 }

@@ -1,13 +1,13 @@
 //! The health check `membership`: how serious a wait of `oxkeeper.autoReconfig` is.
 
-use super::{Draft, HealthHistory, age_ms, grace_period_ms};
+use super::{DraftFinding, HealthHistory, age_ms, grace_period_ms};
 use crate::health::{Facts, Kind, Severity};
 use oxkeeper_zab::membership::Wait;
 
 /// DNS caches and the kubelet's delivery of a ConfigMap make a normal rollout wait up to this long.
 const ROLLOUT_GRACE_MS: u64 = 180_000;
 
-pub(super) fn finding(facts: &Facts, past: &HealthHistory) -> Option<Draft> {
+pub(super) fn finding(facts: &Facts, history: &HealthHistory) -> Option<DraftFinding> {
     let wait = facts.membership_wait.as_ref().filter(|_| !facts.service.is_stopping)?;
     let (grace_ms, severity) = match wait {
         Wait::Bootstrap { .. }
@@ -19,9 +19,12 @@ pub(super) fn finding(facts: &Facts, past: &HealthHistory) -> Option<Draft> {
             (ROLLOUT_GRACE_MS, Severity::Warning)
         }
     };
-    let (what, remedy) = wait.describe();
-    let since_ms = past.findings.get(&(Kind::Membership, None, what.clone()));
+    let (message, remedy) = wait.describe();
+    let since_ms = history.findings.get(&(Kind::Membership, None, message.clone()));
     let persists = since_ms.is_some_and(|since_ms| age_ms(facts, *since_ms) > grace_ms);
     let severity = if persists { severity } else { Severity::Note };
-    Some(Draft { subject: what.clone(), ..Draft::new(Kind::Membership, severity, what, remedy) })
+    Some(DraftFinding {
+        subject: message.clone(),
+        ..DraftFinding::new(Kind::Membership, severity, message, remedy)
+    })
 }

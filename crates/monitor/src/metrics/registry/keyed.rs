@@ -56,7 +56,7 @@ impl Backlog {
             let key = &self.text[runs[0].key.clone()];
             let cell = match cells.get(key) {
                 Some(cell) => cell,
-                None if !shared.takes_key(cells.len(), key) => continue,
+                None if !shared.accepts_key(cells.len(), key) => continue,
                 None => cells.entry(key.into()).or_insert(Arc::new(SummaryCell::new())),
             };
             runs.iter().for_each(|run| cell.observe(|| detail, run.value, run.times));

@@ -17,7 +17,7 @@ pub struct Reading {
     pub packets_sent: u64,
     /// Sizes of replies.
     pub response_sizes: ResponseSizes,
-    pub(super) lasting: [u64; Lasting::COUNT],
+    pub(super) lifetime_counters: [u64; LifetimeCounter::COUNT],
 }
 
 impl Reading {
@@ -42,8 +42,8 @@ impl Reading {
     }
 
     /// Returns a counter that `srst` does not reset.
-    pub fn lasting(&self, what: Lasting) -> u64 {
-        self.lasting[what as usize]
+    pub fn lifetime_counter(&self, counter: LifetimeCounter) -> u64 {
+        self.lifetime_counters[counter as usize]
     }
 }
 
@@ -62,7 +62,7 @@ impl Distributions {
     }
 
     /// Returns the buckets of a key in a set; empty without values.
-    pub fn of_key(&self, set: SummarySet, key: &str) -> Distribution {
+    pub fn for_key(&self, set: SummarySet, key: &str) -> Distribution {
         self.sets.get(set.index()).and_then(|keys| keys.get(key)).cloned().unwrap_or_default()
     }
 
@@ -103,7 +103,7 @@ impl SummaryReading {
             min = min.min(cell.min());
             max = max.max(cell.max());
             if detail == Detail::Advanced {
-                cell.add_to(merged.get_or_insert_with(Merged::new));
+                cell.add_to(merged.get_or_insert_with(MergedHistogram::new));
             }
         }
         let (min, max) = if min > max { (0, 0) } else { (min, max) };

@@ -8,7 +8,7 @@ use super::*;
 pub struct Recorder {
     pub(super) shared: Arc<Shared>,
     pub(super) shard: Arc<Shard>,
-    one_thread: PhantomData<Cell<()>>,
+    not_sync: PhantomData<Cell<()>>,
 }
 
 impl Recorder {
@@ -19,7 +19,7 @@ impl Recorder {
             lock(&shared.shards).push(shard.clone());
             shard
         });
-        Self { shared, shard, one_thread: PhantomData }
+        Self { shared, shard, not_sync: PhantomData }
     }
 
     /// Returns a handle that records several values with a single check for a reset.
@@ -39,24 +39,24 @@ impl Recorder {
     /// Adds a value to a distribution, in the unit of the metric.
     #[inline]
     pub fn observe(&self, summary: Summary, value: i64) {
-        self.observe_times(summary, value, 1);
+        self.observe_repeated(summary, value, 1);
     }
 
     /// Adds a value so many times.
     #[inline]
-    pub fn observe_times(&self, summary: Summary, value: i64, times: u64) {
+    pub fn observe_repeated(&self, summary: Summary, value: i64, times: u64) {
         if times > 0 {
-            self.batch().observe_times(summary, value, times);
+            self.batch().observe_repeated(summary, value, times);
         }
     }
 
     /// Adds a value to the distribution of a key.
-    pub fn observe_for(&self, set: SummarySet, key: &str, value: i64) {
-        self.observe_times_for(set, key, value, 1);
+    pub fn observe_for_key(&self, set: SummarySet, key: &str, value: i64) {
+        self.observe_repeated_for_key(set, key, value, 1);
     }
 
     /// Adds a value so many times to the distribution of a key.
-    pub fn observe_times_for(&self, set: SummarySet, key: &str, value: i64, times: u64) {
+    pub fn observe_repeated_for_key(&self, set: SummarySet, key: &str, value: i64, times: u64) {
         let mut backlog = lock(&self.shard.sets[set.index()]);
         backlog.push(key, value, times);
         if backlog.is_full() {
@@ -132,12 +132,12 @@ impl Batch<'_> {
     /// Adds a value to a distribution, in the unit of the metric.
     #[inline]
     pub fn observe(&self, summary: Summary, value: i64) {
-        self.observe_times(summary, value, 1);
+        self.observe_repeated(summary, value, 1);
     }
 
     /// Adds a value so many times.
     #[inline]
-    pub fn observe_times(&self, summary: Summary, value: i64, times: u64) {
+    pub fn observe_repeated(&self, summary: Summary, value: i64, times: u64) {
         if times > 0 {
             self.shard.summaries[summary.index()].observe(
                 || self.recorder.shared.detail(summary.detail()),
@@ -155,12 +155,12 @@ impl Batch<'_> {
         let mut times = 1;
         for value in values {
             if value != run {
-                self.observe_times(summary, run, times);
+                self.observe_repeated(summary, run, times);
                 (run, times) = (value, 0);
             }
             times += 1;
         }
-        self.observe_times(summary, run, times);
+        self.observe_repeated(summary, run, times);
     }
 
     /// Adds a time to the distribution of a stage, in microseconds.
@@ -169,7 +169,7 @@ impl Batch<'_> {
         self.shard.stages[stage as usize].observe(|| Detail::Advanced, micros, 1);
     }
 
-    /// Counts packets received from clients (a four-letter word is one).
+    /// Counts packets received from clients (a four-letter command is one).
     #[inline]
     pub fn packets_received(&self, packets: u64) {
         bump(&self.shard.packets_received, packets);

@@ -8,9 +8,9 @@ use super::{
 };
 use crate::clients::reactor::Reactor;
 use crate::disk::transaction_writer::PausedWriter;
-use crate::lifecycle::reload::deadlines::{self, Table};
+use crate::lifecycle::reload::deadlines::{self, DeadlineTable};
 use crate::lifecycle::reload::handoff::{self, DroppedConnection, HandoffState};
-use crate::lifecycle::reload::origin::cannot_run;
+use crate::lifecycle::reload::launch_context::exec_refusal;
 use crate::lifecycle::reload::{Refusal, SignalRequests, import, revalidation};
 use crate::system::clock;
 use crate::system::locks::unpoisoned;
@@ -32,7 +32,7 @@ use std::sync::MutexGuard;
 use std::time::{Duration, UNIX_EPOCH};
 
 /// Timeout for flushing `oxkeeper.sessions`.
-const NOTES_LIMIT: Duration = Duration::from_millis(50);
+const SESSION_LOG_TIMEOUT: Duration = Duration::from_millis(50);
 /// Limit on the unsent output that a reload preserves.
 const MAX_UNSENT_BYTES: usize = 256 << 20;
 
@@ -53,19 +53,19 @@ impl Locked<'_> {
 }
 
 impl Exec<'_> {
-    /// Takes all locks and executes the new binary, unless the server is still busy. `limit`
+    /// Takes all locks and executes the new binary, unless the server is still busy. `timeout`
     /// applies to each wait.
     pub(super) fn attempt(
         &self,
         paused_ms: u64,
-        limit: Duration,
+        timeout: Duration,
         before: &mut Baseline,
-        orders: &mut SignalRequests,
+        signal_requests: &mut SignalRequests,
     ) -> Result<Busy, Refusal> {
         let dispatcher = &*self.server.dispatcher;
         let services = &dispatcher.services;
         let _signals = self.reloader.receiver.hold();
-        let writer = PausedWriter::wait_for(dispatcher, limit).ok_or_else(stuck_log)?;
+        let writer = PausedWriter::acquire(dispatcher, timeout).ok_or_else(stuck_log)?;
         let mut reactors: Vec<_> = self.reactors.iter().map(|reactor| reactor.lock()).collect();
         let mut fronts: Vec<_> =
             dispatcher.reactors.iter().map(|reactor| unpoisoned(reactor.front.lock())).collect();
@@ -73,13 +73,13 @@ impl Exec<'_> {
         // The thread that queued commits applies them without the core lock. Keep the wait short,
         // because connection deadlines are not enforced yet.
         let is_applied = || !dispatcher.has_unapplied();
-        if !wait_until(orders, (GRACE_PERIOD, INTERVAL), is_applied)? {
+        if !wait_until(signal_requests, (GRACE_PERIOD, INTERVAL), is_applied)? {
             return Ok(Busy::Work);
         }
         let (tree, now) = (dispatcher.tree(), clock::now());
         let mut is_done = true;
         for (reactor, front) in reactors.iter_mut().zip(&mut fronts) {
-            is_done &= reactor.catch_up(now, front, &tree);
+            is_done &= reactor.process_inbox(now, front, &tree);
         }
         if !is_done {
             return Ok(Busy::Work);
@@ -88,7 +88,7 @@ impl Exec<'_> {
         let exported = reload::export_connections(now, &tree, &core, &fronts, |id, connection| {
             let socket = reactors[usize::from(id.front)].socket(id.slot);
             let Some(socket) = socket.filter(|socket| socket.survives_reload) else { return false };
-            connection.extra = handoff::encode_socket(socket.number, socket.begun_ms);
+            connection.extra = handoff::encode_socket(socket.fd, socket.start_ms);
             true
         });
         let (state, ids) = match exported {
@@ -100,13 +100,15 @@ impl Exec<'_> {
             locked.sockets().zip(state.connections.iter().map(|it| it.deadline_ms)).collect();
         let finish = || {
             self.check_files()?;
-            if !writer.close_log(limit) {
+            if !writer.close_log(timeout) {
                 return Ok(Busy::Work);
             }
-            wait_until(orders, (NOTES_LIMIT, INTERVAL), || services.session_notes.is_written())?;
-            Err(self.transfer(&locked, state, paused_ms, before, orders))
+            wait_until(signal_requests, (SESSION_LOG_TIMEOUT, INTERVAL), || {
+                services.session_notes.is_written()
+            })?;
+            Err(self.transfer(&locked, state, paused_ms, before, signal_requests))
         };
-        deadlines::during(&sockets, finish)
+        deadlines::enforce_during(&sockets, finish)
             .map_err(|error| Refusal::Restart(format!("cannot start a thread: {error}")))?
     }
 
@@ -117,7 +119,7 @@ impl Exec<'_> {
         mut state: State,
         paused_ms: u64,
         before: &mut Baseline,
-        orders: &mut SignalRequests,
+        signal_requests: &mut SignalRequests,
     ) -> Refusal {
         let Locked { reactors, fronts, tree, ids } = locked;
         let dispatcher = &self.server.dispatcher;
@@ -134,41 +136,48 @@ impl Exec<'_> {
                  preserve at most {MAX_UNSENT_BYTES}"
             ));
         }
-        let kept: BTreeSet<_> = locked.sockets().map(|socket| socket.as_raw_fd()).collect();
+        let kept_fds: BTreeSet<_> = locked.sockets().map(|socket| socket.as_raw_fd()).collect();
         let later_callers = self.reloader.callers.lock();
-        let mut parcel = self.pack(paused_ms, &state, &reactors[0], &later_callers);
-        fronts.iter().for_each(|front| before.note_clients(front));
-        parcel.left = leave_out(reactors, fronts, &kept);
-        parcel.closed = before.clients.difference(&ids.iter().copied().collect()).count();
-        parcel.was_serving |= before.was_serving;
-        parcel.members = Some(reload::shown_config(tree));
-        state.extra = parcel.encode();
-        let kept: Vec<RawFd> = kept.into_iter().chain(parcel.descriptors()).collect();
+        let mut handoff_state =
+            self.build_handoff_state(paused_ms, &state, &reactors[0], &later_callers);
+        fronts.iter().for_each(|front| before.record_clients(front));
+        handoff_state.dropped = list_dropped(reactors, fronts, &kept_fds);
+        handoff_state.closed_count =
+            before.clients.difference(&ids.iter().copied().collect()).count();
+        handoff_state.was_serving |= before.was_serving;
+        handoff_state.members = Some(reload::shown_config(tree));
+        state.extra = handoff_state.encode();
+        let kept_fds: Vec<RawFd> =
+            kept_fds.into_iter().chain(handoff_state.descriptors()).collect();
         // Signals are blocked by now, so no shutdown request can slip in after this check.
-        if orders.end().is_some() { Refusal::Stopped } else { self.replace(&state, &kept) }
+        if signal_requests.stop_reason().is_some() {
+            Refusal::Stopped
+        } else {
+            self.replace(&state, &kept_fds)
+        }
     }
 
     /// Refuses the reload if the data files, zoo.cfg or the binary changed after they were checked.
     fn check_files(&self) -> Result<(), Refusal> {
         let services = &self.server.dispatcher.services;
-        let damage = unpoisoned(services.store.lock()).check().map_err(unusable_files)?;
-        if let Some(damage) = damage.first() {
+        let corruption = unpoisoned(services.store.lock()).check().map_err(unusable_files)?;
+        if let Some(corruption) = corruption.first() {
             return Err(Refusal::Files(format!(
-                "the data files changed after they were verified ({damage}): reload again"
+                "the data files changed after they were verified ({corruption}): reload again"
             )));
         }
         super::check_directories(&self.server.dispatcher)?;
         let config = &services.config;
         let changed = match config.config_file.as_deref() {
             Some(path) if read_configuration(config)? != self.content => path,
-            _ if self.program.has_changed() => self.program.path,
+            _ if self.binary.has_changed() => self.binary.path,
             _ => return Ok(()),
         };
         let changed = changed.display();
         Err(Refusal::Broken(format!("{changed} changed during the pre-reload check: reload again")))
     }
 
-    fn pack(
+    fn build_handoff_state(
         &self,
         paused_ms: u64,
         state: &State,
@@ -176,54 +185,55 @@ impl Exec<'_> {
         later_callers: &[UnixStream],
     ) -> HandoffState {
         let (server, services) = (self.server, &self.server.dispatcher.services);
-        let numbers = |callers: &[UnixStream]| callers.iter().map(UnixStream::as_raw_fd).collect();
+        let fds = |callers: &[UnixStream]| callers.iter().map(UnixStream::as_raw_fd).collect();
         let ports = server.ports(first).into_iter();
-        let damage = services.health.file_corruption();
-        let mut remarks = self.unread_settings(&services.config);
-        let repaired_now = damage.as_ref().filter(|it| it.since_ms >= self.begun_ms);
-        remarks
-            .extend(repaired_now.map(|it| format!("The data files were repaired ({})", it.what)));
+        let corruption = services.health.file_corruption();
+        let mut warnings = self.unread_settings(&services.config);
+        let repaired_now = corruption.as_ref().filter(|it| it.since_ms >= self.start_ms);
+        warnings.extend(
+            repaired_now.map(|it| format!("The data files were repaired ({})", it.message)),
+        );
         HandoffState {
-            content: self.content.clone(),
+            zoo_cfg: self.content.clone(),
             started_ms: self.reloader.started_ms,
             paused_ms,
             was_serving: services.status.get().is_serving(),
-            ports: ports.map(|(option, number, _)| (option.to_owned(), number)).collect(),
-            locks: server.locks.held().iter().map(|file| file.as_raw_fd()).collect(),
+            ports: ports.map(|(option, fd, _)| (option.to_owned(), fd)).collect(),
+            locks: server.locks.held_locks().iter().map(|file| file.as_raw_fd()).collect(),
             listener: self.reloader.callers.listener(),
-            callers: [numbers(self.callers), numbers(later_callers)],
-            left: Vec::new(),
-            closed: 0,
+            callers: [fds(self.callers), fds(later_callers)],
+            dropped: Vec::new(),
+            closed_count: 0,
             members: None,
-            repaired: damage.map(|it| (it.what, it.since_ms)),
-            terms: revalidation::terms(
+            last_repair: corruption.map(|it| (it.message, it.since_ms)),
+            auth_settings: revalidation::auth_settings(
                 &services.config,
                 &services.schemes,
-                &server.book,
+                &server.sasl_registry,
                 &state.connections,
             ),
-            endings: server.on_call.describe_endings(),
-            remarks,
+            session_terminations: server.client_admin.export_terminations(),
+            warnings,
         }
     }
 
     /// Returns a remark on each changed file that only a start script reads.
     fn unread_settings(&self, config: &ServerConfig) -> Vec<String> {
         let zoo_cfg =
-            config.config_file.as_deref().filter(|_| self.reloader.origin.is_from_script());
+            config.config_file.as_deref().filter(|_| self.reloader.launch_context.is_from_script());
         let Some(zoo_cfg) = zoo_cfg else { return Vec::new() };
         let started = UNIX_EPOCH + Duration::from_millis(self.reloader.started_ms.unsigned_abs());
         let is_newer = |path: &Path| path.metadata()?.modified().map(|time| time > started);
         let names = args::SCRIPT_ENV_FILES.iter().chain([&args::PACKAGE_ENV_FILE]);
         let paths = names.map(|name| zoo_cfg.with_file_name(name));
-        let remark = |path: PathBuf| {
+        let warning = |path: PathBuf| {
             format!("{} has changed since startup; applying it requires a restart", path.display())
         };
-        paths.filter(|path| is_newer(path).unwrap_or(false)).map(remark).collect()
+        paths.filter(|path| is_newer(path).unwrap_or(false)).map(warning).collect()
     }
 
-    fn replace(&self, state: &State, kept: &[RawFd]) -> Refusal {
-        let path = self.program.path.display();
+    fn replace(&self, state: &State, kept_fds: &[RawFd]) -> Refusal {
+        let path = self.binary.path.display();
         let file = match write_state(state) {
             Ok(file) => file,
             Err(error) => {
@@ -234,47 +244,47 @@ impl Exec<'_> {
         };
         info!("Reload: handing {} connections over to {path}", state.connections.len());
         let audit = &self.server.dispatcher.services.audit;
-        audit.iter().for_each(|audit| audit.stopping());
+        audit.iter().for_each(|audit| audit.log_server_stop());
         // A thread dump that is being printed holds this lock.
         let _output = io::stdout().lock();
-        let error = self.program.replace(file.as_raw_fd(), kept);
-        audit.iter().for_each(|audit| audit.started(true));
-        cannot_run(self.program.path, &error)
+        let error = self.binary.exec(file.as_raw_fd(), kept_fds);
+        audit.iter().for_each(|audit| audit.log_server_start(true));
+        exec_refusal(self.binary.path, &error)
     }
 }
 
 /// Writes the state into a file in memory, without a further copy.
 fn write_state(state: &State) -> io::Result<File> {
     let mut out = BufWriter::with_capacity(64 << 10, memory_file()?);
-    let mut outcome = Table::of(state)?.write(&mut out);
-    state.encode_to(|piece| {
+    let mut outcome = DeadlineTable::from_state(state)?.write(&mut out);
+    state.encode_to(|chunk| {
         if outcome.is_ok() {
-            outcome = out.write_all(piece);
+            outcome = out.write_all(chunk);
         }
     });
     outcome.and_then(|()| out.rewind())?;
     Ok(out.into_inner()?)
 }
 
-/// Lists the connections that are not among `kept`.
-fn leave_out(
+/// Lists the connections that are not among `kept_fds`.
+fn list_dropped(
     reactors: &[MutexGuard<'_, Reactor>],
     fronts: &[&Front],
-    kept: &BTreeSet<RawFd>,
+    kept_fds: &BTreeSet<RawFd>,
 ) -> Vec<DroppedConnection> {
-    let mut left = Vec::new();
+    let mut dropped = Vec::new();
     for (reactor, front) in reactors.iter().zip(fronts) {
-        for (slot, socket) in reactor.sockets().filter(|(_, it)| !kept.contains(&it.number)) {
+        for (slot, socket) in reactor.sockets().filter(|(_, it)| !kept_fds.contains(&it.fd)) {
             let session = front.session(slot);
-            if session != SessionId::NONE && !socket.is_ending {
+            if session != SessionId::NONE && !socket.is_closing {
                 let reason = match front.is_authenticating(slot) {
                     true => "its SASL authentication did not finish in time",
                     false => "it cannot be preserved across a reload",
                 };
                 import::log_closing(session, socket.peer, reason);
             }
-            left.push(DroppedConnection { number: socket.number, session, peer: socket.peer });
+            dropped.push(DroppedConnection { fd: socket.fd, session, peer: socket.peer });
         }
     }
-    left
+    dropped
 }

@@ -21,32 +21,32 @@ const MAX_SEARCHES: usize = 16;
 /// The newest zxids at which something is hidden from a caller. They do not apply to the znode that
 /// exists today.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Barrier {
+pub struct VisibilityBarrier {
     /// Hides everything: an unreadable ancestor, or a gap.
-    pub all: Zxid,
+    pub hides_all_through: Zxid,
     /// Hides everything but the fact of this deletion, which a listing of the parent reveals too.
     pub own_deletion: Zxid,
     /// Hides who made a change.
-    pub authors: Zxid,
+    pub hides_authors_through: Zxid,
 }
 
-impl Barrier {
+impl VisibilityBarrier {
     /// Returns the zxid after which changes are shown.
     pub fn zxid(self) -> Zxid {
-        self.all.max(self.own_deletion)
+        self.hides_all_through.max(self.own_deletion)
     }
 
     /// Returns whether the fact of a deletion at this zxid is shown, although its details are not.
     pub fn shows_deletion_at(self, zxid: Zxid) -> bool {
-        zxid == self.own_deletion && zxid > self.all
+        zxid == self.own_deletion && zxid > self.hides_all_through
     }
 
     /// Returns the barrier that hides what either of them hides.
-    pub fn and(self, other: Self) -> Self {
+    pub fn merge(self, other: Self) -> Self {
         Self {
-            all: self.all.max(other.all),
+            hides_all_through: self.hides_all_through.max(other.hides_all_through),
             own_deletion: self.own_deletion.max(other.own_deletion),
-            authors: self.authors.max(other.authors),
+            hides_authors_through: self.hides_authors_through.max(other.hides_authors_through),
         }
     }
 }
@@ -62,27 +62,27 @@ pub fn end_of(gap: &Gap) -> Zxid {
 
 /// The cache key of a barrier.
 #[derive(PartialEq)]
-pub struct Subject {
+pub struct CacheKey {
     pub path: String,
     pub ids: Vec<Identity>,
     /// The first transaction in the logs. It changes when a restore replaces them.
-    pub beginning: Option<Moment>,
+    pub history_start: Option<Moment>,
 }
 
 /// A cache of recent searches. Each page scans only the additional logs, and a search that timed
 /// out resumes with the next request.
 #[derive(Default)]
-pub struct Barriers(Mutex<VecDeque<Search>>);
+pub struct BarrierCache(Mutex<VecDeque<Search>>);
 
 struct Search {
-    subject: Subject,
+    cache_key: CacheKey,
     /// The barrier covers the zxids from `first` to `last`.
     first: Zxid,
     last: Zxid,
-    barrier: Barrier,
+    barrier: VisibilityBarrier,
 }
 
-impl Barriers {
+impl BarrierCache {
     /// Returns the barrier in a range, which must end at a transaction after which neither the path
     /// nor an ancestor was deleted. `permits` checks an ACL that may be unknown.
     ///
@@ -91,20 +91,20 @@ impl Barriers {
     pub fn find(
         &self,
         history: &History<'_>,
-        subject: Subject,
+        cache_key: CacheKey,
         range: RangeInclusive<Zxid>,
         permits: &dyn Fn(Option<&AclList>, i32) -> bool,
-    ) -> Result<Barrier, Error> {
+    ) -> Result<VisibilityBarrier, Error> {
         let (since, until) = range.into_inner();
         let mut searches = unpoisoned(self.0.lock());
-        let known = searches.iter().position(|search| search.subject == subject);
-        let known = known.and_then(|at| searches.remove(at));
+        let cached = searches.iter().position(|search| search.cache_key == cache_key);
+        let cached = cached.and_then(|at| searches.remove(at));
         let mut search =
-            known.filter(|search| (since..=until).contains(&search.last)).unwrap_or(Search {
-                subject,
+            cached.filter(|search| (since..=until).contains(&search.last)).unwrap_or(Search {
+                cache_key,
                 first: until.next(),
                 last: until,
-                barrier: Barrier::default(),
+                barrier: VisibilityBarrier::default(),
             });
         let found = search.extend(history, since, until, permits).map(|()| search.barrier);
         searches.truncate(MAX_SEARCHES - 1);
@@ -129,24 +129,24 @@ impl Search {
                 (*history.log_range(last).start(), last)
             };
             let query = Query {
-                scope: Scope::with_ancestors(&self.subject.path),
+                scope: Scope::with_ancestors(&self.cache_key.path),
                 session: None,
                 since: Some(Bound::Zxid(first)),
                 until: Some(Bound::Zxid(last)),
                 detail: Detail::Differences,
                 with_clients: false,
             };
-            let mut found = Barrier::default();
+            let mut found = VisibilityBarrier::default();
             let searched = history.search(&query, |entry| {
-                found = found.and(barrier_of(&entry, &self.subject.path, last, permits));
+                found = found.merge(barrier_of(&entry, &self.cache_key.path, last, permits));
                 ControlFlow::Continue(())
             })?;
             // A member may apply a deletion before its own log has it.
             let read = searched.last.map_or(Zxid::ZERO, |moment| moment.zxid);
-            if last == until && read.max(found.all) < until {
+            if last == until && read.max(found.hides_all_through) < until {
                 return Err(Error::Stopped);
             }
-            self.barrier = self.barrier.and(found);
+            self.barrier = self.barrier.merge(found);
             (self.first, self.last) = (self.first.min(first), self.last.max(last));
         }
         Ok(())
@@ -159,20 +159,31 @@ fn barrier_of(
     path: &str,
     last: Zxid,
     permits: &dyn Fn(Option<&AclList>, i32) -> bool,
-) -> Barrier {
+) -> VisibilityBarrier {
     match entry {
         Entry::Event(event) if is_deletion(event) => {
             let acl = event.before.as_ref().and_then(|before| before.acl.as_ref());
             let denied =
                 |permission| if permits(acl, permission) { Zxid::ZERO } else { event.zxid };
-            let (read, authors) = (denied(perms::READ), denied(perms::ADMIN));
+            let (read, hides_authors_through) = (denied(perms::READ), denied(perms::ADMIN));
             if event.path == path {
-                Barrier { own_deletion: read, authors, ..Barrier::default() }
+                VisibilityBarrier {
+                    own_deletion: read,
+                    hides_authors_through,
+                    ..VisibilityBarrier::default()
+                }
             } else {
-                Barrier { all: read, authors, ..Barrier::default() }
+                VisibilityBarrier {
+                    hides_all_through: read,
+                    hides_authors_through,
+                    ..VisibilityBarrier::default()
+                }
             }
         }
-        Entry::Gap(gap) => Barrier { all: end_of(gap).min(last), ..Barrier::default() },
-        Entry::Event(_) | Entry::Note(_) => Barrier::default(),
+        Entry::Gap(gap) => VisibilityBarrier {
+            hides_all_through: end_of(gap).min(last),
+            ..VisibilityBarrier::default()
+        },
+        Entry::Event(_) | Entry::Note(_) => VisibilityBarrier::default(),
     }
 }

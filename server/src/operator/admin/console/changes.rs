@@ -2,14 +2,15 @@
 //! and snapshots.
 //!
 //! The caller needs READ on the current znode or, if it was deleted, on its nearest existing
-//! ancestor. The history of deleted znodes stops at a [`Barrier`], and each old value requires READ
-//! in the ACL of its time. Seeing who made a change requires ADMIN in all of these ACLs.
+//! ancestor. The history of deleted znodes stops at a [`VisibilityBarrier`], and each old value
+//! requires READ in the ACL of its time. Seeing who made a change requires ADMIN in all of these
+//! ACLs.
 
-use super::barrier::{Barrier, Subject, end_of, is_deletion};
-use super::znode::letters;
-use crate::operator::admin::Attached;
-use crate::operator::client_admin::{Refusal, shortened};
-use crate::operator::limits::passes_every_acl;
+use super::barrier::{CacheKey, VisibilityBarrier, end_of, is_deletion};
+use super::znode::permission_letters;
+use crate::operator::admin::AttachedServer;
+use crate::operator::client_admin::{Refusal, truncate};
+use crate::operator::limits::bypasses_acls;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use oxkeeper_admin_api::Session;
@@ -42,15 +43,15 @@ const MAX_LINES: usize = 100;
 const MAX_LINE_CHARS: usize = 500;
 
 /// Answers with a page of changes, newest first.
-pub fn answer(
-    attached: &Attached,
+pub fn respond(
+    attached: &AttachedServer,
     ids: &[Identity],
-    asked: &ChangesQuery,
+    parameters: &ChangesQuery,
 ) -> Result<Changes, Refusal> {
     let services = &attached.services;
-    let path = asked.path.as_deref().unwrap_or("/");
+    let path = parameters.path.as_deref().unwrap_or("/");
     path::validate(path).map_err(|error| Refusal(400, format!("Invalid path: {error}.")))?;
-    let until = asked.until.as_deref().filter(|text| !text.is_empty()).map(parse_zxid);
+    let until = parameters.until.as_deref().filter(|text| !text.is_empty()).map(parse_zxid);
     let until = until.transpose()?;
     let search = || {
         if !services.status.get().is_serving() {
@@ -70,7 +71,7 @@ pub fn answer(
             Budget { memory_bytes: SEARCH_BYTES + LARGEST_ZNODES * largest, proceed: &proceed };
         let failed = |error: Error| reader.explain(&error);
         let history = History::open(&source, budget).map_err(failed)?;
-        let beginning = history.beginning().map_err(failed)?;
+        let history_start = history.beginning().map_err(failed)?;
         // The end of the log may not be committed.
         let until = until.map_or(reader.last, |until| until.min(reader.last));
         let query = Query {
@@ -86,39 +87,39 @@ pub fn answer(
         let past_older = page.older.filter(|older| !reader.is_unrestricted(*older));
         let (mut barrier, mut older) = (reader.barrier, page.older);
         let oldest = past.iter().filter_map(zxid_of).chain(past_older).min();
-        let since = oldest.map(|oldest| oldest.max(barrier.all.next()));
+        let since = oldest.map(|oldest| oldest.max(barrier.hides_all_through.next()));
         let mut is_postponed = false;
         if let Some(since) = since.filter(|since| *since <= reader.horizon) {
             deadline.set(Instant::now() + SEARCH_TIME);
-            let subject = Subject { path: path.to_owned(), ids: ids.to_vec(), beginning };
+            let cache_key = CacheKey { path: path.to_owned(), ids: ids.to_vec(), history_start };
             let permits = |acl: Option<&AclList>, permission| reader.permits(acl, permission);
-            match attached.barriers.find(&history, subject, since..=reader.horizon, &permits) {
+            match attached.barriers.find(&history, cache_key, since..=reader.horizon, &permits) {
                 Err(Error::Stopped | Error::TooLarge) if reader.is_unrestricted(until) => {
                     is_postponed = true;
                 }
-                found => barrier = barrier.and(found.map_err(failed)?),
+                found => barrier = barrier.merge(found.map_err(failed)?),
             }
         }
         if is_postponed {
             // The current znode needs no barrier. The next page continues the search.
-            (barrier.all, older) = (reader.horizon, Some(Zxid(reader.horizon.0 - 1)));
+            (barrier.hides_all_through, older) = (reader.horizon, Some(Zxid(reader.horizon.0 - 1)));
         } else if past_older
             .is_some_and(|at| at <= barrier.zxid() && !barrier.shows_deletion_at(at))
         {
             older = None;
         }
         let compares_until = Instant::now() + COMPARING_TIME;
-        let mut changes = reader.changes(live, Barrier::default(), compares_until);
+        let mut changes = reader.changes(live, VisibilityBarrier::default(), compares_until);
         changes.extend(reader.changes(past, barrier, compares_until));
         Ok(Changes {
             path: path.to_owned(),
             changes,
             older: older.map(|zxid| zxid.to_string()),
-            known_since_ms: beginning.as_ref().map(|moment| moment.time_ms),
-            known_since_zxid: beginning.as_ref().map(|moment| moment.zxid.to_string()),
+            known_since_ms: history_start.as_ref().map(|moment| moment.time_ms),
+            known_since_zxid: history_start.as_ref().map(|moment| moment.zxid.to_string()),
         })
     };
-    attached.searches.pass(|| services.is_stopping(), search)
+    attached.searches.run(|| services.is_stopping(), search)
 }
 
 fn zxid_of(entry: &Entry) -> Option<Zxid> {
@@ -141,7 +142,7 @@ struct Reader<'a> {
     ids: &'a [Identity],
     /// Whether it has ADMIN today.
     is_admin: bool,
-    passes_every_acl: bool,
+    bypasses_acls: bool,
     /// The last zxid to which the current ACLs apply.
     last: Zxid,
     /// The zxid that created the znode, if it exists.
@@ -149,12 +150,16 @@ struct Reader<'a> {
     /// Neither the path nor an ancestor was deleted after this transaction.
     horizon: Zxid,
     /// What the ACLs of the current ancestors hide.
-    barrier: Barrier,
+    barrier: VisibilityBarrier,
 }
 
 impl<'a> Reader<'a> {
     /// Checks the current ACLs.
-    fn authorize(attached: &'a Attached, ids: &'a [Identity], path: &str) -> Result<Self, Refusal> {
+    fn authorize(
+        attached: &'a AttachedServer,
+        ids: &'a [Identity],
+        path: &str,
+    ) -> Result<Self, Refusal> {
         let (schemes, tree) = (&*attached.services.schemes, attached.dispatcher.tree());
         let nodes: Vec<_> =
             tree.nodes_along(path).map(|node| (node.acl().clone(), node.stat())).collect();
@@ -176,22 +181,26 @@ impl<'a> Reader<'a> {
             schemes,
             ids,
             is_admin: schemes.permits(acl, perms::ADMIN, ids),
-            passes_every_acl: passes_every_acl(schemes, ids),
+            bypasses_acls: bypasses_acls(schemes, ids),
             last,
             czxid,
             horizon: czxid.unwrap_or(Zxid(stat.pzxid)),
-            barrier: Barrier { all, authors, ..Barrier::default() },
+            barrier: VisibilityBarrier {
+                hides_all_through: all,
+                hides_authors_through: authors,
+                ..VisibilityBarrier::default()
+            },
         })
     }
 
     /// Checks an old ACL. An unknown one admits only those whom every ACL admits.
     fn permits(&self, acl: Option<&AclList>, permission: i32) -> bool {
-        acl.map_or(self.passes_every_acl, |acl| self.schemes.permits(acl, permission, self.ids))
+        acl.map_or(self.bypasses_acls, |acl| self.schemes.permits(acl, permission, self.ids))
     }
 
     /// Returns whether the state after a transaction needs no barrier.
     fn is_unrestricted(&self, zxid: Zxid) -> bool {
-        self.passes_every_acl || self.czxid.is_some_and(|czxid| zxid >= czxid)
+        self.bypasses_acls || self.czxid.is_some_and(|czxid| zxid >= czxid)
     }
 
     /// Returns how many of the newest entries need no barrier.
@@ -199,7 +208,7 @@ impl<'a> Reader<'a> {
         // The multi that created the current znode may have deleted an earlier one.
         let is_past = |entry: &Entry| {
             zxid_of(entry).is_some_and(|zxid| !self.is_unrestricted(zxid))
-                || (!self.passes_every_acl
+                || (!self.bypasses_acls
                     && matches!(entry, Entry::Event(event) if is_deletion(event)))
         };
         entries.iter().position(is_past).unwrap_or(entries.len())
@@ -209,7 +218,7 @@ impl<'a> Reader<'a> {
     fn changes(
         &self,
         entries: &[Entry],
-        barrier: Barrier,
+        barrier: VisibilityBarrier,
         compares_until: Instant,
     ) -> Vec<ChangeOrGap> {
         let mut changes = Vec::new();
@@ -246,7 +255,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns what the caller may know of an event.
-    fn change(&self, event: &Event, barrier: Barrier, compares: bool) -> Change {
+    fn change(&self, event: &Event, barrier: VisibilityBarrier, compares: bool) -> Change {
         let may_read = event.zxid > barrier.zxid();
         let action = if may_read { &event.action } else { &Action::Delete };
         let sides = [event.before.as_ref(), event.after.as_ref()];
@@ -256,7 +265,7 @@ impl<'a> Reader<'a> {
         let mut known = sides.into_iter().flatten().peekable();
         let sees_author = self.is_admin
             && may_read
-            && event.zxid > barrier.authors
+            && event.zxid > barrier.hides_authors_through
             && known.peek().is_some()
             && known.all(|side| self.permits(side.acl.as_ref(), perms::ADMIN));
         let client = event.client.as_ref().filter(|_| sees_author);
@@ -308,12 +317,12 @@ fn data(data: &Data) -> api::Data {
 fn acl_texts(acl: &AclList) -> Vec<String> {
     let text = |entry: &AclEntry| {
         let identity = Identity::new(&entry.scheme, &entry.id);
-        let name = shortened(user_name(&identity), MAX_LINE_CHARS);
+        let name = truncate(user_name(&identity), MAX_LINE_CHARS);
         let mask = if &*entry.scheme == "digest" { ":x" } else { "" };
-        format!("{}:{name}{mask}:{}", entry.scheme, letters(entry.perms))
+        format!("{}:{name}{mask}:{}", entry.scheme, permission_letters(entry.perms))
     };
-    let more = (acl.len() > MAX_ACL_ENTRIES).then(|| "...".to_owned());
-    acl.iter().take(MAX_ACL_ENTRIES).map(text).chain(more).collect()
+    let ellipsis = (acl.len() > MAX_ACL_ENTRIES).then(|| "...".to_owned());
+    acl.iter().take(MAX_ACL_ENTRIES).map(text).chain(ellipsis).collect()
 }
 
 /// Returns the first lines of a diff, each prefixed with its sign. `@` marks omitted lines.
@@ -325,8 +334,8 @@ fn line_texts(lines: &[Line<'_>]) -> Vec<String> {
             Line::Added(text) => ('+', *text),
             Line::Skipped => ('@', ""),
         };
-        format!("{sign}{}", shortened(text.strip_suffix('\n').unwrap_or(text), MAX_LINE_CHARS))
+        format!("{sign}{}", truncate(text.strip_suffix('\n').unwrap_or(text), MAX_LINE_CHARS))
     };
-    let more = (lines.len() > MAX_LINES).then(|| "@".to_owned());
-    lines.iter().take(MAX_LINES).map(text).chain(more).collect()
+    let ellipsis = (lines.len() > MAX_LINES).then(|| "@".to_owned());
+    lines.iter().take(MAX_LINES).map(text).chain(ellipsis).collect()
 }

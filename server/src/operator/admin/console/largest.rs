@@ -1,7 +1,7 @@
 //! `/api/largest`: the znodes with the most data and the most children. The result is cached and
 //! shared between callers, so the bounded search visits only world-readable znodes.
 
-use crate::operator::admin::{Attached, guard};
+use crate::operator::admin::{AttachedServer, authorization};
 use crate::operator::slices;
 use crate::system::locks::unpoisoned;
 use oxkeeper_admin_api::console as api;
@@ -23,32 +23,33 @@ const VISIT_COST: usize = 4;
 
 /// The last search for the largest znodes.
 #[derive(Default)]
-pub struct Largest(Mutex<Option<Found>>);
+pub struct LargestNodes(Mutex<Option<SearchResult>>);
 
-struct Found {
+struct SearchResult {
     at: Instant,
     searched: usize,
-    is_whole: bool,
+    is_complete: bool,
     by_data: Vec<(usize, String)>,
     by_children: Vec<(usize, String)>,
 }
 
 /// Returns the cached result, refreshing it if it is stale. ACLs are checked again, because they
 /// may have changed since the search.
-pub fn answer(attached: &Attached, ids: &[Identity]) -> api::Largest {
+pub fn respond(attached: &AttachedServer, ids: &[Identity]) -> api::LargestNodes {
     let mut found = unpoisoned(attached.largest.0.lock());
     if found.as_ref().is_none_or(|found| found.at.elapsed() > CACHE_TTL) {
         *found = Some(search(attached));
     }
     let found = found.as_ref().expect("made above");
     let visible = |list: &[(usize, String)]| {
-        let visible = list.iter().filter(|(_, path)| guard::may_see_existing(attached, ids, path));
+        let visible =
+            list.iter().filter(|(_, path)| authorization::may_see_existing(attached, ids, path));
         visible.map(|(size, path)| api::LargeNode { path: path.clone(), size: *size }).collect()
     };
-    api::Largest {
+    api::LargestNodes {
         searched: found.searched,
         most: MAX_SEARCHED,
-        is_whole: found.is_whole,
+        is_whole: found.is_complete,
         by_data: visible(&found.by_data),
         by_children: visible(&found.by_children),
     }
@@ -66,15 +67,15 @@ struct Parent {
 
 /// Walks the world-readable znodes depth-first, releasing the lock between slices. Only one chunk
 /// of child names per level is held in memory.
-fn search(attached: &Attached) -> Found {
-    let mut found = Found {
+fn search(attached: &AttachedServer) -> SearchResult {
+    let mut found = SearchResult {
         at: Instant::now(),
         searched: 0,
-        is_whole: true,
+        is_complete: true,
         by_data: Vec::new(),
         by_children: Vec::new(),
     };
-    let (mut by_data, mut by_children) = (Best::default(), Best::default());
+    let (mut by_data, mut by_children) = (TopNodes::default(), TopNodes::default());
     let mut path = String::new();
     // The root is the only child of a parent that does not exist.
     let mut open = vec![Parent { path_bytes: 0, part: 0, names: vec!["".into()] }];
@@ -108,7 +109,7 @@ fn search(attached: &Attached) -> Found {
                 continue;
             };
             if found.searched == MAX_SEARCHED {
-                found.is_whole = false;
+                found.is_complete = false;
                 return None;
             }
             found.searched += 1;
@@ -121,18 +122,18 @@ fn search(attached: &Attached) -> Found {
         }
         (!attached.services.is_stopping()).then_some(())
     });
-    Found { by_data: by_data.sorted(), by_children: by_children.sorted(), ..found }
+    SearchResult { by_data: by_data.sorted(), by_children: by_children.sorted(), ..found }
 }
 
 /// A min-heap of the largest sizes seen.
 #[derive(Default)]
-struct Best(BinaryHeap<Reverse<(usize, String)>>);
+struct TopNodes(BinaryHeap<Reverse<(usize, String)>>);
 
-impl Best {
+impl TopNodes {
     fn offer(&mut self, size: usize, path: &str) {
         if size > 0
             && (self.0.len() < LARGEST
-                || self.0.peek().is_some_and(|Reverse((least, _))| *least < size))
+                || self.0.peek().is_some_and(|Reverse((smallest, _))| *smallest < size))
         {
             self.0.push(Reverse((size, path.to_owned())));
             if self.0.len() > LARGEST {

@@ -1,16 +1,16 @@
 //! `/api/overview` and `/api/watches`: this server's statistics, connections, busiest paths and
 //! most watched paths for the web console, filtered by the caller's permissions.
 
-use crate::operator::admin::{Attached, guard};
+use crate::operator::admin::{AttachedServer, authorization};
 use crate::operator::client_admin;
-use crate::operator::limits::passes_every_acl;
+use crate::operator::limits::bypasses_acls;
 use oxkeeper_admin_api::console::{
     BusyPath, Connection, Elections, Latencies, Member, Namespace, Overview, WatchedPath, Watches,
 };
 use oxkeeper_auth::Identity;
 use oxkeeper_config::AdminConfig;
 use oxkeeper_monitor::admin::commands::QuorumView;
-use oxkeeper_monitor::four_letter::{ConnectionView, Needs};
+use oxkeeper_monitor::four_letter::{ConnectionView, ViewParts};
 use oxkeeper_monitor::metrics::{Reading, Summary, SummaryReading, SummarySet};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -25,19 +25,19 @@ const MAX_BUSY_PATHS: usize = 20;
 const MIN_REQUEST_SHARE: f64 = 0.01;
 
 pub fn overview(
-    attached: &Attached,
+    attached: &AttachedServer,
     config: &AdminConfig,
     ids: &[Identity],
     peer: IpAddr,
 ) -> Overview {
     let (dispatcher, services) = (&attached.dispatcher, &attached.services);
     let only_from = (!client_admin::may_see_clients(dispatcher, ids)).then_some(peer);
-    let needs = Needs {
+    let needs = ViewParts {
         connections: true,
         statistics: true,
         watch_summary: true,
         directory_sizes: true,
-        ..Needs::default()
+        ..ViewParts::default()
     };
     let (sessions, ephemerals, data_bytes) = {
         let tree = dispatcher.tree();
@@ -45,24 +45,24 @@ pub fn overview(
     };
     let counts = dispatcher.core().counts();
     let reading = services.metrics.read();
-    let quorum = attached.quorum();
+    let quorum = attached.quorum_view();
     // Check the ACLs first, because `gather` takes locks of its own.
     let mut busy_paths = services.busy_paths.busiest(services.now().mono_ms, MAX_BUSY_PATHS);
-    let sees_all = passes_every_acl(&services.schemes, ids);
-    let may_see = |path: &str| sees_all || guard::may_see_existing(attached, ids, path);
+    let sees_all = bypasses_acls(&services.schemes, ids);
+    let may_see = |path: &str| sees_all || authorization::may_see_existing(attached, ids, path);
     busy_paths.retain(|busy| may_see(&busy.path));
-    let least =
+    let min_rate =
         busy_paths.first().map_or(0.0, |busy| (busy.reads + busy.writes) * MIN_REQUEST_SHARE);
-    busy_paths.retain(|busy| busy.reads + busy.writes >= least);
+    busy_paths.retain(|busy| busy.reads + busy.writes >= min_rate);
     let busiest = busiest(&reading, may_see);
     // Both sizes are those of the same directory if there is only one.
     let has_two_directories = services.config.data_dir != services.config.data_log_dir;
     attached.views.gather(needs, |view| Overview {
         version: view.version.to_owned(),
         serving: view.serving,
-        mode: view.mode.word().to_owned(),
+        mode: view.mode.as_str().to_owned(),
         edit: config.console_edit,
-        ends_sessions: services.config.operator.ends_sessions,
+        ends_sessions: services.config.operator.end_session_enabled,
         commands: config.command_url.clone(),
         uptime_ms: services.uptime_ms(),
         zxid: view.statistics.zxid.to_string(),
@@ -85,7 +85,7 @@ pub fn overview(
         connection_count: view.connections.len(),
         connections: connections(&view.connections, only_from),
         busiest,
-        busy_paths_on: services.busy_paths.is_on(),
+        busy_paths_on: services.busy_paths.is_enabled(),
         busy_paths: busy_paths
             .into_iter()
             .map(|busy| BusyPath { path: busy.path, reads: busy.reads, writes: busy.writes })
@@ -175,10 +175,11 @@ fn busiest(reading: &Reading, may_see: impl Fn(&str) -> bool) -> Vec<Namespace> 
     rows.filter(|row| may_see(&row.path)).take(MAX_NAMESPACES).collect()
 }
 
-pub fn watches(attached: &Attached, ids: &[Identity]) -> Watches {
+pub fn watches(attached: &AttachedServer, ids: &[Identity]) -> Watches {
     // Some of them may be hidden from this caller.
     let (paths, counts) = attached.views.most_watched(5 * MAX_WATCHED_PATHS);
-    let visible = counts.into_iter().filter(|(path, _)| guard::may_see(attached, ids, path));
+    let visible =
+        counts.into_iter().filter(|(path, _)| authorization::may_see(attached, ids, path));
     let rows =
         visible.take(MAX_WATCHED_PATHS).map(|(path, watchers)| WatchedPath { path, watchers });
     Watches { paths, watches: rows.collect() }

@@ -9,7 +9,7 @@ use crate::operator::health::{self, describe_election};
 use crate::system::locks::unpoisoned;
 use oxkeeper_admin_api::console::{Incident, Timeline};
 use oxkeeper_monitor::health::Finding;
-use oxkeeper_monitor::metrics::{Distribution, Lasting, Metrics, Stage, Summary};
+use oxkeeper_monitor::metrics::{Distribution, LifetimeCounter, Metrics, Stage, Summary};
 use oxkeeper_zab::{PeerCounts, Sid};
 use std::collections::VecDeque;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
@@ -38,7 +38,7 @@ struct Sample {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Condition {
     key: String,
-    what: String,
+    message: String,
 }
 
 /// An incident on the timeline.
@@ -49,7 +49,7 @@ struct Event {
     at_ms: i64,
     /// `None` while it lasts. Equal to the beginning if it has no duration, such as a new leader.
     until_ms: Option<i64>,
-    what: String,
+    message: String,
 }
 
 #[derive(Default)]
@@ -70,15 +70,15 @@ impl History {
         let records = Arc::<Mutex<Records>>::default();
         // A strong reference would keep the server's files open after its end.
         let (own, dispatcher) = (records.clone(), Arc::downgrade(dispatcher));
-        let (end, ended) = mpsc::channel();
+        let (stop_sender, stop_receiver) = mpsc::channel();
         let run = move || {
             let mut recorder = Recorder::new(own, dispatcher);
-            while ended.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout)
-                && recorder.look()
+            while stop_receiver.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout)
+                && recorder.poll()
             {}
         };
         let thread = std::thread::Builder::new().name("History".to_owned()).spawn(run);
-        Self { records, thread: thread.ok().map(|thread| (end, thread)) }
+        Self { records, thread: thread.ok().map(|thread| (stop_sender, thread)) }
     }
 
     /// Returns the samples later than `since_ms`, and all events.
@@ -93,7 +93,7 @@ impl History {
         let incident = |event: &Event| Incident {
             at_ms: event.at_ms,
             until_ms: event.until_ms,
-            what: event.what.clone(),
+            what: event.message.clone(),
         };
         Timeline {
             columns: &COLUMNS,
@@ -106,8 +106,8 @@ impl History {
 
 impl Drop for History {
     fn drop(&mut self) {
-        if let Some((end, thread)) = self.thread.take() {
-            drop(end);
+        if let Some((stop_sender, thread)) = self.thread.take() {
+            drop(stop_sender);
             let _ = thread.join();
         }
     }
@@ -115,23 +115,23 @@ impl Drop for History {
 
 impl Records {
     /// Opens an event for each new condition, and closes those whose condition has cleared.
-    fn note_conditions(&mut self, now_ms: i64, conditions: Vec<Condition>) {
+    fn record_conditions(&mut self, now_ms: i64, conditions: Vec<Condition>) {
         for event in self.events.iter_mut().filter(|event| event.until_ms.is_none()) {
             if !conditions.iter().any(|condition| condition.key == event.key) {
                 event.until_ms = Some(now_ms);
             }
         }
-        for Condition { key, what } in conditions {
+        for Condition { key, message } in conditions {
             match self.events.iter_mut().find(|event| event.until_ms.is_none() && event.key == key)
             {
-                Some(known) => known.what = what,
-                None => self.push(Event { key, at_ms: now_ms, until_ms: None, what }),
+                Some(histograms) => histograms.message = message,
+                None => self.push(Event { key, at_ms: now_ms, until_ms: None, message }),
             }
         }
     }
 
-    fn note_moment(&mut self, at_ms: i64, what: String) {
-        self.push(Event { key: String::new(), at_ms, until_ms: Some(at_ms), what });
+    fn record_event(&mut self, at_ms: i64, message: String) {
+        self.push(Event { key: String::new(), at_ms, until_ms: Some(at_ms), message });
     }
 
     fn push(&mut self, event: Event) {
@@ -141,7 +141,7 @@ impl Records {
         self.events.push_back(event);
     }
 
-    fn forget_before(&mut self, at_ms: i64) {
+    fn prune_before(&mut self, at_ms: i64) {
         while self
             .events
             .front()
@@ -168,7 +168,7 @@ impl Histograms {
             reads: all.summary(Summary::ReadLatency),
             writes: all.summary(Summary::UpdateLatency),
             syncs: all.stage(Stage::LogSync).0.clone(),
-            slow_syncs: metrics.read().lasting(Lasting::FsyncThresholdExceeded),
+            slow_syncs: metrics.read().lifetime_counter(LifetimeCounter::FsyncThresholdExceeded),
         }
     }
 
@@ -199,8 +199,8 @@ impl Histograms {
 struct Recorder {
     records: Arc<Mutex<Records>>,
     dispatcher: Weak<Dispatcher>,
-    looks: u32,
-    known: Histograms,
+    polls: u32,
+    histograms: Histograms,
     sampled_ms: u64,
     leader: Option<Sid>,
 }
@@ -210,15 +210,15 @@ impl Recorder {
         Self {
             records,
             dispatcher,
-            looks: 0,
-            known: Histograms::default(),
+            polls: 0,
+            histograms: Histograms::default(),
             sampled_ms: 0,
             leader: None,
         }
     }
 
     /// Polls the server once. Returns whether it is still running.
-    fn look(&mut self) -> bool {
+    fn poll(&mut self) -> bool {
         let Some(dispatcher) =
             self.dispatcher.upgrade().filter(|dispatcher| !dispatcher.services.is_stopping())
         else {
@@ -231,26 +231,26 @@ impl Recorder {
             let mut records = unpoisoned(self.records.lock());
             if let Some((leader, counts)) = found.filter(|(leader, _)| self.leader != Some(*leader))
             {
-                records.note_moment(now.wall_ms, describe_election(leader, &counts));
+                records.record_event(now.wall_ms, describe_election(leader, &counts));
                 self.leader = Some(leader);
             }
-            records.note_conditions(now.wall_ms, conditions);
+            records.record_conditions(now.wall_ms, conditions);
         }
-        if self.looks.is_multiple_of(POLLS_PER_SAMPLE) {
+        if self.polls.is_multiple_of(POLLS_PER_SAMPLE) {
             self.sample(&dispatcher.services.metrics, now.mono_ms, now.wall_ms);
         }
-        self.looks = self.looks.wrapping_add(1);
+        self.polls = self.polls.wrapping_add(1);
         true
     }
 
     fn sample(&mut self, metrics: &Metrics, mono_ms: u64, wall_ms: i64) {
-        let known = Histograms::read(metrics);
-        let earlier = std::mem::replace(&mut self.known, known);
+        let histograms = Histograms::read(metrics);
+        let earlier = std::mem::replace(&mut self.histograms, histograms);
         let elapsed_ms = mono_ms.saturating_sub(std::mem::replace(&mut self.sampled_ms, mono_ms));
         let mut records = unpoisoned(self.records.lock());
-        let slow = self.known.slow_syncs.saturating_sub(earlier.slow_syncs);
-        if slow > 0 && self.looks > 0 {
-            records.note_moment(
+        let slow = self.histograms.slow_syncs.saturating_sub(earlier.slow_syncs);
+        if slow > 0 && self.polls > 0 {
+            records.record_event(
                 wall_ms,
                 format!(
                     "{slow} slow {} of the transaction log",
@@ -259,16 +259,16 @@ impl Recorder {
             );
         }
         // The first sample has no baseline.
-        if self.looks > 0 {
+        if self.polls > 0 {
             if records.samples.len() == MAX_SAMPLES {
                 records.samples.pop_front();
             }
             records.samples.push_back(Sample {
                 at_ms: wall_ms,
-                values: self.known.sample(&earlier, elapsed_ms.max(1) as f64 / 1000.0),
+                values: self.histograms.sample(&earlier, elapsed_ms.max(1) as f64 / 1000.0),
             });
         }
-        records.forget_before(
+        records.prune_before(
             wall_ms
                 - POLL_INTERVAL.as_millis() as i64
                     * i64::from(POLLS_PER_SAMPLE)
@@ -291,7 +291,7 @@ fn conditions(dispatcher: &Dispatcher) -> Vec<Condition> {
     let member = |finding: &Finding| finding.member.map_or(String::new(), |sid| sid.to_string());
     let of = |finding: Finding| Condition {
         key: format!("{} {} {}", finding.kind.name(), member(&finding), finding.subject),
-        what: finding.what,
+        message: finding.message,
     };
     health.findings.into_iter().map(of).collect()
 }
@@ -304,19 +304,22 @@ mod tests {
     fn incidents_record_their_start_and_end_times() {
         let mut records = Records::default();
         let missing = || {
-            vec![Condition { key: "missing 2".to_owned(), what: "server 2 is missing".to_owned() }]
+            vec![Condition {
+                key: "missing 2".to_owned(),
+                message: "server 2 is missing".to_owned(),
+            }]
         };
-        records.note_conditions(10, missing());
-        records.note_conditions(20, missing());
-        records.note_conditions(30, Vec::new());
-        records.note_conditions(40, missing());
+        records.record_conditions(10, missing());
+        records.record_conditions(20, missing());
+        records.record_conditions(30, Vec::new());
+        records.record_conditions(40, missing());
         let events: Vec<(i64, Option<i64>)> =
             records.events.iter().map(|event| (event.at_ms, event.until_ms)).collect();
         assert_eq!(events, [(10, Some(30)), (40, None)]);
-        records.forget_before(1000);
+        records.prune_before(1000);
         assert_eq!(records.events.len(), 1, "what lasts is kept");
         for at_ms in 0..1000 {
-            records.note_moment(at_ms, String::new());
+            records.record_event(at_ms, String::new());
         }
         assert_eq!(records.events.len(), MAX_EVENTS);
     }

@@ -5,12 +5,12 @@
 //! ADMIN. Every request carries its own credentials, which are not stored.
 
 use crate::dispatch::dispatcher::Dispatcher;
-use crate::operator::admin::guard::Refusal;
-use crate::operator::admin::{Attached, answer, refuse};
+use crate::operator::admin::authorization::Refusal;
+use crate::operator::admin::{AttachedServer, answer, refuse};
 use crate::operator::loopback::{self, Change, ChangeError};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use oxkeeper_admin_api::console::{Edited, Encoding, Node, Stat, VisibleStat};
+use oxkeeper_admin_api::console::{EditResponse, Encoding, Node, Stat, VisibleStat};
 use oxkeeper_admin_api::routes::{EditQuery, NodeQuery};
 use oxkeeper_auth::{Identity, user_name};
 use oxkeeper_monitor::admin::http::{Body, Request, Response};
@@ -23,12 +23,12 @@ use std::collections::BinaryHeap;
 const PAGE: usize = 200;
 /// Chunks of a child list to scan per acquisition of the tree lock: some ten thousand names, in
 /// less than a millisecond.
-const PARTS_AT_ONCE: usize = 32;
+const CHUNKS_PER_SLICE: usize = 32;
 /// Longest data that is shown or written.
 const MAX_DATA_BYTES: usize = 64 << 10;
 
 /// A substring filter and pagination cursors for child names. An empty string means unset.
-struct Wanted<'a> {
+struct PageRequest<'a> {
     filter: &'a str,
     after: &'a str,
     before: &'a str,
@@ -44,7 +44,7 @@ struct Page {
     first: usize,
 }
 
-impl Wanted<'_> {
+impl PageRequest<'_> {
     /// Selects the page in one pass over the children of a node. Transactions continue meanwhile.
     fn page(&self, dispatcher: &Dispatcher, path: &str, czxid: i64) -> Page {
         let mut page = Page::default();
@@ -54,7 +54,7 @@ impl Wanted<'_> {
             let Some(node) = tree.get(path).filter(|node| node.stat().czxid == czxid) else {
                 break;
             };
-            for _ in 0..PARTS_AT_ONCE {
+            for _ in 0..CHUNKS_PER_SLICE {
                 let Some(names) = node.children_in_part(part) else { break 'all };
                 self.add(&mut page, names);
                 part += 1;
@@ -111,7 +111,11 @@ fn keep_nearest<T: Ord>(nearest: &mut BinaryHeap<T>, name: T) {
 }
 
 /// Answers with a znode: metadata, the beginning of its data, ACL, and a page of its children.
-pub fn show(attached: &Attached, ids: &[Identity], query: &NodeQuery) -> Result<Node, Refusal> {
+pub fn show(
+    attached: &AttachedServer,
+    ids: &[Identity],
+    query: &NodeQuery,
+) -> Result<Node, Refusal> {
     let path = query.path.as_deref().unwrap_or("/");
     let schemes = &attached.services.schemes;
     let tree = attached.dispatcher.tree();
@@ -127,18 +131,18 @@ pub fn show(attached: &Attached, ids: &[Identity], query: &NodeQuery) -> Result<
         .then(|| node.data().map(|data| data[..data.len().min(MAX_DATA_BYTES)].to_vec()))
         .flatten();
     let acl: Option<AclList> = may_see_acl.then(|| schemes.mask_digests(node.acl(), ids));
-    let wanted = Wanted {
+    let page_request = PageRequest {
         filter: query.filter.as_deref().unwrap_or_default(),
         after: query.after.as_deref().unwrap_or_default(),
         before: query.before.as_deref().unwrap_or_default(),
     };
     drop(tree);
     let page = if may_read {
-        wanted.page(&attached.dispatcher, path, stat.czxid)
+        page_request.page(&attached.dispatcher, path, stat.czxid)
     } else {
         Page::default()
     };
-    let is_cut_off =
+    let is_truncated =
         data.as_ref().is_some_and(|data| (data.len() as i64) < i64::from(stat.data_length));
     let encode = |data| match String::from_utf8(data) {
         Ok(text) => (Encoding::Text, text),
@@ -166,9 +170,11 @@ pub fn show(attached: &Attached, ids: &[Identity], query: &NodeQuery) -> Result<
         stat: VisibleStat { stat },
         encoding,
         data,
-        is_cut_off,
+        is_cut_off: is_truncated,
         acl: entries
-            .map(|entry| format!("{}:{}:{}", entry.scheme, entry.id, letters(entry.perms)))
+            .map(|entry| {
+                format!("{}:{}:{}", entry.scheme, entry.id, permission_letters(entry.perms))
+            })
             .collect(),
         child_count,
         matching: page.matching,
@@ -178,7 +184,7 @@ pub fn show(attached: &Attached, ids: &[Identity], query: &NodeQuery) -> Result<
 }
 
 /// Returns permissions in the letters of zkCli.
-pub(super) fn letters(bits: i32) -> String {
+pub(super) fn permission_letters(bits: i32) -> String {
     [
         (perms::CREATE, 'c'),
         (perms::DELETE, 'd'),
@@ -194,7 +200,7 @@ pub(super) fn letters(bits: i32) -> String {
 
 /// Creates, changes or deletes a znode as the user of the request.
 pub fn edit(
-    attached: &Attached,
+    attached: &AttachedServer,
     ids: Vec<Identity>,
     request: &Request,
     body: &mut Body<'_, '_>,
@@ -205,10 +211,9 @@ pub fn edit(
     };
     // CSRF protection: a cross-site request also has the browser's address and certificate, but
     // cannot set this header.
-    if !request
-        .field("authorization")
-        .is_some_and(|proof| proof.starts_with("digest ") || proof == "x509")
-    {
+    if !request.header("authorization").is_some_and(|authorization| {
+        authorization.starts_with("digest ") || authorization == "x509"
+    }) {
         return refuse(401, "Authentication is required to edit znodes.");
     }
     if !path.starts_with('/') || path.len() < 2 {
@@ -240,8 +245,8 @@ pub fn edit(
         .map(user_name)
         .collect();
     log::info!("Console: {} {what}s {path} as {}", request.peer, users.join(","));
-    match loopback::change(&attached.tasks, request.peer, ids, path, &change) {
-        Ok(()) => answer(Ok(Edited { done: true })),
+    match loopback::execute_change(&attached.tasks, request.peer, ids, path, &change) {
+        Ok(()) => answer(Ok(EditResponse { done: true })),
         Err(ChangeError::Refused(ErrorCode::BAD_VERSION)) => refuse(
             409,
             "Version conflict: the znode has changed since you loaded it. Reload it and try \
@@ -276,9 +281,11 @@ mod tests {
         before: &str,
         names: &[String],
     ) -> (usize, usize, Option<String>, Option<String>) {
-        let (wanted, mut page) = (Wanted { filter, after, before }, Page::default());
-        names.chunks(70).for_each(|part| wanted.add(&mut page, part.iter().map(String::as_str)));
-        let page = wanted.finish(page);
+        let (page_request, mut page) = (PageRequest { filter, after, before }, Page::default());
+        names
+            .chunks(70)
+            .for_each(|part| page_request.add(&mut page, part.iter().map(String::as_str)));
+        let page = page_request.finish(page);
         assert!(page.names.len() <= PAGE && page.names.is_sorted());
         (page.matching, page.first, page.names.first().cloned(), page.names.last().cloned())
     }

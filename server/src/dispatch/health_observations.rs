@@ -8,14 +8,14 @@ mod progress;
 use crate::system::locks::unpoisoned;
 use oxkeeper_config::EnsembleConfig;
 use oxkeeper_monitor::health::{
-    ClockFacts, Contact, DirectoryProblem, EnsembleFacts, Facts, FileCorruption, Health,
-    HealthHistory, SyncFacts, assess,
+    ClockFacts, DirectoryProblem, EnsembleFacts, Facts, FileCorruption, FsyncFacts, Health,
+    HealthHistory, PeerContact, assess,
 };
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::core::{Core, Input};
 use oxkeeper_replica::request::Now;
 use oxkeeper_zab::{Config, ElectionCause, LinkId, Notification, Peer, Role, Sid};
-use progress::{Awake, Commits};
+use progress::{CommitProgress, PauseTracker};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -23,9 +23,9 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 pub use limits::{LimitObservations, Resources};
 
 /// Number of recent leader changes to remember.
-const MAX_TERMS: usize = 16;
+const MAX_LEADER_CHANGES: usize = 16;
 /// Slow fsyncs at most this far apart count as one episode.
-const SYNCS_APART_MS: u64 = 60_000;
+const MAX_SLOW_FSYNC_GAP_MS: u64 = 60_000;
 /// Smallest wall clock jump to report. NTP adjustments are smaller.
 const MIN_JUMP_MS: i64 = 5_000;
 /// Clock skew is estimated from the minimum propagation delay over one to two of these periods.
@@ -39,28 +39,28 @@ const BACKLOG_MS: u64 = 3_000;
 /// The health observations that the core does not track itself.
 pub struct HealthObservations {
     pub started_ms: u64,
-    pub awake: Awake,
+    pub pause_tracker: PauseTracker,
     pub limits: LimitObservations,
-    commits: Mutex<Commits>,
+    commits: Mutex<CommitProgress>,
     /// The transactions up to this zxid are replayed history, and not traffic.
     replayed_through: AtomicI64,
     /// Until then transactions may arrive late for other reasons than a wrong clock.
     backlog_until_ms: AtomicU64,
     service: Mutex<ServiceLog>,
-    contacts: Mutex<BTreeMap<Sid, Contact>>,
+    contacts: Mutex<BTreeMap<Sid, PeerContact>>,
     /// When the leader or observer master last sent a packet; 0 if never.
-    leader_heard_ms: AtomicU64,
+    last_leader_contact_ms: AtomicU64,
     /// 0 while the disk has free space.
     disk_full_since_ms: AtomicU64,
     file_corruption: Mutex<Option<FileCorruption>>,
     directory_problem: Mutex<Option<DirectoryProblem>>,
     /// 0 while no fsync is running.
     sync_began_ms: AtomicU64,
-    syncs: Mutex<SyncFacts>,
+    syncs: Mutex<FsyncFacts>,
     clock: Mutex<ClockLog>,
-    past: Mutex<HealthHistory>,
+    history: Mutex<HealthHistory>,
     /// The configuration at the last check, with wildcard addresses replaced by known hosts.
-    reached: Mutex<Option<Config>>,
+    resolved_config: Mutex<Option<Config>>,
 }
 
 struct ServiceLog {
@@ -68,7 +68,7 @@ struct ServiceLog {
     since_ms: u64,
     /// The epoch of the last leader.
     epoch: Option<i64>,
-    terms_ms: Vec<u64>,
+    leader_changes_ms: Vec<u64>,
 }
 
 /// Tracks wall clock jumps, and estimates the skew from the leader's clock as the minimum
@@ -80,7 +80,7 @@ struct ClockLog {
     jump: Option<(i64, u64)>,
     /// The start of the current period, followed by its minimum delay and that of the previous one.
     period_ms: u64,
-    present_ms: Option<i64>,
+    current_ms: Option<i64>,
     before_ms: Option<i64>,
 }
 
@@ -88,7 +88,7 @@ impl HealthObservations {
     pub fn new(now_ms: u64, is_serving: bool) -> Self {
         Self {
             started_ms: now_ms,
-            awake: Awake::new(now_ms),
+            pause_tracker: PauseTracker::new(now_ms),
             limits: LimitObservations::default(),
             commits: Mutex::default(),
             replayed_through: AtomicI64::new(if is_serving { i64::MIN } else { i64::MAX }),
@@ -97,18 +97,18 @@ impl HealthObservations {
                 is_serving,
                 since_ms: now_ms,
                 epoch: None,
-                terms_ms: Vec::new(),
+                leader_changes_ms: Vec::new(),
             }),
             contacts: Mutex::default(),
-            leader_heard_ms: AtomicU64::new(0),
+            last_leader_contact_ms: AtomicU64::new(0),
             disk_full_since_ms: AtomicU64::new(0),
             file_corruption: Mutex::default(),
             directory_problem: Mutex::default(),
             sync_began_ms: AtomicU64::new(0),
             syncs: Mutex::default(),
             clock: Mutex::default(),
-            past: Mutex::default(),
-            reached: Mutex::default(),
+            history: Mutex::default(),
+            resolved_config: Mutex::default(),
         }
     }
 
@@ -119,7 +119,7 @@ impl HealthObservations {
             role: peer.role(),
             leader: peer.upstream(),
             config: self.with_known_hosts(at_start, peer.config()),
-            leader_heard_ms: noted(&self.leader_heard_ms)
+            last_leader_contact_ms: load_time(&self.last_leader_contact_ms)
                 .filter(|_| matches!(peer.role(), Role::Following | Role::Observing)),
             contacts: unpoisoned(self.contacts.lock()).clone(),
             learners: peer.learners(),
@@ -135,21 +135,21 @@ impl HealthObservations {
 
     /// Returns when the server last started or stopped serving, and the times of recent leader
     /// changes.
-    pub fn service(&self) -> (u64, Vec<u64>) {
+    pub fn service_history(&self) -> (u64, Vec<u64>) {
         let service = unpoisoned(self.service.lock());
-        (service.since_ms, service.terms_ms.clone())
+        (service.since_ms, service.leader_changes_ms.clone())
     }
 
     pub fn disk_full_since_ms(&self) -> Option<u64> {
-        noted(&self.disk_full_since_ms)
+        load_time(&self.disk_full_since_ms)
     }
 
     pub fn file_corruption(&self) -> Option<FileCorruption> {
         unpoisoned(self.file_corruption.lock()).clone()
     }
 
-    pub fn set_file_damage(&self, damage: FileCorruption) {
-        *unpoisoned(self.file_corruption.lock()) = Some(damage);
+    pub fn set_file_corruption(&self, corruption: FileCorruption) {
+        *unpoisoned(self.file_corruption.lock()) = Some(corruption);
     }
 
     pub fn directory_problem(&self) -> Option<DirectoryProblem> {
@@ -160,9 +160,9 @@ impl HealthObservations {
         *unpoisoned(self.directory_problem.lock()) = problem;
     }
 
-    pub fn fsyncs(&self, threshold_ms: u64) -> SyncFacts {
-        let running_since_ms = noted(&self.sync_began_ms);
-        SyncFacts { threshold_ms, running_since_ms, ..*unpoisoned(self.syncs.lock()) }
+    pub fn fsyncs(&self, threshold_ms: u64) -> FsyncFacts {
+        let running_since_ms = load_time(&self.sync_began_ms);
+        FsyncFacts { threshold_ms, running_since_ms, ..*unpoisoned(self.syncs.lock()) }
     }
 
     pub fn clock(&self, now: Now) -> ClockFacts {
@@ -171,16 +171,16 @@ impl HealthObservations {
 
     /// Runs the health checks on these facts, tracking how long each has been failing.
     pub fn assess(&self, facts: &Facts) -> Health {
-        assess(facts, &mut unpoisoned(self.past.lock()))
+        assess(facts, &mut unpoisoned(self.history.lock()))
     }
 
     fn with_known_hosts(&self, at_start: &EnsembleConfig, config: &Config) -> Config {
-        let mut reached = unpoisoned(self.reached.lock());
-        let now = reached.as_ref().map_or_else(
+        let mut resolved_config = unpoisoned(self.resolved_config.lock());
+        let now = resolved_config.as_ref().map_or_else(
             || at_start.copy.with_known_hosts(config),
             |before| config.with_hosts_from(&[before]),
         );
-        reached.insert(now).clone()
+        resolved_config.insert(now).clone()
     }
 
     /// Records that the server serves from now on, or no longer. Returns how long it had not served
@@ -215,10 +215,10 @@ impl HealthObservations {
         let mut service = unpoisoned(self.service.lock());
         let is_another = service.epoch.replace(epoch).is_some_and(|before| before != epoch);
         if is_another && cause != ElectionCause::HandOver {
-            if service.terms_ms.len() >= MAX_TERMS {
-                service.terms_ms.remove(0);
+            if service.leader_changes_ms.len() >= MAX_LEADER_CHANGES {
+                service.leader_changes_ms.remove(0);
             }
-            service.terms_ms.push(now_ms);
+            service.leader_changes_ms.push(now_ms);
         }
     }
 
@@ -228,9 +228,9 @@ impl HealthObservations {
     }
 
     /// Samples write progress. Returns since when a write has been pending without any commit.
-    pub fn watch_writes(&self, core: &Core, now_ms: u64) -> Option<u64> {
+    pub fn sample_write_progress(&self, core: &Core, now_ms: u64) -> Option<u64> {
         let peer = core.peer();
-        let since_ms = unpoisoned(self.commits.lock()).look(
+        let since_ms = unpoisoned(self.commits.lock()).sample(
             now_ms,
             peer.last_committed(),
             peer.outstanding() > 0,
@@ -247,14 +247,14 @@ impl HealthObservations {
     }
 
     /// Records what the inputs of a member tell about other members.
-    pub fn hear(&self, now_ms: u64, inputs: &[Input]) {
+    pub fn record_peer_inputs(&self, now_ms: u64, inputs: &[Input]) {
         for input in inputs {
             match input {
                 Input::Packet { link, .. } if link.0 & LinkId::DIALLED != 0 => {
                     // Only one thread writes this. After a pause of this process or of the network,
                     // the packets of that time come first.
-                    let before_ms = self.leader_heard_ms.load(Ordering::Relaxed);
-                    self.leader_heard_ms.store(now_ms, Ordering::Relaxed);
+                    let before_ms = self.last_leader_contact_ms.load(Ordering::Relaxed);
+                    self.last_leader_contact_ms.store(now_ms, Ordering::Relaxed);
                     if now_ms > before_ms + STALL_MS && before_ms > 0 {
                         self.expect_backlog(now_ms);
                     }
@@ -263,16 +263,18 @@ impl HealthObservations {
                     let mut contacts = unpoisoned(self.contacts.lock());
                     let contact = contacts.entry(*peer).or_default();
                     (contact.is_connected, contact.changed_ms) = (*is_up, now_ms);
-                    contact.heard_ms = if *is_up { Some(now_ms) } else { contact.heard_ms };
+                    contact.last_contact_ms =
+                        if *is_up { Some(now_ms) } else { contact.last_contact_ms };
                 }
                 Input::Notification { from, message } => {
-                    let said = Notification::decode(message)
+                    let announced = Notification::decode(message)
                         .ok()
                         .and_then(|notification| notification.config?.ok());
                     let mut contacts = unpoisoned(self.contacts.lock());
                     let contact = contacts.entry(*from).or_default();
-                    contact.heard_ms = Some(now_ms);
-                    contact.voters = said.map(|config| (config.version, config.voters().collect()));
+                    contact.last_contact_ms = Some(now_ms);
+                    contact.voters =
+                        announced.map(|config| (config.version, config.voters().collect()));
                 }
                 _ => {}
             }
@@ -280,57 +282,57 @@ impl HealthObservations {
     }
 
     /// Records that the disk has no room for the log, or has room again.
-    pub fn disk_is_full(&self, is_full: bool, now_ms: u64) {
+    pub fn set_disk_full(&self, is_full: bool, now_ms: u64) {
         self.disk_full_since_ms.store(if is_full { now_ms } else { 0 }, Ordering::Relaxed);
     }
 
     /// Records the start of an fsync.
-    pub fn sync_begins(&self, now_ms: u64) {
+    pub fn fsync_started(&self, now_ms: u64) {
         self.sync_began_ms.store(now_ms, Ordering::Relaxed);
     }
 
     /// Records the end of an fsync; `slow_ms` is its duration if it was slow.
-    pub fn sync_ended(&self, now_ms: u64, slow_ms: Option<u64>) {
+    pub fn fsync_finished(&self, now_ms: u64, slow_ms: Option<u64>) {
         self.sync_began_ms.store(0, Ordering::Relaxed);
         // Ignore an fsync that only seems slow because the process was paused.
-        let was_awake = |slow_ms: &u64| self.awake.since_ms(now_ms) + slow_ms <= now_ms;
+        let was_awake = |slow_ms: &u64| self.pause_tracker.since_ms(now_ms) + slow_ms <= now_ms;
         let Some(slow_ms) = slow_ms.filter(was_awake) else { return };
         let mut syncs = unpoisoned(self.syncs.lock());
-        if syncs.slow == 0 || now_ms.saturating_sub(syncs.last_ms) > SYNCS_APART_MS {
-            *syncs = SyncFacts { first_ms: now_ms, ..SyncFacts::default() };
+        if syncs.slow_count == 0 || now_ms.saturating_sub(syncs.last_ms) > MAX_SLOW_FSYNC_GAP_MS {
+            *syncs = FsyncFacts { first_ms: now_ms, ..FsyncFacts::default() };
         }
-        (syncs.slow, syncs.last_ms, syncs.longest_ms) =
-            (syncs.slow + 1, now_ms, syncs.longest_ms.max(slow_ms));
+        (syncs.slow_count, syncs.last_ms, syncs.longest_ms) =
+            (syncs.slow_count + 1, now_ms, syncs.longest_ms.max(slow_ms));
     }
 
     /// Records a batch's minimum propagation delay: our wall clock minus the leader's timestamp. A
     /// backlog only increases it, so small and negative values are always valid samples.
-    pub fn record_propagation_delay(&self, now_ms: u64, way_ms: i64) {
-        if way_ms > STALL_MS as i64 && now_ms < self.backlog_until_ms.load(Ordering::Relaxed) {
+    pub fn record_propagation_delay(&self, now_ms: u64, delay_ms: i64) {
+        if delay_ms > STALL_MS as i64 && now_ms < self.backlog_until_ms.load(Ordering::Relaxed) {
             return;
         }
         let mut clock = unpoisoned(self.clock.lock());
-        clock.turn(now_ms);
-        clock.present_ms =
-            Some(clock.present_ms.map_or(way_ms, |present_ms| present_ms.min(way_ms)));
+        clock.rotate_period(now_ms);
+        clock.current_ms =
+            Some(clock.current_ms.map_or(delay_ms, |current_ms| current_ms.min(delay_ms)));
     }
 }
 
 impl ClockLog {
     fn reset_delays(&mut self) {
-        (self.present_ms, self.before_ms) = (None, None);
+        (self.current_ms, self.before_ms) = (None, None);
     }
 
-    fn turn(&mut self, now_ms: u64) {
+    fn rotate_period(&mut self, now_ms: u64) {
         let age_ms = now_ms.saturating_sub(self.period_ms);
         if age_ms >= SKEW_PERIOD_MS {
-            let ended = self.present_ms.take().filter(|_| age_ms < 2 * SKEW_PERIOD_MS);
+            let ended = self.current_ms.take().filter(|_| age_ms < 2 * SKEW_PERIOD_MS);
             (self.before_ms, self.period_ms) = (ended, now_ms);
         }
     }
 
     fn facts(&mut self, now: Now) -> ClockFacts {
-        self.turn(now.mono_ms);
+        self.rotate_period(now.mono_ms);
         let difference_ms = now.wall_ms - now.mono_ms as i64;
         let jump_ms = self
             .difference_ms
@@ -343,12 +345,12 @@ impl ClockLog {
         }
         ClockFacts {
             jump: self.jump,
-            ahead_ms: self.present_ms.into_iter().chain(self.before_ms).min(),
+            ahead_ms: self.current_ms.into_iter().chain(self.before_ms).min(),
         }
     }
 }
 
-fn noted(at_ms: &AtomicU64) -> Option<u64> {
+fn load_time(at_ms: &AtomicU64) -> Option<u64> {
     Some(at_ms.load(Ordering::Relaxed)).filter(|at_ms| *at_ms > 0)
 }
 
@@ -407,7 +409,7 @@ mod tests {
         for (at_ms, (epoch, cause)) in (0..).zip(found) {
             monitor.leader_found(epoch, cause, at_ms);
         }
-        assert_eq!(monitor.service().1, [3]);
+        assert_eq!(monitor.service_history().1, [3]);
     }
 
     #[test]
@@ -417,9 +419,9 @@ mod tests {
         let inputs = [Input::Packet { link: LinkId(LinkId::DIALLED), packet }];
         for (at_ms, ahead_ms) in [(15_000, None), (17_000, None), (19_000, Some(15_000))] {
             if at_ms == 15_000 {
-                monitor.hear(START.mono_ms, &inputs);
+                monitor.record_peer_inputs(START.mono_ms, &inputs);
             }
-            monitor.hear(START.mono_ms + at_ms, &inputs);
+            monitor.record_peer_inputs(START.mono_ms + at_ms, &inputs);
             monitor.record_propagation_delay(START.mono_ms + at_ms, 15_000);
             assert_eq!(monitor.clock(later(at_ms, 0)).ahead_ms, ahead_ms);
         }
@@ -429,16 +431,16 @@ mod tests {
     fn slow_fsyncs_within_a_minute_are_grouped() {
         let monitor = HealthObservations::new(0, true);
         for (at_ms, slow_ms) in [(1_500, Some(1_200)), (2_000, None), (50_000, Some(3_000))] {
-            monitor.sync_begins(at_ms - 1);
-            assert_eq!(noted(&monitor.sync_began_ms), Some(at_ms - 1));
-            monitor.sync_ended(at_ms, slow_ms);
+            monitor.fsync_started(at_ms - 1);
+            assert_eq!(load_time(&monitor.sync_began_ms), Some(at_ms - 1));
+            monitor.fsync_finished(at_ms, slow_ms);
         }
-        let seen = *unpoisoned(monitor.syncs.lock());
+        let recorded = *unpoisoned(monitor.syncs.lock());
         assert_eq!(
-            (seen.slow, seen.first_ms, seen.last_ms, seen.longest_ms),
+            (recorded.slow_count, recorded.first_ms, recorded.last_ms, recorded.longest_ms),
             (2, 1_500, 50_000, 3_000)
         );
-        monitor.sync_ended(200_000, Some(1_100));
-        assert_eq!(unpoisoned(monitor.syncs.lock()).slow, 1);
+        monitor.fsync_finished(200_000, Some(1_100));
+        assert_eq!(unpoisoned(monitor.syncs.lock()).slow_count, 1);
     }
 }

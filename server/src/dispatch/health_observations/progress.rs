@@ -8,28 +8,28 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 const PAUSE_MS: u64 = 1_000;
 
 /// Since when this process has run without a pause, such as by SIGSTOP or of its virtual machine.
-pub struct Awake {
+pub struct PauseTracker {
     since_ms: AtomicU64,
-    looked_ms: AtomicU64,
+    sampled_ms: AtomicU64,
     is_asleep: AtomicBool,
 }
 
-impl Awake {
+impl PauseTracker {
     pub fn new(now_ms: u64) -> Self {
-        Self { since_ms: now_ms.into(), looked_ms: now_ms.into(), is_asleep: false.into() }
+        Self { since_ms: now_ms.into(), sampled_ms: now_ms.into(), is_asleep: false.into() }
     }
 
     /// Records that the sampling thread has woken up.
-    pub fn wake(&self, now_ms: u64) {
+    pub fn record_wakeup(&self, now_ms: u64) {
         if self.is_late(now_ms) {
             self.since_ms.store(now_ms, Ordering::SeqCst);
         }
-        self.looked_ms.store(now_ms, Ordering::SeqCst);
+        self.sampled_ms.store(now_ms, Ordering::SeqCst);
         self.is_asleep.store(false, Ordering::SeqCst);
     }
 
     /// Records that the sampling thread is going to sleep.
-    pub fn fall_asleep(&self) {
+    pub fn record_sleep(&self) {
         self.is_asleep.store(true, Ordering::SeqCst);
     }
 
@@ -44,13 +44,13 @@ impl Awake {
     }
 
     fn is_late(&self, now_ms: u64) -> bool {
-        now_ms > self.looked_ms.load(Ordering::SeqCst) + PAUSE_MS
+        now_ms > self.sampled_ms.load(Ordering::SeqCst) + PAUSE_MS
     }
 }
 
 /// Commit progress at the last sample.
 #[derive(Default)]
-pub(super) struct Commits {
+pub(super) struct CommitProgress {
     last: Zxid,
     /// When `last` was first seen.
     advanced_ms: u64,
@@ -58,22 +58,22 @@ pub(super) struct Commits {
     proposed_ms: Option<u64>,
 }
 
-impl Commits {
+impl CommitProgress {
     /// Returns since when a proposal or a request has waited while nothing was committed.
-    /// `asked_ms` is when the oldest request without an answer arrived.
-    pub fn look(
+    /// `requested_ms` is when the oldest request without an answer arrived.
+    pub fn sample(
         &mut self,
         now_ms: u64,
         committed: Zxid,
         has_proposals: bool,
-        asked_ms: Option<u64>,
+        requested_ms: Option<u64>,
     ) -> Option<u64> {
         if committed != self.last {
             *self = Self { last: committed, advanced_ms: now_ms, proposed_ms: None };
         }
         self.proposed_ms = has_proposals.then(|| self.proposed_ms.unwrap_or(now_ms));
-        let asked_ms = asked_ms.map(|asked_ms| asked_ms.max(self.advanced_ms));
-        self.proposed_ms.into_iter().chain(asked_ms).min()
+        let requested_ms = requested_ms.map(|requested_ms| requested_ms.max(self.advanced_ms));
+        self.proposed_ms.into_iter().chain(requested_ms).min()
     }
 }
 
@@ -83,19 +83,19 @@ mod tests {
 
     #[test]
     fn late_wakeup_counts_as_a_process_pause_but_a_blocked_thread_does_not() {
-        let awake = Awake::new(100);
-        assert_eq!(awake.since_ms(9_000), 100);
-        awake.fall_asleep();
-        assert_eq!((awake.since_ms(1_100), awake.since_ms(9_000)), (100, 9_000));
-        awake.wake(9_001);
-        awake.wake(9_051);
-        assert_eq!(awake.since_ms(9_060), 9_001);
+        let pause_tracker = PauseTracker::new(100);
+        assert_eq!(pause_tracker.since_ms(9_000), 100);
+        pause_tracker.record_sleep();
+        assert_eq!((pause_tracker.since_ms(1_100), pause_tracker.since_ms(9_000)), (100, 9_000));
+        pause_tracker.record_wakeup(9_001);
+        pause_tracker.record_wakeup(9_051);
+        assert_eq!(pause_tracker.since_ms(9_060), 9_001);
     }
 
     #[test]
     fn each_commit_resets_the_write_stall_timer() {
-        let mut commits = Commits::default();
-        for (now_ms, committed, has_proposals, asked_ms, expected) in [
+        let mut commits = CommitProgress::default();
+        for (now_ms, committed, has_proposals, requested_ms, expected) in [
             (10, 1, false, None, None),
             (20, 1, true, None, Some(20)),
             (30, 1, true, Some(25), Some(20)),
@@ -103,7 +103,7 @@ mod tests {
             (50, 2, false, None, None),
             (60, 2, false, Some(55), Some(55)),
         ] {
-            let since_ms = commits.look(now_ms, Zxid(committed), has_proposals, asked_ms);
+            let since_ms = commits.sample(now_ms, Zxid(committed), has_proposals, requested_ms);
             assert_eq!(since_ms, expected, "at {now_ms}");
         }
     }

@@ -3,7 +3,7 @@
 
 mod date;
 
-use crate::calendar::Local;
+use crate::calendar::LocalZone;
 use jiff::{Span, SpanRelativeTo};
 use oxkeeper_datadir::txnlog::decode_long;
 use oxkeeper_history::Bound;
@@ -72,14 +72,14 @@ pub fn now_ms() -> i64 {
 }
 
 /// Parses the value of an option that takes only a zxid, in all forms of Java's `Long.decode`.
-pub fn zxid(given: &str) -> Result<Zxid, Error> {
-    decode_long(given.trim()).filter(|zxid| *zxid >= 0).map(Zxid).ok_or(Error::Zxid)
+pub fn parse_zxid(input: &str) -> Result<Zxid, Error> {
+    decode_long(input.trim()).filter(|zxid| *zxid >= 0).map(Zxid).ok_or(Error::Zxid)
 }
 
 /// Parses the value of an option that takes only a time, and returns milliseconds since 1970.
-pub fn time_ms(given: &str, local: &Local, now_ms: i64) -> Result<i64, Error> {
+pub fn parse_time_ms(input: &str, local: &LocalZone, now_ms: i64) -> Result<i64, Error> {
     // Browsers and Java print U+2212 in offsets.
-    let text = given.trim().to_ascii_lowercase().replace('\u{2212}', "-");
+    let text = input.trim().to_ascii_lowercase().replace('\u{2212}', "-");
     if text == "now" {
         return Ok(now_ms);
     }
@@ -91,7 +91,7 @@ pub fn time_ms(given: &str, local: &Local, now_ms: i64) -> Result<i64, Error> {
     }
     let span = text.strip_suffix("ago").or_else(|| text.strip_prefix('-')).unwrap_or(&text);
     match span_ms(span) {
-        Some(_) if may_mean_months(given) => Err(Error::MinutesOrMonths),
+        Some(_) if may_mean_months(input) => Err(Error::MinutesOrMonths),
         Some(span_ms) => Ok(now_ms - span_ms),
         None => date::parse(&text, local, now_ms),
     }
@@ -99,18 +99,18 @@ pub fn time_ms(given: &str, local: &Local, now_ms: i64) -> Result<i64, Error> {
 
 /// Parses the value of an option that takes a zxid or a time. A decimal number may be either, so
 /// `history` is asked for its first and last zxid.
-pub fn bound(
-    given: &str,
-    local: &Local,
+pub fn parse_bound(
+    input: &str,
+    local: &LocalZone,
     now_ms: i64,
     history: impl FnOnce() -> RangeInclusive<Zxid>,
 ) -> Result<Bound, Error> {
-    let text = given.trim();
+    let text = input.trim();
     if text.starts_with("0x") || text.starts_with("0X") {
-        return zxid(text).map(Bound::Zxid);
+        return parse_zxid(text).map(Bound::Zxid);
     }
     if !is_number(text) {
-        return time_ms(text, local, now_ms).map(Bound::Time);
+        return parse_time_ms(text, local, now_ms).map(Bound::Time);
     }
     let zxid = Zxid(text.parse().map_err(|_| Error::Zxid)?);
     let (first, last) = history().into_inner();
@@ -124,7 +124,7 @@ pub fn bound(
         _ => true,
     });
     match (time, may_be_zxid) {
-        (Some(time_ms), true) => Err(Error::TimeOrZxid(local.iso(time_ms?), zxid)),
+        (Some(time_ms), true) => Err(Error::TimeOrZxid(local.format_iso(time_ms?), zxid)),
         (Some(time_ms), false) => time_ms.map(Bound::Time),
         (None, true) => Ok(Bound::Zxid(zxid)),
         (None, false) => Err(Error::NotInHistory(zxid, first, last)),
@@ -132,11 +132,11 @@ pub fn bound(
 }
 
 /// Parses a positive duration with units, or a number of milliseconds.
-pub fn duration_ms(given: &str) -> Result<u64, Error> {
-    if may_mean_months(given) {
+pub fn parse_duration_ms(input: &str) -> Result<u64, Error> {
+    if may_mean_months(input) {
         return Err(Error::MinutesOrMonths);
     }
-    let ms = given.parse().ok().or_else(|| span_ms(given).map(i64::unsigned_abs));
+    let ms = input.parse().ok().or_else(|| span_ms(input).map(i64::unsigned_abs));
     ms.filter(|ms| *ms > 0).ok_or(Error::Duration)
 }
 
@@ -151,7 +151,7 @@ fn is_number(text: &str) -> bool {
 
 /// Reads digits as a compact date, or as seconds or milliseconds since 1970. Returns `None` if they
 /// are too few for any of these.
-fn time_of_number(digits: &str, local: &Local, now_ms: i64) -> Option<Result<i64, Error>> {
+fn time_of_number(digits: &str, local: &LocalZone, now_ms: i64) -> Option<Result<i64, Error>> {
     let number: i64 = digits.parse().ok()?;
     let since_1970 =
         |ms: i64| Some(if ms <= now_ms + MAX_AHEAD_MS { Ok(ms) } else { Err(Error::Implausible) });
@@ -188,12 +188,12 @@ mod tests {
     const NOW_MS: i64 = 1_795_405_532_000;
     const SINCE_MIDNIGHT_MS: i64 = (4 * 3600 + 45 * 60 + 32) * 1000;
 
-    fn berlin() -> Local {
-        Local::of(Zone::named("CET-1CEST,M3.5.0,M10.5.0/3").expect("rules of POSIX"))
+    fn berlin() -> LocalZone {
+        LocalZone::from_zone(Zone::named("CET-1CEST,M3.5.0,M10.5.0/3").expect("rules of POSIX"))
     }
 
     fn read(text: &str, first: Zxid, last: Zxid) -> Result<Bound, Error> {
-        bound(text, &berlin(), NOW_MS, || first..=last)
+        parse_bound(text, &berlin(), NOW_MS, || first..=last)
     }
 
     fn in_ensemble(text: &str) -> Result<Bound, Error> {
@@ -252,7 +252,7 @@ mod tests {
             ("2 Weeks ago", 14 * 86_400_000),
         ];
         for (text, earlier_ms) in same.map(|text| (text, 0)).into_iter().chain(earlier) {
-            assert_eq!(time_ms(text, &berlin(), NOW_MS), Ok(NOW_MS - earlier_ms), "{text}");
+            assert_eq!(parse_time_ms(text, &berlin(), NOW_MS), Ok(NOW_MS - earlier_ms), "{text}");
             assert_eq!(in_ensemble(text), Ok(Bound::Time(NOW_MS - earlier_ms)), "{text}");
         }
         assert_eq!(in_ensemble("2026-10-25 02:30 CEST"), in_ensemble("2026-10-25T00:30Z"));
@@ -261,13 +261,14 @@ mod tests {
     #[test]
     fn printed_times_can_be_parsed_back() {
         for rule in ["UTC0", "CET-1CEST,M3.5.0,M10.5.0/3", "CST6CDT", "<-03>3", "<+0545>-5:45"] {
-            let local = Local::of(Zone::named(rule).expect("rules of POSIX"));
+            let local = LocalZone::from_zone(Zone::named(rule).expect("rules of POSIX"));
             for at_ms in (0..400).map(|day| NOW_MS - day * 83_221_000) {
-                for text in [local.iso(at_ms), local.date(at_ms), local.short_date_long_time(at_ms)]
+                for text in
+                    [local.format_iso(at_ms), local.date(at_ms), local.short_date_long_time(at_ms)]
                 {
-                    assert_eq!(time_ms(&text, &local, NOW_MS), Ok(at_ms), "{text}");
+                    assert_eq!(parse_time_ms(&text, &local, NOW_MS), Ok(at_ms), "{text}");
                 }
-                let without_zone = time_ms(&local.medium(at_ms), &local, NOW_MS);
+                let without_zone = parse_time_ms(&local.medium(at_ms), &local, NOW_MS);
                 assert!(
                     without_zone == Ok(at_ms) || matches!(without_zone, Err(Error::Repeated(..)))
                 );
@@ -322,7 +323,7 @@ mod tests {
         ] {
             let error = in_ensemble(text).expect_err(text);
             assert!(error.to_string().contains(cause), "{text}: {error}");
-            assert_eq!(time_ms(text, &berlin(), NOW_MS), Err(error));
+            assert_eq!(parse_time_ms(text, &berlin(), NOW_MS), Err(error));
         }
     }
 
@@ -354,9 +355,14 @@ mod tests {
 
     #[test]
     fn zxid_time_and_duration_options_accept_plain_numbers() {
-        assert_eq!(["20261123", "#2a", "052"].map(zxid), [20_261_123, 42, 42].map(|n| Ok(Zxid(n))));
-        assert_eq!(time_ms("99999999999", &berlin(), NOW_MS), Ok(99_999_999_999));
-        assert_eq!(["1500", "1.5s", "2m"].map(duration_ms), [1500, 1500, 120_000].map(Ok));
-        assert!(["0", "0s", "-1", "2s ago", "x"].iter().all(|text| duration_ms(text).is_err()));
+        assert_eq!(
+            ["20261123", "#2a", "052"].map(parse_zxid),
+            [20_261_123, 42, 42].map(|n| Ok(Zxid(n)))
+        );
+        assert_eq!(parse_time_ms("99999999999", &berlin(), NOW_MS), Ok(99_999_999_999));
+        assert_eq!(["1500", "1.5s", "2m"].map(parse_duration_ms), [1500, 1500, 120_000].map(Ok));
+        assert!(
+            ["0", "0s", "-1", "2s ago", "x"].iter().all(|text| parse_duration_ms(text).is_err())
+        );
     }
 }

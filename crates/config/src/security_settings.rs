@@ -4,7 +4,7 @@
 
 use super::args::split_words;
 use super::rows;
-use super::table::{self, Protects};
+use super::table::{self, SecureWhen};
 use super::value::Value;
 
 /// Properties by which a JVM restricts TLS. They have no effect here.
@@ -48,17 +48,17 @@ const ALIASES: [(&str, &str); 8] = [
 
 /// A requested security setting. Its value is not stored, since it may be a secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SecurityRequest {
+pub struct SecuritySetting {
     /// The option that would enforce it, or a JVM property.
     pub option: &'static str,
     /// Where it was asked for.
-    pub place: String,
+    pub location: String,
 }
 
-impl SecurityRequest {
+impl SecuritySetting {
     /// Returns `None` unless the value enables a security setting. The key may start with
     /// `zookeeper.`.
-    pub(super) fn of(key: &str, text: &str, place: &str) -> Option<Self> {
+    pub(super) fn from_option(key: &str, text: &str, location: &str) -> Option<Self> {
         let name = key.strip_prefix("zookeeper.").unwrap_or(key);
         // Many guides have this key, which no ZooKeeper reads.
         let name =
@@ -66,22 +66,22 @@ impl SecurityRequest {
         let option = options().find(|option| *option == name)?;
         let word = text.split('#').next().unwrap_or(text).trim().trim_matches(['"', '\'']);
         let is_no = ["false", "no", "off", "0"].iter().any(|no| word.eq_ignore_ascii_case(no));
-        let asks = match table::find(option).and_then(|row| row.protects) {
-            Some(Protects::WhenTrue | Protects::WhenTrueStrictly) => !is_no,
-            Some(Protects::WhenFalse) => is_no,
-            Some(Protects::WhenNeed) => word.eq_ignore_ascii_case("need"),
+        let enables = match table::find(option).and_then(|row| row.secure_when) {
+            Some(SecureWhen::True | SecureWhen::TrueStrictly) => !is_no,
+            Some(SecureWhen::False) => is_no,
+            Some(SecureWhen::Need) => word.eq_ignore_ascii_case("need"),
             // The properties of a JVM have no row.
-            Some(Protects::WhenSet) | None => !is_no && !["", "0.0.0.0", "::"].contains(&word),
+            Some(SecureWhen::Present) | None => !is_no && !["", "0.0.0.0", "::"].contains(&word),
         };
-        asks.then(|| Self { option, place: place.to_owned() })
+        enables.then(|| Self { option, location: location.to_owned() })
     }
 
     /// Says what is missing.
     #[must_use]
-    pub fn text(&self) -> String {
+    pub fn description(&self) -> String {
         format!(
             "{} requests the security setting {}, which is not enforced",
-            self.place, self.option
+            self.location, self.option
         )
     }
 
@@ -108,11 +108,11 @@ impl SecurityRequest {
     }
 
     /// Returns whether the option is enforced with this value, which is `None` if it is not set.
-    pub(super) fn is_met_by(&self, value: Option<&Value>) -> bool {
+    pub(super) fn is_enforced_by(&self, value: Option<&Value>) -> bool {
         let Some(row) = table::find(self.option) else { return false };
         let default = row.kind.parse(row.default);
         match value.or(default.as_ref()) {
-            _ if row.protects == Some(Protects::WhenSet) => value.is_some(),
+            _ if row.secure_when == Some(SecureWhen::Present) => value.is_some(),
             // Between members the default is weaker than the same value written out.
             _ if value.is_none()
                 && self.option.starts_with("ssl.quorum.")
@@ -120,8 +120,8 @@ impl SecurityRequest {
             {
                 false
             }
-            Some(Value::Bool(is_on)) => *is_on != (row.protects == Some(Protects::WhenFalse)),
-            Some(other) => other.written().eq_ignore_ascii_case("need"),
+            Some(Value::Bool(is_on)) => *is_on != (row.secure_when == Some(SecureWhen::False)),
+            Some(other) => other.to_text().eq_ignore_ascii_case("need"),
             None => false,
         }
     }
@@ -129,51 +129,51 @@ impl SecurityRequest {
 
 /// Returns the names of all options and properties that can protect.
 fn options() -> impl Iterator<Item = &'static str> {
-    table::rows().filter(|row| row.protects.is_some()).map(|row| row.name).chain(JVM_PROPERTIES)
+    table::rows().filter(|row| row.secure_when.is_some()).map(|row| row.name).chain(JVM_PROPERTIES)
 }
 
 /// Returns the security settings in the variables that a JVM or an image would obey. `variable`
 /// gives their values.
-pub(super) fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<SecurityRequest> {
-    let letters = |name: &str| name.to_ascii_lowercase().replace(['.', '_'], "");
-    let of_images = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    let of_images = of_images
-        .filter(|name| VARIABLE_PREFIXES.iter().any(|beginning| name.starts_with(beginning)));
+pub(super) fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<SecuritySetting> {
+    let normalize = |name: &str| name.to_ascii_lowercase().replace(['.', '_'], "");
+    let image_variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    let image_variables = image_variables
+        .filter(|name| VARIABLE_PREFIXES.iter().any(|prefix| name.starts_with(prefix)));
     let known = FLAG_VARIABLES.into_iter().chain(ALIASES.map(|(name, _)| name)).map(str::to_owned);
-    let mut security_requests = Vec::new();
+    let mut security_settings = Vec::new();
     // Bitnami's image does not start with this unless clients log in.
     if variable("ALLOW_ANONYMOUS_LOGIN")
         .is_some_and(|value| matches!(value.as_str(), "no" | "false"))
     {
-        security_requests.extend(SecurityRequest::of(
+        security_settings.extend(SecuritySetting::from_option(
             rows::JAAS_FILE.name,
             "yes",
             "ALLOW_ANONYMOUS_LOGIN",
         ));
     }
-    for name in known.chain(of_images).collect::<std::collections::BTreeSet<_>>() {
+    for name in known.chain(image_variables).collect::<std::collections::BTreeSet<_>>() {
         let Some(value) = variable(&name).filter(|value| !value.is_empty()) else { continue };
-        let rest = VARIABLE_PREFIXES
-            .iter()
-            .find_map(|beginning| name.strip_prefix(beginning))
-            .map(letters);
+        let rest =
+            VARIABLE_PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix)).map(normalize);
         let spelled = options()
             .chain(["requireClientAuthScheme"])
-            .find(|option| rest == Some(letters(option)));
+            .find(|option| rest == Some(normalize(option)));
         let alias = ALIASES.iter().find(|(alias, _)| *alias == name).map(|(_, option)| *option);
-        security_requests.extend(
-            alias.or(spelled).and_then(|option| SecurityRequest::of(option, &value, &name)),
+        security_settings.extend(
+            alias
+                .or(spelled)
+                .and_then(|option| SecuritySetting::from_option(option, &value, &name)),
         );
         for word in split_words(&value).into_iter().chain(words_in_files(&value)) {
             let setting = word.strip_prefix("-D").or((name == "ZOO_CFG_EXTRA").then_some(&word));
-            security_requests.extend(
+            security_settings.extend(
                 setting
                     .and_then(|setting| setting.split_once('='))
-                    .and_then(|(key, text)| SecurityRequest::of(key, text, &name)),
+                    .and_then(|(key, text)| SecuritySetting::from_option(key, text, &name)),
             );
         }
     }
-    security_requests
+    security_settings
 }
 
 /// Returns the words in the files from which these flags make a JVM read further ones.

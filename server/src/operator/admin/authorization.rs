@@ -1,12 +1,12 @@
 //! Authentication and authorisation for the AdminServer.
 //!
-//! Routes under `/api/` admit only callers whom a client port would admit ([`caller`]), so HTTP
-//! cannot bypass client authentication. ZooKeeper's commands keep ZooKeeper's rules. [`check_site`]
-//! protects both against cross-site request forgery and DNS rebinding.
+//! Routes under `/api/` admit only callers whom a client port would admit ([`caller_identities`]),
+//! so HTTP cannot bypass client authentication. ZooKeeper's commands keep ZooKeeper's rules.
+//! [`reject_cross_site`] protects both against cross-site request forgery and DNS rebinding.
 
-use super::Attached;
+use super::AttachedServer;
 use crate::operator::https;
-use crate::operator::limits::may_find;
+use crate::operator::limits::can_read_path;
 use crate::tls::{self, ClientAuth, Family};
 use oxkeeper_auth::{AuthOutcome, Identity, add_identity};
 use oxkeeper_config::AdminConfig;
@@ -17,16 +17,21 @@ use std::net::IpAddr;
 /// The status and the text of a refusal.
 pub type Refusal = (u16, &'static str);
 
-const EVERY_PERMISSION: [i32; 5] =
+const ALL_PERMISSIONS: [i32; 5] =
     [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
 const AUTH_MISSING: Refusal = (401, "Auth info is missing for the command");
 const AUTH_FAILED: Refusal = (401, "Not authenticated");
 const NOT_PERMITTED: Refusal = (403, "Not authorized");
 
 /// Authenticates the header `Authorization: scheme data`. Returns `None` on failure.
-fn login(attached: &Attached, request: &Request, proof: &str) -> Option<Vec<Identity>> {
-    let (scheme, data) =
-        proof.split_once(' ').map_or((proof, None), |(scheme, data)| (scheme, Some(data)));
+fn authenticate(
+    attached: &AttachedServer,
+    request: &Request,
+    authorization: &str,
+) -> Option<Vec<Identity>> {
+    let (scheme, data) = authorization
+        .split_once(' ')
+        .map_or((authorization, None), |(scheme, data)| (scheme, Some(data)));
     if scheme == "x509" {
         return https::identities(&attached.services.config, request.certificate.as_ref()?);
     }
@@ -46,7 +51,10 @@ fn login(attached: &Attached, request: &Request, proof: &str) -> Option<Vec<Iden
 ///
 /// # Errors
 /// Authentication fails, or no client port would serve this caller.
-pub fn caller(attached: &Attached, request: &Request) -> Result<Vec<Identity>, Refusal> {
+pub fn caller_identities(
+    attached: &AttachedServer,
+    request: &Request,
+) -> Result<Vec<Identity>, Refusal> {
     let (services, peer) = (&attached.services, request.peer.ip());
     let config = &services.config;
     let rules = tls::options(config, Family::Client).ok();
@@ -56,7 +64,7 @@ pub fn caller(attached: &Attached, request: &Request) -> Result<Vec<Identity>, R
         .as_ref()
         .filter(|shown| !checks_name || shown.names_host(&peer.to_string()));
     let certified = certificate
-        .filter(|_| https::trusts_clients(config))
+        .filter(|_| https::shares_client_trust_store(config))
         .and_then(|shown| https::identities(config, shown));
     let needs_certificate = rules.is_none_or(|rules| rules.client_auth() == ClientAuth::Need);
 
@@ -74,14 +82,16 @@ pub fn caller(attached: &Attached, request: &Request) -> Result<Vec<Identity>, R
              admin.needClientAuth=true.",
         ));
     }
-    let proof = request.field("authorization");
-    let proven = proof
-        .map(|proof| login(attached, request, proof).ok_or((401, "Authentication failed.")))
+    let authorization = request.header("authorization");
+    let authenticated = authorization
+        .map(|authorization| {
+            authenticate(attached, request, authorization).ok_or((401, "Authentication failed."))
+        })
         .transpose()?;
     let mut ids = vec![Identity::ip(peer)];
     certified
         .into_iter()
-        .chain(proven)
+        .chain(authenticated)
         .flatten()
         .for_each(|identity| add_identity(&mut ids, identity));
     match &services.schemes {
@@ -100,16 +110,16 @@ pub fn caller(attached: &Attached, request: &Request) -> Result<Vec<Identity>, R
 ///
 /// # Errors
 /// As in Java.
-pub fn admit_to_command(attached: &Attached, request: &Request) -> Result<(), Refusal> {
-    let proof = request.field("authorization").ok_or(AUTH_MISSING)?;
+pub fn authorize_command(attached: &AttachedServer, request: &Request) -> Result<(), Refusal> {
+    let authorization = request.header("authorization").ok_or(AUTH_MISSING)?;
     // Java takes no blank in the credentials.
-    let ids = login(attached, request, proof)
-        .filter(|_| proof.matches(' ').count() < 2)
+    let ids = authenticate(attached, request, authorization)
+        .filter(|_| authorization.matches(' ').count() < 2)
         .ok_or(AUTH_FAILED)?;
     let admin = attached.services.config.operator.admin.as_ref();
-    let must_be_named = admin.is_some_and(|admin| admin.snapshot_requires_auth)
+    let requires_identity = admin.is_some_and(|admin| admin.snapshot_requires_auth)
         && !ids.iter().any(|identity| &*identity.scheme == "super");
-    has_on_root(attached, &ids, &EVERY_PERMISSION, must_be_named)
+    has_on_root(attached, &ids, &ALL_PERMISSIONS, requires_identity)
 }
 
 /// Authorises a leadership transfer or a log level change. `ids` receives the authenticated
@@ -118,29 +128,29 @@ pub fn admit_to_command(attached: &Attached, request: &Request) -> Result<(), Re
 /// # Errors
 /// The user lacks a permission on `/`, or is neither the super user nor one whom a client port
 /// would serve.
-pub fn admit_operator(
-    attached: &Attached,
+pub fn authorize_operator(
+    attached: &AttachedServer,
     request: &Request,
     ids: &mut Vec<Identity>,
 ) -> Result<(), Refusal> {
-    admit_with(attached, request, ids, &EVERY_PERMISSION)
+    authorize_with_permissions(attached, request, ids, &ALL_PERMISSIONS)
 }
 
-/// Works like [`admit_operator`] for an operation that needs these permissions on `/`.
+/// Works like [`authorize_operator`] for an operation that needs these permissions on `/`.
 ///
 /// # Errors
 /// As there.
-pub fn admit_with(
-    attached: &Attached,
+pub fn authorize_with_permissions(
+    attached: &AttachedServer,
     request: &Request,
     ids: &mut Vec<Identity>,
     permissions: &[i32],
 ) -> Result<(), Refusal> {
-    let proof = request.field("authorization").ok_or(AUTH_MISSING)?;
-    *ids = login(attached, request, proof).ok_or(AUTH_FAILED)?;
+    let authorization = request.header("authorization").ok_or(AUTH_MISSING)?;
+    *ids = authenticate(attached, request, authorization).ok_or(AUTH_FAILED)?;
     // HTTP has no SASL. Without this exception nobody could operate a server that demands it.
     if !ids.contains(&Identity::super_user()) {
-        caller(attached, request)?;
+        caller_identities(attached, request)?;
     }
     has_on_root(attached, ids, permissions, is_only_address(ids))
 }
@@ -150,17 +160,17 @@ fn is_only_address(ids: &[Identity]) -> bool {
     ids.iter().all(|identity| &*identity.scheme == "ip")
 }
 
-/// Checks permissions on `/`. With `must_be_named`, entries for `world` do not count.
+/// Checks permissions on `/`. With `requires_identity`, entries for `world` do not count.
 fn has_on_root(
-    attached: &Attached,
+    attached: &AttachedServer,
     ids: &[Identity],
     permissions: &[i32],
-    must_be_named: bool,
+    requires_identity: bool,
 ) -> Result<(), Refusal> {
     let (tree, schemes) = (attached.dispatcher.tree(), &attached.services.schemes);
     let root = tree.get("/").ok_or((500, "Error occurred during auth"))?;
     let has = |perm| {
-        if must_be_named {
+        if requires_identity {
             schemes.names(root.acl(), perm, ids)
         } else {
             schemes.permits(root.acl(), perm, ids)
@@ -169,15 +179,15 @@ fn has_on_root(
     if permissions.iter().copied().all(has) { Ok(()) } else { Err(NOT_PERMITTED) }
 }
 
-/// Returns whether the caller [could have found](may_find) a path. Lists leave out other paths.
-pub fn may_see(attached: &Attached, ids: &[Identity], path: &str) -> bool {
-    may_find(&attached.services, &attached.dispatcher.tree(), ids, path)
+/// Returns whether the caller [can read](can_read_path) a path. Lists leave out other paths.
+pub fn may_see(attached: &AttachedServer, ids: &[Identity], path: &str) -> bool {
+    can_read_path(&attached.services, &attached.dispatcher.tree(), ids, path)
 }
 
 /// Like [`may_see`], but the znode must exist, since the ACL of a deleted one is unknown.
-pub fn may_see_existing(attached: &Attached, ids: &[Identity], path: &str) -> bool {
+pub fn may_see_existing(attached: &AttachedServer, ids: &[Identity], path: &str) -> bool {
     let tree = attached.dispatcher.tree();
-    tree.get(path).is_some() && may_find(&attached.services, &tree, ids, path)
+    tree.get(path).is_some() && can_read_path(&attached.services, &tree, ids, path)
 }
 
 /// What a request would do.
@@ -200,32 +210,32 @@ pub enum Action {
 ///
 /// # Errors
 /// The request may come from such a page.
-pub fn check_site(
+pub fn reject_cross_site(
     config: &AdminConfig,
     own_host: &str,
     request: &Request,
     action: Action,
 ) -> Result<(), Refusal> {
     let is_browser = request
-        .field("user-agent")
+        .header("user-agent")
         .is_some_and(|agent| agent.starts_with("Mozilla/") && !agent.contains("PowerShell"))
-        || request.field("accept").is_some_and(|accept| accept.starts_with("image/"));
+        || request.header("accept").is_some_and(|accept| accept.starts_with("image/"));
     let knows_its_names = config.address.is_some_and(|address| address.is_loopback())
         || !config.host_names.is_empty();
     let is_other_host = knows_its_names
-        && request.field("host").is_some_and(|host| !is_own_host(config, own_host, host));
+        && request.header("host").is_some_and(|host| !is_own_host(config, own_host, host));
     if is_other_host && (is_browser || request.path.starts_with("/api/")) {
         return Err((403, "Host header not allowed: add the name to oxkeeper.admin.hostNames"));
     }
-    let source = request.field("origin").or_else(|| request.field("referer"));
-    let is_foreign = match (request.field("sec-fetch-site"), source) {
+    let source = request.header("origin").or_else(|| request.header("referer"));
+    let is_foreign = match (request.header("sec-fetch-site"), source) {
         _ if action == Action::Report => false,
         (Some(site), _) => !matches!(site, "same-origin" | "none"),
         (None, Some(url)) => {
             let site = url.split('/').nth(2).unwrap_or(url);
             // A proxy may have replaced `Host`.
             let mut hosts =
-                ["host", "x-forwarded-host"].into_iter().filter_map(|name| request.field(name));
+                ["host", "x-forwarded-host"].into_iter().filter_map(|name| request.header(name));
             !hosts.any(|host| host.eq_ignore_ascii_case(site))
         }
         (None, None) => is_browser && action == Action::Change,

@@ -10,12 +10,12 @@ use std::path::{Path, PathBuf};
 use oxkeeper_zab::{Member, Sid};
 
 use super::Loader;
-use crate::{ConfigError, EffectiveProperties, legible, rows};
+use crate::{ConfigError, EffectiveProperties, message_text, rows};
 
 /// The parts of a configuration that scripts and tools need.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Outline {
+pub struct PartialConfig {
     /// dataDir.
     pub data_dir: Option<PathBuf>,
     /// dataLogDir, if it is set.
@@ -55,7 +55,7 @@ pub enum PortSource {
     SecureClientPort,
 }
 
-impl Outline {
+impl PartialConfig {
     /// Reads a zoo.cfg, and the files that it names.
     ///
     /// # Errors
@@ -68,14 +68,15 @@ impl Outline {
         {
             let verbatim = [file.display().to_string()];
             return Err(ConfigError {
-                message: legible::message(&error.message, &verbatim),
+                message: message_text::sanitize_message(&error.message, &verbatim),
                 ..error
             });
         }
         loader.read_values();
         let data_dir = loader.get(rows::DATA_DIR);
         let my_id = data_dir.as_deref().and_then(|data_dir| loader.read_my_id(data_dir));
-        let servers = loader.quorum_lines.keys().filter(|key| rows::SERVERS.covers(key)).count();
+        let servers =
+            loader.quorum_lines.keys().filter(|key| rows::SERVERS.matches_prefix(key)).count();
         let own = data_dir
             .as_deref()
             .zip(my_id)
@@ -85,7 +86,7 @@ impl Outline {
             data_dir,
             my_id,
             is_member: servers > 1
-                || loader.is_written(rows::DYNAMIC_CONFIG_FILE)
+                || loader.is_set_explicitly(rows::DYNAMIC_CONFIG_FILE)
                 || !loader.get(rows::STANDALONE_ENABLED),
             client_port: loader.client_port(own),
             properties: EffectiveProperties(loader.raw),
@@ -95,20 +96,21 @@ impl Outline {
 
 impl Loader {
     fn client_port(&self, own: Option<ClientPort>) -> Option<ClientPort> {
-        let of_options = |port, address, source| {
+        let from_options = |port, address, source| {
             let port: Option<i64> = self.get(port);
             let host: Option<String> = self.get(address);
             let host = host.as_deref().map(without_brackets);
             Some(ClientPort { host, port: u16::try_from(port?).ok()?, source })
         };
-        match of_options(rows::CLIENT_PORT, rows::CLIENT_PORT_ADDRESS, PortSource::ClientPort) {
+        match from_options(rows::CLIENT_PORT, rows::CLIENT_PORT_ADDRESS, PortSource::ClientPort) {
             // The server listens only on the host of its line, if that names one.
             Some(plain) => {
-                let of_line = own.and_then(|own| own.host).filter(|host| host != "0.0.0.0");
-                Some(ClientPort { host: plain.host.or(of_line), ..plain })
+                let from_server_line =
+                    own.and_then(|own| own.host).filter(|host| host != "0.0.0.0");
+                Some(ClientPort { host: plain.host.or(from_server_line), ..plain })
             }
             None => own.or_else(|| {
-                of_options(
+                from_options(
                     rows::SECURE_CLIENT_PORT,
                     rows::SECURE_CLIENT_PORT_ADDRESS,
                     PortSource::SecureClientPort,
@@ -123,7 +125,7 @@ impl Loader {
         if self.get(rows::RECONFIG_ENABLED)
             && let Some(files) = self.read_members()
         {
-            let members = self.later_members(files, me, &self.file.clone(), data_dir);
+            let members = self.latest_members(files, me, &self.file.clone(), data_dir);
             if self.known.as_ref().is_some_and(|known| known.is_from_copy) {
                 let client = members.members.get(&me)?.client.clone()?;
                 let source = PortSource::DynamicLine;
@@ -136,12 +138,16 @@ impl Loader {
         let (_, (text, _)) = self.quorum_lines.iter().find(|(key, _)| is_own(key))?;
         let port = Member::parse(me, text).ok()?.client?.port;
         // `Member` has a wildcard where the line has no host, and `status` prints which it was.
-        let written = text.split(';').nth(1).and_then(|client| client.rsplit_once(':'));
+        let host_and_port = text.split(';').nth(1).and_then(|client| client.rsplit_once(':'));
         let source = match self.dynamic_file {
             Some(_) => PortSource::DynamicLine,
             None => PortSource::StaticLine,
         };
-        Some(ClientPort { host: written.map(|(host, _)| without_brackets(host)), port, source })
+        Some(ClientPort {
+            host: host_and_port.map(|(host, _)| without_brackets(host)),
+            port,
+            source,
+        })
     }
 }
 

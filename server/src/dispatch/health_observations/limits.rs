@@ -44,7 +44,7 @@ impl LimitObservations {
         frames.iter().map(|(frame, _)| frame.clone()).collect()
     }
 
-    pub fn note_frames(&self, now_ms: u64, new: impl Iterator<Item = LongFrame>) {
+    pub fn record_long_frames(&self, now_ms: u64, new: impl Iterator<Item = LongFrame>) {
         let mut frames = unpoisoned(self.frames.lock());
         for new in new {
             frames.retain(|(old, _)| {

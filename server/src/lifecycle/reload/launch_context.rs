@@ -21,22 +21,22 @@ const STATE_VARIABLE: &str = "OXKEEPER_RELOAD_STATE";
 /// Passes the path from which the server was originally started.
 const PATH_VARIABLE: &str = "OXKEEPER_RELOAD_PROGRAM";
 
-pub struct Origin {
+pub struct LaunchContext {
     /// A relative one stays valid, since a server never changes its directory.
     path: Option<PathBuf>,
     arguments: Vec<OsString>,
     variables: Vec<(OsString, OsString)>,
     /// The descriptor of the state, if the previous binary has left one.
-    pub(super) state: Option<RawFd>,
+    pub(super) state_fd: Option<RawFd>,
 }
 
-impl Origin {
+impl LaunchContext {
     /// Call this before the environment is changed: `KRB5_CONFIG` may get names of descriptors,
     /// which mean nothing to another binary.
-    pub fn of_process() -> Self {
-        let state = std::env::var(STATE_VARIABLE).ok().and_then(|number| number.parse().ok());
+    pub fn capture() -> Self {
+        let state_fd = std::env::var(STATE_VARIABLE).ok().and_then(|number| number.parse().ok());
         let started_as = exec::started_as();
-        let first = state.and_then(|_| std::env::var_os(PATH_VARIABLE)).map(PathBuf::from);
+        let first = state_fd.and_then(|_| std::env::var_os(PATH_VARIABLE)).map(PathBuf::from);
         if let Some(name) = first.as_deref().and_then(Path::file_name)
             && started_as.as_deref().is_some_and(exec::is_path_of_file)
         {
@@ -49,7 +49,7 @@ impl Origin {
             path: first.or(started_as),
             arguments: std::env::args_os().collect(),
             variables: variables.collect(),
-            state,
+            state_fd,
         }
     }
 
@@ -63,7 +63,7 @@ impl Origin {
     }
 
     /// Opens the binary that is now at the original path.
-    pub(super) fn program(&self) -> Result<Executable<'_>, Refusal> {
+    pub(super) fn open_binary(&self) -> Result<Executable<'_>, Refusal> {
         let unknown =
             || Refusal::Restart("cannot determine the path of the server binary".to_owned());
         let path = self.path.as_deref().ok_or_else(unknown)?;
@@ -78,21 +78,21 @@ impl Origin {
             let runs_as = exec::path_of(&file).filter(|_| magic == *b"\x7fELF");
             let runs_as = runs_as.unwrap_or_else(|| Path::new(".").join(path));
             Ok(Executable {
-                origin: self,
+                launch_context: self,
                 path,
                 runs_as,
                 stamp: stamp(&file.metadata()?),
                 _file: file,
             })
         };
-        open().map_err(|error| cannot_run(path, &error))
+        open().map_err(|error| exec_refusal(path, &error))
     }
 }
 
 /// Classifies an exec error: a restart helps if resources are exhausted, but not if the binary is
 /// broken.
-pub fn cannot_run(program: &Path, error: &io::Error) -> Refusal {
-    let reason = format!("cannot execute {}: {error}", program.display());
+pub fn exec_refusal(binary: &Path, error: &io::Error) -> Refusal {
+    let reason = format!("cannot execute {}: {error}", binary.display());
     match error.raw_os_error() {
         Some(libc::EAGAIN | libc::ENOMEM | libc::EMFILE | libc::ENFILE) => Refusal::Restart(reason),
         _ => Refusal::Broken(reason),
@@ -101,7 +101,7 @@ pub fn cannot_run(program: &Path, error: &io::Error) -> Refusal {
 
 /// An executable that is held open, so that the checked file is the one that runs.
 pub struct Executable<'a> {
-    origin: &'a Origin,
+    launch_context: &'a LaunchContext,
     pub path: &'a Path,
     runs_as: PathBuf,
     stamp: Stamp,
@@ -118,7 +118,7 @@ fn stamp(file: &Metadata) -> Stamp {
 impl Executable<'_> {
     /// Returns the original command line, with [`CHECK_FLAG`] as its first argument.
     pub fn check_command(&self) -> Command {
-        let Origin { arguments, variables, .. } = self.origin;
+        let LaunchContext { arguments, variables, .. } = self.launch_context;
         let mut command = Command::new(&self.runs_as);
         command.arg0(arguments.first().map_or(self.path.as_os_str(), |name| name));
         command.arg(CHECK_FLAG).args(arguments.iter().skip(1));
@@ -132,15 +132,15 @@ impl Executable<'_> {
     }
 
     /// Calls `execve`. Returns only on failure.
-    pub fn replace(&self, state: RawFd, kept: &[RawFd]) -> io::Error {
+    pub fn exec(&self, state_fd: RawFd, kept_fds: &[RawFd]) -> io::Error {
         let own = [
-            (STATE_VARIABLE.into(), state.to_string().into()),
+            (STATE_VARIABLE.into(), state_fd.to_string().into()),
             (PATH_VARIABLE.into(), self.path.into()),
         ];
         let assign = |(name, value): &(OsString, OsString)| [&**name, value].join("=".as_ref());
         let variables: Vec<OsString> =
-            self.origin.variables.iter().chain(&own).map(assign).collect();
-        let kept = [kept, &[state]].concat();
-        exec::replace_program(&self.runs_as, &self.origin.arguments, &variables, &kept)
+            self.launch_context.variables.iter().chain(&own).map(assign).collect();
+        let kept_fds = [kept_fds, &[state_fd]].concat();
+        exec::replace_program(&self.runs_as, &self.launch_context.arguments, &variables, &kept_fds)
     }
 }

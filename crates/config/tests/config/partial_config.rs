@@ -1,11 +1,11 @@
-//! Tools find the directories and the port for clients where the server finds them, and messages
-//! show the text of the file as its author wrote it.
+//! Tests that the tools find the same directories and client port as the server, and that messages
+//! quote zoo.cfg as it was written.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use oxkeeper_config::args::Request;
-use oxkeeper_config::{ConfigError, Loaded, Outline, PortSource};
+use oxkeeper_config::{ConfigError, LoadedConfig, PartialConfig, PortSource};
 use tempfile::TempDir;
 
 /// Makes these directories and files (a name with `=` has the text behind it), and a zoo.cfg in
@@ -25,8 +25,8 @@ fn installation(entries: &[&str], zoo_cfg: &str) -> (TempDir, PathBuf) {
     (home, file)
 }
 
-fn load(file: &Path) -> Result<Loaded, ConfigError> {
-    oxkeeper_config::load(&Request::of_file(file, |_| None))
+fn load(file: &Path) -> Result<LoadedConfig, ConfigError> {
+    oxkeeper_config::load(&Request::from_file(file, |_| None))
 }
 
 #[test]
@@ -64,9 +64,14 @@ fn server_and_tools_resolve_the_same_data_directory() {
         let (home, file) = installation(entries, &format!("clientPort=2181\n{line}\n"));
         let (loaded, chosen) = (load(&file).unwrap(), home.path().join(chosen));
         assert_eq!(loaded.config.data_dir, chosen, "{line} {entries:?}");
-        assert_eq!(Outline::read(&file).unwrap().data_dir, Some(chosen), "{line} {entries:?}");
-        let said: String = loaded.notices.iter().map(|notice| notice.message.as_str()).collect();
-        assert!(said.contains(warning), "{line} {entries:?}: {said}");
+        assert_eq!(
+            PartialConfig::read(&file).unwrap().data_dir,
+            Some(chosen),
+            "{line} {entries:?}"
+        );
+        let messages: String =
+            loaded.notices.iter().map(|notice| notice.message.as_str()).collect();
+        assert!(messages.contains(warning), "{line} {entries:?}: {messages}");
     }
 }
 
@@ -87,7 +92,7 @@ fn client_port_is_found_despite_other_configuration_errors() {
     ] {
         let entries = ["d/myid=2\r\n", "dynamic=server.2=h:3:4:participant;0.0.0.0:7\n"];
         let (_home, file) = installation(&entries, &format!("dataDir=@/d\n{lines}\n"));
-        let found = Outline::read(&file).unwrap().client_port;
+        let found = PartialConfig::read(&file).unwrap().client_port;
         let found = found.as_ref().map(|found| (found.host.as_deref(), found.port, found.source));
         assert_eq!(found, expected, "{lines}");
     }
@@ -103,7 +108,7 @@ fn ensemble_members_are_distinguished_from_standalone_servers() {
         ("dynamicConfigFile=@/missing", true),
     ] {
         let (_home, file) = installation(&[], lines);
-        assert_eq!(Outline::read(&file).unwrap().is_member, is_member, "{lines}");
+        assert_eq!(PartialConfig::read(&file).unwrap().is_member, is_member, "{lines}");
     }
 }
 

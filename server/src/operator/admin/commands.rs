@@ -3,11 +3,11 @@
 
 use super::*;
 
-impl Attached {
+impl AttachedServer {
     /// Returns the answer to a command.
-    pub fn print(&self, command: AdminCommand) -> String {
+    pub fn render(&self, command: AdminCommand) -> String {
         let services = &self.services;
-        let quorum = self.quorum();
+        let quorum = self.quorum_view();
         let properties =
             if command == AdminCommand::SystemProperties { self.properties() } else { Vec::new() };
         // Its secrets are masked already. ZooKeeper shows them.
@@ -17,8 +17,8 @@ impl Attached {
             .as_ref()
             .filter(|_| command == AdminCommand::InitialConfiguration && quorum.is_none());
         let now = services.now();
-        self.views.gather(command.needs(), |server| {
-            if command.needs_service() && !server.serving {
+        self.views.gather(command.view_parts(), |server| {
+            if command.requires_serving() && !server.serving {
                 return responses::failure(command.name(), NOT_SERVING);
             }
             let view = AdminView {
@@ -33,14 +33,14 @@ impl Attached {
                     None
                 },
                 uptime_ms: services.uptime_ms(),
-                monotonic_less_wall_ms: now.mono_ms as i64 - now.wall_ms,
+                monotonic_offset_ms: now.mono_ms as i64 - now.wall_ms,
             };
-            responses::of_view(command, &view)
+            responses::render(command, &view)
         })
     }
 
     /// Returns what a member knows about its ensemble.
-    pub fn quorum(&self) -> Option<QuorumView> {
+    pub fn quorum_view(&self) -> Option<QuorumView> {
         self.services.config.ensemble.as_ref()?;
         let core = self.dispatcher.core();
         let peer = core.peer();
@@ -121,10 +121,10 @@ impl Attached {
     /// that have a meaning here.
     fn properties(&self) -> Vec<(String, String)> {
         let environment = environment::gather(&oxkeeper_monitor::version::full());
-        let of_system = environment.into_iter().filter(|(key, _)| {
+        let system_properties = environment.into_iter().filter(|(key, _)| {
             key.starts_with("os.") || key.starts_with("user.") || key.starts_with("java.io.")
         });
-        let mut properties: std::collections::BTreeMap<String, String> = of_system
+        let mut properties: std::collections::BTreeMap<String, String> = system_properties
             .filter(|(key, _)| !key.starts_with("os.memory"))
             .map(|(key, value)| (key.to_owned(), value))
             .collect();
@@ -132,7 +132,11 @@ impl Attached {
         properties.insert("line.separator".to_owned(), "\n".to_owned());
         properties.insert("path.separator".to_owned(), ":".to_owned());
         properties.extend(
-            self.services.config.raw.shown().map(|(key, value)| (key.to_owned(), value.to_owned())),
+            self.services
+                .config
+                .properties
+                .iter_masked()
+                .map(|(key, value)| (key.to_owned(), value.to_owned())),
         );
         properties.into_iter().collect()
     }
@@ -147,6 +151,7 @@ fn last_snapshot(directory: &std::path::Path) -> Option<(Zxid, i64)> {
         })
         .max_by_key(|(zxid, _)| *zxid);
     let (zxid, path) = newest?;
-    let written = std::fs::metadata(path).ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
-    Some((zxid, written.as_secs() as i64))
+    let modified =
+        std::fs::metadata(path).ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
+    Some((zxid, modified.as_secs() as i64))
 }

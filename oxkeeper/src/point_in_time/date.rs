@@ -2,7 +2,7 @@
 //! parser covers ISO 8601, Java's formats, `date`, HTTP and the console.
 
 use super::{Error, is_number};
-use crate::calendar::Local;
+use crate::calendar::LocalZone;
 use jiff::SignedDuration;
 use jiff::civil::{Date, DateTime, Time, date};
 
@@ -56,7 +56,7 @@ pub fn is_compact(digits: &str) -> bool {
 }
 
 /// Returns the milliseconds since 1970 of a text in lower case.
-pub fn parse(text: &str, local: &Local, now_ms: i64) -> Result<i64, Error> {
+pub fn parse(text: &str, local: &LocalZone, now_ms: i64) -> Result<i64, Error> {
     let mut parts = Parts { has_txnlog_form: has_txnlog_form(text), ..Parts::default() };
     for word in text.split_whitespace().map(|word| word.trim_end_matches(',')) {
         parts.add(word).ok_or(Error::Time)?;
@@ -226,7 +226,7 @@ fn known_offset_seconds(zone: &str) -> Option<i32> {
 }
 
 /// Returns the one moment at which the clocks of a zone show a time. The default is the local zone.
-fn in_zone(shown_ms: i64, zone: Option<&str>, local: &Local) -> Result<i64, Error> {
+fn in_zone(shown_ms: i64, zone: Option<&str>, local: &LocalZone) -> Result<i64, Error> {
     let mut moments = Vec::new();
     for near in [-DAY_SECONDS, DAY_SECONDS] {
         let offset = local.zone().offset_seconds(shown_ms.div_euclid(1000) + near);
@@ -239,7 +239,9 @@ fn in_zone(shown_ms: i64, zone: Option<&str>, local: &Local) -> Result<i64, Erro
     }
     match (&moments[..], zone) {
         ([time_ms], _) => Ok(*time_ms),
-        ([first, second], _) => Err(Error::Repeated(local.iso(*first), local.iso(*second))),
+        ([first, second], _) => {
+            Err(Error::Repeated(local.format_iso(*first), local.format_iso(*second)))
+        }
         (_, Some(zone)) => match known_offset_seconds(zone) {
             Some(offset_seconds) => Ok(shown_ms - i64::from(offset_seconds) * 1000),
             None => Err(Error::Zone(zone.to_ascii_uppercase())),
