@@ -420,6 +420,7 @@ fn unidentified_connection_times_out() {
 
 #[test]
 fn flood_of_unidentified_connections_does_not_block_a_member() {
+    let _budget = crate::lock_descriptor_budget();
     let mut node = Node::new(&ensemble(1, &lines(&ports::<3>())));
     let mut flood = Vec::new();
     for _ in 0..300 {
@@ -534,6 +535,7 @@ fn listeners_honour_listen_on_all_ips_and_follow_reconfiguration() {
 /// As when hundreds of observers start together and the server gets no processor time for a while.
 #[test]
 fn hundreds_of_simultaneous_peers_are_all_answered() {
+    let _budget = crate::lock_descriptor_budget();
     let mut node = Node::new(&ensemble(1, &lines(&ports::<2>())));
     let mut callers: Vec<FakePeer> = (100..300)
         .map(|sid| {

@@ -6,3 +6,12 @@ mod preflight;
 mod quorum_security;
 mod sasl;
 mod tls;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Serialises the tests that open hundreds of sockets. Together they could exceed the common limit
+/// of 1024 file descriptors per process.
+fn lock_descriptor_budget() -> MutexGuard<'static, ()> {
+    static BUDGET: Mutex<()> = Mutex::new(());
+    BUDGET.lock().unwrap_or_else(PoisonError::into_inner)
+}

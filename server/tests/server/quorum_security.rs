@@ -269,6 +269,7 @@ fn peers_without_valid_credentials_are_refused() {
 
 #[test]
 fn stalled_handshakes_do_not_block_a_member() {
+    let _budget = crate::lock_descriptor_budget();
     for lines in [SASL_OPTIONS.to_owned(), format!("sslQuorum=true\n{}", tls_lines())] {
         let members = two_members();
         let config = load(1, &format!("{members}quorumCnxnTimeoutMs=600000\n{lines}"), "secret");

@@ -4,7 +4,10 @@ use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_config::{self as config, ServerConfig};
 use oxkeeper_server::tls::{self, ClientAuth, Family, PortMode, Side};
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+const TIMEOUT: Duration = Duration::from_secs(30);
 const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/keystore/tests/stores");
 
 fn load(name: &str, lines: &str) -> ServerConfig {
@@ -34,12 +37,17 @@ fn quorum_and_metrics_options_create_separate_tls_contexts() {
     let metrics = tls::open(metrics, Side::Server).unwrap();
     assert!(quorum.not_after().is_some() && metrics.not_after().is_some());
     assert_eq!(quorum.dial(&["localhost"]).phase(), tls::Phase::Handshake);
-    let families = || {
-        tls::active_contexts().iter().map(|context| context.options().family()).collect::<Vec<_>>()
-    };
-    assert!(families().contains(&Family::Metrics));
+    // The list is process-wide, so it also holds the contexts of other tests.
+    let weak = Arc::downgrade(&metrics);
+    let is_active = || tls::active_contexts().iter().any(|it| Arc::as_ptr(it) == weak.as_ptr());
+    assert!(is_active());
     drop(metrics);
-    assert!(!families().contains(&Family::Metrics), "a context that nobody has is not followed");
+    // The reload thread keeps a context alive while it checks the files.
+    let started = Instant::now();
+    while is_active() {
+        assert!(started.elapsed() < TIMEOUT, "a dropped context is still watched");
+        std::thread::sleep(Duration::from_millis(10));
+    }
 }
 
 /// Java forgets about the client's host as soon as `ssl.authProvider` is set (ZOOKEEPER-4958).
