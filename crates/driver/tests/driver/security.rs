@@ -161,7 +161,7 @@ const TLS: [&str; 3] = [
 ];
 
 #[test]
-fn clients_log_in_over_tls_and_without() {
+fn sasl_authentication_works_with_and_without_tls() {
     let server = start_server();
     let (_file, secret) = jaas("bobsecret");
     for definitions in [&TLS[..], &[secret.as_str()], &[TLS[0], TLS[1], TLS[2], &secret]] {
@@ -190,7 +190,7 @@ fn the_jaas_file_may_be_a_url() {
 }
 
 #[test]
-fn refusals_name_their_cause() {
+fn tls_and_sasl_failures_log_their_cause() {
     let server = start_server();
     let (_file, wrong) = jaas("guessed");
     for (definitions, host, cause) in [
@@ -219,7 +219,7 @@ fn refusals_name_their_cause() {
 /// process of its own.
 #[test]
 #[ignore = "needs libgssapi_krb5"]
-fn a_silent_kerberos_server_is_named() {
+fn an_unresponsive_kerberos_kdc_is_logged() {
     const CONFIGURATION: &str = "KRB5_CONFIG";
     const IS_CHILD: &str = "OXKEEPER_TEST_SILENT_KDC";
     if std::env::var_os(IS_CHILD).is_none() {
@@ -230,12 +230,16 @@ fn a_silent_kerberos_server_is_named() {
         let file = temporary(&format!(
             "[libdefaults]\n {libdefaults}\n[realms]\n TEST.LOCAL = {{\n  kdc={kdc}\n }}\n"
         ));
-        let mut child = std::process::Command::new(std::env::current_exe().expect("this program"));
+        let mut child = std::process::Command::new(std::env::current_exe().expect("the test binary"));
         child
-            .args(["--exact", "a_silent_kerberos_server_is_named", "--ignored"])
+            .args(["--exact", "security::an_unresponsive_kerberos_kdc_is_logged", "--ignored"])
             .env(CONFIGURATION, &file)
             .env(IS_CHILD, "yes");
-        assert!(child.status().expect("a child").success());
+        let output = child.output().expect("a child");
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        // A filter that matches no test exits with 0, too.
+        assert!(output.status.success() && stdout.contains(" 1 passed"), "{stdout}{stderr}");
         return;
     }
     let keytab = concat!(env!("CARGO_MANIFEST_DIR"), "/../kerberos/tests/tickets/zookeeper.keytab");
@@ -263,7 +267,7 @@ fn a_silent_kerberos_server_is_named() {
 }
 
 #[test]
-fn words_are_asked_over_tls() {
+fn four_letter_commands_work_over_tls() {
     let server = start_server();
     for definitions in [&TLS[..], &[]] {
         let answer =
@@ -277,7 +281,7 @@ fn words_are_asked_over_tls() {
 
 /// Java's clients wrote their whole configuration to the log (CVE-2026-24308).
 #[test]
-fn what_a_client_shows_has_no_password() {
+fn debug_output_contains_no_password() {
     let mut properties = Properties::default();
     let (_file, login) = jaas("pLanTed");
     for definition in [
@@ -303,7 +307,7 @@ fn what_a_client_shows_has_no_password() {
 }
 
 #[test]
-fn properties_that_cannot_be_honoured_name_file_cause_and_remedy() {
+fn invalid_security_properties_report_file_cause_and_remedy() {
     let text = |definition: &str| {
         let mut properties = Properties::default();
         definition.split(' ').for_each(|definition| properties.define(definition));
@@ -357,7 +361,7 @@ fn properties_that_cannot_be_honoured_name_file_cause_and_remedy() {
 
 /// A server that has the certificate in its trust store still takes it.
 #[test]
-fn an_ended_certificate_is_a_remark() {
+fn an_expired_client_certificate_causes_only_a_warning() {
     let store = format!("zookeeper.ssl.keyStore.location={STORES}expired.p12");
     let mut properties = Properties::default();
     for definition in [TLS[0], &store, "zookeeper.ssl.keyStore.password=changeit"] {
@@ -368,7 +372,7 @@ fn an_ended_certificate_is_a_remark() {
 }
 
 #[test]
-fn protection_that_is_asked_for_is_not_dropped() {
+fn security_properties_are_never_silently_ignored() {
     let file = &temporary("");
     let text = "\u{feff}zookeeper.client.secure=true\r\n";
     let mut properties = Properties::default();
