@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn prefixes_compare_within_a_family() {
+    fn ip_prefixes_match_only_the_same_address_family() {
         for (client, expression, expected) in [
             ("10.1.2.3", "10.1.2.3", true),
             ("10.1.2.3", "10.1.2.4", false),

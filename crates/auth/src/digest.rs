@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn masks_keep_the_user() {
+    fn a_masked_digest_keeps_the_user_name() {
         for (id, expected) in [
             ("user:hash=", "user:x"),
             (":h", ":x"),
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_javas() {
+    fn digest_algorithm_names_match_java() {
         for (name, algorithm) in NAMES {
             assert_eq!(name.to_lowercase().parse(), Ok(*algorithm));
         }
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_the_same_only_as_a_whole() {
+    fn secret_comparison_requires_an_exact_match() {
         assert!(same_secret("", "") && same_secret("abc", "abc"));
         assert!(
             !same_secret("abc", "abd") && !same_secret("abc", "ab") && !same_secret("xbc", "abc")

@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_range_has_its_unit() {
+    fn durations_are_formatted_in_a_unit_that_fits_their_size() {
         let times = [999, 2_599, 119_000, 120_000, 7_200_000, 172_800_000];
         assert_eq!(times.map(precise), ["999 ms", "2.5 s", "119 s", "2 min", "2 h", "2 days"]);
         assert_eq!(times.map(coarse), ["0 s", "2 s", "119 s", "2 min", "2 h", "2 d"]);

@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_line_passes_in_an_interval_and_counts_the_others() {
+    fn one_line_is_logged_per_interval_with_the_suppressed_count() {
         let mut second: LogLimiter = LogLimiter::new();
         let passed = [5000, 5000, 5999, 6000].map(|ms| second.pass(ms));
         assert_eq!(passed, [Some(Suppressed(0)), None, None, Some(Suppressed(2))]);

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn prefixes_are_added_and_removed() {
+    fn the_chroot_is_prepended_and_stripped() {
         for (chroot, client, server) in
             [("", "/", "/"), ("/", "/a", "/a"), ("/x/y", "/", "/x/y"), ("/x/y", "/a/b", "/x/y/a/b")]
         {

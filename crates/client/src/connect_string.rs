@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_as_c_reads_them() {
+    fn connect_strings_are_parsed_as_in_the_c_client() {
         let parsed =
             ConnectString::parse_like_c(b"a:2181, b:0x56a5,,c:010,::1:5,[::2]:6,/x/y").unwrap();
         assert_eq!(
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_as_java_reads_them() {
+    fn connect_strings_are_parsed_as_in_the_java_client() {
         let parsed = ConnectString::parse_like_java("a,b:5, [::1] ,[::2]:7/x").unwrap();
         assert_eq!(
             parsed.hosts,

@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_list_has_no_next() {
+    fn an_empty_server_list_yields_no_server() {
         let mut servers = Servers::new(true, 1);
         assert_eq!(servers.advance(), None);
         assert!(servers.failed());
@@ -248,14 +248,14 @@ mod tests {
     }
 
     #[test]
-    fn the_same_members_in_another_order_change_nothing() {
+    fn reordering_the_server_list_changes_nothing() {
         let mut servers = connected(&list(0..3), list([1])[0], 1);
         assert_eq!(servers.update(list([2, 1, 0, 0])), Update::Stay);
         assert_eq!(servers.advance(), Some(list([2])[0]));
     }
 
     #[test]
-    fn shuffling_moves_every_place_and_loses_nobody() {
+    fn shuffling_varies_the_order_and_keeps_all_servers() {
         let mut first = [0; 5];
         for seed in 0..5000 {
             let mut servers = Servers::new(true, seed);
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_the_list_leaves_the_load_even() {
+    fn clients_rebalance_evenly_when_the_server_list_changes() {
         for (before, after) in [
             (list(0..3), list(0..5)),
             (list(0..5), list(0..3)),
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_move_tries_each_server_once_before_the_ordinary_round() {
+    fn rebalancing_tries_each_server_once_before_round_robin_resumes() {
         let mut servers = connected(&list(0..3), list([0])[0], 3);
         assert_eq!(servers.update(list(1..5)), Update::Move);
         let mut tried: Vec<_> = (0..4).map(|_| servers.advance().unwrap()).collect();
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_was_found_read_write_comes_first() {
+    fn a_discovered_read_write_server_is_tried_first() {
         let mut servers = connected(&list(0..3), list([0])[0], 3);
         assert_eq!(servers.peek(), Some(list([1])[0]));
         servers.skip();

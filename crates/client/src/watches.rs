@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn watchers_are_called_in_the_order_of_c_and_once() {
+    fn watchers_are_called_once_in_the_c_clients_order() {
         use TableKind::{Child, Data, Exist};
         let mut watches = armed(&[
             (Data, ErrorCode::OK, "/a", 1),
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_takes_only_its_tables() {
+    fn an_event_consumes_only_watches_of_matching_types() {
         use TableKind::{Child, Data};
         let mut watches = armed(&[
             (Data, ErrorCode::OK, "/a", 1),
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn persistent_watches_stay_and_recursive_ones_hear_from_below() {
+    fn persistent_watches_survive_events_and_recursive_ones_cover_descendants() {
         use TableKind::{Data, Persistent, PersistentRecursive};
         let mut watches = armed(&[
             (Persistent, ErrorCode::OK, "/a/b", 1),
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn everyone_hears_of_the_session_once_and_the_default_watcher_last() {
+    fn session_events_reach_each_watcher_once_and_the_default_watcher_last() {
         use TableKind::{Child, Data, PersistentRecursive};
         let mut list =
             vec![(Child, ErrorCode::OK, "/a", 7), (PersistentRecursive, ErrorCode::OK, "/a", 8)];
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn watches_are_known_by_watcher_and_kind() {
+    fn watches_are_identified_by_watcher_and_type() {
         let watches = armed(&[(TableKind::Exist, ErrorCode::NO_NODE, "/a", 1)]);
         assert!(watches.knows(b"/a", WatchesToRemove::Data, Some(WatcherId(1))));
         assert!(watches.knows(b"/a", WatchesToRemove::Any, Some(WatcherId(1))));

@@ -202,7 +202,7 @@ mod tests {
     use std::os::fd::IntoRawFd as _;
 
     #[test]
-    fn only_an_inherited_descriptor_is_taken_and_only_once() {
+    fn inherit_accepts_only_inherited_descriptors_and_each_once() {
         let number = tempfile::tempfile().unwrap().into_raw_fd();
         assert!(inherit(number).is_err() && inherit(1).is_err() && inherit(RawFd::MAX).is_err());
         set_flags(number, 0).unwrap();
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_replacement_leaves_descriptors_closed_on_exec() {
+    fn a_failed_exec_restores_close_on_exec() {
         let file = tempfile::tempfile().unwrap();
         let error = replace_program(Path::new("/nowhere"), &["x".into()], &[], &[file.as_raw_fd()]);
         assert_eq!(error.kind(), io::ErrorKind::NotFound);
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_is_called_only_while_it_listens() {
+    fn the_control_socket_accepts_connections_only_while_bound() {
         let own = std::process::id();
         assert!(call(own).is_err());
         let listener = listen_for_callers();

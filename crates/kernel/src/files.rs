@@ -189,7 +189,7 @@ mod tests {
     use std::os::unix::fs::FileExt as _;
 
     #[test]
-    fn data_are_never_taken_for_a_hole() {
+    fn seeking_in_a_sparse_file_never_skips_data() {
         const FAR: u64 = 8 << 20;
         let file = tempfile::tempfile().unwrap();
         file.write_all_at(b"first", 0).unwrap();
@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     #[cfg(linux_calls)]
-    fn a_file_in_memory_is_read_from_its_beginning_each_time() {
+    fn reopening_an_in_memory_file_starts_at_offset_zero() {
         use std::io::Write as _;
         let (mut file, path) = in_memory("name").unwrap();
         file.write_all(b"text").unwrap();
@@ -212,7 +212,7 @@ mod tests {
 
     #[test]
     #[cfg(linux_calls)]
-    fn old_and_unknown_kernels_report_a_write_error_once() {
+    fn old_and_unknown_kernels_are_assumed_to_lack_errseq() {
         for release in ["3.10.0-1160.el7.x86_64", "4.9.0-19-amd64", "4.12.14", "", "custom"] {
             assert!(!calls::has_errseq(release), "{release}");
         }
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_lease_does_not_end_the_process() {
+    fn breaking_a_file_lease_does_not_kill_the_process() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("file");
         let file = File::create(&path).unwrap();
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn another_handle_is_seen() {
+    fn a_second_open_handle_of_a_file_is_detected() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("file");
         let file = File::create(&path).unwrap();

@@ -149,7 +149,7 @@ mod tests {
     #[test]
     #[cfg(linux_calls)]
     #[ignore = "needs Linux 6.1 with transparent huge pages, and free ones"]
-    fn moved_memory_keeps_its_content() {
+    fn moving_memory_to_huge_pages_preserves_its_content() {
         let block_bytes = block_bytes().expect("the system allows huge pages");
         let memory: Vec<u8> = (0..4 * block_bytes).map(|at| (at % 253) as u8).collect();
         let (_end, ended) = std::sync::mpsc::channel();
@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     #[cfg(linux_calls)]
-    fn untouched_memory_is_not_moved() {
+    fn untouched_memory_is_not_moved_to_huge_pages() {
         let block_bytes = 2 << 20;
         // An allocation of this size is new memory, and not what another test has freed.
         let memory: Vec<u8> = Vec::with_capacity(8 * block_bytes + (64 << 20));

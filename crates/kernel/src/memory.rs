@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn what_memory_holds_stays() {
+    fn collapsing_into_huge_pages_preserves_memory_content() {
         let _alone = alone();
         let bytes: Vec<u8> = (0..4 * HUGE).map(|at| (at % 251) as u8).collect();
         let start = bytes.as_ptr().addr().next_multiple_of(HUGE);
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn freed_memory_below_something_in_use_is_returned() {
+    fn freed_memory_below_a_live_allocation_is_returned_to_the_os() {
         let _alone = alone();
         let resident = || crate::process::resident_bytes().expect("Linux tells it");
         let mut pieces: Vec<Vec<u8>> = (0..4096).map(|_| vec![1; 20_000]).collect();
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn provided_pages_are_in_memory_and_empty() {
+    fn prefaulted_pages_are_resident_and_zeroed() {
         let _alone = alone();
         let page = rustix::param::page_size();
         let resident = |memory: &[u8]| {
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn no_memory_is_an_error() {
+    fn collapsing_an_unmapped_range_fails() {
         assert!(collapse(HUGE, HUGE).is_err());
     }
 }

@@ -100,7 +100,7 @@ mod tests {
     use std::time::{SystemTime, UNIX_EPOCH};
 
     #[test]
-    fn ignored_signals_are_known() {
+    fn ignored_signals_are_detected() {
         // Rust's runtime ignores the first, and the second cannot be ignored.
         assert!(ignores(libc::SIGPIPE));
         assert!(!ignores(libc::SIGKILL));
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn the_usage_of_this_process_is_known_or_absent() {
+    fn process_usage_is_reported_where_supported() {
         assert!(processor_time() > Duration::ZERO);
         let known = (start_time(), resident_bytes(), virtual_bytes());
         if cfg!(linux_calls) {
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_is_among_all_or_none_is_listed() {
+    fn the_process_list_includes_this_process_where_supported() {
         if cfg!(linux_calls) {
             let own = all().find(|process| process.id == std::process::id()).expect("this one");
             assert_eq!(own.words, std::env::args().collect::<Vec<_>>());

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn the_highest_limit_of_files_is_accepted_and_lowers_nothing() {
+    fn the_max_open_file_limit_can_be_set_and_is_not_below_the_current_one() {
         let (limit, highest) = (getrlimit(Resource::Nofile), highest_file_limit());
         let number = |files: Option<u64>| files.unwrap_or(u64::MAX);
         assert!(number(highest) >= number(limit.current).max(OPEN_MAX.min(number(limit.maximum))));
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn the_machine_has_memory_and_a_disk() {
+    fn memory_and_disk_usage_are_reported() {
         assert!(allowed_memory_bytes().is_some_and(|bytes| (16 << 20..1 << 50).contains(&bytes)));
         assert_eq!(bytes_of("MemTotal:  16303812 kB\nMemFree: 5 kB\n", "MemFree:"), Some(5120));
         assert_eq!(bytes_of("", "MemTotal:"), None);
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_that_of_the_fullest_group_without_its_cache() {
+    fn memory_usage_comes_from_the_fullest_cgroup_and_excludes_the_page_cache() {
         type Files = &'static [(&'static str, &'static str)];
         const HOST: Files = &[
             ("pod/memory.max", "1000\n"),

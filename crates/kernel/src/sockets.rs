@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     #[cfg(linux_calls)]
-    fn the_backoff_is_limited_if_the_kernel_has_the_option() {
+    fn tcp_retransmission_backoff_is_limited_where_supported() {
         let has_option = std::path::Path::new("/proc/sys/net/ipv4/tcp_rto_max_ms").exists();
         let socket = TcpListener::bind("127.0.0.1:0").unwrap();
         assert_eq!(limit_backoff(&socket).is_ok(), has_option);
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     #[cfg(linux_calls)]
-    fn a_limited_socket_takes_less_for_a_peer_that_does_not_read() {
+    fn notsent_lowat_limits_buffering_for_a_peer_that_does_not_read() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         rustix::net::sockopt::set_socket_recv_buffer_size(&listener, 4096).unwrap();
         let [limited, unlimited] = [4096, 1 << 30].map(|limit| {
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn any_limit_for_unacknowledged_bytes_is_taken() {
+    fn any_tcp_user_timeout_is_accepted() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         for limit in [Duration::MAX, Duration::from_millis(1500)] {

@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     #[cfg(linux_calls)]
-    fn a_thread_is_described_by_what_the_kernel_says() {
+    fn thread_state_and_system_call_are_parsed_from_proc() {
         let call = |number: libc::c_long| format!("{number} 0x0 0x0\n");
         for (name, state, call, activity) in [
             ("SyncThread:0", "D", call(libc::SYS_fdatasync), "blocked on I/O; in fsync"),
@@ -123,14 +123,14 @@ mod tests {
     }
 
     #[test]
-    fn a_second_thread_is_seen_or_none_is_listed() {
+    fn the_thread_list_includes_a_new_thread_where_supported() {
         let look = || (is_alone(), all().iter().any(|thread| thread.name == "second"));
         let second = std::thread::Builder::new().name("second".to_owned()).spawn(look).unwrap();
         assert_eq!(second.join().unwrap(), (false, cfg!(linux_calls)));
     }
 
     #[test]
-    fn a_lower_priority_concerns_no_other_thread() {
+    fn lowering_the_priority_affects_only_the_calling_thread() {
         let niceness = || rustix::process::getpriority_process(None).unwrap();
         let before = niceness();
         let lowered = std::thread::spawn(move || (lower_priority(1).is_ok(), niceness()));

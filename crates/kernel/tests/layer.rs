@@ -29,7 +29,7 @@ fn add_sources(directory: &Path, sources: &mut Vec<PathBuf>) {
 }
 
 #[test]
-fn no_other_crate_of_the_program_depends_on_linux() {
+fn only_the_kernel_crate_has_linux_specific_code() {
     let kernel = Path::new(env!("CARGO_MANIFEST_DIR"));
     let root = kernel.ancestors().nth(2).expect("the crate lies in crates");
     let crates = fs::read_dir(root.join("crates")).expect("a directory").flatten();

@@ -132,7 +132,7 @@ mod tests {
     /// Each row: the limit and the server's own descriptors; the first number that is refused to a
     /// client, a long word and any word; the strangers of a port before the reserve and within it.
     #[test]
-    fn each_kind_of_connection_leaves_descriptors_to_the_next() {
+    fn scarce_descriptors_reject_clients_before_four_letter_commands() {
         for (limit, own, bounds, strangers) in [
             (256, 20, [214, 235, 246], [32, 4]),
             (1024, 20, [854, 939, 982], [64, 10]),
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_grows_beyond_the_soft_limit_which_stays() {
+    fn growing_the_descriptor_table_leaves_the_soft_limit_unchanged() {
         let maximum = getrlimit(Resource::Nofile).maximum;
         let limit = Rlimit { current: Some(512), maximum };
         setrlimit(Resource::Nofile, limit).expect("a limit can be lowered");

@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn slices_fill_whole_records_and_only_the_unsent_rest_is_kept() {
+    fn vectored_writes_fill_tls_records_and_buffer_only_unsent_bytes() {
         let parts = [vec![1; 24], vec![2; 40_000], vec![3; 68], vec![4; 9_100]];
         let slices = parts.each_ref().map(|part| IoSlice::new(part));
         let mut protected = Encrypted::new(Box::new(Marking), Vec::new(), Vec::new());

@@ -102,7 +102,7 @@ fn framed(frames: &[&[u8]]) -> Vec<u8> {
 }
 
 #[test]
-fn frames_split_at_every_byte_come_out_whole() {
+fn frames_split_at_any_byte_are_reassembled() {
     let expected: [&[u8]; 4] = [b"first", b"", b"x", b"the last one"];
     let bytes = framed(&expected);
     for shared_bytes in [1, 3, 64] {
@@ -120,7 +120,7 @@ fn frames_split_at_every_byte_come_out_whole() {
 }
 
 #[test]
-fn many_frames_in_one_segment_and_more_than_a_turn_holds() {
+fn a_burst_of_frames_is_read_completely_over_several_calls() {
     let frames: Vec<Vec<u8>> =
         (0..5000_u32).map(|n| n.to_be_bytes().repeat(n as usize % 30)).collect();
     let bytes = framed(&frames.iter().map(Vec::as_slice).collect::<Vec<_>>());
@@ -134,7 +134,7 @@ fn many_frames_in_one_segment_and_more_than_a_turn_holds() {
 }
 
 #[test]
-fn a_large_frame_grows_by_what_comes_and_is_given_back() {
+fn the_buffer_for_a_large_frame_grows_with_received_bytes_and_is_freed() {
     let mut pair = Pair::new(4096);
     let frame: Vec<u8> = (0..MAX_FRAME).map(|n| (n % 251) as u8).collect();
     let bytes = framed(&[&frame]);
@@ -157,7 +157,7 @@ fn a_large_frame_grows_by_what_comes_and_is_given_back() {
 }
 
 #[test]
-fn bad_lengths_end_it_after_the_frames_before() {
+fn an_invalid_length_is_reported_after_the_preceding_frames() {
     for (length, in_pieces) in
         [(-1, false), (i32::MIN, true), (MAX_FRAME as i32 + 1, false), (i32::MAX, true)]
     {
@@ -176,7 +176,7 @@ fn bad_lengths_end_it_after_the_frames_before() {
 }
 
 #[test]
-fn half_a_frame_then_the_end() {
+fn a_partial_frame_at_eof_is_not_delivered() {
     let mut pair = Pair::new(4096);
     let bytes = framed(&[b"whole", b"never whole"]);
     pair.far.write_all(&bytes[..bytes.len() - 1]).unwrap();
@@ -186,7 +186,7 @@ fn half_a_frame_then_the_end() {
 }
 
 #[test]
-fn a_stop_loses_nothing() {
+fn pausing_the_reader_loses_no_frames() {
     for shared_bytes in [1, 7, 4096] {
         let frames: Vec<Vec<u8>> = (0..50_u8).map(|n| vec![n; n as usize]).collect();
         let bytes = framed(&frames.iter().map(Vec::as_slice).collect::<Vec<_>>());
@@ -203,7 +203,7 @@ fn a_stop_loses_nothing() {
 }
 
 #[test]
-fn the_first_bytes_can_be_looked_at_before_they_are_a_length() {
+fn the_first_bytes_can_be_inspected_before_frame_parsing() {
     let mut pair = Pair::new(4096);
     pair.far.write_all(b"st").unwrap();
     pair.wait();
@@ -242,7 +242,7 @@ fn the_first_bytes_can_be_looked_at_before_they_are_a_length() {
 }
 
 #[test]
-fn a_slow_reader_gets_every_byte_in_the_end() {
+fn a_slow_reader_eventually_receives_all_bytes() {
     let mut pair = Pair::new(4096);
     let bytes: Vec<u8> = (0..32 << 20).map(|n: u32| (n % 253) as u8).collect();
     let mut output = WriteBuffer::default();
@@ -274,7 +274,7 @@ fn a_slow_reader_gets_every_byte_in_the_end() {
 }
 
 #[test]
-fn a_wildcard_hears_both_families_and_tells_ipv4_as_ipv4() {
+fn a_wildcard_listener_is_dual_stack_and_unmaps_ipv4_peers() {
     for wildcard in ["0.0.0.0:0", "[::]:0"] {
         let mut listener = Listener::bind(wildcard.parse().unwrap(), 16).unwrap();
         let port = listener.local_address().unwrap().port();
@@ -302,7 +302,7 @@ fn an_aborted_connection_is_reset() {
 }
 
 #[test]
-fn connecting_tells_success_and_failure() {
+fn a_nonblocking_connect_reports_success_and_failure() {
     let mut listener = Listener::bind("127.0.0.1:0".parse().unwrap(), -1).unwrap();
     let address = listener.local_address().unwrap();
     let poll_for = |stream: &mut Stream| {
@@ -325,7 +325,7 @@ fn connecting_tells_success_and_failure() {
 }
 
 #[test]
-fn limits_count_and_make_room_again() {
+fn connection_limits_are_enforced_and_released_on_drop() {
     let (one, two): (IpAddr, IpAddr) = ("10.0.0.1".parse().unwrap(), "::1".parse().unwrap());
     let limits = ConnectionLimits::new(2, 3);
     let first = limits.admit(one).unwrap();
@@ -344,7 +344,7 @@ fn limits_count_and_make_room_again() {
 }
 
 #[test]
-fn only_a_sleeper_is_woken() {
+fn the_queue_wakes_its_reader_only_when_asleep() {
     let mut poll = Poll::new().unwrap();
     let wakeup = Wakeup::of_poll(poll.registry(), Token(7)).unwrap();
     let queue = Queue::new(3, wakeup.clone());
@@ -390,7 +390,7 @@ fn only_a_sleeper_is_woken() {
 }
 
 #[test]
-fn nothing_pushed_is_slept_over() {
+fn concurrent_pushes_lose_no_wakeup() {
     const EACH: usize = 20_000;
     let mut poll = Poll::new().unwrap();
     let mut events = Events::with_capacity(4);
@@ -477,7 +477,7 @@ impl RecordLayer for Turned {
 }
 
 #[test]
-fn a_protected_stream_reads_and_writes_like_a_plain_one() {
+fn an_encrypted_stream_reads_and_writes_like_a_plain_one() {
     let mut pair = Pair::new(64 * 1024);
     let near =
         std::mem::replace(&mut pair.near, Stream::connect(pair.far.peer_addr().unwrap()).unwrap());

@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flags_are_counted_from_the_highest_bit() {
+    fn feature_flags_are_numbered_from_the_highest_bit() {
         let set = |features: Features| -> Vec<_> {
             features.list().filter(|(_, is_set)| *is_set).map(|(name, _)| name).collect()
         };
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn records_have_the_layout_of_keeper() {
+    fn records_match_the_clickhouse_keeper_wire_format() {
         let list = FilteredListRequest { path: Some("/a".into()), watch: true, kind: 2 };
         let bytes = b"\0\0\0\x02/a\x01\x02";
         assert_eq!(list.to_bytes(), bytes);

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_byte_beyond_ascii_is_found_at_each_place() {
+    fn a_non_ascii_byte_is_detected_at_any_position() {
         for length in 0..40 {
             let mut bytes = vec![b'a'; length];
             assert!(is_ascii(&bytes));
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_bytes_become_what_java_gives() {
+    fn malformed_utf8_is_decoded_as_in_java() {
         for (bytes, expected) in [
             (&b"\xed\xa0\x80"[..], "\u{fffd}"),
             (b"\xed\xa0\xbd\xed\xb8\x80", "\u{fffd}\u{fffd}"),

@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_are_checked_before_bytes_are_taken() {
+    fn length_prefixes_are_validated_before_reading() {
         for (length, expected) in [
             (-2, JuteError::UnreasonableLength(-2)),
             (DEFAULT_MAX_LENGTH + 1, JuteError::UnreasonableLength(DEFAULT_MAX_LENGTH + 1)),
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vector_that_announces_too_much_fails_when_the_bytes_end() {
+    fn an_oversized_vector_count_fails_at_end_of_input() {
         let bytes = i32::MAX.to_be_bytes();
         assert_eq!(Reader::new(&bytes).vector(Reader::long), Err(JuteError::EndOfInput));
         let negative = (-7i32).to_be_bytes();

@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn every_byte_of_the_header_counts_and_none_behind_it() {
+    fn the_mark_hashes_the_whole_txn_header_and_not_the_body() {
         let mut payload = payload(Zxid::new(1, 1), 1_700_000_000_000);
         let mark = Mark::of(&payload);
         for at in 0..HEADER_LENGTH {
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn begins_tell_what_is_absent_from_what_is_unknown() {
+    fn epoch_starts_distinguish_absent_from_unknown_epochs() {
         let z = Zxid::new;
         let mut begins = Begins::of_nothing();
         let mut last = Zxid::ZERO;

@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_sorted_by_their_numbers_and_get_their_roles() {
+    fn lock_nodes_are_sorted_by_sequence_number_into_holders_and_waiters() {
         for expected in [
             &["holder _c_ff-lock-0000000009", "waiter 00a1__lock__0000000010", "owner a"][..],
             &["holder x-72057594037927936-0000000002", "owner 0000000003"],
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_queues_use_are_ambiguous() {
+    fn node_names_shared_with_queue_recipes_do_not_prove_a_lock() {
         let is_unambiguous =
             |stem| Ticket::of(&format!("{stem}0000000001"), &parent(11)).is_unambiguous();
         assert_eq!(
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sequence_number_is_one_that_the_counter_has_passed() {
+    fn a_suffix_is_a_sequence_number_only_if_the_parents_counter_has_passed_it() {
         for (name, counter, expected) in [
             ("a0000000000", 0, None),
             ("a0000000000", 1, Some(0)),

@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_have_the_kind_that_gives_them_back() {
+    fn opcodes_round_trip_through_op_kind() {
         let codes: Vec<OpCode> = (-20..999).map(OpCode).filter(|op| op.kind().is_some()).collect();
         assert_eq!(codes.len(), 40);
         assert!(codes.iter().all(|op| op.is_keepers() == (497..=503).contains(&op.0)));

@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_are_judged_as_java_does() {
+    fn paths_are_validated_as_in_java() {
         for good in [
             "/",
             "/a",
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_are_found_at_any_place() {
+    fn path_errors_are_detected_at_any_position() {
         for length in 3..40 {
             let good = format!("/{}", "a".repeat(length - 1));
             assert_eq!(validate(&good), Ok(()));
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_slash_is_found_at_any_place() {
+    fn the_last_slash_is_found_at_any_position() {
         for length in 0..30 {
             for filler in [b'a', b'.', b'0', 0, 0x80, 0xaf, 0xff] {
                 let mut path = vec![filler; length];

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn passwords_are_those_that_java_gave() {
+    fn session_passwords_match_java() {
         for (id, password) in [
             (0x0100_0012_6cb8_0000, "3a5e98303f6c958ba87cf4c1204c9a6d"),
             (0x0100_0012_6cb8_0005, "99037b305fe6f1e372cbf89a42f8006f"),
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_are_read_as_all_tools_print_them() {
+    fn session_ids_are_parsed_in_hex_and_decimal() {
         for (text, expected) in [
             ("0x100000a2b3c0001", Some(0x0100_000a_2b3c_0001)),
             (" 0X100000A2B3C0001\r\n", Some(0x0100_000a_2b3c_0001)),

@@ -31,7 +31,7 @@ mod tests {
     use crate::Record;
 
     #[test]
-    fn a_stat_is_encoded_as_its_record_is() {
+    fn the_fast_stat_encoder_matches_the_generated_one() {
         let stat = Stat {
             czxid: 0x0102_0304_0506_0708,
             mzxid: -2,

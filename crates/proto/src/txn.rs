@@ -599,7 +599,7 @@ mod tests {
     ];
 
     #[test]
-    fn what_java_logged_is_read_and_written_alike() {
+    fn transactions_logged_by_java_round_trip() {
         for text in LOGGED {
             let payload = hex(text);
             let LoggedTxn { header, txn, digest } = LoggedTxn::read(&payload).unwrap();
@@ -609,7 +609,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closing_session_is_read_with_and_without_body_and_digest() {
+    fn close_session_is_decoded_with_and_without_body_and_digest() {
         let header = TxnHeader { kind: OpCode::CLOSE_SESSION.0, ..TxnHeader::default() };
         let list = |paths: &[&'static str]| {
             Txn::CloseSession(Some(CloseSessionTxn {
@@ -626,7 +626,7 @@ mod tests {
     }
 
     #[test]
-    fn a_multi_keeps_its_parts() {
+    fn a_multi_transaction_round_trips() {
         let header = TxnHeader { kind: OpCode::MULTI.0, ..TxnHeader::default() };
         let txn = Txn::Multi(vec![
             Txn::Delete(DeleteTxn { path: Some("/a".into()) }),
@@ -646,7 +646,7 @@ mod tests {
     }
 
     #[test]
-    fn a_create_is_read_as_its_record_is() {
+    fn the_fast_create_decoder_matches_the_generated_one() {
         let payload = hex(LOGGED[1]);
         let (header, mut parts) = outline(&payload).unwrap();
         assert_eq!((header.zxid, parts.is_multi()), (2, false));

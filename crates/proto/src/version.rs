@@ -85,7 +85,7 @@ mod tests {
     use crate::txn::{self, Txn};
 
     #[test]
-    fn a_transaction_is_readable_from_the_line_that_has_all_its_types() {
+    fn a_zookeeper_version_can_read_only_transaction_types_that_it_knows() {
         let create = CreateTxn { path: Some("/a".into()), ..CreateTxn::default() };
         let delete = DeleteTxn { path: Some("/a".into()) };
         let multi = |last| Txn::Multi(vec![Txn::Create(create.clone()), last]);
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_release_belongs_to_its_line() {
+    fn release_strings_map_to_their_minor_version() {
         for (release, line) in [
             ("3.4", Some(V3_4)),
             ("3.4.5-cdh6.3.2--1", Some(V3_4)),

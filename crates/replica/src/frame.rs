@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reply_that_no_length_can_express_is_an_error() {
+    fn a_reply_above_2_gib_becomes_a_marshalling_error() {
         let ended = |gap_bytes| {
             let mut out = vec![9];
             let start = begin(&mut out, 7, 8, ErrorCode::OK);

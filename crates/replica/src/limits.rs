@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bucket_empties_and_fills() {
+    fn the_connection_throttle_consumes_and_refills_tokens() {
         let mut throttle = Throttle::new(options(), 100, 1);
         assert!((0..4).all(|_| throttle.admit(100, false)));
         assert!(!throttle.admit(110, false), "the refill comes only after its time has passed");
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn weights_count_in_new_sessions() {
+    fn the_connection_throttle_weights_requests_by_session_type() {
         let with = |fresh| Some(Weights { global: 3, fresh, renewal: 2 });
         let mut throttle = Throttle::new(ThrottleOptions { weights: with(3), ..options() }, 0, 1);
         assert!((0..6).all(|_| throttle.admit(0, true)));
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_bucket_raises_the_chance_and_a_full_one_lowers_it() {
+    fn an_empty_token_bucket_raises_the_drop_chance_and_a_full_one_lowers_it() {
         let mut throttle =
             Throttle::new(ThrottleOptions { freeze_time_ms: Some(1), ..options() }, 0, 7);
         assert!((0..4).all(|_| throttle.admit(0, false)));
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn identities_count_with_each_write_and_each_expansion() {
+    fn identity_bytes_are_charged_per_write_and_per_auth_acl_entry() {
         let limits = Limits::default();
         let identities = vec![Identity::new("digest", &"u".repeat(86)); 100];
         for (op, expansions, count, expected) in [
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn large_requests_have_a_sum() {
+    fn outstanding_large_requests_share_a_byte_limit() {
         let limits = Limits::new(None, Some((100, 1000)));
         let small = limits.take(100).expect("not large");
         assert!(small.is_nothing());

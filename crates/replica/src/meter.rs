@@ -273,7 +273,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_are_grouped_by_the_first_part_of_their_path() {
+    fn read_metrics_are_grouped_by_top_level_znode() {
         let mut log = ReadLog::default();
         log.read("/", 5);
         log.read("/app", 10);
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_are_noted_all_or_one_of_so_many() {
+    fn paths_are_sampled_at_the_configured_interval() {
         let mut log = PathLog::default();
         log.note("/off", PathUse::Read);
         assert!(log.is_empty());

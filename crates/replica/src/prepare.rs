@@ -764,7 +764,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_wrap_around_and_skip_the_one_that_means_any() {
+    fn znode_versions_wrap_around_and_skip_minus_one() {
         for (current, next) in [(0, 1), (i32::MAX, i32::MIN), (-3, -2), (-2, 0), (-1, 0)] {
             assert_eq!(check_version(current, current), Ok(next));
             assert_eq!(check_version(current, -1), Ok(next));

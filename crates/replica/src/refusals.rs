@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_few_sessions_are_named_once_in_an_interval_and_the_rest_is_counted() {
+    fn rejection_log_lines_are_rate_limited_per_session_and_reason() {
         let mut refusals = Refusals::default();
         let mut admit =
             |now_ms, id, reason| refusals.admit(now_ms, SessionId(id), reason).map(|more| more.0);

@@ -656,7 +656,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_do_not_mix() {
+    fn a_multi_cannot_mix_reads_and_writes() {
         let mut bytes = Vec::new();
         header(&mut bytes, OpCode::GET_DATA.0, false);
         GetDataRequest { path: Some("/".into()), watch: false }.write(&mut bytes);
@@ -673,7 +673,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_that_does_not_end_is_refused() {
+    fn an_unterminated_multi_is_rejected() {
         let mut bytes = Vec::new();
         header(&mut bytes, OpCode::DELETE.0, false);
         DeleteRequest { path: Some("/".into()), version: -1 }.write(&mut bytes);
@@ -723,7 +723,7 @@ mod tests {
     }
 
     #[test]
-    fn the_parts_that_are_skipped_are_those_that_are_decoded() {
+    fn scanning_a_multi_finds_the_same_operations_as_decoding_it() {
         let mut random = fastrand::Rng::with_seed(1);
         for _ in 0..200 {
             let (mut bytes, mut ops, mut ends) = (Vec::new(), Vec::new(), Vec::new());

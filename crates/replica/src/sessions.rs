@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_lives_its_timeout_and_at_most_a_tick_more() {
+    fn a_session_expires_within_one_tick_after_its_timeout() {
         for heard_ms in [0, 1, 999, 1000, 12_345] {
             let mut tracker = SessionTracker::new(1000);
             let id = SessionId(7);
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn all_live_longer_if_none_could_be_heard() {
+    fn a_process_pause_extends_all_session_deadlines() {
         let mut tracker = SessionTracker::new(1000);
         tracker.open(0, SessionId(1), 1000, None);
         tracker.open(0, SessionId(2), 1400, None);

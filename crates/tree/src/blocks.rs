@@ -84,7 +84,7 @@ mod tests {
     const PAGE_BYTES: usize = 1 << 16;
 
     #[test]
-    fn each_page_is_announced_once() {
+    fn each_page_is_requested_for_prefaulting_once() {
         let mut blocks = Blocks { may_grow: true, ..Blocks::default() };
         let mut pages = Vec::new();
         for taken in 0..2 * PAGES {

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_is_found_in_pieces_of_every_size() {
+    fn the_end_of_a_snapshot_is_found_with_any_chunk_size() {
         let body = body();
         let mut stream = body.clone();
         stream.extend_from_slice(b"\0\0\0\x0aBenWasHere");
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn negative_counts_are_no_body() {
+    fn a_snapshot_with_negative_counts_is_rejected() {
         assert_eq!(BodyScanner::default().feed(&[0xff, 0xff, 0xff, 0xff]), Err(MalformedBody));
         assert_eq!(BodyScanner::default().feed(&[0, 0, 0, 0, 0x80, 0, 0, 0]), Err(MalformedBody));
     }

@@ -624,7 +624,7 @@ mod tests {
     }
 
     #[test]
-    fn the_order_is_that_of_a_java_hash_set() {
+    fn children_are_ordered_like_a_java_hash_set() {
         // Printed by OpenJDK 17 for `new ArrayList<>(set)` of a `new HashSet<>(8)` with the names
         // added in this order.
         let words = [
@@ -693,7 +693,7 @@ mod tests {
     }
 
     #[test]
-    fn names_come_and_go_as_in_the_model() {
+    fn random_child_inserts_and_removals_match_the_model() {
         let (mut model, mut set) = (Model::new(), ChildNames::default());
         let mut places = BTreeMap::new();
         let mut rng = fastrand::Rng::with_seed(7);
@@ -725,7 +725,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kept_order_is_that_of_a_new_sort() {
+    fn the_cached_child_order_equals_a_fresh_sort() {
         let (mut set, mut places) = (ChildNames::default(), BTreeMap::new());
         let (mut rng, mut kept) = (fastrand::Rng::with_seed(7), 0);
         for round in 0..6000 {
@@ -748,7 +748,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_stay_are_found_once_in_parts() {
+    fn incremental_listing_returns_each_surviving_child_once() {
         let (mut set, mut places) = (ChildNames::default(), BTreeMap::new());
         let insert = |set: &mut ChildNames, places: &mut BTreeMap<String, u32>, name: String| {
             let at = set.insert(name.as_bytes());
@@ -780,7 +780,7 @@ mod tests {
     }
 
     #[test]
-    fn names_come_and_go_and_are_listed() {
+    fn children_are_listed_correctly_while_the_list_grows_and_shrinks() {
         let mut model = BTreeMap::new();
         let mut names = ChildNames::default();
         let mut singles = 0;

@@ -436,7 +436,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_the_smallest_that_have_room() {
+    fn the_smallest_fitting_size_class_is_chosen() {
         for length in 1..=MAX_CELL {
             let size = size_for(length);
             assert!(
@@ -455,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn contents_keep_their_fields_while_others_come_and_go() {
+    fn stored_contents_survive_other_allocations_and_frees() {
         let mut contents = Contents::default();
         let mut stored: Vec<(u32, Expected)> = Vec::new();
         let mut rng = fastrand::Rng::with_seed(7);

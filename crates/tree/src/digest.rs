@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_of_the_stat_needs_no_data() {
+    fn the_digest_is_updated_for_a_stat_change_without_the_data() {
         let stat = StatPersisted {
             czxid: 7,
             mzxid: 8,

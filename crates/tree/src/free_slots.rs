@@ -63,7 +63,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn it_behaves_as_an_ordered_set() {
+    fn free_slots_behave_like_an_ordered_set() {
         let mut model = BTreeSet::new();
         let mut free = FreeSlots::default();
         let mut rng = fastrand::Rng::with_seed(12345);

@@ -481,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_that_is_built_at_once_works_as_one_that_has_grown() {
+    fn a_bulk_built_table_behaves_like_an_incrementally_built_one() {
         for count in [0, 1, 500, 501, 70_000, 512_000] {
             let mut builder = TableBuilder::default();
             (0..count).for_each(|id| builder.push(hash_of(id), id));
@@ -532,7 +532,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_is_not_built_of_equal_ids() {
+    fn a_bulk_build_rejects_duplicates() {
         let mut builder = TableBuilder::default();
         (0..3000).for_each(|id| builder.push(hash_of(id % 2999), id));
         assert_eq!(

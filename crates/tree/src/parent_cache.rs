@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_remembered_parent_is_forgotten_when_it_goes() {
+    fn deleting_a_cached_parent_invalidates_the_cache() {
         let mut near = ParentCache::default();
         let mut tree = Tree::new(TreeOptions::default());
         for path in ["/a", "/a/b", "/a/b/c"] {
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_paths_name_a_node_as_without_a_remembered_parent() {
+    fn cached_and_uncached_path_lookups_agree() {
         let mut tree = Tree::new(TreeOptions::default());
         create(&mut tree, "/a");
         let deep =

@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn ephemerals_that_stay_are_visited_once_while_others_come_and_go() {
+    fn an_incremental_scan_visits_each_surviving_ephemeral_once() {
         let mut tree = Tree::new(TreeOptions::default());
         let mut staying = Vec::new();
         for number in 0..300 {
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn the_way_to_a_path_ends_at_the_first_missing_node() {
+    fn walking_a_path_stops_at_the_first_missing_node() {
         let mut tree = Tree::new(TreeOptions::default());
         ["/a", "/a/b", "/a/b/c"].iter().for_each(|path| create(&mut tree, 0, path));
         for (path, nodes) in [("/", 1), ("/a/b", 3), ("/a/b/c/d", 4), ("/a/x/b", 2), ("a", 1)] {

@@ -211,7 +211,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn data_counts_once_from_its_replacement_until_its_last_reply_is_sent() {
+    fn overwritten_data_is_charged_once_until_its_last_reply_is_sent() {
         for is_queued_first in [true, false] {
             let (account, mut data) = (Arc::new(Account::new(600)), Allocation::zeroed(1000));
             let mut replies = vec![data.share_suffix(990); 3];

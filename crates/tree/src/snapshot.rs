@@ -718,7 +718,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_found_that_does_not_seem_to_have_children() {
+    fn loading_finds_a_parent_whose_stat_shows_no_children() {
         let paths = ["", "/a", "/b", "/b/c", "/a/d", "/b/c/e", "/a/d/f"];
         let tree = load(&mut &*body(&paths), TreeOptions::default()).expect("each parent is there");
         for path in paths {
@@ -734,7 +734,7 @@ mod tests {
     }
 
     #[test]
-    fn no_path_occurs_twice() {
+    fn a_snapshot_with_duplicate_paths_is_rejected() {
         for paths in [
             &["", "/a", "/a"][..],
             &["", "/a", "/b", "/a", "/b/c"],

@@ -834,7 +834,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fresh_tree_is_as_java_counts_it() {
+    fn the_statistics_of_a_new_tree_match_java() {
         let tree = Tree::new(TreeOptions::default());
         assert_eq!(
             (tree.node_count(), tree.approximate_data_size(), tree.digest()),
@@ -865,7 +865,7 @@ mod tests {
     /// Applies the first transactions of a log that Java has written. Each contains the digest
     /// after it.
     #[test]
-    fn digests_are_those_that_java_announced() {
+    fn tree_digests_match_those_logged_by_java() {
         let mut tree = Tree::new(TreeOptions::default());
         for payload in [
             "010000126cb80000 00000000 0000000000000001 000001a2015bf1c5 fffffff6 00002710 \

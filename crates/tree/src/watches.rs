@@ -700,7 +700,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_walk_goes_on_from_any_number() {
+    fn id_set_iteration_resumes_from_any_id() {
         // Inline, as arrays, and as bitmaps of 65,536 bits.
         for (end, step) in [(3, 1), (140_000, 1000), (140_000, 3)] {
             let ids: Vec<u32> = (0..end).step_by(step).collect();
@@ -714,7 +714,7 @@ mod tests {
     }
 
     #[test]
-    fn fired_paths_leave_the_set_of_their_watcher_a_few_at_a_time() {
+    fn fired_watches_are_removed_from_their_watcher_incrementally() {
         let (mut watches, acl) = (Watches::new(), oxkeeper_proto::acl::open());
         // The second watcher keeps each path, so that no number is used again.
         for number in 0..20_000 {

@@ -53,7 +53,7 @@ fn assert_has(tree: &Tree, stays: impl Fn(usize) -> bool) {
 }
 
 #[test]
-fn a_tree_shrinks_whichever_nodes_stay() {
+fn memory_is_freed_after_any_pattern_of_deletions() {
     let scattered = |number| number % 100 < 2;
     let last = |number| number >= NODES - 10;
     type Stays = fn(usize) -> bool;

@@ -33,7 +33,7 @@ fn list(entries: &[(i32, &str, &str)]) -> AclList {
 }
 
 #[test]
-fn outcomes_of_auth_packets() {
+fn auth_packets_are_accepted_or_rejected_by_scheme() {
     let plain = with(|_| ());
     let no_digest = with(|o| o.digest_enabled = false);
     let any_ensemble = with(|o| o.ensemble = Some(Ensemble::from_option(None)));
@@ -72,7 +72,7 @@ fn outcomes_of_auth_packets() {
 }
 
 #[test]
-fn checks_of_an_ensembles_name_are_reported() {
+fn ensemble_name_checks_notify_the_observer() {
     #[derive(Debug, Default)]
     struct Seen(Mutex<Vec<NameCheck>>);
     impl NameObserver for Seen {
@@ -135,7 +135,7 @@ fn any_requested_permission_suffices() {
 }
 
 #[test]
-fn options_change_what_an_acl_means() {
+fn scheme_options_affect_acl_validation_and_checks() {
     let ids = [Identity::new("digest", "u:h")];
     let acl = list(&[(perms::ALL, "digest", "u:h")]);
     let none = list(&[(0, "world", "anyone")]);
@@ -183,7 +183,7 @@ fn an_unknown_algorithm_is_an_error() {
 }
 
 #[test]
-fn identities_have_the_order_of_a_java_server() {
+fn identities_are_ordered_as_in_zookeeper() {
     // The reply to whoAmI of ZooKeeper 3.9.5 after addauth("digest", "super:admin") from the
     // loopback address.
     let schemes = with(|o| o.super_digest = Some("super:xQJmxLMiHGwaqBvst5y6rkB6HQs=".to_owned()));
@@ -223,7 +223,7 @@ fn an_acl_that_outgrows_a_transaction_is_refused() {
 }
 
 #[test]
-fn long_acls_and_many_identities_give_the_same_verdicts() {
+fn permission_checks_stay_correct_with_long_acls_and_many_identities() {
     let schemes = with(|_| ());
     let digest = |number: usize| format!("u{number}:h");
     let ids: Vec<Identity> = (0..100)

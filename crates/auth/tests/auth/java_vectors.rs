@@ -82,7 +82,7 @@ fn one(scheme: &str, id: &str) -> Vec<Acl<'static>> {
 }
 
 #[test]
-fn passwords_give_the_same_ids() {
+fn password_digests_match_java() {
     each("digest", 13 * 20, |fields| {
         let hex = fields[1];
         let password: Vec<u8> = (0..hex.len())
@@ -102,7 +102,7 @@ fn passwords_give_the_same_ids() {
 }
 
 #[test]
-fn the_same_ids_are_valid() {
+fn acl_id_validation_matches_java() {
     for scheme in ["digest", "ip"] {
         each(&format!("{scheme}-valid"), 50, |fields| {
             let id = text(fields[0]);
@@ -116,7 +116,7 @@ fn the_same_ids_are_valid() {
 }
 
 #[test]
-fn the_same_addresses_match() {
+fn ip_acl_matching_agrees_with_java() {
     each("ip-match", 2000, |fields| {
         let acl = acl::from_records(&one("ip", &text(fields[1])));
         let ids = [Identity::new("ip", &text(fields[0]))];
@@ -125,7 +125,7 @@ fn the_same_addresses_match() {
 }
 
 #[test]
-fn digests_are_masked_alike() {
+fn digest_masking_matches_java() {
     each("masked", 50, |fields| {
         let mut records = one("digest", &text(fields[0]));
         records[0].perms = perms::READ;
@@ -135,7 +135,7 @@ fn digests_are_masked_alike() {
 }
 
 #[test]
-fn acls_are_normalised_alike() {
+fn acl_normalisation_matches_java() {
     each("fix", 500, |fields| {
         let records = records(fields[1]);
         let given = (fields[1] != "~").then_some(&records[..]);
@@ -150,7 +150,7 @@ fn acls_are_normalised_alike() {
 }
 
 #[test]
-fn permissions_are_granted_alike() {
+fn permission_checks_match_java() {
     each("check", 4000, |fields| {
         let (ids, acl) = (identities(fields[0]), list(fields[1]));
         assert_eq!(
@@ -162,7 +162,7 @@ fn permissions_are_granted_alike() {
 }
 
 #[test]
-fn identities_are_listed_in_the_same_order() {
+fn identity_order_matches_java() {
     each("order", 100, |fields| {
         let mut ids = Vec::new();
         for identity in identities(fields[0]) {

@@ -26,7 +26,7 @@ fn prefix(chroot: &str) -> &[u8] {
 }
 
 #[test]
-fn all_spellings_of_a_list_are_parsed() {
+fn all_connect_string_formats_are_parsed() {
     let mut random = Rng::with_seed(1);
     for _ in 0..20_000 {
         let hosts: Vec<HostPort> = (0..1 + random.usize(..4))
@@ -69,7 +69,7 @@ fn all_spellings_of_a_list_are_parsed() {
 }
 
 #[test]
-fn accepted_strings_have_one_meaning() {
+fn accepted_connect_strings_round_trip_through_their_canonical_form() {
     const PIECES: [&str; 22] = [
         "a", "zk1", ":", ":", "2181", "0", "09", "0x", "65536", "-1", ",", ",", "/", "//", " ",
         "\t", "[", "]", "::1", "%lo", "\0", "é",

@@ -39,7 +39,7 @@ fn move_to(world: &mut World, hosts: &str) {
 }
 
 #[test]
-fn a_failed_lookup_keeps_the_addresses_and_the_name() {
+fn a_failed_dns_lookup_keeps_the_last_addresses_and_host_name() {
     for answer in [vec![vec![], vec![address(2)]], vec![vec![], vec![]], vec![]] {
         let mut world = looking_up();
         world.input(Input::Resolved(answer));
@@ -86,7 +86,7 @@ fn a_hanging_lookup_delays_neither_pings_nor_failover() {
 }
 
 #[test]
-fn a_move_that_fails_or_hangs_is_reported_once_and_in_time() {
+fn failed_or_hung_rebalancing_reports_one_disconnect_in_time() {
     let fates: [fn(&mut World); 5] = [
         World::link_down,
         |_| {},
@@ -109,7 +109,7 @@ fn a_move_that_fails_or_hangs_is_reported_once_and_in_time() {
 }
 
 #[test]
-fn the_client_expires_only_an_existing_session_and_only_on_request() {
+fn client_side_expiry_is_opt_in_and_needs_an_established_session() {
     for (has_session, is_enabled) in [(true, true), (true, false), (false, true)] {
         let mut world = World::new(options("127.0.0.1:1"));
         world.client.set_client_side_expiry(is_enabled);

@@ -133,7 +133,7 @@ fn a_batch_for_an_expired_session_fails() {
 }
 
 #[test]
-fn a_lost_link_fails_all_requests_in_order_and_is_replaced() {
+fn connection_loss_fails_all_requests_in_order_and_reconnects() {
     let mut world = World::open("127.0.0.1:1,127.0.0.1:2");
     world.submit(1, &get(b"/a")).unwrap();
     world.sent();
@@ -170,7 +170,7 @@ fn a_lost_link_fails_all_requests_in_order_and_is_replaced() {
 }
 
 #[test]
-fn failed_attempts_send_no_event_but_fail_waiting_requests() {
+fn failed_connection_attempts_fail_queued_requests_without_an_event() {
     let mut world = World::new(options("127.0.0.1:1,127.0.0.1:2"));
     for round in 0..3 {
         assert_eq!(world.next(), Seen::Connect(address(1)));
@@ -261,7 +261,7 @@ fn pings_are_not_repeated_while_the_socket_is_full() {
 }
 
 #[test]
-fn another_session_id_means_that_the_session_has_expired() {
+fn a_different_session_id_in_the_handshake_means_expiry() {
     let mut world = World::open("127.0.0.1:1");
     world.submit(1, &watched_get(b"/a", 5)).unwrap();
     world.reply(1, 1, ErrorCode::OK, b"");
@@ -491,7 +491,7 @@ fn credentials_are_sent_at_once_and_one_reply_completes_all() {
 }
 
 #[test]
-fn refused_credentials_end_the_session() {
+fn an_authentication_failure_terminates_the_session() {
     let mut world = World::open("127.0.0.1:1");
     world.submit(1, &get(b"/a")).unwrap();
     world.client.add_auth(0, 2, b"nobody", b"").unwrap();
@@ -510,7 +510,7 @@ fn refused_credentials_end_the_session() {
 }
 
 #[test]
-fn an_unexpected_reply_drops_the_link() {
+fn an_unexpected_reply_closes_the_connection() {
     for xid in [2, 0, -3, i32::MIN] {
         let mut world = World::open("127.0.0.1:1");
         world.submit(1, &get(b"/a")).unwrap();
@@ -529,7 +529,7 @@ fn an_unexpected_reply_drops_the_link() {
 }
 
 #[test]
-fn garbage_drops_the_link() {
+fn a_malformed_frame_closes_the_connection() {
     let mut short = Vec::new();
     short.buffer(Some(b"short"));
     let mut bad_event = Vec::new();
@@ -610,7 +610,7 @@ fn closing_can_wait_for_outstanding_requests() {
 }
 
 #[test]
-fn closing_ends_when_the_link_or_the_time_is_over() {
+fn close_completes_on_disconnect_or_timeout() {
     for is_time in [true, false] {
         for pending in [PendingRequests::Fail, PendingRequests::Await] {
             let mut world = World::open("127.0.0.1:1");
@@ -708,7 +708,7 @@ fn names_are_resolved_again_while_connected() {
 }
 
 #[test]
-fn a_new_list_of_servers_moves_the_client() {
+fn a_new_server_list_reconnects_the_client() {
     let mut world = World::open("127.0.0.1:1");
     let hosts = |text: &str| oxkeeper_client::ConnectString::hosts_like_c(text.as_bytes()).unwrap();
     world.client.set_servers(0, hosts("127.0.0.1:1"));

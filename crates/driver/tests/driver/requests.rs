@@ -231,7 +231,7 @@ fn requests_of_many_threads_complete_once_and_in_order() {
 }
 
 #[test]
-fn large_requests_and_replies_pass_in_pieces() {
+fn large_requests_and_replies_survive_partial_reads_and_writes() {
     let server = Server::start();
     let (zookeeper, _events) = connected(&server);
     let data = vec![7; 20 << 20];
@@ -491,7 +491,7 @@ fn dropping_the_last_handle_closes_the_connection_but_not_the_session() {
 }
 
 #[test]
-fn the_handle_passes_on_credentials_watches_and_servers() {
+fn the_handle_forwards_auth_watch_and_server_list_calls() {
     let server = Server::start();
     let (handle, told) = recorded_and_connected(&server);
     handle.add_auth(1, b"digest", b"a:b").unwrap();
@@ -572,7 +572,7 @@ fn known_addresses_are_not_resolved() {
 }
 
 #[test]
-fn a_read_only_server_is_left_for_a_read_write_one() {
+fn the_client_switches_from_a_read_only_to_a_read_write_server() {
     let (read_only, other) = (Server::start(), Server::start());
     read_only.behaviour.is_read_only.store(true, Ordering::SeqCst);
     let mut client = options_of(&format!("{},{}", read_only.address, other.address));
@@ -590,7 +590,7 @@ fn a_read_only_server_is_left_for_a_read_write_one() {
 }
 
 #[test]
-fn protection_without_its_settings_is_refused() {
+fn tls_or_sasl_without_its_settings_is_rejected() {
     for (tls, sasl) in [(true, false), (false, true)] {
         let mut options = StartOptions::new(options_of("127.0.0.1:1"));
         (options.client.tls, options.client.sasl) = (tls, sasl);

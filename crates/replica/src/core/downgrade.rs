@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn single_writes_change_only_for_3_4() {
+    fn single_writes_are_downgraded_only_for_zookeeper_3_4() {
         for (op, flags, expected) in [
             (OpCode::CREATE, 1, Unchanged),
             (OpCode::CREATE2, 1, Equivalent(OpCode::CREATE, create(OpCode::CREATE, 1).into())),

@@ -194,13 +194,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_default_is_smaller_in_a_small_container() {
+    fn the_default_output_budget_is_smaller_in_a_small_container() {
         let of = |mebibytes: Option<u64>| Budget::default_bytes(mebibytes.map(|n| n << 20)) >> 20;
         assert_eq!([None, Some(4096), Some(256), Some(16)].map(of), [64, 64, 32, 4]);
     }
 
     #[test]
-    fn an_overrun_lasts_over_short_dips() {
+    fn a_short_dip_does_not_reset_the_time_over_budget() {
         let budget = Budget::default();
         [100, 1500, 3000].into_iter().for_each(|ms| budget.note_exceeded(ms));
         assert_eq!([4000, 5000].map(|ms| budget.exceeded_since_ms(ms)), [Some(100), None]);
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn interned_bytes_are_found_while_they_are_held_and_then_forgotten() {
+    fn interned_bytes_are_shared_while_referenced_and_then_evicted() {
         let budget = Budget::default();
         let held = budget.intern(b"held");
         (0..10_000_u32).for_each(|number| drop(budget.intern(&number.to_be_bytes())));

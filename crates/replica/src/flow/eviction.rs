@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn heavy_connections_go_first_and_steady_readers_only_at_the_ceiling() {
+    fn large_backlogs_are_evicted_first_and_steady_readers_only_above_triple_budget() {
         assert_eq!(closed(193, false, 50 << 20), Some((2000, Eviction::Ceiling)));
         assert_eq!(closed(193, false, 1 << 20), Some((2050, Eviction::Ceiling)));
         assert_eq!(closed(192, true, 50 << 20), None);
@@ -214,12 +214,12 @@ mod tests {
     }
 
     #[test]
-    fn below_the_ceiling_a_client_may_pause_for_a_third_of_its_timeout() {
+    fn up_to_triple_budget_a_client_may_pause_for_a_third_of_its_timeout() {
         assert_eq!(closed(192, false, 50 << 20), Some((10_000, Eviction::Lagging)));
     }
 
     #[test]
-    fn a_connection_that_retains_little_is_never_closed() {
+    fn a_connection_with_a_small_backlog_is_never_evicted() {
         assert_eq!([100, 500_000].map(|bytes| closed(129, false, bytes)), [None; 2]);
     }
 }

@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_and_a_trickle_from_a_full_socket_are_unverifiable() {
+    fn buffered_socket_data_does_not_prove_a_throttled_client_alive() {
         assert_eq!(closed_ms(u64::MAX, 10_000), Some(6000));
         assert_eq!(closed_ms(u64::MAX, 1 << 20), None, "more than sockets can buffer");
         assert_eq!(
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pool_that_others_fill_and_empty_proves_nothing() {
+    fn activity_of_other_clients_does_not_prove_a_throttled_client_alive() {
         let mut liveness = Liveness::default();
         let closed_ms = (0..60_000).step_by(100).find(|&now_ms| {
             liveness.throttled(now_ms);

@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_keep_their_order_however_the_socket_takes_them() {
+    fn partial_socket_writes_preserve_byte_order() {
         for (room, at_once) in [(1, 9), (7, 1 << 20), (2999, 1000), (70_001, 1 << 20)] {
             let (budget, shared) =
                 (Budget::default(), Shared::new((0..3000).map(|at| (at % 251) as u8).collect()));
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shared_part_counts_once_for_all_reactors_until_its_last_holder_is_closed() {
+    fn shared_output_is_charged_once_until_its_last_connection_closes() {
         let budget = Budget::default();
         let mut reactors: Vec<_> =
             (0..50).map(|_| (Output::default(), OutputAccount::new(&budget))).collect();

@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_arrived_during_a_pause_waits_for_the_renewal() {
+    fn a_client_connecting_during_a_process_pause_waits_for_the_lease_renewal() {
         for (due_ms, expected) in [(2000, Waits), (4000, Refused)] {
             let view = LeaseView { base_ms: 1000, due_ms, ..LeaseView::default() };
             assert_eq!(admission(&view, 3000, false), expected);

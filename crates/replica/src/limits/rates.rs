@@ -207,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn subjects_cover_whole_names_and_networks() {
+    fn rate_limit_rules_match_subtrees_networks_and_exact_user_names() {
         let path = Subject::Path("/a/b".to_owned());
         let covered = ["/a/b", "/a/b/c", "/a/bc", "/a", ""].map(|other| path.covers_path(other));
         assert_eq!(covered, [true, true, false, false, false]);

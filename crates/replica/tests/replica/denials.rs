@@ -121,7 +121,7 @@ fn answered_sessions(outputs: &[Output]) -> Vec<SessionId> {
 }
 
 #[test]
-fn a_client_gets_its_answer_after_a_quorum_has_confirmed_the_leader() {
+fn session_expiry_is_reported_to_a_client_only_after_a_quorum_confirms_the_leader() {
     let mut leader = Leader::followed_by_one();
     let asked = leader.handle(Input::ReopenSession {
         connection: CONNECTION,
@@ -134,7 +134,7 @@ fn a_client_gets_its_answer_after_a_quorum_has_confirmed_the_leader() {
 }
 
 #[test]
-fn a_follower_gets_its_answer_after_a_quorum_has_confirmed_the_leader() {
+fn session_expiry_is_reported_to_a_follower_only_after_a_quorum_confirms_the_leader() {
     let mut leader = Leader::followed_by_one();
     let data = packet::encode_revalidate(SessionId(0x77), 4000);
     let asked = leader.receive(Packet::with_data(PacketKind::REVALIDATE, Zxid(-1), data));
@@ -145,7 +145,7 @@ fn a_follower_gets_its_answer_after_a_quorum_has_confirmed_the_leader() {
 
 /// A Java follower with observers assigns the answers to its requests in order.
 #[test]
-fn a_follower_gets_answers_in_the_order_of_its_requests() {
+fn session_revalidations_are_answered_in_request_order() {
     let mut leader = Leader::followed_by_one();
     let (living, dead) = (SessionId(0x0100_0000_0000_0001), SessionId(0x77));
     let body = Bytes::copy_from_slice(&4000i32.to_be_bytes());
@@ -180,7 +180,7 @@ fn a_follower_gets_answers_in_the_order_of_its_requests() {
 }
 
 #[test]
-fn a_deposed_leader_sends_no_answer() {
+fn a_deposed_leader_does_not_report_a_session_as_expired() {
     let mut leader = Leader::followed_by_one();
     leader.handle(Input::ReopenSession {
         connection: CONNECTION,

@@ -12,7 +12,7 @@ fn answers(world: &mut Ensemble, client: Client) -> Vec<(i32, i32)> {
 }
 
 #[test]
-fn a_request_that_the_last_leader_has_not_read_is_handed_on() {
+fn a_request_that_the_old_leader_never_read_is_resubmitted() {
     for writer in [0, 1] {
         let mut world = Ensemble::new([0; 3]);
         world.keep_clients();
@@ -70,7 +70,7 @@ fn a_request_in_the_history_of_the_new_leader_is_answered_and_not_repeated() {
 }
 
 #[test]
-fn what_the_same_leader_has_proposed_is_answered_and_not_repeated() {
+fn rejoining_the_same_leader_does_not_repeat_a_proposed_write() {
     let mut world = Ensemble::new([0; 3]);
     world.keep_clients();
     let [one, other] = world.followers();
@@ -87,7 +87,7 @@ fn what_the_same_leader_has_proposed_is_answered_and_not_repeated() {
 }
 
 #[test]
-fn what_the_same_leader_has_not_read_is_handed_on() {
+fn rejoining_the_same_leader_resubmits_an_unread_write() {
     let mut world = Ensemble::new([0; 3]);
     world.keep_clients();
     let (leader, [one, _]) = (world.leader(), world.followers());
@@ -110,7 +110,7 @@ fn what_the_same_leader_has_not_read_is_handed_on() {
 }
 
 #[test]
-fn a_client_that_has_written_elsewhere_writes_nothing_older() {
+fn an_old_write_is_dropped_once_its_client_has_written_through_another_server() {
     let mut world = Ensemble::new([0; 3]);
     world.keep_clients();
     let (leader, [one, other]) = (world.leader(), world.followers());
@@ -137,7 +137,7 @@ fn a_client_that_has_written_elsewhere_writes_nothing_older() {
 
 /// The close of the old connection is lost, and the client writes nothing on the new one.
 #[test]
-fn a_connection_that_its_session_has_left_is_stale_after_a_transfer() {
+fn a_moved_sessions_old_connection_cannot_write_after_a_leadership_transfer() {
     for (from, to) in [(0, 1), (1, 0)] {
         let mut world = Ensemble::new([0; 3]);
         world.keep_clients();
@@ -157,7 +157,7 @@ fn a_connection_that_its_session_has_left_is_stale_after_a_transfer() {
 
 /// The front confirms that the connection is open only after the next transfer has begun.
 #[test]
-fn a_kept_write_is_not_proposed_during_a_transfer() {
+fn a_held_write_is_not_proposed_during_a_leadership_transfer() {
     let mut world = Ensemble::new([0; 3]);
     world.keep_clients();
     let clients = [0, 1, 2].map(|at| world.client(at, 30_000));
@@ -180,7 +180,7 @@ fn a_kept_write_is_not_proposed_during_a_transfer() {
 }
 
 #[test]
-fn a_large_request_outlives_a_paused_leader() {
+fn a_large_request_is_resubmitted_after_a_leader_pause() {
     let mut world = Ensemble::new([0; 3]);
     world.keep_clients();
     let leader = world.leader();
@@ -198,13 +198,13 @@ fn a_large_request_outlives_a_paused_leader() {
 /// The simulator seldom meets these situations.
 #[test]
 #[cfg(debug_assertions)]
-fn each_mutant_of_elections_is_found() {
+fn each_failover_mutant_is_detected() {
     let tests: [(Mutant, fn()); 5] = [
-        (Mutant::SettledEarly, what_the_same_leader_has_proposed_is_answered_and_not_repeated),
-        (Mutant::StrayedClientWrites, a_client_that_has_written_elsewhere_writes_nothing_older),
-        (Mutant::XidsShared, a_connection_that_its_session_has_left_gets_no_answer),
-        (Mutant::MoveForgotten, a_connection_that_its_session_has_left_is_stale_after_a_transfer),
-        (Mutant::ProposedDuringTransfer, a_kept_write_is_not_proposed_during_a_transfer),
+        (Mutant::SettledEarly, rejoining_the_same_leader_does_not_repeat_a_proposed_write),
+        (Mutant::StrayedClientWrites, an_old_write_is_dropped_once_its_client_has_written_through_another_server),
+        (Mutant::XidsShared, a_moved_sessions_old_connection_gets_no_reply),
+        (Mutant::MoveForgotten, a_moved_sessions_old_connection_cannot_write_after_a_leadership_transfer),
+        (Mutant::ProposedDuringTransfer, a_held_write_is_not_proposed_during_a_leadership_transfer),
     ];
     assert_eq!(tests.map(|(bug, _)| bug), [0, 1, 2, 3, 4].map(|at| Mutant::OF_ELECTIONS[at].0));
     for (bug, test) in tests {
@@ -216,7 +216,7 @@ fn each_mutant_of_elections_is_found() {
 }
 
 #[test]
-fn writes_keep_their_order_when_nobody_takes_over() {
+fn writes_keep_their_order_when_a_leadership_transfer_fails() {
     let mut world = Ensemble::new([0; 3]);
     let (leader, [one, other]) = (world.leader(), world.followers());
     let client = world.client(one, 30_000);
@@ -252,7 +252,7 @@ fn new_clients_wait_for_a_leader() {
 }
 
 #[test]
-fn clients_are_let_go_after_a_second_without_a_quorum() {
+fn clients_are_disconnected_after_a_second_without_a_quorum() {
     let mut world = Ensemble::new([0; 3]);
     world.keep_clients();
     let (leader, [one, other]) = (world.leader(), world.followers());
@@ -283,7 +283,7 @@ fn a_leader_whose_links_are_closed_resigns_and_keeps_its_clients() {
 
 /// The small write behind the large one must not be carried out in its place.
 #[test]
-fn a_large_request_is_not_handed_on() {
+fn a_large_request_is_not_resubmitted_after_a_leader_crash() {
     for (local_sessions, writer) in
         [(LocalSessions::Off, 0), (LocalSessions::Off, 1), (LocalSessions::On, 0)]
     {
@@ -311,7 +311,7 @@ fn a_large_request_is_not_handed_on() {
 /// Both connections of a session send the same request with the same xid, and the transaction of
 /// the new one is committed while the old one waits.
 #[test]
-fn a_connection_that_its_session_has_left_gets_no_answer() {
+fn a_moved_sessions_old_connection_gets_no_reply() {
     for new_home in [0, 1] {
         let mut world = Ensemble::new([0; 3]);
         let (leader, [one, other]) = (world.leader(), world.followers());
@@ -328,7 +328,7 @@ fn a_connection_that_its_session_has_left_gets_no_answer() {
 
 /// The new leader finds only the first timeout in the log.
 #[test]
-fn a_kept_session_keeps_the_longer_timeout_with_which_it_was_resumed() {
+fn a_renegotiated_longer_session_timeout_survives_an_election() {
     for home in [0, 1] {
         let mut world = Ensemble::new([0; 3]);
         world.keep_clients();

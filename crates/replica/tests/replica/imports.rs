@@ -23,7 +23,7 @@ fn imports(module: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn no_stage_imports_itself_through_other_modules() {
+fn request_processing_modules_have_no_import_cycles() {
     for stage in ["clickhouse", "request", "read", "prepare", "apply", "audit", "refusals"] {
         let (mut seen, mut chains) = (BTreeSet::new(), vec![vec![stage.to_owned()]]);
         while let Some(chain) = chains.pop() {

@@ -227,7 +227,7 @@ fn a_full_disk_prevents_the_upgrade_of_a_session() {
 }
 
 #[test]
-fn a_full_disk_during_an_upgrade_ends_the_session() {
+fn a_full_disk_during_a_session_upgrade_closes_the_session() {
     let mut world = World::leader(LocalSessions::Upgraded);
     let session = world.open();
     world.create_ephemeral(session);
@@ -260,7 +260,7 @@ fn read_only_sessions_write_no_transactions() {
 }
 
 #[test]
-fn read_only_sessions_end_when_a_leader_is_found() {
+fn read_only_sessions_are_closed_when_a_leader_is_found() {
     let (mut one, mut two) = (World::member(1), World::member(2));
     assert_eq!(service(&one.after(2000)), Some(Service::ReadOnly));
     let session = one.open();

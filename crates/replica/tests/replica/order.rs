@@ -292,7 +292,7 @@ fn reap(world: &mut World, path: &str) {
 }
 
 #[test]
-fn a_node_changed_since_it_was_found_due_is_not_reaped() {
+fn a_ttl_node_modified_after_the_cleanup_scan_is_not_deleted() {
     let mut world = World::new();
     let (slot, _) = world.client();
     let acl = open();
@@ -323,7 +323,7 @@ fn a_node_changed_since_it_was_found_due_is_not_reaped() {
 }
 
 #[test]
-fn a_container_recreated_since_it_was_found_due_is_not_reaped() {
+fn a_container_recreated_after_the_cleanup_scan_is_not_deleted() {
     let mut world = World::new();
     let (slot, _) = world.client();
     let acl = open();
@@ -360,7 +360,7 @@ fn a_container_recreated_since_it_was_found_due_is_not_reaped() {
 
 /// The limit of ephemeral nodes counts existing nodes, not all that the session has created.
 #[test]
-fn deleted_ephemeral_nodes_do_not_count() {
+fn deleted_ephemerals_do_not_count_towards_the_per_session_limit() {
     let mut world = World::new();
     let ((maker, _), (other, _)) = (world.client(), world.client());
     let name = format!("/{}", "e".repeat(MAX_LENGTH as usize / 50));
@@ -376,7 +376,7 @@ fn deleted_ephemeral_nodes_do_not_count() {
 }
 
 #[test]
-fn a_session_may_end_between_commit_and_application_of_its_last_write() {
+fn a_session_may_close_before_its_last_committed_write_is_applied() {
     let mut world = World::new();
     let (slot, session) = world.client();
     for frame in [create(1, "/left", 1), create(2, "/gone", 1)] {
@@ -556,7 +556,7 @@ fn an_event_precedes_the_reply_to_the_write_that_caused_it() {
 }
 
 #[test]
-fn a_parked_read_sets_a_watch() {
+fn a_read_queued_behind_a_write_sets_its_watch() {
     let mut world = World::new();
     let (a, _) = world.client();
     let (b, _) = world.client();
@@ -575,7 +575,7 @@ fn a_parked_read_sets_a_watch() {
 }
 
 #[test]
-fn a_parked_read_follows_the_events_of_the_changes_that_it_shows() {
+fn watch_events_precede_a_queued_read_that_shows_their_changes() {
     let mut world = World::new();
     let (a, _) = world.client();
     let (b, _) = world.client();
@@ -593,7 +593,7 @@ fn a_parked_read_follows_the_events_of_the_changes_that_it_shows() {
 
 /// A snapshot of the new leader may replace the tree by an older one.
 #[test]
-fn parked_reads_are_discarded_when_the_role_ends() {
+fn queued_reads_are_discarded_when_the_server_stops_serving() {
     let mut world = World::new();
     let (slot, _) = world.client();
     world.frame(slot, &create(1, "/a", 0));
@@ -617,7 +617,7 @@ fn parked_reads_are_discarded_when_the_role_ends() {
 
 /// An older tree that catches up would repeat events.
 #[test]
-fn watchers_get_no_events_after_the_role_has_ended() {
+fn watchers_get_no_events_after_the_server_stops_serving() {
     let mut world = World::new();
     let (slot, _) = world.client();
     world.frame(slot, &create(1, "/a", 0));
@@ -666,7 +666,7 @@ fn an_expired_session_loses_its_ephemeral_nodes() {
 /// A read that was parked when its session ended must not be answered: the session's watches are
 /// gone, and their events would have to come first.
 #[test]
-fn parked_reads_are_discarded_when_the_session_ends() {
+fn queued_reads_are_discarded_when_the_session_closes() {
     let mut world = World::new();
     let (a, _) = world.client();
     world.frame(a, &create(1, "/a", 0));
@@ -769,7 +769,7 @@ fn a_full_disk_refuses_writes_and_serves_reads() {
 }
 
 #[test]
-fn a_connection_without_credit_is_not_read() {
+fn a_connection_is_paused_at_the_outstanding_request_limit() {
     let mut world = World::new();
     let (slot, _) = world.client();
     let flows: Vec<Flow> =
@@ -783,7 +783,7 @@ fn a_connection_without_credit_is_not_read() {
 }
 
 #[test]
-fn replies_for_a_closed_connection_do_not_reach_its_successor() {
+fn replies_for_a_closed_connection_do_not_leak_into_its_reused_slot() {
     let mut world = World::new();
     let (slot, session) = world.client();
     world.frame(slot, &create(1, "/a", 0));
@@ -798,7 +798,7 @@ fn replies_for_a_closed_connection_do_not_reach_its_successor() {
 }
 
 #[test]
-fn a_parked_read_of_a_closed_connection_leaves_no_watch_to_its_successor() {
+fn a_closed_connections_queued_read_sets_no_watch_on_its_reused_slot() {
     let mut world = World::new();
     let (a, _) = world.client();
     let (b, _) = world.client();
@@ -1010,7 +1010,7 @@ fn a_null_acl_in_a_multi_takes_no_zxid() {
 
 /// Such an id would mark a TTL node or no owner, and Java servers could not read the log.
 #[test]
-fn a_session_whose_id_cannot_be_an_owner_gets_no_ephemeral_nodes() {
+fn a_session_id_that_is_invalid_as_ephemeral_owner_cannot_create_ephemerals() {
     let mut world = World::new();
     world.core = Core::standalone(
         CoreOptions { sid: 255, ..options() },
@@ -1027,7 +1027,7 @@ fn a_session_whose_id_cannot_be_an_owner_gets_no_ephemeral_nodes() {
 
 /// The client may have resumed its session elsewhere, and must not lose it to its old attempt.
 #[test]
-fn an_abandoned_resumption_is_closed_when_the_leader_is_lost() {
+fn an_abandoned_reconnect_attempt_is_closed_when_the_leader_is_lost() {
     let mut world = World::new();
     let (_, session) = world.client();
     let password = world.schemes.session_password(session);

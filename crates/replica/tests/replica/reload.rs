@@ -111,7 +111,7 @@ fn state_of_the_vectors() -> State {
 }
 
 #[test]
-fn each_version_has_these_bytes() {
+fn each_state_format_version_matches_its_test_vector() {
     assert_eq!(State::decode(VERSION_2), Ok(state_of_the_vectors()));
     assert_eq!(State::decode(VERSION_1), Ok(state_of_the_vectors()));
     assert_eq!(state_of_the_vectors().encode(), VERSION_2);
@@ -134,7 +134,7 @@ fn output_that_connections_share_is_transferred_once_and_stays_shared() {
 }
 
 #[test]
-fn damaged_bytes_are_refused_or_are_the_only_encoding_of_another_state() {
+fn a_corrupt_state_is_rejected_or_round_trips_exactly() {
     for length in 0..VERSION_2.len() {
         let expected = if length < 8 { FormatError::BadMagic } else { FormatError::Truncated };
         assert_eq!(State::decode(&VERSION_2[..length]), Err(expected), "{length} bytes");
@@ -410,7 +410,7 @@ fn a_path_is_transferred_once_for_all_its_watchers() {
 }
 
 #[test]
-fn a_write_is_awaited_and_a_parked_read_is_carried() {
+fn a_reload_waits_for_writes_and_preserves_queued_reads() {
     let mut server = Server::new(LocalSessions::Off);
     let client = server.accept();
     let session = server.open(client, 6000);
@@ -433,7 +433,7 @@ fn a_write_is_awaited_and_a_parked_read_is_carried() {
 }
 
 #[test]
-fn delayed_requests_stay_while_the_front_rests_and_are_read_again() {
+fn rate_limited_requests_survive_a_reload() {
     let mut server = Server::new(LocalSessions::Off);
     let client = server.accept();
     server.open(client, 40_000);
@@ -458,7 +458,7 @@ fn delayed_requests_stay_while_the_front_rests_and_are_read_again() {
 }
 
 #[test]
-fn a_session_has_as_much_time_left_as_before_the_pause() {
+fn a_reload_preserves_the_remaining_session_timeout() {
     for mode in [LocalSessions::Off, LocalSessions::On] {
         let mut server = Server::new(mode);
         let [gone, silent, _without_session] = [(); 3].map(|()| server.accept());
@@ -476,7 +476,7 @@ fn a_session_has_as_much_time_left_as_before_the_pause() {
 }
 
 #[test]
-fn a_connection_is_closed_if_its_session_cannot_go_on() {
+fn a_connection_is_closed_if_its_session_cannot_be_restored() {
     let connected = |mode| {
         let mut server = Server::new(mode);
         let [client, _without_session] = [(); 2].map(|()| server.accept());

@@ -86,7 +86,7 @@ fn an_older_write_of_a_session_never_overtakes_a_newer_one() {
 
 /// With local sessions, the leader could take an ended session for one that is local to a learner.
 #[test]
-fn a_delayed_write_never_follows_the_end_of_its_session() {
+fn a_delayed_write_is_never_applied_after_its_session_closes() {
     let mut world = Ensemble::with([0; 3], LocalSessions::Upgraded);
     let [stuck, other] = world.followers();
     let first = world.client(stuck, 40_000);
@@ -113,7 +113,7 @@ fn a_delayed_write_never_follows_the_end_of_its_session() {
 /// Sends pings at all times of a tick, on members whose ticks begin at other times than the
 /// leader's.
 #[test]
-fn sessions_end_at_their_timeout() {
+fn sessions_expire_at_their_timeout() {
     let mut world = Ensemble::new([0, 700, 1300]);
     let clients: Vec<_> = (0..120).map(|nth| world.client(nth % 3, 4000)).collect();
     let begun_ms = world.now_ms;
@@ -147,7 +147,7 @@ fn sessions_end_at_their_timeout() {
 /// The front of a follower hears from a client after a report to the leader, but before it knows of
 /// the report.
 #[test]
-fn a_client_active_during_a_report_has_its_whole_timeout() {
+fn a_client_active_around_a_followers_session_report_gets_its_full_timeout() {
     // Covers all offsets between the ticks of both members and the last request.
     let moments = || (0..TICK_MS).step_by(100);
     for (offset_ms, silent_from_ms) in
@@ -175,7 +175,7 @@ fn a_client_active_during_a_report_has_its_whole_timeout() {
 }
 
 #[test]
-fn pauses_shorter_than_the_timeout_end_no_session() {
+fn pauses_shorter_than_the_timeout_expire_no_session() {
     let mut world = Ensemble::new([300, 1900, 1100]);
     let clients: Vec<_> = (0..120).map(|nth| world.client(nth % 3, 4000)).collect();
     let begun_ms = world.now_ms;
@@ -199,7 +199,7 @@ fn pauses_shorter_than_the_timeout_end_no_session() {
 }
 
 #[test]
-fn a_report_that_is_entered_in_slices_keeps_all_its_sessions_alive() {
+fn a_session_report_processed_in_slices_keeps_all_its_sessions_alive() {
     let mut world = Ensemble::new([0, 700, 1300]);
     world.set_slices(Slices { slice: 4, ..Slices::DEFAULT });
     let (leader, [follower, _]) = (world.leader(), world.followers());
@@ -214,7 +214,7 @@ fn a_report_that_is_entered_in_slices_keeps_all_its_sessions_alive() {
 }
 
 #[test]
-fn a_follower_forwards_no_more_heavy_writes_than_its_window() {
+fn a_follower_limits_its_outstanding_heavy_writes() {
     let mut world = Ensemble::new([0; 3]);
     let (leader, followers) = (world.leader(), world.followers());
     let owners: Vec<_> = (0..10).map(|_| world.client(followers[0], 40_000)).collect();
@@ -284,7 +284,7 @@ fn a_session_expires_on_a_server_that_stalls_repeatedly() {
 
 /// Java leaders report a moved session in the first result of a multi.
 #[test]
-fn a_multi_of_a_session_that_has_moved_ends_the_connection() {
+fn a_multi_of_a_moved_session_closes_the_connection() {
     let mut world = Ensemble::new([0; 3]);
     let follower = world.followers()[0];
     let client = world.client(follower, 10_000);

@@ -180,7 +180,7 @@ fn creates(prefix: &str, count: usize, flags: i32) -> Vec<u8> {
 }
 
 #[test]
-fn sessions_end_in_slices_however_many_they_are() {
+fn many_sessions_are_closed_in_bounded_batches() {
     for (sessions, by_expiry) in [(30, false), (300, false), (30, true), (300, true)] {
         let mut server = Server::new(true);
         let owners = server.owners(sessions);
@@ -207,7 +207,7 @@ fn sessions_end_in_slices_however_many_they_are() {
 }
 
 #[test]
-fn a_client_waits_behind_its_own_heavy_writes_and_not_behind_all_of_others() {
+fn heavy_writes_are_scheduled_fairly_and_keep_per_client_order() {
     let mut server = Server::new(true);
     let [heavy, other, light] = [(); 3].map(|()| server.client());
     for number in 0..100 {
@@ -228,7 +228,7 @@ fn a_client_waits_behind_its_own_heavy_writes_and_not_behind_all_of_others() {
 }
 
 #[test]
-fn each_kind_of_part_counts_towards_the_weight_of_a_multi() {
+fn each_operation_type_counts_towards_the_scheduling_weight_of_a_multi() {
     let (path, data, acl) = (Some("/a".into()), Some(&b"data"[..]), open());
     let acl = Some(to_records(&acl));
     let parts = [
@@ -252,7 +252,7 @@ fn each_kind_of_part_counts_towards_the_weight_of_a_multi() {
 }
 
 #[test]
-fn a_write_that_has_waited_is_refused_if_its_session_has_moved() {
+fn a_queued_write_is_rejected_if_its_session_has_moved() {
     let mut server = Server::new(true);
     let old = server.client();
     for number in 0..10 {
@@ -266,7 +266,7 @@ fn a_write_that_has_waited_is_refused_if_its_session_has_moved() {
 }
 
 #[test]
-fn no_session_expires_while_its_signs_of_life_may_be_unread() {
+fn no_session_expires_while_its_heartbeats_may_be_unread() {
     let mut server = Server::new(true);
     let [(_, alive), (_, dead)] = [(); 2].map(|()| server.client());
     server.core.set_heard_through(server.now.mono_ms);
@@ -283,7 +283,7 @@ fn no_session_expires_while_its_signs_of_life_may_be_unread() {
 }
 
 #[test]
-fn ephemerals_are_limited_only_where_their_close_lists_them() {
+fn ephemerals_are_limited_only_if_close_session_txn_is_enabled() {
     // Each takes 14 bytes in the list.
     let fill = |server: &mut Server, client, numbers: std::ops::Range<usize>| {
         numbers.for_each(|n| server.write(client, OpCode::CREATE, create(&format!("/{n:09}"), 1)));

@@ -553,21 +553,21 @@ fn run(seed: u64, steps: u32, some_txn: fn(&mut Rng, &Model, bool) -> Txn<'stati
 }
 
 #[test]
-fn random_transactions_have_the_effects_of_the_model() {
+fn random_transactions_match_the_model() {
     for seed in 0..12 {
         run(seed, 2500, some_txn);
     }
 }
 
 #[test]
-fn children_that_come_and_go_keep_their_names() {
+fn waves_of_creates_and_deletes_preserve_child_names() {
     for seed in 0..2 {
         run(seed, 4000, some_wave);
     }
 }
 
 #[test]
-fn damaged_bodies_cause_no_panic() {
+fn corrupt_snapshots_cause_no_panic() {
     let mut r = Rng::with_seed(99);
     let mut model = Model::new();
     for step in 1..400 {

@@ -285,7 +285,7 @@ fn quotas_count_created_and_deleted_nodes() {
 }
 
 #[test]
-fn replay_over_a_snapshot_that_holds_later_effects() {
+fn transactions_replay_correctly_over_a_fuzzy_snapshot() {
     // Transaction and error, then cversion and pzxid of /p, which are 5 and 50 at first.
     let container = CreateContainerTxn {
         path: Some("/p/x".into()),
@@ -399,7 +399,7 @@ fn a_multi_has_a_result_for_each_operation_or_no_effect() {
 }
 
 #[test]
-fn containers_and_ttl_nodes_become_due() {
+fn containers_and_ttl_nodes_become_eligible_for_deletion() {
     let options = TreeOptions { extended_types: true, ..TreeOptions::default() };
     let mut tree = Tree::new(options);
     let container = |path: &'static str| {
@@ -469,7 +469,7 @@ fn containers_and_ttl_nodes_become_due() {
 }
 
 #[test]
-fn a_prefix_of_ephemerals_may_end_anywhere() {
+fn a_get_ephemerals_prefix_may_end_inside_a_name() {
     let mut tree = tree();
     let parents = ["/p", "/p/ç", "/pq"];
     let paths = ["/p/a", "/p/ab", "/p/ç/a", "/p/\u{1F600}", "/pq/a", "/x"];
@@ -492,7 +492,7 @@ fn a_prefix_of_ephemerals_may_end_anywhere() {
 }
 
 #[test]
-fn sessions_and_their_ephemerals() {
+fn ephemerals_are_tracked_and_deleted_with_their_session() {
     let mut tree = tree();
     let ephemeral = |path| Txn::Create(CreateTxn { ephemeral: true, ..new(path, b"", -1) });
     apply_by(&mut tree, 7, 1, Txn::CreateSession(CreateSessionTxn { time_out: 4000 }));
@@ -579,7 +579,7 @@ fn raw_body(nodes: &[(&str, i64, i64)]) -> Vec<u8> {
 }
 
 #[test]
-fn inconsistent_bodies_are_refused_with_a_reason() {
+fn inconsistent_snapshots_are_rejected_with_a_reason() {
     type Row = (&'static [(&'static str, i64, i64)], &'static str);
     let rows: [Row; 7] = [
         (&[], "the first znode is not the root"),
@@ -666,7 +666,7 @@ fn outliers(tree: &mut Tree, measure: Measure) -> Vec<(String, u64)> {
 }
 
 #[test]
-fn a_list_of_children_is_an_outlier_while_its_reply_is_long() {
+fn a_child_list_near_the_packet_limit_is_reported() {
     let mut tree = tree();
     // With its length a name takes 1,000 bytes, and 838 of them leave 772 up to the bound.
     let path = |number: i64| format!("/p/{number:0996}");
@@ -684,7 +684,7 @@ fn a_list_of_children_is_an_outlier_while_its_reply_is_long() {
 }
 
 #[test]
-fn large_data_are_outliers_also_after_thousands_have_come_and_gone() {
+fn large_znodes_are_still_reported_after_thousands_were_deleted() {
     let mut tree = Tree::new(TreeOptions { large_data_bytes: 4, ..TreeOptions::default() });
     for number in 0..3000 {
         let path = format!("/{number}");
@@ -700,7 +700,7 @@ fn large_data_are_outliers_also_after_thousands_have_come_and_gone() {
 }
 
 #[test]
-fn counters_are_outliers_near_their_end_and_behind_it() {
+fn counters_are_reported_near_and_after_overflow() {
     for (counter, expected) in [
         (1_900_000_000, None),
         (1_940_000_000, Some(1_940_000_000)),

@@ -469,7 +469,7 @@ fn many_watches_are_listed_and_removed_in_slices() {
 }
 
 #[test]
-fn the_index_names_exactly_the_fronts_with_events() {
+fn the_watch_index_returns_exactly_the_fronts_with_matching_watches() {
     let (index, acl) = (Arc::new(WatchIndex::default()), &acl::open());
     let mut rng = fastrand::Rng::with_seed(1);
     let mut fronts = [0, 1, 40, 63].map(|number| {

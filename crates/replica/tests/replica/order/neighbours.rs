@@ -83,7 +83,7 @@ impl World {
 }
 
 #[test]
-fn replies_share_data_and_lists_and_keep_what_they_have_read() {
+fn shared_reply_buffers_are_unaffected_by_later_writes() {
     let (mut world, slot) = World::with_children(20);
     world.frame(slot, &set(1, "/q", &[1; 50_000], -1));
     world.sync();
@@ -99,7 +99,7 @@ fn replies_share_data_and_lists_and_keep_what_they_have_read() {
 }
 
 #[test]
-fn shared_parts_of_reads_between_writes_are_in_their_places() {
+fn shared_buffers_of_reads_between_writes_are_sent_in_order() {
     let (mut world, slot) = World::with_children(0);
     let texts = ["a", "b", "c"].map(|letter| letter.repeat(20_000));
     for (xid, text) in (1..).zip(&texts) {
@@ -111,7 +111,7 @@ fn shared_parts_of_reads_between_writes_are_in_their_places() {
 }
 
 #[test]
-fn no_write_follows_a_read_with_a_long_reply() {
+fn a_queued_read_with_a_large_reply_pauses_the_connection() {
     for (children, expected) in [(3, Flow::Continue), (300, Flow::Pause)] {
         let (mut world, slot) = World::with_children(children);
         world.frame(slot, &create(1, "/q/own", 0));
@@ -135,7 +135,7 @@ fn under_pressure(children: i32, used_mib: usize) -> (World, u32, Output) {
 }
 
 #[test]
-fn only_a_very_long_list_waits_for_memory_and_for_a_quarter_of_the_timeout() {
+fn only_huge_child_lists_wait_for_memory_and_at_most_a_quarter_of_the_timeout() {
     for (children, used_mib, waits) in [
         (60, 200, false),
         (1000, 127, false),
@@ -156,7 +156,7 @@ fn only_a_very_long_list_waits_for_memory_and_for_a_quarter_of_the_timeout() {
 }
 
 #[test]
-fn far_over_the_budget_long_lists_are_paced() {
+fn large_child_lists_are_paced_above_twice_the_output_budget() {
     let (mut world, slot, _ballast) = under_pressure(500, 129);
     world.frame(slot, &list(100, "/q"));
     world.work(0, slot);
@@ -169,7 +169,7 @@ fn far_over_the_budget_long_lists_are_paced() {
 }
 
 #[test]
-fn a_slow_read_counts_its_own_time_and_is_named() {
+fn a_slow_read_is_reported_with_its_processing_time() {
     let (mut world, slot) = World::with_children(20);
     world.front.use_clock(slow_clock);
     world.front.note_slower_than(1);
@@ -188,7 +188,7 @@ fn a_slow_read_counts_its_own_time_and_is_named() {
 }
 
 #[test]
-fn many_watches_come_and_go_in_slices() {
+fn many_watches_are_registered_and_removed_in_time_slices() {
     let (mut world, slot) = World::with_children(0);
     world.front.use_clock(slow_clock);
     let paths = |kind: &str| (0..3000).map(|at| format!("/{kind}/{at:020}")).collect::<Vec<_>>();
@@ -261,7 +261,7 @@ fn below_q() -> Subject {
 }
 
 #[test]
-fn requests_above_a_rate_wait_in_order_and_pings_do_not() {
+fn rate_limited_requests_wait_in_order_and_pings_bypass_them() {
     let (mut world, slot) = World::with_children(0);
     let (other, _) = world.client();
     world.limit(&[rule(below_q(), [0, 2, 0])]);
@@ -286,7 +286,7 @@ fn requests_above_a_rate_wait_in_order_and_pings_do_not() {
 }
 
 #[test]
-fn a_delayed_client_keeps_its_session_for_as_long_as_it_pings() {
+fn a_rate_limited_client_keeps_its_session_while_it_pings() {
     let mut world = World::new();
     let (slot, session) = world.client();
     let everybody = Subject::Address { address: [127, 0, 0, 0].into(), bits: 8 };
@@ -304,7 +304,7 @@ fn a_delayed_client_keeps_its_session_for_as_long_as_it_pings() {
 }
 
 #[test]
-fn a_multi_counts_its_operations_and_a_read_its_reply() {
+fn rate_limits_count_multi_operations_and_reply_bytes() {
     let (mut world, slot) = World::with_children(20);
     let multi = request(1, OpCode::MULTI, |out| {
         for path in ["/q", "/q", "/", "/q"] {
@@ -325,7 +325,7 @@ fn a_multi_counts_its_operations_and_a_read_its_reply() {
 }
 
 #[test]
-fn a_rule_that_only_counts_delays_nothing() {
+fn a_count_only_rate_limit_delays_nothing() {
     let (mut world, slot) = World::with_children(0);
     let limits = world.limit(&[Rule { only_counts: true, ..rule(below_q(), [3, 0, 0]) }]);
     (100..110).for_each(|xid| _ = world.frame(slot, &get(xid, "/q", false)));

@@ -31,7 +31,7 @@ impl Ensemble {
 }
 
 #[test]
-fn without_the_mark_keepers_operations_are_unknown() {
+fn keeper_operations_are_unknown_until_the_client_reads_the_feature_flags() {
     for (is_on, at) in [(false, 0), (false, 2), (true, 0), (true, 2)] {
         let (mut world, _) = Ensemble::speaking([is_on; 3], |_| {});
         for op in alone() {
@@ -54,7 +54,7 @@ fn without_the_mark_keepers_operations_are_unknown() {
 }
 
 #[test]
-fn no_client_may_send_what_the_front_makes_of_a_request() {
+fn clients_cannot_send_internal_opcodes() {
     let mut world = Ensemble::of_keepers();
     let Op(_, parts) = Op::multi([Op::remove("/a", 1)]);
     for op in [Op(497, vec![0xfc]), Op(498, Op::multi_read([]).1), Op(499, parts)] {
@@ -89,7 +89,7 @@ fn other_clients_see_no_flags_and_have_their_own_keeper_subtree() {
 }
 
 #[test]
-fn a_real_znode_switches_the_dialect_off_while_it_exists() {
+fn a_real_feature_flags_znode_disables_the_extensions() {
     let (mut world, dialects) = Ensemble::speaking([true; 3], |_| {});
     let marked = [0, 1, 2].map(|at| world.clickhouse(at));
     let java = world.client(0, 30_000);
@@ -110,7 +110,7 @@ fn a_real_znode_switches_the_dialect_off_while_it_exists() {
 }
 
 #[test]
-fn a_mark_is_restored_only_where_the_option_is_on() {
+fn a_reload_restores_feature_flags_only_if_the_extensions_are_enabled() {
     let (mut world, _) = Ensemble::speaking([true, false, true], |_| {});
     let clients = [0, 1].map(|at| world.client(at, 30_000));
     let mut restore = |client: Client, features| {
@@ -125,7 +125,7 @@ fn a_mark_is_restored_only_where_the_option_is_on() {
 }
 
 #[test]
-fn under_a_leader_without_the_dialect_only_reads_are_offered() {
+fn only_read_features_are_offered_under_a_leader_without_the_extensions() {
     let (mut world, dialects) = Ensemble::speaking([true, true, false], |_| {});
     let offers = [0, 2].map(|at| dialects[at].offer(&world.members[at].tree).restriction);
     assert_eq!(offers, [Some(Restriction::Leader), Some(Restriction::Disabled)]);
@@ -150,7 +150,7 @@ fn under_a_leader_without_the_dialect_only_reads_are_offered() {
 }
 
 #[test]
-fn a_member_in_read_only_mode_offers_only_reads() {
+fn only_read_features_are_offered_in_read_only_mode() {
     let (mut world, dialects) =
         Ensemble::speaking([true; 3], |core| core.read_only_after_ms = Some(2000));
     world.kill(1);
@@ -189,7 +189,7 @@ fn sequence() -> ([Op; 7], [&'static str; 7]) {
 }
 
 #[test]
-fn an_election_among_speakers_closes_nothing_and_carries_out_each_write_once() {
+fn an_election_keeps_connections_and_executes_each_keeper_write_once() {
     let (ops, answers) = sequence();
     // The client's member follows or leads afterwards. The old leader has proposed the first
     // writes.
@@ -212,7 +212,7 @@ fn an_election_among_speakers_closes_nothing_and_carries_out_each_write_once() {
 }
 
 #[test]
-fn a_leader_that_resigns_answers_its_own_writes_from_the_next_history() {
+fn a_resigned_leader_answers_its_keeper_writes_from_the_new_leaders_log() {
     let (ops, answers) = sequence();
     let mut world = Ensemble::of_keepers();
     let client = world.clickhouse(2);
@@ -231,7 +231,7 @@ fn a_leader_that_resigns_answers_its_own_writes_from_the_next_history() {
 }
 
 #[test]
-fn a_write_is_not_handed_on_to_a_leader_without_the_dialect() {
+fn a_keeper_write_is_not_resubmitted_to_a_leader_without_the_extensions() {
     // A front that is busy hears of the new leader only after it has submitted the writes.
     for is_front_busy in [false, true] {
         for local_sessions in [LocalSessions::Off, LocalSessions::On] {
@@ -267,7 +267,7 @@ fn a_write_is_not_handed_on_to_a_leader_without_the_dialect() {
 
 /// A connection at a member on ZooKeeper may use the same session and cxid.
 #[test]
-fn the_transaction_of_another_request_is_no_answer() {
+fn a_keeper_write_is_not_answered_from_another_requests_transaction() {
     let create = Op::ensure("/a/x", PERSISTENT);
     for (asked, carried_out) in [
         (Op::remove("/a", 9), Op::multi([Op::delete("/a/b")])),
@@ -295,7 +295,7 @@ fn the_transaction_of_another_request_is_no_answer() {
 }
 
 #[test]
-fn a_leader_without_the_dialect_refuses_what_a_learner_should_not_have_sent() {
+fn a_leader_without_the_extensions_rejects_a_forwarded_keeper_write() {
     let (mut world, _) = Ensemble::speaking([true, true, false], |_| {});
     let client = world.client(0, 30_000);
     world.stop(2);
@@ -311,7 +311,7 @@ fn a_leader_without_the_dialect_refuses_what_a_learner_should_not_have_sent() {
 }
 
 #[test]
-fn handshakes_that_cannot_succeed_are_closed_if_the_option_is_on() {
+fn unsupported_handshake_versions_are_disconnected_if_the_extensions_are_enabled() {
     for is_on in [false, true] {
         let (mut world, _) = Ensemble::speaking([is_on; 3], |_| {});
         for (version, extra) in [(0, 0), (10, 0), (11, 1), (12, 2), (13, 0), (-1, 0)] {

@@ -5,7 +5,7 @@ use oxkeeper_replica::limits::rates::{Rule, Subject};
 use std::num::NonZeroU64;
 
 #[test]
-fn a_filtered_list_tells_ephemerals_from_all_other_children() {
+fn a_filtered_list_separates_ephemeral_from_other_children() {
     let (mut world, _) = Ensemble::speaking([true; 3], |core| core.prepare.extended_types = true);
     let client = world.clickhouse(0);
     world.create_all(client, ["/a", "/a/p", "/a/ä", "/b"]);
@@ -35,7 +35,7 @@ fn a_filtered_list_tells_ephemerals_from_all_other_children() {
 }
 
 #[test]
-fn a_multi_read_has_the_form_that_its_client_knows() {
+fn multi_read_replies_use_keeper_or_zookeeper_format_by_client() {
     let mut world = Ensemble::of_keepers();
     let (clickhouse, java) = (world.clickhouse(0), world.client(0, 30_000));
     world.create_all(java, ["/a", "/a/b"]);
@@ -69,7 +69,7 @@ fn a_multi_read_has_the_form_that_its_client_knows() {
 }
 
 #[test]
-fn parts_of_a_multi_read_watch_as_single_reads_do() {
+fn multi_read_operations_set_watches_like_single_reads() {
     let mut world = Ensemble::of_keepers();
     let (clickhouse, java) = (world.clickhouse(0), world.client(0, 30_000));
     world.create_all(java, ["/3", "/4", "/8", "/12", "/500", "/unwatched"]);
@@ -89,7 +89,7 @@ fn parts_of_a_multi_read_watch_as_single_reads_do() {
 }
 
 #[test]
-fn reads_between_writes_keep_their_places_and_their_form() {
+fn keeper_reads_between_writes_keep_their_order_and_format() {
     for at in [0, 2] {
         let mut world = Ensemble::of_keepers();
         let client = world.client(at, 30_000);
@@ -120,7 +120,7 @@ fn reads_between_writes_keep_their_places_and_their_form() {
 }
 
 #[test]
-fn parts_beyond_the_limit_of_a_reply_fail_in_keepers_form() {
+fn operations_beyond_the_reply_size_limit_fail_in_keeper_format() {
     let mut world = Ensemble::of_keepers();
     let client = world.clickhouse(0);
     world.create_all(client, ["/a"]);
@@ -138,7 +138,7 @@ fn parts_beyond_the_limit_of_a_reply_fail_in_keepers_form() {
 }
 
 #[test]
-fn rate_limits_count_each_part_and_each_removed_znode() {
+fn rate_limits_count_each_multi_operation_and_each_removed_znode() {
     let hundred = |op: Op| std::iter::repeat_n(op, 100);
     for (op, is_delayed) in [
         (Op::multi_read(hundred(Op::filtered("/a", false, 0))), true),

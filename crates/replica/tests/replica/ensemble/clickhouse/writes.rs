@@ -14,7 +14,7 @@ fn at_both(change: impl Fn(&mut CoreOptions), test: impl Fn(&mut Ensemble, Clien
 }
 
 #[test]
-fn each_write_has_its_answer_and_a_plain_transaction() {
+fn each_keeper_write_is_answered_and_logged_as_a_standard_transaction() {
     at_both(
         |_| {},
         |world, client| {
@@ -55,7 +55,7 @@ fn each_write_has_its_answer_and_a_plain_transaction() {
 }
 
 #[test]
-fn parts_see_earlier_ones_and_a_failed_multi_changes_nothing() {
+fn multi_operations_see_earlier_ones_and_a_failed_multi_changes_nothing() {
     at_both(
         |_| {},
         |world, client| {
@@ -96,7 +96,7 @@ fn parts_see_earlier_ones_and_a_failed_multi_changes_nothing() {
 
 /// Compares with a set of paths, while some transactions are pending and others are applied.
 #[test]
-fn random_writes_see_all_pending_ones() {
+fn random_keeper_writes_see_all_uncommitted_changes() {
     at_both(
         |_| {},
         |world, client| {
@@ -161,7 +161,7 @@ fn random_write(random: &mut fastrand::Rng, paths: &mut BTreeSet<String>) -> (Op
 /// The overlay has dropped the creation of the children, and still has a later change of their
 /// parent, which it made when the tree had neither.
 #[test]
-fn a_removal_finds_children_that_were_applied_before_a_pending_change_of_their_parent() {
+fn remove_recursive_finds_committed_children_of_a_parent_with_pending_changes() {
     let mut world = Ensemble::of_keepers();
     let client = world.clickhouse(2);
     world.hold_commits();
@@ -179,7 +179,7 @@ fn a_removal_finds_children_that_were_applied_before_a_pending_change_of_their_p
 }
 
 #[test]
-fn acls_decide_as_for_the_plain_operations() {
+fn keeper_writes_check_acls_like_standard_operations() {
     for is_eager in [false, true] {
         at_both(
             |_| {},
@@ -220,7 +220,7 @@ fn acls_decide_as_for_the_plain_operations() {
 }
 
 #[test]
-fn quotas_count_what_is_created_and_removed() {
+fn keeper_writes_update_quota_usage() {
     at_both(
         |core| core.prepare.enforce_quota = true,
         |world, client| {
@@ -281,7 +281,7 @@ fn watches_fire_for_each_changed_znode_and_for_no_other() {
 }
 
 #[test]
-fn ephemerals_upgrade_a_local_session_and_end_with_it() {
+fn ephemerals_upgrade_a_local_session_and_are_deleted_with_it() {
     for is_multi in [false, true] {
         let form = |op| if is_multi { Op::multi([op]) } else { op };
         at_both(
@@ -312,7 +312,7 @@ fn ephemerals_upgrade_a_local_session_and_end_with_it() {
 }
 
 #[test]
-fn the_removals_of_a_request_together_fit_into_half_a_megabyte() {
+fn recursive_removals_are_limited_to_512_kib_per_request() {
     at_both(
         |_| {},
         |world, client| {
@@ -339,7 +339,7 @@ fn the_removals_of_a_request_together_fit_into_half_a_megabyte() {
 }
 
 #[test]
-fn a_removal_is_as_heavy_as_its_subtree() {
+fn remove_recursive_is_scheduled_by_subtree_size() {
     at_both(
         |_| {},
         |world, client| {
@@ -363,7 +363,7 @@ fn a_removal_is_as_heavy_as_its_subtree() {
 }
 
 #[test]
-fn a_removal_that_fails_counts_the_work_of_its_search() {
+fn a_failed_remove_recursive_is_charged_for_its_search() {
     let mut world = Ensemble::of_keepers();
     let client = world.clickhouse(0);
     world.create_all(client, ["/a"]);
