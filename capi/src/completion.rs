@@ -2,7 +2,7 @@
 //! its arguments.
 
 use crate::errors::{ZMARSHALLINGERROR, ZOK};
-use crate::multi::Plan;
+use crate::multi::ResultTargets;
 use crate::records::{
     ACL_vector, ClientInfo_vector, Stat, String_vector, deallocate_ACL_vector,
     deallocate_ClientInfo_vector, deallocate_String_vector,
@@ -85,7 +85,7 @@ pub enum Callback {
     StringStat(StringStatFn),
     Acl(AclFn),
     /// The plan writes the results of the multi before the function is called.
-    Multi(VoidFn, Box<Plan>),
+    Multi(VoidFn, Box<ResultTargets>),
     ClientInfo(ClientInfoFn),
     Number(NumberFn),
 }
@@ -118,7 +118,7 @@ impl Pending {
 }
 
 /// A reusable buffer for the strings and data that are passed to callbacks. Rust's allocator is
-/// `malloc`, so programs may cast the data to a structure. For vectors, see `lend`.
+/// `malloc`, so programs may cast the data to a structure. For vectors, see `with_vector`.
 #[derive(Default)]
 pub struct Scratch {
     bytes: Vec<u8>,
@@ -176,23 +176,23 @@ fn with_stat<T>((value, stat): (T, Option<wire::Stat>)) -> Result<(T, wire::Stat
 ///
 /// # Safety
 /// `deallocate` frees what `make` allocates and may be called twice.
-unsafe fn lend<V>(
+unsafe fn with_vector<V>(
     mut vector: V,
     make: impl FnOnce(&mut V) -> c_int,
     function: impl FnOnce(c_int, *mut V),
     deallocate: unsafe extern "C" fn(*mut V) -> c_int,
 ) {
     /// Frees the vector also if the function throws an exception.
-    struct Lent<V>(*mut V, unsafe extern "C" fn(*mut V) -> c_int);
-    impl<V> Drop for Lent<V> {
+    struct VectorGuard<V>(*mut V, unsafe extern "C" fn(*mut V) -> c_int);
+    impl<V> Drop for VectorGuard<V> {
         fn drop(&mut self) {
-            // SAFETY: the promise of the caller of `lend`.
+            // SAFETY: the promise of the caller of `with_vector`.
             unsafe { (self.1)(self.0) };
         }
     }
-    let made = make(&mut vector);
-    let lent = Lent(&raw mut vector, deallocate);
-    function(made, if made == ZOK { lent.0 } else { ptr::null_mut() });
+    let status = make(&mut vector);
+    let guard = VectorGuard(&raw mut vector, deallocate);
+    function(status, if status == ZOK { guard.0 } else { ptr::null_mut() });
 }
 
 const NO_STRINGS: String_vector = String_vector { count: 0, data: ptr::null_mut() };
@@ -212,7 +212,7 @@ unsafe fn call_with_strings<'a>(
     // SAFETY: the caller's promise; the vector lives until the function returns.
     unsafe {
         match strings {
-            Ok(strings) => lend(
+            Ok(strings) => with_vector(
                 NO_STRINGS,
                 |vector| put_strings(strings, vector),
                 |rc, vector| function(rc, vector, data),
@@ -237,7 +237,7 @@ unsafe fn call_with_strings_and_stat(
     // SAFETY: the caller's promise; the vector lives until the function returns.
     unsafe {
         match read(rc, body, |body| with_stat(reply::strings(body)?)) {
-            Ok((strings, found)) => lend(
+            Ok((strings, found)) => with_vector(
                 NO_STRINGS,
                 |vector| put_strings(strings, vector),
                 |rc, vector| function(rc, vector, &stat(&found), data),
@@ -257,7 +257,7 @@ unsafe fn call_with_acl(function: AclFn, rc: c_int, body: &[u8], data: *const c_
     // SAFETY: the caller's promise; the vector lives until the function returns.
     unsafe {
         match read(rc, body, reply::acl) {
-            Ok((entries, found)) => lend(
+            Ok((entries, found)) => with_vector(
                 NO_ACL,
                 |vector| put_acl(&entries, vector),
                 |rc, vector| function(rc, vector, &mut stat(&found), data),
@@ -282,7 +282,7 @@ unsafe fn call_with_identities(
     // SAFETY: the caller's promise; the vector lives until the function returns.
     unsafe {
         match read(rc, body, reply::identities) {
-            Ok(identities) => lend(
+            Ok(identities) => with_vector(
                 NO_IDENTITIES,
                 |vector| put_identities(&identities, vector),
                 |rc, vector| function(rc, vector, data),
@@ -310,8 +310,8 @@ impl Pending {
                         function(rc, data);
                     }
                 }
-                Callback::Multi(function, plan) => {
-                    let rc = plan.finish(chroot, rc, body);
+                Callback::Multi(function, targets) => {
+                    let rc = targets.finish(chroot, rc, body);
                     if let Some(function) = function {
                         function(rc, data);
                     }

@@ -1,5 +1,5 @@
-//! The client state machine with its socket. `single.rs` runs it in the application's event loop,
-//! `capi/mt` on a thread; both add locking and callbacks.
+//! The client state machine with its socket. `single_threaded.rs` runs it in the application's
+//! event loop, `capi/mt` on a thread; both add locking and callbacks.
 
 use crate::engine::Interest;
 use crate::handle::now_ms;
@@ -7,10 +7,10 @@ use crate::init::StartOptions;
 use crate::log::{self, Log};
 use crate::options::Settings;
 use crate::probe::{self, Probe};
-use crate::sasl::{LoginStep, SaslClient};
+use crate::sasl::{SaslClient, SaslOutcome};
 use crate::socket::connect;
 use crate::tls::{self, TlsLayer};
-use crate::{lines, resolve};
+use crate::{log_format, resolve};
 use oxkeeper_client::{
     Batch, Client, Completion, Delivery, HostPort, Input, Level, Operation, Output,
     PendingRequests, RequestBatch, SubmitError, WatcherId, WatchesToRemove,
@@ -61,9 +61,9 @@ pub enum BlockingTask {
     /// Resolves the hosts.
     Resolve(Vec<HostPort>),
     /// Begins a login to the named host. The addresses are ours and the server's.
-    StartLogin(Arc<SaslClient>, String, [SocketAddr; 2]),
+    StartSasl(Arc<SaslClient>, String, [SocketAddr; 2]),
     /// Continues a login with the server's token.
-    GoOnWithLogin(Arc<SaslClient>, Vec<u8>),
+    ContinueSasl(Arc<SaslClient>, Vec<u8>),
 }
 
 /// The result of a [`BlockingTask`].
@@ -72,7 +72,7 @@ pub enum TaskResult {
     /// The addresses of each host.
     Addresses(Vec<Vec<SocketAddr>>),
     /// The next step of a login.
-    Login(LoginStep),
+    Sasl(SaslOutcome),
 }
 
 impl BlockingTask {
@@ -80,12 +80,12 @@ impl BlockingTask {
     pub fn run(&self) -> TaskResult {
         match self {
             BlockingTask::Resolve(hosts) => TaskResult::Addresses(
-                hosts.iter().map(|host| resolve::one(host).unwrap_or_default()).collect(),
+                hosts.iter().map(|host| resolve::resolve_host(host).unwrap_or_default()).collect(),
             ),
-            BlockingTask::StartLogin(client, host, [local, remote]) => {
-                TaskResult::Login(client.start(host, *local, *remote))
+            BlockingTask::StartSasl(client, host, [local, remote]) => {
+                TaskResult::Sasl(client.start(host, *local, *remote))
             }
-            BlockingTask::GoOnWithLogin(client, token) => TaskResult::Login(client.go_on(token)),
+            BlockingTask::ContinueSasl(client, token) => TaskResult::Sasl(client.step(token)),
         }
     }
 }
@@ -194,7 +194,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Passes an input to the client and carries out its outputs.
+    /// Passes an input to the client and executes its outputs.
     pub fn handle(&mut self, input: Input<'_>) {
         self.client.handle(now_ms(), input);
         self.drain();
@@ -205,7 +205,7 @@ impl Connection {
     /// # Errors
     /// As there.
     pub fn submit(&mut self, tag: u64, operation: &Operation<'_>) -> Result<(), SubmitError> {
-        self.client.note_requests(Log::wants(log::Level::Debug));
+        self.client.note_requests(Log::is_enabled(log::Level::Debug));
         let submitted = self.client.submit(now_ms(), tag, operation);
         self.log_requests();
         submitted
@@ -213,14 +213,14 @@ impl Connection {
 
     /// See [`Client::submit_batch`].
     pub fn submit_batch(&mut self, batch: &mut RequestBatch) {
-        self.client.note_requests(Log::wants(log::Level::Debug));
+        self.client.note_requests(Log::is_enabled(log::Level::Debug));
         self.client.submit_batch(now_ms(), batch);
         self.log_requests();
     }
 
     fn log_requests(&mut self) {
         for request in self.client.take_noted() {
-            let (function, text) = lines::sending(&request, self.client.server());
+            let (function, text) = log_format::describe_request(&request, self.client.server());
             self.lines.push((Level::Debug, function, text));
         }
     }
@@ -229,9 +229,9 @@ impl Connection {
     pub fn finish_task(&mut self, result: TaskResult) {
         match result {
             TaskResult::Addresses(addresses) => self.handle(Input::Resolved(addresses)),
-            TaskResult::Login(step) => {
+            TaskResult::Sasl(step) => {
                 self.handle(Input::Sasl(step.as_input()));
-                if let LoginStep::Failed(lines) = step {
+                if let SaslOutcome::Failed(lines) = step {
                     self.lines.extend(
                         lines.into_iter().map(|(function, text)| (Level::Error, function, text)),
                     );
@@ -240,18 +240,18 @@ impl Connection {
         }
     }
 
-    /// Carries out the outputs of the client. The loop ends because the client waits once it has
+    /// Executes the outputs of the client. The loop ends because the client waits once it has
     /// tried all servers.
     pub fn drain(&mut self) {
-        self.carry_out(false);
+        self.execute_outputs(false);
     }
 
     /// Decodes the next message that has any effect, if there is one.
     pub fn decode_next(&mut self) {
-        self.carry_out(true);
+        self.execute_outputs(true);
     }
 
-    fn carry_out(&mut self, mut decodes_one: bool) {
+    fn execute_outputs(&mut self, mut decodes_one: bool) {
         loop {
             let decodes = std::mem::take(&mut decodes_one) || self.decoding != Decoding::Stepwise;
             let output = match if decodes { self.client.poll() } else { self.client.poll_decoded() }
@@ -293,7 +293,9 @@ impl Connection {
                         self.client.handle(now_ms(), Input::Probed { is_read_write: false });
                     }
                 }
-                Output::Log(level, text) => self.lines.push((level, lines::function(&text), text)),
+                Output::Log(level, text) => {
+                    self.lines.push((level, log_format::function_name(&text), text))
+                }
                 Output::Closed => self.is_closed = true,
                 Output::StartTls(server) => self.start_tls(server),
                 Output::SaslStart(server) => {
@@ -303,7 +305,7 @@ impl Connection {
                         .and_then(|link| link.stream.local_addr().ok())
                         .unwrap_or(server);
                     if let Some(client) = &self.settings.sasl {
-                        self.blocking_tasks.push(BlockingTask::StartLogin(
+                        self.blocking_tasks.push(BlockingTask::StartSasl(
                             client.clone(),
                             self.client.host_of(server),
                             [own, server],
@@ -313,7 +315,7 @@ impl Connection {
                 Output::SaslToken(token) => {
                     if let Some(client) = &self.settings.sasl {
                         self.blocking_tasks
-                            .push(BlockingTask::GoOnWithLogin(client.clone(), token.to_vec()));
+                            .push(BlockingTask::ContinueSasl(client.clone(), token.to_vec()));
                     }
                 }
                 // Taken by `take_output`.
@@ -335,7 +337,7 @@ impl Connection {
 
     fn report_link_down(&mut self, error: &io::Error) {
         self.drop_link();
-        self.has_tls_failed = tls::is_tls(error);
+        self.has_tls_failed = tls::is_tls_error(error);
         let errno = error.raw_os_error().unwrap_or(0);
         // Apache's C client logs the text of `strerror`, without the suffix that Rust adds.
         let mut reason = error.to_string();
@@ -373,7 +375,7 @@ impl Connection {
 
     /// Writes as much as the socket accepts and returns whether everything was written. Errors are
     /// left to the next read.
-    pub fn write_some(&mut self) -> bool {
+    pub fn try_write(&mut self) -> bool {
         let Some(link) = self.link.as_mut().filter(|link| !link.is_connecting) else {
             return false;
         };
@@ -465,7 +467,7 @@ impl Connection {
     }
 
     /// Returns the events and the time to wait for.
-    pub fn wanted(&self) -> Interest {
+    pub fn interest(&self) -> Interest {
         let limits_ms = [
             self.client.next_timer_ms().map(|due| due.saturating_sub(now_ms())),
             self.probe.as_ref().map(|_| probe::POLL_MS),

@@ -8,10 +8,10 @@ use std::sync::atomic::AtomicI32;
 
 /// A value that C code may modify. The library itself never reads it.
 #[repr(transparent)]
-pub struct Shared<T>(UnsafeCell<T>);
+pub struct CGlobal<T>(UnsafeCell<T>);
 
 // SAFETY: the library never accesses the contents.
-unsafe impl<T> Sync for Shared<T> {}
+unsafe impl<T> Sync for CGlobal<T> {}
 
 macro_rules! numbers {
     ($($name:ident = $value:expr;)*) => {
@@ -60,33 +60,33 @@ const fn id(scheme: *const c_char, id: *const c_char) -> Id {
     Id { scheme: scheme.cast_mut(), id: id.cast_mut() }
 }
 
-const fn one(entry: &Shared<ACL>) -> Shared<ACL_vector> {
-    Shared(UnsafeCell::new(ACL_vector { count: 1, data: entry.0.get() }))
+const fn single_entry_acl(entry: &CGlobal<ACL>) -> CGlobal<ACL_vector> {
+    CGlobal(UnsafeCell::new(ACL_vector { count: 1, data: entry.0.get() }))
 }
 
-const fn entry(perms: i32, id: Id) -> Shared<ACL> {
-    Shared(UnsafeCell::new(ACL { perms, id }))
+const fn entry(perms: i32, id: Id) -> CGlobal<ACL> {
+    CGlobal(UnsafeCell::new(ACL { perms, id }))
 }
 
 const ANYONE: Id = id(c"world".as_ptr(), c"anyone".as_ptr());
 const AUTHENTICATED: Id = id(c"auth".as_ptr(), c"".as_ptr());
 
-static OPEN_ACL: Shared<ACL> = entry(31, ANYONE);
-static READ_ACL: Shared<ACL> = entry(1, ANYONE);
-static CREATOR_ACL: Shared<ACL> = entry(31, AUTHENTICATED);
+static OPEN_ACL: CGlobal<ACL> = entry(31, ANYONE);
+static READ_ACL: CGlobal<ACL> = entry(1, ANYONE);
+static CREATOR_ACL: CGlobal<ACL> = entry(31, AUTHENTICATED);
 
 /// The identity `world:anyone`.
 #[unsafe(no_mangle)]
-pub static ZOO_ANYONE_ID_UNSAFE: Shared<Id> = Shared(UnsafeCell::new(ANYONE));
+pub static ZOO_ANYONE_ID_UNSAFE: CGlobal<Id> = CGlobal(UnsafeCell::new(ANYONE));
 /// The identities that the client has authenticated as.
 #[unsafe(no_mangle)]
-pub static ZOO_AUTH_IDS: Shared<Id> = Shared(UnsafeCell::new(AUTHENTICATED));
+pub static ZOO_AUTH_IDS: CGlobal<Id> = CGlobal(UnsafeCell::new(AUTHENTICATED));
 /// Grants all permissions to anyone.
 #[unsafe(no_mangle)]
-pub static ZOO_OPEN_ACL_UNSAFE: Shared<ACL_vector> = one(&OPEN_ACL);
+pub static ZOO_OPEN_ACL_UNSAFE: CGlobal<ACL_vector> = single_entry_acl(&OPEN_ACL);
 /// Grants anyone permission to read.
 #[unsafe(no_mangle)]
-pub static ZOO_READ_ACL_UNSAFE: Shared<ACL_vector> = one(&READ_ACL);
+pub static ZOO_READ_ACL_UNSAFE: CGlobal<ACL_vector> = single_entry_acl(&READ_ACL);
 /// Grants all permissions to the identities of the creator.
 #[unsafe(no_mangle)]
-pub static ZOO_CREATOR_ALL_ACL: Shared<ACL_vector> = one(&CREATOR_ACL);
+pub static ZOO_CREATOR_ALL_ACL: CGlobal<ACL_vector> = single_entry_acl(&CREATOR_ACL);

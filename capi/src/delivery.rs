@@ -1,9 +1,9 @@
 //! Turns completions and events into calls of the application's functions. The engines decide when.
 
 use crate::completion::{Pending, SYNCHRONOUS, Scratch};
-use crate::handle::{Common, Handle};
-use crate::lines::{self, Number};
+use crate::handle::{Handle, SharedState};
 use crate::log::log;
+use crate::log_format::{self, Hex};
 use crate::sync::SyncCall;
 use crate::watchers;
 use oxkeeper_client::{Batch, Delivery, WatcherId};
@@ -20,14 +20,14 @@ impl Handle {
         match delivery {
             Delivery::Completed(completion) => {
                 if completion.tag != 0 && completion.tag & SYNCHRONOUS == 0 {
-                    let xid = Number(completion.xid.into());
+                    let xid = Hex(completion.xid.into());
                     let (rc, failed) = (completion.error.0, i32::from(completion.error.0 != 0));
                     log!(
                         self.common.log(),
                         Debug,
                         c"deserialize_response",
                         "Calling COMPLETION_{} for xid={xid} failed={failed} rc={rc}",
-                        lines::completion_type(completion.op).1
+                        log_format::completion_type(completion.op).1
                     );
                     // SAFETY: the tag of an asynchronous request, which completes once.
                     unsafe {
@@ -73,9 +73,9 @@ impl Handle {
         state: c_int,
         path: *const c_char,
     ) {
-        if let (Some(function), context) = watchers::parts(watcher) {
+        if let (Some(function), context) = watchers::unpack_id(watcher) {
             // SAFETY: the application's function and context.
-            unsafe { function(self.as_c(), kind, state, path, context) };
+            unsafe { function(self.as_ptr(), kind, state, path, context) };
         }
     }
 }
@@ -84,13 +84,13 @@ impl Handle {
 ///
 /// # Safety
 /// All tags were created by this library.
-pub unsafe fn finish_sync_calls(common: &Common, batch: &Batch) -> bool {
+pub unsafe fn finish_sync_calls(common: &SharedState, batch: &Batch) -> bool {
     let mut is_more = false;
     for delivery in batch.iter() {
         match delivery {
             Delivery::Completed(completion) if completion.tag & SYNCHRONOUS != 0 => {
                 let ((number, _), xid) =
-                    (lines::completion_type(completion.op), Number(completion.xid.into()));
+                    (log_format::completion_type(completion.op), Hex(completion.xid.into()));
                 log!(
                     common.log(),
                     Debug,

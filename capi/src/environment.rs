@@ -6,7 +6,7 @@ use std::ffi::{CStr, c_char};
 
 /// Logs the client environment.
 pub fn log(log: Log) {
-    if !Log::wants(crate::log::Level::Info) {
+    if !Log::is_enabled(crate::log::Level::Info) {
         return;
     }
     // SAFETY: all of its members may be zero.

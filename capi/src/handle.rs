@@ -6,8 +6,8 @@ use crate::constants::ZOO_CONNECTED_STATE;
 use crate::engine::Engine;
 use crate::errors::{ZBADARGUMENTS, ZINVALIDSTATE, ZOK, ZSYSTEMERROR};
 use crate::lifecycle::Lifecycle;
-use crate::lines::Number;
 use crate::log::{Level, Log, LogCallback, log};
+use crate::log_format::Hex;
 use crate::resolve;
 use crate::status::{ClientId, Status};
 use crate::watchers::{DefaultWatcher, WatcherFn};
@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 pub const VERSION: &CStr = c"3.9.6";
 
 /// The part of a handle that the threads of the engine share.
-pub struct Common {
+pub struct SharedState {
     log_callback: AtomicPtr<c_void>,
     threaded: bool,
     /// Whether the handle is open, and which process owns it.
@@ -32,7 +32,7 @@ pub struct Common {
     pub status: Status,
 }
 
-impl Common {
+impl SharedState {
     pub(crate) fn new(log: Log, status: Status) -> Self {
         let (log_callback, lifecycle) = (AtomicPtr::default(), Lifecycle::open());
         let common = Self { log_callback, threaded: log.threaded, lifecycle, status };
@@ -79,7 +79,7 @@ impl Common {
 /// `zhandle_t`. The pointer that the application holds owns one reference of an `Arc`.
 #[expect(missing_docs, reason = "named after the types")]
 pub struct Handle {
-    pub common: Arc<Common>,
+    pub common: Arc<SharedState>,
     pub engine: Box<dyn Engine>,
     pub chroot: Chroot,
     pub default_watcher: DefaultWatcher,
@@ -87,7 +87,7 @@ pub struct Handle {
 
 impl Handle {
     /// Returns the pointer that the application holds.
-    pub fn as_c(&self) -> *mut Handle {
+    pub fn as_ptr(&self) -> *mut Handle {
         ptr::from_ref(self).cast_mut()
     }
 
@@ -101,7 +101,7 @@ impl Handle {
         // In a forked child, a thread of the parent may have left the log locked.
         if self.common.lifecycle.is_owner() {
             // SAFETY: the engine has stopped, so nothing writes the id.
-            let session = Number(unsafe { (*self.common.status.id()).client_id });
+            let session = Hex(unsafe { (*self.common.status.id()).client_id });
             log!(
                 self.common.log(),
                 Info,
@@ -114,9 +114,9 @@ impl Handle {
 
 /// Returns a monotonic time.
 pub fn now_ms() -> u64 {
-    static BEGINNING: std::sync::OnceLock<Instant> = std::sync::OnceLock::new();
-    let beginning = *BEGINNING.get_or_init(|| Instant::now() - Duration::from_millis(1));
-    u64::try_from(beginning.elapsed().as_millis()).unwrap_or(u64::MAX)
+    static START: std::sync::OnceLock<Instant> = std::sync::OnceLock::new();
+    let start = *START.get_or_init(|| Instant::now() - Duration::from_millis(1));
+    u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Borrows the handle behind a C pointer.
@@ -132,7 +132,7 @@ pub unsafe fn handle<'a>(zh: *const Handle) -> Option<&'a Handle> {
 ///
 /// # Safety
 /// As [`handle`].
-pub unsafe fn keep(zh: *const Handle) -> Option<Arc<Handle>> {
+pub unsafe fn acquire(zh: *const Handle) -> Option<Arc<Handle>> {
     if zh.is_null() {
         return None;
     }
@@ -151,7 +151,7 @@ pub unsafe fn keep(zh: *const Handle) -> Option<Arc<Handle>> {
 #[unsafe(no_mangle)]
 pub unsafe extern "C-unwind" fn zookeeper_close(zh: *mut Handle) -> c_int {
     // SAFETY: the caller's promise.
-    let Some(zh) = (unsafe { keep(zh) }) else { return ZBADARGUMENTS };
+    let Some(zh) = (unsafe { acquire(zh) }) else { return ZBADARGUMENTS };
     zh.engine.close(&zh);
     ZOK
 }
@@ -279,7 +279,7 @@ pub unsafe extern "C-unwind" fn zoo_set_servers(zh: *mut Handle, hosts: *const c
             return ZBADARGUMENTS;
         }
     };
-    match resolve::all(&hosts, log) {
+    match resolve::resolve_hosts(&hosts, log) {
         Ok(addresses) => zh.engine.set_servers(hosts, addresses),
         Err(_) => ZSYSTEMERROR,
     }
@@ -388,7 +388,7 @@ pub unsafe extern "C-unwind" fn zookeeper_interest(
 ) -> c_int {
     // SAFETY: the caller's promise.
     let (Some(zh), Some(fd), Some(interest), Some(tv)) =
-        (unsafe { (keep(zh), fd.as_mut(), interest.as_mut(), tv.as_mut()) })
+        (unsafe { (acquire(zh), fd.as_mut(), interest.as_mut(), tv.as_mut()) })
     else {
         return ZBADARGUMENTS;
     };
@@ -407,5 +407,5 @@ pub unsafe extern "C-unwind" fn zookeeper_interest(
 #[unsafe(no_mangle)]
 pub unsafe extern "C-unwind" fn zookeeper_process(zh: *mut Handle, events: c_int) -> c_int {
     // SAFETY: the caller's promise.
-    unsafe { keep(zh) }.map_or(ZBADARGUMENTS, |zh| zh.engine.process(&zh, events))
+    unsafe { acquire(zh) }.map_or(ZBADARGUMENTS, |zh| zh.engine.process(&zh, events))
 }

@@ -2,10 +2,10 @@
 //! arguments.
 
 use crate::engine::Engine;
-use crate::handle::{Common, Handle};
-use crate::lines::{Number, Pointer};
+use crate::handle::{Handle, SharedState};
 use crate::log::{Log, log};
-use crate::memory::copy_out;
+use crate::log_format::{Hex, Pointer};
+use crate::memory::copy_to_buffer;
 use crate::options::{InitError, Initialiser, Settings};
 use crate::status::{ClientId, Status};
 use crate::watchers::{DefaultWatcher, WatcherFn};
@@ -35,7 +35,7 @@ pub struct StartOptions {
     /// The addresses of each host.
     pub addresses: Vec<Vec<SocketAddr>>,
     /// The state shared with the handle.
-    pub common: Arc<Common>,
+    pub common: Arc<SharedState>,
     /// TLS, SASL and timeouts.
     pub settings: Settings,
 }
@@ -58,7 +58,7 @@ pub struct InitArguments {
     pub initialiser: Initialiser,
 }
 
-static KEEPS_ORDER: AtomicBool = AtomicBool::new(false);
+static IS_ORDER_DETERMINISTIC: AtomicBool = AtomicBool::new(false);
 
 /// Implements the initialisers of both libraries. Returns null and sets errno on failure.
 ///
@@ -70,7 +70,7 @@ pub unsafe fn init(arguments: &InitArguments, threaded: bool, make: MakeEngine) 
     let report = |text: &str| {
         if let Initialiser::Extended { error, error_len, .. } = arguments.initialiser {
             // SAFETY: the caller's promise.
-            unsafe { copy_out(text.as_bytes(), error, error_len) };
+            unsafe { copy_to_buffer(text.as_bytes(), error, error_len) };
         }
     };
     report("");
@@ -121,7 +121,7 @@ unsafe fn create(
         host.map_or("(null)".into(), String::from_utf8_lossy),
         arguments.timeout_ms,
         Pointer(arguments.watcher.map_or(ptr::null(), |f| f as *const ())),
-        Number(session),
+        Hex(session),
         if client_id.is_some_and(|id| id.passwd[0] != 0) { "<hidden>" } else { "<null>" },
         Pointer(arguments.context.cast_const()),
         arguments.flags,
@@ -139,7 +139,7 @@ unsafe fn create(
     }
     // SAFETY: the caller's promise.
     let settings = unsafe { arguments.initialiser.settings() }?;
-    let addresses = resolve::all(&servers.hosts, log).map_err(|errno| InitError {
+    let addresses = resolve::resolve_hosts(&servers.hosts, log).map_err(|errno| InitError {
         errno,
         text: "host: cannot resolve any of the host names".to_owned(),
     })?;
@@ -149,13 +149,13 @@ unsafe fn create(
     client.session = SessionId(session);
     client.password = client_id.map_or([0; 16], |id| id.passwd);
     client.can_be_read_only = arguments.flags & READ_ONLY_FLAG != 0;
-    client.shuffle = !KEEPS_ORDER.load(Ordering::Relaxed);
+    client.shuffle = !IS_ORDER_DETERMINISTIC.load(Ordering::Relaxed);
     client.first_xid = first_xid();
     client.default_watcher = default_watcher.id();
     client.tls = settings.tls.is_some();
     client.sasl = settings.sasl.is_some();
     let status = Status::new(client_id.copied().unwrap_or_default(), arguments.timeout_ms);
-    let common = Arc::new(Common::new(log, status));
+    let common = Arc::new(SharedState::new(log, status));
     let engine = make(StartOptions { client, addresses, common: common.clone(), settings })?;
     Ok(Arc::new(Handle { common, engine, chroot: servers.chroot, default_watcher }))
 }
@@ -163,7 +163,7 @@ unsafe fn create(
 /// See `zookeeper.h`.
 #[unsafe(no_mangle)]
 pub extern "C" fn zoo_deterministic_conn_order(yes_or_no: c_int) {
-    KEEPS_ORDER.store(yes_or_no != 0, Ordering::Relaxed);
+    IS_ORDER_DETERMINISTIC.store(yes_or_no != 0, Ordering::Relaxed);
 }
 
 /// Derives the first xid from the time of day, as Apache's C client does. It distinguishes the

@@ -56,13 +56,13 @@ pub struct Log {
 
 impl Log {
     /// Returns whether this level is enabled. The application may change the level at any time.
-    pub fn wants(level: Level) -> bool {
+    pub fn is_enabled(level: Level) -> bool {
         logLevel.load(Ordering::Relaxed) >= level as i32
     }
 
     /// Writes a line that names `function` and `line` as its source.
     pub fn write(self, level: Level, function: &std::ffi::CStr, line: u32, text: &str) {
-        if !Self::wants(level) {
+        if !Self::is_enabled(level) {
             return;
         }
         let text = CString::new(text.replace('\0', "?")).unwrap_or_default();
@@ -86,7 +86,7 @@ impl Log {
 /// enabled.
 macro_rules! log {
     ($log:expr, $level:ident, $function:expr, $($format:tt)*) => {
-        if $crate::log::Log::wants($crate::log::Level::$level) {
+        if $crate::log::Log::is_enabled($crate::log::Level::$level) {
             $log.write($crate::log::Level::$level, $function, line!(), &format!($($format)*));
         }
     };

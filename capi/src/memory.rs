@@ -57,10 +57,10 @@ pub(crate) fn allocate_elements<T>(count: &mut i32, data: &mut *mut T, len: i32)
         && elements > 0
     {
         // SAFETY: calloc checks the product for overflow.
-        let room = unsafe { libc::calloc(elements, size_of::<T>()) }.cast::<T>();
-        if !room.is_null() {
+        let capacity = unsafe { libc::calloc(elements, size_of::<T>()) }.cast::<T>();
+        if !capacity.is_null() {
             *count = len;
-            *data = room;
+            *data = capacity;
         }
     }
     0
@@ -92,12 +92,12 @@ pub(crate) unsafe fn deallocate_elements<T>(
 pub fn copy_string(bytes: &[u8]) -> *mut c_char {
     // SAFETY: the allocation has room for the bytes and the NUL.
     unsafe {
-        let room = libc::malloc(bytes.len() + 1).cast::<u8>();
-        if !room.is_null() {
-            ptr::copy_nonoverlapping(bytes.as_ptr(), room, bytes.len());
-            *room.add(bytes.len()) = 0;
+        let capacity = libc::malloc(bytes.len() + 1).cast::<u8>();
+        if !capacity.is_null() {
+            ptr::copy_nonoverlapping(bytes.as_ptr(), capacity, bytes.len());
+            *capacity.add(bytes.len()) = 0;
         }
-        room.cast()
+        capacity.cast()
     }
 }
 
@@ -172,14 +172,14 @@ macro_rules! vector {
     };
 }
 
-/// Copies a string into a buffer of `room` bytes, truncated and NUL-terminated.
+/// Copies a string into a buffer of `capacity` bytes, truncated and NUL-terminated.
 ///
 /// # Safety
-/// `to` is null or has room for `room` bytes.
-pub unsafe fn copy_out(text: &[u8], to: *mut c_char, room: c_int) {
-    let Ok(room @ 1..) = usize::try_from(room) else { return };
+/// `to` is null or has room for `capacity` bytes.
+pub unsafe fn copy_to_buffer(text: &[u8], to: *mut c_char, capacity: c_int) {
+    let Ok(capacity @ 1..) = usize::try_from(capacity) else { return };
     if !to.is_null() {
-        let length = text.len().min(room - 1);
+        let length = text.len().min(capacity - 1);
         // SAFETY: `length` and the NUL fit into the room.
         unsafe {
             ptr::copy_nonoverlapping(text.as_ptr(), to.cast(), length);

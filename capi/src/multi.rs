@@ -2,7 +2,7 @@
 
 use crate::completion::stat;
 use crate::errors::{ZMARSHALLINGERROR, ZOK, ZRUNTIMEINCONSISTENCY};
-use crate::memory::copy_out;
+use crate::memory::copy_to_buffer;
 use crate::records::{ACL_vector, Stat};
 use oxkeeper_client::reply::{self, MultiResult};
 use oxkeeper_client::{AclRef, Chroot, CreateMode, MultiOp};
@@ -120,13 +120,13 @@ enum Slot {
 }
 
 /// The destinations of the results of a multi.
-pub struct Plan {
+pub struct ResultTargets {
     results: *mut OpResult,
     slots: Box<[Slot]>,
 }
 
 /// An invalid multi.
-pub enum Refused {
+pub enum InvalidMulti {
     /// An operation type that a multi cannot contain.
     Unimplemented(c_int),
     /// A null pointer or an invalid length.
@@ -137,7 +137,7 @@ pub enum Refused {
 /// the application.
 ///
 /// # Errors
-/// [`Refused`]
+/// [`InvalidMulti`]
 ///
 /// # Safety
 /// `ops` and `results` hold `count` elements, and the pointers in the operations are valid.
@@ -146,19 +146,19 @@ pub unsafe fn read<'a, 'b>(
     ops: *const Op,
     results: *mut OpResult,
     acls: &'b mut Vec<Vec<AclRef<'a>>>,
-) -> Result<(Vec<MultiOp<'b>>, Plan), Refused>
+) -> Result<(Vec<MultiOp<'b>>, ResultTargets), InvalidMulti>
 where
     'a: 'b,
 {
     let count = usize::try_from(count).unwrap_or(0);
     if count > 0 && (ops.is_null() || results.is_null()) {
-        return Err(Refused::BadArguments);
+        return Err(InvalidMulti::BadArguments);
     }
     // SAFETY: the caller's promise; not null.
     let ops = if count == 0 { &[] } else { unsafe { std::slice::from_raw_parts(ops, count) } };
     for op in ops {
         if member(op.kind).is_none() {
-            return Err(Refused::Unimplemented(op.kind));
+            return Err(InvalidMulti::Unimplemented(op.kind));
         }
     }
     for op in ops {
@@ -166,7 +166,7 @@ where
             Some(Member::Version | Member::Set) | None => Vec::new(),
             // SAFETY: `create` is the member of this type; the caller's promise for the ACL.
             Some(Member::Create) => unsafe {
-                crate::arguments::acl(op.body.create.acl).ok_or(Refused::BadArguments)?
+                crate::arguments::acl(op.body.create.acl).ok_or(InvalidMulti::BadArguments)?
             },
         });
     }
@@ -178,10 +178,10 @@ where
         // pointers.
         let (operation, slot) = unsafe {
             let result = results.add(i);
-            match member(op.kind).ok_or(Refused::Unimplemented(op.kind))? {
+            match member(op.kind).ok_or(InvalidMulti::Unimplemented(op.kind))? {
                 Member::Version => {
                     let VersionOp { path, version } = op.body.version;
-                    let path = crate::arguments::string(path).ok_or(Refused::BadArguments)?;
+                    let path = crate::arguments::string(path).ok_or(InvalidMulti::BadArguments)?;
                     let operation = if op.kind == OpCode::DELETE.0 {
                         MultiOp::Delete { path, version }
                     } else {
@@ -191,18 +191,18 @@ where
                 }
                 Member::Set => {
                     let SetOp { path, data, datalen, version, stat } = op.body.set;
-                    let path = crate::arguments::string(path).ok_or(Refused::BadArguments)?;
-                    let data =
-                        crate::arguments::data(data, datalen).map_err(|_| Refused::BadArguments)?;
+                    let path = crate::arguments::string(path).ok_or(InvalidMulti::BadArguments)?;
+                    let data = crate::arguments::data(data, datalen)
+                        .map_err(|_| InvalidMulti::BadArguments)?;
                     (*result).stat = stat;
                     (MultiOp::SetData { path, data, version }, Slot::Stat)
                 }
                 Member::Create => {
                     let CreateOp { path, data, datalen, buf, buflen, acl: _, flags, ttl } =
                         op.body.create;
-                    let path = crate::arguments::string(path).ok_or(Refused::BadArguments)?;
-                    let data =
-                        crate::arguments::data(data, datalen).map_err(|_| Refused::BadArguments)?;
+                    let path = crate::arguments::string(path).ok_or(InvalidMulti::BadArguments)?;
+                    let data = crate::arguments::data(data, datalen)
+                        .map_err(|_| InvalidMulti::BadArguments)?;
                     let mode = CreateMode(flags);
                     (*result).value = buf;
                     (*result).valuelen = buflen;
@@ -217,10 +217,10 @@ where
         operations.push(operation);
         slots.push(slot);
     }
-    Ok((operations, Plan { results, slots: slots.into() }))
+    Ok((operations, ResultTargets { results, slots: slots.into() }))
 }
 
-impl Plan {
+impl ResultTargets {
     /// Writes the results and returns the first return code that is neither ZOK nor
     /// ZRUNTIMEINCONSISTENCY.
     ///
@@ -259,7 +259,7 @@ impl Plan {
                     ) => {
                         to.err = ZOK;
                         if !to.value.is_null() {
-                            copy_out(chroot.cut_or_keep(path), to.value, to.valuelen);
+                            copy_to_buffer(chroot.cut_or_keep(path), to.value, to.valuelen);
                         }
                         if let (Slot::PathAndStat, Some(found), false) =
                             (self.slots[i], found, to.stat.is_null())
@@ -285,7 +285,7 @@ impl Plan {
     }
 
     /// # Safety
-    /// As [`Plan::finish`].
+    /// As [`ResultTargets::finish`].
     unsafe fn fail(&self, i: usize, rc: c_int) {
         // SAFETY: the caller's promise.
         let to = unsafe { &mut *self.results.add(i) };

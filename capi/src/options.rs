@@ -3,7 +3,7 @@
 use crate::arguments::{owned_string, string};
 use crate::log::LogCallback;
 use crate::sasl::{SaslClient, SaslParams};
-use crate::tls::{OpenSsl, TlsConfig, TlsLayer, Verification, option_at_fault};
+use crate::tls::{OpenSsl, TlsConfig, TlsLayer, Verification, failed_option};
 use std::ffi::{c_char, c_int};
 use std::fmt::Display;
 use std::io;
@@ -205,7 +205,7 @@ impl ExtOptions {
         self.check_tls_dependencies()?;
         // SAFETY: the caller's promise.
         let text = |text| unsafe { owned_string(text) };
-        let Some(authorities) = text(self.tls_ca_file) else { return Ok(None) };
+        let Some(ca_file) = text(self.tls_ca_file) else { return Ok(None) };
         let server_name =
             text(self.tls_server_name).map(|name| name.to_string_lossy().into_owned());
         if let Some(name) = server_name.as_ref().filter(|name| !is_host(name)) {
@@ -214,17 +214,17 @@ impl ExtOptions {
                 format!("{name:?} is not a host name or an IP address"),
             ));
         }
-        let own = text(self.tls_cert_file).map(|certificate| {
+        let client_identity = text(self.tls_cert_file).map(|certificate| {
             let key = text(self.tls_key_file).unwrap_or_else(|| certificate.clone());
             [certificate, key, text(self.tls_key_password).unwrap_or_default()]
         });
         let verification =
             if skips_name { Verification::Chain } else { Verification::ChainAndName };
-        let config = TlsConfig { authorities, own, verification, server_name };
+        let config = TlsConfig { ca_file, client_identity, verification, server_name };
         load_openssl()?;
         // A trial without a socket. A bad file would otherwise fail every connection attempt.
         TlsLayer::connect(&config, "localhost")
-            .map_err(|error| InitError::invalid(option_at_fault(&error), error))?;
+            .map_err(|error| InitError::invalid(failed_option(&error), error))?;
         Ok(Some(config))
     }
 }

@@ -9,7 +9,7 @@ use crate::completion::{
 use crate::errors::{ZBADARGUMENTS, ZINVALIDSTATE, ZNOWATCHER, ZOK, ZUNIMPLEMENTED};
 use crate::handle::{Handle, handle};
 use crate::log::log;
-use crate::multi::{self, Op, OpResult, Refused};
+use crate::multi::{self, InvalidMulti, Op, OpResult};
 use crate::records::ACL_vector;
 use crate::watchers::{self, WatcherFn};
 use oxkeeper_client::{
@@ -33,21 +33,21 @@ fn submit_with(pending: Pending, submit: impl FnOnce(u64) -> Result<(), SubmitEr
     let tag = pending.into_tag();
     match submit(tag) {
         Ok(()) => ZOK,
-        Err(refused) => {
+        Err(error) => {
             // SAFETY: a rejected request never completes, so this is the only use of the tag.
             drop(unsafe { Pending::from_tag(tag) });
-            refused.code().0
+            error.code().0
         }
     }
 }
 
 /// Returns the default watcher if the watch flag is set.
-pub fn flagged(zh: &Handle, watch: c_int) -> Option<WatcherId> {
+pub fn default_watcher_if(zh: &Handle, watch: c_int) -> Option<WatcherId> {
     (watch != 0).then(|| zh.default_watcher.id())
 }
 
 /// Returns the id of a watcher function and its context.
-pub fn named(watcher: WatcherFn, context: *mut c_void) -> Option<WatcherId> {
+pub fn watcher_id(watcher: WatcherFn, context: *mut c_void) -> Option<WatcherId> {
     watcher.map(|watcher| watchers::id(watcher, context))
 }
 
@@ -230,7 +230,7 @@ pub unsafe extern "C-unwind" fn zoo_aexists(
     };
     start(
         zh,
-        &Operation::Exists { path, watch: flagged(zh, watch) },
+        &Operation::Exists { path, watch: default_watcher_if(zh, watch) },
         Callback::Stat(completion),
         data,
     )
@@ -255,7 +255,7 @@ pub unsafe extern "C-unwind" fn zoo_awexists(
     };
     start(
         zh,
-        &Operation::Exists { path, watch: named(watcher, context) },
+        &Operation::Exists { path, watch: watcher_id(watcher, context) },
         Callback::Stat(completion),
         data,
     )
@@ -279,7 +279,7 @@ pub unsafe extern "C-unwind" fn zoo_aget(
     };
     start(
         zh,
-        &Operation::GetData { path, watch: flagged(zh, watch) },
+        &Operation::GetData { path, watch: default_watcher_if(zh, watch) },
         Callback::Data(completion),
         data,
     )
@@ -304,7 +304,7 @@ pub unsafe extern "C-unwind" fn zoo_awget(
     };
     start(
         zh,
-        &Operation::GetData { path, watch: named(watcher, context) },
+        &Operation::GetData { path, watch: watcher_id(watcher, context) },
         Callback::Data(completion),
         data,
     )
@@ -328,7 +328,7 @@ pub unsafe extern "C-unwind" fn zoo_aget_children(
     };
     start(
         zh,
-        &Operation::GetChildren { path, watch: flagged(zh, watch), with_stat: false },
+        &Operation::GetChildren { path, watch: default_watcher_if(zh, watch), with_stat: false },
         Callback::Strings(completion),
         data,
     )
@@ -353,7 +353,7 @@ pub unsafe extern "C-unwind" fn zoo_awget_children(
     };
     start(
         zh,
-        &Operation::GetChildren { path, watch: named(watcher, context), with_stat: false },
+        &Operation::GetChildren { path, watch: watcher_id(watcher, context), with_stat: false },
         Callback::Strings(completion),
         data,
     )
@@ -377,7 +377,7 @@ pub unsafe extern "C-unwind" fn zoo_aget_children2(
     };
     start(
         zh,
-        &Operation::GetChildren { path, watch: flagged(zh, watch), with_stat: true },
+        &Operation::GetChildren { path, watch: default_watcher_if(zh, watch), with_stat: true },
         Callback::StringsStat(completion),
         data,
     )
@@ -402,7 +402,7 @@ pub unsafe extern "C-unwind" fn zoo_awget_children2(
     };
     start(
         zh,
-        &Operation::GetChildren { path, watch: named(watcher, context), with_stat: true },
+        &Operation::GetChildren { path, watch: watcher_id(watcher, context), with_stat: true },
         Callback::StringsStat(completion),
         data,
     )
@@ -421,7 +421,12 @@ pub unsafe extern "C-unwind" fn zoo_agetconfig(
 ) -> c_int {
     // SAFETY: the caller's promise.
     let Some(zh) = (unsafe { handle(zh) }) else { return ZBADARGUMENTS };
-    start(zh, &Operation::GetConfig { watch: flagged(zh, watch) }, Callback::Data(completion), data)
+    start(
+        zh,
+        &Operation::GetConfig { watch: default_watcher_if(zh, watch) },
+        Callback::Data(completion),
+        data,
+    )
 }
 
 /// See `zookeeper.h`.
@@ -440,7 +445,7 @@ pub unsafe extern "C-unwind" fn zoo_awgetconfig(
     let Some(zh) = (unsafe { handle(zh) }) else { return ZBADARGUMENTS };
     start(
         zh,
-        &Operation::GetConfig { watch: named(watcher, context) },
+        &Operation::GetConfig { watch: watcher_id(watcher, context) },
         Callback::Data(completion),
         data,
     )
@@ -568,14 +573,14 @@ pub unsafe fn with_multi(
     count: c_int,
     ops: *const Op,
     results: *mut OpResult,
-    submit: impl FnOnce(&Operation<'_>, multi::Plan) -> c_int,
+    submit: impl FnOnce(&Operation<'_>, multi::ResultTargets) -> c_int,
 ) -> c_int {
     let mut acls = Vec::new();
     // SAFETY: the caller's promise.
     match unsafe { multi::read(count, ops, results, &mut acls) } {
-        Ok((operations, plan)) => submit(&Operation::Multi(&operations), plan),
-        Err(Refused::BadArguments) => ZBADARGUMENTS,
-        Err(Refused::Unimplemented(kind)) => {
+        Ok((operations, targets)) => submit(&Operation::Multi(&operations), targets),
+        Err(InvalidMulti::BadArguments) => ZBADARGUMENTS,
+        Err(InvalidMulti::Unimplemented(kind)) => {
             log!(
                 zh.common.log(),
                 Error,
@@ -604,8 +609,8 @@ pub unsafe extern "C-unwind" fn zoo_amulti(
     let Some(zh) = (unsafe { handle(zh) }) else { return ZBADARGUMENTS };
     // SAFETY: the caller's promise.
     unsafe {
-        with_multi(zh, count, ops, results, |operation, plan| {
-            start(zh, operation, Callback::Multi(completion, Box::new(plan)), data)
+        with_multi(zh, count, ops, results, |operation, targets| {
+            start(zh, operation, Callback::Multi(completion, Box::new(targets)), data)
         })
     }
 }
@@ -694,7 +699,7 @@ pub unsafe extern "C-unwind" fn zoo_aremove_watches(
         return ZBADARGUMENTS;
     };
     let pending = Pending { callback: Callback::Void(completion), data };
-    start_removal(zh, path, kind, named(watcher, context), local != 0, pending)
+    start_removal(zh, path, kind, watcher_id(watcher, context), local != 0, pending)
 }
 
 /// See `zookeeper.h`.
@@ -736,7 +741,7 @@ pub unsafe extern "C-unwind" fn zoo_aadd_watch(
     let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
         return ZBADARGUMENTS;
     };
-    let (Some(mode), Some(watcher)) = (add_watch_mode(mode), named(watcher, context)) else {
+    let (Some(mode), Some(watcher)) = (add_watch_mode(mode), watcher_id(watcher, context)) else {
         return ZBADARGUMENTS;
     };
     start(zh, &Operation::AddWatch { path, mode, watcher }, Callback::Void(completion), data)

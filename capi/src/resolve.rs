@@ -10,12 +10,12 @@ use std::ptr;
 ///
 /// # Errors
 /// The errno for the caller of `zookeeper_init`, if no host has an address.
-pub fn all(hosts: &[HostPort], log: Log) -> Result<Vec<Vec<SocketAddr>>, c_int> {
+pub fn resolve_hosts(hosts: &[HostPort], log: Log) -> Result<Vec<Vec<SocketAddr>>, c_int> {
     let mut errno = 0;
     let mut is_any_known = false;
     let mut addresses = Vec::with_capacity(hosts.len());
     for host in hosts {
-        addresses.push(match one(host) {
+        addresses.push(match resolve_host(host) {
             Ok(found) => {
                 is_any_known |= !found.is_empty();
                 found
@@ -46,7 +46,7 @@ pub struct Failure {
 ///
 /// # Errors
 /// When `getaddrinfo` fails.
-pub fn one(host: &HostPort) -> Result<Vec<SocketAddr>, Failure> {
+pub fn resolve_host(host: &HostPort) -> Result<Vec<SocketAddr>, Failure> {
     if let Ok(ip) = host.host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(ip, host.port)]);
     }
@@ -132,7 +132,7 @@ pub unsafe fn write_address(
     to: *mut libc::sockaddr,
     length: &mut libc::socklen_t,
 ) {
-    let room = *length as usize;
+    let capacity = *length as usize;
     // SAFETY: the caller's promise; plain structures, copied bytewise.
     unsafe {
         match address {
@@ -144,7 +144,7 @@ pub unsafe fn write_address(
                 ptr::copy_nonoverlapping(
                     (&raw const raw).cast::<u8>(),
                     to.cast(),
-                    room.min(size_of_val(&raw)),
+                    capacity.min(size_of_val(&raw)),
                 );
                 *length = size_of_val(&raw) as libc::socklen_t;
             }
@@ -157,7 +157,7 @@ pub unsafe fn write_address(
                 ptr::copy_nonoverlapping(
                     (&raw const raw).cast::<u8>(),
                     to.cast(),
-                    room.min(size_of_val(&raw)),
+                    capacity.min(size_of_val(&raw)),
                 );
                 *length = size_of_val(&raw) as libc::socklen_t;
             }

@@ -96,7 +96,7 @@ pub type FailureLines = Vec<(&'static CStr, String)>;
 
 /// What to do after a step of a login.
 #[derive(Debug)]
-pub enum LoginStep {
+pub enum SaslOutcome {
     /// Send this token, and expect another one.
     Continue(Vec<u8>),
     /// The login is complete, except for a last token if there is one.
@@ -105,7 +105,7 @@ pub enum LoginStep {
     Failed(FailureLines),
 }
 
-impl LoginStep {
+impl SaslOutcome {
     /// Returns the input for the client state machine.
     pub fn as_input(&self) -> SaslStep<'_> {
         match self {
@@ -126,11 +126,11 @@ pub struct SaslClient {
     mechanisms: Option<CString>,
     callbacks: *const SaslCallback,
     /// The `sasl_conn_t` of the current connection, or null.
-    connection: Mutex<Conversation>,
+    connection: Mutex<SaslConnection>,
 }
 
 /// A `sasl_conn_t`.
-struct Conversation(Pointer);
+struct SaslConnection(Pointer);
 
 // SAFETY: Cyrus lets any thread use a connection, one at a time. The callbacks are the
 // application's, which keeps them until the handle is closed, and expects them to be called by our
@@ -181,7 +181,7 @@ impl SaslClient {
             uses_host_name: false,
             mechanisms: copy(parameters.mechlist),
             callbacks: parameters.callbacks,
-            connection: Mutex::new(Conversation(ptr::null_mut())),
+            connection: Mutex::new(SaslConnection(ptr::null_mut())),
         })
     }
 
@@ -200,11 +200,11 @@ impl SaslClient {
     }
 
     /// Begins a login on a new connection to the server of this name.
-    pub fn start(&self, name: &str, local: SocketAddr, remote: SocketAddr) -> LoginStep {
-        let place = |address: SocketAddr| {
+    pub fn start(&self, name: &str, local: SocketAddr, remote: SocketAddr) -> SaslOutcome {
+        let format_address = |address: SocketAddr| {
             CString::new(format!("{};{}", address.ip(), address.port())).unwrap_or_default()
         };
-        let (own, others) = (place(local), place(remote));
+        let (local_text, remote_text) = (format_address(local), format_address(remote));
         let server = if self.uses_host_name { name.to_owned() } else { remote.ip().to_string() };
         let server = CString::new(server).unwrap_or_default();
         let host = self.host.as_ref().unwrap_or(&server);
@@ -215,21 +215,21 @@ impl SaslClient {
             if !connection.0.is_null() {
                 (self.cyrus.sasl_dispose)(&mut connection.0);
             }
-            let made = (self.cyrus.sasl_client_new)(
+            let status = (self.cyrus.sasl_client_new)(
                 text(&self.service),
                 host.as_ptr(),
-                own.as_ptr(),
-                others.as_ptr(),
+                local_text.as_ptr(),
+                remote_text.as_ptr(),
                 self.callbacks,
                 0,
                 &mut connection.0,
             );
-            if made != OK {
+            if status != OK {
                 return failed(
                     c"zoo_sasl_connect",
                     format!(
                         "allocating SASL connection state: {}",
-                        self.error(made, ptr::null_mut())
+                        self.error(status, ptr::null_mut())
                     ),
                 );
             }
@@ -249,7 +249,7 @@ impl SaslClient {
                 // ask for.
                 length = 0;
             }
-            self.judge(
+            self.check_result(
                 result,
                 (token, length),
                 connection.0,
@@ -259,7 +259,7 @@ impl SaslClient {
     }
 
     /// Continues with a token of the server.
-    pub fn go_on(&self, received: &[u8]) -> LoginStep {
+    pub fn step(&self, received: &[u8]) -> SaslOutcome {
         let connection = self.connection.lock();
         let (mut token, mut length) = (ptr::null(), 0);
         // SAFETY: the connection is valid, since each login begins with `start`.
@@ -272,7 +272,7 @@ impl SaslClient {
                 &mut token,
                 &mut length,
             );
-            self.judge(
+            self.check_result(
                 result,
                 (token, length),
                 connection.0,
@@ -283,13 +283,13 @@ impl SaslClient {
 
     /// # Safety
     /// The connection is valid, and the token has this length.
-    unsafe fn judge(
+    unsafe fn check_result(
         &self,
         result: c_int,
         (token, length): (*const c_char, c_uint),
         connection: Pointer,
         (function, doing): (&'static CStr, &str),
-    ) -> LoginStep {
+    ) -> SaslOutcome {
         if result != OK && result != CONTINUE {
             // SAFETY: the caller's promise.
             return failed(
@@ -305,20 +305,20 @@ impl SaslClient {
             Vec::new()
         };
         if result == CONTINUE {
-            LoginStep::Continue(token)
+            SaslOutcome::Continue(token)
         } else {
-            LoginStep::Done(has_token.then_some(token))
+            SaslOutcome::Done(has_token.then_some(token))
         }
     }
 
-    /// Returns the library's words for a failure.
+    /// Returns the library's message for a failure.
     ///
     /// # Safety
     /// The connection is null or valid.
     unsafe fn error(&self, result: c_int, connection: Pointer) -> String {
         // SAFETY: the texts are the library's, and are copied at once.
         unsafe {
-            let words =
+            let message =
                 CStr::from_ptr((self.cyrus.sasl_errstring)(result, ptr::null(), ptr::null_mut()))
                     .to_string_lossy();
             let detail = if connection.is_null() {
@@ -327,16 +327,16 @@ impl SaslClient {
                 (self.cyrus.sasl_errdetail)(connection)
             };
             if detail.is_null() {
-                words.into_owned()
+                message.into_owned()
             } else {
-                format!("{words} {}", CStr::from_ptr(detail).to_string_lossy())
+                format!("{message} {}", CStr::from_ptr(detail).to_string_lossy())
             }
         }
     }
 }
 
-fn failed(function: &'static CStr, text: String) -> LoginStep {
-    LoginStep::Failed(vec![
+fn failed(function: &'static CStr, text: String) -> SaslOutcome {
+    SaslOutcome::Failed(vec![
         (function, text),
         (c"_zsasl_fail", format!("SASL authentication failed. rc={ZSYSTEMERROR}")),
     ])
@@ -555,10 +555,10 @@ pub unsafe extern "C" fn zoo_sasl_make_password_callbacks(
     };
     // SAFETY: room for the array, which the application frees.
     unsafe {
-        let room = libc::malloc(size_of_val(&callbacks)).cast::<SaslCallback>();
-        if !room.is_null() {
-            ptr::copy_nonoverlapping(callbacks.as_ptr(), room, callbacks.len());
+        let capacity = libc::malloc(size_of_val(&callbacks)).cast::<SaslCallback>();
+        if !capacity.is_null() {
+            ptr::copy_nonoverlapping(callbacks.as_ptr(), capacity, callbacks.len());
         }
-        room
+        capacity
     }
 }

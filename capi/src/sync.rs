@@ -64,7 +64,7 @@ pub fn call(
         match submit(call.expose_provenance() as u64 | SYNCHRONOUS) {
             // Only a signal makes the wait fail.
             Ok(()) => while libc::sem_wait(done) != 0 {},
-            Err(refused) => (*call).rc = refused.code().0,
+            Err(error) => (*call).rc = error.code().0,
         }
         libc::sem_destroy(done);
         pthread_setcancelstate(cancel_state, &mut cancel_state);

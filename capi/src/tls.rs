@@ -101,9 +101,9 @@ pub(crate) enum Verification {
 
 /// The TLS settings of a handle.
 pub struct TlsConfig {
-    pub(crate) authorities: CString,
+    pub(crate) ca_file: CString,
     /// Certificate, private key and its password.
-    pub(crate) own: Option<[CString; 3]>,
+    pub(crate) client_identity: Option<[CString; 3]>,
     pub(crate) verification: Verification,
     /// Replaces the name in the connect string.
     pub(crate) server_name: Option<String>,
@@ -117,13 +117,18 @@ impl TlsConfig {
             .split(|byte| *byte == b',')
             .filter(|part| !part.is_empty())
             .map(|part| CString::new(part).unwrap_or_default());
-        let authorities = parts.next()?;
-        let own = parts.next().map(|certificate| {
+        let ca_file = parts.next()?;
+        let client_identity = parts.next().map(|certificate| {
             // A file may hold both.
             let key = parts.next().unwrap_or_else(|| certificate.clone());
             [certificate, key, parts.next().unwrap_or_default()]
         });
-        Some(Self { authorities, own, verification: Verification::Legacy, server_name: None })
+        Some(Self {
+            ca_file,
+            client_identity,
+            verification: Verification::Legacy,
+            server_name: None,
+        })
     }
 }
 
@@ -141,7 +146,7 @@ fn failure(text: String) -> io::Error {
 }
 
 /// Returns the member of `zoo_options_t` that caused an error of [`TlsLayer::connect`].
-pub(crate) fn option_at_fault(error: &io::Error) -> &'static str {
+pub(crate) fn failed_option(error: &io::Error) -> &'static str {
     error
         .get_ref()
         .and_then(|inner| inner.downcast_ref::<TlsError>())
@@ -149,7 +154,7 @@ pub(crate) fn option_at_fault(error: &io::Error) -> &'static str {
 }
 
 /// Returns whether TLS itself has failed, and not its socket.
-pub fn is_tls(error: &io::Error) -> bool {
+pub fn is_tls_error(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|inner| inner.is::<TlsError>())
 }
 
@@ -302,7 +307,7 @@ impl TlsLayer {
             // SAFETY: `ssl` is valid.
             let result = unsafe { (self.openssl.SSL_connect)(self.ssl) };
             if result != 1 {
-                return self.judge(result);
+                return self.check_result(result);
             }
             self.is_open = true;
         }
@@ -319,14 +324,14 @@ impl TlsLayer {
             };
             plain.truncate(before + usize::try_from(count).unwrap_or(0));
             if count <= 0 {
-                return self.judge(count);
+                return self.check_result(count);
             }
         }
     }
 
     /// Returns an error unless OpenSSL only needs more bytes, or the server has ended the
     /// connection.
-    fn judge(&mut self, result: c_int) -> io::Result<()> {
+    fn check_result(&mut self, result: c_int) -> io::Result<()> {
         // SAFETY: `ssl` is valid.
         let error = unsafe { (self.openssl.SSL_get_error)(self.ssl, result) };
         match error {
@@ -385,7 +390,7 @@ impl TlsLayer {
             (self.openssl.SSL_write)(self.ssl, piece.as_ptr().cast(), piece.len() as c_int)
         };
         if count <= 0 {
-            self.judge(count)?;
+            self.check_result(count)?;
         }
         self.take_output();
         match self.flush(socket) {
@@ -448,10 +453,10 @@ unsafe fn configure(
             VERIFY_PEER | VERIFY_FAIL_IF_NO_PEER_CERT,
             ptr::null(),
         );
-        let authorities = &config.authorities;
+        let ca_file = &config.ca_file;
         let loaded =
-            (openssl.SSL_CTX_load_verify_locations)(context, authorities.as_ptr(), ptr::null());
-        check("tls_ca_file", loaded, "Failed to load CA file ", authorities)?;
+            (openssl.SSL_CTX_load_verify_locations)(context, ca_file.as_ptr(), ptr::null());
+        check("tls_ca_file", loaded, "Failed to load CA file ", ca_file)?;
         if config.verification == Verification::Legacy {
             check(
                 "tls",
@@ -460,7 +465,7 @@ unsafe fn configure(
                 c"",
             )?;
         }
-        if let Some([certificate, key, password]) = &config.own {
+        if let Some([certificate, key, password]) = &config.client_identity {
             let loaded =
                 (openssl.SSL_CTX_use_certificate_chain_file)(context, certificate.as_ptr());
             check(

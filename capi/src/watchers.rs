@@ -30,7 +30,7 @@ pub type Watcher = unsafe extern "C-unwind" fn(
 ///
 /// # Safety
 /// Always safe: the arguments are not used.
-pub unsafe extern "C-unwind" fn no_watcher(
+pub unsafe extern "C-unwind" fn noop_watcher(
     _: *mut Handle,
     _: c_int,
     _: c_int,
@@ -49,7 +49,7 @@ fn pack(function: usize, context: *mut c_void) -> WatcherId {
 }
 
 /// Unpacks the function and the context of an id.
-pub fn parts(id: WatcherId) -> (WatcherFn, *mut c_void) {
+pub fn unpack_id(id: WatcherId) -> (WatcherFn, *mut c_void) {
     let function = (id.0 >> 64) as usize;
     // SAFETY: an id is made by `id` from a function, or is 0, which is `None`.
     let function = unsafe { std::mem::transmute::<usize, WatcherFn>(function) };
@@ -64,7 +64,10 @@ pub struct DefaultWatcher {
 
 impl DefaultWatcher {
     pub(crate) fn new(watcher: WatcherFn, context: *mut c_void) -> Self {
-        Self { function: (watcher.unwrap_or(no_watcher) as usize).into(), context: context.into() }
+        Self {
+            function: (watcher.unwrap_or(noop_watcher) as usize).into(),
+            context: context.into(),
+        }
     }
 
     pub(crate) fn id(&self) -> WatcherId {
@@ -81,7 +84,7 @@ impl DefaultWatcher {
 
     /// Returns the previous function.
     pub(crate) fn replace(&self, watcher: WatcherFn) -> WatcherFn {
-        let before = self.function.swap(watcher.unwrap_or(no_watcher) as usize, Ordering::AcqRel);
-        parts(pack(before, std::ptr::null_mut())).0
+        let before = self.function.swap(watcher.unwrap_or(noop_watcher) as usize, Ordering::AcqRel);
+        unpack_id(pack(before, std::ptr::null_mut())).0
     }
 }

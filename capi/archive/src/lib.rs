@@ -172,13 +172,13 @@ impl Bytes {
     fn append(&mut self, bytes: &[u8]) -> c_int {
         let end = self.at + bytes.len();
         if end > self.length {
-            let room = end.max(self.length * 2);
+            let capacity = end.max(self.length * 2);
             // SAFETY: null or memory of `malloc`.
-            let grown = unsafe { libc::realloc(self.start.cast(), room) };
+            let grown = unsafe { libc::realloc(self.start.cast(), capacity) };
             if grown.is_null() {
                 return -libc::ENOMEM;
             }
-            (self.start, self.length) = (grown.cast(), room);
+            (self.start, self.length) = (grown.cast(), capacity);
         }
         // SAFETY: the buffer has at least `end` bytes.
         unsafe {
@@ -382,11 +382,11 @@ unsafe extern "C" fn in_string(
 fn allocate<T>(value: T) -> *mut T {
     // SAFETY: `malloc` aligns for all C types, which these are.
     unsafe {
-        let room = libc::malloc(size_of::<T>()).cast::<T>();
-        if !room.is_null() {
-            room.write(value);
+        let capacity = libc::malloc(size_of::<T>()).cast::<T>();
+        if !capacity.is_null() {
+            capacity.write(value);
         }
-        room
+        capacity
     }
 }
 

@@ -5,11 +5,12 @@ use oxkeeper_capi::arguments::{acl, data as bytes, string};
 use oxkeeper_capi::completion::stat as c_stat;
 use oxkeeper_capi::errors::{ZBADARGUMENTS, ZMARSHALLINGERROR, ZNOWATCHER, ZOK};
 use oxkeeper_capi::handle::{Handle, handle};
-use oxkeeper_capi::memory::copy_out;
+use oxkeeper_capi::memory::copy_to_buffer;
 use oxkeeper_capi::multi::{Op, OpResult};
 use oxkeeper_capi::records::{ACL_vector, ClientInfo_vector, Stat, String_vector};
 use oxkeeper_capi::requests::{
-    AddMode, NewNode, WatcherType, add_watch_mode, flagged, named, watches_to_remove, with_multi,
+    AddMode, NewNode, WatcherType, add_watch_mode, default_watcher_if, watcher_id,
+    watches_to_remove, with_multi,
 };
 use oxkeeper_capi::sync;
 use oxkeeper_capi::vectors::{client_paths, put_acl, put_identities, put_strings};
@@ -178,7 +179,7 @@ unsafe fn create(zh: *mut Handle, node: &NewNode, to: &CreateOutput) -> c_int {
         let (path, found) = reply::created(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
         unsafe {
-            copy_out(zh.chroot.cut_or_keep(path), to.path_buffer, to.path_buffer_len);
+            copy_to_buffer(zh.chroot.cut_or_keep(path), to.path_buffer, to.path_buffer_len);
             if let (Some(stat), Some(found)) = (to.stat, found) {
                 put_stat(stat, &found);
             }
@@ -219,7 +220,7 @@ pub unsafe extern "C-unwind" fn zoo_exists(
     let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
         return ZBADARGUMENTS;
     };
-    call(zh, &Operation::Exists { path, watch: flagged(zh, watch) }, &mut |body| {
+    call(zh, &Operation::Exists { path, watch: default_watcher_if(zh, watch) }, &mut |body| {
         // SAFETY: the caller's promise; the caller is blocked.
         unsafe { put_stat(stat, &reply::stat(body)?) };
         Ok(ZOK)
@@ -242,7 +243,7 @@ pub unsafe extern "C-unwind" fn zoo_wexists(
     let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
         return ZBADARGUMENTS;
     };
-    call(zh, &Operation::Exists { path, watch: named(watcher, context) }, &mut |body| {
+    call(zh, &Operation::Exists { path, watch: watcher_id(watcher, context) }, &mut |body| {
         // SAFETY: the caller's promise; the caller is blocked.
         unsafe { put_stat(stat, &reply::stat(body)?) };
         Ok(ZOK)
@@ -268,7 +269,7 @@ pub unsafe extern "C-unwind" fn zoo_get(
     else {
         return ZBADARGUMENTS;
     };
-    call(zh, &Operation::GetData { path, watch: flagged(zh, watch) }, &mut |body| {
+    call(zh, &Operation::GetData { path, watch: default_watcher_if(zh, watch) }, &mut |body| {
         let (data, found) = reply::data(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
         unsafe {
@@ -299,7 +300,7 @@ pub unsafe extern "C-unwind" fn zoo_wget(
     else {
         return ZBADARGUMENTS;
     };
-    call(zh, &Operation::GetData { path, watch: named(watcher, context) }, &mut |body| {
+    call(zh, &Operation::GetData { path, watch: watcher_id(watcher, context) }, &mut |body| {
         let (data, found) = reply::data(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
         unsafe {
@@ -326,7 +327,7 @@ pub unsafe extern "C-unwind" fn zoo_getconfig(
     let (Some(zh), Some(length)) = (unsafe { (handle(zh), buffer_len.as_mut()) }) else {
         return ZBADARGUMENTS;
     };
-    call(zh, &Operation::GetConfig { watch: flagged(zh, watch) }, &mut |body| {
+    call(zh, &Operation::GetConfig { watch: default_watcher_if(zh, watch) }, &mut |body| {
         let (data, found) = reply::data(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
         unsafe {
@@ -354,7 +355,7 @@ pub unsafe extern "C-unwind" fn zoo_wgetconfig(
     let (Some(zh), Some(length)) = (unsafe { (handle(zh), buffer_len.as_mut()) }) else {
         return ZBADARGUMENTS;
     };
-    call(zh, &Operation::GetConfig { watch: named(watcher, context) }, &mut |body| {
+    call(zh, &Operation::GetConfig { watch: watcher_id(watcher, context) }, &mut |body| {
         let (data, found) = reply::data(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
         unsafe {
@@ -461,7 +462,7 @@ pub unsafe extern "C-unwind" fn zoo_get_children(
     };
     call(
         zh,
-        &Operation::GetChildren { path, watch: flagged(zh, watch), with_stat: false },
+        &Operation::GetChildren { path, watch: default_watcher_if(zh, watch), with_stat: false },
         &mut |body| {
             let (names, _) = reply::strings(body)?;
             // SAFETY: the caller's promise; the caller is blocked.
@@ -488,7 +489,7 @@ pub unsafe extern "C-unwind" fn zoo_wget_children(
     };
     call(
         zh,
-        &Operation::GetChildren { path, watch: named(watcher, context), with_stat: false },
+        &Operation::GetChildren { path, watch: watcher_id(watcher, context), with_stat: false },
         &mut |body| {
             let (names, _) = reply::strings(body)?;
             // SAFETY: the caller's promise; the caller is blocked.
@@ -515,7 +516,7 @@ pub unsafe extern "C-unwind" fn zoo_get_children2(
     };
     call(
         zh,
-        &Operation::GetChildren { path, watch: flagged(zh, watch), with_stat: true },
+        &Operation::GetChildren { path, watch: default_watcher_if(zh, watch), with_stat: true },
         &mut |body| {
             let (names, found) = reply::strings(body)?;
             let found = found.ok_or(JuteError::EndOfInput)?;
@@ -547,7 +548,7 @@ pub unsafe extern "C-unwind" fn zoo_wget_children2(
     };
     call(
         zh,
-        &Operation::GetChildren { path, watch: named(watcher, context), with_stat: true },
+        &Operation::GetChildren { path, watch: watcher_id(watcher, context), with_stat: true },
         &mut |body| {
             let (names, found) = reply::strings(body)?;
             let found = found.ok_or(JuteError::EndOfInput)?;
@@ -619,9 +620,9 @@ pub unsafe extern "C-unwind" fn zoo_multi(
     let Some(zh) = (unsafe { handle(zh) }) else { return ZBADARGUMENTS };
     // SAFETY: the caller's promise; the caller is blocked.
     unsafe {
-        with_multi(zh, count, ops, results, |operation, plan| {
+        with_multi(zh, count, ops, results, |operation, targets| {
             sync::call(|tag| zh.engine.submit(tag, operation), &mut |rc, body| {
-                plan.finish(&zh.chroot, rc, body)
+                targets.finish(&zh.chroot, rc, body)
             })
         })
     }
@@ -640,7 +641,7 @@ fn remove(
         return zh
             .engine
             .remove_watches(0, path, which, watcher, true)
-            .map_or_else(|refused| refused.code().0, |()| ZOK);
+            .map_or_else(|error| error.code().0, |()| ZOK);
     }
     sync::call(|tag| zh.engine.remove_watches(tag, path, which, watcher, false), &mut |rc, _| rc)
 }
@@ -662,7 +663,7 @@ pub unsafe extern "C-unwind" fn zoo_remove_watches(
     let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
         return ZBADARGUMENTS;
     };
-    remove(zh, path, kind, named(watcher, context), local != 0)
+    remove(zh, path, kind, watcher_id(watcher, context), local != 0)
 }
 
 /// See `zookeeper.h`.
@@ -699,7 +700,7 @@ pub unsafe extern "C-unwind" fn zoo_add_watch(
     let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
         return ZBADARGUMENTS;
     };
-    let (Some(mode), Some(watcher)) = (add_watch_mode(mode), named(watcher, context)) else {
+    let (Some(mode), Some(watcher)) = (add_watch_mode(mode), watcher_id(watcher, context)) else {
         return ZBADARGUMENTS;
     };
     call(zh, &Operation::AddWatch { path, mode, watcher }, &mut |_| Ok(ZOK))

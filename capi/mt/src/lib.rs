@@ -12,6 +12,6 @@ mod waker;
 
 oxkeeper_capi::shell! {
     threaded: true,
-    make: threads::make,
+    make: threads::new_engine,
     log: oxkeeper_capi::log::variadic::mt
 }

@@ -21,7 +21,7 @@ pub struct Queue {
 struct Waiting {
     batches: Vec<Batch>,
     spare: Vec<Batch>,
-    is_ended: bool,
+    is_closed: bool,
     is_idle: bool,
 }
 
@@ -36,8 +36,8 @@ impl Queue {
     }
 
     /// Returns a guard that marks the end of the queue, even if a log callback ends the thread.
-    pub fn end_on_drop(&self) -> End<'_> {
-        End(self)
+    pub fn close_on_drop(&self) -> CloseGuard<'_> {
+        CloseGuard(self)
     }
 
     fn wake(&self, mut waiting: MutexGuard<'_, Waiting>) {
@@ -59,7 +59,7 @@ impl Queue {
             }
         }
         while waiting.batches.is_empty() {
-            if waiting.is_ended {
+            if waiting.is_closed {
                 return false;
             }
             waiting.is_idle = true;
@@ -71,13 +71,13 @@ impl Queue {
     }
 }
 
-/// See [`Queue::end_on_drop`].
-pub struct End<'a>(&'a Queue);
+/// See [`Queue::close_on_drop`].
+pub struct CloseGuard<'a>(&'a Queue);
 
-impl Drop for End<'_> {
+impl Drop for CloseGuard<'_> {
     fn drop(&mut self) {
         let mut waiting = self.0.inner.lock();
-        waiting.is_ended = true;
+        waiting.is_closed = true;
         self.0.wake(waiting);
     }
 }

@@ -17,7 +17,7 @@ use oxkeeper_capi::connection::{BlockingTask, Connection, Decoding, ReadBuffer, 
 use oxkeeper_capi::delivery::finish_sync_calls;
 use oxkeeper_capi::engine::Engine;
 use oxkeeper_capi::errors::{ZINVALIDSTATE, ZOK};
-use oxkeeper_capi::handle::{Common, Handle, now_ms};
+use oxkeeper_capi::handle::{Handle, SharedState, now_ms};
 use oxkeeper_capi::init::StartOptions;
 use oxkeeper_capi::lifecycle::Stage;
 use oxkeeper_capi::lock::{Mutex, MutexGuard};
@@ -46,7 +46,7 @@ struct Shared {
     requests: Mutex<Requests>,
     waker: Arc<Waker>,
     queue: Queue,
-    common: Arc<Common>,
+    common: Arc<SharedState>,
     chroot: Chroot,
     server: Mutex<Option<SocketAddr>>,
     /// The I/O thread and the callback thread, in the order in which they end.
@@ -92,7 +92,7 @@ impl Shared {
         {
             connection.submit_batch(&mut requests.batch);
             // The I/O thread sees any error at its next read.
-            if connection.write_some() {
+            if connection.try_write() {
                 return Ok(());
             }
         }
@@ -164,7 +164,7 @@ impl Shared {
 
 /// Runs the connection until the handle is closed. This is the I/O thread.
 fn run_connection(shared: &Shared) {
-    let _end = shared.queue.end_on_drop();
+    let _end = shared.queue.close_on_drop();
     let mut buffer = ReadBuffer::default();
     let mut batch = RequestBatch::default();
     let mut spare = Batch::default();
@@ -198,7 +198,7 @@ fn run_connection(shared: &Shared) {
         let lines = std::mem::take(&mut connection.lines);
         let blocking_tasks = std::mem::take(&mut connection.blocking_tasks);
         let is_closed = connection.is_closed;
-        let wanted = connection.wanted();
+        let wanted = connection.interest();
         drop(connection);
 
         for (level, function, text) in lines {
@@ -211,7 +211,7 @@ fn run_connection(shared: &Shared) {
         }
         if !blocking_tasks.is_empty() {
             blocking_tasks.into_iter().for_each(|task| shared.run_task(task, &mut lookup));
-            let wanted = shared.connection.lock().wanted();
+            let wanted = shared.connection.lock().interest();
             // The tasks may have taken long. Received bytes are read before the client checks its
             // timeouts.
             ready = wait(&shared.waker, wanted.descriptor, wanted.events, 0);
@@ -234,7 +234,7 @@ fn run_connection(shared: &Shared) {
 }
 
 /// The engine with threads.
-struct Threads {
+struct ThreadedEngine {
     shared: Arc<Shared>,
 }
 
@@ -242,7 +242,7 @@ struct Threads {
 ///
 /// # Errors
 /// When no descriptor is left for the waker.
-pub fn make(options: StartOptions) -> io::Result<Box<dyn Engine>> {
+pub fn new_engine(options: StartOptions) -> io::Result<Box<dyn Engine>> {
     let shared = Shared {
         waker: Arc::new(Waker::new()?),
         requests: Mutex::default(),
@@ -253,7 +253,7 @@ pub fn make(options: StartOptions) -> io::Result<Box<dyn Engine>> {
         running: Mutex::default(),
         connection: Mutex::new(Connection::new(options, Decoding::Eager)),
     };
-    Ok(Box::new(Threads { shared: Arc::new(shared) }))
+    Ok(Box::new(ThreadedEngine { shared: Arc::new(shared) }))
 }
 
 /// Runs callbacks until the end of the queue. This is the callback thread.
@@ -282,7 +282,7 @@ fn join_threads(mut running: MutexGuard<'_, Vec<Thread>>) {
     }
 }
 
-impl Engine for Threads {
+impl Engine for ThreadedEngine {
     fn start_callbacks(&self, handle: &Arc<Handle>) -> io::Result<()> {
         // Locked until both run, because the first callback may already close the handle.
         let mut running = self.shared.running.lock();

@@ -28,17 +28,20 @@ const SOCKET_FUNCTIONS: &[(&str, &CStr)] = &[
 ];
 
 /// Returns the function name for a log line of the client state machine.
-pub fn function(text: &str) -> &'static CStr {
+pub fn function_name(text: &str) -> &'static CStr {
     let of_socket = || SOCKET_FUNCTIONS.iter().find(|(part, _)| text.contains(part));
     let found = FUNCTIONS.iter().find(|(begin, _)| text.starts_with(begin)).or_else(of_socket);
     found.map_or(c"check_events", |(_, function)| function)
 }
 
 /// The function name for requests that Apache's C client lacks.
-const NOT_IN_C: &CStr = c"zoo_arequest";
+const EXTENSION_FUNCTION: &CStr = c"zoo_arequest";
 
 /// Returns the function name and the log line for a submitted request.
-pub fn sending(request: &NotedRequest, server: Option<SocketAddr>) -> (&'static CStr, String) {
+pub fn describe_request(
+    request: &NotedRequest,
+    server: Option<SocketAddr>,
+) -> (&'static CStr, String) {
     let function = match request.op.kind() {
         Some(OpKind::Read(kind)) => match kind {
             ReadKind::GetData if request.path == path::CONFIG.as_bytes() => c"zoo_awgetconfig",
@@ -58,7 +61,7 @@ pub fn sending(request: &NotedRequest, server: Option<SocketAddr>) -> (&'static 
             | ReadKind::WhoAmI
             | ReadKind::KeeperFlags
             | ReadKind::KeeperMultiRead
-            | ReadKind::FilteredList => NOT_IN_C,
+            | ReadKind::FilteredList => EXTENSION_FUNCTION,
         },
         Some(OpKind::Write(kind)) => match kind {
             WriteKind::Create | WriteKind::CreateContainer | WriteKind::CreateTtl => {
@@ -73,17 +76,17 @@ pub fn sending(request: &NotedRequest, server: Option<SocketAddr>) -> (&'static 
             WriteKind::KeeperMulti
             | WriteKind::CheckNotExists
             | WriteKind::CreateIfNotExists
-            | WriteKind::RemoveRecursive => NOT_IN_C,
+            | WriteKind::RemoveRecursive => EXTENSION_FUNCTION,
         },
         Some(OpKind::Control(ControlKind::Sync)) => c"zoo_async",
         Some(
             OpKind::Control(ControlKind::Auth | ControlKind::Sasl | ControlKind::CloseSession)
             | OpKind::Internal(_),
         )
-        | None => NOT_IN_C,
+        | None => EXTENSION_FUNCTION,
     };
     let (xid, server) = (
-        Number(request.xid.into()),
+        Hex(request.xid.into()),
         server.map_or_else(|| ":0".to_owned(), |server| server.to_string()),
     );
     let text = match request.op {
@@ -146,9 +149,9 @@ pub fn completion_type(op: OpCode) -> (i32, &'static str) {
 }
 
 /// Formats a number like `%#llx`.
-pub struct Number(pub i64);
+pub struct Hex(pub i64);
 
-impl fmt::Display for Number {
+impl fmt::Display for Hex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.0 == 0 { f.write_str("0") } else { write!(f, "{:#x}", self.0) }
     }
@@ -172,7 +175,7 @@ mod tests {
         let server = Some(SocketAddr::from(([127, 0, 0, 1], 2181)));
         let line = |op, path: &str| {
             let (function, text) =
-                sending(&NotedRequest { xid: 26, op, path: path.into() }, server);
+                describe_request(&NotedRequest { xid: 26, op, path: path.into() }, server);
             format!("{}: {text}", function.to_string_lossy())
         };
         assert_eq!(
@@ -206,14 +209,14 @@ mod tests {
                 c"check_events",
             ),
         ] {
-            assert_eq!(function(text), name, "{text}");
+            assert_eq!(function_name(text), name, "{text}");
         }
     }
 
     #[test]
     fn numbers_and_pointers_print_as_in_c() {
         assert_eq!(
-            [Number(0), Number(26), Number(-1)].map(|number| number.to_string()),
+            [Hex(0), Hex(26), Hex(-1)].map(|number| number.to_string()),
             ["0", "0x1a", "0xffffffffffffffff"]
         );
         assert_eq!(Pointer::<u8>(std::ptr::null()).to_string(), "(nil)");

@@ -12,7 +12,7 @@ use crate::errors::{
     ZAUTHFAILED, ZBADARGUMENTS, ZCONNECTIONLOSS, ZINVALIDSTATE, ZNOTHING, ZOK, ZOPERATIONTIMEOUT,
     ZRUNTIMEINCONSISTENCY, ZSESSIONEXPIRED, ZSSLCONNECTIONERROR,
 };
-use crate::handle::{Common, Handle, now_ms};
+use crate::handle::{Handle, SharedState, now_ms};
 use crate::init::StartOptions;
 use crate::lifecycle::Stage;
 use crate::lock::Mutex;
@@ -31,9 +31,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 const CLOSE_WAIT_MS: u64 = 4500;
 
 /// The engine without threads.
-pub struct Single {
+pub struct SingleThreadedEngine {
     inner: Mutex<Inner>,
-    common: Arc<Common>,
+    common: Arc<SharedState>,
     /// The number of nested calls of `interest`, `process` and `close`.
     depth: AtomicUsize,
 }
@@ -48,9 +48,9 @@ struct Inner {
 }
 
 /// Counts a call until it returns or an exception leaves it.
-struct Entered<'a>(&'a AtomicUsize);
+struct DepthGuard<'a>(&'a AtomicUsize);
 
-impl Drop for Entered<'_> {
+impl Drop for DepthGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -60,17 +60,21 @@ impl Drop for Entered<'_> {
 ///
 /// # Errors
 /// Never fails. The result type is that of [`MakeEngine`](crate::init::MakeEngine).
-pub fn make(options: StartOptions) -> io::Result<Box<dyn Engine>> {
+pub fn new_engine(options: StartOptions) -> io::Result<Box<dyn Engine>> {
     let common = options.common.clone();
     let mut connection = Connection::new(options, Decoding::Stepwise);
     // Without a thread, a lookup while connected would hold up pings and timers.
     connection.client.set_resolution_delay_ms(-1);
     let inner = Inner { connection, taken: 0, buffer: ReadBuffer::default(), due_ms: None };
-    Ok(Box::new(Single { inner: Mutex::new(inner), common, depth: AtomicUsize::new(0) }))
+    Ok(Box::new(SingleThreadedEngine {
+        inner: Mutex::new(inner),
+        common,
+        depth: AtomicUsize::new(0),
+    }))
 }
 
 /// Returns the return code for a lost connection.
-fn loss(connection: &Connection) -> c_int {
+fn connection_loss_code(connection: &Connection) -> c_int {
     match connection.client.state() {
         State::Expired => ZSESSIONEXPIRED,
         State::AuthFailed => ZAUTHFAILED,
@@ -128,10 +132,10 @@ impl Inner {
     }
 
     /// Returns what the application has to wait for.
-    fn wanted(&mut self) -> Interest {
+    fn interest(&mut self) -> Interest {
         let connection = &mut self.connection;
         connection.flush();
-        let mut wanted = connection.wanted();
+        let mut wanted = connection.interest();
         // As in Apache's C client. The Node addon repeats its last wait after a failure.
         let third_ms = connection.client.session_timeout_ms().max(0) as u64 / 3;
         wanted.wait_ms = wanted.wait_ms.min(third_ms.max(1));
@@ -165,7 +169,7 @@ impl Inner {
             connection.receive(&mut self.buffer);
         }
         if !connection.has_link() {
-            return loss(connection);
+            return connection_loss_code(connection);
         }
         if reads && !is_in_tls_handshake && !connection.client.has_message() {
             ZNOTHING
@@ -175,7 +179,7 @@ impl Inner {
     }
 }
 
-impl Single {
+impl SingleThreadedEngine {
     /// Runs `act` under the lock, publishes the session, and writes the log lines without the lock.
     fn with<T>(&self, act: impl FnOnce(&mut Inner) -> T) -> T {
         let mut inner = self.inner.lock();
@@ -202,7 +206,7 @@ impl Single {
         self.with(|inner| {
             submit(&mut inner.connection)?;
             if sends {
-                inner.connection.write_some();
+                inner.connection.try_write();
             }
             Ok(())
         })
@@ -220,7 +224,7 @@ impl Single {
                 if decodes && connection.deliveries.is_empty() && connection.has_link() {
                     connection.decode_next();
                     if !connection.has_link() && !connection.is_closed {
-                        rc = loss(connection);
+                        rc = connection_loss_code(connection);
                     }
                 }
                 // Log lines come first, and their callback may throw or re-enter, too.
@@ -273,7 +277,7 @@ impl Single {
     fn enter<T>(&self, handle: &Arc<Handle>, act: impl FnOnce(bool) -> T) -> T {
         self.common.lifecycle.adopt();
         let is_outermost = self.depth.fetch_add(1, Ordering::Relaxed) == 0;
-        let _entered = Entered(&self.depth);
+        let _depth = DepthGuard(&self.depth);
         let result = act(is_outermost);
         if is_outermost && self.common.lifecycle.stage() == Stage::Closing {
             self.await_close_reply();
@@ -287,7 +291,7 @@ impl Single {
         let give_up_ms = now_ms() + CLOSE_WAIT_MS;
         loop {
             let (is_closed, wanted) =
-                self.with(|inner| (inner.connection.is_closed, inner.connection.wanted()));
+                self.with(|inner| (inner.connection.is_closed, inner.connection.interest()));
             let now = now_ms();
             if is_closed || now >= give_up_ms {
                 return;
@@ -306,7 +310,7 @@ impl Single {
     }
 }
 
-impl Engine for Single {
+impl Engine for SingleThreadedEngine {
     fn submit(&self, tag: u64, operation: &Operation<'_>) -> Result<(), SubmitError> {
         self.common.check_usable()?;
         self.request(|connection| connection.submit(tag, operation))
@@ -337,7 +341,7 @@ impl Engine for Single {
         self.enter(handle, |_| {
             self.with(|inner| {
                 inner.connection.close();
-                inner.connection.write_some();
+                inner.connection.try_write();
             });
         });
     }
@@ -388,7 +392,7 @@ impl Engine for Single {
             (
                 rc,
                 if rc == ZOK && !is_last_call {
-                    self.with(Inner::wanted)
+                    self.with(Inner::interest)
                 } else {
                     Interest::default()
                 },
@@ -407,7 +411,7 @@ impl Engine for Single {
             }
             let rc = self.deliver(handle, true, rc);
             self.run_blocking_tasks(handle);
-            self.inner.lock().connection.write_some();
+            self.inner.lock().connection.try_write();
             rc
         })
     }
