@@ -356,11 +356,11 @@ impl SubmitError {
 
 /// What the reply to a request does to the client's watches.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Effect {
-    /// Adds a watch, see [`crate::watches::Watches::arm`].
-    Arm { rule: TableKind, path: Box<[u8]>, watcher: WatcherId },
+pub(crate) enum WatchEffect {
+    /// Adds a watch, see [`crate::watches::Watches::register`].
+    Register { rule: TableKind, path: Box<[u8]>, watcher: WatcherId },
     /// Removes watches of a path: one watcher's, or all with `None`.
-    Disarm { which: WatchesToRemove, path: Box<[u8]>, watcher: Option<WatcherId> },
+    Unregister { which: WatchesToRemove, path: Box<[u8]>, watcher: Option<WatcherId> },
 }
 
 /// A request in flight.
@@ -369,7 +369,7 @@ pub(crate) struct Pending {
     pub tag: u64,
     pub xid: i32,
     pub op: OpCode,
-    pub effect: Option<Box<Effect>>,
+    pub effect: Option<Box<WatchEffect>>,
     pub submitted_ms: u64,
 }
 
@@ -427,7 +427,7 @@ pub(crate) fn encode_frame(
     chroot: &Chroot,
     xid: i32,
     operation: &Operation<'_>,
-) -> Result<(OpCode, Option<Box<Effect>>), SubmitError> {
+) -> Result<(OpCode, Option<Box<WatchEffect>>), SubmitError> {
     let at = out.len();
     out.extend_from_slice(&[0; 4]);
     out.int(xid);
@@ -479,7 +479,7 @@ fn encode_body(
     out: &mut Vec<u8>,
     chroot: &Chroot,
     operation: &Operation<'_>,
-) -> Result<Option<Box<Effect>>, SubmitError> {
+) -> Result<Option<Box<WatchEffect>>, SubmitError> {
     match *operation {
         Operation::Create { path, data, acl, mode, ttl_ms, with_stat: _ } => {
             put_create(out, chroot, Create { path, data, acl, mode, ttl_ms })?;
@@ -552,14 +552,16 @@ fn encode_body(
                 AddWatchMode::Persistent => TableKind::Persistent,
                 AddWatchMode::PersistentRecursive => TableKind::PersistentRecursive,
             };
-            return Ok(Some(arm(rule, server_path(chroot, path), watcher)));
+            return Ok(Some(register(rule, server_path(chroot, path), watcher)));
         }
         Operation::Raw { op: _, body, watch } => {
             if body.len() > MAX_BODY_BYTES {
                 return Err(SubmitError::BadArguments);
             }
             out.extend_from_slice(body);
-            return Ok(watch.map(|watch| arm(watch.rule, watch.server_path.into(), watch.watcher)));
+            return Ok(
+                watch.map(|watch| register(watch.rule, watch.server_path.into(), watch.watcher))
+            );
         }
     }
     Ok(None)
@@ -569,8 +571,8 @@ fn encode_body(
 /// length has 31 bits.
 const MAX_BODY_BYTES: usize = 1 << 30;
 
-fn arm(rule: TableKind, path: Box<[u8]>, watcher: WatcherId) -> Box<Effect> {
-    Box::new(Effect::Arm { rule, path, watcher })
+fn register(rule: TableKind, path: Box<[u8]>, watcher: WatcherId) -> Box<WatchEffect> {
+    Box::new(WatchEffect::Register { rule, path, watcher })
 }
 
 pub(crate) fn server_path(chroot: &Chroot, path: &[u8]) -> Box<[u8]> {
@@ -586,10 +588,10 @@ fn put_watched(
     path: &[u8],
     watch: Option<WatcherId>,
     rule: TableKind,
-) -> Result<Option<Box<Effect>>, SubmitError> {
+) -> Result<Option<Box<WatchEffect>>, SubmitError> {
     put_path(out, chroot, path, false)?;
     out.boolean(watch.is_some());
-    Ok(watch.map(|watcher| arm(rule, server_path(chroot, path), watcher)))
+    Ok(watch.map(|watcher| register(rule, server_path(chroot, path), watcher)))
 }
 
 #[inline]

@@ -190,7 +190,7 @@ pub enum MultiResult<'a> {
     Data(Option<&'a [u8]>, Stat),
     /// Result of a getChildren.
     Children(Strings<'a>),
-    /// The operation was not carried out. Within a failed multi, OK stands before the operation
+    /// The operation was not executed. Within a failed multi, OK stands before the operation
     /// that has failed, and [`ErrorCode::RUNTIME_INCONSISTENCY`] after it.
     Error(ErrorCode),
 }

@@ -65,7 +65,7 @@ const SHORT: usize = 16;
 impl Watches {
     /// Registers the watch that a request has set, if its reply has this effect. An exists sets a
     /// data watch on an existing znode, and an exist watch on a missing one.
-    pub fn arm(&mut self, rule: TableKind, error: ErrorCode, path: &[u8], watcher: WatcherId) {
+    pub fn register(&mut self, rule: TableKind, error: ErrorCode, path: &[u8], watcher: WatcherId) {
         let table = match (rule, error) {
             (TableKind::Data | TableKind::Exist, ErrorCode::OK) => &mut self.data,
             (TableKind::Exist, ErrorCode::NO_NODE) => &mut self.exist,
@@ -82,7 +82,12 @@ impl Watches {
 
     /// Returns whether there is such a watch. Always true without a watcher: as in C, the server
     /// decides then.
-    pub fn knows(&self, path: &[u8], which: WatchesToRemove, watcher: Option<WatcherId>) -> bool {
+    pub fn contains(
+        &self,
+        path: &[u8],
+        which: WatchesToRemove,
+        watcher: Option<WatcherId>,
+    ) -> bool {
         let Some(watcher) = watcher else { return true };
         let all = [&self.child, &self.data, &self.exist, &self.persistent, &self.recursive];
         all.iter().zip(chosen(which)).any(|(table, is_chosen)| {
@@ -106,7 +111,7 @@ impl Watches {
     }
 
     /// Removes watches of a path: one watcher's, or all with `None`.
-    pub fn disarm(&mut self, path: &[u8], which: WatchesToRemove, watcher: Option<WatcherId>) {
+    pub fn unregister(&mut self, path: &[u8], which: WatchesToRemove, watcher: Option<WatcherId>) {
         let all = [
             &mut self.child,
             &mut self.data,
@@ -284,7 +289,7 @@ mod tests {
     fn armed(list: &[(TableKind, ErrorCode, &str, u128)]) -> Watches {
         let mut watches = Watches::default();
         for (rule, error, path, watcher) in list {
-            watches.arm(*rule, *error, path.as_bytes(), WatcherId(*watcher));
+            watches.register(*rule, *error, path.as_bytes(), WatcherId(*watcher));
         }
         watches
     }
@@ -341,8 +346,8 @@ mod tests {
         assert_eq!(fired(&mut watches, DATA, "/a/b"), [1, 2, 3]);
         assert_eq!(fired(&mut watches, CHILDREN, "/a/b"), [1]);
         assert_eq!(fired(&mut watches, DELETED, "/ab"), [3]);
-        watches.disarm(b"/a", WatchesToRemove::PersistentRecursive, None);
-        watches.disarm(b"/a/b", WatchesToRemove::Persistent, Some(WatcherId(9)));
+        watches.unregister(b"/a", WatchesToRemove::PersistentRecursive, None);
+        watches.unregister(b"/a/b", WatchesToRemove::Persistent, Some(WatcherId(9)));
         assert_eq!(fired(&mut watches, DATA, "/a/b"), [1, 3]);
     }
 
@@ -363,11 +368,11 @@ mod tests {
     #[test]
     fn watches_are_identified_by_watcher_and_type() {
         let watches = armed(&[(TableKind::Exist, ErrorCode::NO_NODE, "/a", 1)]);
-        assert!(watches.knows(b"/a", WatchesToRemove::Data, Some(WatcherId(1))));
-        assert!(watches.knows(b"/a", WatchesToRemove::Any, Some(WatcherId(1))));
-        assert!(!watches.knows(b"/a", WatchesToRemove::Children, Some(WatcherId(1))));
-        assert!(!watches.knows(b"/a", WatchesToRemove::Any, Some(WatcherId(2))));
-        assert!(watches.knows(b"/b", WatchesToRemove::Any, None));
+        assert!(watches.contains(b"/a", WatchesToRemove::Data, Some(WatcherId(1))));
+        assert!(watches.contains(b"/a", WatchesToRemove::Any, Some(WatcherId(1))));
+        assert!(!watches.contains(b"/a", WatchesToRemove::Children, Some(WatcherId(1))));
+        assert!(!watches.contains(b"/a", WatchesToRemove::Any, Some(WatcherId(2))));
+        assert!(watches.contains(b"/b", WatchesToRemove::Any, None));
     }
 
     #[test]
@@ -377,14 +382,14 @@ mod tests {
         watches.push_set_watches(5, -8, &mut out);
         assert!(out.is_empty());
         for number in 0..300 {
-            watches.arm(
+            watches.register(
                 TableKind::Data,
                 ErrorCode::OK,
                 format!("/{number:01000}").as_bytes(),
                 WatcherId(1),
             );
         }
-        watches.arm(TableKind::Persistent, ErrorCode::OK, b"/p", WatcherId(1));
+        watches.register(TableKind::Persistent, ErrorCode::OK, b"/p", WatcherId(1));
         watches.push_set_watches(5, -8, &mut out);
         let mut kinds = Vec::new();
         let mut count = 0;

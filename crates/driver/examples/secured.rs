@@ -1,5 +1,5 @@
-//! Logs in to a server with TLS or SASL, as the properties of Java's client say, and prints who it
-//! takes us for:
+//! Connects with TLS or SASL, configured by the Java client's properties, and prints the
+//! authenticated identities:
 //!
 //!     cargo run -p oxkeeper-driver --example secured -- localhost:2281 -Dzookeeper.client.secure=true \
 //!         -Dzookeeper.ssl.trustStore.location=ca.pem -Dzookeeper.ssl.keyStore.location=client.pem
@@ -15,7 +15,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut properties = Properties::default();
     definitions
         .iter()
-        .filter_map(|word| word.strip_prefix("-D"))
+        .filter_map(|argument| argument.strip_prefix("-D"))
         .for_each(|definition| properties.define(definition));
     let security = Security::from_properties(&properties)?;
     security.remarks().iter().for_each(|remark| eprintln!("{remark}"));

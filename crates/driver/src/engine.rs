@@ -24,7 +24,8 @@ const READS_PER_TURN: usize = 4;
 const PROBE_MS: u64 = 1000;
 
 /// Logged in place of what happens to the connection meanwhile.
-const SILENT_KDC: &str = "SASL authentication failed: timed out; check that the KDC is reachable";
+const KDC_TIMEOUT_MESSAGE: &str =
+    "SASL authentication failed: timed out; check that the KDC is reachable";
 
 /// One turn of the handle's thread: readiness of the sockets, and what is to be delivered.
 pub(crate) struct Turn {
@@ -36,7 +37,7 @@ pub(crate) struct Turn {
     /// Stays true until a read would block, since the poll reports changes only.
     pub is_link_readable: bool,
     /// Whether the connection has ended. There may be bytes left to read.
-    pub is_link_ended: bool,
+    pub is_link_closed: bool,
     pub is_link_writable: bool,
     pub is_probe_ready: bool,
     /// Whether the socket may have more bytes, of which the poll does not report.
@@ -51,7 +52,7 @@ impl Turn {
             batch: Batch::default(),
             log: Vec::new(),
             is_link_readable: false,
-            is_link_ended: false,
+            is_link_closed: false,
             is_link_writable: false,
             is_probe_ready: false,
             has_more: false,
@@ -114,7 +115,7 @@ struct Probe {
     is_up: bool,
     tls: Option<Box<TlsLayer>>,
     deadline_ms: u64,
-    is_asked: bool,
+    is_sent: bool,
     answer: Vec<u8>,
 }
 
@@ -125,8 +126,8 @@ enum Action {
     Disconnect,
     Probe(SocketAddr),
     StartTls(SocketAddr),
-    StartLogin(SocketAddr),
-    GoOnWithLogin(Vec<u8>),
+    StartSasl(SocketAddr),
+    ContinueSasl(Vec<u8>),
     Closed,
 }
 
@@ -188,7 +189,7 @@ impl Engine {
                 self.drain(now_ms, turn);
             }
             Incoming::Login(number, step) if number == self.login.number => {
-                self.take_login_step(now_ms, step, turn);
+                self.handle_sasl_result(now_ms, step, turn);
                 self.drain(now_ms, turn);
             }
             Incoming::Login(..) => {}
@@ -217,7 +218,7 @@ impl Engine {
                 Ok(count) => {
                     // After a short read the socket is empty, and the poll will report more. It
                     // does not report the end again if it has done so together with these bytes.
-                    turn.is_link_readable = count == turn.buffer.len() || turn.is_link_ended;
+                    turn.is_link_readable = count == turn.buffer.len() || turn.is_link_closed;
                     if link.tls.is_none() {
                         self.client.handle(now_ms, Input::Received(&turn.buffer[..count]));
                     } else {
@@ -331,7 +332,7 @@ impl Engine {
         link.failure.is_none() && self.client.unsent().is_empty()
     }
 
-    /// Carries out the outputs of the state machine, and collects those for the user.
+    /// Executes the outputs of the state machine, and collects those for the user.
     fn drain(&mut self, now_ms: u64, turn: &mut Turn) {
         loop {
             let Some(output) = self.client.poll() else { return };
@@ -341,8 +342,10 @@ impl Engine {
                     let is_kdc_silent =
                         level == Level::Error && std::mem::take(&mut self.login.waits_for_kdc);
                     // The connection has failed because the server has waited for us.
-                    turn.log
-                        .push((level, if is_kdc_silent { SILENT_KDC.to_owned() } else { text }));
+                    turn.log.push((
+                        level,
+                        if is_kdc_silent { KDC_TIMEOUT_MESSAGE.to_owned() } else { text },
+                    ));
                     continue;
                 }
                 Output::Resolve(hosts) => Action::Resolve(hosts.to_vec()),
@@ -350,8 +353,8 @@ impl Engine {
                 Output::Disconnect => Action::Disconnect,
                 Output::Probe(address) => Action::Probe(address),
                 Output::StartTls(address) => Action::StartTls(address),
-                Output::SaslStart(address) => Action::StartLogin(address),
-                Output::SaslToken(token) => Action::GoOnWithLogin(token.to_vec()),
+                Output::SaslStart(address) => Action::StartSasl(address),
+                Output::SaslToken(token) => Action::ContinueSasl(token.to_vec()),
                 Output::Closed => Action::Closed,
                 Output::Completed(_) | Output::Watch(_) | Output::Session(_) => {
                     unreachable!("the batch takes outputs for the user")
@@ -375,7 +378,7 @@ impl Engine {
             }
             Action::Connect(address) => {
                 turn.is_link_readable = false;
-                turn.is_link_ended = false;
+                turn.is_link_closed = false;
                 turn.is_link_writable = false;
                 self.login.waits_for_kdc = false;
                 match self.connect(address, LINK) {
@@ -405,7 +408,7 @@ impl Engine {
                         is_up: false,
                         tls,
                         deadline_ms,
-                        is_asked: false,
+                        is_sent: false,
                         answer: Vec::new(),
                     });
                 }
@@ -417,12 +420,12 @@ impl Engine {
                     link.tls = tls;
                 }
             }
-            Action::StartLogin(address) => {
+            Action::StartSasl(address) => {
                 let host = self.client.host_of(address);
-                self.log_in(move |login| login.begin(&host));
+                self.run_sasl_step(move |login| login.begin(&host));
             }
-            Action::GoOnWithLogin(token) => match self.login.initiator.take() {
-                Some(initiator) => self.log_in(move |login| login.go_on(initiator, &token)),
+            Action::ContinueSasl(token) => match self.login.initiator.take() {
+                Some(initiator) => self.run_sasl_step(move |login| login.step(initiator, &token)),
                 None => self.client.handle(now_ms, Input::Sasl(SaslStep::Failed)),
             },
             Action::Closed => self.is_closed = true,
@@ -431,14 +434,14 @@ impl Engine {
 
     /// Begins TLS with the server at this address. `None` without TLS.
     fn dial(&self, address: SocketAddr, turn: &mut Turn) -> Option<Box<TlsLayer>> {
-        let session = self.security.dial(&self.client.host_of(address), address, |complaint| {
-            turn.log.push((Level::Error, complaint))
+        let session = self.security.dial(&self.client.host_of(address), address, |warning| {
+            turn.log.push((Level::Error, warning))
         })?;
         Some(Box::new(TlsLayer::new(session)))
     }
 
     /// Takes a step of a login on another thread, since it may wait for a KDC.
-    fn log_in(&mut self, step: impl FnOnce(&crate::login::Login) -> Step + Send + 'static) {
+    fn run_sasl_step(&mut self, step: impl FnOnce(&crate::login::Login) -> Step + Send + 'static) {
         self.login.number += 1;
         let (number, inbox) = (self.login.number, Arc::clone(&self.inbox));
         let login = self.security.login().cloned();
@@ -455,7 +458,7 @@ impl Engine {
         }
     }
 
-    fn take_login_step(&mut self, now_ms: u64, step: Step, turn: &mut Turn) {
+    fn handle_sasl_result(&mut self, now_ms: u64, step: Step, turn: &mut Turn) {
         self.login.waits_for_kdc = false;
         let next = match step {
             Ok((initiator, next)) => {
@@ -498,8 +501,10 @@ impl Engine {
     fn link_failed(&mut self, now_ms: u64, error: &io::Error) {
         self.drop_link();
         let (errno, reason) = (error.raw_os_error().unwrap_or(0), tls::reason(error));
-        self.client
-            .handle(now_ms, Input::LinkDown { errno, reason: &reason, tls: tls::is_tls(error) });
+        self.client.handle(
+            now_ms,
+            Input::LinkDown { errno, reason: &reason, tls: tls::is_tls_error(error) },
+        );
     }
 
     /// Handles an event of the poll: at first the end of the connect, later room for further bytes.
@@ -595,15 +600,15 @@ impl Probe {
         if let Some(tls) = &mut self.tls {
             tls.flush(&mut self.stream)?;
         }
-        if self.is_asked || self.tls.as_ref().is_some_and(|tls| !tls.is_open()) {
+        if self.is_sent || self.tls.as_ref().is_some_and(|tls| !tls.is_open()) {
             return Ok(());
         }
         let count = match &mut self.tls {
             None => self.stream.write(b"isro")?,
             Some(tls) => tls.write(&mut self.stream, b"isro")?,
         };
-        self.is_asked = count == 4;
-        if self.is_asked { Ok(()) } else { Err(ErrorKind::WriteZero.into()) }
+        self.is_sent = count == 4;
+        if self.is_sent { Ok(()) } else { Err(ErrorKind::WriteZero.into()) }
     }
 }
 

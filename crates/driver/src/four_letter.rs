@@ -35,7 +35,7 @@ impl Connection {
         let deadline = Instant::now() + timeout;
         let socket = TcpStream::connect_timeout(&address, timeout)?;
         socket.set_nodelay(true)?;
-        let tls = security.dial_for_word(host, address).map(TlsLayer::new);
+        let tls = security.tls_session_for_command(host, address).map(TlsLayer::new);
         let mut connection = Self { socket, tls, received: Vec::new(), taken: 0, deadline };
         while connection.tls.as_ref().is_some_and(|tls| !tls.is_open()) {
             connection.send_encrypted()?;
@@ -160,11 +160,11 @@ pub fn ask(
     security: &Security,
     host: &str,
     address: SocketAddr,
-    word: &str,
+    command: &str,
     timeout: Duration,
 ) -> io::Result<String> {
     let mut connection = Connection::open(security, host, address, timeout)?;
-    connection.write_all(word.as_bytes())?;
+    connection.write_all(command.as_bytes())?;
     connection.flush()?;
     if connection.tls.is_none() {
         // As nc does: some servers answer only when our side is closed.
@@ -182,10 +182,10 @@ pub fn ask_host(
     security: &Security,
     host: &str,
     port: u16,
-    word: &str,
+    command: &str,
     timeout: Duration,
 ) -> io::Result<String> {
-    try_addresses(host, port, |address| ask(security, host, address, word, timeout))
+    try_addresses(host, port, |address| ask(security, host, address, command, timeout))
 }
 
 /// Returns the first success at an address of a host, or the last error.

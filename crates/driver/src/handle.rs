@@ -118,7 +118,7 @@ pub(crate) struct Shared {
     /// Answers of the resolver.
     inbox: Arc<Inbox>,
     /// Whether a caller has used the engine, so that the thread must not sleep.
-    attention: AtomicBool,
+    needs_poll: AtomicBool,
     state: AtomicI32,
     begin: Instant,
     end: End,
@@ -171,7 +171,7 @@ impl Shared {
         let result = work(engine.client(), now_ms);
         self.publish(&mut engine);
         drop(engine);
-        self.attention.store(true, Ordering::SeqCst);
+        self.needs_poll.store(true, Ordering::SeqCst);
         self.wakeup.wake();
         result
     }
@@ -198,7 +198,7 @@ impl Shared {
     }
 
     fn has_work(&self) -> bool {
-        self.attention.load(Ordering::SeqCst)
+        self.needs_poll.load(Ordering::SeqCst)
             || !lock(&self.outbox).batch.is_empty()
             || !lock(&self.inbox.items).is_empty()
     }
@@ -242,7 +242,7 @@ impl Handle {
             outbox: Mutex::default(),
             engine: Mutex::new(engine),
             inbox,
-            attention: AtomicBool::new(true),
+            needs_poll: AtomicBool::new(true),
             state: AtomicI32::new(State::NotConnected.code()),
             begin: Instant::now(),
             end: End {
@@ -305,7 +305,7 @@ impl Handle {
             }
             drop(engine);
             // The handle's thread writes the rest, or reports the error.
-            self.shared.attention.store(true, Ordering::SeqCst);
+            self.shared.needs_poll.store(true, Ordering::SeqCst);
         }
         self.shared.wakeup.wake();
         Ok(())
@@ -351,13 +351,13 @@ impl Handle {
 
     /// Waits for the end of the thread, and returns whether it has ended. From the sink it returns
     /// false at once.
-    pub fn join(&self, at_most: Duration) -> bool {
+    pub fn join(&self, timeout: Duration) -> bool {
         let end = &self.shared.end;
         if self.shared.is_own_thread() {
             return false;
         }
         let is_over = lock(&end.is_over);
-        let waited = end.over.wait_timeout_while(is_over, at_most, |is_over| !*is_over);
+        let waited = end.over.wait_timeout_while(is_over, timeout, |is_over| !*is_over);
         let is_over = *unpoisoned(waited).0;
         if is_over && let Some(thread) = lock(&end.thread).take() {
             // The thread is about to return. If the sink has panicked, the thread has reported it.
@@ -456,7 +456,7 @@ fn run(shared: &Shared, mut poll: Poll, mut sink: Box<dyn Sink>) {
     let mut events = Events::with_capacity(16);
     let mut turn = Turn::new(READ_BYTES);
     loop {
-        shared.attention.store(false, Ordering::SeqCst);
+        shared.needs_poll.store(false, Ordering::SeqCst);
         let now_ms = shared.now_ms();
         let (timer_ms, is_over);
         {
@@ -505,8 +505,8 @@ fn run(shared: &Shared, mut poll: Poll, mut sink: Box<dyn Sink>) {
         for event in &events {
             match event.token() {
                 LINK => {
-                    turn.is_link_ended |= event.is_read_closed() || event.is_error();
-                    turn.is_link_readable |= event.is_readable() || turn.is_link_ended;
+                    turn.is_link_closed |= event.is_read_closed() || event.is_error();
+                    turn.is_link_readable |= event.is_readable() || turn.is_link_closed;
                     turn.is_link_writable |= event.is_writable() || event.is_error();
                 }
                 PROBE => turn.is_probe_ready = true,

@@ -127,7 +127,7 @@ impl Login {
     }
 
     /// Continues with the server's token. May wait for a KDC.
-    pub fn go_on(&self, initiator: Box<dyn Initiator>, token: &[u8]) -> Step {
+    pub fn step(&self, initiator: Box<dyn Initiator>, token: &[u8]) -> Step {
         if token.is_empty() && matches!(self.mechanism, Mechanism::Digest { .. }) {
             // What servers without SASL answer, and those that continue without a login that has
             // failed.

@@ -74,11 +74,11 @@ impl Properties {
         .collect::<Vec<_>>()
         .join(" ");
         let mut properties = Self::default();
-        let words = flags
-            .split_whitespace()
-            .map(|word| if word.starts_with(QUOTES) { word.trim_matches(QUOTES) } else { word });
-        words
-            .filter_map(|word| word.strip_prefix("-D"))
+        let arguments = flags.split_whitespace().map(|argument| {
+            if argument.starts_with(QUOTES) { argument.trim_matches(QUOTES) } else { argument }
+        });
+        arguments
+            .filter_map(|argument| argument.strip_prefix("-D"))
             .for_each(|definition| properties.define(definition));
         properties
     }
@@ -108,7 +108,7 @@ impl Properties {
         let failed = |cause| PropertiesFileError { file: file.as_ref().to_owned(), cause };
         let bytes = std::fs::read(&file).map_err(|error| failed(PropertiesFileCause::Io(error)))?;
         let text = encoding::decode(&bytes);
-        // Lines in another encoding than the file's beginning would be lost without a word. UTF-16
+        // Lines in another encoding than the file's beginning would be lost silently. UTF-16
         // read as bytes has zeros, and the name of a property shows bytes among UTF-16.
         let is_mixed = properties::is_utf16(&bytes)
             && (bytes.len() % 2 == 1 || bytes.windows(10).any(|part| part == b"zookeeper."));
@@ -136,7 +136,7 @@ impl Properties {
     /// Returns the name of a property that seems to ask for TLS, as `client.secure` or Kafka's
     /// `zookeeper.ssl.client.enable` do.
     pub(crate) fn asks_for_tls(&self) -> Option<&str> {
-        let is_meant = |name: &str| {
+        let is_tls_switch = |name: &str| {
             ["clientsecure", "sslclientenable"]
                 .iter()
                 .any(|end| name.to_ascii_lowercase().replace(['.', '_', '-'], "").ends_with(end))
@@ -144,7 +144,7 @@ impl Properties {
         self.0
             .iter()
             .map(|(name, _)| name.as_str())
-            .find(|name| is_meant(name) && self.is_true(name, false))
+            .find(|name| is_tls_switch(name) && self.is_true(name, false))
     }
 
     /// Returns the value of a property. An empty one counts as none.
@@ -158,7 +158,7 @@ impl Properties {
     }
 
     /// Returns a property as `System.getProperty` would: also an empty one, and those of a JVM.
-    pub(crate) fn of_system(&self, name: &str) -> Option<String> {
+    pub(crate) fn system_property(&self, name: &str) -> Option<String> {
         let given = self.0.iter().rev().find(|(known, _)| known == name);
         given.map(|(_, value)| value.clone()).or_else(|| system::property(name))
     }

@@ -16,8 +16,8 @@ use std::sync::{Arc, OnceLock};
 const JAAS_FILE: &str = "java.security.auth.login.config";
 const JAAS_SECTION: &str = "zookeeper.sasl.clientconfig";
 
-/// Properties that are true or false. A typing error in one of them must not take protection away.
-const SWITCHES: [&str; 7] = [
+/// Properties that are true or false. A typing error in one of them must not disable TLS or SASL.
+const BOOLEAN_PROPERTIES: [&str; 7] = [
     "zookeeper.client.secure",
     "zookeeper.sasl.client",
     "zookeeper.sasl.client.canonicalize.hostname",
@@ -36,14 +36,14 @@ pub struct Security {
 }
 
 /// TLS and SASL of connections for which the program chooses none.
-static OF_PROCESS: OnceLock<Security> = OnceLock::new();
+static PROCESS_DEFAULT: OnceLock<Security> = OnceLock::new();
 
 #[derive(Clone)]
 struct Tls {
     context: Arc<Context>,
     /// Does not compare hosts, as Java's tool for four-letter commands. They have no secrets, and a
     /// server is often asked as `localhost`.
-    for_words: Arc<Context>,
+    command_context: Arc<Context>,
     /// Whether a certificate may name the server's address in place of its host, as in Java with
     /// `fips-mode=false`.
     accepts_address: bool,
@@ -121,7 +121,7 @@ impl Security {
     /// # Errors
     /// Something that is asked for cannot be honoured.
     pub fn from_properties(properties: &Properties) -> Result<Self, SecurityError> {
-        for name in SWITCHES {
+        for name in BOOLEAN_PROPERTIES {
             if let Some(value) = properties.neither_true_nor_false(name) {
                 return Err(SecurityError::Switch { name, value: value.to_owned() });
             }
@@ -133,7 +133,10 @@ impl Security {
                 let name = format!("zookeeper.{name}");
                 let value = properties.get(&name)?;
                 // Blanks may belong to a password.
-                Some(if SWITCHES.contains(&name.as_str()) { trim(value) } else { value }.to_owned())
+                Some(
+                    if BOOLEAN_PROPERTIES.contains(&name.as_str()) { trim(value) } else { value }
+                        .to_owned(),
+                )
             };
             let lenient = |name: &str| match name {
                 "ssl.hostnameVerification" => {
@@ -147,11 +150,11 @@ impl Security {
                     .map(Arc::new)
             };
             let context = open(&lookup).map_err(SecurityError::Tls)?;
-            let for_words = open(&lenient).map_err(SecurityError::Tls)?;
+            let command_context = open(&lenient).map_err(SecurityError::Tls)?;
             security
                 .remarks
                 .extend(context.remarks().iter().map(|remark| format!("zookeeper.{remark}")));
-            security.tls = Some(Tls { context, for_words, accepts_address: !fips_mode });
+            security.tls = Some(Tls { context, command_context, accepts_address: !fips_mode });
         } else if let Some(name) = properties
             .asks_for_tls()
             .filter(|_| properties.get("zookeeper.client.secure").is_none())
@@ -173,7 +176,7 @@ impl Security {
         if let Some(path) = properties.get(JAAS_FILE) {
             return self.read_login(properties, path);
         }
-        let default = JaasFile::default_location(&|name| properties.of_system(name));
+        let default = JaasFile::default_location(&|name| properties.system_property(name));
         match (default.filter(|path| Path::new(path).exists()), properties.get(JAAS_SECTION)) {
             (Some(path), Some(_)) => self.read_login(properties, &path),
             // The file may be meant for other programs.
@@ -190,7 +193,7 @@ impl Security {
 
     fn read_login(&mut self, properties: &Properties, path: &str) -> Result<(), SecurityError> {
         let section = properties.get(JAAS_SECTION);
-        let (owned, property) = (|| path.to_owned(), |name: &str| properties.of_system(name));
+        let (owned, property) = (|| path.to_owned(), |name: &str| properties.system_property(name));
         let bytes =
             std::fs::read(JaasFile::locate(path, &property, &|path| Path::new(path).exists()))
                 .map_err(|error| SecurityError::File {
@@ -225,13 +228,13 @@ impl Security {
     /// Makes this the default of all clients that are made later in this process, as Java's system
     /// properties are. The first call counts.
     pub fn set_for_process(self) {
-        let _ = OF_PROCESS.set(self);
+        let _ = PROCESS_DEFAULT.set(self);
     }
 
     /// Returns the default of this process: neither TLS nor SASL, unless the program has set
     /// another one.
     pub fn of_process() -> Self {
-        OF_PROCESS.get().cloned().unwrap_or_default()
+        PROCESS_DEFAULT.get().cloned().unwrap_or_default()
     }
 
     /// Returns what is left out or odd, one line each, for the user.
@@ -266,17 +269,17 @@ impl Security {
     /// Returns a TLS session for a client's connection to a host, which the user has named so, at
     /// an address. `None` without TLS.
     ///
-    /// Certificates that have changed are read before; if they cannot be used, `complain` gets the
-    /// reason, and the old ones stay.
+    /// Certificates that have changed are read before; if they cannot be used, `on_warning` gets
+    /// the reason, and the old ones stay.
     pub(crate) fn dial(
         &self,
         host: &str,
         address: SocketAddr,
-        complain: impl FnOnce(String),
+        on_warning: impl FnOnce(String),
     ) -> Option<Session> {
         let tls = self.tls.as_ref()?;
         if let Reload::Failed(error) = tls.context.reload() {
-            complain(format!(
+            on_warning(format!(
                 "zookeeper.{error}; reloading the changed files failed, so the previous \
                  certificates stay in use"
             ));
@@ -287,10 +290,14 @@ impl Security {
     }
 
     /// As [`Self::dial`], for a four-letter command.
-    pub(crate) fn dial_for_word(&self, host: &str, address: SocketAddr) -> Option<Session> {
+    pub(crate) fn tls_session_for_command(
+        &self,
+        host: &str,
+        address: SocketAddr,
+    ) -> Option<Session> {
         let tls = self.tls.as_ref()?;
-        let _ = tls.for_words.reload();
-        Some(tls.for_words.dial(&[host, &address.ip().to_string()]))
+        let _ = tls.command_context.reload();
+        Some(tls.command_context.dial(&[host, &address.ip().to_string()]))
     }
 }
 

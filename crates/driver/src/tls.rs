@@ -75,13 +75,13 @@ impl TlsLayer {
     }
 }
 
-/// Makes an error that [`is_tls`] knows.
+/// Makes an error that [`is_tls_error`] knows.
 fn failure(error: SessionError) -> io::Error {
     io::Error::other(error)
 }
 
 /// Returns whether TLS itself has failed, and not its socket.
-pub(crate) fn is_tls(error: &io::Error) -> bool {
+pub(crate) fn is_tls_error(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|inner| inner.is::<SessionError>())
 }
 

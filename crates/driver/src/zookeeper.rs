@@ -338,10 +338,10 @@ impl ZooKeeper {
 
     /// Waits until the client is connected, the session is over, or the time has passed. Returns
     /// the state.
-    pub fn wait_connected(&self, at_most: Duration) -> State {
+    pub fn wait_connected(&self, timeout: Duration) -> State {
         let state = lock(&self.shared.state);
         let is_waiting = |state: &mut State| !state.is_connected() && !state.is_over();
-        let waited = self.shared.changed.wait_timeout_while(state, at_most, is_waiting);
+        let waited = self.shared.changed.wait_timeout_while(state, timeout, is_waiting);
         *unpoisoned(waited).0
     }
 

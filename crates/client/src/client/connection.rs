@@ -1,7 +1,7 @@
 //! The stages of a connection, from the attempt to its loss, and the timers of each.
 
 use super::session::ConnectResponse;
-use super::{Client, NEVER_MS, PING_XID, Phase, Queued, SET_WATCHES_XID};
+use super::{Client, NEVER_MS, PING_XID, Phase, QueuedOutput, SET_WATCHES_XID};
 use crate::operation::finish_frame;
 use crate::{Level, SaslStep, State, SubmitError};
 use core::net::SocketAddr;
@@ -18,17 +18,17 @@ pub(super) struct Probe {
     last_ms: u64,
     interval_ms: u64,
     /// The server that has been asked and has not answered.
-    asked: Option<SocketAddr>,
+    pending_server: Option<SocketAddr>,
 }
 
 impl Probe {
     pub fn new(now_ms: u64) -> Self {
-        Self { last_ms: now_ms, interval_ms: FIRST_PROBE_MS, asked: None }
+        Self { last_ms: now_ms, interval_ms: FIRST_PROBE_MS, pending_server: None }
     }
 
     /// Returns when the next server is asked, unless an answer is awaited.
     fn next_ms(&self) -> Option<u64> {
-        self.asked.is_none().then_some(self.last_ms + self.interval_ms)
+        self.pending_server.is_none().then_some(self.last_ms + self.interval_ms)
     }
 }
 
@@ -40,7 +40,7 @@ impl Client {
         let timer = match self.phase {
             Phase::Waiting { until_ms } | Phase::Resolving { until_ms } => until_ms,
             Phase::Connecting | Phase::Tls | Phase::Handshake | Phase::Sasl { .. } => {
-                self.silence_ends_ms()
+                self.read_deadline_ms()
             }
             Phase::Open => self.next_timer_of_open_ms(),
             Phase::Over => NEVER_MS,
@@ -50,7 +50,7 @@ impl Client {
     }
 
     fn next_timer_of_open_ms(&self) -> u64 {
-        let mut timer = self.silence_ends_ms();
+        let mut timer = self.read_deadline_ms();
         if let Some(closing) = self.closing {
             return timer.min(closing.deadline_ms);
         }
@@ -64,14 +64,14 @@ impl Client {
     }
 
     /// Returns when the connection counts as dead, unless the server sends something.
-    pub(super) fn silence_ends_ms(&self) -> u64 {
+    pub(super) fn read_deadline_ms(&self) -> u64 {
         // An attempt at a server that may be gone must leave time for the others.
         if matches!(self.phase, Phase::Connecting | Phase::Tls | Phase::Handshake)
             && self.servers.current().is_some_and(|server| self.lookup.stale.contains(&server))
         {
             return self.link.last_received_ms + self.session.timeout_ms.div_ceil(10);
         }
-        self.link.last_received_ms + self.session.silence_limit_ms()
+        self.link.last_received_ms + self.session.read_timeout_ms()
     }
 
     fn ping_due_ms(&self) -> u64 {
@@ -92,7 +92,7 @@ impl Client {
                 }
             }
             Phase::Connecting | Phase::Tls | Phase::Handshake | Phase::Sasl { .. } => {
-                if self.now_ms >= self.silence_ends_ms() {
+                if self.now_ms >= self.read_deadline_ms() {
                     self.time_out();
                 }
             }
@@ -107,7 +107,7 @@ impl Client {
             self.finish_close();
             return;
         }
-        if self.now_ms >= self.silence_ends_ms() {
+        if self.now_ms >= self.read_deadline_ms() {
             self.time_out();
             return;
         }
@@ -142,7 +142,7 @@ impl Client {
 
     /// Drops a connection whose server has been silent for too long.
     fn time_out(&mut self) {
-        let late_ms = self.now_ms - self.silence_ends_ms();
+        let late_ms = self.now_ms - self.read_deadline_ms();
         let text = format!(
             "connection to {} timed out (exceeded timeout by {late_ms}ms)",
             self.server_text()
@@ -156,7 +156,7 @@ impl Client {
 impl Client {
     pub(super) fn connect_next(&mut self) {
         let Some(address) = self.servers.advance() else {
-            self.report_move();
+            self.report_rebalance();
             // SYSTEM_ERROR is what the C client gives without any host.
             let has_hosts = !self.options.hosts.is_empty();
             self.fail_all(if has_hosts {
@@ -170,17 +170,17 @@ impl Client {
         self.link.restart_timers(self.now_ms);
         self.phase = Phase::Connecting;
         self.state = if self.options.tls { State::TlsConnecting } else { State::Connecting };
-        self.outputs.push(Queued::Connect(address));
+        self.outputs.push(QueuedOutput::Connect(address));
     }
 
-    pub(super) fn link_up(&mut self) {
+    pub(super) fn on_connected(&mut self) {
         if self.phase != Phase::Connecting {
             return;
         }
         if self.options.tls {
             self.phase = Phase::Tls;
-            let address = self.present_server();
-            self.outputs.push(Queued::StartTls(address));
+            let address = self.current_server();
+            self.outputs.push(QueuedOutput::StartTls(address));
         } else {
             self.begin_handshake();
         }
@@ -193,8 +193,8 @@ impl Client {
         self.session.push_connect_request(self.options.can_be_read_only, self.link.unsent.tail());
     }
 
-    pub(super) fn connect_answered(&mut self, response: ConnectResponse) {
-        let expected = self.session.to_resume();
+    pub(super) fn on_connect_response(&mut self, response: ConnectResponse) {
+        let expected = self.session.id_to_resume();
         if expected != SessionId::NONE && expected != response.session {
             self.log_failure(
                 ErrorCode::SESSION_EXPIRED,
@@ -209,13 +209,13 @@ impl Client {
             return;
         }
         self.session.establish(response);
-        self.deadlines.heard(self.now_ms);
+        self.deadlines.record_contact(self.now_ms);
         if self.options.sasl {
             // The C library runs no timers while SASL waits for a KDC or a password.
-            self.report_move();
+            self.report_rebalance();
             self.phase = Phase::Sasl { awaits: None, is_last: false };
-            let address = self.present_server();
-            self.outputs.push(Queued::SaslStart(address));
+            let address = self.current_server();
+            self.outputs.push(QueuedOutput::SaslStart(address));
         } else {
             self.open();
         }
@@ -245,7 +245,7 @@ impl Client {
         self.phase = Phase::Sasl { awaits: Some(xid), is_last };
     }
 
-    pub(super) fn sasl_answered(&mut self, error: ErrorCode, token: Vec<u8>, is_last: bool) {
+    pub(super) fn on_sasl_response(&mut self, error: ErrorCode, token: Vec<u8>, is_last: bool) {
         if error != ErrorCode::OK {
             self.log(
                 Level::Error,
@@ -258,7 +258,7 @@ impl Client {
             self.open();
         } else {
             self.phase = Phase::Sasl { awaits: None, is_last: false };
-            self.outputs.push(Queued::SaslToken(token));
+            self.outputs.push(QueuedOutput::SaslToken(token));
         }
     }
 
@@ -267,7 +267,7 @@ impl Client {
         self.phase = Phase::Open;
         self.state = if self.session.is_read_only { State::ReadOnly } else { State::Connected };
         self.servers.succeeded();
-        self.deadlines.end_move();
+        self.deadlines.end_rebalance();
         let text = format!(
             "session establishment complete on server {}, sessionId={:#x}, negotiated timeout={} \
              {}",
@@ -285,10 +285,10 @@ impl Client {
         }
         self.watches.push_set_watches(self.session.last_zxid, SET_WATCHES_XID, out);
         self.requests.send_held(out);
-        self.outputs.push(Queued::Session(self.state));
+        self.outputs.push(QueuedOutput::Session(self.state));
     }
 
-    pub(super) fn auth_answered(&mut self, error: ErrorCode) {
+    pub(super) fn on_auth_response(&mut self, error: ErrorCode) {
         let scheme = self.credentials.first().map(super::Credentials::scheme).unwrap_or_default();
         if error == ErrorCode::OK {
             self.log(Level::Info, format!("Authentication scheme {scheme} succeeded"));
@@ -309,14 +309,14 @@ impl Client {
     fn probe_next(&mut self) {
         self.probe.last_ms = self.now_ms;
         self.probe.interval_ms = (self.probe.interval_ms * 2).min(MAX_PROBE_MS);
-        self.probe.asked = self.servers.peek();
-        if let Some(address) = self.probe.asked {
-            self.outputs.push(Queued::Probe(address));
+        self.probe.pending_server = self.servers.peek();
+        if let Some(address) = self.probe.pending_server {
+            self.outputs.push(QueuedOutput::Probe(address));
         }
     }
 
-    pub(super) fn probe_answered(&mut self, is_read_write: bool) {
-        let Some(address) = self.probe.asked.take() else { return };
+    pub(super) fn on_probe_response(&mut self, is_read_write: bool) {
+        let Some(address) = self.probe.pending_server.take() else { return };
         if self.state != State::ReadOnly || self.closing.is_some() {
             return;
         }
@@ -326,7 +326,7 @@ impl Client {
         }
         self.log(Level::Info, format!("r/w server found at {address}"));
         self.drop_link();
-        self.outputs.push(Queued::Session(State::Connecting));
+        self.outputs.push(QueuedOutput::Session(State::Connecting));
         self.fail_all(ErrorCode::CONNECTION_LOSS);
         self.servers.prefer(address);
         self.state = State::Lost;
@@ -337,7 +337,7 @@ impl Client {
 
 /// The end of a connection.
 impl Client {
-    pub(super) fn link_down(&mut self, errno: i32, reason: &str, tls: bool) {
+    pub(super) fn on_disconnected(&mut self, errno: i32, reason: &str, tls: bool) {
         let text = match self.phase {
             Phase::Connecting => "server refused to accept the client",
             Phase::Tls => "error in ssl connect",
@@ -363,7 +363,7 @@ impl Client {
 
     /// Drops the connection, ends all requests with this error, and turns to the next server.
     pub(super) fn disconnect(&mut self, error: ErrorCode) {
-        self.outputs.push(Queued::Disconnect);
+        self.outputs.push(QueuedOutput::Disconnect);
         self.connection_lost(error);
     }
 
@@ -375,8 +375,8 @@ impl Client {
             self.finish_close();
             return;
         }
-        if self.deadlines.end_move() || self.state.is_connected() {
-            self.outputs.push(Queued::Session(State::Connecting));
+        if self.deadlines.end_rebalance() || self.state.is_connected() {
+            self.outputs.push(QueuedOutput::Session(State::Connecting));
         }
         self.fail_all(error);
         self.state = State::Lost;
@@ -399,12 +399,12 @@ impl Client {
             Level::Warn,
             format!("Delaying connection after exhaustively trying all servers [{hosts}]"),
         );
-        self.phase = Phase::Waiting { until_ms: self.now_ms + self.session.retry_pause_ms() };
+        self.phase = Phase::Waiting { until_ms: self.now_ms + self.session.retry_backoff_ms() };
     }
 
     /// Ends a pause for a new request, so that it soon gets a server or an error (as in the C
     /// client).
-    pub(super) fn end_pause(&mut self) {
+    pub(super) fn cancel_backoff(&mut self) {
         if let Phase::Waiting { until_ms } = &mut self.phase {
             *until_ms = (*until_ms).min(self.now_ms);
         }
@@ -415,10 +415,10 @@ impl Client {
         self.drop_link();
         self.state = state;
         self.phase = Phase::Over;
-        self.outputs.push(Queued::Session(state));
+        self.outputs.push(QueuedOutput::Session(state));
         self.fail_all(error);
         if self.closing.is_some() {
-            self.outputs.push(Queued::Closed);
+            self.outputs.push(QueuedOutput::Closed);
         }
     }
 
@@ -426,27 +426,27 @@ impl Client {
         self.drop_link();
         self.state = State::Closed;
         self.phase = Phase::Over;
-        self.outputs.push(Queued::Closed);
+        self.outputs.push(QueuedOutput::Closed);
     }
 
     /// Has the caller drop the connection if there is one, and forgets its bytes.
     pub(super) fn drop_link(&mut self) {
         if !matches!(self.phase, Phase::Waiting { .. } | Phase::Resolving { .. } | Phase::Over) {
-            self.outputs.push(Queued::Disconnect);
+            self.outputs.push(QueuedOutput::Disconnect);
         }
         self.clear_link();
     }
 
     fn clear_link(&mut self) {
         self.link.clear();
-        self.probe.asked = None;
+        self.probe.pending_server = None;
     }
 
     /// Ends all requests, sent or not, and all `addauth` without an answer.
     pub(super) fn fail_all(&mut self, error: ErrorCode) {
         let requests = self.requests.take_all();
         if !requests.is_empty() {
-            self.outputs.push(Queued::Failed { requests, error });
+            self.outputs.push(QueuedOutput::Failed { requests, error });
         }
         self.end_auth(error);
     }
@@ -454,7 +454,7 @@ impl Client {
     fn end_auth(&mut self, error: ErrorCode) {
         for credentials in &mut self.credentials {
             if let Some(tag) = credentials.waiting.take() {
-                self.outputs.push(Queued::AuthDone { tag, error });
+                self.outputs.push(QueuedOutput::AuthDone { tag, error });
             }
         }
     }
@@ -462,7 +462,7 @@ impl Client {
 
 /// Log lines, with the C client's texts.
 impl Client {
-    fn present_server(&self) -> SocketAddr {
+    fn current_server(&self) -> SocketAddr {
         self.servers.current().expect("a connection has a server")
     }
 
@@ -471,7 +471,7 @@ impl Client {
     }
 
     pub(super) fn log(&mut self, level: Level, text: String) {
-        self.outputs.push(Queued::Log(level, text));
+        self.outputs.push(QueuedOutput::Log(level, text));
     }
 
     pub(super) fn log_failure(

@@ -1,7 +1,7 @@
 //! Timers that outlive a connection: the report of a slow move to another server, client-side
 //! session expiry, and the request timeout. `connection` has the timers of one connection.
 
-use super::{Client, NEVER_MS, Phase, Queued};
+use super::{Client, NEVER_MS, Phase, QueuedOutput};
 use crate::{Level, State};
 use core::num::NonZeroU32;
 use oxkeeper_proto::{ErrorCode, SessionId};
@@ -9,29 +9,29 @@ use oxkeeper_proto::{ErrorCode, SessionId};
 #[derive(Debug, Default)]
 pub(super) struct Deadlines {
     /// Set while the client has left its server and the watchers still believe it connected.
-    report_move_ms: Option<u64>,
+    report_rebalance_ms: Option<u64>,
     has_client_side_expiry: bool,
     request_timeout_ms: Option<NonZeroU32>,
     /// When a server last sent something for this session.
-    last_heard_ms: u64,
+    last_contact_ms: u64,
 }
 
 impl Deadlines {
     pub fn new(now_ms: u64) -> Self {
-        Self { last_heard_ms: now_ms, ..Self::default() }
+        Self { last_contact_ms: now_ms, ..Self::default() }
     }
 
-    pub fn heard(&mut self, now_ms: u64) {
-        self.last_heard_ms = now_ms;
+    pub fn record_contact(&mut self, now_ms: u64) {
+        self.last_contact_ms = now_ms;
     }
 
-    pub fn begin_move(&mut self, report_ms: u64) {
-        self.report_move_ms = Some(report_ms);
+    pub fn begin_rebalance(&mut self, report_ms: u64) {
+        self.report_rebalance_ms = Some(report_ms);
     }
 
     /// Returns whether there was a move that the watchers do not know of.
-    pub fn end_move(&mut self) -> bool {
-        self.report_move_ms.take().is_some()
+    pub fn end_rebalance(&mut self) -> bool {
+        self.report_rebalance_ms.take().is_some()
     }
 }
 
@@ -53,15 +53,16 @@ impl Client {
         if self.phase == Phase::Over {
             return NEVER_MS;
         }
-        let deadlines = [self.deadlines.report_move_ms, self.expiry_ms(), self.request_due_ms()];
+        let deadlines =
+            [self.deadlines.report_rebalance_ms, self.expiry_ms(), self.request_due_ms()];
         deadlines.into_iter().flatten().min().unwrap_or(NEVER_MS)
     }
 
     fn expiry_ms(&self) -> Option<u64> {
         let can_expire = self.deadlines.has_client_side_expiry
             && self.phase != Phase::Open
-            && self.session.to_resume() != SessionId::NONE;
-        can_expire.then(|| self.deadlines.last_heard_ms + self.session.timeout_ms * 4 / 3)
+            && self.session.id_to_resume() != SessionId::NONE;
+        can_expire.then(|| self.deadlines.last_contact_ms + self.session.timeout_ms * 4 / 3)
     }
 
     fn request_due_ms(&self) -> Option<u64> {
@@ -75,11 +76,11 @@ impl Client {
             return;
         }
         let is_due = |deadline: Option<u64>| deadline.is_some_and(|due_ms| now_ms >= due_ms);
-        if is_due(self.deadlines.report_move_ms) {
-            self.report_move();
+        if is_due(self.deadlines.report_rebalance_ms) {
+            self.report_rebalance();
         }
         if is_due(self.expiry_ms()) {
-            let (id, silent_ms) = (self.session.id.0, now_ms - self.deadlines.last_heard_ms);
+            let (id, silent_ms) = (self.session.id.0, now_ms - self.deadlines.last_contact_ms);
             let text = format!("Session {id:#x} expired: no server answered for {silent_ms} ms");
             self.log(Level::Error, text);
             self.end(State::Expired, ErrorCode::SESSION_EXPIRED);
@@ -87,7 +88,7 @@ impl Client {
         if is_due(self.request_due_ms()) {
             let overdue = || is_due(self.request_due_ms()).then(|| self.requests.take_first())?;
             let requests = std::iter::from_fn(overdue).collect();
-            self.outputs.push(Queued::Failed { requests, error: ErrorCode::REQUEST_TIMEOUT });
+            self.outputs.push(QueuedOutput::Failed { requests, error: ErrorCode::REQUEST_TIMEOUT });
             self.log(Level::Error, format!("Request timed out on server {}", self.server_text()));
             if self.phase == Phase::Open {
                 self.disconnect(ErrorCode::CONNECTION_LOSS);
@@ -98,9 +99,9 @@ impl Client {
     }
 
     /// Tells the watchers that the client has left its server, unless they know.
-    pub(super) fn report_move(&mut self) {
-        if self.deadlines.end_move() {
-            self.outputs.push(Queued::Session(State::Connecting));
+    pub(super) fn report_rebalance(&mut self) {
+        if self.deadlines.end_rebalance() {
+            self.outputs.push(QueuedOutput::Session(State::Connecting));
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use super::session::ConnectResponse;
 use super::{AUTH_XID, Client, EVENT_XID, PING_XID, Phase, SET_WATCHES_XID};
-use crate::operation::{Effect, Pending};
+use crate::operation::{Pending, WatchEffect};
 use crate::{Completion, Output, PendingRequests, WatchEvent};
 use oxkeeper_proto::{ErrorCode, JuteError, Reader};
 use std::ops::Range;
@@ -128,7 +128,7 @@ impl Client {
             EVENT_XID => self.read_event(length, zxid),
             AUTH_XID => {
                 self.link.received.start += length;
-                self.auth_answered(error);
+                self.on_auth_response(error);
                 Frame::Done
             }
             PING_XID | SET_WATCHES_XID => {
@@ -169,13 +169,13 @@ impl Client {
         }
         if let Some(effect) = pending.effect.take() {
             match *effect {
-                Effect::Arm { rule, path, watcher } => {
-                    self.watches.arm(rule, error, &path, watcher)
+                WatchEffect::Register { rule, path, watcher } => {
+                    self.watches.register(rule, error, &path, watcher)
                 }
-                Effect::Disarm { which, path, watcher } if error == ErrorCode::OK => {
-                    self.watches.disarm(&path, which, watcher)
+                WatchEffect::Unregister { which, path, watcher } if error == ErrorCode::OK => {
+                    self.watches.unregister(&path, which, watcher)
                 }
-                Effect::Disarm { .. } => {}
+                WatchEffect::Unregister { .. } => {}
             }
         }
         Frame::Reply { length, pending, error, zxid }
@@ -201,7 +201,7 @@ impl Client {
         self.link.received.start += PREFIX + length;
         match self.phase {
             Phase::Handshake => match ConnectResponse::read(&self.link.received.bytes[range]) {
-                Some(response) => self.connect_answered(response),
+                Some(response) => self.on_connect_response(response),
                 None => self.protocol_error("a malformed connect response"),
             },
             Phase::Sasl { awaits: Some(xid), is_last } => {
@@ -210,7 +210,7 @@ impl Client {
                 match read {
                     Ok((answered, _, error)) if answered == xid => {
                         let token = r.buffer().ok().flatten().unwrap_or_default().to_vec();
-                        self.sasl_answered(ErrorCode(error), token, is_last);
+                        self.on_sasl_response(ErrorCode(error), token, is_last);
                     }
                     // Pings and events do not matter during SASL.
                     Ok((answered, _, _)) if answered < 0 => {}

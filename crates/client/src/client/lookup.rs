@@ -1,7 +1,7 @@
 //! Schedules DNS resolution of the server names: before each round of connection attempts, and
 //! periodically while connected.
 
-use super::{Client, NEVER_MS, Phase, Queued};
+use super::{Client, NEVER_MS, Phase, QueuedOutput};
 use crate::servers::Update;
 use crate::{HostPort, Level};
 use core::net::{IpAddr, SocketAddr};
@@ -12,7 +12,7 @@ use oxkeeper_proto::ErrorCode;
 pub(super) struct HostLookup {
     /// Whether names are looked up before the next attempt.
     pub is_due: bool,
-    last_asked_ms: u64,
+    last_lookup_ms: u64,
     /// Lookups without an answer. Only the answer to the last one counts.
     unanswered: u32,
     /// How many of these concern hosts that have been replaced since.
@@ -38,7 +38,7 @@ impl HostLookup {
     pub fn new(now_ms: u64) -> Self {
         Self {
             is_due: true,
-            last_asked_ms: now_ms,
+            last_lookup_ms: now_ms,
             unanswered: 0,
             outdated: 0,
             known: Vec::new(),
@@ -70,7 +70,7 @@ impl HostLookup {
     /// Begins the interval after which names are looked up again, and has them looked up after the
     /// next loss.
     pub fn connected(&mut self, now_ms: u64) {
-        self.last_asked_ms = now_ms;
+        self.last_lookup_ms = now_ms;
         self.is_due = true;
     }
 
@@ -147,16 +147,16 @@ impl Client {
         let until_ms = if self.servers.is_empty() {
             NEVER_MS
         } else {
-            self.now_ms.max(self.lookup.last_asked_ms + self.session.retry_pause_ms())
+            self.now_ms.max(self.lookup.last_lookup_ms + self.session.retry_backoff_ms())
         };
         self.phase = Phase::Resolving { until_ms };
         false
     }
 
     pub(super) fn look_up_hosts(&mut self) {
-        self.lookup.last_asked_ms = self.now_ms;
+        self.lookup.last_lookup_ms = self.now_ms;
         self.lookup.unanswered += 1;
-        self.outputs.push(Queued::Resolve);
+        self.outputs.push(QueuedOutput::Resolve);
     }
 
     /// Returns when names are looked up again while connected.
@@ -167,7 +167,7 @@ impl Client {
         {
             return None;
         }
-        Some(self.lookup.last_asked_ms + delay_ms.max(self.session.ping_interval_ms()).max(1))
+        Some(self.lookup.last_lookup_ms + delay_ms.max(self.session.ping_interval_ms()).max(1))
     }
 
     pub(super) fn hosts_resolved(&mut self, addresses: Vec<Vec<SocketAddr>>) {
@@ -179,7 +179,8 @@ impl Client {
         }
         for (host, addresses) in self.options.hosts.iter().zip(&addresses) {
             if addresses.is_empty() {
-                self.outputs.push(Queued::Log(Level::Warn, format!("could not resolve {host}")));
+                self.outputs
+                    .push(QueuedOutput::Log(Level::Warn, format!("could not resolve {host}")));
             }
         }
         let addresses = self.lookup.merge(&self.options.hosts, addresses);
@@ -207,7 +208,7 @@ impl Client {
                 self.move_to_another_server();
             }
             Phase::Open => self.lookup.is_due = true,
-            Phase::Waiting { .. } => self.end_pause(),
+            Phase::Waiting { .. } => self.cancel_backoff(),
             Phase::Connecting
             | Phase::Tls
             | Phase::Handshake
@@ -221,7 +222,7 @@ impl Client {
     /// later than they would of a silent server, which is before the session can expire.
     fn move_to_another_server(&mut self) {
         if self.phase == Phase::Open {
-            self.deadlines.begin_move(self.silence_ends_ms());
+            self.deadlines.begin_rebalance(self.read_deadline_ms());
         }
         self.drop_link();
         self.fail_all(ErrorCode::CONNECTION_LOSS);

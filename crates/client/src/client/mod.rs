@@ -25,7 +25,7 @@ mod outputs;
 mod requests;
 mod session;
 
-use crate::operation::{Effect, RequestBatch, server_path};
+use crate::operation::{RequestBatch, WatchEffect, server_path};
 use crate::servers::Servers;
 use crate::watches::Watches;
 use crate::{
@@ -38,7 +38,7 @@ use credentials::Credentials;
 use deadlines::Deadlines;
 use link::Link;
 use lookup::HostLookup;
-use outputs::{Outputs, Queued};
+use outputs::{Outputs, QueuedOutput};
 use oxkeeper_proto::{ErrorCode, OpCode, SessionId, Write};
 use requests::Requests;
 use session::Session;
@@ -52,7 +52,7 @@ const SET_WATCHES_XID: i32 = -8;
 /// How long a closing client waits for its last bytes to be written, and then for the answer to
 /// closeSession. Both are the C client's.
 const CLOSE_FLUSH_MS: u64 = 3000;
-const CLOSE_ANSWER_MS: u64 = 1500;
+const CLOSE_TIMEOUT_MS: u64 = 1500;
 
 /// A time that does not come.
 const NEVER_MS: u64 = u64::MAX;
@@ -104,7 +104,7 @@ struct Closing {
 ///
 /// After each of these calls, or after several of them:
 ///
-/// 1. Call [`Client::poll`] until it returns `None`, and carry out each [`Output`]. Some ask for an
+/// 1. Call [`Client::poll`] until it returns `None`, and execute each [`Output`]. Some ask for an
 ///    answer, which is an [`Input`] at any later time.
 /// 2. Write [`Client::unsent`] to the socket, and report the count with [`Client::sent`].
 /// 3. Set a timer for [`Client::next_timer_ms`], and pass [`Input::Tick`] when it is due.
@@ -165,7 +165,7 @@ impl Client {
         match input {
             Input::Tick => self.tick(),
             Input::Resolved(addresses) => self.hosts_resolved(addresses),
-            Input::LinkUp => self.link_up(),
+            Input::LinkUp => self.on_connected(),
             Input::TlsUp => {
                 if self.phase == Phase::Tls {
                     self.begin_handshake();
@@ -177,11 +177,11 @@ impl Client {
                     self.link.received.tail().extend_from_slice(bytes);
                 }
                 if self.phase == Phase::Open {
-                    self.deadlines.heard(self.now_ms);
+                    self.deadlines.record_contact(self.now_ms);
                 }
             }
-            Input::LinkDown { errno, reason, tls } => self.link_down(errno, reason, tls),
-            Input::Probed { is_read_write } => self.probe_answered(is_read_write),
+            Input::LinkDown { errno, reason, tls } => self.on_disconnected(errno, reason, tls),
+            Input::Probed { is_read_write } => self.on_probe_response(is_read_write),
             Input::Sasl(step) => self.sasl_step(step),
         }
     }
@@ -217,7 +217,7 @@ impl Client {
                 self.closing.as_mut().filter(|closing| closing.pending == PendingRequests::Fail)
                 && self.link.unsent.is_empty()
             {
-                closing.deadline_ms = self.now_ms + CLOSE_ANSWER_MS;
+                closing.deadline_ms = self.now_ms + CLOSE_TIMEOUT_MS;
             }
         }
     }
@@ -247,7 +247,7 @@ impl Client {
         let open = is_open.then(|| self.link.unsent.tail());
         self.requests.add(self.now_ms, open, &self.options.chroot, tag, operation)?;
         if !is_open {
-            self.end_pause();
+            self.cancel_backoff();
         }
         Ok(())
     }
@@ -263,14 +263,14 @@ impl Client {
         if let Err(error) = self.check_usable() {
             let requests = batch.requests.drain(..).map(|(_, pending)| pending).collect();
             batch.bytes.clear();
-            self.outputs.push(Queued::Failed { requests, error: error.code() });
+            self.outputs.push(QueuedOutput::Failed { requests, error: error.code() });
             return;
         }
         let is_open = self.phase == Phase::Open;
         let open = is_open.then(|| self.link.unsent.tail());
         self.requests.add_batch(self.now_ms, open, batch);
         if !is_open {
-            self.end_pause();
+            self.cancel_backoff();
         }
     }
 
@@ -298,11 +298,11 @@ impl Client {
             self.check_usable()?;
         }
         let path = server_path(&self.options.chroot, path);
-        if !self.watches.knows(&path, which, watcher) {
+        if !self.watches.contains(&path, which, watcher) {
             return Err(SubmitError::NoWatcher);
         }
         if is_local {
-            self.watches.disarm(&path, which, watcher);
+            self.watches.unregister(&path, which, watcher);
             return Ok(());
         }
         let mut body = Vec::with_capacity(path.len() + 8);
@@ -310,7 +310,7 @@ impl Client {
         body.int(which as i32);
         let op = if watcher.is_some() { OpCode::CHECK_WATCHES } else { OpCode::REMOVE_WATCHES };
         self.submit(now_ms, tag, &Operation::Raw { op, body: &body, watch: None })?;
-        self.requests.set_last_effect(Effect::Disarm { which, path, watcher });
+        self.requests.set_last_watch_effect(WatchEffect::Unregister { which, path, watcher });
         Ok(())
     }
 
@@ -423,7 +423,7 @@ impl Client {
 
     /// Starts or stops noting each request as it gets its xid, for a log of all requests.
     pub fn note_requests(&mut self, is_wanted: bool) {
-        self.requests.set_noting(is_wanted);
+        self.requests.set_recording(is_wanted);
     }
 
     /// Removes and returns the requests noted so far.

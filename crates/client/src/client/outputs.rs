@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 
 /// An output that is to be polled. The variants are those of [`Output`], without what it borrows.
 #[derive(Debug)]
-pub(super) enum Queued {
+pub(super) enum QueuedOutput {
     Resolve,
     Connect(SocketAddr),
     StartTls(SocketAddr),
@@ -36,7 +36,7 @@ pub(super) enum Queued {
 /// The queue, and memory that outputs borrow.
 #[derive(Debug, Default)]
 pub(super) struct Outputs {
-    queue: VecDeque<Queued>,
+    queue: VecDeque<QueuedOutput>,
     /// Watchers of the event that was polled last.
     pub watchers: Vec<WatcherId>,
     /// SASL token that was polled last.
@@ -44,7 +44,7 @@ pub(super) struct Outputs {
 }
 
 impl Outputs {
-    pub fn push(&mut self, output: Queued) {
+    pub fn push(&mut self, output: QueuedOutput) {
         self.queue.push_back(output);
     }
 
@@ -59,7 +59,9 @@ impl Outputs {
 
     /// Removes the first request that has failed, if failed requests are next.
     fn take_failed(&mut self) -> Option<(Pending, ErrorCode)> {
-        let Some(Queued::Failed { requests, error }) = self.queue.front_mut() else { return None };
+        let Some(QueuedOutput::Failed { requests, error }) = self.queue.front_mut() else {
+            return None;
+        };
         let error = *error;
         let pending = requests.pop_front()?;
         if requests.is_empty() {
@@ -76,17 +78,17 @@ impl Client {
             return Some(Output::Completed(ended(pending.tag, pending.op, pending.xid, error)));
         }
         Some(match self.outputs.queue.pop_front()? {
-            Queued::Resolve => Output::Resolve(&self.options.hosts),
-            Queued::Connect(address) => Output::Connect(address),
-            Queued::StartTls(address) => Output::StartTls(address),
-            Queued::Disconnect => Output::Disconnect,
-            Queued::Probe(address) => Output::Probe(address),
-            Queued::SaslStart(address) => Output::SaslStart(address),
-            Queued::SaslToken(token) => {
+            QueuedOutput::Resolve => Output::Resolve(&self.options.hosts),
+            QueuedOutput::Connect(address) => Output::Connect(address),
+            QueuedOutput::StartTls(address) => Output::StartTls(address),
+            QueuedOutput::Disconnect => Output::Disconnect,
+            QueuedOutput::Probe(address) => Output::Probe(address),
+            QueuedOutput::SaslStart(address) => Output::SaslStart(address),
+            QueuedOutput::SaslToken(token) => {
                 self.outputs.token = token;
                 Output::SaslToken(&self.outputs.token)
             }
-            Queued::Session(state) => {
+            QueuedOutput::Session(state) => {
                 self.watches.all(self.options.default_watcher, &mut self.outputs.watchers);
                 Output::Session(SessionEvent {
                     state,
@@ -95,12 +97,12 @@ impl Client {
                     password: &self.session.password,
                 })
             }
-            Queued::Failed { .. } => unreachable!("failed requests were taken above"),
-            Queued::AuthDone { tag, error } => {
+            QueuedOutput::Failed { .. } => unreachable!("failed requests were taken above"),
+            QueuedOutput::AuthDone { tag, error } => {
                 Output::Completed(ended(tag, OpCode::AUTH, 0, error))
             }
-            Queued::Closed => Output::Closed,
-            Queued::Log(level, text) => Output::Log(level, text),
+            QueuedOutput::Closed => Output::Closed,
+            QueuedOutput::Log(level, text) => Output::Log(level, text),
         })
     }
 }

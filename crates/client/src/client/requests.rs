@@ -1,7 +1,7 @@
 //! Requests in flight: their xids, and their frames while there is no open connection.
 
 use super::link::clear_or_free;
-use crate::operation::{Effect, Pending, RequestBatch, XID_OFFSET, encode_frame};
+use crate::operation::{Pending, RequestBatch, WatchEffect, XID_OFFSET, encode_frame};
 use crate::{Chroot, NotedRequest, Operation, SubmitError};
 use oxkeeper_proto::{OpCode, Reader};
 use std::collections::VecDeque;
@@ -15,7 +15,7 @@ pub(super) struct Requests {
     /// Frames that wait for a connection to open. None of the requests in flight is sent before.
     held: Vec<u8>,
     /// Requests for [`crate::Client::take_noted`]; `None` while they are not noted.
-    noted: Option<Vec<NotedRequest>>,
+    recorded: Option<Vec<NotedRequest>>,
 }
 
 impl Requests {
@@ -24,7 +24,7 @@ impl Requests {
             next_xid: first_xid.max(1),
             in_flight: VecDeque::new(),
             held: Vec::new(),
-            noted: None,
+            recorded: None,
         }
     }
 
@@ -43,8 +43,8 @@ impl Requests {
         let out = open.unwrap_or(&mut self.held);
         let start = out.len();
         let (op, effect) = encode_frame(out, chroot, xid, operation)?;
-        if let Some(noted) = &mut self.noted {
-            noted.push(note(&out[start..], xid, op));
+        if let Some(recorded) = &mut self.recorded {
+            recorded.push(record(&out[start..], xid, op));
         }
         self.take_xid();
         self.in_flight.push_back(Pending { tag, xid, op, effect, submitted_ms: now_ms });
@@ -67,8 +67,8 @@ impl Requests {
             self.next_xid = following_xid(self.next_xid);
             let at = base + at + XID_OFFSET;
             out[at..at + 4].copy_from_slice(&pending.xid.to_be_bytes());
-            if let Some(noted) = &mut self.noted {
-                noted.push(note(&out[at - XID_OFFSET..], pending.xid, pending.op));
+            if let Some(recorded) = &mut self.recorded {
+                recorded.push(record(&out[at - XID_OFFSET..], pending.xid, pending.op));
             }
             self.in_flight.push_back(pending);
         }
@@ -76,7 +76,7 @@ impl Requests {
     }
 
     /// Sets what the reply to the newest request does to the watches.
-    pub fn set_last_effect(&mut self, effect: Effect) {
+    pub fn set_last_watch_effect(&mut self, effect: WatchEffect) {
         let last = self.in_flight.back_mut().expect("the request was added just now");
         last.effect = Some(Box::new(effect));
     }
@@ -122,14 +122,14 @@ impl Requests {
         self.in_flight.len()
     }
 
-    pub fn set_noting(&mut self, is_wanted: bool) {
-        if is_wanted != self.noted.is_some() {
-            self.noted = is_wanted.then(Vec::new);
+    pub fn set_recording(&mut self, is_wanted: bool) {
+        if is_wanted != self.recorded.is_some() {
+            self.recorded = is_wanted.then(Vec::new);
         }
     }
 
     pub fn take_noted(&mut self) -> Vec<NotedRequest> {
-        self.noted.as_mut().map(std::mem::take).unwrap_or_default()
+        self.recorded.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     /// Frees unused memory while the connection is idle.
@@ -146,7 +146,7 @@ impl Requests {
 
 /// Describes the request whose frame begins here.
 #[cold]
-fn note(frame: &[u8], xid: i32, op: OpCode) -> NotedRequest {
+fn record(frame: &[u8], xid: i32, op: OpCode) -> NotedRequest {
     let body = frame.get(XID_OFFSET + 8..).unwrap_or_default();
     let path = if op.has_path() {
         Reader::new(body).buffer().ok().flatten().unwrap_or_default()

@@ -9,7 +9,7 @@ use oxkeeper_proto::{Reader, SessionId, Write};
 
 /// The shortest pause after all servers have failed: a session timeout of 0 is allowed and must not
 /// make a busy loop.
-const MIN_PAUSE_MS: u64 = 10;
+const MIN_BACKOFF_MS: u64 = 10;
 
 #[derive(Debug)]
 pub(super) struct Session {
@@ -39,7 +39,7 @@ impl Session {
     }
 
     /// Returns the session to ask a server for; [`SessionId::NONE`] for a new one.
-    pub fn to_resume(&self) -> SessionId {
+    pub fn id_to_resume(&self) -> SessionId {
         if self.is_confirmed { self.id } else { SessionId::NONE }
     }
 
@@ -53,7 +53,7 @@ impl Session {
     }
 
     /// Returns how long a server may be silent.
-    pub fn silence_limit_ms(&self) -> u64 {
+    pub fn read_timeout_ms(&self) -> u64 {
         self.timeout_ms * 2 / 3
     }
 
@@ -63,8 +63,8 @@ impl Session {
     }
 
     /// Returns the pause after all servers have failed.
-    pub fn retry_pause_ms(&self) -> u64 {
-        (self.timeout_ms / 60).max(MIN_PAUSE_MS)
+    pub fn retry_backoff_ms(&self) -> u64 {
+        (self.timeout_ms / 60).max(MIN_BACKOFF_MS)
     }
 
     /// Appends the first frame of a connection.
@@ -74,7 +74,7 @@ impl Session {
         out.int(0);
         out.long(self.last_zxid);
         out.int(i32::try_from(self.timeout_ms).unwrap_or(i32::MAX));
-        out.long(self.to_resume().0);
+        out.long(self.id_to_resume().0);
         out.buffer(Some(&self.password));
         out.boolean(can_be_read_only);
         finish_frame(out, at).expect("a connect request has 45 bytes");

@@ -1,5 +1,5 @@
-//! A client whose server is the test. [`World`] records the outputs of the client and splits sent
-//! bytes into frames.
+//! A client whose server is the test. [`TestClient`] records the outputs of the client and splits
+//! sent bytes into frames.
 
 #![allow(dead_code, reason = "each test file uses its own part")]
 
@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 
 /// An owned [`Output`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Seen {
+pub enum OwnedOutput {
     Resolve(usize),
     Connect(SocketAddr),
     StartTls(SocketAddr),
@@ -29,10 +29,10 @@ pub enum Seen {
 pub const TIMEOUT_MS: u64 = 6000;
 pub const SESSION: i64 = 0x1234_5678;
 
-pub struct World {
+pub struct TestClient {
     pub client: Client,
     pub now_ms: u64,
-    pub seen: VecDeque<Seen>,
+    pub outputs: VecDeque<OwnedOutput>,
     pub log: Vec<String>,
 }
 
@@ -44,12 +44,12 @@ pub fn options(connect_string: &str) -> Options {
     options
 }
 
-impl World {
+impl TestClient {
     pub fn new(options: Options) -> Self {
         let mut world = Self {
             client: Client::new(0, options),
             now_ms: 0,
-            seen: VecDeque::new(),
+            outputs: VecDeque::new(),
             log: Vec::new(),
         };
         world.input(Input::Tick);
@@ -59,10 +59,10 @@ impl World {
     /// Creates a client with an open session.
     pub fn open(connect_string: &str) -> Self {
         let mut world = Self::new(options(connect_string));
-        assert!(matches!(world.next(), Seen::Connect(_)));
+        assert!(matches!(world.next(), OwnedOutput::Connect(_)));
         world.accept(SESSION, false);
-        assert_eq!(world.next(), Seen::Session(State::Connected, vec![1000]));
-        world.assert_quiet();
+        assert_eq!(world.next(), OwnedOutput::Session(State::Connected, vec![1000]));
+        world.assert_no_output();
         world
     }
 
@@ -73,46 +73,48 @@ impl World {
 
     pub fn drain(&mut self) {
         while let Some(output) = self.client.poll() {
-            let seen = match output {
-                Output::Resolve(hosts) => Seen::Resolve(hosts.len()),
-                Output::Connect(address) => Seen::Connect(address),
-                Output::StartTls(address) => Seen::StartTls(address),
-                Output::Disconnect => Seen::Disconnect,
-                Output::Probe(address) => Seen::Probe(address),
-                Output::SaslStart(_) => Seen::SaslStart,
-                Output::SaslToken(token) => Seen::SaslToken(token.to_vec()),
-                Output::Completed(c) => Seen::Completed(c.tag, c.error.0, c.body.to_vec()),
-                Output::Watch(e) => {
-                    Seen::Watch(e.kind, text(e.path), e.watchers.iter().map(|w| w.0).collect())
-                }
+            let outputs = match output {
+                Output::Resolve(hosts) => OwnedOutput::Resolve(hosts.len()),
+                Output::Connect(address) => OwnedOutput::Connect(address),
+                Output::StartTls(address) => OwnedOutput::StartTls(address),
+                Output::Disconnect => OwnedOutput::Disconnect,
+                Output::Probe(address) => OwnedOutput::Probe(address),
+                Output::SaslStart(_) => OwnedOutput::SaslStart,
+                Output::SaslToken(token) => OwnedOutput::SaslToken(token.to_vec()),
+                Output::Completed(c) => OwnedOutput::Completed(c.tag, c.error.0, c.body.to_vec()),
+                Output::Watch(e) => OwnedOutput::Watch(
+                    e.kind,
+                    text(e.path),
+                    e.watchers.iter().map(|w| w.0).collect(),
+                ),
                 Output::Session(e) => {
-                    Seen::Session(e.state, e.watchers.iter().map(|w| w.0).collect())
+                    OwnedOutput::Session(e.state, e.watchers.iter().map(|w| w.0).collect())
                 }
-                Output::Closed => Seen::Closed,
+                Output::Closed => OwnedOutput::Closed,
                 Output::Log(_, text) => {
                     self.log.push(text);
                     continue;
                 }
             };
-            self.seen.push_back(seen);
+            self.outputs.push_back(outputs);
         }
     }
 
-    pub fn next(&mut self) -> Seen {
-        self.seen.pop_front().expect("an output")
+    pub fn next(&mut self) -> OwnedOutput {
+        self.outputs.pop_front().expect("an output")
     }
 
-    pub fn assert_quiet(&self) {
-        assert_eq!(self.seen, [], "no more outputs");
+    pub fn assert_no_output(&self) {
+        assert_eq!(self.outputs, [], "no more outputs");
     }
 
     /// Advances the time to the next timer.
-    pub fn until_timer(&mut self) {
+    pub fn advance_to_next_timer(&mut self) {
         self.now_ms = self.client.next_timer_ms().expect("a timer").max(self.now_ms);
         self.input(Input::Tick);
     }
 
-    pub fn pass(&mut self, ms: u64) {
+    pub fn advance(&mut self, ms: u64) {
         self.now_ms += ms;
         self.input(Input::Tick);
     }

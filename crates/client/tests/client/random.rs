@@ -3,7 +3,7 @@
 
 use crate::common;
 
-use crate::common::{SESSION, Seen, World, connect_response, event, options, reply};
+use crate::common::{OwnedOutput, SESSION, TestClient, connect_response, event, options, reply};
 use fastrand::Rng;
 use oxkeeper_client::{
     Input, Operation, PendingRequests, RequestBatch, SaslStep, State, WatcherId, WatchesToRemove,
@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 
 /// The state that follows from the outputs, and the outstanding requests.
 #[derive(Default)]
-struct Ledger {
+struct RequestTracker {
     next_tag: u64,
     /// Tags of accepted requests without completion, in order.
     open: VecDeque<u64>,
@@ -27,11 +27,11 @@ struct Ledger {
     sasl: usize,
 }
 
-impl Ledger {
-    fn take_seen(&mut self, world: &mut World, seed: u64) {
-        while let Some(seen) = world.seen.pop_front() {
+impl RequestTracker {
+    fn take_outputs(&mut self, world: &mut TestClient, seed: u64) {
+        while let Some(seen) = world.outputs.pop_front() {
             match seen {
-                Seen::Completed(tag, ..) => {
+                OwnedOutput::Completed(tag, ..) => {
                     if let Some(at) = self.open_auth.iter().position(|open| *open == tag) {
                         self.open_auth.remove(at);
                     } else {
@@ -42,24 +42,24 @@ impl Ledger {
                         );
                     }
                 }
-                Seen::Connect(_) => {
+                OwnedOutput::Connect(_) => {
                     assert!(!self.is_linked, "seed {seed}: a second link");
                     self.is_linked = true;
                 }
-                Seen::Disconnect => {
+                OwnedOutput::Disconnect => {
                     assert!(self.is_linked, "seed {seed}: no link to drop");
                     self.is_linked = false;
                 }
-                Seen::Resolve(_) => self.resolves += 1,
-                Seen::Probe(_) => self.probes += 1,
-                Seen::SaslStart | Seen::SaslToken(_) => self.sasl += 1,
-                Seen::Closed => {
+                OwnedOutput::Resolve(_) => self.resolves += 1,
+                OwnedOutput::Probe(_) => self.probes += 1,
+                OwnedOutput::SaslStart | OwnedOutput::SaslToken(_) => self.sasl += 1,
+                OwnedOutput::Closed => {
                     assert!(!self.is_closed, "seed {seed}: closed twice");
                     self.is_closed = true;
                 }
-                Seen::Watch(_, _, watchers) => assert!(!watchers.is_empty()),
-                Seen::Session(_, watchers) => assert_eq!(watchers.last(), Some(&1000)),
-                Seen::StartTls(_) => {}
+                OwnedOutput::Watch(_, _, watchers) => assert!(!watchers.is_empty()),
+                OwnedOutput::Session(_, watchers) => assert_eq!(watchers.last(), Some(&1000)),
+                OwnedOutput::StartTls(_) => {}
             }
         }
     }
@@ -73,7 +73,7 @@ impl Ledger {
 /// A server that answers most requests correctly.
 #[derive(Default)]
 struct Server {
-    is_primed: bool,
+    has_session: bool,
     due: VecDeque<(i32, OpCode)>,
 }
 
@@ -95,8 +95,8 @@ impl Server {
 struct Run {
     seed: u64,
     random: Rng,
-    world: World,
-    ledger: Ledger,
+    world: TestClient,
+    tracker: RequestTracker,
     server: Server,
     batch: RequestBatch,
 }
@@ -111,12 +111,12 @@ impl Run {
         options.can_be_read_only = seed.is_multiple_of(2);
         options.sasl = seed.is_multiple_of(7);
         options.tls = seed.is_multiple_of(11);
-        let (ledger, server, batch) = Default::default();
+        let (tracker, server, batch) = Default::default();
         Self {
             seed,
             random: Rng::with_seed(seed),
-            world: World::new(options),
-            ledger,
+            world: TestClient::new(options),
+            tracker,
             server,
             batch,
         }
@@ -127,29 +127,29 @@ impl Run {
     }
 
     fn check_outputs(&mut self) {
-        self.ledger.take_seen(&mut self.world, self.seed);
+        self.tracker.take_outputs(&mut self.world, self.seed);
     }
 
     fn step(&mut self) {
         self.check_outputs();
-        if !self.ledger.is_linked {
+        if !self.tracker.is_linked {
             self.server = Server::default();
         }
         match self.below(24) {
             0..=4 => self.submit(),
             // A late batch fails at once, before requests whose replies a closing client still
             // awaits.
-            5 if !self.ledger.is_closing => self.submit_batch(),
+            5 if !self.tracker.is_closing => self.submit_batch(),
             6 => {
-                let tag = self.ledger.tag();
+                let tag = self.tracker.tag();
                 if self.world.client.add_auth(self.world.now_ms, tag, b"digest", b"a:b").is_ok() {
-                    self.ledger.open_auth.push(tag);
+                    self.tracker.open_auth.push(tag);
                 }
                 self.world.drain();
             }
             7 => {
-                let tag = self.ledger.tag();
-                self.ledger.open.push_back(tag);
+                let tag = self.tracker.tag();
+                self.tracker.open.push_back(tag);
                 if self
                     .world
                     .client
@@ -163,7 +163,7 @@ impl Run {
                     )
                     .is_err()
                 {
-                    self.ledger.open.pop_back();
+                    self.tracker.open.pop_back();
                 }
             }
             8..=10
@@ -175,35 +175,37 @@ impl Run {
                 self.world.input(Input::LinkUp);
                 self.world.input(Input::TlsUp);
             }
-            11..=17 if self.ledger.is_linked => self.exchange(),
-            18 if self.ledger.is_linked => {
-                self.ledger.is_linked = false;
+            11..=17 if self.tracker.is_linked => self.exchange(),
+            18 if self.tracker.is_linked => {
+                self.tracker.is_linked = false;
                 self.world.link_down();
             }
             19 => {
                 let ms = self.below(3000);
-                self.world.pass(ms);
+                self.world.advance(ms);
             }
-            20 | 21 if self.world.client.next_timer_ms().is_some() => self.world.until_timer(),
+            20 | 21 if self.world.client.next_timer_ms().is_some() => {
+                self.world.advance_to_next_timer()
+            }
             22 => self.finish_tasks(),
-            23 => self.disturb(),
+            23 => self.inject_fault(),
             _ => {}
         }
     }
 
     fn submit(&mut self) {
-        let tag = self.ledger.tag();
+        let tag = self.tracker.tag();
         let watch = (self.below(2) == 0).then_some(WatcherId(u128::from(self.below(4))));
         let path: &[u8] = if self.below(10) == 0 { b"bad" } else { b"/a" };
         // Recorded first, because the request may complete during the call.
-        self.ledger.open.push_back(tag);
+        self.tracker.open.push_back(tag);
         if self
             .world
             .client
             .submit(self.world.now_ms, tag, &Operation::GetData { path, watch })
             .is_err()
         {
-            self.ledger.open.pop_back();
+            self.tracker.open.pop_back();
         }
         self.world.drain();
     }
@@ -211,9 +213,9 @@ impl Run {
     fn submit_batch(&mut self) {
         let chroot = self.world.client.chroot().clone();
         for _ in 0..self.below(4) {
-            let tag = self.ledger.tag();
+            let tag = self.tracker.tag();
             self.batch.push(&chroot, tag, &Operation::Sync { path: b"/a" }).expect("a valid path");
-            self.ledger.open.push_back(tag);
+            self.tracker.open.push_back(tag);
         }
         self.world.client.submit_batch(self.world.now_ms, &mut self.batch);
         self.world.drain();
@@ -222,16 +224,16 @@ impl Run {
     /// Passes requests to the server and some of its replies to the client.
     fn exchange(&mut self) {
         for frame in self.world.sent() {
-            if self.server.is_primed {
+            if self.server.has_session {
                 self.server.due.push_back(common::header(&frame));
             } else {
-                self.server.is_primed = true;
+                self.server.has_session = true;
                 let session = if self.below(60) == 0 { 0 } else { SESSION };
                 let is_read_only = self.below(3) == 0;
                 self.world.input(Input::Received(&connect_response(6000, session, is_read_only)));
             }
         }
-        if self.server.is_primed {
+        if self.server.has_session {
             let mut bytes = Vec::new();
             for _ in 0..self.below(6) {
                 bytes.extend(self.server.answer(&mut self.random));
@@ -244,19 +246,19 @@ impl Run {
 
     /// Completes one resolution, one probe and one SASL step that the client waits for.
     fn finish_tasks(&mut self) {
-        if self.ledger.resolves > 0 {
-            self.ledger.resolves -= 1;
+        if self.tracker.resolves > 0 {
+            self.tracker.resolves -= 1;
             let port = self.below(4) as u16;
             let addresses = if port == 0 { vec![] } else { vec![([127, 0, 0, 1], port).into()] };
             self.world.input(Input::Resolved(vec![addresses, vec![([127, 0, 0, 1], 2).into()]]));
         }
-        if self.ledger.probes > 0 {
-            self.ledger.probes -= 1;
+        if self.tracker.probes > 0 {
+            self.tracker.probes -= 1;
             let is_read_write = self.below(2) == 0;
             self.world.input(Input::Probed { is_read_write });
         }
-        if self.ledger.sasl > 0 {
-            self.ledger.sasl -= 1;
+        if self.tracker.sasl > 0 {
+            self.tracker.sasl -= 1;
             let steps = [
                 SaslStep::Continue(b"t"),
                 SaslStep::Done(Some(b"t")),
@@ -270,7 +272,7 @@ impl Run {
     }
 
     /// Sends garbage, closes the client or replaces its servers.
-    fn disturb(&mut self) {
+    fn inject_fault(&mut self) {
         match self.below(12) {
             0 => {
                 let garbage: Vec<u8> = (0..self.below(40)).map(|_| self.random.u8(..)).collect();
@@ -279,7 +281,7 @@ impl Run {
             1 => {
                 let pending =
                     if self.below(2) == 0 { PendingRequests::Fail } else { PendingRequests::Await };
-                self.ledger.is_closing = true;
+                self.tracker.is_closing = true;
                 self.world.client.close(self.world.now_ms, pending);
                 self.world.drain();
             }
@@ -308,12 +310,12 @@ impl Run {
             self.world.input(Input::Tick);
             self.check_outputs();
         }
-        assert!(self.ledger.is_closed, "seed {seed}: not closed");
+        assert!(self.tracker.is_closed, "seed {seed}: not closed");
         assert!(
-            self.ledger.open.is_empty() && self.ledger.open_auth.is_empty(),
+            self.tracker.open.is_empty() && self.tracker.open_auth.is_empty(),
             "seed {seed}: requests without completion"
         );
-        assert!(!self.ledger.is_linked, "seed {seed}: the link is still open");
+        assert!(!self.tracker.is_linked, "seed {seed}: the link is still open");
     }
 }
 
@@ -332,8 +334,8 @@ fn every_request_completes_exactly_once() {
 fn random_bytes_cause_no_panic() {
     for seed in 0..3000 {
         let mut random = Rng::with_seed(seed);
-        let mut world = World::new(options("127.0.0.1:1"));
-        world.seen.clear();
+        let mut world = TestClient::new(options("127.0.0.1:1"));
+        world.outputs.clear();
         world.input(Input::LinkUp);
         if !seed.is_multiple_of(4) {
             world.input(Input::Received(&connect_response(6000, SESSION, false)));
@@ -355,20 +357,21 @@ fn random_bytes_cause_no_panic() {
         }
         world.client.close(world.now_ms, PendingRequests::Fail);
         world.drain();
-        let ended = world.seen.iter().filter(|seen| matches!(seen, Seen::Completed(..))).count();
+        let ended =
+            world.outputs.iter().filter(|seen| matches!(seen, OwnedOutput::Completed(..))).count();
         assert_eq!(ended, 4, "seed {seed}");
     }
 }
 
 #[test]
 fn memory_is_released_after_a_large_reply() {
-    let mut world = World::open("127.0.0.1:1");
+    let mut world = TestClient::open("127.0.0.1:1");
     world.submit(1, &Operation::GetData { path: b"/a", watch: None }).expect("the session is open");
     let large = reply(1, 1, ErrorCode::OK, &vec![0; 8 << 20]);
     for piece in large.chunks(64 * 1024) {
         world.input(Input::Received(piece));
     }
-    assert!(matches!(world.next(), Seen::Completed(1, 0, body) if body.len() == 8 << 20));
+    assert!(matches!(world.next(), OwnedOutput::Completed(1, 0, body) if body.len() == 8 << 20));
     assert!(world.client.held_bytes() < 1 << 20, "{}", world.client.held_bytes());
     for tag in 0..1000 {
         world
@@ -380,7 +383,7 @@ fn memory_is_released_after_a_large_reply() {
         world.reply(xid, 1, ErrorCode::OK, b"");
     }
     assert!(world.client.held_bytes() > 1 << 10);
-    world.until_timer();
+    world.advance_to_next_timer();
     assert_eq!(world.sent_headers(), [(-2, OpCode::PING)]);
     assert!(
         world.client.held_bytes() < 100,

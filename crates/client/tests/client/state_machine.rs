@@ -3,7 +3,9 @@
 
 use crate::common;
 
-use crate::common::{SESSION, Seen, TIMEOUT_MS, World, event, frame, header, options, reply, text};
+use crate::common::{
+    OwnedOutput, SESSION, TIMEOUT_MS, TestClient, event, frame, header, options, reply, text,
+};
 use oxkeeper_client::{
     AclRef, AddWatchMode, CreateMode, Input, MultiOp, Operation, PendingRequests, RawWatch, ReadOp,
     RequestBatch, SaslStep, State, SubmitError, TableKind, WatcherId, WatchesToRemove,
@@ -29,9 +31,9 @@ fn address(port: u16) -> SocketAddr {
 
 #[test]
 fn the_handshake_equals_that_of_the_c_client() {
-    let mut world = World::new(options("127.0.0.1:1/x"));
+    let mut world = TestClient::new(options("127.0.0.1:1/x"));
     assert_eq!(world.client.state(), State::Connecting);
-    assert_eq!(world.next(), Seen::Connect(address(1)));
+    assert_eq!(world.next(), OwnedOutput::Connect(address(1)));
     let request = world.accept(SESSION, false);
     let mut expected = Vec::new();
     expected.int(0);
@@ -41,7 +43,7 @@ fn the_handshake_equals_that_of_the_c_client() {
     expected.buffer(Some(&[0; 16]));
     expected.boolean(false);
     assert_eq!(request, expected);
-    assert_eq!(world.next(), Seen::Session(State::Connected, vec![1000]));
+    assert_eq!(world.next(), OwnedOutput::Session(State::Connected, vec![1000]));
     assert_eq!(world.client.session(), SessionId(SESSION));
     assert_eq!(world.client.password(), &SessionId(SESSION).password());
     assert!(world.log.iter().any(|line| line == "initiated connection to server 127.0.0.1:1"));
@@ -52,7 +54,7 @@ fn the_handshake_equals_that_of_the_c_client() {
 
 #[test]
 fn old_servers_and_split_frames_are_accepted() {
-    let mut world = World::new(options("127.0.0.1:1"));
+    let mut world = TestClient::new(options("127.0.0.1:1"));
     world.next();
     world.input(Input::LinkUp);
     let whole = common::connect_response(4000, SESSION, false);
@@ -61,14 +63,14 @@ fn old_servers_and_split_frames_are_accepted() {
     for byte in old {
         world.input(Input::Received(&[byte]));
     }
-    assert_eq!(world.next(), Seen::Session(State::Connected, vec![1000]));
+    assert_eq!(world.next(), OwnedOutput::Session(State::Connected, vec![1000]));
     assert_eq!(world.client.session_timeout_ms(), 4000);
-    world.assert_quiet();
+    world.assert_no_output();
 }
 
 #[test]
 fn requests_wait_for_the_session_and_complete_in_order() {
-    let mut world = World::new(options("127.0.0.1:1"));
+    let mut world = TestClient::new(options("127.0.0.1:1"));
     world.next();
     for tag in 0..3 {
         world.submit(tag, &get(b"/a")).unwrap();
@@ -87,17 +89,17 @@ fn requests_wait_for_the_session_and_complete_in_order() {
     replies.extend(reply(3, -1, ErrorCode::OK, b""));
     replies.extend(reply(4, 0, ErrorCode::OK, b"x"));
     world.input(Input::Received(&replies));
-    assert_eq!(world.next(), Seen::Completed(0, 0, b"body".to_vec()));
-    assert_eq!(world.next(), Seen::Completed(1, ErrorCode::NO_NODE.0, vec![]));
-    assert_eq!(world.next(), Seen::Completed(2, 0, vec![]));
-    assert_eq!(world.next(), Seen::Completed(3, 0, b"x".to_vec()));
+    assert_eq!(world.next(), OwnedOutput::Completed(0, 0, b"body".to_vec()));
+    assert_eq!(world.next(), OwnedOutput::Completed(1, ErrorCode::NO_NODE.0, vec![]));
+    assert_eq!(world.next(), OwnedOutput::Completed(2, 0, vec![]));
+    assert_eq!(world.next(), OwnedOutput::Completed(3, 0, b"x".to_vec()));
     assert_eq!(world.client.last_zxid(), 6);
     assert_eq!(world.client.pending_count(), 0);
 }
 
 #[test]
 fn batches_keep_the_order_of_requests() {
-    let mut world = World::open("127.0.0.1:1/x");
+    let mut world = TestClient::open("127.0.0.1:1/x");
     let mut batch = RequestBatch::default();
     let chroot = world.client.chroot().clone();
     world.submit(1, &get(b"/a")).unwrap();
@@ -115,39 +117,39 @@ fn batches_keep_the_order_of_requests() {
     assert_eq!(Reader::new(&sent[2][8..]).ustring(), Ok(Some("/x/b".into())));
     for xid in 1..=5 {
         world.reply(xid, 1, ErrorCode::OK, b"");
-        assert_eq!(world.next(), Seen::Completed(xid as u64, 0, vec![]));
+        assert_eq!(world.next(), OwnedOutput::Completed(xid as u64, 0, vec![]));
     }
     world.event(3, "/x/b");
-    assert_eq!(world.next(), Seen::Watch(3, "/b".to_string(), vec![7]));
+    assert_eq!(world.next(), OwnedOutput::Watch(3, "/b".to_string(), vec![7]));
 }
 
 #[test]
 fn a_batch_for_an_expired_session_fails() {
-    let mut world = World::open("127.0.0.1:1");
+    let mut world = TestClient::open("127.0.0.1:1");
     let mut batch = RequestBatch::default();
     batch.push(&common::no_chroot(), 1, &get(b"/a")).unwrap();
     world.client.close(0, PendingRequests::Fail);
     world.client.submit_batch(0, &mut batch);
     world.drain();
-    assert_eq!(world.next(), Seen::Completed(1, CLOSING, vec![]));
+    assert_eq!(world.next(), OwnedOutput::Completed(1, CLOSING, vec![]));
 }
 
 #[test]
 fn connection_loss_fails_all_requests_in_order_and_reconnects() {
-    let mut world = World::open("127.0.0.1:1,127.0.0.1:2");
+    let mut world = TestClient::open("127.0.0.1:1,127.0.0.1:2");
     world.submit(1, &get(b"/a")).unwrap();
     world.sent();
     world.submit(2, &get(b"/b")).unwrap();
     world.client.add_auth(0, 3, b"digest", b"a:b").unwrap();
     world.submit(4, &get(b"/c")).unwrap();
     world.reply(1, 77, ErrorCode::OK, b"");
-    assert_eq!(world.next(), Seen::Completed(1, 0, vec![]));
+    assert_eq!(world.next(), OwnedOutput::Completed(1, 0, vec![]));
     world.link_down();
-    assert_eq!(world.next(), Seen::Session(State::Connecting, vec![1000]));
-    assert_eq!(world.next(), Seen::Completed(2, LOSS, vec![]));
-    assert_eq!(world.next(), Seen::Completed(4, LOSS, vec![]));
-    assert_eq!(world.next(), Seen::Completed(3, LOSS, vec![]));
-    world.assert_quiet();
+    assert_eq!(world.next(), OwnedOutput::Session(State::Connecting, vec![1000]));
+    assert_eq!(world.next(), OwnedOutput::Completed(2, LOSS, vec![]));
+    assert_eq!(world.next(), OwnedOutput::Completed(4, LOSS, vec![]));
+    assert_eq!(world.next(), OwnedOutput::Completed(3, LOSS, vec![]));
+    world.assert_no_output();
     assert_eq!(world.client.state(), State::Lost);
     assert!(
         world.log.iter().any(|line| line.contains(
@@ -156,46 +158,46 @@ fn connection_loss_fails_all_requests_in_order_and_reconnects() {
         "{:?}",
         world.log
     );
-    world.until_timer();
+    world.advance_to_next_timer();
     assert_eq!(world.now_ms, 0, "the next server is tried at once");
-    assert_eq!(world.next(), Seen::Connect(address(2)));
+    assert_eq!(world.next(), OwnedOutput::Connect(address(2)));
     let request = world.accept(SESSION, false);
     let mut r = Reader::new(&request);
     assert_eq!(
         (r.int(), r.long(), r.int(), r.long()),
         (Ok(0), Ok(77), Ok(TIMEOUT_MS as i32), Ok(SESSION))
     );
-    assert_eq!(world.next(), Seen::Session(State::Connected, vec![1000]));
+    assert_eq!(world.next(), OwnedOutput::Session(State::Connected, vec![1000]));
     assert_eq!(world.sent_headers(), [(-4, OpCode::AUTH)], "credentials stay");
 }
 
 #[test]
 fn failed_connection_attempts_fail_queued_requests_without_an_event() {
-    let mut world = World::new(options("127.0.0.1:1,127.0.0.1:2"));
+    let mut world = TestClient::new(options("127.0.0.1:1,127.0.0.1:2"));
     for round in 0..3 {
-        assert_eq!(world.next(), Seen::Connect(address(1)));
+        assert_eq!(world.next(), OwnedOutput::Connect(address(1)));
         world.submit(1, &get(b"/a")).unwrap();
         world.link_down();
-        assert_eq!(world.next(), Seen::Completed(1, LOSS, vec![]));
+        assert_eq!(world.next(), OwnedOutput::Completed(1, LOSS, vec![]));
         assert_eq!(world.client.state(), State::Lost);
-        world.until_timer();
-        assert_eq!(world.next(), Seen::Connect(address(2)));
+        world.advance_to_next_timer();
+        assert_eq!(world.next(), OwnedOutput::Connect(address(2)));
         world.link_down();
         let before_ms = world.now_ms;
         if round == 1 {
             // Requests fail without waiting for the next attempt.
             world.submit(2, &get(b"/a")).unwrap();
-            world.until_timer();
+            world.advance_to_next_timer();
             assert_eq!(world.now_ms, before_ms);
-            assert_eq!(world.next(), Seen::Connect(address(1)));
+            assert_eq!(world.next(), OwnedOutput::Connect(address(1)));
             world.link_down();
-            assert_eq!(world.next(), Seen::Completed(2, LOSS, vec![]));
-            world.until_timer();
-            assert_eq!(world.next(), Seen::Connect(address(2)));
+            assert_eq!(world.next(), OwnedOutput::Completed(2, LOSS, vec![]));
+            world.advance_to_next_timer();
+            assert_eq!(world.next(), OwnedOutput::Connect(address(2)));
             world.link_down();
         }
         let before_ms = world.now_ms;
-        world.until_timer();
+        world.advance_to_next_timer();
         assert_eq!(world.now_ms - before_ms, TIMEOUT_MS / 60);
     }
     assert!(world.log.iter().any(|line| line.contains("server refused to accept the client")));
@@ -209,11 +211,11 @@ fn failed_connection_attempts_fail_queued_requests_without_an_event() {
 
 #[test]
 fn an_idle_client_sends_pings_and_detects_a_silent_server() {
-    let mut world = World::open("127.0.0.1:1");
+    let mut world = TestClient::open("127.0.0.1:1");
     let third_ms = TIMEOUT_MS / 3;
-    world.pass(third_ms - 1);
+    world.advance(third_ms - 1);
     assert_eq!(world.sent_headers(), []);
-    world.until_timer();
+    world.advance_to_next_timer();
     assert_eq!(world.now_ms, third_ms);
     assert_eq!(world.sent_headers(), [(-2, OpCode::PING)]);
     world.reply(-2, 99, ErrorCode::OK, b"");
@@ -221,12 +223,12 @@ fn an_idle_client_sends_pings_and_detects_a_silent_server() {
     world.submit(1, &get(b"/a")).unwrap();
     world.sent();
     // No ping while a reply is due.
-    world.until_timer();
+    world.advance_to_next_timer();
     assert_eq!(world.now_ms, third_ms + TIMEOUT_MS * 2 / 3);
     assert_eq!(world.sent_headers(), []);
-    assert_eq!(world.next(), Seen::Disconnect);
-    assert_eq!(world.next(), Seen::Session(State::Connecting, vec![1000]));
-    assert_eq!(world.next(), Seen::Completed(1, ErrorCode::OPERATION_TIMEOUT.0, vec![]));
+    assert_eq!(world.next(), OwnedOutput::Disconnect);
+    assert_eq!(world.next(), OwnedOutput::Session(State::Connecting, vec![1000]));
+    assert_eq!(world.next(), OwnedOutput::Completed(1, ErrorCode::OPERATION_TIMEOUT.0, vec![]));
     assert!(world.log.iter().any(|line| line.contains(
         "retcode=-7, errno=110(Connection timed out): connection to 127.0.0.1:1 timed out"
     )));
@@ -235,47 +237,47 @@ fn an_idle_client_sends_pings_and_detects_a_silent_server() {
 #[test]
 fn the_client_leaves_a_server_that_does_not_answer_the_handshake() {
     for stage in 0..2 {
-        let mut world = World::new(options("127.0.0.1:1,127.0.0.1:2"));
-        assert_eq!(world.next(), Seen::Connect(address(1)));
+        let mut world = TestClient::new(options("127.0.0.1:1,127.0.0.1:2"));
+        assert_eq!(world.next(), OwnedOutput::Connect(address(1)));
         if stage == 1 {
             world.input(Input::LinkUp);
         }
-        world.until_timer();
+        world.advance_to_next_timer();
         assert_eq!(world.now_ms, TIMEOUT_MS * 2 / 3);
-        assert_eq!(world.next(), Seen::Disconnect);
-        world.until_timer();
-        assert_eq!(world.next(), Seen::Connect(address(2)));
+        assert_eq!(world.next(), OwnedOutput::Disconnect);
+        world.advance_to_next_timer();
+        assert_eq!(world.next(), OwnedOutput::Connect(address(2)));
     }
 }
 
 #[test]
 fn pings_are_not_repeated_while_the_socket_is_full() {
-    let mut world = World::open("127.0.0.1:1");
+    let mut world = TestClient::open("127.0.0.1:1");
     for _ in 0..4 {
         // The client receives a reply but cannot send.
-        world.pass(TIMEOUT_MS / 3);
+        world.advance(TIMEOUT_MS / 3);
         world.reply(-2, 0, ErrorCode::OK, b"");
-        world.pass(1);
+        world.advance(1);
     }
     assert_eq!(world.sent_headers().len(), 4);
 }
 
 #[test]
 fn a_different_session_id_in_the_handshake_means_expiry() {
-    let mut world = World::open("127.0.0.1:1");
+    let mut world = TestClient::open("127.0.0.1:1");
     world.submit(1, &watched_get(b"/a", 5)).unwrap();
     world.reply(1, 1, ErrorCode::OK, b"");
     world.next();
     world.link_down();
     world.next();
-    world.until_timer();
+    world.advance_to_next_timer();
     world.next();
     world.submit(2, &get(b"/a")).unwrap();
     world.accept(0, false);
-    assert_eq!(world.next(), Seen::Disconnect);
-    assert_eq!(world.next(), Seen::Session(State::Expired, vec![5, 1000]));
-    assert_eq!(world.next(), Seen::Completed(2, ErrorCode::SESSION_EXPIRED.0, vec![]));
-    world.assert_quiet();
+    assert_eq!(world.next(), OwnedOutput::Disconnect);
+    assert_eq!(world.next(), OwnedOutput::Session(State::Expired, vec![5, 1000]));
+    assert_eq!(world.next(), OwnedOutput::Completed(2, ErrorCode::SESSION_EXPIRED.0, vec![]));
+    world.assert_no_output();
     assert_eq!(world.client.state().code(), -112);
     assert_eq!(world.client.next_timer_ms(), None);
     assert_eq!(world.submit(3, &get(b"/a")), Err(SubmitError::InvalidState));
@@ -283,7 +285,7 @@ fn a_different_session_id_in_the_handshake_means_expiry() {
     assert!(world.log.iter().any(|line| line.contains("sessionId=0x12345678 has expired.")));
     world.client.close(0, PendingRequests::Fail);
     world.drain();
-    assert_eq!(world.next(), Seen::Closed);
+    assert_eq!(world.next(), OwnedOutput::Closed);
 }
 
 #[test]
@@ -292,18 +294,18 @@ fn a_session_given_at_the_start_is_resumed() {
     options.session = SessionId(SESSION);
     options.password = *b"sixteen bytes...";
     options.can_be_read_only = true;
-    let mut world = World::new(options);
+    let mut world = TestClient::new(options);
     world.next();
     let request = world.accept(SESSION, false);
     assert_eq!(&request[16..24], SESSION.to_be_bytes());
     assert_eq!(&request[28..44], b"sixteen bytes...");
     assert_eq!(request[44], 1);
-    assert_eq!(world.next(), Seen::Session(State::Connected, vec![1000]));
+    assert_eq!(world.next(), OwnedOutput::Session(State::Connected, vec![1000]));
 }
 
 #[test]
 fn watches_are_set_by_replies_and_restored_after_a_reconnect() {
-    let mut world = World::open("127.0.0.1:1/x");
+    let mut world = TestClient::open("127.0.0.1:1/x");
     let requests: [(Operation<'_>, ErrorCode); 7] = [
         (watched_get(b"/data", 1), ErrorCode::OK),
         (watched_get(b"/nothing", 2), ErrorCode::NO_NODE),
@@ -334,10 +336,10 @@ fn watches_are_set_by_replies_and_restored_after_a_reconnect() {
     world.client.add_auth(0, 50, b"digest", b"old").unwrap();
     world.client.add_auth(0, 51, b"digest", b"new").unwrap();
     world.sent();
-    world.seen.clear();
+    world.outputs.clear();
     world.link_down();
-    world.until_timer();
-    world.seen.clear();
+    world.advance_to_next_timer();
+    world.outputs.clear();
     world.accept(SESSION, false);
     let sent = world.sent();
     assert_eq!(
@@ -368,7 +370,7 @@ fn watches_are_set_by_replies_and_restored_after_a_reconnect() {
             vec!["/x", "/x/raw"]
         ]
     );
-    let Seen::Session(State::Connected, mut watchers) = world.next() else {
+    let OwnedOutput::Session(State::Connected, mut watchers) = world.next() else {
         panic!("expected the session event")
     };
     assert_eq!(watchers.pop(), Some(1000));
@@ -383,15 +385,15 @@ fn watches_are_set_by_replies_and_restored_after_a_reconnect() {
         (4, "/x/raw", "/raw", 7),
     ] {
         world.event(kind, path);
-        assert_eq!(world.next(), Seen::Watch(kind, client_path.to_string(), vec![watcher]));
+        assert_eq!(world.next(), OwnedOutput::Watch(kind, client_path.to_string(), vec![watcher]));
         world.event(kind, path);
-        world.assert_quiet();
+        world.assert_no_output();
     }
 }
 
 #[test]
 fn persistent_watches_are_restored_with_set_watches2() {
-    let mut world = World::open("127.0.0.1:1");
+    let mut world = TestClient::open("127.0.0.1:1");
     for (tag, mode) in [(1, AddWatchMode::Persistent), (2, AddWatchMode::PersistentRecursive)] {
         world
             .submit(
@@ -408,26 +410,26 @@ fn persistent_watches_are_restored_with_set_watches2() {
     assert_eq!(sent[1][sent[1].len() - 1], 1);
     for _ in 0..2 {
         world.event(3, "/a");
-        assert_eq!(world.next(), Seen::Watch(3, "/a".to_string(), vec![1, 2]));
+        assert_eq!(world.next(), OwnedOutput::Watch(3, "/a".to_string(), vec![1, 2]));
         world.event(1, "/a/b/c");
-        assert_eq!(world.next(), Seen::Watch(1, "/a/b/c".to_string(), vec![2]));
+        assert_eq!(world.next(), OwnedOutput::Watch(1, "/a/b/c".to_string(), vec![2]));
     }
     world.link_down();
-    world.until_timer();
-    world.seen.clear();
+    world.advance_to_next_timer();
+    world.outputs.clear();
     world.accept(SESSION, false);
     assert_eq!(world.sent_headers(), [(-8, OpCode::SET_WATCHES2)]);
 }
 
 #[test]
 fn watches_are_removed() {
-    let mut world = World::open("127.0.0.1:1/x");
+    let mut world = TestClient::open("127.0.0.1:1/x");
     for (tag, watcher) in [(1, 1), (2, 2), (3, 3)] {
         world.submit(tag, &watched_get(b"/a", watcher)).unwrap();
         world.reply(tag as i32, 1, ErrorCode::OK, b"");
     }
     world.sent();
-    world.seen.clear();
+    world.outputs.clear();
     let any = WatchesToRemove::Any;
     let mut remove = |tag, path: &[u8], which, watcher: Option<u128>, is_local| {
         let result =
@@ -455,20 +457,20 @@ fn watches_are_removed() {
         (vec![TableKind::Data], vec![])
     );
     world.reply(4, 1, ErrorCode::OK, b"");
-    assert_eq!(world.next(), Seen::Completed(4, 0, vec![]));
+    assert_eq!(world.next(), OwnedOutput::Completed(4, 0, vec![]));
     world.reply(5, 1, ErrorCode::NO_WATCHER, b"");
-    assert_eq!(world.next(), Seen::Completed(5, ErrorCode::NO_WATCHER.0, vec![]));
+    assert_eq!(world.next(), OwnedOutput::Completed(5, ErrorCode::NO_WATCHER.0, vec![]));
     world.event(3, "/x/a");
     assert_eq!(
         world.next(),
-        Seen::Watch(3, "/a".to_string(), vec![3]),
+        OwnedOutput::Watch(3, "/a".to_string(), vec![3]),
         "a failed removal keeps the watch"
     );
 }
 
 #[test]
 fn credentials_are_sent_at_once_and_one_reply_completes_all() {
-    let mut world = World::new(options("127.0.0.1:1"));
+    let mut world = TestClient::new(options("127.0.0.1:1"));
     world.next();
     world.client.add_auth(0, 1, b"digest", b"a:b").unwrap();
     world.submit(10, &get(b"/a")).unwrap();
@@ -484,22 +486,22 @@ fn credentials_are_sent_at_once_and_one_reply_completes_all() {
         (Ok(0), Ok(Some("ip".into())), Ok(Some(&b""[..])))
     );
     world.reply(-4, 0, ErrorCode::OK, b"");
-    assert_eq!(world.next(), Seen::Completed(1, 0, vec![]));
-    assert_eq!(world.next(), Seen::Completed(2, 0, vec![]));
+    assert_eq!(world.next(), OwnedOutput::Completed(1, 0, vec![]));
+    assert_eq!(world.next(), OwnedOutput::Completed(2, 0, vec![]));
     world.reply(-4, 0, ErrorCode::OK, b"");
-    world.assert_quiet();
+    world.assert_no_output();
 }
 
 #[test]
 fn an_authentication_failure_terminates_the_session() {
-    let mut world = World::open("127.0.0.1:1");
+    let mut world = TestClient::open("127.0.0.1:1");
     world.submit(1, &get(b"/a")).unwrap();
     world.client.add_auth(0, 2, b"nobody", b"").unwrap();
     world.reply(-4, 0, ErrorCode::AUTH_FAILED, b"");
-    assert_eq!(world.next(), Seen::Completed(2, ErrorCode::AUTH_FAILED.0, vec![]));
-    assert_eq!(world.next(), Seen::Disconnect);
-    assert_eq!(world.next(), Seen::Session(State::AuthFailed, vec![1000]));
-    assert_eq!(world.next(), Seen::Completed(1, ErrorCode::AUTH_FAILED.0, vec![]));
+    assert_eq!(world.next(), OwnedOutput::Completed(2, ErrorCode::AUTH_FAILED.0, vec![]));
+    assert_eq!(world.next(), OwnedOutput::Disconnect);
+    assert_eq!(world.next(), OwnedOutput::Session(State::AuthFailed, vec![1000]));
+    assert_eq!(world.next(), OwnedOutput::Completed(1, ErrorCode::AUTH_FAILED.0, vec![]));
     assert_eq!(world.client.state().code(), -113);
     assert!(
         world
@@ -512,20 +514,26 @@ fn an_authentication_failure_terminates_the_session() {
 #[test]
 fn an_unexpected_reply_closes_the_connection() {
     for xid in [2, 0, -3, i32::MIN] {
-        let mut world = World::open("127.0.0.1:1");
+        let mut world = TestClient::open("127.0.0.1:1");
         world.submit(1, &get(b"/a")).unwrap();
         world.submit(2, &get(b"/a")).unwrap();
         world.reply(xid, 1, ErrorCode::OK, b"");
-        assert_eq!(world.next(), Seen::Disconnect);
-        assert_eq!(world.next(), Seen::Session(State::Connecting, vec![1000]));
-        assert_eq!(world.next(), Seen::Completed(1, ErrorCode::RUNTIME_INCONSISTENCY.0, vec![]));
-        assert_eq!(world.next(), Seen::Completed(2, ErrorCode::RUNTIME_INCONSISTENCY.0, vec![]));
-        world.until_timer();
-        assert_eq!(world.next(), Seen::Connect(address(1)));
+        assert_eq!(world.next(), OwnedOutput::Disconnect);
+        assert_eq!(world.next(), OwnedOutput::Session(State::Connecting, vec![1000]));
+        assert_eq!(
+            world.next(),
+            OwnedOutput::Completed(1, ErrorCode::RUNTIME_INCONSISTENCY.0, vec![])
+        );
+        assert_eq!(
+            world.next(),
+            OwnedOutput::Completed(2, ErrorCode::RUNTIME_INCONSISTENCY.0, vec![])
+        );
+        world.advance_to_next_timer();
+        assert_eq!(world.next(), OwnedOutput::Connect(address(1)));
     }
-    let mut world = World::open("127.0.0.1:1");
+    let mut world = TestClient::open("127.0.0.1:1");
     world.reply(1, 1, ErrorCode::OK, b"");
-    assert_eq!(world.next(), Seen::Disconnect);
+    assert_eq!(world.next(), OwnedOutput::Disconnect);
 }
 
 #[test]
@@ -547,78 +555,78 @@ fn a_malformed_frame_closes_the_connection() {
         &bad_event,
         &[0; 4],
     ] {
-        let mut world = World::open("127.0.0.1:1");
+        let mut world = TestClient::open("127.0.0.1:1");
         world.submit(1, &get(b"/a")).unwrap();
         world.input(Input::Received(bytes));
-        assert_eq!(world.next(), Seen::Disconnect, "{bytes:?}");
-        assert_eq!(world.next(), Seen::Session(State::Connecting, vec![1000]));
-        assert_eq!(world.next(), Seen::Completed(1, LOSS, vec![]));
+        assert_eq!(world.next(), OwnedOutput::Disconnect, "{bytes:?}");
+        assert_eq!(world.next(), OwnedOutput::Session(State::Connecting, vec![1000]));
+        assert_eq!(world.next(), OwnedOutput::Completed(1, LOSS, vec![]));
         // The same during the handshake.
-        let mut world = World::new(options("127.0.0.1:1"));
+        let mut world = TestClient::new(options("127.0.0.1:1"));
         world.next();
         world.input(Input::LinkUp);
         world.input(Input::Received(bytes));
-        assert_eq!(world.next(), Seen::Disconnect, "{bytes:?}");
-        world.assert_quiet();
+        assert_eq!(world.next(), OwnedOutput::Disconnect, "{bytes:?}");
+        world.assert_no_output();
     }
 }
 
 #[test]
 fn a_session_without_a_timeout_is_rejected() {
-    let mut world = World::new(options("127.0.0.1:1"));
+    let mut world = TestClient::new(options("127.0.0.1:1"));
     world.next();
     world.input(Input::LinkUp);
     world.input(Input::Received(&common::connect_response(0, 0, false)));
-    assert_eq!(world.next(), Seen::Disconnect);
+    assert_eq!(world.next(), OwnedOutput::Disconnect);
     assert_eq!(world.client.state(), State::Lost);
 }
 
 #[test]
 fn closing_fails_outstanding_requests_and_waits_for_the_reply() {
-    let mut world = World::open("127.0.0.1:1");
+    let mut world = TestClient::open("127.0.0.1:1");
     world.submit(1, &get(b"/a")).unwrap();
     world.client.add_auth(0, 2, b"digest", b"").unwrap();
     world.client.close(0, PendingRequests::Fail);
     world.drain();
-    assert_eq!(world.next(), Seen::Completed(1, CLOSING, vec![]));
-    assert_eq!(world.next(), Seen::Completed(2, CLOSING, vec![]));
+    assert_eq!(world.next(), OwnedOutput::Completed(1, CLOSING, vec![]));
+    assert_eq!(world.next(), OwnedOutput::Completed(2, CLOSING, vec![]));
     assert_eq!(world.submit(3, &get(b"/a")), Err(SubmitError::Closing));
     assert_eq!(
         world.sent_headers(),
         [(1, OpCode::GET_DATA), (-4, OpCode::AUTH), (2, OpCode::CLOSE_SESSION)]
     );
     world.reply(1, 1, ErrorCode::OK, b"late");
-    world.assert_quiet();
+    world.assert_no_output();
     world.reply(2, 2, ErrorCode::OK, b"");
-    assert_eq!(world.next(), Seen::Disconnect);
-    assert_eq!(world.next(), Seen::Closed);
+    assert_eq!(world.next(), OwnedOutput::Disconnect);
+    assert_eq!(world.next(), OwnedOutput::Closed);
     assert_eq!(world.client.state(), State::Closed);
     assert_eq!(world.client.next_timer_ms(), None);
 }
 
 #[test]
 fn closing_can_wait_for_outstanding_requests() {
-    let mut world = World::open("127.0.0.1:1");
+    let mut world = TestClient::open("127.0.0.1:1");
     world.submit(1, &get(b"/a")).unwrap();
     world.client.close(0, PendingRequests::Await);
     world.drain();
     world.reply(1, 1, ErrorCode::OK, b"in time");
-    assert_eq!(world.next(), Seen::Completed(1, 0, b"in time".to_vec()));
+    assert_eq!(world.next(), OwnedOutput::Completed(1, 0, b"in time".to_vec()));
     world.reply(2, 2, ErrorCode::OK, b"");
-    assert_eq!(world.next(), Seen::Disconnect);
-    assert_eq!(world.next(), Seen::Closed);
+    assert_eq!(world.next(), OwnedOutput::Disconnect);
+    assert_eq!(world.next(), OwnedOutput::Closed);
 }
 
 #[test]
 fn close_completes_on_disconnect_or_timeout() {
     for is_time in [true, false] {
         for pending in [PendingRequests::Fail, PendingRequests::Await] {
-            let mut world = World::open("127.0.0.1:1");
+            let mut world = TestClient::open("127.0.0.1:1");
             world.submit(1, &get(b"/a")).unwrap();
             world.client.close(0, pending);
             world.drain();
             if is_time {
-                world.until_timer();
+                world.advance_to_next_timer();
                 assert!(world.now_ms <= 4500);
             } else {
                 world.link_down();
@@ -628,48 +636,54 @@ fn close_completes_on_disconnect_or_timeout() {
                 (PendingRequests::Await, true) => ErrorCode::OPERATION_TIMEOUT.0,
                 (PendingRequests::Await, false) => LOSS,
             };
-            assert!(world.seen.contains(&Seen::Completed(1, code, vec![])), "{:?}", world.seen);
-            assert_eq!(world.seen.pop_back(), Some(Seen::Closed));
+            assert!(
+                world.outputs.contains(&OwnedOutput::Completed(1, code, vec![])),
+                "{:?}",
+                world.outputs
+            );
+            assert_eq!(world.outputs.pop_back(), Some(OwnedOutput::Closed));
         }
     }
     // Without a session, closing completes at once.
-    let mut world = World::new(options("127.0.0.1:1"));
+    let mut world = TestClient::new(options("127.0.0.1:1"));
     world.next();
     world.submit(1, &get(b"/a")).unwrap();
     world.client.close(0, PendingRequests::Await);
     world.drain();
-    assert_eq!(world.next(), Seen::Completed(1, CLOSING, vec![]));
-    assert_eq!(world.next(), Seen::Disconnect);
-    assert_eq!(world.next(), Seen::Closed);
+    assert_eq!(world.next(), OwnedOutput::Completed(1, CLOSING, vec![]));
+    assert_eq!(world.next(), OwnedOutput::Disconnect);
+    assert_eq!(world.next(), OwnedOutput::Closed);
 }
 
 #[test]
 fn names_are_resolved_before_all_servers_are_tried() {
-    let mut world = World::new(options("one:1,two:2"));
-    assert_eq!(world.next(), Seen::Resolve(2));
+    let mut world = TestClient::new(options("one:1,two:2"));
+    assert_eq!(world.next(), OwnedOutput::Resolve(2));
     world.submit(1, &get(b"/a")).unwrap();
-    world.pass(1_000_000);
-    world.assert_quiet();
+    world.advance(1_000_000);
+    world.assert_no_output();
     world.input(Input::Resolved(vec![vec![], vec![]]));
-    assert_eq!(world.next(), Seen::Completed(1, LOSS, vec![]), "no server has an address");
-    world.until_timer();
-    assert_eq!(world.next(), Seen::Resolve(2));
+    assert_eq!(world.next(), OwnedOutput::Completed(1, LOSS, vec![]), "no server has an address");
+    world.advance_to_next_timer();
+    assert_eq!(world.next(), OwnedOutput::Resolve(2));
     world.input(Input::Resolved(vec![vec![], vec![address(2), address(3)]]));
     assert!(world.log.iter().any(|line| line == "could not resolve one:1"));
     for port in [2, 3] {
-        assert_eq!(world.next(), Seen::Connect(address(port)));
+        assert_eq!(world.next(), OwnedOutput::Connect(address(port)));
         world.link_down();
-        world.until_timer();
+        world.advance_to_next_timer();
     }
     // Without an answer in time, the client uses the old addresses.
-    assert_eq!(world.next(), Seen::Resolve(2));
-    world.until_timer();
-    assert_eq!(world.next(), Seen::Connect(address(2)));
+    assert_eq!(world.next(), OwnedOutput::Resolve(2));
+    world.advance_to_next_timer();
+    assert_eq!(world.next(), OwnedOutput::Connect(address(2)));
     // A late answer without the current server makes the client move.
     world.input(Input::Resolved(vec![vec![address(4)], vec![address(5)]]));
-    assert_eq!(world.next(), Seen::Disconnect);
-    world.until_timer();
-    assert!(matches!(world.next(), Seen::Connect(to) if to == address(4) || to == address(5)));
+    assert_eq!(world.next(), OwnedOutput::Disconnect);
+    world.advance_to_next_timer();
+    assert!(
+        matches!(world.next(), OwnedOutput::Connect(to) if to == address(4) || to == address(5))
+    );
 }
 
 #[test]
@@ -677,7 +691,7 @@ fn names_are_resolved_again_while_connected() {
     for (delay_ms, expected_ms) in [(0, Some(TIMEOUT_MS / 3)), (5000, Some(5000)), (-1, None)] {
         let mut options = options("one:1");
         options.resolution_delay_ms = delay_ms;
-        let mut world = World::new(options);
+        let mut world = TestClient::new(options);
         world.next();
         world.input(Input::Resolved(vec![vec![address(1)]]));
         world.next();
@@ -685,10 +699,10 @@ fn names_are_resolved_again_while_connected() {
         world.next();
         let mut resolved_ms = None;
         while world.now_ms < 4 * TIMEOUT_MS && resolved_ms.is_none() {
-            world.until_timer();
+            world.advance_to_next_timer();
             world.reply(-2, 0, ErrorCode::OK, b"");
-            if let Some(seen) = world.seen.pop_front() {
-                assert_eq!(seen, Seen::Resolve(1));
+            if let Some(seen) = world.outputs.pop_front() {
+                assert_eq!(seen, OwnedOutput::Resolve(1));
                 resolved_ms = Some(world.now_ms);
             }
         }
@@ -696,120 +710,120 @@ fn names_are_resolved_again_while_connected() {
         if resolved_ms.is_some() {
             world.submit(1, &get(b"/a")).unwrap();
             world.input(Input::Resolved(vec![vec![address(9)]]));
-            assert_eq!(world.next(), Seen::Disconnect);
-            assert_eq!(world.next(), Seen::Completed(1, LOSS, vec![]));
+            assert_eq!(world.next(), OwnedOutput::Disconnect);
+            assert_eq!(world.next(), OwnedOutput::Completed(1, LOSS, vec![]));
             assert_eq!(world.client.state().code(), 999);
-            world.until_timer();
-            assert_eq!(world.next(), Seen::Connect(address(9)));
+            world.advance_to_next_timer();
+            assert_eq!(world.next(), OwnedOutput::Connect(address(9)));
             world.accept(SESSION, false);
-            assert_eq!(world.next(), Seen::Session(State::Connected, vec![1000]));
+            assert_eq!(world.next(), OwnedOutput::Session(State::Connected, vec![1000]));
         }
     }
 }
 
 #[test]
 fn a_new_server_list_reconnects_the_client() {
-    let mut world = World::open("127.0.0.1:1");
+    let mut world = TestClient::open("127.0.0.1:1");
     let hosts = |text: &str| oxkeeper_client::ConnectString::hosts_like_c(text.as_bytes()).unwrap();
     world.client.set_servers(0, hosts("127.0.0.1:1"));
     world.drain();
-    world.assert_quiet();
+    world.assert_no_output();
     world.submit(1, &get(b"/a")).unwrap();
     world.client.set_servers(0, hosts("127.0.0.1:2"));
     world.drain();
-    assert_eq!(world.next(), Seen::Disconnect);
-    assert_eq!(world.next(), Seen::Completed(1, LOSS, vec![]));
-    world.assert_quiet();
+    assert_eq!(world.next(), OwnedOutput::Disconnect);
+    assert_eq!(world.next(), OwnedOutput::Completed(1, LOSS, vec![]));
+    world.assert_no_output();
     assert_eq!(world.client.state(), State::NotConnected);
-    world.until_timer();
-    assert_eq!(world.next(), Seen::Connect(address(2)));
+    world.advance_to_next_timer();
+    assert_eq!(world.next(), OwnedOutput::Connect(address(2)));
     world.accept(SESSION, false);
-    assert_eq!(world.next(), Seen::Session(State::Connected, vec![1000]));
+    assert_eq!(world.next(), OwnedOutput::Session(State::Connected, vec![1000]));
     world.client.set_resolved_servers(0, hosts("name:7"), vec![vec![address(7)]]);
     world.drain();
-    assert_eq!(world.next(), Seen::Disconnect);
-    world.until_timer();
-    assert_eq!(world.next(), Seen::Connect(address(7)));
+    assert_eq!(world.next(), OwnedOutput::Disconnect);
+    world.advance_to_next_timer();
+    assert_eq!(world.next(), OwnedOutput::Connect(address(7)));
 }
 
 #[test]
 fn addresses_of_replaced_servers_are_ignored() {
-    let mut world = World::new(options("one:1"));
+    let mut world = TestClient::new(options("one:1"));
     world.next();
     world.input(Input::Resolved(vec![vec![address(1)]]));
     world.next();
     world.accept(SESSION, false);
     world.next();
-    while world.seen.is_empty() {
-        world.until_timer();
+    while world.outputs.is_empty() {
+        world.advance_to_next_timer();
         world.reply(-2, 0, ErrorCode::OK, b"");
     }
-    assert_eq!(world.next(), Seen::Resolve(1));
+    assert_eq!(world.next(), OwnedOutput::Resolve(1));
     let hosts = oxkeeper_client::ConnectString::hosts_like_c(b"other:9").unwrap();
     world.client.set_resolved_servers(0, hosts, vec![vec![address(9)]]);
     world.drain();
-    assert_eq!(world.next(), Seen::Disconnect);
+    assert_eq!(world.next(), OwnedOutput::Disconnect);
     world.input(Input::Resolved(vec![vec![address(1)]]));
-    world.until_timer();
-    assert_eq!(world.next(), Seen::Connect(address(9)));
+    world.advance_to_next_timer();
+    assert_eq!(world.next(), OwnedOutput::Connect(address(9)));
     world.accept(SESSION, false);
-    assert_eq!(world.next(), Seen::Session(State::Connected, vec![1000]));
+    assert_eq!(world.next(), OwnedOutput::Session(State::Connected, vec![1000]));
 }
 
 #[test]
 fn a_client_without_servers_stays_idle() {
-    let mut world = World::new(options("/x"));
-    world.assert_quiet();
+    let mut world = TestClient::new(options("/x"));
+    world.assert_no_output();
     assert_eq!(world.client.next_timer_ms(), None);
     world.submit(1, &get(b"/a")).unwrap();
-    world.until_timer();
-    assert_eq!(world.next(), Seen::Completed(1, ErrorCode::SYSTEM_ERROR.0, vec![]));
+    world.advance_to_next_timer();
+    assert_eq!(world.next(), OwnedOutput::Completed(1, ErrorCode::SYSTEM_ERROR.0, vec![]));
     assert_eq!(world.client.next_timer_ms(), None);
     world
         .client
         .set_servers(0, oxkeeper_client::ConnectString::hosts_like_c(b"127.0.0.1:5").unwrap());
-    world.until_timer();
-    assert_eq!(world.next(), Seen::Connect(address(5)));
+    world.advance_to_next_timer();
+    assert_eq!(world.next(), OwnedOutput::Connect(address(5)));
 }
 
 #[test]
 fn a_read_only_client_looks_for_a_read_write_server() {
     let mut options = options("127.0.0.1:1,127.0.0.1:2,127.0.0.1:3");
     options.can_be_read_only = true;
-    let mut world = World::new(options);
+    let mut world = TestClient::new(options);
     world.next();
     world.accept(SESSION, true);
-    assert_eq!(world.next(), Seen::Session(State::ReadOnly, vec![1000]));
+    assert_eq!(world.next(), OwnedOutput::Session(State::ReadOnly, vec![1000]));
     assert!(world.log.last().unwrap().ends_with("(READ-ONLY mode)"));
-    let mut asked = Vec::new();
+    let mut probed = Vec::new();
     for _ in 0..4 {
-        while world.seen.is_empty() {
-            world.until_timer();
+        while world.outputs.is_empty() {
+            world.advance_to_next_timer();
         }
-        asked.push((world.now_ms, world.next()));
+        probed.push((world.now_ms, world.next()));
         world.input(Input::Probed { is_read_write: false });
     }
     let expected =
-        [(200, 2), (600, 3), (1400, 1)].map(|(ms, port)| (ms, Seen::Probe(address(port))));
-    assert_eq!(asked[..3], expected);
-    assert_eq!(asked[3], (3000, Seen::Probe(address(2))));
+        [(200, 2), (600, 3), (1400, 1)].map(|(ms, port)| (ms, OwnedOutput::Probe(address(port))));
+    assert_eq!(probed[..3], expected);
+    assert_eq!(probed[3], (3000, OwnedOutput::Probe(address(2))));
     world.reply(-2, 0, ErrorCode::OK, b"");
     world.submit(1, &get(b"/a")).unwrap();
-    while world.seen.is_empty() {
-        world.until_timer();
+    while world.outputs.is_empty() {
+        world.advance_to_next_timer();
     }
-    let Seen::Probe(found) = world.next() else { panic!("a probe") };
+    let OwnedOutput::Probe(found) = world.next() else { panic!("a probe") };
     world.input(Input::Probed { is_read_write: true });
-    assert_eq!(world.next(), Seen::Disconnect);
-    assert_eq!(world.next(), Seen::Session(State::Connecting, vec![1000]));
-    assert_eq!(world.next(), Seen::Completed(1, LOSS, vec![]));
-    world.until_timer();
-    assert_eq!(world.next(), Seen::Connect(found));
+    assert_eq!(world.next(), OwnedOutput::Disconnect);
+    assert_eq!(world.next(), OwnedOutput::Session(State::Connecting, vec![1000]));
+    assert_eq!(world.next(), OwnedOutput::Completed(1, LOSS, vec![]));
+    world.advance_to_next_timer();
+    assert_eq!(world.next(), OwnedOutput::Connect(found));
     // The client does not resume a read-only session, so a new id does not mean that it has
     // expired.
     let request = world.accept(SESSION + 1, false);
     assert_eq!(&request[16..24], [0; 8]);
-    assert_eq!(world.next(), Seen::Session(State::Connected, vec![1000]));
+    assert_eq!(world.next(), OwnedOutput::Session(State::Connected, vec![1000]));
     assert_eq!(world.client.session(), SessionId(SESSION + 1));
 }
 
@@ -818,59 +832,59 @@ fn tls_and_sasl_precede_requests() {
     let mut options = options("127.0.0.1:1");
     options.tls = true;
     options.sasl = true;
-    let mut world = World::new(options);
+    let mut world = TestClient::new(options);
     world.next();
     assert_eq!(world.client.state().code(), 7);
     world.input(Input::LinkUp);
-    assert_eq!(world.next(), Seen::StartTls(address(1)));
+    assert_eq!(world.next(), OwnedOutput::StartTls(address(1)));
     assert_eq!(world.sent_headers(), []);
     world.input(Input::TlsUp);
     assert_eq!(world.sent().len(), 1);
     world.submit(1, &get(b"/a")).unwrap();
     world.client.add_auth(0, 2, b"digest", b"").unwrap();
     world.input(Input::Received(&common::connect_response(TIMEOUT_MS as i32, SESSION, false)));
-    assert_eq!(world.next(), Seen::SaslStart);
+    assert_eq!(world.next(), OwnedOutput::SaslStart);
     assert_eq!(world.client.state(), State::Associating);
     world.input(Input::Sasl(SaslStep::Continue(b"hello")));
     let sent = world.sent();
     assert_eq!(header(&sent[0]), (2, OpCode::SASL));
     assert!(sent[0].ends_with(b"hello"));
     world.reply(2, 0, ErrorCode::OK, &frame(b"challenge"));
-    assert_eq!(world.next(), Seen::SaslToken(b"challenge".to_vec()));
+    assert_eq!(world.next(), OwnedOutput::SaslToken(b"challenge".to_vec()));
     world.input(Input::Sasl(SaslStep::Done(Some(b"answer"))));
     assert_eq!(world.sent_headers(), [(3, OpCode::SASL)]);
     world.reply(3, 0, ErrorCode::OK, &frame(b"fine"));
-    assert_eq!(world.next(), Seen::Session(State::Connected, vec![1000]));
+    assert_eq!(world.next(), OwnedOutput::Session(State::Connected, vec![1000]));
     assert_eq!(world.sent_headers(), [(-4, OpCode::AUTH), (1, OpCode::GET_DATA)]);
     // The mechanism fails on the client.
     world.link_down();
-    world.until_timer();
-    world.seen.clear();
+    world.advance_to_next_timer();
+    world.outputs.clear();
     world.input(Input::LinkUp);
     world.input(Input::TlsUp);
     world.input(Input::Received(&common::connect_response(TIMEOUT_MS as i32, SESSION, false)));
-    world.seen.clear();
+    world.outputs.clear();
     world.input(Input::Sasl(SaslStep::Failed));
-    assert_eq!(world.next(), Seen::Disconnect);
-    assert_eq!(world.next(), Seen::Session(State::AuthFailed, vec![1000]));
+    assert_eq!(world.next(), OwnedOutput::Disconnect);
+    assert_eq!(world.next(), OwnedOutput::Session(State::AuthFailed, vec![1000]));
 }
 
 #[test]
 fn a_failed_tls_handshake_has_its_own_error() {
     let mut options = options("127.0.0.1:1");
     options.tls = true;
-    let mut world = World::new(options);
+    let mut world = TestClient::new(options);
     world.next();
     world.submit(1, &get(b"/a")).unwrap();
     world.input(Input::LinkUp);
     world.next();
     world.input(Input::LinkDown { errno: 0, reason: "bad certificate", tls: true });
-    assert_eq!(world.next(), Seen::Completed(1, SubmitError::TLS.0, vec![]));
+    assert_eq!(world.next(), OwnedOutput::Completed(1, SubmitError::TLS.0, vec![]));
 }
 
 /// Submits operations on a connection with the chroot `/x` and compares the sent frames.
 fn assert_encoded(cases: &[(Operation<'_>, OpCode, Vec<u8>)]) {
-    let mut world = World::open("127.0.0.1:1/x");
+    let mut world = TestClient::open("127.0.0.1:1/x");
     for (number, (operation, op, body)) in cases.iter().enumerate() {
         world.submit(0, operation).unwrap();
         let sent = world.sent();
@@ -1067,7 +1081,7 @@ fn bad_arguments_send_nothing() {
         create(b"/a", CreateMode::PERSISTENT_WITH_TTL, 1 << 40),
         Operation::Multi(&multi),
     ];
-    let mut world = World::open("127.0.0.1:1");
+    let mut world = TestClient::open("127.0.0.1:1");
     for operation in &cases {
         assert_eq!(world.submit(1, operation), Err(SubmitError::BadArguments), "{operation:?}");
         assert_eq!(world.client.unsent(), b"");
@@ -1087,7 +1101,7 @@ fn bad_arguments_send_nothing() {
 fn xids_stay_positive() {
     let mut options = options("127.0.0.1:1");
     options.first_xid = i32::MAX;
-    let mut world = World::new(options);
+    let mut world = TestClient::new(options);
     world.submit(1, &get(b"/a")).unwrap();
     world.submit(2, &get(b"/a")).unwrap();
     world.next();
@@ -1151,14 +1165,14 @@ fn replies_are_parsed() {
 
 #[test]
 fn events_without_a_watcher_are_ignored() {
-    let mut world = World::open("127.0.0.1:1");
+    let mut world = TestClient::open("127.0.0.1:1");
     world.input(Input::Received(&event(3, "/a")));
-    world.assert_quiet();
+    world.assert_no_output();
 }
 
 #[test]
 fn requests_are_recorded_on_demand() {
-    let mut world = World::new(options("127.0.0.1:1/x"));
+    let mut world = TestClient::new(options("127.0.0.1:1/x"));
     let (client, chroot) = (&mut world.client, options("127.0.0.1:1/x").chroot);
     client.submit(0, 1, &get(b"/before")).unwrap();
     client.note_requests(true);

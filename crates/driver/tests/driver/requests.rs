@@ -18,7 +18,7 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 /// A timeout that only failing tests reach.
-const LONG: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const SESSION: i64 = 0x55;
 
 /// The behaviour of the simulated server.
@@ -28,12 +28,12 @@ struct Behaviour {
     /// Answers `isro` with `rw`.
     is_read_write: AtomicBool,
     /// Reads requests without answering them.
-    is_mute: AtomicBool,
+    ignores_requests: AtomicBool,
     connections: AtomicUsize,
     streams: Mutex<Vec<TcpStream>>,
     closed_sessions: AtomicUsize,
     /// Number of requests that were read without an answer.
-    swallowed: AtomicUsize,
+    ignored_requests: AtomicUsize,
 }
 
 struct Server {
@@ -69,14 +69,14 @@ impl Server {
     }
 
     /// Closes all connections.
-    fn hang_up(&self) {
+    fn disconnect_all(&self) {
         for stream in self.behaviour.streams.lock().unwrap().drain(..) {
             drop(stream.shutdown(std::net::Shutdown::Both));
         }
     }
 
     /// Sends a frame to every connection.
-    fn say(&self, frame: &[u8]) {
+    fn broadcast(&self, frame: &[u8]) {
         for stream in self.behaviour.streams.lock().unwrap().iter_mut() {
             stream.write_all(frame).expect("it is open");
         }
@@ -118,11 +118,11 @@ fn serve(mut stream: TcpStream, behaviour: &Behaviour) -> io::Result<()> {
     }
     let mut connect = vec![0; u32::from_be_bytes(first) as usize];
     stream.read_exact(&mut connect)?;
-    let asked = i64::from_be_bytes(connect[16..24].try_into().unwrap());
+    let requested_session = i64::from_be_bytes(connect[16..24].try_into().unwrap());
     let mut answer = Vec::new();
     answer.int(0);
     answer.int(10_000);
-    answer.long(if asked == 0 { SESSION } else { asked });
+    answer.long(if requested_session == 0 { SESSION } else { requested_session });
     answer.buffer(Some(&[1; 16]));
     answer.boolean(behaviour.is_read_only.load(Ordering::SeqCst));
     stream.write_all(&frame(&answer))?;
@@ -130,8 +130,8 @@ fn serve(mut stream: TcpStream, behaviour: &Behaviour) -> io::Result<()> {
         let request = read_frame(&mut stream)?;
         let xid = i32::from_be_bytes(request[..4].try_into().unwrap());
         let op = OpCode(i32::from_be_bytes(request[4..8].try_into().unwrap()));
-        if behaviour.is_mute.load(Ordering::SeqCst) {
-            behaviour.swallowed.fetch_add(1, Ordering::SeqCst);
+        if behaviour.ignores_requests.load(Ordering::SeqCst) {
+            behaviour.ignored_requests.fetch_add(1, Ordering::SeqCst);
             continue;
         }
         let mut body = Vec::new();
@@ -166,8 +166,8 @@ fn connected(server: &Server) -> (ZooKeeper, Receiver<Event>) {
     let (sender, events) = mpsc::channel();
     let zookeeper =
         builder(server).on_event(move |event| drop(sender.send(event))).start().expect("a thread");
-    assert_eq!(zookeeper.wait_connected(LONG), State::Connected);
-    assert_eq!(events.recv_timeout(LONG).expect("an event").state, State::Connected);
+    assert_eq!(zookeeper.wait_connected(TIMEOUT), State::Connected);
+    assert_eq!(events.recv_timeout(TIMEOUT).expect("an event").state, State::Connected);
     (zookeeper, events)
 }
 
@@ -251,20 +251,23 @@ fn watches_and_session_events_survive_a_reconnect() {
     event.int(3);
     event.int(3);
     event.ustring(Some("/a"));
-    server.say(&reply(-1, 9, 0, &event));
-    let told = events.recv_timeout(LONG).unwrap();
-    assert_eq!(told, Event { kind: 3, state: State::Connected, path: "/a".to_string(), zxid: 9 });
-    server.behaviour.is_mute.store(true, Ordering::SeqCst);
+    server.broadcast(&reply(-1, 9, 0, &event));
+    let watch_event = events.recv_timeout(TIMEOUT).unwrap();
+    assert_eq!(
+        watch_event,
+        Event { kind: 3, state: State::Connected, path: "/a".to_string(), zxid: 9 }
+    );
+    server.behaviour.ignores_requests.store(true, Ordering::SeqCst);
     let pending = zookeeper.send(&Operation::Sync { path: b"/a" }).unwrap();
     // Later requests would wait for the next connection.
-    while server.behaviour.swallowed.load(Ordering::SeqCst) == 0 {
+    while server.behaviour.ignored_requests.load(Ordering::SeqCst) == 0 {
         std::thread::yield_now();
     }
-    server.hang_up();
+    server.disconnect_all();
     assert!(matches!(pending.wait(), Err(Error::Code(ErrorCode::CONNECTION_LOSS))));
-    assert_eq!(events.recv_timeout(LONG).unwrap().state, State::Connecting);
-    server.behaviour.is_mute.store(false, Ordering::SeqCst);
-    assert_eq!(events.recv_timeout(LONG).unwrap().state, State::Connected);
+    assert_eq!(events.recv_timeout(TIMEOUT).unwrap().state, State::Connecting);
+    server.behaviour.ignores_requests.store(false, Ordering::SeqCst);
+    assert_eq!(events.recv_timeout(TIMEOUT).unwrap().state, State::Connected);
     assert_eq!(zookeeper.handle().session().0, SessionId(SESSION));
     zookeeper.get("/b", false).unwrap();
     zookeeper.close();
@@ -306,8 +309,8 @@ fn a_close_directly_after_a_reply_is_detected() {
             std::thread::yield_now();
         }
         let _ = zookeeper.handle().submit_now(1 << 63, &Operation::WhoAmI);
-        assert_eq!(events.recv_timeout(LONG), Ok(State::Connected));
-        assert_eq!(events.recv_timeout(LONG), Ok(State::Connecting));
+        assert_eq!(events.recv_timeout(TIMEOUT), Ok(State::Connected));
+        assert_eq!(events.recv_timeout(TIMEOUT), Ok(State::Connecting));
     }
 }
 
@@ -353,7 +356,7 @@ impl Sink for Recorder {
         // Copies the batch as the C library does.
         let batch = std::mem::take(batch);
         for delivery in batch.iter() {
-            let told = match delivery {
+            let watch_event = match delivery {
                 Delivery::Completed(Completion { tag, error, .. }) => {
                     (self.on_completion)(tag);
                     Recorded::Completed(tag, error)
@@ -362,7 +365,7 @@ impl Sink for Recorder {
                 Delivery::Session(event) => Recorded::Session(event.state),
                 Delivery::Closed => Recorded::Closed,
             };
-            drop(self.sender.send(told));
+            drop(self.sender.send(watch_event));
         }
     }
 }
@@ -376,26 +379,27 @@ fn recorded(
     options: StartOptions,
     on_completion: impl FnMut(u64) + Send + 'static,
 ) -> (Handle, Receiver<Recorded>) {
-    let (sender, told) = mpsc::channel();
+    let (sender, watch_event) = mpsc::channel();
     let handle = Handle::start(
         options,
         Box::new(Recorder { sender, on_completion: Box::new(on_completion) }),
     )
     .expect("a thread");
-    (handle, told)
+    (handle, watch_event)
 }
 
 fn recorded_and_connected(server: &Server) -> (Handle, Receiver<Recorded>) {
-    let (handle, told) = recorded(StartOptions::new(options_of(&server.connect_string())), |_| {});
-    assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Session(State::Connected)));
-    (handle, told)
+    let (handle, watch_event) =
+        recorded(StartOptions::new(options_of(&server.connect_string())), |_| {});
+    assert_eq!(watch_event.recv_timeout(TIMEOUT), Ok(Recorded::Session(State::Connected)));
+    (handle, watch_event)
 }
 
 #[test]
 fn closing_fails_outstanding_requests_and_stops_the_thread() {
     let server = Server::start();
-    server.behaviour.is_mute.store(true, Ordering::SeqCst);
-    let (handle, told) = recorded_and_connected(&server);
+    server.behaviour.ignores_requests.store(true, Ordering::SeqCst);
+    let (handle, watch_event) = recorded_and_connected(&server);
     for tag in 0..100 {
         handle.submit(tag, &Operation::WhoAmI).unwrap();
     }
@@ -403,16 +407,19 @@ fn closing_fails_outstanding_requests_and_stops_the_thread() {
     assert_eq!(handle.submit(100, &Operation::WhoAmI), Err(SubmitError::Closing));
     assert_eq!(handle.submit_now(100, &Operation::WhoAmI), Err(SubmitError::Closing));
     for tag in 0..100 {
-        assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Completed(tag, SubmitError::CLOSING)));
+        assert_eq!(
+            watch_event.recv_timeout(TIMEOUT),
+            Ok(Recorded::Completed(tag, SubmitError::CLOSING))
+        );
     }
     // Closing does not wait long for a silent server.
-    assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Closed));
-    assert!(handle.join(LONG));
+    assert_eq!(watch_event.recv_timeout(TIMEOUT), Ok(Recorded::Closed));
+    assert!(handle.join(TIMEOUT));
     assert_eq!(handle.state(), State::Closed);
     handle.close(PendingRequests::Fail);
     handle.set_servers(vec![]);
     assert_eq!(handle.submit(100, &Operation::WhoAmI), Err(SubmitError::Closing));
-    assert!(told.try_recv().is_err());
+    assert!(watch_event.try_recv().is_err());
 }
 
 #[test]
@@ -420,7 +427,7 @@ fn a_handle_can_be_used_and_closed_in_its_sink() {
     let server = Server::start();
     let own: Arc<Mutex<Option<Handle>>> = Arc::default();
     let in_sink = Arc::clone(&own);
-    let (handle, told) =
+    let (handle, watch_event) =
         recorded(StartOptions::new(options_of(&server.connect_string())), move |tag| {
             let own = in_sink.lock().unwrap();
             let handle = own.as_ref().expect("it was put there before the first request");
@@ -432,19 +439,19 @@ fn a_handle_can_be_used_and_closed_in_its_sink() {
                 }
                 3 => {
                     handle.close(PendingRequests::Fail);
-                    assert!(!handle.join(LONG), "waiting for oneself");
+                    assert!(!handle.join(TIMEOUT), "waiting for oneself");
                 }
                 _ => unreachable!(),
             }
         });
-    assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Session(State::Connected)));
+    assert_eq!(watch_event.recv_timeout(TIMEOUT), Ok(Recorded::Session(State::Connected)));
     *own.lock().unwrap() = Some(handle.clone());
     handle.submit(0, &Operation::WhoAmI).unwrap();
     for tag in 0..4 {
-        assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Completed(tag, ErrorCode::OK)));
+        assert_eq!(watch_event.recv_timeout(TIMEOUT), Ok(Recorded::Completed(tag, ErrorCode::OK)));
     }
-    assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Closed));
-    assert!(handle.join(LONG));
+    assert_eq!(watch_event.recv_timeout(TIMEOUT), Ok(Recorded::Closed));
+    assert!(handle.join(TIMEOUT));
     assert_eq!(server.behaviour.closed_sessions.load(Ordering::SeqCst), 1);
 }
 
@@ -467,7 +474,7 @@ fn a_blocking_call_within_a_callback_is_refused() {
     *is_set.0.lock().unwrap() = true;
     is_set.1.notify_all();
     assert!(matches!(
-        refused.recv_timeout(LONG),
+        refused.recv_timeout(TIMEOUT),
         Ok(Err(Error::Code(ErrorCode::INVALID_CALLBACK)))
     ));
 }
@@ -475,57 +482,57 @@ fn a_blocking_call_within_a_callback_is_refused() {
 #[test]
 fn dropping_the_last_handle_closes_the_connection_but_not_the_session() {
     let server = Server::start();
-    let (handle, told) = recorded_and_connected(&server);
+    let (handle, watch_event) = recorded_and_connected(&server);
     let clone = handle.clone();
     drop(handle);
     clone.submit(1, &Operation::WhoAmI).unwrap();
-    assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Completed(1, ErrorCode::OK)));
-    server.behaviour.is_mute.store(true, Ordering::SeqCst);
+    assert_eq!(watch_event.recv_timeout(TIMEOUT), Ok(Recorded::Completed(1, ErrorCode::OK)));
+    server.behaviour.ignores_requests.store(true, Ordering::SeqCst);
     clone.submit(2, &Operation::WhoAmI).unwrap();
     drop(clone);
-    assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Completed(2, SubmitError::CLOSING)));
-    assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Closed));
+    assert_eq!(watch_event.recv_timeout(TIMEOUT), Ok(Recorded::Completed(2, SubmitError::CLOSING)));
+    assert_eq!(watch_event.recv_timeout(TIMEOUT), Ok(Recorded::Closed));
     assert_eq!(server.behaviour.closed_sessions.load(Ordering::SeqCst), 0);
     // The thread drops its sink when it ends.
-    assert!(matches!(told.recv_timeout(LONG), Err(mpsc::RecvTimeoutError::Disconnected)));
+    assert!(matches!(watch_event.recv_timeout(TIMEOUT), Err(mpsc::RecvTimeoutError::Disconnected)));
 }
 
 #[test]
 fn the_handle_forwards_auth_watch_and_server_list_calls() {
     let server = Server::start();
-    let (handle, told) = recorded_and_connected(&server);
+    let (handle, watch_event) = recorded_and_connected(&server);
     handle.add_auth(1, b"digest", b"a:b").unwrap();
-    assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Completed(1, ErrorCode::OK)));
+    assert_eq!(watch_event.recv_timeout(TIMEOUT), Ok(Recorded::Completed(1, ErrorCode::OK)));
     handle.submit(2, &Operation::GetData { path: b"/a", watch: Some(WatcherId(5)) }).unwrap();
-    assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Completed(2, ErrorCode::OK)));
+    assert_eq!(watch_event.recv_timeout(TIMEOUT), Ok(Recorded::Completed(2, ErrorCode::OK)));
     let any = oxkeeper_driver::client::WatchesToRemove::Any;
     assert_eq!(
         handle.remove_watches(3, b"/a", any, Some(WatcherId(6)), false),
         Err(SubmitError::NoWatcher)
     );
     handle.remove_watches(3, b"/a", any, Some(WatcherId(5)), false).unwrap();
-    assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Completed(3, ErrorCode::OK)));
+    assert_eq!(watch_event.recv_timeout(TIMEOUT), Ok(Recorded::Completed(3, ErrorCode::OK)));
     let other = Server::start();
     handle.set_servers(vec![HostPort {
         host: other.address.ip().to_string(),
         port: other.address.port(),
     }]);
-    assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Session(State::Connected)));
+    assert_eq!(watch_event.recv_timeout(TIMEOUT), Ok(Recorded::Session(State::Connected)));
     assert_eq!(handle.server(), Some(other.address));
     handle.abandon();
-    assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Closed));
+    assert_eq!(watch_event.recv_timeout(TIMEOUT), Ok(Recorded::Closed));
 }
 
 /// A resolver with a changeable table.
-struct Book {
-    pages: Mutex<HashMap<String, Vec<SocketAddr>>>,
-    asked: AtomicUsize,
+struct MockResolver {
+    addresses: Mutex<HashMap<String, Vec<SocketAddr>>>,
+    requested_session: AtomicUsize,
 }
 
-impl Resolve for Book {
+impl Resolve for MockResolver {
     fn resolve(&self, host: &HostPort) -> io::Result<Vec<SocketAddr>> {
-        self.asked.fetch_add(1, Ordering::SeqCst);
-        self.pages
+        self.requested_session.fetch_add(1, Ordering::SeqCst);
+        self.addresses
             .lock()
             .unwrap()
             .get(&host.host)
@@ -537,37 +544,44 @@ impl Resolve for Book {
 #[test]
 fn names_are_resolved_again_after_a_lost_connection() {
     let (first, second) = (Server::start(), Server::start());
-    let book = Arc::new(Book { pages: Mutex::default(), asked: AtomicUsize::new(0) });
-    book.pages.lock().unwrap().insert("zk".to_string(), vec![first.address]);
+    let mock_resolver = Arc::new(MockResolver {
+        addresses: Mutex::default(),
+        requested_session: AtomicUsize::new(0),
+    });
+    mock_resolver.addresses.lock().unwrap().insert("zk".to_string(), vec![first.address]);
     let mut client = options_of("unknown:1,zk:1");
     // Names are resolved again only after a lost connection.
     client.resolution_delay_ms = -1;
-    let resolver = Arc::clone(&book) as Arc<dyn Resolve>;
-    let (handle, told) = recorded(StartOptions { resolver, ..StartOptions::new(client) }, |_| {});
-    assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Session(State::Connected)));
+    let resolver = Arc::clone(&mock_resolver) as Arc<dyn Resolve>;
+    let (handle, watch_event) =
+        recorded(StartOptions { resolver, ..StartOptions::new(client) }, |_| {});
+    assert_eq!(watch_event.recv_timeout(TIMEOUT), Ok(Recorded::Session(State::Connected)));
     assert_eq!(handle.server(), Some(first.address));
-    book.pages.lock().unwrap().insert("zk".to_string(), vec![second.address]);
-    first.hang_up();
-    assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Session(State::Connecting)));
-    assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Session(State::Connected)));
+    mock_resolver.addresses.lock().unwrap().insert("zk".to_string(), vec![second.address]);
+    first.disconnect_all();
+    assert_eq!(watch_event.recv_timeout(TIMEOUT), Ok(Recorded::Session(State::Connecting)));
+    assert_eq!(watch_event.recv_timeout(TIMEOUT), Ok(Recorded::Session(State::Connected)));
     assert_eq!(handle.server(), Some(second.address));
-    assert!(book.asked.load(Ordering::SeqCst) >= 4);
+    assert!(mock_resolver.requested_session.load(Ordering::SeqCst) >= 4);
     handle.close(PendingRequests::Fail);
-    assert!(handle.join(LONG));
+    assert!(handle.join(TIMEOUT));
 }
 
 #[test]
 fn known_addresses_are_not_resolved() {
     let server = Server::start();
-    let book = Arc::new(Book { pages: Mutex::default(), asked: AtomicUsize::new(0) });
+    let mock_resolver = Arc::new(MockResolver {
+        addresses: Mutex::default(),
+        requested_session: AtomicUsize::new(0),
+    });
     let mut client = options_of("somewhere:1");
     client.resolution_delay_ms = -1;
-    let resolver = Arc::clone(&book) as Arc<dyn Resolve>;
+    let resolver = Arc::clone(&mock_resolver) as Arc<dyn Resolve>;
     let resolved = Some(vec![vec![server.address]]);
-    let (handle, told) =
+    let (handle, watch_event) =
         recorded(StartOptions { resolver, resolved, ..StartOptions::new(client) }, |_| {});
-    assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Session(State::Connected)));
-    assert_eq!(book.asked.load(Ordering::SeqCst), 0);
+    assert_eq!(watch_event.recv_timeout(TIMEOUT), Ok(Recorded::Session(State::Connected)));
+    assert_eq!(mock_resolver.requested_session.load(Ordering::SeqCst), 0);
     drop(handle);
 }
 
@@ -578,15 +592,15 @@ fn the_client_switches_from_a_read_only_to_a_read_write_server() {
     let mut client = options_of(&format!("{},{}", read_only.address, other.address));
     client.shuffle = false;
     client.can_be_read_only = true;
-    let (handle, told) = recorded(StartOptions::new(client), |_| {});
-    assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Session(State::ReadOnly)));
+    let (handle, watch_event) = recorded(StartOptions::new(client), |_| {});
+    assert_eq!(watch_event.recv_timeout(TIMEOUT), Ok(Recorded::Session(State::ReadOnly)));
     other.behaviour.is_read_write.store(true, Ordering::SeqCst);
-    assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Session(State::Connecting)));
-    assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Session(State::Connected)));
+    assert_eq!(watch_event.recv_timeout(TIMEOUT), Ok(Recorded::Session(State::Connecting)));
+    assert_eq!(watch_event.recv_timeout(TIMEOUT), Ok(Recorded::Session(State::Connected)));
     assert_eq!(handle.server(), Some(other.address));
     assert_eq!(handle.chroot(), &Chroot::default());
     handle.close(PendingRequests::Await);
-    assert!(handle.join(LONG));
+    assert!(handle.join(TIMEOUT));
 }
 
 #[test]

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tempfile::TempPath;
 
 /// A limit that only failing tests reach.
-const LONG: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../keystore/tests/stores/");
 const USERS: &str = "Server { org.apache.zookeeper.server.auth.DigestLoginModule required \
                      user_bob=\"bobsecret\"; };";
@@ -169,7 +169,7 @@ fn sasl_authentication_works_with_and_without_tls() {
             .expect("a host")
             .security(security(definitions));
         let client = client.start().expect("a client");
-        assert_eq!(client.wait_connected(LONG), State::Connected, "{definitions:?}");
+        assert_eq!(client.wait_connected(TIMEOUT), State::Connected, "{definitions:?}");
         // Longer than a record, and than what is read at once.
         let body = client
             .call(&oxkeeper_driver::client::Operation::GetConfig { watch: None })
@@ -199,17 +199,17 @@ fn tls_and_sasl_failures_log_their_cause() {
         (&TLS[..1], "localhost", "not signed by a CA in the trust store"),
         (&TLS, "ip6-localhost", "matches none of the hosts"),
     ] {
-        let (told, lines) = std::sync::mpsc::channel();
+        let (sender, lines) = std::sync::mpsc::channel();
         let mut builder = Builder::new(&format!("{host}:{}", server.port()), 10_000)
             .expect("a host")
             .security(security(definitions));
         builder.options().resolved = Some(vec![vec![server]]);
         let client = builder
-            .on_log(move |_, line| drop(told.send(line.to_owned())))
+            .on_log(move |_, line| drop(sender.send(line.to_owned())))
             .start()
             .expect("a client");
-        let found =
-            std::iter::from_fn(|| lines.recv_timeout(LONG).ok()).find(|line| line.contains(cause));
+        let found = std::iter::from_fn(|| lines.recv_timeout(TIMEOUT).ok())
+            .find(|line| line.contains(cause));
         assert!(found.is_some(), "{cause}");
         assert!(!client.state().is_connected());
     }
@@ -230,7 +230,8 @@ fn an_unresponsive_kerberos_kdc_is_logged() {
         let file = temporary(&format!(
             "[libdefaults]\n {libdefaults}\n[realms]\n TEST.LOCAL = {{\n  kdc={kdc}\n }}\n"
         ));
-        let mut child = std::process::Command::new(std::env::current_exe().expect("the test binary"));
+        let mut child =
+            std::process::Command::new(std::env::current_exe().expect("the test binary"));
         child
             .args(["--exact", "security::an_unresponsive_kerberos_kdc_is_logged", "--ignored"])
             .env(CONFIGURATION, &file)
@@ -249,15 +250,15 @@ fn an_unresponsive_kerberos_kdc_is_logged() {
     );
     let file = temporary(&section);
     let security = security(&[&format!("java.security.auth.login.config={}", file.display())]);
-    let (told, lines) = std::sync::mpsc::channel();
+    let (sender, lines) = std::sync::mpsc::channel();
     let builder = Builder::new(&format!("localhost:{}", start_server().port()), 1500)
         .expect("a host")
         .security(security);
     let _client = builder
-        .on_log(move |level, line| drop(told.send((level, line.to_owned()))))
+        .on_log(move |level, line| drop(sender.send((level, line.to_owned()))))
         .start()
         .expect("a client");
-    let errors = std::iter::from_fn(|| lines.recv_timeout(LONG).ok())
+    let errors = std::iter::from_fn(|| lines.recv_timeout(TIMEOUT).ok())
         .filter(|(level, _)| *level == Level::Error);
     let first = errors.map(|(_, line)| line).next();
     assert!(
@@ -271,10 +272,10 @@ fn four_letter_commands_work_over_tls() {
     let server = start_server();
     for definitions in [&TLS[..], &[]] {
         let answer =
-            ask(&security(definitions), "localhost", server, "srvr", LONG).expect("an answer");
+            ask(&security(definitions), "localhost", server, "srvr", TIMEOUT).expect("an answer");
         assert_eq!(answer, "Mode: standalone\n");
     }
-    let refused = ask(&security(&TLS[..1]), "localhost", server, "srvr", LONG)
+    let refused = ask(&security(&TLS[..1]), "localhost", server, "srvr", TIMEOUT)
         .expect_err("nobody is trusted");
     assert!(refused.to_string().contains("not signed by a CA in the trust store"), "{refused}");
 }
@@ -296,14 +297,14 @@ fn debug_output_contains_no_password() {
     properties.define(&format!("zookeeper.ssl.trustStore.location={STORES}ca.pem"));
     let security = Security::from_properties(&properties).expect("certificates and a login");
     // The key is not encrypted, which is worth a remark.
-    let shown = format!("{properties:?} {security:?} {:?}", security.remarks());
+    let debug_output = format!("{properties:?} {security:?} {:?}", security.remarks());
     assert!(
-        shown.contains("keyStore.password")
-            && shown.contains("bob")
+        debug_output.contains("keyStore.password")
+            && debug_output.contains("bob")
             && security.remarks().len() == 1,
-        "{shown}"
+        "{debug_output}"
     );
-    assert!(!shown.contains("pLanTed"), "{shown}");
+    assert!(!debug_output.contains("pLanTed"), "{debug_output}");
 }
 
 #[test]
