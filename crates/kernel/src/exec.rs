@@ -131,8 +131,11 @@ pub fn set_process_name(name: &OsStr) {
 fn address_of(process: u32) -> io::Result<SocketAddr> {
     use std::os::linux::net::SocketAddrExt as _;
     let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
-    let began = stat.rsplit_once(')').and_then(|(_, rest)| rest.split_whitespace().nth(19));
-    SocketAddr::from_abstract_name(format!("oxkeeper-reload-{process}-{}", began.unwrap_or("0")))
+    let start_ticks = stat.rsplit_once(')').and_then(|(_, rest)| rest.split_whitespace().nth(19));
+    SocketAddr::from_abstract_name(format!(
+        "oxkeeper-reload-{process}-{}",
+        start_ticks.unwrap_or("0")
+    ))
 }
 
 #[cfg(not(linux_calls))]

@@ -4,7 +4,7 @@
 //!
 //! Only blocks whose small pages are all in memory are moved, so the process does not grow.
 
-use crate::memory::collapse;
+use crate::memory::collapse_to_huge_pages;
 use crate::{linux_file, process};
 use rustix::param::page_size;
 use std::collections::HashSet;
@@ -17,14 +17,14 @@ use std::time::{Duration, Instant};
 const SETTING: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
 const SIZE: &str = "/sys/kernel/mm/transparent_hugepage/hpage_pmd_size";
 /// Smaller processes keep their small pages.
-const FROM_BYTES: u64 = 128 << 20;
+const MIN_RESIDENT_BYTES: u64 = 128 << 20;
 /// Threads wait for the copy of a huge page. Where small pages have 16 or 64 KiB, huge ones have 32
 /// or 512 MiB, and that pause would be too long.
 const LARGEST_BLOCK_BYTES: usize = 4 << 20;
 const INTERVAL: Duration = Duration::from_secs(2);
 const MAX_INTERVAL: Duration = Duration::from_secs(16);
 /// The sleep after each block, as a multiple of the time that the block took.
-const REST: u32 = 2;
+const SLEEP_FACTOR: u32 = 2;
 /// After this many rounds all blocks are tried again: some may have been freed and allocated again.
 const ROUNDS: u32 = 300;
 
@@ -41,7 +41,7 @@ pub fn run(end: &Receiver<()>) {
         if round.is_multiple_of(ROUNDS) {
             done.clear();
         }
-        if process::resident_bytes().is_none_or(|bytes| bytes < FROM_BYTES) {
+        if process::resident_bytes().is_none_or(|bytes| bytes < MIN_RESIDENT_BYTES) {
             continue;
         }
         match move_all(block_bytes, &mut done, end) {
@@ -88,8 +88,8 @@ fn move_all(block_bytes: usize, done: &mut HashSet<usize>, end: &Receiver<()>) -
             if done.contains(&block) || !is_whole(&pages, block, block_bytes)? {
                 continue;
             }
-            let begun = Instant::now();
-            match collapse(block, block_bytes) {
+            let started = Instant::now();
+            match collapse_to_huge_pages(block, block_bytes) {
                 Ok(()) => {
                     done.insert(block);
                 }
@@ -97,7 +97,7 @@ fn move_all(block_bytes: usize, done: &mut HashSet<usize>, end: &Receiver<()>) -
                 Err(error) if error.kind() == ErrorKind::InvalidInput && !done.is_empty() => {}
                 Err(error) => return Err(error),
             }
-            if pause(end, begun.elapsed() * REST) {
+            if pause(end, started.elapsed() * SLEEP_FACTOR) {
                 return Ok(());
             }
         }
@@ -107,12 +107,12 @@ fn move_all(block_bytes: usize, done: &mut HashSet<usize>, end: &Receiver<()>) -
 
 /// Returns the bounds of a line of `maps` if it describes private, writable memory.
 fn writable_memory(line: &str) -> Option<(usize, usize)> {
-    let mut words = line.split_ascii_whitespace();
-    let (bounds, rights) = (words.next()?, words.next()?);
-    let inode = words.nth(2)?;
+    let mut fields = line.split_ascii_whitespace();
+    let (bounds, permissions) = (fields.next()?, fields.next()?);
+    let inode = fields.nth(2)?;
     let (start, stop) = bounds.split_once('-')?;
     let bound = |text: &str| usize::from_str_radix(text, 16).ok();
-    (rights == "rw-p" && inode == "0").then_some((bound(start)?, bound(stop)?))
+    (permissions == "rw-p" && inode == "0").then_some((bound(start)?, bound(stop)?))
 }
 
 /// Returns whether all pages of a block are in memory.

@@ -14,7 +14,7 @@ const MADV_COLLAPSE: libc::c_int = 25;
 /// # Errors
 /// `InvalidInput`: the kernel is older than 6.1, or the range cannot be moved. Others are
 /// temporary, for instance that there is no free huge page.
-pub(crate) fn collapse(start: usize, bytes: usize) -> io::Result<()> {
+pub(crate) fn collapse_to_huge_pages(start: usize, bytes: usize) -> io::Result<()> {
     // SAFETY: the kernel checks the range, and changes neither its content nor its permissions.
     let done =
         unsafe { libc::madvise(std::ptr::without_provenance_mut(start), bytes, MADV_COLLAPSE) };
@@ -73,24 +73,24 @@ mod tests {
     const HUGE: usize = 2 << 20;
 
     /// Keeps the tests that fill memory apart, since one of them measures the whole process.
-    fn alone() -> MutexGuard<'static, ()> {
+    fn lock_memory() -> MutexGuard<'static, ()> {
         static MEMORY: Mutex<()> = Mutex::new(());
         MEMORY.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     #[test]
     fn collapsing_into_huge_pages_preserves_memory_content() {
-        let _alone = alone();
+        let _guard = lock_memory();
         let bytes: Vec<u8> = (0..4 * HUGE).map(|at| (at % 251) as u8).collect();
         let start = bytes.as_ptr().addr().next_multiple_of(HUGE);
         // The machine may have no huge pages.
-        let _ = collapse(start, 2 * HUGE);
+        let _ = collapse_to_huge_pages(start, 2 * HUGE);
         assert!(bytes.iter().enumerate().all(|(at, byte)| *byte == (at % 251) as u8));
     }
 
     #[test]
     fn freed_memory_below_a_live_allocation_is_returned_to_the_os() {
-        let _alone = alone();
+        let _guard = lock_memory();
         let resident = || crate::process::resident_bytes().expect("Linux tells it");
         let mut pieces: Vec<Vec<u8>> = (0..4096).map(|_| vec![1; 20_000]).collect();
         let last = pieces.pop();
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn prefaulted_pages_are_resident_and_zeroed() {
-        let _alone = alone();
+        let _guard = lock_memory();
         let page = rustix::param::page_size();
         let resident = |memory: &[u8]| {
             let mut pages = vec![0_u8; memory.len() / page];
@@ -138,6 +138,6 @@ mod tests {
 
     #[test]
     fn collapsing_an_unmapped_range_fails() {
-        assert!(collapse(HUGE, HUGE).is_err());
+        assert!(collapse_to_huge_pages(HUGE, HUGE).is_err());
     }
 }

@@ -17,7 +17,7 @@ pub fn start_time() -> Option<Duration> {
     let machine = linux_file("/proc/stat")?;
     let boot_s = machine.lines().find_map(|line| line.strip_prefix("btime ")?.parse().ok())?;
     let ticks = Stat::parse(&linux_file("/proc/self/stat")?)?.number(22)?;
-    Some(Duration::from_secs(boot_s) + time_of(ticks))
+    Some(Duration::from_secs(boot_s) + ticks_to_duration(ticks))
 }
 
 /// Returns the size of this process's address space, if the system tells it.
@@ -90,7 +90,7 @@ impl<'a> Stat<'a> {
 }
 
 /// Converts the clock ticks of a [`Stat`].
-pub(crate) fn time_of(ticks: u64) -> Duration {
+pub(crate) fn ticks_to_duration(ticks: u64) -> Duration {
     Duration::from_millis(ticks.saturating_mul(1000) / clock_ticks_per_second())
 }
 

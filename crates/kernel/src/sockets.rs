@@ -1,7 +1,7 @@
 //! Socket options and address types that are not portable.
 
 pub use calls::{
-    SEND_FLAGS, abstract_address, limit_backoff, limit_unacknowledged, limit_unsent, round_trip,
+    SEND_FLAGS, abstract_address, limit_backoff, limit_unsent, round_trip, set_tcp_user_timeout,
 };
 
 #[cfg(linux_calls)]
@@ -21,14 +21,14 @@ mod calls {
     ///
     /// # Errors
     /// The descriptor is no TCP socket.
-    pub fn limit_unacknowledged(socket: impl AsFd, limit: Duration) -> io::Result<()> {
+    pub fn set_tcp_user_timeout(socket: impl AsFd, limit: Duration) -> io::Result<()> {
         // The kernel takes a signed number.
         let limit_ms = i32::try_from(limit.as_millis()).unwrap_or(i32::MAX).cast_unsigned();
         Ok(sockopt::set_tcp_user_timeout(socket, limit_ms)?)
     }
 
     /// Makes TCP retransmit at least once a second, the lowest limit that Linux accepts. It then
-    /// runs out of retries after about 15 s, unless [`limit_unacknowledged`] sets another time.
+    /// runs out of retries after about 15 s, unless [`set_tcp_user_timeout`] sets another time.
     ///
     /// # Errors
     /// Linux is older than 6.15, or the descriptor is no TCP socket.
@@ -94,7 +94,7 @@ mod calls {
     ///
     /// # Errors
     /// None.
-    pub fn limit_unacknowledged(_socket: impl AsFd, _limit: Duration) -> io::Result<()> {
+    pub fn set_tcp_user_timeout(_socket: impl AsFd, _limit: Duration) -> io::Result<()> {
         Ok(())
     }
 
@@ -138,10 +138,10 @@ mod tests {
 
     #[test]
     fn sending_to_a_closed_peer_is_an_error() {
-        let (ours, theirs) = UnixStream::pair().unwrap();
-        theirs.shutdown(std::net::Shutdown::Both).unwrap();
-        drop(theirs);
-        let error = rustix::net::send(&ours, b"x", SEND_FLAGS).unwrap_err();
+        let (socket, peer) = UnixStream::pair().unwrap();
+        peer.shutdown(std::net::Shutdown::Both).unwrap();
+        drop(peer);
+        let error = rustix::net::send(&socket, b"x", SEND_FLAGS).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::BrokenPipe);
     }
 
@@ -181,7 +181,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         for limit in [Duration::MAX, Duration::from_millis(1500)] {
-            limit_unacknowledged(&stream, limit).unwrap();
+            set_tcp_user_timeout(&stream, limit).unwrap();
         }
         #[cfg(linux_calls)]
         assert_eq!(rustix::net::sockopt::tcp_user_timeout(&stream), Ok(1500));

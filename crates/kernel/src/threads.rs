@@ -1,6 +1,6 @@
 //! Lists this process's threads and their states for thread dumps, and sets thread priorities.
 
-use crate::process::{Stat, time_of};
+use crate::process::{Stat, ticks_to_duration};
 use crate::{linux_file, linux_ids};
 use std::io::{self, ErrorKind};
 use std::time::Duration;
@@ -86,7 +86,8 @@ fn parse(id: u32, stat: &str, call: &str) -> Option<Thread> {
         "T" | "t" => "stopped",
         _ => "exiting",
     };
-    let number = call.split_whitespace().next().and_then(|word| word.parse::<libc::c_long>().ok());
+    let number =
+        call.split_whitespace().next().and_then(|field| field.parse::<libc::c_long>().ok());
     let activity = match number.filter(|number| *number >= 0) {
         Some(number) => match CALLS.iter().find(|(known, _)| *known == number) {
             Some((_, purpose)) => format!("{state}; {purpose}"),
@@ -94,7 +95,7 @@ fn parse(id: u32, stat: &str, call: &str) -> Option<Thread> {
         },
         None => state.to_owned(),
     };
-    let processor_time = time_of(stat.number(14)? + stat.number(15)?);
+    let processor_time = ticks_to_duration(stat.number(14)? + stat.number(15)?);
     Some(Thread { id, name: stat.name.to_owned(), processor_time, activity })
 }
 

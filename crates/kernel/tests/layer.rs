@@ -1,5 +1,5 @@
-//! Keeps what only Linux has inside this crate. A path below `/proc` compiles everywhere, and so
-//! does a call that means something else on macOS: `cargo xtask macos` would not notice them.
+//! Checks that Linux-specific code stays in this crate. `cargo xtask macos` cannot detect a `/proc`
+//! path or a call that behaves differently on macOS, since both compile.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -39,7 +39,7 @@ fn main() {
         }
         let mut source = Endless { bytes: &bytes, at: 0, segment, left: bytes.len() * 50 };
         let (mut input, mut frames, mut sum) = (ReadBuffer::default(), 0_u64, 0_usize);
-        let begun = Instant::now();
+        let start = Instant::now();
         while source.left > 0 {
             let each = |frame: &[u8]| {
                 frames += 1;
@@ -51,7 +51,7 @@ fn main() {
                 .expect("no socket, no error");
             assert!(matches!(outcome, ReadOutcome::WouldBlock | ReadOutcome::More));
         }
-        let seconds = begun.elapsed().as_secs_f64();
+        let seconds = start.elapsed().as_secs_f64();
         println!(
             "frames of {frame_bytes:>7} B in segments of {segment:>6} B: {:>7.2} M frames/s, \
              {:>6.2} GB/s",

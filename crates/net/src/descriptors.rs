@@ -21,8 +21,8 @@ use std::{fmt, io};
 
 /// The reserve is this part of the limit. It is less than a fifth, so that the server's health
 /// warns, at 80 %, before a client is refused.
-const RESERVE_ONE_OF: u64 = 6;
-const LARGEST_RESERVE: u64 = 1024;
+const RESERVE_DIVISOR: u64 = 6;
+const MAX_RESERVE: u64 = 1024;
 /// So many strangers may be on a port, however low the limit is, until descriptors are exhausted.
 const MIN_UNIDENTIFIED: u64 = 4;
 
@@ -48,8 +48,7 @@ impl DescriptorSupply {
 
     fn new(limit: u64, own: u64, number: u64) -> Self {
         // Under a limit that is hardly enough to start, clients still get half of what is left.
-        let reserve =
-            (limit / RESERVE_ONE_OF).min(LARGEST_RESERVE).min(limit.saturating_sub(own) / 2);
+        let reserve = (limit / RESERVE_DIVISOR).min(MAX_RESERVE).min(limit.saturating_sub(own) / 2);
         Self { limit, reserve, left: limit.saturating_sub(number) }
     }
 
@@ -118,7 +117,7 @@ const TABLE_SIZE: u64 = 1 << 16;
 /// and is ignored.
 pub fn reserve_descriptors() {
     let limit = getrlimit(Resource::Nofile);
-    let count = limit.maximum.map_or(TABLE_SIZE, |most| most.min(TABLE_SIZE));
+    let count = limit.maximum.map_or(TABLE_SIZE, |max| max.min(TABLE_SIZE));
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
     // The table does not shrink when the descriptor is closed.
     let _ = rustix::io::fcntl_dupfd_cloexec(io::stderr(), count as i32 - 1);
@@ -130,10 +129,11 @@ mod tests {
     use super::*;
 
     /// Each row: the limit and the server's own descriptors; the first number that is refused to a
-    /// client, a long word and any word; the strangers of a port before the reserve and within it.
+    /// client, a command with a long response and any command; the unidentified connections of a
+    /// port before the reserve and within it.
     #[test]
     fn scarce_descriptors_reject_clients_before_four_letter_commands() {
-        for (limit, own, bounds, strangers) in [
+        for (limit, own, bounds, unidentified) in [
             (256, 20, [214, 235, 246], [32, 4]),
             (1024, 20, [854, 939, 982], [64, 10]),
             (65_536, 20, [64_512, 65_024, 65_280], [64, 64]),
@@ -146,7 +146,10 @@ mod tests {
                 |supply: DescriptorSupply| !supply.is_exhausted(),
             ];
             assert_eq!(admits.map(|admits| (own..).find(|n| !admits(at(*n)))), bounds.map(Some));
-            assert_eq!([own, bounds[0]].map(|number| at(number).max_unidentified(64)), strangers);
+            assert_eq!(
+                [own, bounds[0]].map(|number| at(number).max_unidentified(64)),
+                unidentified
+            );
             assert_eq!(at(bounds[2]).max_unidentified(64), 1);
         }
     }

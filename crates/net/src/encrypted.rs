@@ -46,7 +46,7 @@ pub struct Opened {
 }
 
 pub(crate) struct Encrypted {
-    protection: Box<dyn RecordLayer>,
+    record_layer: Box<dyn RecordLayer>,
     /// Received bytes of an incomplete record.
     incomplete: Vec<u8>,
     /// Decrypted bytes for which a caller had no room.
@@ -67,9 +67,9 @@ impl fmt::Debug for Encrypted {
 }
 
 impl Encrypted {
-    pub fn new(protection: Box<dyn RecordLayer>, ready: Vec<u8>, incomplete: Vec<u8>) -> Self {
+    pub fn new(record_layer: Box<dyn RecordLayer>, ready: Vec<u8>, incomplete: Vec<u8>) -> Self {
         Self {
-            protection,
+            record_layer,
             incomplete,
             ready,
             sealed: Vec::new(),
@@ -90,12 +90,12 @@ impl Encrypted {
         let mut filled = self.take_ready(into);
         while filled < into.len() && !self.has_ended {
             let rest = &mut into[filled..];
-            let is_aside = rest.len() < MAX_RECORD;
-            let received = if is_aside {
-                let mut aside = vec![0; MAX_RECORD];
-                let received = self.receive(socket, &mut aside);
+            let needs_scratch = rest.len() < MAX_RECORD;
+            let received = if needs_scratch {
+                let mut scratch = vec![0; MAX_RECORD];
+                let received = self.receive(socket, &mut scratch);
                 self.ready.extend_from_slice(
-                    &aside[..received.as_ref().map_or(0, |received| received.data)],
+                    &scratch[..received.as_ref().map_or(0, |received| received.data)],
                 );
                 received
             } else {
@@ -106,7 +106,7 @@ impl Encrypted {
                 Err(error) if filled > 0 && error.kind() == ErrorKind::WouldBlock => break,
                 Err(error) => return Err(error),
             };
-            filled += if is_aside { self.take_ready(&mut into[filled..]) } else { data };
+            filled += if needs_scratch { self.take_ready(&mut into[filled..]) } else { data };
             if is_drained && filled > 0 {
                 break;
             }
@@ -132,7 +132,7 @@ impl Encrypted {
         // The end of the stream without a farewell is common among clients.
         self.has_ended = count == 0;
         let received = &mut buffer[..kept + count];
-        let Opened { data, incomplete, has_ended } = self.protection.open(received)?;
+        let Opened { data, incomplete, has_ended } = self.record_layer.open(received)?;
         self.has_ended |= has_ended;
         self.incomplete.clear();
         if incomplete > 0 {
@@ -170,7 +170,7 @@ impl Encrypted {
     fn seal(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         if let [data] = slices {
             let data = &data[..data.len().min(MAX_SEALED)];
-            return self.protection.seal(data, &mut self.sealed).map(|()| data.len());
+            return self.record_layer.seal(data, &mut self.sealed).map(|()| data.len());
         }
         let (mut count, mut joined) = (0, Vec::new());
         for slice in slices {
@@ -179,18 +179,18 @@ impl Encrypted {
             if joined.len() + data.len() >= RECORD_DATA {
                 let (filling, rest) = data.split_at(RECORD_DATA - joined.len());
                 joined.extend_from_slice(filling);
-                self.protection.seal(&joined, &mut self.sealed)?;
+                self.record_layer.seal(&joined, &mut self.sealed)?;
                 joined.clear();
                 let (records, rest) = rest.split_at(rest.len() / RECORD_DATA * RECORD_DATA);
                 if !records.is_empty() {
-                    self.protection.seal(records, &mut self.sealed)?;
+                    self.record_layer.seal(records, &mut self.sealed)?;
                 }
                 data = rest;
             }
             joined.extend_from_slice(data);
         }
         if !joined.is_empty() {
-            self.protection.seal(&joined, &mut self.sealed)?;
+            self.record_layer.seal(&joined, &mut self.sealed)?;
         }
         Ok(count)
     }
@@ -198,7 +198,7 @@ impl Encrypted {
     /// Tells the peer that nothing more will be sent, if the socket takes that at once.
     pub fn end(&mut self, socket: &mut impl Write) {
         if self.sealed.is_empty() {
-            self.protection.seal_end(&mut self.sealed);
+            self.record_layer.seal_end(&mut self.sealed);
             // The peer learns it from the end of the stream, too.
             let _ = self.send(socket);
         }
@@ -235,9 +235,9 @@ mod tests {
     use super::*;
 
     /// Puts a `|` behind the data of each record.
-    struct Marking;
+    struct DelimitedRecords;
 
-    impl RecordLayer for Marking {
+    impl RecordLayer for DelimitedRecords {
         fn open(&mut self, _bytes: &mut [u8]) -> io::Result<Opened> {
             unreachable!("nothing is read")
         }
@@ -254,13 +254,13 @@ mod tests {
     fn vectored_writes_fill_tls_records_and_buffer_only_unsent_bytes() {
         let parts = [vec![1; 24], vec![2; 40_000], vec![3; 68], vec![4; 9_100]];
         let slices = parts.each_ref().map(|part| IoSlice::new(part));
-        let mut protected = Encrypted::new(Box::new(Marking), Vec::new(), Vec::new());
+        let mut encrypted = Encrypted::new(Box::new(DelimitedRecords), Vec::new(), Vec::new());
         let mut sent = vec![0; 49_000];
-        assert!(protected.write(&mut &mut sent[..], &slices).is_err(), "the socket is full");
-        assert_eq!((protected.sealed_bytes(), protected.sealed.capacity()), (196, 196));
-        assert_eq!(protected.write(&mut sent, &slices[..1]).expect("there is room"), 49_192);
+        assert!(encrypted.write(&mut &mut sent[..], &slices).is_err(), "the socket is full");
+        assert_eq!((encrypted.sealed_bytes(), encrypted.sealed.capacity()), (196, 196));
+        assert_eq!(encrypted.write(&mut sent, &slices[..1]).expect("there is room"), 49_192);
         let mut expected = Vec::new();
-        Marking.seal(&parts.concat(), &mut expected).expect("it cannot fail");
+        DelimitedRecords.seal(&parts.concat(), &mut expected).expect("it cannot fail");
         assert!(sent == expected);
     }
 }

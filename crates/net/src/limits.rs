@@ -56,7 +56,7 @@ impl ConnectionLimits {
     /// Counts a connection, unless a limit is reached. The total is checked first.
     pub fn admit(self: &Arc<Self>, address: IpAddr) -> Result<Admission, Refusal> {
         let mut counts = self.lock();
-        self.judge(&counts, address)?;
+        self.check_counts(&counts, address)?;
         *counts.by_address.entry(address).or_default() += 1;
         counts.total += 1;
         Ok(Admission { limits: Arc::clone(self), address })
@@ -64,16 +64,16 @@ impl ConnectionLimits {
 
     /// Returns the limit that would refuse a connection now, as an error.
     pub fn check(&self, address: IpAddr) -> Result<(), Refusal> {
-        self.judge(&self.lock(), address)
+        self.check_counts(&self.lock(), address)
     }
 
-    fn judge(&self, counts: &Counts, address: IpAddr) -> Result<(), Refusal> {
+    fn check_counts(&self, counts: &Counts, address: IpAddr) -> Result<(), Refusal> {
         if self.total != 0 && counts.total >= self.total {
             return Err(Refusal::Total(counts.total));
         }
-        let of_address = counts.by_address.get(&address).copied().unwrap_or(0);
-        if self.per_address != 0 && of_address >= self.per_address {
-            return Err(Refusal::PerAddress(of_address));
+        let count_for_address = counts.by_address.get(&address).copied().unwrap_or(0);
+        if self.per_address != 0 && count_for_address >= self.per_address {
+            return Err(Refusal::PerAddress(count_for_address));
         }
         Ok(())
     }
@@ -84,7 +84,7 @@ impl ConnectionLimits {
     }
 
     /// Returns the number of connections of one address.
-    pub fn of_address(&self, address: IpAddr) -> usize {
+    pub fn count_for_address(&self, address: IpAddr) -> usize {
         self.lock().by_address.get(&address).copied().unwrap_or(0)
     }
 

@@ -80,8 +80,8 @@ impl ReadBuffer {
         assert_eq!(self.start, 0, "a prefix is read before any frame");
         let mut small = [0; 16];
         while self.kept.len() < wanted {
-            let most = small.len().min(wanted - self.kept.len());
-            match read_some(stream, &mut small[..most])? {
+            let max = small.len().min(wanted - self.kept.len());
+            match read_some(stream, &mut small[..max])? {
                 None => return Ok(Prefix::WouldBlock),
                 Some(0) => return Ok(Prefix::Closed),
                 Some(count) => self.kept.extend_from_slice(&small[..count]),

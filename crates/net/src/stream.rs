@@ -3,7 +3,7 @@
 use crate::encrypted::{Encrypted, RecordLayer};
 use mio::event::Source;
 use mio::{Interest, Registry, Token};
-use oxkeeper_kernel::sockets::{SEND_FLAGS, limit_backoff, limit_unacknowledged};
+use oxkeeper_kernel::sockets::{SEND_FLAGS, limit_backoff, set_tcp_user_timeout};
 use rustix::net::{RecvFlags, SendAncillaryBuffer};
 use socket2::SockRef;
 use std::io::{self, IoSlice, Read, Write};
@@ -68,12 +68,12 @@ impl Stream {
     #[must_use]
     pub fn protect(
         self,
-        protection: Box<dyn RecordLayer>,
+        record_layer: Box<dyn RecordLayer>,
         received: Vec<u8>,
         incomplete: Vec<u8>,
     ) -> Self {
         Self {
-            stage: Stage::Encrypted(Box::new(Encrypted::new(protection, received, incomplete))),
+            stage: Stage::Encrypted(Box::new(Encrypted::new(record_layer, received, incomplete))),
             ..self
         }
     }
@@ -89,7 +89,7 @@ impl Stream {
     pub fn has_more(&self) -> bool {
         match &self.stage {
             Stage::Plain => false,
-            Stage::Encrypted(protected) => protected.has_more(),
+            Stage::Encrypted(encrypted) => encrypted.has_more(),
         }
     }
 
@@ -97,15 +97,15 @@ impl Stream {
     pub fn sealed_bytes(&self) -> usize {
         match &self.stage {
             Stage::Plain => 0,
-            Stage::Encrypted(protected) => protected.sealed_bytes(),
+            Stage::Encrypted(encrypted) => encrypted.sealed_bytes(),
         }
     }
 
     /// Tells the peer of an encrypted connection that nothing more will be sent. Without it a peer
     /// may suspect that somebody else has cut the connection. Costs a plain one nothing.
     pub fn end(&mut self) {
-        if let Stage::Encrypted(protected) = &mut self.stage {
-            protected.end(&mut self.socket);
+        if let Stage::Encrypted(encrypted) = &mut self.stage {
+            encrypted.end(&mut self.socket);
         }
     }
 
@@ -128,7 +128,7 @@ impl Stream {
     /// Breaks the connection when sent bytes have not been acknowledged for so long. The system
     /// would try for a quarter of an hour.
     pub fn set_user_timeout(&self, timeout: Duration) -> io::Result<()> {
-        limit_unacknowledged(&self.socket.0, timeout)
+        set_tcp_user_timeout(&self.socket.0, timeout)
     }
 
     /// Makes the connection resume within a second after an outage, where the system supports that.
@@ -189,7 +189,7 @@ impl Read for Stream {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         match &mut self.stage {
             Stage::Plain => self.socket.read(into),
-            Stage::Encrypted(protected) => protected.read(&mut self.socket, into),
+            Stage::Encrypted(encrypted) => encrypted.read(&mut self.socket, into),
         }
     }
 }
@@ -199,8 +199,8 @@ impl Write for Stream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match &mut self.stage {
             Stage::Plain => self.socket.write(bytes),
-            Stage::Encrypted(protected) => {
-                protected.write(&mut self.socket, &[IoSlice::new(bytes)])
+            Stage::Encrypted(encrypted) => {
+                encrypted.write(&mut self.socket, &[IoSlice::new(bytes)])
             }
         }
     }
@@ -208,7 +208,7 @@ impl Write for Stream {
     fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         match &mut self.stage {
             Stage::Plain => self.socket.write_vectored(slices),
-            Stage::Encrypted(protected) => protected.write(&mut self.socket, slices),
+            Stage::Encrypted(encrypted) => encrypted.write(&mut self.socket, slices),
         }
     }
 

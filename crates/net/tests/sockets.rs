@@ -1,4 +1,4 @@
-//! Frames, pressure and limits over real loopback sockets.
+//! Framing, back-pressure and connection limits over loopback sockets.
 
 use mio::{Events, Interest, Poll, Token};
 use oxkeeper_net::{
@@ -16,8 +16,8 @@ const MAX_FRAME: usize = 1 << 20;
 /// One accepted connection, its poll, and the far end.
 struct Pair {
     poll: Poll,
-    near: Stream,
-    far: TcpStream,
+    local: Stream,
+    remote: TcpStream,
     shared: Vec<u8>,
     input: ReadBuffer,
     frames: Vec<Vec<u8>>,
@@ -40,18 +40,18 @@ fn accept(listener: &mut Listener) -> (Stream, SocketAddr) {
 impl Pair {
     fn new(shared_bytes: usize) -> Self {
         let mut listener = Listener::bind("127.0.0.1:0".parse().unwrap(), -1).unwrap();
-        let far = TcpStream::connect(listener.local_address().unwrap()).unwrap();
-        far.set_nodelay(true).unwrap();
-        let (mut near, _) = accept(&mut listener);
-        near.set_client_options(true).unwrap();
+        let remote = TcpStream::connect(listener.local_address().unwrap()).unwrap();
+        remote.set_nodelay(true).unwrap();
+        let (mut local, _) = accept(&mut listener);
+        local.set_client_options(true).unwrap();
         let poll = Poll::new().unwrap();
         poll.registry()
-            .register(&mut near, Token(1), Interest::READABLE | Interest::WRITABLE)
+            .register(&mut local, Token(1), Interest::READABLE | Interest::WRITABLE)
             .unwrap();
         Self {
             poll,
-            near,
-            far,
+            local,
+            remote,
             shared: vec![0; shared_bytes],
             input: ReadBuffer::default(),
             frames: Vec::new(),
@@ -73,7 +73,7 @@ impl Pair {
             };
             let outcome = self
                 .input
-                .read_frames(&mut self.near, &mut self.shared, MAX_FRAME, peer_closed, each)
+                .read_frames(&mut self.local, &mut self.shared, MAX_FRAME, peer_closed, each)
                 .unwrap();
             match outcome {
                 ReadOutcome::More => continue,
@@ -108,11 +108,11 @@ fn frames_split_at_any_byte_are_reassembled() {
     for shared_bytes in [1, 3, 64] {
         for cut in 0..=bytes.len() {
             let mut pair = Pair::new(shared_bytes);
-            pair.far.write_all(&bytes[..cut]).unwrap();
+            pair.remote.write_all(&bytes[..cut]).unwrap();
             // What is there is taken before the rest is sent, so that the cut is a real one.
             let whole_before = (0..4).filter(|n| framed(&expected[..=*n]).len() <= cut).count();
             pair.read(whole_before, |_| Continue(()));
-            pair.far.write_all(&bytes[cut..]).unwrap();
+            pair.remote.write_all(&bytes[cut..]).unwrap();
             pair.read(4, |_| Continue(()));
             assert_eq!(pair.frames, expected, "cut at {cut}, {shared_bytes} at a time");
         }
@@ -125,8 +125,8 @@ fn a_burst_of_frames_is_read_completely_over_several_calls() {
         (0..5000_u32).map(|n| n.to_be_bytes().repeat(n as usize % 30)).collect();
     let bytes = framed(&frames.iter().map(Vec::as_slice).collect::<Vec<_>>());
     let mut pair = Pair::new(1000);
-    let mut far = pair.far.try_clone().unwrap();
-    let writer = std::thread::spawn(move || far.write_all(&bytes).unwrap());
+    let mut remote = pair.remote.try_clone().unwrap();
+    let writer = std::thread::spawn(move || remote.write_all(&bytes).unwrap());
     pair.read(frames.len(), |_| Continue(()));
     writer.join().unwrap();
     assert_eq!(pair.frames, frames);
@@ -138,7 +138,7 @@ fn the_buffer_for_a_large_frame_grows_with_received_bytes_and_is_freed() {
     let mut pair = Pair::new(4096);
     let frame: Vec<u8> = (0..MAX_FRAME).map(|n| (n % 251) as u8).collect();
     let bytes = framed(&[&frame]);
-    pair.far.write_all(&bytes[..104]).unwrap();
+    pair.remote.write_all(&bytes[..104]).unwrap();
     pair.wait();
     while pair.input.prefix().len() < 104 {
         pair.read(0, |_| Continue(()));
@@ -148,8 +148,8 @@ fn the_buffer_for_a_large_frame_grows_with_received_bytes_and_is_freed() {
         "an announced mebibyte costs {} bytes",
         pair.input.held_bytes()
     );
-    let mut far = pair.far.try_clone().unwrap();
-    let writer = std::thread::spawn(move || far.write_all(&bytes[104..]).unwrap());
+    let mut remote = pair.remote.try_clone().unwrap();
+    let writer = std::thread::spawn(move || remote.write_all(&bytes[104..]).unwrap());
     pair.read(1, |_| Continue(()));
     writer.join().unwrap();
     assert!(pair.frames == [frame]);
@@ -165,11 +165,11 @@ fn an_invalid_length_is_reported_after_the_preceding_frames() {
         let mut bytes = framed(&[b"good"]);
         bytes.extend_from_slice(&length.to_be_bytes());
         if in_pieces {
-            pair.far.write_all(&bytes[..10]).unwrap();
+            pair.remote.write_all(&bytes[..10]).unwrap();
             pair.read(1, |_| Continue(()));
             bytes.drain(..10);
         }
-        pair.far.write_all(&bytes).unwrap();
+        pair.remote.write_all(&bytes).unwrap();
         assert_eq!(pair.read(usize::MAX, |_| Continue(())), ReadOutcome::BadLength(length));
         assert_eq!(pair.frames, [b"good"]);
     }
@@ -179,8 +179,8 @@ fn an_invalid_length_is_reported_after_the_preceding_frames() {
 fn a_partial_frame_at_eof_is_not_delivered() {
     let mut pair = Pair::new(4096);
     let bytes = framed(&[b"whole", b"never whole"]);
-    pair.far.write_all(&bytes[..bytes.len() - 1]).unwrap();
-    pair.far.shutdown(Shutdown::Write).unwrap();
+    pair.remote.write_all(&bytes[..bytes.len() - 1]).unwrap();
+    pair.remote.shutdown(Shutdown::Write).unwrap();
     assert_eq!(pair.read(usize::MAX, |_| Continue(())), ReadOutcome::Closed);
     assert_eq!(pair.frames, [b"whole"]);
 }
@@ -191,7 +191,7 @@ fn pausing_the_reader_loses_no_frames() {
         let frames: Vec<Vec<u8>> = (0..50_u8).map(|n| vec![n; n as usize]).collect();
         let bytes = framed(&frames.iter().map(Vec::as_slice).collect::<Vec<_>>());
         let mut pair = Pair::new(shared_bytes);
-        pair.far.write_all(&bytes).unwrap();
+        pair.remote.write_all(&bytes).unwrap();
         for n in 1..=frames.len() {
             assert_eq!(pair.read(usize::MAX, |_| Break(())), ReadOutcome::Stopped);
             assert_eq!(pair.frames.len(), n, "one frame a call");
@@ -205,36 +205,36 @@ fn pausing_the_reader_loses_no_frames() {
 #[test]
 fn the_first_bytes_can_be_inspected_before_frame_parsing() {
     let mut pair = Pair::new(4096);
-    pair.far.write_all(b"st").unwrap();
+    pair.remote.write_all(b"st").unwrap();
     pair.wait();
-    let Pair { near, input, .. } = &mut pair;
-    assert_eq!(input.read_prefix(near, 4).unwrap(), Prefix::WouldBlock);
-    pair.far.write_all(b"mk\x01\x02\x03\x04\x05\x06\x07\x08rest").unwrap();
+    let Pair { local, input, .. } = &mut pair;
+    assert_eq!(input.read_prefix(local, 4).unwrap(), Prefix::WouldBlock);
+    pair.remote.write_all(b"mk\x01\x02\x03\x04\x05\x06\x07\x08rest").unwrap();
     pair.wait();
-    let Pair { near, input, .. } = &mut pair;
-    assert_eq!(input.read_prefix(near, 4).unwrap(), Prefix::Ready);
+    let Pair { local, input, .. } = &mut pair;
+    assert_eq!(input.read_prefix(local, 4).unwrap(), Prefix::Ready);
     assert_eq!(input.prefix(), b"stmk");
-    assert_eq!(input.read_prefix(near, 12).unwrap(), Prefix::Ready);
+    assert_eq!(input.read_prefix(local, 12).unwrap(), Prefix::Ready);
     assert_eq!(input.prefix(), b"stmk\x01\x02\x03\x04\x05\x06\x07\x08");
     input.discard_prefix();
-    assert_eq!(input.read_prefix(near, 4).unwrap(), Prefix::Ready);
+    assert_eq!(input.read_prefix(local, 4).unwrap(), Prefix::Ready);
     assert_eq!(input.prefix(), b"rest");
 
-    // No word: the same bytes are the length of the first frame.
+    // No four-letter command: the same bytes are the length of the first frame.
     let mut pair = Pair::new(4096);
-    pair.far.write_all(&framed(&[b"hello", b"again"])).unwrap();
+    pair.remote.write_all(&framed(&[b"hello", b"again"])).unwrap();
     pair.wait();
-    assert_eq!(pair.input.read_prefix(&mut pair.near, 4).unwrap(), Prefix::Ready);
+    assert_eq!(pair.input.read_prefix(&mut pair.local, 4).unwrap(), Prefix::Ready);
     assert_eq!(pair.input.prefix(), [0, 0, 0, 5]);
     pair.read(2, |_| Continue(()));
     assert_eq!(pair.frames, [b"hello", b"again"]);
 
     let mut pair = Pair::new(4096);
-    pair.far.write_all(b"ru").unwrap();
-    pair.far.shutdown(Shutdown::Write).unwrap();
+    pair.remote.write_all(b"ru").unwrap();
+    pair.remote.shutdown(Shutdown::Write).unwrap();
     loop {
         pair.wait();
-        match pair.input.read_prefix(&mut pair.near, 4).unwrap() {
+        match pair.input.read_prefix(&mut pair.local, 4).unwrap() {
             Prefix::WouldBlock => {}
             outcome => break assert_eq!(outcome, Prefix::Closed),
         }
@@ -248,25 +248,25 @@ fn a_slow_reader_eventually_receives_all_bytes() {
     let mut output = WriteBuffer::default();
     output.tail().extend_from_slice(&bytes);
     assert_eq!(
-        output.flush(&mut pair.near).unwrap(),
+        output.flush(&mut pair.local).unwrap(),
         FlushOutcome::WouldBlock,
         "more than the kernel buffers"
     );
     let pending = output.pending_bytes();
     assert!(pending > 0 && pending < bytes.len());
     output.tail().extend_from_slice(b"the end");
-    let mut far = pair.far.try_clone().unwrap();
+    let mut remote = pair.remote.try_clone().unwrap();
     let reader = std::thread::spawn(move || {
         let mut all = Vec::new();
-        far.read_to_end(&mut all).unwrap();
+        remote.read_to_end(&mut all).unwrap();
         all
     });
-    while output.flush(&mut pair.near).unwrap() == FlushOutcome::WouldBlock {
+    while output.flush(&mut pair.local).unwrap() == FlushOutcome::WouldBlock {
         pair.wait();
     }
     assert_eq!(output.pending_bytes(), 0);
     assert!(output.held_bytes() <= 4096);
-    pair.near.shutdown_write().unwrap();
+    pair.local.shutdown_write().unwrap();
     let all = reader.join().unwrap();
     assert!(
         all.len() == bytes.len() + 7 && all[..bytes.len()] == bytes && all.ends_with(b"the end")
@@ -279,10 +279,10 @@ fn a_wildcard_listener_is_dual_stack_and_unmaps_ipv4_peers() {
         let mut listener = Listener::bind(wildcard.parse().unwrap(), 16).unwrap();
         let port = listener.local_address().unwrap().port();
         let v4 = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        let (near, peer) = accept(&mut listener);
+        let (local, peer) = accept(&mut listener);
         assert_eq!(peer, v4.local_addr().unwrap());
-        assert_eq!(near.peer_address().unwrap(), peer);
-        assert_eq!(near.local_address().unwrap(), v4.peer_addr().unwrap());
+        assert_eq!(local.peer_address().unwrap(), peer);
+        assert_eq!(local.local_address().unwrap(), v4.peer_addr().unwrap());
         // Where the machine has no IPv6 the listener is an IPv4 one.
         if listener.local_address().unwrap().is_ipv6()
             && let Ok(v6) = TcpStream::connect(("::1", port))
@@ -296,8 +296,8 @@ fn a_wildcard_listener_is_dual_stack_and_unmaps_ipv4_peers() {
 #[test]
 fn an_aborted_connection_is_reset() {
     let mut pair = Pair::new(16);
-    pair.near.abort();
-    let error = pair.far.read(&mut [0]).unwrap_err();
+    pair.local.abort();
+    let error = pair.remote.read(&mut [0]).unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
 }
 
@@ -334,13 +334,16 @@ fn connection_limits_are_enforced_and_released_on_drop() {
     let _third = limits.admit(two).unwrap();
     assert_eq!(limits.admit(two).unwrap_err(), Refusal::Total(3));
     drop(first);
-    assert_eq!((limits.total(), limits.of_address(one), limits.of_address(two)), (2, 1, 1));
+    assert_eq!(
+        (limits.total(), limits.count_for_address(one), limits.count_for_address(two)),
+        (2, 1, 1)
+    );
     let _again = limits.admit(one).unwrap();
     let unlimited = ConnectionLimits::new(0, 0);
     let all: Vec<_> = (0..1000).map(|_| unlimited.admit(one).unwrap()).collect();
     assert_eq!(unlimited.total(), 1000);
     drop(all);
-    assert_eq!(unlimited.of_address(one), 0);
+    assert_eq!(unlimited.count_for_address(one), 0);
 }
 
 #[test]
@@ -374,8 +377,8 @@ fn the_queue_wakes_its_reader_only_when_asleep() {
     assert_eq!(taken, [2, 3, 4]);
     taken.clear();
 
-    // What is put without a word is seen before the reader sleeps, and else waits until somebody
-    // wakes it.
+    // An item that is queued without a wake-up is seen before the reader sleeps, and else waits
+    // until somebody wakes it.
     queue.put_all(&mut vec![5]).unwrap();
     assert!(!wakeup.fall_asleep(|| !queue.is_empty()), "there is work");
     queue.take(&mut taken);
@@ -396,7 +399,7 @@ fn concurrent_pushes_lose_no_wakeup() {
     let mut events = Events::with_capacity(4);
     let wakeup = Wakeup::of_poll(poll.registry(), Token(7)).unwrap();
     let queue = Queue::new(usize::MAX, wakeup.clone());
-    let feeders: Vec<_> = (0..3)
+    let producers: Vec<_> = (0..3)
         .map(|_| {
             let queue = queue.clone();
             std::thread::spawn(move || (0..EACH).for_each(|n| queue.push(n).unwrap()))
@@ -412,7 +415,7 @@ fn concurrent_pushes_lose_no_wakeup() {
         queue.take(&mut taken);
         seen += taken.drain(..).count();
     }
-    feeders.into_iter().for_each(|feeder| feeder.join().unwrap());
+    producers.into_iter().for_each(|producer| producer.join().unwrap());
     assert_eq!(seen, 3 * EACH);
 }
 
@@ -421,14 +424,14 @@ fn a_parked_thread_is_woken() {
     let sleeper = std::thread::spawn(|| {
         let wakeup = Wakeup::of_thread(std::thread::current());
         let queue = Queue::new(1, wakeup.clone());
-        let feeder = std::thread::spawn({
+        let producer = std::thread::spawn({
             let queue = queue.clone();
             move || queue.push("work").unwrap()
         });
         while wakeup.fall_asleep(|| !queue.is_empty()) {
             std::thread::park();
         }
-        feeder.join().unwrap();
+        producer.join().unwrap();
         let mut taken = Vec::new();
         queue.take(&mut taken);
         taken
@@ -436,11 +439,11 @@ fn a_parked_thread_is_woken() {
     assert_eq!(sleeper.join().unwrap(), ["work"]);
 }
 
-/// Records of up to 1000 bytes behind their length, with each bit turned. Data that begin with 9
+/// Records of up to 1000 bytes behind their length, with each bit inverted. Data that begin with 9
 /// end the stream.
-struct Turned;
+struct InvertedRecords;
 
-impl RecordLayer for Turned {
+impl RecordLayer for InvertedRecords {
     fn open(&mut self, bytes: &mut [u8]) -> std::io::Result<Opened> {
         let (mut at, mut data) = (0, 0);
         while let Some(length) =
@@ -479,25 +482,27 @@ impl RecordLayer for Turned {
 #[test]
 fn an_encrypted_stream_reads_and_writes_like_a_plain_one() {
     let mut pair = Pair::new(64 * 1024);
-    let near =
-        std::mem::replace(&mut pair.near, Stream::connect(pair.far.peer_addr().unwrap()).unwrap());
+    let local = std::mem::replace(
+        &mut pair.local,
+        Stream::connect(pair.remote.peer_addr().unwrap()).unwrap(),
+    );
     // The first bytes came with the handshake: a frame and the beginning of another one, and of a
     // record.
     let first = framed(&[b"first", b"second"]);
     let mut rest = Vec::new();
-    Turned.seal(&first[12..], &mut rest).unwrap();
-    pair.near = near.protect(Box::new(Turned), first[..12].to_vec(), rest[..1].to_vec());
-    pair.far.write_all(&rest[1..]).unwrap();
-    assert_eq!(pair.input.read_prefix(&mut pair.near, 4).unwrap(), Prefix::Ready);
+    InvertedRecords.seal(&first[12..], &mut rest).unwrap();
+    pair.local = local.protect(Box::new(InvertedRecords), first[..12].to_vec(), rest[..1].to_vec());
+    pair.remote.write_all(&rest[1..]).unwrap();
+    assert_eq!(pair.input.read_prefix(&mut pair.local, 4).unwrap(), Prefix::Ready);
     pair.read(2, |_| Continue(()));
     assert_eq!(pair.frames, [b"first".to_vec(), b"second".to_vec()]);
     // More than one buffer, so that records are cut everywhere.
     let large = vec![7; 300_000];
     let mut records = Vec::new();
-    Turned.seal(&framed(&[&large, b"small"]), &mut records).unwrap();
-    let mut far = pair.far.try_clone().unwrap();
+    InvertedRecords.seal(&framed(&[&large, b"small"]), &mut records).unwrap();
+    let mut remote = pair.remote.try_clone().unwrap();
     let writer = std::thread::spawn(move || {
-        records.chunks(7777).for_each(|piece| far.write_all(piece).unwrap())
+        records.chunks(7777).for_each(|piece| remote.write_all(piece).unwrap())
     });
     pair.read(4, |_| Continue(()));
     writer.join().unwrap();
@@ -506,30 +511,30 @@ fn an_encrypted_stream_reads_and_writes_like_a_plain_one() {
     let mut out = WriteBuffer::default();
     let sent: Vec<u8> = (0..4_000_000_u32).map(|index| (index / 3) as u8).collect();
     out.tail().extend_from_slice(&sent);
-    let mut far = pair.far.try_clone().unwrap();
+    let mut remote = pair.remote.try_clone().unwrap();
     let reader = std::thread::spawn(move || {
         let mut records = Vec::new();
-        far.read_to_end(&mut records).unwrap();
+        remote.read_to_end(&mut records).unwrap();
         records
     });
-    while out.flush(&mut pair.near).unwrap() == FlushOutcome::WouldBlock {
+    while out.flush(&mut pair.local).unwrap() == FlushOutcome::WouldBlock {
         assert!(out.pending_bytes() > 0, "data count as unsent until the socket has all of them");
         pair.wait();
     }
-    pair.near.shutdown_write().unwrap();
+    pair.local.shutdown_write().unwrap();
     let mut records = reader.join().unwrap();
-    let opened = Turned.open(&mut records).unwrap();
+    let opened = InvertedRecords.open(&mut records).unwrap();
     assert!(
         opened == Opened { data: sent.len() + 1, incomplete: 0, has_ended: true }
             && records.starts_with(&sent)
     );
     // The peer's farewell is the end of the stream, though the socket stays open.
     let mut end = Vec::new();
-    Turned.seal_end(&mut end);
-    pair.far.write_all(&end).unwrap();
+    InvertedRecords.seal_end(&mut end);
+    pair.remote.write_all(&end).unwrap();
     pair.wait();
     let mut buffer = [0; 10];
-    assert_eq!((pair.near.read(&mut buffer).unwrap(), buffer[0]), (1, 9));
-    assert!(pair.near.has_more());
-    assert_eq!(pair.near.read(&mut buffer).unwrap(), 0);
+    assert_eq!((pair.local.read(&mut buffer).unwrap(), buffer[0]), (1, 9));
+    assert!(pair.local.has_more());
+    assert_eq!(pair.local.read(&mut buffer).unwrap(), 0);
 }
