@@ -25,13 +25,13 @@ fn main() {
     ];
     for (name, acl) in cases {
         const ROUNDS: u32 = 20_000_000;
-        let begun = Instant::now();
+        let start = Instant::now();
         let granted = (0..ROUNDS)
             .filter(|_| schemes.permits(black_box(acl), black_box(perms::READ), black_box(&ids)))
             .count();
         println!(
             "{name:>8}: {:>6.1} ns, {granted} granted",
-            begun.elapsed().as_secs_f64() * 1e9 / f64::from(ROUNDS)
+            start.elapsed().as_secs_f64() * 1e9 / f64::from(ROUNDS)
         );
     }
 }

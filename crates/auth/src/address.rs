@@ -4,7 +4,7 @@
 use core::net::IpAddr;
 
 /// Formats an address as Java's `InetAddress.getHostAddress` does.
-pub fn java_text(address: IpAddr) -> String {
+pub fn format_like_java(address: IpAddr) -> String {
     match address.to_canonical() {
         IpAddr::V4(v4) => v4.to_string(),
         IpAddr::V6(v6) => {
@@ -219,7 +219,7 @@ mod tests {
             ("::ffff:10.0.0.1", "10.0.0.1"),
             ("2001:DB8::A0", "2001:db8:0:0:0:0:0:a0"),
         ] {
-            assert_eq!(java_text(address.parse().unwrap()), expected);
+            assert_eq!(format_like_java(address.parse().unwrap()), expected);
         }
     }
 }

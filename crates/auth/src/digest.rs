@@ -117,7 +117,7 @@ pub fn is_valid(id: &str) -> bool {
 }
 
 /// Compares in a time that does not depend on where the texts differ.
-pub fn same_secret(left: &str, right: &str) -> bool {
+pub fn constant_time_eq(left: &str, right: &str) -> bool {
     let (left, right) = (left.as_bytes(), right.as_bytes());
     // `black_box` keeps the compiler from ending the loop at the first difference.
     left.len() == right.len()
@@ -128,7 +128,7 @@ pub fn same_secret(left: &str, right: &str) -> bool {
 
 /// Masks the hash for clients without the ADMIN permission: everything from a colon to the end of
 /// its line becomes `:x`.
-pub fn masked(id: &str) -> String {
+pub fn mask_hash(id: &str) -> String {
     // Characters that "." does not match in Java's regular expressions.
     const LINE_ENDS: [char; 5] = ['\n', '\r', '\u{85}', '\u{2028}', '\u{2029}'];
     let mut out = String::with_capacity(id.len());
@@ -176,7 +176,7 @@ mod tests {
             ("a:b\nc:d\n", "a:x\nc:x\n"),
             ("plain", "plain"),
         ] {
-            assert_eq!(masked(id), expected);
+            assert_eq!(mask_hash(id), expected);
         }
     }
 
@@ -195,9 +195,11 @@ mod tests {
 
     #[test]
     fn secret_comparison_requires_an_exact_match() {
-        assert!(same_secret("", "") && same_secret("abc", "abc"));
+        assert!(constant_time_eq("", "") && constant_time_eq("abc", "abc"));
         assert!(
-            !same_secret("abc", "abd") && !same_secret("abc", "ab") && !same_secret("xbc", "abc")
+            !constant_time_eq("abc", "abd")
+                && !constant_time_eq("abc", "ab")
+                && !constant_time_eq("xbc", "abc")
         );
     }
 }

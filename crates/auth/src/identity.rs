@@ -29,7 +29,7 @@ impl Identity {
     /// Creates the identity that every connection has from the beginning: its address as Java
     /// prints it.
     pub fn ip(peer: IpAddr) -> Self {
-        Self { scheme: "ip".into(), id: address::java_text(peer).into() }
+        Self { scheme: "ip".into(), id: address::format_like_java(peer).into() }
     }
 
     /// Creates the identity of the superuser, who may do everything.
@@ -44,7 +44,7 @@ impl Identity {
 }
 
 /// Returns whether a connection stays within its limits with this identity.
-pub(crate) fn has_room(ids: &[Identity], identity: &Identity) -> bool {
+pub(crate) fn is_within_limits(ids: &[Identity], identity: &Identity) -> bool {
     let bytes = ids.iter().chain([identity]).map(Identity::length).sum::<usize>();
     let fits = ids.len() < MAX_IDENTITIES
         && identity.length() <= MAX_IDENTITY_BYTES

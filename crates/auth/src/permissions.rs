@@ -6,17 +6,17 @@ use crate::schemes::is_anyone;
 use crate::{Identity, Schemes};
 use core::hash::BuildHasher as _;
 use oxkeeper_proto::acl::{AclEntry, AclList};
-use oxkeeper_proto::collections::{HashMap, Seeded};
+use oxkeeper_proto::collections::{HashMap, SeededState};
 
 /// Up to this many entries or identities are compared one by one.
-pub(crate) const FEW: usize = 8;
+pub(crate) const MAX_LINEAR_SCAN: usize = 8;
 /// An entry with a longer id is costly to evaluate.
 const SHORT_ID_BYTES: usize = 256;
 
 /// Remembers costly checks for one list of identities, such as those of the operations of a multi.
 #[derive(Default)]
 pub struct Permissions {
-    index: Option<Index>,
+    index: Option<IdentityIndex>,
     /// By the address of an ACL and the permission. The value holds the ACL, so that no other one
     /// gets its address.
     verdicts: HashMap<(usize, i32), (AclList, bool)>,
@@ -26,8 +26,8 @@ impl Permissions {
     /// Returns whether a check is not worth remembering.
     #[inline]
     pub fn is_cheap(acl: &[AclEntry], ids: &[Identity]) -> bool {
-        acl.len() <= FEW
-            && ids.len() <= FEW
+        acl.len() <= MAX_LINEAR_SCAN
+            && ids.len() <= MAX_LINEAR_SCAN
             && acl.iter().all(|entry| entry.id.len() <= SHORT_ID_BYTES)
     }
 
@@ -40,10 +40,10 @@ impl Permissions {
         perm: i32,
         ids: &[Identity],
     ) -> bool {
-        if Self::is_cheap(acl, ids) || schemes.checks_nothing(acl) {
+        if Self::is_cheap(acl, ids) || schemes.skips_acl_check(acl) {
             return schemes.permits(acl, perm, ids);
         }
-        let index = self.index.get_or_insert_with(|| Index::new(ids));
+        let index = self.index.get_or_insert_with(|| IdentityIndex::new(ids));
         self.verdicts
             .entry((acl.as_ptr().addr(), perm))
             .or_insert_with(|| (acl.clone(), index.permits(schemes, acl, perm, ids)))
@@ -53,21 +53,21 @@ impl Permissions {
 
 /// The positions in a list of identities. Only digests can be many: a connection has one address,
 /// one login and one certificate.
-pub(crate) struct Index {
+pub(crate) struct IdentityIndex {
     is_super: bool,
     /// Sorted by a seeded hash, so that the time of a search tells nothing about a secret.
     digests: Vec<(u64, usize)>,
     others: Vec<usize>,
-    hasher: Seeded,
+    hasher: SeededState,
 }
 
-impl Index {
+impl IdentityIndex {
     pub(crate) fn new(ids: &[Identity]) -> Self {
         let mut index = Self {
             is_super: false,
             digests: Vec::new(),
             others: Vec::new(),
-            hasher: Seeded::default(),
+            hasher: SeededState::default(),
         };
         for (at, identity) in ids.iter().enumerate() {
             match &*identity.scheme {

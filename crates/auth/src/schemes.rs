@@ -2,8 +2,8 @@
 //! them.
 
 use crate::digest::{self, DigestAlgorithm, UnknownAlgorithm};
-use crate::identity::has_room;
-use crate::permissions::{FEW, Index};
+use crate::identity::is_within_limits;
+use crate::permissions::{IdentityIndex, MAX_LINEAR_SCAN};
 use crate::{Identity, MechanismFactory, SessionSecret, add_identity, address};
 use core::fmt;
 use core::net::IpAddr;
@@ -237,13 +237,13 @@ impl Schemes {
                 let Some(algorithm) = self.digest else { return AuthOutcome::UnknownScheme };
                 let Some(data) = data else { return AuthOutcome::Failed };
                 let identity = Identity::new("digest", &algorithm.id_of(data));
-                if !has_room(ids, &identity) {
+                if !is_within_limits(ids, &identity) {
                     return AuthOutcome::TooMany;
                 }
                 if self
                     .super_digest
                     .as_deref()
-                    .is_some_and(|wanted| digest::same_secret(wanted, &identity.id))
+                    .is_some_and(|wanted| digest::constant_time_eq(wanted, &identity.id))
                 {
                     add_identity(ids, Identity::super_user());
                 }
@@ -289,7 +289,7 @@ impl Schemes {
         let is_auth = |entry: &Acl<'_>| entry.id.scheme.as_deref() == Some("auth");
         let ids = if acl.iter().any(is_auth) { ids } else { &[] };
         let proven: Vec<&Identity> =
-            ids.iter().filter(|identity| self.is_proof(&identity.scheme)).collect();
+            ids.iter().filter(|identity| self.is_authenticating_scheme(&identity.scheme)).collect();
         let proven_bytes: usize =
             proven.iter().map(|identity| size_of::<i32>() + identity.length()).sum();
         let mut bytes = 0_usize;
@@ -355,16 +355,16 @@ impl Schemes {
         is_open || self.permits_slowly(acl, perm, ids)
     }
 
-    pub(crate) fn checks_nothing(&self, acl: &[AclEntry]) -> bool {
+    pub(crate) fn skips_acl_check(&self, acl: &[AclEntry]) -> bool {
         self.skip_acl || acl.is_empty()
     }
 
     fn permits_slowly(&self, acl: &[AclEntry], perm: i32, ids: &[Identity]) -> bool {
-        if self.checks_nothing(acl) {
+        if self.skips_acl_check(acl) {
             return true;
         }
-        if acl.len().min(ids.len()) > FEW {
-            return Index::new(ids).permits(self, acl, perm, ids);
+        if acl.len().min(ids.len()) > MAX_LINEAR_SCAN {
+            return IdentityIndex::new(ids).permits(self, acl, perm, ids);
         }
         ids.iter().any(|identity| &*identity.scheme == "super")
             || acl.iter().filter(|entry| entry.perms & perm != 0).any(|entry| {
@@ -389,14 +389,14 @@ impl Schemes {
             return Arc::clone(acl);
         }
         let mask = |entry: &AclEntry| match &*entry.scheme {
-            "digest" => AclEntry { id: digest::masked(&entry.id).into(), ..entry.clone() },
+            "digest" => AclEntry { id: digest::mask_hash(&entry.id).into(), ..entry.clone() },
             _ => entry.clone(),
         };
         acl.iter().map(mask).collect()
     }
 
     /// Returns whether `auth` in an ACL stands for the identities of this scheme.
-    fn is_proof(&self, scheme: &str) -> bool {
+    fn is_authenticating_scheme(&self, scheme: &str) -> bool {
         (scheme == "digest" && self.digest.is_some()) || self.proven(scheme).is_some()
     }
 
@@ -404,7 +404,9 @@ impl Schemes {
         identity.scheme == entry.scheme
             && match &*entry.scheme {
                 "ip" => address::matches(&identity.id, &entry.id),
-                "digest" => self.digest.is_some() && digest::same_secret(&identity.id, &entry.id),
+                "digest" => {
+                    self.digest.is_some() && digest::constant_time_eq(&identity.id, &entry.id)
+                }
                 scheme => self
                     .proven(scheme)
                     .is_some_and(|scheme| scheme.matches(&identity.id, &entry.id)),
@@ -428,7 +430,7 @@ fn key<'a>(entry: &'a Acl<'_>) -> Key<'a> {
 /// ones field by field, and raises an exception if it gets as far as a null field of the new entry.
 fn is_new<'a>(entry: &'a Acl<'_>, seen: &mut BTreeSet<Key<'a>>) -> Result<bool, ErrorCode> {
     let key = key(entry);
-    let raises = match key {
+    let throws_in_java = match key {
         (perms, None, _) => {
             seen.range((perms, None, None)..).next().is_some_and(|other| other.0 == perms)
         }
@@ -437,5 +439,5 @@ fn is_new<'a>(entry: &'a Acl<'_>, seen: &mut BTreeSet<Key<'a>>) -> Result<bool, 
         }
         _ => false,
     };
-    if raises { Err(ErrorCode::MARSHALLING_ERROR) } else { Ok(seen.insert(key)) }
+    if throws_in_java { Err(ErrorCode::MARSHALLING_ERROR) } else { Ok(seen.insert(key)) }
 }

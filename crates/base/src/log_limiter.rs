@@ -26,16 +26,16 @@ impl<const INTERVAL_MS: u64> LogLimiter<INTERVAL_MS> {
             return None;
         }
         self.next_ms = now_ms + INTERVAL_MS;
-        Some(self.exempt())
+        Some(self.take_suppressed())
     }
 
     /// Returns the end for a line that the caller exempts from the limit.
-    pub fn exempt(&mut self) -> Suppressed {
+    pub fn take_suppressed(&mut self) -> Suppressed {
         Suppressed(std::mem::take(&mut self.suppressed))
     }
 
     /// Returns whether the current interval has had its line.
-    pub fn is_closed(&self, now_ms: u64) -> bool {
+    pub fn is_suppressing(&self, now_ms: u64) -> bool {
         now_ms < self.next_ms
     }
 

@@ -1,15 +1,15 @@
-//! The wire format of admin requests about clients (*inquiries*). They use the client port, so that
+//! The wire format of admin requests about clients. They use the client port, so that
 //! its TLS and authentication apply.
 //!
-//! An inquiry is a `whoAmI` request with a body: [`MARK`], then a JSON object. The reply has the
-//! same form. An operation of our own would make other servers close the connection, whereas they
-//! ignore this body and list the caller's identities, which never begin with the mark.
+//! An admin request is a `whoAmI` request with a body: [`MARK`], then a JSON object. The reply has
+//! the same form. An operation of our own would make other servers close the connection, whereas
+//! they ignore this body and list the caller's identities, which never begin with the mark.
 //!
 //! Until the reply has come, the client sends nothing but pings. The reply to a later write could
 //! overtake it.
 
-/// The beginning of an inquiry and of its reply.
+/// The beginning of an admin request and of its reply.
 pub const MARK: &[u8] = b"oxkeeper?";
 
-/// The longest JSON text of an inquiry.
+/// The longest JSON text of an admin request.
 pub const MAX_BYTES: usize = 16 << 10;

@@ -8,10 +8,10 @@ use std::hash::{BuildHasher, Hasher};
 
 #[allow(clippy::disallowed_types, reason = "other crates use the types defined here")]
 /// A hash map with a repeatable order.
-pub type HashMap<K, V> = std::collections::hash_map::HashMap<K, V, Seeded>;
+pub type HashMap<K, V> = std::collections::hash_map::HashMap<K, V, SeededState>;
 #[allow(clippy::disallowed_types, reason = "other crates use the types defined here")]
 /// A hash set with a repeatable order.
-pub type HashSet<K> = std::collections::hash_set::HashSet<K, Seeded>;
+pub type HashSet<K> = std::collections::hash_set::HashSet<K, SeededState>;
 
 static SEED: std::sync::atomic::AtomicU64 =
     std::sync::atomic::AtomicU64::new(0x9e37_79b9_7f4a_7c15);
@@ -28,31 +28,31 @@ pub fn seed() -> u64 {
 
 /// Creates hashers with the seed of the process.
 #[derive(Clone, Copy, Debug)]
-pub struct Seeded(u64);
+pub struct SeededState(u64);
 
-impl Default for Seeded {
+impl Default for SeededState {
     fn default() -> Self {
         Self(seed())
     }
 }
 
-impl BuildHasher for Seeded {
-    type Hasher = Mixer;
+impl BuildHasher for SeededState {
+    type Hasher = SeededHasher;
 
-    fn build_hasher(&self) -> Mixer {
-        Mixer { state: self.0 }
+    fn build_hasher(&self) -> SeededHasher {
+        SeededHasher { state: self.0 }
     }
 }
 
 /// A hasher that processes eight bytes with one multiplication of 64 by 64 bits.
 #[derive(Clone, Copy, Debug)]
-pub struct Mixer {
+pub struct SeededHasher {
     state: u64,
 }
 
 const MULTIPLIER: u64 = 0xd6e8_feb8_6659_fd93;
 
-impl Mixer {
+impl SeededHasher {
     #[inline]
     fn fold(&mut self, word: u64) {
         let wide = u128::from(self.state ^ word) * u128::from(MULTIPLIER);
@@ -60,7 +60,7 @@ impl Mixer {
     }
 }
 
-impl Hasher for Mixer {
+impl Hasher for SeededHasher {
     #[inline]
     fn write(&mut self, bytes: &[u8]) {
         let mut chunks = bytes.chunks_exact(8);

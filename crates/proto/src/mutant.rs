@@ -7,7 +7,7 @@
 //! The simulator's tests read the tables below.
 
 /// Returns whether a test has selected this [`Mutant`]. Without debug assertions it is the constant
-/// `false`, so the broken branch is not in the program.
+/// `false`, so the broken branch is not in the binary.
 ///
 /// ```
 /// # let (durable, last_logged) = (1, 2);
@@ -96,7 +96,7 @@ pub enum Mutant {
     StrangerDeposes,
     /// A leader forgets through whom a session spoke when that connection ends.
     OwnerForgotten,
-    /// A client that comes back reads before what it had asked for is carried out.
+    /// A client that comes back reads before what it had asked for is executed.
     ReturnNotAwaited,
     /// A learner's front tells once a tick who was heard, whatever was reported since.
     HeardOnceATick,
@@ -110,15 +110,15 @@ pub enum Mutant {
     LeftAlone,
     /// A silent leader is followed until syncLimit, although a quorum agrees.
     SilenceTolerated,
-    /// A leader hands over before its proposals are committed.
+    /// A leader transfers its leadership before its proposals are committed.
     HandedOverEarly,
     /// Clients are kept while a snapshot replaces the tree that they have read.
     KeptOverSnapshot,
-    /// A request is handed on to the next leader although that one's history has its transaction.
+    /// A request is resubmitted to the next leader although that one's history has its transaction.
     HandedOnThoughCommitted,
-    /// Requests are handed on while the last leader may still carry them out.
+    /// Requests are resubmitted while the last leader may still execute them.
     SettledEarly,
-    /// What a client wrote before it left for another server is carried out behind what it has
+    /// What a client wrote before it left for another server is executed behind what it has
     /// written there.
     StrayedClientWrites,
     /// Only what comes in on a link is a heartbeat, although data and work delay it there.
@@ -135,7 +135,7 @@ pub enum Mutant {
     LeadsWithoutLinks,
     /// Clients wait at a member that reaches no quorum.
     WaitsWithoutProspect,
-    /// A request is handed on to one leader after the other.
+    /// A request is resubmitted to one leader after the other.
     HandedOnAgain,
     /// A reload does not wait for the answers to requests in flight.
     ReloadedInFlight,
@@ -255,8 +255,8 @@ impl Mutant {
     ];
 
     /// Those that need a client's request in one certain place at the moment of an election:
-    /// `tests/ensemble` of `replica` finds them.
-    pub const OF_ELECTIONS: &[(Self, &str)] = &[
+    /// `tests/replica/elections.rs` of `replica` finds them.
+    pub const FAILOVER_MUTANTS: &[(Self, &str)] = &[
         (Self::SettledEarly, "settled-first"),
         (Self::StrayedClientWrites, "newest-home"),
         (Self::XidsShared, "own-answer"),
@@ -265,7 +265,7 @@ impl Mutant {
     ];
 
     /// Those that need a standstill of all members at once, or a fault in the moment after an
-    /// election: `tests/silence.rs` of `zab` finds them.
+    /// election: `tests/zab/failure_detection.rs` of `zab` finds them.
     pub const OF_TIMERS: &[(Self, &str)] = &[
         (Self::StandstillCounts, "silence-while-awake"),
         (Self::AbandonedLeaderWaits, "nobody-waits-in-vain, the leader"),

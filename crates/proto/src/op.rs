@@ -1,5 +1,5 @@
 //! The table of operations: one row for each code that ZooKeeper knows, and for those of ClickHouse
-//! Keeper's dialect that Oxkeeper has.
+//! Keeper's extensions that Oxkeeper has.
 //!
 //! Code that treats operations differently matches on [`OpKind`] without a `_` arm. The compiler
 //! then names each place that a new row needs.
@@ -20,14 +20,14 @@ macro_rules! has_path {
 
 macro_rules! origin {
     (keeper) => {
-        " Only in ClickHouse Keeper's dialect."
+        " A ClickHouse Keeper extension."
     };
     ($since:literal) => {
         concat!(" Since ZooKeeper ", $since, ".")
     };
 }
 
-macro_rules! is_keepers {
+macro_rules! is_keeper_extension {
     (keeper) => {
         true
     };
@@ -66,7 +66,7 @@ macro_rules! operations {
     ($($group:ident($kind:ident): $group_doc:literal {
         $($variant:ident $constant:ident $code:literal $name:literal $short_name:literal $path:tt $since:tt $doc:literal;)*
     })*) => {
-        /// A known operation, grouped by who carries it out.
+        /// A known operation, grouped by who executes it.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum OpKind {
             $(#[doc = $group_doc] $group($kind),)*
@@ -103,7 +103,7 @@ macro_rules! operations {
                 })
             }
 
-            /// Returns the name as the word `cons` shows it: `NA` where ZooKeeper has none.
+            /// Returns the name as the `cons` command shows it: `NA` where ZooKeeper has none.
             pub const fn short_name(self) -> &'static str {
                 match self.0 {
                     $($($code => $short_name,)*)*
@@ -111,12 +111,12 @@ macro_rules! operations {
                 }
             }
 
-            /// Returns whether only Keeper's dialect has the operation. It is unknown to ZooKeeper,
-            /// and on connections that do not speak the dialect.
+            /// Returns whether only Keeper's extensions have the operation. It is unknown to
+            /// ZooKeeper, and on connections that do not support the extensions.
             #[inline]
-            pub const fn is_keepers(self) -> bool {
+            pub const fn is_keeper_extension(self) -> bool {
                 match self.0 {
-                    $($($code => is_keepers!($since),)*)*
+                    $($($code => is_keeper_extension!($since),)*)*
                     _ => false,
                 }
             }
@@ -215,7 +215,7 @@ mod tests {
     fn opcodes_round_trip_through_op_kind() {
         let codes: Vec<OpCode> = (-20..999).map(OpCode).filter(|op| op.kind().is_some()).collect();
         assert_eq!(codes.len(), 40);
-        assert!(codes.iter().all(|op| op.is_keepers() == (497..=503).contains(&op.0)));
+        assert!(codes.iter().all(|op| op.is_keeper_extension() == (497..=503).contains(&op.0)));
         for op in codes {
             if let Some(OpKind::Read(kind)) = op.kind() {
                 assert_eq!(OpCode::from(kind), op);

@@ -73,12 +73,12 @@ fn is_plain(path: &[u8]) -> bool {
     let Some(last) = path.last_chunk::<8>() else {
         let mut word = [b'a'; 8];
         word[..path.len()].copy_from_slice(path);
-        return faults(word) & HIGH == 0;
+        return invalid_bits(word) & HIGH == 0;
     };
     // The words overlap by a byte, so that each pair of neighbours is in one of them.
-    let (mut all, mut rest) = (faults(*last), path);
+    let (mut all, mut rest) = (invalid_bits(*last), path);
     while let Some(word) = rest.first_chunk::<8>() {
-        all |= faults(*word);
+        all |= invalid_bits(*word);
         rest = &rest[7..];
     }
     all & HIGH == 0
@@ -91,7 +91,7 @@ const HIGH: u64 = 0x80 * ONES;
 /// Sets no high bit if eight bytes may be in a plain path: they are printable ASCII, and no slash
 /// comes before another one or a dot. The other bits have no meaning.
 #[inline]
-fn faults(bytes: [u8; 8]) -> u64 {
+fn invalid_bits(bytes: [u8; 8]) -> u64 {
     let word = u64::from_le_bytes(bytes);
     // If all bytes are ASCII, no sum reaches the next byte. Otherwise `word` has a high bit.
     let is_visible = word.wrapping_add(0x60 * ONES);

@@ -249,7 +249,7 @@ impl Effect {
 /// What can be read of a transaction, or of a part of a multi, without decoding its strings and
 /// ACLs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Outline<'a> {
+pub struct OpSummary<'a> {
     /// Type of the transaction.
     pub op: OpCode,
     /// What it does.
@@ -275,7 +275,7 @@ pub struct Creation<'a> {
     pub ttl: i64,
 }
 
-impl<'a> Outline<'a> {
+impl<'a> OpSummary<'a> {
     #[inline(always)]
     fn read(op: OpCode, mut r: Reader<'a>) -> Result<Self, JuteError> {
         let effect = match op.kind() {
@@ -388,32 +388,32 @@ impl<'a> Outline<'a> {
 /// # Errors
 /// The bytes are no transaction.
 #[inline]
-pub fn outline(payload: &[u8]) -> Result<(TxnHeader, Outlines<'_>), JuteError> {
+pub fn outline(payload: &[u8]) -> Result<(TxnHeader, OpSummaries<'_>), JuteError> {
     let mut r = Reader::with_max_length(payload, i32::MAX);
     let header = read_header(&mut r)?;
     let op = OpCode(header.kind);
     let left = if op == OpCode::MULTI { r.int()? } else { 1 };
-    Ok((header, Outlines { op, r, left }))
+    Ok((header, OpSummaries { op, r, left }))
 }
 
 /// Outlines the parts of a transaction, one by one. One that is no multi has a single part.
 #[derive(Clone, Debug)]
-pub struct Outlines<'a> {
+pub struct OpSummaries<'a> {
     /// Type of the transaction.
     op: OpCode,
     r: Reader<'a>,
     left: i32,
 }
 
-impl Outlines<'_> {
+impl OpSummaries<'_> {
     /// Returns whether the transaction is a multi.
     pub fn is_multi(&self) -> bool {
         self.op == OpCode::MULTI
     }
 }
 
-impl<'a> Iterator for Outlines<'a> {
-    type Item = Result<Outline<'a>, JuteError>;
+impl<'a> Iterator for OpSummaries<'a> {
+    type Item = Result<OpSummary<'a>, JuteError>;
 
     // A result that is returned through memory stalls the processor when the caller copies it.
     #[inline(always)]
@@ -425,14 +425,14 @@ impl<'a> Iterator for Outlines<'a> {
         Some(if self.op == OpCode::MULTI {
             self.next_part()
         } else {
-            Outline::read(self.op, self.r.clone())
+            OpSummary::read(self.op, self.r.clone())
         })
     }
 }
 
-impl<'a> Outlines<'a> {
+impl<'a> OpSummaries<'a> {
     #[inline(always)]
-    fn next_part(&mut self) -> Result<Outline<'a>, JuteError> {
+    fn next_part(&mut self) -> Result<OpSummary<'a>, JuteError> {
         let head = self.r.long()?;
         let (op, length) = (OpCode((head >> 32) as i32), head as i32);
         let body = match length {
@@ -440,7 +440,7 @@ impl<'a> Outlines<'a> {
             -1 => &[],
             _ => return Err(JuteError::UnreasonableLength(length)),
         };
-        Outline::read(op, Reader::with_max_length(body, i32::MAX))
+        OpSummary::read(op, Reader::with_max_length(body, i32::MAX))
     }
 }
 

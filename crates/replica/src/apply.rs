@@ -7,20 +7,20 @@
 //! replies (`flow/pipeline.rs`).
 
 mod clickhouse;
-mod watching;
+mod watch_locks;
 
 use self::clickhouse::{Entries, write_reply};
-use self::watching::Watching;
-use crate::clickhouse::has_real_flags;
+use self::watch_locks::WatchLocks;
+use crate::clickhouse::has_flags_znode;
 use crate::frame;
-use crate::inbox::{Answered, FrontShared, Inbox, Item};
-use crate::meter::{Meter, note_write, note_writes};
-use crate::read::{Reading, WatchesAccess, end_multi};
-use crate::request::{ConnId, Parked, part_ops};
+use crate::inbox::{AnsweredRequest, FrontShared, Inbox, Item};
+use crate::meter::{Meter, record_write, record_writes};
+use crate::read::{ReadContext, WatchesAccess, end_multi};
+use crate::request::{ConnId, QueuedRead, multi_op_codes};
 use bytes::Bytes;
 use oxkeeper_auth::Schemes;
 use oxkeeper_proto::records::{MultiHeader, Stat, SyncRequest, SyncResponse};
-use oxkeeper_proto::txn::{self, LoggedTxn, Outline, Outlines, Txn};
+use oxkeeper_proto::txn::{self, LoggedTxn, OpSummaries, OpSummary, Txn};
 use oxkeeper_proto::{ErrorCode, EventType, OpCode, Reader, Record, SessionId, Write, Zxid};
 use oxkeeper_tree::{Applied, Change, ChangeSink, DigestMismatch, OpResult, Plan, SubResult, Tree};
 use std::cell::RefCell;
@@ -38,7 +38,7 @@ pub struct Origin {
     /// Operation of the request.
     pub op: OpCode,
     /// Reads that the client has submitted before it and after the previous write.
-    pub before: Vec<Parked>,
+    pub before: Vec<QueuedRead>,
     /// When the request arrived, in monotonic milliseconds.
     pub received_ms: u64,
     /// The request body, if the reply cannot be built from the transaction alone: a ClickHouse
@@ -80,7 +80,7 @@ pub enum Outcome {
     },
     /// Admits the clients that waited for a leader. The tree now has everything that they may have
     /// seen on other servers.
-    LetIn,
+    AdmitWaiting,
     /// A `sync` is answered.
     Synced {
         /// Body of the request. The answer repeats its path.
@@ -101,7 +101,7 @@ pub struct Commit {
 
 /// What the caller of [`apply`] has to follow up.
 #[derive(Debug, Default)]
-pub struct Effects {
+pub struct ApplyResult {
     /// Fronts with new items in their inboxes, one bit each.
     pub fronts: u64,
     /// Transactions after which the tree's digest differs from the announced one.
@@ -115,7 +115,7 @@ const RECENT_LISTS: usize = 16;
 /// Access to the fronts while a batch is applied. Locks only those that the batch affects.
 struct Fronts<'a> {
     shared: &'a [Arc<FrontShared>],
-    watching: Watching<'a>,
+    watch_locks: WatchLocks<'a>,
     /// The most recently used front and its locked inbox.
     inbox: Option<(usize, MutexGuard<'a, Inbox>)>,
     /// Fronts with new items, one bit each.
@@ -147,12 +147,12 @@ impl ChangeSink for Fronts<'_> {
         }
         // Watchers notified of each kind of event, over all fronts.
         let mut notified = [(EventType::NodeCreated, 0); 4];
-        let Self { shared, watching, inbox, touched, recent, .. } = self;
-        let mut fronts = watching.fronts_for(change);
+        let Self { shared, watch_locks, inbox, touched, recent, .. } = self;
+        let mut fronts = watch_locks.fronts_for(change);
         while fronts != 0 {
             let index = fronts.trailing_zeros() as usize;
             fronts &= fronts - 1;
-            watching.lock(index, || *inbox = None).fire(change, &mut |fired| {
+            watch_locks.lock(index, || *inbox = None).fire(change, &mut |fired| {
                 *touched |= 1 << index;
                 let counter = notified
                     .iter_mut()
@@ -175,14 +175,14 @@ impl ChangeSink for Fronts<'_> {
 
     #[inline]
     fn is_idle(&self) -> bool {
-        self.watching.is_empty() && self.closing.is_none()
+        self.watch_locks.is_empty() && self.closing.is_none()
     }
 
     #[inline]
-    fn part_applied(&mut self, part: &Outline<'_>, stat: Option<&Stat>) {
-        note_write(self.meter, part);
+    fn part_applied(&mut self, part: &OpSummary<'_>, stat: Option<&Stat>) {
+        record_write(self.meter, part);
         let Some(Answer { front, op, is_multi, .. }) = self.answer else { return };
-        let out = self.answers(front);
+        let out = self.reply_buffer(front);
         if is_multi {
             part.write_multi_reply(out, stat);
         } else if let Some(stat) = stat {
@@ -216,12 +216,12 @@ pub fn apply(
     schemes: &Schemes,
     max_length: i32,
     meter: &mut dyn Meter,
-) -> Effects {
-    let mut effects = Effects::default();
+) -> ApplyResult {
+    let mut effects = ApplyResult::default();
     let (ttl_before, keeper_flags_before) = (tree.ttl_changes(), tree.keeper_flags_changes());
     let mut fronts = Fronts {
         shared: fronts,
-        watching: Watching::new(fronts),
+        watch_locks: WatchLocks::new(fronts),
         inbox: None,
         touched: 0,
         recent: Vec::new(),
@@ -231,7 +231,7 @@ pub fn apply(
     };
     for commit in commits {
         if let Some(origin) = &mut commit.origin {
-            run_parked(tree, &mut fronts, origin, schemes, max_length);
+            run_queued_reads(tree, &mut fronts, origin, schemes, max_length);
         }
         let origin = commit.origin.as_ref();
         match commit.outcome {
@@ -252,9 +252,8 @@ pub fn apply(
             Outcome::EarlierWritesApplied { connection } => {
                 fronts.push(connection.front, Item::EarlierWritesApplied { connection })
             }
-            Outcome::LetIn => {
-                (0..fronts.shared.len()).for_each(|front| fronts.push(front as u16, Item::LetIn))
-            }
+            Outcome::AdmitWaiting => (0..fronts.shared.len())
+                .for_each(|front| fronts.push(front as u16, Item::AdmitWaiting)),
             Outcome::Config { version, ref text, time_ms } => {
                 tree.show_newer_config(text, version, time_ms, &mut fronts)
             }
@@ -278,8 +277,9 @@ pub fn apply(
     if ttl != ttl_before {
         fronts.meter.ttl_nodes(ttl.created - ttl_before.created, ttl.deleted - ttl_before.deleted);
     }
-    if tree.keeper_flags_changes() != keeper_flags_before && has_real_flags(tree) {
-        (0..fronts.shared.len()).for_each(|front| fronts.push(front as u16, Item::RealFlags));
+    if tree.keeper_flags_changes() != keeper_flags_before && has_flags_znode(tree) {
+        (0..fronts.shared.len())
+            .for_each(|front| fronts.push(front as u16, Item::FlagsZnodeCreated));
     }
     effects.fronts = fronts.touched;
     effects
@@ -289,14 +289,14 @@ pub fn apply(
 fn apply_txn(
     tree: &mut Tree,
     fronts: &mut Fronts<'_>,
-    effects: &mut Effects,
+    effects: &mut ApplyResult,
     (zxid, payload, plan): (Zxid, &Bytes, Option<&Plan>),
     origin: Option<&Origin>,
 ) {
-    let (header, parts) = txn::outline(payload).expect(READABLE);
+    let (header, parts) = txn::outline(payload).expect(DECODE_INVARIANT);
     fronts.meter.applied(zxid, header.time);
     let needs_request = origin.is_some_and(|origin| origin.request.is_some());
-    let Some(plan) = plan.filter(|plan| !needs_request && tree.accepts(plan, zxid)) else {
+    let Some(plan) = plan.filter(|plan| !needs_request && tree.can_apply_plan(plan, zxid)) else {
         return apply_in_full(tree, fronts, effects, (zxid, payload), origin);
     };
     // The answer is written while the parts are applied. All of them succeed.
@@ -309,7 +309,7 @@ fn apply_txn(
                 front,
                 op,
                 is_multi,
-                start: frame::begin(fronts.answers(front), origin.xid, zxid.0, ErrorCode::OK),
+                start: frame::begin(fronts.reply_buffer(front), origin.xid, zxid.0, ErrorCode::OK),
             },
         )
     });
@@ -319,7 +319,7 @@ fn apply_txn(
         effects.digest_mismatches.push(mismatch);
     }
     if let Some((origin, Answer { front, is_multi, start, .. })) = answer {
-        let out = fronts.answers(front);
+        let out = fronts.reply_buffer(front);
         if is_multi {
             end_multi(out);
         }
@@ -328,34 +328,35 @@ fn apply_txn(
     }
 }
 
-const READABLE: &str = "a committed payload is a transaction";
+const DECODE_INVARIANT: &str = "a committed payload is a transaction";
 
 /// Applies a transaction that comes from another server, or that the tree has to check.
 #[inline(never)]
 fn apply_in_full(
     tree: &mut Tree,
     fronts: &mut Fronts<'_>,
-    effects: &mut Effects,
+    effects: &mut ApplyResult,
     (zxid, payload): (Zxid, &Bytes),
     origin: Option<&Origin>,
 ) {
-    let txn = LoggedTxn::read(payload).expect(READABLE);
-    let (header, parts) = txn::outline(payload).expect(READABLE);
+    let txn = LoggedTxn::read(payload).expect(DECODE_INVARIANT);
+    let (header, parts) = txn::outline(payload).expect(DECODE_INVARIANT);
     fronts.answer = None;
     fronts.closing = matches!(txn.txn, Txn::CloseSession(_)).then_some(SessionId(header.client_id));
     let applied = tree.apply(&txn, fronts);
     fronts.closing = None;
     effects.digest_mismatches.extend(applied.digest_mismatch);
     if applied.err == ErrorCode::OK {
-        note_writes(fronts.meter, &txn.txn, parts.clone());
+        record_writes(fronts.meter, &txn.txn, parts.clone());
     }
     let Some(origin) = origin else { return };
     // A failed ClickHouse Keeper write gets an ordinary ZooKeeper error reply.
-    if origin.op.is_keepers()
+    if origin.op.is_keeper_extension()
         && let (Txn::Multi(txns), OpResult::Multi(results)) = (&txn.txn, &applied.result)
         && !txns.iter().any(|entry| matches!(entry, Txn::Error(_)))
     {
-        let (connection, entries) = (origin.connection, Entries { txns, outlines: parts, results });
+        let (connection, entries) =
+            (origin.connection, Entries { txns, summaries: parts, results });
         fronts.push(connection.front, Item::Logged { connection, payload: payload.clone() });
         return fronts.reply(origin, zxid.0, |out| write_reply(out, origin, zxid, entries));
     }
@@ -375,7 +376,7 @@ impl Fronts<'_> {
     }
 
     fn reply(&mut self, origin: &Origin, zxid: i64, fill: impl FnOnce(&mut Vec<u8>)) {
-        let out = self.answers(usize::from(origin.connection.front));
+        let out = self.reply_buffer(usize::from(origin.connection.front));
         let start = out.len();
         fill(out);
         self.add_reply(origin, zxid, start);
@@ -383,7 +384,7 @@ impl Fronts<'_> {
 
     /// Returns where the answers of a front are written.
     #[inline]
-    fn answers(&mut self, front: usize) -> &mut Vec<u8> {
+    fn reply_buffer(&mut self, front: usize) -> &mut Vec<u8> {
         &mut self.inbox(front).bytes
     }
 
@@ -392,14 +393,14 @@ impl Fronts<'_> {
     fn add_reply(&mut self, origin: &Origin, zxid: i64, start: usize) {
         let front = origin.connection.front;
         self.touched |= 1 << front;
-        let answers = Answered {
+        let answered = AnsweredRequest {
             xid: origin.xid,
             op: origin.op,
             zxid,
             received_ms: origin.received_ms,
             write: true,
         };
-        self.inbox(usize::from(front)).add_reply(origin.connection, answers, start);
+        self.inbox(usize::from(front)).add_reply(origin.connection, answered, start);
     }
 }
 
@@ -431,7 +432,7 @@ fn switch_inbox<'a>(
 }
 
 /// Answers the reads that a client has submitted before this write.
-fn run_parked(
+fn run_queued_reads(
     tree: &Tree,
     fronts: &mut Fronts<'_>,
     origin: &mut Origin,
@@ -443,44 +444,48 @@ fn run_parked(
     }
     let connection = origin.connection;
     let index = usize::from(connection.front);
-    let Fronts { shared, watching, inbox, touched, meter, .. } = fronts;
-    let watches = watching.lock(index, || *inbox = None);
-    let (mut gaps, near) = (Vec::new(), RefCell::default());
-    for parked in std::mem::take(&mut origin.before) {
+    let Fronts { shared, watch_locks, inbox, touched, meter, .. } = fronts;
+    let watches = watch_locks.lock(index, || *inbox = None);
+    let (mut gaps, parent_cache) = (Vec::new(), RefCell::default());
+    for read in std::mem::take(&mut origin.before) {
         if watches.is_closed(connection.slot, connection.generation) {
             // The connection is closed. A watch set now would leak to the next user of its slot.
             break;
         }
         *touched |= 1 << index;
-        let mut reading = Reading {
+        let mut reading = ReadContext {
             tree,
             watches: WatchesAccess::Held(watches),
             watcher: connection.slot,
             session: origin.session,
-            identities: &parked.identities,
+            identities: &read.identities,
             schemes,
             meter: *meter,
-            near: &near,
+            parent_cache: &parent_cache,
             gaps: &mut gaps,
-            excess: None,
+            exceeded_limit: None,
         };
         let zxid = tree.last_zxid().0;
-        let answers = Answered {
-            xid: parked.xid,
-            op: parked.op.into(),
+        let answered = AnsweredRequest {
+            xid: read.xid,
+            op: read.op.into(),
             zxid,
-            received_ms: parked.received_ms,
+            received_ms: read.received_ms,
             write: false,
         };
         let inbox = lock_inbox(shared, inbox, index);
-        inbox.reply(connection, answers, |out| {
-            reading.serve(parked.xid, parked.op, &parked.body, max_length, out)
+        inbox.reply(connection, answered, |out| {
+            reading.serve(read.xid, read.op, &read.body, max_length, out)
         });
-        inbox.items.extend(reading.excess.map(|excess| Item::Excess { connection, excess }));
+        inbox.items.extend(
+            reading
+                .exceeded_limit
+                .map(|exceeded_limit| Item::ExceededLimit { connection, exceeded_limit }),
+        );
         inbox.gaps.extend(gaps.drain(..));
     }
     if !watches.is_empty() {
-        watching.activate(index);
+        watch_locks.activate(index);
     }
 }
 
@@ -488,7 +493,7 @@ fn answer(
     fronts: &mut Fronts<'_>,
     origin: &Origin,
     zxid: Zxid,
-    (txn, mut parts): (&Txn<'_>, Outlines<'_>),
+    (txn, mut parts): (&Txn<'_>, OpSummaries<'_>),
     applied: &Applied,
 ) {
     if let Txn::CreateSession(txn) = txn {
@@ -513,7 +518,7 @@ fn answer(
         _ if err != ErrorCode::OK => frame::header(out, origin.xid, zxid.0, err),
         OpResult::Nothing => frame::header(out, origin.xid, zxid.0, ErrorCode::OK),
         OpResult::Stat(stat) => frame::reply(out, origin.xid, zxid.0, |out| {
-            let part = parts.next().expect("a transaction has a part").expect(READABLE);
+            let part = parts.next().expect("a transaction has a part").expect(DECODE_INVARIANT);
             part.write_reply(out, origin.op, stat);
         }),
     });
@@ -521,15 +526,15 @@ fn answer(
 
 /// Writes the answer to a multi. A failed one has an error for each part. `request` is empty
 /// unless a `create2` in it may have been logged as `create`.
-fn write_multi(out: &mut Vec<u8>, parts: Outlines<'_>, results: &[SubResult], request: &[u8]) {
-    let mut asked = part_ops(request);
+fn write_multi(out: &mut Vec<u8>, parts: OpSummaries<'_>, results: &[SubResult], request: &[u8]) {
+    let mut requested_ops = multi_op_codes(request);
     for (part, result) in parts.zip(results) {
-        let wants_stat = asked.next() == Some(OpCode::CREATE2);
+        let wants_stat = requested_ops.next() == Some(OpCode::CREATE2);
         if result.op == OpCode::ERROR {
             MultiHeader { kind: OpCode::ERROR.0, done: false, err: result.err.0 }.write(out);
             out.int(result.err.0);
         } else {
-            let mut part = part.expect(READABLE);
+            let mut part = part.expect(DECODE_INVARIANT);
             if wants_stat {
                 part.op = OpCode::CREATE2;
             }

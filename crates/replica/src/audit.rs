@@ -48,26 +48,26 @@ pub struct AuditLine {
 pub struct Auditor {
     /// Writes of each connection in order. They stay after the end of the connection, since their
     /// replies still come.
-    waiting: HashMap<ConnId, VecDeque<Waiting>>,
+    waiting: HashMap<ConnId, VecDeque<PendingWrite>>,
     /// Finished lines, oldest first.
     pub lines: Vec<AuditLine>,
 }
 
 /// A write without a reply.
 #[derive(Debug)]
-struct Waiting {
+struct PendingWrite {
     session: SessionId,
     identities: Identities,
     peer: IpAddr,
     op: OpCode,
     body: Vec<u8>,
-    /// The transaction of a write of the ClickHouse Keeper dialect that has succeeded.
+    /// The transaction of a write of the ClickHouse Keeper extensions that has succeeded.
     payload: Option<Bytes>,
 }
 
 impl Auditor {
     /// Records a write that goes to the core.
-    pub(crate) fn submitted(
+    pub(crate) fn record_request(
         &mut self,
         connection: ConnId,
         session: SessionId,
@@ -78,12 +78,12 @@ impl Auditor {
     ) {
         let body = if op.is_write() { body.to_vec() } else { Vec::new() };
         let identities = identities.clone();
-        let waiting = Waiting { session, identities, peer, op, body, payload: None };
+        let waiting = PendingWrite { session, identities, peer, op, body, payload: None };
         self.waiting.entry(connection).or_default().push_back(waiting);
     }
 
     /// Records the transaction of the connection's oldest write, whose reply comes next.
-    pub(crate) fn logged(&mut self, connection: ConnId, payload: Bytes) {
+    pub(crate) fn record_txn(&mut self, connection: ConnId, payload: Bytes) {
         if let Some(write) = self.waiting.get_mut(&connection).and_then(VecDeque::front_mut) {
             write.payload = Some(payload);
         }
@@ -102,7 +102,7 @@ impl Auditor {
     }
 }
 
-impl Waiting {
+impl PendingWrite {
     fn line(&self, operation: &'static str, success: bool) -> AuditLine {
         let names: Vec<&str> =
             self.identities.iter().map(user_name).filter(|name| !name.trim().is_empty()).collect();

@@ -9,11 +9,11 @@ const BLOCK_BYTES: usize = 64 << 10;
 const MAX_PIECE: usize = BLOCK_BYTES / 8;
 
 #[derive(Default)]
-pub(crate) struct Blocks {
+pub(crate) struct BumpAllocator {
     block: BytesMut,
 }
 
-impl Blocks {
+impl BumpAllocator {
     #[inline]
     pub fn copy(&mut self, bytes: &[u8]) -> Bytes {
         if bytes.len() > MAX_PIECE {

@@ -1,18 +1,17 @@
-//! ClickHouse Keeper's extensions to the ZooKeeper protocol, called its *dialect* here
-//! (`oxkeeper.clickhouse.enabled`).
+//! ClickHouse Keeper's extensions to the ZooKeeper protocol (`oxkeeper.clickhouse.enabled`).
 //!
 //! ClickHouse reads the znode [`FLAGS_PATH`] when it connects. The front answers that read itself
-//! and *marks* the connection with the flags of its answer. Only a marked connection speaks the
-//! dialect. Where the dialect changes what one of ZooKeeper's codes means, the front replaces the
-//! code, so that nothing behind the front needs to know the mark.
+//! and records the offered flags on the connection. Only such a connection may use the extensions.
+//! Where they change the meaning of a ZooKeeper opcode, the front translates it into an internal
+//! one, so that later stages need no per-connection state.
 //!
-//! Each stage of a request keeps its part of the dialect in a private submodule. This module uses
-//! none of them.
+//! Each stage of a request keeps its part of the extensions in a private submodule. This module
+//! uses none of them.
 //!
 //! | module | content |
 //! |---|---|
 //! | this one | which flags are offered |
-//! | `front::clickhouse` | the mark, the translation of codes, handshakes of other versions |
+//! | `front::clickhouse` | a connection's flags, opcode translation, handshakes of other versions |
 //! | `read::clickhouse` | filtered lists and the wider multi-read |
 //! | `request::clickhouse` | decodes writes, and recognises their transactions |
 //! | `prepare::clickhouse`, `prepare::subtree` | make plain transactions of writes |
@@ -42,19 +41,19 @@ pub(crate) fn max_removal_bytes(max_length_bytes: usize) -> usize {
     MAX_REMOVAL_BYTES.min(max_length_bytes / 4)
 }
 
-/// Whether a server speaks the dialect, and what its leader can execute. The core writes it, and
-/// the fronts read it when a client asks for the flags.
+/// Whether a server supports the extensions, and what its leader can execute. The core writes it,
+/// and the fronts read it when a client asks for the flags.
 #[derive(Debug, Default)]
 pub struct Dialect {
     is_enabled: bool,
     /// The writes that the present or last leader knows. `None` before the first leader, and in
     /// read-only mode.
-    of_leader: Mutex<Option<Features>>,
+    leader_features: Mutex<Option<Features>>,
 }
 
 /// The flags that a client gets now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Offer {
+pub struct FeatureOffer {
     /// The flags.
     pub features: Features,
     /// Why some flags are missing.
@@ -67,11 +66,11 @@ pub enum Restriction {
     /// The option is off, so there are none.
     Disabled,
     /// The tree has a znode at [`FLAGS_PATH`], so there are none.
-    RealNode,
+    FlagsZnodeExists,
     /// There has been no leader yet, or only reads are served. Only flags for reads are offered.
     NoLeader,
-    /// The leader, or the observer master that feeds this server, does not speak the dialect. Only
-    /// flags for reads are offered.
+    /// The leader, or the observer master that feeds this server, does not support the extensions.
+    /// Only flags for reads are offered.
     Leader,
 }
 
@@ -88,38 +87,38 @@ impl Dialect {
 
     /// Returns the flags that a client gets now. During an election those of the last leader stay
     /// on offer.
-    pub fn offer(&self, tree: &Tree) -> Offer {
+    pub fn offer(&self, tree: &Tree) -> FeatureOffer {
         let (features, restriction) = if !self.is_enabled {
             (Features::NONE, Some(Restriction::Disabled))
-        } else if has_real_flags(tree) {
-            (Features::NONE, Some(Restriction::RealNode))
+        } else if has_flags_znode(tree) {
+            (Features::NONE, Some(Restriction::FlagsZnodeExists))
         } else {
-            let features = self.under_leader();
-            let restriction = match self.of_leader() {
+            let features = self.available_features();
+            let restriction = match self.leader_features() {
                 None => Some(Restriction::NoLeader),
                 Some(_) => (features != Features::ALL).then_some(Restriction::Leader),
             };
             (features, restriction)
         };
-        Offer { features, restriction }
+        FeatureOffer { features, restriction }
     }
 
     /// Returns the flags that are available under the current leader.
-    pub(crate) fn under_leader(&self) -> Features {
-        Features::READS | self.of_leader().unwrap_or_default() & Features::WRITES
+    pub(crate) fn available_features(&self) -> Features {
+        Features::READS | self.leader_features().unwrap_or_default() & Features::WRITES
     }
 
-    fn of_leader(&self) -> Option<Features> {
-        *unpoisoned(self.of_leader.lock())
+    fn leader_features(&self) -> Option<Features> {
+        *unpoisoned(self.leader_features.lock())
     }
 
-    pub(crate) fn set_leader(&self, features: Option<Features>) {
-        *unpoisoned(self.of_leader.lock()) = features;
+    pub(crate) fn set_leader_features(&self, features: Option<Features>) {
+        *unpoisoned(self.leader_features.lock()) = features;
     }
 }
 
 /// Returns whether the tree has a znode where ClickHouse looks for the flags, as a copy of Keeper's
 /// tree does. The server's health reports it.
-pub fn has_real_flags(tree: &Tree) -> bool {
+pub fn has_flags_znode(tree: &Tree) -> bool {
     tree.get(FLAGS_PATH).is_some()
 }

@@ -17,7 +17,7 @@ pub const ERROR: std::ops::Range<usize> = 16..20;
 /// Length of the longest frame without its length field, which is a signed number of 32 bits.
 pub const MAX_BYTES: usize = i32::MAX as usize;
 /// Data, lists and events of this length are shared by the replies that carry them.
-pub const SHARED_FROM_BYTES: usize = 8 << 10;
+pub const MIN_SHARED_BYTES: usize = 8 << 10;
 
 /// A shared part of a frame, which is left out of a buffer: its position there, and its bytes.
 pub type Gap = (usize, Shared);
@@ -75,7 +75,7 @@ fn refuse(out: &mut Vec<u8>, start: usize) {
 }
 
 /// Returns whether a frame is a reply with an error.
-pub fn is_refusal(frame: &[u8]) -> bool {
+pub fn is_error_reply(frame: &[u8]) -> bool {
     frame.get(ERROR).is_some_and(|error| error != [0; 4])
 }
 

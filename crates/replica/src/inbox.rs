@@ -30,7 +30,7 @@ pub enum Service {
 
 /// A limit on replies that ZooKeeper does not have. The front logs it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Excess {
+pub enum ExceededLimit {
     /// Operations of a multiRead were refused.
     MultiRead,
     /// The reply does not fit into a frame.
@@ -47,7 +47,7 @@ pub enum Item {
         /// Position of the frame in [`Inbox::bytes`].
         bytes: Range<usize>,
         /// The request that is answered.
-        answers: Answered,
+        answered: AnsweredRequest,
     },
     /// Send an event to those watchers that may read the node.
     Event {
@@ -63,13 +63,13 @@ pub enum Item {
         watchers: Arc<[u32]>,
     },
     /// Log that a reply has exceeded a limit.
-    Excess {
+    ExceededLimit {
         /// Connection of the client.
         connection: ConnId,
         /// The limit.
-        excess: Excess,
+        exceeded_limit: ExceededLimit,
     },
-    /// Note the transaction of a write of the ClickHouse Keeper dialect for the audit log. Its
+    /// Note the transaction of a write of the ClickHouse Keeper extensions for the audit log. Its
     /// reply follows.
     Logged {
         /// Connection of the client.
@@ -79,7 +79,7 @@ pub enum Item {
     },
     /// Close the connections that use ClickHouse Keeper extensions: a real znode now shadows the
     /// feature flags.
-    RealFlags,
+    FlagsZnodeCreated,
     /// Answer a connect request.
     Session {
         /// Connection of the client.
@@ -101,7 +101,7 @@ pub enum Item {
         connection: ConnId,
     },
     /// Admit the clients that have waited for a leader.
-    LetIn,
+    AdmitWaiting,
     /// Answer with [`Input::StillOpen`](crate::core::Input::StillOpen) if the client is still
     /// connected.
     AskIfOpen {
@@ -115,7 +115,7 @@ pub enum Item {
     },
     /// Count writes as finished that get no answer, since the server's role has ended before their
     /// commit.
-    Undecided {
+    WritesAbandoned {
         /// Number of writes.
         writes: usize,
     },
@@ -125,7 +125,7 @@ pub enum Item {
 
 /// The request that a reply answers, for back-pressure and statistics.
 #[derive(Clone, Copy, Debug)]
-pub struct Answered {
+pub struct AnsweredRequest {
     /// xid of the request.
     pub xid: i32,
     /// Operation of the request.
@@ -160,18 +160,18 @@ impl Inbox {
     pub fn reply(
         &mut self,
         connection: ConnId,
-        answers: Answered,
+        answered: AnsweredRequest,
         fill: impl FnOnce(&mut Vec<u8>),
     ) {
         let start = self.bytes.len();
         fill(&mut self.bytes);
-        self.add_reply(connection, answers, start);
+        self.add_reply(connection, answered, start);
     }
 
     /// Appends the reply whose frame begins at `start`.
     #[inline]
-    pub fn add_reply(&mut self, connection: ConnId, answers: Answered, start: usize) {
-        self.items.push(Item::Reply { connection, bytes: start..self.bytes.len(), answers });
+    pub fn add_reply(&mut self, connection: ConnId, answered: AnsweredRequest, start: usize) {
+        self.items.push(Item::Reply { connection, bytes: start..self.bytes.len(), answered });
     }
 }
 
@@ -195,7 +195,7 @@ pub struct FrontShared {
 impl FrontShared {
     /// Locks the watches, to read them.
     pub fn watches(&self) -> impl Deref<Target = Watches> {
-        self.change_watches()
+        self.watches_mut()
     }
 
     /// Gives all fronts of a server, in the order of their numbers, one index of their watches.
@@ -207,7 +207,7 @@ impl FrontShared {
         if fronts.len() > 1 {
             let index = Arc::<WatchIndex>::default();
             for (number, front) in (0..).zip(fronts) {
-                front.change_watches().join(index.clone(), number);
+                front.watches_mut().join(index.clone(), number);
                 assert!(front.index.set(index.clone()).is_ok(), "a front has one index");
             }
         }
@@ -219,8 +219,8 @@ impl FrontShared {
     }
 
     /// Locks the watches, to change them.
-    pub(crate) fn change_watches(&self) -> ChangingWatches<'_> {
-        ChangingWatches { is_watched: &self.is_watched, watches: unpoisoned(self.watches.lock()) }
+    pub(crate) fn watches_mut(&self) -> WatchesGuard<'_> {
+        WatchesGuard { is_watched: &self.is_watched, watches: unpoisoned(self.watches.lock()) }
     }
 
     /// Returns whether there are watches, without locking them.
@@ -237,12 +237,12 @@ impl FrontShared {
 }
 
 /// Watches that may be changed. Records at the end whether there are any.
-pub(crate) struct ChangingWatches<'a> {
+pub(crate) struct WatchesGuard<'a> {
     is_watched: &'a AtomicBool,
     watches: MutexGuard<'a, Watches>,
 }
 
-impl Deref for ChangingWatches<'_> {
+impl Deref for WatchesGuard<'_> {
     type Target = Watches;
 
     fn deref(&self) -> &Watches {
@@ -250,13 +250,13 @@ impl Deref for ChangingWatches<'_> {
     }
 }
 
-impl DerefMut for ChangingWatches<'_> {
+impl DerefMut for WatchesGuard<'_> {
     fn deref_mut(&mut self) -> &mut Watches {
         &mut self.watches
     }
 }
 
-impl Drop for ChangingWatches<'_> {
+impl Drop for WatchesGuard<'_> {
     fn drop(&mut self) {
         self.is_watched.store(!self.watches.is_empty(), Ordering::Relaxed);
     }

@@ -30,7 +30,7 @@ pub mod meter;
 mod overlay;
 pub mod prepare;
 pub mod read;
-mod refusals;
+mod rejections;
 pub mod reload;
 pub mod request;
 pub mod sessions;

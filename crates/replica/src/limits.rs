@@ -13,7 +13,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Length from which a request counts as heavy. Smaller ones are limited by their number only.
-pub const HEAVY_FROM_BYTES: usize = 4096;
+pub const MIN_HEAVY_BYTES: usize = 4096;
 
 /// Budget for heavy requests in progress, bytes. Beyond it, connections with requests in progress
 /// are not read. Each may exceed it by one request, which has at most a megabyte by default.
@@ -146,7 +146,7 @@ impl Throttle {
 pub struct Limits {
     throttle: Option<Mutex<Throttle>>,
     /// Length above which a frame counts as large (`zookeeper.largeRequestThreshold`).
-    large_from: usize,
+    large_threshold: usize,
     /// Budget for large frames in progress, bytes. One that exceeds it closes its connection.
     large_limit: usize,
     large: AtomicUsize,
@@ -167,10 +167,10 @@ impl Limits {
     /// Creates the limits. `large` is the length above which a frame counts as large, and the
     /// budget for those in progress.
     pub fn new(throttle: Option<Throttle>, large: Option<(usize, usize)>) -> Self {
-        let (large_from, large_limit) = large.unwrap_or((usize::MAX, usize::MAX));
+        let (large_threshold, large_limit) = large.unwrap_or((usize::MAX, usize::MAX));
         Self {
             throttle: throttle.map(Mutex::new),
-            large_from,
+            large_threshold,
             large_limit,
             large: AtomicUsize::new(0),
             heavy: AtomicUsize::new(0),
@@ -200,14 +200,14 @@ impl Limits {
     /// requests.
     pub(crate) fn take(&self, length: usize) -> Option<Load> {
         let mut load = Load { heavy: 0, large: 0 };
-        if length > self.large_from {
+        if length > self.large_threshold {
             if self.large.fetch_add(length, Ordering::Relaxed) + length > self.large_limit {
                 self.large.fetch_sub(length, Ordering::Relaxed);
                 return None;
             }
             load.large = length;
         }
-        if length >= HEAVY_FROM_BYTES {
+        if length >= MIN_HEAVY_BYTES {
             self.heavy.fetch_add(length, Ordering::Relaxed);
             load.heavy = length;
         }
@@ -243,7 +243,7 @@ impl Limits {
             .sum::<usize>()
             .saturating_mul(1 + expansions)
             .min(HEAVY_LIMIT_BYTES);
-        if bytes >= HEAVY_FROM_BYTES {
+        if bytes >= MIN_HEAVY_BYTES {
             self.heavy.fetch_add(bytes, Ordering::Relaxed);
             load.heavy += bytes;
         }
@@ -278,7 +278,7 @@ impl Load {
         self.heavy
     }
 
-    pub(crate) fn is_nothing(self) -> bool {
+    pub(crate) fn is_zero(self) -> bool {
         self == Load::default()
     }
 }
@@ -363,7 +363,7 @@ mod tests {
     fn outstanding_large_requests_share_a_byte_limit() {
         let limits = Limits::new(None, Some((100, 1000)));
         let small = limits.take(100).expect("not large");
-        assert!(small.is_nothing());
+        assert!(small.is_zero());
         let first = limits.take(600).expect("room");
         assert_eq!(limits.take(401), None);
         limits.release(first);

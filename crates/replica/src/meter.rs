@@ -1,7 +1,7 @@
 //! Collects metrics from reads and commits: bytes per namespace, and a sample of paths for finding
 //! the busiest znodes. The server drains these buffers into its metrics registry.
 
-use oxkeeper_proto::txn::{Outline, Outlines, Txn};
+use oxkeeper_proto::txn::{OpSummaries, OpSummary, Txn};
 use oxkeeper_proto::{EventType, SessionId, Zxid, java_string};
 
 /// Receives reports of reads and commits. `()` ignores all of them.
@@ -48,7 +48,7 @@ pub enum PathUse {
 #[derive(Clone, Debug, Default)]
 pub struct PathLog {
     /// One of this many uses is sampled on average; 0 for none.
-    one_of: u32,
+    sample_interval: u32,
     /// Uses to skip before the next sample.
     skip: u32,
     /// State of the random generator.
@@ -63,25 +63,25 @@ const MAX_PATH_BYTES: usize = 512;
 
 impl PathLog {
     /// Sets the rate: on average one of this many uses is sampled, 1 for all, 0 for none.
-    pub fn note_one_of(&mut self, one_of: u32) {
-        if self.one_of != one_of {
-            (self.one_of, self.skip) = (one_of, 0);
+    pub fn note_one_of(&mut self, sample_interval: u32) {
+        if self.sample_interval != sample_interval {
+            (self.sample_interval, self.skip) = (sample_interval, 0);
         }
     }
 
     /// Counts a use of this path.
     #[inline]
-    pub fn note(&mut self, path: &str, what: PathUse) {
+    pub fn note(&mut self, path: &str, access: PathUse) {
         if self.is_due() {
-            self.keep(path, what);
+            self.push_sample(path, access);
         }
     }
 
     /// Does the same for a path as a transaction has it.
     #[inline]
-    pub fn note_encoded(&mut self, path: &[u8], what: PathUse) {
+    pub fn note_encoded(&mut self, path: &[u8], access: PathUse) {
         if self.is_due() {
-            self.keep(&java_string::decode(path), what);
+            self.push_sample(&java_string::decode(path), access);
         }
     }
 
@@ -90,11 +90,11 @@ impl PathLog {
     fn is_due(&mut self) -> bool {
         let is_skipped = self.skip > 0;
         self.skip -= u32::from(is_skipped);
-        !is_skipped && self.one_of > 0
+        !is_skipped && self.sample_interval > 0
     }
 
-    fn keep(&mut self, path: &str, what: PathUse) {
-        if self.one_of > 1 {
+    fn push_sample(&mut self, path: &str, access: PathUse) {
+        if self.sample_interval > 1 {
             // Random distances (xorshift), since a fixed one could miss all uses of a path in a
             // regular pattern.
             let mut random = self.random | 1;
@@ -103,14 +103,14 @@ impl PathLog {
             random ^= random << 5;
             self.random = random;
             // From 0 to 2 (n - 1), which is n - 1 on average.
-            self.skip = random % (2 * self.one_of - 1);
+            self.skip = random % (2 * self.sample_interval - 1);
         }
         let end = (0..=path.len().min(MAX_PATH_BYTES))
             .rev()
             .find(|end| path.is_char_boundary(*end))
             .unwrap_or(0);
         self.text.push_str(&path[..end]);
-        self.entries.push((self.text.len() as u32, what, self.one_of));
+        self.entries.push((self.text.len() as u32, access, self.sample_interval));
     }
 
     /// Whether there are no samples.
@@ -122,8 +122,8 @@ impl PathLog {
     /// that it stands for.
     pub fn drain(&mut self, mut each: impl FnMut(&str, PathUse, u32)) {
         let mut start = 0;
-        for (end, what, count) in self.entries.drain(..) {
-            each(&self.text[start..end as usize], what, count);
+        for (end, access, count) in self.entries.drain(..) {
+            each(&self.text[start..end as usize], access, count);
             start = end as usize;
         }
         self.text.clear();
@@ -226,7 +226,7 @@ impl NamespaceLog {
 
 /// Reads of one front that the metrics have not counted yet.
 #[derive(Clone, Debug, Default)]
-pub struct ReadLog {
+pub struct ReadMetrics {
     /// Sample of whole paths.
     pub paths: PathLog,
     /// Bytes read by namespace.
@@ -243,7 +243,7 @@ pub fn namespace(path: &str) -> Option<&str> {
     (!name.is_empty()).then_some(name)
 }
 
-impl Meter for ReadLog {
+impl Meter for ReadMetrics {
     fn read(&mut self, path: &str, bytes: usize) {
         self.paths.note(path, PathUse::Read);
         self.bytes.note(path.as_bytes(), bytes as u64 + STAT_BYTES);
@@ -251,18 +251,18 @@ impl Meter for ReadLog {
 }
 
 /// Reports the writes of a transaction that was applied.
-pub(crate) fn note_writes(meter: &mut dyn Meter, txn: &Txn<'_>, parts: Outlines<'_>) {
+pub(crate) fn record_writes(meter: &mut dyn Meter, txn: &Txn<'_>, parts: OpSummaries<'_>) {
     if let Txn::CloseSession(closed) = txn {
         let paths =
             closed.iter().flat_map(|closed| closed.paths2_delete.iter().flatten().flatten());
         return paths.for_each(|path| meter.written(path, 0));
     }
-    parts.flatten().for_each(|part| note_write(meter, &part));
+    parts.flatten().for_each(|part| record_write(meter, &part));
 }
 
 /// Reports a part of a transaction that was applied.
 #[inline]
-pub(crate) fn note_write(meter: &mut dyn Meter, part: &Outline<'_>) {
+pub(crate) fn record_write(meter: &mut dyn Meter, part: &OpSummary<'_>) {
     if part.effect.is_metered() {
         meter.written_encoded(part.path, part.data.map_or(0, <[u8]>::len));
     }
@@ -274,7 +274,7 @@ mod tests {
 
     #[test]
     fn read_metrics_are_grouped_by_top_level_znode() {
-        let mut log = ReadLog::default();
+        let mut log = ReadMetrics::default();
         log.read("/", 5);
         log.read("/app", 10);
         log.read("/app/node", 5);
@@ -324,7 +324,7 @@ mod tests {
         log.note(&long, PathUse::Read);
         log.note("/b", PathUse::Written);
         let mut seen = Vec::new();
-        log.drain(|path, what, count| seen.push((path.to_owned(), what, count)));
+        log.drain(|path, access, count| seen.push((path.to_owned(), access, count)));
         assert_eq!(
             seen,
             [("ä".repeat(256), PathUse::Read, 1), ("/b".to_owned(), PathUse::Written, 1)]

@@ -5,12 +5,12 @@
 //! chains run through the queue from newer to older changes. An applied change leaves the queue at
 //! its front, which ends the chains there without further work.
 
-use crate::refusals::Reason;
+use crate::rejections::RejectionReason;
 use oxkeeper_auth::Permissions;
-use oxkeeper_proto::collections::{HashMap, Seeded};
+use oxkeeper_proto::collections::{HashMap, SeededState};
 use oxkeeper_proto::records::StatPersisted;
 use oxkeeper_proto::{AclList, SessionId, Zxid, acl, path};
-use oxkeeper_tree::{ChildKey, Known, NodeDigest, NodeId, ParentCache, Plan, Tree};
+use oxkeeper_tree::{ChildKey, NodeDigest, NodeId, ParentCache, Plan, PlannedOp, Tree};
 use std::cell::RefCell;
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
@@ -69,7 +69,7 @@ pub struct Record {
 
 impl Record {
     /// Returns the record of a new node, which has no children.
-    pub fn of_new(
+    pub fn for_new_node(
         stat: StatPersisted,
         acl: AclList,
         digest: NodeDigest,
@@ -108,14 +108,14 @@ impl Record {
 
     /// Returns what [`Overlay::set`] needs of a record that is about to be changed.
     #[inline]
-    pub fn before(&self) -> Before {
-        Before { node: self.node, digest: self.digest }
+    pub fn previous_state(&self) -> PreviousState {
+        PreviousState { node: self.node, digest: self.digest }
     }
 }
 
 /// What a change replaces.
 #[derive(Clone, Copy, Debug)]
-pub struct Before {
+pub struct PreviousState {
     node: Option<NodeId>,
     digest: NodeDigest,
 }
@@ -173,7 +173,7 @@ pub struct Overlay {
     first: u64,
     /// The newest change of each chain. Numbers before `first` end a search.
     heads: Vec<u64>,
-    hasher: Seeded,
+    hasher: SeededState,
     /// Number of changes that are found by path.
     named: usize,
     /// Their paths, concatenated.
@@ -196,21 +196,21 @@ pub struct Overlay {
     /// Number of its first change.
     begin: u64,
     /// The cached lookups and digests of its operations, for [`Tree::apply_planned`].
-    pub known: Vec<Known>,
+    pub planned_ops: Vec<PlannedOp>,
     /// Counters of changes added, and of changes applied or rolled back.
     pub queued: u64,
     pub removed: u64,
     /// Nodes that recursive removals have looked at since the core took this count last.
-    pub searched: u64,
+    pub visited_nodes: u64,
     /// Writes that have exceeded a quota and are not reported yet.
     pub over_quota: Vec<OverQuota>,
-    /// Why the current write was refused, if ZooKeeper would have carried it out.
-    pub(crate) refusal: Option<Reason>,
+    /// Why the current write was refused, if ZooKeeper would have executed it.
+    pub(crate) refusal: Option<RejectionReason>,
     /// Ephemeral nodes of other sessions that the current transaction deletes: the session, and the
     /// bytes that its budget regains.
-    pub freed: Vec<(SessionId, usize)>,
+    pub freed_ephemeral_bytes: Vec<(SessionId, usize)>,
     /// The parent of the node that was taken from the tree last.
-    near: RefCell<ParentCache>,
+    parent_cache: RefCell<ParentCache>,
 }
 
 /// Number of chains at the beginning.
@@ -227,7 +227,7 @@ impl Overlay {
             changes: VecDeque::new(),
             first: 1,
             heads: vec![0; MIN_HEADS],
-            hasher: Seeded::default(),
+            hasher: SeededState::default(),
             named: 0,
             names: String::new(),
             names_start: 0,
@@ -238,14 +238,14 @@ impl Overlay {
             digest_before: digest,
             zxid: Zxid::ZERO,
             begin: 1,
-            known: Vec::new(),
+            planned_ops: Vec::new(),
             queued: 0,
             removed: 0,
-            searched: 0,
+            visited_nodes: 0,
             over_quota: Vec::new(),
             refusal: None,
-            freed: Vec::new(),
-            near: RefCell::default(),
+            freed_ephemeral_bytes: Vec::new(),
+            parent_cache: RefCell::default(),
         }
     }
 
@@ -254,20 +254,21 @@ impl Overlay {
         self.digest
     }
 
-    /// Returns the plan of the current transaction, if all its parts are in [`Overlay::known`].
+    /// Returns the plan of the current transaction, if all its parts are in
+    /// [`Overlay::planned_ops`].
     pub fn take_plan(&mut self, tree: &Tree, is_multi: bool) -> Option<Plan> {
         let change = self.digest.wrapping_sub(self.digest_before);
         if !is_multi {
-            return self.known.pop().map(|known| Plan::new(tree, change, known));
+            return self.planned_ops.pop().map(|planned_ops| Plan::new(tree, change, planned_ops));
         }
-        (!self.known.is_empty())
-            .then(|| Plan::of_multi(tree, change, std::mem::take(&mut self.known)))
+        (!self.planned_ops.is_empty())
+            .then(|| Plan::for_multi(tree, change, std::mem::take(&mut self.planned_ops)))
     }
 
     /// Begins a transaction. [`Overlay::roll_back`] can undo it until the next one begins.
     pub fn begin(&mut self, zxid: Zxid) {
-        self.freed.clear();
-        self.known.clear();
+        self.freed_ephemeral_bytes.clear();
+        self.planned_ops.clear();
         self.digest_before = self.digest;
         self.zxid = zxid;
         self.begin = self.end();
@@ -275,8 +276,8 @@ impl Overlay {
 
     /// Undoes all changes since [`Overlay::begin`].
     pub fn roll_back(&mut self) {
-        self.freed.clear();
-        self.known.clear();
+        self.freed_ephemeral_bytes.clear();
+        self.planned_ops.clear();
         while self.end() > self.begin.max(self.first) {
             let change = self.changes.pop_back().expect("the queue has changes of the transaction");
             let chain = self.chain(change.hash);
@@ -286,7 +287,7 @@ impl Overlay {
                 self.named -= 1;
             }
             if let Some(owner) = change.created_for() {
-                self.disown(owner, VecDeque::pop_back);
+                self.remove_owned(owner, VecDeque::pop_back);
             }
             self.removed += 1;
         }
@@ -297,12 +298,12 @@ impl Overlay {
     /// Returns the node after all pending changes.
     #[inline]
     pub fn get(&self, tree: &Tree, path: &str) -> Option<Record> {
-        self.get_by(tree, path, Tree::id_near)
+        self.get_by(tree, path, Tree::id_cached)
     }
 
     /// Does the same, and is faster for the parent of several new nodes.
     pub fn get_parent(&self, tree: &Tree, path: &str) -> Option<Record> {
-        self.get_by(tree, path, Tree::parent_id_near)
+        self.get_by(tree, path, Tree::parent_id_cached)
     }
 
     #[inline(always)]
@@ -315,7 +316,7 @@ impl Overlay {
         if let Some(change) = self.find_path(path) {
             return self.record(change);
         }
-        let id = find(tree, path, &mut self.near.borrow_mut())?;
+        let id = find(tree, path, &mut self.parent_cache.borrow_mut())?;
         if let Some(change) = self.find(self.hash_of_node(id), |key| key == Key::Node(id)) {
             return self.record(change);
         }
@@ -389,7 +390,7 @@ impl Overlay {
 
     /// Replaces a node, or deletes it with `None`.
     #[inline]
-    pub fn set(&mut self, path: &str, before: Before, record: Option<Record>) {
+    pub fn set(&mut self, path: &str, before: PreviousState, record: Option<Record>) {
         let new = record.as_ref().map_or(0, |record| u64::from(record.digest.0));
         self.digest = self.digest.wrapping_sub(u64::from(before.digest.0)).wrapping_add(new);
         let (key, hash) = match before.node {
@@ -408,7 +409,7 @@ impl Overlay {
                 self.named -= 1;
             }
             if let Some(owner) = change.created_for() {
-                self.disown(owner, VecDeque::pop_front);
+                self.remove_owned(owner, VecDeque::pop_front);
             }
             count += 1;
         }
@@ -440,7 +441,7 @@ impl Overlay {
     }
 
     /// Returns the number of pending creations of nodes for this session.
-    pub fn creations_for(&self, session: SessionId) -> usize {
+    pub fn pending_create_count(&self, session: SessionId) -> usize {
         self.owned.get(&session.0).map_or(0, VecDeque::len)
     }
 
@@ -558,11 +559,11 @@ impl Overlay {
     }
 
     #[inline]
-    fn find(&self, hash: u32, is_it: impl Fn(Key) -> bool) -> Option<&Change> {
+    fn find(&self, hash: u32, is_match: impl Fn(Key) -> bool) -> Option<&Change> {
         let mut number = self.heads[self.chain(hash)];
         while number >= self.first {
             let change = &self.changes[(number - self.first) as usize];
-            if change.hash == hash && is_it(change.key) {
+            if change.hash == hash && is_match(change.key) {
                 return Some(change);
             }
             number = change.next;
@@ -619,7 +620,7 @@ impl Overlay {
         }
     }
 
-    fn disown(&mut self, owner: i64, remove: impl Fn(&mut VecDeque<u64>) -> Option<u64>) {
+    fn remove_owned(&mut self, owner: i64, remove: impl Fn(&mut VecDeque<u64>) -> Option<u64>) {
         if let Some(creations) = self.owned.get_mut(&owner) {
             remove(creations);
             if creations.is_empty() {

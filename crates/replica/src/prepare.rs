@@ -8,7 +8,7 @@ mod subtree;
 pub use crate::overlay::OverQuota;
 
 use crate::overlay::{Overlay, PendingOwner, Record};
-use crate::refusals::Reason;
+use crate::rejections::RejectionReason;
 use crate::request::{CreateFields, CreateKind, Part, SetDataFields, WriteRequest, create_flags};
 use oxkeeper_auth::{Identity, Permissions, Schemes};
 use oxkeeper_proto::acl;
@@ -23,7 +23,7 @@ use oxkeeper_proto::{
 };
 use oxkeeper_tree::Tree;
 use oxkeeper_tree::{
-    CONTAINER_OWNER, Known, NodeDigest, OwnerKind, StatsTrack, TreeOptions, ttl_owner,
+    CONTAINER_OWNER, NodeDigest, OwnerKind, PlannedOp, StatsTrack, TreeOptions, ttl_owner,
 };
 use oxkeeper_zab::{Change, Peer, Refusal};
 use std::borrow::Cow;
@@ -62,7 +62,7 @@ impl PrepareOptions {
 }
 
 /// Everything that the check of one write needs.
-pub struct Preparation<'a> {
+pub struct PrepareContext<'a> {
     /// Committed state.
     pub tree: &'a Tree,
     /// Pending changes. The transaction adds its own.
@@ -85,7 +85,7 @@ pub struct Preparation<'a> {
     /// closes it does not become too long (ZOOKEEPER-4306).
     pub ephemeral_budget: &'a mut usize,
     /// Error for ephemeral nodes, if the session may have none since it is not global.
-    pub refuses_ephemerals: Option<ErrorCode>,
+    pub ephemeral_create_error: Option<ErrorCode>,
     /// Receives the body of the transaction. After an error it contains a part of it.
     pub out: &'a mut Vec<u8>,
 }
@@ -98,7 +98,7 @@ pub fn ephemeral_cost(path: &str) -> usize {
 /// Bytes of the length before each path in that transaction.
 pub(crate) const LENGTH_BYTES: usize = 4;
 
-impl Preparation<'_> {
+impl PrepareContext<'_> {
     /// Writes the transaction of a request.
     ///
     /// # Errors
@@ -128,7 +128,7 @@ impl Preparation<'_> {
         }
         self.check_ttl(op, flags, ttl)?;
         if create_flags::is_ephemeral(flags)
-            && let Some(refusal) = self.refuses_ephemerals
+            && let Some(refusal) = self.ephemeral_create_error
         {
             // In Java, the other operations with such a flag do not upgrade a session.
             return Err(if matches!(op, CreateKind::Create | CreateKind::Create2) {
@@ -144,11 +144,11 @@ impl Preparation<'_> {
             .filter(|_| is_valid || !name.contains('\0'))
             .ok_or(ErrorCode::BAD_ARGUMENTS)?;
         let parent_path = &name[..slash];
-        let acl = self.fix_acl(acl.as_deref(), Reason::AclOfCreate)?;
+        let acl = self.fix_acl(acl.as_deref(), RejectionReason::AclOfCreate)?;
         // Modified in place, since it is large.
         let mut found = self.overlay.get_parent(self.tree, parent_path);
         let Some(parent) = &mut found else { return Err(ErrorCode::NO_NODE) };
-        self.permit(parent, perms::CREATE)?;
+        self.check_permission(parent, perms::CREATE)?;
         let (name, is_valid): (Cow<'_, str>, bool) = if create_flags::is_sequential(flags) {
             let name = format!("{name}{:010}", parent.next_child);
             let is_valid = path::validate(&name).is_ok();
@@ -169,7 +169,7 @@ impl Preparation<'_> {
         let data_length = data.map_or(0, <[u8]>::len);
         self.check_quota(&name, data_length as i64, 1)?;
         if *name == *QUOTA_LIMITS_OF_THE_ROOT {
-            return Err(self.refuse(Reason::QuotaOfRoot));
+            return Err(self.refuse(RejectionReason::QuotaOfRoot));
         }
         let ephemeral = create_flags::is_ephemeral(flags)
             && matches!(op, CreateKind::Create | CreateKind::Create2);
@@ -177,11 +177,12 @@ impl Preparation<'_> {
             // The id may look like the owner of a container or TTL node. The node would then
             // outlive its session, or be unreadable for Java's servers.
             if !matches!(self.owner_kind(self.session.0), OwnerKind::Ephemeral(_)) {
-                return Err(self.refuse(Reason::SessionLikeOwner));
+                return Err(self.refuse(RejectionReason::SessionLikeOwner));
             }
             // Java has no such limit, and then cannot read the transaction that closes the session.
             let left = self.ephemeral_budget.checked_sub(ephemeral_cost(&name));
-            *self.ephemeral_budget = left.ok_or_else(|| self.refuse(Reason::Ephemerals))?;
+            *self.ephemeral_budget =
+                left.ok_or_else(|| self.refuse(RejectionReason::Ephemerals))?;
         }
         // The operation decides the kind of node, as it does when the transaction is applied. Java
         // computes its digest from the flag, which is wrong where the two differ.
@@ -200,14 +201,14 @@ impl Preparation<'_> {
             ephemeral_owner,
             ..StatPersisted::default()
         };
-        let before = parent.before();
+        let before = parent.previous_state();
         let parent_c_version = self.count_child(parent_path, parent);
         let digest = self.tree.digest_of(&name, data, &stat);
-        self.overlay.known.push(Known::create(vacancy.key, digest, parent.digest));
+        self.overlay.planned_ops.push(PlannedOp::create(vacancy.key, digest, parent.digest));
         self.overlay.set(parent_path, before, found);
         // The fields of `CreateTxn`, `CreateContainerTxn` and `CreateTtlTxn`.
         match name {
-            Cow::Borrowed(name) => self.repeat(encoded, name, data),
+            Cow::Borrowed(name) => self.copy_encoded(encoded, name, data),
             Cow::Owned(_) => {
                 self.out.ustring(Some(&name));
                 self.out.buffer(data);
@@ -221,7 +222,7 @@ impl Preparation<'_> {
         if op == CreateKind::Ttl {
             self.out.long(ttl);
         }
-        self.overlay.create(&name, &vacancy, Record::of_new(stat, acl, digest, data_length));
+        self.overlay.create(&name, &vacancy, Record::for_new_node(stat, acl, digest, data_length));
         Ok(())
     }
 
@@ -230,7 +231,7 @@ impl Preparation<'_> {
     fn fix_acl(
         &mut self,
         acl: Option<&[Acl<'_>]>,
-        too_long: Reason,
+        too_long: RejectionReason,
     ) -> Result<acl::AclList, ErrorCode> {
         match self.schemes.fix_acl(acl, self.identities) {
             Err(ErrorCode::BAD_ARGUMENTS) => Err(self.refuse(too_long)),
@@ -240,11 +241,11 @@ impl Preparation<'_> {
 
     /// Records a rejection that ZooKeeper would not make, and returns its error code.
     #[cold]
-    fn refuse(&mut self, reason: Reason) -> ErrorCode {
+    fn refuse(&mut self, reason: RejectionReason) -> ErrorCode {
         self.overlay.refusal = Some(reason);
         match reason {
-            Reason::Ephemerals => ErrorCode::QUOTA_EXCEEDED,
-            Reason::Removal => ErrorCode::NOT_EMPTY,
+            RejectionReason::Ephemerals => ErrorCode::QUOTA_EXCEEDED,
+            RejectionReason::Removal => ErrorCode::NOT_EMPTY,
             _ => ErrorCode::BAD_ARGUMENTS,
         }
     }
@@ -260,7 +261,8 @@ impl Preparation<'_> {
         if counter > parent.stat.cversion {
             parent.stat.cversion = counter;
             parent.stat.pzxid = self.zxid.0;
-            parent.digest = self.tree.digest_after(parent_path, parent.digest, &stat, &parent.stat);
+            parent.digest =
+                self.tree.digest_after_stat_change(parent_path, parent.digest, &stat, &parent.stat);
         }
         counter
     }
@@ -277,21 +279,25 @@ impl Preparation<'_> {
         }
         // A createTTL without a TTL flag crashes a Java server, and again whenever it reads its
         // log.
-        if op == CreateKind::Ttl { Err(self.refuse(Reason::TtlWithoutFlag)) } else { Ok(()) }
+        if op == CreateKind::Ttl {
+            Err(self.refuse(RejectionReason::TtlWithoutFlag))
+        } else {
+            Ok(())
+        }
     }
 
     fn delete(&mut self, request: &DeleteRequest<'_>) -> Result<(), ErrorCode> {
         let name = request.path.as_deref().ok_or(ErrorCode::MARSHALLING_ERROR)?;
         let parent_path = deletable_parent(name)?;
         let parent = self.record(parent_path)?;
-        self.permit(&parent, perms::DELETE)?;
+        self.check_permission(&parent, perms::DELETE)?;
         let node = self.record(name)?;
         check_version(node.stat.version, request.version)?;
         if node.child_count > 0 {
             return Err(ErrorCode::NOT_EMPTY);
         }
         let parent_digest = self.remove(parent_path, parent, name, &node);
-        self.overlay.known.push(Known::delete(node.node, parent_digest));
+        self.overlay.planned_ops.push(PlannedOp::delete(node.node, parent_digest));
         DeleteTxn { path: Some(name.into()) }.write(self.out);
         Ok(())
     }
@@ -312,7 +318,7 @@ impl Preparation<'_> {
         let kind = self.owner_kind(node.stat.ephemeral_owner);
         // The node was found due in the committed tree. A write that was proposed since may have
         // changed it, or replaced it with a new one, so ask again with the pending changes.
-        let is_due = kind.is_over(node.stat.cversion, idle_ms, max_never_used_ms)
+        let is_due = kind.is_reapable(node.stat.cversion, idle_ms, max_never_used_ms)
             || (mutant!(DueNotAskedAgain)
                 && matches!(kind, OwnerKind::Ttl(_) | OwnerKind::Container));
         if !is_due {
@@ -332,18 +338,19 @@ impl Preparation<'_> {
         name: &str,
         node: &Record,
     ) -> NodeDigest {
-        let before = parent.before();
+        let before = parent.previous_state();
         let stat = parent.stat;
         parent.child_count -= 1;
         parent.stat.pzxid = self.zxid.0;
-        parent.digest = self.tree.digest_after(parent_path, parent.digest, &stat, &parent.stat);
+        parent.digest =
+            self.tree.digest_after_stat_change(parent_path, parent.digest, &stat, &parent.stat);
         let digest = parent.digest;
         self.overlay.set(parent_path, before, Some(parent));
-        self.overlay.set(name, node.before(), None);
+        self.overlay.set(name, node.previous_state(), None);
         if node.stat.ephemeral_owner == self.session.0 {
             *self.ephemeral_budget = self.ephemeral_budget.saturating_add(ephemeral_cost(name));
         } else if let OwnerKind::Ephemeral(owner) = self.owner_kind(node.stat.ephemeral_owner) {
-            self.overlay.freed.push((owner, ephemeral_cost(name)));
+            self.overlay.freed_ephemeral_bytes.push((owner, ephemeral_cost(name)));
         }
         digest
     }
@@ -354,33 +361,33 @@ impl Preparation<'_> {
         // Modified in place, since it is large.
         let mut found = self.overlay.get(self.tree, name);
         let Some(node) = &mut found else { return Err(ErrorCode::NO_NODE) };
-        self.permit(node, perms::WRITE)?;
+        self.check_permission(node, perms::WRITE)?;
         let data_length = request.data.map_or(0, <[u8]>::len);
         self.check_quota(name, data_length as i64 - node.data_length as i64, 0)?;
         let version = check_version(node.stat.version, request.version)?;
         // A Java server crashes when it updates unparsable quota stats, and again on every restart.
-        if is_quota_usage(name) && StatsTrack::of_data(request.data).is_err() {
-            return Err(self.refuse(Reason::QuotaUsage));
+        if is_quota_usage(name) && StatsTrack::from_data(request.data).is_err() {
+            return Err(self.refuse(RejectionReason::QuotaUsage));
         }
-        let (id, before) = (node.node, node.before());
+        let (id, before) = (node.node, node.previous_state());
         let digest = self.change_data(name, node, request.data, version);
         self.overlay.set(name, before, found);
-        self.overlay.known.push(Known::set(id, digest));
+        self.overlay.planned_ops.push(PlannedOp::set(id, digest));
         // The fields of `SetDataTxn`.
-        self.repeat(request.encoded, name, request.data);
+        self.copy_encoded(request.encoded, name, request.data);
         self.out.int(version);
         Ok(())
     }
 
     fn set_acl(&mut self, request: &SetAclRequest<'_>) -> Result<(), ErrorCode> {
         let name = valid_path(request.path.as_deref())?;
-        let acl = self.fix_acl(request.acl.as_deref(), Reason::AclOfSetAcl)?;
+        let acl = self.fix_acl(request.acl.as_deref(), RejectionReason::AclOfSetAcl)?;
         let mut node = self.record(name)?;
-        self.permit(&node, perms::ADMIN)?;
+        self.check_permission(&node, perms::ADMIN)?;
         let version = check_version(node.stat.aversion, request.version)?;
-        let (before, stat) = (node.before(), node.stat);
+        let (before, stat) = (node.previous_state(), node.stat);
         node.stat.aversion = version;
-        node.digest = self.tree.digest_after(name, node.digest, &stat, &node.stat);
+        node.digest = self.tree.digest_after_stat_change(name, node.digest, &stat, &node.stat);
         // The fields of `SetAclTxn`.
         self.out.ustring(Some(name));
         acl::write(self.out, &acl);
@@ -393,9 +400,9 @@ impl Preparation<'_> {
     fn check(&mut self, request: &CheckVersionRequest<'_>) -> Result<(), ErrorCode> {
         let name = valid_path(request.path.as_deref())?;
         let node = self.record(name)?;
-        self.permit(&node, perms::READ)?;
+        self.check_permission(&node, perms::READ)?;
         let version = check_version(node.stat.version, request.version)?;
-        self.overlay.known.push(Known::check());
+        self.overlay.planned_ops.push(PlannedOp::check());
         CheckVersionTxn { path: Some(name.into()), version }.write(self.out);
         Ok(())
     }
@@ -421,8 +428,8 @@ impl Preparation<'_> {
             Refusal::NoQuorum => ErrorCode::NEW_CONFIG_NO_QUORUM,
         })?;
         let mut node = self.record(path::CONFIG)?;
-        self.permit(&node, perms::WRITE)?;
-        let (text, before) = (config.to_text(), node.before());
+        self.check_permission(&node, perms::WRITE)?;
+        let (text, before) = (config.to_text(), node.previous_state());
         self.change_data(path::CONFIG, &mut node, Some(text.as_bytes()), CONFIG_VERSION);
         self.overlay.set(path::CONFIG, before, Some(node));
         SetDataTxn {
@@ -437,7 +444,7 @@ impl Preparation<'_> {
     /// Writes a valid path and data as the client has encoded them, since there is no other
     /// encoding.
     #[inline]
-    fn repeat(&mut self, encoded: &[u8], name: &str, data: Option<&[u8]>) {
+    fn copy_encoded(&mut self, encoded: &[u8], name: &str, data: Option<&[u8]>) {
         let start = self.out.len();
         self.out.extend_from_slice(encoded);
         if cfg!(debug_assertions) {
@@ -475,7 +482,7 @@ impl Preparation<'_> {
         }
         let mut failed = false;
         let budget = *self.ephemeral_budget;
-        self.overlay.known.reserve_exact(requests.len());
+        self.overlay.planned_ops.reserve_exact(requests.len());
         self.out.int(requests.len() as i32);
         for request in requests {
             let start = self.out.len();
@@ -500,7 +507,7 @@ impl Preparation<'_> {
             // checked after each.
             if self.out.len() > self.schemes.max_length_bytes() {
                 *self.ephemeral_budget = budget;
-                return Err(self.refuse(Reason::Transaction));
+                return Err(self.refuse(RejectionReason::Transaction));
             }
         }
         if failed {
@@ -561,12 +568,12 @@ impl Preparation<'_> {
     }
 
     #[inline(always)]
-    fn permit(&mut self, record: &Record, perm: i32) -> Result<(), ErrorCode> {
-        if record.is_open(self.tree) { Ok(()) } else { self.permit_by_acl(record, perm) }
+    fn check_permission(&mut self, record: &Record, perm: i32) -> Result<(), ErrorCode> {
+        if record.is_open(self.tree) { Ok(()) } else { self.check_acl(record, perm) }
     }
 
     #[inline(never)]
-    fn permit_by_acl(&mut self, record: &Record, perm: i32) -> Result<(), ErrorCode> {
+    fn check_acl(&mut self, record: &Record, perm: i32) -> Result<(), ErrorCode> {
         let is_permitted = match &mut self.overlay.permissions {
             Some(permissions) => {
                 permissions.permits(self.schemes, record.acl(self.tree), perm, self.identities)
@@ -603,20 +610,20 @@ impl Preparation<'_> {
         let track = |kind: &str| {
             let node = self.tree.get(&format!("{}{root}/{kind}", path::QUOTA));
             node.map(|node| {
-                StatsTrack::of_data(node.data()).map_err(|_| ErrorCode::MARSHALLING_ERROR)
+                StatsTrack::from_data(node.data()).map_err(|_| ErrorCode::MARSHALLING_ERROR)
             })
             .transpose()
         };
         let Some(limit) = track(QUOTA_LIMITS)? else { return Ok(()) };
-        let of_count = Limit::of(limit.count(), limit.count_hard_limit()).filter(|_| count != 0);
-        let of_bytes = Limit::of(limit.bytes(), limit.byte_hard_limit()).filter(|_| bytes != 0);
-        if of_count.is_none() && of_bytes.is_none() {
+        let count_limit = Limit::of(limit.count(), limit.count_hard_limit()).filter(|_| count != 0);
+        let byte_limit = Limit::of(limit.bytes(), limit.byte_hard_limit()).filter(|_| bytes != 0);
+        if count_limit.is_none() && byte_limit.is_none() {
             return Ok(());
         }
         let Some(usage) = track(QUOTA_USAGE)? else { return Ok(()) };
         let checks = [
-            (false, of_count, usage.count().wrapping_add(count)),
-            (true, of_bytes, usage.bytes().wrapping_add(bytes)),
+            (false, count_limit, usage.count().wrapping_add(count)),
+            (true, byte_limit, usage.bytes().wrapping_add(bytes)),
         ];
         for (of_bytes, limit, usage) in checks {
             let Some(Limit { is_hard, value: limit }) = limit.filter(|limit| usage > limit.value)
@@ -658,7 +665,7 @@ impl Limit {
 
 /// Returns the error with which the ACLs of the committed tree refuse a write before it is ordered.
 /// Everything else passes: parts of a multi, missing nodes, and what cannot be decoded.
-pub fn refusal(
+pub fn check_acl_eagerly(
     tree: &Tree,
     schemes: &Schemes,
     op: OpCode,

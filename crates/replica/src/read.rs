@@ -3,10 +3,10 @@
 
 mod clickhouse;
 
-pub use crate::inbox::Excess;
+pub use crate::inbox::ExceededLimit;
 pub use clickhouse::{ReadPart, read_reads};
 
-use crate::frame::{self, Gap, SHARED_FROM_BYTES};
+use crate::frame::{self, Gap, MIN_SHARED_BYTES};
 use crate::inbox::FrontShared;
 use crate::meter::Meter;
 use crate::request::{Identities, MultiRequest, ReadRequest, read_multi};
@@ -35,14 +35,14 @@ pub enum WatchesAccess<'a> {
 impl WatchesAccess<'_> {
     fn with<T>(&mut self, f: impl FnOnce(&mut Watches) -> T) -> T {
         match self {
-            WatchesAccess::Shared(front) => f(&mut front.change_watches()),
+            WatchesAccess::Shared(front) => f(&mut front.watches_mut()),
             WatchesAccess::Held(watches) => f(watches),
         }
     }
 }
 
 /// Everything that a read of one connection needs.
-pub struct Reading<'a> {
+pub struct ReadContext<'a> {
     /// Committed state.
     pub tree: &'a Tree,
     /// Watches of the connection's front.
@@ -58,11 +58,11 @@ pub struct Reading<'a> {
     /// Receiver of metrics.
     pub meter: &'a mut dyn Meter,
     /// The parent of the node that was read last.
-    pub near: &'a RefCell<ParentCache>,
+    pub parent_cache: &'a RefCell<ParentCache>,
     /// Gets the large parts of the reply, which are left out of its buffer. Empty before each read.
     pub gaps: &'a mut Vec<Gap>,
     /// The limit that the reply has exceeded.
-    pub excess: Option<Excess>,
+    pub exceeded_limit: Option<ExceededLimit>,
 }
 
 /// Ends the reply to a multi or a multiRead.
@@ -71,22 +71,22 @@ pub(crate) fn end_multi(out: &mut Vec<u8>) {
 }
 
 /// A reply with an error.
-pub(crate) enum Refused {
+pub(crate) enum ReadError {
     /// The reply has no body.
     Empty(ErrorCode),
     /// The reply keeps the body that was written so far.
     WithBody(ErrorCode),
 }
 
-impl From<JuteError> for Refused {
+impl From<JuteError> for ReadError {
     fn from(_: JuteError) -> Self {
-        Refused::Empty(ErrorCode::MARSHALLING_ERROR)
+        ReadError::Empty(ErrorCode::MARSHALLING_ERROR)
     }
 }
 
-impl From<ErrorCode> for Refused {
+impl From<ErrorCode> for ReadError {
     fn from(code: ErrorCode) -> Self {
-        Refused::Empty(code)
+        ReadError::Empty(code)
     }
 }
 
@@ -97,7 +97,7 @@ pub(crate) const MULTI_READ_LIMIT_BYTES: usize = 64 << 20;
 /// Longest list of names that leaves room in a frame for the header, the count and a Stat.
 const MAX_LIST_BYTES: usize = frame::MAX_BYTES - 16 - 4 - 68;
 
-impl<'a> Reading<'a> {
+impl<'a> ReadContext<'a> {
     /// Appends the reply to a read. For SetWatches, the events that the client missed come first.
     pub fn serve(
         &mut self,
@@ -118,23 +118,23 @@ impl<'a> Reading<'a> {
         let start = frame::begin(out, xid, zxid, ErrorCode::OK);
         match self.answer(op, &mut r, out) {
             Ok(()) => {}
-            Err(Refused::Empty(code)) => {
+            Err(ReadError::Empty(code)) => {
                 out.truncate(start + frame::ERROR.start);
                 out.int(code.0);
             }
-            Err(Refused::WithBody(code)) => {
+            Err(ReadError::WithBody(code)) => {
                 out[start..][frame::ERROR].copy_from_slice(&code.0.to_be_bytes())
             }
         }
         if !frame::end_with_gaps(out, start, gap_bytes(self.gaps)) {
             self.gaps.clear();
-            self.excess = Some(Excess::Frame);
+            self.exceeded_limit = Some(ExceededLimit::Frame);
         }
     }
 
-    /// Registers a part of the watches of a SetWatches, see [`cut_watches`]. Appends the missed
-    /// events, and no reply.
-    pub(crate) fn serve_part(&mut self, op: ReadKind, part: &[u8], out: &mut Vec<u8>) {
+    /// Registers a part of the watches of a SetWatches, see [`split_off_watches`]. Appends the
+    /// missed events, and no reply.
+    pub(crate) fn set_watches_chunk(&mut self, op: ReadKind, part: &[u8], out: &mut Vec<u8>) {
         // A part has no null and no incomplete path, so it cannot fail.
         let _ = self.set_watches(op, &mut Reader::with_max_length(part, i32::MAX), out);
     }
@@ -145,7 +145,7 @@ impl<'a> Reading<'a> {
         op: ReadKind,
         r: &mut Reader<'_>,
         out: &mut Vec<u8>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), ReadError> {
         match op {
             ReadKind::Ping => {}
             ReadKind::GetData => {
@@ -179,7 +179,7 @@ impl<'a> Reading<'a> {
             ReadKind::GetAllChildrenNumber => {
                 let request = GetAllChildrenNumberRequest::read(r)?;
                 let path = required(request.path.as_deref())?;
-                self.permit(self.node(Some(path))?, perms::READ)?;
+                self.check_permission(self.node(Some(path))?, perms::READ)?;
                 out.int(self.tree.all_children_number(path) as i32);
             }
             ReadKind::GetEphemerals => {
@@ -208,15 +208,15 @@ impl<'a> Reading<'a> {
         Ok(())
     }
 
-    fn exists(&mut self, r: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), Refused> {
+    fn exists(&mut self, r: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), ReadError> {
         let request = ExistsRequest::read(r)?;
         let path = required(request.path.as_deref())?;
         if path.contains('\0') {
             return Err(ErrorCode::BAD_ARGUMENTS.into());
         }
-        let node = self.tree.get_near(path, &mut self.near.borrow_mut());
+        let node = self.tree.get_cached(path, &mut self.parent_cache.borrow_mut());
         if let Some(node) = node {
-            self.permit(node, perms::READ)?;
+            self.check_permission(node, perms::READ)?;
         }
         if request.watch {
             self.watch(path, Mode::Standard, Table::Data);
@@ -228,11 +228,12 @@ impl<'a> Reading<'a> {
 
     /// Appends the ACL of a node. Clients without ADMIN permission do not see the digests of
     /// passwords.
-    fn get_acl(&mut self, r: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), Refused> {
+    fn get_acl(&mut self, r: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), ReadError> {
         let request = GetAclRequest::read(r)?;
         let node = self.node(request.path.as_deref())?;
-        self.permit(node, perms::READ).or_else(|_| self.permit(node, perms::ADMIN))?;
-        let shown = match self.permit(node, perms::ADMIN) {
+        self.check_permission(node, perms::READ)
+            .or_else(|_| self.check_permission(node, perms::ADMIN))?;
+        let shown = match self.check_permission(node, perms::ADMIN) {
             Ok(()) => node.acl().clone(),
             Err(_) => self.schemes.mask_digests(node.acl(), self.identities),
         };
@@ -241,7 +242,7 @@ impl<'a> Reading<'a> {
     }
 
     /// Adds a persistent watch.
-    fn add_watch(&mut self, r: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), Refused> {
+    fn add_watch(&mut self, r: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), ReadError> {
         let request = AddWatchRequest::read(r)?;
         let is_recursive = match request.mode {
             0 => false,
@@ -258,7 +259,7 @@ impl<'a> Reading<'a> {
     }
 
     /// Checks whether the client has a watch, and removes it for [`ReadKind::RemoveWatches`].
-    fn check_watches(&mut self, op: ReadKind, r: &mut Reader<'_>) -> Result<(), Refused> {
+    fn check_watches(&mut self, op: ReadKind, r: &mut Reader<'_>) -> Result<(), ReadError> {
         let request = CheckWatchesRequest::read(r)?;
         let kind = WatcherType::from_wire(request.kind).ok_or(ErrorCode::MARSHALLING_ERROR)?;
         // As in Java, a null path has no watchers.
@@ -275,14 +276,14 @@ impl<'a> Reading<'a> {
     }
 
     #[inline(always)]
-    fn readable(&self, path: &str) -> Result<Node<'a>, Refused> {
+    fn readable(&self, path: &str) -> Result<Node<'a>, ReadError> {
         let node = self.node(Some(path))?;
-        self.permit(node, perms::READ)?;
+        self.check_permission(node, perms::READ)?;
         Ok(node)
     }
 
     pub(crate) fn get_data(&mut self, path: &str, node: Node<'a>, out: &mut Vec<u8>) {
-        if node.data().is_none_or(|data| data.len() < SHARED_FROM_BYTES) {
+        if node.data().is_none_or(|data| data.len() < MIN_SHARED_BYTES) {
             out.buffer(node.data());
         } else {
             self.share_data(node, out);
@@ -303,12 +304,12 @@ impl<'a> Reading<'a> {
         path: &str,
         node: Node<'a>,
         out: &mut Vec<u8>,
-    ) -> Result<(), Refused> {
-        let shared = match self.tree.listed_bytes(node.id()) {
-            ..SHARED_FROM_BYTES => None,
-            SHARED_FROM_BYTES..=MAX_LIST_BYTES => self.tree.shared_children(node.id()),
+    ) -> Result<(), ReadError> {
+        let shared = match self.tree.child_list_bytes_of(node.id()) {
+            ..MIN_SHARED_BYTES => None,
+            MIN_SHARED_BYTES..=MAX_LIST_BYTES => self.tree.shared_children(node.id()),
             _ => {
-                self.excess = Some(Excess::Frame);
+                self.exceeded_limit = Some(ExceededLimit::Frame);
                 return Err(ErrorCode::MARSHALLING_ERROR.into());
             }
         };
@@ -326,9 +327,9 @@ impl<'a> Reading<'a> {
     /// Answers each operation by itself, without setting watches. Writes and null paths, which
     /// raise an exception in Java, end the list: the reply then has an error and the results so
     /// far.
-    fn multi_read(&mut self, r: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), Refused> {
+    fn multi_read(&mut self, r: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), ReadError> {
         let list = read_multi(r).map_err(|_| ErrorCode::MARSHALLING_ERROR)?;
-        let (reads, mut is_cut) = match list {
+        let (reads, mut is_truncated) = match list {
             MultiRequest::Reads(reads) => (reads, false),
             MultiRequest::Writes(writes) => (Vec::new(), !writes.is_empty()),
         };
@@ -337,7 +338,7 @@ impl<'a> Reading<'a> {
         for read in reads {
             let (start, earlier_gaps) = (out.len(), self.gaps.len());
             if start - begin + shared_bytes > MULTI_READ_LIMIT_BYTES {
-                self.excess = Some(Excess::MultiRead);
+                self.exceeded_limit = Some(ExceededLimit::MultiRead);
                 let code = ErrorCode::THROTTLED_OP;
                 MultiHeader { kind: OpCode::ERROR.0, done: false, err: code.0 }.write(out);
                 ErrorResponse { err: code.0 }.write(out);
@@ -350,7 +351,7 @@ impl<'a> Reading<'a> {
                 }
             };
             let Some(path) = path else {
-                is_cut = true;
+                is_truncated = true;
                 break;
             };
             MultiHeader { kind: op.0, done: false, err: 0 }.write(out);
@@ -365,14 +366,14 @@ impl<'a> Reading<'a> {
                 Ok(())
             });
             shared_bytes += gap_bytes(&self.gaps[earlier_gaps..]);
-            if let Err(Refused::Empty(code) | Refused::WithBody(code)) = result {
+            if let Err(ReadError::Empty(code) | ReadError::WithBody(code)) = result {
                 out.truncate(start);
                 MultiHeader { kind: OpCode::ERROR.0, done: false, err: code.0 }.write(out);
                 ErrorResponse { err: code.0 }.write(out);
             }
         }
         end_multi(out);
-        if is_cut { Err(Refused::WithBody(ErrorCode::MARSHALLING_ERROR)) } else { Ok(()) }
+        if is_truncated { Err(ReadError::WithBody(ErrorCode::MARSHALLING_ERROR)) } else { Ok(()) }
     }
 
     /// Registers the watches of a reconnected client, and appends the events that it has missed,
@@ -401,7 +402,7 @@ impl<'a> Reading<'a> {
             SetWatches2::read(r).map_err(bad)?
         };
         let (tree, watcher, relative_zxid) = (self.tree, self.watcher, request.relative_zxid);
-        let is_cut = cut_at_null(&mut request);
+        let is_truncated = truncate_at_null(&mut request);
         let missed =
             self.watches.with(|w| w.set_watches(tree, &request, watcher, Zxid(relative_zxid)));
         // As in ZooKeeper 3.9.6, an event that the client may not see uses up its watch, and a
@@ -414,7 +415,7 @@ impl<'a> Reading<'a> {
                 frame::notification(out, -1, event.kind, event.path);
             }
         }
-        if is_cut { Err(ErrorCode::MARSHALLING_ERROR) } else { Ok(()) }
+        if is_truncated { Err(ErrorCode::MARSHALLING_ERROR) } else { Ok(()) }
     }
 
     pub(crate) fn watch(&mut self, path: &str, mode: Mode, table: Table) {
@@ -423,15 +424,15 @@ impl<'a> Reading<'a> {
     }
 
     #[inline(always)]
-    fn node(&self, path: Option<&str>) -> Result<Node<'a>, Refused> {
+    fn node(&self, path: Option<&str>) -> Result<Node<'a>, ReadError> {
         Ok(self
             .tree
-            .get_near(required(path)?, &mut self.near.borrow_mut())
+            .get_cached(required(path)?, &mut self.parent_cache.borrow_mut())
             .ok_or(ErrorCode::NO_NODE)?)
     }
 
     #[inline]
-    fn permit(&self, node: Node<'_>, perm: i32) -> Result<(), Refused> {
+    fn check_permission(&self, node: Node<'_>, perm: i32) -> Result<(), ReadError> {
         if is_open(node.acl()) || self.schemes.permits(node.acl(), perm, self.identities) {
             Ok(())
         } else {
@@ -448,7 +449,11 @@ pub(crate) fn gap_bytes(gaps: &[Gap]) -> usize {
 
 /// Cuts the first paths off the body of a SetWatches, about `part_bytes` of them, and returns them
 /// as a body of their own. `None` if the body is no longer than that, or is malformed there.
-pub(crate) fn cut_watches(op: ReadKind, body: &mut Vec<u8>, part_bytes: usize) -> Option<Vec<u8>> {
+pub(crate) fn split_off_watches(
+    op: ReadKind,
+    body: &mut Vec<u8>,
+    part_bytes: usize,
+) -> Option<Vec<u8>> {
     const ZXID_BYTES: usize = 8;
     let lists = if op == ReadKind::SetWatches { 3 } else { 5 };
     let number_at = |body: &[u8], at: usize| {
@@ -476,7 +481,7 @@ pub(crate) fn cut_watches(op: ReadKind, body: &mut Vec<u8>, part_bytes: usize) -
 
 /// Cuts the lists at the first null list or path, and returns whether there was one. Java raises an
 /// exception there, when the watches before it are registered.
-fn cut_at_null(request: &mut SetWatches2<'_>) -> bool {
+fn truncate_at_null(request: &mut SetWatches2<'_>) -> bool {
     let lists = [
         &mut request.data_watches,
         &mut request.exist_watches,
@@ -484,23 +489,23 @@ fn cut_at_null(request: &mut SetWatches2<'_>) -> bool {
         &mut request.persistent_watches,
         &mut request.persistent_recursive_watches,
     ];
-    let mut is_cut = false;
+    let mut is_truncated = false;
     for list in lists {
         match list {
-            _ if is_cut => *list = None,
-            None => is_cut = true,
+            _ if is_truncated => *list = None,
+            None => is_truncated = true,
             Some(paths) => {
                 if let Some(at) = paths.iter().position(Option::is_none) {
                     paths.truncate(at);
-                    is_cut = true;
+                    is_truncated = true;
                 }
             }
         }
     }
-    is_cut
+    is_truncated
 }
 
 /// Refuses a null path with the error that Java's exception leads to.
-fn required(path: Option<&str>) -> Result<&str, Refused> {
-    path.ok_or(Refused::Empty(ErrorCode::MARSHALLING_ERROR))
+fn required(path: Option<&str>) -> Result<&str, ReadError> {
+    path.ok_or(ReadError::Empty(ErrorCode::MARSHALLING_ERROR))
 }

@@ -14,7 +14,7 @@ mod format;
 mod state;
 
 pub use format::{FormatError, VERSION, supports_version};
-pub use state::{Connection, ParkedRead, Paths, Serving, State, TrackedSession};
+pub use state::{Connection, ExportedRead, Paths, Serving, State, TrackedSession};
 
 use crate::apply::{Commit, Outcome, apply};
 use crate::core::Core;
@@ -42,7 +42,7 @@ pub enum Busy {
     Election,
     /// The member's lease is not fresh.
     #[error("this server has had no recent contact with the quorum")]
-    OutOfTouch,
+    NoQuorumContact,
     /// A change of the ensemble is logged and not committed.
     #[error("a reconfiguration of the ensemble is in progress")]
     Reconfiguration,
@@ -135,8 +135,8 @@ pub fn adopt(
     state: &State,
     tail: Option<Tail>,
 ) -> Vec<Option<ConnId>> {
-    let service = core.take_over(now, tree, state, tail);
-    fronts.iter_mut().for_each(|front| front.take_over(now, service, &state.bans));
+    let service = core.import_state(now, tree, state, tail);
+    fronts.iter_mut().for_each(|front| front.import_state(now, service, &state.bans));
     let place = |(index, connection): (usize, &Connection)| {
         let has_session = connection.session != SessionId::NONE;
         if has_session && !(service.is_some() && core.may_adopt(now, tree, connection)) {

@@ -46,7 +46,7 @@ pub type Identities = Arc<Vec<Identity>>;
 
 /// A read that waits for earlier writes of its connection.
 #[derive(Clone, Debug)]
-pub struct Parked {
+pub struct QueuedRead {
     /// xid of the request.
     pub xid: i32,
     /// Operation of the request.
@@ -76,7 +76,7 @@ pub struct Write {
     pub identities: Identities,
     /// Reads that the client has submitted before this request and after the previous one for the
     /// core.
-    pub before: Vec<Parked>,
+    pub before: Vec<QueuedRead>,
     /// When the request arrived, in monotonic milliseconds.
     pub received_ms: u64,
 }
@@ -146,7 +146,7 @@ pub enum WriteRequest<'a> {
     Reconfig(ReconfigRequest<'a>),
     /// `multi`
     Multi(Vec<WriteRequest<'a>>),
-    /// A write of ClickHouse Keeper's dialect.
+    /// A write of ClickHouse Keeper's extensions.
     Keeper(KeeperWrite<'a>),
 }
 
@@ -181,7 +181,7 @@ fn read_create<'a, E: From<JuteError>>(
 ) -> Result<WriteRequest<'a>, E> {
     let rest = r.rest();
     let (path, data) = (r.ustring()?, r.buffer()?);
-    let encoded = read_of(rest, r);
+    let encoded = consumed_bytes(rest, r);
     let (acl, flags) = (acl::read(r)?, r.int()?);
     let ttl = if op == CreateKind::Ttl { r.long()? } else { -1 };
     Ok(WriteRequest::Create { op, request: CreateFields { path, data, encoded, acl, flags, ttl } })
@@ -191,12 +191,12 @@ fn read_create<'a, E: From<JuteError>>(
 fn read_set_data<'a>(r: &mut Reader<'a>) -> Result<SetDataFields<'a>, JuteError> {
     let rest = r.rest();
     let (path, data) = (r.ustring()?, r.buffer()?);
-    Ok(SetDataFields { path, data, encoded: read_of(rest, r), version: r.int()? })
+    Ok(SetDataFields { path, data, encoded: consumed_bytes(rest, r), version: r.int()? })
 }
 
 /// Returns what was read of these bytes.
 #[inline]
-fn read_of<'a>(bytes: &'a [u8], r: &Reader<'a>) -> &'a [u8] {
+fn consumed_bytes<'a>(bytes: &'a [u8], r: &Reader<'a>) -> &'a [u8] {
     &bytes[..bytes.len() - r.rest().len()]
 }
 
@@ -206,13 +206,16 @@ impl<'a> WriteRequest<'a> {
     /// # Errors
     /// The bytes are not the record of this operation.
     pub fn read(op: OpCode, r: &mut Reader<'a>) -> Result<Self, JuteError> {
-        Self::read_or(op, r)
+        Self::read_with_error(op, r)
     }
 
     /// Does the same for any kind of error. To convert the error of the result would copy the
     /// request.
     #[inline]
-    pub(crate) fn read_or<E: From<JuteError>>(op: OpCode, r: &mut Reader<'a>) -> Result<Self, E> {
+    pub(crate) fn read_with_error<E: From<JuteError>>(
+        op: OpCode,
+        r: &mut Reader<'a>,
+    ) -> Result<Self, E> {
         Ok(match op.kind() {
             Some(OpKind::Write(WriteKind::Create)) => read_create(CreateKind::Create, r)?,
             Some(OpKind::Write(WriteKind::Create2)) => read_create(CreateKind::Create2, r)?,
@@ -307,12 +310,12 @@ impl WriteRequest<'_> {
     /// After an election this decides whether a request was executed. One that is not recognised
     /// goes to the next leader and is executed twice (`done-once`). So each write has an arm of its
     /// own here, and there must be no `_`.
-    pub(crate) fn can_become(&self, txn: &Txn<'_>) -> bool {
+    pub(crate) fn matches_txn(&self, txn: &Txn<'_>) -> bool {
         if matches!(txn, Txn::Error(_)) {
             return true;
         }
-        let is_same_data = |asked: Option<&[u8]>, logged: Option<&[u8]>| {
-            asked.unwrap_or_default() == logged.unwrap_or_default()
+        let is_same_data = |requested: Option<&[u8]>, logged: Option<&[u8]>| {
+            requested.unwrap_or_default() == logged.unwrap_or_default()
         };
         match self {
             // Any kind of create will do: in a multi, ZooKeeper chooses it by the flags of the
@@ -336,9 +339,9 @@ impl WriteRequest<'_> {
             WriteRequest::Multi(writes) => {
                 let Txn::Multi(parts) = txn else { return false };
                 writes.len() == parts.len()
-                    && writes.iter().zip(parts).all(|(write, part)| write.can_become(part))
+                    && writes.iter().zip(parts).all(|(write, part)| write.matches_txn(part))
             }
-            WriteRequest::Keeper(write) => write.can_become(txn),
+            WriteRequest::Keeper(write) => write.matches_txn(txn),
         }
     }
 }
@@ -380,9 +383,9 @@ const MAX_RESERVED: usize = 128;
 
 /// Reusable buffer for the writes of the next multi.
 #[derive(Default)]
-pub(crate) struct SpareWrites(Vec<WriteRequest<'static>>);
+pub(crate) struct MultiBuffer(Vec<WriteRequest<'static>>);
 
-impl SpareWrites {
+impl MultiBuffer {
     /// Takes the memory.
     #[inline]
     pub fn take<'a>(&mut self) -> Vec<WriteRequest<'a>> {
@@ -391,7 +394,7 @@ impl SpareWrites {
 
     /// Drops the writes, and keeps their memory unless it is unusually much.
     #[inline]
-    pub fn give_back(&mut self, writes: Vec<WriteRequest<'_>>) {
+    pub fn recycle(&mut self, writes: Vec<WriteRequest<'_>>) {
         if writes.capacity() <= MAX_RESERVED {
             self.0 = emptied(writes);
         }
@@ -434,11 +437,11 @@ pub(crate) fn read_multi_into<'a>(
                 | WriteKind::Create2
                 | WriteKind::CreateContainer
                 | WriteKind::CreateTtl,
-            )) => read_create_of_multi(op, r)?,
+            )) => read_create_in_multi(op, r)?,
             // Like the next arm, without a copy of the larger request.
             Some(OpKind::Write(WriteKind::SetData)) => WriteRequest::SetData(read_set_data(r)?),
             Some(OpKind::Write(WriteKind::Delete) | OpKind::Internal(InternalKind::Check)) => {
-                WriteRequest::read_or::<BadMulti>(op, r)?
+                WriteRequest::read_with_error::<BadMulti>(op, r)?
             }
             Some(OpKind::Read(ReadKind::GetData)) => {
                 reads.push(ReadRequest::GetData(GetDataRequest::read(r)?));
@@ -448,7 +451,7 @@ pub(crate) fn read_multi_into<'a>(
                 reads.push(ReadRequest::GetChildren(GetChildrenRequest::read(r)?));
                 continue;
             }
-            // A multi with Keeper's parts has a code of its own, where the dialect is spoken.
+            // A multi with Keeper's parts has a code of its own, where the extensions are enabled.
             Some(
                 OpKind::Write(
                     WriteKind::SetAcl
@@ -487,7 +490,7 @@ pub(crate) fn read_multi_into<'a>(
 /// Returns the operations of a multi's writes, found by their lengths and without decoding them. It
 /// ends early in a body that cannot be read, which is refused when it is decoded.
 #[inline]
-pub(crate) fn part_ops(body: &[u8]) -> impl Iterator<Item = OpCode> {
+pub(crate) fn multi_op_codes(body: &[u8]) -> impl Iterator<Item = OpCode> {
     /// Skips `before` bytes, and then a string or buffer.
     #[inline]
     fn skip(bytes: &[u8], before: usize) -> Option<&[u8]> {
@@ -543,18 +546,18 @@ pub(crate) fn part_ops(body: &[u8]) -> impl Iterator<Item = OpCode> {
 /// What the cost of a write scales with, besides its length. A short request that changes many
 /// znodes must declare that here, or it delays other clients' writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Work {
+pub(crate) enum WriteCost {
     /// Nothing: it changes one znode at most.
     Fixed,
     /// The number of its parts.
     Parts,
     /// The ephemerals of its session.
     Ephemerals,
-    /// Its parts in Keeper's dialect, and the subtrees that they remove.
+    /// Its parts in Keeper's extensions, and the subtrees that they remove.
     KeeperParts,
 }
 
-impl Work {
+impl WriteCost {
     #[inline]
     pub fn of(op: OpCode) -> Self {
         match op.kind() {
@@ -580,11 +583,13 @@ impl Work {
 }
 
 /// Decodes a create within a multi.
-pub(crate) fn read_create_of_multi<'a>(
+pub(crate) fn read_create_in_multi<'a>(
     op: OpCode,
     r: &mut Reader<'a>,
 ) -> Result<WriteRequest<'a>, BadMulti> {
-    let WriteRequest::Create { op, mut request } = WriteRequest::read_or::<BadMulti>(op, r)? else {
+    let WriteRequest::Create { op, mut request } =
+        WriteRequest::read_with_error::<BadMulti>(op, r)?
+    else {
         unreachable!("{op:?} creates")
     };
     let op = match op {
@@ -736,7 +741,7 @@ mod tests {
             assert_eq!(decoded.unwrap().parts.len(), ops.len());
             for length in 0..=bytes.len() {
                 let whole = ends.iter().filter(|end| **end <= length).count();
-                assert_eq!(part_ops(&bytes[..length]).collect::<Vec<_>>(), ops[..whole]);
+                assert_eq!(multi_op_codes(&bytes[..length]).collect::<Vec<_>>(), ops[..whole]);
             }
         }
     }

@@ -35,7 +35,7 @@ impl RecentlyClosed {
     const MAX_ENTRIES: usize = 1 << 16;
 
     /// Adds a session. Drops the oldest one if there are too many.
-    pub fn note(&mut self, id: SessionId) {
+    pub fn insert(&mut self, id: SessionId) {
         if self.known.insert(id) {
             self.in_order.push_back(id);
         }
@@ -86,7 +86,7 @@ pub struct Session {
     /// session elsewhere. `None` after an election, until the first write.
     pub owner: Option<Owner>,
     /// Whether the owner is a connection that has closed.
-    pub has_left: bool,
+    pub has_peer_closed: bool,
     /// The servers to which its client may be connected. Expiry waits while one of them is
     /// unreachable and may still hold a lease.
     pub whereabouts: SessionLocation,
@@ -129,7 +129,7 @@ impl SessionTracker {
 
     /// Adds a session, or replaces it.
     pub fn open(&mut self, now_ms: u64, id: SessionId, timeout_ms: i32, owner: Option<Owner>) {
-        let deadline = self.on_own_clock(self.deadline(now_ms, timeout_ms));
+        let deadline = self.to_tracker_time(self.deadline(now_ms, timeout_ms));
         let mut whereabouts = SessionLocation::default();
         whereabouts.heard(now_ms, timeout_ms.unsigned_abs().into(), None);
         let session = Session {
@@ -138,7 +138,7 @@ impl SessionTracker {
             deadline,
             closing: false,
             owner,
-            has_left: false,
+            has_peer_closed: false,
             whereabouts,
         };
         if let Some(old) = self.sessions.insert(id, session) {
@@ -150,11 +150,11 @@ impl SessionTracker {
     /// Postpones the deadline of a session that was heard from. Returns false if it is unknown or
     /// closing.
     pub fn touch(&mut self, now_ms: u64, id: SessionId, timeout_ms: i32) -> bool {
-        self.touch_through(now_ms, id, timeout_ms, None)
+        self.touch_via(now_ms, id, timeout_ms, None)
     }
 
     /// Like [`Self::touch`] for a heartbeat that may have come through a learner.
-    pub fn touch_through(
+    pub fn touch_via(
         &mut self,
         now_ms: u64,
         id: SessionId,
@@ -162,7 +162,7 @@ impl SessionTracker {
         learner: Option<Sid>,
     ) -> bool {
         let deadline_ms = self.deadline(now_ms, timeout_ms);
-        let deadline = self.on_own_clock(deadline_ms);
+        let deadline = self.to_tracker_time(deadline_ms);
         let Some(session) = self.sessions.get_mut(&id) else { return false };
         if session.closing {
             return false;
@@ -188,7 +188,7 @@ impl SessionTracker {
 
     /// Records the timeout of a connection that was kept across an election, and counts it from now
     /// unless the deadline is later.
-    pub fn keep(&mut self, now_ms: u64, id: SessionId, timeout_ms: i32) {
+    pub fn touch_kept(&mut self, now_ms: u64, id: SessionId, timeout_ms: i32) {
         self.touch(now_ms, id, timeout_ms);
         self.sessions.entry(id).and_modify(|session| session.resumed_ms = timeout_ms);
     }
@@ -201,16 +201,16 @@ impl SessionTracker {
     /// Replaces the owner of a session, and returns the previous one.
     pub fn attach(&mut self, id: SessionId, owner: Option<Owner>) -> Option<Owner> {
         let session = self.sessions.get_mut(&id)?;
-        session.has_left = false;
+        session.has_peer_closed = false;
         std::mem::replace(&mut session.owner, owner)
     }
 
     /// Records that a connection has closed. It remains the owner.
-    pub fn leave(&mut self, id: SessionId, connection: ConnId) {
+    pub fn mark_disconnected(&mut self, id: SessionId, connection: ConnId) {
         if let Some(session) =
             self.sessions.get_mut(&id).filter(|session| session.connection() == Some(connection))
         {
-            session.has_left = true;
+            session.has_peer_closed = true;
         }
     }
 
@@ -219,7 +219,7 @@ impl SessionTracker {
     pub fn connections(&self) -> impl Iterator<Item = (SessionId, ConnId, i32)> {
         self.sessions
             .iter()
-            .filter(|(_, session)| !session.has_left)
+            .filter(|(_, session)| !session.has_peer_closed)
             .filter_map(|(id, session)| Some((*id, session.connection()?, session.resumed_ms)))
     }
 
@@ -256,7 +256,7 @@ impl SessionTracker {
     /// Takes a session that has expired, and returns it with its timeout. It stays tracked, but
     /// does not expire again.
     pub fn next_expired(&mut self, now_ms: u64) -> Option<(SessionId, i32)> {
-        let now = self.on_own_clock(now_ms);
+        let now = self.to_tracker_time(now_ms);
         let mut bucket = self.buckets.first_entry().filter(|bucket| *bucket.key() <= now)?;
         let id = bucket.get_mut().pop_first().expect("no bucket is empty");
         if bucket.get().is_empty() {
@@ -274,7 +274,7 @@ impl SessionTracker {
 
     /// Restarts the timeouts of the sessions whose clients an outage may have disconnected. This
     /// does not count as hearing from them, so recurring outages cannot keep a dead session alive.
-    pub fn restart_displaced(&mut self, outage_ms: Range<u64>) {
+    pub fn restart_after_outage(&mut self, outage_ms: Range<u64>) {
         let restarted = |(id, session, deadline_ms): (SessionId, &Session, u64)| {
             let timeout_ms =
                 session.whereabouts.displaced_timeout_ms(outage_ms.clone(), self.tick_ms / 2)?;
@@ -316,12 +316,12 @@ impl SessionTracker {
 
     /// Converts a time to the clock of the deadlines, which stands still during pauses. So a pause
     /// moves all of them without touching any.
-    fn on_own_clock(&self, mono_ms: u64) -> i64 {
+    fn to_tracker_time(&self, mono_ms: u64) -> i64 {
         mono_ms.cast_signed() - self.paused_ms.cast_signed()
     }
 
     fn move_to(&mut self, id: SessionId, deadline_ms: u64) {
-        let deadline = self.on_own_clock(deadline_ms);
+        let deadline = self.to_tracker_time(deadline_ms);
         let Some(session) = self.sessions.get_mut(&id) else { return };
         let old = std::mem::replace(&mut session.deadline, deadline);
         self.leave_bucket(id, old);
@@ -356,13 +356,16 @@ mod tests {
 
     #[test]
     fn a_session_expires_within_one_tick_after_its_timeout() {
-        for heard_ms in [0, 1, 999, 1000, 12_345] {
+        for last_contact_ms in [0, 1, 999, 1000, 12_345] {
             let mut tracker = SessionTracker::new(1000);
             let id = SessionId(7);
             tracker.open(0, id, 4000, None);
-            assert!(tracker.touch(heard_ms, id, 4000));
+            assert!(tracker.touch(last_contact_ms, id, 4000));
             let end = tracker.next_expiry_ms().unwrap();
-            assert!(end > heard_ms + 4000 && end <= heard_ms + 5000, "{heard_ms} -> {end}");
+            assert!(
+                end > last_contact_ms + 4000 && end <= last_contact_ms + 5000,
+                "{last_contact_ms} -> {end}"
+            );
             assert_eq!(tracker.expired(end - 1), []);
             assert_eq!(tracker.expired(end), [(id, 4000)]);
         }

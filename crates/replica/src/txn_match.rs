@@ -18,10 +18,10 @@ pub(crate) fn matches_txn(op: OpCode, body: &[u8], payload: &[u8]) -> bool {
     match op.kind() {
         Some(OpKind::Write(WriteKind::Multi)) => {
             let Ok(MultiRequest::Writes(writes)) = read_multi(&mut r) else { return false };
-            WriteRequest::Multi(writes).can_become(&txn)
+            WriteRequest::Multi(writes).matches_txn(&txn)
         }
         Some(OpKind::Write(_)) => {
-            WriteRequest::read(op, &mut r).is_ok_and(|write| write.can_become(&txn))
+            WriteRequest::read(op, &mut r).is_ok_and(|write| write.matches_txn(&txn))
         }
         Some(OpKind::Control(ControlKind::CloseSession)) => matches!(txn, Txn::CloseSession(_)),
         Some(OpKind::Internal(InternalKind::CreateSession)) => matches!(txn, Txn::CreateSession(_)),

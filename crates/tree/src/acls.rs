@@ -3,7 +3,7 @@
 //! Nodes refer to an ACL by its place in the table.
 
 use crate::id_table::IdTable;
-use oxkeeper_proto::collections::Seeded;
+use oxkeeper_proto::collections::SeededState;
 use oxkeeper_proto::{AclEntry, AclList, acl};
 use std::hash::BuildHasher;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub(crate) struct Acls {
     /// Places by the hash of their lists. Each node may have an ACL of its own, so the table must
     /// grow in parts.
     by_list: IdTable,
-    hasher: Seeded,
+    hasher: SeededState,
     /// Place of the last acquired ACL. Most nodes have the same one as the node before.
     recent: u32,
     last_id: i64,
@@ -51,7 +51,7 @@ impl Default for Acls {
             entries: vec![Some(open)],
             free: Vec::new(),
             by_list: IdTable::default(),
-            hasher: Seeded::default(),
+            hasher: SeededState::default(),
             recent: OPEN,
             last_id: 0,
             known: 0,
@@ -79,7 +79,7 @@ impl Acls {
             && let Some(recent) = &self.entries[self.recent as usize]
             && acl::is_same(&recent.list, list)
         {
-            self.add_use(self.recent);
+            self.retain(self.recent);
             return self.recent;
         }
         self.recent = self.acquire_list(acl::from_records(list));
@@ -90,7 +90,7 @@ impl Acls {
     pub fn acquire_list(&mut self, list: AclList) -> u32 {
         let hash = self.hasher.hash_one(&list);
         if let Some(place) = self.find(hash, &list) {
-            self.add_use(place);
+            self.retain(place);
             return place;
         }
         self.last_id = self.last_id.wrapping_add(1);
@@ -113,7 +113,7 @@ impl Acls {
         by_list.fill(vacancy, place);
     }
 
-    pub fn add_use(&mut self, place: u32) {
+    pub fn retain(&mut self, place: u32) {
         if place != OPEN {
             self.entries[place as usize].as_mut().expect("a used ACL is in the table").uses += 1;
         }
@@ -186,15 +186,15 @@ impl Acls {
         self.drop_some_unused(FREED_AT_THAW);
     }
 
-    fn drop_some_unused(&mut self, most: usize) {
-        for _ in 0..most {
+    fn drop_some_unused(&mut self, limit: usize) {
+        for _ in 0..limit {
             let Some(place) = self.unused.pop() else { return };
             self.drop_unused(place);
         }
     }
 
     /// Returns the entry at a place if it belongs into the table of a snapshot.
-    pub fn listed(&self, place: u32) -> Option<&Entry> {
+    pub fn snapshot_entry(&self, place: u32) -> Option<&Entry> {
         self.entries[place as usize].as_ref().filter(|e| e.is_known && e.id != OPEN_ID)
     }
 

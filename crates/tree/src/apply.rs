@@ -4,17 +4,17 @@
 //! replayed after them. So a create may find its node, and a delete may find none. Both are handled
 //! as in Java.
 
-use crate::contents::{Changed, NewContent};
+use crate::contents::{ModifiedStat, NewContent};
 use crate::digest::NodeDigest;
 use crate::outliers::{self, Measure};
 use crate::owners::{self, OwnerKind};
 use crate::parent_cache;
 use crate::plan::ChildKey;
 use crate::quota;
-use crate::slots::Extra;
+use crate::slots::ExtraFields;
 use crate::tree::{NewNode, ROOT, Tree, stat_of, utf16_length};
 use oxkeeper_proto::records::{Acl, Stat, StatPersisted};
-use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn, Outline, Txn};
+use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn, OpSummary, Txn};
 use oxkeeper_proto::{AclList, ErrorCode, OpCode, SessionId, Zxid, clickhouse, java_string, path};
 use std::borrow::Cow;
 
@@ -60,7 +60,7 @@ pub trait ChangeSink {
 
     /// Handles a part of a transaction that [`Tree::apply_planned`] has applied. `stat` is that of
     /// a node which was created or set.
-    fn part_applied(&mut self, _part: &Outline<'_>, _stat: Option<&Stat>) {}
+    fn part_applied(&mut self, _part: &OpSummary<'_>, _stat: Option<&Stat>) {}
 }
 
 /// Ignores all changes, for replay.
@@ -199,7 +199,7 @@ pub(crate) struct NewData<'a> {
 
 /// zxid and time of a transaction.
 #[derive(Clone, Copy)]
-pub(crate) struct When {
+pub(crate) struct TxnStamp {
     pub zxid: i64,
     pub time: i64,
 }
@@ -208,11 +208,11 @@ impl Tree {
     /// Applies a transaction, and passes each change to `sink`.
     pub fn apply(&mut self, txn: &LoggedTxn<'_>, sink: &mut impl ChangeSink) -> Applied {
         let header = &txn.header;
-        let when = When { zxid: header.zxid, time: header.time };
+        let stamp = TxnStamp { zxid: header.zxid, time: header.time };
         let (err, result) = match &txn.txn {
             Txn::Multi(txns) => {
                 let (err, results) =
-                    self.apply_multi(txns, SessionId(header.client_id), when, sink);
+                    self.apply_multi(txns, SessionId(header.client_id), stamp, sink);
                 (err, OpResult::Multi(results))
             }
             Txn::SetAcl(t) => match self.set_acl(text(&t.path), t.acl.as_deref(), t.version) {
@@ -230,7 +230,7 @@ impl Tree {
                 self.close_session(SessionId(header.client_id), listed, header.zxid, sink);
                 (ErrorCode::OK, OpResult::Nothing)
             }
-            single => match self.apply_one(single, SessionId(header.client_id), when, sink) {
+            single => match self.apply_one(single, SessionId(header.client_id), stamp, sink) {
                 (err, Some(stat)) => (err, OpResult::Stat(stat)),
                 (err, None) => (err, OpResult::Nothing),
             },
@@ -276,7 +276,7 @@ impl Tree {
         &mut self,
         txns: &[Txn<'_>],
         session: SessionId,
-        when: When,
+        stamp: TxnStamp,
         sink: &mut impl ChangeSink,
     ) -> (ErrorCode, Vec<SubResult>) {
         let has_failed = txns.iter().any(|t| matches!(t, Txn::Error(_)));
@@ -297,7 +297,7 @@ impl Tree {
                     SubResult { op: OpCode::ERROR, err, stat: None }
                 }
                 txn => {
-                    let (err, stat) = self.apply_one(txn, session, when, sink);
+                    let (err, stat) = self.apply_one(txn, session, stamp, sink);
                     SubResult { op: txn.op(), err, stat }
                 }
             };
@@ -315,7 +315,7 @@ impl Tree {
         &mut self,
         txn: &Txn<'_>,
         session: SessionId,
-        when: When,
+        stamp: TxnStamp,
         sink: &mut impl ChangeSink,
     ) -> (ErrorCode, Option<Stat>) {
         let create = |path, data, acl, parent_cversion, owner| Create {
@@ -330,9 +330,9 @@ impl Tree {
                 let owner = if t.ephemeral { session.0 } else { 0 };
                 let new =
                     create(text(&t.path), t.data, t.acl.as_deref(), t.parent_c_version, owner);
-                let result = self.create(&new, when, sink);
+                let result = self.create(&new, stamp, sink);
                 if matches!((txn, &result), (Txn::Create(_), Err(ErrorCode::NODE_EXISTS))) {
-                    self.bump_parent(new.path, new.parent_cversion, when.zxid);
+                    self.bump_parent(new.path, new.parent_cversion, stamp.zxid);
                 }
                 result.map(Some)
             }
@@ -340,7 +340,7 @@ impl Tree {
                 Some(owner) => {
                     let new =
                         create(text(&t.path), t.data, t.acl.as_deref(), t.parent_c_version, owner);
-                    self.create(&new, when, sink).map(Some)
+                    self.create(&new, stamp, sink).map(Some)
                 }
                 // Oxkeeper never writes such a transaction, and ZooKeeper exits on reading one.
                 None => Err(ErrorCode::BAD_ARGUMENTS),
@@ -353,13 +353,13 @@ impl Tree {
                     t.parent_c_version,
                     owners::CONTAINER,
                 );
-                self.create(&new, when, sink).map(Some)
+                self.create(&new, stamp, sink).map(Some)
             }
             Txn::Delete(t) | Txn::DeleteContainer(t) => {
-                self.delete(text(&t.path), when.zxid, sink).map(|()| None)
+                self.delete(text(&t.path), stamp.zxid, sink).map(|()| None)
             }
             Txn::SetData(t) | Txn::Reconfig(t) => {
-                self.set_data(text(&t.path), t.data, t.version, when, sink).map(Some)
+                self.set_data(text(&t.path), t.data, t.version, stamp, sink).map(Some)
             }
             Txn::Check(_) => Ok(None),
             Txn::Error(t) => Err(ErrorCode(t.err)),
@@ -377,7 +377,7 @@ impl Tree {
     fn create(
         &mut self,
         new: &Create<'_>,
-        when: When,
+        stamp: TxnStamp,
         sink: &mut impl ChangeSink,
     ) -> Result<Stat, ErrorCode> {
         let path = new.path;
@@ -389,7 +389,7 @@ impl Tree {
         }
         let owner_kind = OwnerKind::of(new.owner, self.options).ok_or(ErrorCode::BAD_ARGUMENTS)?;
         let child = NewChild {
-            parent: self.locate_parent(parent_path).ok_or(ErrorCode::NO_NODE)?,
+            parent: self.find_parent_for_write(parent_path).ok_or(ErrorCode::NO_NODE)?,
             path: NodePath::of(path),
             key: None,
             data: new.data,
@@ -399,13 +399,13 @@ impl Tree {
             owner_kind,
             parent_cversion: new.parent_cversion,
         };
-        self.create_child(&child, when, sink)
+        self.create_child(&child, stamp, sink)
     }
 
     pub(crate) fn create_child(
         &mut self,
         new: &NewChild<'_>,
-        when: When,
+        stamp: TxnStamp,
         sink: &mut impl ChangeSink,
     ) -> Result<Stat, ErrorCode> {
         let NewChild { parent, path, data, .. } = *new;
@@ -425,17 +425,17 @@ impl Tree {
             }
         };
         self.preserve(parent);
-        self.count_creation(parent, parent_path, new.parent_cversion, when.zxid);
+        self.count_creation(parent, parent_path, new.parent_cversion, stamp.zxid);
         let stat = StatPersisted {
-            czxid: when.zxid,
-            mzxid: when.zxid,
-            ctime: when.time,
-            mtime: when.time,
+            czxid: stamp.zxid,
+            mzxid: stamp.zxid,
+            ctime: stamp.time,
+            mtime: stamp.time,
             version: 0,
             cversion: 0,
             aversion: 0,
             ephemeral_owner: new.owner,
-            pzxid: when.zxid,
+            pzxid: stamp.zxid,
         };
         let digest = new.digest.unwrap_or_else(|| self.digest_of(&path.text(), data, &stat));
         let (acl, owner_kind) = (new.acl, new.owner_kind);
@@ -453,7 +453,7 @@ impl Tree {
         });
         let data_length = data.map_or(0, <[u8]>::len) as i64;
         self.data_size += path.length() + data_length;
-        self.note_keeper_flags(path);
+        self.track_keeper_flags(path);
         // The reply has the Stat before the next lines, which may rewrite the usage of a new quota.
         let created = stat_of(&stat, data_length as usize, 0, owner_kind);
         if parent_path.starts_with(quota::QUOTAS.as_bytes()) {
@@ -466,25 +466,25 @@ impl Tree {
         }
         if !sink.is_idle() {
             let (acl, parent_acl) = (self.acls.list(acl), self.node(parent).acl());
-            sink.change(Zxid(when.zxid), &Change::Created { path: &path.text(), acl, parent_acl });
+            sink.change(Zxid(stamp.zxid), &Change::Created { path: &path.text(), acl, parent_acl });
         }
         Ok(created)
     }
 
     /// Counts a new child of a node. -1 stands for the next number.
     fn count_creation(&mut self, parent: u32, parent_path: &[u8], cversion: i32, zxid: i64) {
-        let counts_digest = self.counts_digest;
+        let updates_digest = self.updates_digest;
         let extra = self.slots.extra_mut(parent);
         let cversion = if cversion == -1 { extra.cversion.wrapping_add(1) } else { cversion };
         if cversion > extra.cversion {
-            let change = |extra: &mut Extra| (extra.cversion, extra.pzxid) = (cversion, zxid);
-            if counts_digest {
+            let change = |extra: &mut ExtraFields| (extra.cversion, extra.pzxid) = (cversion, zxid);
+            if updates_digest {
                 self.change_stat(parent, parent_path, change)
             } else {
                 change(extra)
             }
-            if outliers::is_high(cversion) {
-                self.note_outlier(Measure::Sequence, parent);
+            if outliers::is_near_overflow(cversion) {
+                self.record_outlier(Measure::Sequence, parent);
             }
         }
     }
@@ -504,7 +504,7 @@ impl Tree {
         sink: &mut impl ChangeSink,
     ) -> Result<(), ErrorCode> {
         let (parent_path, name) = split(path).ok_or(ErrorCode::BAD_ARGUMENTS)?;
-        let parent = self.locate_parent(parent_path).ok_or(ErrorCode::NO_NODE)?;
+        let parent = self.find_parent_for_write(parent_path).ok_or(ErrorCode::NO_NODE)?;
         // Also if the node is gone: a fuzzy snapshot may contain its deletion without the effect on
         // the parent.
         self.count_deletion(parent, parent_path.as_bytes(), zxid);
@@ -523,7 +523,7 @@ impl Tree {
     }
 
     /// Deletes a node and counts that in its parent.
-    pub(crate) fn delete_counted(
+    pub(crate) fn delete_and_update_parent(
         &mut self,
         slot: u32,
         path: NodePath<'_>,
@@ -570,12 +570,12 @@ impl Tree {
         let data_length = self.node(slot).data().map_or(0, <[u8]>::len) as i64;
         self.data_size -= path.length() + data_length;
         self.remove(slot, path.bytes.len());
-        self.note_keeper_flags(path);
+        self.track_keeper_flags(path);
         data_length
     }
 
     #[inline]
-    fn note_keeper_flags(&mut self, path: NodePath<'_>) {
+    fn track_keeper_flags(&mut self, path: NodePath<'_>) {
         if path.bytes == clickhouse::FLAGS_PATH.as_bytes() {
             self.keeper_flags_changes = self.keeper_flags_changes.wrapping_add(1);
         }
@@ -629,10 +629,10 @@ impl Tree {
         sink: &mut impl ChangeSink,
     ) {
         self.ensure_config_node();
-        let when = When { zxid: version.0, time: time_ms };
+        let stamp = TxnStamp { zxid: version.0, time: time_ms };
         // This fails if the tree of another server lacks /zookeeper, and then shows no
         // configuration.
-        let _ = self.set_data(path::CONFIG, Some(config.as_bytes()), -1, when, sink);
+        let _ = self.set_data(path::CONFIG, Some(config.as_bytes()), -1, stamp, sink);
     }
 
     fn set_data(
@@ -640,12 +640,12 @@ impl Tree {
         path: &str,
         data: Option<&[u8]>,
         version: i32,
-        when: When,
+        stamp: TxnStamp,
         sink: &mut impl ChangeSink,
     ) -> Result<Stat, ErrorCode> {
-        let slot = self.locate(path).ok_or(ErrorCode::NO_NODE)?;
+        let slot = self.find_for_write(path).ok_or(ErrorCode::NO_NODE)?;
         let new = NewData { path: NodePath::of(path), data, digest: None, version };
-        Ok(self.set_data_at(slot, &new, when, sink))
+        Ok(self.set_data_at(slot, &new, stamp, sink))
     }
 
     // A Stat that is returned through memory stalls the processor when the caller copies it.
@@ -654,14 +654,14 @@ impl Tree {
         &mut self,
         slot: u32,
         new: &NewData<'_>,
-        when: When,
+        stamp: TxnStamp,
         sink: &mut impl ChangeSink,
     ) -> Stat {
         let NewData { path, data, .. } = *new;
         self.preserve(slot);
         let node = self.node(slot);
         let (old_length, owner) = (node.content().data_length(), node.content().owner());
-        let changed = Changed { mzxid: when.zxid, mtime: when.time, version: new.version };
+        let changed = ModifiedStat { mzxid: stamp.zxid, mtime: stamp.time, version: new.version };
         let after = node.persisted_after(changed);
         let stat =
             stat_of(&after, data.map_or(0, <[u8]>::len), node.child_count(), node.owner_kind());
@@ -672,23 +672,23 @@ impl Tree {
             &NewContent { data, changed: Some(changed), owner },
             digest,
         );
-        self.count_digest(before, digest);
+        self.update_digest(before, digest);
         if difference != 0 {
             self.data_size += difference;
-            self.slots.count_below(self.slots.get(slot).parent, 0, difference);
+            self.slots.add_to_ancestor_totals(self.slots.get(slot).parent, 0, difference);
         }
         if data.is_some_and(|data| data.len() >= self.options.large_data_bytes) {
-            self.note_outlier(Measure::Data, slot);
+            self.record_outlier(Measure::Data, slot);
         }
-        if outliers::is_high(new.version) {
-            self.note_outlier(Measure::Version, slot);
+        if outliers::is_near_overflow(new.version) {
+            self.record_outlier(Measure::Version, slot);
         }
         if self.quotas.has_any() {
             self.quota_changed(&path.text(), difference, 0);
         }
         if !sink.is_idle() {
             sink.change(
-                Zxid(when.zxid),
+                Zxid(stamp.zxid),
                 &Change::DataChanged { path: &path.text(), acl: self.node(slot).acl() },
             );
         }
@@ -701,7 +701,7 @@ impl Tree {
         acl: Option<&[Acl<'_>]>,
         version: i32,
     ) -> Result<Stat, ErrorCode> {
-        let slot = self.locate(path).ok_or(ErrorCode::NO_NODE)?;
+        let slot = self.find_for_write(path).ok_or(ErrorCode::NO_NODE)?;
         self.preserve(slot);
         let acl = self.acls.acquire(acl);
         let old = std::mem::replace(&mut self.slots.get_mut(slot).acl, acl);
@@ -709,8 +709,8 @@ impl Tree {
         if version != 0 || self.slots.extra(slot).is_some() {
             self.change_stat(slot, path.as_bytes(), |extra| extra.aversion = version);
         }
-        if outliers::is_high(version) {
-            self.note_outlier(Measure::Version, slot);
+        if outliers::is_near_overflow(version) {
+            self.record_outlier(Measure::Version, slot);
         }
         Ok(self.node(slot).stat())
     }
@@ -741,15 +741,15 @@ impl Tree {
     }
 
     /// Replaces the usage of a quota, without a change of version or zxid and without events.
-    pub(crate) fn rewrite(&mut self, slot: u32, path: &str, data: &[u8]) {
+    pub(crate) fn write_quota_stats(&mut self, slot: u32, path: &str, data: &[u8]) {
         self.preserve(slot);
         let old = self.slots.content(self.slots.get(slot));
         let new = NewContent { data: Some(data), changed: old.changed(), owner: old.owner() };
         let difference = data.len() as i64 - old.data_length() as i64;
-        self.slots.count_below(self.slots.get(slot).parent, 0, difference);
+        self.slots.add_to_ancestor_totals(self.slots.get(slot).parent, 0, difference);
         let digest = self.digest_of(path, Some(data), &self.persisted(slot));
         let before = self.slots.set_content(slot, &new, digest);
-        self.count_digest(before, digest);
+        self.update_digest(before, digest);
     }
 }
 

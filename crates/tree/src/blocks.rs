@@ -7,7 +7,7 @@ use std::ops::Range;
 /// Number of pages in a block. Memory that is not used is not touched either.
 const PAGES: usize = 512;
 /// Number of pages that are announced together.
-const ANNOUNCED: usize = 32;
+const PREFAULT_PAGES: usize = 32;
 
 /// Memory that is used soon, as addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,11 +45,11 @@ impl Blocks {
         };
         let block = &mut self.blocks[number];
         let page = block.free.pop()?;
-        if self.may_grow && block.used.is_multiple_of(ANNOUNCED) {
+        if self.may_grow && block.used.is_multiple_of(PREFAULT_PAGES) {
             let at = |page: usize| block.start + page.min(PAGES) * page_bytes;
-            let first = if block.used == 0 { 0 } else { block.used + ANNOUNCED };
+            let first = if block.used == 0 { 0 } else { block.used + PREFAULT_PAGES };
             self.ahead.push(Ahead {
-                next: at(first)..at(block.used + 2 * ANNOUNCED),
+                next: at(first)..at(block.used + 2 * PREFAULT_PAGES),
                 block: at(0)..at(PAGES),
             });
         }
@@ -66,7 +66,7 @@ impl Blocks {
     }
 
     /// Takes a page back. The memory of a block is freed with the last one.
-    pub fn give_back(&mut self, mut page: BytesMut, block: u16) {
+    pub fn recycle(&mut self, mut page: BytesMut, block: u16) {
         let block = &mut self.blocks[usize::from(block)];
         page.clear();
         block.free.push(page);
@@ -107,7 +107,7 @@ mod tests {
         blocks.may_grow = false;
         assert!(blocks.take(PAGE_BYTES).is_none());
         let (page, block) = pages.swap_remove(PAGES / 2);
-        blocks.give_back(page, block);
+        blocks.recycle(page, block);
         assert_eq!(
             blocks.take(PAGE_BYTES).map(|(page, from)| (page.len(), from)),
             Some((0, block)),
@@ -122,7 +122,7 @@ mod tests {
         blocks.may_grow = false;
         for (page, block) in pages {
             assert!(!blocks.blocks[0].free.is_empty());
-            blocks.give_back(page, block);
+            blocks.recycle(page, block);
         }
         assert!(blocks.blocks[0].free.is_empty() && blocks.take(PAGE_BYTES).is_none());
     }

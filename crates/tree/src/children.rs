@@ -37,7 +37,7 @@ const SINGLES_IN_PART: usize = 256;
 /// Number of names up to which a list is sorted.
 const MAX_SORTED: usize = 1024;
 /// Number of names up to which a small array for the keys is enough.
-const FEW: usize = 32;
+const MAX_INLINE_KEYS: usize = 32;
 /// Size of Java's table at the beginning, as a power of two.
 const MIN_BITS: u8 = 3;
 
@@ -107,7 +107,7 @@ impl<T: Default> Clone for Cached<T> {
 impl Tree {
     /// Returns the length of the names of a node's children in a reply, in constant time. Each
     /// character beyond U+FFFF takes two more bytes there.
-    pub fn listed_bytes(&self, node: NodeId) -> usize {
+    pub fn child_list_bytes_of(&self, node: NodeId) -> usize {
         self.slots.extra(node.0).map_or(0, |extra| extra.children.bytes())
     }
 
@@ -305,7 +305,7 @@ impl ChildNames {
     }
 
     /// Returns the names in a chunk.
-    pub fn in_chunk(&self, number: u32) -> impl Iterator<Item = &[u8]> {
+    pub fn names_in_chunk(&self, number: u32) -> impl Iterator<Item = &[u8]> {
         let chunk = match &self.names {
             Names::One(chunk) => chunk,
             Names::Many(many) => &many.chunks[number as usize],
@@ -314,7 +314,7 @@ impl ChildNames {
     }
 
     /// Drops the removed names of a chunk. Returns the new positions of the others, in the order of
-    /// [`ChildNames::in_chunk`].
+    /// [`ChildNames::names_in_chunk`].
     pub fn compact(&mut self, number: u32) -> Vec<u32> {
         match &mut self.names {
             Names::One(chunk) => chunk.compact(),
@@ -361,7 +361,7 @@ impl ChildNames {
                 self.write_in_order(&order, out);
             }
             (2..=MAX_SORTED, Names::One(_)) => {
-                let (mut few, mut more) = ([0; FEW], Vec::new());
+                let (mut few, mut more) = ([0; MAX_INLINE_KEYS], Vec::new());
                 let order = few.get_mut(..count).unwrap_or_else(|| {
                     more.resize(count, 0);
                     &mut more
@@ -684,8 +684,10 @@ mod tests {
         let at = places.remove(name).expect("a child");
         assert_eq!(set.name(at), name.as_bytes());
         if let Some(chunk) = set.remove(at) {
-            let names: Vec<String> =
-                set.in_chunk(chunk).map(|name| String::from_utf8(name.to_vec()).unwrap()).collect();
+            let names: Vec<String> = set
+                .names_in_chunk(chunk)
+                .map(|name| String::from_utf8(name.to_vec()).unwrap())
+                .collect();
             let moved = set.compact(chunk);
             assert_eq!(names.len(), moved.len());
             places.extend(names.into_iter().zip(moved));

@@ -38,7 +38,7 @@ const NULL: u32 = 1;
 /// does not fit is allocated.
 const ALLOCATED: u32 = 7 << 29;
 /// Address without a content.
-pub(crate) const NOWHERE: u32 = u32::MAX;
+pub(crate) const NO_ADDRESS: u32 = u32::MAX;
 
 /// Flags in the first byte of a content.
 const IS_NULL: u8 = 1;
@@ -55,7 +55,7 @@ const OWNER_BYTES: usize = 4;
 
 /// The fields that a node has since its data was set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Changed {
+pub(crate) struct ModifiedStat {
     pub mzxid: i64,
     pub mtime: i64,
     pub version: i32,
@@ -65,7 +65,7 @@ pub(crate) struct Changed {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NewContent<'a> {
     pub data: Option<&'a [u8]>,
-    pub changed: Option<Changed>,
+    pub changed: Option<ModifiedStat>,
     /// Number of the owner in [`owners::Owners`].
     pub owner: u32,
 }
@@ -74,8 +74,8 @@ impl<'a> NewContent<'a> {
     /// The content of a new node.
     #[inline]
     pub fn of(data: Option<&'a [u8]>, stat: &StatPersisted, owner: u32) -> Self {
-        let changed = Changed { mzxid: stat.mzxid, mtime: stat.mtime, version: stat.version };
-        let never = Changed { mzxid: stat.czxid, mtime: stat.ctime, version: 0 };
+        let changed = ModifiedStat { mzxid: stat.mzxid, mtime: stat.mtime, version: stat.version };
+        let never = ModifiedStat { mzxid: stat.czxid, mtime: stat.ctime, version: 0 };
         Self { data, changed: (changed != never).then_some(changed), owner }
     }
 }
@@ -123,12 +123,12 @@ impl<'a> Content<'a> {
     }
 
     #[inline]
-    pub fn changed(&self) -> Option<Changed> {
+    pub fn changed(&self) -> Option<ModifiedStat> {
         if self.flags & IS_CHANGED == 0 {
             return None;
         }
         let fields = self.fields.first_chunk::<CHANGED_BYTES>()?;
-        Some(Changed {
+        Some(ModifiedStat {
             mzxid: i64::from_le_bytes(fields[..8].try_into().expect("eight bytes")),
             mtime: i64::from_le_bytes(fields[8..16].try_into().expect("eight bytes")),
             version: i32::from_le_bytes(fields[16..].try_into().expect("four bytes")),
@@ -158,12 +158,12 @@ struct Page {
     /// Unit behind the beginning of the first free cell, which contains the next such number. 0 at
     /// the end.
     free: u16,
-    /// Block of the page's memory, or [`ALONE`].
+    /// Block of the page's memory, or [`NO_BLOCK`].
     block: u16,
 }
 
 /// Stands for no block: the page has an allocation of its own.
-const ALONE: u16 = u16::MAX;
+const NO_BLOCK: u16 = u16::MAX;
 
 /// The pages of a size.
 #[derive(Clone, Debug, Default)]
@@ -196,7 +196,7 @@ impl Default for Contents {
                 is_first: false,
                 used: 2,
                 free: 0,
-                block: ALONE,
+                block: NO_BLOCK,
             }],
             blocks: Blocks::default(),
             sizes: vec![Size::default(); SIZES],
@@ -225,7 +225,7 @@ fn size_bytes(size: usize) -> usize {
 }
 
 #[inline]
-fn place(at: u32) -> (usize, usize) {
+fn split_address(at: u32) -> (usize, usize) {
     ((at >> PAGE_BITS) as usize, at as usize % (1 << PAGE_BITS) * UNIT)
 }
 
@@ -233,7 +233,7 @@ impl Contents {
     #[inline(always)]
     pub fn get(&self, at: u32) -> Content<'_> {
         let (cell, allocation) = if at < ALLOCATED {
-            let (page, start) = place(at);
+            let (page, start) = split_address(at);
             (&self.bytes[page][start..], None)
         } else {
             let allocation = self.allocated.get(at - ALLOCATED).as_ref().expect("it is in use");
@@ -242,7 +242,7 @@ impl Contents {
         Content::new(cell, allocation)
     }
 
-    /// Stores a content in the place of another one, or of [`NOWHERE`], and returns its address.
+    /// Stores a content in the place of another one, or of [`NO_ADDRESS`], and returns its address.
     pub fn put(&mut self, old: u32, new: &NewContent<'_>) -> u32 {
         let data = new.data.unwrap_or_default();
         let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
@@ -270,7 +270,7 @@ impl Contents {
             cell[1..5].copy_from_slice(&(data.len() as u32).to_le_bytes());
         }
         let mut rest = &mut cell[head..length];
-        if let Some(Changed { mzxid, mtime, version }) = new.changed {
+        if let Some(ModifiedStat { mzxid, mtime, version }) = new.changed {
             rest[..8].copy_from_slice(&mzxid.to_le_bytes());
             rest[8..16].copy_from_slice(&mtime.to_le_bytes());
             rest[16..20].copy_from_slice(&version.to_le_bytes());
@@ -293,9 +293,9 @@ impl Contents {
         cell[end - OWNER_BYTES..end].copy_from_slice(&owner.to_le_bytes());
     }
 
-    /// Frees a content. Does nothing for [`NOWHERE`].
+    /// Frees a content. Does nothing for [`NO_ADDRESS`].
     pub fn free(&mut self, at: u32) {
-        if at <= NULL || at == NOWHERE {
+        if at <= NULL || at == NO_ADDRESS {
             return;
         }
         if at >= ALLOCATED {
@@ -303,7 +303,7 @@ impl Contents {
             self.free_allocated.push(at - ALLOCATED);
             return;
         }
-        let (number, start) = place(at);
+        let (number, start) = split_address(at);
         let (page, bytes) = (&mut self.pages[number], &mut self.bytes[number]);
         bytes[start..start + 2].copy_from_slice(&page.free.to_le_bytes());
         page.free = (start / UNIT) as u16 + 1;
@@ -317,29 +317,30 @@ impl Contents {
         if page.used == 0 && open.len() > 1 {
             let bytes = std::mem::take(bytes);
             page.free = 0;
-            if page.block != ALONE {
-                self.blocks.give_back(bytes, page.block);
-                page.block = ALONE;
+            if page.block != NO_BLOCK {
+                self.blocks.recycle(bytes, page.block);
+                page.block = NO_BLOCK;
             }
         }
     }
 
     /// Returns whether a place is as large as a new content would choose it.
     fn has_room(&self, at: u32, length: usize) -> bool {
-        if at <= NULL || at == NOWHERE {
+        if at <= NULL || at == NO_ADDRESS {
             false
         } else if at >= ALLOCATED {
             let allocation = self.allocated.get(at - ALLOCATED).as_ref().expect("it is in use");
             allocation.bytes().len() == length && !allocation.is_shared()
         } else {
-            length <= MAX_CELL && usize::from(self.pages[place(at).0].size) == size_for(length)
+            length <= MAX_CELL
+                && usize::from(self.pages[split_address(at).0].size) == size_for(length)
         }
     }
 
     #[inline(always)]
     fn get_mut(&mut self, at: u32) -> &mut [u8] {
         if at < ALLOCATED {
-            let (page, start) = place(at);
+            let (page, start) = split_address(at);
             &mut self.bytes[page][start..]
         } else {
             self.allocated.get_mut(at - ALLOCATED).as_mut().expect("it is in use").make_mut()
@@ -360,7 +361,7 @@ impl Contents {
             }
             None => self.allocated.push(bytes),
         };
-        assert!(number < NOWHERE - ALLOCATED, "the tree is full");
+        assert!(number < NO_ADDRESS - ALLOCATED, "the tree is full");
         ALLOCATED + number
     }
 
@@ -388,7 +389,7 @@ impl Contents {
                     };
                     let larger = if page.is_first { None } else { self.blocks.take(PAGE_BYTES) };
                     let (mut larger, block) =
-                        larger.unwrap_or_else(|| (BytesMut::with_capacity(capacity), ALONE));
+                        larger.unwrap_or_else(|| (BytesMut::with_capacity(capacity), NO_BLOCK));
                     larger.extend_from_slice(bytes);
                     (*bytes, page.block) = (larger, block);
                 }
@@ -406,7 +407,7 @@ impl Contents {
 
     /// Takes memory in blocks from now on, if there is much, or no longer. Returns the memory that
     /// will be used soon.
-    pub fn take_blocks(&mut self, is_loading: bool) -> impl Iterator<Item = Ahead> {
+    pub fn set_block_allocation(&mut self, is_loading: bool) -> impl Iterator<Item = Ahead> {
         self.blocks.may_grow = is_loading && self.pages.len() >= MANY_PAGES;
         self.blocks.ahead.drain(..)
     }
@@ -423,7 +424,7 @@ impl Contents {
             is_first,
             used: 0,
             free: 0,
-            block: ALONE,
+            block: NO_BLOCK,
         });
         self.bytes.push(BytesMut::new());
         self.sizes[size].open.push(number);
@@ -450,7 +451,7 @@ mod tests {
     /// What a stored content must return.
     struct Expected {
         data: Option<Vec<u8>>,
-        changed: Option<Changed>,
+        changed: Option<ModifiedStat>,
         owner: u32,
     }
 
@@ -464,7 +465,7 @@ mod tests {
             let length =
                 [0, below(4), below(300), below(300), below(6000)][below(5) as usize] as usize;
             let data: Vec<u8> = (0..length).map(|at| (at as u64 + round) as u8).collect();
-            let changed = (below(3) == 0).then(|| Changed {
+            let changed = (below(3) == 0).then(|| ModifiedStat {
                 mzxid: -(round as i64),
                 mtime: round as i64 * 3,
                 version: round as i32 - 9,
@@ -476,15 +477,15 @@ mod tests {
             let is_growing = round / 20_000 % 2 == 0;
             match below(4) {
                 0 if !stored.is_empty() => {
-                    let place = below(stored.len() as u64) as usize;
-                    stored[place] = (contents.put(stored[place].0, &new), expected);
+                    let split_address = below(stored.len() as u64) as usize;
+                    stored[split_address] = (contents.put(stored[split_address].0, &new), expected);
                 }
                 kind if is_growing == (kind == 1) && !stored.is_empty() => {
                     let (at, _) = stored.swap_remove(below(stored.len() as u64) as usize);
                     contents.free(at);
                 }
                 _ => {
-                    let at = contents.put(NOWHERE, &new);
+                    let at = contents.put(NO_ADDRESS, &new);
                     let mut expected = expected;
                     if owner != owners::NO_OWNER {
                         expected.owner = !owner;

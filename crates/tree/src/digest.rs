@@ -16,7 +16,12 @@ impl NodeDigest {
     /// Returns the digest after a change of the Stat alone. `path` is that of the node.
     // The compiler then leaves out the fields that a caller does not change.
     #[inline(always)]
-    pub fn after(self, path: &[u8], before: &StatPersisted, after: &StatPersisted) -> Self {
+    pub fn after_stat_change(
+        self,
+        path: &[u8],
+        before: &StatPersisted,
+        after: &StatPersisted,
+    ) -> Self {
         if is_excluded(path) {
             return self;
         }
@@ -35,7 +40,7 @@ static EMPTY: LazyLock<crc32fast::Hasher> = LazyLock::new(crc32fast::Hasher::new
 
 const STAT_BYTES: usize = 60;
 /// Number of bytes of path and data that are copied rather than read in parts.
-const FEW: usize = 256 - STAT_BYTES;
+const MAX_COPIED_BYTES: usize = 256 - STAT_BYTES;
 
 /// Computes the digest of a node. "/" counts as "", and null as empty data.
 #[inline]
@@ -46,9 +51,9 @@ pub fn node_digest(path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> Nod
     let mut crc = EMPTY.clone();
     let (path, data) = (if path == "/" { &[] } else { path.as_bytes() }, data.unwrap_or_default());
     let length = path.len() + data.len();
-    if length <= FEW {
+    if length <= MAX_COPIED_BYTES {
         // One pass over all of it costs less than three, of which each has a slow end.
-        let mut bytes = [0; FEW + STAT_BYTES];
+        let mut bytes = [0; MAX_COPIED_BYTES + STAT_BYTES];
         bytes[..path.len()].copy_from_slice(path);
         bytes[path.len()..length].copy_from_slice(data);
         bytes[length..length + STAT_BYTES].copy_from_slice(&encode(stat));
@@ -135,11 +140,11 @@ mod tests {
             let data = vec![b'x'; length];
             let before = node_digest(path, Some(&data), &stat);
             assert_eq!(
-                before.after(path.as_bytes(), &stat, &changed),
+                before.after_stat_change(path.as_bytes(), &stat, &changed),
                 node_digest(path, Some(&data), &changed),
                 "{path:?} {length}"
             );
-            assert_eq!(before.after(path.as_bytes(), &stat, &stat), before);
+            assert_eq!(before.after_stat_change(path.as_bytes(), &stat, &stat), before);
         }
     }
 }

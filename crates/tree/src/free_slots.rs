@@ -27,7 +27,7 @@ impl FreeSlots {
     }
 
     /// Removes and returns the smallest number greater than `after`.
-    pub fn take_after(&mut self, after: u32) -> Option<u32> {
+    pub fn take_next_after(&mut self, after: u32) -> Option<u32> {
         let number = self.find(0, after as usize + 1)?;
         let mut at = number;
         for level in &mut self.levels {
@@ -77,7 +77,7 @@ mod tests {
                 if let Some(taken) = expected {
                     model.remove(&taken);
                 }
-                assert_eq!(free.take_after(number), expected);
+                assert_eq!(free.take_next_after(number), expected);
             }
         }
     }

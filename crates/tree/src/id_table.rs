@@ -29,23 +29,23 @@ const SPLITS_PER_TAG: u8 = 8;
 struct Bucket {
     tags: [u16; PLACES],
     /// Number of ids that are in a later bucket since this one was full.
-    passed: u16,
+    overflow_count: u16,
     /// A bit for each place whose id belongs to an earlier bucket.
     displaced: u16,
     ids: [u32; PLACES],
 }
 
 const EMPTY_BUCKET: Bucket =
-    Bucket { tags: [EMPTY; PLACES], passed: 0, displaced: 0, ids: [0; PLACES] };
+    Bucket { tags: [EMPTY; PLACES], overflow_count: 0, displaced: 0, ids: [0; PLACES] };
 
 impl Bucket {
-    /// Finds the id with this tag that `is_it` accepts.
+    /// Finds the id with this tag that `is_match` accepts.
     #[inline(always)]
-    fn find(&self, tag: u16, mut is_it: impl FnMut(u32) -> bool) -> Option<u32> {
+    fn find(&self, tag: u16, mut is_match: impl FnMut(u32) -> bool) -> Option<u32> {
         // The compiler unrolls this search only if it does nothing else.
         let mut place = self.tags.iter().position(|t| *t == tag)?;
         while place < PLACES {
-            if self.tags[place] == tag && is_it(self.ids[place]) {
+            if self.tags[place] == tag && is_match(self.ids[place]) {
                 return Some(self.ids[place]);
             }
             place += 1;
@@ -79,22 +79,22 @@ impl Segment {
         (hash << self.tags_from >> 48) as u16 | 1
     }
 
-    /// Finds the id with this hash that `is_it` accepts, as an error, or else the first bucket with
-    /// room for a new one. The segment must have room.
+    /// Finds the id with this hash that `is_match` accepts, as an error, or else the first bucket
+    /// with room for a new one. The segment must have room.
     #[inline]
-    fn vacancy(&self, hash: u64, mut is_it: impl FnMut(u32) -> bool) -> Result<usize, u32> {
+    fn vacancy(&self, hash: u64, mut is_match: impl FnMut(u32) -> bool) -> Result<usize, u32> {
         let tag = self.tag(hash);
         let mut with_room = None;
         let mut at = home(hash);
         for _ in 0..BUCKETS {
             let bucket = &self.buckets[at];
-            if let Some(id) = bucket.find(tag, &mut is_it) {
+            if let Some(id) = bucket.find(tag, &mut is_match) {
                 return Err(id);
             }
             if with_room.is_none() && bucket.tags.contains(&EMPTY) {
                 with_room = Some(at);
             }
-            if bucket.passed == 0 && with_room.is_some() {
+            if bucket.overflow_count == 0 && with_room.is_some() {
                 break;
             }
             at = (at + 1) % BUCKETS;
@@ -106,7 +106,7 @@ impl Segment {
     fn place(&mut self, home: usize, from: usize, tag: u16, id: u32) {
         let mut at = home;
         while at != from {
-            self.buckets[at].passed += 1;
+            self.buckets[at].overflow_count += 1;
             at = (at + 1) % BUCKETS;
         }
         loop {
@@ -118,7 +118,7 @@ impl Segment {
                 self.live += 1;
                 return;
             }
-            bucket.passed += 1;
+            bucket.overflow_count += 1;
             at = (at + 1) % BUCKETS;
         }
     }
@@ -166,17 +166,17 @@ impl IdTable {
         self.directory[((hash >> 1) >> (63 - self.depth)) as usize] as usize
     }
 
-    /// Finds the id with this hash that `is_it` accepts.
+    /// Finds the id with this hash that `is_match` accepts.
     #[inline(always)]
-    pub fn find(&self, hash: u64, mut is_it: impl FnMut(u32) -> bool) -> Option<u32> {
+    pub fn find(&self, hash: u64, mut is_match: impl FnMut(u32) -> bool) -> Option<u32> {
         let segment = &self.segments[self.segment_number(hash)];
         let tag = segment.tag(hash);
         let home = home(hash);
         let mut at = home;
         loop {
             let bucket = &segment.buckets[at];
-            let found = bucket.find(tag, &mut is_it);
-            if found.is_some() || bucket.passed == 0 {
+            let found = bucket.find(tag, &mut is_match);
+            if found.is_some() || bucket.overflow_count == 0 {
                 return found;
             }
             at = (at + 1) % BUCKETS;
@@ -187,17 +187,17 @@ impl IdTable {
         }
     }
 
-    /// Finds the id with this hash that `is_it` accepts, as an error, or else a place for a new
+    /// Finds the id with this hash that `is_match` accepts, as an error, or else a place for a new
     /// one. `hash_of` computes the hash of any id in the table.
     #[inline]
     pub fn vacancy(
         &mut self,
         hash: u64,
-        is_it: impl FnMut(u32) -> bool,
+        is_match: impl FnMut(u32) -> bool,
         hash_of: impl Fn(u32) -> u64,
     ) -> Result<Vacancy, u32> {
         let number = self.segment_with_room(hash, hash_of);
-        let bucket = self.segments[number].vacancy(hash, is_it)?;
+        let bucket = self.segments[number].vacancy(hash, is_match)?;
         Ok(Vacancy { hash, segment: number as u32, bucket: bucket as u32 })
     }
 
@@ -246,7 +246,7 @@ impl IdTable {
                 segment.live -= 1;
                 return;
             }
-            bucket.passed -= 1;
+            bucket.overflow_count -= 1;
             at = (at + 1) % BUCKETS;
         }
         unreachable!("id {id} is not in the table");

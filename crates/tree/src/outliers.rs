@@ -12,11 +12,11 @@ pub const CLIENT_LIMIT_BYTES: usize = 0xf_ffff;
 /// 80 % of that.
 pub const LONG_REPLY_BYTES: usize = CLIENT_LIMIT_BYTES / 5 * 4;
 /// The rest of a reply that lists children: its header, their number, and a Stat.
-pub(crate) const LIST_FRAME_BYTES: usize = 16 + 4 + 68;
+pub(crate) const CHILD_LIST_OVERHEAD_BYTES: usize = 16 + 4 + 68;
 /// 90 % of the range of a counter.
-const HIGH_COUNT: u32 = (1 << 31) / 10 * 9;
+const NEAR_OVERFLOW: u32 = (1 << 31) / 10 * 9;
 /// Bound on the noted nodes of each measure.
-const MAX_NOTED: usize = 1024;
+const MAX_CANDIDATES: usize = 1024;
 
 /// A quantity of a node that has a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ impl Measure {
     /// Returns the quantity. A counter that has overflowed is 2^31 or more.
     pub fn of(self, node: Node<'_>) -> u64 {
         match self {
-            Self::ChildList => (node.child_list_bytes() + LIST_FRAME_BYTES) as u64,
+            Self::ChildList => (node.child_list_bytes() + CHILD_LIST_OVERHEAD_BYTES) as u64,
             Self::Data => node.data().map_or(0, <[u8]>::len) as u64,
             Self::Sequence => count(node.cversion()).into(),
             Self::Version => {
@@ -57,13 +57,13 @@ fn count(counter: i32) -> u32 {
 
 /// Returns whether a counter is near its end, or has passed it.
 #[inline]
-pub(crate) fn is_high(counter: i32) -> bool {
-    counter.cast_unsigned() >= HIGH_COUNT && counter != -1
+pub(crate) fn is_near_overflow(counter: i32) -> bool {
+    counter.cast_unsigned() >= NEAR_OVERFLOW && counter != -1
 }
 
 /// The noted slots of one measure.
 #[derive(Debug, Default)]
-pub(crate) struct Noted {
+pub(crate) struct OutlierSlots {
     slots: BTreeSet<u32>,
     /// The slot that was noted last. It saves the search while one node is written again and again.
     last: Option<u32>,
@@ -74,7 +74,7 @@ pub(crate) struct Noted {
 impl Tree {
     /// Notes that the node in a slot has reached the bound of a measure.
     #[inline]
-    pub(crate) fn note_outlier(&mut self, measure: Measure, slot: u32) {
+    pub(crate) fn record_outlier(&mut self, measure: Measure, slot: u32) {
         if self.outliers[measure as usize].last != Some(slot) {
             self.add_outlier(measure, slot);
         }
@@ -82,21 +82,21 @@ impl Tree {
 
     #[cold]
     fn add_outlier(&mut self, measure: Measure, slot: u32) {
-        let mut noted = std::mem::take(&mut self.outliers[measure as usize]);
-        if noted.slots.len() >= MAX_NOTED {
+        let mut candidates = std::mem::take(&mut self.outliers[measure as usize]);
+        if candidates.slots.len() >= MAX_CANDIDATES {
             // A clean-up that finds nothing is repeated only after as many notes as it has cost.
             // While a snapshot is loaded, no data can be read yet, and nothing is outdated.
-            if noted.refused == 0 && !self.is_loading {
-                noted.slots.retain(|slot| self.outlier(measure, *slot).is_some());
-                noted.last = None;
+            if candidates.refused == 0 && !self.is_loading {
+                candidates.slots.retain(|slot| self.outlier(measure, *slot).is_some());
+                candidates.last = None;
             }
-            noted.refused = (noted.refused + 1) % MAX_NOTED;
+            candidates.refused = (candidates.refused + 1) % MAX_CANDIDATES;
         }
-        if noted.slots.len() < MAX_NOTED {
-            noted.slots.insert(slot);
-            (noted.last, noted.refused) = (Some(slot), 0);
+        if candidates.slots.len() < MAX_CANDIDATES {
+            candidates.slots.insert(slot);
+            (candidates.last, candidates.refused) = (Some(slot), 0);
         }
-        self.outliers[measure as usize] = noted;
+        self.outliers[measure as usize] = candidates;
     }
 
     /// Returns the quantity of the node in a slot, if there is one and it reaches the bound.
@@ -104,21 +104,21 @@ impl Tree {
         let bound = match measure {
             Measure::ChildList => LONG_REPLY_BYTES as u64,
             Measure::Data => self.options.large_data_bytes as u64,
-            Measure::Sequence | Measure::Version => HIGH_COUNT.into(),
+            Measure::Sequence | Measure::Version => NEAR_OVERFLOW.into(),
         };
         let is_used = slot < self.slots.len() && !self.slots.get(slot).is_vacant();
         is_used.then(|| measure.of(self.node(slot))).filter(|quantity| *quantity >= bound)
     }
 
-    /// Returns the paths and quantities of at most `most` nodes that are near the limit of a
+    /// Returns the paths and quantities of at most `limit` nodes that are near the limit of a
     /// measure, the nearest first.
-    pub fn outliers(&self, measure: Measure, most: usize) -> Vec<(String, u64)> {
+    pub fn outliers(&self, measure: Measure, limit: usize) -> Vec<(String, u64)> {
         let slots = self.outliers[measure as usize].slots.iter();
         let mut found: Vec<(u32, u64)> =
             slots.filter_map(|slot| Some((*slot, self.outlier(measure, *slot)?))).collect();
         found.sort_by_key(|(_, quantity)| std::cmp::Reverse(*quantity));
         let path = |slot| Some(self.path_of(slot)).filter(|path| !path.is_empty());
         let named = |(slot, quantity)| (path(slot).unwrap_or_else(|| "/".to_owned()), quantity);
-        found.into_iter().take(most).map(named).collect()
+        found.into_iter().take(limit).map(named).collect()
     }
 }

@@ -105,25 +105,26 @@ impl Tree {
 
     /// Returns the path of one container or TTL node, if there is any.
     pub fn any_container_or_ttl_node(&self) -> Option<String> {
-        let mut owners = self.owners.negative_from(i64::MIN);
+        let mut owners = self.owners.containers_and_ttls_from(i64::MIN);
         let owner = owners.find(|owner| !matches!(owner.kind, OwnerKind::Ephemeral(_)))?;
         owner.nodes.iter().next().map(|slot| self.path_of(slot))
     }
 
-    /// Looks at `most` containers and TTL nodes at most, and adds those to `due` that are due for
-    /// deletion ([`OwnerKind::is_over`]). Returns where the search continues; `None` at its end.
+    /// Looks at `limit` containers and TTL nodes at most, and adds those to `due` that are due for
+    /// deletion ([`OwnerKind::is_reapable`]). Returns where the search continues; `None` at its
+    /// end.
     pub fn search_reapable(
         &self,
         from: Search,
-        most: usize,
+        limit: usize,
         (now_ms, max_never_used_ms): (i64, i64),
         due: &mut Vec<String>,
     ) -> Option<Search> {
         let mut work = 0;
-        for owner in self.owners.negative_from(from.owner) {
+        for owner in self.owners.containers_and_ttls_from(from.owner) {
             let first = if owner.raw == from.owner { from.slot } else { 0 };
             for slot in owner.nodes.ascending_from(first) {
-                if work >= most {
+                if work >= limit {
                     return Some(Search { owner: owner.raw, slot });
                 }
                 work += 1;
@@ -134,7 +135,7 @@ impl Tree {
                 let node = self.node(slot);
                 let idle_ms = now_ms.saturating_sub(node.changed().mtime);
                 if node.child_count() == 0
-                    && owner.kind.is_over(node.cversion(), idle_ms, max_never_used_ms)
+                    && owner.kind.is_reapable(node.cversion(), idle_ms, max_never_used_ms)
                 {
                     let path = self.path_of(slot);
                     work += path.len() / PATH_BYTES_PER_NODE;

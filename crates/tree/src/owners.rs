@@ -51,7 +51,7 @@ impl OwnerKind {
     /// Returns whether a node without children is due for deletion: a container that has had
     /// children, or was not set for `max_never_used_ms` (0: no limit); a TTL node that was not set
     /// for its time to live.
-    pub fn is_over(self, cversion: i32, idle_ms: i64, max_never_used_ms: i64) -> bool {
+    pub fn is_reapable(self, cversion: i32, idle_ms: i64, max_never_used_ms: i64) -> bool {
         match self {
             OwnerKind::Container => {
                 cversion > 0 || (max_never_used_ms != 0 && idle_ms > max_never_used_ms)
@@ -163,7 +163,7 @@ impl Owners {
 
     /// Returns the owners from this `ephemeralOwner` on that may stand for containers or a time to
     /// live, all of which are negative.
-    pub fn negative_from(&self, raw: i64) -> impl Iterator<Item = &Owner> {
+    pub fn containers_and_ttls_from(&self, raw: i64) -> impl Iterator<Item = &Owner> {
         self.by_raw.range(raw..0).map(|(_, owner)| self.get(*owner))
     }
 

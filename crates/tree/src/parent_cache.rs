@@ -15,14 +15,14 @@ pub struct ParentCache {
     path: String,
     slot: u32,
     /// The nodes from below the root to the parent: where each one's path ends, and its slot.
-    way: Vec<(u32, u32)>,
+    ancestors: Vec<(u32, u32)>,
     /// They are in their slots while the tree has this number.
-    era: u64,
+    generation: u64,
 }
 
 /// Returns a new number for a tree: at its creation, and when a node goes that may be a remembered
 /// parent.
-pub(crate) fn next_era() -> u64 {
+pub(crate) fn next_generation() -> u64 {
     static LAST: AtomicU64 = AtomicU64::new(0);
     LAST.fetch_add(1, Ordering::Relaxed) + 1
 }
@@ -35,81 +35,88 @@ pub(crate) fn split(path: &str) -> Option<(&str, &str)> {
 }
 
 /// Returns the length of the common beginning.
-fn shared_length(a: &[u8], b: &[u8]) -> usize {
+fn common_prefix_length(a: &[u8], b: &[u8]) -> usize {
     let words = a.as_chunks::<8>().0.iter().zip(b.as_chunks::<8>().0);
     let at = 8 * words.take_while(|(a, b)| a == b).count();
     at + a[at..].iter().zip(&b[at..]).take_while(|(a, b)| a == b).count()
 }
 
 impl Tree {
-    /// Does the same as [`Tree::get`], and is faster if `near` was used for another child of the
-    /// same parent.
+    /// Does the same as [`Tree::get`], and is faster if `parent_cache` was used for another child
+    /// of the same parent.
     #[inline(always)]
-    pub fn get_near(&self, path: &str, near: &mut ParentCache) -> Option<Node<'_>> {
-        self.find_near(path, near).map(|slot| self.node(slot))
+    pub fn get_cached(&self, path: &str, parent_cache: &mut ParentCache) -> Option<Node<'_>> {
+        self.find_cached(path, parent_cache).map(|slot| self.node(slot))
     }
 
-    /// Returns the place of the node that [`Tree::get_near`] returns.
+    /// Returns the place of the node that [`Tree::get_cached`] returns.
     #[inline]
-    pub fn id_near(&self, path: &str, near: &mut ParentCache) -> Option<NodeId> {
-        self.find_near(path, near).map(NodeId)
+    pub fn id_cached(&self, path: &str, parent_cache: &mut ParentCache) -> Option<NodeId> {
+        self.find_cached(path, parent_cache).map(NodeId)
     }
 
-    /// Works like [`Tree::id_near`], for the parent of nodes that are searched for next.
+    /// Works like [`Tree::id_cached`], for the parent of nodes that are searched for next.
     #[inline]
-    pub fn parent_id_near(&self, path: &str, near: &mut ParentCache) -> Option<NodeId> {
-        self.find_parent(path, near).map(NodeId)
+    pub fn parent_id_cached(&self, path: &str, parent_cache: &mut ParentCache) -> Option<NodeId> {
+        self.find_parent(path, parent_cache).map(NodeId)
     }
 
-    pub(crate) fn find_near(&self, path: &str, near: &mut ParentCache) -> Option<u32> {
+    pub(crate) fn find_cached(&self, path: &str, parent_cache: &mut ParentCache) -> Option<u32> {
         if path.len() <= 1 {
             return self.find(path);
         }
-        if near.era == self.era
-            && let Some(rest) = path.as_bytes().strip_prefix(near.path.as_bytes())
+        if parent_cache.generation == self.generation
+            && let Some(rest) = path.as_bytes().strip_prefix(parent_cache.path.as_bytes())
         {
             // Who creates or deletes a node asks for its parent, too.
             let Some((b'/', name)) = rest.split_first() else {
-                return if rest.is_empty() { Some(near.slot) } else { self.find_far(path, near) };
+                return if rest.is_empty() {
+                    Some(parent_cache.slot)
+                } else {
+                    self.find_on_cache_miss(path, parent_cache)
+                };
             };
-            let found = self.find_child(near.slot, name);
+            let found = self.find_child(parent_cache.slot, name);
             // No name has a slash, so this is only searched for where nothing was found.
             if found.is_some() || path::last_slash(name).is_none() {
                 return found;
             }
         }
-        self.find_far(path, near)
+        self.find_on_cache_miss(path, parent_cache)
     }
 
-    fn find_far(&self, path: &str, near: &mut ParentCache) -> Option<u32> {
+    fn find_on_cache_miss(&self, path: &str, parent_cache: &mut ParentCache) -> Option<u32> {
         let (above, name) = split(path)?;
         // "/" names the root, but no path begins with it and another slash.
-        let parent = if above == "/" { None } else { self.descend(above, near) }?;
+        let parent = if above == "/" { None } else { self.descend(above, parent_cache) }?;
         self.find_child(parent, name.as_bytes())
     }
 
     /// Does the same as [`Tree::find`], and remembers the node as a parent.
-    pub(crate) fn find_parent(&self, path: &str, near: &mut ParentCache) -> Option<u32> {
+    pub(crate) fn find_parent(&self, path: &str, parent_cache: &mut ParentCache) -> Option<u32> {
         if path.len() <= 1 {
             return self.find(path);
         }
-        if near.era == self.era && near.path == path {
-            return Some(near.slot);
+        if parent_cache.generation == self.generation && parent_cache.path == path {
+            return Some(parent_cache.slot);
         }
-        self.descend(path, near)
+        self.descend(path, parent_cache)
     }
 
     /// Finds a node from the nearest remembered ancestor on, and remembers the nodes on the way.
-    fn descend(&self, path: &str, near: &mut ParentCache) -> Option<u32> {
+    fn descend(&self, path: &str, parent_cache: &mut ParentCache) -> Option<u32> {
         let bytes = path.as_bytes();
-        let shared =
-            if near.era == self.era { shared_length(bytes, near.path.as_bytes()) } else { 0 };
-        let is_on_the_way = |end: usize| end <= shared && bytes.get(end).is_none_or(|b| *b == b'/');
-        while near.way.pop_if(|(end, _)| !is_on_the_way(*end as usize)).is_some() {}
-        let last = |near: &ParentCache| {
-            near.way.last().map_or((0, ROOT), |(end, at)| (*end as usize, *at))
+        let shared = if parent_cache.generation == self.generation {
+            common_prefix_length(bytes, parent_cache.path.as_bytes())
+        } else {
+            0
         };
-        let (start, mut slot) = last(near);
+        let is_ancestor = |end: usize| end <= shared && bytes.get(end).is_none_or(|b| *b == b'/');
+        while parent_cache.ancestors.pop_if(|(end, _)| !is_ancestor(*end as usize)).is_some() {}
+        let last = |parent_cache: &ParentCache| {
+            parent_cache.ancestors.last().map_or((0, ROOT), |(end, at)| (*end as usize, *at))
+        };
+        let (start, mut slot) = last(parent_cache);
         let mut names = bytes[start..].split(|byte| *byte == b'/');
         let mut end = start;
         let is_found = names.next() == Some(&[])
@@ -118,30 +125,30 @@ impl Tree {
                 (slot, end) = (child, end + 1 + name.len());
                 // Without an extra, the node could go and the era stay.
                 if self.slots.get(child).extra != NONE {
-                    near.way.push((end as u32, child));
+                    parent_cache.ancestors.push((end as u32, child));
                 }
                 true
             });
-        let (end, parent) = last(near);
-        (near.slot, near.era) = (parent, self.era);
-        near.path.truncate(start);
-        near.path.push_str(&path[start..end]);
+        let (end, parent) = last(parent_cache);
+        (parent_cache.slot, parent_cache.generation) = (parent, self.generation);
+        parent_cache.path.truncate(start);
+        parent_cache.path.push_str(&path[start..end]);
         is_found.then_some(slot)
     }
 
-    /// Works like [`Tree::find_near`], for a change.
-    pub(crate) fn locate(&mut self, path: &str) -> Option<u32> {
-        let mut near = std::mem::take(&mut self.near);
-        let found = self.find_near(path, &mut near);
-        self.near = near;
+    /// Works like [`Tree::find_cached`], for a change.
+    pub(crate) fn find_for_write(&mut self, path: &str) -> Option<u32> {
+        let mut parent_cache = std::mem::take(&mut self.parent_cache);
+        let found = self.find_cached(path, &mut parent_cache);
+        self.parent_cache = parent_cache;
         found
     }
 
     /// Works like [`Tree::find_parent`], for a change.
-    pub(crate) fn locate_parent(&mut self, path: &str) -> Option<u32> {
-        let mut near = std::mem::take(&mut self.near);
-        let found = self.find_parent(path, &mut near);
-        self.near = near;
+    pub(crate) fn find_parent_for_write(&mut self, path: &str) -> Option<u32> {
+        let mut parent_cache = std::mem::take(&mut self.parent_cache);
+        let found = self.find_parent(path, &mut parent_cache);
+        self.parent_cache = parent_cache;
         found
     }
 }
@@ -174,14 +181,14 @@ mod tests {
 
     #[test]
     fn deleting_a_cached_parent_invalidates_the_cache() {
-        let mut near = ParentCache::default();
+        let mut parent_cache = ParentCache::default();
         let mut tree = Tree::new(TreeOptions::default());
         for path in ["/a", "/a/b", "/a/b/c"] {
             create(&mut tree, path);
         }
         assert!(
-            tree.get_near("/a/b/c", &mut near).is_some()
-                && tree.get_near("/a/b/d", &mut near).is_none()
+            tree.get_cached("/a/b/c", &mut parent_cache).is_some()
+                && tree.get_cached("/a/b/d", &mut parent_cache).is_none()
         );
         for path in ["/a/b/c", "/a/b"] {
             apply(&mut tree, Txn::Delete(DeleteTxn { path: Some(path.into()) }));
@@ -189,10 +196,10 @@ mod tests {
         // This takes the slot of /a/b.
         create(&mut tree, "/a/x");
         create(&mut tree, "/a/x/c");
-        assert!(tree.get_near("/a/b/c", &mut near).is_none());
-        assert!(tree.get_near("/a/x/c", &mut near).is_some());
+        assert!(tree.get_cached("/a/b/c", &mut parent_cache).is_none());
+        assert!(tree.get_cached("/a/x/c", &mut parent_cache).is_some());
         let other = Tree::new(TreeOptions::default());
-        assert!(other.get_near("/a/x/c", &mut near).is_none());
+        assert!(other.get_cached("/a/x/c", &mut parent_cache).is_none());
     }
 
     #[test]
@@ -228,15 +235,23 @@ mod tests {
         ];
         for before in paths {
             for path in paths {
-                let mut near = ParentCache::default();
-                let _ = tree.get_near(before, &mut near);
+                let mut parent_cache = ParentCache::default();
+                let _ = tree.get_cached(before, &mut parent_cache);
                 assert_eq!(
-                    tree.find_near(path, &mut near),
+                    tree.find_cached(path, &mut parent_cache),
                     tree.find(path),
                     "{path:?} after {before:?}"
                 );
-                assert_eq!(tree.find_parent(before, &mut near), tree.find(before), "{path:?}");
-                assert_eq!(tree.find_near(path, &mut near), tree.find(path), "{before:?}");
+                assert_eq!(
+                    tree.find_parent(before, &mut parent_cache),
+                    tree.find(before),
+                    "{path:?}"
+                );
+                assert_eq!(
+                    tree.find_cached(path, &mut parent_cache),
+                    tree.find(path),
+                    "{before:?}"
+                );
             }
         }
     }

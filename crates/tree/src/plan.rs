@@ -2,31 +2,31 @@
 //!
 //! To check a write, a leader finds the node and computes its new digest. [`Plan`] carries both to
 //! the tree, so that [`Tree::apply_planned`] does neither again. Learners, replay and one of
-//! [`FULL_ONE_OF`] transactions take [`Tree::apply`], which repeats the lookups and computes the
-//! digest from the tree.
+//! [`FULL_APPLY_INTERVAL`] transactions take [`Tree::apply`], which repeats the lookups and
+//! computes the digest from the tree.
 
-use crate::apply::{ChangeSink, DigestMismatch, NewChild, NewData, NodePath, When};
+use crate::apply::{ChangeSink, DigestMismatch, NewChild, NewData, NodePath, TxnStamp};
 use crate::digest::NodeDigest;
 use crate::owners::{CONTAINER, OwnerKind, ttl_owner};
 use crate::parent_cache;
 use crate::slots::NONE;
 use crate::tree::Tree;
 use oxkeeper_proto::records::{Stat, TxnDigest, TxnHeader};
-use oxkeeper_proto::txn::{Creation, DIGEST_LENGTH, Effect, Outline, Outlines};
+use oxkeeper_proto::txn::{Creation, DIGEST_LENGTH, Effect, OpSummaries, OpSummary};
 use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record, Zxid};
 use std::slice;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// One of this many transactions is applied without its plan, so that the announced digest remains
 /// a check of the tree.
-const FULL_ONE_OF: i64 = 1024;
+const FULL_APPLY_INTERVAL: i64 = 1024;
 
-static COMPARES: AtomicBool = AtomicBool::new(cfg!(debug_assertions));
+static VERIFIES_PLANS: AtomicBool = AtomicBool::new(cfg!(debug_assertions));
 
 /// Compares each plan with the tree from now on, as builds with debug assertions always do. A
 /// difference panics.
 pub fn compare_plans() {
-    COMPARES.store(true, Ordering::Relaxed);
+    VERIFIES_PLANS.store(true, Ordering::Relaxed);
 }
 
 /// Where a node is in its tree, until it is deleted.
@@ -54,7 +54,7 @@ pub struct ChildKey {
 
 /// What is known of a part of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Known {
+pub struct PlannedOp {
     /// Hash and slash of a [`ChildKey`], for a create whose parent is in `slot`.
     hash: u64,
     slash: u32,
@@ -67,7 +67,7 @@ pub struct Known {
     parent_digest: NodeDigest,
 }
 
-impl Known {
+impl PlannedOp {
     /// Creates an entry for a node that is set.
     #[inline]
     pub fn set(node: Option<NodeId>, digest: NodeDigest) -> Self {
@@ -112,19 +112,19 @@ pub struct Plan {
 
 #[derive(Clone, Debug)]
 enum Parts {
-    One(Known),
+    One(PlannedOp),
     /// The parts of a multi.
-    Many(Vec<Known>),
+    Many(Vec<PlannedOp>),
 }
 
 impl Plan {
     /// Makes the plan of a transaction that is no multi.
-    pub fn new(tree: &Tree, digest_change: u64, part: Known) -> Self {
+    pub fn new(tree: &Tree, digest_change: u64, part: PlannedOp) -> Self {
         Self { tree: tree.number, digest_change, parts: Parts::One(part) }
     }
 
     /// Makes the plan of a multi.
-    pub fn of_multi(tree: &Tree, digest_change: u64, parts: Vec<Known>) -> Self {
+    pub fn for_multi(tree: &Tree, digest_change: u64, parts: Vec<PlannedOp>) -> Self {
         Self { tree: tree.number, digest_change, parts: Parts::Many(parts) }
     }
 }
@@ -147,11 +147,11 @@ impl Tree {
         self.has_child_at(key.hash, key.parent, &path.as_bytes()[key.slash as usize + 1..])
     }
 
-    /// Returns whether a transaction can be carried out as planned. [`Tree::apply`] has to do it
+    /// Returns whether a transaction can be executed as planned. [`Tree::apply`] has to do it
     /// for a plan of another tree, and now and then for a check of the digest.
     #[inline]
-    pub fn accepts(&self, plan: &Plan, zxid: Zxid) -> bool {
-        plan.tree == self.number && zxid.0 % FULL_ONE_OF != 0
+    pub fn can_apply_plan(&self, plan: &Plan, zxid: Zxid) -> bool {
+        plan.tree == self.number && zxid.0 % FULL_APPLY_INTERVAL != 0
     }
 
     /// Applies a transaction as planned, and passes each change and each part to `sink`. `payload`
@@ -163,37 +163,37 @@ impl Tree {
     pub fn apply_planned(
         &mut self,
         payload: &[u8],
-        (header, parts): (&TxnHeader, Outlines<'_>),
+        (header, parts): (&TxnHeader, OpSummaries<'_>),
         plan: &Plan,
         sink: &mut impl ChangeSink,
     ) -> Option<DigestMismatch> {
         let planned = self.digest.wrapping_add(plan.digest_change);
-        let compares = COMPARES.load(Ordering::Relaxed);
-        self.counts_digest = self.options.digest_enabled && compares;
-        let when = When { zxid: header.zxid, time: header.time };
+        let verifies = VERIFIES_PLANS.load(Ordering::Relaxed);
+        self.updates_digest = self.options.digest_enabled && verifies;
+        let stamp = TxnStamp { zxid: header.zxid, time: header.time };
         let known = match &plan.parts {
             Parts::One(known) => slice::from_ref(known),
             Parts::Many(known) => known,
         };
         for (known, part) in known.iter().zip(parts) {
             let part = part.as_ref().expect("a planned transaction is readable");
-            if compares {
-                self.compare_place(known, part);
+            if verifies {
+                self.verify_slot(known, part);
             }
-            let stat = self.carry_out_part(known, part, (header.client_id, when), sink);
+            let stat = self.apply_planned_op(known, part, (header.client_id, stamp), sink);
             let stat = stat.as_ref().unwrap_or_else(|err| {
                 panic!("{} is planned and fails: {err:?}", Zxid(header.zxid))
             });
-            if compares {
-                self.compare_digests(part);
+            if verifies {
+                self.verify_digests(part);
             }
             sink.part_applied(part, stat.as_ref());
         }
-        self.counts_digest = self.options.digest_enabled;
+        self.updates_digest = self.options.digest_enabled;
         let mut announced = None;
         if self.options.digest_enabled {
             assert!(
-                !compares || self.digest == planned,
+                !verifies || self.digest == planned,
                 "the digest of {} was planned wrongly",
                 Zxid(header.zxid)
             );
@@ -207,11 +207,11 @@ impl Tree {
     }
 
     #[inline]
-    fn carry_out_part(
+    fn apply_planned_op(
         &mut self,
-        &Known { hash, slash, slot, digest, parent_digest }: &Known,
-        part: &Outline<'_>,
-        (session, when): (i64, When),
+        &PlannedOp { hash, slash, slot, digest, parent_digest }: &PlannedOp,
+        part: &OpSummary<'_>,
+        (session, stamp): (i64, TxnStamp),
         sink: &mut impl ChangeSink,
     ) -> Result<Option<Stat>, ErrorCode> {
         let (path, data) = (NodePath::encoded(part.path), part.data);
@@ -222,7 +222,7 @@ impl Tree {
                 Ok(Some(self.set_data_at(
                     slot,
                     &NewData { path, data, digest: Some(digest), version },
-                    when,
+                    stamp,
                     sink,
                 )))
             }
@@ -254,14 +254,14 @@ impl Tree {
                     owner_kind,
                     parent_cversion: parent_c_version,
                 };
-                let stat = self.create_child(&new, when, sink)?;
+                let stat = self.create_child(&new, stamp, sink)?;
                 self.set_digest(parent, parent_digest);
                 Ok(Some(stat))
             }
             Effect::Delete => {
                 let slot = self.slot_of(slot, path)?;
                 let parent = self.slots.get(slot).parent;
-                self.delete_counted(slot, path, when.zxid, sink);
+                self.delete_and_update_parent(slot, path, stamp.zxid, sink);
                 self.set_digest(parent, parent_digest);
                 Ok(None)
             }
@@ -272,17 +272,21 @@ impl Tree {
 
     #[inline]
     fn slot_of(&mut self, slot: u32, path: NodePath<'_>) -> Result<u32, ErrorCode> {
-        if slot == NONE { self.locate(&path.text()).ok_or(ErrorCode::NO_NODE) } else { Ok(slot) }
+        if slot == NONE {
+            self.find_for_write(&path.text()).ok_or(ErrorCode::NO_NODE)
+        } else {
+            Ok(slot)
+        }
     }
 
     fn find_parent_of(&mut self, path: NodePath<'_>) -> Result<u32, ErrorCode> {
         let path = path.text();
         let (parent, _) = parent_cache::split(&path).ok_or(ErrorCode::BAD_ARGUMENTS)?;
-        self.locate_parent(parent).ok_or(ErrorCode::NO_NODE)
+        self.find_parent_for_write(parent).ok_or(ErrorCode::NO_NODE)
     }
 
     /// Compares the place of a node with the one that [`Tree::apply`] would find.
-    fn compare_place(&self, known: &Known, part: &Outline<'_>) {
+    fn verify_slot(&self, known: &PlannedOp, part: &OpSummary<'_>) {
         let text = NodePath::encoded(part.path).text();
         let path = match part.effect {
             Effect::Create => parent_cache::split(&text).expect("a valid path").0,
@@ -303,7 +307,7 @@ impl Tree {
     }
 
     /// Compares the digests of a node and its parent with what their fields say.
-    fn compare_digests(&self, part: &Outline<'_>) {
+    fn verify_digests(&self, part: &OpSummary<'_>) {
         let text = NodePath::encoded(part.path).text();
         let parent = parent_cache::split(&text).map(|(parent, _)| parent);
         for path in parent.into_iter().chain([&*text]) {

@@ -62,7 +62,7 @@ impl StatsTrack {
     ///
     /// # Errors
     /// As [`StatsTrack::parse`], and if the data is null.
-    pub fn of_data(data: Option<&[u8]>) -> Result<Self, StatsTrackError> {
+    pub fn from_data(data: Option<&[u8]>) -> Result<Self, StatsTrackError> {
         Self::parse(&oxkeeper_proto::java_string::decode(data.ok_or(StatsTrackError)?))
     }
 
@@ -201,7 +201,7 @@ impl Tree {
     /// missing or unreadable.
     pub fn quota(&self, path: &str) -> Option<QuotaStatus> {
         let root = self.quotas.of(path)?;
-        let read = |path: String| StatsTrack::of_data(self.get(&path)?.data()).ok();
+        let read = |path: String| StatsTrack::from_data(self.get(&path)?.data()).ok();
         Some(QuotaStatus {
             root: root.to_string(),
             limit: read(limits_path(root))?,
@@ -244,10 +244,10 @@ impl Tree {
         let path = stats_path(root);
         let Some(slot) = self.find(&path) else { return };
         // A client may have overwritten the usage with another text, which then stays.
-        let Ok(mut usage) = StatsTrack::of_data(self.node(slot).data()) else { return };
+        let Ok(mut usage) = StatsTrack::from_data(self.node(slot).data()) else { return };
         usage.set_count(usage.count().wrapping_add(count));
         usage.set_bytes(usage.bytes().wrapping_add(bytes));
-        self.rewrite(slot, &path, usage.to_string().as_bytes());
+        self.write_quota_stats(slot, &path, usage.to_string().as_bytes());
     }
 
     /// Computes the usage of a subtree.
@@ -260,7 +260,7 @@ impl Tree {
         usage.set_bytes(bytes);
         let path = stats_path(root);
         if let Some(slot) = self.find(&path) {
-            self.rewrite(slot, &path, usage.to_string().as_bytes());
+            self.write_quota_stats(slot, &path, usage.to_string().as_bytes());
         }
     }
 

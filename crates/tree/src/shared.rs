@@ -1,7 +1,7 @@
 //! Immutable bytes that replies share with each other and with the tree.
 //!
-//! Such bytes count in an [`Account`] for exactly as long as replies alone keep them alive: from
-//! the moment the tree replaces or deletes them until the last reply is sent. They count once,
+//! Such bytes count in an [`MemoryAccount`] for exactly as long as replies alone keep them alive:
+//! from the moment the tree replaces or deletes them until the last reply is sent. They count once,
 //! however many threads hold them.
 
 use std::ops::Deref;
@@ -17,14 +17,14 @@ const CHARGED: u8 = NOT_IN_TREE | HAS_ACCOUNT;
 /// A sum of memory. It has cache lines of its own, since all reactors read it in each turn.
 #[derive(Debug)]
 #[repr(align(128))]
-pub struct Account {
+pub struct MemoryAccount {
     bytes: AtomicUsize,
     /// What single blocks have beyond `max_block_bytes`.
     oversize_bytes: AtomicUsize,
     max_block_bytes: usize,
 }
 
-impl Account {
+impl MemoryAccount {
     /// Creates an empty account with this cap for [`Self::capped_bytes`].
     pub fn new(max_block_bytes: usize) -> Self {
         Self { bytes: 0.into(), oversize_bytes: 0.into(), max_block_bytes }
@@ -57,7 +57,7 @@ impl Account {
 struct Block {
     /// A separate allocation, since a weak reference keeps that of its `Arc`.
     bytes: Box<[u8]>,
-    account: OnceLock<Arc<Account>>,
+    account: OnceLock<Arc<MemoryAccount>>,
     flags: AtomicU8,
 }
 
@@ -74,7 +74,7 @@ impl Block {
         }
     }
 
-    fn charged_to(&self) -> Option<&Arc<Account>> {
+    fn charged_to(&self) -> Option<&Arc<MemoryAccount>> {
         self.account.get().filter(|_| self.flags.load(Acquire) == CHARGED)
     }
 }
@@ -102,13 +102,13 @@ impl Shared {
 
     /// Counts the bytes in `account` whenever the tree does not hold them. Only the first call for
     /// the same bytes has an effect.
-    pub fn count_in(&self, account: &Arc<Account>) {
+    pub fn charge_to(&self, account: &Arc<MemoryAccount>) {
         if self.block.account.get().is_none() && self.block.account.set(account.clone()).is_ok() {
             self.block.set(HAS_ACCOUNT);
         }
     }
 
-    /// Returns what the bytes count in [`Account::capped_bytes`] now.
+    /// Returns what the bytes count in [`MemoryAccount::capped_bytes`] now.
     pub fn charged_bytes(&self) -> usize {
         self.block
             .charged_to()
@@ -213,9 +213,9 @@ mod tests {
     #[test]
     fn overwritten_data_is_charged_once_until_its_last_reply_is_sent() {
         for is_queued_first in [true, false] {
-            let (account, mut data) = (Arc::new(Account::new(600)), Allocation::zeroed(1000));
+            let (account, mut data) = (Arc::new(MemoryAccount::new(600)), Allocation::zeroed(1000));
             let mut replies = vec![data.share_suffix(990); 3];
-            let queue = || replies.iter().for_each(|reply| reply.count_in(&account));
+            let queue = || replies.iter().for_each(|reply| reply.charge_to(&account));
             if is_queued_first {
                 queue();
                 assert_eq!((account.bytes(), replies[0].charged_bytes()), (0, 0));

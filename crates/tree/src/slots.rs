@@ -5,7 +5,7 @@
 //! own) are in a second table.
 
 use crate::children::ChildNames;
-use crate::contents::{Changed, Content, Contents, NOWHERE, NewContent};
+use crate::contents::{Content, Contents, ModifiedStat, NO_ADDRESS, NewContent};
 use crate::digest::NodeDigest;
 use crate::free_slots::FreeSlots;
 use crate::slab::{SEGMENT, Slab};
@@ -18,16 +18,16 @@ pub(crate) const NONE: u32 = u32::MAX;
 pub(crate) struct Record {
     pub czxid: i64,
     pub ctime: i64,
-    /// Address in [`Contents`]. `NOWHERE` marks an empty slot.
+    /// Address in [`Contents`]. `NO_ADDRESS` marks an empty slot.
     pub content: u32,
     pub parent: u32,
-    /// Position of the name in [`Extra::children`] of the parent.
+    /// Position of the name in [`ExtraFields::children`] of the parent.
     pub name: u32,
     /// Share in the digest of the tree; 0 without one.
     pub digest: NodeDigest,
     /// Number of the ACL in [`crate::acls::Acls`].
     pub acl: u32,
-    /// Number of the [`Extra`], or `NONE`.
+    /// Number of the [`ExtraFields`], or `NONE`.
     pub extra: u32,
 }
 
@@ -35,7 +35,7 @@ pub(crate) struct Record {
 const VACANT: Record = Record {
     czxid: 0,
     ctime: 0,
-    content: NOWHERE,
+    content: NO_ADDRESS,
     parent: NONE,
     name: 0,
     digest: NodeDigest(0),
@@ -46,35 +46,35 @@ const VACANT: Record = Record {
 impl Record {
     #[inline]
     pub fn is_vacant(&self) -> bool {
-        self.content == NOWHERE
+        self.content == NO_ADDRESS
     }
 
     /// Returns the fields of a node whose data was never set.
     #[inline]
-    pub fn unchanged(&self) -> Changed {
-        Changed { mzxid: self.czxid, mtime: self.ctime, version: 0 }
+    pub fn initial_modified_stat(&self) -> ModifiedStat {
+        ModifiedStat { mzxid: self.czxid, mtime: self.ctime, version: 0 }
     }
 }
 
 /// Fields that most nodes do not need.
 #[derive(Clone, Debug)]
-pub(crate) struct Extra {
+pub(crate) struct ExtraFields {
     pub pzxid: i64,
     pub cversion: i32,
     pub aversion: i32,
     pub children: ChildNames,
-    /// Number of the parent's [`Extra`]; `NONE` for the root.
+    /// Number of the parent's [`ExtraFields`]; `NONE` for the root.
     above: u32,
     /// Number of all descendants, and the bytes of their data. Each write updates them in all its
     /// ancestors, so that neither `getAllChildrenNumber` nor a new quota has to walk a subtree.
     pub descendants: u32,
-    pub bytes_below: u64,
+    pub descendant_bytes: u64,
 }
 
-/// Marks a free [`Extra`] in the place of its parent's number.
+/// Marks a free [`ExtraFields`] in the place of its parent's number.
 const FREE: u32 = NONE - 1;
 
-impl Extra {
+impl ExtraFields {
     fn free() -> Self {
         let children = ChildNames::default();
         Self {
@@ -84,7 +84,7 @@ impl Extra {
             children,
             above: FREE,
             descendants: 0,
-            bytes_below: 0,
+            descendant_bytes: 0,
         }
     }
 }
@@ -94,7 +94,7 @@ impl Extra {
 pub(crate) struct Slots {
     records: Slab<Record>,
     contents: Contents,
-    extras: Slab<Extra>,
+    extras: Slab<ExtraFields>,
     free_extras: Vec<u32>,
     free: FreeSlots,
 }
@@ -121,18 +121,18 @@ impl Slots {
     }
 
     #[inline]
-    pub fn extra(&self, slot: u32) -> Option<&Extra> {
+    pub fn extra(&self, slot: u32) -> Option<&ExtraFields> {
         self.extra_of(self.get(slot))
     }
 
     #[inline]
-    pub fn extra_of(&self, record: &Record) -> Option<&Extra> {
+    pub fn extra_of(&self, record: &Record) -> Option<&ExtraFields> {
         if record.extra == NONE { None } else { Some(self.extras.get(record.extra)) }
     }
 
     /// Returns the extra fields of a node, and creates them if necessary.
     #[inline]
-    pub fn extra_mut(&mut self, slot: u32) -> &mut Extra {
+    pub fn extra_mut(&mut self, slot: u32) -> &mut ExtraFields {
         let number = match self.get(slot).extra {
             NONE => self.add_extra(slot),
             number => number,
@@ -144,10 +144,10 @@ impl Slots {
         let parent = self.get(slot).parent;
         let above = if parent == NONE { NONE } else { self.get(parent).extra };
         let record = self.records.get_mut(slot);
-        let new = Extra { pzxid: record.czxid, above, ..Extra::free() };
+        let new = ExtraFields { pzxid: record.czxid, above, ..ExtraFields::free() };
         record.extra = match self.free_extras.pop() {
             Some(number) => {
-                self.extras.put(number, new, Extra::free);
+                self.extras.put(number, new, ExtraFields::free);
                 number
             }
             None => self.extras.push(new),
@@ -158,33 +158,33 @@ impl Slots {
     /// Counts nodes and bytes of data that have come or gone below a parent, there and in all its
     /// ancestors.
     #[inline]
-    pub fn count_below(&mut self, parent: u32, nodes: i32, bytes: i64) {
+    pub fn add_to_ancestor_totals(&mut self, parent: u32, nodes: i32, bytes: i64) {
         let mut number = if parent == NONE { NONE } else { self.get(parent).extra };
         while number != NONE {
             let extra = self.extras.get_mut(number);
             extra.descendants = extra.descendants.wrapping_add_signed(nodes);
-            extra.bytes_below = extra.bytes_below.wrapping_add_signed(bytes);
+            extra.descendant_bytes = extra.descendant_bytes.wrapping_add_signed(bytes);
             number = extra.above;
         }
     }
 
-    /// Counts a loaded node in its parent alone. [`Slots::sum_up`] does the rest.
+    /// Counts a loaded node in its parent alone. [`Slots::propagate_totals`] does the rest.
     #[inline]
-    pub fn count_loaded(&mut self, parent: u32, bytes: u32) {
+    pub fn add_to_parent_totals(&mut self, parent: u32, bytes: u32) {
         let extra = self.extra_mut(parent);
         extra.descendants += 1;
-        extra.bytes_below += u64::from(bytes);
+        extra.descendant_bytes += u64::from(bytes);
     }
 
     /// Adds the counts of each loaded node to its ancestors. One pass is enough: no extra was freed
     /// yet, so that of a parent has a lower number than those of its children.
-    pub fn sum_up(&mut self) {
+    pub fn propagate_totals(&mut self) {
         for number in (0..self.extras.len()).rev() {
-            let &Extra { above, descendants, bytes_below, .. } = self.extras.get(number);
+            let &ExtraFields { above, descendants, descendant_bytes, .. } = self.extras.get(number);
             if above != NONE {
                 let parent = self.extras.get_mut(above);
                 parent.descendants += descendants;
-                parent.bytes_below += bytes_below;
+                parent.descendant_bytes += descendant_bytes;
             }
         }
     }
@@ -208,13 +208,13 @@ impl Slots {
 
     /// Returns the slot for a new node: the first free one behind its parent, or else a new one.
     pub fn next_slot(&mut self, parent: u32) -> u32 {
-        let free = if parent == NONE { None } else { self.free.take_after(parent) };
+        let free = if parent == NONE { None } else { self.free.take_next_after(parent) };
         free.unwrap_or(self.records.len())
     }
 
     /// Stores the content of a new node. Returns its address.
     pub fn add_content(&mut self, content: &NewContent<'_>) -> u32 {
-        self.contents.put(NOWHERE, content)
+        self.contents.put(NO_ADDRESS, content)
     }
 
     /// Replaces all contents, while a tree is loaded.
@@ -247,10 +247,10 @@ impl Slots {
     /// Frees the slot of a node without children.
     pub fn free(&mut self, slot: u32) {
         let record = self.records.get_mut(slot);
-        self.contents.free(std::mem::replace(&mut record.content, NOWHERE));
+        self.contents.free(std::mem::replace(&mut record.content, NO_ADDRESS));
         let extra = std::mem::replace(&mut record.extra, NONE);
         if extra != NONE {
-            *self.extras.get_mut(extra) = Extra::free();
+            *self.extras.get_mut(extra) = ExtraFields::free();
             self.free_extras.push(extra);
         }
         self.free.insert(slot);
@@ -269,7 +269,7 @@ impl Slots {
         for slot in first as u32..length.min(first + SEGMENT) as u32 {
             if !self.get(slot).is_vacant() {
                 let record = self.records.get_mut(slot);
-                record.content = self.contents.leave_sparse_page(record.content);
+                record.content = self.contents.compact_cell(record.content);
             }
         }
         self.records.release(segment, Record::is_vacant);
@@ -285,8 +285,8 @@ impl Slots {
         exists
     }
 
-    /// See [`Contents::leave_sparse_block`].
+    /// See [`Contents::compact_block`].
     pub fn shrink_block(&mut self, block: usize) -> bool {
-        self.contents.leave_sparse_block(block)
+        self.contents.compact_block(block)
     }
 }

@@ -16,14 +16,14 @@
 //! 1. It is an ancestor of the previous node, as always in Java's depth-first order
 //!    (`Decoder::parent`).
 //! 2. It is in a small cache of recent parents (`Builder::parent`).
-//! 3. It is in a provisional index of the nodes whose Stat shows children (`seems_a_parent`).
+//! 3. It is in a provisional index of the nodes whose Stat shows children (`is_likely_parent`).
 //! 4. All nodes so far are added to the provisional index (`Builder::find`).
 //!
 //! So a duplicate path may go unnoticed until the index is built.
 
 use crate::acls;
 use crate::blocks::Ahead;
-use crate::contents::{Contents, NOWHERE, NewContent};
+use crate::contents::{Contents, NO_ADDRESS, NewContent};
 use crate::digest::{self, NodeDigest};
 use crate::id_table::TableBuilder;
 use crate::outliers::{self, Measure};
@@ -171,7 +171,7 @@ pub struct Decoder<A> {
     failure: Option<LoadError>,
     nodes: u32,
     contents: Contents,
-    announce: A,
+    prefault: A,
     /// Path of the last node.
     last_path: String,
     /// Length of the path of the last node and its ancestors, among which the parent of the next
@@ -180,8 +180,8 @@ pub struct Decoder<A> {
 }
 
 impl<A: FnMut(Ahead)> Decoder<A> {
-    /// Begins a body. `announce` is told which memory a large tree uses next.
-    pub fn new(options: TreeOptions, announce: A) -> Self {
+    /// Begins a body. `prefault` is told which memory a large tree uses next.
+    pub fn new(options: TreeOptions, prefault: A) -> Self {
         let (last_path, branch) = (String::new(), Vec::new());
         let contents = Contents::default();
         Self {
@@ -191,7 +191,7 @@ impl<A: FnMut(Ahead)> Decoder<A> {
             failure: None,
             nodes: 0,
             contents,
-            announce,
+            prefault,
             last_path,
             branch,
         }
@@ -223,7 +223,7 @@ impl<A: FnMut(Ahead)> Decoder<A> {
             self.failure = Some(failure);
             return Ok(true);
         }
-        self.contents.take_blocks(!self.has_ended).for_each(&mut self.announce);
+        self.contents.set_block_allocation(!self.has_ended).for_each(&mut self.prefault);
         if self.has_ended {
             piece.contents = Some(std::mem::take(&mut self.contents));
         }
@@ -303,13 +303,13 @@ impl<A: FnMut(Ahead)> Decoder<A> {
             czxid, ctime, pzxid, cversion, aversion, ephemeral_owner: owner, ..
         } = stat;
         let content = self.contents.put(
-            NOWHERE,
+            NO_ADDRESS,
             &NewContent::of(node.data, &stat, if owner == 0 { NO_OWNER } else { UNNUMBERED }),
         );
         if data_length as usize >= self.options.large_data_bytes {
             piece.outliers.push((Measure::Data, self.nodes));
         }
-        if outliers::is_high(stat.version) {
+        if outliers::is_near_overflow(stat.version) {
             piece.outliers.push((Measure::Version, self.nodes));
         }
         let has_rare_fields = pzxid != czxid || cversion != 0 || aversion != 0 || owner != 0;
@@ -392,7 +392,7 @@ pub struct Builder {
 /// Guesses from its Stat whether a node has children. A wrong guess only costs time. It misses the
 /// parent in a fuzzy snapshot whose child was created after the parent was written. Nodes with
 /// czxid 0, such as `/zookeeper`, get children without a change of their Stat.
-fn seems_a_parent(stat: &StatPersisted) -> bool {
+fn is_likely_parent(stat: &StatPersisted) -> bool {
     stat.czxid == 0 || stat.pzxid != stat.czxid || stat.cversion != 0
 }
 
@@ -443,7 +443,7 @@ impl Builder {
             self.insert(node, rare, name, parent)?;
         }
         for (measure, slot) in piece.outliers.drain(..) {
-            self.tree.note_outlier(measure, slot);
+            self.tree.record_outlier(measure, slot);
         }
         if let Some(mut contents) = piece.contents.take() {
             self.owned.drain(..).for_each(|(content, owner)| contents.set_owner(content, owner));
@@ -473,7 +473,7 @@ impl Builder {
             Err(duplicate) => return Err(LoadError::BadPath(tree.path_of(duplicate))),
         };
         self.tree.is_loading = false;
-        self.tree.slots.sum_up();
+        self.tree.slots.propagate_totals();
         self.tree.load_quotas();
         self.tree.acls.purge_unused();
         Ok(self.tree)
@@ -496,7 +496,7 @@ impl Builder {
             self.last_acl =
                 (id, *self.acls.entry(id).or_insert_with(|| tree.acls.load_unknown(id)));
         }
-        tree.acls.add_use(self.last_acl.1);
+        tree.acls.retain(self.last_acl.1);
         self.last_acl.1
     }
 
@@ -560,7 +560,7 @@ impl Builder {
             ephemeral_owner: owner,
             ..StatPersisted::default()
         };
-        let vacancy = if parent != NONE && seems_a_parent(&stat) {
+        let vacancy = if parent != NONE && is_likely_parent(&stat) {
             let vacancy = self.tree.vacancy(parent, name.as_bytes());
             Some(vacancy.map_err(|_| LoadError::BadPath(self.tree.path_of(parent) + "/" + name))?)
         } else {
@@ -582,9 +582,9 @@ impl Builder {
             owner_kind,
             stat,
         };
-        self.tree.place_at(slot, &new, content);
+        self.tree.insert_at(slot, &new, content);
         if parent != NONE {
-            self.tree.slots.count_loaded(parent, node.data_length);
+            self.tree.slots.add_to_parent_totals(parent, node.data_length);
             self.index.push(self.tree.hash(parent, name.as_bytes()), slot);
         }
         Ok(())

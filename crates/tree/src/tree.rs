@@ -6,17 +6,17 @@
 //! reaches parents first, as the snapshot needs it (`view`). Transactions are applied in `apply`.
 
 use crate::acls::{self, Acls};
-use crate::contents::{Changed, Content, NewContent};
+use crate::contents::{Content, ModifiedStat, NewContent};
 use crate::digest::{self, NodeDigest};
 use crate::id_table::{IdTable, Vacancy};
-use crate::outliers::{self, LIST_FRAME_BYTES, LONG_REPLY_BYTES, Measure, Noted};
+use crate::outliers::{self, CHILD_LIST_OVERHEAD_BYTES, LONG_REPLY_BYTES, Measure, OutlierSlots};
 use crate::owners::{OwnerKind, Owners};
 use crate::parent_cache::{self, ParentCache};
 use crate::plan::NodeId;
 use crate::quota::QuotaRoots;
-use crate::slots::{Extra, NONE, Record, Slots};
+use crate::slots::{ExtraFields, NONE, Record, Slots};
 use crate::view::ActiveView;
-use oxkeeper_proto::collections::Seeded;
+use oxkeeper_proto::collections::SeededState;
 use oxkeeper_proto::records::{Stat, StatPersisted};
 use oxkeeper_proto::{AclList, SessionId, Zxid, java_string};
 use std::collections::{BTreeMap, VecDeque};
@@ -74,7 +74,7 @@ pub struct Tree {
     pub(crate) options: TreeOptions,
     pub(crate) slots: Slots,
     pub(crate) table: IdTable,
-    hasher: Seeded,
+    hasher: SeededState,
     pub(crate) acls: Acls,
     pub(crate) owners: Owners,
     /// Timeouts of the sessions, milliseconds.
@@ -82,7 +82,7 @@ pub struct Tree {
     pub(crate) last_zxid: Zxid,
     pub(crate) digest: u64,
     /// Whether changes update the digest. Not where it is known, see [`crate::Plan`], or disabled.
-    pub(crate) counts_digest: bool,
+    pub(crate) updates_digest: bool,
     /// Number of nodes. Java counts the root twice, under "" and "/".
     pub(crate) nodes: usize,
     pub(crate) data_size: i64,
@@ -94,12 +94,12 @@ pub struct Tree {
     pub(crate) views: Vec<ActiveView>,
     /// Number of this tree, which no other has.
     pub(crate) number: u64,
-    /// See [`parent_cache::next_era`].
-    pub(crate) era: u64,
+    /// See [`parent_cache::next_generation`].
+    pub(crate) generation: u64,
     /// The parent of the node that was changed last.
-    pub(crate) near: ParentCache,
+    pub(crate) parent_cache: ParentCache,
     /// The nodes near a limit, by [`Measure`].
-    pub(crate) outliers: [Noted; Measure::ALL.len()],
+    pub(crate) outliers: [OutlierSlots; Measure::ALL.len()],
     /// A snapshot is being loaded, whose contents come last.
     pub(crate) is_loading: bool,
     /// See [`Tree::keeper_flags_changes`].
@@ -134,18 +134,18 @@ impl Tree {
 
     /// Creates a tree without any node, for the loader.
     pub(crate) fn empty(options: TreeOptions) -> Self {
-        let number = parent_cache::next_era();
+        let number = parent_cache::next_generation();
         Self {
             options,
             slots: Slots::default(),
             table: IdTable::default(),
-            hasher: Seeded::default(),
+            hasher: SeededState::default(),
             acls: Acls::default(),
             owners: Owners::default(),
             sessions: BTreeMap::new(),
             last_zxid: Zxid::ZERO,
             digest: 0,
-            counts_digest: options.digest_enabled,
+            updates_digest: options.digest_enabled,
             nodes: 0,
             data_size: 0,
             history: VecDeque::new(),
@@ -153,8 +153,8 @@ impl Tree {
             quotas: QuotaRoots::default(),
             views: Vec::new(),
             number,
-            era: number,
-            near: ParentCache::default(),
+            generation: number,
+            parent_cache: ParentCache::default(),
             outliers: Default::default(),
             is_loading: true,
             keeper_flags_changes: 0,
@@ -205,7 +205,7 @@ impl Tree {
         // Java counts the root under both of its names.
         self.data_size += 1 + data.map_or(0, <[u8]>::len) as i64;
         let digest = self.digest_of("", data, stat);
-        self.place(&NewNode {
+        self.insert_without_digest(&NewNode {
             parent: NONE,
             vacancy: None,
             name: b"",
@@ -394,7 +394,9 @@ impl Tree {
 
     /// Returns whether a node has a child with this name. `hash` is that of both.
     pub(crate) fn has_child_at(&self, hash: u64, parent: u32, name: &[u8]) -> bool {
-        let Some(Extra { children: names, .. }) = self.slots.extra(parent) else { return false };
+        let Some(ExtraFields { children: names, .. }) = self.slots.extra(parent) else {
+            return false;
+        };
         self.table.find(hash, |slot| self.slots.is_child(slot, parent, names, name)).is_some()
     }
 
@@ -407,8 +409,8 @@ impl Tree {
     pub(crate) fn vacancy(&mut self, parent: u32, name: &[u8]) -> Result<Vacancy, u32> {
         let (slots, hasher) = (&self.slots, &self.hasher);
         let names = slots.extra(parent).map(|extra| &extra.children);
-        let is_it = |slot| names.is_some_and(|names| slots.is_child(slot, parent, names, name));
-        self.table.vacancy(hash(hasher, parent, name), is_it, hash_of_slot(slots, hasher))
+        let is_match = |slot| names.is_some_and(|names| slots.is_child(slot, parent, names, name));
+        self.table.vacancy(hash(hasher, parent, name), is_match, hash_of_slot(slots, hasher))
     }
 
     /// Returns the place in the table for a child that does not exist.
@@ -447,35 +449,35 @@ impl Tree {
 impl Tree {
     /// Adds a node. The caller updates the parent's Stat and `data_size`.
     pub(crate) fn insert(&mut self, new: &NewNode<'_>) -> u32 {
-        self.count_digest(NodeDigest::default(), new.digest);
-        self.place(new)
+        self.update_digest(NodeDigest::default(), new.digest);
+        self.insert_without_digest(new)
     }
 
     /// Does the same as [`Tree::insert`], but leaves the digest to the caller, too.
-    pub(crate) fn place(&mut self, new: &NewNode<'_>) -> u32 {
+    pub(crate) fn insert_without_digest(&mut self, new: &NewNode<'_>) -> u32 {
         let slot = self.slots.next_slot(new.parent);
         self.preserve(slot);
         let owner = self.owners.add(new.stat.ephemeral_owner, new.owner_kind, slot, new.path_bytes);
         let content = self.slots.add_content(&NewContent::of(new.data, &new.stat, owner));
-        self.place_at(slot, new, content);
+        self.insert_at(slot, new, content);
         let data_length = new.data.map_or(0, <[u8]>::len);
-        self.slots.count_below(new.parent, 1, data_length as i64);
+        self.slots.add_to_ancestor_totals(new.parent, 1, data_length as i64);
         if new.data.is_some() && data_length >= self.options.large_data_bytes {
-            self.note_outlier(Measure::Data, slot);
+            self.record_outlier(Measure::Data, slot);
         }
         slot
     }
 
     /// Puts a node into an empty slot. Its owner and the content at this address are known already.
-    pub(crate) fn place_at(&mut self, slot: u32, new: &NewNode<'_>, content: u32) {
+    pub(crate) fn insert_at(&mut self, slot: u32, new: &NewNode<'_>, content: u32) {
         let stat = &new.stat;
         let name = if new.parent == NONE {
             0
         } else {
             let names = &mut self.slots.extra_mut(new.parent).children;
             let name = names.insert(new.name);
-            if names.bytes() >= LONG_REPLY_BYTES - LIST_FRAME_BYTES {
-                self.note_outlier(Measure::ChildList, new.parent);
+            if names.bytes() >= LONG_REPLY_BYTES - CHILD_LIST_OVERHEAD_BYTES {
+                self.record_outlier(Measure::ChildList, new.parent);
             }
             name
         };
@@ -494,11 +496,11 @@ impl Tree {
             let extra = self.slots.extra_mut(slot);
             (extra.pzxid, extra.cversion, extra.aversion) =
                 (stat.pzxid, stat.cversion, stat.aversion);
-            if outliers::is_high(stat.cversion) {
-                self.note_outlier(Measure::Sequence, slot);
+            if outliers::is_near_overflow(stat.cversion) {
+                self.record_outlier(Measure::Sequence, slot);
             }
-            if outliers::is_high(stat.aversion) {
-                self.note_outlier(Measure::Version, slot);
+            if outliers::is_near_overflow(stat.aversion) {
+                self.record_outlier(Measure::Version, slot);
             }
         }
         if let Some(vacancy) = new.vacancy {
@@ -511,10 +513,10 @@ impl Tree {
     pub(crate) fn remove(&mut self, slot: u32, path_bytes: usize) {
         self.preserve(slot);
         let record = *self.slots.get(slot);
-        self.count_digest(record.digest, NodeDigest::default());
+        self.update_digest(record.digest, NodeDigest::default());
         let content = self.slots.content(&record);
         let (owner, data_length) = (content.owner(), content.data_length());
-        self.slots.count_below(record.parent, -1, -(data_length as i64));
+        self.slots.add_to_ancestor_totals(record.parent, -1, -(data_length as i64));
         self.table.remove(hash(&self.hasher, record.parent, self.slots.name(slot)), slot);
         if let Some(chunk) = self.slots.extra_mut(record.parent).children.remove(record.name) {
             self.compact_names(record.parent, chunk);
@@ -522,7 +524,7 @@ impl Tree {
         self.acls.release(record.acl);
         self.owners.remove(owner, slot, path_bytes);
         if record.extra != NONE {
-            self.era = parent_cache::next_era();
+            self.generation = parent_cache::next_generation();
         }
         self.slots.free(slot);
         self.nodes -= 1;
@@ -537,7 +539,7 @@ impl Tree {
     fn compact_names(&mut self, parent: u32, chunk: u32) {
         let names = &self.slots.extra(parent).expect("a parent has a list of names").children;
         let children: Vec<u32> =
-            names.in_chunk(chunk).filter_map(|name| self.find_child(parent, name)).collect();
+            names.names_in_chunk(chunk).filter_map(|name| self.find_child(parent, name)).collect();
         let positions = self.slots.extra_mut(parent).children.compact(chunk);
         assert_eq!(children.len(), positions.len(), "each name in the list is that of a child");
         for (child, name) in children.into_iter().zip(positions) {
@@ -557,7 +559,7 @@ impl Tree {
 
     /// Computes the share of a node in the digest after a change of its Stat alone.
     #[inline]
-    pub fn digest_after(
+    pub fn digest_after_stat_change(
         &self,
         path: &str,
         digest: NodeDigest,
@@ -565,7 +567,7 @@ impl Tree {
         after: &StatPersisted,
     ) -> NodeDigest {
         if self.options.digest_enabled {
-            digest.after(path.as_bytes(), before, after)
+            digest.after_stat_change(path.as_bytes(), before, after)
         } else {
             digest
         }
@@ -574,23 +576,29 @@ impl Tree {
     /// Replaces the share of a node in the digest.
     pub(crate) fn set_digest(&mut self, slot: u32, digest: NodeDigest) {
         let before = std::mem::replace(&mut self.slots.get_mut(slot).digest, digest);
-        self.count_digest(before, digest);
+        self.update_digest(before, digest);
     }
 
     #[inline]
-    pub(crate) fn count_digest(&mut self, before: NodeDigest, after: NodeDigest) {
-        if self.counts_digest {
+    pub(crate) fn update_digest(&mut self, before: NodeDigest, after: NodeDigest) {
+        if self.updates_digest {
             self.digest =
                 self.digest.wrapping_sub(u64::from(before.0)).wrapping_add(u64::from(after.0));
         }
     }
 
     /// Changes those fields of a node's Stat that do not come with its data.
-    pub(crate) fn change_stat(&mut self, slot: u32, path: &[u8], change: impl FnOnce(&mut Extra)) {
-        let before = self.counts_digest.then(|| self.persisted(slot));
+    pub(crate) fn change_stat(
+        &mut self,
+        slot: u32,
+        path: &[u8],
+        change: impl FnOnce(&mut ExtraFields),
+    ) {
+        let before = self.updates_digest.then(|| self.persisted(slot));
         change(self.slots.extra_mut(slot));
         if let Some(before) = before {
-            let digest = self.slots.get(slot).digest.after(path, &before, &self.persisted(slot));
+            let digest =
+                self.slots.get(slot).digest.after_stat_change(path, &before, &self.persisted(slot));
             self.set_digest(slot, digest);
         }
     }
@@ -598,13 +606,13 @@ impl Tree {
 
 /// Returns a function that hashes the parent and the name of a node.
 #[inline]
-fn hash_of_slot(slots: &Slots, hasher: &Seeded) -> impl Fn(u32) -> u64 {
+fn hash_of_slot(slots: &Slots, hasher: &SeededState) -> impl Fn(u32) -> u64 {
     |slot| hash(hasher, slots.get(slot).parent, slots.name(slot))
 }
 
 /// Hashes a slot and a name, word by word.
 #[inline(always)]
-fn hash(hasher: &Seeded, parent: u32, name: &[u8]) -> u64 {
+fn hash(hasher: &SeededState, parent: u32, name: &[u8]) -> u64 {
     let mut state = hasher.build_hasher();
     state.write_u64(u64::from(parent) | (name.len() as u64) << 32);
     let (words, rest) = name.as_chunks::<8>();
@@ -682,7 +690,7 @@ impl<'a> Node<'a> {
     #[inline]
     pub(crate) fn persisted_after(
         &self,
-        Changed { mzxid, mtime, version }: Changed,
+        ModifiedStat { mzxid, mtime, version }: ModifiedStat,
     ) -> StatPersisted {
         let (pzxid, cversion, aversion) = match self.extra() {
             Some(extra) => (extra.pzxid, extra.cversion, extra.aversion),
@@ -707,12 +715,12 @@ impl<'a> Node<'a> {
     }
 
     #[inline]
-    pub(crate) fn changed(&self) -> Changed {
-        self.content.changed().unwrap_or(self.record.unchanged())
+    pub(crate) fn changed(&self) -> ModifiedStat {
+        self.content.changed().unwrap_or(self.record.initial_modified_stat())
     }
 
     #[inline]
-    fn extra(&self) -> Option<&'a Extra> {
+    fn extra(&self) -> Option<&'a ExtraFields> {
         self.tree.slots.extra_of(self.record)
     }
 
@@ -747,7 +755,7 @@ impl<'a> Node<'a> {
 
     /// Returns the length of the data of the node and all its descendants.
     pub fn subtree_data_bytes(&self) -> u64 {
-        self.content.data_length() as u64 + self.extra().map_or(0, |extra| extra.bytes_below)
+        self.content.data_length() as u64 + self.extra().map_or(0, |extra| extra.descendant_bytes)
     }
 
     /// Returns the bytes that the names of the children take in a reply, with their lengths.

@@ -38,19 +38,19 @@ pub(crate) struct ActiveView {
     /// Timeouts of changed sessions at the beginning of the view; `None` for a session that did not
     /// exist.
     sessions_before: BTreeMap<i64, Option<i32>>,
-    before: Before,
+    before: SavedNodes,
 }
 
-/// Number of slots in a part of [`Before`].
+/// Number of slots in a part of [`SavedNodes`].
 const PART: u32 = 4096;
 /// Number of written records that are freed when another one is saved.
-const FREED_AT_ONCE: usize = 4;
+const FREE_BATCH: usize = 4;
 
 /// Records of changed slots at the beginning of the view; empty for a slot without a node. They are
 /// in a table for each part of the slots, since a single one would stand still to grow, the longer
 /// the more there are.
 #[derive(Debug, Default)]
-struct Before {
+struct SavedNodes {
     /// The length of all records that were inserted.
     bytes: usize,
     parts: Vec<HashMap<u32, Box<[u8]>>>,
@@ -60,7 +60,7 @@ struct Before {
     freed: std::collections::hash_map::IntoIter<u32, Box<[u8]>>,
 }
 
-impl Before {
+impl SavedNodes {
     fn get(&self, slot: u32) -> Option<&[u8]> {
         self.parts.get((slot / PART) as usize)?.get(&slot).map(|record| &**record)
     }
@@ -76,7 +76,7 @@ impl Before {
 
     /// Frees some of the records below the slot `written`.
     fn free(&mut self, written: u32) {
-        for _ in 0..FREED_AT_ONCE {
+        for _ in 0..FREE_BATCH {
             if self.freed.next().is_none() {
                 if self.removed >= self.parts.len().min((written / PART) as usize) {
                     return;
@@ -91,7 +91,7 @@ impl Before {
 /// The bytes that a finished view had saved. Drop them without the tree's lock, since there may be
 /// many.
 #[derive(Debug)]
-pub struct KeptAside {
+pub struct SavedBytes {
     _view: Option<ActiveView>,
 }
 
@@ -242,7 +242,7 @@ impl ActiveView {
     fn write_acls(&self, tree: &Tree, out: &mut Vec<u8>, end: usize) -> bool {
         let mut place = self.acl.load(Ordering::Relaxed);
         while place < self.acls_end && out.len() < end {
-            if let Some(entry) = tree.acls.listed(place) {
+            if let Some(entry) = tree.acls.snapshot_entry(place) {
                 out.long(entry.id);
                 out.vector(Some(&acl::to_records(&entry.list)), |out, acl| acl.write(out));
             }
@@ -269,7 +269,7 @@ impl Tree {
             acls_end: self.acls.freeze(),
             slots_end: self.slots.len(),
             sessions_before: BTreeMap::new(),
-            before: Before::default(),
+            before: SavedNodes::default(),
         });
         View {
             identity,
@@ -281,23 +281,23 @@ impl Tree {
     }
 
     /// Ends the view, complete or not, and returns the bytes that it has saved.
-    pub fn end_view(&mut self, view: View) -> KeptAside {
+    pub fn end_view(&mut self, view: View) -> SavedBytes {
         let active = view.index_in(self).map(|index| self.views.swap_remove(index));
         if self.views.is_empty() {
             self.acls.thaw();
         }
-        KeptAside { _view: active }
+        SavedBytes { _view: active }
     }
 
     /// Saves a slot for the view. Call this before a change of its node, and before a new node.
     #[inline]
     pub(crate) fn preserve(&mut self, slot: u32) {
         for index in 0..self.views.len() {
-            self.keep_aside(index, slot);
+            self.save_for_views(index, slot);
         }
     }
 
-    fn keep_aside(&mut self, index: usize, slot: u32) {
+    fn save_for_views(&mut self, index: usize, slot: u32) {
         let view = &mut self.views[index];
         let written = *view.slot.get_mut();
         view.before.free(written);

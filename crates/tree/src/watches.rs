@@ -6,14 +6,14 @@
 //! watcher may read the node.
 //!
 //! The caller holds a lock that serving needs. So no call takes a time that grows with the number
-//! of paths: `reports` keeps counts and walks in slices, and so does [`Watches::remove_some`].
+//! of paths: `reports` keeps counts and walks in slices, and so does [`Watches::remove_batch`].
 
 mod index;
 mod reload;
 mod reports;
 
 pub use index::WatchIndex;
-pub use reload::Kinds;
+pub use reload::WatchKinds;
 pub use reports::{WatchSummary, cost_of_path};
 
 use self::index::Kind;
@@ -22,7 +22,7 @@ use crate::id_set::IdSet;
 use crate::id_table::IdTable;
 use crate::slab::Slab;
 use crate::tree::Tree;
-use oxkeeper_proto::collections::Seeded;
+use oxkeeper_proto::collections::SeededState;
 use oxkeeper_proto::records::SetWatches2;
 use oxkeeper_proto::{AclList, EventType, Zxid};
 use std::hash::{BuildHasher, Hasher};
@@ -75,7 +75,7 @@ impl WatcherType {
 
 /// An event with its watchers.
 #[derive(Clone, Copy, Debug)]
-pub struct Fired<'a> {
+pub struct FiredEvent<'a> {
     /// Kind of event.
     pub kind: EventType,
     /// Path of the node.
@@ -89,7 +89,7 @@ pub struct Fired<'a> {
 /// An event that a reconnected client has missed. It is sent before the reply, with zxid -1 and
 /// without a check of ACLs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CatchUp<'a> {
+pub struct MissedEvent<'a> {
     /// Kind of event.
     pub kind: EventType,
     /// Path of the node.
@@ -98,7 +98,7 @@ pub struct CatchUp<'a> {
 
 /// A watched path with its watchers.
 #[derive(Debug)]
-struct Watched {
+struct WatchedPath {
     /// Empty in a free entry.
     path: Box<str>,
     data: IdSet,
@@ -114,7 +114,7 @@ struct Persistent {
     recursive: IdSet,
 }
 
-impl Watched {
+impl WatchedPath {
     fn set(&self, table: Table, mode: Mode) -> Option<&IdSet> {
         match (mode, table) {
             (Mode::Standard, Table::Data) => Some(&self.data),
@@ -166,11 +166,11 @@ impl Watched {
     #[inline]
     fn kinds(&self) -> [bool; 3] {
         let (data, child) = (!self.data.is_empty(), !self.child.is_empty());
-        let Some(lasting) = &self.persistent else { return [data, child, false] };
-        let recursive = !lasting.recursive.is_empty();
+        let Some(persistent) = &self.persistent else { return [data, child, false] };
+        let recursive = !persistent.recursive.is_empty();
         [
-            data || recursive || !lasting.data.is_empty(),
-            child || !lasting.child.is_empty(),
+            data || recursive || !persistent.data.is_empty(),
+            child || !persistent.child.is_empty(),
             recursive,
         ]
     }
@@ -204,7 +204,7 @@ fn sort_once(watchers: &mut Vec<u32>) {
 
 /// The paths of a watcher.
 #[derive(Debug, Default)]
-struct PathsOf {
+struct WatcherPaths {
     /// May contain paths whose watch has fired. An event with ten thousand watchers would otherwise
     /// change as many sets.
     ids: IdSet,
@@ -218,7 +218,7 @@ struct PathsOf {
     is_listed: bool,
 }
 
-impl PathsOf {
+impl WatcherPaths {
     fn count(&self) -> u32 {
         self.counts[0] + self.counts[1]
     }
@@ -231,17 +231,17 @@ impl PathsOf {
 /// A watcher's set is swept while it has this many more paths than twice its watches.
 const UNSWEPT_PATHS: u32 = 64;
 /// Paths that are checked for each new watch. On average half of them or more are removed.
-const SWEPT_AT_ONCE: usize = 32;
+const SWEEP_BATCH: usize = 32;
 
 /// The watches of one front's connections.
 #[derive(Debug, Default)]
 pub struct Watches {
-    paths: Slab<Watched>,
+    paths: Slab<WatchedPath>,
     free: Vec<u32>,
     table: IdTable,
-    hasher: Seeded,
+    hasher: SeededState,
     /// Paths of each watcher, in both tables.
-    watchers: Vec<PathsOf>,
+    watchers: Vec<WatcherPaths>,
     /// For each slot the generation of the last connection that has ended.
     closed: Vec<Option<u32>>,
     /// Number of pairs of path and watcher in the data table.
@@ -316,15 +316,15 @@ impl Watches {
         }
         *self.count_mut(table) += 1;
         if watcher as usize >= self.watchers.len() {
-            self.watchers.resize_with(watcher as usize + 1, PathsOf::default);
+            self.watchers.resize_with(watcher as usize + 1, WatcherPaths::default);
         }
-        let own = &mut self.watchers[watcher as usize];
-        own.counts[table as usize] += 1;
-        own.id_count += u32::from(own.ids.insert(id));
-        if table == Table::Data && !std::mem::replace(&mut own.is_listed, true) {
+        let watcher_paths = &mut self.watchers[watcher as usize];
+        watcher_paths.counts[table as usize] += 1;
+        watcher_paths.id_count += u32::from(watcher_paths.ids.insert(id));
+        if table == Table::Data && !std::mem::replace(&mut watcher_paths.is_listed, true) {
             self.listed_watchers += 1;
         }
-        if own.id_count.saturating_sub(UNSWEPT_PATHS) / 2 > own.count() {
+        if watcher_paths.id_count.saturating_sub(UNSWEPT_PATHS) / 2 > watcher_paths.count() {
             self.sweep(watcher);
         }
         true
@@ -332,14 +332,14 @@ impl Watches {
 
     /// Removes some of the paths whose watch has fired from the set of a watcher.
     fn sweep(&mut self, watcher: u32) {
-        let own = &mut self.watchers[watcher as usize];
-        let mut ids = [0; SWEPT_AT_ONCE];
-        let next = ids.iter_mut().zip(own.ids.ascending_from(own.sweep_from));
+        let watcher_paths = &mut self.watchers[watcher as usize];
+        let mut ids = [0; SWEEP_BATCH];
+        let next = ids.iter_mut().zip(watcher_paths.ids.ascending_from(watcher_paths.sweep_from));
         let count = next.map(|(place, id)| *place = id).count();
-        own.sweep_from = if count == SWEPT_AT_ONCE { ids[count - 1] + 1 } else { 0 };
+        watcher_paths.sweep_from = if count == SWEEP_BATCH { ids[count - 1] + 1 } else { 0 };
         for id in &ids[..count] {
             if !self.paths.get(*id).is_watched_by(watcher) {
-                own.forget(*id);
+                watcher_paths.forget(*id);
             }
         }
     }
@@ -363,13 +363,13 @@ impl Watches {
 
     fn find_or_insert(&mut self, path: &str, path_hash: u64) -> u32 {
         let (paths, hasher) = (&self.paths, &self.hasher);
-        let is_it = |id| &*paths.get(id).path == path;
+        let is_match = |id| &*paths.get(id).path == path;
         let vacancy =
-            match self.table.vacancy(path_hash, is_it, |id| hash(hasher, &paths.get(id).path)) {
+            match self.table.vacancy(path_hash, is_match, |id| hash(hasher, &paths.get(id).path)) {
                 Ok(vacancy) => vacancy,
                 Err(id) => return id,
             };
-        let new = Watched {
+        let new = WatchedPath {
             path: path.into(),
             data: IdSet::default(),
             child: IdSet::default(),
@@ -387,7 +387,8 @@ impl Watches {
     }
 
     /// Updates the counts and the index after the watchers of a path have changed, and removes the
-    /// path if it has none left. `before` is what [`Watched::kinds`] returned before the change.
+    /// path if it has none left. `before` is what [`WatchedPath::kinds`] returned before the
+    /// change.
     fn update_path(&mut self, id: u32, hash: u64, before: [bool; 3]) {
         let watched = self.paths.get_mut(id);
         let after = watched.kinds();
@@ -431,7 +432,7 @@ impl Watches {
     /// Removes the watches of this type (removeWatches). Returns false if there are none.
     pub fn remove(&mut self, path: &str, watcher: u32, kind: WatcherType) -> bool {
         let Some(id) = self.find(path) else { return false };
-        let what: &[(Table, &[Mode])] = match kind {
+        let targets: &[(Table, &[Mode])] = match kind {
             WatcherType::Children => &[(Table::Child, &[Mode::Standard])],
             WatcherType::Data => &[(Table::Data, &[Mode::Standard])],
             WatcherType::Persistent => {
@@ -440,7 +441,7 @@ impl Watches {
             WatcherType::PersistentRecursive => &[(Table::Data, &[Mode::PersistentRecursive])],
             WatcherType::Any => ALL_KINDS,
         };
-        let [is_of_data, is_of_children] = self.take_all(id, watcher, what);
+        let [is_of_data, is_of_children] = self.take_all(id, watcher, targets);
         if is_of_data && self.watchers[watcher as usize].counts[Table::Data as usize] == 0 {
             self.unlist(watcher);
         }
@@ -458,9 +459,9 @@ impl Watches {
         }
         let watched = self.paths.get(id);
         if !watched.is_watched_by(watcher)
-            && let Some(own) = self.watchers.get_mut(watcher as usize)
+            && let Some(watcher_paths) = self.watchers.get_mut(watcher as usize)
         {
-            own.forget(id);
+            watcher_paths.forget(id);
         }
         if is_removed.contains(&true) {
             self.update_path(id, self.hash(&watched.path), before);
@@ -487,18 +488,18 @@ impl Watches {
     }
 
     fn unlist(&mut self, watcher: u32) {
-        if let Some(own) = self.watchers.get_mut(watcher as usize) {
-            self.listed_watchers -= usize::from(std::mem::take(&mut own.is_listed));
+        if let Some(watcher_paths) = self.watchers.get_mut(watcher as usize) {
+            self.listed_watchers -= usize::from(std::mem::take(&mut watcher_paths.is_listed));
         }
     }
 
     /// Does [`Self::mark_closed`], and removes all watches of the connection at once.
     pub fn close(&mut self, watcher: u32, generation: u32) {
         self.mark_closed(watcher, generation);
-        self.remove_some(watcher, usize::MAX);
+        self.remove_batch(watcher, usize::MAX);
     }
 
-    /// Notes that a connection has ended. Its watches continue firing until [`Self::remove_some`]
+    /// Notes that a connection has ended. Its watches continue firing until [`Self::remove_batch`]
     /// has removed them all. Only then may its slot be reused, with a later generation.
     pub fn mark_closed(&mut self, watcher: u32, generation: u32) {
         if self.closed.len() <= watcher as usize {
@@ -514,25 +515,29 @@ impl Watches {
         closed.is_some_and(|closed| closed.wrapping_sub(generation) as i32 >= 0)
     }
 
-    /// Removes the watches of a watcher from at most `most` paths. Returns whether none is left.
-    pub fn remove_some(&mut self, watcher: u32, most: usize) -> bool {
+    /// Removes the watches of a watcher from at most `limit` paths. Returns whether none is left.
+    pub fn remove_batch(&mut self, watcher: u32, limit: usize) -> bool {
         self.unlist(watcher);
-        let Some(own) = self.watchers.get(watcher as usize) else { return true };
-        let ids: Vec<u32> = own.ids.iter().take(if own.count() == 0 { 0 } else { most }).collect();
+        let Some(watcher_paths) = self.watchers.get(watcher as usize) else { return true };
+        let ids: Vec<u32> = watcher_paths
+            .ids
+            .iter()
+            .take(if watcher_paths.count() == 0 { 0 } else { limit })
+            .collect();
         for id in ids {
             self.take_all(id, watcher, ALL_KINDS);
         }
-        let own = &mut self.watchers[watcher as usize];
-        let is_done = own.count() == 0;
+        let watcher_paths = &mut self.watchers[watcher as usize];
+        let is_done = watcher_paths.count() == 0;
         if is_done {
-            *own = PathsOf::default();
+            *watcher_paths = WatcherPaths::default();
         }
         is_done
     }
 
     /// Passes the events of a change to `fired`, in the order of the protocol, and removes standard
     /// watches.
-    pub fn fire(&mut self, change: &Change<'_>, fired: &mut dyn FnMut(Fired<'_>)) {
+    pub fn fire(&mut self, change: &Change<'_>, fired: &mut dyn FnMut(FiredEvent<'_>)) {
         if self.is_empty() {
             return;
         }
@@ -555,7 +560,12 @@ impl Watches {
                 let notified = &self.notified;
                 self.fired.retain(|watcher| notified.binary_search(watcher).is_err());
                 if !self.fired.is_empty() {
-                    fired(Fired { kind: EventType::NodeDeleted, path, acl, watchers: &self.fired });
+                    fired(FiredEvent {
+                        kind: EventType::NodeDeleted,
+                        path,
+                        acl,
+                        watchers: &self.fired,
+                    });
                 }
                 self.fire_at(
                     Table::Child,
@@ -578,11 +588,11 @@ impl Watches {
         kind: EventType,
         path: &str,
         acl: &AclList,
-        fired: &mut dyn FnMut(Fired<'_>),
+        fired: &mut dyn FnMut(FiredEvent<'_>),
     ) {
         self.consume(table, path);
         if !self.fired.is_empty() {
-            fired(Fired { kind, path, acl, watchers: &self.fired });
+            fired(FiredEvent { kind, path, acl, watchers: &self.fired });
         }
     }
 
@@ -632,13 +642,13 @@ impl Watches {
         request: &'r SetWatches2<'_>,
         watcher: u32,
         relative_zxid: Zxid,
-    ) -> Vec<CatchUp<'r>> {
+    ) -> Vec<MissedEvent<'r>> {
         let mut missed = Vec::new();
         for path in list(&request.data_watches) {
             match tree.get(path) {
-                None => missed.push(CatchUp { kind: EventType::NodeDeleted, path }),
+                None => missed.push(MissedEvent { kind: EventType::NodeDeleted, path }),
                 Some(node) if node.persisted().mzxid > relative_zxid.0 => {
-                    missed.push(CatchUp { kind: EventType::NodeDataChanged, path })
+                    missed.push(MissedEvent { kind: EventType::NodeDataChanged, path })
                 }
                 Some(_) => {
                     self.add(path, watcher, Mode::Standard, Table::Data);
@@ -647,7 +657,7 @@ impl Watches {
         }
         for path in list(&request.exist_watches) {
             match tree.get(path) {
-                Some(_) => missed.push(CatchUp { kind: EventType::NodeCreated, path }),
+                Some(_) => missed.push(MissedEvent { kind: EventType::NodeCreated, path }),
                 None => {
                     self.add(path, watcher, Mode::Standard, Table::Data);
                 }
@@ -655,9 +665,9 @@ impl Watches {
         }
         for path in list(&request.child_watches) {
             match tree.get(path) {
-                None => missed.push(CatchUp { kind: EventType::NodeDeleted, path }),
+                None => missed.push(MissedEvent { kind: EventType::NodeDeleted, path }),
                 Some(node) if node.persisted().pzxid > relative_zxid.0 => {
-                    missed.push(CatchUp { kind: EventType::NodeChildrenChanged, path });
+                    missed.push(MissedEvent { kind: EventType::NodeChildrenChanged, path });
                 }
                 Some(_) => {
                     self.add(path, watcher, Mode::Standard, Table::Child);
@@ -682,7 +692,7 @@ fn parent(path: &str) -> &str {
     }
 }
 
-fn hash(hasher: &Seeded, path: &str) -> u64 {
+fn hash(hasher: &SeededState, path: &str) -> u64 {
     let mut state = hasher.build_hasher();
     state.write(path.as_bytes());
     state.finish()
@@ -729,10 +739,13 @@ mod tests {
         for number in 0..1000 {
             let before = watches.watchers[0].ids.len();
             watches.add(&format!("/new/{number}"), 0, Mode::Standard, Table::Data);
-            assert!(watches.watchers[0].ids.len() + SWEPT_AT_ONCE > before);
+            assert!(watches.watchers[0].ids.len() + SWEEP_BATCH > before);
         }
-        let own = &watches.watchers[0];
-        assert_eq!((own.count(), own.id_count as usize), (1000, own.ids.len()));
-        assert!(own.id_count < 2100, "{}", own.id_count);
+        let watcher_paths = &watches.watchers[0];
+        assert_eq!(
+            (watcher_paths.count(), watcher_paths.id_count as usize),
+            (1000, watcher_paths.ids.len())
+        );
+        assert!(watcher_paths.id_count < 2100, "{}", watcher_paths.id_count);
     }
 }

@@ -42,12 +42,12 @@ fn reloaded(tree: &mut Tree) -> Tree {
     snapshot::load(&mut &*body, TreeOptions::default()).unwrap()
 }
 
-fn assert_has(tree: &Tree, stays: impl Fn(usize) -> bool) {
+fn assert_has(tree: &Tree, is_kept: impl Fn(usize) -> bool) {
     for number in 0..NODES {
         let (data, found) = ([number as u8; DATA_BYTES], tree.get(&path(number)));
-        assert_eq!(found.and_then(|node| node.data()), stays(number).then_some(&data[..]));
+        assert_eq!(found.and_then(|node| node.data()), is_kept(number).then_some(&data[..]));
     }
-    let count = (0..NODES).filter(|number| stays(*number)).count();
+    let count = (0..NODES).filter(|number| is_kept(*number)).count();
     assert_eq!(tree.all_children_number("/"), count + 3);
     assert_eq!(tree.get("/").unwrap().subtree_data_bytes(), (count * DATA_BYTES) as u64);
 }
@@ -56,10 +56,10 @@ fn assert_has(tree: &Tree, stays: impl Fn(usize) -> bool) {
 fn memory_is_freed_after_any_pattern_of_deletions() {
     let scattered = |number| number % 100 < 2;
     let last = |number| number >= NODES - 10;
-    type Stays = fn(usize) -> bool;
-    let rows: [(Stays, bool, usize); 3] =
+    type IsKept = fn(usize) -> bool;
+    let rows: [(IsKept, bool, usize); 3] =
         [(scattered, false, 20), (last, false, 6), (scattered, true, 20)];
-    for (stays, is_loaded, most_percent) in rows {
+    for (is_kept, is_loaded, max_percent) in rows {
         let before = MEMORY.current_usage();
         let mut tree = Tree::new(TreeOptions::default());
         (0..NODES).for_each(|number| create(&mut tree, number));
@@ -67,7 +67,7 @@ fn memory_is_freed_after_any_pattern_of_deletions() {
         if is_loaded {
             tree = reloaded(&mut tree);
         }
-        for number in (0..NODES).rev().filter(|number| !stays(*number)) {
+        for number in (0..NODES).rev().filter(|number| !is_kept(*number)) {
             apply(&mut tree, Txn::Delete(DeleteTxn { path: Some(path(number).into()) }));
         }
         let (digest, mut next) = (tree.digest(), Some(Shrinking::FIRST));
@@ -75,10 +75,10 @@ fn memory_is_freed_after_any_pattern_of_deletions() {
             next = tree.shrink(step);
         }
         let left = MEMORY.current_usage() - before;
-        assert!(left * 100 <= full * most_percent, "{left} of {full} bytes, loaded: {is_loaded}");
-        assert_has(&tree, stays);
+        assert!(left * 100 <= full * max_percent, "{left} of {full} bytes, loaded: {is_loaded}");
+        assert_has(&tree, is_kept);
         assert_eq!(reloaded(&mut tree).digest(), digest);
-        (0..NODES).filter(|number| !stays(*number)).for_each(|number| create(&mut tree, number));
+        (0..NODES).filter(|number| !is_kept(*number)).for_each(|number| create(&mut tree, number));
         assert_has(&tree, |_| true);
     }
 }

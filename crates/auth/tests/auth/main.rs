@@ -1,4 +1,4 @@
 //! Integration tests of `oxkeeper-auth`.
 
-mod behaviour;
 mod java_vectors;
+mod schemes;

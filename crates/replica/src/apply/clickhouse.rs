@@ -6,14 +6,14 @@ use crate::frame;
 use crate::read::end_multi;
 use crate::request::{KeeperWrite, Part};
 use oxkeeper_proto::records::MultiHeader;
-use oxkeeper_proto::txn::{Outlines, Txn};
+use oxkeeper_proto::txn::{OpSummaries, Txn};
 use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record as _, Write as _, Zxid};
 use oxkeeper_tree::SubResult;
 
 /// The entries of a transaction that has succeeded, in three forms.
 pub(super) struct Entries<'a> {
     pub txns: &'a [Txn<'a>],
-    pub outlines: Outlines<'a>,
+    pub summaries: OpSummaries<'a>,
     pub results: &'a [SubResult],
 }
 
@@ -34,7 +34,7 @@ fn write_body(out: &mut Vec<u8>, origin: &Origin, entries: Entries<'_>) -> Optio
     let mut body = Reader::with_max_length(origin.request.as_deref()?, i32::MAX);
     let request = KeeperWrite::read(origin.op, &mut body).ok()?;
     let counts = request.count_entries(entries.txns)?;
-    let mut applied = entries.outlines.zip(entries.results);
+    let mut applied = entries.summaries.zip(entries.results);
     for (part, count) in request.parts.iter().zip(counts) {
         let (outline, result) = applied.nth(count - 1)?;
         let op = match part {

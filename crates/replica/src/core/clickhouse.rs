@@ -12,17 +12,18 @@ use oxkeeper_tree::Tree;
 use std::sync::Arc;
 
 impl Core {
-    /// Gives the core the state of the dialect, which it shares with the fronts. Without this call
-    /// the dialect is off. A member also needs [`oxkeeper_zab::PeerOptions::keeper_features`].
+    /// Gives the core the state of the extensions, which it shares with the fronts. Without this
+    /// call the extensions are off. A member also needs
+    /// [`oxkeeper_zab::PeerOptions::keeper_features`].
     pub fn set_dialect(&mut self, dialect: Arc<Dialect>) {
         self.dialect = dialect;
-        self.dialect.set_leader(self.features_of_leader());
+        self.dialect.set_leader_features(self.leader_features());
     }
 
     /// Publishes what the leader of a new role can execute. The fronts read it when they are told
     /// to serve.
-    pub(super) fn review_dialect(&self, tree: &Tree) {
-        self.dialect.set_leader(self.features_of_leader());
+    pub(super) fn update_leader_features(&self, tree: &Tree) {
+        self.dialect.set_leader_features(self.leader_features());
         if self.dialect.offer(tree).restriction == Some(Restriction::Leader) {
             warn!(
                 "Offering ClickHouse only the feature flags for reads: server {} does not support \
@@ -33,19 +34,19 @@ impl Core {
         }
     }
 
-    fn features_of_leader(&self) -> Option<Features> {
+    fn leader_features(&self) -> Option<Features> {
         match self.role {
             Role::Leading(_) if self.dialect.is_enabled() => Some(Features::WRITES),
             Role::Leading(_) => Some(Features::NONE),
             Role::Learning(_) => Some(self.zab.keeper_features()),
-            Role::Looking | Role::ReadOnly | Role::Elected(_) | Role::Returning => None,
+            Role::Looking | Role::ReadOnly | Role::Elected(_) | Role::Rejoining => None,
         }
     }
 
     /// Returns whether the leader can execute a ClickHouse Keeper write.
     #[cold]
     pub(super) fn leader_supports(&self, op: OpCode, body: &[u8]) -> bool {
-        self.features_of_leader().is_some_and(|known| {
+        self.leader_features().is_some_and(|known| {
             !known.is_empty() && known.contains(KeeperWrite::features(op, body))
         })
     }

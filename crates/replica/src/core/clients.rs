@@ -32,7 +32,7 @@ pub(super) struct Clients {
     /// Sessions kept across an election whose connections have not yet been confirmed open.
     unconfirmed: HashSet<SessionId>,
     /// Sessions that have written through another server after their client came here.
-    strayed: HashSet<SessionId>,
+    written_elsewhere: HashSet<SessionId>,
 }
 
 impl Clients {
@@ -41,7 +41,7 @@ impl Clients {
     }
 
     /// Leaves a closed session out of the next report.
-    pub fn untouch(&mut self, session: SessionId) {
+    pub fn remove_touch(&mut self, session: SessionId) {
         self.touched.remove(&session);
     }
 
@@ -123,33 +123,33 @@ impl Clients {
     }
 
     /// Records that the session's connection was found open in this term.
-    pub fn prove(&mut self, session: SessionId) {
+    pub fn confirm_open(&mut self, session: SessionId) {
         self.unconfirmed.remove(&session);
     }
 
     /// Restores [`Self::is_superseded`] after a reload.
-    pub fn restore_strayed(&mut self, session: SessionId, is_superseded: bool) {
-        self.strayed.extend(is_superseded.then_some(session));
+    pub fn restore_superseded(&mut self, session: SessionId, is_superseded: bool) {
+        self.written_elsewhere.extend(is_superseded.then_some(session));
     }
 
     fn reset(&mut self, session: SessionId) {
         self.unconfirmed.remove(&session);
-        self.strayed.remove(&session);
+        self.written_elsewhere.remove(&session);
     }
 
     /// Records that a write of the session was accepted from here.
     #[inline]
-    pub fn wrote_here(&mut self, session: SessionId) {
-        if !self.strayed.is_empty() {
-            self.strayed.remove(&session);
+    pub fn record_local_write(&mut self, session: SessionId) {
+        if !self.written_elsewhere.is_empty() {
+            self.written_elsewhere.remove(&session);
         }
     }
 
     /// Records that a write of the session was accepted from another server.
     #[inline]
-    pub fn wrote_elsewhere(&mut self, session: SessionId, zxid: Zxid) {
+    pub fn record_remote_write(&mut self, session: SessionId, zxid: Zxid) {
         if self.attached.get(&session).is_some_and(|attached| attached.since < zxid) {
-            self.strayed.insert(session);
+            self.written_elsewhere.insert(session);
         }
     }
 
@@ -162,7 +162,7 @@ impl Clients {
 
     /// Returns whether the session has moved, or has written elsewhere since it wrote here.
     pub fn is_superseded(&self, session: SessionId) -> bool {
-        self.strayed.contains(&session)
+        self.written_elsewhere.contains(&session)
             || self.attached.get(&session).is_some_and(|it| it.has_moved)
     }
 }

@@ -4,8 +4,8 @@
 //! A transaction has a session id and a cxid, but no connection. ZooKeeper uses the client's xid as
 //! the cxid. However, a moving session briefly has connections to two servers, and many clients
 //! restart their xids at 1 on each. One server could then mistake the other's transaction for its
-//! own. So only a session's first connection uses its xids. Later connections, and requests resent
-//! to a new leader, get negative cxids that contain the server id.
+//! own. So only a session's first connection uses its xids. Later connections, and requests
+//! resubmitted to a new leader, get negative cxids that contain the server id.
 
 use super::Core;
 use crate::request::ConnId;
@@ -19,8 +19,8 @@ const COUNTER_BITS: u32 = 23;
 pub(super) struct Cxids {
     /// The open connections of a member that have resumed their sessions.
     resumed: HashSet<ConnId>,
-    /// The current request is resent.
-    is_resent: bool,
+    /// The current request is resubmitted.
+    is_resubmitted: bool,
     counter: u32,
 }
 
@@ -33,8 +33,8 @@ impl Cxids {
         self.resumed.remove(&connection);
     }
 
-    pub fn set_resent(&mut self, is_resent: bool) {
-        self.is_resent = is_resent;
+    pub fn set_resubmitted(&mut self, is_resubmitted: bool) {
+        self.is_resubmitted = is_resubmitted;
     }
 
     pub fn counter(&self) -> u32 {
@@ -42,7 +42,7 @@ impl Cxids {
     }
 
     /// Continues the numbers of the process before a reload.
-    pub fn continue_from(&mut self, counter: u32) {
+    pub fn restore_counter(&mut self, counter: u32) {
         self.counter = counter;
     }
 }
@@ -50,7 +50,7 @@ impl Cxids {
 impl Core {
     /// Records that a connection has resumed its session. A standalone server has no other member
     /// to be confused with.
-    pub(super) fn note_resumed(&mut self, connection: ConnId) {
+    pub(super) fn mark_resumed(&mut self, connection: ConnId) {
         if !self.zab.is_standalone() {
             self.cxids.resumed.insert(connection);
         }
@@ -61,7 +61,7 @@ impl Core {
     pub(super) fn cxid_of(&mut self, connection: ConnId, xid: i32) -> i32 {
         let cxids = &mut self.cxids;
         let is_resumed = !cxids.resumed.is_empty() && cxids.resumed.contains(&connection);
-        let needs_own_cxid = cxids.is_resent || (is_resumed && !mutant!(XidsShared));
+        let needs_own_cxid = cxids.is_resubmitted || (is_resumed && !mutant!(XidsShared));
         if !needs_own_cxid {
             return xid;
         }

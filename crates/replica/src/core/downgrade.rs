@@ -148,17 +148,17 @@ mod tests {
 
     #[test]
     fn create2_in_a_multi_becomes_create_before_3_9() {
-        let asked = multi(&[(OpCode::CREATE2, 0), (OpCode::CREATE, 1), (OpCode::CREATE2, 3)]);
+        let requested = multi(&[(OpCode::CREATE2, 0), (OpCode::CREATE, 1), (OpCode::CREATE2, 3)]);
         let sent = multi(&[(OpCode::CREATE, 0), (OpCode::CREATE, 1), (OpCode::CREATE, 3)]);
         for op in [OpCode::MULTI, OpCode::KEEPER_MULTI] {
             for version in [V3_4, V3_5, V3_8] {
-                assert_eq!(Downgrade::of(version, op, &asked), Equivalent(op, (&sent).into()));
+                assert_eq!(Downgrade::of(version, op, &requested), Equivalent(op, (&sent).into()));
                 assert_eq!(Downgrade::of(version, op, &sent), Unchanged);
             }
-            assert_eq!(Downgrade::of(V3_9, op, &asked), Unchanged);
+            assert_eq!(Downgrade::of(V3_9, op, &requested), Unchanged);
         }
-        for length in 0..asked.len() {
-            assert_eq!(Downgrade::of(V3_4, OpCode::MULTI, &asked[..length]), Unchanged);
+        for length in 0..requested.len() {
+            assert_eq!(Downgrade::of(V3_4, OpCode::MULTI, &requested[..length]), Unchanged);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Serializes transactions (header, body, digest) in a reused buffer, so that the leader does not
 //! allocate for each write.
 
-use crate::blocks::Blocks;
+use crate::blocks::BumpAllocator;
 use bytes::Bytes;
 use oxkeeper_proto::records::TxnHeader;
 use oxkeeper_proto::txn;
@@ -13,7 +13,7 @@ const SCRATCH_BYTES: usize = 64 << 10;
 pub(super) struct Encoder {
     /// The current transaction.
     scratch: Vec<u8>,
-    blocks: Blocks,
+    blocks: BumpAllocator,
 }
 
 impl Encoder {

@@ -11,9 +11,9 @@ use std::collections::BTreeSet;
 pub(super) struct EphemeralBudgets {
     limit: Option<usize>,
     /// Bytes that each session may still add. Sessions without ephemeral nodes have no entry.
-    left: HashMap<SessionId, usize>,
+    remaining_bytes: HashMap<SessionId, usize>,
     /// The sessions that have reached 80 % of their budget at some time.
-    crowded: BTreeSet<SessionId>,
+    near_limit: BTreeSet<SessionId>,
 }
 
 impl EphemeralBudgets {
@@ -21,7 +21,8 @@ impl EphemeralBudgets {
         let overhead = txn::HEADER_LENGTH + 4 + txn::DIGEST_LENGTH;
         let bytes = (options.max_length as usize).saturating_sub(overhead);
         let limit = options.close_session_txn.then_some(bytes);
-        let mut budgets = Self { limit, left: HashMap::default(), crowded: BTreeSet::new() };
+        let mut budgets =
+            Self { limit, remaining_bytes: HashMap::default(), near_limit: BTreeSet::new() };
         if limit.is_some() {
             for (session, _) in tree.ephemeral_owners() {
                 let (count, path_bytes) = tree.ephemerals_of(session);
@@ -37,33 +38,37 @@ impl EphemeralBudgets {
     }
 
     #[inline]
-    pub fn left(&self, session: SessionId) -> usize {
-        self.left.get(&session).copied().or(self.limit).unwrap_or(usize::MAX)
+    pub fn remaining_bytes(&self, session: SessionId) -> usize {
+        self.remaining_bytes.get(&session).copied().or(self.limit).unwrap_or(usize::MAX)
     }
 
-    pub fn set(&mut self, session: SessionId, left: usize) {
+    pub fn set(&mut self, session: SessionId, remaining_bytes: usize) {
         let Some(limit) = self.limit else { return };
-        self.left.insert(session, left);
-        if left <= limit / 5 {
-            self.crowded.insert(session);
+        self.remaining_bytes.insert(session, remaining_bytes);
+        if remaining_bytes <= limit / 5 {
+            self.near_limit.insert(session);
         }
     }
 
     pub fn refund(&mut self, session: SessionId, bytes: usize) {
-        if let Some(left) = self.left.get_mut(&session) {
-            *left += bytes;
+        if let Some(remaining_bytes) = self.remaining_bytes.get_mut(&session) {
+            *remaining_bytes += bytes;
         }
     }
 
     pub fn remove(&mut self, session: SessionId) {
-        self.left.remove(&session);
-        self.crowded.remove(&session);
+        self.remaining_bytes.remove(&session);
+        self.near_limit.remove(&session);
     }
 
     /// See [`Core::sessions_near_ephemeral_limit`](super::Core::sessions_near_ephemeral_limit).
-    pub fn crowded(&self) -> impl Iterator<Item = (SessionId, usize, usize)> {
-        self.crowded.iter().filter_map(|session| {
-            Some((*session, self.limit?.saturating_sub(self.left(*session)), self.limit?))
+    pub fn near_limit(&self) -> impl Iterator<Item = (SessionId, usize, usize)> {
+        self.near_limit.iter().filter_map(|session| {
+            Some((
+                *session,
+                self.limit?.saturating_sub(self.remaining_bytes(*session)),
+                self.limit?,
+            ))
         })
     }
 }

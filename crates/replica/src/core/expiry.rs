@@ -8,7 +8,7 @@
 //! proposed. When thousands are due at once, a client that returns before its batch keeps its
 //! session.
 
-use super::scheduler::Window;
+use super::scheduler::InFlightWindow;
 use super::{Core, Role};
 use crate::request::Now;
 use crate::sessions::SessionTracker;
@@ -35,42 +35,42 @@ pub(super) struct Expiry {
     /// Reports too long for one slice. The queue stays short: a report takes a few slices, and a
     /// learner sends two per tick.
     reports: VecDeque<Report>,
-    window: Window,
+    window: InFlightWindow,
     /// Whether the last slice left work, so that the timer must be checked after each input.
-    is_on: bool,
+    has_more: bool,
     /// When a quorum had last confirmed this leader, as of the last tick. `None` without leases.
     confirmed_ms: Option<u64>,
 }
 
 impl Expiry {
     /// Returns the latest deadline at which sessions may expire (`no-expiry-without-quorum`).
-    fn horizon_ms(&self) -> u64 {
+    fn max_deadline_ms(&self) -> u64 {
         self.confirmed_ms.map_or(u64::MAX, |confirmed_ms| confirmed_ms + MIN_ANSWER_MS)
     }
 
     /// Touches up to `slice` reported sessions. Returns their number.
-    fn enter_reports(&mut self, tracker: &mut SessionTracker, slice: usize) -> u64 {
+    fn process_reports(&mut self, tracker: &mut SessionTracker, slice: usize) -> u64 {
         let mut left = slice;
         while left > 0
             && let Some(Report { from, at_ms, sessions }) = self.reports.front_mut()
         {
             let count = sessions.len().min(left);
             for (session, timeout_ms) in sessions.drain(sessions.len() - count..) {
-                tracker.touch_through(*at_ms, session, timeout_ms, Some(*from));
+                tracker.touch_via(*at_ms, session, timeout_ms, Some(*from));
             }
             if sessions.is_empty() {
                 self.reports.pop_front();
             }
             left -= count;
         }
-        self.is_on |= !self.reports.is_empty();
+        self.has_more |= !self.reports.is_empty();
         (slice - left) as u64
     }
 
     /// Records when a quorum last confirmed this leader. Without a quorum all leases expire, and
     /// the disconnected clients have no server to fail over to. Their sessions get a full timeout
     /// when the quorum returns, as they would from a new leader.
-    fn watch_quorum(&mut self, now: Now, zab: &Peer, tracker: &mut SessionTracker) {
+    fn track_quorum(&mut self, now: Now, zab: &Peer, tracker: &mut SessionTracker) {
         if zab.is_standalone() || !zab.has_lease() || mutant!(ExpiresWithoutQuorum) {
             self.confirmed_ms = None;
             return;
@@ -80,7 +80,7 @@ impl Expiry {
         // A revoked lease has the base 0.
         self.confirmed_ms = Some(before_ms.max(base_ms));
         if base_ms >= before_ms + MIN_ANSWER_MS {
-            tracker.restart_displaced(before_ms..now.mono_ms);
+            tracker.restart_after_outage(before_ms..now.mono_ms);
         }
     }
 }
@@ -88,25 +88,25 @@ impl Expiry {
 /// The monotonic clock for session expiry, adjusted for process pauses and unread heartbeats.
 pub(super) struct SessionClock {
     /// See [`Core::set_heard_through`].
-    heard_through_ms: u64,
+    input_watermark_ms: u64,
     /// Pauses of this process up to here have been added to the session deadlines.
     postponed_until_ms: u64,
 }
 
 impl Default for SessionClock {
     fn default() -> Self {
-        Self { heard_through_ms: u64::MAX, postponed_until_ms: 0 }
+        Self { input_watermark_ms: u64::MAX, postponed_until_ms: 0 }
     }
 }
 
 impl SessionClock {
     /// Returns the latest deadline that has passed.
     pub fn expires_through_ms(&self, now: Now) -> u64 {
-        now.mono_ms.min(self.heard_through_ms)
+        now.mono_ms.min(self.input_watermark_ms)
     }
 
     /// Records a pause that ends now. Returns the part of it that no earlier call has covered.
-    pub fn note_pause(&mut self, now: Now, since_ms: u64) -> u64 {
+    pub fn record_pause(&mut self, now: Now, since_ms: u64) -> u64 {
         let covered_ms = std::mem::replace(&mut self.postponed_until_ms, now.mono_ms);
         now.mono_ms.saturating_sub(since_ms.max(covered_ms))
     }
@@ -116,7 +116,7 @@ impl Core {
     /// Postpones the expiry of all sessions by a pause of this process. What clients have sent
     /// meanwhile is still unread. (Java expires them.)
     pub(super) fn postpone_expiry(&mut self, now: Now, since_ms: u64) {
-        let ms = self.clock.note_pause(now, since_ms);
+        let ms = self.clock.record_pause(now, since_ms);
         if ms > 0
             && !(self.local.is_empty() && self.sessions().is_none_or(SessionTracker::is_empty))
         {
@@ -130,8 +130,8 @@ impl Core {
 
     /// Returns whether the last slice has left expiries that are due.
     #[inline]
-    pub(super) fn has_expiries_left(&self, now_ms: u64) -> bool {
-        self.role.leader().is_some_and(|leader| leader.expiry.is_on)
+    pub(super) fn has_due_expiries(&self, now_ms: u64) -> bool {
+        self.role.leader().is_some_and(|leader| leader.expiry.has_more)
             && self.next_expiry_ms().is_some_and(|at_ms| at_ms <= now_ms)
     }
 
@@ -139,7 +139,7 @@ impl Core {
     /// core. Sessions with later deadlines do not expire yet. If this is never called, the current
     /// time is used.
     pub fn set_heard_through(&mut self, through_ms: u64) {
-        self.clock.heard_through_ms = through_ms;
+        self.clock.input_watermark_ms = through_ms;
     }
 
     /// Returns the earliest deadline of a session that expires on this server, in monotonic
@@ -162,20 +162,28 @@ impl Core {
         let leader = self.role.leader();
         let expires = !self.zab.is_draining() && !self.is_expiry_waiting();
         let global = leader.filter(|_| expires).and_then(|leader| {
-            leader.sessions.next_expiry_ms().filter(|at_ms| *at_ms <= leader.expiry.horizon_ms())
+            leader
+                .sessions
+                .next_expiry_ms()
+                .filter(|at_ms| *at_ms <= leader.expiry.max_deadline_ms())
         });
         let deadlines = global.into_iter().chain(self.local.next_expiry_ms());
         deadlines
-            .filter(|deadline_ms| *deadline_ms <= self.clock.heard_through_ms)
+            .filter(|deadline_ms| *deadline_ms <= self.clock.input_watermark_ms)
             .chain(leader.and_then(|leader| Some(leader.expiry.reports.front()?.at_ms)))
             .min()
     }
 
     /// Takes the sessions that a learner has heard from, with their timeouts in milliseconds.
-    pub(super) fn take_report(&mut self, now: Now, from: Sid, sessions: Vec<(SessionId, i32)>) {
+    pub(super) fn receive_session_report(
+        &mut self,
+        now: Now,
+        from: Sid,
+        sessions: Vec<(SessionId, i32)>,
+    ) {
         let Role::Leading(leader) = &mut self.role else { return };
         leader.expiry.reports.push_back(Report { from, at_ms: now.mono_ms, sessions });
-        self.work += leader.expiry.enter_reports(&mut leader.sessions, self.slices.slice);
+        self.work += leader.expiry.process_reports(&mut leader.sessions, self.slices.slice);
     }
 
     /// Expires one slice of the timed-out sessions, except those that a server's lease still covers
@@ -185,12 +193,12 @@ impl Core {
     /// sessions not listed in it. So no session may expire until every report is fully processed.
     pub(super) fn expire(&mut self, now: Now, tree: &Tree) {
         let Role::Leading(leader) = &mut self.role else { return };
-        self.work += leader.expiry.enter_reports(&mut leader.sessions, self.slices.slice);
+        self.work += leader.expiry.process_reports(&mut leader.sessions, self.slices.slice);
         if self.zab.is_draining() {
             return;
         }
-        leader.expiry.watch_quorum(now, &self.zab, &mut leader.sessions);
-        let through_ms = self.clock.expires_through_ms(now).min(leader.expiry.horizon_ms());
+        leader.expiry.track_quorum(now, &self.zab, &mut leader.sessions);
+        let through_ms = self.clock.expires_through_ms(now).min(leader.expiry.max_deadline_ms());
         let mut work = 0;
         while work < self.slices.slice
             && !self.is_expiry_waiting()
@@ -221,14 +229,14 @@ impl Core {
             );
             self.counts.expired += 1;
             info!("Expiring session {session}, timeout of {timeout_ms}ms exceeded");
-            self.forget_applied(tree);
+            self.drop_applied_changes(tree);
             let znodes = self.ephemeral_count(tree, session);
             self.close_session(now, tree, session, 0, None);
             let close = self.in_flight.back_mut().expect("it was proposed");
-            close.share = Some(self.role.leading().expiry.window.take(1 + znodes));
+            close.reservation = Some(self.role.leading().expiry.window.take(1 + znodes));
             work += EXPIRY_WORK + znodes;
         }
-        self.role.leading().expiry.is_on = work >= self.slices.slice || self.is_expiry_waiting();
+        self.role.leading().expiry.has_more = work >= self.slices.slice || self.is_expiry_waiting();
     }
 
     /// Returns the number of a session's ephemeral nodes, or more while changes of them are

@@ -6,12 +6,12 @@
 //!
 //! 1. [`Core::end_role`] keeps the requests in flight, and sets the deadlines after which clients
 //!    are disconnected after all. New requests are *held*.
-//! 2. While the member catches up with the next leader, [`Core::is_settled_by`] recognises the
-//!    transactions of those requests, which are answered as usual.
-//! 3. [`Core::settle`] checks that no other request in flight can ever be committed. If it cannot
-//!    tell, all clients are disconnected.
-//! 4. [`Core::resume`] asks the fronts which connections are still open, and [`Core::still_open`]
-//!    resends their requests to the new leader.
+//! 2. While the member catches up with the next leader, [`Core::matches_undecided_write`]
+//!    recognises the transactions of those requests, which are answered as usual.
+//! 3. [`Core::resolve_in_flight`] checks that no other request in flight can ever be committed. If
+//!    it cannot tell, all clients are disconnected.
+//! 4. [`Core::resume`] asks the fronts which connections are still open, and
+//!    [`Core::resubmit_held`] resubmits their requests to the new leader.
 //!
 //! `docs/internals/kept-clients.md` has the invariants.
 
@@ -31,8 +31,8 @@ use oxkeeper_zab::peer::WITHOUT_PROSPECT_MS;
 use oxkeeper_zab::{DiskStep, ElectionCause, ServingState};
 use std::collections::BTreeMap;
 
-/// Maximum size, including auth identities, of a request that is resent after a leader crash.
-const MAX_RESENT_BYTES: usize = 64 << 10;
+/// Maximum size, including auth identities, of a request that is resubmitted after a leader crash.
+const MAX_RESUBMITTED_BYTES: usize = 64 << 10;
 /// How long clients wait after a reload while no leader or election quorum is reachable. It is
 /// longer than usual because the new process must first resolve names, connect to its peers and
 /// authenticate.
@@ -41,11 +41,11 @@ const RELOAD_ISOLATION_TIMEOUT_MS: u64 = 5 * WITHOUT_PROSPECT_MS;
 /// A request that waits for a leader, or for its front to confirm that the client is still
 /// connected.
 enum Held {
-    /// `is_resent`: it was sent to an earlier leader, which did not commit it. `is_suspect`: that
-    /// leader failed, possibly because of this request.
-    Write { write: Write, is_resent: bool, is_suspect: bool },
-    /// It was sent to an earlier leader and must not be resent (`handed-on-once`). Its connection
-    /// is closed, as ZooKeeper would do.
+    /// `is_resubmitted`: it was sent to an earlier leader, which did not commit it. `is_suspect`:
+    /// that leader failed, possibly because of this request.
+    Write { write: Write, is_resubmitted: bool, is_suspect: bool },
+    /// It was sent to an earlier leader and must not be resubmitted (`handed-on-once`). Its
+    /// connection is closed, as ZooKeeper would do.
     Dropped,
     /// Its answer is known, but must not overtake an earlier write of the connection.
     Answer(InFlight),
@@ -64,7 +64,7 @@ pub(super) struct Failover {
     isolation_timeout_ms: u64,
     /// Sessions by disconnect deadline. Used after a role without a lease, when a leader could
     /// expire them before `until_ms`.
-    ends: BTreeMap<u64, Vec<SessionId>>,
+    disconnect_deadlines: BTreeMap<u64, Vec<SessionId>>,
     /// The epoch in which the requests in flight were sent or proposed.
     epoch: i64,
     /// Whether they went through an observer master.
@@ -84,7 +84,7 @@ pub(super) struct Failover {
 impl Failover {
     /// Whether clients stay connected through failed election attempts, and new ones wait for a
     /// leader.
-    fn is_on(&self) -> bool {
+    fn keeps_clients(&self) -> bool {
         self.limit_ms > 0 || self.is_reloaded || self.is_transfer()
     }
 
@@ -110,7 +110,7 @@ impl Core {
     }
 
     /// Keeps the clients of the process before a reload, as if its role had just ended.
-    pub(super) fn keep_reloaded(&mut self, tenure: ServingState) {
+    pub(super) fn keep_reloaded_clients(&mut self, tenure: ServingState) {
         self.failover.is_reloaded = true;
         self.failover.until_ms = Some(tenure.confirmed_ms + self.zab.sync_limit_ms());
         self.failover.isolation_timeout_ms = RELOAD_ISOLATION_TIMEOUT_MS;
@@ -119,8 +119,8 @@ impl Core {
     }
 
     /// Disconnects a kept client at this time, unless a leader is found before.
-    pub(super) fn keep_until(&mut self, session: SessionId, until_ms: u64) {
-        self.failover.ends.entry(until_ms).or_default().push(session);
+    pub(super) fn set_disconnect_deadline(&mut self, session: SessionId, until_ms: u64) {
+        self.failover.disconnect_deadlines.entry(until_ms).or_default().push(session);
     }
 
     /// Ends the wait for a leader without disconnecting anybody.
@@ -128,16 +128,19 @@ impl Core {
         self.failover.until_ms = None;
     }
 
-    pub(super) fn next_end_ms(&self) -> Option<u64> {
+    pub(super) fn next_disconnect_ms(&self) -> Option<u64> {
         let next_ms = self.failover.until_ms.map(|until_ms| until_ms.min(self.zab.next_watch_ms()));
-        next_ms.into_iter().chain(self.failover.ends.keys().next().copied()).min()
+        next_ms.into_iter().chain(self.failover.disconnect_deadlines.keys().next().copied()).min()
     }
 
     /// Disconnects clients that have waited too long, or if no election can succeed
     /// (`waiting-can-pay`).
-    pub(super) fn end_waiting(&mut self, now: Now) {
-        while let Some(entry) =
-            self.failover.ends.first_entry().filter(|entry| *entry.key() <= now.mono_ms)
+    pub(super) fn disconnect_overdue(&mut self, now: Now) {
+        while let Some(entry) = self
+            .failover
+            .disconnect_deadlines
+            .first_entry()
+            .filter(|entry| *entry.key() <= now.mono_ms)
         {
             for session in entry.remove() {
                 if let Some(connection) = self.clients.remove(session) {
@@ -149,11 +152,11 @@ impl Core {
             info!("Disconnecting clients: timed out waiting for a leader");
             self.disconnect_all(Service::None);
         }
-        let is_hopeless = |_: &mut u64| {
+        let is_isolated = |_: &mut u64| {
             self.zab.without_prospect_ms(now.mono_ms) >= self.failover.isolation_timeout_ms
                 && !mutant!(WaitsWithoutProspect)
         };
-        if self.failover.until_ms.take_if(is_hopeless).is_some() {
+        if self.failover.until_ms.take_if(is_isolated).is_some() {
             info!("Disconnecting clients: cannot reach a leader, or enough voters to elect one");
             self.disconnect_all(Service::None);
         }
@@ -177,7 +180,7 @@ impl Core {
         }
         let mut role = std::mem::replace(&mut self.role, Role::Looking);
         if let Role::Leading(leader) = &mut role {
-            self.count_term(&mut leader.preparer);
+            self.accumulate_term_counts(&mut leader.preparer);
         }
         let confirmed_ms = self.zab.confirmed_ms();
         if matches!(role, Role::Leading(_) | Role::Learning(_)) {
@@ -192,7 +195,7 @@ impl Core {
         match role {
             // This role has ended before it served. Clients kept from an earlier one stay, with the
             // deadlines that they have.
-            Role::Looking | Role::Elected(_) | Role::Returning if self.failover.is_on() => {
+            Role::Looking | Role::Elected(_) | Role::Rejoining if self.failover.keeps_clients() => {
                 return;
             }
             Role::Learning(learning) if is_in_time => self.hold_revalidations(learning),
@@ -200,7 +203,7 @@ impl Core {
             Role::Looking
             | Role::ReadOnly
             | Role::Elected(_)
-            | Role::Returning
+            | Role::Rejoining
             | Role::Leading(_)
             | Role::Learning(_) => {
                 let waits = self.failover.limit_ms > 0;
@@ -212,7 +215,7 @@ impl Core {
         self.failover.committed = self.zab.last_committed();
         self.failover.until_ms = Some(until_ms);
         if !self.zab.was_leased() {
-            self.bound_without_lease(tree, confirmed_ms);
+            self.set_deadlines_without_lease(tree, confirmed_ms);
         }
         self.counts.kept += self.clients.len() as u64;
         self.zab.prefer_diff(self.clients.len() > 0 || !self.local.is_empty());
@@ -225,14 +228,19 @@ impl Core {
     /// election. But if the old leader is still active, it counts from the session's last report,
     /// which may already be half a timeout old. That leaves little time to find out whether there
     /// is an election.
-    fn bound_without_lease(&mut self, tree: &Tree, confirmed_ms: u64) {
-        for (session, own_ms) in self.clients.sessions() {
-            let Some(timeout_ms) =
-                tree.session_timeout_ms(session).map(|ms| u64::from(ms.min(own_ms).unsigned_abs()))
+    fn set_deadlines_without_lease(&mut self, tree: &Tree, confirmed_ms: u64) {
+        for (session, connection_timeout_ms) in self.clients.sessions() {
+            let Some(timeout_ms) = tree
+                .session_timeout_ms(session)
+                .map(|ms| u64::from(ms.min(connection_timeout_ms).unsigned_abs()))
             else {
                 continue;
             };
-            self.failover.ends.entry(confirmed_ms + timeout_ms * 2 / 3).or_default().push(session);
+            self.failover
+                .disconnect_deadlines
+                .entry(confirmed_ms + timeout_ms * 2 / 3)
+                .or_default()
+                .push(session);
             self.failover.isolation_timeout_ms =
                 self.failover.isolation_timeout_ms.min(timeout_ms / 12);
         }
@@ -240,9 +248,9 @@ impl Core {
 
     /// Holds the requests to resume a session that the last leader has not answered.
     fn hold_revalidations(&mut self, learning: Learning) {
-        let mut returning: Vec<_> = learning.returning.into_iter().collect();
-        returning.sort_by_key(|(session, _)| *session);
-        for (session, waiting) in returning {
+        let mut revalidations: Vec<_> = learning.revalidations.into_iter().collect();
+        revalidations.sort_by_key(|(session, _)| *session);
+        for (session, waiting) in revalidations {
             let open = waiting.into_iter().filter(|request| !request.is_abandoned);
             let inputs = open.map(|request| Input::ReopenSession {
                 connection: request.connection,
@@ -260,15 +268,15 @@ impl Core {
         for (session, connection, timeout_ms) in leader.sessions.connections() {
             self.clients.attach(session, connection, last, timeout_ms);
         }
-        for entry in self.in_flight.iter_mut().filter(|entry| entry.opens.is_some()) {
+        for entry in self.in_flight.iter_mut().filter(|entry| entry.opened_session.is_some()) {
             let time_out =
                 leader.sessions.get(entry.session).map_or(0, |session| session.timeout_ms);
             entry.body = CreateSessionTxn { time_out }.to_bytes().into();
         }
         // The next leader may know these sessions. Their clients lose their connections and ask
         // again.
-        for denial in &leader.denials {
-            if let Owner::Connection(connection) = denial.asker {
+        for reply in &leader.expired_replies {
+            if let Owner::Connection(connection) = reply.requester {
                 self.close(connection);
             }
         }
@@ -281,12 +289,12 @@ impl Core {
     fn keep_requests(&mut self) {
         for entry in std::mem::take(&mut self.in_flight) {
             match (&entry.awaits, &entry.origin) {
-                (Awaits::Returned(_), _) => {}
+                (Awaits::EarlierWrites(_), _) => {}
                 (_, None) => {
                     // If this upgrades a local session, it is unknown whether the session is global
                     // now.
                     if let Some(connection) =
-                        entry.opens.and_then(|session| self.clients.remove(session))
+                        entry.opened_session.and_then(|session| self.clients.remove(session))
                     {
                         self.close(connection);
                     }
@@ -294,9 +302,9 @@ impl Core {
                 }
                 // The proposal that closes the session may be lost with the role. A client that is
                 // told "expired" gives up a session which would then still be alive.
-                (Awaits::Turn(ErrorCode::SESSION_EXPIRED), Some(origin)) => {
+                (Awaits::Predecessors(ErrorCode::SESSION_EXPIRED), Some(origin)) => {
                     let connection = origin.connection;
-                    self.forget_write(connection);
+                    self.abandon_write(connection);
                     self.close(connection);
                     continue;
                 }
@@ -314,14 +322,14 @@ impl Core {
             if let Some(origin) = entry.origin
                 && origin.op != OpCode::CREATE_SESSION
             {
-                self.forget_write(origin.connection);
+                self.abandon_write(origin.connection);
             }
         }
         for (connection, held) in std::mem::take(&mut self.failover.held) {
-            held.iter().for_each(|_| self.forget_write(connection));
+            held.iter().for_each(|_| self.abandon_write(connection));
         }
         self.failover.session_requests.clear();
-        self.failover.ends.clear();
+        self.failover.disconnect_deadlines.clear();
         self.clients = Default::default();
         self.zab.prefer_diff(false);
         // As in Java, local sessions end with the role. A client that resumes one learns that it
@@ -331,7 +339,7 @@ impl Core {
     }
 
     /// Disconnects all kept clients, since the server begins to serve reads only.
-    pub(super) fn stop_keeping(&mut self) {
+    pub(super) fn disconnect_kept_clients(&mut self) {
         if self.failover.until_ms.take().is_some() {
             self.disconnect_all(Service::Waiting);
         }
@@ -340,7 +348,7 @@ impl Core {
     /// Disconnects all kept clients before a disk step that replaces the tree (`only-forward`). The
     /// tree would jump over transactions, so watches would miss their events and requests their
     /// answers.
-    pub(super) fn check_step(&mut self, step: &DiskStep) {
+    pub(super) fn disconnect_if_tree_replaced(&mut self, step: &DiskStep) {
         let replaces_tree = match step {
             DiskStep::InstallSnapshot(_) | DiskStep::AbandonSnapshot | DiskStep::Resume => true,
             DiskStep::Truncate(to) => to.zxid < self.failover.committed,
@@ -375,14 +383,14 @@ impl Core {
 
     pub(super) fn hold(&mut self, write: Write) {
         let connection = write.connection;
-        if !self.is_here(write.session, connection) {
-            self.forget_write(connection);
+        if !self.is_attached(write.session, connection) {
+            self.abandon_write(connection);
             return self.close(connection);
         }
         let is_first = !self.failover.held.contains_key(&connection);
         self.failover.held.entry(connection).or_default().push(Held::Write {
             write,
-            is_resent: false,
+            is_resubmitted: false,
             is_suspect: false,
         });
         if is_first && matches!(self.role, Role::Leading(_) | Role::Learning(_)) {
@@ -405,7 +413,7 @@ impl Core {
         });
     }
 
-    pub(super) fn is_here(&self, session: SessionId, connection: ConnId) -> bool {
+    pub(super) fn is_attached(&self, session: SessionId, connection: ConnId) -> bool {
         self.clients.connection(session).or_else(|| self.local.get(session)?.connection())
             == Some(connection)
     }
@@ -422,7 +430,7 @@ impl Core {
         if !self.failover.held.is_empty()
             && let Some(held) = self.failover.held.remove(&connection)
         {
-            held.iter().for_each(|_| self.forget_write(connection));
+            held.iter().for_each(|_| self.abandon_write(connection));
         }
     }
 }
@@ -431,7 +439,12 @@ impl Core {
 impl Core {
     /// Returns whether a transaction of the next leader's history is that of the oldest undecided
     /// write. If so, the entries before that write are answered.
-    pub(super) fn is_settled_by(&mut self, zxid: Zxid, header: &TxnHeader, payload: &[u8]) -> bool {
+    pub(super) fn matches_undecided_write(
+        &mut self,
+        zxid: Zxid,
+        header: &TxnHeader,
+        payload: &[u8],
+    ) -> bool {
         self.failover.committed = zxid;
         let is_open = |entry: &InFlight| matches!(entry.awaits, Awaits::Txn(_) | Awaits::Forwarded);
         let Some(at) = self.in_flight.iter().position(is_open) else { return false };
@@ -463,7 +476,7 @@ impl Core {
     }
 
     /// Begins to serve as a learner.
-    pub(super) fn begin_learning(&mut self, now: Now, tree: &Tree) {
+    pub(super) fn become_learner(&mut self, now: Now, tree: &Tree) {
         // Back at the same leader, the history does not settle the requests in flight: the leader
         // may have read one from the old link and not proposed it yet. It reads nothing more from
         // that link, though. So a `sync` on the new link flushes its queue: what is not committed
@@ -475,27 +488,27 @@ impl Core {
         if is_same_leader
             && !self.failover.used_observer_master
             && self.zab.settles_by_sync()
-            && !self.is_settled()
+            && !self.are_outcomes_known()
         {
-            self.role = Role::Returning;
+            self.role = Role::Rejoining;
             let body = SyncRequest { path: Some("/".into()) }.to_bytes().into();
             return self.zab.request(SessionId::NONE, 0, OpCode::SYNC, body, None);
         }
-        self.settle();
-        self.learn(now, tree);
+        self.resolve_in_flight();
+        self.serve_as_learner(now, tree);
     }
 
     /// Serves as a learner, now that the fate of every earlier request is known.
-    pub(super) fn learn(&mut self, now: Now, tree: &Tree) {
+    pub(super) fn serve_as_learner(&mut self, now: Now, tree: &Tree) {
         self.role = Role::Learning(Learning::default());
-        self.review_dialect(tree);
+        self.update_leader_features(tree);
         self.resume(now, tree);
     }
 
     /// Begins a term. Kept clients are disconnected if one of their requests might still be
     /// committed elsewhere (`settled-first`).
-    pub(super) fn settle(&mut self) {
-        if self.failover.until_ms.is_some() && !self.is_settled() {
+    pub(super) fn resolve_in_flight(&mut self) {
+        if self.failover.until_ms.is_some() && !self.are_outcomes_known() {
             // The next report must still name their sessions. The clients were answered until now,
             // so the leader has to count their timeouts from here.
             let touched = self.clients.take_touched();
@@ -508,7 +521,7 @@ impl Core {
 
     /// Returns whether the local history shows the outcome of every request in flight
     /// (`settled-first`).
-    fn is_settled(&self) -> bool {
+    fn are_outcomes_known(&self) -> bool {
         if self.failover.is_reloaded {
             // There are no such requests (`stopped-quiet`). But a new leader expects no kept
             // clients behind an observer master, and would not wait for their report.
@@ -516,7 +529,7 @@ impl Core {
         }
         // A request that went to the leader of epoch d can only become a transaction of d. Once a
         // quorum has the history of a later epoch, nothing more of d can be committed. Before that,
-        // the old leader may still commit the request, and resending it would execute it twice.
+        // the old leader may still commit the request, and resubmitting it would execute it twice.
         let is_later_epoch = self.zab.epoch() > self.failover.epoch;
         (is_later_epoch && self.zab.settles_requests()) || mutant!(SettledEarly)
     }
@@ -529,7 +542,7 @@ impl Core {
             self.failover.epoch
         );
         self.failover.until_ms = None;
-        self.failover.ends.clear();
+        self.failover.disconnect_deadlines.clear();
         self.failover.isolation_timeout_ms = WITHOUT_PROSPECT_MS;
         self.outputs.push_back(Output::Serve(Service::Full));
         self.admit_waiting();
@@ -538,7 +551,7 @@ impl Core {
         // Requests in flight are older than those held during the election, so they go first.
         let later = std::mem::take(&mut self.failover.held);
         for entry in std::mem::take(&mut self.in_flight) {
-            self.hold_again(entry);
+            self.hold_for_resubmission(entry);
         }
         for (connection, held) in later {
             self.failover.held.entry(connection).or_default().extend(held);
@@ -556,7 +569,7 @@ impl Core {
             }
         }
         // A client may have closed its connection and moved on while the close is still unread.
-        // Only its front can tell, so nothing is resent before it has checked (`newest-home`).
+        // Only its front can tell, so nothing is resubmitted before it has checked (`newest-home`).
         for connection in self.failover.held.keys().copied().collect::<Vec<_>>() {
             self.ask_if_open(connection);
         }
@@ -564,15 +577,15 @@ impl Core {
 
     /// Admits the waiting clients once everything committed is applied.
     pub(super) fn admit_waiting(&mut self) {
-        self.add_commit(Commit { outcome: Outcome::LetIn, origin: None, close: None });
+        self.add_commit(Commit { outcome: Outcome::AdmitWaiting, origin: None, close: None });
     }
 
     /// Holds a request in flight that the last leader has not executed, and never will.
-    fn hold_again(&mut self, mut entry: InFlight) {
+    fn hold_for_resubmission(&mut self, mut entry: InFlight) {
         // Releases its share of the heavy-write window. Otherwise it could block the `StillOpen`
         // input that it waits for.
-        entry.share = None;
-        if let Awaits::Returned(connection) = entry.awaits {
+        entry.reservation = None;
+        if let Awaits::EarlierWrites(connection) = entry.awaits {
             let outcome = Outcome::EarlierWritesApplied { connection };
             return self.add_commit(Commit { outcome, origin: None, close: None });
         }
@@ -587,33 +600,40 @@ impl Core {
             }
             return;
         }
-        if !self.is_here(session, connection) {
-            return self.forget_write(connection);
+        if !self.is_attached(session, connection) {
+            return self.abandon_write(connection);
         }
-        // `handed-on-once`: the request may be the reason why the last leader has failed. Resent
-        // without a limit, it would bring down one leader after the other. A large one is the most
-        // likely to cause a crash. It does not cause silence, since heartbeats bypass requests.
-        let was_resent = entry.was_resent && !mutant!(HandedOnAgain);
-        let (may_hand_on, is_suspect) = match self.failover.cause {
-            Some(ElectionCause::HandOver) if !mutant!(TransferBlamesRequests) => (true, was_resent),
-            Some(ElectionCause::Silence) => (!was_resent, true),
-            _ => (!was_resent && entry.bytes() <= MAX_RESENT_BYTES, true),
+        // `handed-on-once`: the request may be the reason why the last leader has failed.
+        // Resubmitted without a limit, it would bring down one leader after the other. A large one
+        // is the most likely to cause a crash. It does not cause silence, since heartbeats bypass
+        // requests.
+        let was_resubmitted = entry.was_resubmitted && !mutant!(HandedOnAgain);
+        let (may_resubmit, is_suspect) = match self.failover.cause {
+            Some(ElectionCause::HandOver) if !mutant!(TransferBlamesRequests) => {
+                (true, was_resubmitted)
+            }
+            Some(ElectionCause::Silence) => (!was_resubmitted, true),
+            _ => (!was_resubmitted && entry.bytes() <= MAX_RESUBMITTED_BYTES, true),
         };
-        debug_assert!(is_suspect || !was_resent, "handed-on-once: a failed leader is forgotten");
+        debug_assert!(
+            is_suspect || !was_resubmitted,
+            "handed-on-once: a failed leader is forgotten"
+        );
         let held = match entry.awaits {
-            Awaits::Txn(_) | Awaits::Forwarded if !may_hand_on => Held::Dropped,
+            Awaits::Txn(_) | Awaits::Forwarded if !may_resubmit => Held::Dropped,
             Awaits::Txn(_) | Awaits::Forwarded | Awaits::Sync => {
-                Held::Write { write: entry.into_write(), is_resent: true, is_suspect }
+                Held::Write { write: entry.into_write(), is_resubmitted: true, is_suspect }
             }
-            Awaits::Turn(_) | Awaits::Refused(_) | Awaits::Synced | Awaits::Returned(_) => {
-                Held::Answer(entry)
-            }
+            Awaits::Predecessors(_)
+            | Awaits::Refused(_)
+            | Awaits::Synced
+            | Awaits::EarlierWrites(_) => Held::Answer(entry),
         };
         self.failover.held.entry(connection).or_default().push(held);
     }
 
-    /// Resends the held requests of a connection that its front has confirmed open.
-    pub(super) fn still_open(&mut self, now: Now, tree: &Tree, connection: ConnId) {
+    /// Resubmits the held requests of a connection that its front has confirmed open.
+    pub(super) fn resubmit_held(&mut self, now: Now, tree: &Tree, connection: ConnId) {
         if !matches!(self.role, Role::Leading(_) | Role::Learning(_)) {
             return;
         }
@@ -637,12 +657,12 @@ impl Core {
         // `newest-home`: during the election the client may have given up this connection, moved to
         // another server and written there. Its older writes here would undo the newer ones.
         let is_superseded = self.clients.is_superseded(session) && !mutant!(StrayedClientWrites);
-        if !self.is_here(session, connection) || is_superseded {
-            held.iter().for_each(|_| self.forget_write(connection));
+        if !self.is_attached(session, connection) || is_superseded {
+            held.iter().for_each(|_| self.abandon_write(connection));
             return self.close(connection);
         }
         debug_assert!(self.failover.until_ms.is_none(), "settled-first: the failover is not over");
-        self.clients.prove(session);
+        self.clients.confirm_open(session);
         // `owner-follows`: a new leader knows no owner until a session's first write.
         if self.role.session(session).is_some_and(|session| session.owner.is_none()) {
             self.clients.remove(session);
@@ -650,23 +670,23 @@ impl Core {
         }
         for held in held {
             match held {
-                Held::Write { write, is_resent, is_suspect } => {
-                    self.cxids.set_resent(is_resent);
-                    self.counts.handed_on += u64::from(is_resent);
+                Held::Write { write, is_resubmitted, is_suspect } => {
+                    self.cxids.set_resubmitted(is_resubmitted);
+                    self.counts.handed_on += u64::from(is_resubmitted);
                     let before = self.in_flight.len();
                     self.write_by_role(now, tree, write);
                     self.in_flight
                         .range_mut(before..)
-                        .for_each(|entry| entry.was_resent = is_suspect);
+                        .for_each(|entry| entry.was_resubmitted = is_suspect);
                 }
                 Held::Dropped => unreachable!("the connection was closed"),
                 Held::Answer(entry) => self.in_flight.push_back(entry),
             }
         }
-        self.cxids.set_resent(false);
+        self.cxids.set_resubmitted(false);
     }
 
-    /// Stores the request of the latest proposal, in case it must be resent to a new leader.
+    /// Stores the request of the latest proposal, in case it must be resubmitted to a new leader.
     #[inline]
     pub(super) fn remember_request(&mut self, body: Bytes, identities: crate::request::Identities) {
         if !self.zab.is_standalone()

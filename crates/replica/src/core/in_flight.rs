@@ -2,7 +2,7 @@
 //! which client gets the reply. Replies leave the queue in FIFO order, even those that need no
 //! commit.
 
-use super::scheduler::Share;
+use super::scheduler::Reservation;
 use crate::apply::Origin;
 use crate::request::{ConnId, Identities, Write};
 use bytes::Bytes;
@@ -18,13 +18,13 @@ pub(super) enum Awaits {
     /// The leader's confirmation of a `sync`.
     Sync,
     /// The entries before it; then the answer is this error, or OK.
-    Turn(ErrorCode),
+    Predecessors(ErrorCode),
     /// The entries before it. The write was refused eagerly, so its answer carries no zxid.
     Refused(ErrorCode),
     /// The entries before it. The `sync` is confirmed.
     Synced,
     /// The entries before it, which the session has submitted on an earlier connection.
-    Returned(ConnId),
+    EarlierWrites(ConnId),
 }
 
 /// A request between its arrival and its answer.
@@ -38,35 +38,35 @@ pub(super) struct InFlight {
     /// The cxid in the request's transaction.
     pub cxid: i32,
     /// An earlier leader has failed while it had the request.
-    pub was_resent: bool,
+    pub was_resubmitted: bool,
     /// Client of this server that waits for the answer.
     pub origin: Option<Origin>,
     /// Lookups and digests cached from preparing the transaction on this server.
     pub plan: Option<Plan>,
     /// Session that this transaction opens.
-    pub opens: Option<SessionId>,
+    pub opened_session: Option<SessionId>,
     /// Session that this transaction closes.
     pub closes: Option<SessionId>,
     /// Its reservation in the window that limits outstanding heavy writes or expiries.
-    pub share: Option<Box<Share>>,
+    pub reservation: Option<Box<Reservation>>,
 }
 
 impl InFlight {
     /// Creates an entry for which no client of this server waits.
     pub fn new(session: SessionId, awaits: Awaits) -> Self {
-        let (body, was_resent) = (Bytes::new(), false);
+        let (body, was_resubmitted) = (Bytes::new(), false);
         Self {
             session,
             awaits,
             body,
             identities: None,
             cxid: 0,
-            was_resent,
+            was_resubmitted,
             origin: None,
             plan: None,
-            opens: None,
+            opened_session: None,
             closes: None,
-            share: None,
+            reservation: None,
         }
     }
 
@@ -85,17 +85,17 @@ impl InFlight {
             body,
             identities: None,
             cxid: 0,
-            was_resent: false,
+            was_resubmitted: false,
             origin,
             plan,
-            opens: None,
+            opened_session: None,
             closes: None,
-            share: None,
+            reservation: None,
         }
     }
 
     /// Creates an entry for which a client of this server waits.
-    pub fn asked(origin: Origin, awaits: Awaits) -> Self {
+    pub fn for_client(origin: Origin, awaits: Awaits) -> Self {
         let (session, cxid) = (origin.session, origin.xid);
         Self { origin: Some(origin), cxid, ..Self::new(session, awaits) }
     }
@@ -105,7 +105,7 @@ impl InFlight {
     #[inline]
     pub fn is_write(&self, zxid: Zxid) -> bool {
         matches!(self.awaits, Awaits::Txn(at) if at == zxid)
-            && self.opens.is_none()
+            && self.opened_session.is_none()
             && self.closes.is_none()
     }
 

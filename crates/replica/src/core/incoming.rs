@@ -43,13 +43,13 @@ impl Core {
     /// instead.
     pub(super) fn packet(&mut self, now_ms: u64, link: LinkId, packet: Packet) {
         self.work += (packet.data.as_ref().map_or(0, |data| data.len()) / CHECKED_BYTES) as u64;
-        let unfit = transaction(&packet)
+        let error = transaction(&packet)
             .and_then(|payload| check(packet.zxid, payload, &self.options.prepare).err());
-        let Some(unfit) = unfit else {
+        let Some(error) = error else {
             return self.zab.handle(now_ms, Zab::Packet { link, packet });
         };
         warn!(
-            "Closing the quorum connection after invalid transaction {}: {unfit}. Check that the \
+            "Closing the quorum connection after invalid transaction {}: {error}. Check that the \
              leader runs a supported version and has the same extendedTypesEnabled setting as this \
              server",
             packet.zxid

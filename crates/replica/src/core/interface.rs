@@ -266,7 +266,7 @@ pub struct CoreCounts {
     pub expired: u64,
     /// Connections of clients that were kept when a role ended.
     pub kept: u64,
-    /// Requests that were resent to another leader.
+    /// Requests that were resubmitted to another leader.
     pub handed_on: u64,
     /// Client inputs that the scheduler for heavy writes has delayed.
     pub delayed: u64,

@@ -1,7 +1,7 @@
 //! Queues requests during a leadership transfer.
 //!
 //! The leader stops proposing so that its outstanding proposals can commit. Its own clients'
-//! requests wait here and are then handled like new requests in the next role. Learners resend
+//! requests wait here and are then handled like new requests in the next role. Learners resubmit
 //! theirs to the new leader. If the transfer is aborted, this leader handles both kinds.
 
 use super::leading::LearnerRequest;
@@ -13,7 +13,7 @@ use oxkeeper_tree::Tree;
 /// A request that waits.
 pub(super) enum Held {
     Own(Input),
-    /// Dropped if the transfer succeeds, since the learner resends it.
+    /// Dropped if the transfer succeeds, since the learner resubmits it.
     Learner(LearnerRequest),
 }
 
@@ -59,7 +59,7 @@ impl Core {
         }
         for held in std::mem::take(&mut self.held) {
             match held {
-                Held::Own(input) => self.handle_in_turn(now, tree, input),
+                Held::Own(input) => self.handle_now(now, tree, input),
                 // The learner sends its requests to the next leader. This one must not execute
                 // them, too.
                 Held::Learner(request) if matches!(self.role, Role::Leading(_)) => {

@@ -8,7 +8,7 @@ use super::preparer::{ClientWrite, NextTxn, Preparer};
 use super::role::Leader;
 use super::{Awaits, Core, InFlight, LocalSessions, Output, Role, allocate_session_id};
 use crate::apply::{Commit, Origin, Outcome};
-use crate::refusals::Reason;
+use crate::rejections::RejectionReason;
 use crate::request::{ConnId, Now, Write};
 use crate::sessions::{Owner, RecentlyClosed, SessionTracker};
 use bytes::Bytes;
@@ -28,7 +28,7 @@ use std::collections::VecDeque;
 /// Tickets of [`SyncOrigin::Local`]: for the `sync` of a client, and for the confirmation that a
 /// denied session needs. The syncs of each ticket are answered in order.
 const CLIENT_SYNC: u64 = 0;
-pub(super) const DENIAL_SYNC: u64 = 1;
+pub(super) const EXPIRED_REPLY_SYNC: u64 = 1;
 
 /// What a learner sends to its leader on behalf of clients.
 pub(super) enum LearnerRequest {
@@ -52,11 +52,12 @@ pub(super) struct Forwarded {
 }
 
 /// A pending "session expired" reply. It is sent once a quorum has confirmed this leader.
-pub(super) struct Denial {
+pub(super) struct PendingExpiredReply {
     session: SessionId,
-    pub asker: Owner,
-    /// The session is alive. The answer only keeps its place behind an earlier denial.
-    lives: bool,
+    pub requester: Owner,
+    /// The session is alive. The answer only keeps its place behind an earlier "session expired"
+    /// reply.
+    is_alive: bool,
 }
 
 /// The beginning and the end of a term.
@@ -64,7 +65,7 @@ impl Core {
     /// Starts to serve clients once the tree is up to date, first those requests that learners have
     /// sent meanwhile.
     pub(super) fn begin_leading(&mut self, now: Now, tree: &Tree, waiting: Vec<LearnerRequest>) {
-        self.settle();
+        self.resolve_in_flight();
         self.lead(now, tree);
         self.resume(now, tree);
         for request in waiting {
@@ -83,7 +84,7 @@ impl Core {
         }
         // A client that was kept here may have resumed its session with a longer timeout.
         for (session, timeout_ms) in self.clients.sessions() {
-            sessions.keep(now.mono_ms, session, timeout_ms);
+            sessions.touch_kept(now.mono_ms, session, timeout_ms);
         }
         self.clients.take_touched();
         debug_assert!(
@@ -93,17 +94,17 @@ impl Core {
         self.role = Role::Leading(Box::new(Leader {
             preparer: Preparer::new(&self.options, tree),
             sessions,
-            ended: RecentlyClosed::default(),
+            recently_closed: RecentlyClosed::default(),
             expiry: Expiry::default(),
-            denials: VecDeque::new(),
+            expired_replies: VecDeque::new(),
             committed: VecDeque::new(),
             is_disk_full: false,
         }));
-        self.review_dialect(tree);
+        self.update_leader_features(tree);
     }
 
     /// Adds the counters of a term that ends to those since startup.
-    pub(super) fn count_term(&mut self, preparer: &mut Preparer) {
+    pub(super) fn accumulate_term_counts(&mut self, preparer: &mut Preparer) {
         self.work += preparer.work();
         preparer.move_over_quota_to(&mut self.over_quota);
         preparer.add_counts_to(&mut self.counts);
@@ -126,30 +127,32 @@ impl Core {
         let Some(request) = self.defer_learner_during_transfer(request) else { return };
         match request {
             LearnerRequest::Forwarded(request) => self.forwarded(now, tree, &request),
-            LearnerRequest::Touch(learner, sessions) => self.take_report(now, learner, sessions),
+            LearnerRequest::Touch(learner, sessions) => {
+                self.receive_session_report(now, learner, sessions)
+            }
             LearnerRequest::Revalidate(link, session, timeout_ms) => {
-                let lives = self.role.leading().sessions.touch_through(
+                let is_alive = self.role.leading().sessions.touch_via(
                     now.mono_ms,
                     session,
                     timeout_ms,
                     self.zab.learner(link),
                 );
-                if lives {
+                if is_alive {
                     self.transfer_session(session, self.learner(link));
                 }
                 // A Java follower with observers of its own expects the answers in the order of its
                 // questions.
-                if lives
+                if is_alive
                     && !self
                         .role
                         .leading()
-                        .denials
+                        .expired_replies
                         .iter()
-                        .any(|denial| denial.asker == Owner::Link(link))
+                        .any(|reply| reply.requester == Owner::Link(link))
                 {
                     self.zab.answer_revalidate(link, session, true);
                 } else {
-                    self.deny_when_confirmed(now, session, Owner::Link(link), lives);
+                    self.reply_expired_when_confirmed(now, session, Owner::Link(link), is_alive);
                 }
             }
         }
@@ -176,7 +179,7 @@ impl Core {
             }
             Some(OpKind::Write(_)) => match self.check_forwarded_session(link, session) {
                 Err(error) => self.propose_error(now, session, cxid, error, None),
-                Ok(()) if op.is_keepers() && !self.leader_supports(op, body) => {
+                Ok(()) if op.is_keeper_extension() && !self.leader_supports(op, body) => {
                     self.propose_error(now, session, cxid, ErrorCode::UNIMPLEMENTED, None)
                 }
                 Ok(()) => {
@@ -234,7 +237,7 @@ impl Core {
     fn may_be_local_to_learner(&self, session: SessionId) -> bool {
         self.options.local_sessions != LocalSessions::Off
             && session.server_id() != self.options.sid
-            && self.role.leader().is_some_and(|leader| !leader.ended.contains(session))
+            && self.role.leader().is_some_and(|leader| !leader.recently_closed.contains(session))
     }
 
     fn create_session(
@@ -255,7 +258,7 @@ impl Core {
         };
         let (owner, sessions) = (self.learner(link), &mut self.role.leading().sessions);
         sessions.open(now.mono_ms, session, time_out, Some(owner));
-        sessions.touch_through(now.mono_ms, session, time_out, self.zab.learner(link));
+        sessions.touch_via(now.mono_ms, session, time_out, self.zab.learner(link));
         self.propose_session(now, session, cxid, time_out, None);
     }
 }
@@ -299,7 +302,7 @@ impl Core {
             self.transfer_session(session, Owner::Connection(connection));
             self.resume_session(tree, connection, session, timeout_ms);
         } else {
-            self.deny_when_confirmed(now, session, Owner::Connection(connection), false);
+            self.reply_expired_when_confirmed(now, session, Owner::Connection(connection), false);
         }
     }
 
@@ -321,23 +324,33 @@ impl Core {
     /// Tells a client that its session is unknown, as soon as a quorum has confirmed this leader. A
     /// leader that has been deposed without noticing must not deny a session that its successor has
     /// opened. (Java's leader does not wait.)
-    fn deny_when_confirmed(&mut self, now: Now, session: SessionId, asker: Owner, lives: bool) {
-        self.role.leading().denials.push_back(Denial { session, asker, lives });
-        self.zab.handle(now.mono_ms, Zab::Sync { origin: SyncOrigin::Local(DENIAL_SYNC) });
+    fn reply_expired_when_confirmed(
+        &mut self,
+        now: Now,
+        session: SessionId,
+        requester: Owner,
+        is_alive: bool,
+    ) {
+        self.role.leading().expired_replies.push_back(PendingExpiredReply {
+            session,
+            requester,
+            is_alive,
+        });
+        self.zab.handle(now.mono_ms, Zab::Sync { origin: SyncOrigin::Local(EXPIRED_REPLY_SYNC) });
     }
 
-    /// Sends the oldest denial: a quorum has confirmed this leader.
-    pub(super) fn send_denial(&mut self) {
+    /// Sends the oldest "session expired" reply: a quorum has confirmed this leader.
+    pub(super) fn send_expired_reply(&mut self) {
         let Role::Leading(leader) = &mut self.role else { return };
-        let Some(denial) = leader.denials.pop_front() else { return };
-        match denial.asker {
+        let Some(reply) = leader.expired_replies.pop_front() else { return };
+        match reply.requester {
             Owner::Link(link) => {
                 // The session may have ended since.
-                let lives = denial.lives
-                    && self.role.session(denial.session).is_some_and(|session| !session.closing);
-                self.zab.answer_revalidate(link, denial.session, lives);
+                let is_alive = reply.is_alive
+                    && self.role.session(reply.session).is_some_and(|session| !session.closing);
+                self.zab.answer_revalidate(link, reply.session, is_alive);
             }
-            Owner::Connection(connection) => self.deny_session(connection),
+            Owner::Connection(connection) => self.reply_session_expired(connection),
         }
     }
 
@@ -368,7 +381,7 @@ impl Core {
     pub(super) fn write(&mut self, now: Now, tree: &Tree, write: Write) {
         debug_assert!(!self.must_wait(&write), "newest-home: the connection is not confirmed open");
         let Write { connection, session, xid, op, body, identities, before, received_ms } = write;
-        let request = op.is_keepers().then(|| Box::new(body.clone()));
+        let request = op.is_keeper_extension().then(|| Box::new(body.clone()));
         let origin = Origin { connection, session, xid, op, before, received_ms, request };
         match self.role.session(session).or_else(|| self.local.get(session)) {
             Some(s) if s.owner != Some(Owner::Connection(connection)) => {
@@ -395,8 +408,8 @@ impl Core {
             }
             return;
         }
-        if let Some(error) = self.eager_refusal(tree, op, &body, &identities) {
-            return self.refuse_eagerly(error, origin);
+        if let Some(error) = self.eager_acl_error(tree, op, &body, &identities) {
+            return self.reject_eagerly(error, origin);
         }
         match op.kind() {
             Some(OpKind::Control(ControlKind::CloseSession)) => {
@@ -431,7 +444,7 @@ impl Core {
         {
             return self.answer(ErrorCode::MARSHALLING_ERROR, origin);
         }
-        self.in_flight.push_back(InFlight { body, ..InFlight::asked(origin, Awaits::Sync) });
+        self.in_flight.push_back(InFlight { body, ..InFlight::for_client(origin, Awaits::Sync) });
         self.zab.handle(now.mono_ms, Zab::Sync { origin: SyncOrigin::Local(CLIENT_SYNC) });
     }
 
@@ -463,10 +476,11 @@ impl Core {
                 }
             }
         }
-        let refuses_ephemerals = self.refusal_of_ephemerals(session);
+        let ephemeral_create_error = self.ephemeral_create_error(session);
         let (preparer, next) = self.next_txn(now, session, cxid);
         let zxid = next.zxid;
-        let Some((payload, plan)) = preparer.write(&next, tree, write, refuses_ephemerals) else {
+        let Some((payload, plan)) = preparer.write(&next, tree, write, ephemeral_create_error)
+        else {
             warn!("Failed to process a request of session {session}: malformed request");
             return match origin {
                 Some(origin) => self.answer(ErrorCode::MARSHALLING_ERROR, origin),
@@ -479,7 +493,7 @@ impl Core {
     /// Logs that a request is refused because the disk is full.
     pub(super) fn log_disk_full(&mut self, now: Now, session: SessionId) {
         let (preparer, next) = self.next_txn(now, session, 0);
-        preparer.log_refusal(&next, Reason::DiskFull);
+        preparer.log_rejection(&next, RejectionReason::DiskFull);
     }
 
     /// Deletes a container or TTL node that is due, unless it has changed since it was found.
@@ -532,7 +546,11 @@ impl Core {
             now,
             zxid,
             payload,
-            InFlight { origin, opens: Some(session), ..InFlight::new(session, Awaits::Txn(zxid)) },
+            InFlight {
+                origin,
+                opened_session: Some(session),
+                ..InFlight::new(session, Awaits::Txn(zxid))
+            },
         );
     }
 
@@ -566,13 +584,13 @@ impl Core {
         loop {
             self.commit_writes(&mut commits);
             let Some((zxid, payload)) = commits.pop_front() else { break };
-            self.commit_own(now, zxid, payload);
+            self.commit_as_leader(now, zxid, payload);
         }
         self.role.leading().committed = commits;
     }
 
-    /// Fast path of [`Core::commit_own`] for a run of commits that match the head of the queue and
-    /// neither open nor close a session. It avoids moving each entry.
+    /// Fast path of [`Core::commit_as_leader`] for a run of commits that match the head of the
+    /// queue and neither open nor close a session. It avoids moving each entry.
     fn commit_writes(&mut self, commits: &mut VecDeque<(Zxid, Bytes)>) {
         let count = self
             .in_flight
@@ -592,19 +610,21 @@ impl Core {
     }
 
     /// Applies a proposal of this leader that is committed, after the answers that wait before it.
-    pub(super) fn commit_own(&mut self, now: Now, zxid: Zxid, payload: Bytes) {
+    pub(super) fn commit_as_leader(&mut self, now: Now, zxid: Zxid, payload: Bytes) {
         self.answer_ready();
         let is_next = self
             .in_flight
             .front()
             .is_some_and(|first| matches!(first.awaits, Awaits::Txn(at) if at == zxid));
         assert!(is_next, "{zxid} was committed out of order, or never proposed");
-        let Some(InFlight { origin, plan, opens, closes, .. }) = self.in_flight.pop_front() else {
+        let Some(InFlight { origin, plan, opened_session, closes, .. }) =
+            self.in_flight.pop_front()
+        else {
             return;
         };
         // The timeout of a new session begins now, however long the commit has taken: its client
         // could send nothing before.
-        if let Some(session) = opens
+        if let Some(session) = opened_session
             && !mutant!(OpeningCounts)
         {
             let timeout_ms = self.role.session(session).map_or(0, |session| session.timeout_ms);
@@ -623,7 +643,7 @@ impl Core {
     fn remove_session(&mut self, session: SessionId) -> Option<ConnId> {
         let leader = self.role.leading();
         if self.options.local_sessions != LocalSessions::Off {
-            leader.ended.note(session);
+            leader.recently_closed.insert(session);
         }
         leader.preparer.session_closed(session);
         let owner = leader.sessions.remove(session).and_then(|session| session.connection());
@@ -643,7 +663,7 @@ impl Core {
             if let Some(session) = entry.closes.take() {
                 self.role.leading().sessions.reopen(now.mono_ms, session);
             }
-            if let Some(session) = entry.opens.take() {
+            if let Some(session) = entry.opened_session.take() {
                 if let Some(connection) = self
                     .role
                     .leading()
@@ -656,7 +676,7 @@ impl Core {
                 continue;
             }
             if matches!(entry.awaits, Awaits::Txn(_)) {
-                entry.awaits = Awaits::Turn(ErrorCode::SYSTEM_ERROR);
+                entry.awaits = Awaits::Predecessors(ErrorCode::SYSTEM_ERROR);
             }
             self.in_flight.push_back(entry);
         }

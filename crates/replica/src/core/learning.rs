@@ -24,7 +24,7 @@ use std::collections::VecDeque;
 #[derive(Default)]
 pub(super) struct Learning {
     /// Clients that resume a session and wait for the leader's answer, oldest question first.
-    pub returning: HashMap<SessionId, VecDeque<Revalidation>>,
+    pub revalidations: HashMap<SessionId, VecDeque<Revalidation>>,
 }
 
 /// A request to resume a session that the leader has not answered.
@@ -37,7 +37,7 @@ pub(super) struct Revalidation {
 
 impl Learning {
     pub fn abandon(&mut self, session: SessionId, connection: ConnId) {
-        for request in self.returning.get_mut(&session).into_iter().flatten() {
+        for request in self.revalidations.get_mut(&session).into_iter().flatten() {
             request.is_abandoned |= request.connection == connection;
         }
     }
@@ -84,7 +84,7 @@ impl Core {
     /// mistake its writes for those of the new connection.
     pub(super) fn revalidate(&mut self, connection: ConnId, session: SessionId, timeout_ms: i32) {
         let request = Revalidation { connection, timeout_ms, is_abandoned: false };
-        self.learning().returning.entry(session).or_default().push_back(request);
+        self.learning().revalidations.entry(session).or_default().push_back(request);
         if let Some(old) = self.clients.remove(session) {
             self.close(old);
         }
@@ -93,13 +93,13 @@ impl Core {
 
     /// Returns the number of sessions about which the leader has been asked, and has not answered.
     pub fn pending_revalidations(&self) -> usize {
-        if let Role::Learning(learning) = &self.role { learning.returning.len() } else { 0 }
+        if let Role::Learning(learning) = &self.role { learning.revalidations.len() } else { 0 }
     }
 
     /// Handles the leader's answer to [`Self::revalidate`].
     pub(super) fn revalidated(&mut self, tree: &Tree, session: SessionId, is_valid: bool) {
         let Role::Learning(learning) = &mut self.role else { return };
-        let Some(waiting) = learning.returning.get_mut(&session) else {
+        let Some(waiting) = learning.revalidations.get_mut(&session) else {
             return warn!(
                 "Ignoring an unexpected revalidation response from the leader for session \
                  {session}"
@@ -108,10 +108,10 @@ impl Core {
         let Some(Revalidation { connection, timeout_ms, .. }) = waiting.pop_front() else { return };
         let has_newer_connection = !waiting.is_empty();
         if !has_newer_connection {
-            learning.returning.remove(&session);
+            learning.revalidations.remove(&session);
         }
         if !is_valid {
-            return self.deny_session(connection);
+            return self.reply_session_expired(connection);
         }
         self.clients.touch(session, timeout_ms);
         if has_newer_connection {
@@ -138,7 +138,7 @@ impl Core {
 
     /// Reports to the leader which sessions were heard from. The leader counts their timeouts from
     /// this answer, so the fronts have to touch each session again when they next hear from it.
-    pub(super) fn report(&mut self, zxid: Zxid) {
+    pub(super) fn report_sessions(&mut self, zxid: Zxid) {
         self.options.reports.begin();
         let touched: Vec<(SessionId, i32)> = self.clients.take_touched().into_iter().collect();
         self.zab.answer_ping(zxid, &touched);
@@ -152,7 +152,7 @@ impl Core {
     pub(super) fn forward(&mut self, now: Now, tree: &Tree, write: Write) {
         debug_assert!(!self.must_wait(&write), "newest-home: the connection is not confirmed open");
         let Write { connection, session, xid, op, body, identities, before, received_ms } = write;
-        let request = op.is_keepers().then(|| Box::new(body.clone()));
+        let request = op.is_keeper_extension().then(|| Box::new(body.clone()));
         let origin = Origin { connection, session, xid, op, before, received_ms, request };
         let attached = match self.local.get(session) {
             Some(local) => local.connection(),
@@ -163,7 +163,7 @@ impl Core {
             self.answer(ErrorCode::SESSION_MOVED, origin);
             return self.close(connection);
         }
-        if op.is_keepers() && !self.leader_supports(op, &body) {
+        if op.is_keeper_extension() && !self.leader_supports(op, &body) {
             return self.reject_unsupported(origin);
         }
         if !can_be_decoded(op, &body, self.options.max_length) {
@@ -171,8 +171,8 @@ impl Core {
             return self.answer(ErrorCode::MARSHALLING_ERROR, origin);
         }
         let Some(origin) = self.handle_local_session(now, op, &body, origin) else { return };
-        if let Some(error) = self.eager_refusal(tree, op, &body, &identities) {
-            return self.refuse_eagerly(error, origin);
+        if let Some(error) = self.eager_acl_error(tree, op, &body, &identities) {
+            return self.reject_eagerly(error, origin);
         }
         let awaits = if op == OpCode::SYNC { Awaits::Sync } else { Awaits::Forwarded };
         self.send_request(body, Some(identities), origin, awaits);
@@ -186,7 +186,7 @@ impl Core {
         awaits: Awaits,
     ) {
         debug_assert!(
-            !origin.op.is_keepers() || self.leader_supports(origin.op, &body),
+            !origin.op.is_keeper_extension() || self.leader_supports(origin.op, &body),
             "only-to-speakers: the leader does not support {:?}",
             origin.op
         );
@@ -207,14 +207,14 @@ impl Core {
             body,
             identities,
             cxid,
-            ..InFlight::asked(origin, awaits)
+            ..InFlight::for_client(origin, awaits)
         });
     }
 
     /// Applies a committed transaction, and answers the oldest request in flight if it matches.
     /// During catch-up the transaction comes from the new leader's history, while the request was
     /// sent to the previous leader.
-    pub(super) fn commit_foreign(&mut self, zxid: Zxid, payload: Bytes) {
+    pub(super) fn commit_as_learner(&mut self, zxid: Zxid, payload: Bytes) {
         self.answer_ready();
         let header = TxnHeader::read(&mut Reader::new(&payload))
             .expect("a committed payload is a transaction");
@@ -222,30 +222,30 @@ impl Core {
         let is_next = |entry: &InFlight| {
             matches!(entry.awaits, Awaits::Forwarded) && entry.txn_id() == (session, header.cxid)
         };
-        let is_oxkeeper = match self.role {
+        let is_own_request = match self.role {
             Role::Learning(_) => self.in_flight.front().is_some_and(is_next),
-            _ => self.is_settled_by(zxid, &header, &payload),
+            _ => self.matches_undecided_write(zxid, &header, &payload),
         };
-        let entry = if is_oxkeeper { self.in_flight.pop_front() } else { None };
-        let is_upgrade = entry.as_ref().is_some_and(|entry| entry.opens.is_some());
+        let entry = if is_own_request { self.in_flight.pop_front() } else { None };
+        let is_upgrade = entry.as_ref().is_some_and(|entry| entry.opened_session.is_some());
         let is_moved = is_session_moved(OpCode(header.kind), &payload);
         // A ZooKeeper server uses the client's xids as cxids even after the session has moved
         // there, so session and cxid can match by accident.
-        let is_strange = entry
+        let is_mismatch = entry
             .as_ref()
             .is_some_and(|entry| !txn_match::matches_txn(entry.op(), &entry.body, &payload));
         let mut origin = entry.and_then(|entry| entry.origin);
         // As in ZooKeeper, a connection whose session has moved is closed without an answer.
-        let mut close = origin.take_if(|_| is_moved || is_strange).map(|origin| origin.connection);
-        close.into_iter().for_each(|connection| self.forget_write(connection));
+        let mut close = origin.take_if(|_| is_moved || is_mismatch).map(|origin| origin.connection);
+        close.into_iter().for_each(|connection| self.abandon_write(connection));
         if !is_moved && header.cxid != 0 {
             match origin {
-                Some(_) => self.clients.wrote_here(session),
-                None => self.clients.wrote_elsewhere(session, zxid),
+                Some(_) => self.clients.record_local_write(session),
+                None => self.clients.record_remote_write(session, zxid),
             }
         }
         if header.kind == OpCode::CLOSE_SESSION.0 {
-            self.clients.untouch(session);
+            self.clients.remove_touch(session);
             let attached = self.clients.remove(session);
             // A client that has closed its session itself gets the reply before its connection is
             // closed.

@@ -125,11 +125,11 @@ impl Core {
                 CreateSessionTxn { time_out: timeout_ms }.write(&mut body);
                 self.zab.request(session, 0, OpCode::CREATE_SESSION, body.into(), None);
                 self.in_flight.push_back(InFlight {
-                    opens: Some(session),
+                    opened_session: Some(session),
                     ..InFlight::new(session, Awaits::Forwarded)
                 });
             }
-            Role::Looking | Role::ReadOnly | Role::Elected(_) | Role::Returning => {
+            Role::Looking | Role::ReadOnly | Role::Elected(_) | Role::Rejoining => {
                 unreachable!("only leaders and learners handle writes")
             }
         }
@@ -159,7 +159,7 @@ impl Core {
     /// Returns the error for ephemeral nodes of this session, if it may have none. Only the
     /// transaction that closes a global session deletes its nodes everywhere.
     #[inline]
-    pub(super) fn refusal_of_ephemerals(&self, session: SessionId) -> Option<ErrorCode> {
+    pub(super) fn ephemeral_create_error(&self, session: SessionId) -> Option<ErrorCode> {
         if self.options.local_sessions == LocalSessions::Off
             || session == SessionId::NONE
             || self.role.session(session).is_some()

@@ -68,7 +68,7 @@ use self::role::Role;
 use self::scheduler::WriteScheduler;
 use crate::apply::{Commit, Origin, Outcome};
 use crate::inbox::Item;
-use crate::prepare::{OverQuota, refusal};
+use crate::prepare::{OverQuota, check_acl_eagerly};
 use crate::request::{ConnId, Now, Write};
 use crate::sessions::SessionTracker;
 use bytes::Bytes;
@@ -102,7 +102,7 @@ pub struct Core {
     /// bounds them, too.
     held: Vec<Held>,
     slices: Slices,
-    turns: WriteScheduler,
+    scheduler: WriteScheduler,
     clock: SessionClock,
     /// [`Core::work`], without the part that the current leader's preparer counts.
     work: u64,
@@ -110,7 +110,7 @@ pub struct Core {
     over_quota: Vec<OverQuota>,
     outputs: Outputs,
     /// See [`Core::check_acls_eagerly`].
-    checks_eagerly: bool,
+    checks_acls_eagerly: bool,
     counts: CoreCounts,
 }
 
@@ -153,12 +153,12 @@ impl Core {
             in_flight: VecDeque::new(),
             held: Vec::new(),
             slices: Slices::DEFAULT,
-            turns: WriteScheduler::default(),
+            scheduler: WriteScheduler::default(),
             clock: SessionClock::default(),
             work: 0,
             over_quota: Vec::new(),
             outputs: Outputs::default(),
-            checks_eagerly: false,
+            checks_acls_eagerly: false,
             counts: CoreCounts::default(),
             options,
             schemes,
@@ -169,7 +169,7 @@ impl Core {
     /// before they are ordered (`zookeeper.enableEagerACLCheck`). A standalone server of Java's
     /// ignores the option.
     pub fn check_acls_eagerly(&mut self, on: bool) {
-        self.checks_eagerly = on;
+        self.checks_acls_eagerly = on;
     }
 
     /// Replaces [`Slices::DEFAULT`]. With small slices, the short writes of a test exercise the
@@ -180,7 +180,7 @@ impl Core {
 
     /// Frees the spare capacity that a burst of writes has left.
     pub fn shrink(&mut self, tree: &Tree) {
-        self.forget_applied(tree);
+        self.drop_applied_changes(tree);
         if let Role::Leading(leader) = &mut self.role {
             leader.preparer.shrink();
         }
@@ -225,7 +225,7 @@ impl Core {
 
     /// Returns the number of requests without an answer.
     pub fn in_flight(&self) -> usize {
-        self.in_flight.len() + self.turns.count()
+        self.in_flight.len() + self.scheduler.count()
     }
 
     /// Returns when the first of those requests arrived, if a client of this server waits for it,
@@ -237,7 +237,7 @@ impl Core {
     /// Returns the sessions whose ephemeral nodes have taken 80 % of what a session may have, each
     /// with the bytes that their paths take now, and the limit. Only a leader counts them.
     pub fn sessions_near_ephemeral_limit(&self) -> impl Iterator<Item = (SessionId, usize, usize)> {
-        self.role.leader().into_iter().flat_map(|leader| leader.preparer.budgets().crowded())
+        self.role.leader().into_iter().flat_map(|leader| leader.preparer.budgets().near_limit())
     }
 
     /// Returns the last assigned zxid.
@@ -269,7 +269,7 @@ impl Core {
         self.next_work_ms()
             .into_iter()
             .chain(self.read_only_at_ms)
-            .chain(self.next_end_ms())
+            .chain(self.next_disconnect_ms())
             .chain(self.zab.next_timer_ms())
             .min()
     }
@@ -277,13 +277,13 @@ impl Core {
     /// Returns when [`Input::Tick`] is due for sessions that expire or for writes that wait for
     /// their turn. Any input may make that a time in the past.
     pub fn next_work_ms(&self) -> Option<u64> {
-        self.next_expiry_ms().into_iter().chain(self.next_turn_ms()).min()
+        self.next_expiry_ms().into_iter().chain(self.next_scheduled_ms()).min()
     }
 
     /// Returns whether a tick has to continue with work that was begun.
     #[inline]
     pub fn has_work_left(&self, now_ms: u64) -> bool {
-        self.next_turn_ms().is_some() || self.has_expiries_left(now_ms)
+        self.next_scheduled_ms().is_some() || self.has_due_expiries(now_ms)
     }
 
     /// Returns the total work since startup; changing a znode counts about 1. A caller with many
@@ -306,18 +306,18 @@ impl Core {
 
     /// Handles an event. `tree` is the committed state.
     pub fn handle(&mut self, now: Now, tree: &Tree, input: Input) {
-        if self.may_have_to_wait(&input) {
+        if self.needs_scheduling(&input) {
             self.admit(now, tree, input);
         } else {
-            self.handle_in_turn(now, tree, input);
+            self.handle_now(now, tree, input);
         }
-        if self.turns.count() > 0 {
-            self.end_turns(now, tree);
+        if self.scheduler.count() > 0 {
+            self.flush_scheduled(now, tree);
         }
     }
 
     #[inline(always)]
-    fn handle_in_turn(&mut self, now: Now, tree: &Tree, input: Input) {
+    fn handle_now(&mut self, now: Now, tree: &Tree, input: Input) {
         if !self.zab.is_draining() {
             self.dispatch(now, tree, input);
         } else if let Some(input) = self.defer_during_transfer(input) {
@@ -362,15 +362,15 @@ impl Core {
                 // The session's owner stays, so that an older write which is stuck at another
                 // server is still refused when it arrives.
                 if let Role::Leading(leader) = &mut self.role {
-                    leader.sessions.leave(session, connection);
+                    leader.sessions.mark_disconnected(session, connection);
                     if mutant!(OwnerForgotten) {
                         leader.sessions.attach(session, None);
                     }
                 }
             }
-            Input::StillOpen { connection } => self.still_open(now, tree, connection),
+            Input::StillOpen { connection } => self.resubmit_held(now, tree, connection),
             Input::LogSynced { through } => {
-                self.turns.begin_slice();
+                self.scheduler.begin_slice();
                 self.log_synced(now, through);
             }
             Input::LogRefused { from } => self.withdraw(now, tree, from),
@@ -385,11 +385,11 @@ impl Core {
                 self.expire_local(now);
                 self.zab.handle(at, Zab::Tick);
                 self.poll_zab(now, tree);
-                self.end_waiting(now);
+                self.disconnect_overdue(now);
                 // Requests queued during a leadership transfer are older than those in the
                 // scheduler.
                 self.finish_input(now, tree);
-                self.take_turns(now, tree);
+                self.run_scheduled(now, tree);
             }
             Input::Stalled { since_ms } => self.postpone_expiry(now, since_ms),
             Input::Reap { path, max_never_used_ms } => {
@@ -433,7 +433,7 @@ impl Core {
             }
             Role::Leading(_) => self.open_session(now, connection, timeout_ms),
             Role::Learning(_) => self.forward_session(now, tree, connection, timeout_ms),
-            Role::Looking | Role::Elected(_) | Role::Returning => {
+            Role::Looking | Role::Elected(_) | Role::Rejoining => {
                 self.hold_session_request(
                     connection,
                     Input::OpenSession { connection, timeout_ms },
@@ -457,7 +457,7 @@ impl Core {
             }
             Role::Leading(_) => self.reopen_session(now, tree, connection, session, timeout_ms),
             Role::Learning(_) => self.revalidate(connection, session, timeout_ms),
-            Role::Looking | Role::Elected(_) | Role::Returning => {
+            Role::Looking | Role::Elected(_) | Role::Rejoining => {
                 self.hold_session_request(
                     connection,
                     Input::ReopenSession { connection, session, timeout_ms },
@@ -472,7 +472,7 @@ impl Core {
             Role::Leading(_) | Role::Learning(_) if self.must_wait(&write) => self.hold(write),
             Role::Leading(_) => self.write(now, tree, write),
             Role::Learning(_) => self.forward(now, tree, write),
-            Role::Looking | Role::Elected(_) | Role::Returning => self.hold(write),
+            Role::Looking | Role::Elected(_) | Role::Rejoining => self.hold(write),
         }
     }
 
@@ -485,7 +485,7 @@ impl Core {
                 leader.sessions.touch(now.mono_ms, session, timeout_ms);
             }
             // Without a leader, for the first report to the next one.
-            Role::Learning(_) | Role::Looking | Role::Elected(_) | Role::Returning => {
+            Role::Learning(_) | Role::Looking | Role::Elected(_) | Role::Rejoining => {
                 self.clients.touch(session, timeout_ms)
             }
             Role::ReadOnly => {}
@@ -504,25 +504,25 @@ impl Core {
     }
 
     /// Tells the front that a write of this connection will have no answer.
-    fn forget_write(&mut self, connection: ConnId) {
+    fn abandon_write(&mut self, connection: ConnId) {
         self.outputs.push_back(Output::Front {
             front: connection.front,
-            item: Item::Undecided { writes: 1 },
+            item: Item::WritesAbandoned { writes: 1 },
         });
     }
 
     /// Returns why the ACLs of the committed tree forbid a write, if they are checked eagerly.
-    fn eager_refusal(
+    fn eager_acl_error(
         &self,
         tree: &Tree,
         op: OpCode,
         body: &[u8],
         identities: &[Identity],
     ) -> Option<ErrorCode> {
-        if !self.checks_eagerly {
+        if !self.checks_acls_eagerly {
             return None;
         }
-        refusal(
+        check_acl_eagerly(
             tree,
             &self.schemes,
             op,
@@ -531,13 +531,13 @@ impl Core {
         )
     }
 
-    fn refuse_eagerly(&mut self, error: ErrorCode, origin: Origin) {
-        self.in_flight.push_back(InFlight::asked(origin, Awaits::Refused(error)));
+    fn reject_eagerly(&mut self, error: ErrorCode, origin: Origin) {
+        self.in_flight.push_back(InFlight::for_client(origin, Awaits::Refused(error)));
     }
 
     /// Answers without a transaction, after all requests that are in flight.
     fn answer(&mut self, error: ErrorCode, origin: Origin) {
-        self.in_flight.push_back(InFlight::asked(origin, Awaits::Turn(error)));
+        self.in_flight.push_back(InFlight::for_client(origin, Awaits::Predecessors(error)));
     }
 }
 
@@ -549,10 +549,10 @@ impl Core {
         if self.zab.is_done() && matches!(self.role, Role::Leading(_)) {
             return self.answer_ready();
         }
-        self.carry_out_zab(now, tree);
+        self.execute_zab_outputs(now, tree);
     }
 
-    fn carry_out_zab(&mut self, now: Now, tree: &Tree) {
+    fn execute_zab_outputs(&mut self, now: Now, tree: &Tree) {
         use oxkeeper_zab::Output as Zab;
         // First, since read-only service ends before anything that a new leader asks for.
         self.update_read_only(now, tree);
@@ -574,7 +574,7 @@ impl Core {
                 Zab::Commit { zxid, payload } => self.commit(now, zxid, payload),
                 Zab::Withdrawn { .. } => {}
                 Zab::Disk(step) => {
-                    self.check_step(&step);
+                    self.disconnect_if_tree_replaced(&step);
                     self.outputs.push_back(Output::Disk(step));
                 }
                 Zab::Peer(step) => self.outputs.push_back(Output::Peer(step)),
@@ -599,7 +599,7 @@ impl Core {
                 self.role = Role::Elected(Vec::new());
                 self.outputs.push_back(Output::CatchUp);
             }
-            RoleChange::Serve => self.begin_learning(now, tree),
+            RoleChange::Serve => self.become_learner(now, tree),
         }
     }
 
@@ -611,7 +611,7 @@ impl Core {
                 self.learner_request(now, tree, LearnerRequest::Forwarded(request));
             }
             ClientEvent::Touched { from, sessions } => match &self.role {
-                Role::Learning(_) | Role::Returning => sessions
+                Role::Learning(_) | Role::Rejoining => sessions
                     .into_iter()
                     .for_each(|(session, timeout_ms)| self.clients.touch(session, timeout_ms)),
                 Role::Looking | Role::ReadOnly | Role::Elected(_) | Role::Leading(_) => {
@@ -627,12 +627,16 @@ impl Core {
                     LearnerRequest::Revalidate(link, session, timeout_ms),
                 );
             }
-            ClientEvent::Ping { zxid } => self.report(zxid),
+            ClientEvent::Ping { zxid } => self.report_sessions(zxid),
             ClientEvent::Revalidated { session, is_valid } => {
                 self.revalidated(tree, session, is_valid)
             }
-            ClientEvent::SyncDone { ticket: leading::DENIAL_SYNC } => self.send_denial(),
-            ClientEvent::Synced if matches!(self.role, Role::Returning) => self.learn(now, tree),
+            ClientEvent::SyncDone { ticket: leading::EXPIRED_REPLY_SYNC } => {
+                self.send_expired_reply()
+            }
+            ClientEvent::Synced if matches!(self.role, Role::Rejoining) => {
+                self.serve_as_learner(now, tree)
+            }
             ClientEvent::Synced | ClientEvent::SyncDone { .. } => {
                 if let Some(sync) =
                     self.in_flight.iter_mut().find(|entry| matches!(entry.awaits, Awaits::Sync))
@@ -645,12 +649,12 @@ impl Core {
 
     fn commit(&mut self, now: Now, zxid: Zxid, payload: Bytes) {
         match &self.role {
-            Role::Leading(_) => self.commit_own(now, zxid, payload),
+            Role::Leading(_) => self.commit_as_leader(now, zxid, payload),
             Role::Learning(_)
             | Role::Looking
             | Role::ReadOnly
             | Role::Elected(_)
-            | Role::Returning => self.commit_foreign(zxid, payload),
+            | Role::Rejoining => self.commit_as_learner(zxid, payload),
         }
     }
 
@@ -670,17 +674,17 @@ impl Core {
             !matches!(first.awaits, Awaits::Txn(_) | Awaits::Forwarded | Awaits::Sync)
         };
         if self.in_flight.front().is_some_and(is_ready) {
-            self.answer_those_ready();
+            self.answer_ready_slow_path();
         }
     }
 
-    fn answer_those_ready(&mut self) {
+    fn answer_ready_slow_path(&mut self) {
         while let Some(first) = self.in_flight.front_mut() {
             let outcome = match first.awaits {
-                Awaits::Turn(error) => Outcome::Answer(error),
+                Awaits::Predecessors(error) => Outcome::Answer(error),
                 Awaits::Refused(error) => Outcome::Refusal(error),
                 Awaits::Synced => Outcome::Synced { body: std::mem::take(&mut first.body) },
-                Awaits::Returned(connection) => Outcome::EarlierWritesApplied { connection },
+                Awaits::EarlierWrites(connection) => Outcome::EarlierWritesApplied { connection },
                 Awaits::Txn(_) | Awaits::Forwarded | Awaits::Sync => return,
             };
             let Some(entry) = self.in_flight.pop_front() else { return };

@@ -6,9 +6,9 @@ use super::encoder::Encoder;
 use super::ephemerals::EphemeralBudgets;
 use super::{CoreCounts, CoreOptions};
 use crate::overlay::{OverQuota, Overlay};
-use crate::prepare::Preparation;
-use crate::refusals::{Reason, Refusals};
-use crate::request::{BadMulti, MultiRequest, Now, SpareWrites, WriteRequest, read_multi_into};
+use crate::prepare::PrepareContext;
+use crate::rejections::{RejectionLog, RejectionReason};
+use crate::request::{BadMulti, MultiBuffer, MultiRequest, Now, WriteRequest, read_multi_into};
 use bytes::Bytes;
 use oxkeeper_auth::{Identity, Schemes};
 use oxkeeper_proto::records::{CreateSessionTxn, ErrorTxn, TxnHeader};
@@ -70,12 +70,12 @@ pub(super) struct Preparer {
     overlay: Overlay,
     budgets: EphemeralBudgets,
     encoder: Encoder,
-    spare_writes: SpareWrites,
-    refusals: Refusals,
+    multi_buffer: MultiBuffer,
+    rejections: RejectionLog,
     /// Transactions begun in this term.
     prepared: u64,
     /// Znodes that recursive removals have visited in this term.
-    searched: u64,
+    visited_nodes: u64,
 }
 
 /// Pending changes and counters.
@@ -85,10 +85,10 @@ impl Preparer {
             overlay: Overlay::new(tree),
             budgets: EphemeralBudgets::new(options, tree),
             encoder: Encoder::default(),
-            spare_writes: SpareWrites::default(),
-            refusals: Refusals::default(),
+            multi_buffer: MultiBuffer::default(),
+            rejections: RejectionLog::default(),
             prepared: 0,
-            searched: 0,
+            visited_nodes: 0,
         }
     }
 
@@ -115,14 +115,14 @@ impl Preparer {
     }
 
     pub fn pending_ephemerals(&self, session: SessionId) -> usize {
-        self.overlay.creations_for(session)
+        self.overlay.pending_create_count(session)
     }
 
     /// Returns this term's part of [`Core::work`](super::Core::work).
     #[inline]
     pub fn work(&self) -> u64 {
         // A create or delete changes the parent, too.
-        self.searched + self.overlay.queued / 2
+        self.visited_nodes + self.overlay.queued / 2
     }
 
     #[inline]
@@ -140,8 +140,8 @@ impl Preparer {
     }
 
     /// Logs a rejection that ZooKeeper would not make.
-    pub fn log_refusal(&mut self, next: &NextTxn<'_>, reason: Reason) {
-        self.refusals.log(next.now.mono_ms, next.session, reason, next.options.max_length);
+    pub fn log_rejection(&mut self, next: &NextTxn<'_>, reason: RejectionReason) {
+        self.rejections.log(next.now.mono_ms, next.session, reason, next.options.max_length);
     }
 }
 
@@ -155,13 +155,13 @@ impl Preparer {
         next: &NextTxn<'_>,
         tree: &Tree,
         write: &ClientWrite<'_>,
-        refuses_ephemerals: Option<ErrorCode>,
+        ephemeral_create_error: Option<ErrorCode>,
     ) -> Option<(Bytes, Option<Plan>)> {
         let request =
-            read_write(write.op, write.body, next.options.max_length, &mut self.spare_writes);
+            read_write(write.op, write.body, next.options.max_length, &mut self.multi_buffer);
         let payload = match &request {
             Ok(request) => self
-                .check(next, tree, request, write.identities, refuses_ephemerals)
+                .check(next, tree, request, write.identities, ephemeral_create_error)
                 .unwrap_or_else(|error| {
                     self.overlay.roll_back();
                     next.error(error)
@@ -170,13 +170,13 @@ impl Preparer {
             Err(Undecodable::Early) => return None,
         };
         if let Some(reason) = self.overlay.refusal.take() {
-            self.log_refusal(next, reason);
+            self.log_rejection(next, reason);
         }
         match request {
-            Ok(WriteRequest::Multi(writes)) => self.spare_writes.give_back(writes),
+            Ok(WriteRequest::Multi(writes)) => self.multi_buffer.recycle(writes),
             // A failed removal changes nothing, but its search still counts as work.
             Ok(WriteRequest::Keeper(_)) => {
-                self.searched += std::mem::take(&mut self.overlay.searched)
+                self.visited_nodes += std::mem::take(&mut self.overlay.visited_nodes)
             }
             _ => {}
         }
@@ -190,22 +190,26 @@ impl Preparer {
         tree: &Tree,
         request: &WriteRequest<'_>,
         identities: &[Identity],
-        refuses_ephemerals: Option<ErrorCode>,
+        ephemeral_create_error: Option<ErrorCode>,
     ) -> Result<Bytes, ErrorCode> {
         self.begin(next, request.txn_type());
-        let budget_before = self.budgets.left(next.session);
+        let budget_before = self.budgets.remaining_bytes(next.session);
         let mut budget = budget_before;
-        Preparation { identities, refuses_ephemerals, ..self.preparation(next, tree, &mut budget) }
-            .write(request)?;
+        PrepareContext {
+            identities,
+            ephemeral_create_error,
+            ..self.prepare_context(next, tree, &mut budget)
+        }
+        .write(request)?;
         // A transaction that no server could read back must not reach a log (ZOOKEEPER-4306).
         let Some(payload) = self.finish(next, next.options.max_length as usize) else {
-            self.overlay.refusal = Some(Reason::Transaction);
+            self.overlay.refusal = Some(RejectionReason::Transaction);
             return Err(ErrorCode::BAD_ARGUMENTS);
         };
         if budget != budget_before {
             self.budgets.set(next.session, budget);
         }
-        for (owner, cost) in self.overlay.freed.drain(..) {
+        for (owner, cost) in self.overlay.freed_ephemeral_bytes.drain(..) {
             self.budgets.refund(owner, cost);
         }
         Ok(payload)
@@ -220,7 +224,7 @@ impl Preparer {
     pub fn close_session(&mut self, next: &NextTxn<'_>, tree: &Tree) -> Bytes {
         self.begin(next, OpCode::CLOSE_SESSION);
         let list_bytes = self.budgets.limit();
-        self.preparation(next, tree, &mut 0).close_session(next.session, list_bytes);
+        self.prepare_context(next, tree, &mut 0).close_session(next.session, list_bytes);
         self.finish(next, usize::MAX).expect("without a limit")
     }
 
@@ -236,7 +240,7 @@ impl Preparer {
         let op = OpCode::DELETE_CONTAINER;
         let is_known = next.options.compatible_with.is_none_or(|version| version.has_txn(op));
         self.begin(next, if is_known { op } else { OpCode::DELETE });
-        self.preparation(next, tree, &mut 0).reap(path, max_never_used_ms).ok()?;
+        self.prepare_context(next, tree, &mut 0).reap(path, max_never_used_ms).ok()?;
         self.finish(next, usize::MAX)
     }
 
@@ -260,13 +264,13 @@ impl Preparer {
     }
 
     #[inline(always)]
-    fn preparation<'a>(
+    fn prepare_context<'a>(
         &'a mut self,
         next: &NextTxn<'a>,
         tree: &'a Tree,
         ephemeral_budget: &'a mut usize,
-    ) -> Preparation<'a> {
-        Preparation {
+    ) -> PrepareContext<'a> {
+        PrepareContext {
             tree,
             overlay: &mut self.overlay,
             schemes: next.schemes,
@@ -277,7 +281,7 @@ impl Preparer {
             session: next.session,
             identities: &[],
             ephemeral_budget,
-            refuses_ephemerals: None,
+            ephemeral_create_error: None,
             out: self.encoder.body(),
         }
     }
@@ -289,11 +293,11 @@ fn read_write<'a>(
     op: OpCode,
     body: &'a [u8],
     max_length: i32,
-    spare: &mut SpareWrites,
+    spare: &mut MultiBuffer,
 ) -> Result<WriteRequest<'a>, Undecodable> {
     let mut r = Reader::with_max_length(body, max_length);
     if op.kind() != Some(OpKind::Write(WriteKind::Multi)) {
-        return WriteRequest::read_or(op, &mut r);
+        return WriteRequest::read_with_error(op, &mut r);
     }
     match read_multi_into(spare.take(), &mut r) {
         Ok(MultiRequest::Writes(writes)) => Ok(WriteRequest::Multi(writes)),

@@ -32,9 +32,9 @@ impl Core {
             // Scripts wait for the beginning of this line, which is Java's.
             info!("Read-only server started: no leader for {after_ms} ms");
             self.read_only_at_ms = None;
-            self.stop_keeping();
+            self.disconnect_kept_clients();
             self.role = Role::ReadOnly;
-            self.review_dialect(tree);
+            self.update_leader_features(tree);
             self.outputs.push_back(Output::Serve(Service::ReadOnly));
             self.admit_waiting();
         }
@@ -52,7 +52,7 @@ impl Core {
     ) {
         match self.local.get(session) {
             Some(_) => self.reopen_local(now, tree, connection, session, timeout_ms),
-            None if self.local_sessions().is_some() => self.deny_session(connection),
+            None if self.local_sessions().is_some() => self.reply_session_expired(connection),
             None => {
                 self.local.open(
                     now.mono_ms,

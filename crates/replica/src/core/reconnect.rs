@@ -19,16 +19,16 @@ impl Core {
         session: SessionId,
         timeout_ms: i32,
     ) {
-        self.note_resumed(connection);
+        self.mark_resumed(connection);
         let last = self.in_flight.iter().rposition(|entry| entry.session == session);
         let may_have_writes = last.is_some() || tree.last_zxid() < self.zab.last_committed();
         let waits = may_have_writes && !mutant!(ReturnNotAwaited);
         let item = Item::Session { connection, session, timeout_ms, created_ms: None, waits };
         self.outputs.push_back(Output::Front { front: connection.front, item });
         match last {
-            Some(at) if waits => {
-                self.in_flight.insert(at + 1, InFlight::new(session, Awaits::Returned(connection)))
-            }
+            Some(at) if waits => self
+                .in_flight
+                .insert(at + 1, InFlight::new(session, Awaits::EarlierWrites(connection))),
             // A write of the session may be committed but not applied yet.
             None if waits => {
                 let outcome = Outcome::EarlierWritesApplied { connection };
@@ -39,7 +39,7 @@ impl Core {
     }
 
     /// Tells a client that its session is unknown.
-    pub(super) fn deny_session(&mut self, connection: ConnId) {
+    pub(super) fn reply_session_expired(&mut self, connection: ConnId) {
         let item = Item::Session {
             connection,
             session: SessionId::NONE,

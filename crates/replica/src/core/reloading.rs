@@ -19,8 +19,13 @@ use oxkeeper_zab::{ServingState, Tail};
 /// The old process.
 impl Core {
     /// Returns the longest reload pause that this session tolerates.
-    pub(crate) fn tolerance(&self, tree: &Tree, session: SessionId, own_ms: i32) -> PauseLimit {
-        let timeout_ms = shorter_timeout_ms(tree, session, own_ms);
+    pub(crate) fn tolerance(
+        &self,
+        tree: &Tree,
+        session: SessionId,
+        connection_timeout_ms: i32,
+    ) -> PauseLimit {
+        let timeout_ms = shorter_timeout_ms(tree, session, connection_timeout_ms);
         // An idle client pings after a third of its timeout, and gives up after two.
         let mut pause_ms = u64::from(timeout_ms.unsigned_abs()) / 3;
         if !self.zab.is_standalone() && !self.is_read_only() {
@@ -47,8 +52,8 @@ impl Core {
             sessions.extend(tracked(now, global, false));
         }
         sessions.sort_unstable_by_key(|session| session.id);
-        let mut heard: Vec<_> = self.clients.touched().collect();
-        heard.sort_unstable();
+        let mut touched_sessions: Vec<_> = self.clients.touched().collect();
+        touched_sessions.sort_unstable();
         Ok(State {
             stopped_ms: now.mono_ms,
             server: self.zab.me().0,
@@ -57,7 +62,7 @@ impl Core {
             next_session: self.next_session,
             cxid_counter: self.cxids.counter(),
             sessions,
-            heard,
+            touched_sessions,
             bans: Vec::new(),
             paths: Default::default(),
             connections: Vec::new(),
@@ -77,11 +82,11 @@ impl Core {
                 // With a fresh lease no output is withheld, and no front has an expired lease left
                 // to act on.
                 let is_fresh = tenure.is_fresh(now.mono_ms);
-                is_fresh.then_some(Serving::Member(tenure)).ok_or(Busy::OutOfTouch)
+                is_fresh.then_some(Serving::Member(tenure)).ok_or(Busy::NoQuorumContact)
             }
             Role::Looking
             | Role::Elected(_)
-            | Role::Returning
+            | Role::Rejoining
             | Role::Leading(_)
             | Role::Learning(_) => Err(Busy::Election),
         }
@@ -120,7 +125,7 @@ impl Core {
             connection.deadline_ms = deadline_ms(tenure, state.stopped_ms, timeout_ms)
                 .min(tenure.confirmed_ms + self.zab.sync_limit_ms());
         }
-        self.is_here(session, id)
+        self.is_attached(session, id)
             || self.role.session(session).is_some_and(|known| known.connection() == Some(id))
     }
 }
@@ -129,7 +134,7 @@ impl Core {
 impl Core {
     /// Imports the sessions. Returns the service for their connections, or `None` if these must be
     /// closed.
-    pub(crate) fn take_over(
+    pub(crate) fn import_state(
         &mut self,
         now: Now,
         tree: &Tree,
@@ -140,7 +145,7 @@ impl Core {
         if state.next_session.server_id() == self.next_session.server_id() {
             self.next_session = self.next_session.max(state.next_session);
         }
-        self.cxids.continue_from(state.cxid_counter);
+        self.cxids.restore_counter(state.cxid_counter);
         // Files with a gap or a digest mismatch yield a different tree at the same zxid.
         let is_exact = tail.is_some()
             && tree.last_zxid() == state.last.zxid
@@ -158,8 +163,8 @@ impl Core {
                     tenure.base_ms = tenure.base_ms.max(now.mono_ms);
                 }
                 self.zab.restore_tenure(tenure);
-                self.keep_reloaded(tenure);
-                self.clients.restore_touched(state.heard.iter().copied().collect());
+                self.keep_reloaded_clients(tenure);
+                self.clients.restore_touched(state.touched_sessions.iter().copied().collect());
             }
             Serving::ReadOnly => {
                 (self.role, self.read_only_at_ms) = (Role::ReadOnly, None);
@@ -215,7 +220,7 @@ impl Core {
             tracker.renew(now.mono_ms, session.id, session.resumed_ms);
             tracker.defer(session.id, now.mono_ms + session.left_ms);
         }
-        self.clock.note_pause(now, now.mono_ms);
+        self.clock.record_pause(now, now.mono_ms);
     }
 
     /// Returns whether the connection's session still exists and its deadline has not passed.
@@ -230,7 +235,7 @@ impl Core {
     pub(crate) fn adopt(&mut self, state: &State, id: ConnId, connection: &Connection) {
         let Connection { session, timeout_ms, .. } = *connection;
         if connection.is_resumed {
-            self.note_resumed(id);
+            self.mark_resumed(id);
         }
         match state.serving {
             _ if self.local.get(session).is_some() => {
@@ -240,9 +245,9 @@ impl Core {
                 self.clients.attach(session, id, connection.since, timeout_ms);
                 // The first report names all kept sessions, as after an election.
                 self.clients.touch(session, timeout_ms);
-                self.clients.restore_strayed(session, connection.is_superseded);
+                self.clients.restore_superseded(session, connection.is_superseded);
                 if tenure.base_ms == UNLIMITED {
-                    self.keep_until(session, connection.deadline_ms);
+                    self.set_disconnect_deadline(session, connection.deadline_ms);
                 }
             }
             Serving::Standalone | Serving::ReadOnly | Serving::NotServing => {
@@ -256,8 +261,9 @@ impl Core {
 
 /// A client may have resumed its session with a longer timeout, but a new leader knows only the one
 /// in the log.
-fn shorter_timeout_ms(tree: &Tree, session: SessionId, own_ms: i32) -> i32 {
-    tree.session_timeout_ms(session).map_or(own_ms, |logged_ms| logged_ms.min(own_ms))
+fn shorter_timeout_ms(tree: &Tree, session: SessionId, connection_timeout_ms: i32) -> i32 {
+    tree.session_timeout_ms(session)
+        .map_or(connection_timeout_ms, |logged_ms| logged_ms.min(connection_timeout_ms))
 }
 
 /// Returns when the connection of a global session has to be closed if no leader is found.

@@ -2,7 +2,7 @@
 //! State that is valid in one role only lives in its variant, so a role change drops it.
 
 use super::expiry::Expiry;
-use super::leading::{Denial, LearnerRequest};
+use super::leading::{LearnerRequest, PendingExpiredReply};
 use super::learning::Learning;
 use super::preparer::Preparer;
 use crate::sessions::{RecentlyClosed, Session, SessionTracker};
@@ -22,7 +22,7 @@ pub(super) enum Role {
     Leading(Box<Leader>),
     /// Learner that has reconnected to the same leader, which may still execute requests from the
     /// old link.
-    Returning,
+    Rejoining,
     /// Follower or observer.
     Learning(Learning),
 }
@@ -33,10 +33,10 @@ pub(super) struct Leader {
     /// Global sessions.
     pub sessions: SessionTracker,
     /// Global sessions that were closed in this term, if local sessions are enabled.
-    pub ended: RecentlyClosed,
+    pub recently_closed: RecentlyClosed,
     pub expiry: Expiry,
     /// Answers that wait until a quorum has confirmed this leader, in order.
-    pub denials: VecDeque<Denial>,
+    pub expired_replies: VecDeque<PendingExpiredReply>,
     /// Reusable buffer for the commits of one sync of the log.
     pub committed: VecDeque<(Zxid, Bytes)>,
     /// Only on a standalone server. A member cannot withdraw proposals, so it waits for space.

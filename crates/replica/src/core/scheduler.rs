@@ -20,7 +20,7 @@
 
 use super::{Core, Input, Role, clickhouse};
 use crate::commits::BYTES_PER_ZNODE;
-use crate::request::{ConnId, Now, Work, Write, part_ops};
+use crate::request::{ConnId, Now, Write, WriteCost, multi_op_codes};
 use oxkeeper_proto::collections::HashMap;
 use oxkeeper_tree::Tree;
 use std::collections::VecDeque;
@@ -49,27 +49,27 @@ const PART_BYTES: usize = 19;
 
 /// The weight of the transactions in flight that count against a limit.
 #[derive(Default)]
-pub(super) struct Window(Arc<AtomicUsize>);
+pub(super) struct InFlightWindow(Arc<AtomicUsize>);
 
-/// One transaction's reservation in a [`Window`]. It is released on drop, because a request can
-/// finish in many ways.
-pub(super) struct Share {
+/// One transaction's reservation in a [`InFlightWindow`]. It is released on drop, because a request
+/// can finish in many ways.
+pub(super) struct Reservation {
     window: Arc<AtomicUsize>,
     weight: usize,
 }
 
-impl Window {
+impl InFlightWindow {
     pub fn weight(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }
 
-    pub fn take(&self, weight: usize) -> Box<Share> {
+    pub fn take(&self, weight: usize) -> Box<Reservation> {
         self.0.fetch_add(weight, Ordering::Relaxed);
-        Box::new(Share { window: self.0.clone(), weight })
+        Box::new(Reservation { window: self.0.clone(), weight })
     }
 }
 
-impl Drop for Share {
+impl Drop for Reservation {
     fn drop(&mut self) {
         self.window.fetch_sub(self.weight, Ordering::Relaxed);
     }
@@ -87,7 +87,7 @@ pub(super) struct WriteScheduler {
     since_ms: u64,
     /// Weight of the heavy writes since the last tick or sync of the log.
     spent: usize,
-    window: Window,
+    window: InFlightWindow,
 }
 
 impl WriteScheduler {
@@ -118,18 +118,18 @@ impl WriteScheduler {
 impl Core {
     /// A cheap filter that returns whether an input must go through [`Core::admit`].
     #[inline]
-    pub(super) fn may_have_to_wait(&self, input: &Input) -> bool {
+    pub(super) fn needs_scheduling(&self, input: &Input) -> bool {
         match input {
             Input::Write(write) => {
-                self.turns.count > 0
-                    || match Work::of(write.op) {
-                        Work::Fixed => write.body.len() >= self.slices.heavy * BYTES_PER_ZNODE,
-                        Work::Parts => write.body.len() >= self.slices.heavy * PART_BYTES,
-                        Work::Ephemerals | Work::KeeperParts => true,
+                self.scheduler.count > 0
+                    || match WriteCost::of(write.op) {
+                        WriteCost::Fixed => write.body.len() >= self.slices.heavy * BYTES_PER_ZNODE,
+                        WriteCost::Parts => write.body.len() >= self.slices.heavy * PART_BYTES,
+                        WriteCost::Ephemerals | WriteCost::KeeperParts => true,
                     }
             }
             Input::StillOpen { .. } => true,
-            Input::Detach { .. } => self.turns.count > 0,
+            Input::Detach { .. } => self.scheduler.count > 0,
             _ => false,
         }
     }
@@ -142,34 +142,34 @@ impl Core {
         else {
             unreachable!("{input:?} never waits")
         };
-        let turns = &self.turns;
-        if turns.count == 0 || !turns.waiting.contains_key(&connection) {
+        let scheduler = &self.scheduler;
+        if scheduler.count == 0 || !scheduler.waiting.contains_key(&connection) {
             let weight = self.weight(tree, &input);
-            if weight < self.slices.heavy || !self.takes_writes() {
-                return self.handle_in_turn(now, tree, input);
+            if weight < self.slices.heavy || !self.accepts_writes() {
+                return self.handle_now(now, tree, input);
             }
-            if turns.count == 0 && turns.spent < self.slices.slice && self.has_room() {
+            if scheduler.count == 0 && scheduler.spent < self.slices.slice && self.has_room() {
                 return self.handle_heavy(now, tree, input, weight);
             }
         }
-        let turns = &mut self.turns;
-        if turns.count == 0 {
-            turns.since_ms = now.mono_ms;
+        let scheduler = &mut self.scheduler;
+        if scheduler.count == 0 {
+            scheduler.since_ms = now.mono_ms;
         }
-        let inputs = turns.waiting.entry(connection).or_default();
+        let inputs = scheduler.waiting.entry(connection).or_default();
         if inputs.is_empty() {
-            turns.order.push_back(connection);
+            scheduler.order.push_back(connection);
         }
         inputs.push_back(input);
-        turns.count += 1;
+        scheduler.count += 1;
         self.counts.delayed += 1;
     }
 
     /// Handles one slice of the inputs that wait.
-    pub(super) fn take_turns(&mut self, now: Now, tree: &Tree) {
-        self.turns.begin_slice();
-        while self.turns.spent < self.slices.slice && self.next_turn_ms().is_some() {
-            let Some(input) = self.turns.next() else { return };
+    pub(super) fn run_scheduled(&mut self, now: Now, tree: &Tree) {
+        self.scheduler.begin_slice();
+        while self.scheduler.spent < self.slices.slice && self.next_scheduled_ms().is_some() {
+            let Some(input) = self.scheduler.next() else { return };
             let weight = self.weight(tree, &input);
             self.handle_heavy(now, tree, input, weight);
         }
@@ -177,44 +177,44 @@ impl Core {
 
     /// Returns a time in the past if an input that waits can be handled.
     #[inline]
-    pub(super) fn next_turn_ms(&self) -> Option<u64> {
-        (self.turns.count > 0 && self.has_room()).then_some(self.turns.since_ms)
+    pub(super) fn next_scheduled_ms(&self) -> Option<u64> {
+        (self.scheduler.count > 0 && self.has_room()).then_some(self.scheduler.since_ms)
     }
 
     /// Flushes all queued inputs if the role has ended. This discards a queued `StillOpen`, which
     /// must not count under another leader.
-    pub(super) fn end_turns(&mut self, now: Now, tree: &Tree) {
-        while !self.takes_writes()
-            && let Some(input) = self.turns.next()
+    pub(super) fn flush_scheduled(&mut self, now: Now, tree: &Tree) {
+        while !self.accepts_writes()
+            && let Some(input) = self.scheduler.next()
         {
-            self.handle_in_turn(now, tree, input);
+            self.handle_now(now, tree, input);
         }
     }
 
-    fn takes_writes(&self) -> bool {
+    fn accepts_writes(&self) -> bool {
         matches!(self.role, Role::Leading(_) | Role::Learning(_))
     }
 
     fn has_room(&self) -> bool {
-        self.turns.window.weight() < self.slices.window && !self.zab.is_draining()
+        self.scheduler.window.weight() < self.slices.window && !self.zab.is_draining()
     }
 
     fn handle_heavy(&mut self, now: Now, tree: &Tree, input: Input, weight: usize) {
-        self.turns.spent += weight;
-        self.forget_applied(tree);
+        self.scheduler.spent += weight;
+        self.drop_applied_changes(tree);
         let before = self.in_flight.len();
         self.dispatch(now, tree, input);
         if self.in_flight.len() > before
             && let Some(last) = self.in_flight.back_mut()
         {
-            last.share = Some(self.turns.window.take(weight));
+            last.reservation = Some(self.scheduler.window.take(weight));
         }
         self.finish_input(now, tree);
     }
 
     /// Drops the pending changes that the tree has by now. [`Input::Applied`] may come only after
     /// several transactions, which is too late for large ones.
-    pub(super) fn forget_applied(&mut self, tree: &Tree) {
+    pub(super) fn drop_applied_changes(&mut self, tree: &Tree) {
         if let Role::Leading(leader) = &mut self.role {
             leader.preparer.applied(tree.last_zxid());
         }
@@ -223,12 +223,14 @@ impl Core {
     fn weight(&self, tree: &Tree, input: &Input) -> usize {
         let of_write = |write: &Write| {
             let of_length = write.body.len() / BYTES_PER_ZNODE;
-            match Work::of(write.op) {
-                Work::Fixed => 1 + of_length,
-                Work::Parts => 1 + part_ops(&write.body).count() + of_length,
+            match WriteCost::of(write.op) {
+                WriteCost::Fixed => 1 + of_length,
+                WriteCost::Parts => 1 + multi_op_codes(&write.body).count() + of_length,
                 // The request is tiny, so a front can submit many of them at once.
-                Work::Ephemerals => 1 + 2 * self.ephemeral_count(tree, write.session),
-                Work::KeeperParts => clickhouse::weight(tree, write.op, &write.body) + of_length,
+                WriteCost::Ephemerals => 1 + 2 * self.ephemeral_count(tree, write.session),
+                WriteCost::KeeperParts => {
+                    clickhouse::weight(tree, write.op, &write.body) + of_length
+                }
             }
         };
         match input {

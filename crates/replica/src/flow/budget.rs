@@ -2,8 +2,8 @@
 //! share. It counts the memory that would be freed if all output were sent.
 
 use oxkeeper_base::unpoisoned;
-use oxkeeper_proto::collections::{HashMap, Seeded};
-use oxkeeper_tree::shared::{Account, Shared, SharedCache};
+use oxkeeper_proto::collections::{HashMap, SeededState};
+use oxkeeper_tree::shared::{MemoryAccount, Shared, SharedCache};
 use std::hash::BuildHasher as _;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -43,7 +43,7 @@ pub struct Budget {
     max_bytes: usize,
     /// See [`Self::miniature`].
     shift: u32,
-    pub(super) account: Arc<Account>,
+    pub(super) account: Arc<MemoryAccount>,
     /// Pending runs of events, by the hash of their content.
     interned: Mutex<HashMap<u64, SharedCache>>,
     /// Number of connections whose output waits, as of each front's last review.
@@ -69,7 +69,7 @@ impl Budget {
             max_bytes,
             shift: 0,
             // Without the cap, a single reply above the ceiling could never be delivered.
-            account: Arc::new(Account::new(max_bytes / 2)),
+            account: Arc::new(MemoryAccount::new(max_bytes / 2)),
             interned: Mutex::default(),
             stalled: 0.into(),
             delayed_bytes: 0.into(),
@@ -126,7 +126,7 @@ impl Budget {
         (now_ms < last_ms + MAX_DIP_MS).then_some(first_ms)
     }
 
-    pub(super) fn note_exceeded(&self, now_ms: u64) {
+    pub(super) fn record_exceeded(&self, now_ms: u64) {
         let first_ms = self.exceeded_since_ms(now_ms).unwrap_or(now_ms);
         *unpoisoned(self.overrun_ms.lock()) = Some((first_ms, now_ms));
     }
@@ -137,7 +137,7 @@ impl Budget {
 
     /// Returns the pending bytes above which a connection is not read. The limit falls as the
     /// pressure rises, so the heaviest connections are paused first.
-    pub(super) fn allowance_bytes(&self, pressure: Pressure) -> usize {
+    pub(super) fn pause_threshold_bytes(&self, pressure: Pressure) -> usize {
         self.scaled(match pressure {
             Pressure::Low | Pressure::Raised => 1 << 20,
             Pressure::High => 64 << 10,
@@ -156,7 +156,7 @@ impl Budget {
 
     /// Returns a copy of `bytes`, which all connections with the same pending bytes share.
     pub(crate) fn intern(&self, bytes: &[u8]) -> Shared {
-        let hash = Seeded::default().hash_one(bytes);
+        let hash = SeededState::default().hash_one(bytes);
         let mut interned = unpoisoned(self.interned.lock());
         if interned.len() == interned.capacity() {
             interned.retain(|_, cache| !cache.is_empty());
@@ -202,9 +202,9 @@ mod tests {
     #[test]
     fn a_short_dip_does_not_reset_the_time_over_budget() {
         let budget = Budget::default();
-        [100, 1500, 3000].into_iter().for_each(|ms| budget.note_exceeded(ms));
+        [100, 1500, 3000].into_iter().for_each(|ms| budget.record_exceeded(ms));
         assert_eq!([4000, 5000].map(|ms| budget.exceeded_since_ms(ms)), [Some(100), None]);
-        budget.note_exceeded(6000);
+        budget.record_exceeded(6000);
         assert_eq!(budget.exceeded_since_ms(6000), Some(6000));
     }
 

@@ -14,20 +14,20 @@ const MAX_DECODED_BYTES: usize = 16 << 10;
 
 /// Calls `each` with the operations of a request and their paths: those of a multi, or else the
 /// request itself. What has no path, or cannot be decoded, is one operation with an empty path.
-pub(crate) fn operations(op: OpCode, body: &[u8], mut each: impl FnMut(OpCode, &str)) {
-    weighed_operations(None, op, body, |op, path, _| each(op, path));
+pub(crate) fn for_each_operation(op: OpCode, body: &[u8], mut each: impl FnMut(OpCode, &str)) {
+    for_each_weighted_operation(None, op, body, |op, path, _| each(op, path));
 }
 
-/// Like [`operations`], with the number of znodes of each. That is 1 for all but a recursive
-/// removal in the given tree.
-pub(super) fn weighed_operations(
+/// Like [`for_each_operation`], with the number of znodes of each. That is 1 for all but a
+/// recursive removal in the given tree.
+pub(super) fn for_each_weighted_operation(
     tree: Option<&Tree>,
     op: OpCode,
     body: &[u8],
     mut each: impl FnMut(OpCode, &str, usize),
 ) {
     let reader = || Reader::with_max_length(body, i32::MAX);
-    if op.is_keepers()
+    if op.is_keeper_extension()
         && op.is_write()
         && let Ok(write) = KeeperWrite::read(op, &mut reader())
     {
@@ -41,11 +41,11 @@ pub(super) fn weighed_operations(
     {
         reads.iter().for_each(|read| each(read.op, read.path.as_deref().unwrap_or_default(), 1));
     } else {
-        plain_operations(op, reader(), |op, path| each(op, path, 1));
+        for_each_standard_operation(op, reader(), |op, path| each(op, path, 1));
     }
 }
 
-fn plain_operations(op: OpCode, mut r: Reader<'_>, mut each: impl FnMut(OpCode, &str)) {
+fn for_each_standard_operation(op: OpCode, mut r: Reader<'_>, mut each: impl FnMut(OpCode, &str)) {
     if op.has_path() {
         return each(op, r.ustring().ok().flatten().as_deref().unwrap_or_default());
     }
@@ -69,7 +69,7 @@ fn plain_operations(op: OpCode, mut r: Reader<'_>, mut each: impl FnMut(OpCode, 
 /// What can make a reply long. A read that does not say so here evades the budget for unsent bytes,
 /// and the rate limits for bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Payload {
+pub(super) enum ReplyPayload {
     /// The reply is always short.
     None,
     Data,
@@ -82,7 +82,7 @@ pub(super) enum Payload {
     Parts,
 }
 
-impl Payload {
+impl ReplyPayload {
     #[inline]
     pub fn of(op: OpCode) -> Self {
         let Some(OpKind::Read(kind)) = op.kind() else { return Self::None };
@@ -110,37 +110,40 @@ impl Payload {
 
 /// Returns the length of the data, names or ACL in the reply to one operation.
 pub(super) fn payload_bytes(tree: &Tree, op: OpCode, path: &str) -> usize {
-    let bytes = match Payload::of(op) {
-        Payload::Data => tree.get(path).and_then(|node| node.data()).map(<[u8]>::len),
-        Payload::Children => tree.get(path).map(|node| tree.listed_bytes(node.id())),
-        Payload::Acl => tree.get(path).map(|node| {
+    let bytes = match ReplyPayload::of(op) {
+        ReplyPayload::Data => tree.get(path).and_then(|node| node.data()).map(<[u8]>::len),
+        ReplyPayload::Children => tree.get(path).map(|node| tree.child_list_bytes_of(node.id())),
+        ReplyPayload::Acl => tree.get(path).map(|node| {
             node.acl().iter().map(|entry| 12 + entry.scheme.len() + entry.id.len()).sum()
         }),
-        Payload::None | Payload::Ephemerals | Payload::Events | Payload::Parts => None,
+        ReplyPayload::None
+        | ReplyPayload::Ephemerals
+        | ReplyPayload::Events
+        | ReplyPayload::Parts => None,
     };
     bytes.unwrap_or(0)
 }
 
 /// Returns about how long the reply to a read is.
 pub(crate) fn reply_bytes(tree: &Tree, session: SessionId, op: OpCode, body: &[u8]) -> usize {
-    let is_costly = body.len() > MAX_DECODED_BYTES && Payload::of(op) == Payload::Parts;
+    let is_costly = body.len() > MAX_DECODED_BYTES && ReplyPayload::of(op) == ReplyPayload::Parts;
     if is_costly { UNKNOWN_BYTES } else { exact_reply_bytes(tree, session, op, body) }
 }
 
 /// Like [`reply_bytes`], and also decodes a long multiRead.
 pub(super) fn exact_reply_bytes(tree: &Tree, session: SessionId, op: OpCode, body: &[u8]) -> usize {
-    match Payload::of(op) {
-        Payload::None => 0,
-        Payload::Ephemerals => {
+    match ReplyPayload::of(op) {
+        ReplyPayload::None => 0,
+        ReplyPayload::Ephemerals => {
             // All of them are looked at, whatever the prefix selects.
             let (count, path_bytes) = tree.ephemerals_of(session);
             4 * count + path_bytes
         }
         // Each short path may bring an event.
-        Payload::Events => 4 * body.len(),
-        Payload::Data | Payload::Children | Payload::Acl | Payload::Parts => {
+        ReplyPayload::Events => 4 * body.len(),
+        ReplyPayload::Data | ReplyPayload::Children | ReplyPayload::Acl | ReplyPayload::Parts => {
             let mut bytes = 0;
-            operations(op, body, |op, path| bytes += payload_bytes(tree, op, path));
+            for_each_operation(op, body, |op, path| bytes += payload_bytes(tree, op, path));
             bytes
         }
     }

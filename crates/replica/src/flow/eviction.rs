@@ -62,10 +62,10 @@ pub(super) struct Stall {
     since_ms: u64,
     /// When the socket last accepted bytes, and when it was last offered some.
     accepted_ms: u64,
-    tried_ms: u64,
+    attempted_ms: u64,
     grown_ms: Option<u64>,
     is_blocked: bool,
-    was_refused: bool,
+    was_blocked: bool,
     pending_bytes: usize,
 }
 
@@ -74,10 +74,10 @@ impl Stall {
         Self {
             since_ms: now_ms,
             accepted_ms: now_ms,
-            tried_ms: now_ms,
+            attempted_ms: now_ms,
             grown_ms: None,
             is_blocked: false,
-            was_refused: false,
+            was_blocked: false,
             pending_bytes: 0,
         }
     }
@@ -87,7 +87,7 @@ impl Stall {
             self.grown_ms = Some(now_ms);
         }
         (self.pending_bytes, self.is_blocked) = (pending_bytes, is_blocked);
-        self.was_refused |= is_blocked;
+        self.was_blocked |= is_blocked;
     }
 
     pub fn pending_bytes(&self) -> usize {
@@ -99,17 +99,17 @@ impl Stall {
     }
 
     /// Returns whether the socket has been full at some time.
-    pub fn was_refused(&self) -> bool {
-        self.was_refused
+    pub fn was_blocked(&self) -> bool {
+        self.was_blocked
     }
 
     /// Forgets the time so far, in which the server was not allowed to send.
     pub fn restart(&mut self, now_ms: u64) {
-        (self.since_ms, self.accepted_ms, self.tried_ms) = (now_ms, now_ms, now_ms);
+        (self.since_ms, self.accepted_ms, self.attempted_ms) = (now_ms, now_ms, now_ms);
     }
 
-    pub fn tried(&mut self, now_ms: u64, has_accepted: bool) {
-        self.tried_ms = now_ms;
+    pub fn record_attempt(&mut self, now_ms: u64, has_accepted: bool) {
+        self.attempted_ms = now_ms;
         if has_accepted {
             self.accepted_ms = now_ms;
         }
@@ -118,12 +118,12 @@ impl Stall {
     /// A writable event comes only when much of the socket's buffer is free, which can take a slow
     /// client longer than its timeout. An attempt to send shows any progress.
     pub fn needs_retry(&self, before_ms: u64) -> bool {
-        self.is_blocked && self.tried_ms <= before_ms
+        self.is_blocked && self.attempted_ms <= before_ms
     }
 }
 
 /// The limits of one review over the budget.
-pub(super) struct Policy {
+pub(super) struct EvictionPolicy {
     now_ms: u64,
     exempt_bytes: usize,
     /// Half the mean share. The shares add up to the usage, so some connection always has more.
@@ -133,7 +133,7 @@ pub(super) struct Policy {
     pressure: Pressure,
 }
 
-impl Policy {
+impl EvictionPolicy {
     pub fn new(budget: &Budget, now_ms: u64, urgent_since_ms: Option<u64>) -> Self {
         let halvings = |since_ms| 1 + now_ms.saturating_sub(since_ms) / URGENT_INTERVAL_MS;
         Self {
@@ -149,14 +149,14 @@ impl Policy {
     }
 
     /// Returns the rank of a connection that has to be closed, and the reason.
-    pub fn judge(
+    pub fn evaluate(
         &self,
         stall: &Stall,
         timeout_ms: u64,
         retained: impl FnOnce() -> Retained,
     ) -> Option<(usize, Eviction)> {
         // Counted up to the last attempt, since a reactor that was paused has offered nothing.
-        let idle_ms = stall.tried_ms.saturating_sub(stall.accepted_ms);
+        let idle_ms = stall.attempted_ms.saturating_sub(stall.accepted_ms);
         let is_growing = stall.grown_ms.is_some_and(|ms| self.now_ms < ms + READING_MS);
         let keeps_up = idle_ms < READING_MS && !is_growing;
         // A shorter pause may be a garbage collection, which is normal.
@@ -192,10 +192,10 @@ mod tests {
         let urgent_since_ms = (budget.pressure() >= Pressure::FarOver).then_some(2000);
         let mut stall = Stall { is_blocked: true, ..Stall::new(0) };
         (2000..60_000).step_by(10).find_map(|now_ms| {
-            stall.tried(now_ms, is_reading);
+            stall.record_attempt(now_ms, is_reading);
             let retained = || Retained { total_bytes: share_bytes, share_bytes };
-            let policy = Policy::new(&budget, now_ms, urgent_since_ms);
-            Some((now_ms, policy.judge(&stall, 30_000, retained)?.1))
+            let policy = EvictionPolicy::new(&budget, now_ms, urgent_since_ms);
+            Some((now_ms, policy.evaluate(&stall, 30_000, retained)?.1))
         })
     }
 

@@ -12,7 +12,7 @@ const PROOF_BYTES: usize = 16 << 20;
 
 #[derive(Default)]
 pub(super) struct Liveness {
-    proven_ms: u64,
+    confirmed_ms: u64,
     received_ms: u64,
     /// Until then, arriving bytes may be old.
     behind_until_ms: Option<u64>,
@@ -23,15 +23,15 @@ pub(super) struct Liveness {
 }
 
 impl Liveness {
-    pub fn prove(&mut self, now_ms: u64) {
-        (self.proven_ms, self.old_bytes) = (now_ms, 0);
+    pub fn confirm_alive(&mut self, now_ms: u64) {
+        (self.confirmed_ms, self.old_bytes) = (now_ms, 0);
     }
 
     pub fn received(&mut self, now_ms: u64, bytes: usize) {
         self.received_ms = now_ms;
         self.old_bytes += bytes;
         if self.behind_until_ms.is_none() || self.old_bytes >= PROOF_BYTES {
-            self.prove(now_ms);
+            self.confirm_alive(now_ms);
         }
     }
 
@@ -45,7 +45,7 @@ impl Liveness {
             self.behind_until_ms = Some(now_ms + CATCH_UP_MS);
         } else if self.behind_until_ms.take_if(|until_ms| now_ms >= *until_ms).is_some() {
             // Not `now_ms`: other clients fill and empty the pool, which proves nothing.
-            self.prove(self.proven_ms.max(self.received_ms));
+            self.confirm_alive(self.confirmed_ms.max(self.received_ms));
         }
     }
 
@@ -57,7 +57,7 @@ impl Liveness {
     /// Returns whether the connection has to be closed, so that a live client proves itself by
     /// reconnecting.
     pub fn is_unverifiable(&self, now_ms: u64, timeout_ms: u64) -> bool {
-        now_ms >= self.proven_ms + timeout_ms && self.is_throttled(now_ms, timeout_ms)
+        now_ms >= self.confirmed_ms + timeout_ms && self.is_throttled(now_ms, timeout_ms)
     }
 }
 

@@ -29,23 +29,23 @@ pub use eviction::Eviction;
 pub use output::{Output, OutputAccount, Retained, Sent};
 pub(crate) use pipeline::Pipeline;
 pub use review::{Action, SendAttempt};
-pub(crate) use throttle::{Client, Delayed};
+pub(crate) use throttle::{Client, DelayedRequest};
 pub use time_slice::SLICE_US;
 
 use crate::limits::{Limits, Load};
-use crate::request::Parked;
+use crate::request::QueuedRead;
 use budget::ReplyPacer;
 use eviction::Stall;
 use oxkeeper_proto::{OpCode, ReadKind, SessionId};
 use oxkeeper_tree::Tree;
-use review::Reviews;
+use review::ReviewSchedule;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use throttle::{DelayQueue, Throttle};
 
-/// Limit on the expected replies to the parked reads of a front.
+/// Limit on the expected replies to the queued reads of a front.
 const MAX_RESERVED_BYTES: usize = 2 << 20;
 /// How often a read that waits for memory is retried.
 const MEMORY_RETRY_MS: u64 = 50;
@@ -72,7 +72,7 @@ pub enum Wait {
 
 /// The flow control state of one connection.
 #[derive(Default)]
-struct Lane {
+struct ConnectionFlow {
     /// Distinguishes the timers of successive connections in one slot.
     generation: u32,
     pipeline: Pipeline,
@@ -84,7 +84,7 @@ struct Lane {
     is_held: bool,
     /// From the first time that output has to wait, until all is sent.
     stall: Option<Box<Stall>>,
-    /// Whether the slot is in [`Reviews`]. That outlives a connection.
+    /// Whether the slot is in [`ReviewSchedule`]. That outlives a connection.
     is_reviewed: bool,
 }
 
@@ -94,20 +94,20 @@ pub struct FlowControl {
     /// Unanswered writes on the whole server, and `globalOutstandingLimit`.
     in_flight: Arc<AtomicUsize>,
     max_in_flight: usize,
-    lanes: Vec<Lane>,
+    connections: Vec<ConnectionFlow>,
     /// Connections whose pipelines are full. Some may be closed.
     paused: Vec<u32>,
-    /// Connections whose parked reads no longer wait for a write.
+    /// Connections whose queued reads no longer wait for a write.
     runnable: Vec<u32>,
     /// Time, slot and generation of the connections that wait for a rate limit or for memory.
     timers: BinaryHeap<Reverse<(u64, u32, u32)>>,
     /// The sum of [`Pipeline::reserved_bytes`].
     reserved_bytes: usize,
     pressure: Pressure,
-    allowance_bytes: usize,
+    pause_threshold_bytes: usize,
     pacer: ReplyPacer,
     throttle: Throttle,
-    reviews: Reviews,
+    reviews: ReviewSchedule,
     /// Before a reload, no deferred request is started.
     is_quiescing: bool,
     /// Calls that [`Self::assert_invariants`] skips.
@@ -123,13 +123,13 @@ impl FlowControl {
         min_timeout_ms: u64,
     ) -> Self {
         Self {
-            allowance_bytes: limits.unsent.allowance_bytes(Pressure::Low),
+            pause_threshold_bytes: limits.unsent.pause_threshold_bytes(Pressure::Low),
             throttle: Throttle::new(limits.clone()),
-            reviews: Reviews::new(min_timeout_ms),
+            reviews: ReviewSchedule::new(min_timeout_ms),
             limits,
             in_flight,
             max_in_flight,
-            lanes: Vec::new(),
+            connections: Vec::new(),
             paused: Vec::new(),
             runnable: Vec::new(),
             timers: BinaryHeap::new(),
@@ -142,20 +142,20 @@ impl FlowControl {
     }
 
     pub(crate) fn open(&mut self, slot: u32) {
-        if slot as usize == self.lanes.len() {
-            self.lanes.push(Lane::default());
+        if slot as usize == self.connections.len() {
+            self.connections.push(ConnectionFlow::default());
         }
         debug_assert_eq!(self.queued(slot), 0, "a closed connection has left requests");
     }
 
     pub(crate) fn close(&mut self, slot: u32) {
-        let lane = &mut self.lanes[slot as usize];
-        let next = Lane {
-            generation: lane.generation.wrapping_add(1),
-            is_reviewed: lane.is_reviewed,
-            ..Lane::default()
+        let flow = &mut self.connections[slot as usize];
+        let next = ConnectionFlow {
+            generation: flow.generation.wrapping_add(1),
+            is_reviewed: flow.is_reviewed,
+            ..ConnectionFlow::default()
         };
-        let Lane { pipeline, delayed, .. } = std::mem::replace(lane, next);
+        let ConnectionFlow { pipeline, delayed, .. } = std::mem::replace(flow, next);
         self.reserved_bytes -= pipeline.reserved_bytes();
         pipeline.into_loads().for_each(|load| self.limits.release(load));
         if let Some(queue) = delayed {
@@ -165,39 +165,39 @@ impl FlowControl {
 
     /// Returns why a connection with this much pending output must not be read.
     #[inline]
-    pub fn read_wait(&self, slot: u32, pending_bytes: usize) -> Option<Wait> {
-        let lane = &self.lanes[slot as usize];
-        if lane.is_paused {
-            Some(lane.pipeline.wait())
+    pub fn read_wait_reason(&self, slot: u32, pending_bytes: usize) -> Option<Wait> {
+        let flow = &self.connections[slot as usize];
+        if flow.is_paused {
+            Some(flow.pipeline.wait())
         } else if !self.has_room(pending_bytes) {
             Some(Wait::Output)
-        } else if lane.is_authenticating {
+        } else if flow.is_authenticating {
             Some(Wait::Authentication)
         } else {
-            self.throttle.is_full(lane.delayed.as_ref()?).then_some(Wait::RateLimit)
+            self.throttle.is_full(flow.delayed.as_ref()?).then_some(Wait::RateLimit)
         }
     }
 
     /// Returns why the output of a connection must not be sent.
     #[inline]
-    pub fn send_wait(&self, slot: u32) -> Option<Wait> {
-        self.lanes[slot as usize].is_held.then_some(Wait::Lease)
+    pub fn send_wait_reason(&self, slot: u32) -> Option<Wait> {
+        self.connections[slot as usize].is_held.then_some(Wait::Lease)
     }
 
     /// Holds or releases the output of a connection. Returns whether it was held.
     pub(crate) fn hold(&mut self, slot: u32, is_held: bool) -> bool {
-        std::mem::replace(&mut self.lanes[slot as usize].is_held, is_held)
+        std::mem::replace(&mut self.connections[slot as usize].is_held, is_held)
     }
 
     pub(crate) fn set_authenticating(&mut self, slot: u32, is_on: bool) {
-        self.lanes[slot as usize].is_authenticating = is_on;
-        self.reviews.add(slot, &mut self.lanes[slot as usize]);
+        self.connections[slot as usize].is_authenticating = is_on;
+        self.reviews.add(slot, &mut self.connections[slot as usize]);
     }
 
     /// Returns the number of a connection's requests that were read and not answered.
     pub(crate) fn queued(&self, slot: u32) -> usize {
-        let lane = &self.lanes[slot as usize];
-        lane.pipeline.len() + lane.delayed.as_ref().map_or(0, |queue| queue.frames().len())
+        let flow = &self.connections[slot as usize];
+        flow.pipeline.len() + flow.delayed.as_ref().map_or(0, |queue| queue.frames().len())
     }
 
     /// Returns how much of the memory budget is used.
@@ -209,7 +209,7 @@ impl FlowControl {
     /// Returns whether a connection with this much pending output may get more replies.
     #[inline]
     pub fn has_room(&self, pending_bytes: usize) -> bool {
-        pending_bytes <= self.allowance_bytes
+        pending_bytes <= self.pause_threshold_bytes
     }
 
     #[inline]
@@ -227,10 +227,10 @@ impl FlowControl {
     fn pop_timer(&mut self, now_ms: u64) -> Option<u32> {
         while self.next_timer_ms() <= now_ms {
             let Reverse((_, slot, generation)) = self.timers.pop()?;
-            let lane = &mut self.lanes[slot as usize];
-            if lane.generation == generation {
-                lane.pipeline.wake();
-                lane.delayed.iter_mut().for_each(|queue| queue.wake());
+            let flow = &mut self.connections[slot as usize];
+            if flow.generation == generation {
+                flow.pipeline.wake();
+                flow.delayed.iter_mut().for_each(|queue| queue.wake());
                 return Some(slot);
             }
         }
@@ -238,7 +238,7 @@ impl FlowControl {
     }
 
     fn set_timer(&mut self, slot: u32, at_ms: u64) {
-        self.timers.push(Reverse((at_ms, slot, self.lanes[slot as usize].generation)));
+        self.timers.push(Reverse((at_ms, slot, self.connections[slot as usize].generation)));
     }
 
     /// Checks the queue and byte accounting in debug builds. A large state is checked less often,
@@ -252,25 +252,27 @@ impl FlowControl {
             self.skipped_checks -= 1;
             return;
         }
-        let is_paused = |slot: &&u32| self.lanes[**slot as usize].is_paused;
-        let paused = self.lanes.iter().filter(|lane| lane.is_paused).count();
+        let is_paused = |slot: &&u32| self.connections[**slot as usize].is_paused;
+        let paused = self.connections.iter().filter(|flow| flow.is_paused).count();
         assert_eq!(self.paused.iter().filter(is_paused).count(), paused, "each is listed once");
-        let pipelines = self.lanes.iter().map(|lane| &lane.pipeline);
+        let pipelines = self.connections.iter().map(|flow| &flow.pipeline);
         pipelines.clone().for_each(Pipeline::assert_invariants);
         assert_eq!(pipelines.map(Pipeline::reserved_bytes).sum::<usize>(), self.reserved_bytes);
         self.throttle
-            .assert_invariants(self.lanes.iter().filter_map(|lane| lane.delayed.as_deref()));
-        let sleeps = |lane: &&Lane| {
-            lane.pipeline.sleeps() || lane.delayed.as_ref().is_some_and(|queue| queue.sleeps())
+            .assert_invariants(self.connections.iter().filter_map(|flow| flow.delayed.as_deref()));
+        let is_sleeping = |flow: &&ConnectionFlow| {
+            flow.pipeline.is_sleeping()
+                || flow.delayed.as_ref().is_some_and(|queue| queue.is_sleeping())
         };
         assert!(
-            self.lanes.iter().filter(sleeps).count() <= self.timers.len(),
+            self.connections.iter().filter(is_sleeping).count() <= self.timers.len(),
             "a timer is missing"
         );
         let is_forgotten =
-            |lane: &Lane| (lane.is_paused || lane.stall.is_some()) && !lane.is_reviewed;
-        assert!(!self.lanes.iter().any(is_forgotten), "a waiting connection is not reviewed");
-        let size: usize = (0..self.lanes.len() as u32).map(|slot| 1 + self.queued(slot)).sum();
+            |flow: &ConnectionFlow| (flow.is_paused || flow.stall.is_some()) && !flow.is_reviewed;
+        assert!(!self.connections.iter().any(is_forgotten), "a waiting connection is not reviewed");
+        let size: usize =
+            (0..self.connections.len() as u32).map(|slot| 1 + self.queued(slot)).sum();
         self.skipped_checks = size / 32;
     }
 }
@@ -279,7 +281,7 @@ impl FlowControl {
 impl FlowControl {
     #[inline]
     pub(crate) fn pipeline(&self, slot: u32) -> &Pipeline {
-        &self.lanes[slot as usize].pipeline
+        &self.connections[slot as usize].pipeline
     }
 
     /// Pauses a connection if it or the server has too many unanswered requests. Returns whether
@@ -299,9 +301,9 @@ impl FlowControl {
     }
 
     pub(crate) fn pause(&mut self, slot: u32) {
-        if !std::mem::replace(&mut self.lanes[slot as usize].is_paused, true) {
+        if !std::mem::replace(&mut self.connections[slot as usize].is_paused, true) {
             self.paused.push(slot);
-            self.reviews.add(slot, &mut self.lanes[slot as usize]);
+            self.reviews.add(slot, &mut self.connections[slot as usize]);
         }
     }
 
@@ -317,20 +319,20 @@ impl FlowControl {
     fn resume_ready(&mut self, mut resume: impl FnMut(u32)) {
         let limit = if self.is_overloaded() { 0 } else { self.max_in_flight };
         self.paused.retain(|&slot| {
-            let lane = &mut self.lanes[slot as usize];
-            if lane.is_paused && lane.pipeline.may_resume(limit) {
-                lane.is_paused = false;
+            let flow = &mut self.connections[slot as usize];
+            if flow.is_paused && flow.pipeline.may_resume(limit) {
+                flow.is_paused = false;
                 resume(slot);
             }
-            lane.is_paused
+            flow.is_paused
         });
     }
 
-    /// Counts a write for the core. Returns the parked reads, which go with it.
+    /// Counts a write for the core. Returns the queued reads, which go with it.
     #[inline(always)]
-    pub(crate) fn submit(&mut self, slot: u32, load: Load) -> Vec<Parked> {
+    pub(crate) fn submit(&mut self, slot: u32, load: Load) -> Vec<QueuedRead> {
         self.in_flight.fetch_add(1, Relaxed);
-        self.lanes[slot as usize].pipeline.submit(load)
+        self.connections[slot as usize].pipeline.submit(load)
     }
 
     /// Counts writes that the core has answered or dropped, even if their connections are closed.
@@ -343,7 +345,7 @@ impl FlowControl {
     /// Counts the core's reply to a connection's write, or to a read that went with one.
     #[inline]
     pub(crate) fn answered(&mut self, slot: u32, is_write: bool) {
-        let pipeline = &mut self.lanes[slot as usize].pipeline;
+        let pipeline = &mut self.connections[slot as usize].pipeline;
         if !is_write {
             self.reserved_bytes -= pipeline.read_answered();
         } else if let Some(load) = pipeline.write_answered() {
@@ -354,39 +356,45 @@ impl FlowControl {
         }
     }
 
-    /// Parks later reads as if behind a write, until [`Self::lift_barrier`]. So many `replies` to
-    /// reads arrive before that.
+    /// Queues later reads as if behind a write, until [`Self::remove_barrier`]. So many `replies`
+    /// to reads arrive before that.
     pub(crate) fn add_barrier(&mut self, slot: u32, replies: usize) {
-        self.lanes[slot as usize].pipeline.add_barrier(replies);
+        self.connections[slot as usize].pipeline.add_barrier(replies);
     }
 
-    pub(crate) fn lift_barrier(&mut self, slot: u32) {
-        let pipeline = &mut self.lanes[slot as usize].pipeline;
-        pipeline.lift_barrier();
+    pub(crate) fn remove_barrier(&mut self, slot: u32) {
+        let pipeline = &mut self.connections[slot as usize].pipeline;
+        pipeline.remove_barrier();
         if pipeline.has_runnable_reads() {
             self.runnable.push(slot);
         }
     }
 
-    /// Takes the connections whose parked reads no longer wait for a write.
+    /// Takes the connections whose queued reads no longer wait for a write.
     #[inline]
     pub(crate) fn take_runnable(&mut self) -> Option<Vec<u32>> {
         (!self.runnable.is_empty()).then(|| std::mem::take(&mut self.runnable))
     }
 
-    /// Parks a read. `waited` is the reason for its delay so far.
-    pub(crate) fn park(&mut self, slot: u32, read: Parked, reply_bytes: usize, waited: Wait) {
-        let pipeline = &mut self.lanes[slot as usize].pipeline;
-        let Some(bytes) = pipeline.park(read, reply_bytes, waited) else { return };
+    /// Queues a read. `waited` is the reason for its delay so far.
+    pub(crate) fn queue_read(
+        &mut self,
+        slot: u32,
+        read: QueuedRead,
+        reply_bytes: usize,
+        waited: Wait,
+    ) {
+        let pipeline = &mut self.connections[slot as usize].pipeline;
+        let Some(bytes) = pipeline.queue_read(read, reply_bytes, waited) else { return };
         self.reserved_bytes += bytes;
         if self.reserved_bytes > MAX_RESERVED_BYTES || self.pressure >= Pressure::Over {
             pipeline.require_drain();
         }
     }
 
-    /// Counts further memory that the parked reads keep alive.
-    pub(crate) fn charge_parked(&mut self, slot: u32, bytes: usize) {
-        self.lanes[slot as usize].pipeline.charge(bytes);
+    /// Counts further memory that the queued reads keep alive.
+    pub(crate) fn charge_queued_reads(&mut self, slot: u32, bytes: usize) {
+        self.connections[slot as usize].pipeline.charge(bytes);
     }
 
     /// Returns the length of a read's reply, if it may have to wait for memory.
@@ -406,21 +414,21 @@ impl FlowControl {
         Some(cost::exact_reply_bytes(tree, session, op, body)).filter(|it| *it > max_bytes)
     }
 
-    /// Takes the first parked read and what it has waited for, unless it has to wait for memory.
-    pub(crate) fn next_parked(
+    /// Takes the first queued read and what it has waited for, unless it has to wait for memory.
+    pub(crate) fn next_queued_read(
         &mut self,
         now_ms: u64,
         tree: &Tree,
         client: Client<'_>,
-    ) -> Option<(Parked, Wait)> {
-        let read = self.pipeline(client.slot).parked().front()?;
+    ) -> Option<(QueuedRead, Wait)> {
+        let read = self.pipeline(client.slot).queued_reads().front()?;
         // The wait is bounded at any pressure: the client's pings lie unread behind the request.
         let waits = now_ms < read.received_ms + client.max_wait_ms()
             && (self.long_reply_bytes(tree, client.session, read.op, &read.body))
                 .is_some_and(|bytes| !self.pacer.admit(&self.limits.unsent, now_ms, bytes));
-        let pipeline = &mut self.lanes[client.slot as usize].pipeline;
+        let pipeline = &mut self.connections[client.slot as usize].pipeline;
         if !waits {
-            return pipeline.pop_parked();
+            return pipeline.pop_queued_read();
         }
         if !pipeline.sleep() {
             self.set_timer(client.slot, now_ms + MEMORY_RETRY_MS);
@@ -429,13 +437,13 @@ impl FlowControl {
     }
 
     /// Puts back the rest of a read that is answered in parts.
-    pub(crate) fn repark(&mut self, slot: u32, read: Parked) {
-        self.lanes[slot as usize].pipeline.repark(read);
+    pub(crate) fn requeue_read(&mut self, slot: u32, read: QueuedRead) {
+        self.connections[slot as usize].pipeline.requeue_read(read);
     }
 
-    /// Ends a series of [`Self::next_parked`]. Returns whether no read is left.
-    pub(crate) fn finish_parked(&mut self, slot: u32) -> bool {
-        let released = self.lanes[slot as usize].pipeline.finish_parked();
+    /// Ends a series of [`Self::next_queued_read`]. Returns whether no read is left.
+    pub(crate) fn finish_queued_reads(&mut self, slot: u32) -> bool {
+        let released = self.connections[slot as usize].pipeline.finish_queued_reads();
         self.reserved_bytes -= released.unwrap_or(0);
         released.is_some()
     }
@@ -447,15 +455,15 @@ impl FlowControl {
     #[inline]
     pub(crate) fn follow_rates(&mut self, wake: impl FnMut(u32)) {
         if self.throttle.is_outdated() {
-            self.adopt_rates(wake);
+            self.apply_new_rate_limits(wake);
         }
     }
 
     #[cold]
-    fn adopt_rates(&mut self, mut wake: impl FnMut(u32)) {
-        self.throttle.adopt_rules();
-        for (lane, slot) in self.lanes.iter_mut().zip(0..) {
-            if lane.delayed.as_mut().is_some_and(|queue| queue.restart()) {
+    fn apply_new_rate_limits(&mut self, mut wake: impl FnMut(u32)) {
+        self.throttle.reload_rules();
+        for (flow, slot) in self.connections.iter_mut().zip(0..) {
+            if flow.delayed.as_mut().is_some_and(|queue| queue.restart()) {
                 wake(slot);
             }
         }
@@ -468,15 +476,20 @@ impl FlowControl {
     }
 
     pub(crate) fn has_delayed(&self, slot: u32) -> bool {
-        self.lanes[slot as usize].delayed.as_ref().is_some_and(|queue| !queue.frames().is_empty())
+        self.connections[slot as usize]
+            .delayed
+            .as_ref()
+            .is_some_and(|queue| !queue.frames().is_empty())
     }
 
     /// Returns whether [`Self::next_delayed`] is due.
     #[inline]
     pub(crate) fn has_runnable_delayed(&self, slot: u32) -> bool {
-        let lane = &self.lanes[slot as usize];
-        lane.delayed.as_ref().is_some_and(|queue| !queue.frames().is_empty() && !queue.sleeps())
-            && !(lane.is_paused || lane.is_authenticating || self.is_quiescing)
+        let flow = &self.connections[slot as usize];
+        flow.delayed
+            .as_ref()
+            .is_some_and(|queue| !queue.frames().is_empty() && !queue.is_sleeping())
+            && !(flow.is_paused || flow.is_authenticating || self.is_quiescing)
     }
 
     /// Takes the tokens for a connection's next request, and returns how long it has to wait.
@@ -488,7 +501,7 @@ impl FlowControl {
         op: OpCode,
         body: &[u8],
     ) -> u64 {
-        let queue = self.lanes[client.slot as usize].delayed.get_or_insert_default();
+        let queue = self.connections[client.slot as usize].delayed.get_or_insert_default();
         let wait_ms = self.throttle.take_tokens(queue, now_ms, tree, client, op, body);
         if wait_ms > 0 {
             self.set_timer(client.slot, now_ms + wait_ms);
@@ -497,23 +510,27 @@ impl FlowControl {
     }
 
     /// Queues a request that has just been read.
-    pub(crate) fn delay(&mut self, now_ms: u64, slot: u32, request: Delayed) {
-        let queue = self.lanes[slot as usize].delayed.get_or_insert_default();
+    pub(crate) fn delay(&mut self, now_ms: u64, slot: u32, request: DelayedRequest) {
+        let queue = self.connections[slot as usize].delayed.get_or_insert_default();
         self.throttle.push_back(queue, now_ms, request);
-        self.reviews.add(slot, &mut self.lanes[slot as usize]);
+        self.reviews.add(slot, &mut self.connections[slot as usize]);
     }
 
     /// Takes the first delayed request if it is due, and returns whether it has its tokens.
-    pub(crate) fn next_delayed(&mut self, now_ms: u64, slot: u32) -> Option<(Delayed, bool)> {
-        let queue = self.lanes[slot as usize].delayed.as_mut()?;
+    pub(crate) fn next_delayed(
+        &mut self,
+        now_ms: u64,
+        slot: u32,
+    ) -> Option<(DelayedRequest, bool)> {
+        let queue = self.connections[slot as usize].delayed.as_mut()?;
         let Some(due_ms) = queue.sleep_if_early(now_ms) else { return self.throttle.pop(queue) };
         self.set_timer(slot, due_ms);
         None
     }
 
     /// Puts back a request from [`Self::next_delayed`] that has to wait for its tokens.
-    pub(crate) fn delay_again(&mut self, slot: u32, request: Delayed) {
-        let queue = self.lanes[slot as usize].delayed.get_or_insert_default();
+    pub(crate) fn delay_again(&mut self, slot: u32, request: DelayedRequest) {
+        let queue = self.connections[slot as usize].delayed.get_or_insert_default();
         self.throttle.push_front(queue, request);
     }
 }
@@ -528,13 +545,13 @@ impl FlowControl {
         self.is_quiescing
     }
 
-    /// Returns what the next process needs: the parked reads and the delayed frames.
+    /// Returns what the next process needs: the queued reads and the delayed frames.
     pub(crate) fn export(
         &self,
         slot: u32,
-    ) -> (impl Iterator<Item = &Parked>, impl Iterator<Item = &[u8]>) {
+    ) -> (impl Iterator<Item = &QueuedRead>, impl Iterator<Item = &[u8]>) {
         // No `..`, so that the compiler flags a new field. The next process derives the ignored ones.
-        let Lane {
+        let ConnectionFlow {
             pipeline,
             delayed,
             generation: _,
@@ -543,15 +560,15 @@ impl FlowControl {
             is_held: _,
             stall: _,
             is_reviewed: _,
-        } = &self.lanes[slot as usize];
+        } = &self.connections[slot as usize];
         let delayed = delayed.iter().flat_map(|queue| queue.frames());
-        (pipeline.parked().iter(), delayed.map(|request| &*request.frame))
+        (pipeline.queued_reads().iter(), delayed.map(|request| &*request.frame))
     }
 
-    /// Parks the reads of the previous process. A timer has them answered in the first turn.
-    pub(crate) fn adopt(&mut self, now_ms: u64, slot: u32, reads: Vec<Parked>) {
+    /// Queues the reads of the previous process. A timer has them answered in the first turn.
+    pub(crate) fn adopt(&mut self, now_ms: u64, slot: u32, reads: Vec<QueuedRead>) {
         if !reads.is_empty() {
-            reads.into_iter().for_each(|read| self.park(slot, read, 0, Wait::Turn));
+            reads.into_iter().for_each(|read| self.queue_read(slot, read, 0, Wait::Turn));
             self.pause(slot);
             self.runnable.push(slot);
             self.set_timer(slot, now_ms);

@@ -4,7 +4,7 @@
 
 use super::Budget;
 use crate::frame::Gap;
-use oxkeeper_tree::shared::{Account, Shared};
+use oxkeeper_tree::shared::{MemoryAccount, Shared};
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, IoSlice, Write};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ const MAX_SLICES: usize = 64;
 /// The unshared memory of one reactor's outputs. Shared parts count in the budget by themselves.
 #[derive(Debug)]
 pub struct OutputAccount {
-    account: Arc<Account>,
+    account: Arc<MemoryAccount>,
     bytes: usize,
     reported_bytes: usize,
     /// Rounds reports to about a thousandth of the budget, since each one writes to a cache line
@@ -29,7 +29,7 @@ pub struct OutputAccount {
 }
 
 impl OutputAccount {
-    /// Creates an empty ledger that reports to `budget`.
+    /// Creates an empty account that reports to `budget`.
     pub fn new(budget: &Budget) -> Self {
         let report_mask = !((budget.max_bytes() / 1024).next_power_of_two() - 1);
         Self { account: budget.account.clone(), bytes: 0, reported_bytes: 0, report_mask }
@@ -67,7 +67,7 @@ impl Piece {
         }
     }
 
-    /// Returns what it counts in the ledger until all of it is sent.
+    /// Returns what it counts in the account until all of it is sent.
     fn own_bytes(&self) -> usize {
         size_of::<Self>() + if let Self::Own(bytes) = self { bytes.len() } else { 0 }
     }
@@ -83,7 +83,7 @@ pub struct Output {
     offset: usize,
     piece_bytes: usize,
     tail: Vec<u8>,
-    /// What it counts in the ledger besides its pieces.
+    /// What it counts in the account besides its pieces.
     counted: usize,
 }
 
@@ -147,34 +147,34 @@ impl Output {
     }
 
     /// Inserts shared parts at these positions of the tail, which must ascend.
-    pub fn splice(&mut self, parts: impl Iterator<Item = Gap>, ledger: &mut OutputAccount) {
+    pub fn splice(&mut self, parts: impl Iterator<Item = Gap>, account: &mut OutputAccount) {
         let mut from = 0;
         for (at, part) in parts {
-            self.push_own(self.tail[from..at].to_vec(), ledger);
-            self.push(Piece::Shared(part), ledger);
+            self.push_own(self.tail[from..at].to_vec(), account);
+            self.push(Piece::Shared(part), account);
             from = at;
         }
         self.tail.drain(..from);
         self.tail.shrink_to(KEPT_CAPACITY);
     }
 
-    /// Charges the unsent bytes to the ledger, plus the `other_bytes` that the stream buffers.
-    pub fn settle(&mut self, other_bytes: usize, ledger: &mut OutputAccount) {
+    /// Charges the unsent bytes to the account, plus the `other_bytes` that the stream buffers.
+    pub fn settle(&mut self, other_bytes: usize, account: &mut OutputAccount) {
         if self.tail.len() >= PIECE_BYTES {
-            self.end_tail(ledger);
+            self.end_tail(account);
         }
         let counted = self.tail.len() + other_bytes;
-        ledger.bytes = ledger.bytes + counted - std::mem::replace(&mut self.counted, counted);
+        account.bytes = account.bytes + counted - std::mem::replace(&mut self.counted, counted);
     }
 
     /// Drops all bytes.
-    pub fn clear(&mut self, ledger: &mut OutputAccount) {
+    pub fn clear(&mut self, account: &mut OutputAccount) {
         debug_assert_eq!(self.slices().map(<[u8]>::len).sum::<usize>(), self.pending_bytes());
         let Self { pieces, counted, .. } = std::mem::take(self);
-        ledger.bytes -= counted + pieces.iter().map(Piece::own_bytes).sum::<usize>();
+        account.bytes -= counted + pieces.iter().map(Piece::own_bytes).sum::<usize>();
     }
 
-    /// Sends up to about `in_all` bytes, at most `at_once` with each call.
+    /// Sends up to about `max_total_bytes` bytes, at most `max_write_bytes` with each call.
     ///
     /// # Errors
     /// The connection is broken.
@@ -182,25 +182,25 @@ impl Output {
     pub fn send(
         &mut self,
         stream: &mut impl Write,
-        at_once: usize,
-        in_all: usize,
-        ledger: &mut OutputAccount,
+        max_write_bytes: usize,
+        max_total_bytes: usize,
+        account: &mut OutputAccount,
     ) -> io::Result<Sent> {
         let mut sent = 0;
         while self.pending_bytes() > 0 {
-            if sent >= in_all {
+            if sent >= max_total_bytes {
                 return Ok(Sent::Part);
             }
-            let written = if self.piece_bytes == 0 && self.tail.len() <= at_once {
+            let written = if self.piece_bytes == 0 && self.tail.len() <= max_write_bytes {
                 stream.write(&self.tail)
             } else {
-                self.write_pieces(stream, at_once)
+                self.write_pieces(stream, max_write_bytes)
             };
             match written {
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),
                 Ok(count) if self.piece_bytes == 0 && count == self.tail.len() => self.tail.clear(),
                 Ok(count) => {
-                    self.advance(count, ledger);
+                    self.advance(count, account);
                     sent += count;
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -209,7 +209,7 @@ impl Output {
             }
         }
         if self.counted > 0 || self.tail.capacity() > KEPT_CAPACITY || self.pieces.capacity() > 0 {
-            self.clear(ledger);
+            self.clear(account);
         }
         Ok(Sent::All)
     }
@@ -230,9 +230,9 @@ impl Output {
     }
 
     #[inline(never)]
-    fn advance(&mut self, count: usize, ledger: &mut OutputAccount) {
+    fn advance(&mut self, count: usize, account: &mut OutputAccount) {
         if count > self.piece_bytes {
-            self.end_tail(ledger);
+            self.end_tail(account);
         }
         self.piece_bytes -= count;
         self.offset += count;
@@ -240,34 +240,34 @@ impl Output {
             self.pieces.front().filter(|piece| self.offset >= piece.bytes().len())
         {
             self.offset -= piece.bytes().len();
-            ledger.bytes -= piece.own_bytes();
+            account.bytes -= piece.own_bytes();
             self.pieces.pop_front();
         }
     }
 
-    fn end_tail(&mut self, ledger: &mut OutputAccount) {
+    fn end_tail(&mut self, account: &mut OutputAccount) {
         let tail = std::mem::take(&mut self.tail);
-        self.push_own(tail, ledger);
+        self.push_own(tail, account);
     }
 
-    fn push_own(&mut self, bytes: Vec<u8>, ledger: &mut OutputAccount) {
+    fn push_own(&mut self, bytes: Vec<u8>, account: &mut OutputAccount) {
         // A long piece goes to the budget directly, which caps what a single reply counts.
         let is_long = bytes.len() >= PIECE_BYTES;
         self.push(
             if is_long { Piece::Shared(Shared::new(bytes)) } else { Piece::Own(bytes.into()) },
-            ledger,
+            account,
         );
     }
 
-    fn push(&mut self, piece: Piece, ledger: &mut OutputAccount) {
+    fn push(&mut self, piece: Piece, account: &mut OutputAccount) {
         if piece.bytes().is_empty() {
             return;
         }
         if let Piece::Shared(part) = &piece {
-            part.count_in(&ledger.account);
+            part.charge_to(&account.account);
         }
         self.piece_bytes += piece.bytes().len();
-        ledger.bytes += piece.own_bytes();
+        account.bytes += piece.own_bytes();
         self.pieces.push_back(piece);
     }
 }
@@ -303,10 +303,10 @@ mod tests {
 
     #[test]
     fn partial_socket_writes_preserve_byte_order() {
-        for (room, at_once) in [(1, 9), (7, 1 << 20), (2999, 1000), (70_001, 1 << 20)] {
+        for (room, max_write_bytes) in [(1, 9), (7, 1 << 20), (2999, 1000), (70_001, 1 << 20)] {
             let (budget, shared) =
                 (Budget::default(), Shared::new((0..3000).map(|at| (at % 251) as u8).collect()));
-            let (mut output, mut ledger) = (Output::default(), OutputAccount::new(&budget));
+            let (mut output, mut account) = (Output::default(), OutputAccount::new(&budget));
             let (mut socket, mut expected) = (Socket::default(), Vec::new());
             for round in 0..100_usize {
                 let own = vec![round as u8; [0, 5, 300, 0, 70_000][round % 5] / (1 + round / 10)];
@@ -316,20 +316,20 @@ mod tests {
                     let at = output.tail().len();
                     output.tail().push(b'!');
                     let parts = [(at, shared.clone()), (at, shared.clone())];
-                    output.splice(parts.into_iter(), &mut ledger);
+                    output.splice(parts.into_iter(), &mut account);
                     expected.extend([&shared[..], &shared, b"!"].concat());
                 }
                 socket.room = room;
-                output.send(&mut socket, at_once, 2000, &mut ledger).expect("no failure");
-                output.settle(round, &mut ledger);
+                output.send(&mut socket, max_write_bytes, 2000, &mut account).expect("no failure");
+                output.settle(round, &mut account);
                 assert_eq!(output.pending_bytes(), expected.len() - socket.taken.len());
                 let (mut exported, mut gaps) = output.export();
                 crate::frame::fill_gaps(&mut exported, &mut gaps);
                 assert!(exported == expected[socket.taken.len()..]);
             }
             socket.room = usize::MAX;
-            let sent = output.send(&mut socket, at_once, usize::MAX, &mut ledger);
-            assert_eq!((sent.expect("no failure"), ledger.bytes), (Sent::All, 0));
+            let sent = output.send(&mut socket, max_write_bytes, usize::MAX, &mut account);
+            assert_eq!((sent.expect("no failure"), account.bytes), (Sent::All, 0));
             drop(shared);
             assert!(socket.taken == expected && budget.used_bytes() == 0, "{room}");
         }
@@ -340,17 +340,17 @@ mod tests {
         let budget = Budget::default();
         let mut reactors: Vec<_> =
             (0..50).map(|_| (Output::default(), OutputAccount::new(&budget))).collect();
-        for (output, ledger) in &mut reactors {
-            output.splice([(0, budget.intern(&[1; 50_000]))].into_iter(), ledger);
+        for (output, account) in &mut reactors {
+            output.splice([(0, budget.intern(&[1; 50_000]))].into_iter(), account);
         }
         let own = size_of::<Piece>();
         assert_eq!(
             reactors[0].0.retained(),
             Retained { total_bytes: own + 50_000, share_bytes: own + 1000 }
         );
-        for (output, ledger) in &mut reactors {
+        for (output, account) in &mut reactors {
             assert_eq!(budget.used_bytes(), 50_000);
-            output.clear(ledger);
+            output.clear(account);
         }
         assert_eq!(budget.used_bytes(), 0);
     }

@@ -1,20 +1,20 @@
 //! The unanswered requests of one connection.
 //!
-//! A read behind an unanswered write is *parked*. If another write follows, the core answers the
+//! A read behind an unanswered write is *queued*. If another write follows, the core answers the
 //! reads between the two under the tree's write lock, whether or not the client takes the replies.
 //! That suits short replies only. After a read with a long reply the pipeline therefore has to
 //! *drain*: the connection is paused, and the front answers the read in a slice of its own.
 
 use super::Wait;
-use super::cost::Payload;
+use super::cost::ReplyPayload;
 use crate::limits::Load;
-use crate::request::Parked;
+use crate::request::QueuedRead;
 use std::collections::VecDeque;
 
 /// Limits on the number and size of the reads that wait for writes.
 const MAX_READS: usize = 128;
-const MAX_PARKED_BYTES: usize = 1 << 20;
-/// A parked read reserves memory if it has this size together with its reply.
+const MAX_QUEUED_READ_BYTES: usize = 1 << 20;
+/// A queued read reserves memory if it has this size together with its reply.
 const MIN_RESERVED_BYTES: usize = 1 << 10;
 /// Limit on what the reads between writes reserve.
 const MAX_RESERVED_BYTES: usize = 256 << 10;
@@ -24,9 +24,9 @@ pub(crate) struct Pipeline {
     /// Unanswered writes and barriers.
     writes: usize,
     /// Reads behind the last write.
-    parked: VecDeque<Parked>,
+    queued_reads: VecDeque<QueuedRead>,
     /// Their size. It is reset when none is left.
-    parked_bytes: usize,
+    queued_read_bytes: usize,
     /// Unanswered reads that went to the core with a write.
     submitted_reads: usize,
     /// Numbers of the last submitted and the last answered write.
@@ -39,16 +39,16 @@ pub(crate) struct Pipeline {
     /// What reads have reserved. It is reset when none is left.
     reserved_bytes: usize,
     must_drain: bool,
-    /// Whether the first parked read waits for memory, with a timer.
-    sleeps: bool,
-    /// What the parked reads have waited for.
+    /// Whether the first queued read waits for memory, with a timer.
+    is_sleeping: bool,
+    /// What the queued reads have waited for.
     waited: Wait,
 }
 
 impl Pipeline {
     #[inline]
     pub fn len(&self) -> usize {
-        self.writes + self.parked.len()
+        self.writes + self.queued_reads.len()
     }
 
     #[inline]
@@ -56,24 +56,24 @@ impl Pipeline {
         self.writes > 0
     }
 
-    pub fn parked(&self) -> &VecDeque<Parked> {
-        &self.parked
+    pub fn queued_reads(&self) -> &VecDeque<QueuedRead> {
+        &self.queued_reads
     }
 
     pub fn must_drain(&self) -> bool {
         self.must_drain
     }
 
-    /// Returns whether there are parked reads that wait neither for a write nor for memory.
+    /// Returns whether there are queued reads that wait neither for a write nor for memory.
     #[inline]
     pub fn has_runnable_reads(&self) -> bool {
-        self.writes == 0 && !self.parked.is_empty() && !self.sleeps
+        self.writes == 0 && !self.queued_reads.is_empty() && !self.is_sleeping
     }
 
     /// Returns what the first request waits for.
     #[inline]
     pub(super) fn wait(&self) -> Wait {
-        match (self.writes, self.sleeps) {
+        match (self.writes, self.is_sleeping) {
             (1.., _) => Wait::Commit,
             (0, true) => Wait::Memory,
             (0, false) => Wait::Turn,
@@ -82,14 +82,14 @@ impl Pipeline {
 
     #[inline]
     fn reads(&self) -> usize {
-        self.parked.len() + self.submitted_reads
+        self.queued_reads.len() + self.submitted_reads
     }
 
     #[inline]
     pub(super) fn is_full(&self, max_requests: usize) -> bool {
         self.len() >= max_requests
             || self.reads() >= MAX_READS
-            || self.parked_bytes > MAX_PARKED_BYTES
+            || self.queued_read_bytes > MAX_QUEUED_READ_BYTES
             || self.must_drain
     }
 
@@ -100,23 +100,23 @@ impl Pipeline {
                 && !self.must_drain
                 && self.len() <= max_requests / 2
                 && self.reads() <= MAX_READS / 2
-                && self.parked_bytes <= MAX_PARKED_BYTES / 2)
+                && self.queued_read_bytes <= MAX_QUEUED_READ_BYTES / 2)
     }
 
     #[inline(always)]
-    pub(super) fn submit(&mut self, load: Load) -> Vec<Parked> {
+    pub(super) fn submit(&mut self, load: Load) -> Vec<QueuedRead> {
         self.writes += 1;
         self.last_submitted += 1;
-        if !load.is_nothing() {
+        if !load.is_zero() {
             self.loads.push_back((self.last_submitted, load));
             self.heavy_bytes += load.heavy_bytes();
         }
-        if self.parked.is_empty() {
+        if self.queued_reads.is_empty() {
             return Vec::new();
         }
-        (self.parked_bytes, self.must_drain, self.sleeps) = (0, false, false);
-        self.submitted_reads += self.parked.len();
-        std::mem::take(&mut self.parked).into()
+        (self.queued_read_bytes, self.must_drain, self.is_sleeping) = (0, false, false);
+        self.submitted_reads += self.queued_reads.len();
+        std::mem::take(&mut self.queued_reads).into()
     }
 
     /// Returns the load of the write, if it has one.
@@ -145,28 +145,29 @@ impl Pipeline {
         self.submitted_reads += replies;
     }
 
-    pub(super) fn lift_barrier(&mut self) {
+    pub(super) fn remove_barrier(&mut self) {
         self.writes -= 1;
     }
 
     /// Returns the bytes that the read reserves, unless it is too small for that.
-    pub(super) fn park(
+    pub(super) fn queue_read(
         &mut self,
-        read: Parked,
+        read: QueuedRead,
         mut reply_bytes: usize,
         waited: Wait,
     ) -> Option<usize> {
         let body_bytes = read.body.len();
-        if matches!(Payload::of(read.op.into()), Payload::Children | Payload::Parts) {
+        if matches!(ReplyPayload::of(read.op.into()), ReplyPayload::Children | ReplyPayload::Parts)
+        {
             // Earlier writes may make the list longer than it is now.
             reply_bytes += self.heavy_bytes;
         }
-        // A read with nothing before it is parked only because it is costly.
+        // A read with nothing before it is queued only because it is costly.
         self.must_drain |= self.len() == 0;
         self.waited =
             if self.writes > 0 && waited != Wait::RateLimit { Wait::Commit } else { waited };
-        self.parked_bytes += body_bytes;
-        self.parked.push_back(read);
+        self.queued_read_bytes += body_bytes;
+        self.queued_reads.push_back(read);
         if body_bytes + reply_bytes < MIN_RESERVED_BYTES {
             return None;
         }
@@ -183,23 +184,23 @@ impl Pipeline {
     }
 
     pub(super) fn charge(&mut self, bytes: usize) {
-        self.parked_bytes += bytes;
+        self.queued_read_bytes += bytes;
     }
 
-    pub(super) fn pop_parked(&mut self) -> Option<(Parked, Wait)> {
+    pub(super) fn pop_queued_read(&mut self) -> Option<(QueuedRead, Wait)> {
         debug_assert_eq!(self.writes, 0, "a read overtakes a write");
-        self.sleeps = false;
-        Some((self.parked.pop_front()?, self.waited))
+        self.is_sleeping = false;
+        Some((self.queued_reads.pop_front()?, self.waited))
     }
 
-    pub(super) fn repark(&mut self, read: Parked) {
-        self.parked.push_front(read);
+    pub(super) fn requeue_read(&mut self, read: QueuedRead) {
+        self.queued_reads.push_front(read);
     }
 
-    /// Returns the reserved bytes that are released, if no read is parked.
-    pub(super) fn finish_parked(&mut self) -> Option<usize> {
-        self.parked.is_empty().then(|| {
-            (self.parked_bytes, self.must_drain) = (0, false);
+    /// Returns the reserved bytes that are released, if no read is queued.
+    pub(super) fn finish_queued_reads(&mut self) -> Option<usize> {
+        self.queued_reads.is_empty().then(|| {
+            (self.queued_read_bytes, self.must_drain) = (0, false);
             self.release()
         })
     }
@@ -207,15 +208,15 @@ impl Pipeline {
     /// Makes the first read wait for memory. Returns whether it did already.
     pub(super) fn sleep(&mut self) -> bool {
         self.waited = Wait::Memory;
-        std::mem::replace(&mut self.sleeps, true)
+        std::mem::replace(&mut self.is_sleeping, true)
     }
 
-    pub(super) fn sleeps(&self) -> bool {
-        self.sleeps
+    pub(super) fn is_sleeping(&self) -> bool {
+        self.is_sleeping
     }
 
     pub(super) fn wake(&mut self) {
-        self.sleeps = false;
+        self.is_sleeping = false;
     }
 
     pub(super) fn reserved_bytes(&self) -> usize {
@@ -234,9 +235,12 @@ impl Pipeline {
             self.heavy_bytes,
             self.loads.iter().map(|(_, load)| load.heavy_bytes()).sum::<usize>()
         );
-        assert!(self.parked_bytes >= self.parked.iter().map(|read| read.body.len()).sum());
         assert!(
-            !self.parked.is_empty() || (self.parked_bytes == 0 && !self.must_drain && !self.sleeps)
+            self.queued_read_bytes >= self.queued_reads.iter().map(|read| read.body.len()).sum()
+        );
+        assert!(
+            !self.queued_reads.is_empty()
+                || (self.queued_read_bytes == 0 && !self.must_drain && !self.is_sleeping)
         );
         assert!(self.reads() > 0 || self.reserved_bytes == 0, "a reservation has leaked");
     }

@@ -5,10 +5,10 @@
 //! such a session alive as long as the server itself causes the delay, or the client keeps reading
 //! its output.
 
-use super::eviction::{Eviction, Policy, Stall, URGENT_INTERVAL_MS};
+use super::eviction::{Eviction, EvictionPolicy, Stall, URGENT_INTERVAL_MS};
 use super::liveness::Liveness;
 use super::output::Retained;
-use super::{FlowControl, Lane, Pressure};
+use super::{ConnectionFlow, FlowControl, Pressure};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The interval is this fraction of the minimum session timeout, up to this maximum.
@@ -29,7 +29,7 @@ pub enum Action {
 }
 
 #[derive(Default)]
-pub(super) struct Reviews {
+pub(super) struct ReviewSchedule {
     /// Each slot once. Some may be closed, or served again.
     slots: Vec<u32>,
     interval_ms: u64,
@@ -41,7 +41,7 @@ pub(super) struct Reviews {
     actions: Vec<(u32, Action)>,
 }
 
-impl Reviews {
+impl ReviewSchedule {
     pub fn new(min_timeout_ms: u64) -> Self {
         let interval_ms =
             (min_timeout_ms / REVIEWS_PER_TIMEOUT).clamp(URGENT_INTERVAL_MS, MAX_INTERVAL_MS);
@@ -49,8 +49,8 @@ impl Reviews {
     }
 
     /// Schedules a connection for reviews until it no longer waits.
-    pub fn add(&mut self, slot: u32, lane: &mut Lane) {
-        if !std::mem::replace(&mut lane.is_reviewed, true) {
+    pub fn add(&mut self, slot: u32, flow: &mut ConnectionFlow) {
+        if !std::mem::replace(&mut flow.is_reviewed, true) {
             self.slots.push(slot);
         }
     }
@@ -59,51 +59,51 @@ impl Reviews {
 impl FlowControl {
     /// Adopts the current pressure of the server.
     #[inline]
-    pub(crate) fn follow_budget(&mut self) {
+    pub(crate) fn refresh_pressure(&mut self) {
         let pressure = self.limits.unsent.pressure();
         if pressure != self.pressure {
-            (self.pressure, self.allowance_bytes) =
-                (pressure, self.limits.unsent.allowance_bytes(pressure));
+            (self.pressure, self.pause_threshold_bytes) =
+                (pressure, self.limits.unsent.pause_threshold_bytes(pressure));
             self.reviews.urgent_since_ms = None;
         }
     }
 
     /// Records output that could not be sent yet, and whether the socket refuses it.
     pub(crate) fn output_waits(&mut self, now_ms: u64, slot: u32, bytes: usize, is_blocked: bool) {
-        let lane = &mut self.lanes[slot as usize];
-        let stall = lane.stall.get_or_insert_with(|| Box::new(Stall::new(now_ms)));
+        let flow = &mut self.connections[slot as usize];
+        let stall = flow.stall.get_or_insert_with(|| Box::new(Stall::new(now_ms)));
         stall.update(now_ms, bytes, is_blocked);
-        self.reviews.add(slot, lane);
+        self.reviews.add(slot, flow);
     }
 
     /// Records an attempt to send. Returns whether it keeps the session alive in place of pings.
     #[inline]
     pub(crate) fn tried_to_send(&mut self, now_ms: u64, slot: u32, attempt: SendAttempt) -> bool {
         let is_ordinary =
-            self.lanes[slot as usize].stall.is_none() && self.has_room(attempt.offered_bytes);
-        !is_ordinary && self.note_progress(now_ms, slot, attempt)
+            self.connections[slot as usize].stall.is_none() && self.has_room(attempt.offered_bytes);
+        !is_ordinary && self.record_progress(now_ms, slot, attempt)
     }
 
     #[inline(never)]
-    fn note_progress(&mut self, now_ms: u64, slot: u32, attempt: SendAttempt) -> bool {
+    fn record_progress(&mut self, now_ms: u64, slot: u32, attempt: SendAttempt) -> bool {
         let SendAttempt { offered_bytes, sent_bytes, has_progressed } = attempt;
-        let is_unread = self.read_wait(slot, offered_bytes).is_some();
-        let stall = &mut self.lanes[slot as usize].stall;
-        let was_blocked = stall.as_ref().is_some_and(|stall| stall.was_refused());
-        stall.iter_mut().for_each(|stall| stall.tried(now_ms, has_progressed));
+        let is_unread = self.read_wait_reason(slot, offered_bytes).is_some();
+        let stall = &mut self.connections[slot as usize].stall;
+        let was_blocked = stall.as_ref().is_some_and(|stall| stall.was_blocked());
+        stall.iter_mut().for_each(|stall| stall.record_attempt(now_ms, has_progressed));
         if sent_bytes == offered_bytes {
             *stall = None;
         }
         // The kernel of a frozen client accepts output, too, but only until it is full.
         if let Some(liveness) = self.liveness(slot).filter(|_| has_progressed && was_blocked) {
-            liveness.prove(now_ms);
+            liveness.confirm_alive(now_ms);
         }
         has_progressed && is_unread
     }
 
     /// Returns the size of a connection's output after the last attempt to send it.
     pub(crate) fn unsent_bytes(&self, slot: u32) -> usize {
-        self.lanes[slot as usize].stall.as_ref().map_or(0, |stall| stall.pending_bytes())
+        self.connections[slot as usize].stall.as_ref().map_or(0, |stall| stall.pending_bytes())
     }
 
     /// Records that bytes have arrived which are not queued here: a ping, or unread ones.
@@ -112,7 +112,7 @@ impl FlowControl {
     }
 
     fn liveness(&mut self, slot: u32) -> Option<&mut Liveness> {
-        Some(&mut self.lanes[slot as usize].delayed.as_mut()?.liveness)
+        Some(&mut self.connections[slot as usize].delayed.as_mut()?.liveness)
     }
 
     /// Returns when the next review is due; `u64::MAX` if nothing waits.
@@ -141,10 +141,11 @@ impl FlowControl {
         let (mut slots, mut evictions) = (std::mem::take(&mut self.reviews.slots), Vec::new());
         slots.retain(|&slot| {
             let timeout_ms = timeout_ms(slot);
-            let mut is_unread = self.read_wait(slot, self.unsent_bytes(slot)).is_some();
-            let (has_delayed, lane) = (self.has_delayed(slot), &mut self.lanes[slot as usize]);
+            let mut is_unread = self.read_wait_reason(slot, self.unsent_bytes(slot)).is_some();
+            let (has_delayed, flow) =
+                (self.has_delayed(slot), &mut self.connections[slot as usize]);
             let mut eviction = None;
-            if let Some(queue) = lane.delayed.as_mut().filter(|_| has_delayed) {
+            if let Some(queue) = flow.delayed.as_mut().filter(|_| has_delayed) {
                 queue.liveness.observe(now_ms, self.throttle.is_full(queue));
                 // A backlog that no limit slows down runs before anything more is read.
                 is_unread |= !queue.liveness.is_throttled(now_ms, timeout_ms);
@@ -152,24 +153,25 @@ impl FlowControl {
                     eviction = Some((usize::MAX, Eviction::Unverifiable));
                 }
             }
-            match &mut lane.stall {
+            match &mut flow.stall {
                 // The lease is the reason, and closes the connection if it has to.
-                Some(stall) if lane.is_held => stall.restart(now_ms),
+                Some(stall) if flow.is_held => stall.restart(now_ms),
                 Some(stall) => {
-                    eviction = eviction
-                        .or_else(|| policy.as_ref()?.judge(stall, timeout_ms, || retained(slot)));
+                    eviction = eviction.or_else(|| {
+                        policy.as_ref()?.evaluate(stall, timeout_ms, || retained(slot))
+                    });
                     if stall.needs_retry(retry_before_ms) {
                         self.reviews.actions.push((slot, Action::Retry));
                     }
                 }
                 None => {}
             }
-            if is_unread && lane.stall.as_ref().is_none_or(|stall| !stall.is_blocked()) {
+            if is_unread && flow.stall.as_ref().is_none_or(|stall| !stall.is_blocked()) {
                 self.reviews.actions.push((slot, Action::KeepAlive));
             }
             evictions.extend(eviction.map(|(rank, reason)| (rank, slot, reason)));
-            lane.is_reviewed = is_unread || has_delayed || lane.stall.is_some();
-            lane.is_reviewed
+            flow.is_reviewed = is_unread || has_delayed || flow.stall.is_some();
+            flow.is_reviewed
         });
         self.reviews.slots = slots;
         evictions.sort_by_key(|(rank, ..)| *rank);
@@ -180,11 +182,14 @@ impl FlowControl {
     }
 
     /// Reports to the budget, and returns the policy if that is exceeded.
-    fn begin_review(&mut self, now_ms: u64) -> Option<Policy> {
+    fn begin_review(&mut self, now_ms: u64) -> Option<EvictionPolicy> {
         let (budget, reviews) = (&self.limits.unsent, &mut self.reviews);
         reviews.last_ms = now_ms;
-        let stalled =
-            reviews.slots.iter().filter(|slot| self.lanes[**slot as usize].stall.is_some()).count();
+        let stalled = reviews
+            .slots
+            .iter()
+            .filter(|slot| self.connections[**slot as usize].stall.is_some())
+            .count();
         budget.stalled.fetch_add(stalled.wrapping_sub(reviews.stalled), Relaxed);
         reviews.stalled = stalled;
         if self.pressure >= Pressure::FarOver && stalled > 0 {
@@ -193,8 +198,8 @@ impl FlowControl {
             reviews.urgent_since_ms = None;
         }
         (self.pressure >= Pressure::Over).then(|| {
-            budget.note_exceeded(now_ms);
-            Policy::new(budget, now_ms, reviews.urgent_since_ms)
+            budget.record_exceeded(now_ms);
+            EvictionPolicy::new(budget, now_ms, reviews.urgent_since_ms)
         })
     }
 

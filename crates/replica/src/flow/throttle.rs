@@ -44,12 +44,12 @@ impl Client<'_> {
 }
 
 /// A delayed request.
-pub(crate) struct Delayed {
+pub(crate) struct DelayedRequest {
     pub frame: Box<[u8]>,
     pub arrived_ms: u64,
 }
 
-impl Delayed {
+impl DelayedRequest {
     fn bytes(&self) -> usize {
         self.frame.len() + ENTRY_BYTES
     }
@@ -59,40 +59,40 @@ impl Delayed {
 #[derive(Default)]
 pub(super) struct DelayQueue {
     /// Positions of the rules for its address and identities.
-    own: Vec<usize>,
-    /// The version of the rules and the number of identities for which `own` was found.
-    own_for: (u64, usize),
-    frames: VecDeque<Delayed>,
+    client_rules: Vec<usize>,
+    /// The version of the rules and the number of identities for which `client_rules` was found.
+    client_rules_key: (u64, usize),
+    frames: VecDeque<DelayedRequest>,
     bytes: usize,
     /// When the first request may run; `None` if it has not taken its tokens yet.
     due_ms: Option<u64>,
     /// Whether a timer is set for that time.
-    sleeps: bool,
+    is_sleeping: bool,
     pub liveness: Liveness,
 }
 
 impl DelayQueue {
-    pub fn frames(&self) -> &VecDeque<Delayed> {
+    pub fn frames(&self) -> &VecDeque<DelayedRequest> {
         &self.frames
     }
 
-    pub fn sleeps(&self) -> bool {
-        self.sleeps
+    pub fn is_sleeping(&self) -> bool {
+        self.is_sleeping
     }
 
     pub fn wake(&mut self) {
-        self.sleeps = false;
+        self.is_sleeping = false;
     }
 
     /// Makes the first request take its tokens again. Returns whether there is one.
     pub fn restart(&mut self) -> bool {
-        (self.due_ms, self.sleeps) = (None, false);
+        (self.due_ms, self.is_sleeping) = (None, false);
         !self.frames.is_empty()
     }
 
     /// Returns the time for a new timer, if another timer has woken the queue too early.
     pub fn sleep_if_early(&mut self, now_ms: u64) -> Option<u64> {
-        self.due_ms.filter(|due_ms| *due_ms > now_ms).inspect(|_| self.sleeps = true)
+        self.due_ms.filter(|due_ms| *due_ms > now_ms).inspect(|_| self.is_sleeping = true)
     }
 }
 
@@ -102,9 +102,9 @@ pub(super) struct Throttle {
     limits: Arc<Limits>,
     is_active: bool,
     version: u64,
-    all: RuleSet,
+    rules: RuleSet,
     /// Positions of the rules for paths.
-    of_paths: Vec<usize>,
+    path_rules: Vec<usize>,
     /// What the current request uses of the rules, by their positions.
     usages: Vec<(usize, Usage)>,
     delayed_bytes: usize,
@@ -125,13 +125,13 @@ impl Throttle {
         self.limits.rates.version() != self.version
     }
 
-    pub fn adopt_rules(&mut self) {
+    pub fn reload_rules(&mut self) {
         // The version first: a change in between is then adopted again in the next turn.
         self.version = self.limits.rates.version();
-        self.all = self.limits.rates.rules();
-        let is_of_path = |at: &usize| matches!(self.all[*at].rule.subject, Subject::Path(_));
-        self.of_paths = (0..self.all.len()).filter(is_of_path).collect();
-        self.is_active = !self.all.is_empty() || self.delayed_bytes > 0;
+        self.rules = self.limits.rates.rules();
+        let is_of_path = |at: &usize| matches!(self.rules[*at].rule.subject, Subject::Path(_));
+        self.path_rules = (0..self.rules.len()).filter(is_of_path).collect();
+        self.is_active = !self.rules.is_empty() || self.delayed_bytes > 0;
     }
 
     /// Returns whether the connection must not be read further ahead.
@@ -148,7 +148,7 @@ impl Throttle {
         overdrafts.is_some_and(|count| queue.bytes >= share_bytes >> (3 * count).min(31))
     }
 
-    pub fn push_back(&mut self, queue: &mut DelayQueue, now_ms: u64, request: Delayed) {
+    pub fn push_back(&mut self, queue: &mut DelayQueue, now_ms: u64, request: DelayedRequest) {
         queue.liveness.observe(now_ms, false);
         queue.liveness.received(now_ms, request.frame.len());
         self.resize(queue, queue.bytes + request.bytes());
@@ -156,13 +156,13 @@ impl Throttle {
         queue.liveness.observe(now_ms, self.is_full(queue));
     }
 
-    pub fn push_front(&mut self, queue: &mut DelayQueue, request: Delayed) {
+    pub fn push_front(&mut self, queue: &mut DelayQueue, request: DelayedRequest) {
         self.resize(queue, queue.bytes + request.bytes());
         queue.frames.push_front(request);
     }
 
     /// Takes the first request, and returns whether it has its tokens.
-    pub fn pop(&mut self, queue: &mut DelayQueue) -> Option<(Delayed, bool)> {
+    pub fn pop(&mut self, queue: &mut DelayQueue) -> Option<(DelayedRequest, bool)> {
         let request = queue.frames.pop_front()?;
         self.resize(queue, queue.bytes - request.bytes());
         if queue.frames.is_empty() {
@@ -188,7 +188,7 @@ impl Throttle {
     pub fn assert_invariants<'a>(&self, queues: impl Iterator<Item = &'a DelayQueue>) {
         let mut bytes = 0;
         for queue in queues {
-            assert_eq!(queue.bytes, queue.frames.iter().map(Delayed::bytes).sum::<usize>());
+            assert_eq!(queue.bytes, queue.frames.iter().map(DelayedRequest::bytes).sum::<usize>());
             assert!(queue.due_ms.is_none() || !queue.frames.is_empty(), "tokens without a request");
             bytes += queue.bytes;
         }
@@ -214,11 +214,11 @@ impl Throttle {
         }
         self.find_usages(queue, tree, client, op, body);
         let take = |(at, usage): (usize, Usage)| {
-            self.all[at].take(now_ms, usage, client.session, client.max_wait_ms())
+            self.rules[at].take(now_ms, usage, client.session, client.max_wait_ms())
         };
         let wait_ms = self.usages.drain(..).map(take).max().unwrap_or(0);
         if wait_ms > 0 {
-            (queue.due_ms, queue.sleeps) = (Some(now_ms + wait_ms), true);
+            (queue.due_ms, queue.is_sleeping) = (Some(now_ms + wait_ms), true);
             queue.liveness.throttled(now_ms);
         }
         wait_ms
@@ -234,23 +234,23 @@ impl Throttle {
         op: OpCode,
         body: &[u8],
     ) {
-        let Self { version, all, of_paths, usages, .. } = self;
+        let Self { version, rules, path_rules, usages, .. } = self;
         let Client { session, peer, identities, .. } = client;
-        let DelayQueue { own, own_for, .. } = queue;
+        let DelayQueue { client_rules, client_rules_key, .. } = queue;
         // A connection never loses an identity, so their number tells whether they have changed.
-        if *own_for != (*version, identities.len()) {
-            *own_for = (*version, identities.len());
-            let covers = |at: &usize| all[*at].rule.subject.covers_client(peer, identities);
-            *own = (0..all.len()).filter(covers).collect();
+        if *client_rules_key != (*version, identities.len()) {
+            *client_rules_key = (*version, identities.len());
+            let covers = |at: &usize| rules[*at].rule.subject.covers_client(peer, identities);
+            *client_rules = (0..rules.len()).filter(covers).collect();
         }
-        if own.is_empty() && of_paths.is_empty() {
+        if client_rules.is_empty() && path_rules.is_empty() {
             return;
         }
         let mut count = 0;
-        cost::weighed_operations(Some(tree), op, body, |op, path, znodes| {
+        cost::for_each_weighted_operation(Some(tree), op, body, |op, path, znodes| {
             count += znodes as u64;
-            let of_path = of_paths.iter().filter(|at| all[**at].rule.subject.covers_path(path));
-            for &at in own.iter().chain(of_path) {
+            let of_path = path_rules.iter().filter(|at| rules[**at].rule.subject.covers_path(path));
+            for &at in client_rules.iter().chain(of_path) {
                 let found =
                     usages.iter().position(|(other, _)| *other == at).unwrap_or_else(|| {
                         usages.push((at, Usage::default()));
@@ -258,7 +258,7 @@ impl Throttle {
                     });
                 let usage = &mut usages[found].1;
                 *if op.is_read() { &mut usage.reads } else { &mut usage.writes } += znodes as u64;
-                if all[at].rule.bytes.is_some() {
+                if rules[at].rule.bytes.is_some() {
                     let payload_bytes = match op {
                         OpCode::GET_EPHEMERALS => cost::reply_bytes(tree, session, op, body),
                         _ => cost::payload_bytes(tree, op, path),

@@ -2,22 +2,22 @@
 //! pipelining client cannot starve the others.
 //!
 //! A clock reading costs as much as a part of a cheap request. So requests add up an estimate of
-//! their effort, and the clock is read after some dozens of cheap ones, or after a costly one. The
+//! their cost, and the clock is read after some dozens of cheap ones, or after a costly one. The
 //! same readings give the latencies of reads.
 
 /// The time that a connection gets before the next one, microseconds.
 pub const SLICE_US: u64 = 1000;
-/// Effort after which the clock is read. A cheap request has an effort of 1.
-pub(crate) const COSTLY: usize = 32;
-/// Bytes of a request or reply that have an effort of 1.
-pub(crate) const EFFORT_BYTES: usize = 256;
+/// Cost after which the clock is read. A cheap request has a cost of 1.
+pub(crate) const CLOCK_CHECK_COST: usize = 32;
+/// Bytes of a request or reply that have a cost of 1.
+pub(crate) const BYTES_PER_COST_UNIT: usize = 256;
 
 #[derive(Default)]
 pub(crate) struct TimeSlice {
     /// Returns the monotonic clock in microseconds. Without it no slice ends.
     clock: Option<fn() -> u64>,
     /// Since the last reading.
-    effort: usize,
+    cost: usize,
     until_us: u64,
     /// The last reading, milliseconds.
     now_ms: u64,
@@ -52,21 +52,21 @@ impl TimeSlice {
 
     #[inline]
     pub fn begin(&mut self, now_us: u64) {
-        (self.effort, self.until_us, self.is_over) = (0, now_us + SLICE_US, false);
+        (self.cost, self.until_us, self.is_over) = (0, now_us + SLICE_US, false);
         self.now_ms = now_us / 1000;
     }
 
     #[inline]
-    pub fn spend(&mut self, effort: usize) {
-        self.effort += effort;
-        if self.effort >= COSTLY {
-            self.look();
+    pub fn spend(&mut self, cost: usize) {
+        self.cost += cost;
+        if self.cost >= CLOCK_CHECK_COST {
+            self.check_clock();
         }
     }
 
     #[inline(never)]
-    fn look(&mut self) {
-        self.effort = 0;
+    fn check_clock(&mut self) {
+        self.cost = 0;
         if let Some(clock) = self.clock {
             let now_us = clock();
             (self.now_ms, self.is_over) = (now_us / 1000, now_us >= self.until_us);

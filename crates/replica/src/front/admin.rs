@@ -6,7 +6,7 @@
 
 use super::{Context, Flow, Front, Stage};
 use crate::frame;
-use crate::inbox::{Answered, FrontShared, Item};
+use crate::inbox::{AnsweredRequest, FrontShared, Item};
 use crate::request::{ConnId, Identities, Now};
 use core::net::SocketAddr;
 use oxkeeper_auth::Identity;
@@ -15,16 +15,16 @@ use oxkeeper_proto::{ErrorCode, OpCode, SessionId};
 use std::collections::BTreeMap;
 
 /// The scheme of [`closer`]. No client can authenticate with it.
-const CLOSER_SCHEME: &str = "operator";
+const OPERATOR_SCHEME: &str = "operator";
 
 /// Returns the identity with which the server itself resumes a banned session, to close it.
 pub fn closer() -> Identity {
-    Identity::new(CLOSER_SCHEME, "")
+    Identity::new(OPERATOR_SCHEME, "")
 }
 
 /// Returns whether this is the identity of [`closer`].
 pub fn is_closer(identity: &Identity) -> bool {
-    &*identity.scheme == CLOSER_SCHEME
+    &*identity.scheme == OPERATOR_SCHEME
 }
 
 /// A pending admin request.
@@ -48,10 +48,15 @@ impl AdminRequest {
         let Self { connection, xid, .. } = self;
         // The time spent waiting for other members is no latency of this server. Clients ignore
         // the zxid 0.
-        let answers =
-            Answered { xid, op: OpCode::WHO_AM_I, zxid: 0, received_ms: now.mono_ms, write: false };
+        let answered = AnsweredRequest {
+            xid,
+            op: OpCode::WHO_AM_I,
+            zxid: 0,
+            received_ms: now.mono_ms,
+            write: false,
+        };
         let mut inbox = front.lock_inbox();
-        inbox.reply(connection, answers, |out| {
+        inbox.reply(connection, answered, |out| {
             frame::reply(out, xid, 0, |out| {
                 out.extend_from_slice(MARK);
                 out.extend_from_slice(text);
@@ -74,31 +79,36 @@ pub(super) struct AdminState {
 struct Ban {
     until_ms: u64,
     /// Whether the client has been refused since the ban was last renewed.
-    has_returned: bool,
+    has_reconnected: bool,
 }
 
 impl Front {
-    /// Passes inquiries to `handler` from now on. It must not block, and returns false if it is
-    /// busy.
+    /// Passes admin requests to `handler` from now on. It must not block, and returns false if it
+    /// is busy.
     pub fn set_admin_handler(&mut self, handler: Box<dyn Fn(AdminRequest) -> bool + Send>) {
-        self.on_call.handler = Some(handler);
+        self.admin.handler = Some(handler);
     }
 
-    /// Returns whether a `whoAmI` with this body is answered as an inquiry. Behind unanswered
+    /// Returns whether a `whoAmI` with this body is answered as an admin request. Behind unanswered
     /// requests it is an ordinary one, whose reply keeps its place.
     #[cold]
-    pub(super) fn is_inquiry(&self, slot: u32, body: &[u8]) -> bool {
+    pub(super) fn is_admin_request(&self, slot: u32, body: &[u8]) -> bool {
         let is_first = self.flow.pipeline(slot).len() == 0;
-        body.starts_with(MARK) && self.on_call.handler.is_some() && is_first
+        body.starts_with(MARK) && self.admin.handler.is_some() && is_first
     }
 
     #[cold]
-    pub(super) fn inquire(&mut self, context: &mut Context<'_>, xid: i32, body: &[u8]) -> Flow {
+    pub(super) fn submit_admin_request(
+        &mut self,
+        context: &mut Context<'_>,
+        xid: i32,
+        body: &[u8],
+    ) -> Flow {
         let (slot, text) = (context.slot, &body[MARK.len()..]);
         self.touch(context.now, slot);
         let id = self.id(slot);
         let connection = &mut self.connections[slot as usize];
-        let inquiry = || AdminRequest {
+        let request = || AdminRequest {
             connection: id,
             session: connection.session,
             peer: connection.peer,
@@ -108,10 +118,10 @@ impl Front {
         };
         let error = if text.len() > MAX_BYTES {
             ErrorCode::BAD_ARGUMENTS
-        } else if !self.on_call.handler.as_ref().is_some_and(|handler| handler(inquiry())) {
+        } else if !self.admin.handler.as_ref().is_some_and(|handler| handler(request())) {
             ErrorCode::THROTTLED_OP
         } else {
-            // Later reads are parked as behind a write, so pings still keep the session alive.
+            // Later reads are queued as behind a write, so pings still keep the session alive.
             self.flow.add_barrier(slot, 1);
             return Flow::Continue;
         };
@@ -133,26 +143,26 @@ impl Front {
     /// Bans reconnects to a session for some time. Returns whether a client has tried since the
     /// last call.
     pub fn ban(&mut self, now: Now, session: SessionId, for_ms: u64) -> bool {
-        self.on_call.bans.retain(|_, ban| ban.until_ms > now.mono_ms);
-        let ban = self.on_call.bans.entry(session).or_default();
+        self.admin.bans.retain(|_, ban| ban.until_ms > now.mono_ms);
+        let ban = self.admin.bans.entry(session).or_default();
         ban.until_ms = now.mono_ms + for_ms;
-        std::mem::take(&mut ban.has_returned)
+        std::mem::take(&mut ban.has_reconnected)
     }
 
     /// Returns the banned sessions, each with the time at which its ban expires.
     pub(crate) fn bans(&self) -> impl Iterator<Item = (SessionId, u64)> {
-        self.on_call.bans.iter().map(|(session, ban)| (*session, ban.until_ms))
+        self.admin.bans.iter().map(|(session, ban)| (*session, ban.until_ms))
     }
 
     /// Returns whether the connection may not resume this session. Once the session has ended, its
     /// client is let through to learn that.
     pub(super) fn is_banned(&mut self, context: &Context<'_>, session: SessionId) -> bool {
-        let Some(ban) = self.on_call.bans.get_mut(&session) else { return false };
+        let Some(ban) = self.admin.bans.get_mut(&session) else { return false };
         let connection = &self.connections[context.slot as usize];
         let is_banned = ban.until_ms > context.now.mono_ms
             && context.tree.session_timeout_ms(session).is_some()
             && !connection.identities.iter().any(is_closer);
-        ban.has_returned |= is_banned;
+        ban.has_reconnected |= is_banned;
         is_banned
     }
 }

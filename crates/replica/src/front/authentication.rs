@@ -18,39 +18,39 @@ use std::sync::Arc;
 
 /// The SASL exchanges of a front's connections.
 #[derive(Default)]
-pub(super) struct Exchanges {
+pub(super) struct SaslExchanges {
     /// Connections that have sent a SASL request.
-    by_slot: BTreeMap<u32, Exchange>,
+    by_slot: BTreeMap<u32, SaslExchange>,
     blocking: Vec<SaslStep>,
 }
 
-enum Exchange {
+enum SaslExchange {
     Open(Box<dyn Mechanism>),
     /// A step is running on another thread.
     Offloaded,
     /// Finished. A connection gets only one SASL exchange.
-    Over,
+    Finished,
 }
 
-impl Exchanges {
+impl SaslExchanges {
     /// Forgets the exchange of a closed connection.
     pub(super) fn close(&mut self, slot: u32) {
         self.by_slot.remove(&slot);
     }
 
     /// Returns whether a SASL exchange is in progress.
-    pub(super) fn is_unfinished(&self, slot: u32) -> bool {
-        matches!(self.by_slot.get(&slot), Some(Exchange::Open(_) | Exchange::Offloaded))
+    pub(super) fn is_in_progress(&self, slot: u32) -> bool {
+        matches!(self.by_slot.get(&slot), Some(SaslExchange::Open(_) | SaslExchange::Offloaded))
     }
 
     /// Returns whether the connection's only SASL exchange has finished.
-    pub(super) fn is_over(&self, slot: u32) -> bool {
-        matches!(self.by_slot.get(&slot), Some(Exchange::Over))
+    pub(super) fn is_finished(&self, slot: u32) -> bool {
+        matches!(self.by_slot.get(&slot), Some(SaslExchange::Finished))
     }
 
     /// Marks the SASL exchange as finished, for a connection imported in a reload.
-    pub(super) fn set_over(&mut self, slot: u32) {
-        self.by_slot.insert(slot, Exchange::Over);
+    pub(super) fn set_finished(&mut self, slot: u32) {
+        self.by_slot.insert(slot, SaslExchange::Finished);
     }
 }
 
@@ -93,13 +93,13 @@ impl Front {
         };
         info!("got auth packet {}", JavaAddress(connection.peer));
         let scheme = packet.scheme.as_deref().unwrap_or_default();
-        // Parked reads keep the identities that they came with, so the list is copied, and the copy
+        // Queued reads keep the identities that they came with, so the list is copied, and the copy
         // counts as theirs.
-        let is_copied = !self.flow.pipeline(context.slot).parked().is_empty()
+        let is_copied = !self.flow.pipeline(context.slot).queued_reads().is_empty()
             && Arc::strong_count(&connection.identities) > 1;
         if is_copied {
             let bytes = connection.identities.iter().map(Identity::length).sum();
-            self.flow.charge_parked(context.slot, bytes);
+            self.flow.charge_queued_reads(context.slot, bytes);
         }
         let known = connection.identities.len();
         let outcome = self.schemes.authenticate(
@@ -121,17 +121,17 @@ impl Front {
                 frame::header(context.out, xid, 0, ErrorCode::OK);
                 self.stats.add_size(HEADER_BYTES);
                 self.count_sent(slot);
-                return if is_copied { self.check_credit(slot) } else { Flow::Continue };
+                return if is_copied { self.pause_if_full(slot) } else { Flow::Continue };
             }
             AuthOutcome::UnknownScheme => warn!("No authentication provider for scheme: {scheme}"),
             AuthOutcome::Failed => warn!("Authentication failed for scheme: {scheme}"),
             AuthOutcome::TooMany => {
-                if let Some(more) = self.gates.identities.pass(context.now.mono_ms) {
+                if let Some(suppressed) = self.log_limiters.identities.pass(context.now.mono_ms) {
                     warn!(
                         "Closing the connection of session {session} from {peer}: auth identity \
                          limit exceeded ({MAX_IDENTITIES} identities per connection, \
                          {MAX_IDENTITY_BYTES} bytes each, {MAX_TOTAL_IDENTITY_BYTES} bytes in \
-                         total). Use fewer or shorter identities, or several connections{more}"
+                         total). Use fewer or shorter identities, or several connections{suppressed}"
                     );
                 }
             }
@@ -175,13 +175,16 @@ impl Front {
         };
         let Some(logins) = self.schemes.sasl().map(|sasl| sasl.logins.clone()) else {
             // As a Java server without a JAAS section, which adds no identity either.
-            return self.answer_token(context.out, slot, xid, None);
+            return self.send_sasl_token(context.out, slot, xid, None);
         };
-        let exchange =
-            self.exchanges.by_slot.entry(slot).or_insert_with(|| Exchange::Open(logins.begin()));
-        match std::mem::replace(exchange, Exchange::Over) {
-            Exchange::Open(mechanism) if logins.may_block() => {
-                *exchange = Exchange::Offloaded;
+        let exchange = self
+            .sasl_exchanges
+            .by_slot
+            .entry(slot)
+            .or_insert_with(|| SaslExchange::Open(logins.begin()));
+        match std::mem::replace(exchange, SaslExchange::Finished) {
+            SaslExchange::Open(mechanism) if logins.may_block() => {
+                *exchange = SaslExchange::Offloaded;
                 let connection = self.id(slot);
                 let step = SaslStep {
                     connection,
@@ -190,16 +193,16 @@ impl Front {
                     token: token.to_vec(),
                     result: MechanismStep::Failed,
                 };
-                self.exchanges.blocking.push(step);
+                self.sasl_exchanges.blocking.push(step);
                 self.flow.set_authenticating(slot, true);
                 Flow::Pause
             }
-            Exchange::Open(mut mechanism) => {
+            SaslExchange::Open(mut mechanism) => {
                 let result = mechanism.step(token);
-                self.take_login_step(context.out, slot, xid, mechanism, result)
+                self.handle_sasl_result(context.out, slot, xid, mechanism, result)
             }
-            Exchange::Over | Exchange::Offloaded => {
-                self.refuse_login(context.out, slot, xid, "the SASL exchange has already finished")
+            SaslExchange::Finished | SaslExchange::Offloaded => {
+                self.reject_sasl(context.out, slot, xid, "the SASL exchange has already finished")
             }
         }
     }
@@ -208,7 +211,7 @@ impl Front {
     /// and passes them to [`Front::finish_sasl_step`]. Their connections are paused meanwhile.
     #[inline]
     pub fn sasl_steps(&mut self) -> &mut Vec<SaslStep> {
-        &mut self.exchanges.blocking
+        &mut self.sasl_exchanges.blocking
     }
 
     /// Replies to the client after another thread has run a step, and resumes reading.
@@ -218,13 +221,13 @@ impl Front {
             return;
         }
         self.flow.set_authenticating(id.slot, false);
-        match self.take_login_step(outlets.out(id.slot), id.slot, xid, mechanism, result) {
+        match self.handle_sasl_result(outlets.out(id.slot), id.slot, xid, mechanism, result) {
             Flow::Continue => outlets.resume(id.slot),
             Flow::Pause | Flow::Drop | Flow::Close => outlets.close(id.slot),
         }
     }
 
-    fn take_login_step(
+    fn handle_sasl_result(
         &mut self,
         out: &mut Vec<u8>,
         slot: u32,
@@ -234,7 +237,7 @@ impl Front {
     ) -> Flow {
         let token = match result {
             MechanismStep::Continue(token) => {
-                self.exchanges.by_slot.insert(slot, Exchange::Open(mechanism));
+                self.sasl_exchanges.by_slot.insert(slot, SaslExchange::Open(mechanism));
                 Some(token)
             }
             MechanismStep::Done { token, identities } => {
@@ -242,24 +245,24 @@ impl Front {
                 let name = identities.first().map_or("", |identity| &identity.id);
                 info!("Session {session}: adding SASL authorization for authorizationID: {name}");
                 self.identify(slot, identities);
-                self.exchanges.by_slot.insert(slot, Exchange::Over);
+                self.sasl_exchanges.by_slot.insert(slot, SaslExchange::Finished);
                 token
             }
             MechanismStep::Failed => {
-                return self.refuse_login(out, slot, xid, mechanism.failure().unwrap_or_default());
+                return self.reject_sasl(out, slot, xid, mechanism.failure().unwrap_or_default());
             }
         };
-        self.answer_token(out, slot, xid, token.as_deref())
+        self.send_sasl_token(out, slot, xid, token.as_deref())
     }
 
-    fn refuse_login(&mut self, out: &mut Vec<u8>, slot: u32, xid: i32, reason: &str) -> Flow {
-        self.exchanges.by_slot.insert(slot, Exchange::Over);
+    fn reject_sasl(&mut self, out: &mut Vec<u8>, slot: u32, xid: i32, reason: &str) -> Flow {
+        self.sasl_exchanges.by_slot.insert(slot, SaslExchange::Finished);
         let connection = &mut self.connections[slot as usize];
         warn!("Client {} failed to SASL authenticate: {reason}", JavaAddress(connection.peer));
         let is_required = self.schemes.enforces("sasl");
         if !is_required && self.schemes.sasl().is_some_and(|sasl| sasl.keeps_failed) {
             warn!("Maintaining client connection despite SASL authentication failure.");
-            return self.answer_token(out, slot, xid, None);
+            return self.send_sasl_token(out, slot, xid, None);
         }
         connection.stage = Stage::Closing;
         let error = if is_required {
@@ -276,7 +279,7 @@ impl Front {
         Flow::Close
     }
 
-    fn answer_token(
+    fn send_sasl_token(
         &mut self,
         out: &mut Vec<u8>,
         slot: u32,

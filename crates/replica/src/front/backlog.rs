@@ -1,9 +1,9 @@
-//! Runs the requests that [flow control](crate::flow) has deferred: parked reads, and requests that
+//! Runs the requests that [flow control](crate::flow) has deferred: queued reads, and requests that
 //! a rate limit has delayed.
 
 use super::{Context, Flow, Front, Outlets, Stage};
-use crate::flow::time_slice::EFFORT_BYTES;
-use crate::flow::{Delayed, Wait};
+use crate::flow::time_slice::BYTES_PER_COST_UNIT;
+use crate::flow::{DelayedRequest, Wait};
 use crate::request::Now;
 use oxkeeper_proto::records::RequestHeader;
 use oxkeeper_proto::{OpCode, Reader, Record as _};
@@ -22,7 +22,7 @@ impl Front {
     /// [`Front::drain`] since it took it.
     pub fn answer_backlog(&mut self, now: Now, tree: &Tree, slot: u32, outlets: &mut impl Outlets) {
         if self.is_open(slot) && self.flow.pipeline(slot).has_runnable_reads() {
-            self.answer_parked(now, tree, slot, outlets);
+            self.answer_queued_reads(now, tree, slot, outlets);
             self.flow.resume_paused(|slot| outlets.resume(slot));
         }
         if self.has_runnable_delayed(slot) {
@@ -32,8 +32,8 @@ impl Front {
         self.flow.assert_invariants();
     }
 
-    /// Leaves the parked reads to [`Front::answer_backlog`]. No new request may overtake them.
-    pub(super) fn leave_backlog(&mut self, slot: u32, outlets: &mut impl Outlets) {
+    /// Leaves the queued reads to [`Front::answer_backlog`]. No new request may overtake them.
+    pub(super) fn defer_queued_reads(&mut self, slot: u32, outlets: &mut impl Outlets) {
         self.flow.pause(slot);
         // The caller looks for a backlog on the connections with output.
         outlets.out(slot);
@@ -47,7 +47,7 @@ impl Front {
 
     /// Handles a request while there are rate limits. Pings overtake, as their xid allows.
     #[inline(never)]
-    pub(super) fn limited_request(&mut self, context: &mut Context<'_>, frame: &[u8]) -> Flow {
+    pub(super) fn rate_limited_request(&mut self, context: &mut Context<'_>, frame: &[u8]) -> Flow {
         let Context { now, tree, slot, arrived_ms, .. } = *context;
         let is_ping = split(frame).is_some_and(|(op, _)| op == OpCode::PING);
         if is_ping || !(self.flow.has_delayed(slot) || self.exceeds_rate(now, tree, slot, frame)) {
@@ -55,7 +55,7 @@ impl Front {
             return self.request(context, frame);
         }
         self.touch(now, slot);
-        self.flow.delay(now.mono_ms, slot, Delayed { frame: frame.into(), arrived_ms });
+        self.flow.delay(now.mono_ms, slot, DelayedRequest { frame: frame.into(), arrived_ms });
         if self.is_paused(slot) { Flow::Pause } else { Flow::Continue }
     }
 
@@ -66,19 +66,19 @@ impl Front {
     fn run_delayed(&mut self, now: Now, tree: &Tree, slot: u32, outlets: &mut impl Outlets) {
         while self.has_runnable_delayed(slot)
             && self.flow.has_room(outlets.pending_bytes(slot))
-            && !self.pace.is_over()
+            && !self.time_slice.is_over()
             && let Some((request, has_tokens)) = self.flow.next_delayed(now.mono_ms, slot)
         {
             if !has_tokens && self.exceeds_rate(now, tree, slot, &request.frame) {
                 self.flow.delay_again(slot, request);
                 break;
             }
-            let Delayed { frame, arrived_ms } = request;
+            let DelayedRequest { frame, arrived_ms } = request;
             let (out, wait) = (outlets.out(slot), Wait::RateLimit);
             let flow =
                 self.request(&mut Context { now, tree, slot, out, arrived_ms, wait }, &frame);
             self.hand_gaps(slot, outlets);
-            self.pace.spend(1 + frame.len() / EFFORT_BYTES);
+            self.time_slice.spend(1 + frame.len() / BYTES_PER_COST_UNIT);
             if matches!(flow, Flow::Drop | Flow::Close) {
                 self.connections[slot as usize].stage = Stage::Closing;
                 return outlets.close(slot);

@@ -1,12 +1,12 @@
 //! Negotiates the ClickHouse Keeper extensions ([`crate::clickhouse`]) for each connection. It
-//! records the feature flags that the connection has read (its *mark*), and translates its opcodes
+//! records the feature flags that the connection has read, and translates its opcodes
 //! accordingly.
 //!
 //! ClickHouse reads the flags once per connection, so the connection is closed if one of them
 //! becomes unavailable.
 
 use super::{Context, Front, Outlets, Stage};
-use crate::clickhouse::{Dialect, MAX_MULTI_READ_BYTES, has_real_flags};
+use crate::clickhouse::{Dialect, MAX_MULTI_READ_BYTES, has_flags_znode};
 use crate::java_address::JavaAddress;
 use crate::request::KeeperWrite;
 use log::{info, warn};
@@ -26,15 +26,15 @@ const VERSIONS: [(i32, &str); 3] =
 const FIRST_WITHOUT_FALLBACK: i32 = 11;
 
 #[derive(Default)]
-pub(super) struct Keeper {
+pub(super) struct KeeperState {
     dialect: Arc<Dialect>,
     /// One for each of [`VERSIONS`], and one for all others.
-    gates: [LogLimiter; VERSIONS.len() + 1],
+    log_limiters: [LogLimiter; VERSIONS.len() + 1],
 }
 
 impl Front {
-    /// Gives the front the state of the dialect, which it shares with the core. Without this call
-    /// the dialect is off.
+    /// Gives the front the state of the extensions, which it shares with the core. Without this
+    /// call the extensions are off.
     pub fn set_dialect(&mut self, dialect: Arc<Dialect>) {
         self.keeper.dialect = dialect;
     }
@@ -55,7 +55,7 @@ impl Front {
         }
     }
 
-    /// Returns whether a frame is a multi-read of the dialect.
+    /// Returns whether a frame is a multi-read of the extensions.
     pub fn is_keeper_multi_read(&self, slot: u32, frame: &[u8]) -> bool {
         let header = RequestHeader::read(&mut Reader::new(frame));
         self.keeper_features(slot).contains(Features::MULTI_READ)
@@ -66,9 +66,9 @@ impl Front {
     /// offers none, so that the connection must be closed. The leader's support is checked when
     /// serving begins.
     #[must_use]
-    pub fn restore_keeper_mark(&mut self, tree: &Tree, slot: u32, features: Features) -> bool {
-        let is_spoken = self.keeper.dialect.is_enabled() && !has_real_flags(tree);
-        let is_kept = features.is_empty() || (is_spoken && Features::ALL.contains(features));
+    pub fn restore_keeper_features(&mut self, tree: &Tree, slot: u32, features: Features) -> bool {
+        let is_enabled = self.keeper.dialect.is_enabled() && !has_flags_znode(tree);
+        let is_kept = features.is_empty() || (is_enabled && Features::ALL.contains(features));
         if is_kept {
             self.connections[slot as usize].keeper = features;
         }
@@ -77,16 +77,16 @@ impl Front {
 
     /// A cheap filter that returns whether a request must go through [`Front::translate`].
     #[inline(always)]
-    pub(super) fn may_be_keepers(&self, slot: u32, op: OpCode, body: &[u8]) -> bool {
+    pub(super) fn may_need_translation(&self, slot: u32, op: OpCode, body: &[u8]) -> bool {
         match op {
             OpCode::GET_DATA => body == FLAGS_REQUEST,
             OpCode::MULTI | OpCode::MULTI_READ => !self.keeper_features(slot).is_empty(),
-            _ => op.is_keepers(),
+            _ => op.is_keeper_extension(),
         }
     }
 
-    /// Marks the connection if the request asks for the flags. Returns the operation as the rest of
-    /// the server knows it, or `None` if it is unknown on this connection.
+    /// Records the flags on the connection if the request asks for them. Returns the operation as
+    /// the rest of the server knows it, or `None` if it is unknown on this connection.
     #[inline(never)]
     pub(super) fn translate(
         &mut self,
@@ -108,42 +108,51 @@ impl Front {
     /// Returns the internal opcode for a request, given the connection's feature flags; `None` if
     /// it is unsupported.
     pub(super) fn internal_op(&self, slot: u32, op: OpCode, body: &[u8]) -> Option<OpCode> {
-        let mark = self.keeper_features(slot);
-        let has = |needed: Features| !needed.is_empty() && mark.contains(needed);
+        let features = self.keeper_features(slot);
+        let has = |needed: Features| !needed.is_empty() && features.contains(needed);
         match op {
             OpCode::MULTI_READ if has(Features::MULTI_READ) => Some(OpCode::KEEPER_MULTI_READ),
             // Any other multi stays ZooKeeper's. If it has a part of Keeper's, it cannot be decoded
             // as such.
-            OpCode::MULTI if !mark.is_empty() && has(KeeperWrite::features(op, body)) => {
+            OpCode::MULTI if !features.is_empty() && has(KeeperWrite::features(op, body)) => {
                 Some(OpCode::KEEPER_MULTI)
             }
             OpCode::FILTERED_LIST => has(Features::FILTERED_LIST).then_some(op),
             OpCode::KEEPER_FLAGS | OpCode::KEEPER_MULTI_READ | OpCode::KEEPER_MULTI => None,
-            _ if op.is_keepers() => has(KeeperWrite::features(op, body)).then_some(op),
+            _ if op.is_keeper_extension() => has(KeeperWrite::features(op, body)).then_some(op),
             _ => Some(op),
         }
     }
 
     /// Closes the connections with flags that the new leader does not support.
-    pub(super) fn review_marks(&mut self, outlets: &mut impl Outlets) {
-        let kept = self.keeper.dialect.under_leader();
-        self.close_marked(
+    pub(super) fn close_unsupported_by_leader(&mut self, outlets: &mut impl Outlets) {
+        let kept = self.keeper.dialect.available_features();
+        self.close_if_features_exceed(
             kept,
             "the new leader does not support the ClickHouse Keeper extensions",
             outlets,
         );
     }
 
-    /// Closes all marked connections, since the dialect is off from now on.
-    pub(super) fn end_marks(&mut self, outlets: &mut impl Outlets) {
-        self.close_marked(Features::NONE, "a real znode /keeper/feature_flags now exists", outlets);
+    /// Closes all connections that have read the flags, since the extensions are off from now on.
+    pub(super) fn close_extension_users(&mut self, outlets: &mut impl Outlets) {
+        self.close_if_features_exceed(
+            Features::NONE,
+            "a real znode /keeper/feature_flags now exists",
+            outlets,
+        );
     }
 
-    fn close_marked(&mut self, kept: Features, reason: &str, outlets: &mut impl Outlets) {
+    fn close_if_features_exceed(
+        &mut self,
+        kept: Features,
+        reason: &str,
+        outlets: &mut impl Outlets,
+    ) {
         let mut count = 0;
         for (connection, slot) in self.connections.iter_mut().zip(0..) {
             if connection.stage == Stage::Open && !kept.contains(connection.keeper) {
-                (connection.stage, connection.is_ended) = (Stage::Closing, true);
+                (connection.stage, connection.is_closed_by_server) = (Stage::Closing, true);
                 outlets.close(slot);
                 count += 1;
             }
@@ -161,22 +170,22 @@ impl Front {
     ///
     /// ZooKeeper ignores the version. From version 11 on, more bytes follow it, so that ZooKeeper
     /// misreads all other fields and usually answers that a session has expired. Without the
-    /// dialect this server does the same.
+    /// extensions this server does the same.
     pub(super) fn check_version(&mut self, context: &Context<'_>, request: &[u8]) -> bool {
         let version = Reader::new(request).int().unwrap_or(0);
         if version == 0 {
             return true;
         }
         let known = VERSIONS.iter().position(|(known, _)| *known == version);
-        let is_hopeless = known.is_some() && version >= FIRST_WITHOUT_FALLBACK;
+        let lacks_fallback = known.is_some() && version >= FIRST_WITHOUT_FALLBACK;
         let connection = &self.connections[context.slot as usize];
-        let gate = &mut self.keeper.gates[known.unwrap_or(VERSIONS.len())];
+        let limiter = &mut self.keeper.log_limiters[known.unwrap_or(VERSIONS.len())];
         // One that has waited for a leader was logged when it arrived.
         if !connection.is_admitted
-            && let Some(more) = gate.pass(context.now.mono_ms)
+            && let Some(suppressed) = limiter.pass(context.now.mono_ms)
         {
             let advice = match known.map(|at| VERSIONS[at].1) {
-                Some(setting) if is_hopeless => format!(
+                Some(setting) if lacks_fallback => format!(
                     "ClickHouse requests this version when {setting} is set, and cannot connect. \
                      Remove the setting from the <zookeeper> section of its configuration"
                 ),
@@ -193,10 +202,10 @@ impl Front {
             };
             warn!(
                 "Client {} requested protocol version {version}, but only version 0 is supported. \
-                 {advice}{more}",
+                 {advice}{suppressed}",
                 JavaAddress(connection.peer)
             );
         }
-        !(is_hopeless && self.keeper.dialect.is_enabled())
+        !(lacks_fallback && self.keeper.dialect.is_enabled())
     }
 }

@@ -4,7 +4,7 @@
 use super::ConnectionStats;
 use super::liveness::LastTouch;
 use crate::flow::Client;
-use crate::flow::time_slice::{COSTLY, TimeSlice};
+use crate::flow::time_slice::{CLOCK_CHECK_COST, TimeSlice};
 use crate::inbox::FrontShared;
 use crate::request::{Identities, Now};
 use bytes::Bytes;
@@ -16,7 +16,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 /// Paths of a closed connection whose watches are removed at a time.
-const UNWATCHED_AT_ONCE: usize = 128;
+const WATCH_REMOVAL_BATCH: usize = 128;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
@@ -42,15 +42,15 @@ pub(super) struct Connection {
     pub session: SessionId,
     pub timeout_ms: i32,
     /// Whether the client's protocol has the flag for read-only servers.
-    pub knows_read_only: bool,
+    pub supports_read_only: bool,
     /// Whether it only waits for the peer to close it, see [`super::Front::hide`].
     pub is_hidden: bool,
     pub is_by_secure_port: bool,
     /// Whether the server has ended it. Nothing more is sent.
-    pub is_ended: bool,
+    pub is_closed_by_server: bool,
     /// Whether the client has closed its side. What it has sent before may be unread.
-    pub has_left: bool,
-    /// The flags of the ClickHouse Keeper dialect that it has read.
+    pub has_peer_closed: bool,
+    /// The flags of the ClickHouse Keeper extensions that it has read.
     pub keeper: oxkeeper_proto::clickhouse::Features,
     pub last_touch: LastTouch,
     /// The connect request while it waits for a leader.
@@ -80,12 +80,12 @@ impl Connection {
 pub(super) struct Connections {
     slots: Vec<Connection>,
     /// Number of connections that are not hidden.
-    shown_count: usize,
+    visible_count: usize,
     free: Vec<u32>,
     /// Closed slots for which the inbox may still have items.
-    limbo: Vec<u32>,
+    awaiting_drain: Vec<u32>,
     /// Closed slots that still have watches.
-    unwatching: VecDeque<u32>,
+    removing_watches: VecDeque<u32>,
 }
 
 impl Connections {
@@ -97,11 +97,11 @@ impl Connections {
             identities: Arc::new(vec![Identity::ip(peer.ip())]),
             session: SessionId::NONE,
             timeout_ms: 0,
-            knows_read_only: false,
+            supports_read_only: false,
             is_hidden: false,
             is_by_secure_port: false,
-            is_ended: false,
-            has_left: false,
+            is_closed_by_server: false,
+            has_peer_closed: false,
             keeper: Default::default(),
             last_touch: LastTouch::default(),
             request: None,
@@ -110,7 +110,7 @@ impl Connections {
             established_ms: now.wall_ms,
             stats: ConnectionStats::default(),
         };
-        self.shown_count += 1;
+        self.visible_count += 1;
         if let Some(slot) = self.free.pop() {
             connection.generation = self.slots[slot as usize].generation.wrapping_add(1);
             self.slots[slot as usize] = connection;
@@ -123,55 +123,55 @@ impl Connections {
 
     pub fn remove(&mut self, slot: u32, shared: &FrontShared) {
         let connection = &mut self.slots[slot as usize];
-        let mut watches = shared.change_watches();
+        let mut watches = shared.watches_mut();
         watches.mark_closed(slot, connection.generation);
-        self.shown_count -= usize::from(!connection.is_hidden);
+        self.visible_count -= usize::from(!connection.is_hidden);
         connection.stage = Stage::Free;
         connection.generation = connection.generation.wrapping_add(1);
         (connection.identities, connection.request, connection.bodies) = Default::default();
-        if watches.remove_some(slot, UNWATCHED_AT_ONCE) {
-            self.limbo.push(slot);
+        if watches.remove_batch(slot, WATCH_REMOVAL_BATCH) {
+            self.awaiting_drain.push(slot);
         } else {
-            self.unwatching.push_back(slot);
+            self.removing_watches.push_back(slot);
         }
     }
 
     /// Frees closed slots, and removes their watches for one slice. The inbox has just been drained.
-    pub fn recycle(&mut self, shared: &FrontShared, pace: &mut TimeSlice) {
+    pub fn recycle(&mut self, shared: &FrontShared, time_slice: &mut TimeSlice) {
         // First, since the next inbox may still have events for the slots below.
-        self.free.append(&mut self.limbo);
-        if self.unwatching.is_empty() {
+        self.free.append(&mut self.awaiting_drain);
+        if self.removing_watches.is_empty() {
             return;
         }
-        pace.restart();
-        while let Some(&slot) = self.unwatching.front().filter(|_| !pace.is_over()) {
-            if shared.change_watches().remove_some(slot, UNWATCHED_AT_ONCE) {
-                self.unwatching.pop_front();
-                self.limbo.push(slot);
+        time_slice.restart();
+        while let Some(&slot) = self.removing_watches.front().filter(|_| !time_slice.is_over()) {
+            if shared.watches_mut().remove_batch(slot, WATCH_REMOVAL_BATCH) {
+                self.removing_watches.pop_front();
+                self.awaiting_drain.push(slot);
             }
-            pace.spend(COSTLY);
+            time_slice.spend(CLOCK_CHECK_COST);
         }
-        pace.restart();
+        time_slice.restart();
     }
 
     #[inline]
     pub fn has_closed(&self) -> bool {
-        !self.limbo.is_empty() || self.is_unwatching()
+        !self.awaiting_drain.is_empty() || self.is_removing_watches()
     }
 
     #[inline]
-    pub fn is_unwatching(&self) -> bool {
-        !self.unwatching.is_empty()
+    pub fn is_removing_watches(&self) -> bool {
+        !self.removing_watches.is_empty()
     }
 
-    pub fn shown_count(&self) -> usize {
-        self.shown_count
+    pub fn visible_count(&self) -> usize {
+        self.visible_count
     }
 
     pub fn hide(&mut self, slot: u32) {
         let connection = &mut self.slots[slot as usize];
         if !std::mem::replace(&mut connection.is_hidden, true) && connection.stage != Stage::Free {
-            self.shown_count -= 1;
+            self.visible_count -= 1;
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Delivers watch events to client connections, sharing their encoding between watchers.
 //!
 //! Persistent watches let each change of a large multi reach the same many connections. Events with
-//! the same watchers are therefore collected in a run, which is encoded once. No connection is in
-//! two open runs, and its run ends before anything else is sent to it, so each client sees its
+//! the same watchers are therefore collected in a batch, which is encoded once. No connection is in
+//! two open batches, and its batch ends before anything else is sent to it, so each client sees its
 //! frames in order.
 //!
 //! Slow watchers of the same znodes have the same backlog, even on different reactors. To store it
@@ -11,49 +11,49 @@
 
 use super::statistics::Sizes;
 use super::{Front, LENGTH_BYTES, Outlets, Stage};
-use crate::frame::{self, SHARED_FROM_BYTES};
+use crate::frame::{self, MIN_SHARED_BYTES};
 use oxkeeper_auth::Permissions;
-use oxkeeper_proto::collections::{HashMap, Seeded};
+use oxkeeper_proto::collections::{HashMap, SeededState};
 use oxkeeper_proto::{AclList, EventType, perms};
 use std::hash::BuildHasher as _;
 use std::sync::Arc;
 
-/// Runs that are open at a time. A change has events for the node and for its parent.
+/// Batches that are open at a time. A change has events for the node and for its parent.
 const MAX_OPEN: usize = 4;
-/// A run ends at this length, so that a slow client holds little that it has received already.
-const MAX_RUN_BYTES: usize = 256 << 10;
+/// A batch ends at this length, so that a slow client holds little that it has received already.
+const MAX_BATCH_BYTES: usize = 256 << 10;
 /// The mean and the minimum length of a chunk.
 const CHUNK_BYTES: usize = 8 << 10;
 const MIN_CHUNK_BYTES: usize = 1 << 10;
-/// The runs of more watchers have longer chunks, since each watcher holds a reference to each.
-const CROWD: usize = 64;
-const CROWD_CHUNK_BYTES: usize = 128 << 10;
+/// The batches of more watchers have longer chunks, since each watcher holds a reference to each.
+const MANY_WATCHERS: usize = 64;
+const MANY_WATCHERS_CHUNK_BYTES: usize = 128 << 10;
 
 /// Frames of events for the same watchers and under the same ACL.
-struct Run {
+struct EventBatch {
     watchers: Arc<[u32]>,
     acl: AclList,
     frames: Vec<u8>,
     count: u64,
     sizes: Sizes,
     /// Whether one of its events ends a chunk.
-    has_cut: bool,
+    has_chunk_boundary: bool,
 }
 
 /// The events of one [`Front::drain`] that are not sent yet.
 #[derive(Default)]
-pub(super) struct Runs {
-    open: Vec<Run>,
-    /// Reusable buffer for the frames of the next run.
+pub(super) struct EventBatches {
+    open: Vec<EventBatch>,
+    /// Reusable buffer for the frames of the next batch.
     spare: Vec<u8>,
     /// By slot. One multi can cause thousands of events of a node with a long ACL.
     permissions: HashMap<u32, Permissions>,
     /// Whether the current drain has had an event.
-    pub are_used: bool,
+    pub has_events: bool,
 }
 
 impl Front {
-    /// Adds an event to the run of its watchers.
+    /// Adds an event to the batch of its watchers.
     pub(super) fn add_event(
         &mut self,
         (kind, path, zxid): (EventType, &str, i64),
@@ -61,33 +61,46 @@ impl Front {
         watchers: Arc<[u32]>,
         outlets: &mut impl Outlets,
     ) {
-        self.runs.are_used = true;
-        let fits = |run: &Run| {
-            Arc::ptr_eq(&run.acl, &acl)
-                && (Arc::ptr_eq(&run.watchers, &watchers) || run.watchers == watchers)
+        self.event_batches.has_events = true;
+        let fits = |batch: &EventBatch| {
+            Arc::ptr_eq(&batch.acl, &acl)
+                && (Arc::ptr_eq(&batch.watchers, &watchers) || batch.watchers == watchers)
         };
-        let at = self.runs.open.iter().position(fits).unwrap_or_else(|| {
-            self.end_runs(|others| have_common(others, &watchers), outlets);
-            if self.runs.open.len() == MAX_OPEN {
-                self.end_run(0, outlets);
+        let at = self.event_batches.open.iter().position(fits).unwrap_or_else(|| {
+            self.flush_batches(|others| intersects(others, &watchers), outlets);
+            if self.event_batches.open.len() == MAX_OPEN {
+                self.flush_batch(0, outlets);
             }
-            let (frames, sizes) =
-                (std::mem::take(&mut self.runs.spare), Sizes { last: 0, min: usize::MAX, max: 0 });
-            self.runs.open.push(Run { watchers, acl, frames, count: 0, sizes, has_cut: false });
-            self.runs.open.len() - 1
+            let (frames, sizes) = (
+                std::mem::take(&mut self.event_batches.spare),
+                Sizes { last: 0, min: usize::MAX, max: 0 },
+            );
+            self.event_batches.open.push(EventBatch {
+                watchers,
+                acl,
+                frames,
+                count: 0,
+                sizes,
+                has_chunk_boundary: false,
+            });
+            self.event_batches.open.len() - 1
         });
-        let run = &mut self.runs.open[at];
-        let start = run.frames.len();
-        frame::notification(&mut run.frames, zxid, kind, path);
-        let last = run.frames.len() - start - LENGTH_BYTES;
-        run.sizes = Sizes { last, min: run.sizes.min.min(last), max: run.sizes.max.max(last) };
-        run.count += 1;
-        let hash = Seeded::default().hash_one((zxid, path)) as usize;
-        let is_full = run.frames.len() >= MAX_RUN_BYTES;
+        let batch = &mut self.event_batches.open[at];
+        let start = batch.frames.len();
+        frame::notification(&mut batch.frames, zxid, kind, path);
+        let last = batch.frames.len() - start - LENGTH_BYTES;
+        batch.sizes =
+            Sizes { last, min: batch.sizes.min.min(last), max: batch.sizes.max.max(last) };
+        batch.count += 1;
+        let hash = SeededState::default().hash_one((zxid, path)) as usize;
+        let is_full = batch.frames.len() >= MAX_BATCH_BYTES;
         if is_full || hash % CHUNK_BYTES < last {
-            run.has_cut = true;
-            if is_full || run.watchers.len() <= CROWD || hash % CROWD_CHUNK_BYTES < last {
-                self.end_run(at, outlets);
+            batch.has_chunk_boundary = true;
+            if is_full
+                || batch.watchers.len() <= MANY_WATCHERS
+                || hash % MANY_WATCHERS_CHUNK_BYTES < last
+            {
+                self.flush_batch(at, outlets);
             }
         }
     }
@@ -95,27 +108,31 @@ impl Front {
     /// Sends the events that a connection has to get before its next frame.
     #[inline(never)]
     pub(super) fn send_events_of(&mut self, slot: u32, outlets: &mut impl Outlets) {
-        self.end_runs(|watchers| watchers.binary_search(&slot).is_ok(), outlets);
+        self.flush_batches(|watchers| watchers.binary_search(&slot).is_ok(), outlets);
     }
 
     /// Sends all events.
     #[inline(never)]
     pub(super) fn send_events(&mut self, outlets: &mut impl Outlets) {
-        self.end_runs(|_| true, outlets);
-        (self.runs.permissions, self.runs.are_used) = (HashMap::default(), false);
+        self.flush_batches(|_| true, outlets);
+        (self.event_batches.permissions, self.event_batches.has_events) =
+            (HashMap::default(), false);
     }
 
-    fn end_runs(&mut self, is_chosen: impl Fn(&[u32]) -> bool, outlets: &mut impl Outlets) {
-        while let Some(at) = self.runs.open.iter().position(|run| is_chosen(&run.watchers)) {
-            self.end_run(at, outlets);
+    fn flush_batches(&mut self, is_chosen: impl Fn(&[u32]) -> bool, outlets: &mut impl Outlets) {
+        while let Some(at) =
+            self.event_batches.open.iter().position(|batch| is_chosen(&batch.watchers))
+        {
+            self.flush_batch(at, outlets);
         }
     }
 
-    /// Sends a run to those of its watchers that may read its nodes.
-    fn end_run(&mut self, at: usize, outlets: &mut impl Outlets) {
-        let Run { watchers, acl, mut frames, count, sizes, has_cut } = self.runs.open.remove(at);
+    /// Sends a batch to those of its watchers that may read its nodes.
+    fn flush_batch(&mut self, at: usize, outlets: &mut impl Outlets) {
+        let EventBatch { watchers, acl, mut frames, count, sizes, has_chunk_boundary } =
+            self.event_batches.open.remove(at);
         let (budget, mut shared) = (&self.options.limits.unsent, None);
-        let is_costly_to_copy = watchers.len() > CROWD && frames.len() >= SHARED_FROM_BYTES;
+        let is_costly_to_copy = watchers.len() > MANY_WATCHERS && frames.len() >= MIN_SHARED_BYTES;
         let mut notified = 0;
         for &slot in &*watchers {
             let connection = &mut self.connections[slot as usize];
@@ -123,18 +140,18 @@ impl Front {
             let mut may_read = || match Permissions::is_cheap(&acl, ids) {
                 true => self.schemes.permits(&acl, perms::READ, ids),
                 false => {
-                    let permissions = self.runs.permissions.entry(slot).or_default();
+                    let permissions = self.event_batches.permissions.entry(slot).or_default();
                     permissions.permits(&self.schemes, &acl, perms::READ, ids)
                 }
             };
             // Events for an ended connection may come from an older tree that is catching up.
-            if connection.stage == Stage::Free || connection.is_ended || !may_read() {
+            if connection.stage == Stage::Free || connection.is_closed_by_server || !may_read() {
                 continue;
             }
             connection.stats.sent += count;
             notified += 1;
             let out = outlets.out(slot);
-            let ends_chunk = has_cut && out.len() + frames.len() >= MIN_CHUNK_BYTES;
+            let ends_chunk = has_chunk_boundary && out.len() + frames.len() >= MIN_CHUNK_BYTES;
             let chunk = if is_costly_to_copy || (ends_chunk && out.is_empty()) {
                 shared.get_or_insert_with(|| budget.intern(&frames)).clone()
             } else {
@@ -156,12 +173,12 @@ impl Front {
             }
         }
         frames.clear();
-        self.runs.spare = frames;
+        self.event_batches.spare = frames;
     }
 }
 
 /// Returns whether two ascending lists have a slot in common.
-fn have_common(one: &[u32], other: &[u32]) -> bool {
+fn intersects(one: &[u32], other: &[u32]) -> bool {
     let (short, long) = if one.len() < other.len() { (one, other) } else { (other, one) };
     short.iter().any(|slot| long.binary_search(slot).is_ok())
 }

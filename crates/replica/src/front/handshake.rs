@@ -6,7 +6,7 @@ use super::lease::Admission;
 use super::{Context, Flow, Front, Outlets, Stage, Wait};
 use crate::core::Input;
 use crate::frame;
-use crate::inbox::{Answered, Service};
+use crate::inbox::{AnsweredRequest, Service};
 use crate::java_address::JavaAddress;
 use crate::request::{ConnId, Now};
 use log::{debug, info, warn};
@@ -42,13 +42,15 @@ impl Front {
             );
             return Flow::Drop;
         };
-        let admission = self.admission(context.now, self.negotiate(request.time_out), bytes);
+        let admission =
+            self.admission(context.now, self.negotiate_timeout(request.time_out), bytes);
         if admission == Admission::Refused {
-            if let Some(more) = self.gates.out_of_touch.pass(context.now.mono_ms) {
+            if let Some(suppressed) = self.log_limiters.no_quorum_contact.pass(context.now.mono_ms)
+            {
                 info!(
                     "Closing the connection from {peer}: this server has lost contact with the \
                      quorum. The client can use another server; check the network between the \
-                     servers{more}"
+                     servers{suppressed}"
                 );
             }
             return Flow::Drop;
@@ -58,12 +60,12 @@ impl Front {
             return self.wait_for_leader(context.slot, request.time_out, bytes);
         }
         let can_be_read_only = r.boolean().ok();
-        self.connections[context.slot as usize].knows_read_only = can_be_read_only.is_some();
+        self.connections[context.slot as usize].supports_read_only = can_be_read_only.is_some();
         self.stats.connects += 1;
         if !self.admits(context, &request, can_be_read_only == Some(true)) {
             return Flow::Drop;
         }
-        let timeout_ms = self.negotiate(request.time_out);
+        let timeout_ms = self.negotiate_timeout(request.time_out);
         self.connections[context.slot as usize].timeout_ms = timeout_ms;
         let session = SessionId(request.session_id);
         self.stats.revalidations += u64::from(session != SessionId::NONE);
@@ -172,7 +174,7 @@ impl Front {
                 SessionId::NONE,
                 [0; 16],
                 0,
-                connection.knows_read_only.then_some(is_read_only),
+                connection.supports_read_only.then_some(is_read_only),
             );
             connection.stage = Stage::Closing;
             self.count_sent(context.slot);
@@ -211,7 +213,7 @@ impl Front {
             session,
             password,
             timeout_ms,
-            connection.knows_read_only.then_some(is_read_only),
+            connection.supports_read_only.then_some(is_read_only),
         );
         if is_valid {
             debug!(
@@ -239,14 +241,14 @@ impl Front {
         }
         match created_ms {
             Some(received_ms) => {
-                let answers = Answered {
+                let answered = AnsweredRequest {
                     xid: 0,
                     op: OpCode::CREATE_SESSION,
                     zxid: 0,
                     received_ms,
                     write: false,
                 };
-                self.count_answered(id.slot, now, answers, &[], Some(Wait::Commit));
+                self.count_answered(id.slot, now, answered, &[], Some(Wait::Commit));
             }
             // Java does not count a resumed session as a request.
             None => self.count_sent(id.slot),

@@ -74,9 +74,9 @@ impl LeaseView {
         now: Now,
         service: Service,
         timeout_ms: i32,
-        is_returning: bool,
+        is_reconnect: bool,
     ) -> Admission {
-        if self.is_last_resort(now, timeout_ms) && is_returning {
+        if self.is_last_resort(now, timeout_ms) && is_reconnect {
             Admission::Waits
         } else if self.outage == Outage::Isolated {
             Admission::Refused
@@ -126,7 +126,7 @@ pub(super) enum Admission {
     Refused,
 }
 
-fn is_returning(request: &[u8]) -> bool {
+fn is_reconnect(request: &[u8]) -> bool {
     ConnectRequest::read(&mut Reader::new(request)).is_ok_and(|request| request.session_id != 0)
 }
 
@@ -148,17 +148,17 @@ impl Front {
     /// it may be again. If the connection is closed before, the output is dropped.
     #[inline]
     pub fn is_held(&self, slot: u32) -> bool {
-        self.lease.was_stale && self.flow.send_wait(slot).is_some()
+        self.lease.was_stale && self.flow.send_wait_reason(slot).is_some()
     }
 
     /// Decides on a connect request, whose negotiated timeout is given.
     pub(super) fn admission(&self, now: Now, timeout_ms: i32, request: &[u8]) -> Admission {
-        self.lease.admission(now, self.service, timeout_ms, is_returning(request))
+        self.lease.admission(now, self.service, timeout_ms, is_reconnect(request))
     }
 
     /// Reads the lease if that is due, and holds, releases or closes connections.
     #[inline]
-    pub(super) fn watch_lease(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
+    pub(super) fn enforce_lease(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
         if now.mono_ms >= self.lease.due_ms {
             self.read_lease(now, tree, outlets);
         }
@@ -199,15 +199,15 @@ impl Front {
             let is_leased = match connection.stage {
                 Stage::Opening => true,
                 Stage::Open => !self.options.local_sessions || logged_ms.is_some(),
-                Stage::Closing if self.flow.send_wait(slot).is_some() => true,
+                Stage::Closing if self.flow.send_wait_reason(slot).is_some() => true,
                 Stage::Waiting => {
                     is_isolated
                         && !(self.lease.is_last_resort(now, connection.timeout_ms)
-                            && connection.request.as_deref().is_some_and(is_returning))
+                            && connection.request.as_deref().is_some_and(is_reconnect))
                 }
                 Stage::Closing | Stage::Free | Stage::Connect => false,
             };
-            if !is_leased || connection.is_ended {
+            if !is_leased || connection.is_closed_by_server {
                 continue;
             }
             // A client may have resumed its session with a longer timeout, but a new leader knows
@@ -216,21 +216,21 @@ impl Front {
                 connection.timeout_ms.min(logged_ms.unwrap_or(i32::MAX)).unsigned_abs().into();
             // A lease that expired and was renewed between two polls counts as expired: the leader
             // may have closed the session meanwhile.
-            let has_run_out = age_ms.max(lapse_ms) >= lease::close_ms(timeout_ms);
+            let has_expired = age_ms.max(lapse_ms) >= lease::close_ms(timeout_ms);
             // Output stops earlier, since the close may never reach the client. The client then
             // gives up by its own timer, 2T/3 after the last byte, before the session can expire.
-            let must_fall_silent = age_ms >= lease::answer_ms(timeout_ms);
+            let must_stop_sending = age_ms >= lease::answer_ms(timeout_ms);
             // `silence-keeps-clients`. A client that is still connecting loses nothing by trying
             // another server at once.
             let must_fail_over = is_isolated
                 && (connection.stage != Stage::Open || age_ms >= lease::failover_ms(timeout_ms))
                 && !mutant!(KeptTooLongToFailOver);
-            if (has_run_out || must_fail_over) && !mutant!(ServedWithoutLease) {
-                (connection.stage, connection.is_ended) = (Stage::Closing, true);
+            if (has_expired || must_fail_over) && !mutant!(ServedWithoutLease) {
+                (connection.stage, connection.is_closed_by_server) = (Stage::Closing, true);
                 self.flow.hold(slot, true);
                 outlets.close(slot);
                 closed += 1;
-            } else if must_fall_silent && !mutant!(AnsweredUntilClose) {
+            } else if must_stop_sending && !mutant!(AnsweredUntilClose) {
                 self.flow.hold(slot, true);
             } else if self.flow.hold(slot, false) {
                 outlets.out(slot);
@@ -239,11 +239,11 @@ impl Front {
         if closed > 0 {
             // They stay held until the reactor has closed them.
             self.lease.was_stale = true;
-            if let Some(more) = self.gates.lease.pass(now.mono_ms) {
+            if let Some(suppressed) = self.log_limiters.lease.pass(now.mono_ms) {
                 warn!(
                     "Lost contact with the quorum: closing {closed} client connections so that the \
                      clients notice before their sessions can expire. Check the network between \
-                     the servers, or use longer session timeouts{more}"
+                     the servers, or use longer session timeouts{suppressed}"
                 );
             }
         }
@@ -255,9 +255,9 @@ mod tests {
     use super::Admission::{Refused, Waits};
     use super::*;
 
-    fn admission(view: &LeaseView, age_ms: u64, is_returning: bool) -> Admission {
+    fn admission(view: &LeaseView, age_ms: u64, is_reconnect: bool) -> Admission {
         let now = Now { mono_ms: view.base_ms + age_ms, wall_ms: 0 };
-        view.admission(now, Service::Full, 4000, is_returning)
+        view.admission(now, Service::Full, 4000, is_reconnect)
     }
 
     #[test]

@@ -3,7 +3,7 @@
 
 use super::Front;
 use crate::java_address::JavaAddress;
-use crate::read::{Excess, MULTI_READ_LIMIT_BYTES};
+use crate::read::{ExceededLimit, MULTI_READ_LIMIT_BYTES};
 use crate::request::Now;
 use core::net::SocketAddr;
 use log::warn;
@@ -11,7 +11,7 @@ use oxkeeper_proto::records::RequestHeader;
 use oxkeeper_proto::{OpCode, Reader, Record, SessionId};
 
 /// Bound on the frames that wait for the server to take them.
-const MAX_NOTED: usize = 16;
+const MAX_RECORDED: usize = 16;
 
 /// A request or a reply that is nearly too long.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ impl Front {
     /// data are left out: the tree reports those for as long as it holds them.
     #[cold]
     pub fn note_long_request(&mut self, slot: u32, frame: &[u8]) {
-        const OF_ONE_NODE: [OpCode; 6] = [
+        const SINGLE_NODE_WRITES: [OpCode; 6] = [
             OpCode::CREATE,
             OpCode::CREATE_IF_NOT_EXISTS,
             OpCode::CREATE2,
@@ -46,16 +46,22 @@ impl Front {
         let has_session = self.connections[slot as usize].session != SessionId::NONE;
         if let Ok(RequestHeader { kind, .. }) = RequestHeader::read(&mut Reader::new(frame))
             && has_session
-            && !OF_ONE_NODE.contains(&OpCode(kind))
+            && !SINGLE_NODE_WRITES.contains(&OpCode(kind))
         {
-            self.note_long(slot, true, OpCode(kind), None, frame.len());
+            self.record_large_frame(slot, true, OpCode(kind), None, frame.len());
         }
     }
 
     /// Records a reply that is close to the Java client's size limit. `request` is the body of the
     /// request, or empty if the front no longer has it.
     #[cold]
-    pub(super) fn note_long_reply(&mut self, slot: u32, op: OpCode, request: &[u8], bytes: usize) {
+    pub(super) fn record_large_reply(
+        &mut self,
+        slot: u32,
+        op: OpCode,
+        request: &[u8],
+        bytes: usize,
+    ) {
         let path = match op {
             // These bytes are many events, each in a frame of its own.
             OpCode::SET_WATCHES | OpCode::SET_WATCHES2 => return,
@@ -64,36 +70,43 @@ impl Front {
             }
             _ => None,
         };
-        self.note_long(slot, false, op, path, bytes);
+        self.record_large_frame(slot, false, op, path, bytes);
     }
 
     #[cold]
-    pub(super) fn log_excess(&mut self, now: Now, slot: u32, excess: Excess) {
+    pub(super) fn log_exceeded_limit(
+        &mut self,
+        now: Now,
+        slot: u32,
+        exceeded_limit: ExceededLimit,
+    ) {
         let connection = &self.connections[slot as usize];
         let (session, peer) = (connection.session, JavaAddress(connection.peer));
-        match excess {
-            Excess::MultiRead => {
-                let Some(more) = self.gates.multi_read.pass(now.mono_ms) else { return };
+        match exceeded_limit {
+            ExceededLimit::MultiRead => {
+                let Some(suppressed) = self.log_limiters.multi_read.pass(now.mono_ms) else {
+                    return;
+                };
                 warn!(
                     "Response to a multiRead of session {session} from {peer} exceeds {} MiB; the \
                      remaining operations fail with ThrottledOp. Read fewer znodes per \
-                     request{more}",
+                     request{suppressed}",
                     MULTI_READ_LIMIT_BYTES >> 20
                 );
             }
-            Excess::Frame => {
-                let Some(more) = self.gates.frame.pass(now.mono_ms) else { return };
+            ExceededLimit::Frame => {
+                let Some(suppressed) = self.log_limiters.frame.pass(now.mono_ms) else { return };
                 warn!(
                     "Read by session {session} from {peer} failed with MarshallingError: the \
                      response would exceed the packet limit of 2 GiB. For getChildren, delete some \
                      children by name and spread them over several parents; for multiRead, read \
-                     fewer znodes per request{more}"
+                     fewer znodes per request{suppressed}"
                 );
             }
         }
     }
 
-    fn note_long(
+    fn record_large_frame(
         &mut self,
         slot: u32,
         is_request: bool,
@@ -103,7 +116,7 @@ impl Front {
     ) {
         let connection = &self.connections[slot as usize];
         let (peer, session) = (connection.peer, connection.session);
-        if self.stats.long_frames.len() < MAX_NOTED {
+        if self.stats.long_frames.len() < MAX_RECORDED {
             self.stats.long_frames.push(LongFrame { is_request, op, path, bytes, peer, session });
         }
     }

@@ -23,6 +23,7 @@ mod admin;
 mod authentication;
 mod backlog;
 mod clickhouse;
+mod connect_queue;
 mod connections;
 mod events;
 mod handshake;
@@ -34,18 +35,17 @@ mod replies;
 mod requests;
 mod sending;
 pub mod session_listener;
-mod slow;
+mod slow_requests;
 mod statistics;
-mod waiting;
 
 pub use admin::{AdminRequest, closer, is_closer};
 pub use authentication::SaslStep;
 pub use long_frames::LongFrame;
-pub use slow::SlowRequest;
+pub use slow_requests::SlowRequest;
 pub use statistics::{AnsweredRun, ConnectionInfo, ConnectionStats, FrontStats, Latency, Sizes};
 
 use crate::audit::Auditor;
-use crate::blocks::Blocks;
+use crate::blocks::BumpAllocator;
 use crate::core::Input;
 use crate::flow::time_slice::{self, TimeSlice};
 use crate::flow::{FlowControl, Retained, Wait};
@@ -54,10 +54,11 @@ use crate::inbox::{FrontShared, Inbox, Service};
 use crate::limits::Limits;
 use crate::request::{ConnId, Now};
 use crate::sessions::Reports;
-use authentication::Exchanges;
+use authentication::SaslExchanges;
+use connect_queue::ConnectQueue;
 use connections::{Connection, Connections, Stage};
 use core::net::SocketAddr;
-use events::Runs;
+use events::EventBatches;
 use lease::LeaseView;
 use oxkeeper_auth::Schemes;
 use oxkeeper_base::log_limiter::LogLimiter;
@@ -67,7 +68,6 @@ use std::cell::RefCell;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use waiting::ConnectQueue;
 
 /// Size of the length field of a frame.
 const LENGTH_BYTES: usize = 4;
@@ -148,18 +148,18 @@ pub struct Front {
     options: FrontOptions,
     connections: Connections,
     service: Service,
-    lobby: ConnectQueue,
+    connect_queue: ConnectQueue,
     lease: LeaseView,
     flow: FlowControl,
-    pace: TimeSlice,
+    time_slice: TimeSlice,
     submissions: Vec<Input>,
-    runs: Runs,
-    exchanges: Exchanges,
-    keeper: clickhouse::Keeper,
-    on_call: admin::AdminState,
+    event_batches: EventBatches,
+    sasl_exchanges: SaslExchanges,
+    keeper: clickhouse::KeeperState,
+    admin: admin::AdminState,
     stats: FrontStats,
     logs: Logs,
-    gates: LogLimiters,
+    log_limiters: LogLimiters,
     scratch: Scratch,
 }
 
@@ -168,20 +168,20 @@ struct Logs {
     audit: Option<Auditor>,
     session_listener: Option<Arc<dyn session_listener::SessionListener>>,
     /// Slower requests are logged.
-    slow_above_ms: u64,
+    slow_threshold_ms: u64,
 }
 
 /// Memory that is reused between requests.
 #[derive(Default)]
 struct Scratch {
     /// For the bodies of writes.
-    bodies: Blocks,
+    bodies: BumpAllocator,
     /// An empty inbox.
     spare: Inbox,
     /// The shared parts of the current reply.
     gaps: Vec<Gap>,
     /// The parent of the znode that was read last.
-    near: RefCell<ParentCache>,
+    parent_cache: RefCell<ParentCache>,
 }
 
 /// Rate limiters for the log messages about rejections that ZooKeeper would not make.
@@ -190,7 +190,7 @@ struct LogLimiters {
     multi_read: LogLimiter,
     frame: LogLimiter,
     identities: LogLimiter,
-    out_of_touch: LogLimiter,
+    no_quorum_contact: LogLimiter,
     lease: LogLimiter,
     eviction: LogLimiter,
 }
@@ -230,17 +230,17 @@ impl Front {
             options,
             connections: Connections::default(),
             service,
-            lobby: ConnectQueue::default(),
+            connect_queue: ConnectQueue::default(),
             lease: LeaseView::default(),
-            pace: TimeSlice::default(),
+            time_slice: TimeSlice::default(),
             submissions: Vec::new(),
-            runs: Runs::default(),
-            exchanges: Exchanges::default(),
+            event_batches: EventBatches::default(),
+            sasl_exchanges: SaslExchanges::default(),
             keeper: Default::default(),
-            on_call: Default::default(),
+            admin: Default::default(),
             stats: FrontStats::default(),
-            logs: Logs { audit: None, session_listener: None, slow_above_ms: u64::MAX },
-            gates: LogLimiters::default(),
+            logs: Logs { audit: None, session_listener: None, slow_threshold_ms: u64::MAX },
+            log_limiters: LogLimiters::default(),
             scratch: Scratch::default(),
         }
     }
@@ -284,31 +284,31 @@ impl Front {
     #[inline]
     pub fn may_read(&self, slot: u32, pending_bytes: usize) -> bool {
         matches!(self.connections[slot as usize].stage, Stage::Connect | Stage::Open)
-            && self.flow.read_wait(slot, pending_bytes).is_none()
+            && self.flow.read_wait_reason(slot, pending_bytes).is_none()
     }
 
     /// Returns whether flow control forbids reading the connection even without pending output.
     #[inline]
     pub fn is_paused(&self, slot: u32) -> bool {
-        self.flow.read_wait(slot, 0).is_some()
+        self.flow.read_wait_reason(slot, 0).is_some()
     }
 
     /// Gives the front the monotonic clock in microseconds, so that it works in slices. The caller
     /// must then serve [`Front::has_backlog`].
     pub fn use_clock(&mut self, clock: fn() -> u64) {
-        self.pace = TimeSlice::new(clock);
+        self.time_slice = TimeSlice::new(clock);
     }
 
     /// Begins the slice of a connection.
     #[inline]
     pub fn begin_slice(&mut self, now_us: u64) {
-        self.pace.begin(now_us);
+        self.time_slice.begin(now_us);
     }
 
     /// Returns whether the connection has used up its slice.
     #[inline]
     pub fn is_slice_over(&self) -> bool {
-        self.pace.is_over()
+        self.time_slice.is_over()
     }
 
     /// Adds a connection and returns its slot.
@@ -345,11 +345,13 @@ impl Front {
         out: &mut Vec<u8>,
     ) -> Flow {
         self.count_received(slot, bytes.len() + LENGTH_BYTES);
-        self.pace.spend(1 + bytes.len() / time_slice::EFFORT_BYTES);
+        self.time_slice.spend(1 + bytes.len() / time_slice::BYTES_PER_COST_UNIT);
         let mut context = Context { now, tree, slot, out, arrived_ms, wait: Wait::Turn };
         match self.connections[slot as usize].stage {
             Stage::Connect => self.connect(&mut context, bytes),
-            Stage::Open if self.flow.is_throttling() => self.limited_request(&mut context, bytes),
+            Stage::Open if self.flow.is_throttling() => {
+                self.rate_limited_request(&mut context, bytes)
+            }
             Stage::Open => self.request(&mut context, bytes),
             Stage::Waiting | Stage::Opening | Stage::Closing | Stage::Free => Flow::Pause,
         }
@@ -357,7 +359,7 @@ impl Front {
 
     /// Records that the client has closed its side.
     pub fn left(&mut self, slot: u32) {
-        self.connections[slot as usize].has_left = true;
+        self.connections[slot as usize].has_peer_closed = true;
     }
 
     /// Removes a connection that is gone.
@@ -374,7 +376,7 @@ impl Front {
             self.submissions.push(Input::Detach { connection: id, session: connection.session });
         }
         self.flow.close(slot);
-        self.exchanges.close(slot);
+        self.sasl_exchanges.close(slot);
         self.connections.remove(slot, &self.shared);
     }
 
@@ -416,7 +418,7 @@ impl Front {
 
     /// Returns the number of [`Front::connections`], in constant time.
     pub fn connection_count(&self) -> usize {
-        self.connections.shown_count()
+        self.connections.visible_count()
     }
 
     /// Returns the number of slots, free ones included.

@@ -9,8 +9,8 @@ use super::{Connection, ConnectionStats, Front, LENGTH_BYTES, Latency, Outlets, 
 use crate::core::{Core, Input};
 use crate::frame;
 use crate::inbox::Service;
-use crate::reload::{self, Busy, ParkedRead, Paths, PauseLimit, Serving, State};
-use crate::request::{ConnId, Now, Parked};
+use crate::reload::{self, Busy, ExportedRead, Paths, PauseLimit, Serving, State};
+use crate::request::{ConnId, Now, QueuedRead};
 use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::{OpCode, OpKind, SessionId, Zxid, mutant};
 use oxkeeper_tree::Tree;
@@ -31,7 +31,7 @@ impl Front {
         if is_on {
             return;
         }
-        self.lobby.wake();
+        self.connect_queue.wake();
         for slot in (0..self.slot_count()).filter(|slot| self.has_runnable_delayed(*slot)) {
             outlets.out(slot);
         }
@@ -40,7 +40,7 @@ impl Front {
     /// Returns whether a SASL exchange is in progress. Its state cannot be exported, so the caller
     /// keeps reading the connection.
     pub fn is_authenticating(&self, slot: u32) -> bool {
-        self.exchanges.is_unfinished(slot)
+        self.sasl_exchanges.is_in_progress(slot)
     }
 
     /// Returns whether no request is in flight and every connection can be exported.
@@ -85,7 +85,7 @@ impl Front {
     ) {
         let (watches, mut indexes) = (self.shared.watches(), Vec::new());
         for (id, connection) in connections {
-            for (number, path, kinds) in watches.all_of(id.slot) {
+            for (number, path, kinds) in watches.watches_of(id.slot) {
                 indexes.resize(indexes.len().max(number as usize + 1), None);
                 let index = indexes[number as usize].get_or_insert_with(|| paths.push(path));
                 connection.watches.push((*index, kinds));
@@ -113,16 +113,16 @@ impl Front {
             ref identities,
             session,
             timeout_ms,
-            knows_read_only,
+            supports_read_only,
             is_by_secure_port,
-            has_left,
+            has_peer_closed,
             keeper,
             ref request,
             established_ms,
             ref stats,
             generation: _,
             is_hidden: _,
-            is_ended: _,
+            is_closed_by_server: _,
             last_touch: _,
             is_admitted: _,
             bodies: _,
@@ -130,7 +130,7 @@ impl Front {
         let (parked, delayed) = self.flow.export(slot);
         let mut stats = stats.clone();
         let unread = unprocessed_frames(request.as_deref().into_iter().chain(delayed), &mut stats);
-        let parked = parked.map(|read| ParkedRead {
+        let parked = parked.map(|read| ExportedRead {
             xid: read.xid,
             op: read.op.into(),
             body: read.body.clone(),
@@ -144,15 +144,15 @@ impl Front {
             since: Zxid::ZERO,
             established_ms,
             is_by_secure_port,
-            knows_read_only,
-            has_left,
-            is_sasl_finished: self.exchanges.is_over(slot),
+            supports_read_only,
+            has_peer_closed,
+            is_sasl_finished: self.sasl_exchanges.is_finished(slot),
             is_resumed: false,
             is_superseded: false,
-            offered: keeper.0.into(),
+            keeper_features: keeper.0.into(),
             identities: identities.to_vec(),
             watches: Vec::new(),
-            statistics: to_numbers(&stats),
+            statistics: encode_stats(&stats),
             parked: parked.collect(),
             unread,
             unsent: Vec::new(),
@@ -163,8 +163,8 @@ impl Front {
 
     /// Returns whether the core, or an operator's thread, owes this connection an answer.
     fn is_in_flight(&self, slot: u32) -> bool {
-        let Connection { stage, is_ended, .. } = self.connections[slot as usize];
-        (stage == Stage::Opening || self.flow.pipeline(slot).has_writes()) && !is_ended
+        let Connection { stage, is_closed_by_server, .. } = self.connections[slot as usize];
+        (stage == Stage::Opening || self.flow.pipeline(slot).has_writes()) && !is_closed_by_server
     }
 }
 
@@ -189,7 +189,7 @@ fn unprocessed_frames<'a>(
 impl Front {
     /// Prepares a new front for imported connections: sets the service, if any, and the session
     /// bans.
-    pub(crate) fn take_over(
+    pub(crate) fn import_state(
         &mut self,
         now: Now,
         service: Option<Service>,
@@ -207,40 +207,40 @@ impl Front {
         &mut self,
         now: Now,
         tree: &Tree,
-        carried: &reload::Connection,
+        exported: &reload::Connection,
         paths: &Paths,
     ) -> Option<ConnId> {
-        let mark = Features(u8::try_from(carried.offered).ok()?);
-        let identities = Arc::new(carried.identities.clone());
-        let park = |read: &ParkedRead| {
+        let features = Features(u8::try_from(exported.keeper_features).ok()?);
+        let identities = Arc::new(exported.identities.clone());
+        let queue_read = |read: &ExportedRead| {
             let Some(OpKind::Read(op)) = read.op.kind() else { return None };
             let (body, identities) = (read.body.clone(), identities.clone());
-            Some(Parked { xid: read.xid, op, body, identities, received_ms: read.received_ms })
+            Some(QueuedRead { xid: read.xid, op, body, identities, received_ms: read.received_ms })
         };
-        let parked = carried.parked.iter().map(park).collect::<Option<_>>()?;
-        let slot = self.accept(now, carried.peer);
-        if !self.restore_keeper_mark(tree, slot, mark) {
+        let parked = exported.parked.iter().map(queue_read).collect::<Option<_>>()?;
+        let slot = self.accept(now, exported.peer);
+        if !self.restore_keeper_features(tree, slot, features) {
             self.closed(slot);
             return None;
         }
         let connection = &mut self.connections[slot as usize];
-        if carried.session != SessionId::NONE {
+        if exported.session != SessionId::NONE {
             connection.stage = Stage::Open;
         }
-        connection.session = carried.session;
-        connection.timeout_ms = carried.timeout_ms;
-        connection.established_ms = carried.established_ms;
-        connection.is_by_secure_port = carried.is_by_secure_port;
-        connection.knows_read_only = carried.knows_read_only;
-        connection.has_left = carried.has_left;
+        connection.session = exported.session;
+        connection.timeout_ms = exported.timeout_ms;
+        connection.established_ms = exported.established_ms;
+        connection.is_by_secure_port = exported.is_by_secure_port;
+        connection.supports_read_only = exported.supports_read_only;
+        connection.has_peer_closed = exported.has_peer_closed;
         connection.identities = identities;
-        connection.stats = from_numbers(&carried.statistics);
+        connection.stats = decode_stats(&exported.statistics);
         self.flow.adopt(now.mono_ms, slot, parked);
-        if carried.is_sasl_finished {
-            self.exchanges.set_over(slot);
+        if exported.is_sasl_finished {
+            self.sasl_exchanges.set_finished(slot);
         }
-        let mut watches = self.shared.change_watches();
-        for (path, kinds) in carried.watches.iter().filter(|_| !mutant!(WatchesNotCarried)) {
+        let mut watches = self.shared.watches_mut();
+        for (path, kinds) in exported.watches.iter().filter(|_| !mutant!(WatchesNotCarried)) {
             watches.restore(paths.get(*path), slot, *kinds);
         }
         Some(self.id(slot))
@@ -251,7 +251,7 @@ impl Front {
 const NO_OP: u64 = u64::MAX;
 
 /// The order is part of the format. New numbers go to the end, where older releases ignore them.
-fn to_numbers(stats: &ConnectionStats) -> Vec<u64> {
+fn encode_stats(stats: &ConnectionStats) -> Vec<u64> {
     vec![
         stats.received,
         stats.sent,
@@ -271,7 +271,7 @@ fn to_numbers(stats: &ConnectionStats) -> Vec<u64> {
     ]
 }
 
-fn from_numbers(numbers: &[u64]) -> ConnectionStats {
+fn decode_stats(numbers: &[u64]) -> ConnectionStats {
     let mut numbers = numbers.iter().copied();
     let mut next = || numbers.next().unwrap_or(0);
     ConnectionStats {

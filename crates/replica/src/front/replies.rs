@@ -5,7 +5,7 @@ use super::handshake::SessionAnswer;
 use super::{Front, Outlets, Stage, Wait};
 use crate::core::Input;
 use crate::frame::{self, Gap};
-use crate::inbox::{Answered, Item, Service};
+use crate::inbox::{AnsweredRequest, Item, Service};
 use crate::read::gap_bytes;
 use crate::request::{ConnId, Now};
 use oxkeeper_base::unpoisoned;
@@ -26,10 +26,10 @@ impl Front {
         for item in inbox.items.drain(..) {
             self.deliver(now, item, &inbox.bytes, &mut inbox.gaps, outlets);
         }
-        if self.runs.are_used {
+        if self.event_batches.has_events {
             self.send_events(outlets);
         }
-        self.watch_lease(now, tree, outlets);
+        self.enforce_lease(now, tree, outlets);
         // Reads come last, because the tree may be ahead of events in the inbox. Ended connections
         // get none: after a change of role the tree may be an older one.
         if let Some(slots) = self.flow.take_runnable() {
@@ -39,7 +39,7 @@ impl Front {
         inbox.bytes.shrink_to(SPARE_BYTES);
         self.scratch.spare = inbox;
         if self.connections.has_closed() {
-            self.connections.recycle(&self.shared, &mut self.pace);
+            self.connections.recycle(&self.shared, &mut self.time_slice);
         }
         while let Some(slot) = self.flow.poll_timer(now.mono_ms) {
             outlets.out(slot);
@@ -57,23 +57,23 @@ impl Front {
         slots: &[u32],
         outlets: &mut impl Outlets,
     ) {
-        self.pace.restart();
+        self.time_slice.restart();
         for &slot in slots {
             let pipeline = self.flow.pipeline(slot);
-            if pipeline.has_writes() || self.connections[slot as usize].is_ended {
+            if pipeline.has_writes() || self.connections[slot as usize].is_closed_by_server {
                 continue;
             }
             // A long reply is made in the connection's own slice. This thread may even be the
             // transaction writer, which stands in for the reactor.
-            if pipeline.must_drain() && self.pace.has_clock() {
-                self.leave_backlog(slot, outlets);
+            if pipeline.must_drain() && self.time_slice.has_clock() {
+                self.defer_queued_reads(slot, outlets);
             } else {
-                self.answer_parked(now, tree, slot, outlets);
+                self.answer_queued_reads(now, tree, slot, outlets);
             }
         }
-        if self.pace.is_over() {
+        if self.time_slice.is_over() {
             // The caller may serve a connection next, which needs a fresh slice to make progress.
-            self.pace.restart();
+            self.time_slice.restart();
         }
     }
 
@@ -85,7 +85,7 @@ impl Front {
         gaps: &mut VecDeque<Gap>,
         outlets: &mut impl Outlets,
     ) {
-        if self.runs.are_used {
+        if self.event_batches.has_events {
             match &item {
                 Item::Event { .. } => {}
                 Item::Reply { connection, .. } => self.send_events_of(connection.slot, outlets),
@@ -93,18 +93,18 @@ impl Front {
             }
         }
         match item {
-            Item::Reply { connection: id, bytes: range, answers } => {
+            Item::Reply { connection: id, bytes: range, answered } => {
                 if !gaps.is_empty() {
                     self.take_gaps(gaps, &range);
                 }
-                self.reply(now, id, &bytes[range], answers, outlets)
+                self.reply(now, id, &bytes[range], answered, outlets)
             }
             Item::Event { kind, path, zxid, acl, watchers } => {
                 self.add_event((kind, &path, zxid), acl, watchers, outlets)
             }
-            Item::Excess { connection: id, excess } => {
+            Item::ExceededLimit { connection: id, exceeded_limit } => {
                 if self.connection(id).is_some() {
-                    self.log_excess(now, id.slot, excess);
+                    self.log_exceeded_limit(now, id.slot, exceeded_limit);
                 }
             }
             Item::Session { connection: id, session, timeout_ms, created_ms, waits } => {
@@ -120,35 +120,35 @@ impl Front {
             }
             Item::EarlierWritesApplied { connection: id } => {
                 if self.connection(id).is_some() {
-                    self.flow.lift_barrier(id.slot);
+                    self.flow.remove_barrier(id.slot);
                 }
             }
             Item::Logged { connection: id, payload } => {
                 if let Some(audit) = &mut self.logs.audit {
-                    audit.logged(id, payload);
+                    audit.record_txn(id, payload);
                 }
             }
-            Item::RealFlags => self.end_marks(outlets),
-            Item::LetIn => self.lobby.set_open(true),
+            Item::FlagsZnodeCreated => self.close_extension_users(outlets),
+            Item::AdmitWaiting => self.connect_queue.set_open(true),
             Item::AskIfOpen { connection: id } => {
                 let Some(connection) =
-                    self.connection(id).filter(|connection| !connection.is_ended)
+                    self.connection(id).filter(|connection| !connection.is_closed_by_server)
                 else {
                     return;
                 };
-                if connection.has_left {
-                    (connection.stage, connection.is_ended) = (Stage::Closing, true);
+                if connection.has_peer_closed {
+                    (connection.stage, connection.is_closed_by_server) = (Stage::Closing, true);
                     return outlets.close(id.slot);
                 }
                 self.submissions.push(Input::StillOpen { connection: id });
             }
             Item::Close { connection: id } => {
                 if let Some(connection) = self.connection(id) {
-                    (connection.stage, connection.is_ended) = (Stage::Closing, true);
+                    (connection.stage, connection.is_closed_by_server) = (Stage::Closing, true);
                     outlets.close(id.slot);
                 }
             }
-            Item::Undecided { writes } => {
+            Item::WritesAbandoned { writes } => {
                 self.flow.writes_finished(writes);
             }
             Item::Serve(service) => {
@@ -171,10 +171,10 @@ impl Front {
         now: Now,
         id: ConnId,
         bytes: &[u8],
-        answers: Answered,
+        answered: AnsweredRequest,
         outlets: &mut impl Outlets,
     ) {
-        if answers.write {
+        if answered.write {
             self.flow.writes_finished(1);
             if let Some(audit) = &mut self.logs.audit {
                 audit.answered(id, bytes);
@@ -182,7 +182,7 @@ impl Front {
         }
         // An ended connection gets no replies: its watches are gone, and their events would have to
         // come first.
-        if self.connection(id).is_none_or(|connection| connection.is_ended) {
+        if self.connection(id).is_none_or(|connection| connection.is_closed_by_server) {
             self.stats.stale_replies += 1;
             self.scratch.gaps.clear();
             return;
@@ -197,18 +197,18 @@ impl Front {
         }
         let request = self.connections[id.slot as usize].bodies.pop_front();
         let request = request.as_deref().unwrap_or_default();
-        self.count_reply(id.slot, now, answers, request, length, Some(Wait::Commit));
+        self.count_reply(id.slot, now, answered, request, length, Some(Wait::Commit));
         let connection = &mut self.connections[id.slot as usize];
-        if answers.write && frame::is_refusal(bytes) {
+        if answered.write && frame::is_error_reply(bytes) {
             // Java records the operation when it applies the transaction, so not for refused
             // requests.
             connection.stats.last_op = None;
         }
-        if answers.op == OpCode::CLOSE_SESSION {
+        if answered.op == OpCode::CLOSE_SESSION {
             connection.session = SessionId::NONE;
             outlets.close(id.slot);
         }
-        self.flow.answered(id.slot, answers.write);
+        self.flow.answered(id.slot, answered.write);
     }
 
     /// Changes which clients are served. Without a leader that ends the connections which have or
@@ -216,11 +216,11 @@ impl Front {
     fn serve(&mut self, service: Service, outlets: &mut impl Outlets) {
         // Those who wait are admitted when the new leader's history is applied.
         self.service = service;
-        self.lobby.set_open(false);
+        self.connect_queue.set_open(false);
         let ends_waiting = match service {
             Service::None => true,
             Service::Waiting => false,
-            Service::Full => return self.review_marks(outlets),
+            Service::Full => return self.close_unsupported_by_leader(outlets),
             Service::Kept => return self.close_abandoned(outlets),
             Service::ReadOnly => return,
         };
@@ -228,7 +228,7 @@ impl Front {
             let is_served =
                 matches!(connection.stage, Stage::Opening | Stage::Open | Stage::Closing);
             if is_served || (ends_waiting && connection.stage == Stage::Waiting) {
-                (connection.stage, connection.is_ended) = (Stage::Closing, true);
+                (connection.stage, connection.is_closed_by_server) = (Stage::Closing, true);
                 outlets.close(slot as u32);
             }
         }

@@ -1,18 +1,18 @@
 //! Requests of open sessions: reads are answered here, writes are submitted to the core.
 //!
 //! A client must see its replies in the order of its requests. A read behind an unanswered write is
-//! therefore parked; if another write follows, the core receives the parked reads with it and
+//! therefore queued; if another write follows, the core receives the queued reads with it and
 //! answers them in between.
 
 use super::{Context, Flow, Front, HEADER_BYTES, Outlets, Stage};
 use crate::core::Input;
-use crate::flow::time_slice::{COSTLY, EFFORT_BYTES};
+use crate::flow::time_slice::{BYTES_PER_COST_UNIT, CLOCK_CHECK_COST};
 use crate::flow::{Pressure, cost};
 use crate::frame;
-use crate::inbox::{Answered, Service};
+use crate::inbox::{AnsweredRequest, Service};
 use crate::java_address::JavaAddress;
-use crate::read::{Reading, WatchesAccess, cut_watches, gap_bytes};
-use crate::request::{Identities, Now, Parked, Write};
+use crate::read::{ReadContext, WatchesAccess, gap_bytes, split_off_watches};
+use crate::request::{Identities, Now, QueuedRead, Write};
 use bytes::Bytes;
 use log::warn;
 use oxkeeper_proto::records::RequestHeader;
@@ -60,13 +60,13 @@ impl Front {
             return self.reject_unauthenticated(context, xid);
         }
         let flags;
-        if self.may_be_keepers(slot, op, body) {
+        if self.may_need_translation(slot, op, body) {
             let Some(translated) = self.translate(context, op, body) else {
                 return self.refuse_unknown(context, xid, op);
             };
             op = translated;
             if op == OpCode::KEEPER_FLAGS {
-                // The answer is decided now, although the read may be parked.
+                // The answer is decided now, although the read may be queued.
                 flags = [self.keeper_features(slot).0];
                 body = &flags;
             }
@@ -76,8 +76,8 @@ impl Front {
             return self.refuse_write(context, xid, Flow::Continue);
         }
         match op.kind() {
-            Some(OpKind::Read(ReadKind::WhoAmI)) if self.is_inquiry(slot, body) => {
-                self.inquire(context, xid, body)
+            Some(OpKind::Read(ReadKind::WhoAmI)) if self.is_admin_request(slot, body) => {
+                self.submit_admin_request(context, xid, body)
             }
             Some(OpKind::Read(op)) => {
                 self.touch(context.now, slot);
@@ -90,11 +90,11 @@ impl Front {
                 self.submit(context, xid, op, body)
             }
             Some(OpKind::Control(ControlKind::Auth)) => {
-                self.pace.spend(COSTLY);
+                self.time_slice.spend(CLOCK_CHECK_COST);
                 self.auth(context, xid, &mut r)
             }
             Some(OpKind::Control(ControlKind::Sasl)) => {
-                self.pace.spend(COSTLY);
+                self.time_slice.spend(CLOCK_CHECK_COST);
                 self.sasl(context, xid, &mut r)
             }
             Some(OpKind::Internal(_)) | None => self.refuse_unknown(context, xid, op),
@@ -111,7 +111,7 @@ impl Front {
         Flow::Close
     }
 
-    /// Answers a read, or parks it: behind an unanswered write, until there is memory for its
+    /// Answers a read, or queues it: behind an unanswered write, until there is memory for its
     /// reply, or to be answered in parts.
     #[inline(always)]
     fn read(&mut self, context: &mut Context<'_>, request: ReadRequest<'_>) -> Flow {
@@ -123,27 +123,27 @@ impl Front {
                 || self.flow.long_reply_bytes(context.tree, self.session(slot), op, body).is_some()
         };
         if self.flow.pipeline(slot).len() > 0 || (may_be_costly && is_costly()) {
-            return self.park(context, request);
+            return self.queue_read(context, request);
         }
         self.answer(context, request, None);
         Flow::Continue
     }
 
     #[inline(never)]
-    fn park(&mut self, context: &Context<'_>, request: ReadRequest<'_>) -> Flow {
+    fn queue_read(&mut self, context: &Context<'_>, request: ReadRequest<'_>) -> Flow {
         let (slot, ReadRequest { xid, op, body }) = (context.slot, request);
         let connection = &self.connections[slot as usize];
         let reply_bytes = cost::reply_bytes(context.tree, connection.session, op.into(), body);
-        self.pace.spend(body.len() / EFFORT_BYTES);
+        self.time_slice.spend(body.len() / BYTES_PER_COST_UNIT);
         let (identities, received_ms) = (connection.identities.clone(), context.arrived_ms);
-        let read = Parked { xid, op, body: body.to_vec(), identities, received_ms };
-        self.flow.park(slot, read, reply_bytes, context.wait);
-        self.check_credit(slot)
+        let read = QueuedRead { xid, op, body: body.to_vec(), identities, received_ms };
+        self.flow.queue_read(slot, read, reply_bytes, context.wait);
+        self.pause_if_full(slot)
     }
 
     /// Decides whether to continue reading a connection with unanswered requests.
     #[inline]
-    pub(super) fn check_credit(&mut self, slot: u32) -> Flow {
+    pub(super) fn pause_if_full(&mut self, slot: u32) -> Flow {
         if self.flow.pause_if_full(slot) { Flow::Pause } else { Flow::Continue }
     }
 
@@ -151,19 +151,19 @@ impl Front {
     fn has_parts(&self, op: ReadKind, body: &[u8]) -> bool {
         matches!(op, ReadKind::SetWatches | ReadKind::SetWatches2)
             && body.len() > WATCHES_PART_BYTES
-            && self.pace.has_clock()
+            && self.time_slice.has_clock()
     }
 
-    /// `identities` are those of a parked request; `None` uses the connection's current ones.
+    /// `identities` are those of a queued request; `None` uses the connection's current ones.
     #[inline(always)]
     fn reading<'a>(
         &'a mut self,
         tree: &'a Tree,
         slot: u32,
         identities: Option<&'a Identities>,
-    ) -> Reading<'a> {
+    ) -> ReadContext<'a> {
         let connection = &self.connections[slot as usize];
-        Reading {
+        ReadContext {
             tree,
             watches: WatchesAccess::Shared(&self.shared),
             watcher: slot,
@@ -171,9 +171,9 @@ impl Front {
             identities: identities.unwrap_or(&connection.identities),
             schemes: &self.schemes,
             meter: &mut self.stats.reads,
-            near: &self.scratch.near,
+            parent_cache: &self.scratch.parent_cache,
             gaps: &mut self.scratch.gaps,
-            excess: None,
+            exceeded_limit: None,
         }
     }
 
@@ -190,8 +190,8 @@ impl Front {
         let (start, max_length) = (out.len(), self.options.max_length);
         let mut reading = self.reading(tree, slot, identities);
         reading.serve(xid, op, body, max_length, out);
-        if let Some(excess) = reading.excess {
-            self.log_excess(now, slot, excess);
+        if let Some(exceeded_limit) = reading.exceeded_limit {
+            self.log_exceeded_limit(now, slot, exceeded_limit);
         }
         let bytes = out.len() - start + gap_bytes(&self.scratch.gaps);
         // These cost time in proportion to their replies.
@@ -203,16 +203,27 @@ impl Front {
                 | ReadKind::GetChildren2
                 | ReadKind::Ping
         );
-        if bytes >= EFFORT_BYTES || !is_plain {
-            let begun_ms = self.pace.now_ms().max(now.mono_ms);
-            self.pace.spend(if is_plain { bytes / EFFORT_BYTES } else { COSTLY });
-            if self.pace.now_ms().saturating_sub(begun_ms) > begun_ms.saturating_sub(received_ms) {
+        if bytes >= BYTES_PER_COST_UNIT || !is_plain {
+            let start_ms = self.time_slice.now_ms().max(now.mono_ms);
+            self.time_slice.spend(if is_plain {
+                bytes / BYTES_PER_COST_UNIT
+            } else {
+                CLOCK_CHECK_COST
+            });
+            if self.time_slice.now_ms().saturating_sub(start_ms)
+                > start_ms.saturating_sub(received_ms)
+            {
                 wait = None;
             }
         }
-        let answers =
-            Answered { xid, op: op.into(), zxid: tree.last_zxid().0, received_ms, write: false };
-        self.count_reply(slot, now, answers, body, bytes, wait);
+        let answered = AnsweredRequest {
+            xid,
+            op: op.into(),
+            zxid: tree.last_zxid().0,
+            received_ms,
+            write: false,
+        };
+        self.count_reply(slot, now, answered, body, bytes, wait);
     }
 
     /// Returns whether a server without a leader refuses the operation.
@@ -249,10 +260,10 @@ impl Front {
         flow
     }
 
-    /// Submits a write to the core, together with the parked reads in front of it.
+    /// Submits a write to the core, together with the queued reads in front of it.
     #[inline(always)]
     fn submit(&mut self, context: &mut Context<'_>, xid: i32, op: OpCode, body: &[u8]) -> Flow {
-        let (id, notes_slow) = (self.id(context.slot), self.notes_slow());
+        let (id, logs_slow_requests) = (self.id(context.slot), self.logs_slow_requests());
         let connection = &mut self.connections[context.slot as usize];
         let Some(mut load) = self.options.limits.take(body.len() + REQUEST_HEADER_BYTES) else {
             warn!(
@@ -268,12 +279,12 @@ impl Front {
         self.options.limits.add_identities(&mut load, op, body, &connection.identities);
         let before = self.flow.submit(context.slot, load);
         let copy = self.scratch.bodies.copy(body);
-        if notes_slow {
+        if logs_slow_requests {
             let reads = before.iter().map(|read| Bytes::copy_from_slice(&read.body));
             connection.bodies.extend(reads.chain([copy.clone()]));
         }
         if let Some(audit) = &mut self.logs.audit {
-            audit.submitted(
+            audit.record_request(
                 id,
                 connection.session,
                 &connection.identities,
@@ -300,33 +311,35 @@ impl Front {
             );
             return Flow::Pause;
         }
-        self.check_credit(context.slot)
+        self.pause_if_full(context.slot)
     }
 
-    /// Answers parked reads while the slice lasts and the connection has room for the replies.
-    pub(super) fn answer_parked(
+    /// Answers queued reads while the slice lasts and the connection has room for the replies.
+    pub(super) fn answer_queued_reads(
         &mut self,
         now: Now,
         tree: &Tree,
         slot: u32,
         outlets: &mut impl Outlets,
     ) {
-        while self.flow.has_room(outlets.pending_bytes(slot)) && !self.pace.is_over() {
+        while self.flow.has_room(outlets.pending_bytes(slot)) && !self.time_slice.is_over() {
             let client = self.connections[slot as usize].client(slot);
-            let Some((mut read, wait)) = self.flow.next_parked(now.mono_ms, tree, client) else {
+            let Some((mut read, wait)) = self.flow.next_queued_read(now.mono_ms, tree, client)
+            else {
                 break;
             };
             let (out, arrived_ms) = (outlets.out(slot), read.received_ms);
             let part_bytes = WATCHES_PART_BYTES.max(read.body.len() / MAX_WATCHES_PARTS);
             if self.has_parts(read.op, &read.body)
-                && let Some(part) = cut_watches(read.op, &mut read.body, part_bytes)
+                && let Some(part) = split_off_watches(read.op, &mut read.body, part_bytes)
             {
-                self.reading(tree, slot, Some(&read.identities)).serve_part(read.op, &part, out);
-                self.flow.repark(slot, read);
-                self.pace.spend(COSTLY);
+                self.reading(tree, slot, Some(&read.identities))
+                    .set_watches_chunk(read.op, &part, out);
+                self.flow.requeue_read(slot, read);
+                self.time_slice.spend(CLOCK_CHECK_COST);
                 continue;
             }
-            self.pace.spend(1);
+            self.time_slice.spend(1);
             self.answer(
                 &mut Context { now, tree, slot, out, arrived_ms, wait },
                 ReadRequest { xid: read.xid, op: read.op, body: &read.body },
@@ -334,8 +347,8 @@ impl Front {
             );
             self.hand_gaps(slot, outlets);
         }
-        if !self.flow.finish_parked(slot) {
-            self.leave_backlog(slot, outlets);
+        if !self.flow.finish_queued_reads(slot) {
+            self.defer_queued_reads(slot, outlets);
         }
     }
 }

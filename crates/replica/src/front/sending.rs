@@ -10,9 +10,9 @@ use log::warn;
 impl Front {
     /// Reports a reactor's memory to the budget, and adopts the pressure of the whole server.
     #[inline]
-    pub fn balance(&mut self, ledger: &mut OutputAccount) {
-        ledger.report();
-        self.flow.follow_budget();
+    pub fn balance(&mut self, account: &mut OutputAccount) {
+        account.report();
+        self.flow.refresh_pressure();
     }
 
     /// Records an attempt to send. [`Front::output_waits`] follows if output is left.
@@ -51,7 +51,7 @@ impl Front {
     }
 
     fn log_eviction(&mut self, now: Now, slot: u32, reason: Eviction) {
-        let Some(more) = self.gates.eviction.pass(now.mono_ms) else { return };
+        let Some(suppressed) = self.log_limiters.eviction.pass(now.mono_ms) else { return };
         let connection = &self.connections[slot as usize];
         let (session, peer) = (connection.session, JavaAddress(connection.peer));
         let (cause, remedy) = match reason {
@@ -71,7 +71,7 @@ impl Front {
                     "Closing the connection of session {session} from {peer}: {} rate-limited \
                      requests are queued, and no ping could be read for a whole session timeout. \
                      The session stays valid. Make the client send fewer requests at a time, or \
-                     raise the rate limit{more}",
+                     raise the rate limit{suppressed}",
                     self.flow.queued(slot)
                 );
             }
@@ -79,7 +79,7 @@ impl Front {
         warn!(
             "Closing the connection of session {session} from {peer} with {} unsent bytes: {cause} \
              the server-wide limit of {} bytes. The session stays valid. {remedy}, or raise \
-             oxkeeper.maxUnsentBytes{more}",
+             oxkeeper.maxUnsentBytes{suppressed}",
             self.flow.unsent_bytes(slot),
             self.options.limits.unsent.max_bytes()
         );

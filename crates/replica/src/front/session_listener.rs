@@ -25,7 +25,7 @@ pub trait SessionListener: Send + Sync {
     /// Receives an event, with all identities of the connection.
     fn on_event(
         &self,
-        what: SessionEvent,
+        event: SessionEvent,
         session: SessionId,
         peer: SocketAddr,
         identities: &[Identity],
@@ -39,13 +39,13 @@ impl Front {
     }
 
     #[cold]
-    pub(super) fn notify_session_listener(&self, slot: u32, what: SessionEvent) {
+    pub(super) fn notify_session_listener(&self, slot: u32, event: SessionEvent) {
         let connection = &self.connections[slot as usize];
         if let Some(session_listener) = &self.logs.session_listener
             && connection.session != SessionId::NONE
         {
             session_listener.on_event(
-                what,
+                event,
                 connection.session,
                 connection.peer,
                 &connection.identities,

@@ -1,8 +1,8 @@
 //! Statistics of the connections, for the four-letter commands and the metrics.
 
 use super::{Front, LENGTH_BYTES, LongFrame, SlowRequest, Wait};
-use crate::inbox::Answered;
-use crate::meter::ReadLog;
+use crate::inbox::AnsweredRequest;
+use crate::meter::ReadMetrics;
 use crate::request::{ConnId, Identities, Now};
 use core::net::SocketAddr;
 use oxkeeper_proto::{OpCode, SessionId};
@@ -117,7 +117,7 @@ pub struct FrontStats {
     /// Number of replies whose connection had closed.
     pub stale_replies: u64,
     /// Reads since the metrics were last updated.
-    pub reads: ReadLog,
+    pub reads: ReadMetrics,
     /// Answered requests since the metrics were last updated.
     pub answered: Vec<AnsweredRun>,
     /// Number of connect requests that the throttle rejected.
@@ -235,7 +235,7 @@ impl Front {
         &mut self,
         slot: u32,
         now: Now,
-        answers: Answered,
+        answered: AnsweredRequest,
         request: &[u8],
         bytes: usize,
         wait: Option<Wait>,
@@ -243,11 +243,11 @@ impl Front {
         let bytes = bytes.saturating_sub(LENGTH_BYTES);
         // ClickHouse does not have the limit of Java's client.
         if bytes >= LONG_REPLY_BYTES && self.keeper_features(slot).is_empty() {
-            self.note_long_reply(slot, answers.op, request, bytes);
+            self.record_large_reply(slot, answered.op, request, bytes);
         }
         self.stats.response_bytes += bytes as u64;
         self.stats.add_size(bytes);
-        self.count_answered(slot, now, answers, request, wait);
+        self.count_answered(slot, now, answered, request, wait);
     }
 
     /// Counts an answered request and its latency.
@@ -256,30 +256,30 @@ impl Front {
         &mut self,
         slot: u32,
         now: Now,
-        answers: Answered,
+        answered: AnsweredRequest,
         request: &[u8],
         wait: Option<Wait>,
     ) {
-        let now_ms = now.mono_ms.max(self.pace.now_ms());
-        let latency_ms = now_ms.saturating_sub(answers.received_ms);
-        if latency_ms > self.logs.slow_above_ms {
-            self.note_slow(slot, answers.op, request, latency_ms, wait);
+        let now_ms = now.mono_ms.max(self.time_slice.now_ms());
+        let latency_ms = now_ms.saturating_sub(answered.received_ms);
+        if latency_ms > self.logs.slow_threshold_ms {
+            self.record_slow_request(slot, answered.op, request, latency_ms, wait);
         }
         let stats = &mut self.connections[slot as usize].stats;
         stats.sent += 1;
-        stats.last_op = Some(answers.op);
+        stats.last_op = Some(answered.op);
         // Negative xids belong to pings and SetWatches, which the client library sends by itself.
-        if answers.xid >= 0 {
-            stats.last_cxid = i64::from(answers.xid);
+        if answered.xid >= 0 {
+            stats.last_cxid = i64::from(answered.xid);
         }
-        stats.last_zxid = answers.zxid;
+        stats.last_zxid = answered.zxid;
         stats.last_response_ms = now_ms;
         stats.last_latency_ms = latency_ms;
         stats.latency.add(latency_ms);
         self.stats.sent += 1;
         match self.stats.answered.last_mut() {
-            Some(run) if (run.op, run.latency_ms) == (answers.op, latency_ms) => run.count += 1,
-            _ => self.stats.answered.push(AnsweredRun { op: answers.op, latency_ms, count: 1 }),
+            Some(run) if (run.op, run.latency_ms) == (answered.op, latency_ms) => run.count += 1,
+            _ => self.stats.answered.push(AnsweredRun { op: answered.op, latency_ms, count: 1 }),
         }
     }
 }

@@ -130,8 +130,15 @@ impl Limit {
         }
     }
 
-    /// Takes tokens for a request, and returns how long it has to wait for them: at most `most_ms`.
-    pub(crate) fn take(&self, now_ms: u64, usage: Usage, session: SessionId, most_ms: u64) -> u64 {
+    /// Takes tokens for a request, and returns how long it has to wait for them: at most
+    /// `max_wait_ms`.
+    pub(crate) fn take(
+        &self,
+        now_ms: u64,
+        usage: Usage,
+        session: SessionId,
+        max_wait_ms: u64,
+    ) -> u64 {
         let Rule { reads, writes, bytes, only_counts, .. } = self.rule;
         let now_ns = now_ms * NS_PER_MS;
         let rates = [(reads, usage.reads), (writes, usage.writes), (bytes, usage.bytes)];
@@ -156,7 +163,7 @@ impl Limit {
         }
         self.exceeded.fetch_add(1, Relaxed);
         self.last_session.store(session.0, Relaxed);
-        let wait_ms = if only_counts { 0 } else { wait_ms.min(most_ms) };
+        let wait_ms = if only_counts { 0 } else { wait_ms.min(max_wait_ms) };
         self.delayed_ms.fetch_add(wait_ms, Relaxed);
         wait_ms
     }

@@ -1,16 +1,16 @@
 //! Validates ClickHouse Keeper writes and turns them into ordinary multi transactions that any
 //! ZooKeeper can read. Each create and delete goes through the standard checks.
 
-use super::subtree::Allowance;
-use super::{Preparation, deletable_parent, valid_path};
-use crate::refusals::Reason;
+use super::subtree::RemovalBudget;
+use super::{PrepareContext, deletable_parent, valid_path};
+use crate::rejections::RejectionReason;
 use crate::request::{KeeperWrite, NO_EFFECT, Part, WriteRequest, create_flags};
 use oxkeeper_auth::Permissions;
 use oxkeeper_proto::clickhouse::RemoveRecursiveRequest;
 use oxkeeper_proto::records::{CheckVersionRequest, CheckVersionTxn, DeleteRequest};
 use oxkeeper_proto::{ErrorCode, OpCode, Record as _, Write as _, perms, txn};
 
-impl Preparation<'_> {
+impl PrepareContext<'_> {
     /// Writes the body of the multi that a request becomes.
     #[inline(never)]
     pub(super) fn keeper_write(&mut self, request: &KeeperWrite<'_>) -> Result<(), ErrorCode> {
@@ -22,7 +22,7 @@ impl Preparation<'_> {
         let prepared = self.keeper_parts(&request.parts);
         self.overlay.permissions = None;
         // Without a plan the transaction is applied in full, where its reply is made.
-        self.overlay.known.clear();
+        self.overlay.planned_ops.clear();
         let Err((failed, error)) = prepared else { return Ok(()) };
         self.overlay.roll_back();
         *self.ephemeral_budget = budget;
@@ -47,7 +47,7 @@ impl Preparation<'_> {
     /// of its part, unless it fails the request as a whole, as it would in a plain multi.
     fn keeper_parts(&mut self, parts: &[Part<'_>]) -> Result<(), (Option<usize>, ErrorCode)> {
         let (start, max_length_bytes) = (self.out.len(), self.schemes.max_length_bytes());
-        let (mut count, mut allowance) = (0_i32, Allowance::new(max_length_bytes));
+        let (mut count, mut allowance) = (0_i32, RemovalBudget::new(max_length_bytes));
         self.out.int(0);
         for (at, part) in parts.iter().enumerate() {
             let entries = match part {
@@ -59,7 +59,7 @@ impl Preparation<'_> {
             let of_part = |error| ((error != ErrorCode::MARSHALLING_ERROR).then_some(at), error);
             count += entries.map_err(of_part)? as i32;
             if self.out.len() > max_length_bytes {
-                return Err((None, self.refuse(Reason::Transaction)));
+                return Err((None, self.refuse(RejectionReason::Transaction)));
             }
         }
         self.out[start..start + 4].copy_from_slice(&count.to_be_bytes());
@@ -71,7 +71,7 @@ impl Preparation<'_> {
         if let Some(node) = self.overlay.get(self.tree, name) {
             // `exists` tells anybody that a znode is there, but not its version.
             if request.version != -1 {
-                self.permit(&node, perms::READ)?;
+                self.check_permission(&node, perms::READ)?;
             }
             if request.version == -1 || request.version == node.stat.version {
                 return Err(ErrorCode::NODE_EXISTS);
@@ -91,7 +91,7 @@ impl Preparation<'_> {
             // A create detects this before it changes anything or checks a quota.
             Err(ErrorCode::NODE_EXISTS) => self.no_effect(path),
             // ClickHouse names all ancestors of its znodes, also those whose parents it may not
-            // change. Without the dialect it leaves out the existing ones.
+            // change. Without the extensions it leaves out the existing ones.
             Err(ErrorCode::NO_AUTH)
                 if valid_path(Some(path)).is_ok()
                     && self.overlay.get(self.tree, path).is_some() =>
@@ -107,11 +107,11 @@ impl Preparation<'_> {
     fn remove_recursive(
         &mut self,
         request: &RemoveRecursiveRequest<'_>,
-        allowance: &mut Allowance,
+        allowance: &mut RemovalBudget,
     ) -> Result<usize, ErrorCode> {
         let root = request.path.as_deref().ok_or(ErrorCode::MARSHALLING_ERROR)?;
         if let Some(parent) = self.overlay.get(self.tree, deletable_parent(root)?) {
-            self.permit(&parent, perms::DELETE)?;
+            self.check_permission(&parent, perms::DELETE)?;
         }
         let paths = self.subtree(root, request.limit as usize, allowance)?;
         if paths.is_empty() {

@@ -2,12 +2,12 @@
 //!
 //! A request of a few bytes becomes a transaction with every path of the subtree. A learner that
 //! cannot take a transaction leaves the ensemble, and again at each catch-up. So the removals of
-//! one request share an [`Allowance`] of bytes. Beyond it they fail with NotEmpty, like one beyond
-//! the limit of its request, and ClickHouse then deletes the subtree piece by piece.
+//! one request share an [`RemovalBudget`] of bytes. Beyond it they fail with NotEmpty, like one
+//! beyond the limit of its request, and ClickHouse then deletes the subtree piece by piece.
 
-use super::Preparation;
+use super::PrepareContext;
 use crate::clickhouse::{MAX_REMOVAL_BYTES, max_removal_bytes};
-use crate::refusals::Reason;
+use crate::rejections::RejectionReason;
 use crate::request::{KeeperWrite, Part};
 use oxkeeper_proto::{ErrorCode, perms};
 use oxkeeper_tree::Tree;
@@ -22,12 +22,12 @@ const MAX_ZNODES: usize = MAX_REMOVAL_BYTES / (ENTRY_BYTES + 2);
 const SEARCHED_FACTOR: usize = 8;
 
 /// What the removals of one request may still use.
-pub(super) struct Allowance {
+pub(super) struct RemovalBudget {
     removed_bytes: usize,
     searched_bytes: usize,
 }
 
-impl Allowance {
+impl RemovalBudget {
     pub fn new(max_length_bytes: usize) -> Self {
         let removed_bytes = max_removal_bytes(max_length_bytes);
         Self { removed_bytes, searched_bytes: SEARCHED_FACTOR * MAX_REMOVAL_BYTES }
@@ -40,7 +40,7 @@ fn take(left_bytes: &mut usize, path_bytes: usize) -> Option<()> {
     Some(())
 }
 
-impl Preparation<'_> {
+impl PrepareContext<'_> {
     /// Returns the paths of a subtree after all pending changes, parents first. There are none if
     /// its root is missing.
     ///
@@ -51,7 +51,7 @@ impl Preparation<'_> {
         &mut self,
         root: &str,
         limit: usize,
-        allowance: &mut Allowance,
+        allowance: &mut RemovalBudget,
     ) -> Result<Vec<String>, ErrorCode> {
         let (mut paths, mut next) = (vec![root.to_owned()], 0);
         while let Some(path) = paths.get(next) {
@@ -61,14 +61,14 @@ impl Preparation<'_> {
             };
             let count = usize::try_from(node.child_count).unwrap_or(0);
             if count > 0 {
-                self.permit(&node, perms::DELETE)?;
+                self.check_permission(&node, perms::DELETE)?;
             }
             if paths.len() + count > limit {
                 return Err(ErrorCode::NOT_EMPTY);
             }
             let is_allowed = next > 0 || take(&mut allowance.removed_bytes, path.len()).is_some();
             let children = is_allowed.then(|| self.children(path, count, allowance)).flatten();
-            paths.extend(children.ok_or_else(|| self.refuse(Reason::Removal))?);
+            paths.extend(children.ok_or_else(|| self.refuse(RejectionReason::Removal))?);
             next += 1;
         }
         Ok(paths)
@@ -80,7 +80,7 @@ impl Preparation<'_> {
         &mut self,
         parent: &str,
         count: usize,
-        allowance: &mut Allowance,
+        allowance: &mut RemovalBudget,
     ) -> Option<BTreeSet<String>> {
         let mut found = BTreeSet::new();
         if count == 0 {
@@ -94,9 +94,9 @@ impl Preparation<'_> {
         // Either may name a child that is deleted since, and both may name the same one: the
         // overlay learns late what the tree has applied.
         let committed = tree.get(parent).into_iter().flat_map(|node| node.children());
-        let mut searched = 0;
+        let mut visited_nodes = 0;
         let is_complete = overlay.pending_children(parent).chain(committed).find_map(|name| {
-            searched += 1;
+            visited_nodes += 1;
             let path_bytes = parent.len() + 1 + name.len();
             if take(&mut allowance.searched_bytes, path_bytes).is_none() {
                 return Some(false);
@@ -108,7 +108,7 @@ impl Preparation<'_> {
             }
             (found.len() == count).then_some(true)
         });
-        self.overlay.searched += searched;
+        self.overlay.visited_nodes += visited_nodes;
         debug_assert!(is_complete.is_some(), "{parent} has fewer children than it counts");
         is_complete?.then_some(found)
     }

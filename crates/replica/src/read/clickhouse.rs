@@ -1,7 +1,7 @@
 //! Executes ClickHouse Keeper's reads: the feature flags, child lists filtered by znode type, and a
 //! multiRead that also allows `exists` and watches.
 
-use super::{Excess, MULTI_READ_LIMIT_BYTES, Reading, Refused, gap_bytes};
+use super::{ExceededLimit, MULTI_READ_LIMIT_BYTES, ReadContext, ReadError, gap_bytes};
 use crate::frame;
 use oxkeeper_auth::Permissions;
 use oxkeeper_proto::clickhouse::{FilteredListRequest, list_kind};
@@ -67,13 +67,13 @@ pub fn read_reads<'a>(r: &mut Reader<'a>) -> Result<Vec<ReadPart<'a>>, JuteError
 
 /// What the parts of one request share.
 #[derive(Default)]
-struct Tally {
+struct MultiReadState {
     permissions: Permissions,
     /// What counts in [`MULTI_READ_LIMIT_BYTES`] and is not in the buffer of the reply.
     other_bytes: usize,
 }
 
-impl<'a> Reading<'a> {
+impl<'a> ReadContext<'a> {
     /// Appends the flags as the data of a znode. The front has made them the body of the request.
     #[inline(never)]
     pub(crate) fn keeper_flags(flags: &[u8], out: &mut Vec<u8>) {
@@ -86,8 +86,12 @@ impl<'a> Reading<'a> {
         &mut self,
         r: &mut Reader<'_>,
         out: &mut Vec<u8>,
-    ) -> Result<(), Refused> {
-        self.read_part(&ReadPart::read(OpCode::FILTERED_LIST, r)?, &mut Tally::default(), out)
+    ) -> Result<(), ReadError> {
+        self.read_part(
+            &ReadPart::read(OpCode::FILTERED_LIST, r)?,
+            &mut MultiReadState::default(),
+            out,
+        )
     }
 
     /// Answers each part by itself, and all from one state of the tree. A part that has failed has
@@ -98,26 +102,26 @@ impl<'a> Reading<'a> {
         &mut self,
         r: &mut Reader<'_>,
         out: &mut Vec<u8>,
-    ) -> Result<(), Refused> {
-        let (begin, mut tally) = (out.len(), Tally::default());
+    ) -> Result<(), ReadError> {
+        let (begin, mut state) = (out.len(), MultiReadState::default());
         for part in read_reads(r)? {
             let (start, earlier_gaps) = (out.len(), self.gaps.len());
             let header = |err: ErrorCode| MultiHeader { kind: part.op.0, done: false, err: err.0 };
-            if start - begin + tally.other_bytes > MULTI_READ_LIMIT_BYTES {
-                self.excess = Some(Excess::MultiRead);
+            if start - begin + state.other_bytes > MULTI_READ_LIMIT_BYTES {
+                self.exceeded_limit = Some(ExceededLimit::MultiRead);
                 header(ErrorCode::THROTTLED_OP).write(out);
                 continue;
             }
             header(ErrorCode::OK).write(out);
-            if let Err(Refused::Empty(code) | Refused::WithBody(code)) =
-                self.read_part(&part, &mut tally, out)
+            if let Err(ReadError::Empty(code) | ReadError::WithBody(code)) =
+                self.read_part(&part, &mut state, out)
             {
                 out.truncate(start);
                 header(code).write(out);
             }
             // The tree holds shared data anyway. A shared list may be built for this reply.
             if part.op != OpCode::GET_DATA {
-                tally.other_bytes += gap_bytes(&self.gaps[earlier_gaps..]);
+                state.other_bytes += gap_bytes(&self.gaps[earlier_gaps..]);
             }
         }
         super::end_multi(out);
@@ -129,21 +133,21 @@ impl<'a> Reading<'a> {
     fn read_part(
         &mut self,
         part: &ReadPart<'_>,
-        tally: &mut Tally,
+        state: &mut MultiReadState,
         out: &mut Vec<u8>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), ReadError> {
         let path = part.path.as_deref().ok_or(ErrorCode::MARSHALLING_ERROR)?;
         let is_exists = part.op == OpCode::EXISTS;
         if (is_exists && path.contains('\0')) || part.kind > list_kind::EPHEMERAL {
             return Err(ErrorCode::BAD_ARGUMENTS.into());
         }
-        let Some(node) = self.tree.get_near(path, &mut self.near.borrow_mut()) else {
+        let Some(node) = self.tree.get_cached(path, &mut self.parent_cache.borrow_mut()) else {
             if is_exists && part.watch {
                 self.watch(path, Mode::Standard, Table::Data);
             }
             return Err(ErrorCode::NO_NODE.into());
         };
-        self.permit_read(node, tally)?;
+        self.check_read_permission(node, state)?;
         let table = match part.op {
             OpCode::EXISTS => {
                 node.stat().append_to(out);
@@ -161,7 +165,7 @@ impl<'a> Reading<'a> {
             _ => {
                 match part.kind {
                     list_kind::ALL => self.get_children(path, node, out)?,
-                    kind => self.some_children(path, node, kind, tally, out)?,
+                    kind => self.filtered_children(path, node, kind, state, out)?,
                 }
                 if part.op != OpCode::GET_CHILDREN {
                     node.stat().append_to(out);
@@ -177,25 +181,25 @@ impl<'a> Reading<'a> {
 
     /// Appends the names of the ephemeral or of the persistent children. That tells something of
     /// each child's Stat, so the client must be allowed to read them all.
-    fn some_children(
+    fn filtered_children(
         &mut self,
         path: &str,
         node: Node<'a>,
         kind: u8,
-        tally: &mut Tally,
+        state: &mut MultiReadState,
         out: &mut Vec<u8>,
-    ) -> Result<(), Refused> {
-        let listed_bytes = self.tree.listed_bytes(node.id());
-        if listed_bytes > frame::MAX_BYTES {
-            self.excess = Some(Excess::Frame);
+    ) -> Result<(), ReadError> {
+        let child_list_bytes_of = self.tree.child_list_bytes_of(node.id());
+        if child_list_bytes_of > frame::MAX_BYTES {
+            self.exceeded_limit = Some(ExceededLimit::Frame);
             return Err(ErrorCode::MARSHALLING_ERROR.into());
         }
         // The whole list counts, also if a child fails it.
-        tally.other_bytes += listed_bytes + FILTERED_CHILD_BYTES * node.child_count();
+        state.other_bytes += child_list_bytes_of + FILTERED_CHILD_BYTES * node.child_count();
         let (start, mut count) = (out.len(), 0_i32);
         out.int(0);
         for (name, child) in node.child_nodes() {
-            self.permit_read(child, tally)?;
+            self.check_read_permission(child, state)?;
             let is_ephemeral = matches!(child.owner_kind(), OwnerKind::Ephemeral(_));
             if is_ephemeral == (kind == list_kind::EPHEMERAL) {
                 out.ustring(Some(name));
@@ -204,14 +208,18 @@ impl<'a> Reading<'a> {
         }
         out[start..start + 4].copy_from_slice(&count.to_be_bytes());
         let names_bytes = out.len() - start - 4;
-        tally.other_bytes = tally.other_bytes.saturating_sub(names_bytes);
+        state.other_bytes = state.other_bytes.saturating_sub(names_bytes);
         self.meter.read(path, names_bytes - 4 * count as usize);
         Ok(())
     }
 
-    fn permit_read(&self, node: Node<'_>, tally: &mut Tally) -> Result<(), ErrorCode> {
+    fn check_read_permission(
+        &self,
+        node: Node<'_>,
+        state: &mut MultiReadState,
+    ) -> Result<(), ErrorCode> {
         let is_permitted = self.tree.is_open(node.id())
-            || tally.permissions.permits(self.schemes, node.acl(), perms::READ, self.identities);
+            || state.permissions.permits(self.schemes, node.acl(), perms::READ, self.identities);
         if is_permitted { Ok(()) } else { Err(ErrorCode::NO_AUTH) }
     }
 }

@@ -4,13 +4,13 @@
 //! Writer and reader can be different releases, so a format version never changes. The decoder
 //! accepts only what the encoder can write, and rejects values that would overflow in the core.
 
-use super::{Connection, ParkedRead, Paths, Serving, State, TrackedSession};
+use super::{Connection, ExportedRead, Paths, Serving, State, TrackedSession};
 use core::net::{Ipv4Addr, SocketAddr, SocketAddrV6};
 use oxkeeper_auth::Identity;
 use oxkeeper_proto::collections::HashMap;
 use oxkeeper_proto::{Mark, Milestone, OpCode, SessionId, Zxid};
 use oxkeeper_tree::shared::Shared;
-use oxkeeper_tree::watches::Kinds;
+use oxkeeper_tree::watches::WatchKinds;
 use oxkeeper_zab::ServingState;
 
 /// The version that this release writes.
@@ -108,7 +108,7 @@ impl<W: FnMut(&[u8])> Encoder<W> {
             out.i32(session.resumed_ms);
             out.u64(session.left_ms);
         });
-        self.list(&state.heard, |out, (session, timeout_ms)| {
+        self.list(&state.touched_sessions, |out, (session, timeout_ms)| {
             out.i64(session.0);
             out.i32(*timeout_ms);
         });
@@ -150,13 +150,13 @@ impl<W: FnMut(&[u8])> Encoder<W> {
         self.i64(connection.established_ms);
         self.flags([
             connection.is_by_secure_port,
-            connection.knows_read_only,
-            connection.has_left,
+            connection.supports_read_only,
+            connection.has_peer_closed,
             connection.is_sasl_finished,
             connection.is_resumed,
             connection.is_superseded,
         ]);
-        self.u32(connection.offered);
+        self.u32(connection.keeper_features);
         self.list(&connection.identities, |out, identity| {
             out.bytes(identity.scheme.as_bytes());
             out.bytes(identity.id.as_bytes());
@@ -253,7 +253,7 @@ impl<'a> Decoder<'a> {
                     left_ms: input.time()?,
                 })
             })?,
-            heard: self.list(|input| Ok((input.session()?, input.i32()?)))?,
+            touched_sessions: self.list(|input| Ok((input.session()?, input.i32()?)))?,
             bans: self.list(|input| Ok((input.session()?, input.time()?)))?,
             connections: self.connections(version, &mut paths)?,
             paths,
@@ -301,8 +301,8 @@ impl<'a> Decoder<'a> {
             (self.time_or_never()?, Zxid(self.i64()?), self.i64()?);
         let [
             is_by_secure_port,
-            knows_read_only,
-            has_left,
+            supports_read_only,
+            has_peer_closed,
             is_sasl_finished,
             is_resumed,
             is_superseded,
@@ -315,20 +315,20 @@ impl<'a> Decoder<'a> {
             since,
             established_ms,
             is_by_secure_port,
-            knows_read_only,
-            has_left,
+            supports_read_only,
+            has_peer_closed,
             is_sasl_finished,
             is_resumed,
             is_superseded,
-            offered: self.u32()?,
+            keeper_features: self.u32()?,
             identities: self.list(|input| Ok(Identity::new(input.text()?, input.text()?)))?,
             watches: self.list(|input| {
-                let (path, kinds) = (path(input)?, Kinds::from_bits(input.u8()?));
+                let (path, kinds) = (path(input)?, WatchKinds::from_bits(input.u8()?));
                 Ok((path, kinds.ok_or(FormatError::Invalid("watch type"))?))
             })?,
             statistics: self.list(Self::u64)?,
             parked: self.list(|input| {
-                Ok(ParkedRead {
+                Ok(ExportedRead {
                     xid: input.i32()?,
                     op: OpCode(input.i32()?),
                     body: input.bytes()?.to_vec(),

@@ -6,7 +6,7 @@ use core::net::SocketAddr;
 use oxkeeper_auth::Identity;
 use oxkeeper_proto::collections::HashSet;
 use oxkeeper_proto::{Milestone, OpCode, SessionId, Zxid};
-use oxkeeper_tree::watches::Kinds;
+use oxkeeper_tree::watches::WatchKinds;
 use oxkeeper_zab::ServingState;
 use std::fmt;
 
@@ -28,7 +28,7 @@ pub struct State {
     /// The sessions that expire on this server: local ones, and all of a standalone server.
     pub sessions: Vec<TrackedSession>,
     /// Sessions that it has heard from and not reported to the leader, with their timeouts.
-    pub heard: Vec<(SessionId, i32)>,
+    pub touched_sessions: Vec<(SessionId, i32)>,
     /// Sessions that an operator is closing, each with the time until which reconnects are banned.
     pub bans: Vec<(SessionId, u64)>,
     /// The paths that the connections watch.
@@ -111,7 +111,7 @@ pub struct TrackedSession {
 
 /// A read that has waited for memory, or for its client to take earlier replies.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ParkedRead {
+pub struct ExportedRead {
     /// xid of the request.
     pub xid: i32,
     /// Its operation, as the front has translated it.
@@ -141,9 +141,9 @@ pub struct Connection {
     /// Whether it has connected to the secure client port.
     pub is_by_secure_port: bool,
     /// Whether the client's protocol has the flag for read-only servers.
-    pub knows_read_only: bool,
+    pub supports_read_only: bool,
     /// Whether the client has closed its side.
-    pub has_left: bool,
+    pub has_peer_closed: bool,
     /// Whether it has had its one SASL exchange, successful or not.
     pub is_sasl_finished: bool,
     /// Whether it has resumed its session, so that its xids are not used as cxids.
@@ -151,15 +151,15 @@ pub struct Connection {
     /// Whether its session has written through another server since it last wrote here.
     pub is_superseded: bool,
     /// The extensions of the protocol that it was offered, one bit each.
-    pub offered: u32,
+    pub keeper_features: u32,
     /// The client's identities, in the order that `whoAmI` shows.
     pub identities: Vec<Identity>,
     /// Its watches, by their index in [`State::paths`].
-    pub watches: Vec<(u32, Kinds)>,
+    pub watches: Vec<(u32, WatchKinds)>,
     /// Its statistics, in an order that only the front knows.
     pub statistics: Vec<u64>,
     /// Reads that are answered before anything else is read.
-    pub parked: Vec<ParkedRead>,
+    pub parked: Vec<ExportedRead>,
     /// Bytes that come before those in the socket: whole frames that the front has received and
     /// not handled, and behind them what the caller has buffered.
     pub unread: Vec<u8>,

@@ -12,7 +12,9 @@
 //!
 //! A check does nothing when it is applied, so it may name a missing znode.
 
-use super::{BadMulti, CreateKind, WriteRequest, create_flags, part_ops, read_create_of_multi};
+use super::{
+    BadMulti, CreateKind, WriteRequest, create_flags, multi_op_codes, read_create_in_multi,
+};
 use oxkeeper_proto::clickhouse::{Features, RemoveRecursiveRequest};
 use oxkeeper_proto::records::{CheckVersionRequest, MultiHeader};
 use oxkeeper_proto::txn::Txn;
@@ -74,7 +76,7 @@ impl<'a> KeeperWrite<'a> {
         };
         match op {
             OpCode::MULTI | OpCode::KEEPER_MULTI => {
-                part_ops(body).fold(Features::NONE, |all, op| all | of(op))
+                multi_op_codes(body).fold(Features::NONE, |all, op| all | of(op))
             }
             op => of(op),
         }
@@ -91,8 +93,8 @@ impl<'a> KeeperWrite<'a> {
         })
     }
 
-    /// See [`WriteRequest::can_become`].
-    pub(crate) fn can_become(&self, txn: &Txn<'_>) -> bool {
+    /// See [`WriteRequest::matches_txn`].
+    pub(crate) fn matches_txn(&self, txn: &Txn<'_>) -> bool {
         matches!(txn, Txn::Multi(entries) if self.count_entries(entries).is_some())
     }
 
@@ -126,7 +128,7 @@ impl<'a> Part<'a> {
             }
             OpCode::REMOVE_RECURSIVE => Self::RemoveRecursive(RemoveRecursiveRequest::read(r)?),
             OpCode::CREATE | OpCode::CREATE2 | OpCode::CREATE_CONTAINER | OpCode::CREATE_TTL => {
-                Self::Plain(read_create_of_multi(op, r).map_err(|_: BadMulti| not_allowed)?)
+                Self::Plain(read_create_in_multi(op, r).map_err(|_: BadMulti| not_allowed)?)
             }
             OpCode::SET_DATA | OpCode::DELETE | OpCode::CHECK => {
                 Self::Plain(WriteRequest::read(op, r)?)
@@ -155,11 +157,11 @@ impl<'a> Part<'a> {
         let is_single = match self {
             // A failed multi has one error for each part.
             _ if matches!(first, Txn::Error(_)) => true,
-            Self::Plain(write) => write.can_become(first),
+            Self::Plain(write) => write.matches_txn(first),
             Self::CheckNotExists(_) => is_no_effect,
             Self::CreateIfNotExists(create) => {
                 let is_at_path = first.new_node().is_some_and(|node| node.path == path);
-                is_no_effect || (is_at_path && create.can_become(first))
+                is_no_effect || (is_at_path && create.matches_txn(first))
             }
             Self::RemoveRecursive(_) if is_no_effect => true,
             Self::RemoveRecursive(_) => return count_deletes(path, entries),

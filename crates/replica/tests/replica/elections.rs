@@ -1,5 +1,4 @@
-//! Clients of members that live through an election stay connected, and each of their requests is
-//! carried out once.
+//! Clients stay connected during an election, and each of their requests is executed once.
 
 use crate::ensemble::{Client, Ensemble, create, get, set};
 use oxkeeper_proto::{ErrorCode, Mutant, SessionId, mutant};
@@ -22,7 +21,7 @@ fn a_request_that_the_old_leader_never_read_is_resubmitted() {
         world.send(client, &create(1, "/a", 0));
         assert_eq!(answers(&mut world, client), [(1, 0)]);
 
-        world.stop(leader);
+        world.pause(leader);
         for frame in [create(2, "/once", 0), get(3, "/once"), set(4, "/a", "last")] {
             world.send(client, &frame);
         }
@@ -40,7 +39,7 @@ fn a_request_that_the_old_leader_never_read_is_resubmitted() {
             followers.map(|at| world.data(at, "/a")),
             [Some("last".to_owned()), Some("last".to_owned())]
         );
-        assert_eq!(world.handed_on(client.member), 2);
+        assert_eq!(world.resubmitted_count(client.member), 2);
         assert!(clients.into_iter().all(|client| !world.is_closed(client)));
     }
 }
@@ -52,20 +51,20 @@ fn a_request_in_the_history_of_the_new_leader_is_answered_and_not_repeated() {
         world.keep_clients();
         let (leader, followers) = (world.leader(), world.followers());
         let client = world.client(followers[writer], 30_000);
-        followers.into_iter().for_each(|at| world.members[at].is_log_stuck = true);
+        followers.into_iter().for_each(|at| world.members[at].is_log_stalled = true);
         world.send(client, &create(1, "/once", 0));
         world.send(client, &create(2, "/once", 0));
         world.send(client, &get(3, "/once"));
         assert_eq!(answers(&mut world, client), []);
         world.kill(leader);
-        followers.into_iter().for_each(|at| world.release_log(at));
+        followers.into_iter().for_each(|at| world.resume_log(at));
         world.wait_for_leader_after(leader);
         assert_eq!(
             answers(&mut world, client),
             [(1, 0), (2, ErrorCode::NODE_EXISTS.0), (3, 0)],
             "writer {writer}"
         );
-        assert_eq!((world.handed_on(client.member), world.is_closed(client)), (0, false));
+        assert_eq!((world.resubmitted_count(client.member), world.is_closed(client)), (0, false));
     }
 }
 
@@ -75,15 +74,15 @@ fn rejoining_the_same_leader_does_not_repeat_a_proposed_write() {
     world.keep_clients();
     let [one, other] = world.followers();
     let client = world.client(one, 30_000);
-    [one, other].into_iter().for_each(|at| world.members[at].is_log_stuck = true);
+    [one, other].into_iter().for_each(|at| world.members[at].is_log_stalled = true);
     world.send(client, &create(1, "/once", 0));
     world.send(client, &get(2, "/once"));
     world.reset_links(one);
     assert_eq!(answers(&mut world, client), []);
-    world.release_log(one);
+    world.resume_log(one);
     world.wait_for_leader_after(other);
     assert_eq!(answers(&mut world, client), [(1, 0), (2, 0)]);
-    assert_eq!((world.handed_on(one), world.is_closed(client)), (0, false));
+    assert_eq!((world.resubmitted_count(one), world.is_closed(client)), (0, false));
 }
 
 #[test]
@@ -94,11 +93,11 @@ fn rejoining_the_same_leader_resubmits_an_unread_write() {
     let client = world.client(one, 30_000);
     world.send(client, &create(1, "/a", 0));
     assert_eq!(answers(&mut world, client), [(1, 0)]);
-    world.stop(leader);
+    world.pause(leader);
     world.send(client, &create(2, "/once", 0));
     world.send(client, &get(3, "/once"));
     world.reset_links(one);
-    world.go_on(leader, None);
+    world.resume(leader, None);
     world.wait_for_leader_after(3);
     assert_eq!(world.leader(), leader);
     assert_eq!(
@@ -106,7 +105,7 @@ fn rejoining_the_same_leader_resubmits_an_unread_write() {
         [(2, 0), (3, 0)],
         "the session is still that of its member"
     );
-    assert_eq!((world.handed_on(one), world.is_closed(client)), (1, false));
+    assert_eq!((world.resubmitted_count(one), world.is_closed(client)), (1, false));
 }
 
 #[test]
@@ -119,14 +118,14 @@ fn an_old_write_is_dropped_once_its_client_has_written_through_another_server() 
     assert_eq!(answers(&mut world, old), [(1, 0)]);
     // Neither this write nor the end of the connection has been read when the client returns
     // elsewhere.
-    world.stop(one);
+    world.pause(one);
     world.send(old, &set(2, "/a", "old"));
     let new = world.connect(other, 30_000, old.session);
-    assert_eq!(world.greeting(new), Some(old.session));
+    assert_eq!(world.connect_response(new), Some(old.session));
     world.send(new, &set(3, "/a", "new"));
     assert_eq!(answers(&mut world, new), [(3, 0)]);
     world.kill(leader);
-    world.go_on(one, Some(old));
+    world.resume(one, Some(old));
     world.wait_for_leader_after(leader);
     assert_eq!(
         [one, other].map(|at| world.data(at, "/a")),
@@ -144,9 +143,9 @@ fn a_moved_sessions_old_connection_cannot_write_after_a_leadership_transfer() {
         let (leader, followers) = (world.leader(), world.followers());
         let old = world.client(followers[from], 30_000);
         let new = world.connect(followers[to], 30_000, old.session);
-        assert_eq!(world.greeting(new), Some(old.session));
-        world.hand_over(leader);
-        world.pass(500);
+        assert_eq!(world.connect_response(new), Some(old.session));
+        world.transfer_leadership(leader);
+        world.advance(500);
         assert_ne!(world.leader(), leader);
         world.send(old, &create(1, "/a", 0));
         assert_eq!((answers(&mut world, old), world.is_closed(old)), (vec![], true));
@@ -161,20 +160,20 @@ fn a_held_write_is_not_proposed_during_a_leadership_transfer() {
     let mut world = Ensemble::new([0; 3]);
     world.keep_clients();
     let clients = [0, 1, 2].map(|at| world.client(at, 30_000));
-    world.hand_over(world.leader());
-    world.pass(500);
+    world.transfer_leadership(world.leader());
+    world.advance(500);
     let (leader, followers) = (world.leader(), world.followers());
-    world.delay_front(leader, true);
+    world.set_front_busy(leader, true);
     world.send(clients[leader], &create(1, "/a", 0));
     // An uncommitted write keeps the transfer open.
-    followers.into_iter().for_each(|at| world.members[at].is_log_stuck = true);
+    followers.into_iter().for_each(|at| world.members[at].is_log_stalled = true);
     world.send(clients[followers[0]], &create(1, "/b", 0));
-    world.hand_over(leader);
+    world.transfer_leadership(leader);
     let logged = world.members[leader].logged.len();
-    world.delay_front(leader, false);
+    world.set_front_busy(leader, false);
     assert_eq!(world.members[leader].logged.len(), logged);
-    followers.into_iter().for_each(|at| world.release_log(at));
-    world.pass(1000);
+    followers.into_iter().for_each(|at| world.resume_log(at));
+    world.advance(1000);
     assert_ne!(world.leader(), leader);
     assert_eq!(answers(&mut world, clients[leader]), [(1, 0)]);
 }
@@ -186,9 +185,9 @@ fn a_large_request_is_resubmitted_after_a_leader_pause() {
     let leader = world.leader();
     let client = world.client(world.followers()[0], 30_000);
     world.send(client, &create(1, "/a", 0));
-    world.stop(leader);
+    world.pause(leader);
     world.send(client, &set(2, "/a", &"x".repeat(100_000)));
-    world.pass(2000);
+    world.advance(2000);
     assert_eq!(
         (answers(&mut world, client), world.is_closed(client)),
         (vec![(1, 0), (2, 0)], false)
@@ -201,17 +200,26 @@ fn a_large_request_is_resubmitted_after_a_leader_pause() {
 fn each_failover_mutant_is_detected() {
     let tests: [(Mutant, fn()); 5] = [
         (Mutant::SettledEarly, rejoining_the_same_leader_does_not_repeat_a_proposed_write),
-        (Mutant::StrayedClientWrites, an_old_write_is_dropped_once_its_client_has_written_through_another_server),
+        (
+            Mutant::StrayedClientWrites,
+            an_old_write_is_dropped_once_its_client_has_written_through_another_server,
+        ),
         (Mutant::XidsShared, a_moved_sessions_old_connection_gets_no_reply),
-        (Mutant::MoveForgotten, a_moved_sessions_old_connection_cannot_write_after_a_leadership_transfer),
+        (
+            Mutant::MoveForgotten,
+            a_moved_sessions_old_connection_cannot_write_after_a_leadership_transfer,
+        ),
         (Mutant::ProposedDuringTransfer, a_held_write_is_not_proposed_during_a_leadership_transfer),
     ];
-    assert_eq!(tests.map(|(bug, _)| bug), [0, 1, 2, 3, 4].map(|at| Mutant::OF_ELECTIONS[at].0));
-    for (bug, test) in tests {
-        mutant::select(Some(bug));
+    assert_eq!(
+        tests.map(|(mutant, _)| mutant),
+        [0, 1, 2, 3, 4].map(|at| Mutant::FAILOVER_MUTANTS[at].0)
+    );
+    for (mutant, test) in tests {
+        mutant::select(Some(mutant));
         let outcome = std::panic::catch_unwind(test);
         mutant::select(None);
-        assert!(outcome.is_err(), "{bug:?}");
+        assert!(outcome.is_err(), "{mutant:?}");
     }
 }
 
@@ -221,14 +229,14 @@ fn writes_keep_their_order_when_a_leadership_transfer_fails() {
     let (leader, [one, other]) = (world.leader(), world.followers());
     let client = world.client(one, 30_000);
     world.send(client, &create(1, "/a", 0));
-    [one, other].into_iter().for_each(|at| world.members[at].is_log_stuck = true);
+    [one, other].into_iter().for_each(|at| world.members[at].is_log_stalled = true);
     world.send(client, &create(2, "/b", 0));
-    world.hand_over(leader);
+    world.transfer_leadership(leader);
     world.send(client, &set(3, "/a", "first"));
     // The leader learns of the time with this write.
     world.now_ms += 5000;
     world.send(client, &set(4, "/a", "second"));
-    [one, other].into_iter().for_each(|at| world.release_log(at));
+    [one, other].into_iter().for_each(|at| world.resume_log(at));
     assert_eq!(answers(&mut world, client), [(1, 0), (2, 0), (3, 0), (4, 0)]);
     assert_eq!(world.data(leader, "/a"), Some("second".to_owned()));
 }
@@ -239,16 +247,16 @@ fn new_clients_wait_for_a_leader() {
     world.keep_clients();
     let (leader, [one, other]) = (world.leader(), world.followers());
     let old = world.client(one, 30_000);
-    world.stop(other);
+    world.pause(other);
     world.kill(leader);
     let new = world.connect(one, 30_000, SessionId::NONE);
-    world.hang_up(old);
+    world.disconnect(old);
     let back = world.connect(one, 30_000, old.session);
-    assert_eq!([new, back].map(|client| world.greeting(client)), [None, None]);
-    world.go_on(other, None);
+    assert_eq!([new, back].map(|client| world.connect_response(client)), [None, None]);
+    world.resume(other, None);
     world.wait_for_leader_after(leader);
-    assert!(world.greeting(new).is_some_and(|session| session != SessionId::NONE));
-    assert_eq!(world.greeting(back), Some(old.session));
+    assert!(world.connect_response(new).is_some_and(|session| session != SessionId::NONE));
+    assert_eq!(world.connect_response(back), Some(old.session));
 }
 
 #[test]
@@ -259,10 +267,10 @@ fn clients_are_disconnected_after_a_second_without_a_quorum() {
     let client = world.client(one, 30_000);
     world.kill(other);
     world.kill(leader);
-    world.pass(900);
+    world.advance(900);
     world.send(client, &get(1, "/"));
     assert_eq!((answers(&mut world, client), world.is_closed(client)), (vec![(1, 0)], false));
-    world.pass(200);
+    world.advance(200);
     assert!(world.is_closed(client));
 }
 
@@ -272,16 +280,16 @@ fn a_leader_whose_links_are_closed_resigns_and_keeps_its_clients() {
     world.keep_clients();
     let (leader, followers) = (world.leader(), world.followers());
     let client = world.client(leader, 30_000);
-    followers.into_iter().for_each(|at| world.stop(at));
+    followers.into_iter().for_each(|at| world.pause(at));
     world.reset_links(leader);
     assert_eq!(world.role(leader), Role::Looking);
     world.send(client, &create(1, "/a", 0));
-    followers.into_iter().for_each(|at| world.go_on(at, None));
+    followers.into_iter().for_each(|at| world.resume(at, None));
     world.wait_for_leader_after(3);
     assert_eq!((answers(&mut world, client), world.is_closed(client)), (vec![(1, 0)], false));
 }
 
-/// The small write behind the large one must not be carried out in its place.
+/// The small write behind the large one must not be executed in its place.
 #[test]
 fn a_large_request_is_not_resubmitted_after_a_leader_crash() {
     for (local_sessions, writer) in
@@ -293,7 +301,7 @@ fn a_large_request_is_not_resubmitted_after_a_leader_crash() {
         let [client, neighbour] = [0, 1].map(|_| world.client(followers[writer], 30_000));
         world.send(client, &create(1, "/a", 0));
         assert_eq!(answers(&mut world, client), [(1, 0)]);
-        world.stop(leader);
+        world.pause(leader);
         world.send(client, &set(2, "/a", &"x".repeat(100_000)));
         world.send(client, &set(3, "/a", "small"));
         world.send(neighbour, &create(1, "/b", 0));
@@ -317,10 +325,10 @@ fn a_moved_sessions_old_connection_gets_no_reply() {
         let (leader, [one, other]) = (world.leader(), world.followers());
         let old = world.client(one, 30_000);
         let new = world.connect([leader, other][new_home], 30_000, old.session);
-        assert_eq!(world.greeting(new), Some(old.session));
-        [one, other].into_iter().for_each(|at| world.members[at].is_log_stuck = true);
+        assert_eq!(world.connect_response(new), Some(old.session));
+        [one, other].into_iter().for_each(|at| world.members[at].is_log_stalled = true);
         [new, old].into_iter().for_each(|client| world.send(client, &create(1, "/a", 0)));
-        [one, other].into_iter().for_each(|at| world.release_log(at));
+        [one, other].into_iter().for_each(|at| world.resume_log(at));
         assert_eq!(answers(&mut world, new), [(1, 0)]);
         assert_eq!((answers(&mut world, old), world.is_closed(old)), (vec![], true));
     }
@@ -335,11 +343,11 @@ fn a_renegotiated_longer_session_timeout_survives_an_election() {
         let (leader, followers) = (world.leader(), world.followers());
         let first = world.client(leader, 4000);
         let client = world.connect(followers[home], 30_000, first.session);
-        assert_eq!(world.greeting(client), Some(first.session));
-        world.pass(2000);
+        assert_eq!(world.connect_response(client), Some(first.session));
+        world.advance(2000);
         world.kill(leader);
         world.wait_for_leader_after(leader);
-        world.pass(10_000);
+        world.advance(10_000);
         assert!(!world.is_closed(client), "at member {}", followers[home]);
     }
 }

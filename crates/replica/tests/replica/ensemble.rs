@@ -30,12 +30,12 @@ const MAX_LENGTH: i32 = 1 << 20;
 
 /// The output buffers of a member's clients.
 #[derive(Default)]
-struct Wires {
+struct Sockets {
     out: Vec<Vec<u8>>,
     closed: Vec<u32>,
 }
 
-impl Outlets for Wires {
+impl Outlets for Sockets {
     fn out(&mut self, slot: u32) -> &mut Vec<u8> {
         if self.out.len() <= slot as usize {
             self.out.resize(slot as usize + 1, Vec::new());
@@ -49,10 +49,10 @@ impl Outlets for Wires {
 }
 
 /// Input that waits for a stalled member.
-enum Mail {
+enum QueuedInput {
     Core(Input),
     Frame(u32, Vec<u8>),
-    HungUp(u32),
+    Disconnected(u32),
 }
 
 pub struct Member {
@@ -62,14 +62,14 @@ pub struct Member {
     shared: Arc<FrontShared>,
     schemes: Arc<Schemes>,
     limits: Arc<Limits>,
-    wires: Wires,
+    sockets: Sockets,
     commits: Vec<Commit>,
     offset_ms: u64,
     is_listening: bool,
-    stands_since_ms: Option<u64>,
-    mail: VecDeque<Mail>,
-    /// Whether its log is stalled. Writes become durable with [`Ensemble::release_log`].
-    pub is_log_stuck: bool,
+    paused_since_ms: Option<u64>,
+    queued_inputs: VecDeque<QueuedInput>,
+    /// Whether its log is stalled. Writes become durable with [`Ensemble::resume_log`].
+    pub is_log_stalled: bool,
     /// Whether its front leaves the inbox alone.
     is_front_busy: bool,
     unsynced: Vec<Input>,
@@ -87,7 +87,7 @@ pub struct Client {
     pub session: SessionId,
 }
 
-type Tamper = Box<dyn FnMut(&mut Packet)>;
+type PacketMutator = Box<dyn FnMut(&mut Packet)>;
 
 pub struct Ensemble {
     pub members: Vec<Member>,
@@ -96,12 +96,12 @@ pub struct Ensemble {
     links: BTreeMap<(usize, LinkId), (usize, LinkId)>,
     next_link: u64,
     /// What is on its way, in order.
-    mails: VecDeque<(usize, Mail)>,
+    deliveries: VecDeque<(usize, QueuedInput)>,
     is_delivering: bool,
     /// Changes packets of the leader.
-    pub tamper: Option<Tamper>,
+    pub mutate_packet: Option<PacketMutator>,
     /// The members that have closed a link, and how many transactions they had logged then.
-    pub hung_up: Vec<(usize, usize)>,
+    pub closed_links: Vec<(usize, usize)>,
 }
 
 impl Ensemble {
@@ -120,16 +120,16 @@ impl Ensemble {
             now_ms: 1_000_000,
             links: BTreeMap::new(),
             next_link: 1,
-            mails: VecDeque::new(),
+            deliveries: VecDeque::new(),
             is_delivering: false,
-            tamper: None,
-            hung_up: Vec::new(),
+            mutate_packet: None,
+            closed_links: Vec::new(),
         };
         for (at, peer) in [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)] {
             ensemble.handle(at, Input::ElectionLink { peer: Sid(peer + 1), is_up: true });
         }
         for _ in 0..1000 {
-            ensemble.pass(STEP_MS);
+            ensemble.advance(STEP_MS);
             if ensemble.is_serving() {
                 return ensemble;
             }
@@ -164,12 +164,12 @@ impl Ensemble {
     }
 
     /// Advances the clocks and lets running members handle their timers.
-    pub fn pass(&mut self, ms: u64) {
+    pub fn advance(&mut self, ms: u64) {
         let end_ms = self.now_ms + ms;
         while self.now_ms < end_ms {
             self.now_ms = end_ms.min(self.now_ms + STEP_MS);
             for at in 0..3 {
-                if self.members[at].stands_since_ms.is_none() {
+                if self.members[at].paused_since_ms.is_none() {
                     self.handle(at, Input::Tick);
                 }
             }
@@ -177,18 +177,18 @@ impl Ensemble {
     }
 
     /// Stalls a member.
-    pub fn stop(&mut self, at: usize) {
-        self.members[at].stands_since_ms = Some(self.now(at).mono_ms);
+    pub fn pause(&mut self, at: usize) {
+        self.members[at].paused_since_ms = Some(self.now(at).mono_ms);
     }
 
     /// Resumes a stalled member, which reads its input. That of the client `later` comes last.
-    pub fn go_on(&mut self, at: usize, later: Option<Client>) {
-        let Some(since_ms) = self.members[at].stands_since_ms.take() else { return };
+    pub fn resume(&mut self, at: usize, later: Option<Client>) {
+        let Some(since_ms) = self.members[at].paused_since_ms.take() else { return };
         self.handle(at, Input::Stalled { since_ms });
-        let is_later = |mail: &Mail| matches!((mail, later), (Mail::Frame(slot, _) | Mail::HungUp(slot), Some(later)) if *slot == later.slot);
-        let (last, first): (Vec<Mail>, Vec<Mail>) =
-            std::mem::take(&mut self.members[at].mail).into_iter().partition(is_later);
-        first.into_iter().chain(last).for_each(|mail| self.deliver(at, mail));
+        let is_later = |queued_inputs: &QueuedInput| matches!((queued_inputs, later), (QueuedInput::Frame(slot, _) | QueuedInput::Disconnected(slot), Some(later)) if *slot == later.slot);
+        let (last, first): (Vec<QueuedInput>, Vec<QueuedInput>) =
+            std::mem::take(&mut self.members[at].queued_inputs).into_iter().partition(is_later);
+        first.into_iter().chain(last).for_each(|queued_inputs| self.deliver(at, queued_inputs));
     }
 
     /// Lets all members keep their clients over elections.
@@ -204,26 +204,26 @@ impl Ensemble {
         self.members.iter_mut().for_each(|member| member.core.set_slices(slices));
     }
 
-    /// Ends a member for good. The others notice it by their links.
+    /// Kills a member. The others notice it by their links.
     pub fn kill(&mut self, at: usize) {
-        self.stop(at);
+        self.pause(at);
         self.members[at].is_listening = false;
         let ends: Vec<(usize, LinkId)> =
             self.links.iter().filter(|((from, _), _)| *from == at).map(|(_, to)| *to).collect();
         self.links.retain(|(from, _), (to, _)| *from != at && *to != at);
         for (to, link) in ends {
-            self.mail(to, Mail::Core(Input::LinkDown { link }));
+            self.queued_inputs(to, QueuedInput::Core(Input::LinkDown { link }));
         }
         for other in (0..3).filter(|other| *other != at) {
-            self.mail(
+            self.queued_inputs(
                 other,
-                Mail::Core(Input::ElectionLink { peer: Sid(at as i64 + 1), is_up: false }),
+                QueuedInput::Core(Input::ElectionLink { peer: Sid(at as i64 + 1), is_up: false }),
             );
         }
     }
 
-    /// Asks a leader to hand over and to go on as a follower.
-    pub fn hand_over(&mut self, at: usize) {
+    /// Asks a leader to transfer its leadership and become a follower.
+    pub fn transfer_leadership(&mut self, at: usize) {
         self.handle(at, Input::HandOver { departure: Departure::Follow, to: None });
     }
 
@@ -237,17 +237,17 @@ impl Ensemble {
             .collect();
         for (member, number) in links.into_iter().flatten() {
             self.links.remove(&(member, number));
-            self.members[member].mail.retain(
-                |mail| !matches!(mail, Mail::Core(Input::Packet { link, .. }) if *link == number),
+            self.members[member].queued_inputs.retain(
+                |queued_inputs| !matches!(queued_inputs, QueuedInput::Core(Input::Packet { link, .. }) if *link == number),
             );
-            self.mail(member, Mail::Core(Input::LinkDown { link: number }));
+            self.queued_inputs(member, QueuedInput::Core(Input::LinkDown { link: number }));
         }
     }
 
     /// Waits until all other members serve again.
     pub fn wait_for_leader_after(&mut self, dead: usize) {
         for _ in 0..1000 {
-            self.pass(STEP_MS);
+            self.advance(STEP_MS);
             if (0..3).filter(|at| *at != dead).all(|at| self.members[at].core.peer().is_serving()) {
                 return;
             }
@@ -255,35 +255,35 @@ impl Ensemble {
         panic!("no leader has been elected");
     }
 
-    /// Returns how many requests of a member's clients were handed on to another leader.
-    pub fn handed_on(&self, at: usize) -> u64 {
+    /// Returns how many requests of a member's clients were resubmitted to another leader.
+    pub fn resubmitted_count(&self, at: usize) -> u64 {
         self.members[at].core.counts().handed_on
     }
 
     /// Makes all writes of a stalled log durable.
-    pub fn release_log(&mut self, at: usize) {
-        self.members[at].is_log_stuck = false;
+    pub fn resume_log(&mut self, at: usize) {
+        self.members[at].is_log_stalled = false;
         for input in std::mem::take(&mut self.members[at].unsynced) {
             self.handle(at, input);
         }
     }
 
-    fn mail(&mut self, at: usize, mail: Mail) {
-        match self.members[at].stands_since_ms {
-            Some(_) => self.members[at].mail.push_back(mail),
-            None => self.deliver(at, mail),
+    fn queued_inputs(&mut self, at: usize, queued_inputs: QueuedInput) {
+        match self.members[at].paused_since_ms {
+            Some(_) => self.members[at].queued_inputs.push_back(queued_inputs),
+            None => self.deliver(at, queued_inputs),
         }
     }
 
-    fn deliver(&mut self, at: usize, mail: Mail) {
+    fn deliver(&mut self, at: usize, queued_inputs: QueuedInput) {
         let now = self.now(at);
-        match mail {
-            Mail::Core(input) => return self.handle(at, input),
-            Mail::Frame(slot, bytes) => {
-                let Member { front, tree, wires, .. } = &mut self.members[at];
-                front.frame(now, tree, slot, &bytes, wires.out(slot));
+        match queued_inputs {
+            QueuedInput::Core(input) => return self.handle(at, input),
+            QueuedInput::Frame(slot, bytes) => {
+                let Member { front, tree, sockets, .. } = &mut self.members[at];
+                front.frame(now, tree, slot, &bytes, sockets.out(slot));
             }
-            Mail::HungUp(slot) => self.members[at].front.closed(slot),
+            QueuedInput::Disconnected(slot) => self.members[at].front.closed(slot),
         }
         self.submit(at);
     }
@@ -294,12 +294,12 @@ impl Ensemble {
         }
     }
 
-    /// Passes an input to a core and carries out the outputs of all members.
+    /// Passes an input to a core and executes the outputs of all members.
     fn handle(&mut self, at: usize, input: Input) {
         let now = self.now(at);
         let member = &mut self.members[at];
         member.core.handle(now, &member.tree, input);
-        let mut mails: Vec<(usize, Mail)> = Vec::new();
+        let mut deliveries: Vec<(usize, QueuedInput)> = Vec::new();
         while let Some(output) = self.members[at].core.poll() {
             let member = &mut self.members[at];
             match output {
@@ -307,18 +307,18 @@ impl Ensemble {
                     member.logged.push(zxid);
                     member.payloads.push(payload);
                     let synced = Input::LogSynced { through: zxid };
-                    if member.is_log_stuck {
+                    if member.is_log_stalled {
                         member.unsynced.push(synced)
                     } else {
-                        mails.push((at, Mail::Core(synced)))
+                        deliveries.push((at, QueuedInput::Core(synced)))
                     }
                 }
                 Output::Disk(DiskStep::Barrier(step)) => {
                     let done = Input::Done { step };
-                    if member.is_log_stuck {
+                    if member.is_log_stalled {
                         member.unsynced.push(done)
                     } else {
-                        mails.push((at, Mail::Core(done)))
+                        deliveries.push((at, QueuedInput::Core(done)))
                     }
                 }
                 Output::Apply(commits) => member.commits.extend(commits),
@@ -335,19 +335,24 @@ impl Ensemble {
                         .push(Item::Serve(service));
                     assert_ne!(service, Service::ReadOnly);
                 }
-                Output::CatchUp => mails
-                    .push((at, Mail::Core(Input::Applied { through: member.tree.last_zxid() }))),
+                Output::CatchUp => deliveries.push((
+                    at,
+                    QueuedInput::Core(Input::Applied { through: member.tree.last_zxid() }),
+                )),
                 Output::Peer(PeerStep::Listen { on, .. }) => member.is_listening = on,
                 Output::Peer(PeerStep::Notify { to, message }) => {
-                    mails.push((
+                    deliveries.push((
                         to.0 as usize - 1,
-                        Mail::Core(Input::Notification { from: Sid(at as i64 + 1), message }),
+                        QueuedInput::Core(Input::Notification {
+                            from: Sid(at as i64 + 1),
+                            message,
+                        }),
                     ));
                 }
                 Output::Peer(PeerStep::Dial { link, leader, .. }) => {
                     let leader = leader.0 as usize - 1;
                     if !self.members[leader].is_listening {
-                        mails.push((at, Mail::Core(Input::LinkDown { link })));
+                        deliveries.push((at, QueuedInput::Core(Input::LinkDown { link })));
                         continue;
                     }
                     let accepted = LinkId(self.next_link);
@@ -356,27 +361,29 @@ impl Ensemble {
                         ((at, link), (leader, accepted)),
                         ((leader, accepted), (at, link)),
                     ]);
-                    mails.extend([
-                        (leader, Mail::Core(Input::LinkUp { link: accepted })),
-                        (at, Mail::Core(Input::LinkUp { link })),
+                    deliveries.extend([
+                        (leader, QueuedInput::Core(Input::LinkUp { link: accepted })),
+                        (at, QueuedInput::Core(Input::LinkUp { link })),
                     ]);
                 }
                 Output::Peer(PeerStep::Send { link, mut packet }) => {
                     let Some((to, its_link)) = self.links.get(&(at, link)).copied() else {
                         continue;
                     };
-                    if let (Role::Leading, Some(tamper)) =
-                        (self.members[at].core.peer().role(), &mut self.tamper)
+                    if let (Role::Leading, Some(mutate_packet)) =
+                        (self.members[at].core.peer().role(), &mut self.mutate_packet)
                     {
-                        tamper(&mut packet);
+                        mutate_packet(&mut packet);
                     }
-                    mails.push((to, Mail::Core(Input::Packet { link: its_link, packet })));
+                    deliveries
+                        .push((to, QueuedInput::Core(Input::Packet { link: its_link, packet })));
                 }
                 Output::Peer(PeerStep::Close { link }) => {
-                    self.hung_up.push((at, self.members[at].logged.len()));
+                    self.closed_links.push((at, self.members[at].logged.len()));
                     if let Some((to, its_link)) = self.links.remove(&(at, link)) {
                         self.links.remove(&(to, its_link));
-                        mails.push((to, Mail::Core(Input::LinkDown { link: its_link })));
+                        deliveries
+                            .push((to, QueuedInput::Core(Input::LinkDown { link: its_link })));
                     }
                 }
                 Output::Peer(PeerStep::Synchronise { .. }) => {
@@ -385,11 +392,11 @@ impl Ensemble {
                 Output::Disk(_) | Output::Config(_) => {}
             }
         }
-        self.mails.extend(mails);
+        self.deliveries.extend(deliveries);
         self.apply(at);
         if !std::mem::replace(&mut self.is_delivering, true) {
-            while let Some((to, mail)) = self.mails.pop_front() {
-                self.mail(to, mail);
+            while let Some((to, queued_inputs)) = self.deliveries.pop_front() {
+                self.queued_inputs(to, queued_inputs);
             }
             self.is_delivering = false;
         }
@@ -397,7 +404,7 @@ impl Ensemble {
 
     fn apply(&mut self, at: usize) {
         let now = self.now(at);
-        let Member { tree, shared, schemes, commits, front, wires, is_front_busy, .. } =
+        let Member { tree, shared, schemes, commits, front, sockets, is_front_busy, .. } =
             &mut self.members[at];
         if commits.is_empty()
             && (*is_front_busy || shared.inbox.lock().expect("one thread").is_empty())
@@ -413,7 +420,7 @@ impl Ensemble {
             &mut (),
         );
         if !*is_front_busy {
-            front.drain(now, tree, wires);
+            front.drain(now, tree, sockets);
         }
         self.submit(at);
         let through = self.members[at].tree.last_zxid();
@@ -421,7 +428,7 @@ impl Ensemble {
     }
 
     /// Lets a front ignore its inbox, or handle it again.
-    pub fn delay_front(&mut self, at: usize, is_busy: bool) {
+    pub fn set_front_busy(&mut self, at: usize, is_busy: bool) {
         self.members[at].is_front_busy = is_busy;
         self.apply(at);
     }
@@ -431,7 +438,7 @@ impl Ensemble {
         let now = self.now(member);
         let slot =
             self.members[member].front.accept(now, "127.0.0.1:4000".parse().expect("an address"));
-        self.members[member].wires.out(slot).clear();
+        self.members[member].sockets.out(slot).clear();
         let password = if session == SessionId::NONE { [0; 16] } else { session.password() };
         let request = ConnectRequest {
             protocol_version: 0,
@@ -440,34 +447,34 @@ impl Ensemble {
             session_id: session.0,
             passwd: Some(&password),
         };
-        self.mail(member, Mail::Frame(slot, request.to_bytes()));
+        self.queued_inputs(member, QueuedInput::Frame(slot, request.to_bytes()));
         Client { member, slot, session }
     }
 
     /// Connects a client with a new session.
     pub fn client(&mut self, member: usize, time_out: i32) -> Client {
         let client = self.connect(member, time_out, SessionId::NONE);
-        Client { session: self.greeting(client).expect("a session"), ..client }
+        Client { session: self.connect_response(client).expect("a session"), ..client }
     }
 
     /// Returns the session in the connect response, if it has arrived.
-    pub fn greeting(&mut self, client: Client) -> Option<SessionId> {
-        let sent = std::mem::take(self.members[client.member].wires.out(client.slot));
+    pub fn connect_response(&mut self, client: Client) -> Option<SessionId> {
+        let sent = std::mem::take(self.members[client.member].sockets.out(client.slot));
         (!sent.is_empty())
             .then(|| SessionId(i64::from_be_bytes(sent[12..20].try_into().expect("eight bytes"))))
     }
 
     pub fn send(&mut self, client: Client, frame: &[u8]) {
-        self.mail(client.member, Mail::Frame(client.slot, frame.to_vec()));
+        self.queued_inputs(client.member, QueuedInput::Frame(client.slot, frame.to_vec()));
     }
 
-    pub fn hang_up(&mut self, client: Client) {
-        self.mail(client.member, Mail::HungUp(client.slot));
+    pub fn disconnect(&mut self, client: Client) {
+        self.queued_inputs(client.member, QueuedInput::Disconnected(client.slot));
     }
 
     /// Returns xid, error and body of the received replies.
     pub fn replies(&mut self, client: Client) -> Vec<(i32, i32, Vec<u8>)> {
-        let sent = std::mem::take(self.members[client.member].wires.out(client.slot));
+        let sent = std::mem::take(self.members[client.member].sockets.out(client.slot));
         let mut rest = &sent[..];
         let mut replies = Vec::new();
         while !rest.is_empty() {
@@ -482,7 +489,7 @@ impl Ensemble {
 
     /// Returns whether the server has closed the connection.
     pub fn is_closed(&self, client: Client) -> bool {
-        self.members[client.member].wires.closed.contains(&client.slot)
+        self.members[client.member].sockets.closed.contains(&client.slot)
     }
 
     /// Returns the data of a node on one member.
@@ -561,13 +568,13 @@ fn member(
         shared,
         schemes,
         limits,
-        wires: Wires::default(),
+        sockets: Sockets::default(),
         commits: Vec::new(),
         offset_ms,
         is_listening: false,
-        stands_since_ms: None,
-        mail: VecDeque::new(),
-        is_log_stuck: false,
+        paused_since_ms: None,
+        queued_inputs: VecDeque::new(),
+        is_log_stalled: false,
         is_front_busy: false,
         unsynced: Vec::new(),
         logged: Vec::new(),

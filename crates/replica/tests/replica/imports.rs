@@ -1,4 +1,4 @@
-//! No import cycle passes through a stage of a request or through the ClickHouse dialect.
+//! No import cycle passes through a stage of a request or through the ClickHouse extensions.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -24,7 +24,7 @@ fn imports(module: &str) -> BTreeSet<String> {
 
 #[test]
 fn request_processing_modules_have_no_import_cycles() {
-    for stage in ["clickhouse", "request", "read", "prepare", "apply", "audit", "refusals"] {
+    for stage in ["clickhouse", "request", "read", "prepare", "apply", "audit", "rejections"] {
         let (mut seen, mut chains) = (BTreeSet::new(), vec![vec![stage.to_owned()]]);
         while let Some(chain) = chains.pop() {
             for next in imports(chain.last().unwrap()) {

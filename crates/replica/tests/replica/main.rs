@@ -1,8 +1,8 @@
 //! Integration tests of `oxkeeper-replica`.
 
-mod denials;
 mod elections;
 mod ensemble;
+mod expired_replies;
 mod imports;
 mod local_sessions;
 mod order;

@@ -1,7 +1,7 @@
 //! The order of replies and events on a connection. The server has no log: each test decides when
 //! proposals are durable.
 
-mod neighbours;
+mod flow_control;
 
 use oxkeeper_auth::{SchemeOptions, Schemes};
 use oxkeeper_proto::acl::{open, to_records};
@@ -25,13 +25,13 @@ use std::sync::atomic::AtomicUsize;
 const MAX_LENGTH: i32 = 1 << 21;
 
 #[derive(Default)]
-struct Wires {
+struct Sockets {
     out: Vec<Vec<u8>>,
     closed: Vec<u32>,
     resumed: Vec<u32>,
 }
 
-impl Outlets for Wires {
+impl Outlets for Sockets {
     fn out(&mut self, slot: u32) -> &mut Vec<u8> {
         let at = slot as usize;
         if self.out.len() <= at {
@@ -55,21 +55,21 @@ struct World {
     shared: Arc<FrontShared>,
     schemes: Arc<Schemes>,
     limits: Arc<Limits>,
-    wires: Wires,
+    sockets: Sockets,
     proposed: Zxid,
     commits: Vec<Commit>,
-    tally: Tally,
+    meter: RecordingMeter,
 }
 
 /// Records the metrics.
 #[derive(Default)]
-struct Tally {
+struct RecordingMeter {
     written: Vec<(String, usize)>,
-    told: Vec<(EventType, usize)>,
+    notifications: Vec<(EventType, usize)>,
     applied: usize,
 }
 
-impl Meter for Tally {
+impl Meter for RecordingMeter {
     fn written(&mut self, path: &str, bytes: usize) {
         self.written.push((path.to_owned(), bytes));
     }
@@ -79,7 +79,7 @@ impl Meter for Tally {
     }
 
     fn notified(&mut self, kind: EventType, watchers: usize) {
-        self.told.push((kind, watchers));
+        self.notifications.push((kind, watchers));
     }
 }
 
@@ -117,10 +117,10 @@ impl World {
             shared,
             schemes,
             limits,
-            wires: Wires::default(),
+            sockets: Sockets::default(),
             proposed: Zxid::ZERO,
             commits: Vec::new(),
-            tally: Tally::default(),
+            meter: RecordingMeter::default(),
         }
     }
 
@@ -129,7 +129,7 @@ impl World {
     }
 
     fn frame(&mut self, slot: u32, bytes: &[u8]) -> Flow {
-        let flow = self.front.frame(self.now, &self.tree, slot, bytes, self.wires.out(slot));
+        let flow = self.front.frame(self.now, &self.tree, slot, bytes, self.sockets.out(slot));
         self.submit();
         flow
     }
@@ -162,11 +162,11 @@ impl World {
             &mut commits,
             &self.schemes,
             MAX_LENGTH,
-            &mut self.tally,
+            &mut self.meter,
         );
         assert_eq!(effects.digest_mismatches, [], "the announced digest is the tree's");
         self.handle(Input::Applied { through: self.tree.last_zxid() });
-        self.front.drain(self.now, &self.tree, &mut self.wires);
+        self.front.drain(self.now, &self.tree, &mut self.sockets);
         self.submit();
     }
 
@@ -197,14 +197,14 @@ impl World {
     /// Opens a session on a new connection and discards the connect response.
     fn client(&mut self) -> (u32, SessionId) {
         let slot = self.connect(SessionId::NONE, [0; 16]);
-        let reply = std::mem::take(self.wires.out(slot));
+        let reply = std::mem::take(self.sockets.out(slot));
         let session = SessionId(i64::from_be_bytes(reply[12..20].try_into().unwrap()));
         (slot, session)
     }
 
     /// Returns xid, zxid and error of all frames sent since the last call.
     fn replies(&mut self, slot: u32) -> Vec<(i32, i64, i32)> {
-        frames(&std::mem::take(self.wires.out(slot)))
+        frames(&std::mem::take(self.sockets.out(slot)))
             .into_iter()
             .map(|(h, _)| (h.xid, h.zxid, h.err))
             .collect()
@@ -212,7 +212,7 @@ impl World {
 
     /// Returns the data in the sent replies to `getData`.
     fn data(&mut self, slot: u32) -> Vec<String> {
-        frames(&std::mem::take(self.wires.out(slot)))
+        frames(&std::mem::take(self.sockets.out(slot)))
             .into_iter()
             .filter(|(h, body)| h.err == 0 && !body.is_empty() && h.xid >= 100)
             .map(|(_, body)| {
@@ -296,7 +296,7 @@ fn a_ttl_node_modified_after_the_cleanup_scan_is_not_deleted() {
     let mut world = World::new();
     let (slot, _) = world.client();
     let acl = open();
-    let outlived = request(1, OpCode::CREATE_TTL, |out| {
+    let create_ttl = request(1, OpCode::CREATE_TTL, |out| {
         let acl = Some(to_records(&acl));
         CreateTtlRequest {
             path: Some("/outlived".into()),
@@ -307,7 +307,7 @@ fn a_ttl_node_modified_after_the_cleanup_scan_is_not_deleted() {
         }
         .write(out);
     });
-    world.frame(slot, &outlived);
+    world.frame(slot, &create_ttl);
     world.sync();
     world.now.wall_ms += 1500;
     // The change is not committed yet.
@@ -362,16 +362,16 @@ fn a_container_recreated_after_the_cleanup_scan_is_not_deleted() {
 #[test]
 fn deleted_ephemerals_do_not_count_towards_the_per_session_limit() {
     let mut world = World::new();
-    let ((maker, _), (other, _)) = (world.client(), world.client());
+    let ((creator, _), (other, _)) = (world.client(), world.client());
     let name = format!("/{}", "e".repeat(MAX_LENGTH as usize / 50));
     for round in 0..120 {
-        world.frame(maker, &create(2 * round + 1, &name, 1));
+        world.frame(creator, &create(2 * round + 1, &name, 1));
         let delete = request(2 * round + 2, OpCode::DELETE, |out| {
             DeleteRequest { path: Some(name.as_str().into()), version: -1 }.write(out)
         });
         world.frame(other, &delete);
         world.sync();
-        assert_eq!([maker, other].map(|slot| world.replies(slot)[0].2), [0, 0], "round {round}");
+        assert_eq!([creator, other].map(|slot| world.replies(slot)[0].2), [0, 0], "round {round}");
     }
 }
 
@@ -419,7 +419,7 @@ fn reads_between_writes_see_the_earlier_ones_only() {
     world.frame(slot, &get(102, "/a", false));
     // All in one batch.
     world.sync();
-    let sent = world.wires.out(slot).clone();
+    let sent = world.sockets.out(slot).clone();
     let xids: Vec<i32> = frames(&sent).iter().map(|(h, _)| h.xid).collect();
     assert_eq!(xids, [1, 100, 2, 101, 3, 102]);
     assert_eq!(world.data(slot), ["0", "1", "2"]);
@@ -606,13 +606,13 @@ fn queued_reads_are_discarded_when_the_server_stops_serving() {
         &mut commits,
         &world.schemes,
         MAX_LENGTH,
-        &mut world.tally,
+        &mut world.meter,
     );
     world.shared.inbox.lock().unwrap().items.push(Item::Serve(Service::None));
     let earlier = Tree::new(TreeOptions::default());
-    world.front.drain(world.now, &earlier, &mut world.wires);
+    world.front.drain(world.now, &earlier, &mut world.sockets);
     let answered: Vec<i32> = world.replies(slot).into_iter().map(|(xid, ..)| xid).collect();
-    assert_eq!((answered, &world.wires.closed[..]), (vec![1], &[slot][..]));
+    assert_eq!((answered, &world.sockets.closed[..]), (vec![1], &[slot][..]));
 }
 
 /// An older tree that catches up would repeat events.
@@ -641,7 +641,7 @@ fn closing_a_session_deletes_its_ephemeral_nodes_and_is_answered_last() {
     world.frame(slot, &request(3, OpCode::CLOSE_SESSION, |_| {}));
     world.sync();
     assert_eq!(world.replies(slot), [(1, 2, 0), (2, 3, 0), (100, 3, 0), (3, 4, 0)]);
-    assert_eq!(world.wires.closed, [slot, slot]);
+    assert_eq!(world.sockets.closed, [slot, slot]);
     assert!(world.tree.get("/e").is_none() && world.tree.get("/e2").is_none());
     assert_eq!(world.tree.session_timeout_ms(session), None);
 }
@@ -660,10 +660,10 @@ fn an_expired_session_loses_its_ephemeral_nodes() {
     world.handle(Input::Tick);
     world.sync();
     assert!(world.tree.get("/e").is_none());
-    assert_eq!(world.wires.closed, [slot]);
+    assert_eq!(world.sockets.closed, [slot]);
 }
 
-/// A read that was parked when its session ended must not be answered: the session's watches are
+/// A read that was queued when its session ended must not be answered: the session's watches are
 /// gone, and their events would have to come first.
 #[test]
 fn queued_reads_are_discarded_when_the_session_closes() {
@@ -680,7 +680,7 @@ fn queued_reads_are_discarded_when_the_session_closes() {
     world.frame(a, &set(4, "/a", b"3", -1));
     world.sync();
     assert_eq!(world.replies(a), [(2, 3, 0)]);
-    assert_eq!(world.wires.closed, [a]);
+    assert_eq!(world.sockets.closed, [a]);
 }
 
 #[test]
@@ -695,7 +695,7 @@ fn a_resumed_session_expires_after_its_new_timeout() {
     world.handle(Input::Tick);
     world.sync();
     assert!(world.tree.get("/e").is_none());
-    assert_eq!(world.wires.closed.last(), Some(&slot));
+    assert_eq!(world.sockets.closed.last(), Some(&slot));
 }
 
 #[test]
@@ -717,12 +717,12 @@ fn a_session_is_resumed_only_with_its_password() {
     let mut world = World::new();
     let (old, session) = world.client();
     let wrong = world.connect(session, [7; 16]);
-    let refused = std::mem::take(world.wires.out(wrong));
+    let refused = std::mem::take(world.sockets.out(wrong));
     assert_eq!(refused[4..20], [0; 16], "no session");
-    assert_eq!(world.wires.closed, [], "no connection is closed");
+    assert_eq!(world.sockets.closed, [], "no connection is closed");
     let new = world.connect(session, session.password());
-    assert_eq!(world.wires.closed, [old]);
-    let granted = std::mem::take(world.wires.out(new));
+    assert_eq!(world.sockets.closed, [old]);
+    let granted = std::mem::take(world.sockets.out(new));
     assert_eq!(granted[12..20], session.0.to_be_bytes());
     world.frame(new, &create(1, "/a", 0));
     world.sync();
@@ -755,7 +755,7 @@ fn a_full_disk_refuses_writes_and_serves_reads() {
     world.apply();
     let system = ErrorCode::SYSTEM_ERROR.0;
     let headers: Vec<_> =
-        frames(&world.wires.out(slot).clone()).iter().map(|(h, _)| (h.xid, h.err)).collect();
+        frames(&world.sockets.out(slot).clone()).iter().map(|(h, _)| (h.xid, h.err)).collect();
     assert_eq!(headers, [(2, system), (100, 0), (3, system)]);
     assert_eq!(world.data(slot), ["0"]);
     world.frame(slot, &set(4, "/a", b"no", -1));
@@ -776,9 +776,9 @@ fn a_connection_is_paused_at_the_outstanding_request_limit() {
         (0..1000).map(|i| world.frame(slot, &create(i, &format!("/n{i}"), 0))).collect();
     assert!(flows[..999].iter().all(|f| *f == Flow::Continue));
     assert_eq!(flows[999], Flow::Pause);
-    world.wires.resumed.clear();
+    world.sockets.resumed.clear();
     world.sync();
-    assert_eq!(world.wires.resumed, [slot]);
+    assert_eq!(world.sockets.resumed, [slot]);
     assert_eq!(world.replies(slot).len(), 1000);
 }
 
@@ -792,7 +792,7 @@ fn replies_for_a_closed_connection_do_not_leak_into_its_reused_slot() {
     let other = world.accept();
     assert_ne!(other, slot, "the slot is not free while the inbox may have items for it");
     world.sync();
-    assert!(world.wires.out(slot).is_empty() && world.wires.out(other).is_empty());
+    assert!(world.sockets.out(slot).is_empty() && world.sockets.out(other).is_empty());
     assert_eq!(world.tree.session_timeout_ms(session), Some(4000), "the session lives on");
     assert_eq!(world.accept(), slot);
 }
@@ -810,12 +810,12 @@ fn a_closed_connections_queued_read_sets_no_watch_on_its_reused_slot() {
     world.frame(a, &set(3, "/x", b"1", -1));
     world.front.closed(a);
     world.submit();
-    world.front.drain(world.now, &world.tree, &mut world.wires);
-    world.wires.out(a).clear();
+    world.front.drain(world.now, &world.tree, &mut world.sockets);
+    world.sockets.out(a).clear();
     let c = world.connect(SessionId::NONE, [0; 16]);
     assert_eq!(c, a, "the slot is used again");
     assert_eq!(world.shared.watches().watch_count(), 0);
-    world.wires.out(c).clear();
+    world.sockets.out(c).clear();
     world.frame(b, &set(2, "/a", b"2", -1));
     world.sync();
     assert_eq!(world.replies(c), []);
@@ -862,15 +862,15 @@ fn metrics_count_operations() {
     assert_eq!(stats.watch_bytes, 2 * notification);
     assert_eq!(stats.sizes, Some(Sizes { last: 16, min: 16, max: 84 }));
     assert_eq!((stats.connects, stats.revalidations, stats.stale_replies), (2, 0, 0));
-    assert_eq!(world.tally.told, [(EventType::NodeDataChanged, 2)]);
+    assert_eq!(world.meter.notifications, [(EventType::NodeDataChanged, 2)]);
     world.frame(writer, &request(5, OpCode::CLOSE_SESSION, |_| {}));
     world.sync();
     let written = [("/a".to_owned(), 1), ("/a".to_owned(), 3), ("/a".to_owned(), 0)];
     assert_eq!(
-        world.tally.written, written,
+        world.meter.written, written,
         "create, set, and the end of the session; not the refused write"
     );
-    assert_eq!(world.tally.applied, 6);
+    assert_eq!(world.meter.applied, 6);
     let counts = world.core.counts();
     assert_eq!((counts.prepared, counts.closes), (6, 1));
     assert_eq!(counts.changes_queued, counts.changes_removed);
@@ -924,7 +924,7 @@ fn a_resumed_session_waits_for_its_own_earlier_writes_only() {
     world.frame(new, &back.to_bytes());
     world.apply();
     assert_eq!(
-        std::mem::take(world.wires.out(new))[12..20],
+        std::mem::take(world.sockets.out(new))[12..20],
         session.0.to_be_bytes(),
         "it is let in at once"
     );
@@ -1038,13 +1038,13 @@ fn an_abandoned_reconnect_attempt_is_closed_when_the_leader_is_lost() {
         session_id: session.0,
         passwd: Some(&password),
     };
-    let [abandoned, patient] = [0; 2].map(|_| world.accept());
-    for slot in [abandoned, patient] {
+    let [abandoned, waiting] = [0; 2].map(|_| world.accept());
+    for slot in [abandoned, waiting] {
         world.front.frame(world.now, &world.tree, slot, &request.to_bytes(), &mut Vec::new());
     }
     world.front.left(abandoned);
     world.shared.inbox.lock().unwrap().items.push(Item::Serve(Service::Kept));
-    world.front.drain(world.now, &world.tree, &mut world.wires);
-    assert_eq!(world.wires.closed, [abandoned]);
-    assert!(world.front.is_waiting(patient));
+    world.front.drain(world.now, &world.tree, &mut world.sockets);
+    assert_eq!(world.sockets.closed, [abandoned]);
+    assert!(world.front.is_waiting(waiting));
 }

@@ -1,5 +1,5 @@
-//! The state of a reload: its bytes, and what a standalone server carries in it. The simulator
-//! reloads members.
+//! The reload state: its binary format, and what a standalone server preserves through it. The
+//! simulator covers reloads in an ensemble.
 
 use oxkeeper_auth::{Identity, SchemeOptions, Schemes};
 use oxkeeper_proto::acl::{open, to_records};
@@ -15,10 +15,11 @@ use oxkeeper_replica::limits::Limits;
 use oxkeeper_replica::limits::rates::{Rule, Subject};
 use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::reload::{
-    Busy, Connection, FormatError, ParkedRead, Paths, Serving, State, TrackedSession, adopt, export,
+    Busy, Connection, ExportedRead, FormatError, Paths, Serving, State, TrackedSession, adopt,
+    export,
 };
 use oxkeeper_replica::request::{ConnId, Now};
-use oxkeeper_tree::watches::Kinds;
+use oxkeeper_tree::watches::WatchKinds;
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_zab::ServingState;
 use std::collections::BTreeMap;
@@ -29,8 +30,8 @@ use std::sync::Arc;
 const VERSION_1: &[u8] = include_bytes!("../vectors/reload-1.bin");
 const VERSION_2: &[u8] = include_bytes!("../vectors/reload-2.bin");
 
-fn state_of_the_vectors() -> State {
-    let kinds = |bits| Kinds::from_bits(bits).unwrap();
+fn test_vector_state() -> State {
+    let kinds = |bits| WatchKinds::from_bits(bits).unwrap();
     let mut paths = Paths::default();
     let first = Connection {
         peer: "10.0.0.7:40000".parse().unwrap(),
@@ -40,16 +41,16 @@ fn state_of_the_vectors() -> State {
         since: Zxid::new(4, 3),
         established_ms: 1_700_000_000_000,
         is_by_secure_port: false,
-        knows_read_only: true,
-        has_left: false,
+        supports_read_only: true,
+        has_peer_closed: false,
         is_sasl_finished: true,
         is_resumed: false,
         is_superseded: true,
-        offered: 0xfc,
+        keeper_features: 0xfc,
         identities: vec![Identity::new("ip", "10.0.0.7"), Identity::new("sasl", "zoë")],
         watches: vec![(paths.push("/a"), kinds(0x03)), (paths.push("/b"), kinds(0x1c))],
         statistics: vec![5, 6],
-        parked: vec![ParkedRead {
+        parked: vec![ExportedRead {
             xid: 9,
             op: OpCode::GET_DATA,
             body: b"body".to_vec(),
@@ -68,12 +69,12 @@ fn state_of_the_vectors() -> State {
         since: Zxid::ZERO,
         established_ms: 1_700_000_000_001,
         is_by_secure_port: true,
-        knows_read_only: false,
-        has_left: true,
+        supports_read_only: false,
+        has_peer_closed: true,
         is_sasl_finished: false,
         is_resumed: true,
         is_superseded: false,
-        offered: 0,
+        keeper_features: 0,
         identities: Vec::new(),
         watches: Vec::new(),
         statistics: Vec::new(),
@@ -102,7 +103,7 @@ fn state_of_the_vectors() -> State {
             resumed_ms: 5000,
             left_ms: 3000,
         }],
-        heard: vec![(SessionId(0x201), 6000)],
+        touched_sessions: vec![(SessionId(0x201), 6000)],
         bans: vec![(SessionId(0x105), 95_000)],
         paths,
         connections: vec![first, second],
@@ -112,16 +113,16 @@ fn state_of_the_vectors() -> State {
 
 #[test]
 fn each_state_format_version_matches_its_test_vector() {
-    assert_eq!(State::decode(VERSION_2), Ok(state_of_the_vectors()));
-    assert_eq!(State::decode(VERSION_1), Ok(state_of_the_vectors()));
-    assert_eq!(state_of_the_vectors().encode(), VERSION_2);
-    assert!(!format!("{:?}", state_of_the_vectors()).contains("zoë"), "no identity reaches a log");
+    assert_eq!(State::decode(VERSION_2), Ok(test_vector_state()));
+    assert_eq!(State::decode(VERSION_1), Ok(test_vector_state()));
+    assert_eq!(test_vector_state().encode(), VERSION_2);
+    assert!(!format!("{:?}", test_vector_state()).contains("zoë"), "no identity reaches a log");
 }
 
 #[test]
 fn output_that_connections_share_is_transferred_once_and_stays_shared() {
     let (mut state, part) =
-        (state_of_the_vectors(), oxkeeper_tree::shared::Shared::new([1, 2, 3, 4].repeat(2500)));
+        (test_vector_state(), oxkeeper_tree::shared::Shared::new([1, 2, 3, 4].repeat(2500)));
     state.connections[0].gaps = vec![(1, part.clone()), (3, part.clone())];
     state.connections[1].gaps = vec![(0, part.skip(7).unwrap())];
     assert!(state.encode().len() < VERSION_2.len() + 10_100);
@@ -161,13 +162,13 @@ fn a_corrupt_state_is_rejected_or_round_trips_exactly() {
 const TICK_MS: u64 = 100;
 
 #[derive(Default)]
-struct Wires {
+struct Sockets {
     out: BTreeMap<u32, Vec<u8>>,
     /// Whether the clients take no more bytes.
     is_full: bool,
 }
 
-impl Outlets for Wires {
+impl Outlets for Sockets {
     fn out(&mut self, slot: u32) -> &mut Vec<u8> {
         self.out.entry(slot).or_default()
     }
@@ -184,10 +185,10 @@ struct Server {
     tree: Tree,
     schemes: Arc<Schemes>,
     core: Core,
-    fronts: Vec<(Front, Wires)>,
+    fronts: Vec<(Front, Sockets)>,
     shared: Vec<Arc<FrontShared>>,
     limits: Arc<Limits>,
-    is_log_stuck: bool,
+    is_log_stalled: bool,
 }
 
 impl Server {
@@ -232,7 +233,7 @@ impl Server {
         let front = |index: u16| {
             let (shared, options) = (shared[usize::from(index)].clone(), front_options.clone());
             let front = Front::new(index, shared, schemes.clone(), options, Arc::clone(&in_flight));
-            (front, Wires::default())
+            (front, Sockets::default())
         };
         let fronts = (0..fronts).map(front).collect();
         let core = Core::standalone(options, schemes.clone(), &tree, now);
@@ -244,7 +245,7 @@ impl Server {
             fronts,
             shared,
             limits: front_options.limits,
-            is_log_stuck: false,
+            is_log_stalled: false,
         }
     }
 
@@ -267,11 +268,11 @@ impl Server {
     fn work(&mut self) {
         for _ in 0..3 {
             let mut inputs = vec![Input::Tick];
-            for (front, wires) in &mut self.fronts {
-                front.drain(self.now, &self.tree, wires);
+            for (front, sockets) in &mut self.fronts {
+                front.drain(self.now, &self.tree, sockets);
                 inputs.append(front.submissions());
             }
-            if !self.is_log_stuck {
+            if !self.is_log_stalled {
                 inputs.push(Input::LogSynced { through: self.core.last_proposed() });
             }
             inputs.into_iter().for_each(|input| self.core.handle(self.now, &self.tree, input));
@@ -290,7 +291,7 @@ impl Server {
         }
     }
 
-    fn pass(&mut self, ms: u64) {
+    fn advance(&mut self, ms: u64) {
         self.now.mono_ms += ms;
         self.work();
     }
@@ -306,14 +307,14 @@ impl Server {
         let request =
             ConnectRequest { protocol_version: 0, last_zxid_seen, time_out, session_id, passwd };
         self.send(id, &request.to_bytes());
-        let (front, wires) = &mut self.fronts[usize::from(id.front)];
-        wires.out(id.slot).clear();
+        let (front, sockets) = &mut self.fronts[usize::from(id.front)];
+        sockets.out(id.slot).clear();
         front.session(id.slot)
     }
 
     fn send(&mut self, id: ConnId, frame: &[u8]) {
-        let (front, wires) = &mut self.fronts[usize::from(id.front)];
-        front.frame(self.now, &self.tree, id.slot, frame, wires.out(id.slot));
+        let (front, sockets) = &mut self.fronts[usize::from(id.front)];
+        front.frame(self.now, &self.tree, id.slot, frame, sockets.out(id.slot));
         self.work();
     }
 
@@ -416,11 +417,11 @@ fn a_reload_waits_for_writes_and_preserves_queued_reads() {
     let session = server.open(client, 6000);
     let tolerance = server.fronts[0].0.tolerance(&server.core, &server.tree).unwrap();
     assert_eq!((tolerance.session, tolerance.pause_ms), (session, 2000));
-    server.is_log_stuck = true;
+    server.is_log_stalled = true;
     server.send(client, &create(1, "/a"));
     server.send(client, &watch(2, OpCode::GET_DATA, "/a"));
     assert_eq!((server.fronts[0].0.is_quiet(), server.export()), (false, Err(Busy::Requests)));
-    (server.is_log_stuck, server.fronts[0].1.is_full) = (false, true);
+    (server.is_log_stalled, server.fronts[0].1.is_full) = (false, true);
     server.work();
     assert_eq!((server.fronts[0].0.is_quiet(), server.received(client)), (true, vec![(1, 0)]));
     let (mut server, ids) = server.reload(500, LocalSessions::Off);
@@ -440,20 +441,20 @@ fn rate_limited_requests_survive_a_reload() {
     let (subject, writes) = (Subject::Path("/".to_owned()), std::num::NonZeroU64::new(1));
     let rule = Rule { subject, reads: None, writes, bytes: None, only_counts: false };
     server.limits.rates.replace(&[rule]);
-    let (front, wires) = &mut server.fronts[0];
-    front.follow_rates(wires);
+    let (front, sockets) = &mut server.fronts[0];
+    front.follow_rates(sockets);
     let frames = [create(1, "/a"), set(2, "/a"), set(3, "/a")];
     frames.iter().for_each(|frame| server.send(client, frame));
     assert_eq!(server.received(client), [(1, 0)]);
-    let (front, wires) = &mut server.fronts[0];
-    front.quiesce(true, wires);
-    server.pass(5000);
+    let (front, sockets) = &mut server.fronts[0];
+    front.quiesce(true, sockets);
+    server.advance(5000);
     assert!(!server.fronts[0].0.has_backlog(client.slot));
     let mut expected = Vec::new();
     frames[1..].iter().for_each(|frame| expected.buffer(Some(frame)));
     assert_eq!(server.export().unwrap().connections[0].unread, expected);
-    let (front, wires) = &mut server.fronts[0];
-    front.quiesce(false, wires);
+    let (front, sockets) = &mut server.fronts[0];
+    front.quiesce(false, sockets);
     assert!(front.has_backlog(client.slot), "the reload was refused");
 }
 
@@ -464,13 +465,13 @@ fn a_reload_preserves_the_remaining_session_timeout() {
         let [gone, silent, _without_session] = [(); 3].map(|()| server.accept());
         let sessions = [gone, silent].map(|id| server.open(id, 6000));
         server.fronts[0].0.closed(gone.slot);
-        server.pass(4000);
+        server.advance(4000);
         let (mut server, ids) = server.reload(60_000, mode);
         let late = server.open(ids[1].unwrap(), 6000);
-        assert!(late > sessions[1], "{mode:?}: ids go on although the clock was set back");
-        server.pass(2000);
+        assert!(late > sessions[1], "{mode:?}: ids increase although the clock was set back");
+        server.advance(2000);
         assert_eq!(sessions.map(|session| server.has(session)), [true; 2], "{mode:?}");
-        server.pass(TICK_MS);
+        server.advance(TICK_MS);
         assert_eq!(sessions.map(|session| server.has(session)), [false; 2], "{mode:?}");
     }
 }

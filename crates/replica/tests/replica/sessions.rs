@@ -23,21 +23,21 @@ fn a_client_sees_its_earlier_writes_after_reconnecting() {
     for member in [world.leader(), one] {
         let path = format!("/lock{member}");
         let old = world.client(member, 6000);
-        [one, two].into_iter().for_each(|at| world.members[at].is_log_stuck = true);
+        [one, two].into_iter().for_each(|at| world.members[at].is_log_stalled = true);
         world.send(old, &create(1, &path, 1));
-        world.hang_up(old);
+        world.disconnect(old);
         let new = world.connect(member, 6000, old.session);
-        assert_eq!(world.greeting(new), Some(old.session), "it is let in at once");
+        assert_eq!(world.connect_response(new), Some(old.session), "it is let in at once");
         let other = world.connect(member, 6000, SessionId::NONE);
         world.send(new, &get(2, &path));
         world.send(new, &set(3, &path, "mine"));
         world.send(new, &get(4, &path));
         assert_eq!(world.replies(new), [], "its node is on its way");
-        [one, two].into_iter().for_each(|at| world.release_log(at));
+        [one, two].into_iter().for_each(|at| world.resume_log(at));
         let replies: Vec<(i32, i32)> =
             world.replies(new).into_iter().map(|(xid, error, _)| (xid, error)).collect();
         assert_eq!(replies, [(2, 0), (3, 0), (4, 0)], "member {member}");
-        assert!(world.greeting(other).is_some());
+        assert!(world.connect_response(other).is_some());
     }
 }
 
@@ -59,8 +59,8 @@ fn an_older_write_of_a_session_never_overtakes_a_newer_one() {
     for round in 0..1500 {
         let stuck = world.followers()[chance(2) as usize];
         let old = world.connect(stuck, 40_000, first.session);
-        assert_eq!(world.greeting(old), Some(first.session));
-        world.stop(stuck);
+        assert_eq!(world.connect_response(old), Some(first.session));
+        world.pause(stuck);
         world.send(old, &set(2 * round, "/x", &format!("old {round}")));
         // The leader or the other follower.
         let elsewhere = (stuck + 1 + chance(2) as usize) % 3;
@@ -71,14 +71,14 @@ fn an_older_write_of_a_session_never_overtakes_a_newer_one() {
             "round {round}"
         );
         if chance(2) == 0 {
-            world.hang_up(new);
+            world.disconnect(new);
         }
         // The client may also return to the stalled member, which reads the old write last.
         at = if chance(2) == 0 { world.connect(stuck, 40_000, first.session) } else { new };
-        world.go_on(stuck, (chance(2) == 0).then_some(old));
+        world.resume(stuck, (chance(2) == 0).then_some(old));
         refused += usize::from(world.data(leader, "/x") == Some(format!("new {round}")));
         if chance(3) == 0 {
-            world.hang_up(at);
+            world.disconnect(at);
         }
     }
     assert_eq!((refused, world.is_serving()), (1500, true), "the last was {at:?}");
@@ -96,17 +96,17 @@ fn a_delayed_write_is_never_applied_after_its_session_closes() {
         world.replies(first).iter().map(|(xid, error, _)| (*xid, *error)).collect::<Vec<_>>(),
         [(1, 0), (2, 0)]
     );
-    world.stop(stuck);
+    world.pause(stuck);
     world.send(first, &set(3, "/x", "old"));
     let next = world.connect(other, 40_000, first.session);
-    assert_eq!(world.greeting(next), Some(first.session));
+    assert_eq!(world.connect_response(next), Some(first.session));
     world.send(next, &set(4, "/x", "new"));
     world.send(next, &close(5));
     assert_eq!(
         world.replies(next).iter().map(|(xid, error, _)| (*xid, *error)).collect::<Vec<_>>(),
         [(4, 0), (5, 0)]
     );
-    world.go_on(stuck, None);
+    world.resume(stuck, None);
     assert_eq!(world.data(other, "/x"), Some("new".to_owned()));
 }
 
@@ -116,25 +116,25 @@ fn a_delayed_write_is_never_applied_after_its_session_closes() {
 fn sessions_expire_at_their_timeout() {
     let mut world = Ensemble::new([0, 700, 1300]);
     let clients: Vec<_> = (0..120).map(|nth| world.client(nth % 3, 4000)).collect();
-    let begun_ms = world.now_ms;
-    let mut heard_ms = vec![0; clients.len()];
+    let start_ms = world.now_ms;
+    let mut last_contact_ms = vec![0; clients.len()];
     let mut ended_ms = vec![None; clients.len()];
     while ended_ms.contains(&None) {
-        world.pass(50);
-        assert!(world.now_ms < begun_ms + 60_000, "they end");
+        world.advance(50);
+        assert!(world.now_ms < start_ms + 60_000, "they end");
         for (nth, client) in clients.iter().enumerate() {
             let is_there =
                 world.members[world.leader()].tree.session_timeout_ms(client.session).is_some();
             if !is_there {
                 ended_ms[nth].get_or_insert(world.now_ms);
-            } else if world.now_ms < begun_ms + 3000 + 50 * nth as u64 {
+            } else if world.now_ms < start_ms + 3000 + 50 * nth as u64 {
                 world.send(*client, &ping());
-                heard_ms[nth] = world.now_ms;
+                last_contact_ms[nth] = world.now_ms;
             }
         }
     }
     for (nth, client) in clients.iter().enumerate() {
-        let lived_ms = ended_ms[nth].expect("all have") - heard_ms[nth];
+        let lived_ms = ended_ms[nth].expect("all have") - last_contact_ms[nth];
         // Learners report active sessions every half tick.
         assert!(
             (4001..=4000 + 2 * TICK_MS).contains(&lived_ms),
@@ -155,21 +155,21 @@ fn a_client_active_around_a_followers_session_report_gets_its_full_timeout() {
     {
         let mut world = Ensemble::new([0, 0, offset_ms]);
         let client = world.client(world.followers()[0], 4000);
-        let begun_ms = world.now_ms;
-        while world.now_ms < begun_ms + 3000 + silent_from_ms {
-            world.pass(50);
+        let start_ms = world.now_ms;
+        while world.now_ms < start_ms + 3000 + silent_from_ms {
+            world.advance(50);
             world.send(client, &ping());
         }
-        world.delay_front(client.member, true);
-        world.pass(TICK_MS / 2);
+        world.set_front_busy(client.member, true);
+        world.advance(TICK_MS / 2);
         world.send(client, &ping());
-        let heard_ms = world.now_ms;
-        world.delay_front(client.member, false);
+        let last_contact_ms = world.now_ms;
+        world.set_front_busy(client.member, false);
         let leader = world.leader();
         while world.members[leader].tree.session_timeout_ms(client.session).is_some() {
-            world.pass(50);
+            world.advance(50);
         }
-        let lived_ms = world.now_ms - heard_ms;
+        let lived_ms = world.now_ms - last_contact_ms;
         assert!((4000..=4000 + 2 * TICK_MS).contains(&lived_ms), "{lived_ms} ms");
     }
 }
@@ -178,13 +178,13 @@ fn a_client_active_around_a_followers_session_report_gets_its_full_timeout() {
 fn pauses_shorter_than_the_timeout_expire_no_session() {
     let mut world = Ensemble::new([300, 1900, 1100]);
     let clients: Vec<_> = (0..120).map(|nth| world.client(nth % 3, 4000)).collect();
-    let begun_ms = world.now_ms;
-    while world.now_ms < begun_ms + 20_000 {
-        world.pass(50);
+    let start_ms = world.now_ms;
+    while world.now_ms < start_ms + 20_000 {
+        world.advance(50);
         for (nth, client) in clients.iter().enumerate() {
             // Every 1.3 s, with a pause of 3 s at a different time for each client.
             let pause_ms = 5000 + 37 * nth as u64;
-            let at_ms = world.now_ms - begun_ms;
+            let at_ms = world.now_ms - start_ms;
             if at_ms % 1300 < 50 && !(pause_ms..pause_ms + 1700).contains(&at_ms) {
                 world.send(*client, &ping());
             }
@@ -207,7 +207,7 @@ fn a_session_report_processed_in_slices_keeps_all_its_sessions_alive() {
     let (silent, pinging) = clients.split_first().expect("there are some");
     for _ in 0..5 {
         pinging.iter().for_each(|client| world.send(*client, &ping()));
-        world.pass(3900);
+        world.advance(3900);
     }
     let tree = &world.members[leader].tree;
     assert_eq!((tree.session_count(), tree.session_timeout_ms(silent.session)), (59, None));
@@ -224,14 +224,14 @@ fn a_follower_limits_its_outstanding_heavy_writes() {
     }
     // Each close weighs 3.
     world.set_slices(Slices { heavy: 3, slice: 100, window: 6 });
-    followers.into_iter().for_each(|at| world.members[at].is_log_stuck = true);
+    followers.into_iter().for_each(|at| world.members[at].is_log_stalled = true);
     let logged = world.members[leader].logged.len();
     owners.iter().for_each(|owner| world.send(*owner, &close(2)));
     world.send(bystander, &create(1, "/light", 0));
-    world.pass(100);
+    world.advance(100);
     assert_eq!(world.members[leader].logged.len() - logged, 2 + 1);
-    followers.into_iter().for_each(|at| world.release_log(at));
-    world.pass(500);
+    followers.into_iter().for_each(|at| world.resume_log(at));
+    world.advance(500);
     assert_eq!(world.members[leader].tree.session_count(), 1);
 }
 
@@ -242,20 +242,20 @@ fn a_session_that_was_opened_slowly_has_its_whole_timeout() {
         let mut world = Ensemble::new([offset_ms, 0, 900]);
         let (leader, followers) = (world.leader(), world.followers());
         for member in [leader, followers[0]] {
-            followers.into_iter().for_each(|at| world.members[at].is_log_stuck = true);
+            followers.into_iter().for_each(|at| world.members[at].is_log_stalled = true);
             let client = world.connect(member, 4000, SessionId::NONE);
-            world.pass(3000);
-            assert_eq!(world.greeting(client), None);
-            followers.into_iter().for_each(|at| world.release_log(at));
-            let session = world.greeting(client).expect("the session is open");
-            world.pass(3950);
+            world.advance(3000);
+            assert_eq!(world.connect_response(client), None);
+            followers.into_iter().for_each(|at| world.resume_log(at));
+            let session = world.connect_response(client).expect("the session is open");
+            world.advance(3950);
             assert!(
                 world.members[leader].tree.session_timeout_ms(session).is_some(),
                 "without a word"
             );
             for _ in 0..20 {
                 world.send(client, &ping());
-                world.pass(300);
+                world.advance(300);
             }
             assert!(world.members[leader].tree.session_timeout_ms(session).is_some(), "with pings");
         }
@@ -268,14 +268,14 @@ fn a_session_expires_on_a_server_that_stalls_repeatedly() {
     let mut world = Ensemble::new([0; 3]);
     let leader = world.leader();
     let client = world.client(leader, 4000);
-    world.hang_up(client);
+    world.disconnect(client);
     let mut ran_ms = 0;
     while world.members[leader].tree.session_timeout_ms(client.session).is_some() {
         // A leader that stands still for longer is left.
-        world.stop(leader);
-        world.pass(500);
-        world.go_on(leader, None);
-        world.pass(700);
+        world.pause(leader);
+        world.advance(500);
+        world.resume(leader, None);
+        world.advance(700);
         ran_ms += 700;
         assert!(ran_ms <= 4000 + TICK_MS + 700, "a timeout and a tick of its own time");
     }
@@ -288,7 +288,7 @@ fn a_multi_of_a_moved_session_closes_the_connection() {
     let mut world = Ensemble::new([0; 3]);
     let follower = world.followers()[0];
     let client = world.client(follower, 10_000);
-    world.tamper = Some(Box::new(|packet| {
+    world.mutate_packet = Some(Box::new(|packet| {
         let Some(header) = header(packet).filter(|header| header.kind == OpCode::CREATE.0) else {
             return;
         };
@@ -342,25 +342,25 @@ fn transactions_are_checked_before_they_are_logged() {
         ("a name that is missing below", Box::new(with_path("/a//b"))),
         ("no path", Box::new(with_path(""))),
     ];
-    for (what, change) in changes {
+    for (case, change) in changes {
         let mut world = Ensemble::new([0; 3]);
         let (leader, followers) = (world.leader(), world.followers());
         let client = world.client(leader, 20_000);
         let before = followers.map(|at| (at, world.members[at].logged.len()));
         let mut left = followers.len();
-        world.tamper = Some(Box::new(move |packet| {
+        world.mutate_packet = Some(Box::new(move |packet| {
             if left > 0 && header(packet).is_some_and(|header| header.kind == OpCode::CREATE.0) {
                 change(packet);
                 left -= 1;
             }
         }));
-        world.hung_up.clear();
+        world.closed_links.clear();
         world.send(client, &create(1, "/good", 0));
         assert!(
-            before.iter().all(|at| world.hung_up.contains(at)),
-            "{what}: the link is dropped, and nothing logged"
+            before.iter().all(|at| world.closed_links.contains(at)),
+            "{case}: the link is dropped, and nothing logged"
         );
-        world.pass(10_000);
-        assert!(world.is_serving(), "{what}: all go on with a leader that is in order");
+        world.advance(10_000);
+        assert!(world.is_serving(), "{case}: all continue under a healthy leader");
     }
 }

@@ -33,7 +33,7 @@ struct Server {
     commits: Commits,
     clients: u32,
     /// The most znodes that one input has prepared, and that one slice has applied.
-    most: (u64, usize),
+    max_work: (u64, usize),
     longest_transaction: usize,
 }
 
@@ -68,13 +68,22 @@ impl Server {
         let mut core = Core::standalone(options(close_session_txn), schemes.clone(), &tree, now);
         core.set_slices(SLICES);
         let commits = Commits::default();
-        Self { now, tree, core, schemes, commits, clients: 0, most: (0, 0), longest_transaction: 0 }
+        Self {
+            now,
+            tree,
+            core,
+            schemes,
+            commits,
+            clients: 0,
+            max_work: (0, 0),
+            longest_transaction: 0,
+        }
     }
 
     fn handle(&mut self, input: Input) {
         let before = self.core.work();
         self.core.handle(self.now, &self.tree, input);
-        self.most.0 = self.most.0.max(self.core.work() - before);
+        self.max_work.0 = self.max_work.0.max(self.core.work() - before);
         while let Some(output) = self.core.poll() {
             match output {
                 Output::Apply(mut commits) => self.commits.append(&mut commits),
@@ -96,7 +105,7 @@ impl Server {
             let effects =
                 apply(&mut self.tree, &fronts, &mut slice, &self.schemes, MAX_LENGTH, &mut ());
             assert_eq!(effects.digest_mismatches, []);
-            self.most.1 = self.most.1.max(before.abs_diff(self.tree.node_count()));
+            self.max_work.1 = self.max_work.1.max(before.abs_diff(self.tree.node_count()));
         }
     }
 
@@ -156,8 +165,8 @@ impl Server {
     /// Asserts that no slice was longer than its bound and one transaction.
     fn assert_sliced(&self) {
         let (prepared, applied, bound) =
-            (self.most.0 as usize, self.most.1, SLICES.slice + EPHEMERALS);
-        assert!(prepared <= bound && applied <= bound, "{:?}", self.most);
+            (self.max_work.0 as usize, self.max_work.1, SLICES.slice + EPHEMERALS);
+        assert!(prepared <= bound && applied <= bound, "{:?}", self.max_work);
     }
 }
 

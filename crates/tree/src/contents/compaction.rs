@@ -1,7 +1,7 @@
 //! Compacts znode data after mass deletions. A single cell keeps its page in memory, and a single
 //! page its block, so deleting most of the nodes may free nothing by itself.
 
-use super::{ALLOCATED, ALONE, Contents, NULL, PAGE_BYTES, place, size_bytes};
+use super::{ALLOCATED, Contents, NO_BLOCK, NULL, PAGE_BYTES, size_bytes, split_address};
 use bytes::BytesMut;
 
 /// A block with fewer pages in use is given up. It has room for twice as many.
@@ -10,11 +10,11 @@ const MIN_PAGES_IN_BLOCK: usize = 256;
 impl Contents {
     /// Moves a content to the page that is being filled, if its own is less than half full. Returns
     /// its address afterwards.
-    pub fn leave_sparse_page(&mut self, at: u32) -> u32 {
+    pub fn compact_cell(&mut self, at: u32) -> u32 {
         if at <= NULL || at >= ALLOCATED {
             return at;
         }
-        let (number, start) = place(at);
+        let (number, start) = split_address(at);
         let (size, used) = (usize::from(self.pages[number].size), self.pages[number].used);
         let length = size_bytes(size);
         let is_being_filled = self.sizes[size].open.last() == Some(&(number as u32));
@@ -23,7 +23,7 @@ impl Contents {
         }
         let Some(new) = self.allocate_cell(size) else { return at };
         let (cell, (to, to_start)) =
-            (self.bytes[number][start..start + length].to_vec(), place(new));
+            (self.bytes[number][start..start + length].to_vec(), split_address(new));
         self.bytes[to][to_start..to_start + length].copy_from_slice(&cell);
         self.free(at);
         new
@@ -31,9 +31,9 @@ impl Contents {
 
     /// Gives each page of a block an allocation of its own, if less than half of the block is in
     /// use. No address changes. Returns false if no page is in this block or a later one.
-    pub fn leave_sparse_block(&mut self, block: usize) -> bool {
+    pub fn compact_block(&mut self, block: usize) -> bool {
         let (mut inside, mut has_later) = (Vec::new(), false);
-        for (number, page) in self.pages.iter().enumerate().filter(|(_, p)| p.block != ALONE) {
+        for (number, page) in self.pages.iter().enumerate().filter(|(_, p)| p.block != NO_BLOCK) {
             has_later |= usize::from(page.block) >= block;
             if usize::from(page.block) == block {
                 inside.push(number);
@@ -41,10 +41,11 @@ impl Contents {
         }
         if inside.len() < MIN_PAGES_IN_BLOCK {
             for number in inside {
-                let mut alone = BytesMut::with_capacity(PAGE_BYTES);
-                alone.extend_from_slice(&self.bytes[number]);
-                let old = std::mem::replace(&mut self.bytes[number], alone);
-                self.blocks.give_back(old, std::mem::replace(&mut self.pages[number].block, ALONE));
+                let mut separate_page = BytesMut::with_capacity(PAGE_BYTES);
+                separate_page.extend_from_slice(&self.bytes[number]);
+                let old = std::mem::replace(&mut self.bytes[number], separate_page);
+                self.blocks
+                    .recycle(old, std::mem::replace(&mut self.pages[number].block, NO_BLOCK));
             }
         }
         has_later

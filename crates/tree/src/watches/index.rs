@@ -14,7 +14,7 @@
 use super::{hash, parent};
 use crate::apply::Change;
 use oxkeeper_base::unpoisoned;
-use oxkeeper_proto::collections::{HashMap, Seeded};
+use oxkeeper_proto::collections::{HashMap, SeededState};
 use std::collections::hash_map::Entry;
 use std::hash::{Hash, Hasher};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
@@ -42,7 +42,7 @@ impl Kind {
 /// locks of the index are taken last.
 #[derive(Debug)]
 pub struct WatchIndex {
-    pub(super) hasher: Seeded,
+    pub(super) hasher: SeededState,
     /// The fronts that have any path, by [`Kind`].
     active: [AtomicU64; 3],
     /// Numbers of recursively watched paths by their length, which rules out most ancestors of a
@@ -85,7 +85,7 @@ impl Hash for Key {
 impl Default for WatchIndex {
     fn default() -> Self {
         Self {
-            hasher: Seeded::default(),
+            hasher: SeededState::default(),
             active: Default::default(),
             recursive_lengths: [const { AtomicU32::new(0) }; LENGTH_CLASSES],
             shards: (0..=u8::MAX).map(|_| Shard::default()).collect(),
@@ -133,7 +133,7 @@ impl WatchIndex {
         if kind == Kind::Descendants {
             self.recursive_count(path).fetch_add(1, Relaxed);
         }
-        let (mut paths, key) = self.locate(kind, hash);
+        let (mut paths, key) = self.find_for_write(kind, hash);
         if paths.add(key, front) && kind == Kind::Data {
             paths.data_count += 1;
         }
@@ -147,7 +147,7 @@ impl WatchIndex {
         if kind == Kind::Descendants {
             self.recursive_count(path).fetch_sub(1, Relaxed);
         }
-        let (mut paths, key) = self.locate(kind, hash);
+        let (mut paths, key) = self.find_for_write(kind, hash);
         if paths.remove(key, front) && kind == Kind::Data {
             paths.data_count -= 1;
         }
@@ -166,11 +166,11 @@ impl WatchIndex {
         if self.active(kind) == 0 {
             return 0;
         }
-        let (paths, key) = self.locate(kind, hash(&self.hasher, path));
+        let (paths, key) = self.find_for_write(kind, hash(&self.hasher, path));
         paths.get(key)
     }
 
-    fn locate(&self, kind: Kind, hash: u64) -> (MutexGuard<'_, Paths>, Key) {
+    fn find_for_write(&self, kind: Kind, hash: u64) -> (MutexGuard<'_, Paths>, Key) {
         let [shard, key @ ..] = (hash >> 2 | (kind as u64) << 62).to_le_bytes();
         (self.shards[usize::from(shard)].lock(), Key(key))
     }

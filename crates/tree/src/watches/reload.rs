@@ -3,7 +3,7 @@
 
 use super::{Mode, Table, Watches};
 
-/// Each kind of watch, by its bit in [`Kinds`]. The order is part of the format of a reload.
+/// Each kind of watch, by its bit in [`WatchKinds`]. The order is part of the format of a reload.
 const KINDS: [(Table, Mode); 5] = [
     (Table::Data, Mode::Standard),
     (Table::Child, Mode::Standard),
@@ -14,9 +14,9 @@ const KINDS: [(Table, Mode); 5] = [
 
 /// The kinds of watches that a watcher has on one path; at least one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Kinds(u8);
+pub struct WatchKinds(u8);
 
-impl Kinds {
+impl WatchKinds {
     /// Returns the set with these bits; `None` if it is empty or has an unknown one.
     pub fn from_bits(bits: u8) -> Option<Self> {
         (1..1 << KINDS.len()).contains(&bits).then_some(Self(bits))
@@ -32,18 +32,22 @@ impl Kinds {
 impl Watches {
     /// Returns all watches of a watcher, each with a small number that identifies its path. Unlike
     /// the reports, this takes no slices: nobody is served during a reload.
-    pub fn all_of(&self, watcher: u32) -> impl Iterator<Item = (u32, &str, Kinds)> {
-        let ids = self.watchers.get(watcher as usize).into_iter().flat_map(|own| own.ids.iter());
+    pub fn watches_of(&self, watcher: u32) -> impl Iterator<Item = (u32, &str, WatchKinds)> {
+        let ids = self
+            .watchers
+            .get(watcher as usize)
+            .into_iter()
+            .flat_map(|watcher_paths| watcher_paths.ids.iter());
         ids.filter_map(move |id| {
             let watched = self.paths.get(id);
             let has = KINDS.map(|(table, mode)| watched.contains(table, mode, watcher));
             let bits = has.into_iter().rfold(0, |bits, has| bits << 1 | u8::from(has));
-            Some((id, &*watched.path, Kinds::from_bits(bits)?))
+            Some((id, &*watched.path, WatchKinds::from_bits(bits)?))
         })
     }
 
-    /// Adds the watches of one entry of [`Self::all_of`].
-    pub fn restore(&mut self, path: &str, watcher: u32, kinds: Kinds) {
+    /// Adds the watches of one entry of [`Self::watches_of`].
+    pub fn restore(&mut self, path: &str, watcher: u32, kinds: WatchKinds) {
         for (bit, (table, mode)) in KINDS.into_iter().enumerate() {
             if kinds.0 & 1 << bit != 0 {
                 self.add(path, watcher, mode, table);

@@ -37,12 +37,14 @@ impl Watches {
 
     /// Returns a watcher's share of [`Self::watch_count`].
     pub fn count_of(&self, watcher: u32) -> usize {
-        self.watchers.get(watcher as usize).map_or(0, |own| own.count() as usize)
+        self.watchers
+            .get(watcher as usize)
+            .map_or(0, |watcher_paths| watcher_paths.count() as usize)
     }
 
     /// Returns whether a watcher is one of [`WatchSummary::connections`], which `wchc` lists.
     pub fn is_listed(&self, watcher: u32) -> bool {
-        self.watchers.get(watcher as usize).is_some_and(|own| own.is_listed)
+        self.watchers.get(watcher as usize).is_some_and(|watcher_paths| watcher_paths.is_listed)
     }
 
     /// Returns the number of watchers that have a watch of this kind on a path, and the watchers.
@@ -65,11 +67,15 @@ impl Watches {
         watchers.len()
     }
 
-    /// Returns paths of a watcher in both tables, after a look at no more than `most`. Some of
+    /// Returns paths of a watcher in both tables, after a look at no more than `limit`. Some of
     /// those may have fired, so fewer may be returned although [`Self::count_of`] has more.
-    pub fn some_paths_of(&self, watcher: u32, most: usize) -> impl Iterator<Item = &str> {
-        let ids = self.watchers.get(watcher as usize).into_iter().flat_map(|own| own.ids.iter());
-        ids.take(most)
+    pub fn some_paths_of(&self, watcher: u32, limit: usize) -> impl Iterator<Item = &str> {
+        let ids = self
+            .watchers
+            .get(watcher as usize)
+            .into_iter()
+            .flat_map(|watcher_paths| watcher_paths.ids.iter());
+        ids.take(limit)
             .map(|id| self.paths.get(id))
             .filter(move |watched| watched.is_watched_by(watcher))
             .map(|watched| &*watched.path)

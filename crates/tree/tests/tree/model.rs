@@ -251,11 +251,14 @@ impl Model {
     fn compare(&self, tree: &Tree) {
         assert_eq!(tree.node_count(), self.nodes.len() + 1);
         assert_eq!(tree.digest(), self.digest());
-        let mut near = ParentCache::default();
+        let mut parent_cache = ParentCache::default();
         for (path, node) in &self.nodes {
             let found = tree.get(path).unwrap_or_else(|| panic!("{path} is missing"));
             assert_eq!(found.stat(), self.stat(path), "{path}");
-            assert_eq!(tree.get_near(path, &mut near).map(|node| node.path()), Some(found.path()));
+            assert_eq!(
+                tree.get_cached(path, &mut parent_cache).map(|node| node.path()),
+                Some(found.path())
+            );
             assert_eq!(found.persisted(), node.stat, "{path}");
             assert_eq!(found.data(), node.data.as_deref(), "{path}");
             assert_eq!(*found.acl(), node.acl, "{path}");
@@ -353,7 +356,7 @@ const OPTIONS: TreeOptions = TreeOptions {
     large_data_bytes: 3,
 };
 
-fn some_path(r: &mut Rng) -> String {
+fn random_path(r: &mut Rng) -> String {
     // Few names, so that transactions affect the same nodes. One parent has many children.
     if r.u64(..3) == 0 {
         return format!("/big/child-{}", r.u64(..900));
@@ -369,7 +372,7 @@ fn some_path(r: &mut Rng) -> String {
 
 const DATA: &[u8] = &[b'd'; 3000];
 
-fn some_data(r: &mut Rng) -> Option<&'static [u8]> {
+fn random_data(r: &mut Rng) -> Option<&'static [u8]> {
     match r.u64(..6) {
         0 => None,
         1 => Some(&DATA[..r.u64(..3000) as usize]),
@@ -377,7 +380,7 @@ fn some_data(r: &mut Rng) -> Option<&'static [u8]> {
     }
 }
 
-fn some_acl(r: &mut Rng) -> Option<Vec<Acl<'static>>> {
+fn random_acl(r: &mut Rng) -> Option<Vec<Acl<'static>>> {
     let entry = |perms, id: String| Acl {
         perms,
         id: Id { scheme: Some("digest".into()), id: Some(id.into()) },
@@ -394,15 +397,15 @@ fn some_acl(r: &mut Rng) -> Option<Vec<Acl<'static>>> {
 }
 
 /// Returns a random transaction, including those that only occur in a replay over a fuzzy snapshot.
-fn some_txn(r: &mut Rng, model: &Model, in_multi: bool) -> Txn<'static> {
-    let path = some_path(r);
+fn random_txn(r: &mut Rng, model: &Model, in_multi: bool) -> Txn<'static> {
+    let path = random_path(r);
     let current = model.nodes.get(parent(&path)).map_or(0, |n| n.stat.cversion);
     let parent_c_version = match r.u64(..8) {
         0 => -1,
         1 => current - r.u64(..3) as i32,
         _ => current + 1,
     };
-    let (data, acl, ephemeral) = (some_data(r), some_acl(r), r.u64(..4) == 0);
+    let (data, acl, ephemeral) = (random_data(r), random_acl(r), r.u64(..4) == 0);
     let path = Some(path.into());
     match r.u64(..if in_multi { 12 } else { 17 }) {
         0..=3 => Txn::Create(CreateTxn { path, data, acl, ephemeral, parent_c_version }),
@@ -422,24 +425,24 @@ fn some_txn(r: &mut Rng, model: &Model, in_multi: bool) -> Txn<'static> {
         12 => Txn::SetAcl(SetAclTxn { path, acl, version: r.u64(..3) as i32 }),
         13 => Txn::CreateSession(CreateSessionTxn { time_out: 1000 + r.u64(..5) as i32 }),
         14 => {
-            let listed = (0..r.u64(..3)).map(|_| Some(some_path(r).into())).collect();
+            let listed = (0..r.u64(..3)).map(|_| Some(random_path(r).into())).collect();
             Txn::CloseSession(
                 (r.u64(..2) == 0).then_some(CloseSessionTxn { paths2_delete: Some(listed) }),
             )
         }
         15 => Txn::Error(ErrorTxn { err: -110 }),
-        _ => Txn::Multi((0..r.u64(..5)).map(|_| some_txn(r, model, true)).collect()),
+        _ => Txn::Multi((0..r.u64(..5)).map(|_| random_txn(r, model, true)).collect()),
     }
 }
 
 /// Returns a transaction for one of many children of a parent, which are created and deleted in
 /// waves.
-fn some_wave(r: &mut Rng, model: &Model, _: bool) -> Txn<'static> {
+fn random_wave_txn(r: &mut Rng, model: &Model, _: bool) -> Txn<'static> {
     let path = Some(
         format!("/big/child-{}-{}", r.u64(..1200), "x".repeat(r.u64(..2) as usize * 20)).into(),
     );
     let is_growing = model.nodes["/big"].stat.pzxid / 1500 % 2 == 0;
-    let data = some_data(r);
+    let data = random_data(r);
     match r.u64(..8) {
         0 => Txn::SetData(SetDataTxn { path, data, version: r.u64(..9) as i32 }),
         kind if is_growing == (kind != 1) => Txn::Create2(CreateTxn {
@@ -467,7 +470,7 @@ fn finish(mut view: View, tree: &mut Tree, mut body: Vec<u8>, at: &(Model, i64))
     );
 }
 
-fn run(seed: u64, steps: u32, some_txn: fn(&mut Rng, &Model, bool) -> Txn<'static>) {
+fn run(seed: u64, steps: u32, random_txn: fn(&mut Rng, &Model, bool) -> Txn<'static>) {
     let mut r = Rng::with_seed(seed);
     let mut model = Model::new();
     let mut tree = Tree::new(OPTIONS);
@@ -487,21 +490,21 @@ fn run(seed: u64, steps: u32, some_txn: fn(&mut Rng, &Model, bool) -> Txn<'stati
                 ..CreateTxn::default()
             })
         } else {
-            some_txn(&mut r, &model, false)
+            random_txn(&mut r, &model, false)
         };
-        let mut heard = Changes::default();
+        let mut recorded = Changes::default();
         model.changes.clear();
         model.deletion_order = tree.ephemerals(SessionId(header.client_id)).collect();
         let expected = model.apply(&header, &txn);
         let is_close = matches!(txn, Txn::CloseSession(_));
         let logged = LoggedTxn { header, txn, digest: None };
-        let applied = tree.apply(&logged, &mut heard);
+        let applied = tree.apply(&logged, &mut recorded);
         assert_eq!((applied.err, applied.digest_mismatch), (expected, None), "{logged:?}");
         if is_close {
-            heard.0.sort();
+            recorded.0.sort();
             model.changes.sort();
         }
-        assert_eq!(heard.0, model.changes, "{logged:?}");
+        assert_eq!(recorded.0, model.changes, "{logged:?}");
         assert_eq!(tree.last_zxid(), Zxid(i64::from(step)));
         let root_data = |m: &Model| m.nodes[""].data.as_ref().map_or(0, Vec::len) as i64;
         // Java counts the data of the root only once in a running server.
@@ -542,7 +545,7 @@ fn run(seed: u64, steps: u32, some_txn: fn(&mut Rng, &Model, bool) -> Txn<'stati
             zxid: i64::from(step),
             ..TxnHeader::default()
         };
-        let txn = some_txn(&mut r, &model, false);
+        let txn = random_txn(&mut r, &model, false);
         let expected = model.apply(&header, &txn);
         assert_eq!(
             loaded.apply(&LoggedTxn { header, txn, digest: None }, &mut NoopSink).err,
@@ -555,14 +558,14 @@ fn run(seed: u64, steps: u32, some_txn: fn(&mut Rng, &Model, bool) -> Txn<'stati
 #[test]
 fn random_transactions_match_the_model() {
     for seed in 0..12 {
-        run(seed, 2500, some_txn);
+        run(seed, 2500, random_txn);
     }
 }
 
 #[test]
 fn waves_of_creates_and_deletes_preserve_child_names() {
     for seed in 0..2 {
-        run(seed, 4000, some_wave);
+        run(seed, 4000, random_wave_txn);
     }
 }
 
@@ -573,7 +576,7 @@ fn corrupt_snapshots_cause_no_panic() {
     for step in 1..400 {
         let header =
             TxnHeader { client_id: 1 + r.u64(..5) as i64, zxid: step, ..TxnHeader::default() };
-        let txn = some_txn(&mut r, &model, false);
+        let txn = random_txn(&mut r, &model, false);
         model.apply(&header, &txn);
     }
     let body = model.body();
@@ -581,17 +584,17 @@ fn corrupt_snapshots_cause_no_panic() {
         assert!(snapshot::load(&mut &body[..end], OPTIONS).is_err(), "cut at {end}");
     }
     for _ in 0..3000 {
-        let mut damaged = body.clone();
+        let mut corrupt = body.clone();
         for _ in 0..=r.u64(..3) {
-            let at = r.u64(..damaged.len() as u64) as usize;
-            damaged[at] = match r.u64(..3) {
+            let at = r.u64(..corrupt.len() as u64) as usize;
+            corrupt[at] = match r.u64(..3) {
                 0 => 0xff,
                 1 => 0,
                 _ => r.u64(..256) as u8,
             };
         }
         if let Ok(tree) =
-            snapshot::load(&mut std::io::BufReader::with_capacity(300, &*damaged), OPTIONS)
+            snapshot::load(&mut std::io::BufReader::with_capacity(300, &*corrupt), OPTIONS)
         {
             // A body that loads gives a consistent tree.
             let mut left = vec![String::new()];

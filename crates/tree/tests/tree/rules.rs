@@ -1,4 +1,4 @@
-//! Tables of rules with the results that Java gives.
+//! Table tests that compare the data tree's behaviour with results from ZooKeeper.
 
 use oxkeeper_proto::records::{
     Acl, CheckVersionTxn, CloseSessionTxn, CreateContainerTxn, CreateSessionTxn, CreateTtlTxn,

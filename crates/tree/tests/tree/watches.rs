@@ -4,7 +4,9 @@
 use oxkeeper_proto::records::{CreateTxn, DeleteTxn, SetDataTxn, SetWatches2, TxnHeader};
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
 use oxkeeper_proto::{EventType, Zxid, acl};
-use oxkeeper_tree::watches::{CatchUp, Fired, Mode, Table, WatchIndex, WatcherType, Watches};
+use oxkeeper_tree::watches::{
+    FiredEvent, MissedEvent, Mode, Table, WatchIndex, WatcherType, Watches,
+};
 use oxkeeper_tree::{Change, NoopSink, Tree, TreeOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -90,7 +92,7 @@ fn fire(watches: &mut Watches, kind: EventType, path: &str) -> Vec<Event> {
         _ => Change::DataChanged { path, acl: &acl },
     };
     let mut events = vec![];
-    watches.fire(&change, &mut |fired: Fired<'_>| {
+    watches.fire(&change, &mut |fired: FiredEvent<'_>| {
         let expected = if fired.kind == NodeChildrenChanged { &parent_acl } else { &acl };
         assert_eq!(fired.acl, expected);
         events.push((fired.kind, fired.path.to_string(), fired.watchers.to_vec()));
@@ -177,7 +179,7 @@ fn random_watches_fire_as_in_the_model() {
                     }
                 }
                 8 if below(4) == 0 => {
-                    while !watches.remove_some(watcher, 2) {}
+                    while !watches.remove_batch(watcher, 2) {}
                     listed.remove(&watcher);
                     model.0.retain(|(_, _, w), _| *w != watcher);
                 }
@@ -198,18 +200,18 @@ fn random_watches_fire_as_in_the_model() {
             assert_eq!(watches.is_listed(watcher), listed.contains(&watcher));
             let own = || model.0.keys().filter(|k| k.2 == watcher);
             assert_eq!(watches.count_of(watcher), own().count());
-            let mine: Vec<&str> = own().filter(|k| !k.0).map(|k| &*k.1).collect();
-            assert_eq!(paths_of(&watches, watcher), mine);
+            let data_paths: Vec<&str> = own().filter(|k| !k.0).map(|k| &*k.1).collect();
+            assert_eq!(paths_of(&watches, watcher), data_paths);
             assert_eq!(
                 watches.some_paths_of(watcher, 100).collect::<BTreeSet<_>>(),
                 own().map(|k| &*k.1).collect()
             );
             let of_path = || model.0.iter().filter(|(k, _)| !k.0 && k.1 == path);
             assert_eq!(watches.data_watcher_count(path), of_path().count());
-            let lasting: BTreeSet<u32> =
+            let persistent: BTreeSet<u32> =
                 of_path().filter(|(_, modes)| modes.contains(&1)).map(|(k, _)| k.2).collect();
             let (count, watchers) = watches.watchers_of(path, Table::Data, Mode::Persistent);
-            assert_eq!((count, watchers.collect()), (lasting.len(), lasting));
+            assert_eq!((count, watchers.collect()), (persistent.len(), persistent));
             let (mut pairs, mut next) = (0, Some(0));
             while let Some(from) = next {
                 next = watches.visit_paths(from, &mut 2, |_, watchers| pairs += watchers.len());
@@ -281,8 +283,10 @@ fn each_kind_of_watch_receives_its_events() {
             [vec![], vec![], vec![]],
         ),
     ];
-    for (name, add, heard) in rows {
-        for (kind, expected) in [NodeCreated, NodeDataChanged, NodeDeleted].into_iter().zip(heard) {
+    for (name, add, expected_events) in rows {
+        for (kind, expected) in
+            [NodeCreated, NodeDataChanged, NodeDeleted].into_iter().zip(expected_events)
+        {
             let mut watches = Watches::new();
             add(&mut watches);
             let count = watches.watch_count();
@@ -291,8 +295,8 @@ fn each_kind_of_watch_receives_its_events() {
                 .map(|(kind, path, _)| (kind, path))
                 .collect();
             assert_eq!(events, expected, "{name}, {kind:?}");
-            let lasts = name.starts_with("persistent") || name.starts_with("recursive");
-            if lasts || expected.is_empty() {
+            let is_persistent = name.starts_with("persistent") || name.starts_with("recursive");
+            if is_persistent || expected.is_empty() {
                 assert_eq!(watches.watch_count(), count, "{name}, {kind:?}");
             } else if kind == NodeDeleted {
                 assert!(watches.is_empty(), "{name}");
@@ -374,8 +378,8 @@ fn set_watches_reports_missed_events() {
     for (request, expected, registered) in rows {
         let mut watches = Watches::new();
         let missed = watches.set_watches(&tree, &request, 5, seen);
-        let expected: Vec<CatchUp<'_>> =
-            expected.iter().map(|(kind, path)| CatchUp { kind: *kind, path }).collect();
+        let expected: Vec<MissedEvent<'_>> =
+            expected.iter().map(|(kind, path)| MissedEvent { kind: *kind, path }).collect();
         assert_eq!(missed, expected);
         for path in all {
             for kind in TYPES.into_iter().filter(|t| *t != WatcherType::Any) {
@@ -418,14 +422,14 @@ fn closing_connections_removes_their_watches() {
 fn a_watcher_of_many_paths_keeps_its_active_watches() {
     let mut watches = Watches::new();
     for round in 0..500u32 {
-        let fleeting = format!("/fleeting/{round}");
-        watches.add(&fleeting, 1, Mode::Standard, Table::Data);
+        let one_shot = format!("/fleeting/{round}");
+        watches.add(&one_shot, 1, Mode::Standard, Table::Data);
         watches.add(&format!("/standing/{round}"), 1, Mode::Standard, Table::Child);
         watches.add(&format!("/standing/{round}"), 1, Mode::Standard, Table::Data);
-        watches.add(&fleeting, 2, Mode::Standard, Table::Data);
+        watches.add(&one_shot, 2, Mode::Standard, Table::Data);
         assert_eq!(
-            fire(&mut watches, NodeCreated, &fleeting),
-            [(NodeCreated, fleeting.clone(), vec![1, 2])]
+            fire(&mut watches, NodeCreated, &one_shot),
+            [(NodeCreated, one_shot.clone(), vec![1, 2])]
         );
         assert_eq!(paths_of(&watches, 1).len(), round as usize + 1);
         assert_eq!(paths_of(&watches, 2).len(), 0);
@@ -463,7 +467,7 @@ fn many_watches_are_listed_and_removed_in_slices() {
     watches.mark_closed(3, 7);
     assert!(watches.is_closed(3, 7) && !watches.is_closed(3, 8));
     for left in (0..20).rev() {
-        assert_eq!(watches.remove_some(3, 1000), left == 0);
+        assert_eq!(watches.remove_batch(3, 1000), left == 0);
         assert_eq!((watches.watch_count(), watches.summary().paths), (left * 1000, left * 1000));
     }
 }
@@ -485,7 +489,7 @@ fn the_watch_index_returns_exactly_the_fronts_with_matching_watches() {
             0 | 1 => _ = watches.add(path, watcher, MODES[rng.usize(..3)], Table::Data),
             2 => _ = watches.add(path, watcher, MODES[rng.usize(..2)], Table::Child),
             3 => _ = watches.remove(path, watcher, TYPES[rng.usize(..5)]),
-            4 => _ = watches.remove_some(watcher, 3),
+            4 => _ = watches.remove_batch(watcher, 3),
             _ => {
                 let change = match rng.u8(..3) {
                     0 => Change::Created { path, acl, parent_acl: acl },

@@ -1,7 +1,7 @@
-//! ClickHouse Keeper's dialect. This file has the clients; requests are written byte by byte from
-//! Keeper's layouts, and replies are read as ClickHouse reads them.
+//! ClickHouse Keeper's extensions. This file has the clients; requests are written byte by byte
+//! from Keeper's layouts, and replies are read as ClickHouse reads them.
 
-mod offers;
+mod feature_flags;
 mod reads;
 mod writes;
 
@@ -78,11 +78,11 @@ impl Op {
         Self::new(13, path, |out| out.int(version))
     }
 
-    fn absent(path: &str, version: i32) -> Self {
+    fn check_not_exists(path: &str, version: i32) -> Self {
         Self::new(501, path, |out| out.int(version))
     }
 
-    fn ensure(path: &str, flags: i32) -> Self {
+    fn create_if_not_exists(path: &str, flags: i32) -> Self {
         Self::creation(502, path, flags, perms::ALL)
     }
 
@@ -140,29 +140,32 @@ impl Op {
 }
 
 fn describe(code: i32, r: &mut Reader<'_>) -> String {
-    let mut words = vec!["ok".to_owned()];
+    let mut fields = vec!["ok".to_owned()];
     match code {
-        1 | 15 | 21 | 502 => words.push(r.ustring().unwrap().unwrap().into()),
-        4 => words.push(format!("{}B", r.buffer().unwrap().unwrap().len())),
+        1 | 15 | 21 | 502 => fields.push(r.ustring().unwrap().unwrap().into()),
+        4 => fields.push(format!("{}B", r.buffer().unwrap().unwrap().len())),
         8 | 12 | 500 => {
             let names = r.vector(Reader::ustring).unwrap().unwrap();
-            words.extend(names.into_iter().map(|name| name.unwrap().into()));
-            words[1..].sort();
+            fields.extend(names.into_iter().map(|name| name.unwrap().into()));
+            fields[1..].sort();
         }
         _ => {}
     }
     match code {
-        12 | 500 => words.push(format!("of {}", Stat::read(r).unwrap().num_children)),
-        3 | 4 | 5 | 15 | 21 => words.push(format!("v{}", Stat::read(r).unwrap().version)),
+        12 | 500 => fields.push(format!("of {}", Stat::read(r).unwrap().num_children)),
+        3 | 4 | 5 | 15 | 21 => fields.push(format!("v{}", Stat::read(r).unwrap().version)),
         _ => {}
     }
-    words.join(" ")
+    fields.join(" ")
 }
 
 impl Ensemble {
     /// Starts members that keep their clients, with the option on or off. The last one leads first,
     /// and then the second.
-    fn speaking(is_on: [bool; 3], change: impl Fn(&mut CoreOptions)) -> (Self, [Arc<Dialect>; 3]) {
+    fn with_extensions(
+        is_on: [bool; 3],
+        change: impl Fn(&mut CoreOptions),
+    ) -> (Self, [Arc<Dialect>; 3]) {
         let dialects = is_on.map(|is_on| Arc::new(Dialect::new(is_on)));
         let start = |at: usize| {
             let mut member = member(at, 0, LocalSessions::Off, |core, peer| {
@@ -179,8 +182,8 @@ impl Ensemble {
         (world, dialects)
     }
 
-    fn of_keepers() -> Self {
-        Self::speaking([true; 3], |_| {}).0
+    fn all_with_extensions() -> Self {
+        Self::with_extensions([true; 3], |_| {}).0
     }
 
     /// Connects a client that reads the flags, and expects these.
@@ -211,7 +214,7 @@ impl Ensemble {
     fn ask(&mut self, client: Client, op: Op) -> String {
         self.send(client, &op.frame());
         // A heavy write may wait for its turn.
-        self.pass(1);
+        self.advance(1);
         self.answers(client, &[op]).pop().expect("a reply")
     }
 
@@ -259,7 +262,7 @@ impl Ensemble {
     /// Checks that a replay of the leader's log meets each announced digest, and ends with the tree
     /// of each running member.
     fn check_log(&self) {
-        let running = self.members.iter().filter(|member| member.stands_since_ms.is_none());
+        let running = self.members.iter().filter(|member| member.paused_since_ms.is_none());
         let last = running.clone().next_back().unwrap();
         let mut tree = Tree::new(last.tree.options());
         for payload in &last.payloads {
@@ -276,11 +279,11 @@ impl Ensemble {
 
     /// Lets nothing be committed until [`Ensemble::commit`].
     fn hold_commits(&mut self) {
-        self.members.iter_mut().for_each(|member| member.is_log_stuck = true);
+        self.members.iter_mut().for_each(|member| member.is_log_stalled = true);
     }
 
     fn commit(&mut self) {
-        (0..3).for_each(|at| self.release_log(at));
-        self.pass(200);
+        (0..3).for_each(|at| self.resume_log(at));
+        self.advance(200);
     }
 }

@@ -1,4 +1,4 @@
-//! Filtered lists and the wider multi-read.
+//! Filtered child lists and Keeper's `multiRead`.
 
 use super::*;
 use oxkeeper_replica::limits::rates::{Rule, Subject};
@@ -6,14 +6,15 @@ use std::num::NonZeroU64;
 
 #[test]
 fn a_filtered_list_separates_ephemeral_from_other_children() {
-    let (mut world, _) = Ensemble::speaking([true; 3], |core| core.prepare.extended_types = true);
+    let (mut world, _) =
+        Ensemble::with_extensions([true; 3], |core| core.prepare.extended_types = true);
     let client = world.clickhouse(0);
     world.create_all(client, ["/a", "/a/p", "/a/ä", "/b"]);
     world.expect(
         client,
         [
             (Op::creation(1, "/a/e", EPHEMERAL, perms::ALL), "ok /a/e"),
-            (Op::ensure("/a/c", CONTAINER), "ok /a/c"),
+            (Op::create_if_not_exists("/a/c", CONTAINER), "ok /a/c"),
             (Op::with_ttl("/a/t"), "ok /a/t v0"),
             (Op::filtered("/a", false, 0), "ok c e p t ä of 5"),
             (Op::filtered("/a", false, 1), "ok c p t ä of 5"),
@@ -36,7 +37,7 @@ fn a_filtered_list_separates_ephemeral_from_other_children() {
 
 #[test]
 fn multi_read_replies_use_keeper_or_zookeeper_format_by_client() {
-    let mut world = Ensemble::of_keepers();
+    let mut world = Ensemble::all_with_extensions();
     let (clickhouse, java) = (world.clickhouse(0), world.client(0, 30_000));
     world.create_all(java, ["/a", "/a/b"]);
     world.ask(java, Op::create_without("/secret", perms::READ));
@@ -70,7 +71,7 @@ fn multi_read_replies_use_keeper_or_zookeeper_format_by_client() {
 
 #[test]
 fn multi_read_operations_set_watches_like_single_reads() {
-    let mut world = Ensemble::of_keepers();
+    let mut world = Ensemble::all_with_extensions();
     let (clickhouse, java) = (world.clickhouse(0), world.client(0, 30_000));
     world.create_all(java, ["/3", "/4", "/8", "/12", "/500", "/unwatched"]);
     let watching = [(3, "/3"), (4, "/4"), (8, "/8"), (12, "/12"), (3, "/none3"), (4, "/none4")];
@@ -91,14 +92,14 @@ fn multi_read_operations_set_watches_like_single_reads() {
 #[test]
 fn keeper_reads_between_writes_keep_their_order_and_format() {
     for at in [0, 2] {
-        let mut world = Ensemble::of_keepers();
+        let mut world = Ensemble::all_with_extensions();
         let client = world.client(at, 30_000);
         let reads = Op::multi_read([Op::read(3, "/a/b", false), Op::filtered("/a", false, 1)]);
         let ops = [
             Op::create("/a"),
             Op::read(4, FLAGS_PATH, false),
             reads.clone(),
-            Op::ensure("/a/b", PERSISTENT),
+            Op::create_if_not_exists("/a/b", PERSISTENT),
             reads.clone(),
             Op::remove("/a", 2),
             reads,
@@ -121,7 +122,7 @@ fn keeper_reads_between_writes_keep_their_order_and_format() {
 
 #[test]
 fn operations_beyond_the_reply_size_limit_fail_in_keeper_format() {
-    let mut world = Ensemble::of_keepers();
+    let mut world = Ensemble::all_with_extensions();
     let client = world.clickhouse(0);
     world.create_all(client, ["/a"]);
     world.ask(client, Op::set("/a", &[7; 4000]));
@@ -143,20 +144,20 @@ fn rate_limits_count_each_multi_operation_and_each_removed_znode() {
     for (op, is_delayed) in [
         (Op::multi_read(hundred(Op::filtered("/a", false, 0))), true),
         (Op::multi_read(hundred(Op::read(3, "/other", false))), false),
-        (Op::multi(hundred(Op::absent("/a/none", -1))), true),
+        (Op::multi(hundred(Op::check_not_exists("/a/none", -1))), true),
         (Op::remove("/a", 1000), true),
         (Op::remove("/a", 2), false),
         (Op::remove("/a/0", 1000), false),
     ] {
-        let mut world = Ensemble::of_keepers();
+        let mut world = Ensemble::all_with_extensions();
         let client = world.clickhouse(0);
         world.create_all(client, ["/a"]);
         world.create_all(client, (0..100).map(|number| format!("/a/{number}")));
         let (subject, rate) = (Subject::Path("/a".to_owned()), NonZeroU64::new(50));
         let rule = Rule { subject, reads: rate, writes: rate, bytes: None, only_counts: false };
-        let Member { limits, front, wires, .. } = &mut world.members[0];
+        let Member { limits, front, sockets, .. } = &mut world.members[0];
         limits.rates.replace(&[rule]);
-        front.follow_rates(wires);
+        front.follow_rates(sockets);
         world.send(client, &op.frame());
         assert_eq!(world.replies(client).is_empty(), is_delayed, "operation {}", op.0);
     }

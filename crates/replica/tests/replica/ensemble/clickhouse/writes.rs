@@ -1,12 +1,13 @@
-//! Keeper's writes: their answers at a leader and at a follower, and their plain transactions.
+//! Keeper's writes: their replies on a leader and a follower, and the standard transactions that
+//! they log.
 
 use super::*;
 use std::collections::BTreeSet;
 
 /// Runs a test with a client of the leader, and with one of a follower.
-fn at_both(change: impl Fn(&mut CoreOptions), test: impl Fn(&mut Ensemble, Client)) {
+fn on_leader_and_follower(change: impl Fn(&mut CoreOptions), test: impl Fn(&mut Ensemble, Client)) {
     for at in [2, 0] {
-        let (mut world, _) = Ensemble::speaking([true; 3], &change);
+        let (mut world, _) = Ensemble::with_extensions([true; 3], &change);
         let client = world.clickhouse(at);
         test(&mut world, client);
         world.check_log();
@@ -15,26 +16,26 @@ fn at_both(change: impl Fn(&mut CoreOptions), test: impl Fn(&mut Ensemble, Clien
 
 #[test]
 fn each_keeper_write_is_answered_and_logged_as_a_standard_transaction() {
-    at_both(
+    on_leader_and_follower(
         |_| {},
         |world, client| {
             for (op, answer, logged) in [
-                (Op::absent("/a/b", -1), "ok", "[check /a/b]"),
-                (Op::ensure("/a/b", PERSISTENT), "-101", "-101"),
-                (Op::ensure("/a", PERSISTENT), "ok /a", "[create /a]"),
-                (Op::ensure("/a", EPHEMERAL), "ok /a", "[check /a]"),
-                (Op::ensure("/", PERSISTENT), "ok /", "[check /]"),
-                (Op::ensure("/a/b", CONTAINER), "ok /a/b", "[createContainer /a/b]"),
-                (Op::ensure("/a/b/e", EPHEMERAL), "ok /a/b/e", "[create /a/b/e]"),
-                (Op::ensure("/a/b/e/x", PERSISTENT), "-108", "-108"),
-                (Op::ensure("/a/s", 2), "-8", "-8"),
-                (Op::ensure("/a/s", 3), "-8", "-8"),
-                (Op::ensure("/a/", PERSISTENT), "-8", "-8"),
-                (Op::ensure("/a/c", PERSISTENT), "ok /a/c", "[create /a/c]"),
-                (Op::absent("/a", -1), "-110", "-110"),
-                (Op::absent("/a", 0), "-110", "-110"),
-                (Op::absent("/a", 1), "ok", "[check /a]"),
-                (Op::absent("a", -1), "-8", "-8"),
+                (Op::check_not_exists("/a/b", -1), "ok", "[check /a/b]"),
+                (Op::create_if_not_exists("/a/b", PERSISTENT), "-101", "-101"),
+                (Op::create_if_not_exists("/a", PERSISTENT), "ok /a", "[create /a]"),
+                (Op::create_if_not_exists("/a", EPHEMERAL), "ok /a", "[check /a]"),
+                (Op::create_if_not_exists("/", PERSISTENT), "ok /", "[check /]"),
+                (Op::create_if_not_exists("/a/b", CONTAINER), "ok /a/b", "[createContainer /a/b]"),
+                (Op::create_if_not_exists("/a/b/e", EPHEMERAL), "ok /a/b/e", "[create /a/b/e]"),
+                (Op::create_if_not_exists("/a/b/e/x", PERSISTENT), "-108", "-108"),
+                (Op::create_if_not_exists("/a/s", 2), "-8", "-8"),
+                (Op::create_if_not_exists("/a/s", 3), "-8", "-8"),
+                (Op::create_if_not_exists("/a/", PERSISTENT), "-8", "-8"),
+                (Op::create_if_not_exists("/a/c", PERSISTENT), "ok /a/c", "[create /a/c]"),
+                (Op::check_not_exists("/a", -1), "-110", "-110"),
+                (Op::check_not_exists("/a", 0), "-110", "-110"),
+                (Op::check_not_exists("/a", 1), "ok", "[check /a]"),
+                (Op::check_not_exists("a", -1), "-8", "-8"),
                 (Op::remove("/a", 3), "-111", "-111"),
                 (Op::remove("/a/c", 0), "-111", "-111"),
                 (Op::remove("/none/x", 0), "ok", "[check /none/x]"),
@@ -56,24 +57,25 @@ fn each_keeper_write_is_answered_and_logged_as_a_standard_transaction() {
 
 #[test]
 fn multi_operations_see_earlier_ones_and_a_failed_multi_changes_nothing() {
-    at_both(
+    on_leader_and_follower(
         |_| {},
         |world, client| {
             world.create_all(client, ["/a", "/a/old", "/ab"]);
             let parts = [
-                Op::ensure("/a", PERSISTENT),
+                Op::create_if_not_exists("/a", PERSISTENT),
                 Op::creation(1, "/a/s", 2, perms::ALL),
                 Op::creation(15, "/a/old/new", PERSISTENT, perms::ALL),
                 Op::remove("/a", 4),
                 Op::delete("/ab"),
-                Op::absent("/a/old", -1),
+                Op::check_not_exists("/a/old", -1),
                 Op::remove("/a", 4),
-                Op::ensure("/a", PERSISTENT),
+                Op::create_if_not_exists("/a", PERSISTENT),
                 Op::set("/a", b"x"),
                 Op::check("/a", 1),
             ];
             let digest = world.members[1].tree.digest();
-            let failing = parts.iter().cloned().chain([Op::absent("/a", 1), Op::remove("/a", 1)]);
+            let failing =
+                parts.iter().cloned().chain([Op::check_not_exists("/a", 1), Op::remove("/a", 1)]);
             let expected = format!("{}-1:-110, -1:-2", "-1:0, ".repeat(10));
             assert_eq!(world.ask(client, Op::multi(failing)), expected);
             assert_eq!(world.members[1].tree.digest(), digest);
@@ -88,7 +90,7 @@ fn multi_operations_see_earlier_ones_and_a_failed_multi_changes_nothing() {
              delete /a/s0000000001, delete /a/old, delete /a, delete /ab, check /a/old, check /a, \
              create /a, setData, check /a]"
             );
-            let with_read = Op::multi([Op::absent("/x", -1), Op::read(4, "/a", false)]);
+            let with_read = Op::multi([Op::check_not_exists("/x", -1), Op::read(4, "/a", false)]);
             world.expect(client, [(with_read, "-5")]);
         },
     );
@@ -97,7 +99,7 @@ fn multi_operations_see_earlier_ones_and_a_failed_multi_changes_nothing() {
 /// Compares with a set of paths, while some transactions are pending and others are applied.
 #[test]
 fn random_keeper_writes_see_all_uncommitted_changes() {
-    at_both(
+    on_leader_and_follower(
         |_| {},
         |world, client| {
             let (mut random, mut paths) = (fastrand::Rng::with_seed(34), BTreeSet::<String>::new());
@@ -134,7 +136,7 @@ fn random_keeper_writes_see_all_uncommitted_changes() {
     );
 }
 
-/// Draws a write, and carries it out on the set.
+/// Draws a write, and executes it on the set.
 fn random_write(random: &mut fastrand::Rng, paths: &mut BTreeSet<String>) -> (Op, Result<(), i32>) {
     let known = random.choice(paths.iter()).cloned();
     let parent = known.clone().filter(|_| random.u8(..5) > 0).unwrap_or_default();
@@ -144,7 +146,7 @@ fn random_write(random: &mut fastrand::Rng, paths: &mut BTreeSet<String>) -> (Op
     let count = paths.iter().filter(|path| is_within(path)).count();
     let fails = |is_failed, error| if is_failed { Err(error) } else { Ok(()) };
     match random.u8(..10) {
-        0 => (Op::absent(&child, -1), fails(paths.contains(&child), -110)),
+        0 => (Op::check_not_exists(&child, -1), fails(paths.contains(&child), -110)),
         1 => (Op::set(&some, b""), fails(count == 0, -101)),
         2 | 3 => {
             let limit = (count + random.usize(..4)).saturating_sub(1);
@@ -153,7 +155,7 @@ fn random_write(random: &mut fastrand::Rng, paths: &mut BTreeSet<String>) -> (Op
         }
         _ => {
             paths.insert(child.clone());
-            (Op::ensure(&child, PERSISTENT), Ok(()))
+            (Op::create_if_not_exists(&child, PERSISTENT), Ok(()))
         }
     }
 }
@@ -162,7 +164,7 @@ fn random_write(random: &mut fastrand::Rng, paths: &mut BTreeSet<String>) -> (Op
 /// parent, which it made when the tree had neither.
 #[test]
 fn remove_recursive_finds_committed_children_of_a_parent_with_pending_changes() {
-    let mut world = Ensemble::of_keepers();
+    let mut world = Ensemble::all_with_extensions();
     let client = world.clickhouse(2);
     world.hold_commits();
     let ops = [Op::create("/a"), Op::create("/a/b"), Op::set("/a", b""), Op::remove("/a", 2)];
@@ -181,7 +183,7 @@ fn remove_recursive_finds_committed_children_of_a_parent_with_pending_changes() 
 #[test]
 fn keeper_writes_check_acls_like_standard_operations() {
     for is_eager in [false, true] {
-        at_both(
+        on_leader_and_follower(
             |_| {},
             |world, client| {
                 world.members[client.member].core.check_acls_eagerly(is_eager);
@@ -201,10 +203,10 @@ fn keeper_writes_check_acls_like_standard_operations() {
                     [
                         (Op::create_without("/a/b/kept", perms::DELETE), "ok /a/b/kept"),
                         (Op::create_without("/a/b/kept/x", perms::READ), "ok /a/b/kept/x"),
-                        (Op::absent("/a/b/kept/x", 7), "-102"),
-                        (Op::absent("/a/b/kept/x", -1), "-110"),
-                        (Op::ensure("/full/x", PERSISTENT), "ok /full/x"),
-                        (Op::ensure("/full/y", PERSISTENT), "-102"),
+                        (Op::check_not_exists("/a/b/kept/x", 7), "-102"),
+                        (Op::check_not_exists("/a/b/kept/x", -1), "-110"),
+                        (Op::create_if_not_exists("/full/x", PERSISTENT), "ok /full/x"),
+                        (Op::create_if_not_exists("/full/y", PERSISTENT), "-102"),
                         (Op::remove("/a", 9), "-102"),
                         (Op::remove("/a/b/kept", 1), "-102"),
                         (Op::remove("/a/b/kept/none", 9), "-102"),
@@ -221,7 +223,7 @@ fn keeper_writes_check_acls_like_standard_operations() {
 
 #[test]
 fn keeper_writes_update_quota_usage() {
-    at_both(
+    on_leader_and_follower(
         |core| core.prepare.enforce_quota = true,
         |world, client| {
             const QUOTA: &str = "/zookeeper/quota/q";
@@ -238,10 +240,10 @@ fn keeper_writes_update_quota_usage() {
             world.expect(
                 client,
                 [
-                    (Op::ensure("/q/a", PERSISTENT), "ok /q/a"),
-                    (Op::ensure("/q/a/b", PERSISTENT), "ok /q/a/b"),
-                    (Op::ensure("/q/c", PERSISTENT), "-125"),
-                    (Op::ensure("/q/a", PERSISTENT), "ok /q/a"),
+                    (Op::create_if_not_exists("/q/a", PERSISTENT), "ok /q/a"),
+                    (Op::create_if_not_exists("/q/a/b", PERSISTENT), "ok /q/a/b"),
+                    (Op::create_if_not_exists("/q/c", PERSISTENT), "-125"),
+                    (Op::create_if_not_exists("/q/a", PERSISTENT), "ok /q/a"),
                     (Op::remove("/q/a", 2), "ok"),
                 ],
             );
@@ -257,7 +259,7 @@ fn keeper_writes_update_quota_usage() {
 
 #[test]
 fn watches_fire_for_each_changed_znode_and_for_no_other() {
-    at_both(
+    on_leader_and_follower(
         |_| {},
         |world, client| {
             let watcher = world.client(1, 30_000);
@@ -266,12 +268,18 @@ fn watches_fire_for_each_changed_znode_and_for_no_other() {
             for (code, path) in watches {
                 world.ask(watcher, Op::read(code, path, true));
             }
-            let idle =
-                [Op::ensure("/a", PERSISTENT), Op::absent("/new", -1), Op::remove("/new", 9)];
+            let idle = [
+                Op::create_if_not_exists("/a", PERSISTENT),
+                Op::check_not_exists("/new", -1),
+                Op::remove("/new", 9),
+            ];
             world.ask(client, Op::multi(idle));
             world.ask(client, Op::multi([Op::remove("/a", 9), Op::check("/a", -1)]));
             assert_eq!(world.events(watcher), [""; 0]);
-            world.ask(client, Op::multi([Op::remove("/a", 9), Op::ensure("/new", PERSISTENT)]));
+            world.ask(
+                client,
+                Op::multi([Op::remove("/a", 9), Op::create_if_not_exists("/new", PERSISTENT)]),
+            );
             assert_eq!(
                 world.events(watcher),
                 ["deleted /a/b/c", "children /a/b", "deleted /a", "children /", "created /new"]
@@ -284,14 +292,14 @@ fn watches_fire_for_each_changed_znode_and_for_no_other() {
 fn ephemerals_upgrade_a_local_session_and_are_deleted_with_it() {
     for is_multi in [false, true] {
         let form = |op| if is_multi { Op::multi([op]) } else { op };
-        at_both(
+        on_leader_and_follower(
             |core| core.local_sessions = LocalSessions::Upgraded,
             |world, client| {
                 let is_global = |world: &Ensemble| world.members[1].tree.session_count() == 1;
-                world.ask(client, form(Op::ensure("/a", PERSISTENT)));
+                world.ask(client, form(Op::create_if_not_exists("/a", PERSISTENT)));
                 assert!(world.data(1, "/a").is_some() && !is_global(world));
-                world.ask(client, form(Op::ensure("/a/e", EPHEMERAL)));
-                world.ask(client, form(Op::ensure("/e", EPHEMERAL)));
+                world.ask(client, form(Op::create_if_not_exists("/a/e", EPHEMERAL)));
+                world.ask(client, form(Op::create_if_not_exists("/e", EPHEMERAL)));
                 assert!(world.data(1, "/e").is_some() && is_global(world));
                 // The end of the session lists no znode that a pending removal takes.
                 let other = world.clickhouse(2);
@@ -302,10 +310,14 @@ fn ephemerals_upgrade_a_local_session_and_are_deleted_with_it() {
                 assert_eq!(["/e", "/a/e"].map(|path| world.data(1, path).is_some()), [false, true]);
             },
         );
-        at_both(
+        on_leader_and_follower(
             |core| core.local_sessions = LocalSessions::On,
             |world, client| {
-                assert!(world.ask(client, form(Op::ensure("/e", EPHEMERAL))).ends_with("-120"));
+                assert!(
+                    world
+                        .ask(client, form(Op::create_if_not_exists("/e", EPHEMERAL)))
+                        .ends_with("-120")
+                );
             },
         );
     }
@@ -313,7 +325,7 @@ fn ephemerals_upgrade_a_local_session_and_are_deleted_with_it() {
 
 #[test]
 fn recursive_removals_are_limited_to_512_kib_per_request() {
-    at_both(
+    on_leader_and_follower(
         |_| {},
         |world, client| {
             // Each delete takes 1,024 bytes in the log, and that of a root 14.
@@ -340,7 +352,7 @@ fn recursive_removals_are_limited_to_512_kib_per_request() {
 
 #[test]
 fn remove_recursive_is_scheduled_by_subtree_size() {
-    at_both(
+    on_leader_and_follower(
         |_| {},
         |world, client| {
             for root in ["/a", "/b"] {
@@ -364,7 +376,7 @@ fn remove_recursive_is_scheduled_by_subtree_size() {
 
 #[test]
 fn a_failed_remove_recursive_is_charged_for_its_search() {
-    let mut world = Ensemble::of_keepers();
+    let mut world = Ensemble::all_with_extensions();
     let client = world.clickhouse(0);
     world.create_all(client, ["/a"]);
     world.create_all(client, (0..100).map(|number| format!("/a/{number}")));
@@ -378,16 +390,20 @@ fn a_failed_remove_recursive_is_charged_for_its_search() {
 
 #[test]
 fn the_audit_log_names_each_znode_that_has_changed() {
-    at_both(
+    on_leader_and_follower(
         |_| {},
         |world, client| {
             world.members[client.member].front.enable_audit();
-            let mixed = [Op::ensure("/a/b", EPHEMERAL), Op::absent("/x", -1), Op::set("/a", b"")];
+            let mixed = [
+                Op::create_if_not_exists("/a/b", EPHEMERAL),
+                Op::check_not_exists("/x", -1),
+                Op::set("/a", b""),
+            ];
             for (op, expected) in [
-                (Op::ensure("/a", PERSISTENT), "create /a persistent true"),
-                (Op::ensure("/a", PERSISTENT), ""),
-                (Op::ensure("/x/y", PERSISTENT), "create /x/y persistent false"),
-                (Op::absent("/a", -1), ""),
+                (Op::create_if_not_exists("/a", PERSISTENT), "create /a persistent true"),
+                (Op::create_if_not_exists("/a", PERSISTENT), ""),
+                (Op::create_if_not_exists("/x/y", PERSISTENT), "create /x/y persistent false"),
+                (Op::check_not_exists("/a", -1), ""),
                 (Op::multi(mixed), "create /a/b ephemeral true; setData /a true"),
                 (Op::multi([Op::remove("/a", 2), Op::check("/a", 0)]), "multiOperation false"),
                 (Op::remove("/a", 1), "delete /a false"),
@@ -398,9 +414,9 @@ fn the_audit_log_names_each_znode_that_has_changed() {
                 let audit = world.members[client.member].front.audit().unwrap();
                 let lines = audit.lines.drain(..).map(|line| {
                     let success = line.success.to_string();
-                    let words =
+                    let fields =
                         [Some(line.operation), line.path.as_deref(), line.mode, Some(&success)];
-                    words.into_iter().flatten().collect::<Vec<_>>().join(" ")
+                    fields.into_iter().flatten().collect::<Vec<_>>().join(" ")
                 });
                 assert_eq!(lines.collect::<Vec<_>>().join("; "), expected);
             }
@@ -410,7 +426,7 @@ fn the_audit_log_names_each_znode_that_has_changed() {
 
 #[test]
 fn a_write_beyond_the_default_limit_is_answered_and_audited_at_a_follower() {
-    let (mut world, _) = Ensemble::speaking([false; 3], |core| core.max_length = 4 << 20);
+    let (mut world, _) = Ensemble::with_extensions([false; 3], |core| core.max_length = 4 << 20);
     world.members[0].front.enable_audit();
     let client = world.client(0, 30_000);
     world.expect(client, [(Op::set("/", &vec![7; 3 << 20]), "ok v1")]);

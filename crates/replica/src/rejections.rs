@@ -12,7 +12,7 @@ const INTERVAL_MS: u64 = 10_000;
 
 /// Why a write is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reason {
+pub enum RejectionReason {
     /// The paths of the session's ephemerals would not fit into the transaction that closes it.
     Ephemerals,
     /// The ACL of a new znode would not fit into a transaction.
@@ -35,7 +35,7 @@ pub enum Reason {
     DiskFull,
 }
 
-impl Reason {
+impl RejectionReason {
     const COUNT: usize = Self::DiskFull as usize + 1;
 
     fn text(self, limit_bytes: i32) -> String {
@@ -92,27 +92,38 @@ impl Reason {
 
 /// What was logged for one reason in the current interval.
 #[derive(Default)]
-struct Logged {
+struct ReasonLog {
     limiter: LogLimiter<INTERVAL_MS>,
     sessions: Vec<SessionId>,
 }
 
 /// The log of refusals.
 #[derive(Default)]
-pub struct Refusals([Logged; Reason::COUNT]);
+pub struct RejectionLog([ReasonLog; RejectionReason::COUNT]);
 
-impl Refusals {
+impl RejectionLog {
     /// Logs a refusal, unless this or too many other sessions were named for it recently.
     #[cold]
-    pub fn log(&mut self, now_ms: u64, session: SessionId, reason: Reason, limit_bytes: i32) {
-        let Some(more) = self.admit(now_ms, session, reason) else { return };
-        warn!("Rejected a request of session {session}: {}{more}", reason.text(limit_bytes));
+    pub fn log(
+        &mut self,
+        now_ms: u64,
+        session: SessionId,
+        reason: RejectionReason,
+        limit_bytes: i32,
+    ) {
+        let Some(suppressed) = self.admit(now_ms, session, reason) else { return };
+        warn!("Rejected a request of session {session}: {}{suppressed}", reason.text(limit_bytes));
     }
 
     /// Returns the number of refusals that were left out, if this one gets a line.
-    fn admit(&mut self, now_ms: u64, session: SessionId, reason: Reason) -> Option<Suppressed> {
-        let Logged { limiter, sessions } = &mut self.0[reason as usize];
-        if !limiter.is_closed(now_ms) {
+    fn admit(
+        &mut self,
+        now_ms: u64,
+        session: SessionId,
+        reason: RejectionReason,
+    ) -> Option<Suppressed> {
+        let ReasonLog { limiter, sessions } = &mut self.0[reason as usize];
+        if !limiter.is_suppressing(now_ms) {
             sessions.clear();
         }
         if sessions.len() == MAX_SESSIONS || sessions.contains(&session) {
@@ -121,7 +132,7 @@ impl Refusals {
         }
         sessions.push(session);
         // The first session begins the interval, and the next few are named in spite of it.
-        if sessions.len() == 1 { limiter.pass(now_ms) } else { Some(limiter.exempt()) }
+        if sessions.len() == 1 { limiter.pass(now_ms) } else { Some(limiter.take_suppressed()) }
     }
 }
 
@@ -131,14 +142,19 @@ mod tests {
 
     #[test]
     fn rejection_log_lines_are_rate_limited_per_session_and_reason() {
-        let mut refusals = Refusals::default();
-        let mut admit =
-            |now_ms, id, reason| refusals.admit(now_ms, SessionId(id), reason).map(|more| more.0);
+        let mut rejections = RejectionLog::default();
+        let mut admit = |now_ms, id, reason| {
+            rejections.admit(now_ms, SessionId(id), reason).map(|suppressed| suppressed.0)
+        };
         let lines: Vec<_> =
-            [1, 1, 1, 2, 3, 4, 5, 6, 1].map(|id| admit(7, id, Reason::Ephemerals)).into();
+            [1, 1, 1, 2, 3, 4, 5, 6, 1].map(|id| admit(7, id, RejectionReason::Ephemerals)).into();
         assert_eq!(lines, [Some(0), None, None, Some(2), Some(0), Some(0), Some(0), None, None]);
-        assert_eq!(admit(8, 1, Reason::DiskFull), Some(0), "each reason has its own lines");
-        assert_eq!(admit(6 + INTERVAL_MS, 6, Reason::Ephemerals), None);
-        assert_eq!(admit(7 + INTERVAL_MS, 1, Reason::Ephemerals), Some(3));
+        assert_eq!(
+            admit(8, 1, RejectionReason::DiskFull),
+            Some(0),
+            "each reason has its own lines"
+        );
+        assert_eq!(admit(6 + INTERVAL_MS, 6, RejectionReason::Ephemerals), None);
+        assert_eq!(admit(7 + INTERVAL_MS, 1, RejectionReason::Ephemerals), Some(3));
     }
 }

@@ -1,23 +1,23 @@
 //! Locks the watch tables while a batch of commits is applied. Each front (one per I/O thread) has
 //! its own table, which is locked only if the batch may trigger one of its watches.
 
-use crate::inbox::{ChangingWatches, FrontShared};
+use crate::inbox::{FrontShared, WatchesGuard};
 use oxkeeper_tree::Change;
 use oxkeeper_tree::watches::{WatchIndex, Watches};
 use std::sync::Arc;
 
 /// The watch tables of all fronts. Sets of fronts are bit masks.
-pub(super) struct Watching<'a> {
+pub(super) struct WatchLocks<'a> {
     shared: &'a [Arc<FrontShared>],
     index: Option<&'a WatchIndex>,
     /// The fronts that may have watches.
     active: u64,
     locked: u64,
     /// One for each locked front, in their order.
-    guards: Vec<ChangingWatches<'a>>,
+    guards: Vec<WatchesGuard<'a>>,
 }
 
-impl<'a> Watching<'a> {
+impl<'a> WatchLocks<'a> {
     #[inline]
     pub fn new(shared: &'a [Arc<FrontShared>]) -> Self {
         let index = shared.first().and_then(|front| front.index());
@@ -51,7 +51,7 @@ impl<'a> Watching<'a> {
         if self.locked & bit == 0 {
             release_inbox();
             self.locked |= bit;
-            self.guards.insert(at, self.shared[front].change_watches());
+            self.guards.insert(at, self.shared[front].watches_mut());
         }
         &mut self.guards[at]
     }

@@ -43,11 +43,11 @@ impl Front {
     /// Defers a connect request until there is a leader. Only then can the client's last seen zxid
     /// be checked.
     pub(super) fn wait_for_leader(&mut self, slot: u32, time_out: i32, request: &[u8]) -> Flow {
-        let (id, timeout_ms) = (self.id(slot), self.negotiate(time_out));
+        let (id, timeout_ms) = (self.id(slot), self.negotiate_timeout(time_out));
         let connection = &mut self.connections[slot as usize];
         (connection.stage, connection.timeout_ms, connection.request) =
             (Stage::Waiting, timeout_ms, Some(request.into()));
-        self.lobby.waiting.push_back(id);
+        self.connect_queue.waiting.push_back(id);
         Flow::Pause
     }
 
@@ -56,11 +56,14 @@ impl Front {
     /// Milliseconds of the monotonic clock.
     #[inline]
     pub fn next_timer_ms(&self) -> Option<u64> {
-        if self.connections.is_unwatching() {
+        if self.connections.is_removing_watches() {
             return Some(0);
         }
-        let throttled_ms =
-            self.lobby.throttled_until_ms.filter(|_| self.lobby.is_open).unwrap_or(u64::MAX);
+        let throttled_ms = self
+            .connect_queue
+            .throttled_until_ms
+            .filter(|_| self.connect_queue.is_open)
+            .unwrap_or(u64::MAX);
         let lease_ms = self.lease.next_timer_ms().unwrap_or(u64::MAX);
         let timer_ms = self.flow.next_timer_ms().min(self.flow.next_review_ms());
         Some(throttled_ms.min(lease_ms).min(timer_ms)).filter(|at_ms| *at_ms != u64::MAX)
@@ -70,23 +73,23 @@ impl Front {
     /// throttle wait longer instead of being rejected, since the server itself caused the burst.
     #[inline]
     pub(super) fn admit_waiting(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
-        self.lobby.throttled_until_ms = None;
-        if !self.lobby.waiting.is_empty() {
-            self.let_waiting_in(now, tree, outlets);
+        self.connect_queue.throttled_until_ms = None;
+        if !self.connect_queue.waiting.is_empty() {
+            self.admit_batch(now, tree, outlets);
         }
     }
 
     #[inline(never)]
-    fn let_waiting_in(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
-        if !self.lobby.is_open
+    fn admit_batch(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
+        if !self.connect_queue.is_open
             || self.flow.is_quiescing()
             || !matches!(self.service, Service::Full | Service::ReadOnly)
         {
             return;
         }
         let mut count = 0;
-        for _ in 0..self.lobby.waiting.len() {
-            let Some(id) = self.lobby.waiting.pop_front() else { break };
+        for _ in 0..self.connect_queue.waiting.len() {
+            let Some(id) = self.connect_queue.waiting.pop_front() else { break };
             let waiting =
                 self.connection(id).filter(|connection| connection.stage == Stage::Waiting);
             let Some(timeout_ms) = waiting.map(|connection| connection.timeout_ms) else {
@@ -94,7 +97,7 @@ impl Front {
             };
             let request = self.connections[id.slot as usize].request.as_deref().unwrap_or_default();
             if self.admission(now, timeout_ms, request) == Admission::Waits {
-                self.lobby.waiting.push_back(id);
+                self.connect_queue.waiting.push_back(id);
                 continue;
             }
             let connection = &mut self.connections[id.slot as usize];
@@ -105,8 +108,8 @@ impl Front {
             let connection = &mut self.connections[id.slot as usize];
             let Ok(deficit) = admitted else {
                 connection.request = Some(request);
-                self.lobby.waiting.push_front(id);
-                self.lobby.throttled_until_ms = Some(now.mono_ms + THROTTLED_MS);
+                self.connect_queue.waiting.push_front(id);
+                self.connect_queue.throttled_until_ms = Some(now.mono_ms + THROTTLED_MS);
                 return;
             };
             (connection.stage, connection.is_admitted) = (Stage::Connect, true);
@@ -120,7 +123,7 @@ impl Front {
             }
             count += 1;
             if count == ADMIT_BATCH {
-                unpoisoned(self.shared.inbox.lock()).items.push(Item::LetIn);
+                unpoisoned(self.shared.inbox.lock()).items.push(Item::AdmitWaiting);
                 return;
             }
         }
@@ -137,15 +140,15 @@ impl Front {
     /// sessions. Asking the next one would take the sessions from their new connections.
     pub(super) fn close_abandoned(&mut self, outlets: &mut impl Outlets) {
         for (connection, slot) in self.connections.iter_mut().zip(0..) {
-            if connection.stage == Stage::Opening && connection.has_left {
-                (connection.stage, connection.is_ended) = (Stage::Closing, true);
+            if connection.stage == Stage::Opening && connection.has_peer_closed {
+                (connection.stage, connection.is_closed_by_server) = (Stage::Closing, true);
                 outlets.close(slot);
             }
         }
     }
 
     /// Returns the timeout that a client gets for the one that it asks for, milliseconds.
-    pub(super) fn negotiate(&self, time_out: i32) -> i32 {
+    pub(super) fn negotiate_timeout(&self, time_out: i32) -> i32 {
         time_out.max(self.options.min_session_timeout_ms).min(self.options.max_session_timeout_ms)
     }
 }

@@ -27,7 +27,7 @@ struct Leader {
 
 impl Leader {
     /// Creates server 3 of an ensemble of three as the leader of server 1.
-    fn followed_by_one() -> Self {
+    fn with_one_follower() -> Self {
         let options = CoreOptions {
             tick_ms: 1000,
             sid: 3,
@@ -79,8 +79,8 @@ impl Leader {
             Zxid::ZERO,
             Bytes::from_static(&[0; 4]),
         ));
-        let said = leader.receive(Packet::new(PacketKind::ACK, Zxid::new(1, 0)));
-        assert!(sent(&said).contains(&PacketKind::UPTODATE), "{said:?}");
+        let outputs = leader.receive(Packet::new(PacketKind::ACK, Zxid::new(1, 0)));
+        assert!(sent(&outputs).contains(&PacketKind::UPTODATE), "{outputs:?}");
         leader.receive(Packet::new(PacketKind::ACK, Zxid::new(1, 0)));
         leader
     }
@@ -122,23 +122,27 @@ fn answered_sessions(outputs: &[Output]) -> Vec<SessionId> {
 
 #[test]
 fn session_expiry_is_reported_to_a_client_only_after_a_quorum_confirms_the_leader() {
-    let mut leader = Leader::followed_by_one();
-    let asked = leader.handle(Input::ReopenSession {
+    let mut leader = Leader::with_one_follower();
+    let before_confirmation = leader.handle(Input::ReopenSession {
         connection: CONNECTION,
         session: SessionId(0x77),
         timeout_ms: 4000,
     });
-    assert_eq!((answered_sessions(&asked), sent(&asked)), (vec![], vec![PacketKind::PING]));
+    assert_eq!(
+        (answered_sessions(&before_confirmation), sent(&before_confirmation)),
+        (vec![], vec![PacketKind::PING])
+    );
     let confirmed = leader.receive(Packet::new(PacketKind::PING, Zxid::new(1, 0)));
     assert_eq!(answered_sessions(&confirmed), [SessionId::NONE]);
 }
 
 #[test]
 fn session_expiry_is_reported_to_a_follower_only_after_a_quorum_confirms_the_leader() {
-    let mut leader = Leader::followed_by_one();
+    let mut leader = Leader::with_one_follower();
     let data = packet::encode_revalidate(SessionId(0x77), 4000);
-    let asked = leader.receive(Packet::with_data(PacketKind::REVALIDATE, Zxid(-1), data));
-    assert_eq!(sent(&asked), [PacketKind::PING]);
+    let before_confirmation =
+        leader.receive(Packet::with_data(PacketKind::REVALIDATE, Zxid(-1), data));
+    assert_eq!(sent(&before_confirmation), [PacketKind::PING]);
     let confirmed = leader.receive(Packet::new(PacketKind::PING, Zxid::new(1, 0)));
     assert_eq!(sent(&confirmed), [PacketKind::REVALIDATE]);
 }
@@ -146,22 +150,22 @@ fn session_expiry_is_reported_to_a_follower_only_after_a_quorum_confirms_the_lea
 /// A Java follower with observers assigns the answers to its requests in order.
 #[test]
 fn session_revalidations_are_answered_in_request_order() {
-    let mut leader = Leader::followed_by_one();
-    let (living, dead) = (SessionId(0x0100_0000_0000_0001), SessionId(0x77));
+    let mut leader = Leader::with_one_follower();
+    let (alive, dead) = (SessionId(0x0100_0000_0000_0001), SessionId(0x77));
     let body = Bytes::copy_from_slice(&4000i32.to_be_bytes());
-    let request = RequestData { session: living, cxid: 0, op: OpCode::CREATE_SESSION, body };
+    let request = RequestData { session: alive, cxid: 0, op: OpCode::CREATE_SESSION, body };
     leader.receive(Packet::with_data(PacketKind::REQUEST, Zxid(-1), request.encode()));
-    let mut said = Vec::new();
-    for session in [living, dead, living, dead] {
-        said.extend(leader.receive(Packet::with_data(
+    let mut outputs = Vec::new();
+    for session in [alive, dead, alive, dead] {
+        outputs.extend(leader.receive(Packet::with_data(
             PacketKind::REVALIDATE,
             Zxid(-1),
             packet::encode_revalidate(session, 4000),
         )));
     }
     leader.handle(Input::LogSynced { through: Zxid::new(1, 1) });
-    said.extend(leader.receive(Packet::new(PacketKind::ACK, Zxid::new(1, 1))));
-    let answers = |said: &[Output]| -> Vec<(SessionId, bool)> {
+    outputs.extend(leader.receive(Packet::new(PacketKind::ACK, Zxid::new(1, 1))));
+    let answers = |outputs: &[Output]| -> Vec<(SessionId, bool)> {
         let answer = |output: &Output| match output {
             Output::Peer(PeerStep::Send { packet, .. })
                 if packet.kind == PacketKind::REVALIDATE =>
@@ -170,31 +174,31 @@ fn session_revalidations_are_answered_in_request_order() {
             }
             _ => None,
         };
-        said.iter().filter_map(answer).collect()
+        outputs.iter().filter_map(answer).collect()
     };
-    assert_eq!(answers(&said)[..1], [(living, true)], "nothing is in doubt yet");
+    assert_eq!(answers(&outputs)[..1], [(alive, true)], "nothing is in doubt yet");
     for _ in 0..4 {
-        said.extend(leader.receive(Packet::new(PacketKind::PING, Zxid::new(1, 1))));
+        outputs.extend(leader.receive(Packet::new(PacketKind::PING, Zxid::new(1, 1))));
     }
-    assert_eq!(answers(&said), [(living, true), (dead, false), (living, true), (dead, false)]);
+    assert_eq!(answers(&outputs), [(alive, true), (dead, false), (alive, true), (dead, false)]);
 }
 
 #[test]
 fn a_deposed_leader_does_not_report_a_session_as_expired() {
-    let mut leader = Leader::followed_by_one();
+    let mut leader = Leader::with_one_follower();
     leader.handle(Input::ReopenSession {
         connection: CONNECTION,
         session: SessionId(0x77),
         timeout_ms: 4000,
     });
-    let mut said = leader.handle(Input::LinkDown { link: FOLLOWER });
+    let mut outputs = leader.handle(Input::LinkDown { link: FOLLOWER });
     for _ in 0..20 {
         leader.now.mono_ms += 1_000;
-        said.extend(leader.handle(Input::Tick));
+        outputs.extend(leader.handle(Input::Tick));
     }
-    assert_eq!(answered_sessions(&said), []);
+    assert_eq!(answered_sessions(&outputs), []);
     assert!(
-        said.iter().any(|output| matches!(output, Output::Serve(_))),
-        "it has given up: {said:?}"
+        outputs.iter().any(|output| matches!(output, Output::Serve(_))),
+        "it has given up: {outputs:?}"
     );
 }

@@ -1,5 +1,5 @@
-//! What keeps a heavy client from hurting others: shared replies, slices, the budget for unsent
-//! bytes, and rate limits.
+//! Flow control, which keeps one client from starving the others: shared replies, time slices, the
+//! output budget and rate limits.
 
 use super::*;
 use oxkeeper_replica::flow::Wait;
@@ -62,12 +62,12 @@ impl World {
     /// number.
     fn work(&mut self, ms: u64, slot: u32) -> usize {
         self.now.mono_ms += ms;
-        self.front.follow_rates(&mut self.wires);
-        self.front.drain(self.now, &self.tree, &mut self.wires);
+        self.front.follow_rates(&mut self.sockets);
+        self.front.drain(self.now, &self.tree, &mut self.sockets);
         let mut slices = 0;
         while self.front.has_backlog(slot) {
             self.front.begin_slice(CLOCK_US.get());
-            self.front.answer_backlog(self.now, &self.tree, slot, &mut self.wires);
+            self.front.answer_backlog(self.now, &self.tree, slot, &mut self.sockets);
             slices += 1;
         }
         self.submit();
@@ -77,7 +77,7 @@ impl World {
 
     fn limit(&mut self, rules: &[Rule]) -> Arc<Limits> {
         self.limits.rates.replace(rules);
-        self.front.follow_rates(&mut self.wires);
+        self.front.follow_rates(&mut self.sockets);
         self.limits.clone()
     }
 }
@@ -118,7 +118,7 @@ fn a_queued_read_with_a_large_reply_pauses_the_connection() {
         assert_eq!(world.frame(slot, &list(100, "/q")), expected);
         assert_eq!(world.front.is_paused(slot), expected == Flow::Pause);
         world.sync();
-        let sent = frames(world.wires.out(slot));
+        let sent = frames(world.sockets.out(slot));
         assert_eq!(sent[1].1[..4], (children + 1).to_be_bytes(), "it sees its own write");
         assert!(!world.front.is_paused(slot));
     }
@@ -127,10 +127,10 @@ fn a_queued_read_with_a_large_reply_pauses_the_connection() {
 /// Returns a server whose pending output has this size, and the holder of that output.
 fn under_pressure(children: i32, used_mib: usize) -> (World, u32, Output) {
     let (mut world, slot) = World::with_children(children);
-    let mut ledger = OutputAccount::new(&world.limits.unsent);
+    let mut account = OutputAccount::new(&world.limits.unsent);
     let mut ballast = Output::default();
-    ballast.settle(used_mib << 20, &mut ledger);
-    world.front.balance(&mut ledger);
+    ballast.settle(used_mib << 20, &mut account);
+    world.front.balance(&mut account);
     (world, slot, ballast)
 }
 
@@ -148,7 +148,7 @@ fn only_huge_child_lists_wait_for_memory_and_at_most_a_quarter_of_the_timeout() 
         world.work(0, slot);
         if waits {
             world.work(900, slot);
-            assert_eq!(world.front.flow().read_wait(slot, 0), Some(Wait::Memory));
+            assert_eq!(world.front.flow().read_wait_reason(slot, 0), Some(Wait::Memory));
             world.work(100, slot);
         }
         assert_eq!((world.xids(slot), world.front.is_paused(slot)), (vec![100], false));
@@ -163,7 +163,7 @@ fn large_child_lists_are_paced_above_twice_the_output_budget() {
     assert_eq!(world.xids(slot), [100]);
     world.frame(slot, &list(101, "/q"));
     world.work(200, slot);
-    assert_eq!(world.front.flow().read_wait(slot, 0), Some(Wait::Memory));
+    assert_eq!(world.front.flow().read_wait_reason(slot, 0), Some(Wait::Memory));
     world.work(100, slot);
     assert_eq!(world.xids(slot), [101]);
 }
@@ -211,11 +211,11 @@ fn many_watches_are_registered_and_removed_in_time_slices() {
     let mut drains = 0;
     while world.shared.watches().watch_count() > 0 {
         assert_ne!(world.accept(), slot, "the next connection would get the watches");
-        world.front.drain(world.now, &world.tree, &mut world.wires);
+        world.front.drain(world.now, &world.tree, &mut world.sockets);
         drains += 1;
     }
     assert!(drains > 10, "{drains}");
-    (0..2).for_each(|_| world.front.drain(world.now, &world.tree, &mut world.wires));
+    (0..2).for_each(|_| world.front.drain(world.now, &world.tree, &mut world.sockets));
     assert_eq!(world.accept(), slot);
 }
 
@@ -297,7 +297,7 @@ fn a_rate_limited_client_keeps_its_session_while_it_pings() {
         world.work(1000, slot);
         world.handle(Input::Tick);
         assert_eq!(world.xids(slot), [-2, 100 + second], "one in a quarter of the timeout");
-        world.front.review(world.now, &mut world.wires);
+        world.front.review(world.now, &mut world.sockets);
         assert_eq!(world.front.poll_action(world.now), None);
     }
     assert!(world.tree.session_timeout_ms(session).is_some());
@@ -348,7 +348,7 @@ fn a_silent_throttled_client_is_closed_after_its_timeout_and_expires_one_timeout
                 unread -= 1;
             }
             world.work(250, slot);
-            world.front.review(world.now, &mut world.wires);
+            world.front.review(world.now, &mut world.sockets);
             while let Some((_, action)) = world.front.poll_action(world.now) {
                 if action == Action::KeepAlive {
                     world.front.presume_alive(world.now, slot);

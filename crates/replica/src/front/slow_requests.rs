@@ -32,17 +32,17 @@ pub struct SlowRequest {
 impl Front {
     /// Records requests that take longer than this in [`FrontStats::slowest`](super::FrontStats).
     pub fn note_slower_than(&mut self, latency_ms: u64) {
-        self.logs.slow_above_ms = latency_ms;
+        self.logs.slow_threshold_ms = latency_ms;
     }
 
     /// Returns whether the bodies of submitted requests are kept, for the sake of their paths.
     #[inline]
-    pub(super) fn notes_slow(&self) -> bool {
-        self.logs.slow_above_ms != u64::MAX
+    pub(super) fn logs_slow_requests(&self) -> bool {
+        self.logs.slow_threshold_ms != u64::MAX
     }
 
     #[cold]
-    pub(super) fn note_slow(
+    pub(super) fn record_slow_request(
         &mut self,
         slot: u32,
         op: OpCode,
@@ -59,7 +59,7 @@ impl Front {
             others = slowest.others;
         }
         let mut path = String::new();
-        cost::operations(op, request, |_, part| {
+        cost::for_each_operation(op, request, |_, part| {
             if path.is_empty() {
                 // The path is unchecked, and a line break in it would forge a line of the log.
                 let start: String = part.chars().take(MAX_PATH_CHARS).collect();

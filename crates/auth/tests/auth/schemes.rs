@@ -66,8 +66,8 @@ fn auth_packets_are_accepted_or_rejected_by_scheme() {
             *expected,
             "{scheme} {data:?}"
         );
-        let gains = usize::from(*scheme == "digest" && *expected == AuthOutcome::Ok);
-        assert_eq!(ids.len(), 1 + gains, "{scheme} {data:?}");
+        let added_count = usize::from(*scheme == "digest" && *expected == AuthOutcome::Ok);
+        assert_eq!(ids.len(), 1 + added_count, "{scheme} {data:?}");
     }
 }
 
@@ -127,8 +127,8 @@ fn any_requested_permission_suffices() {
     let schemes = with(|_| ());
     for granted in [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN] {
         let acl = list(&[(granted, "world", "anyone")]);
-        for asked in [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN] {
-            assert_eq!(schemes.permits(&acl, asked, &[]), asked == granted);
+        for requested in [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN] {
+            assert_eq!(schemes.permits(&acl, requested, &[]), requested == granted);
         }
         assert!(schemes.permits(&acl, perms::ALL, &[]), "any bit of those asked for is enough");
     }
