@@ -31,7 +31,7 @@ pub struct Console {
 struct Streams {
     out: BufWriter<Stdout>,
     /// Line that the user is editing.
-    editing: Option<Editing>,
+    editing: Option<EditedLine>,
     /// Receiver of events, which are then not printed.
     events: Option<Sender<Event>>,
 }
@@ -54,7 +54,7 @@ impl Console {
     }
 
     /// Returns bytes as they may go to standard output.
-    fn shown<'a>(&self, bytes: &'a [u8]) -> Cow<'a, [u8]> {
+    fn escape<'a>(&self, bytes: &'a [u8]) -> Cow<'a, [u8]> {
         if self.prints_to_terminal {
             text::for_terminal(&String::from_utf8_lossy(bytes)).into_bytes().into()
         } else {
@@ -69,13 +69,13 @@ impl Console {
 
     /// Prints bytes that need not be text.
     pub fn bytes(&self, bytes: &[u8]) {
-        self.with(|streams| ok_or_exit(streams.out.write_all(&self.shown(bytes))));
+        self.with(|streams| ok_or_exit(streams.out.write_all(&self.escape(bytes))));
     }
 
     /// Prints a line.
     pub fn line(&self, text: &str) {
         self.with(|streams| {
-            ok_or_exit(streams.out.write_all(&self.shown(text.as_bytes())));
+            ok_or_exit(streams.out.write_all(&self.escape(text.as_bytes())));
             ok_or_exit(streams.out.write_all(b"\n"));
         });
     }
@@ -105,12 +105,12 @@ impl Console {
     }
 
     /// Sets or removes the line that the user is editing.
-    pub fn edit(&self, editing: Option<Editing>) {
+    pub fn edit(&self, editing: Option<EditedLine>) {
         self.with(|streams| streams.editing = editing);
     }
 
     /// Redirects events to a channel, or prints them again with `None`.
-    pub fn events_to(&self, events: Option<Sender<Event>>) {
+    pub fn redirect_events(&self, events: Option<Sender<Event>>) {
         self.with(|streams| streams.events = events);
     }
 
@@ -128,14 +128,14 @@ impl Console {
                 return;
             }
             let text = if self.is_json {
-                text::escape_controls(&format!("{}\n", event_value(&event)))
+                text::escape_controls(&format!("{}\n", event_json(&event)))
             } else {
                 format!("\nWATCHER::\n\n{}\n", text::event(&event))
             };
             let (before, after) =
-                streams.editing.as_ref().map_or_else(Default::default, Editing::around);
+                streams.editing.as_ref().map_or_else(Default::default, EditedLine::around);
             ok_or_exit(streams.out.write_all(
-                &[before.as_bytes(), &self.shown(text.as_bytes()), after.as_bytes()].concat(),
+                &[before.as_bytes(), &self.escape(text.as_bytes()), after.as_bytes()].concat(),
             ));
             ok_or_exit(streams.out.flush());
         });
@@ -144,7 +144,7 @@ impl Console {
 
 /// The line that the user is editing.
 #[derive(Clone, Debug)]
-pub struct Editing {
+pub struct EditedLine {
     /// Prompt in front of it.
     pub prompt: String,
     /// Text typed so far.
@@ -155,7 +155,7 @@ pub struct Editing {
     pub columns: usize,
 }
 
-impl Editing {
+impl EditedLine {
     /// Returns what to print before and after other output: the line is erased and drawn again
     /// below. One that is wider than the terminal is not erased.
     fn around(&self) -> (String, String) {
@@ -169,7 +169,7 @@ impl Editing {
 }
 
 /// Formats an event as JSON.
-pub fn event_value(event: &Event) -> Value {
+pub fn event_json(event: &Event) -> Value {
     let path =
         if event.kind == text::SESSION_EVENT { Value::Null } else { event.path.clone().into() };
     let zxid = if event.zxid < 0 { Value::Null } else { format!("{:#x}", event.zxid).into() };
@@ -194,9 +194,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_that_is_typed_stands_there_again() {
-        let mut editing =
-            Editing { prompt: "> ".to_owned(), line: "get /ü".to_owned(), cursor: 4, columns: 80 };
+    fn edited_line_is_redrawn_after_output() {
+        let mut editing = EditedLine {
+            prompt: "> ".to_owned(),
+            line: "get /ü".to_owned(),
+            cursor: 4,
+            columns: 80,
+        };
         assert_eq!(editing.around(), ("\r\x1b[J".to_owned(), "> get /ü\x1b[2D".to_owned()));
         editing.columns = 8;
         editing.cursor = editing.line.len();

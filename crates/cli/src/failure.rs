@@ -5,7 +5,7 @@ use oxkeeper_java_text::commons_cli::ParseError;
 use oxkeeper_proto::ErrorCode;
 
 /// Data from this length on are near the default limit of a request.
-pub const LARGE_BYTES: usize = 1_000_000;
+pub const LARGE_REQUEST_BYTES: usize = 1_000_000;
 
 /// An error of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,10 +51,10 @@ impl Failure {
     }
 
     /// Adds the likely cause to a connection that was lost while data of this length were sent.
-    pub fn explained_by_length(mut self, bytes: usize) -> Self {
+    pub fn with_size_hint(mut self, bytes: usize) -> Self {
         if let Self::Refused { message, error: Some((ErrorCode::CONNECTION_LOSS, _)), .. } =
             &mut self
-            && bytes >= LARGE_BYTES
+            && bytes >= LARGE_REQUEST_BYTES
         {
             *message += &format!(
                 ". This znode has {bytes} bytes; servers close the connection if a request \
@@ -205,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_have_zkclis_words() {
+    fn error_messages_match_zkcli() {
         for (code, path, message) in [
             (ErrorCode::NO_NODE, Some("/a"), "Node does not exist: /a"),
             (ErrorCode::NO_NODE, None, "Node does not exist: null"),
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn exit_codes_are_zkclis() {
+    fn exit_codes_match_zkcli() {
         assert_eq!(Failure::unknown_command("x").exit_code(), 127);
         let uncaught = Failure::uncaught("NumberFormatException", "For input string: \"x\"");
         assert_eq!(

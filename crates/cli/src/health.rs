@@ -38,23 +38,25 @@ impl Health {
     /// Reads the answer. `None`: the server does not know the command, or does not allow it.
     #[must_use]
     pub fn read(answer: &str) -> Option<Self> {
-        let told = api::Health::read(answer)?;
+        let response = api::Health::read(answer)?;
         let finding = |finding: &api::Finding| Finding {
             severity: text(&finding.severity),
             what: text(&finding.what),
             remedy: text(&finding.remedy),
-            age: Duration::from_millis(told.now_ms.saturating_sub(finding.since_ms).max(0) as u64),
+            age: Duration::from_millis(
+                response.now_ms.saturating_sub(finding.since_ms).max(0) as u64
+            ),
         };
         let port = |port: &api::Port| {
             let number = port.port.map_or(String::new(), |number| format!(" {number}"));
             format!("{}{number}: {}", text(&port.purpose), text(&port.protection))
         };
         Some(Self {
-            ports: told.ports.iter().map(port).collect::<Vec<_>>().join("; "),
-            is_healthy: told.verdict == "well",
-            serves_all: told.serving == "all",
-            summary: text(&told.summary),
-            findings: told.findings.iter().map(finding).collect(),
+            ports: response.ports.iter().map(port).collect::<Vec<_>>().join("; "),
+            is_healthy: response.verdict == "well",
+            serves_all: response.serving == "all",
+            summary: text(&response.summary),
+            findings: response.findings.iter().map(finding).collect(),
         })
     }
 }
@@ -94,13 +96,13 @@ pub fn lines<'a>(
 /// Formats the latencies of `srvr`, `MIN/AVG/MAX` in milliseconds, whose average is written as by
 /// Java: `0/1.0E-4/12` becomes `0/0.0/12`. What is no number stays as it is.
 #[must_use]
-pub fn latencies(of_word: &str) -> String {
-    let shown = |number: &str| match number.parse::<f64>() {
+pub fn latencies(min_avg_max: &str) -> String {
+    let format_ms = |number: &str| match number.parse::<f64>() {
         Ok(ms) if number.contains('.') && ms < 100.0 => format!("{ms:.1}"),
         Ok(ms) => format!("{ms:.0}"),
         Err(_) => number.to_owned(),
     };
-    of_word.split('/').map(shown).collect::<Vec<_>>().join("/")
+    min_avg_max.split('/').map(format_ms).collect::<Vec<_>>().join("/")
 }
 
 #[cfg(test)]
@@ -108,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_is_read() {
+    fn hlth_response_is_parsed() {
         let health = Health::read(
             r#"{"verdict":"critical","serving":"reads","summary":"reads only","now_ms":250000,"findings":[
                 {"severity":"critical","what":"the disk\u001b is full","remedy":"make room","since_ms":10000}]}"#,
@@ -138,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_that_say_the_same_are_quoted_once() {
+    fn identical_findings_of_several_servers_are_merged() {
         let finding = |what: &str, seconds| Finding {
             what: what.to_owned(),
             remedy: "start it".to_owned(),

@@ -40,7 +40,7 @@ pub struct Invocation {
     /// The command and its arguments; empty for a shell.
     pub command: Vec<String>,
     /// Message for an option without its value, which ends the options.
-    pub complaint: Option<String>,
+    pub usage_error: Option<String>,
 }
 
 impl Invocation {
@@ -56,7 +56,7 @@ impl Invocation {
             is_json: false,
             wants_help: false,
             command: Vec::new(),
-            complaint: None,
+            usage_error: None,
         };
         let mut tokens = tokens.into_iter();
         while let Some(token) = tokens.next() {
@@ -64,7 +64,7 @@ impl Invocation {
             match token.as_str() {
                 "-server" | "-timeout" | "-client-configuration" => {
                     let Some(value) = attached.or_else(|| tokens.next()) else {
-                        invocation.complaint =
+                        invocation.usage_error =
                             Some(format!("Error: no argument found for option {token}"));
                         break;
                     };
@@ -143,7 +143,7 @@ impl Invocation {
 ///
 /// # Errors
 /// As [`Invocation::security`].
-pub fn security_of_admin_servers(mut properties: Properties) -> Result<Security, Failure> {
+pub fn admin_server_security(mut properties: Properties) -> Result<Security, Failure> {
     if properties.get("zookeeper.ssl.trustStore.location").is_some() {
         properties.define("zookeeper.client.secure=true");
     }
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn words_before_the_command() {
+    fn options_before_the_command_are_parsed() {
         let invocation = parse("-server h:1 -r -unknown --json -timeout 5 ls -s -server /");
         assert_eq!((invocation.servers.as_str(), invocation.timeout.as_str()), ("h:1", "5"));
         assert!(
@@ -200,12 +200,12 @@ mod tests {
             ("localhost:2181", "30000", 0)
         );
         let cut = parse("-waitforconnection -server");
-        assert_eq!(cut.complaint.as_deref(), Some("Error: no argument found for option -server"));
+        assert_eq!(cut.usage_error.as_deref(), Some("Error: no argument found for option -server"));
         assert!(cut.waits_for_connection);
     }
 
     #[test]
-    fn protection_is_honoured_or_refused() {
+    fn security_properties_are_applied_or_rejected() {
         for (refused, cause) in [
             (
                 "-Dzookeeper.client.secure=true -Dzookeeper.ssl.trustStore.location=/x",
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_of_the_environment_count() {
+    fn jvmflags_properties_are_read_from_the_environment() {
         let with_flags = |line: &str| {
             let flags = |name: &str| {
                 (name == "CLIENT_JVMFLAGS")
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_targets() {
+    fn invalid_connection_options_are_rejected() {
         let missing =
             parse("-client-configuration /nonexistent/file").target().expect_err("missing");
         assert_eq!(

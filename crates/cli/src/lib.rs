@@ -7,19 +7,19 @@
 
 #![forbid(unsafe_code)]
 
-mod ask;
 mod commands;
 mod console;
 pub mod export;
 mod failure;
-mod first_round;
 pub mod health;
 pub mod http;
+mod initial_connect;
 mod invocation;
 pub mod manual;
 mod membership;
 mod path;
 pub mod progress;
+mod query;
 mod session;
 mod shell;
 pub mod srvr;
@@ -56,8 +56,8 @@ fn run(arguments: impl IntoIterator<Item = String>, version: &str) -> u8 {
         console.flush();
         return 0;
     }
-    if let Some(complaint) = &invocation.complaint {
-        console.error(complaint);
+    if let Some(usage_error) = &invocation.usage_error {
+        console.error(usage_error);
     }
     let is_terminal = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     let command = std::mem::take(&mut invocation.command);
@@ -77,9 +77,9 @@ fn run(arguments: impl IntoIterator<Item = String>, version: &str) -> u8 {
         console.flush();
         return done.map_or_else(|failure| fail(&console, &failure), |()| 0);
     }
-    let is_bare = commands::is_bare(&command);
-    console.prints_watches.store(!is_bare, Ordering::Relaxed);
-    if !invocation.is_json && !is_bare {
+    let has_raw_output = commands::has_raw_output(&command);
+    console.prints_watches.store(!has_raw_output, Ordering::Relaxed);
+    if !invocation.is_json && !has_raw_output {
         console.line(&format!("Connecting to {}", invocation.servers));
         console.flush();
     }

@@ -1,7 +1,7 @@
 //! Describes the CLI's options and commands as data, from which the man page and shell completions
 //! are generated.
 
-use crate::commands::{BUILT_IN, JAVA, OURS};
+use crate::commands::{EXTENSION_COMMANDS, SHELL_COMMANDS, ZKCLI_COMMANDS};
 use crate::invocation;
 use crate::top;
 use oxkeeper_java_text::commons_cli::CliOption;
@@ -55,11 +55,11 @@ pub fn commands() -> Vec<Entry> {
             row.description,
         )
     };
-    let mut entries: Vec<Entry> = BUILT_IN
+    let mut entries: Vec<Entry> = SHELL_COMMANDS
         .iter()
         .map(|(name, arguments, about)| Entry::new(name, arguments, about))
         .collect();
-    entries.extend(JAVA.iter().chain(OURS).map(|command| {
+    entries.extend(ZKCLI_COMMANDS.iter().chain(EXTENSION_COMMANDS).map(|command| {
         Entry {
             options: command
                 .options
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn everything_is_described() {
+    fn every_option_and_command_has_a_description() {
         let options = options();
         let server = options.iter().find(|option| option.name == "-server").expect("-server");
         assert!(

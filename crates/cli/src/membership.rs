@@ -254,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn where_clients_go() {
+    fn client_addresses_are_extracted_from_the_configuration() {
         let text = "server.1=a:2888:3888:participant;0.0.0.0:2181\nserver.2=b:2888:3888:observer;\
                     [::1]:2182\nserver.3=c:1:2\nversion=1f\n";
         assert_eq!(client_addresses(text), "1f 0:0:0:0:0:0:0:1:2182,0.0.0.0:2181,");
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_members() {
+    fn reconfig_file_is_parsed_and_validated() {
         let file = b"server.2=b:2888:3888:OBSERVER\nserver.1=a:2888:3888;2181\nserver.3=[::1]:1:2\nversion=ff\n";
         assert_eq!(
             from_file(file).as_deref(),

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_are_judged_with_javas_texts() {
+    fn path_validation_messages_match_java() {
         for good in ["/", "/a", "/a/b c", "/.a", "/a.", "/...", "/a..b/c", "/zookeeper/config"] {
             assert_eq!(validate(good, false), Ok(()), "{good:?}");
         }

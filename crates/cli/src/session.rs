@@ -6,7 +6,7 @@
 
 use crate::console::Console;
 use crate::failure::{CallError, Failure};
-use crate::first_round::FirstRound;
+use crate::initial_connect::InitialConnect;
 use crate::{path, text};
 use oxkeeper_driver::client::{
     CreateMode, Operation, State, SubmitError, TableKind, WatchesToRemove, reply, wire_text,
@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// The result of a call.
-pub type Answer<T> = Result<T, CallError>;
+pub type CallResult<T> = Result<T, CallError>;
 
 /// How to connect.
 #[derive(Clone, Debug)]
@@ -43,7 +43,7 @@ pub struct Session {
     zk: ZooKeeper,
     console: Arc<Console>,
     is_closed: AtomicBool,
-    first_round: Arc<FirstRound>,
+    initial_connect: Arc<InitialConnect>,
 }
 
 impl Session {
@@ -62,8 +62,9 @@ impl Session {
                  authenticate ({reason})"
             ));
         }
-        let first_round = Arc::new(FirstRound::new(console.clone()));
-        let (listener, states, log) = (console.clone(), first_round.clone(), first_round.clone());
+        let initial_connect = Arc::new(InitialConnect::new(console.clone()));
+        let (listener, states, log) =
+            (console.clone(), initial_connect.clone(), initial_connect.clone());
         let zk = Builder::new(&target.servers, target.timeout_ms)
             .map_err(|error| Failure::uncaught("IllegalArgumentException", &error.to_string()))?
             .can_be_read_only(target.can_be_read_only)
@@ -76,11 +77,15 @@ impl Session {
             .on_log(move |level, line| log.note_log(level, line))
             .start()
             .map_err(|error| Failure::refused(format!("cannot connect: {error}")))?;
-        let session =
-            Self { zk, console: console.clone(), is_closed: AtomicBool::new(false), first_round };
+        let session = Self {
+            zk,
+            console: console.clone(),
+            is_closed: AtomicBool::new(false),
+            initial_connect,
+        };
         let wait = Duration::from_millis(u64::try_from(target.timeout_ms).unwrap_or(0));
         // The event is printed before this returns.
-        if target.waits_for_connection && !session.first_round.wait_for_connection(wait) {
+        if target.waits_for_connection && !session.initial_connect.wait_for_connection(wait) {
             session.close();
             let loss = CallError::Keeper(ErrorCode::CONNECTION_LOSS, None).text();
             let exception = "org.apache.zookeeper.KeeperException$ConnectionLossException";
@@ -120,7 +125,7 @@ impl Session {
         &self,
         path: &str,
         call: impl FnOnce(&ZooKeeper) -> Result<T, Error>,
-    ) -> Answer<T> {
+    ) -> CallResult<T> {
         check(path)?;
         self.call_unchecked(path, call)
     }
@@ -130,9 +135,9 @@ impl Session {
         &self,
         path: &str,
         call: impl FnOnce(&ZooKeeper) -> Result<T, Error>,
-    ) -> Answer<T> {
+    ) -> CallResult<T> {
         let lost = Error::Code(ErrorCode::CONNECTION_LOSS);
-        if self.first_round.wait() { call(&self.zk) } else { Err(lost) }.map_err(self.at(path))
+        if self.initial_connect.wait() { call(&self.zk) } else { Err(lost) }.map_err(self.at(path))
     }
 
     /// Creates a znode, and returns its path. That of a sequential znode may end with a slash.
@@ -143,14 +148,14 @@ impl Session {
         acl: &[Acl],
         mode: CreateMode,
         ttl_ms: i64,
-    ) -> Answer<String> {
+    ) -> CallResult<String> {
         path::validate(path, mode.is_sequential())?;
         check_acl(acl)?;
         self.call_unchecked(path, |zk| zk.create(path, data, acl, mode, ttl_ms))
     }
 
     /// Deletes a znode.
-    pub fn delete(&self, path: &str, version: i32) -> Answer<()> {
+    pub fn delete(&self, path: &str, version: i32) -> CallResult<()> {
         if path != "/" {
             return self.call(path, |zk| zk.delete(path, version));
         }
@@ -163,25 +168,25 @@ impl Session {
     }
 
     /// Sets the ACL of a znode.
-    pub fn set_acl(&self, path: &str, acl: &[Acl], version: i32) -> Answer<Stat> {
+    pub fn set_acl(&self, path: &str, acl: &[Acl], version: i32) -> CallResult<Stat> {
         check(path)?;
         check_acl(acl)?;
         self.call_unchecked(path, |zk| zk.set_acl(path, acl, version))
     }
 
     /// Requests the names of children without waiting. [`Self::names`] decodes the reply.
-    pub fn send_children(&self, path: &str, watch: bool) -> Answer<Pending> {
+    pub fn request_children(&self, path: &str, watch: bool) -> CallResult<Pending> {
         let watch = watch.then_some(Default::default());
         self.send(&Operation::GetChildren { path: &wire_text(path), watch, with_stat: false }, path)
     }
 
     /// Submits a request without waiting. Errors contain `path`.
-    pub fn send(&self, operation: &Operation<'_>, path: &str) -> Answer<Pending> {
+    pub fn send(&self, operation: &Operation<'_>, path: &str) -> CallResult<Pending> {
         self.call_unchecked(path, |zk| zk.send(operation))
     }
 
     /// Waits until the server has everything that was committed before. Returns the result code.
-    pub fn sync(&self, path: &str) -> Answer<ErrorCode> {
+    pub fn sync(&self, path: &str) -> CallResult<ErrorCode> {
         match self.call(path, |zk| zk.sync(path)) {
             Ok(_) => Ok(ErrorCode::OK),
             Err(CallError::Keeper(code, _)) => Ok(code),
@@ -196,7 +201,7 @@ impl Session {
         leaving: Option<&str>,
         members: Option<&str>,
         from_config: i64,
-    ) -> Answer<(Option<Vec<u8>>, Stat)> {
+    ) -> CallResult<(Option<Vec<u8>>, Stat)> {
         // Java's exception has an empty path here, not a null one.
         let done =
             self.call_unchecked("", |zk| zk.reconfig(joining, leaving, members, from_config));
@@ -208,7 +213,7 @@ impl Session {
 
     /// Returns the session's ephemeral znodes whose path begins with `prefix`. As in Java's client,
     /// prefix and paths include the chroot.
-    pub fn ephemerals(&self, prefix: &str) -> Answer<Vec<String>> {
+    pub fn ephemerals(&self, prefix: &str) -> CallResult<Vec<String>> {
         check(prefix)?;
         let mut body = Vec::new();
         GetEphemeralsRequest { prefix_path: Some(prefix.into()) }.write(&mut body);
@@ -219,7 +224,12 @@ impl Session {
 
     /// Removes watches, and reports the events that Java's client creates for them. With `is_local`
     /// the client removes them even if the server does not answer.
-    pub fn remove_watches(&self, path: &str, which: WatchesToRemove, is_local: bool) -> Answer<()> {
+    pub fn remove_watches(
+        &self,
+        path: &str,
+        which: WatchesToRemove,
+        is_local: bool,
+    ) -> CallResult<()> {
         let tables = self.call(path, |zk| zk.remove_watches(path, which, is_local))?;
         if tables.is_empty() {
             return Err(CallError::Keeper(ErrorCode::NO_WATCHER, Some(path.to_owned())));
@@ -249,11 +259,11 @@ impl Session {
         let _ = self.zk.send_auth(scheme, credentials);
     }
 
-    /// Waits for the reply to [`Self::send_children`]. Errors contain `path`.
+    /// Waits for the reply to [`Self::request_children`]. Errors contain `path`.
     ///
     /// # Errors
     /// The request has failed.
-    pub fn names(&self, pending: Pending, path: &str) -> Answer<Vec<String>> {
+    pub fn names(&self, pending: Pending, path: &str) -> CallResult<Vec<String>> {
         let body = pending.wait().map_err(self.at(path))?;
         let (strings, _) = reply::strings(&body)
             .map_err(|_| CallError::Keeper(ErrorCode::MARSHALLING_ERROR, Some(path.to_owned())))?;
@@ -272,7 +282,7 @@ impl Session {
 
     /// Returns what Java's client reports where the driver has a code of the C client.
     fn java_code(&self, code: ErrorCode) -> ErrorCode {
-        java_code(code, self.first_round.has_connected(), self.state())
+        java_code(code, self.initial_connect.has_connected(), self.state())
     }
 }
 
@@ -299,12 +309,12 @@ pub fn sort(names: &mut [String]) {
     }
 }
 
-fn check(path: &str) -> Answer<()> {
+fn check(path: &str) -> CallResult<()> {
     Ok(path::validate(path, false)?)
 }
 
 /// Refuses an empty ACL. Java's client does not send it either, and its exception has no path.
-fn check_acl(acl: &[Acl]) -> Answer<()> {
+fn check_acl(acl: &[Acl]) -> CallResult<()> {
     if acl.is_empty() { Err(CallError::Keeper(ErrorCode::INVALID_ACL, None)) } else { Ok(()) }
 }
 
@@ -341,7 +351,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_of_servers_are_refused_as_java_refuses() {
+    fn invalid_connect_strings_are_rejected_as_in_java() {
         for good in ["h", "h:1", "h:,g:2", "[::1]:5/a/b", "h:1/", " h:1 , g"] {
             assert_eq!(check_servers(good), Ok(()), "{good}");
         }
@@ -361,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_of_the_c_client_become_javas() {
+    fn c_client_error_codes_map_to_java_codes() {
         for (code, has_connected, state, expected) in [
             (SubmitError::TLS, false, State::Lost, ErrorCode::CONNECTION_LOSS),
             (ErrorCode::OPERATION_TIMEOUT, true, State::Lost, ErrorCode::CONNECTION_LOSS),

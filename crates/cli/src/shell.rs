@@ -3,7 +3,7 @@
 //! too.
 
 use crate::commands::{self, Context};
-use crate::console::{Console, Editing};
+use crate::console::{Console, EditedLine};
 use crate::failure::Failure;
 use crate::session::{Session, Target, sort};
 use crate::{path, text, tokens, top};
@@ -30,7 +30,7 @@ pub struct Shell {
     history: BTreeMap<i32, String>,
     command_count: i32,
     /// Tokens of the last line that was not empty.
-    last_words: Option<Vec<String>>,
+    last_tokens: Option<Vec<String>>,
     exit_code: u8,
     /// Whether a user sits at a terminal.
     is_terminal: bool,
@@ -63,7 +63,7 @@ impl Shell {
             version,
             history: BTreeMap::new(),
             command_count: 0,
-            last_words: None,
+            last_tokens: None,
             exit_code: 0,
             is_terminal,
         }
@@ -160,7 +160,7 @@ impl Shell {
             return ControlFlow::Continue(());
         }
         self.history.insert(self.command_count, line.to_owned());
-        let flow = match self.words_of(line) {
+        let flow = match self.tokenize(line) {
             Ok(tokens) => self.run(tokens),
             Err(failure) => self.report(&failure),
         };
@@ -171,12 +171,12 @@ impl Shell {
 
     /// Splits a line into tokens. As in zkCli, a line without tokens (a lone quote) repeats the
     /// previous command.
-    fn words_of(&mut self, line: &str) -> Result<Vec<String>, Failure> {
+    fn tokenize(&mut self, line: &str) -> Result<Vec<String>, Failure> {
         let tokens = tokens::split(line);
         if !tokens.is_empty() {
-            self.last_words = Some(tokens);
+            self.last_tokens = Some(tokens);
         }
-        self.last_words
+        self.last_tokens
             .clone()
             .ok_or_else(|| Failure::uncaught("NullPointerException", "no command"))
     }
@@ -304,7 +304,7 @@ impl Shell {
         let number = text::decode_number(number)?;
         let line = self.history.get(&number).filter(|_| number < self.command_count).cloned();
         let line = line.ok_or_else(|| Failure::refused("Command index out of range"))?;
-        let tokens = self.words_of(&line)?;
+        let tokens = self.tokenize(&line)?;
         if tokens.first().is_some_and(|name| name == "redo") {
             return Err(Failure::refused("No redoing redos"));
         }
@@ -362,7 +362,7 @@ impl Completer for PathHelper {
 
 impl PathHelper {
     fn line_changed(&self, line: &str, cursor: usize) {
-        self.console.edit(Some(Editing {
+        self.console.edit(Some(EditedLine {
             prompt: self.prompt.clone(),
             line: line.to_owned(),
             cursor,

@@ -50,21 +50,21 @@ pub fn acl_entry(entry: &Acl) -> String {
 }
 
 /// Parses `scheme:id:permissions,...`, where the id may contain colons. Invalid entries and unknown
-/// letters are left out, and reported in `complaints`.
-pub fn parse_acl(text: &str, complaints: &mut Vec<String>) -> Vec<Acl> {
+/// letters are left out, and reported in `warnings`.
+pub fn parse_acl(text: &str, warnings: &mut Vec<String>) -> Vec<Acl> {
     let mut acl = Vec::new();
     for entry in java_split(text, ',') {
         let parts =
             entry.split_once(':').and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once(':')?)));
         let Some((scheme, (id, letters))) = parts else {
-            complaints.push(format!("{entry} does not have the form scheme:id:perm"));
+            warnings.push(format!("{entry} does not have the form scheme:id:perm"));
             continue;
         };
         let mut bits = 0;
         for letter in letters.chars() {
             match PERMISSIONS.iter().find(|(known, _)| *known == letter) {
                 Some((_, bit)) => bits |= bit,
-                None => complaints.push(format!("Unknown perm type: {letter}")),
+                None => warnings.push(format!("Unknown perm type: {letter}")),
             }
         }
         acl.push(Acl { perms: bits, scheme: scheme.to_owned(), id: id.to_owned() });
@@ -261,15 +261,15 @@ mod tests {
 
     #[test]
     fn acls_are_read_and_printed() {
-        let mut complaints = Vec::new();
+        let mut warnings = Vec::new();
         let acl = parse_acl(
             "world:anyone:r,digest:a:b=:cdrwa,nonsense,ip:1.2.3.4:rx,,a:b",
-            &mut complaints,
+            &mut warnings,
         );
         let shown: Vec<String> = acl.iter().map(acl_entry).collect();
         assert_eq!(shown, ["'world,'anyone\n: r", "'digest,'a:b=\n: cdrwa", "'ip,'1.2.3.4\n: r"]);
         assert_eq!(
-            complaints,
+            warnings,
             [
                 "nonsense does not have the form scheme:id:perm",
                 "Unknown perm type: x",
@@ -297,14 +297,14 @@ mod tests {
         assert_eq!(java_number::<i32>("-1", 10), Ok(-1));
         assert_eq!(java_number::<i32>("+7", 10), Ok(7));
         assert_eq!(java_number::<i64>("10000000A", 16), Ok(0x1_0000_000a));
-        for (text, radix, complaint) in [
+        for (text, radix, message) in [
             ("2147483648", 10, "For input string: \"2147483648\""),
             ("", 10, "For input string: \"\""),
             ("-", 10, "For input string: \"-\""),
             (" 1", 10, "For input string: \" 1\""),
             ("g", 16, "For input string: \"g\" under radix 16"),
         ] {
-            assert_eq!(java_number::<i32>(text, radix).unwrap_err().to_string(), complaint);
+            assert_eq!(java_number::<i32>(text, radix).unwrap_err().to_string(), message);
         }
         for (text, number) in
             [("10", 10), ("0x10", 16), ("#a", 10), ("010", 8), ("-0x1", -1), ("0", 0)]
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn only_line_ends_and_tabs_reach_a_terminal() {
+    fn control_characters_are_escaped_except_newline_and_tab() {
         assert_eq!(
             escape_controls("ü\t\x1b[2J\u{9b}\x7f\rx\r\n\n"),
             "ü\t\\u001b[2J\\u009b\\u007f\\u000dx\r\n\n"
@@ -325,14 +325,14 @@ mod tests {
     }
 
     #[test]
-    fn separators_and_overrides_are_escaped_only_on_a_terminal() {
+    fn unicode_separators_and_bidi_overrides_are_escaped_only_on_a_terminal() {
         let text = "\u{2028}\u{202e}\u{2066}\u{2069}\x7f";
         assert_eq!(escape_controls(text), "\u{2028}\u{202e}\u{2066}\u{2069}\\u007f");
         assert_eq!(for_terminal(text), r"\u2028\u202e\u2066\u2069\u007f");
     }
 
     #[test]
-    fn bytes_are_dumped_as_netty_dumps() {
+    fn hex_dump_matches_netty() {
         assert_eq!(hex_dump(b""), "");
         assert_eq!(
             hex_dump(b"hello, world\n\xff~ and more"),

@@ -9,30 +9,31 @@ use serde_json::json;
 
 /// Parses an ACL. Invalid parts are left out, and reported on standard error.
 pub(super) fn parse(context: &Context<'_>, acl: &str) -> Vec<Acl> {
-    let mut complaints = Vec::new();
-    let acl = text::parse_acl(acl, &mut complaints);
-    complaints.iter().for_each(|complaint| context.console.error(complaint));
+    let mut warnings = Vec::new();
+    let acl = text::parse_acl(acl, &mut warnings);
+    warnings.iter().for_each(|complaint| context.console.error(complaint));
     acl
 }
 
 pub(super) fn get_acl(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let path = arguments.operand(1);
     let (acl, stat) = context.session.call(path, |zk| zk.get_acl(path))?;
-    let stat = arguments.given.has("s").then_some(&stat);
+    let stat = arguments.parsed.has("s").then_some(&stat);
     let text = || {
         let mut lines: Vec<String> = acl.iter().map(text::acl_entry).collect();
         lines.extend(stat.map(|stat| context.stat_text(stat)));
         lines.join("\n")
     };
-    context.say(text, || context.object(json!({"path": path, "acl": acl_value(&acl)}), stat));
+    context
+        .print_result(text, || context.object(json!({"path": path, "acl": acl_value(&acl)}), stat));
     Ok(())
 }
 
 pub(super) fn set_acl(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let path = arguments.operand(1);
     let acl = parse(context, arguments.operand(2));
-    let version = text::version(arguments.given.value("v"))?;
-    if arguments.given.has("R") {
+    let version = text::version(arguments.parsed.value("v"))?;
+    if arguments.parsed.has("R") {
         return walk::visit(context.session, path, false, &mut |path| {
             match context.session.set_acl(path, &acl, version) {
                 Ok(_) => Ok(()),
@@ -48,7 +49,7 @@ pub(super) fn set_acl(context: &Context<'_>, arguments: Arguments) -> Result<(),
     let stat = context.session.set_acl(path, &acl, version)?;
     if context.console.is_json {
         context.console.value(&context.object(json!({"path": path}), Some(&stat)));
-    } else if arguments.given.has("s") {
+    } else if arguments.parsed.has("s") {
         context.console.line(&context.stat_text(&stat));
     }
     Ok(())
@@ -70,7 +71,7 @@ pub(super) fn who_am_i(context: &Context<'_>, _: Arguments) -> Result<(), Failur
             .collect();
         format!("Auth scheme: User{}", lines.concat())
     };
-    context.say(text, || {
+    context.print_result(text, || {
         identities
             .iter()
             .map(|identity| json!({"scheme": identity.scheme, "user": identity.user}))

@@ -17,9 +17,9 @@ use unicode_width::UnicodeWidthStr as _;
 /// Returns the server's answer or its refusal. `None`: it runs ZooKeeper or Oxkeeper 0.1.0.
 pub(super) fn send<T: DeserializeOwned>(
     context: &Context<'_>,
-    question: &Inquiry,
+    request: &Inquiry,
 ) -> Result<Option<Result<T, ErrorResponse>>, Failure> {
-    let text = to_line(question);
+    let text = to_line(request);
     if text.len() > MAX_BYTES {
         return Err(Failure::refused("The argument is too long."));
     }
@@ -43,39 +43,39 @@ pub(super) fn send<T: DeserializeOwned>(
 }
 
 /// Turns a refusal into a failure.
-pub(super) fn granted<T>(answer: Result<T, ErrorResponse>) -> Result<T, Failure> {
-    answer.map_err(|refusal| Failure::refused(cell(refusal.error)))
+pub(super) fn into_result<T>(response: Result<T, ErrorResponse>) -> Result<T, Failure> {
+    response.map_err(|refusal| Failure::refused(format_cell(refusal.error)))
 }
 
 /// Formats a value for one line. Clients choose names and identities, so no control character
 /// stays: a line feed would forge a row, also in a file.
-pub(super) fn cell(value: impl Display) -> String {
+pub(super) fn format_cell(value: impl Display) -> String {
     Escaped::new(value, Notation::Json).controls_only(true).to_string()
 }
 
 /// Formats a value that may be unknown.
-pub(super) fn optional(value: Option<impl Display>) -> String {
-    value.map_or("-".to_owned(), cell)
+pub(super) fn format_optional(value: Option<impl Display>) -> String {
+    value.map_or("-".to_owned(), format_cell)
 }
 
 pub(super) fn list(values: &[String]) -> String {
-    optional((!values.is_empty()).then(|| values.join(",")))
+    format_optional((!values.is_empty()).then(|| values.join(",")))
 }
 
 /// Returns the cells SESSION, ADDRESS, IDENTITY, MEMBER and CONNECTED.
 pub(super) fn client_cells(OnMember { item, member }: &OnMember<Connection>) -> [String; 5] {
     [
-        optional(item.session.map(|session| session.0)),
-        cell(&item.address),
+        format_optional(item.session.map(|session| session.0)),
+        format_cell(&item.address),
         list(&item.identities),
-        optional(*member),
-        span(item.connected_ms.try_into().ok()),
+        format_optional(*member),
+        format_duration(item.connected_ms.try_into().ok()),
     ]
 }
 
 /// Formats milliseconds in their two largest units.
-pub(super) fn span(ms: Option<u64>) -> String {
-    optional(ms.map(duration::compact))
+pub(super) fn format_duration(ms: Option<u64>) -> String {
+    format_optional(ms.map(duration::compact))
 }
 
 /// Returns the lines of a table. Nothing is truncated, since paths and ids are there to be copied.
@@ -99,7 +99,7 @@ pub(super) fn table<const N: usize>(
 /// Returns a sentence for each member that has not answered.
 pub(super) fn missing_members(missing: &[MissingMember]) -> impl Iterator<Item = String> {
     missing.iter().map(|missing| {
-        let (member, cause) = (missing.member, cell(&missing.cause));
+        let (member, cause) = (missing.member, format_cell(&missing.cause));
         format!("Server {member} is not responding, so its clients are not listed: {cause}.")
     })
 }

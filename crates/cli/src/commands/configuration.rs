@@ -10,46 +10,48 @@ use std::fs;
 
 pub(super) fn config(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let (data, stat) =
-        context.session.call(CONFIG, |zk| zk.get_config(arguments.given.has("w")))?;
-    let stat = arguments.given.has("s").then_some(&stat);
+        context.session.call(CONFIG, |zk| zk.get_config(arguments.parsed.has("w")))?;
+    let stat = arguments.parsed.has("s").then_some(&stat);
     let data = text::data(data.as_deref().unwrap_or(b"null"));
-    let shown = if arguments.given.has("c") {
+    let output = if arguments.parsed.has("c") {
         membership::client_addresses(&data)
     } else {
         data.into_owned()
     };
     let text = || match stat {
-        Some(stat) => format!("{shown}\n{}", context.stat_text(stat)),
-        None => shown.clone(),
+        Some(stat) => format!("{output}\n{}", context.stat_text(stat)),
+        None => output.clone(),
     };
-    context.say(text, || context.object(json!({"config": shown}), stat));
+    context.print_result(text, || context.object(json!({"config": output}), stat));
     Ok(())
 }
 
 pub(super) fn reconfig(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let given = &arguments.given;
-    let (is_whole, is_incremental) =
-        (given.has("file") || given.has("members"), given.has("add") || given.has("remove"));
-    if !is_whole && !is_incremental {
+    let options = &arguments.parsed;
+    let (is_bulk, is_incremental) = (
+        options.has("file") || options.has("members"),
+        options.has("add") || options.has("remove"),
+    );
+    if !is_bulk && !is_incremental {
         return Err(arguments.usage());
     }
-    let from_config: i64 = given
+    let from_config: i64 = options
         .value("v")
         .map_or(Ok(-1), |version| text::java_number(version, 16))
         .map_err(|_| Failure::refused("-v must be followed by a long (configuration version)"))?;
-    if is_whole && is_incremental {
+    if is_bulk && is_incremental {
         return Err(Failure::refused(
             "Can't use -file or -members together with -add or -remove (mixing incremental and \
              non-incremental modes is not allowed)",
         ));
     }
-    if given.has("file") && given.has("members") {
+    if options.has("file") && options.has("members") {
         return Err(Failure::refused(
             "Can't use -file and -members together (conflicting non-incremental modes)",
         ));
     }
-    let lower = |name| given.value(name).map(str::to_lowercase);
-    let members = match given.value("file") {
+    let lower = |name| options.value(name).map(str::to_lowercase);
+    let members = match options.value("file") {
         Some(file) => Some(read_members(file)?),
         None => lower("members"),
     };
@@ -60,18 +62,18 @@ pub(super) fn reconfig(context: &Context<'_>, arguments: Arguments) -> Result<()
         from_config,
     )?;
     let configuration = text::data(data.as_deref().unwrap_or_default());
-    let stat = given.has("s").then_some(&stat);
+    let stat = options.has("s").then_some(&stat);
     let text = || {
-        let shown = format!("Committed new configuration:\n{configuration}");
-        stat.map_or_else(|| shown.clone(), |stat| format!("{shown}\n{}", context.stat_text(stat)))
+        let output = format!("Committed new configuration:\n{configuration}");
+        stat.map_or_else(|| output.clone(), |stat| format!("{output}\n{}", context.stat_text(stat)))
     };
-    context.say(text, || context.object(json!({"config": configuration}), stat));
+    context.print_result(text, || context.object(json!({"config": configuration}), stat));
     Ok(())
 }
 
 fn read_members(file: &str) -> Result<String, Failure> {
-    let complain = |message: &str| Failure::refused(format!("Error processing {file}{message}"));
+    let invalid = |message: &str| Failure::refused(format!("Error processing {file}{message}"));
     let bytes =
-        fs::read(file).map_err(|error| complain(&format!("{file} ({})", system_text(&error))))?;
-    membership::from_file(&bytes).map_err(|error| complain(&error.to_string()))
+        fs::read(file).map_err(|error| invalid(&format!("{file} ({})", system_text(&error))))?;
+    membership::from_file(&bytes).map_err(|error| invalid(&error.to_string()))
 }

@@ -1,7 +1,7 @@
 //! `disconnect` and `endsession`: close another client's connection or session, on any server of
 //! the ensemble.
 
-use super::admin_rpc::{self, client_cells, span, table};
+use super::admin_rpc::{self, client_cells, format_duration, table};
 use super::{Arguments, Context};
 use crate::failure::Failure;
 use oxkeeper_admin_api::on_call::{HasEnded, Inquiry, Stopped};
@@ -14,38 +14,43 @@ const INTERVAL: Duration = Duration::from_millis(250);
 /// How much longer than announced the end may take, for instance through an election.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-fn ask<T: DeserializeOwned>(context: &Context<'_>, question: &Inquiry) -> Result<T, Failure> {
-    let unable = "This server runs ZooKeeper or Oxkeeper 0.1.0, which does not support this \
+fn send_request<T: DeserializeOwned>(
+    context: &Context<'_>,
+    request: &Inquiry,
+) -> Result<T, Failure> {
+    let unsupported = "This server runs ZooKeeper or Oxkeeper 0.1.0, which does not support this \
                   command. Connect to a server that runs Oxkeeper 0.2.0 or later.";
-    admin_rpc::granted(admin_rpc::send(context, question)?.ok_or(Failure::refused(unable))?)
+    admin_rpc::into_result(admin_rpc::send(context, request)?.ok_or(Failure::refused(unsupported))?)
 }
 
 /// Returns the lines that name the closed connections.
-fn closed(answer: &Stopped) -> Vec<String> {
-    let mut lines = vec![format!("Connections closed: {}.", answer.closed_count)];
-    if !answer.closed.is_empty() {
+fn closed(response: &Stopped) -> Vec<String> {
+    let mut lines = vec![format!("Connections closed: {}.", response.closed_count)];
+    if !response.closed.is_empty() {
         let titles = ["SESSION", "ADDRESS", "IDENTITY", "MEMBER", "CONNECTED"];
-        lines.extend(table(titles, answer.closed.iter().map(client_cells)));
+        lines.extend(table(titles, response.closed.iter().map(client_cells)));
     }
-    lines.extend(admin_rpc::missing_members(&answer.missing));
+    lines.extend(admin_rpc::missing_members(&response.missing));
     lines
 }
 
 pub(super) fn disconnect(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let answer = ask(context, &Inquiry::Disconnect { target: arguments.operand(1).to_owned() })?;
-    context.say(|| closed(&answer).join("\n"), || to_value(&answer));
+    let response =
+        send_request(context, &Inquiry::Disconnect { target: arguments.operand(1).to_owned() })?;
+    context.print_result(|| closed(&response).join("\n"), || to_value(&response));
     Ok(())
 }
 
 pub(super) fn end_session(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let (target, now) = (arguments.operand(1), arguments.given.has("f"));
-    let mut answer: Stopped = ask(context, &Inquiry::End { target: target.to_owned(), now })?;
-    let mut lines = closed(&answer);
+    let (target, now) = (arguments.operand(1), arguments.parsed.has("f"));
+    let mut response: Stopped =
+        send_request(context, &Inquiry::End { target: target.to_owned(), now })?;
+    let mut lines = closed(&response);
     let ending =
-        answer.ending.as_mut().ok_or(Failure::refused("Incomplete response from the server."))?;
+        response.ending.as_mut().ok_or(Failure::refused("Incomplete response from the server."))?;
     let (session, waits) = (ending.session.0, !ending.has_ended);
     if waits {
-        let within = span(Some(ending.within_ms));
+        let within = format_duration(Some(ending.within_ms));
         lines.push(format!("Waiting up to {within} for the client to notice the disconnect."));
     }
     if waits && !ending.is_told_first {
@@ -70,12 +75,12 @@ pub(super) fn end_session(context: &Context<'_>, arguments: Arguments) -> Result
         }
         std::thread::sleep(INTERVAL);
         // The server continues to close the session while this client reconnects.
-        match ask(context, &Inquiry::HasEnded { target: target.to_owned() }) {
+        match send_request(context, &Inquiry::HasEnded { target: target.to_owned() }) {
             Ok(HasEnded { has_ended }) => ending.has_ended = has_ended,
             Err(failure) if !context.session.is_alive() => return Err(failure),
             Err(_) => {}
         }
     }
-    context.say(|| format!("Session {session} is closed."), || to_value(&answer));
+    context.print_result(|| format!("Session {session} is closed."), || to_value(&response));
     Ok(())
 }

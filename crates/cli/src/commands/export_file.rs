@@ -92,9 +92,9 @@ impl Node {
 fn acl_entry(value: &Value) -> Option<Acl> {
     let (scheme, id, letters) =
         (value["scheme"].as_str()?, value["id"].as_str()?, value["perms"].as_str()?);
-    let mut complaints = Vec::new();
-    let parsed = text::parse_acl(&format!("s:i:{letters}"), &mut complaints);
-    let perms = parsed.first().filter(|_| complaints.is_empty())?.perms;
+    let mut warnings = Vec::new();
+    let parsed = text::parse_acl(&format!("s:i:{letters}"), &mut warnings);
+    let perms = parsed.first().filter(|_| warnings.is_empty())?.perms;
     Some(Acl { perms, scheme: scheme.to_owned(), id: id.to_owned() })
 }
 
@@ -164,7 +164,7 @@ mod tests {
     use std::io;
 
     #[test]
-    fn owners_tell_the_kind() {
+    fn znode_kind_is_derived_from_the_ephemeral_owner() {
         for (owner, kind) in [
             (0, Kind::Persistent),
             (i64::MIN, Kind::Container),
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_an_export_are_checked() {
+    fn export_lines_are_validated() {
         let parse = |line: &str| Node::parse(&serde_json::from_str(line).expect("JSON"));
         let acl = r#""acl":[{"scheme":"world","id":"anyone","perms":"cr"}]"#;
         let node = parse(&format!(r#"{{"path":"/a","dataBase64":"/w==","ttlMs":5,{acl}}}"#))
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_was_exported_is_read_also_after_an_editor() {
+    fn export_round_trips_even_after_reformatting() {
         for seed in 0..300 {
             let mut random = Rng::with_seed(seed);
             let nodes: Vec<Node> = (0..random.u64(..6)).map(|_| random_node(&mut random)).collect();
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_a_file_is_told_with_its_line() {
+    fn export_errors_report_the_line_number() {
         let head = header("/");
         for (text, reason) in [
             (String::new(), "f, line 1: not a version 1 export"),

@@ -22,12 +22,12 @@ pub enum ReadError {
     /// The file cannot be read.
     Io(io::Error),
     /// The fault, and the line on which its object begins.
-    Invalid(usize, Fault),
+    Invalid(usize, ObjectError),
 }
 
 /// What is wrong with an object.
 #[derive(Debug, thiserror::Error)]
-pub enum Fault {
+pub enum ObjectError {
     #[error("expected a JSON object: was this file written by `export`?")]
     NoObject,
     #[error("invalid UTF-8: save the file as UTF-8")]
@@ -68,10 +68,10 @@ impl<'a> Objects<'a> {
 
     /// Returns the next object with the line on which it begins, or `None` at the end. An object
     /// that is truncated at the end of the file is left out.
-    pub fn next(&mut self, longest_bytes: usize) -> Result<Option<(usize, Value)>, ReadError> {
+    pub fn next(&mut self, max_bytes: usize) -> Result<Option<(usize, Value)>, ReadError> {
         while let Some(byte) = self.byte()? {
             match byte {
-                b'{' => return self.object(longest_bytes),
+                b'{' => return self.object(max_bytes),
                 _ if byte.is_ascii_whitespace() => {}
                 _ => self.skip_line_of_console(byte)?,
             }
@@ -86,7 +86,7 @@ impl<'a> Objects<'a> {
     }
 
     /// Reads an object whose opening brace has been read.
-    fn object(&mut self, longest_bytes: usize) -> Result<Option<(usize, Value)>, ReadError> {
+    fn object(&mut self, max_bytes: usize) -> Result<Option<(usize, Value)>, ReadError> {
         let line = self.line;
         let mut text = vec![b'{'];
         let (mut depth, mut structure_bytes) = (1usize, 0);
@@ -105,20 +105,20 @@ impl<'a> Objects<'a> {
                 _ => {}
             }
             structure_bytes += usize::from(!is_in_string && !byte.is_ascii_whitespace());
-            is_too_long = text.len() >= longest_bytes || structure_bytes > MAX_STRUCTURE_BYTES;
+            is_too_long = text.len() >= max_bytes || structure_bytes > MAX_STRUCTURE_BYTES;
         }
         let fault = if depth > 0 {
             // A mistake such as a missing brace is the better explanation.
             match serde_json::from_slice::<Value>(&text) {
-                Err(error) if !error.is_eof() => Fault::NoJson(error),
-                _ if is_too_long => Fault::TooLong,
+                Err(error) if !error.is_eof() => ObjectError::NoJson(error),
+                _ if is_too_long => ObjectError::TooLong,
                 _ => return Ok(None),
             }
         } else {
             match std::str::from_utf8(&text).map(serde_json::from_str) {
                 Ok(Ok(value)) => return Ok(Some((line, value))),
-                Ok(Err(error)) => Fault::NoJson(error),
-                Err(_) => Fault::NoUtf8,
+                Ok(Err(error)) => ObjectError::NoJson(error),
+                Err(_) => ObjectError::NoUtf8,
             }
         };
         Err(ReadError::Invalid(line, fault))
@@ -143,7 +143,7 @@ impl<'a> Objects<'a> {
         if BEGINNINGS.iter().any(|beginning| text.starts_with(beginning.as_bytes())) {
             Ok(())
         } else {
-            Err(ReadError::Invalid(line, Fault::NoObject))
+            Err(ReadError::Invalid(line, ObjectError::NoObject))
         }
     }
 }
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn input_without_an_end_is_refused() {
+    fn endless_input_is_rejected() {
         for (beginning, repeated, reason) in [
             (&b""[..], "\0", "expected a JSON object"),
             (b"", "[0],", "expected a JSON object"),
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn utf16_is_decoded_across_pieces() {
+    fn utf16_is_decoded_across_read_boundaries() {
         for padding in ["", "a"] {
             let data = format!("{padding}{}", "𝄞".repeat(5000));
             let text = format!("\u{feff}{{\"data\":\"{data}\"}}");

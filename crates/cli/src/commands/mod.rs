@@ -20,7 +20,7 @@ mod write;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::session::Session;
-use oxkeeper_java_text::commons_cli::{Choice, CliOption, OptionTable, Parsed};
+use oxkeeper_java_text::commons_cli::{CliOption, Exclusivity, OptionTable, Parsed};
 use oxkeeper_java_text::{JavaDate, Zone};
 use oxkeeper_proto::records::Stat;
 use serde_json::{Map, Value, json};
@@ -41,7 +41,7 @@ pub struct Context<'a> {
 
 impl Context<'_> {
     /// Prints text or, in JSON output, the value.
-    fn say(&self, text: impl FnOnce() -> String, value: impl FnOnce() -> Value) {
+    fn print_result(&self, text: impl FnOnce() -> String, value: impl FnOnce() -> Value) {
         if self.console.is_json {
             self.console.value(&value());
         } else {
@@ -56,7 +56,7 @@ impl Context<'_> {
 
     /// Formats a Stat as JSON. Zxids and session ids are hexadecimal text, and times are there both
     /// as text and as numbers.
-    fn stat_value(&self, stat: &Stat) -> Value {
+    fn stat_json(&self, stat: &Stat) -> Value {
         json!({
             "cZxid": format!("{:#x}", stat.czxid),
             "ctime": JavaDate { epoch_ms: stat.ctime, zone: self.zone }.to_string(),
@@ -81,7 +81,7 @@ impl Context<'_> {
             other => Map::from_iter([("value".to_owned(), other)]),
         };
         if let Some(stat) = stat {
-            object.insert("stat".to_owned(), self.stat_value(stat));
+            object.insert("stat".to_owned(), self.stat_json(stat));
         }
         Value::Object(object)
     }
@@ -93,9 +93,9 @@ type Switch = (&'static str, Option<String>);
 /// The arguments of a command.
 pub struct Arguments {
     /// Parsed options and operands.
-    pub given: Parsed,
+    pub parsed: Parsed,
     /// All tokens as typed, beginning with the command, without switches.
-    pub typed: Vec<String>,
+    pub tokens: Vec<String>,
     switches: Vec<Switch>,
     /// Row of the command in the table.
     pub command: &'static Command,
@@ -104,17 +104,17 @@ pub struct Arguments {
 impl Arguments {
     /// Returns an operand by its position after the command, or an empty one.
     fn operand(&self, at: usize) -> &str {
-        self.given.operands.get(at).map_or("", String::as_str)
+        self.parsed.operands.get(at).map_or("", String::as_str)
     }
 
     /// Returns whether an option with two hyphens was given.
     fn has_switch(&self, name: &str) -> bool {
-        self.switches.iter().any(|(given, _)| *given == name)
+        self.switches.iter().any(|(options, _)| *options == name)
     }
 
     /// Returns the value of an option with two hyphens.
     fn switch_value(&self, name: &str) -> Option<&str> {
-        self.switches.iter().find(|(given, _)| *given == name)?.1.as_deref()
+        self.switches.iter().find(|(options, _)| *options == name)?.1.as_deref()
     }
 
     /// Returns the failure for invalid arguments, which shows the usage.
@@ -129,13 +129,13 @@ impl Arguments {
         context: &Context<'_>,
         advice: &str,
     ) -> Result<(), Failure> {
-        if self.given.operands.len() > 2 {
+        if self.parsed.operands.len() > 2 {
             let name = self.command.name;
             context.console.error(&format!(
                 "'{name} path [watch]' has been deprecated. Please use '{advice}' instead."
             ));
-            "-w".clone_into(&mut self.typed[2]);
-            self.given = self.command.options.parse(&self.typed)?;
+            "-w".clone_into(&mut self.tokens[2]);
+            self.parsed = self.command.options.parse(&self.tokens)?;
         }
         Ok(())
     }
@@ -149,7 +149,7 @@ enum Arity {
     /// The command checks them itself.
     Any,
     /// At least this many. Further ones are ignored.
-    Least(usize),
+    AtLeast(usize),
     /// Exactly this many.
     Exactly(usize),
 }
@@ -184,20 +184,20 @@ impl Command {
     }
 
     /// Removes the switches from the tokens before `--`, and returns them.
-    fn take_switches(&self, typed: &mut Vec<String>) -> Result<Vec<Switch>, Failure> {
+    fn take_switches(&self, tokens: &mut Vec<String>) -> Result<Vec<Switch>, Failure> {
         let mut found = Vec::new();
-        let mut tokens = std::mem::take(typed).into_iter();
-        while let Some(token) = tokens.next() {
-            let long = token.strip_prefix("--").filter(|_| !typed.iter().any(|seen| seen == "--"));
+        let mut remaining = std::mem::take(tokens).into_iter();
+        while let Some(token) = remaining.next() {
+            let long = token.strip_prefix("--").filter(|_| !tokens.iter().any(|seen| seen == "--"));
             let (name, attached) = long.and_then(|long| long.split_once('=')).unzip();
             match self.switches.iter().find(|row| name.or(long) == Some(row.name)) {
                 Some(row) if row.has_value() => {
                     let missing = || Failure::refused(format!("--{} needs a value", row.name));
-                    let value = attached.map(str::to_owned).or_else(|| tokens.next());
+                    let value = attached.map(str::to_owned).or_else(|| remaining.next());
                     found.push((row.name, Some(value.ok_or_else(missing)?)));
                 }
                 Some(row) if attached.is_none() => found.push((row.name, None)),
-                _ => typed.push(token),
+                _ => tokens.push(token),
             }
         }
         Ok(found)
@@ -210,19 +210,19 @@ impl Command {
     pub fn run(
         &'static self,
         context: &Context<'_>,
-        mut typed: Vec<String>,
+        mut tokens: Vec<String>,
     ) -> Result<(), Failure> {
-        let switches = self.take_switches(&mut typed)?;
-        let given = match self.arity {
+        let switches = self.take_switches(&mut tokens)?;
+        let parsed = match self.arity {
             Arity::Ignored => Parsed::default(),
-            _ => self.options.parse(&typed)?,
+            _ => self.options.parse(&tokens)?,
         };
-        let arguments = Arguments { given, typed, switches, command: self };
+        let arguments = Arguments { parsed, tokens, switches, command: self };
         // The file of `set` takes the place of its data.
-        let count = arguments.given.operands.len() + usize::from(arguments.has_switch("file"));
+        let count = arguments.parsed.operands.len() + usize::from(arguments.has_switch("file"));
         let fits = match self.arity {
             Arity::Ignored | Arity::Any => true,
-            Arity::Least(least) => count >= least,
+            Arity::AtLeast(least) => count >= least,
             Arity::Exactly(exactly) => count == exactly,
         };
         if fits { (self.run)(context, arguments) } else { Err(arguments.usage()) }
@@ -258,7 +258,7 @@ const fn command(
 }
 
 /// Names and arguments of the commands that the shell runs itself, and what they do.
-pub const BUILT_IN: &[(&str, &str, &str)] = &[
+pub const SHELL_COMMANDS: &[(&str, &str, &str)] = &[
     ("connect", "host:port", "Open a new session, optionally with other servers"),
     ("exit", "", "Same as quit"),
     ("history", "", "Print the last commands with their numbers"),
@@ -316,7 +316,7 @@ const DELETE_QUOTA: &[CliOption] = &[
 ];
 
 /// The commands of Java's zkCli 3.9.6 that need a session.
-pub const JAVA: &[Command] = &[
+pub const ZKCLI_COMMANDS: &[Command] = &[
     command(
         "addWatch",
         "Add a persistent watch",
@@ -331,7 +331,7 @@ pub const JAVA: &[Command] = &[
         "Authenticate this connection",
         "scheme auth",
         &[],
-        Arity::Least(2),
+        Arity::AtLeast(2),
         acl::add_auth,
     ),
     command("close", "Close the session", "", &[], Arity::Ignored, write::close),
@@ -348,7 +348,7 @@ pub const JAVA: &[Command] = &[
         "Create a znode",
         "[-s] [-e] [-c] [-t ttl] path [data] [acl]",
         CREATE,
-        Arity::Least(2),
+        Arity::AtLeast(2),
         write::create,
     ),
     command(
@@ -356,7 +356,7 @@ pub const JAVA: &[Command] = &[
         "Delete a znode without children",
         "[-v version] path",
         &[value("v", "version")],
-        Arity::Least(2),
+        Arity::AtLeast(2),
         write::delete,
     ),
     command(
@@ -364,17 +364,17 @@ pub const JAVA: &[Command] = &[
         "Delete a znode and its subtree",
         "path [-b batch size]",
         &[value("b", "batch size")],
-        Arity::Least(2),
+        Arity::AtLeast(2),
         write::delete_all,
     ),
     Command {
-        options: OptionTable { rows: DELETE_QUOTA, choice: Choice::AtMostOne },
+        options: OptionTable { rows: DELETE_QUOTA, exclusivity: Exclusivity::AtMostOne },
         ..command(
             "delquota",
             "Remove a quota",
             "[-n|-b|-N|-B] path",
             &[],
-            Arity::Least(2),
+            Arity::AtLeast(2),
             quota::delete_quota,
         )
     },
@@ -386,7 +386,7 @@ pub const JAVA: &[Command] = &[
             "Print the data of a znode",
             "[-s] [-w] [-b] [-x] path",
             GET,
-            Arity::Least(2),
+            Arity::AtLeast(2),
             read::get,
         )
     },
@@ -395,7 +395,7 @@ pub const JAVA: &[Command] = &[
         "Print the ACL of a znode",
         "[-s] path",
         &[flag("s", "stats")],
-        Arity::Least(2),
+        Arity::AtLeast(2),
         acl::get_acl,
     ),
     command(
@@ -403,7 +403,7 @@ pub const JAVA: &[Command] = &[
         "Count all znodes below a path",
         "path",
         &[],
-        Arity::Least(2),
+        Arity::AtLeast(2),
         read::all_children_number,
     ),
     command(
@@ -419,7 +419,7 @@ pub const JAVA: &[Command] = &[
         "Print the quota and usage of a path",
         "path",
         &[],
-        Arity::Least(2),
+        Arity::AtLeast(2),
         quota::list_quota,
     ),
     command("ls", "List children", "[-s] [-w] [-R] path", LS, Arity::Any, read::ls),
@@ -436,7 +436,7 @@ pub const JAVA: &[Command] = &[
         "Remove watches from a znode",
         "path [-c|-d|-a] [-l]",
         REMOVE_WATCHES,
-        Arity::Least(2),
+        Arity::AtLeast(2),
         watch::remove_watches,
     ),
     Command {
@@ -447,7 +447,7 @@ pub const JAVA: &[Command] = &[
             "Set the data of a znode",
             "path data [-s] [-v version] [-b]",
             SET,
-            Arity::Least(3),
+            Arity::AtLeast(3),
             write::set,
         )
     },
@@ -456,17 +456,17 @@ pub const JAVA: &[Command] = &[
         "Set the ACL of a znode",
         "[-s] [-v version] [-R] path acl",
         &[flag("s", "stats"), value("v", "version"), flag("R", "recursive")],
-        Arity::Least(3),
+        Arity::AtLeast(3),
         acl::set_acl,
     ),
     Command {
-        options: OptionTable { rows: SET_QUOTA, choice: Choice::ExactlyOne },
+        options: OptionTable { rows: SET_QUOTA, exclusivity: Exclusivity::ExactlyOne },
         ..command(
             "setquota",
             "Limit znodes or bytes below a path",
             "-n|-b|-N|-B val path",
             &[],
-            Arity::Least(2),
+            Arity::AtLeast(2),
             quota::set_quota,
         )
     },
@@ -475,7 +475,7 @@ pub const JAVA: &[Command] = &[
         "Print the metadata of a znode",
         "[-w] path",
         &[flag("w", "watch")],
-        Arity::Least(2),
+        Arity::AtLeast(2),
         read::stat,
     ),
     command(
@@ -483,7 +483,7 @@ pub const JAVA: &[Command] = &[
         "Wait until the server has caught up with the leader",
         "path",
         &[],
-        Arity::Least(2),
+        Arity::AtLeast(2),
         read::sync,
     ),
     command(
@@ -505,7 +505,7 @@ pub const JAVA: &[Command] = &[
 ];
 
 /// Commands that Java's zkCli does not have.
-pub const OURS: &[Command] = &[
+pub const EXTENSION_COMMANDS: &[Command] = &[
     command(
         "disconnect",
         "Close the connections of a session or an address, on any server",
@@ -532,7 +532,7 @@ pub const OURS: &[Command] = &[
             "Write a subtree as JSON",
             "[-e] [-m] path [file]",
             &[flag("e", "Include ephemeral znodes (import skips them)"), MASKED],
-            Arity::Least(2),
+            Arity::AtLeast(2),
             subtree::export,
         )
     },
@@ -603,11 +603,11 @@ pub const OURS: &[Command] = &[
 
 /// Returns the command with this name.
 pub fn find(name: &str) -> Option<&'static Command> {
-    JAVA.iter().chain(OURS).find(|command| command.name == name)
+    ZKCLI_COMMANDS.iter().chain(EXTENSION_COMMANDS).find(|command| command.name == name)
 }
 
 /// Returns whether the output of a command may go into a file that must contain nothing else.
-pub fn is_bare(tokens: &[String]) -> bool {
+pub fn has_raw_output(tokens: &[String]) -> bool {
     let command = tokens.first().map(String::as_str);
     command == Some("export")
         || (command == Some("get") && tokens.iter().any(|token| token == "--value"))
@@ -615,15 +615,15 @@ pub fn is_bare(tokens: &[String]) -> bool {
 
 /// Returns whether there is a command with this name, including built-in ones.
 pub fn is_known(name: &str) -> bool {
-    BUILT_IN.iter().any(|(known, ..)| *known == name) || find(name).is_some()
+    SHELL_COMMANDS.iter().any(|(known, ..)| *known == name) || find(name).is_some()
 }
 
 /// Returns the sorted names of all commands.
 pub fn names() -> Vec<&'static str> {
-    let mut names: Vec<&str> = BUILT_IN
+    let mut names: Vec<&str> = SHELL_COMMANDS
         .iter()
         .map(|(name, ..)| *name)
-        .chain(JAVA.iter().chain(OURS).map(|command| command.name))
+        .chain(ZKCLI_COMMANDS.iter().chain(EXTENSION_COMMANDS).map(|command| command.name))
         .collect();
     names.extend(["help", "top"]);
     names.sort_unstable();
@@ -633,10 +633,10 @@ pub fn names() -> Vec<&'static str> {
 /// Returns the text that Java's zkCli prints after an unknown command: the list of all commands.
 pub fn java_usage() -> String {
     let mut rows: Vec<(&str, &str)> =
-        BUILT_IN.iter().map(|(name, arguments, _)| (*name, *arguments)).collect();
+        SHELL_COMMANDS.iter().map(|(name, arguments, _)| (*name, *arguments)).collect();
     // ZooKeeper has this command from 3.10 on.
     rows.retain(|(name, _)| *name != "exit");
-    rows.extend(JAVA.iter().map(|command| (command.name, command.arguments)));
+    rows.extend(ZKCLI_COMMANDS.iter().map(|command| (command.name, command.arguments)));
     rows.sort_unstable();
     let lines: Vec<String> =
         rows.iter().map(|(name, arguments)| format!("\n\t{name} {arguments}")).collect();
@@ -648,7 +648,7 @@ pub fn java_usage() -> String {
 
 /// Returns the output of `help`, which includes the commands that Java's zkCli does not have.
 pub fn help() -> String {
-    let ours: Vec<String> = OURS
+    let extensions: Vec<String> = EXTENSION_COMMANDS
         .iter()
         .map(|command| format!("\n\t{} {}", command.name, command.arguments))
         .chain([
@@ -662,7 +662,7 @@ pub fn help() -> String {
     format!(
         "{}\n\nOxkeeper extensions:{}\n\n{}",
         java_usage(),
-        ours.concat(),
+        extensions.concat(),
         crate::invocation::OPTIONS
     )
 }
@@ -672,7 +672,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn usage_is_zkclis() {
+    fn usage_matches_zkcli() {
         let usage = java_usage();
         assert_eq!(usage.lines().count(), 29);
         for line in [
@@ -692,7 +692,7 @@ mod tests {
     }
 
     #[test]
-    fn options_are_explained_where_java_explains_them() {
+    fn usage_lists_options_only_where_zkcli_does() {
         let get = find("get").expect("get").usage();
         assert_eq!(
             get,
@@ -705,19 +705,19 @@ mod tests {
     }
 
     #[test]
-    fn switches_end_with_the_options() {
+    fn long_switches_are_not_parsed_after_the_end_of_options() {
         let get = find("get").expect("get");
-        let mut typed = ["get", "--value", "/a", "--", "--value"].map(str::to_owned).to_vec();
-        assert_eq!(get.take_switches(&mut typed), Ok(vec![("value", None)]));
-        assert_eq!(typed, ["get", "/a", "--", "--value"]);
+        let mut tokens = ["get", "--value", "/a", "--", "--value"].map(str::to_owned).to_vec();
+        assert_eq!(get.take_switches(&mut tokens), Ok(vec![("value", None)]));
+        assert_eq!(tokens, ["get", "/a", "--", "--value"]);
         assert!(
-            is_bare(&["get".to_owned(), "--value".to_owned()])
-                && !is_bare(&["set".to_owned(), "--value".to_owned()])
+            has_raw_output(&["get".to_owned(), "--value".to_owned()])
+                && !has_raw_output(&["set".to_owned(), "--value".to_owned()])
         );
     }
 
     #[test]
-    fn every_name_is_there_once() {
+    fn command_names_are_unique() {
         let names = names();
         assert!(names.windows(2).all(|pair| pair[0] < pair[1]), "{names:?}");
         assert!(!is_known("rmr") && is_known("quit") && is_known("ls"));

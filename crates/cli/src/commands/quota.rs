@@ -26,9 +26,9 @@ const OPTIONS: [(&str, &str); 4] =
 
 /// The content of a quota's znode: limits or usage. -1 stands for a missing number.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Numbers(BTreeMap<String, i64>);
+struct QuotaValues(BTreeMap<String, i64>);
 
-impl Numbers {
+impl QuotaValues {
     fn parse(data: &[u8]) -> Result<Self, Failure> {
         let text = text::data(data);
         let mut numbers = BTreeMap::new();
@@ -94,31 +94,31 @@ fn quota_path(path: &str) -> String {
 
 pub(super) fn set_quota(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let path = arguments.operand(1);
-    let complain = |complaint: &str| {
-        context.console.error(complaint);
+    let invalid = |message: &str| {
+        context.console.error(message);
         Ok(())
     };
     if path.starts_with(QUOTA) {
-        return complain("cannot set a quota under the path: /zookeeper/quota");
+        return invalid("cannot set a quota under the path: /zookeeper/quota");
     }
-    let mut limits = Numbers::of(OPTIONS.map(|(_, key)| (key, -1)));
+    let mut limits = QuotaValues::of(OPTIONS.map(|(_, key)| (key, -1)));
     for (option, key) in OPTIONS {
-        let Some(given) = arguments.given.value(option) else { continue };
+        let Some(options) = arguments.parsed.value(option) else { continue };
         let is_count = option.eq_ignore_ascii_case("n");
         let parsed = if is_count {
-            text::java_number::<i32>(given, 10).map(i64::from)
+            text::java_number::<i32>(options, 10).map(i64::from)
         } else {
-            text::java_number::<i64>(given, 10)
+            text::java_number::<i64>(options, 10)
         };
         match parsed {
             Err(_) => {
-                return complain("NumberFormatException happens when parsing the option value");
+                return invalid("NumberFormatException happens when parsing the option value");
             }
             Ok(number) if is_count && number <= 0 => {
-                return complain("the num quota must be greater than zero");
+                return invalid("the num quota must be greater than zero");
             }
             Ok(number) if number < 0 => {
-                return complain("the bytes quota must be greater than or equal to zero");
+                return invalid("the bytes quota must be greater than or equal to zero");
             }
             Ok(number) => limits.set(key, number),
         }
@@ -126,7 +126,7 @@ pub(super) fn set_quota(context: &Context<'_>, arguments: Arguments) -> Result<(
     put_quota(context, path, &limits)
 }
 
-fn put_quota(context: &Context<'_>, path: &str, wanted: &Numbers) -> Result<(), Failure> {
+fn put_quota(context: &Context<'_>, path: &str, wanted: &QuotaValues) -> Result<(), Failure> {
     let session = context.session;
     if session.call(path, |zk| zk.exists(path, false))?.is_none() {
         return Err(Failure::refused(format!("{path} does not exist.")));
@@ -154,10 +154,10 @@ fn put_quota(context: &Context<'_>, path: &str, wanted: &Numbers) -> Result<(), 
         session
             .call(path, |zk| zk.get(path, false))
             .map_err(Failure::from)
-            .and_then(|(data, _)| Numbers::parse(&data.unwrap_or_default()))
+            .and_then(|(data, _)| QuotaValues::parse(&data.unwrap_or_default()))
     };
     if session.call(&limits_path, |zk| zk.exists(&limits_path, false))?.is_none() {
-        let create = |path: &str, numbers: &Numbers| {
+        let create = |path: &str, numbers: &QuotaValues| {
             session.create(
                 path,
                 Some(numbers.text().as_bytes()),
@@ -167,7 +167,7 @@ fn put_quota(context: &Context<'_>, path: &str, wanted: &Numbers) -> Result<(), 
             )
         };
         create(&limits_path, wanted)?;
-        create(&statistics_path, &Numbers::of([(COUNT, 0), (BYTES, 0)]))?;
+        create(&statistics_path, &QuotaValues::of([(COUNT, 0), (BYTES, 0)]))?;
         warn(context, &read(&limits_path)?, &read(&statistics_path)?);
     } else {
         let mut limits = read(&limits_path)?;
@@ -187,7 +187,7 @@ fn put_quota(context: &Context<'_>, path: &str, wanted: &Numbers) -> Result<(), 
 }
 
 /// Warns if the usage exceeds a new limit already.
-fn warn(context: &Context<'_>, limits: &Numbers, counted: &Numbers) {
+fn warn(context: &Context<'_>, limits: &QuotaValues, counted: &QuotaValues) {
     for (soft, hard, name, counted) in [
         (COUNT, HARD_COUNT, "count", counted.get(COUNT)),
         (BYTES, HARD_BYTES, "bytes", counted.get(BYTES)),
@@ -252,7 +252,7 @@ pub(super) fn list_quota(context: &Context<'_>, arguments: Arguments) -> Result<
     let limits_path = format!("{}/{LIMITS}", quota_path(path));
     context.console.error(&format!("absolute path is {limits_path}"));
     let read = |path: &str| match context.session.call(path, |zk| zk.get(path, false)) {
-        Ok((data, _)) => Numbers::parse(&data.unwrap_or_default()).map(Some),
+        Ok((data, _)) => QuotaValues::parse(&data.unwrap_or_default()).map(Some),
         Err(error) if error.is(ErrorCode::NO_NODE) => Ok(None),
         Err(error) => Err(error.into()),
     };
@@ -266,7 +266,7 @@ pub(super) fn list_quota(context: &Context<'_>, arguments: Arguments) -> Result<
         context.console.error(&format!("quota for {path} does not exist."));
         return Ok(());
     };
-    context.say(
+    context.print_result(
         || {
             format!(
                 "Output quota for {path} {}\nOutput stat for {path} {}",
@@ -299,10 +299,10 @@ fn remove_quota(context: &Context<'_>, path: &str, arguments: &Arguments) -> Res
         return Ok(());
     }
     let (data, _) = session.call(&limits_path, |zk| zk.get(&limits_path, false))?;
-    let mut limits = Numbers::parse(&data.unwrap_or_default())?;
+    let mut limits = QuotaValues::parse(&data.unwrap_or_default())?;
     let chosen: Vec<&str> = OPTIONS
         .iter()
-        .filter(|(option, _)| arguments.given.has(option))
+        .filter(|(option, _)| arguments.parsed.has(option))
         .map(|(_, key)| *key)
         .collect();
     if !chosen.is_empty() {
@@ -328,7 +328,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quota_texts_are_javas() {
+    fn quota_format_matches_zookeeper() {
         for (text, again) in [
             ("count=3,bytes=-1", "count=3,bytes=-1"),
             (
@@ -339,11 +339,14 @@ mod tests {
             ("", "count=-1,bytes=-1"),
         ] {
             assert_eq!(
-                Numbers::parse(text.as_bytes()).map(|numbers| numbers.text()),
+                QuotaValues::parse(text.as_bytes()).map(|numbers| numbers.text()),
                 Ok(again.to_owned())
             );
         }
-        assert_eq!(Numbers::parse(b"count=x"), Err(Failure::refused("For input string: \"x\"")));
-        assert!(matches!(Numbers::parse(b"count"), Err(Failure::Uncaught(_))));
+        assert_eq!(
+            QuotaValues::parse(b"count=x"),
+            Err(Failure::refused("For input string: \"x\""))
+        );
+        assert!(matches!(QuotaValues::parse(b"count"), Err(Failure::Uncaught(_))));
     }
 }

@@ -12,25 +12,25 @@ use oxkeeper_proto::ErrorCode;
 use serde_json::json;
 
 pub(super) fn ls(context: &Context<'_>, mut arguments: Arguments) -> Result<(), Failure> {
-    if arguments.given.has("?") {
+    if arguments.parsed.has("?") {
         context
             .console
             .print(&format!("usage: ls [options] path\n{}", arguments.command.options.help()));
     }
     arguments.retain_old_watch_form(context, "ls [-w] path")?;
-    if arguments.given.operands.len() < 2 {
+    if arguments.parsed.operands.len() < 2 {
         return Err(arguments.usage());
     }
-    let (path, watch) = (arguments.operand(1), arguments.given.has("w"));
-    if arguments.given.has("R") {
+    let (path, watch) = (arguments.operand(1), arguments.parsed.has("w"));
+    if arguments.parsed.has("R") {
         return walk::visit(context.session, path, watch, &mut |path| {
-            context.say(|| path.to_owned(), || json!({"path": path}));
+            context.print_result(|| path.to_owned(), || json!({"path": path}));
             Ok(())
         });
     }
     let (mut children, stat) = context.session.call(path, |zk| zk.children(path, watch))?;
     sort(&mut children);
-    let stat = arguments.given.has("s").then_some(&stat);
+    let stat = arguments.parsed.has("s").then_some(&stat);
     let text = || {
         let mut text = text::list(&children);
         if let Some(stat) = stat {
@@ -39,17 +39,18 @@ pub(super) fn ls(context: &Context<'_>, mut arguments: Arguments) -> Result<(), 
         }
         text
     };
-    context.say(text, || context.object(json!({"path": path, "children": children}), stat));
+    context
+        .print_result(text, || context.object(json!({"path": path, "children": children}), stat));
     Ok(())
 }
 
 pub(super) fn get(context: &Context<'_>, mut arguments: Arguments) -> Result<(), Failure> {
     arguments.retain_old_watch_form(context, "get [-s] [-w] path")?;
     let path = arguments.operand(1);
-    let (data, stat) = context.session.call(path, |zk| zk.get(path, arguments.given.has("w")))?;
+    let (data, stat) = context.session.call(path, |zk| zk.get(path, arguments.parsed.has("w")))?;
     if arguments.has_switch("value") {
         let bytes = data.unwrap_or_default();
-        context.console.bytes(&if arguments.given.has("b") {
+        context.console.bytes(&if arguments.parsed.has("b") {
             STANDARD.encode(bytes).into_bytes()
         } else {
             bytes
@@ -60,13 +61,13 @@ pub(super) fn get(context: &Context<'_>, mut arguments: Arguments) -> Result<(),
         }
         return Ok(());
     }
-    let stat = arguments.given.has("s").then_some(&stat);
+    let stat = arguments.parsed.has("s").then_some(&stat);
     let text = || {
         // As in zkCli, null data becomes the text "null", which is then encoded.
         let bytes = data.as_deref().unwrap_or(b"null");
-        let mut text = if arguments.given.has("x") {
+        let mut text = if arguments.parsed.has("x") {
             text::hex_dump(bytes)
-        } else if arguments.given.has("b") {
+        } else if arguments.parsed.has("b") {
             STANDARD.encode(bytes)
         } else {
             text::data(bytes).into_owned()
@@ -77,17 +78,20 @@ pub(super) fn get(context: &Context<'_>, mut arguments: Arguments) -> Result<(),
         }
         text
     };
-    let (key, value) = data_member(data.as_deref(), arguments.given.has("b"));
-    context.say(text, || context.object(json!({"path": path, key: value}), stat));
+    let (key, value) = data_member(data.as_deref(), arguments.parsed.has("b"));
+    context.print_result(text, || context.object(json!({"path": path, key: value}), stat));
     Ok(())
 }
 
 pub(super) fn stat(context: &Context<'_>, mut arguments: Arguments) -> Result<(), Failure> {
     arguments.retain_old_watch_form(context, "stat [-w] path")?;
     let path = arguments.operand(1);
-    let found = context.session.call(path, |zk| zk.exists(path, arguments.given.has("w")))?;
+    let found = context.session.call(path, |zk| zk.exists(path, arguments.parsed.has("w")))?;
     let stat = found.ok_or_else(|| CallError::Keeper(ErrorCode::NO_NODE, Some(path.to_owned())))?;
-    context.say(|| context.stat_text(&stat), || context.object(json!({"path": path}), Some(&stat)));
+    context.print_result(
+        || context.stat_text(&stat),
+        || context.object(json!({"path": path}), Some(&stat)),
+    );
     Ok(())
 }
 
@@ -97,14 +101,14 @@ pub(super) fn all_children_number(
 ) -> Result<(), Failure> {
     let path = arguments.operand(1);
     let number = context.session.call(path, |zk| zk.all_children_number(path))?;
-    context.say(|| number.to_string(), || json!({"path": path, "number": number}));
+    context.print_result(|| number.to_string(), || json!({"path": path, "number": number}));
     Ok(())
 }
 
 pub(super) fn ephemerals(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let prefix = if arguments.given.operands.len() < 2 { "/" } else { arguments.operand(1) };
+    let prefix = if arguments.parsed.operands.len() < 2 { "/" } else { arguments.operand(1) };
     let paths = context.session.ephemerals(prefix)?;
-    context.say(|| text::list(&paths), || json!({"prefix": prefix, "ephemerals": paths}));
+    context.print_result(|| text::list(&paths), || json!({"prefix": prefix, "ephemerals": paths}));
     Ok(())
 }
 
@@ -118,12 +122,12 @@ pub(super) fn sync(context: &Context<'_>, arguments: Arguments) -> Result<(), Fa
             format!("Sync has failed. rc={}", code.0)
         }
     };
-    context.say(text, || json!({"path": path, "rc": code.0}));
+    context.print_result(text, || json!({"path": path, "rc": code.0}));
     Ok(())
 }
 
 pub(super) fn version(context: &Context<'_>, _: Arguments) -> Result<(), Failure> {
-    context.say(
+    context.print_result(
         || format!("ZooKeeper CLI version: {}", context.version),
         || json!({"version": context.version}),
     );

@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, VecDeque};
 pub const MAX_CHILDREN: u64 = 1_000_000;
 /// Number of reads and of transactions in flight.
 const READS_IN_FLIGHT: usize = 256;
-const TRANSACTIONS: usize = 4;
+const MULTIS_IN_FLIGHT: usize = 4;
 /// Number of children in a transaction, and its approximate length, which all servers accept.
 const CHILDREN_AT_ONCE: usize = 1000;
 const TRANSACTION_BYTES: usize = 250_000;
@@ -29,44 +29,44 @@ const DIGITS: usize = 10;
 
 /// The next number for children of each parent, by path.
 #[derive(Debug, Default)]
-pub struct Sequences {
-    wanted: BTreeMap<String, u32>,
+pub struct SequenceCounters {
+    targets: BTreeMap<String, u32>,
     /// The parents that the import changes, with the number of children that it creates in each.
     created: BTreeMap<String, u32>,
 }
 
 /// A parent whose counter was not restored.
 #[derive(Debug)]
-pub struct Behind {
+pub struct LaggingCounter {
     pub path: String,
     /// Number that the next sequential child will get; `None` if the parent may not be read.
     pub next: Option<u64>,
     /// Number that it should get.
-    pub wanted: u32,
+    pub target: u32,
     /// The error; `None` if too many children would have been necessary.
     pub error: Option<Failure>,
 }
 
-impl Sequences {
+impl SequenceCounters {
     /// Notes an imported znode, and the number for its next child according to the export.
     pub fn note(&mut self, path: &str, next: u32) {
         if next > 0 {
-            let wanted = self.wanted.entry(path.to_owned()).or_default();
-            *wanted = next.max(*wanted);
+            let target = self.targets.entry(path.to_owned()).or_default();
+            *target = next.max(*target);
         }
         // The export may lack the parent's counter, or have an older one than this child.
         if let Some((parent, name)) = path.rsplit_once('/')
-            && let Some(number) = number_of(name)
+            && let Some(number) = sequence_number(name)
         {
             let parent = if parent.is_empty() { "/" } else { parent };
-            let wanted = self.wanted.entry(parent.to_owned()).or_default();
-            *wanted = (number + 1).max(*wanted);
+            let target = self.targets.entry(parent.to_owned()).or_default();
+            *target = (number + 1).max(*target);
         }
     }
 
     /// Notes that the import writes a znode, and creates a number of children in it.
     pub fn note_change(&mut self, path: &str, children: u32) {
-        if self.wanted.contains_key(path) {
+        if self.targets.contains_key(path) {
             *self.created.entry(path.to_owned()).or_default() += children;
         }
     }
@@ -74,12 +74,12 @@ impl Sequences {
     /// Returns whether a parent that cannot be read may need a higher counter. It does not if the
     /// import leaves it alone, or creates enough children in it.
     pub fn may_lag(&self, path: &str) -> bool {
-        self.created.get(path).is_some_and(|created| Some(created) < self.wanted.get(path))
+        self.created.get(path).is_some_and(|created| Some(created) < self.targets.get(path))
     }
 
     /// Returns each parent with the number for its next child.
-    pub fn wanted(&self) -> impl Iterator<Item = (&str, u32)> {
-        self.wanted.iter().map(|(path, next)| (path.as_str(), *next))
+    pub fn targets(&self) -> impl Iterator<Item = (&str, u32)> {
+        self.targets.iter().map(|(path, next)| (path.as_str(), *next))
     }
 
     /// Raises the counters of all parents, beginning with those that need the fewest children.
@@ -90,30 +90,30 @@ impl Sequences {
     pub fn restore(
         self,
         context: &Context<'_>,
-        most_children: u64,
+        max_children: u64,
         interrupt: &Interrupt,
-    ) -> Result<Vec<Behind>, Failure> {
-        let (mut lacking, mut behind) = (Vec::new(), Vec::new());
-        let mut asked: VecDeque<(String, u32, Pending)> = VecDeque::new();
-        let mut wanted = self.wanted().map(|(path, next)| (path.to_owned(), next));
+    ) -> Result<Vec<LaggingCounter>, Failure> {
+        let (mut lacking, mut lagging) = (Vec::new(), Vec::new());
+        let mut in_flight: VecDeque<(String, u32, Pending)> = VecDeque::new();
+        let mut target = self.targets().map(|(path, next)| (path.to_owned(), next));
         loop {
             interrupt.check()?;
-            if asked.len() < READS_IN_FLIGHT
-                && let Some((path, next)) = wanted.next()
+            if in_flight.len() < READS_IN_FLIGHT
+                && let Some((path, next)) = target.next()
             {
                 let pending = context
                     .session
                     .send(&Operation::Exists { path: &wire_text(&path), watch: None }, &path)?;
-                asked.push_back((path, next, pending));
+                in_flight.push_back((path, next, pending));
                 continue;
             }
-            let Some((path, next, pending)) = asked.pop_front() else { break };
+            let Some((path, next, pending)) = in_flight.pop_front() else { break };
             let body = match pending.wait() {
                 Err(error) if error.code() == ErrorCode::NO_NODE => continue,
                 Err(error) if error.code() == ErrorCode::NO_AUTH => {
                     if self.may_lag(&path) {
                         let error = Some(context.session.at(&path)(error).into());
-                        behind.push(Behind { path, next: None, wanted: next, error });
+                        lagging.push(LaggingCounter { path, next: None, target: next, error });
                     }
                     continue;
                 }
@@ -121,7 +121,7 @@ impl Sequences {
             };
             let stat = reply::stat(&body)
                 .map_err(|_| CallError::Keeper(ErrorCode::MARSHALLING_ERROR, Some(path.clone())))?;
-            let count = children_ever(&stat);
+            let count = children_created(&stat);
             // The server will delete an empty container, and its counter with it.
             let is_reaped = stat.ephemeral_owner == i64::MIN && stat.num_children == 0;
             if u64::from(next) > count && !is_reaped {
@@ -130,8 +130,8 @@ impl Sequences {
         }
         lacking.sort();
         let progress = Progress::znodes("Restoring sequence counters", None);
-        let mut left = most_children;
-        for (missing, path, wanted) in lacking {
+        let mut left = max_children;
+        for (missing, path, target) in lacking {
             let error = if missing > left {
                 None
             } else {
@@ -139,19 +139,19 @@ impl Sequences {
             };
             interrupt.check()?;
             if missing > left || error.is_some() {
-                let next = Some(u64::from(wanted) - missing);
-                behind.push(Behind { path, next, wanted, error });
+                let next = Some(u64::from(target) - missing);
+                lagging.push(LaggingCounter { path, next, target, error });
             } else {
                 left -= missing;
             }
         }
-        Ok(behind)
+        Ok(lagging)
     }
 }
 
 /// Returns the number in the name of a sequential znode. Only numbers with a leading zero count,
 /// since others may be times.
-fn number_of(name: &str) -> Option<u32> {
+fn sequence_number(name: &str) -> Option<u32> {
     let digits = name.get(name.len().checked_sub(DIGITS)?..)?;
     let before = name.as_bytes()[..name.len() - DIGITS].last();
     let is_number = digits.starts_with('0')
@@ -162,7 +162,7 @@ fn number_of(name: &str) -> Option<u32> {
 
 /// Computes how many children a znode has ever had. The `cversion` that clients see is twice that
 /// number, minus the present children.
-pub fn children_ever(stat: &Stat) -> u64 {
+pub fn children_created(stat: &Stat) -> u64 {
     let twice = i64::from(stat.cversion) + i64::from(stat.num_children);
     let twice = if twice < 0 { twice + (1 << 32) } else { twice };
     twice as u64 / 2
@@ -195,7 +195,7 @@ fn raise(
     let mut left = count;
     let mut sent: VecDeque<Pending> = VecDeque::new();
     loop {
-        if left > 0 && sent.len() < TRANSACTIONS && interrupt.check().is_ok() {
+        if left > 0 && sent.len() < MULTIS_IN_FLIGHT && interrupt.check().is_ok() {
             let now = left.min(at_once as u64);
             left -= now;
             progress.add(now);
@@ -228,12 +228,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_count_of_children_is_read_from_what_clients_see() {
+    fn created_child_count_is_derived_from_the_stat() {
         for (count, children) in [(0u64, 0), (0, 1), (12, 2), (1 << 30, 0), ((1 << 31) - 1, 5)] {
             // As a server shows it; a new root has a child that was never counted.
             let cversion = (count as i32).wrapping_mul(2).wrapping_sub(children);
             assert_eq!(
-                children_ever(&Stat { cversion, num_children: children, ..Stat::default() }),
+                children_created(&Stat { cversion, num_children: children, ..Stat::default() }),
                 count,
                 "{count} {children}"
             );
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_of_sequential_names() {
+    fn sequence_number_is_parsed_from_a_znode_name() {
         for (name, number) in [
             ("lock-0000000012", Some(12)),
             ("0000000000", Some(0)),
@@ -253,13 +253,13 @@ mod tests {
             ("", None),
             ("üüüüü1", None),
         ] {
-            assert_eq!(number_of(name), number, "{name}");
+            assert_eq!(sequence_number(name), number, "{name}");
         }
     }
 
     #[test]
-    fn a_parent_goes_on_behind_its_children_at_least() {
-        let mut sequences = Sequences::default();
+    fn next_sequence_number_exceeds_those_of_imported_children() {
+        let mut sequences = SequenceCounters::default();
         for (path, next) in [
             ("/q", 7),
             ("/q/n-0000000003", 0),
@@ -270,8 +270,8 @@ mod tests {
         ] {
             sequences.note(path, next);
         }
-        let wanted: Vec<(&str, u32)> =
-            sequences.wanted.iter().map(|(path, next)| (path.as_str(), *next)).collect();
-        assert_eq!(wanted, [("/", 2), ("/old", 12), ("/q", 7)]);
+        let target: Vec<(&str, u32)> =
+            sequences.targets.iter().map(|(path, next)| (path.as_str(), *next)).collect();
+        assert_eq!(target, [("/", 2), ("/old", 12), ("/q", 7)]);
     }
 }

@@ -12,7 +12,7 @@ mod window;
 
 pub(super) use import::import;
 
-use super::sequences::children_ever;
+use super::sequences::children_created;
 use super::{Arguments, Context, walk};
 use crate::export::{self, Kind, Node};
 use crate::failure::{CallError, Failure};
@@ -27,19 +27,19 @@ use serde_json::json;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
-use window::Window;
+use window::RequestWindow;
 
 pub(super) fn tree(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let root = arguments.operand(1);
     let depth: usize = arguments
-        .given
+        .parsed
         .value("d")
         .map_or(Ok(usize::MAX), |depth| text::java_number(depth, 10))
         .map_err(|_| Failure::refused("-d argument must be a number"))?;
     let mut count = 0u64;
     walk::depth_first(context.session, root, depth, &mut |branch| {
         count += 1;
-        let stat = if arguments.given.has("s") {
+        let stat = if arguments.parsed.has("s") {
             context.session.call(&branch.path, |zk| zk.exists(&branch.path, false))?
         } else {
             None
@@ -61,7 +61,7 @@ pub(super) fn tree(context: &Context<'_>, arguments: Arguments) -> Result<(), Fa
             }
             line
         };
-        context.say(text, || {
+        context.print_result(text, || {
             context
                 .object(json!({"path": branch.path, "depth": branch.is_last.len()}), stat.as_ref())
         });
@@ -85,12 +85,12 @@ fn owner_text(stat: &Stat) -> String {
 pub(super) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let root = arguments.operand(1);
     path::validate(root, false).map_err(CallError::Path)?;
-    let file = arguments.given.operands.get(2);
+    let file = arguments.parsed.operands.get(2);
     let name = file.map_or("standard output", String::as_str);
     let (mut out, target) = match file {
         Some(file) => {
-            let (out, target) =
-                Target::create(Path::new(file)).map_err(|error| cannot("write", name, &error))?;
+            let (out, target) = Target::create(Path::new(file))
+                .map_err(|error| file_failure("write", name, &error))?;
             (Box::new(BufWriter::new(out)) as Box<dyn Write>, Some(target))
         }
         None => (Box::new(Lines(context)) as Box<dyn Write>, None),
@@ -98,9 +98,9 @@ pub(super) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     let mut exporter = Exporter {
         context,
         root,
-        with_ephemerals: arguments.given.has("e"),
-        accepts_masked: arguments.given.has("m"),
-        in_flight: Window::for_reads(),
+        with_ephemerals: arguments.parsed.has("e"),
+        accepts_masked: arguments.parsed.has("m"),
+        in_flight: RequestWindow::for_reads(),
         count: 0,
         out: &mut *out,
         name,
@@ -113,7 +113,7 @@ pub(super) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     };
     walk::visit(context.session, root, false, &mut |path| {
         progress.add(1);
-        if export::is_left_out(root, path) { Ok(()) } else { exporter.ask(path) }
+        if export::is_left_out(root, path) { Ok(()) } else { exporter.request_znode(path) }
     })?;
     while !exporter.in_flight.is_empty() {
         exporter.take()?;
@@ -122,10 +122,10 @@ pub(super) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     exporter.line(export::end(count))?;
     out.flush()
         .and_then(|()| target.map_or(Ok(()), Target::keep))
-        .map_err(|error| cannot("write", name, &error))?;
+        .map_err(|error| file_failure("write", name, &error))?;
     drop(progress);
     if let Some(name) = file {
-        context.say(
+        context.print_result(
             || format!("Exported {count} znodes of {root} to {name}"),
             || json!({"exported": count, "path": root, "file": name}),
         );
@@ -198,14 +198,14 @@ struct Exporter<'a> {
     root: &'a str,
     with_ephemerals: bool,
     accepts_masked: bool,
-    in_flight: Window<(String, Pending, Pending)>,
+    in_flight: RequestWindow<(String, Pending, Pending)>,
     count: u64,
     out: &'a mut dyn Write,
     name: &'a str,
 }
 
 impl Exporter<'_> {
-    fn ask(&mut self, path: &str) -> Result<(), Failure> {
+    fn request_znode(&mut self, path: &str) -> Result<(), Failure> {
         while self.in_flight.is_full() {
             self.take()?;
         }
@@ -240,7 +240,7 @@ impl Exporter<'_> {
                 id: text::data(entry.id).into_owned(),
             })
             .collect();
-        let next_sequence = u32::try_from(children_ever(&stat)).unwrap_or(0);
+        let next_sequence = u32::try_from(children_created(&stat)).unwrap_or(0);
         let node = Node {
             path: export::relative(self.root, &path).to_owned(),
             data: data.map(<[u8]>::to_vec),
@@ -262,11 +262,13 @@ impl Exporter<'_> {
     /// Writes a line with one call, so that no event comes in between on the console.
     fn line(&mut self, mut line: String) -> Result<(), Failure> {
         line.push('\n');
-        self.out.write_all(line.as_bytes()).map_err(|error| cannot("write", self.name, &error))
+        self.out
+            .write_all(line.as_bytes())
+            .map_err(|error| file_failure("write", self.name, &error))
     }
 }
 
-fn cannot(what: &str, file: &str, error: &io::Error) -> Failure {
+fn file_failure(what: &str, file: &str, error: &io::Error) -> Failure {
     Failure::refused(format!("Cannot {what} {file}: {}", system_text(error)))
 }
 

@@ -2,7 +2,7 @@
 
 use crate::failure::{CallError, Failure};
 use crate::path;
-use crate::session::{Answer, Session, sort};
+use crate::session::{CallResult, Session, sort};
 use oxkeeper_driver::Pending;
 use oxkeeper_proto::ErrorCode;
 use std::collections::VecDeque;
@@ -13,24 +13,28 @@ const WINDOW: usize = 128;
 /// Requests for the children of several znodes, in order.
 struct ChildRequests {
     waiting: VecDeque<String>,
-    asked: VecDeque<(String, Pending)>,
+    in_flight: VecDeque<(String, Pending)>,
 }
 
 impl ChildRequests {
     fn new(paths: impl IntoIterator<Item = String>) -> Self {
-        Self { waiting: paths.into_iter().collect(), asked: VecDeque::new() }
+        Self { waiting: paths.into_iter().collect(), in_flight: VecDeque::new() }
     }
 
     /// Returns the next znode with the names of its children, in the server's order.
-    fn next(&mut self, session: &Session, watch: bool) -> Option<(String, Answer<Vec<String>>)> {
-        while self.asked.len() < WINDOW
+    fn next(
+        &mut self,
+        session: &Session,
+        watch: bool,
+    ) -> Option<(String, CallResult<Vec<String>>)> {
+        while self.in_flight.len() < WINDOW
             && let Some(path) = self.waiting.pop_front()
         {
-            match session.send_children(&path, watch) {
-                Ok(pending) => self.asked.push_back((path, pending)),
+            match session.request_children(&path, watch) {
+                Ok(pending) => self.in_flight.push_back((path, pending)),
                 Err(error) => {
                     // Earlier requests are answered first.
-                    if self.asked.is_empty() {
+                    if self.in_flight.is_empty() {
                         return Some((path, Err(error)));
                     }
                     self.waiting.push_front(path);
@@ -38,7 +42,7 @@ impl ChildRequests {
                 }
             }
         }
-        let (path, pending) = self.asked.pop_front()?;
+        let (path, pending) = self.in_flight.pop_front()?;
         let answer = session.names(pending, &path);
         Some((path, answer))
     }
@@ -82,13 +86,13 @@ pub fn visit(
 ///
 /// # Errors
 /// A request fails, also because a znode was deleted meanwhile.
-pub fn breadth_first(session: &Session, root: &str) -> Answer<Vec<String>> {
+pub fn breadth_first(session: &Session, root: &str) -> CallResult<Vec<String>> {
     let mut found = vec![root.to_owned()];
-    let mut questions = ChildRequests::new([root.to_owned()]);
-    while let Some((parent, answer)) = questions.next(session, false) {
+    let mut requests = ChildRequests::new([root.to_owned()]);
+    while let Some((parent, answer)) = requests.next(session, false) {
         let children: Vec<String> = answer?.iter().map(|name| path::child(&parent, name)).collect();
         found.extend_from_slice(&children);
-        questions.waiting.extend(children);
+        requests.waiting.extend(children);
     }
     Ok(found)
 }
@@ -120,7 +124,7 @@ pub fn depth_first(
     visit(&top)?;
     let mut levels = vec![Level::new(&top, names)];
     while let Some(level) = levels.last_mut().filter(|level| level.is_last.len() < depth) {
-        let Some((path, answer)) = level.questions.next(session, false) else {
+        let Some((path, answer)) = level.requests.next(session, false) else {
             levels.pop();
             continue;
         };
@@ -147,7 +151,7 @@ pub fn depth_first(
 }
 
 struct Level {
-    questions: ChildRequests,
+    requests: ChildRequests,
     is_last: Vec<bool>,
     count: usize,
     seen: usize,
@@ -156,8 +160,7 @@ struct Level {
 impl Level {
     fn new(parent: &Branch, names: Vec<String>) -> Self {
         let count = names.len();
-        let questions =
-            ChildRequests::new(names.iter().map(|name| path::child(&parent.path, name)));
-        Self { questions, is_last: parent.is_last.clone(), count, seen: 0 }
+        let requests = ChildRequests::new(names.iter().map(|name| path::child(&parent.path, name)));
+        Self { requests, is_last: parent.is_last.clone(), count, seen: 0 }
     }
 }

@@ -2,7 +2,7 @@
 //! stopped.
 
 use super::{Arguments, Context};
-use crate::console::event_value;
+use crate::console::event_json;
 use crate::export::data_member;
 use crate::failure::Failure;
 use crate::text;
@@ -15,7 +15,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 pub(super) fn add_watch(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let mode = match arguments.given.value("m").map(str::to_uppercase).as_deref() {
+    let mode = match arguments.parsed.value("m").map(str::to_uppercase).as_deref() {
         None | Some("PERSISTENT_RECURSIVE") => AddWatchMode::PersistentRecursive,
         Some("PERSISTENT") => AddWatchMode::Persistent,
         Some(_) => return Err(arguments.usage()),
@@ -31,7 +31,7 @@ pub(super) fn add_watch(context: &Context<'_>, arguments: Arguments) -> Result<(
 }
 
 pub(super) fn remove_watches(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let given = &arguments.given;
+    let options = &arguments.parsed;
     let kinds = [
         ("c", WatchesToRemove::Children),
         ("d", WatchesToRemove::Data),
@@ -40,9 +40,9 @@ pub(super) fn remove_watches(context: &Context<'_>, arguments: Arguments) -> Res
     ];
     let which = kinds
         .iter()
-        .find(|(name, _)| given.has(name))
+        .find(|(name, _)| options.has(name))
         .map_or(WatchesToRemove::Any, |(_, which)| *which);
-    Ok(context.session.remove_watches(arguments.operand(1), which, given.has("l"))?)
+    Ok(context.session.remove_watches(arguments.operand(1), which, options.has("l"))?)
 }
 
 /// Prints all changes below a path until the user presses Enter, the requested number is reached,
@@ -50,12 +50,12 @@ pub(super) fn remove_watches(context: &Context<'_>, arguments: Arguments) -> Res
 pub(super) fn watch(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let path = arguments.operand(1);
     let count: Option<u64> = arguments
-        .given
+        .parsed
         .value("n")
         .map(|count| text::java_number(count, 10))
         .transpose()
         .map_err(|_| Failure::refused("-n argument must be a number"))?;
-    let mode = if arguments.given.has("o") {
+    let mode = if arguments.parsed.has("o") {
         AddWatchMode::Persistent
     } else {
         AddWatchMode::PersistentRecursive
@@ -64,15 +64,15 @@ pub(super) fn watch(context: &Context<'_>, arguments: Arguments) -> Result<(), F
         context.console.error("Watching; press Enter to stop.");
     }
     let (sender, events) = channel();
-    context.console.events_to(Some(sender));
+    context.console.redirect_events(Some(sender));
     let outcome =
         context.session.call(path, |zk| zk.add_watch(path, mode)).map_err(Failure::from).and_then(
             |()| {
-                let reporter = Reporter { context, path, has_data: arguments.given.has("d") };
+                let reporter = Reporter { context, path, has_data: arguments.parsed.has("d") };
                 reporter.run(&events, count)
             },
         );
-    context.console.events_to(None);
+    context.console.redirect_events(None);
     let which = if mode == AddWatchMode::Persistent {
         WatchesToRemove::Persistent
     } else {
@@ -80,9 +80,9 @@ pub(super) fn watch(context: &Context<'_>, arguments: Arguments) -> Result<(), F
     };
     if context.session.is_alive() && outcome.is_ok() {
         // The events of the removal are dropped. If it fails, the watch ends with the connection.
-        context.console.events_to(Some(channel().0));
+        context.console.redirect_events(Some(channel().0));
         let _ = context.session.remove_watches(path, which, true);
-        context.console.events_to(None);
+        context.console.redirect_events(None);
     }
     outcome
 }
@@ -156,7 +156,7 @@ impl Reporter<'_> {
             _ => None,
         };
         if console.is_json {
-            let mut value = event_value(event);
+            let mut value = event_json(event);
             value["timeMs"] = now_ms.into();
             if let Some(data) = data {
                 let (key, data) = data_member(data.as_deref(), false);

@@ -1,7 +1,9 @@
 //! `who`: shows a lock's holder, waiters and watchers. On servers without this extension it falls
 //! back to ordinary reads, which reveal the owning sessions but not their connections.
 
-use super::admin_rpc::{self, cell, client_cells, list, optional, span, table};
+use super::admin_rpc::{
+    self, client_cells, format_cell, format_duration, format_optional, list, table,
+};
 use super::{Arguments, Context};
 use crate::failure::{CallError, Failure};
 use crate::path;
@@ -26,33 +28,33 @@ pub(super) fn who(context: &Context<'_>, arguments: Arguments) -> Result<(), Fai
     let whole =
         if path == "/" && !chroot.is_empty() { chroot.clone() } else { chroot.clone() + path };
     let refused = |code| Failure::from(CallError::Keeper(code, Some(path.to_owned())));
-    let mut answer = match admin_rpc::send(context, &Inquiry::Who { path: whole })? {
+    let mut response = match admin_rpc::send(context, &Inquiry::Who { path: whole })? {
         Some(Err(ErrorResponse { status: Some(404), .. })) => {
             return Err(refused(ErrorCode::NO_NODE));
         }
         Some(Err(ErrorResponse { status: Some(403), .. })) => {
             return Err(refused(ErrorCode::NO_AUTH));
         }
-        Some(answer) => without_chroot(admin_rpc::granted(answer)?, &chroot),
+        Some(response) => without_chroot(admin_rpc::into_result(response)?, &chroot),
         None => from_tree(context, path)?,
     };
     // The id of a session begins with the number of the member that has opened it.
-    for row in &mut answer.ephemerals {
+    for row in &mut response.ephemerals {
         row.opened_on = row.session.map(|session| session.0.server_id());
     }
-    context.say(|| lines(&answer).join("\n"), || to_value(&answer));
+    context.print_result(|| lines(&response).join("\n"), || to_value(&response));
     Ok(())
 }
 
 /// Makes the paths of an answer those of the client. A watch above the chroot shows as one on `/`.
-fn without_chroot(mut answer: Who, chroot: &str) -> Who {
-    let owned = answer.ephemerals.iter_mut().map(|row| &mut row.path);
-    let watched = answer.watchers.iter_mut().map(|row| &mut row.path);
-    for path in owned.chain(watched).chain([&mut answer.path]) {
+fn without_chroot(mut response: Who, chroot: &str) -> Who {
+    let owned = response.ephemerals.iter_mut().map(|row| &mut row.path);
+    let watched = response.watchers.iter_mut().map(|row| &mut row.path);
+    for path in owned.chain(watched).chain([&mut response.path]) {
         let below = path.strip_prefix(chroot).filter(|below| below.starts_with('/'));
         *path = below.unwrap_or("/").to_owned();
     }
-    answer
+    response
 }
 
 /// Finds with ordinary reads what they can tell: the owners, but not their connections.
@@ -67,8 +69,8 @@ fn from_tree(context: &Context<'_>, path: &str) -> Result<Who, Failure> {
             let child = path::child(path, name);
             session.send(&Operation::Exists { path: &wire_text(&child), watch: None }, path)
         };
-        let asked = names.iter().map(send).collect::<Result<Vec<_>, _>>()?;
-        for (name, pending) in names.iter().zip(asked) {
+        let in_flight = names.iter().map(send).collect::<Result<Vec<_>, _>>()?;
+        for (name, pending) in names.iter().zip(in_flight) {
             match pending.wait().map_err(session.at(path)) {
                 Ok(body) => owned.push((name, reply::stat(&body).ok())),
                 Err(error) if error.is(ErrorCode::NO_AUTH) => owned.push((name, None)),
@@ -109,27 +111,27 @@ fn count_ephemerals(rows: &[Owner]) -> usize {
     rows.iter().filter(|row| !row.is_persistent()).count()
 }
 
-fn lines(answer: &Who) -> Vec<String> {
-    let path = cell(&answer.path);
-    let (ephemerals, watchers) = (&answer.ephemerals[..], &answer.watchers);
-    let parent = format!("{}/", answer.path.trim_end_matches('/'));
+fn lines(response: &Who) -> Vec<String> {
+    let path = format_cell(&response.path);
+    let (ephemerals, watchers) = (&response.ephemerals[..], &response.watchers);
+    let parent = format!("{}/", response.path.trim_end_matches('/'));
     let name = |whole: &str| {
-        cell(whole.strip_prefix(&parent).filter(|name| !name.is_empty()).unwrap_or(whole))
+        format_cell(whole.strip_prefix(&parent).filter(|name| !name.is_empty()).unwrap_or(whole))
     };
     let owner = |row: &Owner| {
         let (member, address) = match (row.is_connected, row.opened_on) {
             (Some(false), _) => ("-".to_owned(), "disconnected".to_owned()),
             (None, Some(first)) => (format!("{first}?"), "-".to_owned()),
-            _ => (optional(row.member), optional(row.address.as_ref())),
+            _ => (format_optional(row.member), format_optional(row.address.as_ref())),
         };
-        let session = optional(row.session.map(|session| session.0));
+        let session = format_optional(row.session.map(|session| session.0));
         let identity = list(row.identities.as_deref().unwrap_or_default());
-        let age = span(row.age_ms.and_then(|ms| ms.try_into().ok()));
-        [cell(&row.role), session, address, identity, member, age, name(&row.path)]
+        let age = format_duration(row.age_ms.and_then(|ms| ms.try_into().ok()));
+        [format_cell(&row.role), session, address, identity, member, age, name(&row.path)]
     };
     let watcher = |row: &Watcher| {
         let [session, address, identity, member, connected] = client_cells(&row.client);
-        [cell(&row.kind), session, address, identity, member, connected, name(&row.path)]
+        [format_cell(&row.kind), session, address, identity, member, connected, name(&row.path)]
     };
     let mut lines = match ephemerals {
         [] => vec![format!("Nobody holds {path}: neither it nor its children are ephemeral.")],
@@ -138,7 +140,7 @@ fn lines(answer: &Who) -> Vec<String> {
             ephemerals.iter().map(owner),
         ),
     };
-    if let more @ 1.. = answer.ephemeral_count.saturating_sub(count_ephemerals(ephemerals)) {
+    if let more @ 1.. = response.ephemeral_count.saturating_sub(count_ephemerals(ephemerals)) {
         lines.push(format!("Ephemeral znodes not listed: {more}."));
     }
     if !watchers.is_empty() {
@@ -146,7 +148,7 @@ fn lines(answer: &Who) -> Vec<String> {
         let titles = ["WATCH", "SESSION", "ADDRESS", "IDENTITY", "MEMBER", "CONNECTED", "ZNODE"];
         lines.extend(table(titles, watchers.iter().map(watcher)));
     }
-    match answer.watch_count.map(|count| count.saturating_sub(watchers.len())) {
+    match response.watch_count.map(|count| count.saturating_sub(watchers.len())) {
         None => lines.push(
             "This server runs ZooKeeper or Oxkeeper 0.1.0, which does not report addresses or \
              watchers. Connect to a server that runs 0.2.0 or later, or look up the session with \
@@ -157,14 +159,14 @@ fn lines(answer: &Who) -> Vec<String> {
         Some(0) => {}
         Some(more) => lines.push(format!("Watches not listed: {more}.")),
     }
-    if answer.may_see_all == Some(false) {
+    if response.may_see_all == Some(false) {
         lines.push(
             "Addresses, identities and watchers require ADMIN permission on these znodes: \
              authenticate to see them."
                 .to_owned(),
         );
     }
-    lines.extend(admin_rpc::missing_members(&answer.missing));
+    lines.extend(admin_rpc::missing_members(&response.missing));
     if ephemerals.iter().any(|row| row.is_connected.is_none() && row.opened_on.is_some()) {
         lines.push(
             "A ? marks the server that created the session. The client may have moved since."
@@ -179,8 +181,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_partial_answer_says_what_it_lacks_and_text_stays_text() {
-        let answer = serde_json::json!({
+    fn partial_response_lists_omissions_and_escapes_control_characters() {
+        let response = serde_json::json!({
             "path": "/app/l",
             "ephemerals": [
                 {"role": "holder", "path": "/app/l/目-1", "session": "0x1", "age_ms": 61_000,
@@ -207,8 +209,8 @@ recursive  0x4      [::1]:6  -         2       0s         /
 Watches not listed: 1.
 Server 3 is not responding, so its clients are not listed: it is down.
 A ? marks the server that created the session. The client may have moved since.";
-        let answer = without_chroot(serde_json::from_value(answer).expect("an answer"), "/app");
-        assert_eq!(answer.ephemerals[1].path, "/l/b-2");
-        assert_eq!(lines(&answer).join("\n"), expected);
+        let response = without_chroot(serde_json::from_value(response).expect("an answer"), "/app");
+        assert_eq!(response.ephemerals[1].path, "/l/b-2");
+        assert_eq!(lines(&response).join("\n"), expected);
     }
 }

@@ -19,15 +19,15 @@ const MAX_TTL_MS: i64 = 0xff_ffff_ffff;
 const MAX_FILE_BYTES: u64 = 128 << 20;
 
 pub(super) fn create(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let given = &arguments.given;
+    let options = &arguments.parsed;
     let (is_ephemeral, is_sequential, is_container) =
-        (given.has("e"), given.has("s"), given.has("c"));
+        (options.has("e"), options.has("s"), options.has("c"));
     if is_container && (is_ephemeral || is_sequential) {
         return Err(Failure::refused(
             "-c cannot be combined with -s or -e. Containers cannot be ephemeral or sequential.",
         ));
     }
-    let ttl_ms: Option<i64> = given
+    let ttl_ms: Option<i64> = options
         .value("t")
         .map(|ttl| text::java_number(ttl, 10))
         .transpose()
@@ -52,8 +52,8 @@ pub(super) fn create(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         (false, false, false, true) => CreateMode::PERSISTENT_WITH_TTL,
         (false, false, false, false) => CreateMode::PERSISTENT,
     };
-    let data = given.operands.get(2).map(String::as_bytes);
-    let acl = match given.operands.get(3) {
+    let data = options.operands.get(2).map(String::as_bytes);
+    let acl = match options.operands.get(3) {
         Some(acl) => super::acl::parse(context, acl),
         None => Acl::open(),
     };
@@ -76,10 +76,10 @@ pub(super) fn create(context: &Context<'_>, arguments: Arguments) -> Result<(), 
 }
 
 pub(super) fn set(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let (path, is_base64) = (arguments.operand(1), arguments.given.has("b"));
+    let (path, is_base64) = (arguments.operand(1), arguments.parsed.has("b"));
     let file = arguments.switch_value("file");
     let data = match file {
-        Some(_) if arguments.given.operands.len() > 2 => {
+        Some(_) if arguments.parsed.operands.len() > 2 => {
             return Err(Failure::refused("set takes data or --file, not both"));
         }
         // Programs break base64 into lines.
@@ -90,15 +90,14 @@ pub(super) fn set(context: &Context<'_>, arguments: Arguments) -> Result<(), Fai
         None if is_base64 => decode_base64(arguments.operand(2))?,
         None => arguments.operand(2).as_bytes().to_vec(),
     };
-    let version = text::version(arguments.given.value("v"))?;
+    let version = text::version(arguments.parsed.value("v"))?;
     // Without --file the message stays zkCli's.
-    let explained =
-        |error| Failure::from(error).explained_by_length(file.map_or(0, |_| data.len()));
+    let explained = |error| Failure::from(error).with_size_hint(file.map_or(0, |_| data.len()));
     let stat =
         context.session.call(path, |zk| zk.set(path, Some(&data), version)).map_err(explained)?;
     if context.console.is_json {
         context.console.value(&context.object(json!({"path": path}), Some(&stat)));
-    } else if arguments.given.has("s") {
+    } else if arguments.parsed.has("s") {
         context.console.line(&context.stat_text(&stat));
     }
     Ok(())
@@ -124,12 +123,12 @@ fn read_data(name: &str) -> Result<Vec<u8>, Failure> {
 
 /// Decodes base64 as Java's basic decoder does, without requiring padding, and with its messages.
 fn decode_base64(text: &str) -> Result<Vec<u8>, Failure> {
-    let complain = |message: String| Err(Failure::uncaught("IllegalArgumentException", &message));
+    let invalid = |message: String| Err(Failure::uncaught("IllegalArgumentException", &message));
     const ENDING: &str = "Input byte array has wrong 4-byte ending unit";
     // Java encodes the text in Latin-1, with question marks for other characters.
     let source: Vec<u8> = text.chars().map(|c| u8::try_from(c).unwrap_or(b'?')).collect();
     if source.len() == 1 {
-        return complain("Input byte[] should at least have 2 bytes for base64 bytes".to_owned());
+        return invalid("Input byte[] should at least have 2 bytes for base64 bytes".to_owned());
     }
     let (mut decoded, mut bits, mut count) = (Vec::with_capacity(source.len() * 3 / 4), 0u32, 0);
     let mut at = 0;
@@ -145,12 +144,12 @@ fn decode_base64(text: &str) -> Result<Vec<u8>, Failure> {
             b'=' => {
                 let is_second_missing = count == 2 && source.get(at) != Some(&b'=');
                 if count == 0 || is_second_missing {
-                    return complain(ENDING.to_owned());
+                    return invalid(ENDING.to_owned());
                 }
                 at += usize::from(count == 2);
                 break;
             }
-            _ => return complain(format!("Illegal base64 character {}", signed_hex(byte))),
+            _ => return invalid(format!("Illegal base64 character {}", signed_hex(byte))),
         };
         bits = bits << 6 | u32::from(digit);
         count += 1;
@@ -160,13 +159,13 @@ fn decode_base64(text: &str) -> Result<Vec<u8>, Failure> {
         }
     }
     match count {
-        1 => return complain("Last unit does not have enough valid bits".to_owned()),
+        1 => return invalid("Last unit does not have enough valid bits".to_owned()),
         2 => decoded.push((bits >> 4) as u8),
         3 => decoded.extend_from_slice(&(bits >> 2).to_be_bytes()[2..]),
         _ => {}
     }
     if at < source.len() {
-        return complain(format!("Input byte array has incorrect ending byte at {at}"));
+        return invalid(format!("Input byte array has incorrect ending byte at {at}"));
     }
     Ok(decoded)
 }
@@ -178,12 +177,12 @@ fn signed_hex(byte: u8) -> String {
 }
 
 pub(super) fn delete(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    if arguments.given.operands.len() > 2 {
+    if arguments.parsed.operands.len() > 2 {
         let advice = "'delete path [version]' has been deprecated. Please use 'delete [-v \
                       version] path' instead.";
         context.console.error(advice);
     }
-    let version = text::version(arguments.given.value("v"))?;
+    let version = text::version(arguments.parsed.value("v"))?;
     let path = arguments.operand(1);
     context.session.delete(path, version)?;
     if context.console.is_json {
@@ -193,10 +192,10 @@ pub(super) fn delete(context: &Context<'_>, arguments: Arguments) -> Result<(), 
 }
 
 /// Number of multis in flight.
-const BATCHES: usize = 10;
+const BATCHES_IN_FLIGHT: usize = 10;
 
 pub(super) fn delete_all(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let batch_size: i32 = arguments.given.value("b").map_or(Ok(1000), |size| {
+    let batch_size: i32 = arguments.parsed.value("b").map_or(Ok(1000), |size| {
         text::java_number(size, 10)
             .map_err(|_| Failure::refused("-b argument must be an int value"))
     })?;
@@ -230,7 +229,7 @@ fn delete_in_batches(context: &Context<'_>, paths: &[String], batch_size: usize)
     let mut in_flight: VecDeque<Pending> = VecDeque::new();
     let mut is_complete = true;
     for batch in paths.chunks(batch_size) {
-        if in_flight.len() == BATCHES {
+        if in_flight.len() == BATCHES_IN_FLIGHT {
             is_complete &= in_flight.pop_front().is_none_or(is_done);
         }
         if !is_complete {
@@ -277,7 +276,7 @@ mod tests {
         ] {
             assert_eq!(decode_base64(text).as_deref(), Ok(bytes), "{text}");
         }
-        for (text, complaint) in [
+        for (text, message) in [
             ("!", "Input byte[] should at least have 2 bytes for base64 bytes"),
             ("ab!d", "Illegal base64 character 21"),
             ("abü", "Illegal base64 character -4"),
@@ -289,7 +288,7 @@ mod tests {
         ] {
             assert_eq!(
                 decode_base64(text),
-                Err(Failure::uncaught("IllegalArgumentException", complaint)),
+                Err(Failure::uncaught("IllegalArgumentException", message)),
                 "{text}"
             );
         }

@@ -1,12 +1,12 @@
 //! The client table of `top`: resource usage per connection, sorted by the selected column.
 
-use super::frame::{latency, short};
+use super::frame::{abbreviate, latency};
 use super::polling::{Client, Server, Usage};
-use super::table::{Column, shortened};
+use super::table::{Column, elide_middle};
 
 /// What the clients are sorted by.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Sort {
+pub enum SortOrder {
     #[default]
     Cpu,
     Requests,
@@ -18,14 +18,14 @@ pub enum Sort {
 }
 
 /// Each order with its name, whose first letter is its key, and the title of its column.
-const SORTS: [(Sort, &str, &str); 7] = [
-    (Sort::Cpu, "cpu", "CPU%"),
-    (Sort::Requests, "requests", "REQ/S"),
-    (Sort::In, "in", "IN/S"),
-    (Sort::Out, "out", "OUT/S"),
-    (Sort::Unsent, "unsent", "UNSENT"),
-    (Sort::Watches, "watches", "WATCHES"),
-    (Sort::Ephemerals, "ephemerals", "EPHEM"),
+const SORTS: [(SortOrder, &str, &str); 7] = [
+    (SortOrder::Cpu, "cpu", "CPU%"),
+    (SortOrder::Requests, "requests", "REQ/S"),
+    (SortOrder::In, "in", "IN/S"),
+    (SortOrder::Out, "out", "OUT/S"),
+    (SortOrder::Unsent, "unsent", "UNSENT"),
+    (SortOrder::Watches, "watches", "WATCHES"),
+    (SortOrder::Ephemerals, "ephemerals", "EPHEM"),
 ];
 
 const COLUMNS: [Column; 15] = [
@@ -46,12 +46,12 @@ const COLUMNS: [Column; 15] = [
     ("SERVER", 4),
 ];
 /// The columns that show a [`Usage`]. They are left out if no server tells it.
-const OF_USAGE: std::ops::Range<usize> = 2..9;
+const USAGE_COLUMNS: std::ops::Range<usize> = 2..9;
 
-impl Sort {
+impl SortOrder {
     /// Finds an order by its name, its key, or the title of its column.
     pub fn find(text: &str) -> Option<Self> {
-        let is_it = |(_, name, title): &&(Sort, &str, &str)| {
+        let is_it = |(_, name, title): &&(SortOrder, &str, &str)| {
             [name, &name[..1], title].iter().any(|known| known.eq_ignore_ascii_case(text))
         };
         SORTS.iter().find(is_it).map(|(sort, ..)| *sort)
@@ -74,19 +74,19 @@ struct Row<'a> {
 /// The clients of all servers, the heaviest first.
 pub struct Clients<'a> {
     rows: Vec<Row<'a>>,
-    sort: Sort,
+    sort: SortOrder,
     has_usage: bool,
 }
 
 impl<'a> Clients<'a> {
     /// Collects and sorts the clients.
-    pub fn of(servers: &'a [Server], sort: Sort) -> Self {
+    pub fn collect(servers: &'a [Server], sort: SortOrder) -> Self {
         let mut rows = Vec::new();
         for server in servers {
-            let Ok(answer) = &server.answer else { continue };
+            let Ok(sample) = &server.sample else { continue };
             // Connections without a session are those of four-letter commands, such as ours.
-            for client in answer.clients.iter().filter(|client| !client.session.is_empty()) {
-                let measured = || server.change.as_ref()?.clients.get(&client.address).copied();
+            for client in sample.clients.iter().filter(|client| !client.session.is_empty()) {
+                let measured = || server.rates.as_ref()?.clients.get(&client.address).copied();
                 let rate =
                     client.usage.as_ref().map(|usage| usage.requests_per_s).or_else(measured);
                 rows.push(Row { client, server: &server.name, rate });
@@ -95,7 +95,7 @@ impl<'a> Clients<'a> {
         rows.sort_by(|a, b| {
             let by = |sort| b.figure(sort).total_cmp(&a.figure(sort));
             by(sort)
-                .then(by(Sort::Requests))
+                .then(by(SortOrder::Requests))
                 .then(b.client.received.cmp(&a.client.received))
                 .then(a.client.address.cmp(&b.client.address))
         });
@@ -111,58 +111,58 @@ impl<'a> Clients<'a> {
     /// Returns the columns. That of the order is shown in any window.
     pub fn columns(&self) -> Vec<Column> {
         let sorted = SORTS[self.sort as usize].2;
-        self.shown(COLUMNS.map(|(title, rank)| (title, if title == sorted { 0 } else { rank })))
+        self.visible(COLUMNS.map(|(title, rank)| (title, if title == sorted { 0 } else { rank })))
     }
 
     /// Returns the cells of each client, for a window of this width.
     pub fn rows(&self, width: usize) -> impl Iterator<Item = Vec<String>> {
-        self.rows.iter().map(move |row| self.shown(row.cells(width)))
+        self.rows.iter().map(move |row| self.visible(row.cells(width)))
     }
 
-    fn shown<T>(&self, all: [T; COLUMNS.len()]) -> Vec<T> {
-        let mut shown = Vec::from(all);
+    fn visible<T>(&self, all: [T; COLUMNS.len()]) -> Vec<T> {
+        let mut visible = Vec::from(all);
         if !self.has_usage {
-            shown.drain(OF_USAGE);
+            visible.drain(USAGE_COLUMNS);
         }
-        shown
+        visible
     }
 }
 
 impl Row<'_> {
-    fn figure(&self, sort: Sort) -> f64 {
-        let of = |figure: fn(&Usage) -> f64| self.client.usage.as_ref().map_or(0.0, figure);
+    fn figure(&self, sort: SortOrder) -> f64 {
+        let from_usage = |figure: fn(&Usage) -> f64| self.client.usage.as_ref().map_or(0.0, figure);
         match sort {
-            Sort::Cpu => of(|usage| usage.cpu_percent),
-            Sort::Requests => self.rate.unwrap_or(0.0),
-            Sort::In => of(|usage| usage.bytes_in_per_s),
-            Sort::Out => of(|usage| usage.bytes_out_per_s),
-            Sort::Unsent => of(|usage| usage.unsent_bytes),
-            Sort::Watches => of(|usage| usage.watches),
-            Sort::Ephemerals => of(|usage| usage.ephemerals),
+            SortOrder::Cpu => from_usage(|usage| usage.cpu_percent),
+            SortOrder::Requests => self.rate.unwrap_or(0.0),
+            SortOrder::In => from_usage(|usage| usage.bytes_in_per_s),
+            SortOrder::Out => from_usage(|usage| usage.bytes_out_per_s),
+            SortOrder::Unsent => from_usage(|usage| usage.unsent_bytes),
+            SortOrder::Watches => from_usage(|usage| usage.watches),
+            SortOrder::Ephemerals => from_usage(|usage| usage.ephemerals),
         }
     }
 
     fn cells(&self, width: usize) -> [String; COLUMNS.len()] {
         let (client, missing) = (self.client, || "-".to_owned());
         let usage = client.usage.as_ref();
-        let figure = |sort| usage.map_or_else(missing, |_| short(self.figure(sort)));
+        let figure = |sort| usage.map_or_else(missing, |_| abbreviate(self.figure(sort)));
         let identities = usage.map(|usage| &usage.identities).filter(|text| !text.is_empty());
         [
             client.address.clone(),
-            self.rate.map_or_else(missing, short),
-            figure(Sort::Cpu),
-            figure(Sort::In),
-            figure(Sort::Out),
-            figure(Sort::Unsent),
-            figure(Sort::Watches),
-            figure(Sort::Ephemerals),
-            identities.map_or_else(missing, |text| shortened(text, width / 5)),
+            self.rate.map_or_else(missing, abbreviate),
+            figure(SortOrder::Cpu),
+            figure(SortOrder::In),
+            figure(SortOrder::Out),
+            figure(SortOrder::Unsent),
+            figure(SortOrder::Watches),
+            figure(SortOrder::Ephemerals),
+            identities.map_or_else(missing, |text| elide_middle(text, width / 5)),
             client.queued.to_string(),
             latency(&client.average_latency),
             latency(&client.maximum_latency),
             client.last_operation.clone(),
             client.session.clone(),
-            shortened(self.server, width / 4),
+            elide_middle(self.server, width / 4),
         ]
     }
 }

@@ -1,9 +1,9 @@
 //! Renders one refresh of `top`: a summary, the servers, their health, and the busiest paths and
 //! clients, fitted to the terminal.
 
-use super::clients::{Clients, Sort};
-use super::polling::{Answer, Busy, Server};
-use super::table::{Column, Table, cut, wrapped};
+use super::clients::{Clients, SortOrder};
+use super::polling::{PathRates, Sample, Server};
+use super::table::{Column, Table, truncate, wrap};
 use crate::health;
 use oxkeeper_base::escape::{Escaped, Notation};
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ pub struct Frame<'a> {
     /// Whether to use colours, as on a terminal.
     pub has_colours: bool,
     /// The order of the clients.
-    pub sort: Sort,
+    pub sort: SortOrder,
 }
 
 const BOLD: &str = "\x1b[1m";
@@ -74,40 +74,41 @@ impl Frame<'_> {
         }
         lines.extend(texts);
         // Without a terminal, the twenty busiest are printed.
-        let is_paper = self.height == usize::MAX;
-        let clients = Clients::of(self.servers, self.sort);
+        let is_batch = self.height == usize::MAX;
+        let clients = Clients::collect(self.servers, self.sort);
         let paths = self.busiest_paths();
         if !paths.is_empty() {
             // Paths get half of the remaining lines, or more if there are few clients.
             let left = self.height.saturating_sub(lines.len() + 4);
             let room =
-                if is_paper { 20 } else { (left / 2).max(left.saturating_sub(clients.count())) };
+                if is_batch { 20 } else { (left / 2).max(left.saturating_sub(clients.count())) };
             lines.extend(self.table(PATH_COLUMNS, paths.iter().take(room).map(path_row)));
         }
-        let room = if is_paper { 20 } else { self.height.saturating_sub(lines.len() + 2) };
+        let room = if is_batch { 20 } else { self.height.saturating_sub(lines.len() + 2) };
         lines.extend(self.table(&clients.columns(), clients.rows(self.width).take(room)));
         lines.truncate(self.height);
         lines
     }
 
     fn headline(&self) -> String {
-        let answers: Vec<&Answer> =
-            self.servers.iter().filter_map(|server| server.answer.as_ref().ok()).collect();
+        let samples: Vec<&Sample> =
+            self.servers.iter().filter_map(|server| server.sample.as_ref().ok()).collect();
         // Unlike `fold`, `sum` returns -0 for an empty iterator.
         let rate = self
             .servers
             .iter()
-            .filter_map(|server| Some(server.change.as_ref()?.received_rate))
+            .filter_map(|server| Some(server.rates.as_ref()?.received_rate))
             .fold(0.0, |sum, rate| sum + rate);
-        let clients: u64 = answers.iter().map(|answer| answer.connections).sum();
-        let idle = match answers.iter().filter(|answer| answer.outage.is_some()).count() {
+        let clients: u64 = samples.iter().map(|sample| sample.connections).sum();
+        let idle = match samples.iter().filter(|sample| sample.not_serving_reason.is_some()).count()
+        {
             0 => String::new(),
             count => format!(", {count} not serving"),
         };
         let leader = self
             .servers
             .iter()
-            .find(|server| server.answer.as_ref().is_ok_and(|answer| answer.role == "leader"));
+            .find(|server| server.sample.as_ref().is_ok_and(|sample| sample.role == "leader"));
         let leader = leader.map(|server| format!(", leader {}", server.name)).unwrap_or_default();
         let quit = match self.has_colours {
             true => format!(", clients by {} (keys c r i o u w e), q quits", self.sort.name()),
@@ -116,9 +117,9 @@ impl Frame<'_> {
         format!(
             "{} of {} servers answer{idle}{leader}, {clients} clients, {} requests/s, every {:.1} \
              s{quit}",
-            answers.len(),
+            samples.len(),
             self.servers.len(),
-            short(rate),
+            abbreviate(rate),
             self.interval.as_secs_f64()
         )
     }
@@ -126,8 +127,8 @@ impl Frame<'_> {
     /// Returns the table of servers in parts, each with an empty line before it. The first part
     /// also says why a server has no figures.
     fn server_parts(&self) -> Vec<Vec<String>> {
-        let rows = self.servers.iter().map(|server| match &server.answer {
-            Ok(answer) if answer.outage.is_none() => server_row(server, answer),
+        let rows = self.servers.iter().map(|server| match &server.sample {
+            Ok(sample) if sample.not_serving_reason.is_none() => server_row(server, sample),
             _ => vec![server.name.clone()],
         });
         let table = Table { columns: SERVER_COLUMNS, rows: rows.collect() };
@@ -135,11 +136,11 @@ impl Frame<'_> {
         for part in table.parts(self.width) {
             let mut lines = vec![String::new(), self.styled(BOLD, &part[0])];
             for (server, line) in self.servers.iter().zip(&part[1..]) {
-                let reason = match &server.answer {
-                    Ok(Answer { outage: Some(reason), .. }) => reason.clone(),
+                let reason = match &server.sample {
+                    Ok(Sample { not_serving_reason: Some(reason), .. }) => reason.clone(),
                     Err(reason) => format!("no answer  {reason}"),
-                    Ok(answer) => {
-                        lines.push(self.styled(style_of(&answer.role), line));
+                    Ok(sample) => {
+                        lines.push(self.styled(style_of(&sample.role), line));
                         continue;
                     }
                 };
@@ -156,9 +157,9 @@ impl Frame<'_> {
     fn findings(&self) -> Vec<String> {
         let reported = self.servers.iter().flat_map(|server| {
             server
-                .answer
+                .sample
                 .iter()
-                .flat_map(|answer| &answer.findings)
+                .flat_map(|sample| &sample.findings)
                 .map(|finding| (server.name.as_str(), finding))
         });
         let lines = health::lines(reported).into_iter().flat_map(|(finding, text)| {
@@ -176,24 +177,24 @@ impl Frame<'_> {
     fn advice(&self) -> Vec<String> {
         let mut silent: BTreeMap<&[&str], Vec<&str>> = BTreeMap::new();
         for server in self.servers {
-            if let Some(answer) =
-                server.answer.as_ref().ok().filter(|answer| !answer.refused.is_empty())
+            if let Some(sample) =
+                server.sample.as_ref().ok().filter(|sample| !sample.disallowed_commands.is_empty())
             {
-                silent.entry(&answer.refused).or_default().push(&server.name);
+                silent.entry(&sample.disallowed_commands).or_default().push(&server.name);
             }
         }
-        let texts = silent.into_iter().map(|(words, servers)| {
+        let texts = silent.into_iter().map(|(commands, servers)| {
             format!(
                 "No output of {} from {}: neither four-letter commands nor an AdminServer \
                  provide it. Set 4lw.commands.whitelist=srvr,{} in zoo.cfg, or pass the \
                  AdminServer's port with top -a PORT (for HTTPS, add \
                  -Dzookeeper.ssl.trustStore.location=FILE before top)",
-                words.join(", "),
+                commands.join(", "),
                 servers.join(", "),
-                words.join(",")
+                commands.join(",")
             )
         });
-        texts.flat_map(|text| wrapped(&text, self.width)).collect()
+        texts.flat_map(|text| wrap(&text, self.width)).collect()
     }
 
     /// Returns an empty line and a table, with the columns that fit.
@@ -206,21 +207,21 @@ impl Frame<'_> {
 
     /// Returns paths with their reads and writes per second, the busiest first. Reads of all
     /// servers are added. Each write is counted by all servers, so the highest count is taken.
-    fn busiest_paths(&self) -> Vec<Busy> {
+    fn busiest_paths(&self) -> Vec<PathRates> {
         let mut paths: BTreeMap<&str, (f64, f64)> = BTreeMap::new();
         for busy in self
             .servers
             .iter()
-            .filter_map(|server| server.answer.as_ref().ok())
-            .flat_map(|answer| &answer.paths)
+            .filter_map(|server| server.sample.as_ref().ok())
+            .flat_map(|sample| &sample.paths)
         {
             let (reads, writes) = paths.entry(&busy.path).or_default();
             *reads += busy.reads;
             *writes = writes.max(busy.writes);
         }
-        let mut paths: Vec<Busy> = paths
+        let mut paths: Vec<PathRates> = paths
             .into_iter()
-            .map(|(path, (reads, writes))| Busy { path: path.to_owned(), reads, writes })
+            .map(|(path, (reads, writes))| PathRates { path: path.to_owned(), reads, writes })
             .collect();
         paths.sort_by(|a, b| (b.reads + b.writes).total_cmp(&(a.reads + a.writes)));
         paths
@@ -228,14 +229,14 @@ impl Frame<'_> {
 
     /// Formats a text in a style, in as many lines as it needs.
     fn paragraph(&self, style: &str, text: &str) -> Vec<String> {
-        wrapped(text, self.width).iter().map(|line| self.styled(style, line)).collect()
+        wrap(text, self.width).iter().map(|line| self.styled(style, line)).collect()
     }
 
     /// Formats a line in a style, and cuts it to the width. Control characters are replaced, since
     /// servers send the text.
     fn styled(&self, style: &str, text: &str) -> String {
         let text = Escaped::new(text, Notation::Placeholder('.')).to_string();
-        let text = cut(&text, self.width).trim_end();
+        let text = truncate(&text, self.width).trim_end();
         if self.has_colours && !style.is_empty() {
             format!("{style}{text}{PLAIN}")
         } else {
@@ -252,34 +253,34 @@ fn style_of(role: &str) -> &'static str {
     }
 }
 
-fn server_row(server: &Server, answer: &Answer) -> Vec<String> {
-    let rate = |of: fn(&super::polling::Change) -> f64| {
-        server.change.as_ref().map_or("-".to_owned(), |change| short(of(change)))
+fn server_row(server: &Server, sample: &Sample) -> Vec<String> {
+    let rate = |of: fn(&super::polling::Rates) -> f64| {
+        server.rates.as_ref().map_or("-".to_owned(), |rates| abbreviate(of(rates)))
     };
     let optional =
-        |number: Option<u64>| number.map_or("-".to_owned(), |number| short(number as f64));
+        |number: Option<u64>| number.map_or("-".to_owned(), |number| abbreviate(number as f64));
     vec![
         server.name.clone(),
-        answer.role.clone(),
-        rate(|change| change.received_rate),
-        rate(|change| change.sent_rate),
-        latency(&answer.latency[1]),
-        latency(&answer.latency[2]),
-        short(answer.outstanding as f64),
-        short(answer.connections as f64),
-        optional(answer.watches),
-        short(answer.znodes as f64),
-        optional(answer.data_bytes),
-        optional(answer.ephemerals),
-        answer.followers.map_or("-".to_owned(), |(all, synced)| format!("{synced}/{all}")),
-        format!("{:.1} ms", answer.answered_in.as_secs_f64() * 1000.0),
-        answer.zxid.clone(),
-        answer.version.clone(),
+        sample.role.clone(),
+        rate(|rates| rates.received_rate),
+        rate(|rates| rates.sent_rate),
+        latency(&sample.latency[1]),
+        latency(&sample.latency[2]),
+        abbreviate(sample.outstanding as f64),
+        abbreviate(sample.connections as f64),
+        optional(sample.watches),
+        abbreviate(sample.znodes as f64),
+        optional(sample.data_bytes),
+        optional(sample.ephemerals),
+        sample.followers.map_or("-".to_owned(), |(all, synced)| format!("{synced}/{all}")),
+        format!("{:.1} ms", sample.response_time.as_secs_f64() * 1000.0),
+        sample.zxid.clone(),
+        sample.version.clone(),
     ]
 }
 
-fn path_row(busy: &Busy) -> Vec<String> {
-    vec![busy.path.clone(), short(busy.reads), short(busy.writes)]
+fn path_row(busy: &PathRates) -> Vec<String> {
+    vec![busy.path.clone(), abbreviate(busy.reads), abbreviate(busy.writes)]
 }
 
 /// Formats milliseconds that a server has printed as Java does, such as `1.0E-4`. Long times get a
@@ -288,14 +289,14 @@ pub fn latency(printed_ms: &str) -> String {
     match printed_ms.parse::<f64>() {
         Err(_) => "-".to_owned(),
         Ok(ms) if ms > 0.0 && ms < 0.1 => "<0.1".to_owned(),
-        Ok(ms) if ms < 10_000.0 => short(ms),
+        Ok(ms) if ms < 10_000.0 => abbreviate(ms),
         Ok(ms) if ms < 120_000.0 => format!("{:.0} s", ms / 1000.0),
         Ok(ms) => format!("{:.0} min", ms / 60_000.0),
     }
 }
 
 /// Formats a number in about five characters: `1234`, `12.3k`, `4.5M`.
-pub fn short(number: f64) -> String {
+pub fn abbreviate(number: f64) -> String {
     match number {
         n if n < 10.0 && n.fract() != 0.0 => format!("{n:.1}"),
         n if n < 10_000.0 => format!("{n:.0}"),
@@ -308,69 +309,69 @@ pub fn short(number: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::super::polling::{
-        Change,
-        tests::{answer, answer_with_usage},
+        Rates,
+        tests::{sample, sample_with_usage},
     };
     use super::*;
-    use crate::ask::AdminPort;
+    use crate::query::AdminPort;
 
     fn admin() -> AdminPort {
         AdminPort { port: 8080, security: oxkeeper_driver::Security::default() }
     }
 
     fn servers() -> Vec<Server> {
-        let change = Change {
+        let rates = Rates {
             received_rate: 12_345.0,
             sent_rate: 0.5,
             clients: [("127.0.0.1:5000".to_owned(), 7.0)].into(),
         };
         let mut servers = ["a:2181", "b:2181"].map(|name| Server::new(name.to_owned(), admin()));
-        (servers[0].answer, servers[0].change) = (Ok(answer()), Some(change));
-        servers[1].answer = Err("Connection refused".to_owned());
+        (servers[0].sample, servers[0].rates) = (Ok(sample()), Some(rates));
+        servers[1].sample = Err("Connection refused".to_owned());
         servers.into()
     }
 
     #[test]
-    fn a_window_of_80_columns_loses_nothing_important() {
+    fn key_columns_are_shown_in_an_80_column_terminal() {
         let mut servers = servers();
         let reason = "not serving: no quorum: servers 1 and 2 are missing, and 3 of 5 are needed";
-        let mut outage = Answer::default();
-        outage.outage = Some(reason.to_owned());
-        servers[1].answer = Ok(outage);
+        let mut not_serving_reason = Sample::default();
+        not_serving_reason.not_serving_reason = Some(reason.to_owned());
+        servers[1].sample = Ok(not_serving_reason);
         for name in ["10.0.0.1:2181", "zk-0.zk-members.a-long-namespace.svc.cluster.local:2181"] {
             name.clone_into(&mut servers[0].name);
-            let answer = servers[0].answer.as_mut().expect("an answer");
-            answer.clients[0].session = "0x100000a2b3c0001".to_owned();
-            answer.clients[0].address = "2001:db8:1234:5678:9abc:def0:1234:5678:54321".to_owned();
-            answer.paths[0].path = "/目录".repeat(40);
+            let sample = servers[0].sample.as_mut().expect("an answer");
+            sample.clients[0].session = "0x100000a2b3c0001".to_owned();
+            sample.clients[0].address = "2001:db8:1234:5678:9abc:def0:1234:5678:54321".to_owned();
+            sample.paths[0].path = "/目录".repeat(40);
             let interval = Duration::from_secs(2);
-            let picture = Frame {
+            let frame = Frame {
                 servers: &servers,
                 width: 80,
                 height: 40,
                 interval,
                 has_colours: false,
-                sort: Sort::default(),
+                sort: SortOrder::default(),
             };
-            let lines = picture.lines();
-            assert!(lines.iter().all(|line| cut(line, 80) == line), "{lines:#?}");
+            let lines = frame.lines();
+            assert!(lines.iter().all(|line| truncate(line, 80) == line), "{lines:#?}");
             let text = lines.join(" ");
             let titles = SERVER_COLUMNS.iter().map(|(title, _)| *title);
-            for wanted in
+            for expected in
                 titles.chain([reason, "1 not serving", "0x100000a2b3c0001", "12  ", "1/2"])
             {
-                assert!(text.contains(wanted), "{wanted}: {lines:#?}");
+                assert!(text.contains(expected), "{expected}: {lines:#?}");
             }
         }
     }
 
     #[test]
-    fn each_order_puts_its_culprit_on_top_with_its_figure() {
+    fn each_sort_order_lists_the_heaviest_client_first() {
         let mut servers = servers();
-        servers[0].answer = Ok(answer_with_usage());
+        servers[0].sample = Ok(sample_with_usage());
         for (number, name) in ["cpu", "r", "IN", "out", "unsent", "w", "EPHEM"].iter().enumerate() {
-            let (sort, interval) = (Sort::find(name).expect(name), Duration::from_secs(2));
-            let picture = |width| Frame {
+            let (sort, interval) = (SortOrder::find(name).expect(name), Duration::from_secs(2));
+            let frame = |width| Frame {
                 servers: &servers,
                 width,
                 height: 60,
@@ -379,20 +380,20 @@ mod tests {
                 sort,
             };
             for width in [80, 200] {
-                let lines = picture(width).lines();
+                let lines = frame(width).lines();
                 let titles = lines.iter().position(|line| line.starts_with("CLIENT "));
                 let top = &lines[titles.expect("a table") + 1];
                 assert!(top.starts_with(&format!("192.168.100.200:5000{number}")), "{lines:#?}");
-                for wanted in ["75.0k", "0x100000a2b3c0001", "digest:alice"] {
-                    assert!(top.contains(wanted), "{wanted}: {lines:#?}");
+                for expected in ["75.0k", "0x100000a2b3c0001", "digest:alice"] {
+                    assert!(top.contains(expected), "{expected}: {lines:#?}");
                 }
             }
         }
-        assert_eq!([Sort::find(""), Sort::find("size")], [None, None]);
+        assert_eq!([SortOrder::find(""), SortOrder::find("size")], [None, None]);
     }
 
     #[test]
-    fn latencies_are_for_people() {
+    fn latencies_are_formatted_readably() {
         for (printed, shown) in [
             ("0.0", "0"),
             ("1.0E-4", "<0.1"),
@@ -407,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn a_picture_on_paper() {
+    fn frame_is_rendered_in_batch_mode() {
         let servers = servers();
         let interval = Duration::from_secs(2);
         let lines = Frame {
@@ -416,42 +417,42 @@ mod tests {
             height: usize::MAX,
             interval,
             has_colours: false,
-            sort: Sort::default(),
+            sort: SortOrder::default(),
         }
         .lines();
         assert_eq!(
             lines[0],
             "1 of 2 servers answer, leader a:2181, 2 clients, 12.3k requests/s, every 2.0 s"
         );
-        let words =
+        let commands =
             |line: &str| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>().join(" ");
         assert_eq!(
-            words(&lines[3]),
+            commands(&lines[3]),
             "a:2181 leader 12.3k 0.5 0.5 12 1 2 9 5 99 7 1/2 0.0 ms 0x100000003 3.9.5 ox"
         );
-        assert_eq!(words(&lines[4]), "b:2181 no answer Connection refused");
+        assert_eq!(commands(&lines[4]), "b:2181 no answer Connection refused");
         assert!(
             lines.iter().any(|line| line == "server 2 is missing, for 4 min (a:2181): start it"),
             "{lines:?}"
         );
-        assert!(lines.iter().any(|line| words(line) == "/d 1 0"), "{lines:?}");
+        assert!(lines.iter().any(|line| commands(line) == "/d 1 0"), "{lines:?}");
         assert_eq!(
-            words(lines.last().expect("a client")),
+            commands(lines.last().expect("a client")),
             "127.0.0.1:5000 7 2 1 7 GETD 0x1000 a:2181"
         );
     }
 
     #[test]
-    fn advice_is_whole_in_a_narrow_window() {
+    fn advice_is_not_truncated_in_a_narrow_terminal() {
         let mut servers = servers();
-        servers[0].answer.as_mut().expect("an answer").refused = vec!["mntr", "cons"];
+        servers[0].sample.as_mut().expect("an answer").disallowed_commands = vec!["mntr", "cons"];
         let lines = Frame {
             servers: &servers,
             width: 60,
             height: 24,
             interval: Duration::from_secs(1),
             has_colours: false,
-            sort: Sort::default(),
+            sort: SortOrder::default(),
         }
         .lines();
         let text = lines.join(" ");
@@ -463,16 +464,16 @@ mod tests {
     }
 
     #[test]
-    fn a_picture_fits_its_window_and_escapes_nothing_to_the_terminal() {
+    fn frame_fits_the_terminal_and_leaks_no_escape_sequences() {
         let mut servers = servers();
-        servers[1].answer = Err("evil \x1b]0;title\x07".to_owned());
+        servers[1].sample = Err("evil \x1b]0;title\x07".to_owned());
         let lines = Frame {
             servers: &servers,
             width: 40,
             height: 9,
             interval: Duration::from_secs(1),
             has_colours: true,
-            sort: Sort::default(),
+            sort: SortOrder::default(),
         }
         .lines();
         assert!(lines.len() <= 9);
@@ -485,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_short() {
+    fn large_numbers_are_abbreviated() {
         for (number, text) in [
             (0.0, "0"),
             (0.5, "0.5"),
@@ -495,7 +496,7 @@ mod tests {
             (4.5e6, "4.5M"),
             (2e9, "2.0G"),
         ] {
-            assert_eq!(short(number), text);
+            assert_eq!(abbreviate(number), text);
         }
     }
 }

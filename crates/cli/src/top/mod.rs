@@ -9,11 +9,11 @@ mod frame;
 mod polling;
 mod table;
 
-use crate::ask::{self, AdminPort};
 use crate::failure::Failure;
-use crate::invocation::security_of_admin_servers;
+use crate::invocation::admin_server_security;
+use crate::query::{self, AdminPort};
 use crate::text;
-use clients::Sort;
+use clients::SortOrder;
 use frame::Frame;
 use oxkeeper_driver::Properties;
 use oxkeeper_java_text::commons_cli::{CliOption, OptionTable};
@@ -55,31 +55,32 @@ pub fn run(
     is_terminal: bool,
 ) -> Result<(), Failure> {
     let usage = || Failure::refused(format!("top {ARGUMENTS}\n{}", OPTIONS.help()));
-    let given = OPTIONS.parse(tokens)?;
-    if !given.operands.is_empty() {
+    let options = OPTIONS.parse(tokens)?;
+    if !options.operands.is_empty() {
         return Err(usage());
     }
-    let interval: f64 = given.value("i").map_or(Ok(2.0), str::parse).map_err(|_| usage())?;
+    let interval: f64 = options.value("i").map_or(Ok(2.0), str::parse).map_err(|_| usage())?;
     if !(0.1..=86_400.0).contains(&interval) {
         return Err(usage());
     }
     let interval = Duration::from_secs_f64(interval);
-    let sort = given.value("s").map_or(Some(Sort::default()), Sort::find).ok_or_else(usage)?;
-    let is_batch = given.has("b") || !is_terminal;
-    let count: Option<u64> = given
+    let sort =
+        options.value("s").map_or(Some(SortOrder::default()), SortOrder::find).ok_or_else(usage)?;
+    let is_batch = options.has("b") || !is_terminal;
+    let count: Option<u64> = options
         .value("n")
         .map(|count| text::java_number(count, 10))
         .transpose()
         .map_err(|_| usage())?
         .or((!is_terminal).then_some(1));
-    let ports = given
+    let ports = options
         .value("a")
-        .map_or(Ok(vec![ask::ADMIN_PORT]), |ports| ports.split(',').map(str::parse).collect());
+        .map_or(Ok(vec![query::ADMIN_PORT]), |ports| ports.split(',').map(str::parse).collect());
     let ports: Vec<u16> = ports.map_err(|_| usage())?;
     // The last port counts for all further servers.
-    let security = security_of_admin_servers(properties.clone())?;
+    let security = admin_server_security(properties.clone())?;
     let admin = |at: usize| AdminPort {
-        port: ports.get(at).or(ports.last()).copied().unwrap_or(ask::ADMIN_PORT),
+        port: ports.get(at).or(ports.last()).copied().unwrap_or(query::ADMIN_PORT),
         security: security.clone(),
     };
     let mut servers: Vec<Server> = polling::servers(servers)
@@ -101,18 +102,18 @@ fn print_frames(
     servers: &mut [Server],
     interval: Duration,
     count: Option<u64>,
-    sort: Sort,
+    sort: SortOrder,
 ) -> Result<(), Failure> {
     let mut printed = 0;
     while count.is_none_or(|count| printed < count) {
         if printed > 0 {
             std::thread::sleep(interval);
         }
-        polling::ask_all(servers);
-        if let Some(reason) = nobody_answers(servers) {
+        polling::poll_all(servers);
+        if let Some(reason) = no_server_responds(servers) {
             return Err(Failure::refused(reason));
         }
-        let picture = Frame {
+        let frame = Frame {
             servers,
             width: printed_width(),
             height: usize::MAX,
@@ -121,7 +122,7 @@ fn print_frames(
             sort,
         };
         let mut out = std::io::stdout().lock();
-        if picture
+        if frame
             .lines()
             .iter()
             .try_for_each(|line| writeln!(out, "{line}"))
@@ -133,8 +134,9 @@ fn print_frames(
         }
         printed += 1;
     }
-    let serves =
-        |server: &Server| server.answer.as_ref().is_ok_and(|answer| answer.outage.is_none());
+    let serves = |server: &Server| {
+        server.sample.as_ref().is_ok_and(|sample| sample.not_serving_reason.is_none())
+    };
     if printed == 0 || servers.iter().any(serves) {
         Ok(())
     } else {
@@ -152,11 +154,11 @@ fn printed_width() -> usize {
 }
 
 /// Returns the reasons if no server answers.
-fn nobody_answers(servers: &[Server]) -> Option<String> {
+fn no_server_responds(servers: &[Server]) -> Option<String> {
     let reasons: Vec<String> = servers
         .iter()
         .map(|server| {
-            server.answer.as_ref().err().map(|reason| format!("{}: {reason}", server.name))
+            server.sample.as_ref().err().map(|reason| format!("{}: {reason}", server.name))
         })
         .collect::<Option<_>>()?;
     Some(format!("top: no server is responding ({})", reasons.join("; ")))
@@ -166,14 +168,14 @@ fn show(
     servers: &mut [Server],
     interval: Duration,
     count: Option<u64>,
-    mut sort: Sort,
+    mut sort: SortOrder,
 ) -> Result<(), Failure> {
     let _screen = Screen::enter()
         .map_err(|error| Failure::refused(format!("top: cannot set up the terminal: {error}")))?;
     let mut shown = 0;
     while count.is_none_or(|count| shown < count) {
         let next = Instant::now() + interval;
-        polling::ask_all(servers);
+        polling::poll_all(servers);
         draw(servers, interval, sort);
         shown += 1;
         loop {
@@ -183,7 +185,7 @@ fn show(
                 Some(b' ') => break,
                 // Any other key draws again, since the size of the window may have changed.
                 Some(key) => {
-                    sort = Sort::find(&char::from(key).to_string()).unwrap_or(sort);
+                    sort = SortOrder::find(&char::from(key).to_string()).unwrap_or(sort);
                     draw(servers, interval, sort);
                 }
                 None => break,
@@ -193,7 +195,7 @@ fn show(
     Ok(())
 }
 
-fn draw(servers: &[Server], interval: Duration, sort: Sort) {
+fn draw(servers: &[Server], interval: Duration, sort: SortOrder) {
     let size = tcgetwinsize(std::io::stdout())
         .map_or((80, 24), |size| (usize::from(size.ws_col), usize::from(size.ws_row)));
     let (width, height) =
@@ -213,10 +215,10 @@ fn draw(servers: &[Server], interval: Duration, sort: Sort) {
 }
 
 /// Waits for a key. The end of the input counts as `q`.
-fn wait_for_key(at_most: Duration) -> Option<u8> {
+fn wait_for_key(timeout: Duration) -> Option<u8> {
     let input = std::io::stdin();
     let limit =
-        Timespec { tv_sec: at_most.as_secs() as i64, tv_nsec: i64::from(at_most.subsec_nanos()) };
+        Timespec { tv_sec: timeout.as_secs() as i64, tv_nsec: i64::from(timeout.subsec_nanos()) };
     let is_ready =
         poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(&limit)).is_ok_and(|ready| ready > 0);
     let mut keys = [0; 64];

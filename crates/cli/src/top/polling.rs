@@ -1,8 +1,8 @@
 //! Polls the servers for `top` with four-letter commands, falling back to the AdminServer for those
 //! that are not whitelisted. Rates are computed from consecutive polls.
 
-use crate::ask::{self, AdminPort, AdminServer, word};
 use crate::health::{Finding, Health};
+use crate::query::{self, AdminPort, AdminServer, four_letter};
 use crate::srvr::Srvr;
 use oxkeeper_admin_api::clients::{self, Clients};
 use oxkeeper_admin_api::commands::{Connection, Connections, WatchSummary};
@@ -16,7 +16,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 /// Marks the version of an Oxkeeper server.
-const OURS: &str = " ox";
+const OXKEEPER_VERSION_MARKER: &str = " ox";
 
 /// A server with its last answer.
 pub struct Server {
@@ -25,9 +25,9 @@ pub struct Server {
     /// Its AdminServer.
     pub admin: AdminPort,
     /// Last answer, or why there is none.
-    pub answer: Result<Answer, String>,
+    pub sample: Result<Sample, String>,
     /// Rates between the last two answers.
-    pub change: Option<Change>,
+    pub rates: Option<Rates>,
     /// Commands that it has refused. Servers log each command, so these are not sent again
     /// until it has been unreachable, as it is during a restart with another configuration.
     unanswered: Vec<&'static str>,
@@ -36,10 +36,10 @@ pub struct Server {
 /// The combined answers to several commands. Optional values are missing if the server does not
 /// allow the command.
 #[derive(Clone, Debug, Default)]
-pub struct Answer {
+pub struct Sample {
     at: Option<Instant>,
     /// Why the server does not serve. Its figures are then missing.
-    pub outage: Option<String>,
+    pub not_serving_reason: Option<String>,
     /// `leader`, `follower`, `observer`, `standalone` or `read-only`
     pub role: String,
     /// Version up to the first hyphen.
@@ -67,17 +67,17 @@ pub struct Answer {
     /// Number of the followers that a leader should have, and of those in sync.
     pub followers: Option<(u64, u64)>,
     /// Time that `srvr` took.
-    pub answered_in: Duration,
+    pub response_time: Duration,
     /// Client connections: all of them, or the heaviest if `has_usage`.
     pub clients: Vec<Client>,
     /// Whether the server has told what its clients use.
     has_usage: bool,
     /// The busiest paths, from Oxkeeper servers only.
-    pub paths: Vec<Busy>,
+    pub paths: Vec<PathRates>,
     /// What is wrong, from Oxkeeper servers only, worst first.
     pub findings: Vec<Finding>,
     /// Commands that the server does not allow, if its AdminServer does not answer in their place.
-    pub refused: Vec<&'static str>,
+    pub disallowed_commands: Vec<&'static str>,
 }
 
 /// A client connection.
@@ -124,7 +124,7 @@ pub struct Usage {
 
 /// Requests for a path per second.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Busy {
+pub struct PathRates {
     /// The path.
     pub path: String,
     /// Reads on this server.
@@ -135,7 +135,7 @@ pub struct Busy {
 
 /// Rates between two answers.
 #[derive(Clone, Debug, Default)]
-pub struct Change {
+pub struct Rates {
     /// Packets received per second.
     pub received_rate: f64,
     /// Packets sent per second.
@@ -162,111 +162,115 @@ impl Server {
         Self {
             name,
             admin,
-            answer: Err("not polled yet".to_owned()),
-            change: None,
+            sample: Err("not polled yet".to_owned()),
+            rates: None,
             unanswered: Vec::new(),
         }
     }
 }
 
 /// Asks all servers at once.
-pub fn ask_all(servers: &mut [Server]) {
+pub fn poll_all(servers: &mut [Server]) {
     std::thread::scope(|scope| {
         for server in servers {
             scope.spawn(|| {
-                let answer = ask(&server.name, &server.admin, &mut server.unanswered)
+                let sample = poll(&server.name, &server.admin, &mut server.unanswered)
                     .map_err(|error| system_text(&error));
-                if answer.is_err() {
+                if sample.is_err() {
                     server.unanswered.clear();
                 }
-                server.change = match (&server.answer, &answer) {
-                    (Ok(before), Ok(after)) if before.outage.is_none() => change(before, after),
+                server.rates = match (&server.sample, &sample) {
+                    (Ok(before), Ok(after)) if before.not_serving_reason.is_none() => {
+                        rates(before, after)
+                    }
                     _ => None,
                 };
-                server.answer = answer;
+                server.sample = sample;
             });
         }
     });
 }
 
-fn ask(name: &str, admin: &AdminPort, unanswered: &mut Vec<&'static str>) -> io::Result<Answer> {
+fn poll(name: &str, admin: &AdminPort, unanswered: &mut Vec<&'static str>) -> io::Result<Sample> {
     let begin = Instant::now();
-    let srvr = word(name, "srvr")?;
-    let mut answer = Answer { at: Some(begin), answered_in: begin.elapsed(), ..Answer::default() };
-    answer.read_srvr(&srvr);
-    let is_ours = answer.version.ends_with(OURS);
-    if answer.role.is_empty() {
+    let srvr = four_letter(name, "srvr")?;
+    let mut sample =
+        Sample { at: Some(begin), response_time: begin.elapsed(), ..Sample::default() };
+    sample.read_srvr(&srvr);
+    let is_oxkeeper = sample.version.ends_with(OXKEEPER_VERSION_MARKER);
+    if sample.role.is_empty() {
         if !Srvr(&srvr).is_not_serving() {
             return Err(io::Error::other("does not speak ZooKeeper"));
         }
         // A server that does not serve does not tell its version, so it may not know the command.
-        answer.outage = Some("not serving: it is up, but has no leader".to_owned());
+        sample.not_serving_reason = Some("not serving: it is up, but has no leader".to_owned());
         if !unanswered.contains(&"hlth") {
-            match word(name, "hlth").map(|text| Health::read(&text)) {
+            match four_letter(name, "hlth").map(|text| Health::read(&text)) {
                 Ok(Some(health)) => {
-                    (answer.outage, answer.findings) = (Some(health.summary), health.findings)
+                    (sample.not_serving_reason, sample.findings) =
+                        (Some(health.summary), health.findings)
                 }
                 Err(error) if error.kind() == io::ErrorKind::TimedOut => {}
                 Ok(None) | Err(_) => unanswered.push("hlth"),
             }
         }
-        return Ok(answer);
+        return Ok(sample);
     }
-    if is_ours && let Some(health) = ask::health(name) {
-        answer.findings = health.findings;
+    if is_oxkeeper && let Some(health) = query::health(name) {
+        sample.findings = health.findings;
     }
-    let words = [
-        ("mntr", Answer::read_mntr as fn(&mut Answer, &str)),
-        ("clts", Answer::read_clts),
-        ("cons", Answer::read_cons),
-        ("wchs", Answer::read_wchs),
-        ("busy", Answer::read_busy),
+    let commands = [
+        ("mntr", Sample::read_mntr as fn(&mut Sample, &str)),
+        ("clts", Sample::read_clts),
+        ("cons", Sample::read_cons),
+        ("wchs", Sample::read_wchs),
+        ("busy", Sample::read_busy),
     ];
     // Java's servers do not know `busy` and `clts`, and take them for the length of a message.
     // `cons` adds nothing to `clts`, and `wchs` nothing to `mntr`.
-    let is_needed = |four: &str, answer: &Answer| match four {
-        "busy" | "clts" => is_ours,
-        "cons" => !answer.has_usage,
-        "wchs" => answer.watches.is_none(),
+    let is_needed = |four: &str, sample: &Sample| match four {
+        "busy" | "clts" => is_oxkeeper,
+        "cons" => !sample.has_usage,
+        "wchs" => sample.watches.is_none(),
         _ => true,
     };
     // The AdminServer is looked for at the first refusal. Once it is known it is asked first, since
     // the whitelist probably lacks the further commands, too.
     let found: OnceCell<Option<AdminServer>> = OnceCell::new();
-    for (four, read) in words {
-        if !is_needed(four, &answer) {
+    for (four, read) in commands {
+        if !is_needed(four, &sample) {
             continue;
         }
         let known = found.get().and_then(Option::as_ref);
-        if known.is_some_and(|admin| answer.read_admin(admin, four).is_ok()) {
+        if known.is_some_and(|admin| sample.read_admin(admin, four).is_ok()) {
             continue;
         }
         if !unanswered.contains(&four) {
-            match word(name, four) {
+            match four_letter(name, four) {
                 Ok(text) if text.starts_with(&format!("{four} is not executed because")) => {}
                 // Oxkeeper 0.1.0 closes the connection.
                 Ok(text) if four == "clts" && text.is_empty() => {}
                 Err(error) if four == "clts" && error.kind() != io::ErrorKind::TimedOut => {}
                 text => {
-                    read(&mut answer, &text?);
+                    read(&mut sample, &text?);
                     continue;
                 }
             }
             unanswered.push(four);
         }
-        let admin = found.get_or_init(|| AdminServer::of(name, admin).ok()).as_ref();
-        if known.is_some() || admin.is_none_or(|admin| answer.read_admin(admin, four).is_err()) {
-            answer.refused.push(four);
+        let admin = found.get_or_init(|| AdminServer::find(name, admin).ok()).as_ref();
+        if known.is_some() || admin.is_none_or(|admin| sample.read_admin(admin, four).is_err()) {
+            sample.disallowed_commands.push(four);
         }
     }
-    Ok(answer)
+    Ok(sample)
 }
 
-impl Answer {
+impl Sample {
     fn read_srvr(&mut self, text: &str) {
         let srvr = Srvr(text);
         let field = |name| srvr.field(name).unwrap_or_default();
-        let suffix = if srvr.is_oxkeeper() { OURS } else { "" };
+        let suffix = if srvr.is_oxkeeper() { OXKEEPER_VERSION_MARKER } else { "" };
         self.version = format!("{}{suffix}", srvr.release().unwrap_or_default());
         let mut latencies = field("Latency min/avg/max").split('/').map(str::to_owned);
         self.latency = [(); 3].map(|()| latencies.next().unwrap_or_default());
@@ -295,21 +299,21 @@ impl Answer {
                 }
             }
             "cons" => {
-                let told: Connections = admin.command("connections")?;
-                let all = told.connections.into_iter().chain(told.secure_connections);
+                let response: Connections = admin.command("connections")?;
+                let all = response.connections.into_iter().chain(response.secure_connections);
                 self.clients.extend(all.map(client_of_json));
             }
             "wchs" => {
-                let told: WatchSummary = admin.command("watch_summary")?;
-                self.watches = Some(told.num_total_watches);
+                let response: WatchSummary = admin.command("watch_summary")?;
+                self.watches = Some(response.num_total_watches);
             }
             _ => {
-                let told: Overview = admin.json(Route::Overview.path())?;
-                if told.version.is_empty() {
+                let response: Overview = admin.json(Route::Overview.path())?;
+                if response.version.is_empty() {
                     return Err(io::Error::other("the console is disabled"));
                 }
-                let paths = told.busy_paths.into_iter();
-                self.paths.extend(paths.map(|it| Busy {
+                let paths = response.busy_paths.into_iter();
+                self.paths.extend(paths.map(|it| PathRates {
                     path: it.path,
                     reads: it.reads,
                     writes: it.writes,
@@ -334,8 +338,8 @@ impl Answer {
             }
         }
         // A follower that is down is missing, too.
-        let wanted = voters.filter(|voters| *voters > 0).map(|voters| voters - 1).or(connected);
-        self.followers = connected.and(wanted).zip(synced);
+        let expected = voters.filter(|voters| *voters > 0).map(|voters| voters - 1).or(connected);
+        self.followers = connected.and(expected).zip(synced);
     }
 
     fn read_cons(&mut self, text: &str) {
@@ -347,10 +351,10 @@ impl Answer {
     }
 
     /// Reads the answer to `clts` or `/api/clients`. Returns false if it is a refusal.
-    fn read_usage(&mut self, told: &Clients) -> bool {
-        if !told.sort.is_empty() {
+    fn read_usage(&mut self, response: &Clients) -> bool {
+        if !response.sort.is_empty() {
             (self.clients, self.has_usage) =
-                (told.clients.iter().map(client_with_usage).collect(), true);
+                (response.clients.iter().map(client_with_usage).collect(), true);
         }
         self.has_usage
     }
@@ -369,11 +373,11 @@ impl Answer {
 }
 
 /// Parses a line of `busy`: reads per second, writes per second, path.
-fn busy(line: &str) -> Option<Busy> {
+fn busy(line: &str) -> Option<PathRates> {
     let mut fields = line.splitn(3, '\t');
     let mut rate = || fields.next()?.parse::<f64>().ok();
     let (reads, writes) = (rate()?, rate()?);
-    Some(Busy {
+    Some(PathRates {
         path: fields.next().filter(|path| path.starts_with('/'))?.to_owned(),
         reads,
         writes,
@@ -449,7 +453,7 @@ fn number(text: &str) -> u64 {
     text.parse().unwrap_or_else(|_| text.parse::<f64>().map_or(0, |number| number as u64))
 }
 
-fn change(before: &Answer, after: &Answer) -> Option<Change> {
+fn rates(before: &Sample, after: &Sample) -> Option<Rates> {
     let seconds = after.at?.duration_since(before.at?).as_secs_f64();
     // If a counter has decreased, it was reset, or the server was restarted.
     let rate = |before: u64, after: u64| after.saturating_sub(before) as f64 / seconds;
@@ -459,7 +463,7 @@ fn change(before: &Answer, after: &Answer) -> Option<Change> {
         let received = known.get(client.address.as_str()).copied().unwrap_or(0);
         (client.address.clone(), rate(received, client.received))
     });
-    (seconds > 0.0).then(|| Change {
+    (seconds > 0.0).then(|| Rates {
         received_rate: rate(before.received, after.received),
         sent_rate: rate(before.sent, after.sent),
         clients: clients.collect(),
@@ -477,27 +481,27 @@ pub(super) mod tests {
          lcxid=0x1,lzxid=0x3,lresp=1,llat=0,minlat=0,avglat=1,maxlat=7)\n \
          /0:0:0:0:0:0:0:1:5001[0](queued=0,recved=1,sent=0)\n\nnonsense\n";
 
-    pub(in crate::top) fn answer() -> Answer {
-        let mut answer = Answer::default();
-        answer.read_srvr(SRVR);
-        answer.read_mntr(
+    pub(in crate::top) fn sample() -> Sample {
+        let mut sample = Sample::default();
+        sample.read_srvr(SRVR);
+        sample.read_mntr(
             "zk_version\t3.9.5\nzk_followers\t2\nzk_synced_followers\t1\nzk_ephemerals_count\t7\n\
              zk_approximate_data_size\t99\n",
         );
-        answer.read_cons(CONS);
-        answer.read_wchs("3 connections watching 4 paths\nTotal watches:9\n");
-        answer.findings = vec![Finding {
+        sample.read_cons(CONS);
+        sample.read_wchs("3 connections watching 4 paths\nTotal watches:9\n");
+        sample.findings = vec![Finding {
             severity: "warning".to_owned(),
             what: "server 2 is missing".to_owned(),
             remedy: "start it".to_owned(),
             age: Duration::from_secs(240),
         }];
-        answer.read_busy("12.5\t0.5\t/a b\tc\n1.0\t0.0\t/d\nnonsense\n");
-        answer
+        sample.read_busy("12.5\t0.5\t/a b\tc\n1.0\t0.0\t/d\nnonsense\n");
+        sample
     }
 
     /// Client 0 is the heaviest by the first measure, client 1 by the second, and so on.
-    pub(in crate::top) fn answer_with_usage() -> Answer {
+    pub(in crate::top) fn sample_with_usage() -> Sample {
         let rates = ["cpu_percent", "requests_per_s", "bytes_in_per_s", "bytes_out_per_s"];
         let keys = rates.into_iter().chain(["unsent_bytes", "watches", "ephemerals"]);
         let clients = keys.zip(0..).map(|(key, number)| {
@@ -508,38 +512,38 @@ pub(super) mod tests {
                 key: 75_000,
             })
         });
-        let mut answer = answer();
-        answer.read_clts(
+        let mut sample = sample();
+        sample.read_clts(
             &serde_json::json!({ "sort": "cpu", "clients": clients.collect::<Vec<_>>() })
                 .to_string(),
         );
-        answer
+        sample
     }
 
     #[test]
-    fn answers_are_read() {
-        let answer = answer();
+    fn four_letter_responses_are_parsed() {
+        let sample = sample();
         assert_eq!(
-            (answer.role.as_str(), answer.version.as_str(), answer.zxid.as_str()),
+            (sample.role.as_str(), sample.version.as_str(), sample.zxid.as_str()),
             ("leader", "3.9.5 ox", "0x100000003")
         );
-        assert_eq!(answer.latency, ["0", "0.5", "12"]);
+        assert_eq!(sample.latency, ["0", "0.5", "12"]);
         assert_eq!(
-            (answer.received, answer.sent, answer.connections, answer.outstanding, answer.znodes),
+            (sample.received, sample.sent, sample.connections, sample.outstanding, sample.znodes),
             (100, 90, 2, 1, 5)
         );
-        assert_eq!((answer.watches, answer.ephemerals), (Some(9), Some(7)));
-        assert_eq!((answer.data_bytes, answer.followers), (Some(99), Some((2, 1))));
-        let mut decimals = Answer::default();
+        assert_eq!((sample.watches, sample.ephemerals), (Some(9), Some(7)));
+        assert_eq!((sample.data_bytes, sample.followers), (Some(99), Some((2, 1))));
+        let mut decimals = Sample::default();
         decimals.read_mntr(
             "zk_quorum_size\t5.0\nzk_learners\t3.0\nzk_synced_followers\t3.0\n\
              zk_approximate_data_size\t1.2E7\n",
         );
         assert_eq!((decimals.data_bytes, decimals.followers), (Some(12_000_000), Some((4, 3))));
-        let busiest = Busy { path: "/a b\tc".into(), reads: 12.5, writes: 0.5 };
-        assert_eq!((answer.paths.len(), &answer.paths[0]), (2, &busiest));
+        let busiest = PathRates { path: "/a b\tc".into(), reads: 12.5, writes: 0.5 };
+        assert_eq!((sample.paths.len(), &sample.paths[0]), (2, &busiest));
         assert_eq!(
-            answer.clients[0],
+            sample.clients[0],
             Client {
                 address: "127.0.0.1:5000".into(),
                 session: "0x1000".into(),
@@ -552,39 +556,39 @@ pub(super) mod tests {
             }
         );
         assert_eq!(
-            (answer.clients.len(), answer.clients[1].address.as_str()),
+            (sample.clients.len(), sample.clients[1].address.as_str()),
             (2, "0:0:0:0:0:0:0:1:5001")
         );
     }
 
     #[test]
-    fn rates_are_differences() {
+    fn rates_are_computed_from_consecutive_polls() {
         let at = Instant::now();
-        let before = Answer { at: Some(at), ..answer() };
+        let before = Sample { at: Some(at), ..sample() };
         let mut after =
-            Answer { at: Some(at + Duration::from_secs(2)), received: 300, sent: 10, ..answer() };
+            Sample { at: Some(at + Duration::from_secs(2)), received: 300, sent: 10, ..sample() };
         after.clients[0].received = 60;
         after.clients.push(Client {
             address: "10.0.0.1:9".into(),
             received: 4,
             ..Client::default()
         });
-        let change = change(&before, &after).expect("time has passed");
-        assert!((change.received_rate - 100.0).abs() < 1e-9 && change.sent_rate == 0.0);
+        let rates = rates(&before, &after).expect("time has passed");
+        assert!((rates.received_rate - 100.0).abs() < 1e-9 && rates.sent_rate == 0.0);
         assert!(
-            (change.clients["127.0.0.1:5000"] - 10.0).abs() < 1e-9
-                && (change.clients["10.0.0.1:9"] - 2.0).abs() < 1e-9
+            (rates.clients["127.0.0.1:5000"] - 10.0).abs() < 1e-9
+                && (rates.clients["10.0.0.1:9"] - 2.0).abs() < 1e-9
         );
     }
 
     #[test]
-    fn lists_of_servers() {
+    fn connect_string_is_split_into_servers() {
         assert_eq!(servers("a, b:5,[::1],[::1]:7,/x"), ["a:2181", "b:5", "[::1]:2181", "[::1]:7"]);
         assert!(servers("").is_empty());
     }
 
     #[test]
-    fn a_word_without_an_answer_is_sent_once() {
+    fn unanswered_four_letter_command_is_not_repeated() {
         use std::io::{Read, Write};
         let not_serving = "This ZooKeeper instance is not currently serving requests\n";
         for (srvr, expected) in [
@@ -593,40 +597,42 @@ pub(super) mod tests {
         ] {
             let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
             let name = listener.local_addr().expect("bound").to_string();
-            let (sender, asked) = std::sync::mpsc::channel();
+            let (sender, receiver) = std::sync::mpsc::channel();
             std::thread::spawn(move || {
                 for mut stream in listener.incoming().flatten() {
-                    let mut word = String::new();
-                    stream.read_to_string(&mut word).expect("a word");
-                    let answer = match word.as_str() {
+                    let mut command = String::new();
+                    stream.read_to_string(&mut command).expect("a word");
+                    let sample = match command.as_str() {
                         "srvr" => srvr.to_owned(),
                         "hlth" if srvr == SRVR => r#"{"verdict":"well"}"#.to_owned(),
                         "hlth" => String::new(),
-                        _ => format!("{word} is not executed because it is not in the whitelist."),
+                        _ => {
+                            format!("{command} is not executed because it is not in the whitelist.")
+                        }
                     };
-                    sender.send(word).expect("the test waits");
-                    stream.write_all(answer.as_bytes()).expect("an open connection");
+                    sender.send(command).expect("the test waits");
+                    stream.write_all(sample.as_bytes()).expect("an open connection");
                 }
             });
             let admin = AdminPort { port: 0, security: oxkeeper_driver::Security::default() };
             let mut servers = [Server::new(name, admin)];
-            ask_all(&mut servers);
-            ask_all(&mut servers);
-            assert_eq!(asked.try_iter().collect::<Vec<_>>(), expected);
-            let answer = servers[0].answer.as_ref().expect("an answer");
-            assert_eq!(answer.outage.is_some(), srvr == not_serving);
+            poll_all(&mut servers);
+            poll_all(&mut servers);
+            assert_eq!(receiver.try_iter().collect::<Vec<_>>(), expected);
+            let sample = servers[0].sample.as_ref().expect("an answer");
+            assert_eq!(sample.not_serving_reason.is_some(), srvr == not_serving);
         }
     }
 
     #[test]
-    fn a_server_that_is_not_there_has_a_reason() {
+    fn unreachable_server_reports_the_error() {
         let mut servers = [Server::new(
             "127.0.0.1:1".to_owned(),
             AdminPort { port: 1, security: oxkeeper_driver::Security::default() },
         )];
-        ask_all(&mut servers);
+        poll_all(&mut servers);
         assert_eq!(
-            servers[0].answer.as_ref().err().map(String::as_str),
+            servers[0].sample.as_ref().err().map(String::as_str),
             Some("Connection refused")
         );
     }

@@ -55,7 +55,7 @@ impl Table<'_> {
 
 /// Formats a row: the first cell aligned left, the others right.
 fn line(row: &[String], shown: &[usize], widths: &[usize]) -> String {
-    let name = shortened(&row[0], widths[0]);
+    let name = elide_middle(&row[0], widths[0]);
     let mut line = format!("{name}{}", " ".repeat(widths[0].saturating_sub(name.width())));
     for (at, cell) in shown.iter().filter_map(|at| Some((*at, row.get(*at)?))) {
         line += &" ".repeat(GAP + widths[at] - cell.width());
@@ -65,18 +65,18 @@ fn line(row: &[String], shown: &[usize], widths: &[usize]) -> String {
 }
 
 /// Leaves out the middle of a text that is too wide. Both ends tell names and paths apart.
-pub fn shortened(text: &str, width: usize) -> String {
+pub fn elide_middle(text: &str, width: usize) -> String {
     if text.width() <= width {
         return text.to_owned();
     }
     let room = width.saturating_sub(1);
-    let beginning = cut(text, room - room / 2);
+    let beginning = truncate(text, room - room / 2);
     let end_bytes = fitting_bytes(text.chars().rev(), room / 2);
     format!("{beginning}…{}", &text[text.len() - end_bytes..])
 }
 
 /// Returns the beginning of a text that fits the width.
-pub fn cut(text: &str, width: usize) -> &str {
+pub fn truncate(text: &str, width: usize) -> &str {
     &text[..fitting_bytes(text.chars(), width)]
 }
 
@@ -90,7 +90,7 @@ fn fitting_bytes(characters: impl Iterator<Item = char>, width: usize) -> usize 
 }
 
 /// Breaks a text into lines at blanks. A word that is wider than a line is broken too.
-pub fn wrapped(text: &str, width: usize) -> Vec<String> {
+pub fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for mut word in text.split(' ') {
         if let Some(line) = lines.last_mut().filter(|line| line.width() + word.width() < width) {
@@ -99,7 +99,7 @@ pub fn wrapped(text: &str, width: usize) -> Vec<String> {
         }
         while !word.is_empty() {
             // Each character fits into two columns.
-            let (piece, rest) = word.split_at(cut(word, width.max(2)).len());
+            let (piece, rest) = word.split_at(truncate(word, width.max(2)).len());
             lines.push(piece.to_owned());
             word = rest;
         }
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_that_do_not_fit_go_into_another_part() {
+    fn table_is_split_when_columns_do_not_fit() {
         let table = Table {
             columns: &[("NAME", 0), ("LATER", 1), ("FIRST", 0)],
             rows: vec![["/目录/a/long/path", "1", "2"].map(str::to_owned).into()],
@@ -131,8 +131,8 @@ mod tests {
     }
 
     #[test]
-    fn wrapping_loses_nothing() {
-        assert_eq!(wrapped("a bc defghij k", 4), ["a bc", "defg", "hij", "k"]);
-        assert_eq!(wrapped("目录目", 4), ["目录", "目"]);
+    fn line_wrapping_keeps_all_text() {
+        assert_eq!(wrap("a bc defghij k", 4), ["a bc", "defg", "hij", "k"]);
+        assert_eq!(wrap("目录目", 4), ["目录", "目"]);
     }
 }

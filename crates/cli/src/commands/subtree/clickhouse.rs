@@ -10,7 +10,7 @@ use crate::text;
 use oxkeeper_proto::clickhouse::FLAGS_PATH;
 
 const ROOT: &str = "/keeper";
-const MARKS: [&str; 2] = [FLAGS_PATH, "/keeper/api_version"];
+const MARKER_PATHS: [&str; 2] = [FLAGS_PATH, "/keeper/api_version"];
 
 /// Decides for each znode of an import whether it is left out.
 pub(super) struct KeeperFilter<'a> {
@@ -33,7 +33,7 @@ impl<'a> KeeperFilter<'a> {
     }
 
     /// Returns whether a znode is to be imported.
-    pub fn admits(&self, node: &Node) -> bool {
+    pub fn includes(&self, node: &Node) -> bool {
         let is_below = |rest: &str| rest.is_empty() || rest.starts_with('/');
         !self.skips || !target(&self.server_root, node).strip_prefix(ROOT).is_some_and(is_below)
     }
@@ -41,9 +41,9 @@ impl<'a> KeeperFilter<'a> {
     /// Counts a znode that is left out, and warns of one that makes ClickHouse hang.
     pub fn note(&mut self, node: &Node, progress: &Progress) {
         let path = target(&self.server_root, node);
-        if !self.admits(node) {
+        if !self.includes(node) {
             self.skipped += 1;
-        } else if MARKS.contains(&path.as_str()) {
+        } else if MARKER_PATHS.contains(&path.as_str()) {
             let warning = format!(
                 "Warning: {path} makes ClickHouse mistake this server for ClickHouse Keeper and \
                  hang. Skip {ROOT} with `import --skip-keeper`, or delete it afterwards with \
@@ -56,7 +56,7 @@ impl<'a> KeeperFilter<'a> {
     /// Says how many znodes were left out, if that was asked for.
     pub fn report(&self) {
         if self.skips {
-            self.context.say(
+            self.context.print_result(
                 || format!("Skipped {} znodes of {ROOT}", self.skipped),
                 || serde_json::json!({"path": ROOT, "skippedKeeper": self.skipped}),
             );

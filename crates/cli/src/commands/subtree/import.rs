@@ -4,14 +4,14 @@
 
 use super::clickhouse::KeeperFilter;
 use super::plan::{AclMatch, OnExisting, Plan, State};
-use super::report::{MAX_NAMED, Report};
-use super::window::Window;
-use super::{cannot, target};
+use super::report::{MAX_LISTED_ZNODES, Report};
+use super::window::RequestWindow;
+use super::{file_failure, target};
 use crate::commands::interrupt::Interrupt;
-use crate::commands::sequences::{self, Behind, Sequences};
+use crate::commands::sequences::{self, LaggingCounter, SequenceCounters};
 use crate::commands::{Arguments, Context, export_file};
 use crate::export::{Kind, Node};
-use crate::failure::{CallError, Failure, LARGE_BYTES};
+use crate::failure::{CallError, Failure, LARGE_REQUEST_BYTES};
 use crate::progress::Progress;
 use crate::{path, text};
 use oxkeeper_driver::client::CreateMode;
@@ -28,13 +28,13 @@ type Visitor<'a> = &'a mut dyn FnMut(Node) -> Result<(), Failure>;
 pub fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let (name, root) = (arguments.operand(1), arguments.operand(2));
     path::validate(root, false).map_err(CallError::Path)?;
-    let on_existing = match (arguments.given.has("f"), arguments.has_switch("skip-existing")) {
+    let on_existing = match (arguments.parsed.has("f"), arguments.has_switch("skip-existing")) {
         (true, true) => return Err(Failure::refused("Use -f or --skip-existing, not both")),
         (true, false) => OnExisting::Replace,
         (false, true) => OnExisting::Keep,
         (false, false) => OnExisting::KeepIfSame,
     };
-    let max_children = if arguments.given.has("s") { u64::MAX } else { sequences::MAX_CHILDREN };
+    let max_children = if arguments.parsed.has("s") { u64::MAX } else { sequences::MAX_CHILDREN };
     let source = Source::validate(context, &arguments)?;
 
     let is_dry_run = arguments.has_switch("dry-run");
@@ -46,7 +46,7 @@ pub fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure
         Progress::znodes("Checking", Some(source.count))
     };
     source.read(&mut |node| plan.add(node).map(|()| progress.add(1)))?;
-    plan.take_all()?;
+    plan.await_all()?;
     drop(progress);
     source.filter.report();
     plan.warn();
@@ -56,7 +56,7 @@ pub fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure
     let (states, sequences) = plan.approve()?;
 
     let report = Report::new(root, states.len() as u64, source.count - states.len() as u64);
-    let (in_flight, interrupt) = (Window::for_writes(), Interrupt::defer());
+    let (in_flight, interrupt) = (RequestWindow::for_writes(), Interrupt::defer());
     let mut importer = Importer { context, root, on_existing, keeps_acls, in_flight, report };
     let (progress, mut states) = (Progress::znodes("Importing", Some(source.count)), states.iter());
     let read = source.read(&mut |node| {
@@ -68,7 +68,7 @@ pub fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure
         }
         importer.report.failure().map_or(Ok(()), |failure| Err(failure.clone()))
     });
-    importer.take_all();
+    importer.await_all();
     drop(progress);
     let report = importer.report;
     let outcome = match report.failure().cloned().or(read.err()) {
@@ -86,14 +86,14 @@ pub fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure
 fn restore_counters(
     context: &Context<'_>,
     report: &Report<'_>,
-    sequences: Sequences,
+    sequences: SequenceCounters,
     max_children: u64,
     interrupt: &Interrupt,
 ) -> Result<(), Failure> {
     let restored = sequences.restore(context, max_children, interrupt);
-    let behind = restored.map_err(|failure| report.print_incomplete(context, failure))?;
-    report.print(context, &behind);
-    if behind.is_empty() { Ok(()) } else { Err(counters_behind(&behind)) }
+    let lagging = restored.map_err(|failure| report.print_incomplete(context, failure))?;
+    report.print(context, &lagging);
+    if lagging.is_empty() { Ok(()) } else { Err(lagging_counters_failure(&lagging)) }
 }
 
 /// A valid export, which can be read several times.
@@ -109,7 +109,7 @@ struct Source<'a> {
 
 impl<'a> Source<'a> {
     fn validate(context: &'a Context<'a>, arguments: &'a Arguments) -> Result<Self, Failure> {
-        let (name, opens_acls) = (arguments.operand(1), arguments.given.has("n"));
+        let (name, opens_acls) = (arguments.operand(1), arguments.parsed.has("n"));
         let skips_keeper = arguments.has_switch("skip-keeper");
         let mut filter = KeeperFilter::new(context, arguments.operand(2), skips_keeper)?;
         let is_file = name != "-" && fs::metadata(name).is_ok_and(|metadata| metadata.is_file());
@@ -119,8 +119,8 @@ impl<'a> Source<'a> {
         read_nodes(name, &mut |node| {
             progress.add(1);
             filter.note(&node, &progress);
-            if filter.admits(&node) {
-                if !opens_acls && !arguments.given.has("m") {
+            if filter.includes(&node) {
+                if !opens_acls && !arguments.parsed.has("m") {
                     refuse_masked(name, &node)?;
                 }
                 count += 1;
@@ -139,7 +139,7 @@ impl<'a> Source<'a> {
             if self.opens_acls {
                 node.acl = Acl::open();
             }
-            if self.filter.admits(&node) { each(node) } else { Ok(()) }
+            if self.filter.includes(&node) { each(node) } else { Ok(()) }
         };
         match &self.held {
             Some(nodes) => nodes.iter().cloned().try_for_each(admit),
@@ -154,7 +154,7 @@ fn read_nodes(name: &str, each: Visitor<'_>) -> Result<(), Failure> {
         "-" => export_file::read_nodes(name, io::stdin(), each),
         _ => export_file::read_nodes(
             name,
-            File::open(name).map_err(|error| cannot("read", name, &error))?,
+            File::open(name).map_err(|error| file_failure("read", name, &error))?,
             each,
         ),
     };
@@ -178,20 +178,20 @@ fn refuse_masked(name: &str, node: &Node) -> Result<(), Failure> {
     }
 }
 
-fn counters_behind(behind: &[Behind]) -> Failure {
+fn lagging_counters_failure(lagging: &[LaggingCounter]) -> Failure {
     let mut message =
         "All znodes were imported, but these sequence counters were not restored:".to_owned();
-    for Behind { path, next, wanted, error } in behind.iter().take(MAX_NAMED) {
+    for LaggingCounter { path, next, target, error } in lagging.iter().take(MAX_LISTED_ZNODES) {
         let reason =
             error.as_ref().map_or(String::new(), |error| format!(" ({})", error.message()));
         let next = next.map_or("unknown".to_owned(), |next| next.to_string());
         message +=
-            &format!("\n  {path}: next sequence number is {next}, expected {wanted}{reason}");
+            &format!("\n  {path}: next sequence number is {next}, expected {target}{reason}");
     }
-    if behind.len() > MAX_NAMED {
-        message += &format!("\n  and {} more", behind.len() - MAX_NAMED);
+    if lagging.len() > MAX_LISTED_ZNODES {
+        message += &format!("\n  and {} more", lagging.len() - MAX_LISTED_ZNODES);
     }
-    if behind.iter().any(|behind| behind.error.is_none()) {
+    if lagging.iter().any(|lagging| lagging.error.is_none()) {
         message += "\n`import -f -s` restores them, which may take a long time";
     }
     Failure::Refused { message, exit_code: EXIT_COUNTERS_BEHIND, error: None }
@@ -202,7 +202,7 @@ struct Importer<'a> {
     root: &'a str,
     on_existing: OnExisting,
     keeps_acls: bool,
-    in_flight: Window<(String, Node, Pending)>,
+    in_flight: RequestWindow<(String, Node, Pending)>,
     report: Report<'a>,
 }
 
@@ -211,7 +211,7 @@ impl Importer<'_> {
     fn add(&mut self, node: Node, state: State) {
         // A server closes the connection at a request that is too long for it, and all requests in
         // flight then fail alike. So a large znode is sent alone.
-        let is_large = node.data.as_ref().is_some_and(|data| data.len() >= LARGE_BYTES);
+        let is_large = node.data.as_ref().is_some_and(|data| data.len() >= LARGE_REQUEST_BYTES);
         while self.in_flight.is_full() || (is_large && !self.in_flight.is_empty()) {
             self.take();
         }
@@ -224,7 +224,7 @@ impl Importer<'_> {
             State::Exists(acl) => self.keep_or_replace(&path, &node, acl),
         }
         if is_large {
-            self.take_all();
+            self.await_all();
         }
     }
 
@@ -246,7 +246,7 @@ impl Importer<'_> {
         }
     }
 
-    fn take_all(&mut self) {
+    fn await_all(&mut self) {
         while !self.in_flight.is_empty() {
             self.take();
         }

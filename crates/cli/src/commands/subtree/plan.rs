@@ -1,11 +1,11 @@
 //! Compares an export with the server's znodes before an import writes, and for `--dry-run`. It
 //! only reads, so it cannot tell whether the server would permit the writes.
 
-use super::report::MAX_NAMED;
+use super::report::MAX_LISTED_ZNODES;
 use super::target;
-use super::window::Window;
+use super::window::RequestWindow;
 use crate::commands::Context;
-use crate::commands::sequences::{Sequences, children_ever};
+use crate::commands::sequences::{SequenceCounters, children_created};
 use crate::export::{Kind, Node};
 use crate::failure::{CallError, Failure};
 use crate::text;
@@ -71,10 +71,10 @@ pub struct Plan<'a> {
     on_existing: OnExisting,
     keeps_acls: bool,
     is_dry_run: bool,
-    in_flight: Window<(String, Node, Pending, Pending)>,
+    in_flight: RequestWindow<(String, Node, Pending, Pending)>,
     /// One for each znode that is not ephemeral, in the order of the file.
     states: Vec<State>,
-    sequences: Sequences,
+    sequences: SequenceCounters,
     /// The counters that parents would have once the znodes are created, if they are not 0.
     counters: BTreeMap<String, u64>,
     /// The paths that were compared, and the parents that were looked up.
@@ -110,9 +110,9 @@ impl<'a> Plan<'a> {
             on_existing,
             keeps_acls,
             is_dry_run,
-            in_flight: Window::for_reads(),
+            in_flight: RequestWindow::for_reads(),
             states: Vec::new(),
-            sequences: Sequences::default(),
+            sequences: SequenceCounters::default(),
             counters: BTreeMap::new(),
             known: HashSet::new(),
             unreadable: HashSet::new(),
@@ -149,7 +149,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Completes the comparison.
-    pub fn take_all(&mut self) -> Result<(), Failure> {
+    pub fn await_all(&mut self) -> Result<(), Failure> {
         while !self.in_flight.is_empty() {
             self.take()?;
         }
@@ -178,7 +178,7 @@ impl<'a> Plan<'a> {
         if !is_root {
             self.first_existing.get_or_insert_with(|| path.clone());
         }
-        let would = match self.on_existing {
+        let action = match self.on_existing {
             OnExisting::Replace if !differences.is_empty() => {
                 self.replaced += 1;
                 self.sequences.note_change(&path, 0);
@@ -198,9 +198,9 @@ impl<'a> Plan<'a> {
             }
         };
         if self.is_dry_run {
-            self.context.say(
-                || line(would, &path, &differences),
-                || json!({"would": would, "path": path, "differences": differences}),
+            self.context.print_result(
+                || line(action, &path, &differences),
+                || json!({"would": action, "path": path, "differences": differences}),
             );
         }
         Ok(())
@@ -227,7 +227,7 @@ impl<'a> Plan<'a> {
         *self.counters.entry(parent.to_owned()).or_default() += 1;
         if self.is_dry_run {
             let bytes = node.data.as_ref().map_or(0, Vec::len);
-            self.context.say(
+            self.context.print_result(
                 || format!("create   {path}  ({bytes} bytes)"),
                 || json!({"would": "create", "path": path, "dataLength": bytes}),
             );
@@ -241,8 +241,8 @@ impl<'a> Plan<'a> {
 
     /// Notes what matters for the children of an existing znode.
     fn note_stat(&mut self, path: &str, stat: &Stat) {
-        if children_ever(stat) > 0 {
-            self.counters.insert(path.to_owned(), children_ever(stat));
+        if children_created(stat) > 0 {
+            self.counters.insert(path.to_owned(), children_created(stat));
         }
         if matches!(Kind::of(stat.ephemeral_owner), Kind::Ephemeral(_)) {
             self.ephemerals.insert(path.to_owned());
@@ -298,7 +298,7 @@ impl<'a> Plan<'a> {
     /// Warns of what the import can neither check nor change.
     pub fn warn(&self) {
         let warn = |text: String| self.context.console.error(&format!("Warning: {text}"));
-        for (path, kind) in self.transient.iter().take(MAX_NAMED) {
+        for (path, kind) in self.transient.iter().take(MAX_LISTED_ZNODES) {
             let kind = match kind {
                 Kind::Container => "a container".to_owned(),
                 Kind::Ttl(ttl_ms) => format!("a znode with a TTL of {ttl_ms} ms"),
@@ -306,10 +306,10 @@ impl<'a> Plan<'a> {
             };
             warn(format!("{path} stays {kind}, unlike in the export, so the server may delete it"));
         }
-        if self.transient.len() > MAX_NAMED {
+        if self.transient.len() > MAX_LISTED_ZNODES {
             warn(format!(
                 "{} more znodes keep a type that differs from the export",
-                self.transient.len() - MAX_NAMED
+                self.transient.len() - MAX_LISTED_ZNODES
             ));
         }
         if self.masked > 0 {
@@ -322,13 +322,13 @@ impl<'a> Plan<'a> {
     }
 
     /// Returns what the import needs, or prints why it must not start.
-    pub fn approve(self) -> Result<(Vec<State>, Sequences), Failure> {
+    pub fn approve(self) -> Result<(Vec<State>, SequenceCounters), Failure> {
         if let Some((parent, cause)) = self.bad_parent {
             let (key, code) = match cause {
                 BadParent::Missing => ("missingParent", ErrorCode::NO_NODE),
                 BadParent::Ephemeral => ("ephemeralParent", ErrorCode::NO_CHILDREN_FOR_EPHEMERALS),
             };
-            self.context.say(
+            self.context.print_result(
                 || format!("Nothing was imported: {}", cause.text(&parent)),
                 || json!({"path": self.root, "created": 0, key: parent}),
             );
@@ -339,7 +339,7 @@ impl<'a> Plan<'a> {
             return Ok((self.states, self.sequences));
         }
         let text = || {
-            let named = self.conflicts.iter().take(MAX_NAMED);
+            let named = self.conflicts.iter().take(MAX_LISTED_ZNODES);
             let lines: Vec<String> =
                 named.map(|(path, parts)| line("exists", path, parts)).collect();
             format!(
@@ -347,7 +347,7 @@ impl<'a> Plan<'a> {
                 lines.join("\n")
             )
         };
-        self.context.say(text, || {
+        self.context.print_result(text, || {
             let paths: Vec<&String> = self.conflicts.iter().map(|(path, _)| path).collect();
             json!({"path": self.root, "created": 0, "conflicts": paths})
         });
@@ -358,13 +358,13 @@ impl<'a> Plan<'a> {
     /// Prints the counters and the sum of a dry run. Fails if the import would.
     pub fn print(self, max_children: u64) -> Result<(), Failure> {
         let (mut raised, mut children) = (0, 0);
-        for (path, wanted) in self.sequences.wanted() {
+        for (path, wanted) in self.sequences.targets() {
             let next = self.counters.get(path).copied().unwrap_or(0);
             let is_exempt = self.unreadable.contains(path) && !self.sequences.may_lag(path);
             if u64::from(wanted) > next && !is_exempt {
                 raised += 1;
                 children += u64::from(wanted) - next;
-                self.context.say(
+                self.context.print_result(
                     || format!("counter  {path}  (from {next} to {wanted})"),
                     || json!({"would": "raise", "path": path, "from": next, "to": wanted}),
                 );
@@ -373,7 +373,7 @@ impl<'a> Plan<'a> {
         let Self { root, created, replaced, unchanged, skipped, .. } = self;
         let (needs_all, conflicts) = (children > max_children, self.conflicts.len());
         let rewritten = if self.on_existing == OnExisting::Replace { unchanged } else { 0 };
-        self.context.say(
+        self.context.print_result(
             || {
                 let limit = if needs_all { " Raising all of them needs -s." } else { "" };
                 let rewrite = match rewritten {
@@ -410,10 +410,10 @@ impl<'a> Plan<'a> {
     }
 }
 
-fn line(would: &str, path: &str, differences: &[&str]) -> String {
+fn line(action: &str, path: &str, differences: &[&str]) -> String {
     match differences {
-        ["unreadable"] => format!("{would:8} {path}  (no read permission)"),
-        _ => format!("{would:8} {path}  (different {})", differences.join(" and ")),
+        ["unreadable"] => format!("{action:8} {path}  (no read permission)"),
+        _ => format!("{action:8} {path}  (different {})", differences.join(" and ")),
     }
 }
 

@@ -2,14 +2,14 @@
 //! failure it separates failed requests from those whose outcome is unknown.
 
 use crate::commands::Context;
-use crate::commands::sequences::Behind;
+use crate::commands::sequences::LaggingCounter;
 use crate::export::Node;
 use crate::failure::{CallError, Failure};
 use oxkeeper_proto::ErrorCode;
 use serde_json::{Value, json};
 
 /// The number of znodes that a text names. JSON names all.
-pub const MAX_NAMED: usize = 20;
+pub const MAX_LISTED_ZNODES: usize = 20;
 
 /// The results of the znodes that an import has reached, which are the first ones of its file.
 pub struct Report<'a> {
@@ -47,7 +47,7 @@ impl<'a> Report<'a> {
             .into_iter()
             .any(|code| error.is(code));
         let bytes = node.data.as_ref().map_or(0, Vec::len);
-        let failure = Failure::from(error).explained_by_length(bytes);
+        let failure = Failure::from(error).with_size_hint(bytes);
         self.failed.push(Failed { path: path.to_owned(), operation, is_unknown, failure });
     }
 
@@ -57,10 +57,10 @@ impl<'a> Report<'a> {
     }
 
     /// Prints the summary of a complete import.
-    pub fn print(&self, context: &Context<'_>, behind: &[Behind]) {
-        let mut summary = self.summary_value();
-        summary["sequencesBehind"] = behind.iter().map(|behind| behind.path.as_str()).collect();
-        context.say(|| self.summary_text(), || summary);
+    pub fn print(&self, context: &Context<'_>, lagging: &[LaggingCounter]) {
+        let mut summary = self.summary_json();
+        summary["sequencesBehind"] = lagging.iter().map(|lagging| lagging.path.as_str()).collect();
+        context.print_result(|| self.summary_text(), || summary);
     }
 
     /// Prints what a failed import has done, and returns the failure with the way to continue.
@@ -72,9 +72,9 @@ impl<'a> Report<'a> {
         let unknown = self.failed.iter().filter(|failed| failed.is_unknown).count();
         let text = || {
             let mut lines: Vec<String> =
-                self.failed.iter().take(MAX_NAMED).map(Failed::line).collect();
-            if self.failed.len() > MAX_NAMED {
-                lines.push(format!("and {} more", self.failed.len() - MAX_NAMED));
+                self.failed.iter().take(MAX_LISTED_ZNODES).map(Failed::line).collect();
+            if self.failed.len() > MAX_LISTED_ZNODES {
+                lines.push(format!("and {} more", self.failed.len() - MAX_LISTED_ZNODES));
             }
             lines.push(self.summary_text());
             lines.push(format!(
@@ -84,8 +84,8 @@ impl<'a> Report<'a> {
             ));
             lines.join("\n")
         };
-        context.say(text, || {
-            let mut summary = self.summary_value();
+        context.print_result(text, || {
+            let mut summary = self.summary_json();
             summary["incomplete"] = true.into();
             summary["notAttempted"] = not_attempted.into();
             for (key, is_unknown) in [("failed", false), ("unknown", true)] {
@@ -114,7 +114,7 @@ impl<'a> Report<'a> {
         )
     }
 
-    fn summary_value(&self) -> Value {
+    fn summary_json(&self) -> Value {
         let Self { root, created, replaced, ephemerals, kept, .. } = self;
         let mut summary =
             json!({"path": root, "created": created, "replaced": replaced, "skipped": ephemerals});

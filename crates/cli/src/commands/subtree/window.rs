@@ -9,14 +9,14 @@ const MAX_BYTES: usize = 16 << 20;
 const FIRST_REPLY_BYTES: usize = 1 << 20;
 
 /// The znodes whose replies are awaited, oldest first.
-pub struct Window<T> {
+pub struct RequestWindow<T> {
     entries: VecDeque<(T, usize)>,
     bytes: usize,
     /// The length of a reply is unknown when its request is sent, so recent ones stand for it.
     reply_bytes: usize,
 }
 
-impl<T> Window<T> {
+impl<T> RequestWindow<T> {
     pub fn for_writes() -> Self {
         Self { entries: VecDeque::new(), bytes: 0, reply_bytes: 0 }
     }
@@ -56,9 +56,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_data_and_long_replies_narrow_the_window() {
+    fn large_znodes_reduce_the_requests_in_flight() {
         for (bytes, reply_bytes, expected) in [(10, 100, 256), (1 << 20, 100, 8), (0, 2 << 20, 8)] {
-            let mut window = Window::for_reads();
+            let mut window = RequestWindow::for_reads();
             (0..20).for_each(|_| window.note_reply(reply_bytes));
             for _ in 0..2 {
                 while !window.is_full() {

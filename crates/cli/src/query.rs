@@ -27,9 +27,9 @@ fn host_and_port(server: &str) -> io::Result<(&str, u16)> {
 ///
 /// # Errors
 /// The server cannot be reached, or does not answer in time.
-pub fn word(server: &str, word: &str) -> io::Result<String> {
+pub fn four_letter(server: &str, command: &str) -> io::Result<String> {
     let (host, port) = host_and_port(server)?;
-    oxkeeper_driver::ask_host(&Security::of_process(), host, port, word, TIMEOUT)
+    oxkeeper_driver::ask_host(&Security::of_process(), host, port, command, TIMEOUT)
 }
 
 /// Sends a request to `host:port`, and returns what comes until the server closes the connection.
@@ -63,7 +63,7 @@ impl AdminServer {
     ///
     /// # Errors
     /// Nothing answers on its port, or the AdminServer of another server.
-    pub fn of(server: &str, admin: &AdminPort) -> io::Result<Self> {
+    pub fn find(server: &str, admin: &AdminPort) -> io::Result<Self> {
         let (host, client_port) = server.rsplit_once(':').unwrap_or((server, "2181"));
         let mut found =
             Self { address: format!("{host}:{}", admin.port), security: Security::default() };
@@ -72,7 +72,7 @@ impl AdminServer {
                 found.security = admin.security.clone();
                 found.command("configuration")?
             }
-            answer => answer?,
+            response => response?,
         };
         let ports: Vec<i32> =
             configuration.client_port.into_iter().chain(configuration.secure_client_port).collect();
@@ -118,18 +118,18 @@ impl AdminServer {
 
 /// Sends `hlth`. ZooKeeper does not know the command and closes the connection.
 pub fn health(server: &str) -> Option<Health> {
-    Health::read(&word(server, "hlth").ok()?)
+    Health::read(&four_letter(server, "hlth").ok()?)
 }
 
 /// Finds out why a server that accepts connections opens no session. The client protocol cannot
 /// tell the reason.
-pub fn why_no_session(server: &str) -> String {
-    let answer = match word(server, "srvr") {
-        Ok(answer) => answer,
+pub fn diagnose_session_failure(server: &str) -> String {
+    let response = match four_letter(server, "srvr") {
+        Ok(response) => response,
         // A web server waits for the rest of its request.
         Err(_)
             if exchange(&Security::default(), server, "GET / HTTP/1.0\r\n\r\n")
-                .is_ok_and(|answer| answer.starts_with("HTTP/")) =>
+                .is_ok_and(|response| response.starts_with("HTTP/")) =>
         {
             String::new()
         }
@@ -140,8 +140,10 @@ pub fn why_no_session(server: &str) -> String {
             );
         }
     };
-    let is_serving = Srvr(&answer).mode().is_some();
-    if !is_serving && !Srvr(&answer).is_not_serving() && !answer.contains("is not executed because")
+    let is_serving = Srvr(&response).mode().is_some();
+    if !is_serving
+        && !Srvr(&response).is_not_serving()
+        && !response.contains("is not executed because")
     {
         return format!(
             "{server} does not speak ZooKeeper: is this the client port? (secureClientPort needs \
@@ -182,7 +184,7 @@ mod tests {
     }
 
     /// Serves each connection with the answer to its request, and returns `host:port`.
-    fn serve(answer: impl Fn(&str) -> String + Send + 'static) -> String {
+    fn serve(response: impl Fn(&str) -> String + Send + 'static) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("bound");
         thread::spawn(move || {
@@ -190,14 +192,14 @@ mod tests {
                 let mut request = [0; 512];
                 let length = stream.read(&mut request).unwrap_or(0);
                 let _ = stream
-                    .write_all(answer(&String::from_utf8_lossy(&request[..length])).as_bytes());
+                    .write_all(response(&String::from_utf8_lossy(&request[..length])).as_bytes());
             }
         });
         address.to_string()
     }
 
     #[test]
-    fn the_cause_is_named() {
+    fn session_failure_is_diagnosed() {
         let no_quorum = r#"{"verdict":"critical","summary":"not serving: no quorum","findings":[{"remedy":"start them"}]}"#;
         let full =
             r#"{"verdict":"critical","summary":"the disk is full: reads only","findings":[]}"#;
@@ -211,14 +213,15 @@ mod tests {
             (mode, full, "is up, but the disk is full: reads only"),
             (mode, r#"{"verdict":"well"}"#, "did not accept the session"),
         ] {
-            let server = serve(move |word| if word == "hlth" { health } else { srvr }.to_owned());
-            let why = why_no_session(&server);
+            let server =
+                serve(move |command| if command == "hlth" { health } else { srvr }.to_owned());
+            let why = diagnose_session_failure(&server);
             assert!(why.starts_with(&server) && why.contains(cause), "{srvr:?}: {why}");
         }
     }
 
     #[test]
-    fn a_web_server_is_known_by_its_answer() {
+    fn http_port_is_recognised_by_its_response() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let server = listener.local_addr().expect("bound").to_string();
         thread::spawn(move || {
@@ -235,12 +238,12 @@ mod tests {
                 });
             }
         });
-        let why = why_no_session(&server);
+        let why = diagnose_session_failure(&server);
         assert!(why.contains("does not speak ZooKeeper"), "{why}");
     }
 
     #[test]
-    fn an_admin_server_belongs_to_one_server() {
+    fn admin_server_of_another_server_is_rejected() {
         let admin = port_of(&serve(|request| {
             assert!(request.starts_with("GET /commands/configuration HTTP/1.1\r\n"), "{request}");
             format!(
@@ -249,9 +252,9 @@ mod tests {
             )
         }));
         let at = |port| AdminPort { port, security: Security::default() };
-        assert!(AdminServer::of("127.0.0.1:2181", &at(admin)).is_ok());
+        assert!(AdminServer::find("127.0.0.1:2181", &at(admin)).is_ok());
         let other =
-            AdminServer::of("127.0.0.1:2182", &at(admin)).err().map(|error| error.to_string());
+            AdminServer::find("127.0.0.1:2182", &at(admin)).err().map(|error| error.to_string());
         assert_eq!(
             other,
             Some(format!(
@@ -259,7 +262,8 @@ mod tests {
             ))
         );
         assert!(
-            AdminServer::of("127.0.0.1:2181", &at(port_of(&serve(|_| "imok".to_owned())))).is_err()
+            AdminServer::find("127.0.0.1:2181", &at(port_of(&serve(|_| "imok".to_owned()))))
+                .is_err()
         );
     }
 }

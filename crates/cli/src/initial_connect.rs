@@ -4,8 +4,8 @@
 //! attempt. Without this wait, a single command would fail at random whenever one listed server is
 //! down. Connection errors are reported only if all attempts fail.
 
-use crate::ask;
 use crate::console::Console;
+use crate::query;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_driver::client::{Level, State};
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ use std::time::Duration;
 const ALL_HAVE_FAILED: &str = "Delaying connection";
 
 /// Follows the events and the log of a session until it has a connection.
-pub struct FirstRound {
+pub struct InitialConnect {
     progress: Mutex<Progress>,
     changed: Condvar,
     console: Arc<Console>,
@@ -34,7 +34,7 @@ struct Progress {
     reported: BTreeSet<String>,
 }
 
-impl FirstRound {
+impl InitialConnect {
     /// Creates the state of a session that has not tried yet.
     pub fn new(console: Arc<Console>) -> Self {
         Self { progress: Mutex::default(), changed: Condvar::new(), console }
@@ -93,9 +93,9 @@ impl FirstRound {
     }
 
     /// Waits for a connection, through any number of rounds. Returns whether there is one.
-    pub fn wait_for_connection(&self, at_most: Duration) -> bool {
+    pub fn wait_for_connection(&self, timeout: Duration) -> bool {
         let is_open = |progress: &mut Progress| !progress.has_connected && !progress.has_ended;
-        let waited = self.changed.wait_timeout_while(self.progress(), at_most, is_open);
+        let waited = self.changed.wait_timeout_while(self.progress(), timeout, is_open);
         let (mut progress, _) = unpoisoned(waited);
         if !progress.has_connected {
             self.report(&mut progress);
@@ -121,7 +121,7 @@ fn reason(line: &str) -> String {
         .and_then(|(server, rest)| Some((server, rest.split_once('(')?.1.split_once(')')?.0)));
     match system {
         // The connection was made, and ended without a session.
-        Some((server, "Success" | "Host is down")) => ask::why_no_session(server),
+        Some((server, "Success" | "Host is down")) => query::diagnose_session_failure(server),
         Some((server, text)) => format!("{server}: {text}"),
         None => line.to_owned(),
     }
@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reasons_are_short() {
+    fn connection_errors_are_shortened() {
         for (line, short) in [
             (
                 "Socket 127.0.0.1:1 zk retcode=-4, errno=111(Connection refused): server refused",
