@@ -60,12 +60,12 @@ pub struct OptionTable {
     /// The options.
     pub rows: &'static [CliOption],
     /// How many of them may be given.
-    pub choice: Choice,
+    pub exclusivity: Exclusivity,
 }
 
 /// How many options may be given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Choice {
+pub enum Exclusivity {
     /// Any number of options.
     Free,
     /// At most one option.
@@ -77,7 +77,7 @@ pub enum Choice {
 impl OptionTable {
     /// Creates a table of options that may all be given.
     pub const fn free(rows: &'static [CliOption]) -> Self {
-        Self { rows, choice: Choice::Free }
+        Self { rows, exclusivity: Exclusivity::Free }
     }
 
     /// Parses a command line.
@@ -96,7 +96,7 @@ impl OptionTable {
 
         let required = self.rows.iter().filter(|row| row.is_required && !parsed.has(row.name));
         let mut missing: Vec<String> = required.map(|row| row.name.to_owned()).collect();
-        if self.choice == Choice::ExactlyOne && parsed.options.is_empty() {
+        if self.exclusivity == Exclusivity::ExactlyOne && parsed.options.is_empty() {
             let all: Vec<String> =
                 self.rows.iter().map(|row| format!("-{} {}", row.name, row.description)).collect();
             missing.push(format!("[{}]", all.join(", ")));
@@ -274,7 +274,7 @@ impl Parser<'_> {
 
     fn option(&mut self, row: &CliOption) -> Result<(), ParseError> {
         self.check_value()?;
-        if self.table.choice != Choice::Free
+        if self.table.exclusivity != Exclusivity::Free
             && let Some(&(earlier, _)) =
                 self.parsed.options.iter().find(|(name, _)| *name != row.name)
         {
@@ -304,8 +304,8 @@ fn without_quotes(text: &str) -> &str {
     }
 }
 
-/// Returns whether Java's `Double.parseDouble` accepts a token. It is then a value, even if it looks
-/// like an option.
+/// Returns whether Java's `Double.parseDouble` accepts a token. It is then a value, even if it
+/// looks like an option.
 fn is_java_number(token: &str) -> bool {
     let token = token.trim_matches(|c| c <= ' ');
     let digits = token.strip_prefix(['-', '+']).unwrap_or(token);
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_have_the_texts_of_commons_cli() {
+    fn error_messages_match_commons_cli() {
         for (line, text) in [
             ("get -z /a", "UnrecognizedOptionException: Unrecognized option: -z"),
             ("get -sz /a", "UnrecognizedOptionException: Unrecognized option: -sz"),
@@ -393,9 +393,9 @@ mod tests {
     }
 
     #[test]
-    fn one_of_a_group() {
+    fn options_of_a_group_are_mutually_exclusive() {
         const ROWS: &[CliOption] = &[row("n", true), row("B", true)];
-        let table = OptionTable { rows: ROWS, choice: Choice::ExactlyOne };
+        let table = OptionTable { rows: ROWS, exclusivity: Exclusivity::ExactlyOne };
         assert!(table.parse(&tokens("setquota -n 3 -n 4 /a")).is_ok());
         for (line, text) in [
             (
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn help_is_a_column() {
+    fn help_descriptions_are_aligned() {
         assert_eq!(
             TABLE.help(),
             " -add <arg>   text\n -s           text\n -v <arg>     text\n -w           text\n"

@@ -12,7 +12,7 @@ use crate::zone::Zone;
 ///
 /// `jiff` ends at the year 9999, but a corrupt log or a foreign server may hold any time, and Java
 /// prints them all. Such times are moved into its range by whole cycles.
-pub(crate) const CYCLE_SECONDS: i64 = 146_097 * 86_400;
+pub(crate) const GREGORIAN_CYCLE_SECONDS: i64 = 146_097 * 86_400;
 
 /// Short names of the months, January first.
 pub const MONTHS: [&str; 12] =
@@ -43,7 +43,10 @@ pub struct Civil {
 impl Civil {
     /// Converts from seconds since 1970-01-01 00:00.
     pub fn from_epoch_seconds(seconds: i64) -> Self {
-        let (cycles, rest) = (seconds.div_euclid(CYCLE_SECONDS), seconds.rem_euclid(CYCLE_SECONDS));
+        let (cycles, rest) = (
+            seconds.div_euclid(GREGORIAN_CYCLE_SECONDS),
+            seconds.rem_euclid(GREGORIAN_CYCLE_SECONDS),
+        );
         let time = Offset::UTC.to_datetime(Timestamp::from_second(rest).expect("before 2370"));
         Self {
             year: i64::from(time.year()) + 400 * cycles,
@@ -128,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn every_day_of_eight_centuries_follows_the_previous_one() {
+    fn dates_are_consecutive_over_eight_centuries() {
         let mut before = Civil::from_epoch_seconds(-86_400 * 200_000);
         for day in -199_999..100_000 {
             let next = Civil::from_epoch_seconds(day * 86_400);

@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn system_errors_lose_their_number() {
+    fn os_error_number_is_removed_from_messages() {
         assert_eq!(system_text(std::io::Error::from_raw_os_error(2)), "No such file or directory");
         assert_eq!(system_text("no number (really)"), "no number (really)");
     }

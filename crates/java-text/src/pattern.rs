@@ -85,7 +85,7 @@ impl Pattern {
     }
 
     /// Replaces the first match, or each one.
-    pub fn replace(&self, text: &str, to: &str, is_repeated: bool) -> Result<String, MatchError> {
+    pub fn replace(&self, text: &str, to: &str, replaces_all: bool) -> Result<String, MatchError> {
         let (mut changed, mut copied, mut from) = (String::new(), 0, Some(0));
         while let Some(start) = from
             && let Some(groups) = self.search(text, start)?
@@ -96,7 +96,7 @@ impl Pattern {
             copied = found.end();
             // Unlike Rust's iterators, Java finds an empty match right behind another match.
             from = match text[copied..].chars().next() {
-                _ if !is_repeated => None,
+                _ if !replaces_all => None,
                 _ if found.start() < found.end() => Some(copied),
                 next => next.map(|next| copied + next.len_utf8()),
             };

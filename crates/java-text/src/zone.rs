@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use jiff::Timestamp;
 use jiff::tz::{Offset, TimeZone};
 
-use crate::date::CYCLE_SECONDS;
+use crate::date::GREGORIAN_CYCLE_SECONDS;
 
 /// The directory of the compiled zones.
 const ZONES: &str = "/usr/share/zoneinfo";
@@ -20,21 +20,21 @@ pub struct Zone {
 }
 
 /// The zone set by [`Zone::set_local`].
-static OF_PROCESS: OnceLock<Zone> = OnceLock::new();
+static LOCAL_ZONE: OnceLock<Zone> = OnceLock::new();
 
 impl Zone {
     /// Sets the local zone of the process by its Java name (`user.timezone`). Returns false for an
     /// unknown name, which sets UTC, as in Java.
     pub fn set_local(name: &str) -> bool {
-        let zone = Self::of_java(name);
+        let zone = Self::from_java_name(name);
         let is_known = zone.is_some();
-        let _ = OF_PROCESS.set(zone.unwrap_or_else(Self::utc));
+        let _ = LOCAL_ZONE.set(zone.unwrap_or_else(Self::utc));
         is_known
     }
 
     /// Returns the zone of a region, or of an offset such as `GMT+2` or `GMT-03:30`. Positive
     /// offsets are east of Greenwich, unlike in `TZ`.
-    fn of_java(name: &str) -> Option<Self> {
+    fn from_java_name(name: &str) -> Option<Self> {
         let Some(offset) = name.strip_prefix("GMT").filter(|offset| !offset.is_empty()) else {
             return Self::named(name);
         };
@@ -48,8 +48,8 @@ impl Zone {
             None if digits.len() > 2 => digits.split_at_checked(digits.len() - 2)?,
             None => (digits, "0"),
         };
-        let number = |text: &str, most: i32| {
-            text.parse::<i32>().ok().filter(|number| (0..=most).contains(number))
+        let number = |text: &str, max: i32| {
+            text.parse::<i32>().ok().filter(|number| (0..=max).contains(number))
         };
         let offset_seconds = east * (number(hours, 23)? * 3600 + number(minutes, 59)? * 60);
         let rules = TimeZone::fixed(Offset::from_seconds(offset_seconds).ok()?);
@@ -64,7 +64,7 @@ impl Zone {
     /// Returns the local zone: the one set by [`Self::set_local`], or that of `TZ`, or that of
     /// `/etc/localtime`, or UTC.
     pub fn local() -> Self {
-        if let Some(zone) = OF_PROCESS.get() {
+        if let Some(zone) = LOCAL_ZONE.get() {
             return zone.clone();
         }
         let named = match std::env::var("TZ") {
@@ -120,11 +120,11 @@ impl Zone {
 /// Returns a time in the range of `jiff` at which every zone has the same offset as at the given
 /// one. Beyond the years -2030 and 5970 no zone lists changes, and only yearly rules apply.
 fn timestamp(epoch_seconds: i64) -> Timestamp {
-    const FAR: i64 = 10 * CYCLE_SECONDS;
-    let seconds = if (-FAR..=FAR).contains(&epoch_seconds) {
+    const MAX_SECONDS: i64 = 10 * GREGORIAN_CYCLE_SECONDS;
+    let seconds = if (-MAX_SECONDS..=MAX_SECONDS).contains(&epoch_seconds) {
         epoch_seconds
     } else {
-        epoch_seconds.signum() * FAR + epoch_seconds % CYCLE_SECONDS
+        epoch_seconds.signum() * MAX_SECONDS + epoch_seconds % GREGORIAN_CYCLE_SECONDS
     };
     Timestamp::from_second(seconds).expect("between the years -2430 and 6370")
 }
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_print_as_in_java() {
+    fn posix_tz_rules_format_dates_as_in_java() {
         for (rule, expected) in [
             (
                 "UTC0",
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn summer_time_begins_and_ends_at_its_second() {
+    fn daylight_saving_time_changes_at_the_exact_second() {
         let berlin = Zone::from_rule("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
         // 2026-03-29 01:00 UTC and 2026-10-25 01:00 UTC.
         for (change, before, after) in [(1_774_746_000, 3600, 7200), (1_792_890_000, 7200, 3600)] {
@@ -227,10 +227,10 @@ mod tests {
     }
 
     #[test]
-    fn rules_hold_at_any_time() {
+    fn posix_tz_rules_apply_to_extreme_timestamps() {
         let berlin = Zone::from_rule("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
         for cycles in [-1_000_000, -11, 11, 1_000_000] {
-            let change = 1_774_746_000 + cycles * CYCLE_SECONDS;
+            let change = 1_774_746_000 + cycles * GREGORIAN_CYCLE_SECONDS;
             assert_eq!([change - 1, change].map(|at| berlin.offset_seconds(at)), [3600, 7200]);
         }
         for extreme in [i64::MIN, i64::MAX] {
@@ -239,14 +239,17 @@ mod tests {
     }
 
     #[test]
-    fn offsets_of_java_are_east_of_greenwich() {
+    fn positive_java_offsets_are_east_of_greenwich() {
         for (name, offset_seconds) in
             [("GMT+5", 18_000), ("GMT-03:30", -12_600), ("GMT+0530", 19_800), ("GMT+0", 0)]
         {
-            assert_eq!(Zone::of_java(name).expect(name).at(0), (offset_seconds, name.to_owned()));
+            assert_eq!(
+                Zone::from_java_name(name).expect(name).at(0),
+                (offset_seconds, name.to_owned())
+            );
         }
         for wrong in ["GMT+24", "GMT+1:60", "GMT5", "No/Where"] {
-            assert_eq!(Zone::of_java(wrong), None, "{wrong}");
+            assert_eq!(Zone::from_java_name(wrong), None, "{wrong}");
         }
     }
 
@@ -274,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn compiled_zones_are_parsed() {
+    fn tzif_files_are_parsed() {
         let zone = Zone::from_file(&compiled("CET-1CEST,M3.5.0,M10.5.0/3")).expect("a zone");
         assert_eq!(zone.at(999_999), (1172, "LMT".to_owned()));
         assert_eq!(zone.at(1_000_000), (3600, "CET".to_owned()));
@@ -284,16 +287,16 @@ mod tests {
     }
 
     #[test]
-    fn damaged_zones_cause_no_panic() {
+    fn corrupt_tzif_files_do_not_panic() {
         let file = compiled("CET-1CEST,M3.5.0,M10.5.0/3");
         for length in 0..file.len() {
             let _ = Zone::from_file(&file[..length]).map(|zone| zone.at(0));
         }
         for place in 0..file.len() {
             for value in [0, 1, 0x7f, 0xff] {
-                let mut damaged = file.clone();
-                damaged[place] = value;
-                let _ = Zone::from_file(&damaged).map(|zone| zone.at(2_000_000));
+                let mut corrupt = file.clone();
+                corrupt[place] = value;
+                let _ = Zone::from_file(&corrupt).map(|zone| zone.at(2_000_000));
             }
         }
         assert_eq!(Zone::from_file(b"TZif"), None);

@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_committed_files_are_what_the_idl_says() {
+    fn generated_c_files_are_up_to_date() {
         let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
         let idl = std::fs::read_to_string(format!("{root}/crates/proto/zookeeper.jute")).unwrap();
         let file = crate::parse(&idl).unwrap();
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vector_stands_before_the_first_record_that_has_it() {
+    fn vector_type_is_declared_before_its_first_use() {
         let file = crate::parse(
             "module m { class A { int a; } class B { vector<A> many; vector<A> more; } }",
         )

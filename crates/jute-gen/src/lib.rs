@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn runs_of_capitals_are_words() {
+    fn acronyms_are_camel_cased_in_rust_names() {
         for (jute, rust) in [
             ("ACL", "Acl"),
             ("GetSASLRequest", "GetSaslRequest"),
@@ -372,13 +372,13 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_named_with_its_place() {
+    fn syntax_error_reports_its_position() {
         let error = parse("module m {\n class A { real x; } }").err().unwrap().to_string();
         assert!(error.starts_with("line 2, column 12: not a jute type"), "{error}");
     }
 
     #[test]
-    fn the_committed_records_are_what_the_idl_says() {
+    fn generated_rust_records_are_up_to_date() {
         let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../proto");
         let idl = std::fs::read_to_string(format!("{root}/zookeeper.jute")).unwrap();
         let committed = std::fs::read_to_string(format!("{root}/src/records.rs")).unwrap();

@@ -2,8 +2,8 @@
 //! clients establish with them.
 
 use crate::library::{
-    Buffer, CallError, Calls, Handle, KeyValue, Library, MECHANISM, PRINCIPAL, SERVICE,
-    UNKNOWN_KEY_VERSION, UNKNOWN_PRINCIPAL,
+    Buffer, CallError, Handle, KRB5_MECHANISM, KeyValue, Library, LibraryGuard,
+    PRINCIPAL_NAME_TYPE, SERVICE_NAME_TYPE, UNKNOWN_KEY_VERSION, UNKNOWN_PRINCIPAL,
 };
 use crate::token::InitialToken;
 use crate::{KerberosError, replay, settings};
@@ -112,7 +112,7 @@ impl Acceptor {
             .as_deref()
             .ok_or(KerberosError::Incomplete("keyTab with useKeyTab=true"))?;
         let keytab = text(file)?;
-        let name = Owned::name(library, principal, &PRINCIPAL)?;
+        let name = Owned::name(library, principal, &PRINCIPAL_NAME_TYPE)?;
         let acquire = |name| {
             (library.open().and_then(|calls| calls.acquire_keys(name, &keytab)))
                 .map(|handle| Arc::new(Owned::new(library, handle, Kind::Credential)))
@@ -189,9 +189,10 @@ impl Initiator {
         // The library asks name servers for the host's own name, or appends the local domain.
         // Java's members take the host as it is written, so that name is tried if the KDC knows no
         // other.
-        let literal = Owned::name(self.library, &format!("{service}/{host}"), &PRINCIPAL).ok();
+        let literal =
+            Owned::name(self.library, &format!("{service}/{host}"), &PRINCIPAL_NAME_TYPE).ok();
         self.context_with(
-            Owned::name(self.library, &format!("{service}@{host}"), &SERVICE)?,
+            Owned::name(self.library, &format!("{service}@{host}"), &SERVICE_NAME_TYPE)?,
             literal,
         )
     }
@@ -199,7 +200,7 @@ impl Initiator {
     /// As [`Self::context`], for a principal `service/host@REALM` that is taken as it is: no name
     /// server is asked about its host.
     pub fn context_of(&self, principal: &str) -> Result<Box<dyn GssContext>, KerberosError> {
-        self.context_with(Owned::name(self.library, principal, &PRINCIPAL)?, None)
+        self.context_with(Owned::name(self.library, principal, &PRINCIPAL_NAME_TYPE)?, None)
     }
 
     fn context_with(
@@ -221,26 +222,26 @@ impl Initiator {
         let name = self
             .principal
             .as_deref()
-            .map(|name| Owned::name(self.library, name, &PRINCIPAL))
+            .map(|name| Owned::name(self.library, name, &PRINCIPAL_NAME_TYPE))
             .transpose()?;
         let name = name.as_ref().map_or(null_mut(), |name| name.handle);
         let calls = self.library.open()?;
-        let mut complaints = Vec::new();
+        let mut errors = Vec::new();
         for (index, source) in self.sources.iter().enumerate() {
             // Each time again, so that tickets are renewed before they expire.
             match source.acquire(&calls, name, needs_ticket || index + 1 < self.sources.len()) {
                 Ok(handle) => return Ok(Owned::new(self.library, handle, Kind::Credential)),
-                Err(complaint) => complaints.push(complaint.to_string()),
+                Err(complaint) => errors.push(complaint.to_string()),
             }
         }
-        Err(KerberosError::Library(complaints.join("; ")))
+        Err(KerberosError::Library(errors.join("; ")))
     }
 }
 
 impl Source {
     fn acquire(
         &self,
-        calls: &Calls,
+        calls: &LibraryGuard,
         name: Handle,
         needs_ticket: bool,
     ) -> Result<Handle, CallError> {
@@ -320,7 +321,7 @@ impl Context {
             step => step,
         };
         let step = step.or_else(|refusal| self.accept_with_any_key(token, keys).ok_or(refusal))?;
-        if step.is_open {
+        if step.is_established {
             // Only validated tokens are recorded, so strangers cannot fill the cache.
             let parsed = parsed.ok_or(Refusal::Malformed("not a DER-encoded Kerberos AP-REQ"));
             parsed
@@ -380,7 +381,7 @@ impl Context {
         }
     }
 
-    fn calls(&self) -> Result<Calls, Refusal> {
+    fn calls(&self) -> Result<LibraryGuard, Refusal> {
         Ok(self.credential.library.open()?)
     }
 
@@ -397,7 +398,7 @@ impl Context {
     fn advance(&mut self, token: &[u8]) -> Result<GssStep, Refusal> {
         let library = self.calls()?;
         let (mut minor, mut answer) = (0, Buffer::empty());
-        let token = Buffer::over(token);
+        let token = Buffer::borrowed(token);
         let context = &raw mut self.context.handle;
         let major = if let Side::Initiator { target, .. } = &self.side {
             // SAFETY: the pointers are to values that outlive the call, or null where that is
@@ -408,7 +409,7 @@ impl Context {
                     self.credential.handle,
                     context,
                     target.handle,
-                    &MECHANISM,
+                    &KRB5_MECHANISM,
                     FLAGS,
                     0,
                     null_mut(),
@@ -444,7 +445,7 @@ impl Context {
         library.check(major, minor)?;
         Ok(GssStep {
             token: Some(answer).filter(|answer| !answer.is_empty()),
-            is_open: major & CONTINUE_NEEDED == 0,
+            is_established: major & CONTINUE_NEEDED == 0,
         })
     }
 }
@@ -473,7 +474,7 @@ impl GssContext for Context {
                 self.open()?,
                 0,
                 0,
-                &Buffer::over(message),
+                &Buffer::borrowed(message),
                 null_mut(),
                 &mut wrapped,
             )
@@ -491,7 +492,7 @@ impl GssContext for Context {
             (library.gss_unwrap)(
                 &mut minor,
                 self.open()?,
-                &Buffer::over(token),
+                &Buffer::borrowed(token),
                 &mut message,
                 null_mut(),
                 null_mut(),
@@ -513,13 +514,13 @@ impl GssContext for Context {
 
 /// Returns a principal as the library shows it, with its realm.
 pub(crate) fn full_name(library: &'static Library, name: &str) -> Result<String, KerberosError> {
-    let name = Owned::name(library, name, &PRINCIPAL)?;
+    let name = Owned::name(library, name, &PRINCIPAL_NAME_TYPE)?;
     let mut full = Owned::new(library, null_mut(), Kind::Name);
     let calls = library.open()?;
     let (mut minor, mut shown) = (0, Buffer::empty());
     // SAFETY: the pointers are to values that outlive the call.
     let major = unsafe {
-        (calls.gss_canonicalize_name)(&mut minor, name.handle, &MECHANISM, &mut full.handle)
+        (calls.gss_canonicalize_name)(&mut minor, name.handle, &KRB5_MECHANISM, &mut full.handle)
     };
     calls.check(major, minor)?;
     // SAFETY: as above, or null where that is allowed.

@@ -8,17 +8,17 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-/// Number of uses under way, and [`ENDING`].
+/// Number of uses under way, and [`EXITING`].
 static USES: AtomicU32 = AtomicU32::new(0);
-const ENDING: u32 = 1 << 31;
+const EXITING: u32 = 1 << 31;
 
 /// How long the end waits for uses. Only calls that wait for a KDC take longer.
 const EXIT_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A use of the library, for which the end of the process waits.
-pub(crate) struct Use(());
+pub(crate) struct ExitGuard(());
 
-impl Use {
+impl ExitGuard {
     /// Returns `None` if the process is ending.
     pub fn begin() -> Option<Self> {
         // Fails only while the thread ends, and then it is counted already.
@@ -28,11 +28,11 @@ impl Use {
 
     fn count() -> Option<Self> {
         let in_use = Self(());
-        (USES.fetch_add(1, Ordering::SeqCst) & ENDING == 0).then_some(in_use)
+        (USES.fetch_add(1, Ordering::SeqCst) & EXITING == 0).then_some(in_use)
     }
 }
 
-impl Drop for Use {
+impl Drop for ExitGuard {
     fn drop(&mut self) {
         USES.fetch_sub(1, Ordering::SeqCst);
     }
@@ -48,7 +48,7 @@ thread_local! {
 
 impl Drop for Thread {
     fn drop(&mut self) {
-        match Use::count() {
+        match ExitGuard::count() {
             Some(in_use) => {
                 std::mem::forget(in_use);
                 set_round(1);
@@ -77,21 +77,21 @@ extern "C" fn round_is_over(round: *mut c_void) {
         // The library's data may come later in this round.
         set_round(2);
     } else {
-        drop(Use(()));
+        drop(ExitGuard(()));
     }
 }
 
 /// Makes the exit of the process wait until the library is no longer in use. Exit handlers run in
 /// reverse order, so call this after the library is loaded.
-pub(crate) fn watch() -> Result<(), KerberosError> {
+pub(crate) fn install_exit_handler() -> Result<(), KerberosError> {
     let mut key = 0;
     // SAFETY: the functions are this program's, and have the types that are asked for.
-    let is_watched = unsafe {
+    let is_installed = unsafe {
         libc::pthread_key_create(&mut key, Some(round_is_over)) == 0
             && on_exit(end, null_mut()) == 0
     };
     KEY.get_or_init(|| key);
-    if is_watched {
+    if is_installed {
         Ok(())
     } else {
         Err(KerberosError::Missing("cannot register an exit handler".to_owned()))
@@ -115,8 +115,8 @@ extern "C" fn end(status: c_int, _: *mut c_void) {
     // pthreads.
     // SAFETY: the key exists.
     let own = KEY.get().is_some_and(|key| !unsafe { libc::pthread_getspecific(*key) }.is_null());
-    let nobody_else = ENDING + u32::from(own);
-    USES.fetch_or(ENDING, Ordering::SeqCst);
+    let nobody_else = EXITING + u32::from(own);
+    USES.fetch_or(EXITING, Ordering::SeqCst);
     let begin = Instant::now();
     while USES.load(Ordering::SeqCst) != nobody_else {
         if begin.elapsed() >= EXIT_TIMEOUT {

@@ -53,7 +53,7 @@ impl fmt::Display for KerberosError {
                     f,
                     "Kerberos needs {}, which a statically linked binary cannot load; use the \
                      package for your distribution",
-                    library::NAME
+                    library::LIBRARY_NAME
                 )
             }
             Self::Missing(text) => {
@@ -61,7 +61,7 @@ impl fmt::Display for KerberosError {
                     f,
                     "Kerberos needs {}: {text}; install libgssapi-krb5-2 (Debian, Ubuntu) or \
                      krb5-libs (Fedora, Red Hat)",
-                    library::NAME
+                    library::LIBRARY_NAME
                 )
             }
             Self::Incomplete(what) => {
@@ -78,7 +78,7 @@ impl fmt::Display for KerberosError {
 #[must_use]
 pub fn set_configuration(file: &Path) -> bool {
     let file = file.display().to_string();
-    Settings::of(&|name| (name == settings::FILE).then(|| file.clone())).apply()
+    Settings::of(&|name| (name == settings::KRB5_CONF_PROPERTY).then(|| file.clone())).apply()
 }
 
 impl Kerberos {

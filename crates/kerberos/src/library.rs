@@ -9,7 +9,7 @@ use std::ptr::{null, null_mut};
 use std::sync::OnceLock;
 
 /// The library's file. Heimdal's has another name, and lacks what reads a keytab by its path.
-pub(crate) const NAME: &str = "libgssapi_krb5.so.2";
+pub(crate) const LIBRARY_NAME: &str = "libgssapi_krb5.so.2";
 
 /// A name, a credential or a context of the library.
 pub(crate) type Handle = *mut c_void;
@@ -58,12 +58,14 @@ const fn oid(bytes: &'static [u8]) -> Oid {
 }
 
 /// 1.2.840.113554.1.2.2, Kerberos 5.
-pub(crate) static MECHANISM: Oid = oid(&[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 0x01, 0x02, 0x02]);
+pub(crate) static KRB5_MECHANISM: Oid =
+    oid(&[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 0x01, 0x02, 0x02]);
 /// 1.2.840.113554.1.2.2.1, names like `zookeeper/host@REALM`.
-pub(crate) static PRINCIPAL: Oid =
+pub(crate) static PRINCIPAL_NAME_TYPE: Oid =
     oid(&[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 0x01, 0x02, 0x02, 0x01]);
 /// 1.2.840.113554.1.2.1.4, names like `zookeeper@host`, whose realm `krb5.conf` tells.
-pub(crate) static SERVICE: Oid = oid(&[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 0x01, 0x02, 0x01, 0x04]);
+pub(crate) static SERVICE_NAME_TYPE: Oid =
+    oid(&[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 0x01, 0x02, 0x01, 0x04]);
 
 macro_rules! functions {
     ($($name:ident: $type:ty,)*) => {
@@ -131,7 +133,7 @@ impl Buffer {
     }
 
     /// For functions that only read it while they run.
-    pub fn over(bytes: &[u8]) -> Self {
+    pub fn borrowed(bytes: &[u8]) -> Self {
         Self { length: bytes.len(), value: bytes.as_ptr().cast_mut().cast() }
     }
 }
@@ -140,7 +142,7 @@ impl Buffer {
 #[derive(Debug)]
 pub(crate) enum CallError {
     /// The process is ending, and the library may no longer be used.
-    Ending,
+    Exiting,
     /// The cached ticket has expired.
     Expired,
     /// The library has failed with this message.
@@ -152,7 +154,7 @@ pub(crate) enum CallError {
 impl fmt::Display for CallError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Ending => f.write_str("the process is exiting"),
+            Self::Exiting => f.write_str("the process is exiting"),
             Self::Expired => f.write_str("the ticket has expired; run kinit"),
             Self::Failed(message) => {
                 let remedy = REMEDIES.iter().find(|(part, _)| message.contains(part));
@@ -184,7 +186,7 @@ impl Library {
         static LIBRARY: OnceLock<Result<Library, KerberosError>> = OnceLock::new();
         let load = || {
             let functions = Functions::load()?;
-            exit_guard::watch()?;
+            exit_guard::install_exit_handler()?;
             Ok(Library(functions))
         };
         LIBRARY.get_or_init(load).as_ref().map_err(Clone::clone)
@@ -194,20 +196,20 @@ impl Library {
     ///
     /// # Errors
     /// The process is ending, and the library may be used no more.
-    pub fn open(&'static self) -> Result<Calls, CallError> {
-        exit_guard::Use::begin()
-            .map(|in_use| Calls { functions: &self.0, _in_use: in_use })
-            .ok_or(CallError::Ending)
+    pub fn open(&'static self) -> Result<LibraryGuard, CallError> {
+        exit_guard::ExitGuard::begin()
+            .map(|in_use| LibraryGuard { functions: &self.0, _in_use: in_use })
+            .ok_or(CallError::Exiting)
     }
 }
 
 /// The library's functions, while they may be called.
-pub(crate) struct Calls {
+pub(crate) struct LibraryGuard {
     functions: &'static Functions,
-    _in_use: exit_guard::Use,
+    _in_use: exit_guard::ExitGuard,
 }
 
-impl Deref for Calls {
+impl Deref for LibraryGuard {
     type Target = Functions;
 
     fn deref(&self) -> &Functions {
@@ -245,7 +247,14 @@ impl Functions {
         let (mut minor, mut more, mut buffer) = (0, 0, Buffer::empty());
         // SAFETY: the pointers are to variables that outlive the call.
         unsafe {
-            (self.gss_display_status)(&mut minor, status, kind, &MECHANISM, &mut more, &mut buffer)
+            (self.gss_display_status)(
+                &mut minor,
+                status,
+                kind,
+                &KRB5_MECHANISM,
+                &mut more,
+                &mut buffer,
+            )
         };
         String::from_utf8_lossy(&self.take(buffer)).trim_end_matches('.').to_owned()
     }
@@ -254,7 +263,12 @@ impl Functions {
         let (mut minor, mut handle) = (0, null_mut());
         // SAFETY: the pointers are to values that outlive the call.
         let major = unsafe {
-            (self.gss_import_name)(&mut minor, &Buffer::over(name.as_bytes()), kind, &mut handle)
+            (self.gss_import_name)(
+                &mut minor,
+                &Buffer::borrowed(name.as_bytes()),
+                kind,
+                &mut handle,
+            )
         };
         self.check(major, minor).map(|()| handle)
     }
@@ -291,7 +305,7 @@ impl Functions {
         store: &[KeyValue],
         lifetime_s: *mut u32,
     ) -> Result<Handle, CallError> {
-        let mechanisms = OidSet { count: 1, elements: &raw const MECHANISM };
+        let mechanisms = OidSet { count: 1, elements: &raw const KRB5_MECHANISM };
         let store = KeyValues {
             count: store.len() as u32,
             elements: if store.is_empty() { null() } else { store.as_ptr() },

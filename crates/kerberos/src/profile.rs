@@ -9,7 +9,7 @@ use oxkeeper_java_text::encoding;
 use std::path::{Path, PathBuf};
 
 /// Files may include each other this deep, which ends cycles.
-const DEEPEST: u8 = 4;
+const MAX_INCLUDE_DEPTH: u8 = 4;
 
 /// A configuration of Kerberos, with the files that it includes.
 #[derive(Debug, Default)]
@@ -30,7 +30,7 @@ impl Profile {
     /// Reads a file and those that it includes.
     pub(crate) fn read(path: &Path) -> Option<Self> {
         let mut profile = Self::default();
-        profile.add(&std::fs::read(path).ok()?, DEEPEST);
+        profile.add(&std::fs::read(path).ok()?, MAX_INCLUDE_DEPTH);
         Some(profile)
     }
 
@@ -53,7 +53,7 @@ impl Profile {
         })
     }
 
-    fn add(&mut self, bytes: &[u8], deepest: u8) {
+    fn add(&mut self, bytes: &[u8], max_depth: u8) {
         let text = encoding::decode(bytes).replace("\r\n", "\n");
         self.is_rewritten |= encoding::declares_encoding(bytes) || text.contains('\r');
         let mut section = None;
@@ -70,9 +70,9 @@ impl Profile {
                 section = Some(header);
             } else if let Some(("include" | "includedir", _)) = line.split_once([' ', '\t']) {
                 self.is_rewritten |= is_indented;
-                match included(line).filter(|_| deepest > 0) {
+                match included(line).filter(|_| max_depth > 0) {
                     Some(files) => {
-                        files.iter().for_each(|file| self.add(file, deepest - 1));
+                        files.iter().for_each(|file| self.add(file, max_depth - 1));
                         self.lines.extend(section.clone());
                     }
                     // The library reports what is wrong with it.
@@ -132,7 +132,7 @@ mod tests {
         "[libdefaults]\ndefault_realm = A\n[realms]\nA =\n{\nkdc = one\nkdc = two:89\n}\n";
 
     #[test]
-    fn a_file_that_the_library_understands_is_left_alone() {
+    fn standard_krb5_conf_is_not_rewritten() {
         for text in [PLAIN.to_owned(), format!("# a\n\n{}", PLAIN.replace('\n', " \r\n  "))] {
             let profile = Profile::parse(text.as_bytes());
             assert_eq!(
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_java_understands_is_written_again() {
+    fn java_specific_krb5_conf_syntax_is_rewritten() {
         for text in [
             PLAIN.replace('\n', "\r"),
             format!("\u{feff}{PLAIN}"),

@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_remembered_while_the_library_would_accept_it() {
+    fn replay_cache_keeps_a_token_while_it_is_valid() {
         let mut cache = ReplayCache::new(10, 10);
         assert_eq!(offer(&mut cache, 1, "alice", 1000), "accepted");
         // The second time is after a step back of the clock.
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_cache_forgets_nothing_and_one_client_cannot_fill_it() {
+    fn replay_cache_never_evicts_and_limits_each_client() {
         let mut cache = ReplayCache::new(2, 3);
         for (fingerprint, client, now_s, expected) in [
             (1, "alice", 0, "accepted"),

@@ -11,11 +11,11 @@ use std::io::Write;
 use std::path::Path;
 use std::sync::Mutex;
 
-pub(crate) const FILE: &str = "java.security.krb5.conf";
+pub(crate) const KRB5_CONF_PROPERTY: &str = "java.security.krb5.conf";
 const REALM: &str = "java.security.krb5.realm";
 const KDC: &str = "java.security.krb5.kdc";
 const VARIABLE: &str = "KRB5_CONFIG";
-const SYSTEMS_FILE: &str = "/etc/krb5.conf";
+const SYSTEM_KRB5_CONF: &str = "/etc/krb5.conf";
 
 /// The default of `clockskew` in `krb5.conf`.
 const DEFAULT_CLOCK_SKEW_S: u32 = 300;
@@ -42,7 +42,7 @@ impl Settings {
     pub fn of(property: &dyn Fn(&str) -> Option<String>) -> Self {
         let given = |name| property(name).filter(|value| !value.is_empty());
         Self {
-            file: given(FILE),
+            file: given(KRB5_CONF_PROPERTY),
             realm: given(REALM),
             kdc: given(KDC),
             principal: given("sun.security.krb5.principal"),
@@ -77,7 +77,7 @@ impl Settings {
             rewritten.or_else(copy).and_then(in_memory).unwrap_or_else(|| file.clone())
         }));
         let list = list.join(":");
-        if std::env::var(VARIABLE).as_deref().unwrap_or(SYSTEMS_FILE) == list {
+        if std::env::var(VARIABLE).as_deref().unwrap_or(SYSTEM_KRB5_CONF) == list {
             return true;
         }
         let is_alone = oxkeeper_kernel::threads::is_alone();
@@ -119,7 +119,7 @@ impl Settings {
             Some(file) if Path::new(file).exists() => vec![file.clone()],
             named => {
                 let list = named.clone().or_else(|| std::env::var(VARIABLE).ok());
-                list.as_deref().unwrap_or(SYSTEMS_FILE).split(':').map(str::to_owned).collect()
+                list.as_deref().unwrap_or(SYSTEM_KRB5_CONF).split(':').map(str::to_owned).collect()
             }
         }
     }

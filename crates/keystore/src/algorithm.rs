@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn algorithms_have_the_names_that_people_use() {
+    fn algorithm_oids_map_to_common_names() {
         let of_key = [0x06, 7, 0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1, 0x06, 5, 0x2b, 0x81, 4, 0, 0x23];
         let cases = [
             (&of_key[..], "P-521"),

@@ -3,26 +3,26 @@
 
 use crate::der::{self, Reader};
 use crate::pbe::{self, Failure, Password};
-use crate::{Certificate, Found, PrivateKey, StoreError, StoreType};
+use crate::{Certificate, ParsedStore, PrivateKey, StoreError, StoreType};
 use oxkeeper_proto::java_string;
 
 const CERTIFICATE: u32 = 0;
 const PRIVATE_KEY: u32 = 1;
 
-pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Found, StoreError> {
-    open(bytes, password).map_err(|failure| failure.of_store(StoreType::Bcfks))
+pub(crate) fn read(bytes: &[u8], password: &str) -> Result<ParsedStore, StoreError> {
+    open(bytes, password).map_err(|failure| failure.into_store_error(StoreType::Bcfks))
 }
 
-fn open(bytes: &[u8], password: &str) -> Result<Found, Failure> {
-    let mut file = Reader::new(bytes).inside(der::SEQUENCE)?;
+fn open(bytes: &[u8], password: &str) -> Result<ParsedStore, Failure> {
+    let mut file = Reader::new(bytes).enter(der::SEQUENCE)?;
     let store = file.next()?;
     if file.peek() == Some(der::CONTEXT_0) {
         return Err(StoreError::Bcfks.into());
     }
-    let mut check = file.inside(der::SEQUENCE)?;
-    let (mac, derivation) = (check.inside(der::SEQUENCE)?, check.inside(der::SEQUENCE)?);
+    let mut check = file.enter(der::SEQUENCE)?;
+    let (mac, derivation) = (check.enter(der::SEQUENCE)?, check.enter(der::SEQUENCE)?);
     let for_mac = Password::for_purpose(password, "INTEGRITY_CHECK");
-    if !pbe::has_mac(derivation, mac, store.whole, &check.octets()?, &for_mac)? {
+    if !pbe::verify_mac(derivation, mac, store.whole, &check.octets()?, &for_mac)? {
         return Err(Failure::Password);
     }
     let plain = if Reader::new(store.body).peek() == Some(der::INTEGER) {
@@ -30,18 +30,22 @@ fn open(bytes: &[u8], password: &str) -> Result<Found, Failure> {
     } else {
         pbe::decrypt_key(store.whole, &Password::for_purpose(password, "STORE_ENCRYPTION"))?
     };
-    let mut data = Reader::new(&plain).inside(der::SEQUENCE)?;
+    let mut data = Reader::new(&plain).enter(der::SEQUENCE)?;
     // The version, the algorithm of the MAC, and two dates.
     (0..4).try_for_each(|_| data.next().map(drop))?;
-    let mut entries = data.inside(der::SEQUENCE)?;
-    let mut found = Found::default();
+    let mut entries = data.enter(der::SEQUENCE)?;
+    let mut found = ParsedStore::default();
     while !entries.is_empty() {
-        read_entry(entries.inside(der::SEQUENCE)?, password, &mut found)?;
+        read_entry(entries.enter(der::SEQUENCE)?, password, &mut found)?;
     }
     Ok(found)
 }
 
-fn read_entry(mut entry: Reader<'_>, password: &str, found: &mut Found) -> Result<(), Failure> {
+fn read_entry(
+    mut entry: Reader<'_>,
+    password: &str,
+    found: &mut ParsedStore,
+) -> Result<(), Failure> {
     let kind = entry.number()?;
     let alias = java_string::decode(entry.expect(der::UTF8_STRING)?).into_owned();
     // Two dates.
@@ -52,8 +56,8 @@ fn read_entry(mut entry: Reader<'_>, password: &str, found: &mut Found) -> Resul
     match kind {
         CERTIFICATE => found.contents.trusted.push(certificate(&value)?),
         PRIVATE_KEY => {
-            let mut parts = Reader::new(&value).inside(der::SEQUENCE)?;
-            let (protected, mut certificates) = (parts.next()?, parts.inside(der::SEQUENCE)?);
+            let mut parts = Reader::new(&value).enter(der::SEQUENCE)?;
+            let (protected, mut certificates) = (parts.next()?, parts.enter(der::SEQUENCE)?);
             let mut chain = Vec::new();
             while !certificates.is_empty() {
                 chain.push(certificate(certificates.next()?.whole)?);
@@ -61,7 +65,7 @@ fn read_entry(mut entry: Reader<'_>, password: &str, found: &mut Found) -> Resul
             let password = Password::for_purpose(password, "PRIVATE_KEY_ENCRYPTION");
             let key = pbe::decrypt_key(protected.whole, &password)
                 .and_then(|key| Ok(PrivateKey::from_pkcs8(&key, chain.first())?))
-                .map_err(|failure| failure.of_key(StoreType::Bcfks, &alias));
+                .map_err(|failure| failure.into_key_error(StoreType::Bcfks, &alias));
             found.add_key(alias, key, chain);
         }
         // Secret keys and the like.

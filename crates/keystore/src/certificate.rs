@@ -53,7 +53,7 @@ impl Certificate {
 
     fn read(bytes: &[u8]) -> Result<Self, Malformed> {
         let whole = Reader::new(bytes).next()?;
-        let mut signed = Reader::new(whole.body).inside(der::SEQUENCE)?;
+        let mut signed = Reader::new(whole.body).enter(der::SEQUENCE)?;
         let version = match signed.optional(der::CONTEXT_0)? {
             Some(version) => Reader::new(version).number()?.saturating_add(1),
             None => 1,
@@ -62,7 +62,7 @@ impl Certificate {
         signed.expect(der::INTEGER)?;
         let signature_algorithm = signed.expect(der::SEQUENCE)?;
         let issuer = signed.next()?;
-        let mut validity = signed.inside(der::SEQUENCE)?;
+        let mut validity = signed.enter(der::SEQUENCE)?;
         let (not_before, not_after) = (seconds(validity.next()?)?, seconds(validity.next()?)?);
         let subject = signed.next()?;
         let public_key = signed.next()?;
@@ -89,7 +89,7 @@ impl Certificate {
             key_id: extension(SUBJECT_KEY_ID)
                 .and_then(|value| Some(Reader::new(value).octets().ok()?.into_owned())),
             issuer_key_id: extension(AUTHORITY_KEY_ID).and_then(|value| {
-                Some(Reader::new(value).inside(der::SEQUENCE).ok()?.expect(0x80).ok()?.to_vec())
+                Some(Reader::new(value).enter(der::SEQUENCE).ok()?.expect(0x80).ok()?.to_vec())
             }),
             usage: Usage::read(extension(KEY_USAGE), extension(EXTENDED_KEY_USAGE))?,
             has_ca_flag: extension(BASIC_CONSTRAINTS)
@@ -125,7 +125,7 @@ impl Certificate {
     /// Whether the certificate names this host, which is a name or an address. Its common name
     /// counts only where no alternative name is a host or an address.
     pub fn names_host(&self, host: &str) -> bool {
-        self.hosts.contain(host)
+        self.hosts.matches_host(host)
     }
 
     /// Its key usage and extended key usage.
@@ -139,7 +139,7 @@ impl Certificate {
         if self.version < 3 {
             self.is_issued_by(self)
         } else {
-            self.has_ca_flag && self.usage.certificates
+            self.has_ca_flag && self.usage.key_cert_sign
         }
     }
 
@@ -150,7 +150,7 @@ impl Certificate {
 
     /// The kind of its own key: an `AlgorithmIdentifier` without its tag and length.
     pub fn key_algorithm(&self) -> &[u8] {
-        let info = Reader::new(&self.public_key).inside(der::SEQUENCE);
+        let info = Reader::new(&self.public_key).enter(der::SEQUENCE);
         info.and_then(|mut info| info.expect(der::SEQUENCE)).unwrap_or_default()
     }
 
@@ -190,7 +190,7 @@ impl fmt::Debug for Certificate {
 
 /// Reads the first field of `basicConstraints`, a BOOLEAN that is left out if it is false.
 fn ca_flag(value: &[u8]) -> Result<bool, Malformed> {
-    Ok(matches!(Reader::new(value).inside(der::SEQUENCE)?.optional(1)?, Some([1..=255])))
+    Ok(matches!(Reader::new(value).enter(der::SEQUENCE)?.optional(1)?, Some([1..=255])))
 }
 
 /// An extension's name and value.
@@ -204,9 +204,9 @@ fn extensions(mut rest: Reader<'_>) -> Result<Vec<Extension<'_>>, Malformed> {
         if field.tag != CONTEXT_3 {
             continue;
         }
-        let mut extensions = Reader::new(field.body).inside(der::SEQUENCE)?;
+        let mut extensions = Reader::new(field.body).enter(der::SEQUENCE)?;
         while !extensions.is_empty() {
-            let mut extension = extensions.inside(der::SEQUENCE)?;
+            let mut extension = extensions.enter(der::SEQUENCE)?;
             let name = der::oid_text(extension.expect(der::OID)?)?;
             // Whether the extension is critical.
             extension.optional(1)?;
@@ -267,7 +267,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_counted_from_1970() {
+    fn certificate_times_are_converted_to_unix_time() {
         // date -u -d '2026-12-23 16:15:00' +%s, and so on.
         for (tag, text, expected) in [
             (23, "700101000000Z", 0),

@@ -20,7 +20,7 @@ pub(crate) const CONTEXT_0: u8 = 0xa0;
 pub(crate) const CONTEXT_1: u8 = 0xa1;
 
 /// Elements of indefinite length, and strings in parts, may be this deep inside each other.
-const DEEPEST: u8 = 24;
+const MAX_DEPTH: u8 = 24;
 
 /// The bytes are not what the format says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +56,7 @@ impl<'a> Reader<'a> {
     }
 
     pub fn next(&mut self) -> Result<Element<'a>, Malformed> {
-        let (element, rest) = split(self.rest, DEEPEST)?;
+        let (element, rest) = split(self.rest, MAX_DEPTH)?;
         self.rest = rest;
         Ok(element)
     }
@@ -75,7 +75,7 @@ impl<'a> Reader<'a> {
     }
 
     /// What is in the next element, which must have this tag.
-    pub fn inside(&mut self, tag: u8) -> Result<Reader<'a>, Malformed> {
+    pub fn enter(&mut self, tag: u8) -> Result<Reader<'a>, Malformed> {
         self.expect(tag).map(Reader::new)
     }
 
@@ -95,25 +95,28 @@ impl<'a> Reader<'a> {
         if element.tag & 0x1f != OCTET_STRING {
             return Err(Malformed);
         }
-        joined(element, DEEPEST)
+        join_constructed(element, MAX_DEPTH)
     }
 }
 
 /// The bytes of a string whose tag has been checked: constructed ones are sequences of parts.
-pub(crate) fn joined(element: Element<'_>, deepest: u8) -> Result<Cow<'_, [u8]>, Malformed> {
+pub(crate) fn join_constructed(
+    element: Element<'_>,
+    max_depth: u8,
+) -> Result<Cow<'_, [u8]>, Malformed> {
     if element.tag & 0x20 == 0 {
         return Ok(Cow::Borrowed(element.body));
     }
-    let deepest = deepest.checked_sub(1).ok_or(Malformed)?;
+    let max_depth = max_depth.checked_sub(1).ok_or(Malformed)?;
     let mut parts = Reader::new(element.body);
     let mut bytes = Vec::new();
     while !parts.is_empty() {
-        bytes.extend_from_slice(&joined(parts.next()?, deepest)?);
+        bytes.extend_from_slice(&join_constructed(parts.next()?, max_depth)?);
     }
     Ok(Cow::Owned(bytes))
 }
 
-fn split(bytes: &[u8], deepest: u8) -> Result<(Element<'_>, &[u8]), Malformed> {
+fn split(bytes: &[u8], max_depth: u8) -> Result<(Element<'_>, &[u8]), Malformed> {
     let [tag, first, ..] = *bytes else { return Err(Malformed) };
     // None of these formats has multi-byte tags.
     if tag & 0x1f == 0x1f {
@@ -122,7 +125,7 @@ fn split(bytes: &[u8], deepest: u8) -> Result<(Element<'_>, &[u8]), Malformed> {
     let (start, length) = match first {
         0..0x80 => (2, usize::from(first)),
         0x80 if tag & 0x20 != 0 => {
-            let length = indefinite(&bytes[2..], deepest)?;
+            let length = indefinite(&bytes[2..], max_depth)?;
             let element = Element { tag, body: &bytes[2..2 + length], whole: &bytes[..length + 4] };
             return Ok((element, &bytes[length + 4..]));
         }
@@ -140,11 +143,11 @@ fn split(bytes: &[u8], deepest: u8) -> Result<(Element<'_>, &[u8]), Malformed> {
 }
 
 /// Returns the length of indefinite content, which ends with two zero bytes.
-fn indefinite(bytes: &[u8], deepest: u8) -> Result<usize, Malformed> {
-    let deepest = deepest.checked_sub(1).ok_or(Malformed)?;
+fn indefinite(bytes: &[u8], max_depth: u8) -> Result<usize, Malformed> {
+    let max_depth = max_depth.checked_sub(1).ok_or(Malformed)?;
     let mut rest = bytes;
     while !rest.starts_with(&[0, 0]) {
-        rest = split(rest, deepest)?.1;
+        rest = split(rest, max_depth)?.1;
     }
     Ok(bytes.len() - rest.len())
 }
@@ -197,11 +200,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn indefinite_lengths_and_strings_in_parts_are_read() {
+    fn indefinite_lengths_and_constructed_strings_are_parsed() {
         let bytes =
             [0x30, 0x80, 0x24, 0x80, 0x04, 1, 7, 0x04, 2, 8, 9, 0, 0, 0x02, 1, 5, 0, 0, 0x02, 1, 6];
         let mut outer = Reader::new(&bytes);
-        let mut inner = outer.inside(SEQUENCE).unwrap();
+        let mut inner = outer.enter(SEQUENCE).unwrap();
         assert_eq!(*inner.octets().unwrap(), [7, 8, 9]);
         assert_eq!(inner.number(), Ok(5));
         assert!(inner.is_empty());
@@ -211,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn der_elements_round_trip() {
         for length in [0, 1, 127, 128, 255, 256, 70_000] {
             let bytes = element(OCTET_STRING, &[&vec![3; length]]);
             let mut reader = Reader::new(&bytes);
@@ -221,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn object_identifiers_are_written_as_numbers() {
+    fn oids_are_formatted_in_dotted_notation() {
         let uuid = [
             0x69, 0x83, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff,
             0xff, 0xff, 0xff, 0xff, 0xff, 0x7f,

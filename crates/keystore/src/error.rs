@@ -106,6 +106,6 @@ impl fmt::Display for StoreError {
 }
 
 /// Names the format whose structure was broken.
-pub(crate) fn damaged(kind: StoreType) -> impl Fn(Malformed) -> StoreError + Copy {
+pub(crate) fn corrupt(kind: StoreType) -> impl Fn(Malformed) -> StoreError + Copy {
     move |Malformed| StoreError::Damaged(kind)
 }

@@ -23,7 +23,7 @@ impl Hosts {
     ) -> Result<Self, Malformed> {
         let mut hosts = Self::default();
         if let Some(value) = alternative_names {
-            let mut names = Reader::new(value).inside(der::SEQUENCE)?;
+            let mut names = Reader::new(value).enter(der::SEQUENCE)?;
             while !names.is_empty() {
                 let name = names.next()?;
                 match name.tag {
@@ -41,7 +41,7 @@ impl Hosts {
         Ok(hosts)
     }
 
-    pub fn contain(&self, host: &str) -> bool {
+    pub fn matches_host(&self, host: &str) -> bool {
         let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
         let names = match host.parse::<IpAddr>() {
             Ok(wanted)

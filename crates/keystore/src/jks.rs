@@ -2,15 +2,15 @@
 //! encryption of keys.
 
 use crate::der::{self, Reader};
-use crate::error::damaged;
+use crate::error::corrupt;
 use crate::pbe::{self, Failure, Password};
-use crate::{Certificate, Found, PrivateKey, StoreError, StoreType, pem};
+use crate::{Certificate, ParsedStore, PrivateKey, StoreError, StoreType, pem};
 use sha1::{Digest, Sha1};
 use subtle::ConstantTimeEq;
 
 pub(crate) const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
 pub(crate) const JCEKS_MAGIC: [u8; 4] = [0xce; 4];
-const DAMAGED: StoreError = StoreError::Damaged(StoreType::Jks);
+const CORRUPT: StoreError = StoreError::Damaged(StoreType::Jks);
 const HASH: usize = 20;
 /// Sun's algorithm for keys in JKS stores.
 const SUN_KEY_PROTECTOR: &str = "1.3.6.1.4.1.42.2.17.1.1";
@@ -29,7 +29,7 @@ struct Entry<'a> {
 
 impl<'a> Fields<'a> {
     fn take(&mut self, length: usize) -> Result<&'a [u8], StoreError> {
-        let (taken, rest) = self.0.split_at_checked(length).ok_or(DAMAGED)?;
+        let (taken, rest) = self.0.split_at_checked(length).ok_or(CORRUPT)?;
         self.0 = rest;
         Ok(taken)
     }
@@ -58,7 +58,7 @@ impl<'a> Fields<'a> {
             2 => (None, 1),
             // A secret key is a serialised Java object without a length, so it cannot be skipped.
             3 if is_jceks => return Err(StoreError::Jceks),
-            _ => return Err(DAMAGED),
+            _ => return Err(CORRUPT),
         };
         let mut certificates = Vec::new();
         for _ in 0..count {
@@ -70,13 +70,13 @@ impl<'a> Fields<'a> {
     }
 }
 
-pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Found, StoreError> {
+pub(crate) fn read(bytes: &[u8], password: &str) -> Result<ParsedStore, StoreError> {
     let wide: Vec<u8> = password.encode_utf16().flat_map(u16::to_be_bytes).collect();
     let mut fields = Fields(bytes);
     let is_jceks = fields.take(MAGIC.len())? == JCEKS_MAGIC;
     let version = fields.u32()?;
     if !matches!(version, 1 | 2) {
-        return Err(DAMAGED);
+        return Err(CORRUPT);
     }
     let entries = (0..fields.u32()?).map(|_| fields.entry(version, is_jceks));
     let entries = entries.collect::<Result<Vec<_>, _>>()?;
@@ -89,7 +89,7 @@ pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Found, StoreError> {
     if !bool::from(expected.as_slice().ct_eq(fields.take(HASH)?)) {
         return Err(StoreError::WrongPassword(StoreType::Jks));
     }
-    let mut found = Found::default();
+    let mut found = ParsedStore::default();
     let mut keys = Vec::new();
     for (index, Entry { alias, key, certificates }) in entries.iter().enumerate() {
         let chain = certificates.iter().map(|(kind, bytes)| {
@@ -106,9 +106,9 @@ pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Found, StoreError> {
     for (index, key, chain) in keys {
         let alias = &entries[index].alias;
         let key = decrypt(key, password, &wide)
-            .map_err(|failure| failure.of_key(StoreType::Jks, alias))
+            .map_err(|failure| failure.into_key_error(StoreType::Jks, alias))
             .and_then(|key| {
-                PrivateKey::from_pkcs8(&key, chain.first()).map_err(damaged(StoreType::Jks))
+                PrivateKey::from_pkcs8(&key, chain.first()).map_err(corrupt(StoreType::Jks))
             });
         found.add_key(alias.clone(), key, chain);
     }
@@ -154,8 +154,8 @@ fn ranks(entries: &[Entry<'_>]) -> Vec<usize> {
 /// Returns the key behind its encryption. That of JKS is a stream of hashes, each of the password
 /// and the one before.
 fn decrypt(protected: &[u8], password: &str, wide: &[u8]) -> Result<Vec<u8>, Failure> {
-    let mut outer = Reader::new(protected).inside(der::SEQUENCE)?;
-    if der::oid_text(outer.inside(der::SEQUENCE)?.expect(der::OID)?)? != SUN_KEY_PROTECTOR {
+    let mut outer = Reader::new(protected).enter(der::SEQUENCE)?;
+    if der::oid_text(outer.enter(der::SEQUENCE)?.expect(der::OID)?)? != SUN_KEY_PROTECTOR {
         return pbe::decrypt_key(protected, &Password::new(password));
     }
     let data = outer.expect(der::OCTET_STRING)?;

@@ -28,20 +28,20 @@ impl PrivateKey {
     /// have to be computed.
     pub(crate) fn belongs_to(&self, certificate: &Certificate) -> bool {
         let compare = || -> Result<bool, Malformed> {
-            let mut public = Reader::new(&certificate.public_key).inside(der::SEQUENCE)?;
+            let mut public = Reader::new(&certificate.public_key).enter(der::SEQUENCE)?;
             public.next()?;
             let public = public.expect(der::BIT_STRING)?;
-            let mut info = Reader::new(&self.der).inside(der::SEQUENCE)?;
+            let mut info = Reader::new(&self.der).enter(der::SEQUENCE)?;
             info.number()?;
-            let is_elliptic = info.inside(der::SEQUENCE)?.expect(der::OID)? == ELLIPTIC;
+            let is_elliptic = info.enter(der::SEQUENCE)?.expect(der::OID)? == ELLIPTIC;
             let key = info.expect(der::OCTET_STRING)?;
             if !is_elliptic {
                 return Ok(modulus(key, 1)? == modulus(public.get(1..).ok_or(Malformed)?, 0)?);
             }
-            let mut key = Reader::new(key).inside(der::SEQUENCE)?;
+            let mut key = Reader::new(key).enter(der::SEQUENCE)?;
             key.number()?;
             key.next()?;
-            Ok(key.inside(der::CONTEXT_1)?.expect(der::BIT_STRING)? == public)
+            Ok(key.enter(der::CONTEXT_1)?.expect(der::BIT_STRING)? == public)
         };
         compare() == Ok(true)
     }
@@ -49,7 +49,7 @@ impl PrivateKey {
     /// From PKCS#8. Java leaves the public half of elliptic keys out, which TLS libraries ask for:
     /// it comes from the certificate.
     pub(crate) fn from_pkcs8(bytes: &[u8], leaf: Option<&Certificate>) -> Result<Self, Malformed> {
-        let mut info = Reader::new(bytes).inside(der::SEQUENCE)?;
+        let mut info = Reader::new(bytes).enter(der::SEQUENCE)?;
         info.number()?;
         let algorithm = info.next()?;
         let key = info.octets()?;
@@ -89,7 +89,7 @@ impl PrivateKey {
         curve: Option<&[u8]>,
         leaf: Option<&Certificate>,
     ) -> Result<Self, Malformed> {
-        let mut key = Reader::new(bytes).inside(der::SEQUENCE)?;
+        let mut key = Reader::new(bytes).enter(der::SEQUENCE)?;
         key.number()?;
         let secret = key.octets()?;
         let own_curve = key
@@ -131,15 +131,15 @@ impl fmt::Debug for PrivateKey {
 
 /// The modulus of an RSA key, behind so many other numbers.
 fn modulus(key: &[u8], skipped: usize) -> Result<&[u8], Malformed> {
-    let mut numbers = Reader::new(key).inside(der::SEQUENCE)?;
+    let mut numbers = Reader::new(key).enter(der::SEQUENCE)?;
     (0..skipped).try_for_each(|_| numbers.expect(der::INTEGER).map(drop))?;
     numbers.expect(der::INTEGER)
 }
 
 /// The public half of an elliptic key, as a certificate has it.
 fn public_point(leaf: &Certificate) -> Option<&[u8]> {
-    let mut info = Reader::new(&leaf.public_key).inside(der::SEQUENCE).ok()?;
-    let name = info.inside(der::SEQUENCE).ok()?.expect(der::OID).ok()?;
+    let mut info = Reader::new(&leaf.public_key).enter(der::SEQUENCE).ok()?;
+    let name = info.enter(der::SEQUENCE).ok()?.expect(der::OID).ok()?;
     if name == ELLIPTIC { info.expect(der::BIT_STRING).ok() } else { None }
 }
 

@@ -26,7 +26,7 @@ pub use algorithm::algorithm_name;
 pub use certificate::{Certificate, InvalidCertificate};
 pub use error::StoreError;
 pub use key::PrivateKey;
-pub use name::is_name;
+pub use name::is_distinguished_name;
 pub use password_file::with_password_file;
 pub use san::{NameKind, SanIdentity, SanIdentityError};
 pub use usage::Usage;
@@ -99,7 +99,7 @@ pub struct Contents {
     /// `keytool -importcert` has put in.
     pub trusted: Vec<Certificate>,
     /// There is a password, and the key is not encrypted. Java refuses such PEM files.
-    pub has_needless_password: bool,
+    pub has_unused_password: bool,
     /// What was skipped, one line each, for the log.
     pub remarks: Vec<String>,
 }
@@ -117,13 +117,13 @@ pub struct KeyEntry {
 
 /// What a format's reader has found.
 #[derive(Default)]
-struct Found {
+struct ParsedStore {
     contents: Contents,
     /// Why further keys cannot be used. Java opens a key only when it needs it.
     locked: Vec<StoreError>,
 }
 
-impl Found {
+impl ParsedStore {
     fn add_key(
         &mut self,
         alias: String,
@@ -147,7 +147,7 @@ pub fn read(
     password: &str,
     expected: Option<StoreType>,
 ) -> Result<Contents, StoreError> {
-    let Found { mut contents, mut locked } = find(bytes, password, expected)?;
+    let ParsedStore { mut contents, mut locked } = find(bytes, password, expected)?;
     if contents.keys.is_empty() && !locked.is_empty() {
         return Err(locked.remove(0));
     }
@@ -166,12 +166,16 @@ pub fn read_trusted(
     Ok(Contents { trusted, remarks, ..Contents::default() })
 }
 
-fn find(bytes: &[u8], password: &str, expected: Option<StoreType>) -> Result<Found, StoreError> {
+fn find(
+    bytes: &[u8],
+    password: &str,
+    expected: Option<StoreType>,
+) -> Result<ParsedStore, StoreError> {
     if bytes.starts_with(&jks::MAGIC) || bytes.starts_with(&jks::JCEKS_MAGIC) {
         return jks::read(bytes, password);
     }
     // The tag of a sequence is the digit 0, so text may begin with it, too.
-    let first_inside = Reader::new(bytes).inside(der::SEQUENCE).ok().and_then(|inner| inner.peek());
+    let first_inside = Reader::new(bytes).enter(der::SEQUENCE).ok().and_then(|inner| inner.peek());
     if first_inside == Some(der::INTEGER) {
         return pkcs12::read(bytes, password);
     }

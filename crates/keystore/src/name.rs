@@ -4,7 +4,7 @@ use crate::der::{self, Element, Malformed, Reader};
 use oxkeeper_proto::java_string;
 
 /// The attributes that have a name in RFC 2253; all others are written as object identifiers.
-const NAMED: [(&str, &str); 9] = [
+const RFC2253_ATTRIBUTES: [(&str, &str); 9] = [
     ("2.5.4.3", "CN"),
     ("2.5.4.6", "C"),
     ("2.5.4.7", "L"),
@@ -17,7 +17,7 @@ const NAMED: [(&str, &str); 9] = [
 ];
 
 /// Further attribute names that Java parses but never writes.
-const READ: [&str; 12] = [
+const PARSE_ONLY_ATTRIBUTES: [&str; 12] = [
     "S",
     "T",
     "IP",
@@ -44,16 +44,16 @@ const TEXT_TAGS: [u8; 6] = [
 
 /// A name in DER form as `X500Principal.getName()` writes it.
 pub(crate) fn rfc2253(name: &[u8]) -> Result<String, Malformed> {
-    let mut parts = Reader::new(name).inside(der::SEQUENCE)?;
+    let mut parts = Reader::new(name).enter(der::SEQUENCE)?;
     let mut written = Vec::new();
     while !parts.is_empty() {
-        let mut attributes = parts.inside(der::SET)?;
+        let mut attributes = parts.enter(der::SET)?;
         let mut part = String::new();
         while !attributes.is_empty() {
             if !part.is_empty() {
                 part.push('+');
             }
-            let mut attribute = attributes.inside(der::SEQUENCE)?;
+            let mut attribute = attributes.enter(der::SEQUENCE)?;
             let kind = der::oid_text(attribute.expect(der::OID)?)?;
             write_attribute(&mut part, &kind, attribute.next()?);
         }
@@ -75,15 +75,15 @@ pub(crate) fn is_same(one: &[u8], other: &[u8]) -> bool {
 
 /// The last `CN` of a name, which is its most specific one.
 pub(crate) fn common_name(name: &[u8]) -> Result<Option<String>, Malformed> {
-    let mut parts = Reader::new(name).inside(der::SEQUENCE)?;
+    let mut parts = Reader::new(name).enter(der::SEQUENCE)?;
     let mut found = None;
     while !parts.is_empty() {
-        let mut attributes = parts.inside(der::SET)?;
+        let mut attributes = parts.enter(der::SET)?;
         while !attributes.is_empty() {
-            let mut attribute = attributes.inside(der::SEQUENCE)?;
+            let mut attribute = attributes.enter(der::SEQUENCE)?;
             let kind = der::oid_text(attribute.expect(der::OID)?)?;
             let value = attribute.next()?;
-            if kind == NAMED[0].0 {
+            if kind == RFC2253_ATTRIBUTES[0].0 {
                 found = Some(java_string::decode(value.body).into_owned());
             }
         }
@@ -92,7 +92,7 @@ pub(crate) fn common_name(name: &[u8]) -> Result<Option<String>, Malformed> {
 }
 
 fn write_attribute(text: &mut String, kind: &str, value: Element<'_>) {
-    let name = NAMED.iter().find(|(oid, _)| *oid == kind).map(|(_, name)| *name);
+    let name = RFC2253_ATTRIBUTES.iter().find(|(oid, _)| *oid == kind).map(|(_, name)| *name);
     text.push_str(name.unwrap_or(kind));
     text.push('=');
     if name.is_none() || !TEXT_TAGS.contains(&value.tag) {
@@ -117,7 +117,7 @@ fn write_attribute(text: &mut String, kind: &str, value: Element<'_>) {
 }
 
 /// Whether `new X500Principal(text)` takes the text: such ids are valid in ACLs of scheme `x509`.
-pub fn is_name(text: &str) -> bool {
+pub fn is_distinguished_name(text: &str) -> bool {
     text.is_empty()
         || split(text, &[',', ';'])
             .into_iter()
@@ -147,8 +147,8 @@ fn split<'a>(text: &'a str, separators: &[char]) -> Vec<&'a str> {
 fn is_attribute(text: &str) -> bool {
     let Some((kind, value)) = text.split_once('=') else { return false };
     let kind = kind.trim_matches(|c| c <= ' ').to_uppercase();
-    if !NAMED.iter().any(|(_, name)| *name == kind)
-        && !READ.contains(&kind.as_str())
+    if !RFC2253_ATTRIBUTES.iter().any(|(_, name)| *name == kind)
+        && !PARSE_ONLY_ATTRIBUTES.contains(&kind.as_str())
         && !is_oid(kind.strip_prefix("OID.").unwrap_or(&kind))
     {
         return false;

@@ -44,7 +44,7 @@ impl From<StoreError> for Failure {
 }
 
 impl Failure {
-    pub fn of_store(self, kind: StoreType) -> StoreError {
+    pub fn into_store_error(self, kind: StoreType) -> StoreError {
         match self {
             Self::Password => StoreError::WrongPassword(kind),
             Self::Malformed => StoreError::Damaged(kind),
@@ -53,10 +53,10 @@ impl Failure {
     }
 
     /// The error for a key in a store that the password has opened.
-    pub fn of_key(self, kind: StoreType, alias: &str) -> StoreError {
+    pub fn into_key_error(self, kind: StoreType, alias: &str) -> StoreError {
         match self {
             Self::Password => StoreError::KeyPassword(alias.to_owned()),
-            other => other.of_store(kind),
+            other => other.into_store_error(kind),
         }
     }
 }
@@ -145,7 +145,7 @@ impl Hash {
 
 /// Decrypts an `EncryptedPrivateKeyInfo`: an algorithm, and the data.
 pub(crate) fn decrypt_key(protected: &[u8], password: &Password) -> Result<Vec<u8>, Failure> {
-    let mut protected = Reader::new(protected).inside(der::SEQUENCE)?;
+    let mut protected = Reader::new(protected).enter(der::SEQUENCE)?;
     decrypt(protected.expect(der::SEQUENCE)?, &protected.octets()?, password)
 }
 
@@ -157,7 +157,7 @@ pub(crate) fn decrypt(
 ) -> Result<Vec<u8>, Failure> {
     let mut algorithm = Reader::new(algorithm);
     let name = der::oid_text(algorithm.expect(der::OID)?)?;
-    let mut parameters = algorithm.inside(der::SEQUENCE)?;
+    let mut parameters = algorithm.enter(der::SEQUENCE)?;
     if name == "1.2.840.113549.1.5.13" {
         return plausible(pbes2(parameters, data, password)?);
     }
@@ -188,7 +188,7 @@ pub(crate) fn decrypt(
 /// A wrong password has the right padding once in 256 times, and RC4 has no padding. So the result
 /// must also be a sequence that begins with a version or another sequence, or is empty.
 fn plausible(plain: Vec<u8>) -> Result<Vec<u8>, Failure> {
-    match Reader::new(&plain).inside(der::SEQUENCE).map(|inner| inner.peek()) {
+    match Reader::new(&plain).enter(der::SEQUENCE).map(|inner| inner.peek()) {
         Ok(Some(der::INTEGER | der::SEQUENCE)) => Ok(plain),
         Ok(None) if plain.len() <= 4 => Ok(plain),
         _ => Err(Failure::Password),
@@ -196,8 +196,8 @@ fn plausible(plain: Vec<u8>) -> Result<Vec<u8>, Failure> {
 }
 
 fn pbes2(mut parameters: Reader<'_>, data: &[u8], password: &Password) -> Result<Vec<u8>, Failure> {
-    let derivation = parameters.inside(der::SEQUENCE)?;
-    let mut encryption = parameters.inside(der::SEQUENCE)?;
+    let derivation = parameters.enter(der::SEQUENCE)?;
+    let mut encryption = parameters.enter(der::SEQUENCE)?;
     let name = der::oid_text(encryption.expect(der::OID)?)?;
     let (length, cipher): (_, Decrypt) = match name.as_str() {
         "2.16.840.1.101.3.4.1.2" => (16, cbc::<aes::Aes128>),
@@ -206,7 +206,7 @@ fn pbes2(mut parameters: Reader<'_>, data: &[u8], password: &Password) -> Result
         "1.2.840.113549.3.7" => (24, cbc::<des::TdesEde3>),
         "2.16.840.1.101.3.4.1.47" => {
             // The nonce, and the length of the tag unless it is 12.
-            encryption = encryption.inside(der::SEQUENCE)?;
+            encryption = encryption.enter(der::SEQUENCE)?;
             let mut behind = encryption;
             behind.next()?;
             match if behind.is_empty() { 12 } else { behind.number()? } {
@@ -231,7 +231,7 @@ fn derive(
     if name != "1.2.840.113549.1.5.12" {
         return Err(unsupported(name));
     }
-    let mut parameters = algorithm.inside(der::SEQUENCE)?;
+    let mut parameters = algorithm.enter(der::SEQUENCE)?;
     let salt = parameters.octets()?;
     let iterations = bounded(parameters.number()?)?;
     let stated =
@@ -377,20 +377,20 @@ fn pkcs12_key<D: Digest + BlockSizeUser>(
 }
 
 /// Whether the checksum of a PKCS12 file fits the password.
-pub(crate) fn has_checksum(
+pub(crate) fn verify_checksum(
     mut check: Reader<'_>,
     data: &[u8],
     password: &Password,
 ) -> Result<bool, Failure> {
-    let mut value = check.inside(der::SEQUENCE)?;
-    let algorithm = value.inside(der::SEQUENCE)?;
+    let mut value = check.enter(der::SEQUENCE)?;
+    let algorithm = value.enter(der::SEQUENCE)?;
     let expected = value.octets()?;
     let mut named = algorithm;
     // PBMAC1 (RFC 9579) has its own salt and iterations.
     if der::oid_text(named.expect(der::OID)?)? == "1.2.840.113549.1.5.14" {
-        let mut parameters = named.inside(der::SEQUENCE)?;
-        let derivation = parameters.inside(der::SEQUENCE)?;
-        return has_mac(derivation, parameters.inside(der::SEQUENCE)?, data, &expected, password);
+        let mut parameters = named.enter(der::SEQUENCE)?;
+        let derivation = parameters.enter(der::SEQUENCE)?;
+        return verify_mac(derivation, parameters.enter(der::SEQUENCE)?, data, &expected, password);
     }
     let hash = Hash::of(algorithm)?;
     let salt = check.octets()?;
@@ -402,7 +402,7 @@ pub(crate) fn has_checksum(
 }
 
 /// Whether data have an HMAC whose key comes from PBKDF2.
-pub(crate) fn has_mac(
+pub(crate) fn verify_mac(
     derivation: Reader<'_>,
     mac: Reader<'_>,
     data: &[u8],

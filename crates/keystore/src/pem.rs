@@ -5,7 +5,7 @@
 //! skipped.
 
 use crate::pbe::{self, Failure, Password};
-use crate::{Certificate, Found, PrivateKey, StoreError, StoreType};
+use crate::{Certificate, ParsedStore, PrivateKey, StoreError, StoreType};
 use base64::Engine;
 use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
@@ -17,7 +17,7 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
         .with_decode_padding_mode(DecodePaddingMode::Indifferent)
         .with_decode_allow_trailing_bits(true),
 );
-const DAMAGED: StoreError = StoreError::Damaged(StoreType::Pem);
+const CORRUPT: StoreError = StoreError::Damaged(StoreType::Pem);
 const BEGIN: &str = "-BEGIN";
 
 /// What stands between `BEGIN` and `END`.
@@ -41,7 +41,7 @@ impl Block {
 
 /// All certificates count as trusted and, in the file's order, as the chain of the first key.
 /// Returns `None` if the bytes have no block.
-pub(crate) fn read(bytes: &[u8], password: &str) -> Option<Result<Found, StoreError>> {
+pub(crate) fn read(bytes: &[u8], password: &str) -> Option<Result<ParsedStore, StoreError>> {
     let blocks = blocks(bytes);
     (!blocks.is_empty()).then(|| assemble(&blocks, password))
 }
@@ -50,8 +50,8 @@ pub(crate) fn first_certificate(bytes: &[u8]) -> Option<Certificate> {
     Certificate::from_der(&blocks(bytes).into_iter().next()?.bytes?).ok()
 }
 
-fn assemble(blocks: &[Block], password: &str) -> Result<Found, StoreError> {
-    let mut found = Found::default();
+fn assemble(blocks: &[Block], password: &str) -> Result<ParsedStore, StoreError> {
+    let mut found = ParsedStore::default();
     let mut certificates = Vec::new();
     for (number, block) in (1..).zip(blocks.iter().filter(|block| block.is_certificate())) {
         match block.bytes.as_deref().map(Certificate::from_der) {
@@ -64,20 +64,20 @@ fn assemble(blocks: &[Block], password: &str) -> Result<Found, StoreError> {
         }
     }
     if certificates.is_empty() && !found.contents.remarks.is_empty() {
-        return Err(DAMAGED);
+        return Err(CORRUPT);
     }
     let keys = blocks.iter().filter(|block| block.is_key());
     if let Some(block) = keys.min_by_key(|block| block.bytes.is_none()) {
         let mut chain = certificates.clone();
         let key = read_key(block, password).and_then(|read| {
             // Java needs the key's own certificate in front. Other programs take any order.
-            let key = read(None).ok_or(DAMAGED)?;
+            let key = read(None).ok_or(CORRUPT)?;
             if let Some(own @ 1..) = chain.iter().position(|one| key.belongs_to(one)) {
                 chain = chain[own].chain(&certificates);
             }
-            read(chain.first()).ok_or(DAMAGED)
+            read(chain.first()).ok_or(CORRUPT)
         });
-        found.contents.has_needless_password =
+        found.contents.has_unused_password =
             !password.is_empty() && block.label != "ENCRYPTED PRIVATE KEY";
         found.add_key("key".to_owned(), key, chain);
     }
@@ -93,11 +93,11 @@ fn read_key(
     if block.is_encrypted {
         return Err(StoreError::OldEncryption);
     }
-    let bytes = block.bytes.as_deref().ok_or(DAMAGED)?;
+    let bytes = block.bytes.as_deref().ok_or(CORRUPT)?;
     let bytes = match block.label.as_str() {
         "ENCRYPTED PRIVATE KEY" => match pbe::decrypt_key(bytes, &Password::new(password)) {
             Err(Failure::Password) if password.is_empty() => Err(StoreError::PasswordMissing),
-            other => other.map_err(|failure| failure.of_store(StoreType::Pem)),
+            other => other.map_err(|failure| failure.into_store_error(StoreType::Pem)),
         }?,
         "PRIVATE KEY" | "RSA PRIVATE KEY" | "EC PRIVATE KEY" => bytes.to_vec(),
         _ if PrivateKey::from_pkcs8(bytes, None).is_ok() => bytes.to_vec(),

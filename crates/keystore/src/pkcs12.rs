@@ -2,7 +2,7 @@
 
 use crate::der::{self, Malformed, Reader};
 use crate::pbe::{self, Failure, Password};
-use crate::{Certificate, Found, PrivateKey, StoreError, StoreType};
+use crate::{Certificate, ParsedStore, PrivateKey, StoreError, StoreType};
 use std::borrow::Cow;
 
 const DATA: &str = "1.2.840.113549.1.7.1";
@@ -29,37 +29,37 @@ struct Bags {
     is_verified: bool,
 }
 
-pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Found, StoreError> {
+pub(crate) fn read(bytes: &[u8], password: &str) -> Result<ParsedStore, StoreError> {
     let bags = open(bytes, &Password::new(password));
-    bags.map(assemble).map_err(|failure| failure.of_store(StoreType::Pkcs12))
+    bags.map(assemble).map_err(|failure| failure.into_store_error(StoreType::Pkcs12))
 }
 
 fn open(bytes: &[u8], password: &Password) -> Result<Bags, Failure> {
-    let mut file = Reader::new(bytes).inside(der::SEQUENCE)?;
+    let mut file = Reader::new(bytes).enter(der::SEQUENCE)?;
     file.number()?;
-    let (kind, contents) = content(file.inside(der::SEQUENCE)?)?;
+    let (kind, contents) = content(file.enter(der::SEQUENCE)?)?;
     if kind != DATA {
         return Err(StoreError::Algorithm(format!("content of type {kind}")).into());
     }
     let contents = Reader::new(contents).octets()?;
     let check = file.optional(der::SEQUENCE)?;
     if let Some(check) = check
-        && !pbe::has_checksum(Reader::new(check), &contents, password)?
+        && !pbe::verify_checksum(Reader::new(check), &contents, password)?
     {
         return Err(Failure::Password);
     }
     let mut bags = Bags { is_verified: check.is_some(), ..Bags::default() };
-    let mut parts = Reader::new(&contents).inside(der::SEQUENCE)?;
+    let mut parts = Reader::new(&contents).enter(der::SEQUENCE)?;
     while !parts.is_empty() {
-        let (kind, body) = content(parts.inside(der::SEQUENCE)?)?;
+        let (kind, body) = content(parts.enter(der::SEQUENCE)?)?;
         let plain = match kind.as_str() {
             DATA => Reader::new(body).octets()?,
             ENCRYPTED_DATA => Cow::Owned(decrypt_part(body, password)?),
             _ => return Err(StoreError::Algorithm(format!("content of type {kind}")).into()),
         };
-        let mut inner = Reader::new(&plain).inside(der::SEQUENCE)?;
+        let mut inner = Reader::new(&plain).enter(der::SEQUENCE)?;
         while !inner.is_empty() {
-            read_bag(inner.inside(der::SEQUENCE)?, password, &mut bags)?;
+            read_bag(inner.enter(der::SEQUENCE)?, password, &mut bags)?;
         }
     }
     Ok(bags)
@@ -71,9 +71,9 @@ fn content(mut info: Reader<'_>) -> Result<(String, &[u8]), Malformed> {
 }
 
 fn decrypt_part(body: &[u8], password: &Password) -> Result<Vec<u8>, Failure> {
-    let mut data = Reader::new(body).inside(der::SEQUENCE)?;
+    let mut data = Reader::new(body).enter(der::SEQUENCE)?;
     data.number()?;
-    let mut info = data.inside(der::SEQUENCE)?;
+    let mut info = data.enter(der::SEQUENCE)?;
     info.expect(der::OID)?;
     let algorithm = info.expect(der::SEQUENCE)?;
     // An octet string under another tag, which may come in parts.
@@ -81,7 +81,7 @@ fn decrypt_part(body: &[u8], password: &Password) -> Result<Vec<u8>, Failure> {
     if encrypted.tag & !0x20 != 0x80 {
         return Err(Failure::Malformed);
     }
-    pbe::decrypt(algorithm, &der::joined(encrypted, 4)?, password)
+    pbe::decrypt(algorithm, &der::join_constructed(encrypted, 4)?, password)
 }
 
 fn read_bag(mut bag: Reader<'_>, password: &Password, bags: &mut Bags) -> Result<(), Failure> {
@@ -94,7 +94,7 @@ fn read_bag(mut bag: Reader<'_>, password: &Password, bags: &mut Bags) -> Result
             bags.keys.push((attributes, pbe::decrypt_key(value, password)));
         }
         "1.2.840.113549.1.12.10.1.3" => {
-            let mut certificate = Reader::new(value).inside(der::SEQUENCE)?;
+            let mut certificate = Reader::new(value).enter(der::SEQUENCE)?;
             certificate.expect(der::OID)?;
             let bytes = Reader::new(certificate.expect(der::CONTEXT_0)?).octets()?;
             let certificate = Certificate::from_der(&bytes).map_err(|_| {
@@ -114,9 +114,9 @@ fn attributes(mut bag: Reader<'_>) -> Result<Bag, Malformed> {
     let Some(attributes) = bag.optional(der::SET)? else { return Ok(found) };
     let mut attributes = Reader::new(attributes);
     while !attributes.is_empty() {
-        let mut attribute = attributes.inside(der::SEQUENCE)?;
+        let mut attribute = attributes.enter(der::SEQUENCE)?;
         let kind = der::oid_text(attribute.expect(der::OID)?)?;
-        let mut values = attribute.inside(der::SET)?;
+        let mut values = attribute.enter(der::SET)?;
         match kind.as_str() {
             ALIAS => {
                 let units = values
@@ -135,9 +135,9 @@ fn attributes(mut bag: Reader<'_>) -> Result<Bag, Malformed> {
 }
 
 /// Gives each key its certificate, and the chain behind it.
-fn assemble(Bags { keys, certificates, is_verified }: Bags) -> Found {
+fn assemble(Bags { keys, certificates, is_verified }: Bags) -> ParsedStore {
     let all: Vec<Certificate> = certificates.iter().map(|(_, one)| one.clone()).collect();
-    let mut found = Found::default();
+    let mut found = ParsedStore::default();
     for (number, (bag, key)) in (1_u32..).zip(keys) {
         let alias = bag.alias.clone().unwrap_or_else(|| number.to_string());
         let mut chain = Vec::new();
@@ -148,9 +148,9 @@ fn assemble(Bags { keys, certificates, is_verified }: Bags) -> Found {
         });
         let key = key.map_err(|failure| {
             if is_verified {
-                failure.of_key(StoreType::Pkcs12, &alias)
+                failure.into_key_error(StoreType::Pkcs12, &alias)
             } else {
-                failure.of_store(StoreType::Pkcs12)
+                failure.into_store_error(StoreType::Pkcs12)
             }
         });
         found.add_key(alias, key, chain);

@@ -99,7 +99,7 @@ impl SanIdentity {
     fn names(&self, certificate: &Certificate) -> Result<Vec<String>, Malformed> {
         let mut texts = Vec::new();
         let Some(value) = &certificate.alternative_names else { return Ok(texts) };
-        let mut names = Reader::new(value).inside(der::SEQUENCE)?;
+        let mut names = Reader::new(value).enter(der::SEQUENCE)?;
         let is_constructed = self.kind == NameKind::Directory;
         let tag = self.kind as u8 | if is_constructed { der::CONTEXT_0 } else { 0x80 };
         while !names.is_empty() {

@@ -2,7 +2,7 @@
 //! integrity or confidentiality layer.
 
 use crate::Users;
-use crate::mechanism::{DIGEST, KERBEROS, is_of_gssapi};
+use crate::mechanism::{DIGEST, KERBEROS, is_gssapi_token};
 use crate::{Acceptor, Authenticated, Initiator, InitiatorStep, Refusal, Verdict};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -51,7 +51,7 @@ pub struct DigestAcceptor {
 enum Turn {
     Challenge,
     Response,
-    Over,
+    Finished,
 }
 
 impl DigestAcceptor {
@@ -119,14 +119,16 @@ impl DigestAcceptor {
 
 impl Acceptor for DigestAcceptor {
     fn step(&mut self, token: &[u8]) -> Result<Verdict, Refusal> {
-        match std::mem::replace(&mut self.state, Turn::Over) {
-            Turn::Challenge if is_of_gssapi(token) => {
-                return Err(Refusal::OtherMechanism { theirs: KERBEROS, ours: DIGEST });
+        match std::mem::replace(&mut self.state, Turn::Finished) {
+            Turn::Challenge if is_gssapi_token(token) => {
+                return Err(Refusal::OtherMechanism { remote: KERBEROS, local: DIGEST });
             }
             // Any other first token is ignored: a client may be trying to resume an earlier login.
             Turn::Challenge => self.state = Turn::Response,
             Turn::Response => return self.check(token),
-            Turn::Over => return Err(Refusal::Malformed("the SASL exchange has already finished")),
+            Turn::Finished => {
+                return Err(Refusal::Malformed("the SASL exchange has already finished"));
+            }
         }
         let challenge = format!(
             "realm=\"{}\",nonce=\"{}\",charset=utf-8,algorithm=md5-sess",
@@ -152,7 +154,7 @@ enum State {
     Challenged,
     /// What the server must answer.
     Answered(String),
-    Over,
+    Finished,
 }
 
 impl DigestInitiator {
@@ -231,7 +233,7 @@ impl DigestInitiator {
 
 impl Initiator for DigestInitiator {
     fn step(&mut self, token: &[u8]) -> Result<InitiatorStep, Refusal> {
-        match std::mem::replace(&mut self.state, State::Over) {
+        match std::mem::replace(&mut self.state, State::Finished) {
             State::Start => {
                 self.state = State::Challenged;
                 Ok(InitiatorStep::Send(Vec::new()))
@@ -249,7 +251,7 @@ impl Initiator for DigestInitiator {
                     Err(Refusal::UnprovenServer)
                 }
             }
-            State::Over => Err(Refusal::Malformed("the SASL exchange has already finished")),
+            State::Finished => Err(Refusal::Malformed("the SASL exchange has already finished")),
         }
     }
 }

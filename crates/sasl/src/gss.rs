@@ -31,7 +31,7 @@ pub struct GssStep {
     /// Token for the peer, if there is one.
     pub token: Option<Vec<u8>>,
     /// Whether the context is established, with both sides authenticated.
-    pub is_open: bool,
+    pub is_established: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -40,7 +40,7 @@ enum State {
     /// The context is established, and its last token has been sent to the peer.
     Opened,
     Layers,
-    Over,
+    Finished,
 }
 
 /// The server's side.
@@ -79,21 +79,22 @@ impl GssAcceptor {
 
 impl Acceptor for GssAcceptor {
     fn step(&mut self, token: &[u8]) -> Result<Verdict, Refusal> {
-        match std::mem::replace(&mut self.state, State::Over) {
+        match std::mem::replace(&mut self.state, State::Finished) {
             // Kerberos clients send the first token; DIGEST-MD5 clients wait for our challenge.
             State::Context if token.is_empty() => {
-                Err(Refusal::OtherMechanism { theirs: DIGEST, ours: KERBEROS })
+                Err(Refusal::OtherMechanism { remote: DIGEST, local: KERBEROS })
             }
             State::Context => {
                 let step = self.context.step(token)?;
                 match step.token.filter(|token| !token.is_empty()) {
                     Some(answer) => {
-                        self.state = if step.is_open { State::Opened } else { State::Context };
+                        self.state =
+                            if step.is_established { State::Opened } else { State::Context };
                         Ok(Verdict::Continue(answer))
                     }
                     // Without mutual authentication there is no last token, so the offer of
                     // security layers is sent at once.
-                    None if step.is_open => self.offer(),
+                    None if step.is_established => self.offer(),
                     // MIT's library says so of some tokens that are none of Kerberos.
                     None => Err(Refusal::Malformed(
                         "GSSAPI produced no response; it may not be a Kerberos token",
@@ -103,7 +104,7 @@ impl Acceptor for GssAcceptor {
             State::Opened if token.is_empty() => self.offer(),
             State::Opened => Err(Refusal::Malformed("expected an empty token")),
             State::Layers => self.finish(token),
-            State::Over => Err(Refusal::Malformed("the SASL exchange has already finished")),
+            State::Finished => Err(Refusal::Malformed("the SASL exchange has already finished")),
         }
     }
 }
@@ -123,14 +124,14 @@ impl GssInitiator {
 
 impl Initiator for GssInitiator {
     fn step(&mut self, token: &[u8]) -> Result<InitiatorStep, Refusal> {
-        match std::mem::replace(&mut self.state, State::Over) {
+        match std::mem::replace(&mut self.state, State::Finished) {
             // The challenge of a server that has ignored our token.
             State::Context if token.starts_with(b"realm=") => {
-                Err(Refusal::OtherMechanism { theirs: DIGEST, ours: KERBEROS })
+                Err(Refusal::OtherMechanism { remote: DIGEST, local: KERBEROS })
             }
             State::Context => {
                 let step = self.context.step(token)?;
-                self.state = if step.is_open { State::Layers } else { State::Context };
+                self.state = if step.is_established { State::Layers } else { State::Context };
                 Ok(InitiatorStep::Send(step.token.unwrap_or_default()))
             }
             State::Layers | State::Opened => {
@@ -143,7 +144,7 @@ impl Initiator for GssInitiator {
                 // An empty authorization id stands for the authentication id.
                 self.context.wrap(&[NO_LAYER, 0, 0, 0]).map(InitiatorStep::SendLast)
             }
-            State::Over => Err(Refusal::Malformed("the SASL exchange has already finished")),
+            State::Finished => Err(Refusal::Malformed("the SASL exchange has already finished")),
         }
     }
 }

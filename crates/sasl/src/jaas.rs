@@ -23,8 +23,8 @@ pub struct LoginModule {
     /// Options by name.
     pub options: BTreeMap<String, String>,
     pub(crate) flag: Flag,
-    pub(crate) class_at: Position,
-    pub(crate) options_at: BTreeMap<String, Position>,
+    pub(crate) class_position: Position,
+    pub(crate) option_positions: BTreeMap<String, Position>,
 }
 
 /// What a module's result means for its section.
@@ -344,9 +344,9 @@ impl<'a> Words<'a> {
                 _ if is_letter(c) => {
                     let mut text = String::from(c);
                     let is_value = self.is_value;
-                    let goes_on =
+                    let continues =
                         |c| (is_letter(c) || is_digit(c)) && (is_value || !is_invisible(c));
-                    while let Some(c) = self.rest.next_if(|&c| goes_on(c)) {
+                    while let Some(c) = self.rest.next_if(|&c| continues(c)) {
                         text.push(c);
                     }
                     return Word::Text(text);
@@ -462,7 +462,7 @@ impl Parser<'_> {
         self.sign('{', "{")?;
         let mut modules = Vec::new();
         while self.next != Word::Sign('}') {
-            let class_at = self.position();
+            let class_position = self.position();
             let class = self.word("module class name")?;
             let flag_line = self.line;
             let flag = match self.word("controlFlag")?.to_uppercase().as_str() {
@@ -471,9 +471,9 @@ impl Parser<'_> {
                 "OPTIONAL" => Flag::Optional,
                 _ => return Err(JaasError::Flag(self.place(flag_line))),
             };
-            let (mut options, mut options_at) = (BTreeMap::new(), BTreeMap::new());
+            let (mut options, mut option_positions) = (BTreeMap::new(), BTreeMap::new());
             while self.next != Word::Sign(';') {
-                options_at.extend(self.next.text().map(|name| (name, self.position())));
+                option_positions.extend(self.next.text().map(|name| (name, self.position())));
                 let name = self.word("option key")?;
                 self.sign('=', "=")?;
                 let value_line = self.line;
@@ -482,7 +482,7 @@ impl Parser<'_> {
                 options.insert(name, self.expand(&value, value_line)?);
             }
             self.advance();
-            modules.push(LoginModule { class, options, flag, class_at, options_at });
+            modules.push(LoginModule { class, options, flag, class_position, option_positions });
         }
         self.advance();
         self.sign(';', ";")?;

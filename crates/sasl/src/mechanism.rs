@@ -52,14 +52,14 @@ pub enum Refusal {
     Malformed(&'static str),
     /// The peer's token is one of another mechanism.
     #[error(
-        "SASL mechanism mismatch: the peer uses {theirs}, but the local JAAS file configures \
-         {ours}; use the same kind of login module on both sides"
+        "SASL mechanism mismatch: the peer uses {remote}, but the local JAAS file configures \
+         {local}; use the same kind of login module on both sides"
     )]
     OtherMechanism {
         /// The peer's.
-        theirs: &'static str,
+        remote: &'static str,
         /// That of our JAAS section.
-        ours: &'static str,
+        local: &'static str,
     },
     /// There is no such user.
     #[error("unknown user {0:?}; add the option user_NAME to the JAAS section")]
@@ -95,6 +95,6 @@ pub(crate) const KERBEROS: &str = "Kerberos";
 
 /// Whether a first token is one of GSSAPI (RFC 2743, section 3.1). Those of DIGEST-MD5 are text, or
 /// empty.
-pub(crate) fn is_of_gssapi(token: &[u8]) -> bool {
+pub(crate) fn is_gssapi_token(token: &[u8]) -> bool {
     token.first() == Some(&0x60)
 }

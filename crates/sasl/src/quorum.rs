@@ -29,8 +29,8 @@ fn write(unsent: &mut Vec<u8>, status: i32, token: Option<&[u8]>) {
 
 /// Takes a packet from the front, if it is complete. `null` is an empty token.
 fn read(received: &mut Vec<u8>) -> Result<Option<(i32, Vec<u8>)>, QuorumError> {
-    let begins_well = received.iter().zip(&MAGIC).all(|(byte, expected)| byte == expected);
-    if !begins_well {
+    let has_magic = received.iter().zip(&MAGIC).all(|(byte, expected)| byte == expected);
+    if !has_magic {
         return Err(QuorumError::Malformed);
     }
     let Some(head) = received.first_chunk::<HEAD>() else { return Ok(None) };
@@ -57,7 +57,7 @@ fn read(received: &mut Vec<u8>) -> Result<Option<(i32, Vec<u8>)>, QuorumError> {
 pub enum QuorumError {
     /// The peer does not log in, and has to. The text is Java's.
     #[error("Learner not trying to authenticate and authentication is required")]
-    NoLogin,
+    AuthRequired,
     /// The bytes are no packet.
     #[error("the peer sent an invalid quorum authentication packet")]
     Malformed,
@@ -126,10 +126,10 @@ impl QuorumAcceptor {
         received: &mut Vec<u8>,
         unsent: &mut Vec<u8>,
     ) -> Result<Progress, QuorumError> {
-        let begins_well = received.iter().zip(&MAGIC).all(|(byte, expected)| byte == expected);
-        if self.rounds == 0 && !begins_well {
+        let has_magic = received.iter().zip(&MAGIC).all(|(byte, expected)| byte == expected);
+        if self.rounds == 0 && !has_magic {
             return if self.is_required {
-                Err(QuorumError::NoLogin)
+                Err(QuorumError::AuthRequired)
             } else {
                 Ok(Progress::Anonymous(None))
             };

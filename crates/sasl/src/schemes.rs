@@ -80,7 +80,7 @@ impl X509Scheme {
     /// Whether an ACL may have this subject as its id. Only those in the form that
     /// `Certificate::subject` gives ever match.
     pub fn is_valid(id: &str) -> bool {
-        oxkeeper_keystore::is_name(id)
+        oxkeeper_keystore::is_distinguished_name(id)
     }
 
     /// Whether an entry of an ACL lets a client in.

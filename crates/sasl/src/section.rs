@@ -93,10 +93,10 @@ impl JaasFile {
         // Whether Kerberos ends the section if it succeeds.
         let mut may_be_decided = false;
         for module in modules {
-            let (class, at) = (module.class.as_str(), place(module.class_at));
+            let (class, at) = (module.class.as_str(), place(module.class_position));
             let is_kerberos = [SUN_MODULE, IBM_MODULE].contains(&class);
             let is_known = is_kerberos || PASSWORD_MODULES.contains(&class);
-            let shown = Some(class).filter(|_| is_known || !module.class_at.is_secret);
+            let shown = Some(class).filter(|_| is_known || !module.class_position.is_secret);
             if !is_known && !module.has_passwords() {
                 let error = SectionError::Class { class: shown.map(str::to_owned), place: at };
                 if module.flag == Flag::Required && !is_decided {
@@ -170,12 +170,15 @@ impl LoginModule {
             (true, false) => KERBEROS_OPTIONS.contains(&name),
             (false, _) => PASSWORD_OPTIONS.contains(&name) || name.starts_with("user_"),
         };
-        self.options_at.iter().filter(move |(name, _)| !is_known(name)).map(|(name, &position)| {
-            let mut usual =
-                PASSWORD_OPTIONS.iter().chain(&KERBEROS_OPTIONS).chain(&["renewTicket"]);
-            let is_shown = !position.is_secret || usual.any(|one| one.eq_ignore_ascii_case(name));
-            (is_shown.then(|| name.clone()), position)
-        })
+        self.option_positions.iter().filter(move |(name, _)| !is_known(name)).map(
+            |(name, &position)| {
+                let mut known_options =
+                    PASSWORD_OPTIONS.iter().chain(&KERBEROS_OPTIONS).chain(&["renewTicket"]);
+                let is_shown =
+                    !position.is_secret || known_options.any(|one| one.eq_ignore_ascii_case(name));
+                (is_shown.then(|| name.clone()), position)
+            },
+        )
     }
 
     /// Returns an option of IBM's module. It also counts under Sun's class, except where
@@ -270,11 +273,12 @@ impl Users {
         let passwords = options.filter_map(|(name, value)| {
             Some((name.strip_prefix("user_")?.to_owned(), value.clone()))
         });
-        let own = |name: &str| modules.iter().find_map(|module| module.options.get(name).cloned());
+        let credential =
+            |name: &str| modules.iter().find_map(|module| module.options.get(name).cloned());
         Self {
             passwords: passwords.collect(),
-            own_name: own("username"),
-            own_password: own("password"),
+            own_name: credential("username"),
+            own_password: credential("password"),
         }
     }
 

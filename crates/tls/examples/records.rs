@@ -26,22 +26,24 @@ fn main() {
     println!("a handshake: {} us", handshake.as_micros());
     let (mut session, peer, _) = connect();
     let mut plain = Vec::new();
-    let of_rustls = time(peer, |request, unsent| {
+    let rustls_layer = time(peer, |request, unsent| {
         plain.clear();
         session.receive(request, &mut plain, unsent).expect("a record");
         session.send(&REPLY, unsent).expect("an open session");
     });
     let (session, peer, _) = connect();
     let mut records = into_records(session);
-    let of_ours = time(peer, |request, unsent| {
+    let oxkeeper_layer = time(peer, |request, unsent| {
         records.open(request).expect("a record");
         records.seal(&REPLY, unsent).expect("an open session");
     });
-    println!("a read: {of_rustls} ns with rustls, {of_ours} ns with ours");
+    println!("a read: {rustls_layer} ns with rustls, {oxkeeper_layer} ns with ours");
     // Both sets stay alive, so that neither gets the other's memory.
-    let (of_ours, _kept) = memory(|| Box::new(into_records(connect().0)));
-    let (of_rustls, _) = memory(|| Box::new(connect().0));
-    println!("an idle connection: {of_rustls} bytes with rustls, {of_ours} bytes with ours");
+    let (oxkeeper_layer, _kept) = memory(|| Box::new(into_records(connect().0)));
+    let (rustls_layer, _) = memory(|| Box::new(connect().0));
+    println!(
+        "an idle connection: {rustls_layer} bytes with rustls, {oxkeeper_layer} bytes with ours"
+    );
 }
 
 fn context(side: Side, key: &str) -> Context {

@@ -4,7 +4,7 @@ use crate::context::Side;
 use crate::error::{Cause, OptionError};
 use crate::groups;
 use crate::options::{ClientAuth, Options};
-use crate::trust::Trust;
+use crate::trust::ChainValidator;
 use crate::verify::Verifier;
 use rustls::client::Resumption;
 use rustls::crypto::{CryptoProvider, SupportedKxGroup, aws_lc_rs};
@@ -24,7 +24,7 @@ impl Configurations {
         side: Side,
         to_clients: Option<CertifiedKey>,
         to_servers: Option<CertifiedKey>,
-        trust: &Option<Arc<Trust>>,
+        trust: &Option<Arc<ChainValidator>>,
     ) -> Result<Self, OptionError> {
         let refused = |error: Error| options.error("*", Cause::Refused(error.to_string()));
         let is_mandatory = options.client_auth == ClientAuth::Need;
@@ -75,7 +75,7 @@ fn server(
         config.enable_secret_extraction = true;
         Ok::<_, Error>(Arc::new(config))
     };
-    groups::of_server().into_iter().map(with).collect()
+    groups::server_preferences().into_iter().map(with).collect()
 }
 
 fn client(

@@ -2,13 +2,13 @@
 
 use crate::configurations::Configurations;
 use crate::error::{Cause, OptionError};
-use crate::files::Watched;
-use crate::key_selection::{Choice, Keys};
+use crate::files::WatchedFiles;
+use crate::key_selection::{KeyIndices, Keys};
 use crate::lifetime::{Lifetime, Part, now};
 use crate::options::{ClientAuth, Family, Options, StoreFile};
 use crate::revocation::Revocations;
 use crate::session::{PortMode, Session};
-use crate::trust::{Anchors, Trust};
+use crate::trust::{ChainValidator, TrustAnchors};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_keystore::Certificate;
 use rustls::pki_types::ServerName;
@@ -42,16 +42,16 @@ pub enum Reload {
 /// What the files contain. Each part is renewed by itself, so that a broken key store does not hold
 /// up a revocation.
 struct Stores {
-    keys: Watched<Option<Keys>>,
-    anchors: Watched<Option<Arc<Anchors>>>,
-    revocations: Watched<Option<Arc<Revocations>>>,
+    keys: WatchedFiles<Option<Keys>>,
+    anchors: WatchedFiles<Option<Arc<TrustAnchors>>>,
+    revocations: WatchedFiles<Option<Arc<Revocations>>>,
 }
 
 /// What new sessions are made from.
 struct Current {
     configurations: Configurations,
-    trust: Option<Arc<Trust>>,
-    choice: Choice,
+    trust: Option<Arc<ChainValidator>>,
+    choice: KeyIndices,
     /// The chains that are presented to clients and to servers.
     own: Vec<Vec<Certificate>>,
     remarks: Vec<String>,
@@ -67,12 +67,12 @@ pub struct Context {
     problems: Mutex<Vec<OptionError>>,
     /// For each address of this member, the host of its line and the addresses of that host.
     own_hosts: Mutex<Vec<Vec<String>>>,
-    of_peers: Arc<Misfits>,
+    peer_mismatches: Arc<HostnameMismatches>,
 }
 
 /// The subjects of certificates that do not name the host which was dialled, by that host. The
 /// configuration bounds the hosts.
-pub(crate) type Misfits = Mutex<BTreeMap<String, String>>;
+pub(crate) type HostnameMismatches = Mutex<BTreeMap<String, String>>;
 
 /// A member's certificate that does not name its host.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,7 +101,7 @@ impl Context {
             current,
             problems: Mutex::default(),
             own_hosts: Mutex::default(),
-            of_peers: Arc::default(),
+            peer_mismatches: Arc::default(),
         })
     }
 
@@ -142,7 +142,7 @@ impl Context {
         let mut found = Vec::new();
         for chain in &current.own {
             found.push(Lifetime::of(Part::Own, &chain[0]));
-            found.extend(Lifetime::of_latest(Part::Issuer, &chain[1..]));
+            found.extend(Lifetime::latest_per_subject(Part::Issuer, &chain[1..]));
         }
         if let Some(trust) = &current.trust {
             found.extend(trust.lifetimes(&current.own));
@@ -175,10 +175,10 @@ impl Context {
     /// Our own certificates, and those of the members that were dialled, which do not name their
     /// hosts. There are none if `hostnameVerification` is false.
     pub fn misfits(&self) -> Vec<HostnameMismatch> {
-        if !self.options.reports_names {
+        if !self.options.reports_hostname_mismatches {
             return Vec::new();
         }
-        let mut found = unpoisoned(self.of_peers.lock()).clone();
+        let mut found = unpoisoned(self.peer_mismatches.lock()).clone();
         let current = self.current();
         for names in unpoisoned(self.own_hosts.lock()).iter() {
             let mut own = current.own.iter().map(|chain| &chain[0]);
@@ -204,7 +204,7 @@ impl Context {
     pub fn accept(&self, mode: PortMode, names: &[&str]) -> Session {
         let current = self.current();
         let configs = current.configurations.server.clone().expect("a context for accepting");
-        let names = wanted(self.options.checks_client_name, names);
+        let names = expected_names(self.options.checks_client_name, names);
         Session::accept(configs, current.trust.clone(), mode, names)
     }
 
@@ -222,12 +222,13 @@ impl Context {
         // Addresses are not sent, and neither are names that DNS does not allow.
         let host =
             host.unwrap_or_else(|| ServerName::from(std::net::IpAddr::from(Ipv4Addr::UNSPECIFIED)));
-        let session = Session::dial(config, host, wanted(self.options.checks_server_name, names));
-        match wanted(
+        let session =
+            Session::dial(config, host, expected_names(self.options.checks_server_name, names));
+        match expected_names(
             self.options.family == Family::Quorum && !self.options.checks_server_name,
             names,
         ) {
-            Some(names) => session.reporting(names, Arc::clone(&self.of_peers)),
+            Some(names) => session.with_mismatch_report(names, Arc::clone(&self.peer_mismatches)),
             None => session,
         }
     }
@@ -237,18 +238,20 @@ impl Context {
     }
 }
 
-fn wanted(is_checked: bool, names: &[&str]) -> Option<Vec<String>> {
+fn expected_names(is_checked: bool, names: &[&str]) -> Option<Vec<String>> {
     is_checked.then(|| names.iter().map(|&name| name.to_owned()).collect())
 }
 
 impl Stores {
     fn open(options: &Options, side: Side, now: i64) -> Result<Self, OptionError> {
         let files = |store: &Option<StoreFile>| store.iter().flat_map(StoreFile::files).collect();
-        let keys = Watched::open(files(&options.key_store), || Keys::read(options, side, now))?;
+        let keys =
+            WatchedFiles::open(files(&options.key_store), || Keys::read(options, side, now))?;
         if side != Side::Client && keys.value.is_none() {
             return Err(options.error("keyStore.location", Cause::Missing));
         }
-        let anchors = Watched::open(files(&options.trust_store), || Anchors::read(options, side))?;
+        let anchors =
+            WatchedFiles::open(files(&options.trust_store), || TrustAnchors::read(options, side))?;
         let needs_trust = match options.client_auth {
             ClientAuth::Need => true,
             // The port for metrics asks for certificates by default, and its identities count for
@@ -259,23 +262,25 @@ impl Stores {
         if options.trust_store.is_none() && side != Side::Client && needs_trust {
             return Err(options.error("trustStore.location", Cause::Missing));
         }
-        let revocations = Watched::open(Vec::from_iter(options.revocation_lists.clone()), || {
-            Revocations::read(options, anchors.value.as_deref())
-        })?;
+        let revocations =
+            WatchedFiles::open(Vec::from_iter(options.revocation_lists.clone()), || {
+                Revocations::read(options, anchors.value.as_deref())
+            })?;
         Ok(Self { keys, anchors, revocations })
     }
 
     fn refresh(&mut self, options: &Options, side: Side, now: i64) -> [Reload; 3] {
         let keys = self.keys.refresh(|old| {
             let new = Keys::read(options, side, now)?;
-            let lapse = |keys: &Option<Keys>| keys.as_ref().and_then(|keys| keys.lapse(side, now));
+            let validity_error =
+                |keys: &Option<Keys>| keys.as_ref().and_then(|keys| keys.validity_error(side, now));
             // An issuer whose clock is ahead delivers a certificate that peers would still refuse.
-            match (lapse(old), lapse(&new)) {
+            match (validity_error(old), validity_error(&new)) {
                 (None, Some(error)) => Err(error),
                 _ => Ok(new),
             }
         });
-        let anchors = self.anchors.refresh(|_| Anchors::read(options, side));
+        let anchors = self.anchors.refresh(|_| TrustAnchors::read(options, side));
         let revocations =
             self.revocations.refresh(|_| Revocations::read(options, self.anchors.value.as_deref()));
         [keys, anchors, revocations]
@@ -286,15 +291,18 @@ impl Stores {
         problems.into_iter().flatten().cloned().collect()
     }
 
-    fn choice(&self, side: Side, now: i64) -> Choice {
+    fn choice(&self, side: Side, now: i64) -> KeyIndices {
         self.keys.value.as_ref().map(|keys| keys.choose(side, now)).unwrap_or_default()
     }
 
     fn current(&self, options: &Options, side: Side, now: i64) -> Result<Current, OptionError> {
         let (keys, choice) = (self.keys.value.as_ref(), self.choice(side, now));
         let revocations = self.revocations.value.clone();
-        let trust =
-            self.anchors.value.clone().map(|anchors| Arc::new(Trust { anchors, revocations }));
+        let trust = self
+            .anchors
+            .value
+            .clone()
+            .map(|anchors| Arc::new(ChainValidator { anchors, revocations }));
         let mut remarks = keys.map(|keys| keys.remarks(side, now)).unwrap_or_default();
         remarks.extend(trust.iter().flat_map(|trust| trust.anchors.remarks.clone()));
         // The AdminServer shares its options with the links between servers, which use the lists.
@@ -327,7 +335,7 @@ mod tests {
 
     /// Three keys: of 2020, from December 2020 to 2100, and of 2100.
     #[test]
-    fn the_next_certificate_is_used_when_one_ends() {
+    fn next_certificate_is_used_when_one_expires() {
         const YEAR: i64 = 31_556_952;
         let year = |year: i64, part: i64| (year - 1970) * YEAR + YEAR * part / 12;
         let store = concat!(env!("CARGO_MANIFEST_DIR"), "/../keystore/tests/stores/entries.p12");
@@ -345,8 +353,8 @@ mod tests {
             )
         };
         let context = open(year(2020, 6)).unwrap();
-        let shown = || context.current().own[0][0].subject();
-        assert_eq!(shown(), "CN=first");
+        let presented = || context.current().own[0][0].subject();
+        assert_eq!(presented(), "CN=first");
         for (now, expected) in [
             (year(2020, 7), None),
             (year(2021, 2), Some("CN=second")),
@@ -356,9 +364,9 @@ mod tests {
             (year(2102, 1), None),
             (year(2102, 2), None),
         ] {
-            let before = shown();
+            let before = presented();
             assert_eq!(matches!(context.reload_at(now), Reload::Done), expected.is_some(), "{now}");
-            assert_eq!(shown(), expected.unwrap_or(&before));
+            assert_eq!(presented(), expected.unwrap_or(&before));
         }
         for (now, subject, remark) in [
             (year(2019, 6), "CN=first", "is not valid before 2020-"),

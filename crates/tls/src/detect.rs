@@ -28,7 +28,7 @@ mod tests {
 
     /// All beginnings of up to three bytes, and what follows the likely ones.
     #[test]
-    fn a_verdict_does_not_depend_on_how_the_bytes_are_cut() {
+    fn tls_detection_is_independent_of_fragmentation() {
         for bytes in (0..=0xff_ffff_u32).step_by(997).chain((0x16_0000..0x17_0000).step_by(31)) {
             let bytes = [&bytes.to_be_bytes()[1..], &[1, 2, 3]].concat();
             let verdicts: Vec<FirstBytes> =

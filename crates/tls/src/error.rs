@@ -6,7 +6,8 @@ use std::fmt;
 use std::path::PathBuf;
 
 /// The remedy for a key of another kind.
-pub(crate) const KEYS: &str = "use RSA with at least 2048 bits, P-256, P-384, P-521 or Ed25519";
+pub(crate) const SUPPORTED_KEYS_HINT: &str =
+    "use RSA with at least 2048 bits, P-256, P-384, P-521 or Ed25519";
 
 /// An option that cannot be honoured, on one line: option, file, cause, remedy. No secret is in it.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -97,7 +98,10 @@ impl fmt::Display for OptionError {
                  (openssl pkcs12 -nokeys does not mark certificates as trusted)"
             ),
             Cause::OtherKeys(name) => {
-                write!(f, "all trusted certificates have unsupported key types ({name}); {KEYS}")
+                write!(
+                    f,
+                    "all trusted certificates have unsupported key types ({name}); {SUPPORTED_KEYS_HINT}"
+                )
             }
             Cause::Expired(end) => write!(f, "the certificate expired on {}; renew it", Date(*end)),
             Cause::NotYetValid(start) => write!(
@@ -112,7 +116,7 @@ impl fmt::Display for OptionError {
                  first"
             ),
             Cause::Refused(text) => {
-                write!(f, "the key or certificate is not supported ({text}); {KEYS}")
+                write!(f, "the key or certificate is not supported ({text}); {SUPPORTED_KEYS_HINT}")
             }
         }
     }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 /// What a file is recognised by. Symbolic links are followed, since Kubernetes swaps one of a
 /// directory above the files.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Mark {
+struct FileStamp {
     path: PathBuf,
     device: u64,
     inode: u64,
@@ -20,7 +20,7 @@ struct Mark {
     length: u64,
 }
 
-impl Mark {
+impl FileStamp {
     fn of(path: &Path) -> Option<Self> {
         let path = path.canonicalize().ok()?;
         let data = path.metadata().ok()?;
@@ -36,23 +36,23 @@ impl Mark {
 }
 
 /// The last usable content of some files.
-pub(crate) struct Watched<T> {
+pub(crate) struct WatchedFiles<T> {
     files: Vec<PathBuf>,
-    marks: Vec<Option<Mark>>,
+    stamps: Vec<Option<FileStamp>>,
     pub value: T,
     /// Why the current content of the files is not in use.
     pub problem: Option<OptionError>,
 }
 
-impl<T> Watched<T> {
+impl<T> WatchedFiles<T> {
     pub fn open(
         files: Vec<PathBuf>,
         read: impl FnOnce() -> Result<T, OptionError>,
     ) -> Result<Self, OptionError> {
         // Record the state of the files before reading them, so that a change during the read is
         // noticed next time.
-        let marks = files.iter().map(|path| Mark::of(path)).collect();
-        Ok(Self { files, marks, value: read()?, problem: None })
+        let stamps = files.iter().map(|path| FileStamp::of(path)).collect();
+        Ok(Self { files, stamps, value: read()?, problem: None })
     }
 
     /// Reads the files again if they have changed. `read` gets the value in use.
@@ -60,12 +60,12 @@ impl<T> Watched<T> {
     /// Files that could not be used are read again even if they have not changed, since the cause
     /// may lie elsewhere: in the clock, in a lack of descriptors, or in another file.
     pub fn refresh(&mut self, read: impl FnOnce(&T) -> Result<T, OptionError>) -> Reload {
-        let marks: Vec<_> = self.files.iter().map(|path| Mark::of(path)).collect();
-        let has_changed = marks != self.marks;
+        let stamps: Vec<_> = self.files.iter().map(|path| FileStamp::of(path)).collect();
+        let has_changed = stamps != self.stamps;
         if !has_changed && self.problem.is_none() {
             return Reload::Unchanged;
         }
-        self.marks = marks;
+        self.stamps = stamps;
         match read(&self.value) {
             Ok(value) => {
                 (self.value, self.problem) = (value, None);
@@ -136,7 +136,7 @@ impl StoreFile {
             contents.keys.truncate(1);
             contents.keys.first_mut().ok_or_else(|| key_file.error(Cause::NoKey))?.chain = chain;
         }
-        if contents.has_needless_password {
+        if contents.has_unused_password {
             remarks.push(
                 self.remark(
                     "the private key is not encrypted, so the configured password is ignored",

@@ -11,7 +11,7 @@ use rustls::{Error, NamedGroup, PeerMisbehaved};
 /// rustls picks a curve by a ranking of its own, in which X25519 comes last. Nearly all clients
 /// list every curve and send a key for X25519 only, so each would pay for a second round trip and
 /// a slower curve.
-pub(crate) fn of_server() -> [Vec<&'static dyn SupportedKxGroup>; 3] {
+pub(crate) fn server_preferences() -> [Vec<&'static dyn SupportedKxGroup>; 3] {
     [vec![X25519], vec![SECP256R1], all()]
 }
 

@@ -5,7 +5,7 @@ use crate::context::Side;
 use crate::error::{Cause, OptionError};
 use crate::options::{Options, StoreFile};
 use crate::refusal::is_supported_signature;
-use crate::schemes::{self, OwnKey};
+use crate::schemes::{self, LocalSigningKey};
 use oxkeeper_keystore::{Certificate, KeyEntry, Usage, algorithm_name};
 use oxkeeper_x509::{self as x509, KeyKind, PrivateKey};
 use rustls::sign::{CertifiedKey, SigningKey};
@@ -16,11 +16,11 @@ use std::sync::Arc;
 /// for it.
 pub(crate) type Purpose = (&'static str, fn(Usage) -> bool);
 
-pub(crate) const OF_SERVER: Purpose = ("serverAuth", |usage| usage.servers);
-pub(crate) const OF_CLIENT: Purpose = ("clientAuth", |usage| usage.clients);
+pub(crate) const SERVER_AUTH: Purpose = ("serverAuth", |usage| usage.server_auth);
+pub(crate) const CLIENT_AUTH: Purpose = ("clientAuth", |usage| usage.client_auth);
 
 /// The indices of the keys that are presented to clients and to servers.
-pub(crate) type Choice = [Option<usize>; 2];
+pub(crate) type KeyIndices = [Option<usize>; 2];
 
 /// The usable keys of a store: one at least.
 pub(crate) struct Keys {
@@ -32,7 +32,7 @@ pub(crate) struct Keys {
 struct Entry {
     alias: String,
     chain: Vec<Certificate>,
-    key: Arc<OwnKey>,
+    key: Arc<LocalSigningKey>,
 }
 
 impl Keys {
@@ -62,11 +62,11 @@ impl Keys {
 
     /// Chooses the first key that suits best, as in Java: the purpose of its certificate counts
     /// more than the dates. If none is valid, it is the next to begin or else the last to end.
-    pub fn choose(&self, side: Side, now: i64) -> Choice {
-        [(Side::Client, OF_SERVER), (Side::Server, OF_CLIENT)].map(|(other, purpose)| {
+    pub fn choose(&self, side: Side, now: i64) -> KeyIndices {
+        [(Side::Client, SERVER_AUTH), (Side::Server, CLIENT_AUTH)].map(|(other, purpose)| {
             let rank = |index: &usize| {
                 let entry = &self.entries[*index];
-                let dates = match entry.lapse(now) {
+                let dates = match entry.validity_error(now) {
                     None => (0, 0),
                     Some(Cause::NotYetValid(start)) => (1, start),
                     Some(_) => (2, -entry.chain[0].not_after()),
@@ -78,9 +78,11 @@ impl Keys {
     }
 
     /// Says why peers refuse the chosen certificates at this time.
-    pub fn lapse(&self, side: Side, now: i64) -> Option<OptionError> {
+    pub fn validity_error(&self, side: Side, now: i64) -> Option<OptionError> {
         let mut chosen = self.choose(side, now).into_iter().flatten();
-        chosen.find_map(|index| self.entries[index].lapse(now)).map(|cause| self.store.error(cause))
+        chosen
+            .find_map(|index| self.entries[index].validity_error(now))
+            .map(|cause| self.store.error(cause))
     }
 
     pub fn certified(&self, index: usize) -> CertifiedKey {
@@ -89,7 +91,7 @@ impl Keys {
         CertifiedKey::new(chain, key.clone())
     }
 
-    pub fn chains(&self, choice: Choice) -> Vec<Vec<Certificate>> {
+    pub fn chains(&self, choice: KeyIndices) -> Vec<Vec<Certificate>> {
         let mut chains: Vec<_> =
             choice.into_iter().flatten().map(|index| self.entries[index].chain.clone()).collect();
         chains.dedup();
@@ -99,7 +101,7 @@ impl Keys {
     /// What is odd about the store and the chosen keys, as lines for the log.
     pub fn remarks(&self, side: Side, now: i64) -> Vec<String> {
         let mut texts = Vec::new();
-        for (index, purpose) in self.choose(side, now).into_iter().zip([OF_SERVER, OF_CLIENT]) {
+        for (index, purpose) in self.choose(side, now).into_iter().zip([SERVER_AUTH, CLIENT_AUTH]) {
             let Some(index) = index else { continue };
             let (first, chosen) = (&self.entries[0], &self.entries[index]);
             if index > 0 {
@@ -130,7 +132,7 @@ impl Keys {
                 remarks.push(remark);
             }
         }
-        remarks.extend(self.lapse(side, now).map(|error| error.to_string()));
+        remarks.extend(self.validity_error(side, now).map(|error| error.to_string()));
         remarks
     }
 }
@@ -138,11 +140,11 @@ impl Keys {
 impl Entry {
     fn suits(&self, (_, suits): Purpose) -> bool {
         let usage = self.chain[0].usage();
-        suits(usage) && usage.signatures
+        suits(usage) && usage.digital_signature
     }
 
     /// An issuer that has ended does not count, since peers may know its successor.
-    fn lapse(&self, now: i64) -> Option<Cause> {
+    fn validity_error(&self, now: i64) -> Option<Cause> {
         let start = self.chain.iter().map(Certificate::not_before).max()?;
         match self.chain[0].not_after() {
             end if end < now => Some(Cause::Expired(end)),
@@ -173,18 +175,18 @@ impl Entry {
     }
 }
 
-fn load(entry: &KeyEntry) -> Result<Arc<OwnKey>, Cause> {
+fn load(entry: &KeyEntry) -> Result<Arc<LocalSigningKey>, Cause> {
     let leaf = &entry.chain[0];
     let refused = || Cause::Refused(algorithm_name(leaf.key_algorithm()));
     let public = x509::Certificate::from_der(leaf.der()).and_then(|leaf| leaf.key());
     let public = public.filter(schemes::is_supported).ok_or_else(refused)?;
     let key = PrivateKey::from_pkcs8(entry.key.pkcs8()).filter(|key| *key.public() == public);
-    OwnKey::new(key.ok_or(Cause::OtherKey)?).map(Arc::new).ok_or_else(refused)
+    LocalSigningKey::new(key.ok_or(Cause::OtherKey)?).map(Arc::new).ok_or_else(refused)
 }
 
 /// Suites of TLS 1.2 are for RSA or for elliptic curves. A server whose key fits none of them would
 /// serve nobody.
-fn check_suites(options: &Options, key: &OwnKey) -> Result<(), OptionError> {
+fn check_suites(options: &Options, key: &LocalSigningKey) -> Result<(), OptionError> {
     let fits = |suite: &SupportedCipherSuite| match suite {
         SupportedCipherSuite::Tls12(suite) => key.choose_scheme(suite.sign).is_some(),
         SupportedCipherSuite::Tls13(_) => true,

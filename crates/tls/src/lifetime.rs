@@ -40,7 +40,7 @@ impl Lifetime {
 
     /// Returns one lifetime for each subject, so that a certificate does not count beside its
     /// renewal.
-    pub(crate) fn of_latest<'a>(
+    pub(crate) fn latest_per_subject<'a>(
         part: Part,
         certificates: impl IntoIterator<Item = &'a Certificate>,
     ) -> Vec<Self> {

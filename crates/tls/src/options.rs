@@ -77,18 +77,18 @@ pub struct Options {
     pub(crate) checks_server_name: bool,
     pub(crate) checks_client_name: bool,
     /// Whether certificates of other hosts are reported: `hostnameVerification` is not false.
-    pub(crate) reports_names: bool,
+    pub(crate) reports_hostname_mismatches: bool,
     detection_ms: u64,
     remarks: Vec<String>,
 }
 
 /// Reads options under one prefix.
-struct Texts<'a> {
+struct RawOptions<'a> {
     prefix: &'static str,
     lookup: &'a dyn Fn(&str) -> Option<String>,
 }
 
-impl Texts<'_> {
+impl RawOptions<'_> {
     /// An empty value counts as none.
     fn get(&self, name: &str) -> Option<String> {
         (self.lookup)(&format!("{}{name}", self.prefix)).filter(|value| !value.is_empty())
@@ -207,7 +207,7 @@ impl Options {
         fips_mode: bool,
         lookup: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, OptionError> {
-        let texts = Texts { prefix: family.prefix(), lookup };
+        let texts = RawOptions { prefix: family.prefix(), lookup };
         for (name, remedy) in [
             (
                 "crl",
@@ -264,7 +264,7 @@ impl Options {
             checks_client_name: texts
                 .is_true("clientHostnameVerification", family == Family::Quorum)?
                 && checks_names,
-            reports_names: texts.is_true("hostnameVerification", true)?,
+            reports_hostname_mismatches: texts.is_true("hostnameVerification", true)?,
             detection_ms: detection_ms.unwrap_or(5000),
             remarks,
         })

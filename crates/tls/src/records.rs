@@ -26,7 +26,7 @@ const MAX_DATA: usize = 16_384;
 /// The longest record behind its header: TLS 1.2 allows more than 1.3.
 const MAX_BODY: usize = MAX_DATA + 2048;
 /// Records without data in a row, which cost us time and the peer nothing. OpenSSL allows as many.
-const MAX_EMPTY: u32 = 32;
+const MAX_EMPTY_RECORDS: u32 = 32;
 /// Data after which a key is replaced, as in Java. AES-GCM is weak beyond three times as much.
 const KEY_LIFE_BYTES: u64 = 1 << 37;
 
@@ -171,7 +171,7 @@ impl Records {
             return Ok(Content::Data { offset, length: message.payload.len() });
         }
         self.empty_records += 1;
-        if self.empty_records > MAX_EMPTY {
+        if self.empty_records > MAX_EMPTY_RECORDS {
             return Err(PeerMisbehaved::TooManyEmptyFragments.into());
         }
         match (message.typ, message.payload) {
@@ -209,10 +209,10 @@ impl Records {
                     self.owes_key_update |= wants_ours == 1;
                     return Ok(());
                 }
-                &[NEW_SESSION_TICKET, high, middle, low, ref rest @ ..]
+                &[NEW_SESSION_TICKET, high, intermediate, low, ref rest @ ..]
                     if matches!(self.keys, Keys::Client(_)) =>
                 {
-                    self.ticket_bytes = u32::from_be_bytes([0, high, middle, low]) as usize;
+                    self.ticket_bytes = u32::from_be_bytes([0, high, intermediate, low]) as usize;
                     payload = rest;
                 }
                 _ => return Err(InvalidMessage::UnexpectedMessage("after the handshake").into()),
@@ -395,7 +395,7 @@ mod tests {
         (server, client)
     }
 
-    fn say(from: &mut Records, to: &mut Records, data: &[u8]) {
+    fn transfer(from: &mut Records, to: &mut Records, data: &[u8]) {
         let mut records = Vec::new();
         from.seal(data, &mut records).unwrap();
         let opened = to.open(&mut records).unwrap();
@@ -404,13 +404,13 @@ mod tests {
     }
 
     #[test]
-    fn data_go_both_ways_in_each_version() {
+    fn records_round_trip_in_each_tls_version() {
         for protocol in ["TLSv1.3", "TLSv1.2"] {
             let (mut server, mut client) = pair(protocol);
             for length in [1, 100, MAX_DATA, MAX_DATA + 1, 100_000] {
                 let data: Vec<u8> = (0..length).map(|index| index as u8).collect();
-                say(&mut client, &mut server, &data);
-                say(&mut server, &mut client, &data);
+                transfer(&mut client, &mut server, &data);
+                transfer(&mut server, &mut client, &data);
             }
             let mut records = Vec::new();
             server.seal(b"last", &mut records).unwrap();
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_has_records_of_its_own() {
+    fn each_frame_starts_a_new_tls_record() {
         let (server, mut client) = pair("TLSv1.3");
         let mut server = server.by_frames();
         let frame = |length: usize| [&(length as u32).to_be_bytes()[..], &vec![7; length]].concat();
@@ -464,12 +464,12 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_replaced_before_they_wear_out() {
+    fn traffic_keys_are_updated_before_their_usage_limit() {
         let (mut server, mut client) = pair("TLSv1.3");
         server.sealed_bytes = KEY_LIFE_BYTES;
-        say(&mut server, &mut client, b"behind a new key");
+        transfer(&mut server, &mut client, b"behind a new key");
         assert!(server.sealed_bytes < 100);
-        say(&mut server, &mut client, b"more");
+        transfer(&mut server, &mut client, b"more");
         // A peer may ask for new keys of ours, too.
         let mut records = Vec::new();
         client
@@ -479,8 +479,8 @@ mod tests {
         (client.sent, client.encrypter) = (first, encrypter(client.keys.suite(), secrets));
         assert_eq!(server.open(&mut records).unwrap(), Opened::default());
         assert!(server.owes_key_update);
-        say(&mut server, &mut client, b"answer");
-        say(&mut client, &mut server, b"question");
+        transfer(&mut server, &mut client, b"answer");
+        transfer(&mut client, &mut server, b"question");
         assert!(!server.owes_key_update);
         // TLS 1.2 has no new keys.
         let (mut server, _) = pair("TLSv1.2");
@@ -489,7 +489,7 @@ mod tests {
     }
 
     #[test]
-    fn what_breaks_the_rules_ends_the_connection() {
+    fn protocol_violations_close_the_connection() {
         let (mut server, mut client) = pair("TLSv1.3");
         server.open(&mut [23, 3, 3, 0xff, 0xff, 0]).unwrap_err();
         let mut records = Vec::new();
@@ -503,7 +503,7 @@ mod tests {
         server.open(&mut records).unwrap_err();
         let (mut server, mut client) = pair("TLSv1.3");
         let mut records = Vec::new();
-        for _ in 0..=MAX_EMPTY {
+        for _ in 0..=MAX_EMPTY_RECORDS {
             client.seal_record(ContentType::ApplicationData, b"", &mut records).unwrap();
         }
         server.open(&mut records).unwrap_err();

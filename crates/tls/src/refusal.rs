@@ -1,6 +1,6 @@
 //! The reasons for rejecting a peer's certificate, with their log messages and remedies.
 
-use crate::error::KEYS;
+use crate::error::SUPPORTED_KEYS_HINT;
 use oxkeeper_keystore::{Certificate, algorithm_name};
 use rustls::{CertificateError, Error, OtherError};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(crate) enum Refusal {
     IssuerNotCa,
     #[error(
         "the key of {subject:?} in the peer's chain is too short or not supported ({algorithm}); \
-         {KEYS}"
+         {SUPPORTED_KEYS_HINT}"
     )]
     Key { subject: String, algorithm: String },
     #[error(

@@ -7,8 +7,8 @@ use crate::error::{Cause, OptionError};
 use crate::lifetime::{Lifetime, Part};
 use crate::options::Options;
 use crate::refusal::Refusal;
-use crate::trust::{Anchors, Decoded};
-use oxkeeper_x509::{Certificate, PublicKey, Reasons, RevocationList};
+use crate::trust::{ParsedCertificate, TrustAnchors};
+use oxkeeper_x509::{Certificate, PublicKey, RevocationList, RevocationReasons};
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{CertificateError, Error};
@@ -18,7 +18,7 @@ use std::sync::{Arc, OnceLock};
 
 const BEGIN: &[u8] = b"-----BEGIN X509 CRL-----";
 
-const NO_LIST: &str = "the file contains no CRL, or a corrupt one; provide one CRL in DER format, \
+const NO_CRL: &str = "the file contains no CRL, or a corrupt one; provide one CRL in DER format, \
                        or any number in PEM format (openssl ca -gencrl)";
 const UNSUPPORTED_CRITICAL_EXTENSION: &str =
     "a CRL has an unsupported critical extension, as delta CRLs do; use a complete CRL";
@@ -38,8 +38,8 @@ struct List {
 }
 
 impl List {
-    fn is_by(&self, issuer: &Decoded) -> bool {
-        let key = self.content.names_as_issuer(&issuer.x509).then(|| issuer.x509.key());
+    fn is_by(&self, issuer: &ParsedCertificate) -> bool {
+        let key = self.content.has_issuer(&issuer.x509).then(|| issuer.x509.key());
         let Some(key) = key.flatten() else { return false };
         match self.signer.get() {
             Some(signer) => *signer == key,
@@ -64,17 +64,18 @@ enum Status {
 
 impl Status {
     fn of<'a>(certificate: &Certificate, lists: impl Iterator<Item = &'a List>) -> Self {
-        let (mut covered, mut is_listed_elsewhere) = (Reasons::NONE, false);
+        let (mut covered, mut is_listed_elsewhere) = (RevocationReasons::NONE, false);
         for List { content, .. } in lists {
-            let (reasons, is_listed) = (content.coverage(certificate), content.lists(certificate));
-            if is_listed && reasons != Reasons::NONE {
+            let (reasons, is_listed) =
+                (content.coverage(certificate), content.is_revoked(certificate));
+            if is_listed && reasons != RevocationReasons::NONE {
                 return Self::Revoked;
             }
             covered = covered | reasons;
             is_listed_elsewhere |= is_listed;
         }
         match covered {
-            Reasons::ALL => Self::Good,
+            RevocationReasons::ALL => Self::Good,
             // A CA is accepted with an undetermined status. That must not apply to one that its
             // issuer has revoked in a CRL with the wrong scope.
             _ if is_listed_elsewhere => Self::Revoked,
@@ -87,7 +88,7 @@ impl Revocations {
     /// Returns `None` if the options name no file.
     pub fn read(
         options: &Options,
-        anchors: Option<&Anchors>,
+        anchors: Option<&TrustAnchors>,
     ) -> Result<Option<Arc<Self>>, OptionError> {
         let Some(file) = options.revocation_lists.clone() else { return Ok(None) };
         let failed = |cause| OptionError {
@@ -97,14 +98,14 @@ impl Revocations {
         let unusable = |text| failed(Cause::RevocationList(text));
         let bytes = std::fs::read(&file).map_err(|error| failed(Cause::File(error.kind())))?;
         let mut lists = Vec::new();
-        for content in decode_revocation_lists(&bytes).ok_or_else(|| unusable(NO_LIST))? {
+        for content in decode_revocation_lists(&bytes).ok_or_else(|| unusable(NO_CRL))? {
             if content.has_unsupported_critical_extension() {
                 return Err(unusable(UNSUPPORTED_CRITICAL_EXTENSION));
             }
             let list = List { content, signer: OnceLock::new() };
             // The list of an intermediate authority is checked when a peer sends its certificate.
-            let trusted = anchors.into_iter().flat_map(Anchors::certificates);
-            let mut named = trusted.filter(|it| list.content.names_as_issuer(&it.x509)).peekable();
+            let trusted = anchors.into_iter().flat_map(TrustAnchors::certificates);
+            let mut named = trusted.filter(|it| list.content.has_issuer(&it.x509)).peekable();
             if named.peek().is_some() && !named.any(|issuer| list.is_by(issuer)) {
                 return Err(unusable(OTHER_SIGNER));
             }
@@ -115,7 +116,7 @@ impl Revocations {
 
     /// Checks a validated path. CRLs must cover the leaf. The certificates above it need none,
     /// since the key of a root is often kept offline.
-    pub fn check(&self, path: &[&Decoded]) -> Result<(), Error> {
+    pub fn check(&self, path: &[&ParsedCertificate]) -> Result<(), Error> {
         for (index, pair) in path.windows(2).enumerate() {
             let mut lists = self.lists.iter().filter(|list| list.is_by(pair[1])).peekable();
             if index == 0 && lists.peek().is_none() {
@@ -139,7 +140,7 @@ impl Revocations {
     /// Whether a list names a certificate of the trust store. The certificate's issuer may be
     /// unknown, so the list is believed without its signature. A root cannot be revoked, and its
     /// serial number may be that of a certificate which it has issued.
-    pub fn is_revoked(&self, trusted: &Decoded) -> bool {
+    pub fn is_revoked(&self, trusted: &ParsedCertificate) -> bool {
         !trusted.fields.is_issued_by(&trusted.fields)
             && Status::of(&trusted.x509, self.lists.iter()) == Status::Revoked
     }
@@ -148,7 +149,7 @@ impl Revocations {
     pub fn lifetimes(&self) -> Vec<Lifetime> {
         let mut newest = BTreeMap::new();
         for List { content, .. } in &self.lists {
-            let Some(updates) = content.updates() else { continue };
+            let Some(updates) = content.update_times() else { continue };
             let known = newest.entry((content.issuer(), content.scope())).or_insert(updates);
             *known = updates.max(*known);
         }

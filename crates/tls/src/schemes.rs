@@ -4,7 +4,7 @@
 //! 2048 bits and keys of the type RSA-PSS.
 
 use oxkeeper_x509::Hash::{Sha256, Sha384, Sha512};
-use oxkeeper_x509::{KeyKind, Method, PrivateKey, PublicKey};
+use oxkeeper_x509::{KeyKind, PrivateKey, PublicKey, SignatureMethod};
 use rustls::sign::{Signer, SigningKey};
 use rustls::{Error, ProtocolVersion, SignatureAlgorithm, SignatureScheme as Scheme};
 use std::fmt;
@@ -14,21 +14,21 @@ use std::sync::Arc;
 const MIN_BITS: u32 = 1024;
 
 /// What is offered and accepted, in the order in which our own key prefers it.
-const SCHEMES: [(Scheme, KeyKind, Method); 13] = [
-    (Scheme::ECDSA_NISTP256_SHA256, KeyKind::P256, Method::Hashed(Sha256)),
-    (Scheme::ECDSA_NISTP384_SHA384, KeyKind::P384, Method::Hashed(Sha384)),
-    (Scheme::ECDSA_NISTP521_SHA512, KeyKind::P521, Method::Hashed(Sha512)),
-    (Scheme::ED25519, KeyKind::Ed25519, Method::Pure),
-    (Scheme::RSA_PSS_SHA256, KeyKind::Rsa, Method::Pss(Sha256)),
-    (Scheme::RSA_PSS_SHA384, KeyKind::Rsa, Method::Pss(Sha384)),
-    (Scheme::RSA_PSS_SHA512, KeyKind::Rsa, Method::Pss(Sha512)),
+const SCHEMES: [(Scheme, KeyKind, SignatureMethod); 13] = [
+    (Scheme::ECDSA_NISTP256_SHA256, KeyKind::P256, SignatureMethod::Hashed(Sha256)),
+    (Scheme::ECDSA_NISTP384_SHA384, KeyKind::P384, SignatureMethod::Hashed(Sha384)),
+    (Scheme::ECDSA_NISTP521_SHA512, KeyKind::P521, SignatureMethod::Hashed(Sha512)),
+    (Scheme::ED25519, KeyKind::Ed25519, SignatureMethod::Pure),
+    (Scheme::RSA_PSS_SHA256, KeyKind::Rsa, SignatureMethod::Pss(Sha256)),
+    (Scheme::RSA_PSS_SHA384, KeyKind::Rsa, SignatureMethod::Pss(Sha384)),
+    (Scheme::RSA_PSS_SHA512, KeyKind::Rsa, SignatureMethod::Pss(Sha512)),
     // `rsa_pss_pss_*`. rustls has no names for these, and allows them in TLS 1.3 only.
-    (Scheme::Unknown(0x0809), KeyKind::RsaPss, Method::Pss(Sha256)),
-    (Scheme::Unknown(0x080a), KeyKind::RsaPss, Method::Pss(Sha384)),
-    (Scheme::Unknown(0x080b), KeyKind::RsaPss, Method::Pss(Sha512)),
-    (Scheme::RSA_PKCS1_SHA256, KeyKind::Rsa, Method::Hashed(Sha256)),
-    (Scheme::RSA_PKCS1_SHA384, KeyKind::Rsa, Method::Hashed(Sha384)),
-    (Scheme::RSA_PKCS1_SHA512, KeyKind::Rsa, Method::Hashed(Sha512)),
+    (Scheme::Unknown(0x0809), KeyKind::RsaPss, SignatureMethod::Pss(Sha256)),
+    (Scheme::Unknown(0x080a), KeyKind::RsaPss, SignatureMethod::Pss(Sha384)),
+    (Scheme::Unknown(0x080b), KeyKind::RsaPss, SignatureMethod::Pss(Sha512)),
+    (Scheme::RSA_PKCS1_SHA256, KeyKind::Rsa, SignatureMethod::Hashed(Sha256)),
+    (Scheme::RSA_PKCS1_SHA384, KeyKind::Rsa, SignatureMethod::Hashed(Sha384)),
+    (Scheme::RSA_PKCS1_SHA512, KeyKind::Rsa, SignatureMethod::Hashed(Sha512)),
 ];
 
 pub(crate) fn offered() -> Vec<Scheme> {
@@ -46,25 +46,29 @@ pub(crate) fn is_supported(key: &PublicKey) -> bool {
 
 /// Returns how a peer's key signs in this scheme. `None` if the scheme was not offered, or is not
 /// for this key or version.
-pub(crate) fn method(scheme: Scheme, key: KeyKind, version: ProtocolVersion) -> Option<Method> {
+pub(crate) fn method(
+    scheme: Scheme,
+    key: KeyKind,
+    version: ProtocolVersion,
+) -> Option<SignatureMethod> {
     let &(_, kind, method) = SCHEMES.iter().find(|(known, ..)| *known == scheme)?;
     let is_curve = |kind| matches!(kind, KeyKind::P256 | KeyKind::P384 | KeyKind::P521);
     let fits = if version == ProtocolVersion::TLSv1_2 {
         // Here a scheme says nothing about the curve.
         kind == key || is_curve(kind) && is_curve(key)
     } else {
-        kind == key && !matches!((kind, method), (KeyKind::Rsa, Method::Hashed(_)))
+        kind == key && !matches!((kind, method), (KeyKind::Rsa, SignatureMethod::Hashed(_)))
     };
     fits.then_some(method)
 }
 
 /// Our own key, as rustls uses it.
-pub(crate) struct OwnKey {
+pub(crate) struct LocalSigningKey {
     key: Arc<PrivateKey>,
-    schemes: Vec<(Scheme, Method)>,
+    schemes: Vec<(Scheme, SignatureMethod)>,
 }
 
-impl OwnKey {
+impl LocalSigningKey {
     /// Returns `None` if the key cannot sign a handshake.
     pub fn new(key: PrivateKey) -> Option<Self> {
         let own = key.public().kind();
@@ -88,7 +92,7 @@ impl OwnKey {
     }
 }
 
-impl SigningKey for OwnKey {
+impl SigningKey for LocalSigningKey {
     fn choose_scheme(&self, offered: &[Scheme]) -> Option<Box<dyn Signer>> {
         let &(scheme, method) = self.schemes.iter().find(|(scheme, _)| offered.contains(scheme))?;
         Some(Box::new(Chosen { key: Arc::clone(&self.key), scheme, method }))
@@ -103,7 +107,7 @@ impl SigningKey for OwnKey {
     }
 }
 
-impl fmt::Debug for OwnKey {
+impl fmt::Debug for LocalSigningKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.public().kind().fmt(f)
     }
@@ -112,7 +116,7 @@ impl fmt::Debug for OwnKey {
 struct Chosen {
     key: Arc<PrivateKey>,
     scheme: Scheme,
-    method: Method,
+    method: SignatureMethod,
 }
 
 impl Signer for Chosen {
@@ -138,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_scheme_must_be_offered_and_fit_the_key_and_the_version() {
+    fn signature_scheme_must_be_offered_and_match_key_and_version() {
         for (scheme, key, in_older, in_newer) in [
             (Scheme::ECDSA_NISTP256_SHA256, KeyKind::P256, true, true),
             (Scheme::ECDSA_NISTP256_SHA256, KeyKind::P384, true, false),

@@ -1,11 +1,11 @@
 //! The TLS state machine of one connection, without I/O. It consumes received bytes, and produces
 //! plaintext and bytes to send.
 
-use crate::context::Misfits;
+use crate::context::HostnameMismatches;
 use crate::detect::{FirstBytes, first_bytes};
 use crate::lifetime::{Date, now};
 use crate::records::{Keys, Records};
-use crate::trust::Trust;
+use crate::trust::ChainValidator;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_keystore::Certificate;
 use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
@@ -150,7 +150,8 @@ impl Machine {
 
 /// What a server needs to answer a client's first message once more, with other curves.
 struct SecondTry {
-    /// One for each list of [`of_server`](crate::groups::of_server). The first has been tried.
+    /// One for each list of [`server_preferences`](crate::groups::server_preferences). The first
+    /// has been tried.
     configs: Arc<[Arc<ServerConfig>]>,
     /// A copy of the client's bytes, which rustls changes.
     received: Vec<u8>,
@@ -178,17 +179,17 @@ pub struct Session {
     /// Hosts of which the peer's certificate must name one.
     names: Option<Vec<String>>,
     /// Set if a certificate without these names is noted there instead of being refused.
-    misfits: Option<Arc<Misfits>>,
+    mismatches: Option<Arc<HostnameMismatches>>,
     /// Set until a server has answered the client's first message.
     second_try: Option<SecondTry>,
     /// Set on a server, for the certificates of resumed sessions.
-    trust: Option<Arc<Trust>>,
+    trust: Option<Arc<ChainValidator>>,
 }
 
 impl Session {
     pub(crate) fn accept(
         configs: Arc<[Arc<ServerConfig>]>,
-        trust: Option<Arc<Trust>>,
+        trust: Option<Arc<ChainValidator>>,
         mode: PortMode,
         names: Option<Vec<String>>,
     ) -> Self {
@@ -200,7 +201,7 @@ impl Session {
             mode,
             waiting: Vec::new(),
             names,
-            misfits: None,
+            mismatches: None,
         }
     }
 
@@ -219,12 +220,16 @@ impl Session {
             mode: PortMode::Tls,
             waiting: Vec::new(),
             names,
-            misfits: None,
+            mismatches: None,
         }
     }
 
-    pub(crate) fn reporting(self, names: Vec<String>, misfits: Arc<Misfits>) -> Self {
-        Self { names: Some(names), misfits: Some(misfits), ..self }
+    pub(crate) fn with_mismatch_report(
+        self,
+        names: Vec<String>,
+        mismatches: Arc<HostnameMismatches>,
+    ) -> Self {
+        Self { names: Some(names), mismatches: Some(mismatches), ..self }
     }
 
     /// How far the session is.
@@ -234,10 +239,10 @@ impl Session {
 
     /// The peer's certificate, which has been checked: there is none before the session is open.
     pub fn peer(&self) -> Option<Certificate> {
-        if matches!(self.phase, Phase::Open | Phase::Ended) { self.shown() } else { None }
+        if matches!(self.phase, Phase::Open | Phase::Ended) { self.presented() } else { None }
     }
 
-    fn shown(&self) -> Option<Certificate> {
+    fn presented(&self) -> Option<Certificate> {
         let chain = self.machine.common().peer_certificates()?;
         chain.first().and_then(|leaf| Certificate::from_der(leaf).ok())
     }
@@ -420,7 +425,7 @@ impl Session {
 
     /// Checks what rustls does not: host names, and the dates of a resumed session's certificate.
     fn check_peer(&self) -> Result<(), SessionError> {
-        let Some(peer) = self.shown() else { return Ok(()) };
+        let Some(peer) = self.presented() else { return Ok(()) };
         if !(peer.not_before()..=peer.not_after()).contains(&now())
             && self.trust.as_ref().is_some_and(|trust| !trust.has(&peer))
         {
@@ -428,17 +433,17 @@ impl Session {
         }
         let Some(names) = &self.names else { return Ok(()) };
         let fits = names.iter().any(|name| peer.names_host(name));
-        let Some(misfits) = &self.misfits else {
+        let Some(mismatches) = &self.mismatches else {
             return if fits {
                 Ok(())
             } else {
                 Err(SessionError::OtherHost { subject: peer.subject(), wanted: names.clone() })
             };
         };
-        let mut misfits = unpoisoned(misfits.lock());
+        let mut mismatches = unpoisoned(mismatches.lock());
         match names.first() {
-            Some(host) if fits => misfits.remove(host),
-            Some(host) => misfits.insert(host.clone(), peer.subject()),
+            Some(host) if fits => mismatches.remove(host),
+            Some(host) => mismatches.insert(host.clone(), peer.subject()),
             None => None,
         };
         Ok(())

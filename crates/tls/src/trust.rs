@@ -2,7 +2,7 @@
 //! paths, and adds the rules of Java's trust manager.
 
 use crate::context::Side;
-use crate::error::{Cause, KEYS, OptionError};
+use crate::error::{Cause, OptionError, SUPPORTED_KEYS_HINT};
 use crate::key_selection::Purpose;
 use crate::lifetime::{Lifetime, Part};
 use crate::options::Options;
@@ -27,19 +27,19 @@ const MAX_CERTIFICATES: usize = 16;
 const MAX_STEPS: usize = 64;
 /// A larger trust store is taken for a bundle of public CAs, of which some have always ended. Only
 /// its certificates that are in use have their dates reported.
-const MAX_CHOSEN: usize = 20;
+const MAX_REPORTED_ANCHORS: usize = 20;
 
 /// A certificate in both of its decoded forms.
-pub(crate) struct Decoded {
+pub(crate) struct ParsedCertificate {
     pub fields: Certificate,
     pub x509: x509::Certificate,
 }
 
-impl Decoded {
-    fn of_peer(der: &[u8]) -> Option<Self> {
+impl ParsedCertificate {
+    fn from_peer_der(der: &[u8]) -> Option<Self> {
         Some(Self {
             fields: Certificate::from_der(der).ok()?,
-            x509: x509::Certificate::of_peer(der)?,
+            x509: x509::Certificate::from_peer_der(der)?,
         })
     }
 
@@ -49,21 +49,21 @@ impl Decoded {
 }
 
 struct Anchor {
-    certificate: Decoded,
+    certificate: ParsedCertificate,
     /// Whether a peer has been accepted because of it.
     is_used: AtomicBool,
 }
 
 /// The certificates of a trust store.
 #[derive(Default)]
-pub(crate) struct Anchors {
+pub(crate) struct TrustAnchors {
     all: Vec<Anchor>,
     /// Clients choose by these which certificate to present.
     pub subjects: Vec<DistinguishedName>,
     pub remarks: Vec<String>,
 }
 
-impl Anchors {
+impl TrustAnchors {
     /// Reads the trust store. Without one, whoever dials trusts the system's CAs, and a server
     /// trusts nobody.
     pub fn read(options: &Options, side: Side) -> Result<Option<Arc<Self>>, OptionError> {
@@ -87,7 +87,7 @@ impl Anchors {
                 let name = algorithm_name(certificate.key_algorithm());
                 anchors.remarks.push(store.remark(&format!(
                     "ignoring trusted certificate {:?}: unsupported key type or size ({name}); \
-                     {KEYS}",
+                     {SUPPORTED_KEYS_HINT}",
                     certificate.subject()
                 )));
                 cause = Cause::OtherKeys(name);
@@ -99,14 +99,16 @@ impl Anchors {
     /// Returns whether the certificate can be used.
     fn add(&mut self, fields: &Certificate) -> bool {
         let decoded = x509::Certificate::from_der(fields.der())
-            .map(|x509| Decoded { fields: fields.clone(), x509 });
-        let Some(certificate) = decoded.filter(Decoded::has_supported_key) else { return false };
+            .map(|x509| ParsedCertificate { fields: fields.clone(), x509 });
+        let Some(certificate) = decoded.filter(ParsedCertificate::has_supported_key) else {
+            return false;
+        };
         self.subjects.push(certificate.x509.subject().to_vec().into());
         self.all.push(Anchor { certificate, is_used: AtomicBool::new(false) });
         true
     }
 
-    pub fn certificates(&self) -> impl Iterator<Item = &Decoded> {
+    pub fn certificates(&self) -> impl Iterator<Item = &ParsedCertificate> {
         self.all.iter().map(|anchor| &anchor.certificate)
     }
 
@@ -116,12 +118,12 @@ impl Anchors {
 }
 
 /// Everything that decides on a peer's chain.
-pub(crate) struct Trust {
-    pub anchors: Arc<Anchors>,
+pub(crate) struct ChainValidator {
+    pub anchors: Arc<TrustAnchors>,
     pub revocations: Option<Arc<Revocations>>,
 }
 
-impl Trust {
+impl ChainValidator {
     /// Checks a peer's chain at a time in seconds since 1970. Returns the peer's certificate.
     pub fn check(
         &self,
@@ -129,11 +131,11 @@ impl Trust {
         others: &[CertificateDer<'_>],
         now: i64,
         (purpose, suits): Purpose,
-    ) -> Result<Decoded, Error> {
+    ) -> Result<ParsedCertificate, Error> {
         if others.len() >= MAX_CERTIFICATES {
             return Err(Refusal::TooManyCertificates(MAX_CERTIFICATES).into());
         }
-        let leaf = Decoded::of_peer(leaf).ok_or(CertificateError::BadEncoding)?;
+        let leaf = ParsedCertificate::from_peer_der(leaf).ok_or(CertificateError::BadEncoding)?;
         if let Some(entry) = self.anchors.entry_of(&leaf.fields) {
             // Java looks neither at the dates nor at the purposes of such a certificate.
             if self.revocations.as_ref().is_some_and(|lists| lists.is_revoked(&entry.certificate)) {
@@ -142,7 +144,8 @@ impl Trust {
             entry.is_used.store(true, Ordering::Relaxed);
             return Ok(leaf);
         }
-        let others: Vec<Decoded> = others.iter().filter_map(|der| Decoded::of_peer(der)).collect();
+        let others: Vec<ParsedCertificate> =
+            others.iter().filter_map(|der| ParsedCertificate::from_peer_der(der)).collect();
         let mut search = Search { trust: self, others: &others, now, steps: 0, refusal: None };
         if !search.extend(&mut vec![&leaf]) {
             return Err(search.refusal.unwrap_or_else(|| CertificateError::UnknownIssuer.into()));
@@ -152,7 +155,7 @@ impl Trust {
         if !suits(usage) {
             return Err(Refusal::Purpose(purpose).into());
         }
-        if usage.signatures { Ok(leaf) } else { Err(Refusal::NoSignatures.into()) }
+        if usage.digital_signature { Ok(leaf) } else { Err(Refusal::NoSignatures.into()) }
     }
 
     /// Whether the certificate is trusted by itself, whatever its dates.
@@ -162,14 +165,14 @@ impl Trust {
 
     /// The dates of the trusted certificates and of the lists. `own` are our own chains.
     pub fn lifetimes(&self, own: &[Vec<Certificate>]) -> Vec<Lifetime> {
-        let matters = |anchor: &&Anchor| {
-            self.anchors.all.len() <= MAX_CHOSEN
+        let is_relevant = |anchor: &&Anchor| {
+            self.anchors.all.len() <= MAX_REPORTED_ANCHORS
                 || anchor.is_used.load(Ordering::Relaxed)
                 || own.iter().flatten().any(|own| own.is_issued_by(&anchor.certificate.fields))
         };
-        let trusted = self.anchors.all.iter().filter(matters);
+        let trusted = self.anchors.all.iter().filter(is_relevant);
         let mut found =
-            Lifetime::of_latest(Part::Trusted, trusted.map(|it| &it.certificate.fields));
+            Lifetime::latest_per_subject(Part::Trusted, trusted.map(|it| &it.certificate.fields));
         found.extend(self.revocations.iter().flat_map(|lists| lists.lifetimes()));
         found
     }
@@ -180,9 +183,9 @@ impl Trust {
 /// The library alone would take the first issuer of a name and never go back. That fails while a CA
 /// is being renewed or is cross-signed, when several certificates have one name.
 struct Search<'a> {
-    trust: &'a Trust,
+    trust: &'a ChainValidator,
     /// What the peer has sent besides its own certificate.
-    others: &'a [Decoded],
+    others: &'a [ParsedCertificate],
     now: i64,
     steps: usize,
     /// The most telling reason for which a path has failed.
@@ -191,13 +194,15 @@ struct Search<'a> {
 
 impl<'a> Search<'a> {
     /// Returns whether the path can be completed to a valid one.
-    fn extend(&mut self, path: &mut Vec<&'a Decoded>) -> bool {
+    fn extend(&mut self, path: &mut Vec<&'a ParsedCertificate>) -> bool {
         let last = path[path.len() - 1];
-        let is_issuer = |issuer: &Decoded| issuer.x509.is_named_as_issuer_by(&last.x509);
+        let is_issuer = |issuer: &ParsedCertificate| issuer.x509.matches_issuer_of(&last.x509);
         for anchor in self.trust.anchors.all.iter().filter(|it| is_issuer(&it.certificate)) {
-            let Decoded { fields, x509 } = &anchor.certificate;
+            let ParsedCertificate { fields, x509 } = &anchor.certificate;
             // Java compares key identifiers and serial numbers only for anchors of version 3.
-            if fields.version() >= 3 && x509.is_ruled_out_by(&last.x509) || !self.take_step() {
+            if fields.version() >= 3 && x509.conflicts_with_key_id_in(&last.x509)
+                || !self.take_step()
+            {
                 continue;
             }
             match self.validate(&[&path[..], &[&anchor.certificate]].concat()) {
@@ -239,11 +244,13 @@ impl<'a> Search<'a> {
         }
     }
 
-    fn validate(&self, path: &[&Decoded]) -> Result<(), Error> {
+    fn validate(&self, path: &[&ParsedCertificate]) -> Result<(), Error> {
         if path[1..].iter().any(|issuer| !issuer.x509.is_ca()) {
             return Err(Refusal::IssuerNotCa.into());
         }
-        if let Some(Decoded { fields, .. }) = path.iter().find(|one| !one.has_supported_key()) {
+        if let Some(ParsedCertificate { fields, .. }) =
+            path.iter().find(|one| !one.has_supported_key())
+        {
             let algorithm = algorithm_name(fields.key_algorithm());
             return Err(Refusal::Key { subject: fields.subject(), algorithm }.into());
         }

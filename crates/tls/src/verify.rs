@@ -1,9 +1,9 @@
 //! The certificate verifiers for rustls. They check that the peer's chain is trusted and that the
 //! peer holds the private key. Hostname verification is in `session`.
 
-use crate::key_selection::{OF_CLIENT, OF_SERVER};
+use crate::key_selection::{CLIENT_AUTH, SERVER_AUTH};
 use crate::schemes;
-use crate::trust::{Decoded, Trust};
+use crate::trust::{ChainValidator, ParsedCertificate};
 use oxkeeper_x509 as x509;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -19,12 +19,12 @@ use std::sync::Arc;
 thread_local! {
     /// The certificate that this thread has accepted last. Its peer's signature usually comes
     /// next, and decoding it again would be a twentieth of the handshake.
-    static ACCEPTED: Cell<Option<Decoded>> = const { Cell::new(None) };
+    static ACCEPTED: Cell<Option<ParsedCertificate>> = const { Cell::new(None) };
 }
 
 /// Checks clients and servers.
 pub(crate) struct Verifier {
-    pub trust: Arc<Trust>,
+    pub trust: Arc<ChainValidator>,
     /// Whether clients must present a certificate.
     pub is_mandatory: bool,
 }
@@ -72,7 +72,7 @@ impl ClientCertVerifier for Verifier {
             leaf,
             others,
             now.as_secs().cast_signed(),
-            OF_CLIENT,
+            CLIENT_AUTH,
         )?));
         Ok(ClientCertVerified::assertion())
     }
@@ -113,7 +113,7 @@ impl ServerCertVerifier for Verifier {
             leaf,
             others,
             now.as_secs().cast_signed(),
-            OF_SERVER,
+            SERVER_AUTH,
         )?));
         Ok(ServerCertVerified::assertion())
     }

@@ -1,4 +1,4 @@
-//! What an idle connection costs.
+//! Measures the memory of an idle TLS connection.
 
 mod tls {
     pub mod common;
@@ -14,7 +14,7 @@ use peak_alloc::PeakAlloc;
 static ALLOCATOR: PeakAlloc = PeakAlloc;
 
 #[test]
-fn an_idle_session_is_small() {
+fn idle_tls_session_uses_little_memory() {
     const SESSIONS: usize = 50;
     let stores = [("ssl.keyStore.location", "server.pem"), ("ssl.trustStore.location", "ca.pem")];
     let server = context(Family::Client, Side::Server, &stores);

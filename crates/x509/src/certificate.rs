@@ -30,16 +30,16 @@ impl Certificate {
     /// The library gives up on two kinds of certificates that Java takes, and asks no callback. So
     /// their decoded form is adjusted here. Neither change grants a right, and the issuer's
     /// signature is still checked over the bytes that were received, which the library keeps.
-    pub fn of_peer(der: &[u8]) -> Option<Self> {
+    pub fn from_peer_der(der: &[u8]) -> Option<Self> {
         let mut certificate = Self::from_der(der)?;
         // A path length means nothing beside `CA:FALSE`. Without the extension, the certificate is
         // no authority either.
-        if certificate.has_idle_path_length() {
+        if certificate.has_unused_path_length() {
             certificate.remove_extension(lc::NID_basic_constraints);
         }
         // People give a CA and its certificates the same subject. Unless key identifiers tell them
         // apart, the library takes such a certificate for a root and seeks no issuer.
-        if certificate.is_named_as_issuer_by(&certificate) {
+        if certificate.matches_issuer_of(&certificate) {
             certificate.remove_extension(lc::NID_authority_key_identifier);
             // SAFETY: these are the functions for `X509_EXTENSION`. The certificate is not shared
             // yet, and gets a copy of the extension.
@@ -72,7 +72,7 @@ impl Certificate {
     }
 
     /// Whether the issuer of `other` is this one's subject.
-    pub fn is_named_as_issuer_by(&self, other: &Self) -> bool {
+    pub fn matches_issuer_of(&self, other: &Self) -> bool {
         // SAFETY: both certificates are valid, and always have these names.
         unsafe {
             let issuer = lc::X509_get_issuer_name(other.as_ptr());
@@ -81,20 +81,20 @@ impl Certificate {
     }
 
     /// Whether the `authorityKeyIdentifier` of `other` is that of another certificate than this.
-    pub fn is_ruled_out_by(&self, other: &Self) -> bool {
+    pub fn conflicts_with_key_id_in(&self, other: &Self) -> bool {
         // SAFETY: both certificates are valid.
         let code = unsafe { lc::X509_check_issued(self.as_ptr(), other.as_ptr()) };
         matches!(
             code,
             lc::X509_V_ERR_AKID_SKID_MISMATCH | lc::X509_V_ERR_AKID_ISSUER_SERIAL_MISMATCH
-        ) && !other.is_named_as_issuer_by(other)
+        ) && !other.matches_issuer_of(other)
     }
 
     pub(crate) fn as_ptr(&self) -> *mut lc::X509 {
         self.0.as_ptr()
     }
 
-    fn has_idle_path_length(&self) -> bool {
+    fn has_unused_path_length(&self) -> bool {
         let (nid, none) = (lc::NID_basic_constraints, ptr::null_mut());
         // SAFETY: for this extension the function returns a new `BASIC_CONSTRAINTS`, or null.
         unsafe {

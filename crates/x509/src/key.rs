@@ -38,7 +38,7 @@ pub enum Hash {
 
 /// How a key signs a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Method {
+pub enum SignatureMethod {
     /// ECDSA, or RSA with the padding of PKCS #1 1.5.
     Hashed(Hash),
     /// RSA-PSS with a salt as long as the hash.
@@ -98,7 +98,7 @@ impl PublicKey {
 
     /// Whether the holder of the key has signed the message.
     #[must_use]
-    pub fn verify(&self, method: Method, message: &[u8], signature: &[u8]) -> bool {
+    pub fn verify(&self, method: SignatureMethod, message: &[u8], signature: &[u8]) -> bool {
         self.begin(lc::EVP_DigestVerifyInit, method).is_some_and(|context| {
             let (signature, length) = (signature.as_ptr(), signature.len());
             // SAFETY: the context is set up for verifying, and the lengths are those of the slices.
@@ -116,21 +116,27 @@ impl PublicKey {
     }
 
     /// Returns `None` if the key cannot be used with this method.
-    fn begin(&self, begin: Begin, method: Method) -> Option<Owned<lc::EVP_MD_CTX>> {
+    fn begin(&self, begin: Begin, method: SignatureMethod) -> Option<Owned<lc::EVP_MD_CTX>> {
         // SAFETY: hash functions are static. The context is new and takes its own reference to the
         // key. `options` is a part of it, and is set if `begin` succeeds.
         unsafe {
             let hash = match method {
-                Method::Hashed(Hash::Sha256) | Method::Pss(Hash::Sha256) => lc::EVP_sha256(),
-                Method::Hashed(Hash::Sha384) | Method::Pss(Hash::Sha384) => lc::EVP_sha384(),
-                Method::Hashed(Hash::Sha512) | Method::Pss(Hash::Sha512) => lc::EVP_sha512(),
-                Method::Pure => ptr::null(),
+                SignatureMethod::Hashed(Hash::Sha256) | SignatureMethod::Pss(Hash::Sha256) => {
+                    lc::EVP_sha256()
+                }
+                SignatureMethod::Hashed(Hash::Sha384) | SignatureMethod::Pss(Hash::Sha384) => {
+                    lc::EVP_sha384()
+                }
+                SignatureMethod::Hashed(Hash::Sha512) | SignatureMethod::Pss(Hash::Sha512) => {
+                    lc::EVP_sha512()
+                }
+                SignatureMethod::Pure => ptr::null(),
             };
             let context = Owned::new(lc::EVP_MD_CTX_new(), lc::EVP_MD_CTX_free)?;
             let (mut options, engine) = (ptr::null_mut(), ptr::null_mut());
             let is_ready = begin(context.as_ptr(), &raw mut options, hash, engine, self.0.as_ptr())
                 == 1
-                && (!matches!(method, Method::Pss(_))
+                && (!matches!(method, SignatureMethod::Pss(_))
                     || lc::EVP_PKEY_CTX_set_rsa_padding(options, lc::RSA_PKCS1_PSS_PADDING) == 1
                         && lc::EVP_PKEY_CTX_set_rsa_pss_saltlen(
                             options,
@@ -168,7 +174,7 @@ impl PrivateKey {
     }
 
     /// Returns `None` if the key cannot be used with this method.
-    pub fn sign(&self, method: Method, message: &[u8]) -> Option<Vec<u8>> {
+    pub fn sign(&self, method: SignatureMethod, message: &[u8]) -> Option<Vec<u8>> {
         let context = self.0.begin(lc::EVP_DigestSignInit, method)?;
         // SAFETY: the key is valid.
         let mut length = usize::try_from(unsafe { lc::EVP_PKEY_size(self.0.0.as_ptr()) }).ok()?;

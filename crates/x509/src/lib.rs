@@ -17,16 +17,16 @@ mod revocation;
 mod scope;
 
 pub use certificate::Certificate;
-pub use key::{Hash, KeyKind, Method, PrivateKey, PublicKey};
+pub use key::{Hash, KeyKind, PrivateKey, PublicKey, SignatureMethod};
 pub use path::{Fault, PathError, validate};
 pub use revocation::RevocationList;
-pub use scope::Reasons;
+pub use scope::RevocationReasons;
 
 #[cfg(test)]
 mod tests {
     /// With two versions, the program would contain the library twice.
     #[test]
-    fn rustls_uses_the_same_library() {
+    fn rustls_links_the_same_aws_lc_version() {
         let lock = include_str!("../../../Cargo.lock");
         assert_eq!(lock.matches("name = \"aws-lc-sys\"").count(), 1);
     }

@@ -29,7 +29,7 @@ pub enum Fault {
 }
 
 /// Validates a path at a time in seconds since 1970. Each certificate is followed by its issuer.
-/// The last one is the trust anchor, and the others come from [`Certificate::of_peer`].
+/// The last one is the trust anchor, and the others come from [`Certificate::from_peer_der`].
 ///
 /// The purposes of certificates, the sizes of keys and revocation are left to the caller.
 ///
@@ -53,9 +53,9 @@ pub fn validate(path: &[&Certificate], now: i64) -> Result<(), PathError> {
         assert_eq!(lc::X509_STORE_CTX_init(context, store.as_ptr(), leaf.as_ptr(), others), 1);
         lc::X509_STORE_CTX_set0_trusted_stack(context, trusted.as_ptr().cast());
         lc::X509_STORE_CTX_set_time_posix(context, 0, now);
-        lc::X509_STORE_CTX_set_verify_cb(context, Some(forgive));
+        lc::X509_STORE_CTX_set_verify_cb(context, Some(verify_callback));
         let parameters = lc::X509_STORE_CTX_get0_param(context);
-        // An anchor need not be a root, and `forgive` is asked about key identifiers.
+        // An anchor need not be a root, and `verify_callback` is asked about key identifiers.
         let flags = lc::X509_V_FLAG_PARTIAL_CHAIN
             | lc::X509_V_FLAG_POLICY_CHECK
             | lc::X509_V_FLAG_CB_ISSUER_CHECK;
@@ -97,7 +97,7 @@ fn stack(certificates: &[&Certificate]) -> Owned<lc::OPENSSL_STACK> {
 ///
 /// A chain that does not end in the anchor is refused before dates, lengths and extensions are
 /// looked at, so for those errors the last certificate of the chain is the anchor.
-unsafe extern "C" fn forgive(is_fine: c_int, context: *mut lc::X509_STORE_CTX) -> c_int {
+unsafe extern "C" fn verify_callback(is_ok: c_int, context: *mut lc::X509_STORE_CTX) -> c_int {
     // SAFETY: the library passes the context that it is working on.
     let (code, depth, length) = unsafe {
         (
@@ -106,7 +106,7 @@ unsafe extern "C" fn forgive(is_fine: c_int, context: *mut lc::X509_STORE_CTX) -
             lc::OPENSSL_sk_num(lc::X509_STORE_CTX_get0_chain(context).cast()),
         )
     };
-    let is_forgiven = match code {
+    let is_tolerated = match code {
         // Key identifiers are hints. The signature decides who the issuer is.
         lc::X509_V_ERR_AKID_SKID_MISMATCH | lc::X509_V_ERR_AKID_ISSUER_SERIAL_MISMATCH => true,
         // An anchor is trusted as a name with a key.
@@ -118,7 +118,7 @@ unsafe extern "C" fn forgive(is_fine: c_int, context: *mut lc::X509_STORE_CTX) -
         }
         _ => false,
     };
-    c_int::from(is_fine == 1 || is_forgiven)
+    c_int::from(is_ok == 1 || is_tolerated)
 }
 
 fn fault(code: c_int) -> Fault {

@@ -3,7 +3,7 @@
 use crate::certificate::{Certificate, name_der};
 use crate::key::PublicKey;
 use crate::owned::Owned;
-use crate::scope::{self, Reasons};
+use crate::scope::{self, RevocationReasons};
 use aws_lc_sys as lc;
 use std::{ptr, slice};
 
@@ -29,7 +29,7 @@ impl RevocationList {
     }
 
     /// When it was issued, and when the next one is due, in seconds since 1970.
-    pub fn updates(&self) -> Option<(i64, i64)> {
+    pub fn update_times(&self) -> Option<(i64, i64)> {
         let seconds = |time: *const lc::ASN1_TIME| {
             let mut seconds = 0;
             // SAFETY: the time is a part of the list.
@@ -59,7 +59,7 @@ impl RevocationList {
     }
 
     /// Returns the revocation reasons for which the certificate is within this CRL's scope.
-    pub fn coverage(&self, certificate: &Certificate) -> Reasons {
+    pub fn coverage(&self, certificate: &Certificate) -> RevocationReasons {
         scope::coverage(&self.0, certificate)
     }
 
@@ -81,10 +81,10 @@ impl RevocationList {
     }
 
     /// Whether its issuer is the subject of this certificate.
-    pub fn names_as_issuer(&self, authority: &Certificate) -> bool {
+    pub fn has_issuer(&self, ca: &Certificate) -> bool {
         // SAFETY: both objects are valid, and always have these names.
         unsafe {
-            let subject = lc::X509_get_subject_name(authority.as_ptr());
+            let subject = lc::X509_get_subject_name(ca.as_ptr());
             lc::X509_NAME_cmp(lc::X509_CRL_get_issuer(self.0.as_ptr()), subject) == 0
         }
     }
@@ -96,7 +96,7 @@ impl RevocationList {
     }
 
     /// Whether it has the certificate's issuer and lists its serial number.
-    pub fn lists(&self, certificate: &Certificate) -> bool {
+    pub fn is_revoked(&self, certificate: &Certificate) -> bool {
         let mut entry = ptr::null_mut();
         // SAFETY: both objects are valid. The entry stays a part of the list.
         unsafe {

@@ -10,9 +10,9 @@ use std::ptr::null_mut;
 
 /// A set of revocation reasons, with the bit numbers of `ReasonFlags`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reasons(u16);
+pub struct RevocationReasons(u16);
 
-impl Reasons {
+impl RevocationReasons {
     /// No reason.
     pub const NONE: Self = Self(0);
     /// From `keyCompromise` to `aACompromise`. Bit 0 is unused.
@@ -32,7 +32,7 @@ impl Reasons {
     }
 }
 
-impl BitOr for Reasons {
+impl BitOr for RevocationReasons {
     type Output = Self;
 
     fn bitor(self, other: Self) -> Self {
@@ -41,26 +41,26 @@ impl BitOr for Reasons {
 }
 
 /// Returns the reasons for which a CRL of the certificate's issuer covers the certificate.
-pub(crate) fn coverage(list: &Owned<lc::X509_CRL>, certificate: &Certificate) -> Reasons {
+pub(crate) fn coverage(list: &Owned<lc::X509_CRL>, certificate: &Certificate) -> RevocationReasons {
     let (x509, nid) = (certificate.as_ptr(), lc::NID_issuing_distribution_point);
     // SAFETY: both objects are valid. Each `get_ext_d2i` returns null or a new object of the type
     // that belongs to the extension. Pointers into these objects are used only while they live.
     unsafe {
         let issuer = lc::X509_get_issuer_name(x509);
         if lc::X509_NAME_cmp(lc::X509_CRL_get_issuer(list.as_ptr()), issuer) != 0 {
-            return Reasons::NONE;
+            return RevocationReasons::NONE;
         }
         // The library does not decode a CRL in which this extension is malformed or repeated.
         let decoded = lc::X509_CRL_get_ext_d2i(list.as_ptr(), nid, null_mut(), null_mut());
         let Some(owned) = Owned::new(decoded.cast(), lc::ISSUING_DIST_POINT_free) else {
-            return Reasons::ALL;
+            return RevocationReasons::ALL;
         };
         let scope = &*owned.as_ptr();
         let is_ca = lc::X509_get_extension_flags(x509) & lc::EXFLAG_CA as u32 != 0;
         if scope.onlyattr > 0 || if is_ca { scope.onlyuser > 0 } else { scope.onlyCA > 0 } {
-            return Reasons::NONE;
+            return RevocationReasons::NONE;
         }
-        let offered = Reasons::of(scope.onlysomereasons);
+        let offered = RevocationReasons::of(scope.onlysomereasons);
         if scope.distpoint.is_null() {
             return offered;
         }
@@ -77,15 +77,15 @@ pub(crate) fn coverage(list: &Owned<lc::X509_CRL>, certificate: &Certificate) ->
         }
         let decoded = extension(lc::NID_crl_distribution_points);
         let Some(points) = Owned::new(decoded.cast(), lc::CRL_DIST_POINTS_free) else {
-            return Reasons::NONE;
+            return RevocationReasons::NONE;
         };
         // A point with `cRLIssuer` asks for an indirect CRL, which is not supported.
         let wanted = elements::<lc::DIST_POINT>(points.as_ptr().cast())
             .map(|point| &*point)
             .filter(|point| point.CRLissuer.is_null() && !point.distpoint.is_null())
             .filter(|point| matches(point_names(point.distpoint, issuer)))
-            .fold(Reasons::NONE, |all, point| all | Reasons::of(point.reasons));
-        Reasons(offered.0 & wanted.0)
+            .fold(RevocationReasons::NONE, |all, point| all | RevocationReasons::of(point.reasons));
+        RevocationReasons(offered.0 & wanted.0)
     }
 }
 

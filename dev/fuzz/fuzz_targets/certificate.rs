@@ -4,14 +4,14 @@
 
 #![no_main]
 
-use oxkeeper_x509::{Certificate, Hash, Method, validate};
+use oxkeeper_x509::{Certificate, Hash, SignatureMethod, validate};
 use std::sync::LazyLock;
 
 /// The beginning of 2030.
 const NOW: i64 = 1_893_456_000;
 
 /// It has signed one of the seeds.
-static AUTHORITY: LazyLock<Certificate> = LazyLock::new(|| {
+static CA: LazyLock<Certificate> = LazyLock::new(|| {
     let file = include_bytes!("../../../crates/keystore/tests/stores/ca.pem");
     let store = oxkeeper_keystore::read(file, "", None).expect("a store");
     Certificate::from_der(store.trusted[0].der()).expect("a certificate")
@@ -19,22 +19,26 @@ static AUTHORITY: LazyLock<Certificate> = LazyLock::new(|| {
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     oxkeeper_fuzz::certificate(bytes);
-    if let Some(peer) = Certificate::of_peer(bytes) {
-        let _ = (peer.subject(), AUTHORITY.is_ruled_out_by(&peer));
-        if validate(&[&peer, &AUTHORITY], NOW).is_ok() {
-            assert!(AUTHORITY.is_named_as_issuer_by(&peer));
+    if let Some(peer) = Certificate::from_peer_der(bytes) {
+        let _ = (peer.subject(), CA.conflicts_with_key_id_in(&peer));
+        if validate(&[&peer, &CA], NOW).is_ok() {
+            assert!(CA.matches_issuer_of(&peer));
         }
-        assert!(validate(&[&AUTHORITY, &peer], NOW).is_err() || peer.key() == AUTHORITY.key());
+        assert!(validate(&[&CA, &peer], NOW).is_err() || peer.key() == CA.key());
         if let Some(key) = peer.key() {
             let _ = (key.kind(), key.bits());
-            for method in [Method::Hashed(Hash::Sha256), Method::Pss(Hash::Sha512), Method::Pure] {
+            for method in [
+                SignatureMethod::Hashed(Hash::Sha256),
+                SignatureMethod::Pss(Hash::Sha512),
+                SignatureMethod::Pure,
+            ] {
                 let _ = key.verify(method, b"message", bytes);
             }
         }
     }
     for list in oxkeeper_tls::decode_revocation_lists(bytes).into_iter().flatten() {
-        let _ = (list.issuer(), list.updates(), list.has_unsupported_critical_extension());
-        let _ = list.is_signed_by(&AUTHORITY.key().expect("a key"));
-        assert!(!list.lists(&AUTHORITY) || list.names_as_issuer(&AUTHORITY));
+        let _ = (list.issuer(), list.update_times(), list.has_unsupported_critical_extension());
+        let _ = list.is_signed_by(&CA.key().expect("a key"));
+        assert!(!list.is_revoked(&CA) || list.has_issuer(&CA));
     }
 });

@@ -1,6 +1,6 @@
 //! The dialect of ClickHouse Keeper within the target `client_frames`.
 
-use crate::{MAX_LENGTH, RECORD_FACTOR, within};
+use crate::{MAX_LENGTH, RECORD_FACTOR, assert_bounded_memory};
 use oxkeeper_proto::clickhouse::{FLAGS_PATH, FilteredListRequest};
 use oxkeeper_proto::{OpCode, Reader, Record, Write};
 use oxkeeper_replica::read::read_reads;
@@ -10,7 +10,7 @@ use oxkeeper_replica::request::KeeperWrite;
 pub const READS_FLAGS: u8 = 0x10;
 
 /// Returns the request after which a connection may use the dialect.
-pub fn request_for_flags() -> Vec<u8> {
+pub fn feature_flags_request() -> Vec<u8> {
     let mut frame = Vec::new();
     frame.int(1);
     frame.int(OpCode::GET_DATA.0);
@@ -22,7 +22,7 @@ pub fn request_for_flags() -> Vec<u8> {
 /// Gives the body of a frame to each decoder, whatever its header says. A leader decodes the
 /// requests of its learners without a front before it.
 pub fn decode(frame: &[u8]) {
-    within(frame.get(8..).unwrap_or_default(), RECORD_FACTOR, |body| {
+    assert_bounded_memory(frame.get(8..).unwrap_or_default(), RECORD_FACTOR, |body| {
         let reader = || Reader::with_max_length(body, MAX_LENGTH);
         drop(FilteredListRequest::read(&mut reader()));
         drop(read_reads(&mut reader()));

@@ -52,13 +52,17 @@ const SPARE_BYTES: usize = 64 << 10;
 /// Runs a decoder, whose memory must stay within `factor` times its input and 64 KiB. Factors above
 /// 1 are for records that are shorter on the wire than in memory: an absent string in a vector
 /// takes 4 bytes there and 24 here, twice while the vector grows.
-fn within<T>(bytes: &[u8], factor: usize, decode: impl FnOnce(&[u8]) -> T) -> T {
+fn assert_bounded_memory<T>(bytes: &[u8], factor: usize, decode: impl FnOnce(&[u8]) -> T) -> T {
     let before = MEMORY.current_usage();
     MEMORY.reset_peak_usage();
     let result = decode(bytes);
-    let most = MEMORY.peak_usage().saturating_sub(before);
+    let peak_bytes = MEMORY.peak_usage().saturating_sub(before);
     let allowed = bytes.len() * factor + SPARE_BYTES;
-    assert!(most <= allowed, "{} bytes of input needed {most} bytes of memory", bytes.len());
+    assert!(
+        peak_bytes <= allowed,
+        "{} bytes of input needed {peak_bytes} bytes of memory",
+        bytes.len()
+    );
     result
 }
 
@@ -68,7 +72,7 @@ const RECORD_FACTOR: usize = 64;
 
 /// Records of requests and transactions.
 pub fn records(bytes: &[u8]) {
-    within(bytes, RECORD_FACTOR, |bytes| {
+    assert_bounded_memory(bytes, RECORD_FACTOR, |bytes| {
         fn one<'a, R: Record<'a>>(bytes: &'a [u8]) {
             let _ = R::read(&mut Reader::with_max_length(bytes, MAX_LENGTH));
         }
@@ -86,10 +90,10 @@ pub fn records(bytes: &[u8]) {
         one::<SetWatches>(bytes);
         one::<SetWatches2>(bytes);
     });
-    let _ = within(bytes, RECORD_FACTOR, |bytes| {
+    let _ = assert_bounded_memory(bytes, RECORD_FACTOR, |bytes| {
         read_multi(&mut Reader::with_max_length(bytes, MAX_LENGTH)).map(|_| ())
     });
-    let written = within(bytes, RECORD_FACTOR, |bytes| {
+    let written = assert_bounded_memory(bytes, RECORD_FACTOR, |bytes| {
         LoggedTxn::read(bytes).ok().map(|logged| {
             txn::encode(&logged.header, &logged.txn, logged.digest.map(|d| d.tree_digest as u64))
         })
@@ -107,7 +111,7 @@ pub fn records(bytes: &[u8]) {
 /// A transaction log: as a file, as the newest log of a directory, and as the payload of a valid
 /// record.
 pub fn log(bytes: &[u8]) {
-    within(bytes, 24, |bytes| {
+    assert_bounded_memory(bytes, 24, |bytes| {
         let (records, _) = log_format::decode_log(bytes);
         for record in records {
             let _ = LoggedTxn::read(record.payload);
@@ -145,17 +149,17 @@ pub fn log(bytes: &[u8]) {
 
 /// A snapshot's framing, its body as a tree, and the file in a directory.
 pub fn snapshot(bytes: &[u8]) {
-    let _ = within(bytes, 2, store_snapshot::decode_snapshot_framing);
+    let _ = assert_bounded_memory(bytes, 2, store_snapshot::decode_snapshot_framing);
     // A node of 60 bytes needs a record, a place in the table, and one among its parent's children.
     // Tables grow in segments.
     let options = TreeOptions::default();
     let before = MEMORY.current_usage();
     MEMORY.reset_peak_usage();
     let loaded = oxkeeper_tree::snapshot::load(&mut &bytes[..], options);
-    let most = MEMORY.peak_usage().saturating_sub(before);
+    let peak_bytes = MEMORY.peak_usage().saturating_sub(before);
     assert!(
-        most <= bytes.len() * 64 + (2 << 20),
-        "{} bytes of input needed {most} bytes of memory",
+        peak_bytes <= bytes.len() * 64 + (2 << 20),
+        "{} bytes of input needed {peak_bytes} bytes of memory",
         bytes.len()
     );
     if let Ok(tree) = loaded {
@@ -175,7 +179,7 @@ pub fn snapshot(bytes: &[u8]) {
 
 /// A zoo.cfg.
 pub fn config(bytes: &[u8]) {
-    let entries = within(bytes, 64, properties::parse);
+    let entries = assert_bounded_memory(bytes, 64, properties::parse);
     if entries.is_err() {
         return;
     }
@@ -192,12 +196,12 @@ pub fn config(bytes: &[u8]) {
 /// The election port: the first message of a connection, a notification with its configuration, and
 /// an election that receives it. The first byte selects the sender and the delay.
 pub fn election(bytes: &[u8]) {
-    let _ = within(bytes, 64, InitialMessage::decode);
+    let _ = assert_bounded_memory(bytes, 64, InitialMessage::decode);
     let Some((control, message)) = bytes.split_first() else { return };
-    if let Some(beat) = LeaseMessage::decode(&[b"beat", message].concat()) {
-        assert_eq!(LeaseMessage::decode(&beat.encode()), Some(beat));
+    if let Some(heartbeat) = LeaseMessage::decode(&[b"beat", message].concat()) {
+        assert_eq!(LeaseMessage::decode(&heartbeat.encode()), Some(heartbeat));
     }
-    let read = within(message, 64, Notification::decode);
+    let read = assert_bounded_memory(message, 64, Notification::decode);
     if let Ok(Notification { config: Some(Ok(config)), .. }) = &read {
         let text = config.to_text();
         // As in Java, a leading blank of a value belongs to the separator.
@@ -225,7 +229,7 @@ pub fn election(bytes: &[u8]) {
 
 /// Strings: valid ones stay unchanged, and all others become something that can be encoded.
 pub fn java_string(bytes: &[u8]) {
-    let text = within(bytes, 8, |bytes| java_string::decode(bytes).into_owned());
+    let text = assert_bounded_memory(bytes, 8, |bytes| java_string::decode(bytes).into_owned());
     match std::str::from_utf8(bytes) {
         Ok(valid) => assert_eq!(text, valid),
         Err(_) => assert!(text.contains('\u{fffd}')),
@@ -258,39 +262,47 @@ pub fn java_string(bytes: &[u8]) {
 pub fn client_frames(bytes: &[u8]) {
     clickhouse::decode(bytes.get(3..).unwrap_or_default());
     let before = MEMORY.current_usage();
-    let mut machine = Machine::new();
+    let mut machine = ServerHarness::new();
     MEMORY.reset_peak_usage();
     let mut rest = bytes;
     while let [control, high, low, more @ ..] = rest {
         let length = (usize::from(*high) << 8 | usize::from(*low)).min(more.len());
-        machine.message(*control, &more[..length]);
+        machine.feed(*control, &more[..length]);
         rest = &more[length..];
     }
     machine.finish_work();
     machine.check();
-    let most = MEMORY.peak_usage().saturating_sub(before);
+    let peak_bytes = MEMORY.peak_usage().saturating_sub(before);
     // An empty tree has tables of some hundred kilobytes, and each request may read every node.
     let allowed = bytes.len() * 256 + (4 << 20);
-    assert!(most <= allowed, "{} bytes of input needed {most} bytes of memory", bytes.len());
+    assert!(
+        peak_bytes <= allowed,
+        "{} bytes of input needed {peak_bytes} bytes of memory",
+        bytes.len()
+    );
 }
 
 /// Any behaviour of a server and a connection towards the client's state machine; see `replies`.
 pub fn server_replies(bytes: &[u8]) {
     let before = MEMORY.current_usage();
     MEMORY.reset_peak_usage();
-    let mut machine = replies::Machine::new();
+    let mut machine = replies::ClientHarness::new();
     let mut rest = bytes;
     while let [control, high, low, more @ ..] = rest {
         let length = (usize::from(*high) << 8 | usize::from(*low)).min(more.len());
-        machine.message(*control, &more[..length]);
+        machine.feed(*control, &more[..length]);
         rest = &more[length..];
     }
     machine.finish();
-    let most = MEMORY.peak_usage().saturating_sub(before);
+    let peak_bytes = MEMORY.peak_usage().saturating_sub(before);
     // A result of a multi takes 9 bytes on the wire and a Stat in memory; the path of a watch is
     // stored, sent and sent again.
     let allowed = bytes.len() * 128 + (256 << 10);
-    assert!(most <= allowed, "{} bytes of input needed {most} bytes of memory", bytes.len());
+    assert!(
+        peak_bytes <= allowed,
+        "{} bytes of input needed {peak_bytes} bytes of memory",
+        bytes.len()
+    );
 }
 
 const CONNECTIONS: usize = 4;
@@ -324,7 +336,7 @@ impl Outlets for Sockets {
     fn resume(&mut self, _: u32) {}
 }
 
-struct Machine {
+struct ServerHarness {
     now: Now,
     tree: Tree,
     second: Tree,
@@ -338,7 +350,7 @@ struct Machine {
     commits: Vec<Commit>,
 }
 
-impl Machine {
+impl ServerHarness {
     fn new() -> Self {
         let now = Now { mono_ms: 1_000_000, wall_ms: 1_700_000_000_000 };
         let options = TreeOptions { extended_types: true, ..TreeOptions::default() };
@@ -395,7 +407,7 @@ impl Machine {
         }
     }
 
-    fn message(&mut self, control: u8, frame: &[u8]) {
+    fn feed(&mut self, control: u8, frame: &[u8]) {
         let at = usize::from(control) % CONNECTIONS;
         if self.connections[at].is_none() {
             let peer = "127.0.0.1:1".parse().expect("an address");
@@ -418,7 +430,7 @@ impl Machine {
             }
         }
         if control & clickhouse::READS_FLAGS != 0 {
-            self.frame(at, &clickhouse::request_for_flags());
+            self.frame(at, &clickhouse::feature_flags_request());
             self.finish_work();
         }
         self.frame(at, frame);
@@ -514,7 +526,7 @@ impl Machine {
                 );
             }
             self.front.drain(self.now, &self.tree, &mut self.sockets);
-            let mut worked_off = false;
+            let mut has_finished_work = false;
             for at in 0..CONNECTIONS {
                 let Some(slot) = self.connections[at]
                     .as_ref()
@@ -526,7 +538,7 @@ impl Machine {
                 if self.front.has_backlog(slot) {
                     self.check_output(at);
                     self.front.answer_backlog(self.now, &self.tree, slot, &mut self.sockets);
-                    worked_off = true;
+                    has_finished_work = true;
                 }
                 if self.sockets.closing.contains(&slot) {
                     self.check_output(at);
@@ -534,7 +546,11 @@ impl Machine {
                 }
             }
             self.sockets.closing.clear();
-            if !busy && !worked_off && synced.is_none() && self.front.submissions().is_empty() {
+            if !busy
+                && !has_finished_work
+                && synced.is_none()
+                && self.front.submissions().is_empty()
+            {
                 return;
             }
         }

@@ -11,7 +11,7 @@ use oxkeeper_client::{
 use oxkeeper_proto::{ErrorCode, SessionId, Write};
 use std::collections::VecDeque;
 
-pub(crate) struct Machine {
+pub(crate) struct ClientHarness {
     client: Client,
     now_ms: u64,
     next_tag: u64,
@@ -23,7 +23,7 @@ pub(crate) struct Machine {
     due: VecDeque<i32>,
 }
 
-impl Machine {
+impl ClientHarness {
     pub fn new() -> Self {
         let hosts = [1, 2].map(|port| HostPort { host: "127.0.0.1".to_string(), port }).to_vec();
         let mut options = Options::new(hosts, Chroot::new(b"/x").expect("a path"), 6000, 1);
@@ -42,7 +42,7 @@ impl Machine {
         machine
     }
 
-    pub fn message(&mut self, control: u8, bytes: &[u8]) {
+    pub fn feed(&mut self, control: u8, bytes: &[u8]) {
         match control % 10 {
             0 => self.input(Input::Received(bytes)),
             1 => self.input(Input::Received(&frame(bytes))),

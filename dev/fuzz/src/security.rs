@@ -1,10 +1,11 @@
-//! Decoders of what strangers send before they have logged in, and of the files behind logins.
+//! Fuzzes the decoders of unauthenticated input, and the parsers of key stores, JAAS files and
+//! `krb5.conf`.
 
-use crate::within;
+use crate::assert_bounded_memory;
 use hmac::{Hmac, Mac};
 use oxkeeper_java_text::pattern::Pattern;
 use oxkeeper_kerberos::{Kerberos, Profile};
-use oxkeeper_keystore::{Certificate, NameKind, SanIdentity, is_name};
+use oxkeeper_keystore::{Certificate, NameKind, SanIdentity, is_distinguished_name};
 use oxkeeper_sasl::{
     Acceptor, DigestAcceptor, DigestInitiator, GssAcceptor, Initiator, InitiatorStep, JaasFile,
     KerberosLogin, Login, Members, PrincipalRules, Progress, QuorumAcceptor, QuorumInitiator,
@@ -30,11 +31,11 @@ pub fn tls(bytes: &[u8]) {
     });
     let Some((control, bytes)) = bytes.split_first() else { return };
     // What the first bytes have told stays true.
-    let told: Vec<FirstBytes> =
+    let detections: Vec<FirstBytes> =
         (0..=bytes.len().min(8)).map(|count| first_bytes(&bytes[..count])).collect();
     assert!(
-        told.windows(2).all(|pair| pair[0] == FirstBytes::Unclear || pair[0] == pair[1]),
-        "{told:?}"
+        detections.windows(2).all(|pair| pair[0] == FirstBytes::Unclear || pair[0] == pair[1]),
+        "{detections:?}"
     );
     let mode = if control & 1 == 0 { PortMode::Tls } else { PortMode::Either };
     let mut session = SERVER.accept(mode, &[]);
@@ -58,7 +59,10 @@ pub fn tls(bytes: &[u8]) {
 /// A JAAS file. What was read is written in a plain form, and must mean the same.
 pub fn jaas(bytes: &[u8]) {
     let property = |name: &str| (name.len() < 4).then(|| "value".to_owned());
-    let Ok(file) = within(bytes, 192, |bytes| JaasFile::read(bytes, &property)) else { return };
+    let Ok(file) = assert_bounded_memory(bytes, 192, |bytes| JaasFile::read(bytes, &property))
+    else {
+        return;
+    };
     for section in ["Server", "Client", "QuorumServer", "QuorumLearner", ""] {
         let Some(modules) = file.section(section) else { continue };
         let mut written = format!("{} {{\n", quoted(section));
@@ -109,7 +113,7 @@ pub fn rules(bytes: &[u8]) {
 
 /// A `krb5.conf`, without the files that it includes.
 pub fn krb5_conf(bytes: &[u8]) {
-    let profile = within(bytes, 128, Profile::parse);
+    let profile = assert_bounded_memory(bytes, 128, Profile::parse);
     let _ = profile.library_default("default_realm");
     assert!(profile.rewritten().is_none_or(|text| !text.contains('\r')));
 }
@@ -130,12 +134,14 @@ pub fn key_store(bytes: &[u8]) {
             .chain_update(signed)
             .finalize()
             .into();
-        let _ = within(&store, 32, |store| oxkeeper_keystore::read(store, PASSWORD, None));
+        let _ = assert_bounded_memory(&store, 32, |store| {
+            oxkeeper_keystore::read(store, PASSWORD, None)
+        });
     } else if bytes.first() == Some(&0x30) {
         let _ = oxkeeper_keystore::read(&store, PASSWORD, None);
         let _ = oxkeeper_keystore::read(&as_bcfks(&store), "", None);
     } else {
-        let _ = within(&store, 32, |store| oxkeeper_keystore::read(store, "", None));
+        let _ = assert_bounded_memory(&store, 32, |store| oxkeeper_keystore::read(store, "", None));
     }
 }
 
@@ -166,13 +172,15 @@ pub fn certificate(bytes: &[u8]) {
     let named =
         element(0x30, &[&element(0x30, &[&[2, 1, 1], &empty, &empty, &dates, bytes, &empty])]);
     for der in [bytes, &named] {
-        let Ok(certificate) = within(der, 32, Certificate::from_der) else { continue };
+        let Ok(certificate) = assert_bounded_memory(der, 32, Certificate::from_der) else {
+            continue;
+        };
         // A byte is at most an escaped character, and a number of an object identifier has up to 39
         // digits.
-        let subject = within(der, 128, |_| certificate.subject());
+        let subject = assert_bounded_memory(der, 128, |_| certificate.subject());
         // Java does not read the escaped carriage return that it writes, either.
         assert!(
-            subject.contains("\\\r") || is_name(&subject),
+            subject.contains("\\\r") || is_distinguished_name(&subject),
             "no ACL could have the id {subject:?}"
         );
         static ANY: LazyLock<Pattern> = LazyLock::new(|| Pattern::new(".*").expect("a pattern"));
@@ -183,7 +191,7 @@ pub fn certificate(bytes: &[u8]) {
         }
         let _ = (certificate.names_host("localhost"), certificate.names_host("127.0.0.1"));
     }
-    let _ = is_name(&String::from_utf8_lossy(bytes));
+    let _ = is_distinguished_name(&String::from_utf8_lossy(bytes));
 }
 
 /// Users of whom nobody knows the password.
@@ -208,10 +216,12 @@ pub fn digest_login(bytes: &[u8]) {
         (Ok(Verdict::Continue(_)), false) | (Err(Refusal::OtherMechanism { .. }), true) => {}
         (other, _) => panic!("the first token has led to {other:?}"),
     }
-    assert!(within(bytes, 8, |bytes| server.step(bytes)).is_err());
+    assert!(assert_bounded_memory(bytes, 8, |bytes| server.step(bytes)).is_err());
     let mut client = DigestInitiator::new(Service::Clients, "bob", "guess", None, [7; 30]);
     client.step(b"").expect("the beginning");
-    if let Ok(InitiatorStep::Send(answer)) = within(bytes, 8, |bytes| client.step(bytes)) {
+    if let Ok(InitiatorStep::Send(answer)) =
+        assert_bounded_memory(bytes, 8, |bytes| client.step(bytes))
+    {
         assert!(answer.len() <= 4 * bytes.len() + 400);
         assert!(client.step(bytes).is_err(), "the server has not proven itself");
     }
@@ -236,7 +246,7 @@ pub fn quorum_login(bytes: &[u8]) {
         assert!(!matches!(progress, Ok(Progress::LoggedIn(_))));
         (progress, unsent)
     };
-    let whole = within(bytes, 8, |bytes| accept(bytes.len().max(1)));
+    let whole = assert_bounded_memory(bytes, 8, |bytes| accept(bytes.len().max(1)));
     assert_eq!(accept(1 + usize::from(control >> 1)), whole);
     let digest = DigestInitiator::new(Service::Servers, "bob", "guess", Some("bob"), [7; 30]);
     let (mut client, mut unsent) = (QuorumInitiator::new(Box::new(digest)), Vec::new());

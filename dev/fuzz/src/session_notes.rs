@@ -1,6 +1,6 @@
-//! The target for the notes on sessions, whose words clients choose and whose files are not synced.
+//! Fuzzes the session log. Clients control part of its content, and its files are not fsynced.
 
-use crate::within;
+use crate::assert_bounded_memory;
 use oxkeeper_proto::SessionId;
 use oxkeeper_store::session_notes::{Note, NoteIndex};
 
@@ -15,7 +15,7 @@ pub fn session_notes(bytes: &[u8]) {
         repaired.push(b'\n');
     }
     for file in [bytes, &repaired] {
-        within(file, 32, |file| {
+        assert_bounded_memory(file, 32, |file| {
             let mut book = NoteIndex::default();
             book.add(file.to_vec());
             book.notes(SessionId(1));

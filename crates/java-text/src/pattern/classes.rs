@@ -2,9 +2,9 @@
 //! brackets. Most of Java's are ASCII, where the engine's are Unicode.
 
 /// Line terminators, which `.` does not match.
-pub(super) const LINE_ENDS: &str = r"\n\r\x{85}\x{2028}\x{2029}";
+pub(super) const LINE_TERMINATORS: &str = r"\n\r\x{85}\x{2028}\x{2029}";
 /// `\v`.
-pub(super) const VERTICAL: &str = r"\n-\r\x{85}\x{2028}\x{2029}";
+pub(super) const VERTICAL_WHITESPACE: &str = r"\n-\r\x{85}\x{2028}\x{2029}";
 
 /// The names of POSIX: in ASCII, and with the flag `U` or the prefix `Is`.
 const POSIX: [(&str, &str, &str); 13] = [
@@ -24,7 +24,7 @@ const POSIX: [(&str, &str, &str); 13] = [
 ];
 
 /// The tests of `java.lang.Character`.
-const OF_CHARACTER: [(&str, &str); 9] = [
+const JAVA_CHARACTER_CLASSES: [(&str, &str); 9] = [
     ("javaLowerCase", r"\p{Lowercase}"),
     ("javaUpperCase", r"\p{Uppercase}"),
     ("javaAlphabetic", r"\p{Alphabetic}"),
@@ -37,7 +37,7 @@ const OF_CHARACTER: [(&str, &str); 9] = [
 ];
 
 /// Returns the members of `\d`, `\w`, `\s`, `\h` or `\v`.
-pub(super) fn of_letter(letter: char, is_unicode: bool) -> Option<&'static str> {
+pub(super) fn shorthand_class(letter: char, is_unicode: bool) -> Option<&'static str> {
     Some(match (letter, is_unicode) {
         ('d', false) => "0-9",
         ('w', false) => "a-zA-Z0-9_",
@@ -46,13 +46,13 @@ pub(super) fn of_letter(letter: char, is_unicode: bool) -> Option<&'static str> 
         ('w', true) => r"\w",
         ('s', true) => r"\s",
         ('h', _) => r"\x20\t\x{a0}\x{1680}\x{180e}\x{2000}-\x{200a}\x{202f}\x{205f}\x{3000}",
-        ('v', _) => VERTICAL,
+        ('v', _) => VERTICAL_WHITESPACE,
         _ => return None,
     })
 }
 
 /// Returns the members of `\p{name}`. Unicode blocks are among those that the engine lacks.
-pub(super) fn of_name(name: &str, is_unicode: bool, ignores_case: bool) -> Option<String> {
+pub(super) fn property_class(name: &str, is_unicode: bool, ignores_case: bool) -> Option<String> {
     let unprefixed = name.strip_prefix("Is");
     let posix = POSIX.iter().find(|(known, ..)| match unprefixed {
         Some(name) => known.eq_ignore_ascii_case(name),
@@ -60,14 +60,16 @@ pub(super) fn of_name(name: &str, is_unicode: bool, ignores_case: bool) -> Optio
     });
     let members = if let Some((_, ascii, unicode)) = posix {
         (if is_unicode || unprefixed.is_some() { *unicode } else { *ascii }).to_owned()
-    } else if let Some((_, members)) = OF_CHARACTER.iter().find(|(known, _)| *known == name) {
+    } else if let Some((_, members)) =
+        JAVA_CHARACTER_CLASSES.iter().find(|(known, _)| *known == name)
+    {
         (*members).to_owned()
     } else {
         let is_category = name.len() <= 2 && name.starts_with(|c: char| c.is_ascii_uppercase());
         let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "_=".contains(c));
         let members = format!(r"\p{{{}}}", unprefixed.unwrap_or(name));
-        let is_javas = is_plain && (is_category || unprefixed.is_some() || name.contains('='));
-        (is_javas && fancy_regex::Regex::new(&members).is_ok()).then_some(members)?
+        let is_java_class = is_plain && (is_category || unprefixed.is_some() || name.contains('='));
+        (is_java_class && fancy_regex::Regex::new(&members).is_ok()).then_some(members)?
     };
     Some(match members.as_str() {
         "a-z" | "A-Z" if ignores_case => "a-zA-Z".to_owned(),

@@ -4,10 +4,10 @@
 //! become `\x{..}`, so nothing can take on a meaning that it has only in the engine's dialect.
 
 use super::PatternError;
-use super::classes::{self, LINE_ENDS, VERTICAL};
+use super::classes::{self, LINE_TERMINATORS, VERTICAL_WHITESPACE};
 
 /// Groups and classes may be this deep inside each other, which bounds the recursion.
-const DEEPEST: u8 = 24;
+const MAX_DEPTH: u8 = 24;
 
 /// The most repetitions that may be demanded. The limit on backtracking does not count them.
 const MAX_REPETITIONS: u32 = 1000;
@@ -110,12 +110,12 @@ impl Parser<'_> {
         Some(taken)
     }
 
-    /// Takes from `least` to `most` digits.
-    fn digits(&mut self, radix: u32, least: usize, most: usize) -> Option<u32> {
-        let count = self.rest().chars().take(most).take_while(|c| c.is_digit(radix)).count();
+    /// Takes from `min` to `max` digits.
+    fn digits(&mut self, radix: u32, min: usize, max: usize) -> Option<u32> {
+        let count = self.rest().chars().take(max).take_while(|c| c.is_digit(radix)).count();
         let value = u32::from_str_radix(&self.rest()[..count], radix).ok();
         self.at += count;
-        value.filter(|_| count >= least)
+        value.filter(|_| count >= min)
     }
 
     fn malformed(&self, from: usize, cause: &'static str) -> PatternError {
@@ -128,7 +128,7 @@ impl Parser<'_> {
 
     /// Reads what is inside a group or a class that began at `from`.
     fn nested(&mut self, from: usize, read: impl FnOnce(&mut Self) -> Translated) -> Translated {
-        if self.depth == DEEPEST {
+        if self.depth == MAX_DEPTH {
             return Err(self.unsupported(from));
         }
         self.depth += 1;
@@ -150,7 +150,7 @@ impl Parser<'_> {
             self.take();
             if let Some(anchor) = self.anchor(c) {
                 // The engine repeats nothing that has no width.
-                if self.quantifier()?.is_none_or(|(least, _)| least > 0) {
+                if self.quantifier()?.is_none_or(|(min, _)| min > 0) {
                     translated += &anchor;
                 }
                 continue;
@@ -181,7 +181,7 @@ impl Parser<'_> {
     }
 
     fn line_ends(&self) -> &'static str {
-        if self.has('d') { r"\n" } else { LINE_ENDS }
+        if self.has('d') { r"\n" } else { LINE_TERMINATORS }
     }
 
     /// Translates what matches a position, if `c` begins such a thing.
@@ -208,25 +208,24 @@ impl Parser<'_> {
         let Some(c @ ('*' | '+' | '?' | '{')) = self.peek() else { return Ok(None) };
         let from = self.at;
         self.take();
-        let (least, mut written) = if c == '{' {
+        let (min, mut written) = if c == '{' {
             let counts = self.until('}').and_then(|counts| {
                 let number = |text: &str| text.parse::<u32>().ok().filter(|_| !text.contains('+'));
-                let (least, most) = counts.split_once(',').unwrap_or((&counts, &counts));
-                let least = number(least)?;
-                (most.is_empty() || number(most)? >= least)
-                    .then(|| (least, format!("{{{counts}}}")))
+                let (min, max) = counts.split_once(',').unwrap_or((&counts, &counts));
+                let min = number(min)?;
+                (max.is_empty() || number(max)? >= min).then(|| (min, format!("{{{counts}}}")))
             });
             counts.ok_or_else(|| self.malformed(from, "is not a valid repetition count"))?
         } else {
             (u32::from(c == '+'), c.to_string())
         };
-        if least > MAX_REPETITIONS {
+        if min > MAX_REPETITIONS {
             return Err(self.unsupported(from));
         }
         if matches!(self.peek(), Some('?' | '+')) {
             written.extend(self.take());
         }
-        Ok(Some((least, written)))
+        Ok(Some((min, written)))
     }
 
     /// Reads a group behind its `(`. Returns `None` if it only sets flags, which then hold up to
@@ -357,7 +356,7 @@ impl Parser<'_> {
         let group = if self.skip("R") {
             // Where it is repeated, Java never splits CR LF.
             let kind = if matches!(self.peek(), Some('*' | '+' | '?' | '{')) { '>' } else { ':' };
-            return Ok(format!(r"(?{kind}\r\n|[{VERTICAL}])"));
+            return Ok(format!(r"(?{kind}\r\n|[{VERTICAL_WHITESPACE}])"));
         } else if ["G", "X", "b{g}"].into_iter().any(|name| self.skip(name)) {
             return Err(self.unsupported(from));
         } else if self.skip("k<") {
@@ -395,7 +394,8 @@ impl Parser<'_> {
             let negation = if letter.is_ascii_uppercase() { "^" } else { "" };
             Ok(Escape::Class(format!("[{negation}{members}]")))
         };
-        if let Some(members) = classes::of_letter(letter.to_ascii_lowercase(), self.has('U')) {
+        if let Some(members) = classes::shorthand_class(letter.to_ascii_lowercase(), self.has('U'))
+        {
             return class(members);
         }
         let value = match letter {
@@ -403,7 +403,7 @@ impl Parser<'_> {
                 let name =
                     if self.skip("{") { self.until('}') } else { self.take().map(Into::into) };
                 let name = name.ok_or_else(|| self.malformed(from, "is not closed"))?;
-                let members = classes::of_name(&name, self.has('U'), self.has('i'));
+                let members = classes::property_class(&name, self.has('U'), self.has('i'));
                 return class(&members.ok_or_else(|| self.unsupported(from))?);
             }
             'N' if self.skip("{") && self.until('}').is_some() => {
@@ -417,8 +417,8 @@ impl Parser<'_> {
             'e' => Some(27),
             'c' => self.take().map(|c| u32::from(c) ^ 64),
             '0' => {
-                let most = if self.rest().starts_with(['0', '1', '2', '3']) { 3 } else { 2 };
-                self.digits(8, 1, most)
+                let max = if self.rest().starts_with(['0', '1', '2', '3']) { 3 } else { 2 };
+                self.digits(8, 1, max)
             }
             'x' if self.skip("{") => self.digits(16, 1, 8).filter(|_| self.skip("}")),
             'x' => self.digits(16, 2, 2),

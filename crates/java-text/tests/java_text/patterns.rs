@@ -1,10 +1,10 @@
-//! Where Java's regular expressions differ from Rust's. `compat-tests/tests/security/file_formats.rs` compares
-//! many more with a running JVM.
+//! Where Java's regular expressions differ from Rust's.
+//! `compat-tests/tests/security/file_formats.rs` compares many more with a running JVM.
 
 use oxkeeper_java_text::pattern::{MatchError, Pattern};
 
 #[test]
-fn expressions_mean_what_they_mean_in_java() {
+fn regular_expressions_behave_as_in_java() {
     for (source, text, to, expected) in [
         (r"@\QA.B\E$", "x@A.B", "", "x"),
         (r"@\QA.B\E$", "x@AxB", "", "x@AxB"),
@@ -32,7 +32,7 @@ fn backtracking_is_bounded() {
 }
 
 #[test]
-fn any_text_is_an_expression_or_an_error_and_matches_itself_in_quotes() {
+fn random_patterns_never_panic_and_match_themselves_when_quoted() {
     let signs: Vec<char> =
         "\\\\\\()[]{}?*+|^$.-&<>=!:#, 019abcikpuxPRU\u{e4}\u{1f600}".chars().collect();
     let (mut random, mut compiled) = (fastrand::Rng::with_seed(28), 0);

@@ -17,8 +17,8 @@ fn all_vectors_are_parsed_as_in_java() {
             continue;
         }
         let expected = std::fs::read_to_string(path.with_extension("expected")).expect("answer");
-        let ours = dump(&std::fs::read(&path).expect("vector"));
-        assert_eq!(ours, expected, "{}", path.display());
+        let actual = dump(&std::fs::read(&path).expect("vector"));
+        assert_eq!(actual, expected, "{}", path.display());
         compared += 1;
     }
     assert!(compared >= 60, "only {compared} vectors found in {}", directory.display());

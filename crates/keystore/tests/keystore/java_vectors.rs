@@ -1,6 +1,6 @@
 //! Names as Java writes, reads and matches them: `vectors/README.md`.
 
-use oxkeeper_keystore::{Certificate, is_name};
+use oxkeeper_keystore::{Certificate, is_distinguished_name};
 
 const VECTORS: &str =
     concat!(include_str!("../vectors/names.tsv"), include_str!("../vectors/hosts.tsv"));
@@ -55,17 +55,19 @@ fn subjects_are_written_as_java_writes_them() {
 }
 
 #[test]
-fn texts_are_names_where_java_takes_them() {
+fn distinguished_names_are_validated_as_in_java() {
     let texts = lines("text");
     assert!(texts.len() > 400);
-    let wrong: Vec<_> =
-        texts.iter().filter(|(name, valid)| is_name(&text(name)).to_string() != *valid).collect();
+    let wrong: Vec<_> = texts
+        .iter()
+        .filter(|(name, valid)| is_distinguished_name(&text(name)).to_string() != *valid)
+        .collect();
     let shown: Vec<_> = wrong.iter().map(|(name, valid)| (text(name), valid)).collect();
     assert!(wrong.is_empty(), "{} differ: {shown:#?}", wrong.len());
 }
 
 #[test]
-fn certificates_name_the_hosts_that_zookeeper_finds_in_them() {
+fn hostname_verification_matches_zookeeper() {
     let (hosts, _) = lines("hosts")[0];
     let certificates = lines("certificate");
     assert!(certificates.len() > 80);
@@ -79,7 +81,7 @@ fn certificates_name_the_hosts_that_zookeeper_finds_in_them() {
 /// Whatever a peer's certificate says: its subject is an id that ACLs can have, or the certificate
 /// is refused.
 #[test]
-fn damaged_subjects_are_refused_or_are_names() {
+fn corrupt_subjects_are_rejected_or_yield_valid_names() {
     let mut random = fastrand::Rng::with_seed(15);
     let (mut read, mut refused) = (0, 0);
     for (der, _) in lines("subject").into_iter().cycle().take(5_000) {
@@ -96,7 +98,7 @@ fn damaged_subjects_are_refused_or_are_names() {
             Ok(certificate) => {
                 let name = certificate.subject();
                 // Java does not read the escaped carriage return that it writes, either.
-                assert!(name.contains("\\\r") || is_name(&name), "{name:?}");
+                assert!(name.contains("\\\r") || is_distinguished_name(&name), "{name:?}");
                 read += 1;
             }
             Err(_) => refused += 1,

@@ -27,7 +27,7 @@ fn subjects(certificates: &[oxkeeper_keystore::Certificate]) -> Vec<String> {
 }
 
 #[test]
-fn keys_come_with_their_chains() {
+fn keys_are_loaded_with_their_certificate_chains() {
     let of_ca = &["CN=client,O=Acme,C=DE", "CN=Test CA,O=Acme,C=DE"][..];
     let alone = &["CN=node,O=Acme,C=DE"][..];
     for (store, password, alias, chain) in [
@@ -50,13 +50,13 @@ fn keys_come_with_their_chains() {
             store.0
         );
         assert!(contents.trusted.is_empty() || store.0.ends_with("pem"), "{}", store.0);
-        assert!(!contents.has_needless_password);
+        assert!(!contents.has_unused_password);
     }
 }
 
 /// All hold the key of the client's certificate, under each encryption and form.
 #[test]
-fn a_key_is_the_same_in_each_form() {
+fn every_store_format_yields_the_same_key() {
     let expected = open(store!("client.pem"), "").keys[0].key.clone();
     for store in [
         store!("openssl1.p12"),
@@ -90,9 +90,9 @@ fn trust_stores_hold_what_keytool_has_imported() {
 }
 
 #[test]
-fn nothing_is_lost_of_pem_files_that_are_joined_or_begin_with_a_byte_order_mark() {
-    let ((name, server), (_, authority)) = (store!("server.pem"), store!("ca.pem"));
-    let joined = [&b"\xef\xbb\xbf"[..], server.trim_ascii_end(), authority].concat();
+fn concatenated_pem_files_and_byte_order_marks_are_accepted() {
+    let ((name, server), (_, ca)) = (store!("server.pem"), store!("ca.pem"));
+    let joined = [&b"\xef\xbb\xbf"[..], server.trim_ascii_end(), ca].concat();
     let (contents, expected) = (open((name, &joined), ""), open((name, server), ""));
     assert_eq!(contents.keys[0].key, expected.keys[0].key);
     let all = [subjects(&expected.trusted), vec!["CN=Test CA,O=Acme,C=DE".to_owned()]].concat();
@@ -119,11 +119,11 @@ fn a_wrong_password_is_named_as_the_cause() {
         };
         assert_eq!(refused(store, ""), without, "{}", store.0);
     }
-    assert!(open(store!("client.pem"), PASSWORD).has_needless_password);
+    assert!(open(store!("client.pem"), PASSWORD).has_unused_password);
 }
 
 #[test]
-fn what_is_not_supported_says_what_to_do() {
+fn unsupported_store_errors_include_a_remedy() {
     let certificate = open(store!("ca.pem"), "").trusted[0].der().to_vec();
     // A store of Bouncy Castle with a signature in place of its MAC.
     let bcfks = [0x30, 4, 0x30, 0, 0xa0, 0];
@@ -146,15 +146,15 @@ fn what_is_not_supported_says_what_to_do() {
 #[test]
 fn stores_of_other_producers_have_the_same_key_and_chain() {
     let expected = open(store!("openssl3.p12"), PASSWORD).keys.remove(0);
-    let authority = &expected.chain[1..];
+    let ca = &expected.chain[1..];
     for (store, trusted) in [
-        (store!("go.jks"), authority),
+        (store!("go.jks"), ca),
         (store!("go-rc2.p12"), &[]),
         (store!("go-modern.p12"), &[]),
         (store!("go-pbmac1.p12"), &[]),
-        (store!("keytool.jceks"), authority),
-        (store!("bc.bcfks"), authority),
-        (store!("bc.p12"), authority),
+        (store!("keytool.jceks"), ca),
+        (store!("bc.bcfks"), ca),
+        (store!("bc.p12"), ca),
     ] {
         let contents = open(store, PASSWORD);
         let [entry] = &contents.keys[..] else { panic!("{}: {contents:?}", store.0) };
@@ -162,7 +162,7 @@ fn stores_of_other_producers_have_the_same_key_and_chain() {
         assert_eq!(contents.trusted, trusted, "{}", store.0);
         assert!(matches!(refused(store, "wrong"), StoreError::WrongPassword(_)), "{}", store.0);
     }
-    assert_eq!(open(store!("go-trust.p12"), "").trusted, authority);
+    assert_eq!(open(store!("go-trust.p12"), "").trusted, ca);
 }
 
 fn utf16(text: &str, order: fn(u16) -> [u8; 2]) -> Vec<u8> {
@@ -170,11 +170,10 @@ fn utf16(text: &str, order: fn(u16) -> [u8; 2]) -> Vec<u8> {
 }
 
 #[test]
-fn pem_files_are_read_however_they_are_saved() {
+fn pem_files_are_read_in_any_encoding_and_layout() {
     let (name, bytes) = store!("server.pem");
     let (text, expected) = (std::str::from_utf8(bytes).unwrap(), open((name, bytes), ""));
-    let (authority, key) =
-        (text.rfind("-----BEGIN CERT").unwrap(), text.rfind("-----BEGIN").unwrap());
+    let (ca, key) = (text.rfind("-----BEGIN CERT").unwrap(), text.rfind("-----BEGIN").unwrap());
     for saved in [
         text.replace('\n', "\r").into_bytes(),
         text.replace('\n', " \r\n\r\n  ").into_bytes(),
@@ -186,10 +185,10 @@ fn pem_files_are_read_however_they_are_saved() {
     ] {
         assert_eq!(open((name, &saved), ""), expected, "{}", saved.escape_ascii());
     }
-    let reversed = [&bytes[authority..], &bytes[..authority]].concat();
+    let reversed = [&bytes[ca..], &bytes[..ca]].concat();
     assert_eq!(open((name, &reversed), "").keys, expected.keys);
-    let disabled: String = text[authority..key].lines().map(|line| format!("# {line}\n")).collect();
-    let contents = open((name, [&text[..authority], &disabled].concat().as_bytes()), "");
+    let disabled: String = text[ca..key].lines().map(|line| format!("# {line}\n")).collect();
+    let contents = open((name, [&text[..ca], &disabled].concat().as_bytes()), "");
     assert_eq!(contents.trusted, expected.trusted[..1]);
     assert!(contents.remarks[0].starts_with("skipping certificate number 2"));
     assert_eq!(refused((name, &bytes[..100]), ""), StoreError::Damaged(StoreType::Pem));
@@ -203,7 +202,7 @@ fn a_trust_store_needs_no_password_for_its_key() {
 }
 
 #[test]
-fn password_files_are_read_however_they_are_saved() {
+fn password_files_are_read_in_any_encoding() {
     let open =
         |file: &[u8]| with_password_file(file, |password| read(store!("go.jks").1, password, None));
     for text in ["changeit", "changeit\n", "changeit\r\n", "changeit\r", "\nchangeit \n\n"] {
@@ -221,7 +220,7 @@ fn password_files_are_read_however_they_are_saved() {
 }
 
 #[test]
-fn nothing_secret_is_shown() {
+fn debug_output_hides_private_keys() {
     let contents = open(store!("client.pem"), "");
     let shown = format!("{contents:?}");
     assert!(shown.contains("PrivateKey(..)") && shown.contains("CN=client"), "{shown}");
@@ -242,7 +241,7 @@ fn signed_again(store: &mut [u8]) {
 
 /// Stores that cost little to open.
 #[test]
-fn damaged_stores_are_refused_or_read_and_never_panic() {
+fn corrupt_stores_do_not_panic() {
     let mut random = fastrand::Rng::with_seed(15);
     let mut results = BTreeSet::new();
     for (name, bytes) in [
@@ -254,23 +253,23 @@ fn damaged_stores_are_refused_or_read_and_never_panic() {
         store!("go-trust.p12"),
     ] {
         for _ in 0..1500 {
-            let mut damaged = bytes.to_vec();
+            let mut corrupt = bytes.to_vec();
             for _ in 0..1 + random.usize(..3) {
-                let at = random.usize(..damaged.len());
+                let at = random.usize(..corrupt.len());
                 match random.usize(..4) {
-                    0 => damaged[at] = random.usize(..256) as u8,
-                    1 => damaged[at] ^= 1 << random.usize(..8),
-                    2 => damaged.truncate(at + 1),
-                    _ => drop(damaged.remove(at)),
+                    0 => corrupt[at] = random.usize(..256) as u8,
+                    1 => corrupt[at] ^= 1 << random.usize(..8),
+                    2 => corrupt.truncate(at + 1),
+                    _ => drop(corrupt.remove(at)),
                 }
-                if damaged.is_empty() {
+                if corrupt.is_empty() {
                     break;
                 }
             }
             if name.ends_with("jks") {
-                signed_again(&mut damaged);
+                signed_again(&mut corrupt);
             }
-            let result = read(&damaged, PASSWORD, None);
+            let result = read(&corrupt, PASSWORD, None);
             results.insert(result.map_or_else(|error| error.to_string(), |_| "read".to_owned()));
         }
     }
@@ -279,8 +278,8 @@ fn damaged_stores_are_refused_or_read_and_never_panic() {
 
 /// What Java's `X509TrustManager` says to the same certificates.
 #[test]
-fn certificates_say_what_they_may_be_used_for() {
-    for (store, signatures, servers, clients) in [
+fn key_usage_extensions_are_parsed() {
+    for (store, digital_signature, server_auth, client_auth) in [
         (store!("chains/p256-sha256.pem"), true, true, true),
         (store!("chains/use-any.pem"), true, true, true),
         (store!("chains/use-client.pem"), true, false, true),
@@ -291,8 +290,8 @@ fn certificates_say_what_they_may_be_used_for() {
     ] {
         let usage = open(store, "").trusted[0].usage();
         assert_eq!(
-            (usage.signatures, usage.servers, usage.clients),
-            (signatures, servers, clients),
+            (usage.digital_signature, usage.server_auth, usage.client_auth),
+            (digital_signature, server_auth, client_auth),
             "{}",
             store.0
         );

@@ -1,4 +1,4 @@
-//! Whole logins: of clients, between servers, and with a Kerberos library that the test plays.
+//! Complete SASL exchanges of clients and quorum peers. Kerberos uses a mock GSSAPI context.
 
 use oxkeeper_auth::{Identity, Mechanism, MechanismStep};
 use oxkeeper_sasl::{
@@ -38,7 +38,7 @@ fn scheme(unmapped: Unmapped) -> Arc<SaslScheme> {
 }
 
 #[test]
-fn sections_say_how_to_log_in() {
+fn jaas_section_selects_the_login_mechanism() {
     let Login::Kerberos(kerberos) = login("Kerberos") else { panic!("no Kerberos") };
     assert_eq!(
         (kerberos.principal.as_deref(), kerberos.keytab.as_deref()),
@@ -87,7 +87,7 @@ fn offered(modules: &str) -> (Vec<String>, Vec<String>) {
 }
 
 #[test]
-fn modules_and_options_count_as_in_java() {
+fn jaas_modules_and_options_are_interpreted_as_in_java() {
     for (modules, logins, remark) in [
         ("Plain required user_a=x;", &["a=x"][..], ""),
         ("my.Own required user_a=x;", &["a=x"], "cannot load the Java login module my.Own"),
@@ -112,7 +112,7 @@ fn modules_and_options_count_as_in_java() {
 }
 
 #[test]
-fn files_are_read_however_they_are_saved() {
+fn jaas_files_are_read_in_any_encoding() {
     let text = "Server {\n  a.B required\n  user_a=\"x\u{a0}#\u{e4}\" user_b=y\u{a0}z;\n};\n";
     let expected = JaasFile::parse(text, &|_| None).unwrap();
     let options: Vec<_> = expected.section("Server").unwrap()[0].options.values().collect();
@@ -135,7 +135,7 @@ fn files_are_read_however_they_are_saved() {
 }
 
 #[test]
-fn the_file_is_found_as_java_finds_it() {
+fn jaas_file_is_located_as_in_java() {
     let property = |name: &str| (name == "dir").then(|| "/etc".to_owned());
     for (location, path) in [
         ("=file:///etc/a b", "/etc/a b"),
@@ -150,7 +150,7 @@ fn the_file_is_found_as_java_finds_it() {
 }
 
 #[test]
-fn an_error_in_a_rule_names_the_part() {
+fn auth_to_local_error_names_the_invalid_part() {
     for (rule, part) in [
         (r"RULE:[1:$1](\p{InGreek})", r": `\p{InGreek}` is not supported"),
         (r"RULE:[1:$1]s/a[b//", ": `[b` is not closed"),
@@ -164,7 +164,7 @@ fn an_error_in_a_rule_names_the_part() {
 
 /// Whoever forgets a quote, or puts one into a password, must not find the rest of it in a log.
 #[test]
-fn errors_about_files_show_no_part_of_a_value() {
+fn jaas_errors_never_reveal_option_values() {
     const DIGEST: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";
     for (options, expected) in [
         ("user_a=\"abc${TOPSECRET9}\"", "line 3, section Server: it is not set"),
@@ -210,7 +210,7 @@ fn errors_about_files_show_no_part_of_a_value() {
 /// Recorded on ZooKeeper 3.9.5 with this user in its JAAS file: the server's nonce, a client's
 /// response, the server's answer.
 #[test]
-fn a_client_gets_its_identities() {
+fn authenticated_client_gets_its_sasl_identities() {
     let nonce = "B5jGsCyLoW5YiVyKRObQp7Khtti9g+HlRrWKCpAw";
     let random = base64::Engine::decode(&base64::engine::general_purpose::STANDARD, nonce)
         .unwrap()
@@ -253,7 +253,7 @@ fn a_client_gets_its_identities() {
 }
 
 #[test]
-fn the_super_password_needs_its_user() {
+fn super_password_applies_only_if_the_user_super_exists() {
     let mut with = Users::clone(&users("Server"));
     with.set_super_password("new");
     assert_eq!(with.password("super"), Some("new"));
@@ -264,14 +264,14 @@ fn the_super_password_needs_its_user() {
 
 /// A Kerberos library that believes what it is told: `name`, or `name!` for a client that asks who
 /// the server is.
-struct Played {
+struct MockGssContext {
     name: String,
     is_accepting: bool,
     is_mutual: bool,
     steps: u8,
 }
 
-impl GssContext for Played {
+impl GssContext for MockGssContext {
     fn step(&mut self, token: &[u8]) -> Result<GssStep, Refusal> {
         self.steps += 1;
         if self.is_accepting {
@@ -279,12 +279,12 @@ impl GssContext for Played {
             self.name = token.trim_end_matches('!').to_owned();
             return Ok(GssStep {
                 token: token.ends_with('!').then(|| b"yes".to_vec()),
-                is_open: true,
+                is_established: true,
             });
         }
         let mark = if self.is_mutual { "!" } else { "" };
         let token = (self.steps == 1).then(|| format!("{}{mark}", self.name).into());
-        Ok(GssStep { token, is_open: !self.is_mutual || self.steps > 1 })
+        Ok(GssStep { token, is_established: !self.is_mutual || self.steps > 1 })
     }
 
     fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>, Refusal> {
@@ -303,15 +303,20 @@ impl GssContext for Played {
     }
 }
 
-fn played(name: &str, is_mutual: bool) -> Box<Played> {
-    Box::new(Played { name: name.to_owned(), is_accepting: name.is_empty(), is_mutual, steps: 0 })
+fn mock_context(name: &str, is_mutual: bool) -> Box<MockGssContext> {
+    Box::new(MockGssContext {
+        name: name.to_owned(),
+        is_accepting: name.is_empty(),
+        is_mutual,
+        steps: 0,
+    })
 }
 
 #[test]
-fn kerberos_clients_log_in_with_and_without_asking_who_the_server_is() {
+fn kerberos_works_with_and_without_mutual_authentication() {
     for is_mutual in [false, true] {
-        let mut server = GssAcceptor::new(played("", false));
-        let mut client = GssInitiator::new(played("zk/h@TEST.LOCAL", is_mutual));
+        let mut server = GssAcceptor::new(mock_context("", false));
+        let mut client = GssInitiator::new(mock_context("zk/h@TEST.LOCAL", is_mutual));
         let mut token = Vec::new();
         let who = loop {
             let answer = match client.step(&token).unwrap() {
@@ -330,14 +335,14 @@ fn kerberos_clients_log_in_with_and_without_asking_who_the_server_is() {
 
 /// The ticket says who a client is, whatever it writes beside it.
 #[test]
-fn the_name_that_a_client_writes_counts_for_nothing() {
+fn client_cannot_choose_its_identity_with_an_authorization_id() {
     for (principal, unmapped, expected) in [
         ("alice@TEST.LOCAL", Unmapped::Refused, Some("alice@TEST.LOCAL")),
         ("alice@OTHER", Unmapped::Refused, None),
         ("alice@OTHER", Unmapped::WholeName, Some("alice@OTHER")),
     ] {
         let mut login =
-            ClientLogin::new(Box::new(GssAcceptor::new(played("", false))), scheme(unmapped));
+            ClientLogin::new(Box::new(GssAcceptor::new(mock_context("", false))), scheme(unmapped));
         assert_eq!(
             login.step(principal.as_bytes()),
             MechanismStep::Continue(b"wrapped\x01\x01\0\0".to_vec())
@@ -355,14 +360,14 @@ fn the_name_that_a_client_writes_counts_for_nothing() {
         b"junk",
         b"wrapped\x01\0\0\0\xff",
     ] {
-        let mut server = GssAcceptor::new(played("", false));
+        let mut server = GssAcceptor::new(mock_context("", false));
         server.step(b"alice@TEST.LOCAL").unwrap();
         assert!(server.step(answer).is_err(), "{answer:?}");
     }
 }
 
 #[test]
-fn without_rules_principals_stay_as_they_are() {
+fn principals_are_unchanged_without_auth_to_local_rules() {
     for (rules, name, expected) in [
         ("", "alice@TEST.LOCAL", Some("alice@TEST.LOCAL")),
         (" ", "zk/h@OTHER", Some("zk/h@OTHER")),
@@ -381,16 +386,16 @@ fn without_rules_principals_stay_as_they_are() {
 }
 
 #[test]
-fn peers_with_another_mechanism_are_told_apart_from_wrong_ones() {
+fn mechanism_mismatch_is_reported_as_such() {
     let kerberos_token = [0x60, 0x82, 2, 0, 6, 9];
     let digest = || DigestAcceptor::new(Service::Clients, users("Server"), [1; 30]);
     let to_digest = digest().step(&kerberos_token).unwrap_err();
-    let to_kerberos = GssAcceptor::new(played("", false)).step(b"").unwrap_err();
-    let mut client = GssInitiator::new(played("alice@TEST.LOCAL", true));
+    let to_kerberos = GssAcceptor::new(mock_context("", false)).step(b"").unwrap_err();
+    let mut client = GssInitiator::new(mock_context("alice@TEST.LOCAL", true));
     client.step(b"").unwrap();
     let Ok(Verdict::Continue(challenge)) = digest().step(b"") else { panic!("no challenge") };
     let from_digest = client.step(&challenge).unwrap_err();
-    for (refusal, theirs, ours) in [
+    for (refusal, remote, local) in [
         (to_digest, "Kerberos", "DIGEST-MD5"),
         (to_kerberos, "DIGEST-MD5", "Kerberos"),
         (from_digest, "DIGEST-MD5", "Kerberos"),
@@ -398,8 +403,8 @@ fn peers_with_another_mechanism_are_told_apart_from_wrong_ones() {
         let message = refusal.to_string();
         assert!(
             message.starts_with(&format!(
-                "SASL mechanism mismatch: the peer uses {theirs}, but the local JAAS file \
-                 configures {ours}"
+                "SASL mechanism mismatch: the peer uses {remote}, but the local JAAS file \
+                 configures {local}"
             )),
             "{message}"
         );
@@ -409,11 +414,11 @@ fn peers_with_another_mechanism_are_told_apart_from_wrong_ones() {
 /// Java's clients choose a layer only from those that are offered, and ours takes none that would
 /// encrypt.
 #[test]
-fn a_client_takes_no_layer_that_wraps_what_follows() {
+fn client_rejects_gssapi_security_layers() {
     for (offer, expected) in
         [(1, true), (3, true), (7, true), (2, false), (4, false), (6, false), (0, false)]
     {
-        let mut client = GssInitiator::new(played("alice@TEST.LOCAL", false));
+        let mut client = GssInitiator::new(mock_context("alice@TEST.LOCAL", false));
         client.step(b"").unwrap();
         let choice = client.step(&[&b"wrapped"[..], &[offer, 1, 0, 0]].concat());
         assert_eq!(
@@ -426,7 +431,7 @@ fn a_client_takes_no_layer_that_wraps_what_follows() {
 
 /// The id of a principal has its host and realm unless options remove them.
 #[test]
-fn a_super_user_is_named_by_its_whole_id() {
+fn super_user_must_match_the_full_id() {
     let identities = |super_user: &str, removes: bool| {
         let mut rules = PrincipalRules::parse("DEFAULT", "TEST.LOCAL", Unmapped::Refused).unwrap();
         (rules.removes_host, rules.removes_realm) = (removes, removes);
@@ -452,7 +457,7 @@ fn digest_pair(password: &str, is_required: bool) -> (QuorumAcceptor, QuorumInit
 type Results = (Result<Progress, QuorumError>, Result<Progress, QuorumError>);
 
 /// Carries packets both ways, one byte at a time, until both sides have a result.
-fn talk(server: &mut QuorumAcceptor, client: &mut QuorumInitiator) -> Results {
+fn exchange(server: &mut QuorumAcceptor, client: &mut QuorumInitiator) -> Results {
     let (mut at_server, mut at_client) = (Vec::new(), Vec::new());
     let (mut to_server, mut to_client) = (Vec::new(), Vec::new());
     let mut results = (Ok(Progress::Waiting), client.receive(&mut at_client, &mut to_server));
@@ -471,21 +476,21 @@ fn talk(server: &mut QuorumAcceptor, client: &mut QuorumInitiator) -> Results {
 }
 
 #[test]
-fn servers_log_in_to_each_other() {
+fn quorum_peers_authenticate_each_other() {
     let (mut server, mut client) = digest_pair("mypassword", true);
     assert_eq!(
-        talk(&mut server, &mut client),
+        exchange(&mut server, &mut client),
         (Ok(Progress::LoggedIn(Some("test".to_owned()))), Ok(Progress::LoggedIn(None)))
     );
     let refusal = Refusal::WrongPassword("test".to_owned());
     let (mut server, mut client) = digest_pair("wrong", true);
     assert_eq!(
-        talk(&mut server, &mut client),
+        exchange(&mut server, &mut client),
         (Err(QuorumError::Refused(refusal.clone())), Err(QuorumError::RefusedByPeer))
     );
     let (mut server, mut client) = digest_pair("wrong", false);
     assert_eq!(
-        talk(&mut server, &mut client),
+        exchange(&mut server, &mut client),
         (Ok(Progress::Anonymous(Some(refusal))), Err(QuorumError::RefusedByPeer))
     );
     for (hosts, principal, is_member) in [
@@ -499,9 +504,10 @@ fn servers_log_in_to_each_other() {
     ] {
         let members = Members::Hosts(hosts.iter().map(|&host| host.to_owned()).collect());
         let mut server =
-            QuorumAcceptor::new(Box::new(GssAcceptor::new(played("", false))), members, true);
-        let mut client = QuorumInitiator::new(Box::new(GssInitiator::new(played(principal, true))));
-        let results = talk(&mut server, &mut client);
+            QuorumAcceptor::new(Box::new(GssAcceptor::new(mock_context("", false))), members, true);
+        let mut client =
+            QuorumInitiator::new(Box::new(GssInitiator::new(mock_context(principal, true))));
+        let results = exchange(&mut server, &mut client);
         assert_eq!((results.0.is_ok(), results.1.is_ok()), (is_member, is_member), "{principal}");
     }
 }
@@ -509,7 +515,7 @@ fn servers_log_in_to_each_other() {
 /// Recorded between two members of ZooKeeper 3.9.5 with `quorum.auth.*=true` and `fips-mode=false`,
 /// through a socket that printed what passed.
 #[test]
-fn packets_are_javas() {
+fn quorum_auth_packets_match_zookeeper() {
     let (mut server, mut client) = digest_pair("mypassword", true);
     let (mut received, mut unsent) = (Vec::new(), Vec::new());
     client.receive(&mut received, &mut unsent).unwrap();
@@ -553,20 +559,20 @@ fn packets_are_javas() {
 }
 
 #[test]
-fn a_link_without_login_keeps_its_bytes() {
+fn input_of_an_unauthenticated_peer_is_not_consumed() {
     for first in [&b"\xff"[..], b"\xff\xff\xff\xff\xff\xff\0\0", b"\x5f\x24\0", b"\0\0\0\x0b"] {
         let (mut server, _) = digest_pair("", false);
         let (mut received, mut unsent) = (first.to_vec(), Vec::new());
         assert_eq!(server.receive(&mut received, &mut unsent), Ok(Progress::Anonymous(None)));
         assert_eq!(received, first);
         let (mut server, _) = digest_pair("", true);
-        assert_eq!(server.receive(&mut received, &mut unsent), Err(QuorumError::NoLogin));
+        assert_eq!(server.receive(&mut received, &mut unsent), Err(QuorumError::AuthRequired));
         assert!(unsent.is_empty());
     }
 }
 
 #[test]
-fn acls_of_certificates_and_of_logins_let_in_whom_they_name() {
+fn x509_and_sasl_acls_match_only_the_named_identity() {
     let x509 = X509Scheme { super_user: Some("CN=root".to_owned()), alternative: None };
     assert_eq!(x509.identities("CN=a"), [Identity::new("x509", "CN=a")]);
     assert_eq!(
@@ -588,7 +594,7 @@ fn acls_of_certificates_and_of_logins_let_in_whom_they_name() {
     );
 }
 
-fn damage(random: &mut fastrand::Rng, bytes: &mut Vec<u8>) {
+fn corrupt(random: &mut fastrand::Rng, bytes: &mut Vec<u8>) {
     for _ in 0..1 + random.usize(..4) {
         let at = random.usize(..bytes.len().max(1));
         match random.usize(..4) {
@@ -602,7 +608,7 @@ fn damage(random: &mut fastrand::Rng, bytes: &mut Vec<u8>) {
 
 /// Whatever strangers send before they have logged in: no panic, no login, and little memory.
 #[test]
-fn damaged_tokens_and_packets_log_nobody_in() {
+fn corrupt_tokens_and_packets_never_authenticate() {
     let mut random = fastrand::Rng::with_seed(15);
     let (mut refused, mut waiting) = (0, 0);
     for _ in 0..4000 {
@@ -610,12 +616,12 @@ fn damaged_tokens_and_packets_log_nobody_in() {
         let (mut to_server, mut to_client) = (Vec::new(), Vec::new());
         client.receive(&mut Vec::new(), &mut to_server).unwrap();
         if random.usize(..2) == 0 {
-            damage(&mut random, &mut to_server);
+            corrupt(&mut random, &mut to_server);
         }
         if server.receive(&mut to_server, &mut to_client).is_ok()
             && client.receive(&mut to_client, &mut to_server).is_ok()
         {
-            damage(&mut random, &mut to_server);
+            corrupt(&mut random, &mut to_server);
         }
         match server.receive(&mut to_server, &mut to_client) {
             Ok(progress) => {
@@ -627,7 +633,7 @@ fn damaged_tokens_and_packets_log_nobody_in() {
         assert!(to_client.len() < 1000);
         // The other side is as careful.
         let mut challenge = b"realm=\"x\",nonce=\"y\",charset=utf-8,algorithm=md5-sess".to_vec();
-        damage(&mut random, &mut challenge);
+        corrupt(&mut random, &mut challenge);
         let mut client = DigestInitiator::new(Service::Clients, "bob", "x", None, [0; 30]);
         client.step(b"").unwrap();
         let _ = client.step(&challenge);
@@ -637,12 +643,12 @@ fn damaged_tokens_and_packets_log_nobody_in() {
 }
 
 #[test]
-fn damaged_files_are_read_or_refused() {
+fn corrupt_jaas_files_do_not_panic() {
     let mut random = fastrand::Rng::with_seed(15);
     let mut read = 0;
     for _ in 0..3000 {
         let mut bytes = FILE.as_bytes().to_vec();
-        damage(&mut random, &mut bytes);
+        corrupt(&mut random, &mut bytes);
         if let Ok(file) = JaasFile::parse(&oxkeeper_proto::java_string::decode(&bytes), &|_| None) {
             read += usize::from(file.section("Server").is_some());
         }

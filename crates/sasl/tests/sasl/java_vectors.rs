@@ -1,4 +1,5 @@
-//! What Java makes of files, logins and names must come out of ours: `vectors/README.md`.
+//! Compares JAAS parsing, DIGEST-MD5 and principal mapping with Java's recorded results; see
+//! `vectors/README.md`.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -31,7 +32,7 @@ fn lines(kind: &str, at_least: usize) -> Vec<Vec<&'static str>> {
 }
 
 #[test]
-fn files_are_read_or_refused_as_java_does() {
+fn jaas_parsing_matches_java() {
     for line in lines("jaas", 300) {
         // Java does not count the line ends in comments.
         let (file, expected) = (text(line[0]).replace("/* y\n */", "/* y */"), text(line[2]));
@@ -90,7 +91,7 @@ fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
 }
 
 #[test]
-fn digest_logins_are_those_of_the_jdk() {
+fn digest_md5_exchanges_match_the_jdk() {
     let (mut accepted, mut refused, mut answered) = (0, 0, 0);
     for line in lines("digest", 70) {
         let [challenge, user, password] = [0, 1, 2].map(|at| text(line[at]));
@@ -138,7 +139,7 @@ fn digest_logins_are_those_of_the_jdk() {
 }
 
 #[test]
-fn rules_are_taken_where_java_takes_them() {
+fn auth_to_local_rules_are_validated_as_in_java() {
     for line in lines("rules", 20) {
         let rules = text(line[0]);
         match PrincipalRules::parse(&rules, "TEST.LOCAL", Unmapped::Refused) {
@@ -149,7 +150,7 @@ fn rules_are_taken_where_java_takes_them() {
 }
 
 #[test]
-fn principals_have_the_ids_that_java_gives_them() {
+fn principals_map_to_the_same_ids_as_in_java() {
     for line in lines("principal", 1000) {
         let (rules, name, expected) = (text(line[0]), text(line[2]), text(line[3]));
         let mut rules_read =
@@ -170,7 +171,7 @@ fn principals_have_the_ids_that_java_gives_them() {
 }
 
 #[test]
-fn acls_have_the_ids_that_java_takes() {
+fn sasl_acl_ids_are_validated_as_in_java() {
     for line in lines("acl", 16) {
         assert_eq!(
             SaslScheme::is_valid(&text(line[0])).to_string(),

@@ -3,8 +3,8 @@
 
 use crate::common;
 
-use crate::common::issued::{Files, Issued};
-use crate::common::{STORES, context, options, stores, talk, with_first_certificate};
+use crate::common::issued::{Files, TestCertificate};
+use crate::common::{STORES, context, exchange, options, stores, with_first_certificate};
 use oxkeeper_tls::{Context, Family, Phase, PortMode, Side};
 
 fn chain(name: &str) -> String {
@@ -13,14 +13,14 @@ fn chain(name: &str) -> String {
 
 /// What a client with this chain gets from a server that trusts the authority, and a server with it
 /// from a client.
-fn meet(name: &str, authority: &str) -> [Result<(), String>; 2] {
-    let (own, authority) = (
+fn handshake(name: &str, ca: &str) -> [Result<(), String>; 2] {
+    let (own, ca) = (
         if name.starts_with('/') { name.to_owned() } else { chain(name) },
-        chain(&format!("{authority}-ca")),
+        chain(&format!("{ca}-ca")),
     );
-    let usual = [("ssl.keyStore.location", "server.pem"), ("ssl.trustStore.location", "ca.pem")];
+    let defaults = [("ssl.keyStore.location", "server.pem"), ("ssl.trustStore.location", "ca.pem")];
     let special = [("ssl.keyStore.location", own.as_str()), ("ssl.trustStore.location", "ca.pem")];
-    let trusting = [usual[0], ("ssl.trustStore.location", authority.as_str())];
+    let trusting = [defaults[0], ("ssl.trustStore.location", ca.as_str())];
     let try_to = |accepts: &[(&str, &str)], dials: &[(&str, &str)]| {
         let context = |side, values| {
             Context::open(options(Family::Client, true, &stores(values)).unwrap(), side)
@@ -30,7 +30,7 @@ fn meet(name: &str, authority: &str) -> [Result<(), String>; 2] {
             context(Side::Server, accepts)?.accept(PortMode::Tls, &[]),
             context(Side::Client, dials)?.dial(&["localhost"]),
         );
-        talk(&mut accepted, &mut dialled, 4096).map_err(|error| error.to_string())?;
+        exchange(&mut accepted, &mut dialled, 4096).map_err(|error| error.to_string())?;
         assert_eq!((accepted.phase(), dialled.phase()), (Phase::Open, Phase::Open));
         Ok(())
     };
@@ -63,9 +63,9 @@ const SIGNED: [&str; 21] = [
 ];
 
 #[test]
-fn every_signature_that_java_takes_is_checked() {
+fn all_signature_algorithms_of_java_are_verified() {
     for name in SIGNED {
-        assert_eq!(meet(name, name), [Ok(()), Ok(())], "{name}");
+        assert_eq!(handshake(name, name), [Ok(()), Ok(())], "{name}");
     }
 }
 
@@ -73,7 +73,7 @@ fn every_signature_that_java_takes_is_checked() {
 fn a_certificate_with_a_wrong_signature_is_refused() {
     for name in SIGNED {
         let own = with_first_certificate(&chain(name), |bytes| *bytes.last_mut().unwrap() ^= 1);
-        for result in meet(own.path(), name) {
+        for result in handshake(own.path(), name) {
             assert!(
                 result.as_ref().is_err_and(|error| error.contains("does not verify the signature")),
                 "{name}: {result:?}"
@@ -83,9 +83,9 @@ fn a_certificate_with_a_wrong_signature_is_refused() {
 }
 
 #[test]
-fn what_is_not_supported_is_named_with_a_remedy() {
+fn unsupported_algorithm_errors_include_a_remedy() {
     let expected = "all trusted certificates have unsupported key types (Ed448); use";
-    for result in meet("ed448", "ed448") {
+    for result in handshake("ed448", "ed448") {
         assert!(result.as_ref().is_err_and(|error| error.contains(expected)), "{result:?}");
     }
     for (name, expected) in
@@ -95,7 +95,7 @@ fn what_is_not_supported_is_named_with_a_remedy() {
         let remarks = context(Family::Client, Side::Server, &own_chain).remarks();
         assert!(remarks.len() == 1 && remarks[0].contains(expected), "{remarks:?}");
     }
-    assert_eq!(meet("own-rsa1024", "own-rsa1024"), [Ok(()), Ok(())]);
+    assert_eq!(handshake("own-rsa1024", "own-rsa1024"), [Ok(()), Ok(())]);
     // One that can be used makes the others a mere remark.
     let read = |name: &str| std::fs::read_to_string(format!("{STORES}{name}")).unwrap();
     let both = common::PemFile::new(&(read("chains/ed448-ca.pem") + &read("ca.pem")));
@@ -125,7 +125,7 @@ fn keys_on_the_curve_p521_sign_handshakes() {
         );
         let (mut accepted, mut dialled) =
             (server.accept(PortMode::Tls, &[]), client.dial(&["localhost"]));
-        talk(&mut accepted, &mut dialled, 4096)
+        exchange(&mut accepted, &mut dialled, 4096)
             .unwrap_or_else(|error| panic!("{protocol}: {error}"));
         assert_eq!(accepted.peer().unwrap().subject(), "CN=own-p521");
     }
@@ -133,7 +133,7 @@ fn keys_on_the_curve_p521_sign_handshakes() {
 
 /// What Java's trust manager says to the same chains.
 #[test]
-fn certificates_are_taken_for_what_they_are_made_for() {
+fn key_usage_is_enforced() {
     let (purpose, signature) = (
         Some("wrong extended key usage; reissue it with extendedKeyUsage="),
         Some("does not permit signing"),
@@ -146,7 +146,7 @@ fn certificates_are_taken_for_what_they_are_made_for() {
         ("use-mail", purpose, purpose),
         ("use-signature", None, None),
         ("use-encipherment", signature, signature),
-        ("middle-usual", None, None),
+        ("middle-default", None, None),
         ("middle-for-mail", None, None),
         ("middle-for-servers", None, None),
         ("middle-without-signing", issuer, issuer),
@@ -155,7 +155,7 @@ fn certificates_are_taken_for_what_they_are_made_for() {
         ("issuer-without-signing", issuer, issuer),
         ("issuer-first-version", None, None),
     ] {
-        for (result, expected) in meet(name, name).into_iter().zip([of_client, of_server]) {
+        for (result, expected) in handshake(name, name).into_iter().zip([of_client, of_server]) {
             match (&result, expected) {
                 (Ok(()), None) => {}
                 (Err(error), Some(text)) if error.contains(text) => {}
@@ -173,7 +173,7 @@ fn certificates_are_taken_for_what_they_are_made_for() {
 
 /// Java chooses the same: the first key for the purpose whose certificate is valid.
 #[test]
-fn the_best_key_of_a_store_is_shown() {
+fn most_suitable_certificate_of_a_key_store_is_presented() {
     for (store, of_server, of_client, remark) in [
         (
             "entries.p12",
@@ -203,7 +203,7 @@ fn the_best_key_of_a_store_is_shown() {
         assert!(server.remarks()[0].contains(remark), "{:?}", server.remarks());
         let (mut accepted, mut dialled) =
             (server.accept(PortMode::Tls, &[]), client.dial(&["localhost"]));
-        talk(&mut accepted, &mut dialled, 4096).unwrap();
+        exchange(&mut accepted, &mut dialled, 4096).unwrap();
         assert_eq!(
             (dialled.peer().unwrap().subject(), accepted.peer().unwrap().subject()),
             (of_server.to_owned(), of_client.to_owned())
@@ -214,7 +214,7 @@ fn the_best_key_of_a_store_is_shown() {
 /// A certificate is public, so presenting it proves nothing without its key.
 #[test]
 fn a_peer_must_hold_the_key_of_its_certificate() {
-    let root = Issued::authority("root", None);
+    let root = TestCertificate::ca("root", None);
     let (own, other) = (root.issue("own"), root.issue("other"));
     let files = Files::new();
     files.write("trust", &root.pem());
@@ -232,16 +232,16 @@ fn a_peer_must_hold_the_key_of_its_certificate() {
 
 /// The client sends a key for its first curve only.
 #[test]
-fn a_client_needs_no_second_round_for_its_curve() {
+fn key_exchange_needs_no_hello_retry_request() {
     use rustls::crypto::aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519};
-    let root = Issued::authority("root", None);
+    let root = TestCertificate::ca("root", None);
     let (own, files) = (root.issue("own"), Files::new());
     files.write("trust", &root.pem());
     files.write("key", &own.store());
     let server = files.open(Side::Server, &[]);
     for version in [&rustls::version::TLS13, &rustls::version::TLS12] {
-        let usual = [X25519, SECP256R1, SECP384R1];
-        for groups in (0..usual.len()).map(|first| usual[first..].to_vec()) {
+        let defaults = [X25519, SECP256R1, SECP384R1];
+        for groups in (0..defaults.len()).map(|first| defaults[first..].to_vec()) {
             let client = own.client(&own, &root, version, Some(groups.clone()));
             let done = common::issued::connect(&server, &client).unwrap();
             assert_eq!(done.handshake_kind(), Some(rustls::HandshakeKind::Full));
@@ -252,23 +252,24 @@ fn a_client_needs_no_second_round_for_its_curve() {
 
 #[test]
 fn certificates_may_have_the_name_of_their_issuer() {
-    let root = Issued::authority("same", None);
-    let (middle, stranger) =
-        (Issued::authority("same", Some(&root)), Issued::authority("same", None));
+    let root = TestCertificate::ca("same", None);
+    let (intermediate, untrusted) =
+        (TestCertificate::ca("same", Some(&root)), TestCertificate::ca("same", None));
     // The search among these must end, although they can be put in any order.
-    let many: String = (0..15).map(|_| Issued::authority("same", Some(&stranger)).pem()).collect();
+    let many: String =
+        (0..15).map(|_| TestCertificate::ca("same", Some(&untrusted)).pem()).collect();
     let files = Files::new();
     files.write("trust", &root.pem());
     for (store, is_served) in [
         (root.issue("same").store(), true),
-        (middle.issue("same").store() + &middle.pem(), true),
-        (middle.issue("same").store(), false),
-        (stranger.store(), false),
-        (stranger.issue("same").store() + &stranger.pem(), false),
-        (stranger.issue("same").store() + &many, false),
+        (intermediate.issue("same").store() + &intermediate.pem(), true),
+        (intermediate.issue("same").store(), false),
+        (untrusted.store(), false),
+        (untrusted.issue("same").store() + &untrusted.pem(), false),
+        (untrusted.issue("same").store() + &many, false),
     ] {
         files.write("key", &store);
         let both = files.open(Side::Both, &[]);
-        assert_eq!(common::meet(&both, &both).is_ok(), is_served, "{store}");
+        assert_eq!(common::handshake(&both, &both).is_ok(), is_served, "{store}");
     }
 }

@@ -14,18 +14,18 @@ pub const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../keystore/tests
 
 /// What has arrived where.
 #[derive(Default)]
-pub struct Arrived {
+pub struct Received {
     pub at_server: Vec<u8>,
     pub at_client: Vec<u8>,
 }
 
 /// Carries bytes both ways until nobody has any, in pieces of the given size.
-pub fn talk(
+pub fn exchange(
     server: &mut Session,
     client: &mut Session,
     piece: usize,
-) -> Result<Arrived, SessionError> {
-    let mut arrived = Arrived::default();
+) -> Result<Received, SessionError> {
+    let mut arrived = Received::default();
     let (mut to_server, mut to_client) = (Vec::new(), Vec::new());
     client.receive(&mut [], &mut arrived.at_client, &mut to_server)?;
     while !to_server.is_empty() || !to_client.is_empty() {
@@ -40,10 +40,10 @@ pub fn talk(
 }
 
 /// Makes a whole handshake, and returns why one side has refused it.
-pub fn meet(server: &Context, client: &Context) -> Result<(), String> {
+pub fn handshake(server: &Context, client: &Context) -> Result<(), String> {
     let (mut accepted, mut dialled) =
         (server.accept(PortMode::Tls, &[]), client.dial(&["localhost"]));
-    talk(&mut accepted, &mut dialled, 4096).map_err(|error| error.to_string())?;
+    exchange(&mut accepted, &mut dialled, 4096).map_err(|error| error.to_string())?;
     assert_eq!((accepted.phase(), dialled.phase()), (Phase::Open, Phase::Open));
     Ok(())
 }
@@ -125,13 +125,12 @@ pub fn resuming_client() -> Arc<rustls::ClientConfig> {
             .unwrap()
             .keys
             .remove(0);
-    let authority =
-        oxkeeper_keystore::read(&std::fs::read(format!("{STORES}ca.pem")).unwrap(), "", None)
-            .unwrap()
-            .trusted
-            .remove(0);
+    let ca = oxkeeper_keystore::read(&std::fs::read(format!("{STORES}ca.pem")).unwrap(), "", None)
+        .unwrap()
+        .trusted
+        .remove(0);
     let mut roots = rustls::RootCertStore::empty();
-    roots.add(authority.der().to_vec().into()).unwrap();
+    roots.add(ca.der().to_vec().into()).unwrap();
     let chain = key.chain.iter().map(|certificate| certificate.der().to_vec().into()).collect();
     let secret = rustls::pki_types::PrivatePkcs8KeyDer::from(key.key.pkcs8().to_vec()).into();
     let mut provider = rustls::crypto::aws_lc_rs::default_provider();

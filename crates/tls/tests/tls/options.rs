@@ -1,4 +1,4 @@
-//! Options: what they mean, and what is said of those that cannot be honoured.
+//! Parsing of the `ssl.*` options, with their errors and warnings.
 
 use crate::common;
 
@@ -14,7 +14,7 @@ fn open(values: &[(&str, &str)], side: Side) -> Result<Context, String> {
 }
 
 #[test]
-fn an_option_that_cannot_be_honoured_says_what_to_do() {
+fn invalid_option_errors_include_a_remedy() {
     let key = ("ssl.keyStore.location", "server.pem");
     let trust = ("ssl.trustStore.location", "ca.pem");
     let rsa = [("ssl.keyStore.location", "keytool.jks"), ("ssl.keyStore.password", "changeit")];
@@ -136,7 +136,7 @@ fn an_option_that_cannot_be_honoured_says_what_to_do() {
 /// `metricsProvider.ssl.want.client.auth` is true by default, and most of these ports have no trust
 /// store.
 #[test]
-fn the_port_for_metrics_needs_no_trust_store_by_default() {
+fn metrics_port_needs_no_trust_store_by_default() {
     let key = stores(&[("metricsProvider.ssl.keyStore.location", "server.pem")]);
     let options = options(Family::Metrics, true, &key).unwrap();
     assert!(
@@ -182,7 +182,7 @@ fn a_certificate_and_its_key_may_be_two_files() {
         let server = with("client.crt", key, password).unwrap();
         let trust = [("ssl.trustStore.location", "ca.pem"), ("ssl.hostnameVerification", "false")];
         let client = open(&trust, Side::Client).unwrap();
-        assert_eq!(common::meet(&server, &client), Ok(()), "{key}");
+        assert_eq!(common::handshake(&server, &client), Ok(()), "{key}");
         assert_eq!(server.remarks(), [""; 0]);
     }
     for (certificate, key, expected) in [
@@ -198,7 +198,7 @@ fn a_certificate_and_its_key_may_be_two_files() {
 }
 
 #[test]
-fn what_is_left_out_is_reported() {
+fn ignored_settings_produce_warnings() {
     let suites = "TLS_AES_128_GCM_SHA256,TLS_RSA_WITH_AES_128_CBC_SHA";
     let values = [
         ("ssl.ciphersuites", suites),
@@ -222,7 +222,7 @@ fn what_is_left_out_is_reported() {
 }
 
 #[test]
-fn no_password_is_shown() {
+fn debug_output_hides_passwords() {
     let values =
         stores(&[("ssl.keyStore.location", "server.pem"), ("ssl.keyStore.password", "hunter2")]);
     let shown = format!("{:?}", options(Family::Client, true, &values).unwrap());
@@ -231,7 +231,7 @@ fn no_password_is_shown() {
 
 /// Kubernetes keeps the files behind a symbolic link to a directory, and swaps it.
 #[test]
-fn changed_files_are_read_again_and_bad_ones_are_not_used() {
+fn changed_stores_are_reloaded_unless_invalid() {
     let directory = tempfile::tempdir().unwrap();
     let root = directory.path();
     let publish = |version: &str, store: &str| {

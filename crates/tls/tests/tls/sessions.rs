@@ -1,12 +1,12 @@
-//! Two sessions that talk over buffers, with the stores of the crate `keystore`.
+//! Handshakes and data transfer between two in-memory TLS sessions.
 
 use crate::common;
 
-use crate::common::{context, options, stores, talk};
+use crate::common::{context, exchange, options, stores};
 use oxkeeper_tls::{Context, Family, Phase, PortMode, Session, SessionError, Side};
 
 /// Encrypts on one side, and reads on the other.
-fn say(from: &mut Session, to: &mut Session, data: &[u8]) {
+fn transfer(from: &mut Session, to: &mut Session, data: &[u8]) {
     let (mut unsent, mut plain, mut answer) = (Vec::new(), Vec::new(), Vec::new());
     from.send(data, &mut unsent).unwrap();
     for piece in unsent.chunks_mut(20_000) {
@@ -30,31 +30,31 @@ fn client(more: &[(&str, &str)]) -> Context {
 }
 
 #[test]
-fn data_goes_both_ways_in_each_version_and_however_it_is_cut() {
+fn fragmented_data_round_trips_in_each_tls_version() {
     for (protocol, piece) in
         [("TLSv1.3", 100_000), ("TLSv1.2", 100_000), ("TLSv1.3", 1), ("TLSv1.2", 7)]
     {
         let mut accepted = server(&[]).accept(PortMode::Tls, &[]);
         let mut dialled = client(&[("ssl.enabledProtocols", protocol)]).dial(&["localhost"]);
         assert_eq!((accepted.phase(), dialled.phase()), (Phase::Detecting, Phase::Handshake));
-        let arrived = talk(&mut accepted, &mut dialled, piece).unwrap();
+        let arrived = exchange(&mut accepted, &mut dialled, piece).unwrap();
         assert!(arrived.at_server.is_empty() && arrived.at_client.is_empty());
         assert_eq!((accepted.phase(), dialled.phase()), (Phase::Open, Phase::Open), "{protocol}");
         assert_eq!(accepted.peer().unwrap().subject(), "CN=client,O=Acme,C=DE");
         assert_eq!(dialled.peer().unwrap().subject(), "CN=server,O=Acme,C=DE");
-        say(&mut accepted, &mut dialled, b"ruok");
-        say(&mut dialled, &mut accepted, &vec![7; 100_000]);
+        transfer(&mut accepted, &mut dialled, b"ruok");
+        transfer(&mut dialled, &mut accepted, &vec![7; 100_000]);
         let (mut unsent, mut plain) = (Vec::new(), Vec::new());
         dialled.close(&mut unsent);
         assert_eq!(accepted.receive(&mut unsent, &mut plain, &mut Vec::new()), Ok(Phase::Ended));
         assert!(plain.is_empty());
         // The other side may still have something to say.
-        say(&mut accepted, &mut dialled, b"bye");
+        transfer(&mut accepted, &mut dialled, b"bye");
     }
 }
 
 #[test]
-fn every_store_of_keytool_and_openssl_serves() {
+fn handshake_succeeds_with_every_keytool_and_openssl_store() {
     for (store, password) in [
         ("keytool.jks", "changeit"),
         ("keytool8.p12", "changeit"),
@@ -76,7 +76,8 @@ fn every_store_of_keytool_and_openssl_serves() {
         let trust =
             [("ssl.trustStore.location", own.path()), ("ssl.hostnameVerification", "false")];
         let mut dialled = context(Family::Client, Side::Client, &trust).dial(&["zk1"]);
-        talk(&mut accepted, &mut dialled, 4096).unwrap_or_else(|error| panic!("{store}: {error}"));
+        exchange(&mut accepted, &mut dialled, 4096)
+            .unwrap_or_else(|error| panic!("{store}: {error}"));
         assert_eq!(
             (accepted.phase(), accepted.peer(), dialled.phase()),
             (Phase::Open, None, Phase::Open),
@@ -86,23 +87,23 @@ fn every_store_of_keytool_and_openssl_serves() {
 }
 
 #[test]
-fn a_client_shows_the_certificate_that_is_asked_for() {
+fn client_auth_option_controls_client_certificates() {
     let nameless = [("ssl.keyStore.location", "")];
-    let stranger =
+    let untrusted =
         [("ssl.keyStore.location", "keytool17.p12"), ("ssl.keyStore.password", "changeit")];
     for (client_auth, key, expected) in [
         ("need", &nameless[..], Err("presented no certificate")),
         ("want", &nameless, Ok(false)),
         ("none", &nameless, Ok(false)),
-        ("need", &stranger, Err("not signed by a CA")),
-        ("want", &stranger, Err("not signed by a CA")),
-        ("none", &stranger, Ok(false)),
+        ("need", &untrusted, Err("not signed by a CA")),
+        ("want", &untrusted, Err("not signed by a CA")),
+        ("none", &untrusted, Ok(false)),
         ("want", &[], Ok(true)),
         ("none", &[], Ok(false)),
     ] {
         let mut accepted = server(&[("ssl.clientAuth", client_auth)]).accept(PortMode::Tls, &[]);
         let mut dialled = client(key).dial(&["localhost"]);
-        let result = talk(&mut accepted, &mut dialled, 4096).map(|_| accepted.peer().is_some());
+        let result = exchange(&mut accepted, &mut dialled, 4096).map(|_| accepted.peer().is_some());
         match (result, expected) {
             (Ok(is_known), Ok(expected)) => assert_eq!(is_known, expected, "{client_auth}"),
             (Err(error), Err(text)) => assert!(error.to_string().contains(text), "{error}"),
@@ -112,7 +113,7 @@ fn a_client_shows_the_certificate_that_is_asked_for() {
 }
 
 #[test]
-fn host_names_are_checked_where_options_ask_for_it() {
+fn hostnames_are_verified_when_enabled() {
     let off = ("ssl.hostnameVerification", "false");
     for (more, dialled_as, expected) in [
         (&[][..], &["localhost"][..], true),
@@ -124,7 +125,7 @@ fn host_names_are_checked_where_options_ask_for_it() {
         (&[off], &["zk1"], true),
     ] {
         let mut accepted = server(&[]).accept(PortMode::Tls, &[]);
-        let result = talk(&mut accepted, &mut client(more).dial(dialled_as), 4096);
+        let result = exchange(&mut accepted, &mut client(more).dial(dialled_as), 4096);
         assert_eq!(result.is_ok(), expected, "{dialled_as:?}");
         if let Err(error) = result {
             assert!(error.to_string().contains("CN=server,O=Acme,C=DE"), "{error}");
@@ -137,7 +138,7 @@ fn host_names_are_checked_where_options_ask_for_it() {
         (&checks, "client.example.org", true),
     ] {
         let mut accepted = server(more).accept(PortMode::Tls, &[accepted_from]);
-        let result = talk(&mut accepted, &mut client(&[]).dial(&["localhost"]), 4096);
+        let result = exchange(&mut accepted, &mut client(&[]).dial(&["localhost"]), 4096);
         assert_eq!(result.is_ok(), expected, "{accepted_from}");
     }
 }
@@ -145,11 +146,11 @@ fn host_names_are_checked_where_options_ask_for_it() {
 /// The certificate names `localhost`, which is what reverse DNS says of the address
 /// (CVE-2026-24281).
 #[test]
-fn a_name_from_reverse_dns_proves_nothing() {
+fn hostname_verification_ignores_reverse_dns() {
     let key = ("ssl.keyStore.location", "localhost.pem");
     let more = [("ssl.allowReverseDnsLookup", "true"), ("ssl.clientHostnameVerification", "true")];
     for (name, expected) in [("localhost", true), ("127.0.0.1", false)] {
-        let result = talk(
+        let result = exchange(
             &mut server(&[key]).accept(PortMode::Tls, &[]),
             &mut client(&more).dial(&[name]),
             4096,
@@ -160,7 +161,7 @@ fn a_name_from_reverse_dns_proves_nothing() {
             "a server that was dialled as {name}: {:?}",
             result.err()
         );
-        let result = talk(
+        let result = exchange(
             &mut server(&more).accept(PortMode::Tls, &[name]),
             &mut client(&[key]).dial(&["localhost"]),
             4096,
@@ -172,7 +173,7 @@ fn a_name_from_reverse_dns_proves_nothing() {
 /// With `fips-mode`, which is the default, names between servers are checked only on request.
 /// Otherwise a wrong one is reported.
 #[test]
-fn members_check_names_on_request_or_without_fips_mode() {
+fn quorum_hostnames_are_verified_if_enabled_or_without_fips_mode() {
     for (fips_mode, option, host, is_taken, is_reported) in [
         (true, "", "10.0.0.1", true, true),
         (true, "", "127.0.0.1", true, false),
@@ -190,7 +191,7 @@ fn members_check_names_on_request_or_without_fips_mode() {
         let context =
             Context::open(options(Family::Quorum, fips_mode, &values).unwrap(), Side::Both)
                 .unwrap();
-        let result = talk(
+        let result = exchange(
             &mut context.accept(PortMode::Tls, &["localhost"]),
             &mut context.dial(&[host]),
             4096,
@@ -204,7 +205,7 @@ fn members_check_names_on_request_or_without_fips_mode() {
 }
 
 #[test]
-fn the_peer_is_told_why_it_is_refused() {
+fn rejected_peer_receives_a_tls_alert() {
     let mut accepted = server(&[]).accept(PortMode::Tls, &[]);
     let mut dialled = client(&[("ssl.keyStore.location", "")]).dial(&["localhost"]);
     let (mut to_server, mut to_client, mut plain) = (Vec::new(), Vec::new(), Vec::new());
@@ -282,13 +283,13 @@ fn plain_connections_are_recognised_by_their_first_byte() {
         assert_eq!(plain, [first, &[1, 2]].concat());
     }
     let mut accepted = context.accept(PortMode::Either, &[]);
-    talk(&mut accepted, &mut client(&[]).dial(&["localhost"]), 1).unwrap();
+    exchange(&mut accepted, &mut client(&[]).dial(&["localhost"]), 1).unwrap();
     assert_eq!(accepted.phase(), Phase::Open);
 }
 
 /// A session that a client takes up again skips the handshake's checks, and keeps its identity.
 #[test]
-fn a_resumed_session_still_shows_its_certificate() {
+fn resumed_session_keeps_the_peer_certificate() {
     let context = server(&[]);
     let config = common::resuming_client();
     for kind in [rustls::HandshakeKind::Full, rustls::HandshakeKind::Resumed] {
@@ -312,8 +313,12 @@ fn a_resumed_session_still_shows_its_certificate() {
         // The server remembers no session, so it does not matter how many others come in between.
         let others = self::client(&[]);
         for _ in 0..300 {
-            talk(&mut context.accept(PortMode::Tls, &[]), &mut others.dial(&["localhost"]), 4096)
-                .unwrap();
+            exchange(
+                &mut context.accept(PortMode::Tls, &[]),
+                &mut others.dial(&["localhost"]),
+                4096,
+            )
+            .unwrap();
         }
     }
 }
@@ -321,7 +326,7 @@ fn a_resumed_session_still_shows_its_certificate() {
 /// Whatever a stranger sends, the session refuses it or waits, without panic, and keeps little of
 /// it.
 #[test]
-fn strangers_cannot_break_a_session() {
+fn corrupt_handshakes_do_not_panic() {
     let context = server(&[]);
     let (mut hello, mut plain) = (Vec::new(), Vec::new());
     client(&[]).dial(&["localhost"]).receive(&mut [], &mut plain, &mut hello).unwrap();
@@ -360,7 +365,7 @@ fn strangers_cannot_break_a_session() {
 
 /// A handshake message in records of one byte would cost six times its length.
 #[test]
-fn a_message_in_tiny_parts_is_refused() {
+fn excessively_fragmented_handshake_is_rejected() {
     let mut session = server(&[]).accept(PortMode::Tls, &[]);
     let (mut plain, mut unsent) = (Vec::new(), Vec::new());
     let mut message = vec![1, 0, 0xff, 0xff];

@@ -74,7 +74,7 @@ between() { # name, its extensions
     cat own.key own.crt middle.crt > "$1.pem"
     rm -- ca.key own.* middle.* "$1-ca.srl"
 }
-between middle-usual "keyUsage=critical,keyCertSign"
+between middle-default "keyUsage=critical,keyCertSign"
 between middle-for-mail "extendedKeyUsage=emailProtection"
 between middle-for-servers "extendedKeyUsage=serverAuth"
 between middle-without-signing "keyUsage=critical,digitalSignature"

@@ -1,4 +1,4 @@
-//! Certificates and revocation lists that a test makes, and the files that hold them.
+//! Generates certificates and CRLs for tests, and writes them to temporary files.
 
 use oxkeeper_tls::{Context, Family, OptionError, Options, PortMode, Side};
 use rcgen::{
@@ -16,24 +16,24 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// From 2020 to 2100, in seconds since 1970.
-pub const LONG: Range<i64> = 1_577_836_800..4_102_444_800;
+pub const LONG_VALIDITY: Range<i64> = 1_577_836_800..4_102_444_800;
 
 /// A certificate for `localhost`, and its key.
-pub struct Issued {
+pub struct TestCertificate {
     fields: CertificateParams,
     key: KeyPair,
     certificate: rcgen::Certificate,
 }
 
-impl Issued {
-    pub fn new(name: &str, issuer: Option<&Self>, is_authority: bool, life: Range<i64>) -> Self {
+impl TestCertificate {
+    pub fn new(name: &str, issuer: Option<&Self>, is_ca: bool, validity: Range<i64>) -> Self {
         static SERIAL: AtomicU64 = AtomicU64::new(1);
         let time = |seconds| date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds as u64);
         let mut fields = CertificateParams::new(["localhost".to_owned()]).unwrap();
         fields.distinguished_name.push(DnType::CommonName, name);
         fields.serial_number = Some(SERIAL.fetch_add(1, Ordering::Relaxed).into());
-        (fields.not_before, fields.not_after) = (time(life.start), time(life.end));
-        if is_authority {
+        (fields.not_before, fields.not_after) = (time(validity.start), time(validity.end));
+        if is_ca {
             fields.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         }
         let key = KeyPair::generate().unwrap();
@@ -44,12 +44,12 @@ impl Issued {
         Self { certificate: certificate.unwrap(), fields, key }
     }
 
-    pub fn authority(name: &str, issuer: Option<&Self>) -> Self {
-        Self::new(name, issuer, true, LONG)
+    pub fn ca(name: &str, issuer: Option<&Self>) -> Self {
+        Self::new(name, issuer, true, LONG_VALIDITY)
     }
 
     pub fn issue(&self, name: &str) -> Self {
-        Self::new(name, Some(self), false, LONG)
+        Self::new(name, Some(self), false, LONG_VALIDITY)
     }
 
     fn as_issuer(&self) -> Issuer<'_, &KeyPair> {
@@ -70,7 +70,7 @@ impl Issued {
     }
 
     /// A list of 2020 whose next update is due in the given year.
-    pub fn list(&self, revoked: &[&Self], due: i32) -> rcgen::CertificateRevocationList {
+    pub fn crl(&self, revoked: &[&Self], due: i32) -> rcgen::CertificateRevocationList {
         let entry = |one: &&Self| RevokedCertParams {
             serial_number: one.fields.serial_number.clone().unwrap(),
             revocation_time: date_time_ymd(2020, 1, 1),
@@ -89,7 +89,7 @@ impl Issued {
     }
 
     pub fn revoke(&self, revoked: &[&Self]) -> String {
-        self.list(revoked, 2100).pem().unwrap()
+        self.crl(revoked, 2100).pem().unwrap()
     }
 
     /// A client of rustls that presents this certificate, signs with the key of `holder`, and
@@ -161,9 +161,9 @@ impl Files {
 
     /// `more` has options and the names of their files.
     pub fn options(&self, more: &[(&str, &str)]) -> Result<Options, OptionError> {
-        let usual = [("ssl.keyStore.location", "key"), ("ssl.trustStore.location", "trust")];
+        let defaults = [("ssl.keyStore.location", "key"), ("ssl.trustStore.location", "trust")];
         Options::read(Family::Client, true, &|name| {
-            let (_, file) = more.iter().chain(&usual).find(|(option, _)| *option == name)?;
+            let (_, file) = more.iter().chain(&defaults).find(|(option, _)| *option == name)?;
             Some(self.path(file).display().to_string())
         })
     }

@@ -1,4 +1,4 @@
-//! The end of a process whose threads still use the library.
+//! Process exit while other threads still use the GSSAPI library.
 //!
 //! Not every system has the library, so these tests are ignored. `cargo xtask test` installs it and
 //! runs the ignored tests with `kerberos` in their names.
@@ -21,7 +21,7 @@ fn run(work: &str, configuration: &str) -> (Option<i32>, String) {
         .join(format!("krb5-{}-{work}.conf", std::process::id()));
     std::fs::write(&file, configuration).expect("krb5.conf");
     let child = Command::new(std::env::current_exe().expect("this program"))
-        .args(["--exact", "child", "--ignored", "--nocapture"])
+        .args(["--exact", "child_process_exits_during_gssapi_calls", "--ignored", "--nocapture"])
         .env("KRB5_CONFIG", &file)
         .env(WORK, work)
         .stdout(Stdio::null())
@@ -30,10 +30,10 @@ fn run(work: &str, configuration: &str) -> (Option<i32>, String) {
     (child.status.code(), String::from_utf8_lossy(&child.stderr).into_owned())
 }
 
-/// Not a test by itself: ends with code 7 while its threads are at work.
+/// Not a test by itself: exits with code 7 while its threads are at work.
 #[test]
 #[ignore = "the other tests run it as their child process"]
-fn child() {
+fn child_process_exits_during_gssapi_calls() {
     let work = std::env::var(WORK).expect("the parent names the work");
     let kerberos = Kerberos::load().expect("the library");
     let (ready, is_ready) = channel();
@@ -83,7 +83,7 @@ fn initiator(kerberos: Kerberos) -> Initiator {
 /// The library's own exit handlers destroy its locks, after which a call aborts the process.
 #[test]
 #[ignore = "needs libgssapi_krb5"]
-fn threads_that_use_kerberos_do_not_disturb_the_end() {
+fn process_exits_cleanly_while_threads_use_kerberos() {
     for _ in 0..30 {
         assert_eq!(
             run("busy", "[libdefaults]\n default_realm=TEST.LOCAL\n"),
@@ -94,7 +94,7 @@ fn threads_that_use_kerberos_do_not_disturb_the_end() {
 
 #[test]
 #[ignore = "needs libgssapi_krb5"]
-fn a_silent_kerberos_server_does_not_delay_the_end() {
+fn unresponsive_kerberos_server_does_not_delay_exit() {
     let configuration = "[libdefaults]\n default_realm=TEST.LOCAL\n dns_lookup_kdc=false\n \
                          rdns=false\n dns_canonicalize_hostname=false\n \
                          udp_preference_limit=1\n[realms]\n TEST.LOCAL = {\n  \

@@ -1,6 +1,6 @@
-//! Asks a server a four-letter word over TLS.
+//! Sends a four-letter command over TLS.
 //!
-//!     cargo run -p oxkeeper-tls --example word localhost:2281 srvr ssl.trustStore.location=ca.pem ssl.keyStore.location=client.pem
+//!     cargo run -p oxkeeper-tls --example four_letter localhost:2281 srvr ssl.trustStore.location=ca.pem ssl.keyStore.location=client.pem
 
 use oxkeeper_tls::{Context, Family, Options, Phase, Side};
 use std::error::Error;
@@ -16,7 +16,7 @@ fn main() {
 
 fn run() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [address, word, options @ ..] = &arguments[..] else {
+    let [address, command, options @ ..] = &arguments[..] else {
         return Err("HOST:PORT WORD [OPTION=VALUE ...]".into());
     };
     let lookup = |name: &str| {
@@ -29,13 +29,13 @@ fn run() -> Result<(), Box<dyn Error>> {
     let mut stream = TcpStream::connect(address)?;
     let mut session = context.dial(&[host]);
     let mut buffer = [0; 16_384];
-    let (mut plain, mut unsent, mut is_asked) = (Vec::new(), Vec::new(), false);
+    let (mut plain, mut unsent, mut is_sent) = (Vec::new(), Vec::new(), false);
     // The first call, without bytes, starts the handshake.
     let mut length = 0;
     loop {
         let result = session.receive(&mut buffer[..length], &mut plain, &mut unsent);
-        if session.phase() == Phase::Open && !std::mem::replace(&mut is_asked, true) {
-            session.send(word.as_bytes(), &mut unsent)?;
+        if session.phase() == Phase::Open && !std::mem::replace(&mut is_sent, true) {
+            session.send(command.as_bytes(), &mut unsent)?;
         }
         stream.write_all(&std::mem::take(&mut unsent))?;
         result?;
