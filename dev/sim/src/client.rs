@@ -1,12 +1,12 @@
-//! A client that keeps writing: the state machine of `crates/client` in virtual time. It chooses
-//! the server, resumes the session, sets its watches again, pings and times out. The world carries
-//! its frames, one at a time. Its xids go on over reconnects, so that session and cxid identify a
+//! A simulated client: the state machine of `crates/client` in virtual time. It chooses a server,
+//! resumes its session, restores its watches, pings and times out. The simulator delivers its
+//! frames one at a time. Xids continue across reconnects, so that session and cxid identify a
 //! write.
 
 pub mod clickhouse;
 mod workload;
 
-use crate::hearing::{Answer, Hearing, Read, Table};
+use crate::observations::{Answer, Observations, Read, WatchKind};
 use crate::random::Random;
 use crate::trace::trace;
 use oxkeeper_client::{
@@ -23,17 +23,17 @@ const SESSION_TIMEOUT_MS: u64 = 4000;
 const SESSION_TIMEOUT_SPREAD_MS: u64 = 12_000;
 /// The client port of server 0; the others follow.
 const FIRST_PORT: u16 = 4001;
-const MAX_UNANSWERED: usize = 24;
-/// The first byte of data that go on with the number of their request.
-pub const MARK: u8 = b'#';
+const MAX_PENDING: usize = 24;
+/// The first byte of data that continue with the number of their request.
+pub const NUMBERED_DATA_PREFIX: u8 = b'#';
 /// The bytes of a frame's length.
 const PREFIX_BYTES: usize = 4;
 
-/// Something that a client has learned.
+/// A reply or session event that a client has received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Learned {
+pub enum ClientEvent {
     /// A write, or the end of the session, has taken effect or failed with this zxid.
-    Write { session: SessionId, xid: i32, zxid: i64, error: i32, ends: bool },
+    Write { session: SessionId, xid: i32, zxid: i64, error: i32, closes_session: bool },
     /// A read or a sync was answered.
     Read { session: SessionId, xid: i32, zxid: i64 },
     /// The server has reached this zxid.
@@ -46,48 +46,48 @@ pub enum Learned {
 
 /// The state of a client's connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Line {
+pub enum ConnectionState {
     /// There is no connection.
     Down,
     /// A session is asked for.
-    Asking { front: usize, slot: u32 },
+    Connecting { front: usize, slot: u32 },
     /// The session is open.
     Up { front: usize, slot: u32 },
 }
 
 /// A request without an answer.
-struct Unanswered {
+struct PendingRequest {
     xid: i32,
     op: OpCode,
     /// The read, if it is one.
-    read: Option<Reading>,
+    read: Option<PendingRead>,
     /// For a sync: the highest zxid that any client had learned before.
-    least_zxid: Option<i64>,
+    min_zxid: Option<i64>,
 }
 
 /// A read, and whether it sets a watch.
-struct Reading {
+struct PendingRead {
     path: String,
-    what: What,
+    kind: ReadKind,
     watch: bool,
 }
 
 #[derive(Clone, Copy)]
-enum What {
+enum ReadKind {
     Data,
     Exists,
     Children,
     Acl,
     /// Not a read, but the request for a persistent watch.
-    Stays(AddWatchMode),
+    AddWatch(AddWatchMode),
     /// A read whose reply [`clickhouse`] checks.
     Keeper,
 }
 
 /// The kinds of watches: one-shot, persistent, and persistent recursive.
-const ONCE: WatcherId = WatcherId(1);
-const AGAIN: WatcherId = WatcherId(2);
-const BELOW: WatcherId = WatcherId(3);
+const ONE_SHOT_WATCHER: WatcherId = WatcherId(1);
+const PERSISTENT_WATCHER: WatcherId = WatcherId(2);
+const RECURSIVE_WATCHER: WatcherId = WatcherId(3);
 
 /// A simulated client.
 pub struct Client {
@@ -95,48 +95,48 @@ pub struct Client {
     servers: usize,
     seed: u64,
     machine: Machine,
-    pub line: Line,
+    pub connection: ConnectionState,
     pub session: SessionId,
     /// Whether the server reads the connection.
     pub readable: bool,
     /// The server to which the state machine wants to connect.
-    pub wanted: Option<usize>,
+    pub connect_target: Option<usize>,
     /// A load balancer brings the client back to its last server, three times of four.
-    returns: bool,
+    is_sticky: bool,
     last: Option<usize>,
     connects: u64,
     /// The server to which it connects next, whatever the state machine wants.
-    pub heads_for: Option<usize>,
+    pub forced_server: Option<usize>,
     /// Whether a write was answered on this connection.
     pub has_been_answered: bool,
     /// A connection that the state machine has closed and the server does not know yet.
-    dropped: Option<(usize, u32)>,
+    closed_connection: Option<(usize, u32)>,
     next_xid: i32,
     number: u64,
-    unanswered: VecDeque<Unanswered>,
+    pending: VecDeque<PendingRequest>,
     /// The xid of the request that ends the session.
     closing: Option<i32>,
     /// Whether the end was confirmed.
     has_ended: bool,
     seen_zxid: i64,
     /// What it has read, and the events of its watches.
-    pub hearing: Hearing,
+    pub observations: Observations,
     /// Set if it also speaks ClickHouse Keeper's dialect.
-    speaker: Option<clickhouse::Speaker>,
+    dialect: Option<clickhouse::DialectClient>,
     /// Whether its server has no leader and serves reads only. What the client reads there is not
     /// compared with anything.
-    is_reading: bool,
+    is_read_only: bool,
     /// The server that it probes for a leader.
-    probed: Option<usize>,
+    probe_target: Option<usize>,
     pub can_be_read_only: bool,
     /// Whether it sends no more requests.
     pub is_done: bool,
     /// Counts events of watches, connections that the state machine has closed, and answered syncs.
-    pub events: usize,
-    pub given_up: usize,
+    pub watch_events: usize,
+    pub timeouts: usize,
     pub syncs: usize,
     /// Counts answers of servers without a leader.
-    pub read_only: usize,
+    pub read_only_replies: usize,
 }
 
 impl Client {
@@ -148,76 +148,76 @@ impl Client {
             servers,
             seed,
             machine: machine(0, servers, seed, SessionId::NONE, 1, can_be_read_only),
-            line: Line::Down,
+            connection: ConnectionState::Down,
             session: SessionId::NONE,
             readable: true,
-            wanted: None,
-            returns: seed.is_multiple_of(3),
+            connect_target: None,
+            is_sticky: seed.is_multiple_of(3),
             last: None,
             connects: 0,
-            heads_for: None,
+            forced_server: None,
             has_been_answered: false,
-            dropped: None,
+            closed_connection: None,
             next_xid: 1,
             number: 0,
-            unanswered: VecDeque::new(),
+            pending: VecDeque::new(),
             closing: None,
             has_ended: false,
             seen_zxid: 0,
-            hearing: Hearing::of(index),
-            speaker: None,
-            is_reading: false,
-            probed: None,
+            observations: Observations::new(index),
+            dialect: None,
+            is_read_only: false,
+            probe_target: None,
             can_be_read_only,
             is_done: false,
-            events: 0,
-            given_up: 0,
+            watch_events: 0,
+            timeouts: 0,
             syncs: 0,
-            read_only: 0,
+            read_only_replies: 0,
         }
     }
 
     /// Lets it speak ClickHouse Keeper's dialect, if it is to in the run of this seed.
-    pub fn in_run(self, seed: u64) -> Self {
-        Self { speaker: clickhouse::Speaker::draw(seed, self.index), ..self }
+    pub fn with_dialect_for_seed(self, seed: u64) -> Self {
+        Self { dialect: clickhouse::DialectClient::draw(seed, self.index), ..self }
     }
 
     /// When [`Client::tick`] is due.
     pub fn next_timer_ms(&self) -> Option<u64> {
         // A client that is done has no timers.
-        let is_over = self.is_done && self.line == Line::Down;
+        let is_over = self.is_done && self.connection == ConnectionState::Down;
         if is_over { None } else { self.machine.next_timer_ms() }
     }
 
     /// Notes that time has passed.
     pub fn tick(&mut self, now_ms: u64) {
-        let was_up = self.line != Line::Down;
-        let learned = self.handle(now_ms, Input::Tick);
-        assert_eq!(learned, [], "time alone shows nothing");
-        self.given_up += usize::from(was_up && self.line == Line::Down);
+        let was_up = self.connection != ConnectionState::Down;
+        let events = self.handle(now_ms, Input::Tick);
+        assert_eq!(events, [], "time alone shows nothing");
+        self.timeouts += usize::from(was_up && self.connection == ConnectionState::Down);
     }
 
-    /// Takes the connection that the state machine has closed, so that the server can be learned.
-    pub fn take_dropped(&mut self) -> Option<(usize, u32)> {
-        self.dropped.take()
+    /// Takes the connection that the state machine has closed, so that the server can be notified.
+    pub fn take_closed_connection(&mut self) -> Option<(usize, u32)> {
+        self.closed_connection.take()
     }
 
     /// Notes that the server has accepted. The first request waits as a frame.
     pub fn connect(&mut self, now_ms: u64, front: usize, slot: u32) {
-        self.line = Line::Asking { front, slot };
+        self.connection = ConnectionState::Connecting { front, slot };
         self.readable = true;
-        self.last = self.wanted.take();
+        self.last = self.connect_target.take();
         self.has_been_answered = false;
-        if let Some(speaker) = &mut self.speaker {
-            speaker.begin_connection(&mut self.hearing);
+        if let Some(dialect) = &mut self.dialect {
+            dialect.begin_connection(&mut self.observations);
         }
-        let learned = self.handle(now_ms, Input::LinkUp);
-        assert_eq!(learned, [], "a connection alone shows nothing");
+        let events = self.handle(now_ms, Input::LinkUp);
+        assert_eq!(events, [], "a connection alone shows nothing");
     }
 
     /// Notes that the server has refused the connection.
-    pub fn refused(&mut self, now_ms: u64) {
-        self.wanted = None;
+    pub fn connection_refused(&mut self, now_ms: u64) {
+        self.connect_target = None;
         self.handle(
             now_ms,
             Input::LinkDown { errno: 111, reason: "Connection refused", tls: false },
@@ -225,8 +225,8 @@ impl Client {
     }
 
     /// Takes the server that it probes for a leader.
-    pub fn take_probed(&mut self) -> Option<usize> {
-        self.probed.take()
+    pub fn take_probe_target(&mut self) -> Option<usize> {
+        self.probe_target.take()
     }
 
     /// Gives it the answer to the probe.
@@ -235,9 +235,9 @@ impl Client {
     }
 
     /// Notes that the connection has ended.
-    pub fn hung_up(&mut self, now_ms: u64) {
-        if self.line != Line::Down {
-            self.line = Line::Down;
+    pub fn connection_lost(&mut self, now_ms: u64) {
+        if self.connection != ConnectionState::Down {
+            self.connection = ConnectionState::Down;
             self.handle(
                 now_ms,
                 Input::LinkDown { errno: 104, reason: "Connection reset by peer", tls: false },
@@ -246,8 +246,8 @@ impl Client {
     }
 
     /// Takes the next frame for the server, without its length.
-    pub fn frame(&mut self, now_ms: u64) -> Option<Vec<u8>> {
-        if self.line == Line::Down || !self.readable {
+    pub fn take_frame(&mut self, now_ms: u64) -> Option<Vec<u8>> {
+        if self.connection == ConnectionState::Down || !self.readable {
             return None;
         }
         let unsent = self.machine.unsent();
@@ -263,46 +263,43 @@ impl Client {
     }
 
     /// Ends the client program without closing the session, and starts another one.
-    pub fn die(&mut self, now_ms: u64) {
-        self.unanswered.clear();
-        (self.session, self.wanted, self.dropped, self.has_ended) =
+    pub fn restart(&mut self, now_ms: u64) {
+        self.pending.clear();
+        (self.session, self.connect_target, self.closed_connection, self.has_ended) =
             (SessionId::NONE, None, None, false);
-        self.begin_again(now_ms);
+        self.reset_state_machine(now_ms);
     }
 
     /// Returns whether it may send another request.
-    pub fn can_ask(&self) -> bool {
-        self.readable
-            && !self.is_done
-            && self.closing.is_none()
-            && self.unanswered.len() < MAX_UNANSWERED
+    pub fn can_submit(&self) -> bool {
+        self.readable && !self.is_done && self.closing.is_none() && self.pending.len() < MAX_PENDING
     }
 
     /// Returns whether a request has no answer yet.
     pub fn is_waiting(&self) -> bool {
-        !self.unanswered.is_empty()
+        !self.pending.is_empty()
     }
 
     /// Takes frames from the server.
     ///
     /// # Panics
     /// When an answer is wrong or out of order.
-    pub fn receive(&mut self, now_ms: u64, bytes: &[u8]) -> Vec<Learned> {
-        let end = self.notice_end(bytes);
-        if let Some(speaker) = &mut self.speaker {
-            speaker.receive(bytes, &mut self.hearing);
+    pub fn receive(&mut self, now_ms: u64, bytes: &[u8]) -> Vec<ClientEvent> {
+        let end = self.find_close_reply(bytes);
+        if let Some(dialect) = &mut self.dialect {
+            dialect.receive(bytes, &mut self.observations);
         }
         // The state machine gets the bytes in two pieces.
         let (first, second) = bytes.split_at(bytes.len() / 2);
-        let mut learned = self.handle(now_ms, Input::Received(first));
-        learned.extend(self.handle(now_ms, Input::Received(second)));
-        learned.extend(end);
-        learned
+        let mut events = self.handle(now_ms, Input::Received(first));
+        events.extend(self.handle(now_ms, Input::Received(second)));
+        events.extend(end);
+        events
     }
 
     /// The state machine does not tell the zxid of a session's end.
-    fn notice_end(&mut self, mut bytes: &[u8]) -> Option<Learned> {
-        let closing = self.closing.filter(|_| !self.is_reading)?;
+    fn find_close_reply(&mut self, mut bytes: &[u8]) -> Option<ClientEvent> {
+        let closing = self.closing.filter(|_| !self.is_read_only)?;
         while !bytes.is_empty() {
             let length = u32::from_be_bytes(bytes[..4].try_into().expect("four bytes")) as usize;
             let (frame, rest) = bytes[PREFIX_BYTES..].split_at(length);
@@ -311,12 +308,12 @@ impl Client {
                 (r.int().expect("xid"), r.long().expect("zxid"), r.int().expect("error"));
             if xid == closing {
                 self.has_ended = error == 0;
-                return Some(Learned::Write {
+                return Some(ClientEvent::Write {
                     session: self.session,
                     xid,
                     zxid,
                     error,
-                    ends: true,
+                    closes_session: true,
                 });
             }
             bytes = rest;
@@ -324,38 +321,38 @@ impl Client {
         None
     }
 
-    /// Gives the state machine an input and carries out its outputs. Returns what the client has
+    /// Gives the state machine an input and executes its outputs. Returns what the client has
     /// learned.
-    fn handle(&mut self, now_ms: u64, input: Input<'_>) -> Vec<Learned> {
+    fn handle(&mut self, now_ms: u64, input: Input<'_>) -> Vec<ClientEvent> {
         self.machine.handle(now_ms, input);
         self.drain(now_ms)
     }
 
-    fn drain(&mut self, now_ms: u64) -> Vec<Learned> {
-        let mut learned = Vec::new();
+    fn drain(&mut self, now_ms: u64) -> Vec<ClientEvent> {
+        let mut events = Vec::new();
         let mut is_over = false;
         let Self {
             machine,
             index,
-            line,
+            connection,
             session,
-            wanted,
-            dropped,
-            unanswered,
+            connect_target,
+            closed_connection,
+            pending,
             seen_zxid,
-            hearing,
-            events,
+            observations,
+            watch_events,
             syncs,
             ..
         } = self;
         let Self {
-            is_reading,
-            probed,
-            read_only,
-            returns,
+            is_read_only,
+            probe_target,
+            read_only_replies,
+            is_sticky,
             last,
             connects,
-            heads_for,
+            forced_server,
             has_been_answered,
             ..
         } = self;
@@ -364,25 +361,27 @@ impl Client {
                 Output::Connect(address) => {
                     let server = usize::from(address.port() - FIRST_PORT);
                     *connects += 1;
-                    let last = last.filter(|_| *returns && *connects % 4 != 0);
-                    *wanted = heads_for.take().or(last).or(Some(server));
+                    let last = last.filter(|_| *is_sticky && *connects % 4 != 0);
+                    *connect_target = forced_server.take().or(last).or(Some(server));
                 }
                 Output::Disconnect => {
-                    *wanted = None;
-                    if let Line::Asking { front, slot } | Line::Up { front, slot } = *line {
-                        *dropped = Some((front, slot));
-                        *line = Line::Down;
+                    *connect_target = None;
+                    if let ConnectionState::Connecting { front, slot }
+                    | ConnectionState::Up { front, slot } = *connection
+                    {
+                        *closed_connection = Some((front, slot));
+                        *connection = ConnectionState::Down;
                     }
                 }
                 Output::Completed(completion) => {
-                    let asked = unanswered.pop_front().expect("no completion without a request");
+                    let request = pending.pop_front().expect("no completion without a request");
                     assert_eq!(
-                        completion.tag, asked.xid as u64,
+                        completion.tag, request.xid as u64,
                         "client {index}: completions come in the order of the requests"
                     );
-                    if completion.zxid >= 0 && *is_reading {
-                        is_answered_without_leader(*index, &asked, completion.error);
-                        *read_only += 1;
+                    if completion.zxid >= 0 && *is_read_only {
+                        check_read_only_reply(*index, &request, completion.error);
+                        *read_only_replies += 1;
                     } else if completion.zxid >= 0 {
                         assert!(
                             completion.zxid >= *seen_zxid,
@@ -392,26 +391,28 @@ impl Client {
                         *seen_zxid = completion.zxid;
                         trace!(
                             "   client {index}: {:?} is answered at {:#x}: {}",
-                            asked.op, completion.zxid, completion.error.0
+                            request.op, completion.zxid, completion.error.0
                         );
-                        if let Some(least) =
-                            asked.least_zxid.filter(|_| completion.error == ErrorCode::OK)
+                        if let Some(min) =
+                            request.min_zxid.filter(|_| completion.error == ErrorCode::OK)
                         {
                             let zxid = completion.zxid;
                             assert!(
-                                zxid >= least,
-                                "client {index}: synchronised to {zxid:#x}, and {least:#x} was \
+                                zxid >= min,
+                                "client {index}: synchronised to {zxid:#x}, and {min:#x} was \
                                  known"
                             );
                             *syncs += 1;
                         }
                         *has_been_answered = true;
-                        learned.push(answered(&asked, &completion, *session));
-                        hear(hearing, &asked, &completion);
+                        events.push(reply_event(&request, &completion, *session));
+                        record_reply(observations, &request, &completion);
                     }
                 }
-                Output::Probe(address) => *probed = Some(usize::from(address.port() - FIRST_PORT)),
-                Output::Watch(_) if *is_reading => {}
+                Output::Probe(address) => {
+                    *probe_target = Some(usize::from(address.port() - FIRST_PORT))
+                }
+                Output::Watch(_) if *is_read_only => {}
                 Output::Watch(event) => {
                     trace!(
                         "   client {index}: event {:?} {} at {}",
@@ -419,27 +420,29 @@ impl Client {
                         String::from_utf8_lossy(event.path),
                         event.zxid
                     );
-                    *events += 1;
-                    learned.extend(learned_from(&event, hearing));
+                    *watch_events += 1;
+                    events.extend(record_watch_event(&event, observations));
                 }
                 Output::Session(event) => match event.state {
                     State::ReadOnly => {
                         trace!("   client {index}: without a leader");
-                        *is_reading = true;
-                        hearing.ended();
-                        if let Line::Asking { front, slot } = *line {
-                            *line = Line::Up { front, slot };
+                        *is_read_only = true;
+                        observations.end_watches();
+                        if let ConnectionState::Connecting { front, slot } = *connection {
+                            *connection = ConnectionState::Up { front, slot };
                         }
                     }
                     // Another state machine takes over the session, and knows nothing of the past.
-                    State::Connected if *is_reading => {
-                        learned.push(Learned::Session(event.session));
+                    State::Connected if *is_read_only => {
+                        events.push(ClientEvent::Session(event.session));
                         *session = event.session;
-                        if let Line::Asking { front, slot } | Line::Up { front, slot } = *line {
-                            *dropped = Some((front, slot));
-                            *line = Line::Down;
+                        if let ConnectionState::Connecting { front, slot }
+                        | ConnectionState::Up { front, slot } = *connection
+                        {
+                            *closed_connection = Some((front, slot));
+                            *connection = ConnectionState::Down;
                         }
-                        unanswered.clear();
+                        pending.clear();
                         is_over = true;
                     }
                     State::Connected => {
@@ -448,14 +451,14 @@ impl Client {
                             "client {index}: another session than was asked for"
                         );
                         *session = event.session;
-                        hearing.reconnected();
-                        if let Line::Asking { front, slot } = *line {
-                            *line = Line::Up { front, slot };
+                        observations.note_reconnect();
+                        if let ConnectionState::Connecting { front, slot } = *connection {
+                            *connection = ConnectionState::Up { front, slot };
                         }
-                        learned.push(Learned::Session(event.session));
+                        events.push(ClientEvent::Session(event.session));
                     }
                     State::Expired => {
-                        learned.push(Learned::NoSession(*session));
+                        events.push(ClientEvent::NoSession(*session));
                         *session = SessionId::NONE;
                         is_over = true;
                     }
@@ -468,15 +471,15 @@ impl Client {
             }
         }
         if is_over {
-            self.begin_again(now_ms);
+            self.reset_state_machine(now_ms);
         }
-        learned
+        events
     }
 
     /// Replaces the state machine when it has ended, and keeps the session if it may still live.
-    fn begin_again(&mut self, now_ms: u64) {
+    fn reset_state_machine(&mut self, now_ms: u64) {
         assert!(
-            self.unanswered.is_empty(),
+            self.pending.is_empty(),
             "client {}: requests that were never completed",
             self.index
         );
@@ -487,9 +490,9 @@ impl Client {
             self.next_xid = 1;
         }
         self.closing = None;
-        (self.is_reading, self.probed) = (false, None);
+        (self.is_read_only, self.probe_target) = (false, None);
         self.seen_zxid = 0;
-        self.hearing.ended();
+        self.observations.end_watches();
         self.seed = self.seed.wrapping_add(1);
         self.machine = machine(
             now_ms,
@@ -529,8 +532,8 @@ fn machine(
 }
 
 /// A server without a leader answers nothing but reads.
-fn is_answered_without_leader(index: usize, asked: &Unanswered, error: ErrorCode) {
-    let allowed: &[ErrorCode] = if asked.read.is_some() {
+fn check_read_only_reply(index: usize, request: &PendingRequest, error: ErrorCode) {
+    let allowed: &[ErrorCode] = if request.read.is_some() {
         &[ErrorCode::OK, ErrorCode::NO_NODE]
     } else {
         &[ErrorCode::NOT_READ_ONLY]
@@ -538,52 +541,61 @@ fn is_answered_without_leader(index: usize, asked: &Unanswered, error: ErrorCode
     assert!(
         allowed.contains(&error),
         "client {index}: without a leader {:?} is answered with {}",
-        asked.op,
+        request.op,
         error.0
     );
 }
 
-fn answered(asked: &Unanswered, completion: &Completion<'_>, session: SessionId) -> Learned {
-    if asked.read.is_some() || asked.op == OpCode::SYNC {
-        return Learned::Read { session, xid: asked.xid, zxid: completion.zxid };
+fn reply_event(
+    request: &PendingRequest,
+    completion: &Completion<'_>,
+    session: SessionId,
+) -> ClientEvent {
+    if request.read.is_some() || request.op == OpCode::SYNC {
+        return ClientEvent::Read { session, xid: request.xid, zxid: completion.zxid };
     }
-    if asked.op == OpCode::RECONFIG {
+    if request.op == OpCode::RECONFIG {
         trace!(
             "   an answer to a reconfiguration: {} at {:#x}",
             completion.error.0, completion.zxid
         );
     }
-    Learned::Write {
+    ClientEvent::Write {
         session,
-        xid: asked.xid,
+        xid: request.xid,
         zxid: completion.zxid,
         error: completion.error.0,
-        ends: false,
+        closes_session: false,
     }
 }
 
 /// Notes the content of a reply.
-fn hear(hearing: &mut Hearing, asked: &Unanswered, completion: &Completion<'_>) {
-    hearing.replied(completion.zxid);
-    let Some(Reading { path, what, watch }) = &asked.read else { return };
-    let is_there = match completion.error {
+fn record_reply(
+    observations: &mut Observations,
+    request: &PendingRequest,
+    completion: &Completion<'_>,
+) {
+    observations.note_reply(completion.zxid);
+    let Some(PendingRead { path, kind, watch }) = &request.read else { return };
+    let exists = match completion.error {
         ErrorCode::OK => true,
         ErrorCode::NO_NODE => false,
         _ => return,
     };
     let body = completion.body;
-    let answer = match what {
-        What::Stays(mode) => {
-            return hearing.stays(path, *mode == AddWatchMode::PersistentRecursive);
+    let answer = match kind {
+        ReadKind::AddWatch(mode) => {
+            return observations
+                .note_persistent_watch(path, *mode == AddWatchMode::PersistentRecursive);
         }
-        What::Keeper => return,
-        _ if !is_there => Answer::NoNode,
-        What::Exists => Answer::Stat(reply::stat(body).expect("a Stat")),
-        What::Data => {
+        ReadKind::Keeper => return,
+        _ if !exists => Answer::NoNode,
+        ReadKind::Exists => Answer::Stat(reply::stat(body).expect("a Stat")),
+        ReadKind::Data => {
             let (data, stat) = reply::data(body).expect("data and a Stat");
             Answer::Data(data.map(<[u8]>::to_vec), stat)
         }
-        What::Acl => {
+        ReadKind::Acl => {
             let (acl, stat) = reply::acl(body).expect("a list and a Stat");
             let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
             Answer::Acl(
@@ -591,7 +603,7 @@ fn hear(hearing: &mut Hearing, asked: &Unanswered, completion: &Completion<'_>) 
                 stat,
             )
         }
-        What::Children => {
+        ReadKind::Children => {
             let (names, stat) = reply::strings(body).expect("names");
             let mut names: Vec<String> =
                 names.map(|name| String::from_utf8(name.to_vec()).expect("a name")).collect();
@@ -599,24 +611,34 @@ fn hear(hearing: &mut Hearing, asked: &Unanswered, completion: &Completion<'_>) 
             Answer::Children(names, stat)
         }
     };
-    hearing.reads.push(Read { zxid: completion.zxid, path: path.clone(), answer });
-    let table = match what {
-        What::Exists if !is_there => Some(Table::Exist),
-        What::Data | What::Exists => Some(Table::Node),
-        _ => Some(Table::Child),
+    observations.reads.push(Read { zxid: completion.zxid, path: path.clone(), answer });
+    let watch_kind = match kind {
+        ReadKind::Exists if !exists => Some(WatchKind::Exist),
+        ReadKind::Data | ReadKind::Exists => Some(WatchKind::Node),
+        _ => Some(WatchKind::Child),
     };
-    if let Some(table) = table.filter(|table| *watch && (is_there || *table == Table::Exist)) {
-        hearing.armed(table, path);
+    if let Some(watch_kind) =
+        watch_kind.filter(|watch_kind| *watch && (exists || *watch_kind == WatchKind::Exist))
+    {
+        observations.note_watch(watch_kind, path);
     }
 }
 
-fn learned_from(event: &WatchEvent<'_>, hearing: &mut Hearing) -> Option<Learned> {
+fn record_watch_event(
+    event: &WatchEvent<'_>,
+    observations: &mut Observations,
+) -> Option<ClientEvent> {
     let path = std::str::from_utf8(event.path).expect("as it was asked for");
     for watcher in event.watchers {
         match *watcher {
-            ONCE => hearing.watch_event(event.kind, path, event.zxid),
-            watcher => hearing.persistent_event(event.kind, path, event.zxid, watcher == BELOW),
+            ONE_SHOT_WATCHER => observations.watch_event(event.kind, path, event.zxid),
+            watcher => observations.persistent_event(
+                event.kind,
+                path,
+                event.zxid,
+                watcher == RECURSIVE_WATCHER,
+            ),
         }
     }
-    (event.zxid >= 0).then_some(Learned::Zxid(event.zxid))
+    (event.zxid >= 0).then_some(ClientEvent::Zxid(event.zxid))
 }

@@ -22,20 +22,20 @@ impl Clock {
         }
     }
 
-    /// Returns the time that it shows at a moment of the world.
-    pub fn at(&self, world_ms: u64) -> u64 {
-        let world_ms = world_ms as i64;
-        (world_ms + self.offset_ms + world_ms * self.drift / MILLION) as u64
+    /// Returns the time that it shows at a global time.
+    pub fn local_ms(&self, global_ms: u64) -> u64 {
+        let global_ms = global_ms as i64;
+        (global_ms + self.offset_ms + global_ms * self.drift / MILLION) as u64
     }
 
-    /// Returns the first moment of the world at which it shows at least this time.
-    pub fn world_ms(&self, shown_ms: u64) -> u64 {
-        let estimate = (shown_ms as i64 - self.offset_ms) * MILLION / (MILLION + self.drift);
-        let mut world_ms = (estimate - 2).max(0) as u64;
-        while self.at(world_ms) < shown_ms {
-            world_ms += 1;
+    /// Returns the first global time at which it shows at least this time.
+    pub fn global_ms(&self, local_ms: u64) -> u64 {
+        let estimate = (local_ms as i64 - self.offset_ms) * MILLION / (MILLION + self.drift);
+        let mut global_ms = (estimate - 2).max(0) as u64;
+        while self.local_ms(global_ms) < local_ms {
+            global_ms += 1;
         }
-        world_ms
+        global_ms
     }
 }
 
@@ -44,14 +44,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_moment_is_the_first_at_which_the_clock_shows_it() {
+    fn global_ms_is_the_inverse_of_local_ms() {
         for seed in 0..100 {
             let clock = Clock::draw(&mut Random::new(seed));
-            for shown_ms in (86_600_000..).step_by(997).take(50) {
-                let world_ms = clock.world_ms(shown_ms);
+            for local_ms in (86_600_000..).step_by(997).take(50) {
+                let global_ms = clock.global_ms(local_ms);
                 assert!(
-                    clock.at(world_ms) >= shown_ms && clock.at(world_ms - 1) < shown_ms,
-                    "{clock:?} {shown_ms}"
+                    clock.local_ms(global_ms) >= local_ms
+                        && clock.local_ms(global_ms - 1) < local_ms,
+                    "{clock:?} {local_ms}"
                 );
             }
         }

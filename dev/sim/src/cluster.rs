@@ -1,18 +1,17 @@
-//! The world of an ensemble: members with simulated disks, links that break, clients that move
-//! between members, and faults; all from one seed.
+//! Simulates an ensemble with its disks, network, clients and faults, all determined by one seed.
 
-mod beginnings;
 mod clients;
+mod data_loss;
 mod disconnects;
-mod errands;
-mod forgetting;
+mod fault_injection;
+mod file_faults;
 mod healing;
-mod histories;
-mod holders;
-mod inflict;
-mod lives;
-mod physics;
-mod quiet_time;
+mod idle_clients;
+mod initial_state;
+mod latency;
+mod lifecycle;
+mod network;
+mod quiet_phase;
 mod recovery;
 mod reloads;
 mod report;
@@ -20,34 +19,36 @@ mod scaling;
 mod sessions;
 mod setup;
 mod short_faults;
-mod wires;
+mod stuck_requests;
 
 pub use self::report::{ClusterReport, ReloadCounts};
 pub use self::scaling::Scaling;
 
 use self::clients::Socket;
-use self::disconnects::{Contact, Excuse};
-use self::errands::Errand;
-use self::forgetting::Forgetting;
-use self::physics::{InTransit, Physics};
+use self::data_loss::DataLoss;
+use self::disconnects::{DisconnectReason, LeaderContact};
+use self::latency::{InTransit, Physics};
 use self::reloads::Reload;
-use crate::ambiguity::is_undecidable;
-use crate::asked::Asked;
-use crate::client::{Client, Learned, Line};
+use self::stuck_requests::StuckRequests;
+use crate::client::{Client, ClientEvent, ConnectionState};
 use crate::clock::Clock;
 use crate::cluster_oracle::ClusterOracle;
 use crate::config_files::ConfigFiles;
-use crate::faults::{ClusterFaults, FaultKind, Moment};
-use crate::hearing::Hearing;
+use crate::faults::{ClusterFaults, CrashPoint, FaultKind};
 use crate::layout;
-use crate::lifetimes::{Lifetimes, Signs};
-use crate::machine::{self, Death};
+use crate::lease_checker::{LeaseChecker, RequestTiming};
 use crate::member::{Event, Member, MemberOptions};
 use crate::mutants;
-use crate::quorums::{any_can_be_spared, decide, in_groups, lines};
+use crate::observations::Observations;
+use crate::quorums::{
+    is_quorum_of, reconfig_members, tolerates_any_voter_failure, with_random_groups,
+};
 use crate::random::Random;
-use crate::reactors::Seen;
-use crate::told::{Pace, Told};
+use crate::reactors::ConnectionEvent;
+use crate::read_your_writes::ReadYourWritesChecker;
+use crate::server_parts::{self, ExitReason};
+use crate::session_timeouts::{ActivityReport, SessionTimeoutChecker};
+use crate::torn_checksum::is_torn_checksum;
 use crate::trace::trace;
 use bytes::Bytes;
 use oxkeeper_ledger::{Arrival, LinkReader, Served, SyncResources, synchronise_within};
@@ -81,11 +82,11 @@ pub struct Scenario {
     /// The faults; drawn from the seed as usual if not given.
     pub faults: Option<ClusterFaults>,
     /// The numbers of the faults that are left out.
-    pub without: BTreeSet<usize>,
+    pub skipped_faults: BTreeSet<usize>,
     /// The number of active clients.
     pub clients: usize,
     /// Whether the ensemble begins with empty directories.
-    pub is_first: bool,
+    pub starts_empty: bool,
     /// Whether a leader is killed in half of the cases in which a member has just installed its
     /// snapshot. The next leader may have the log that this one lacked.
     pub kills_snapshot_senders: bool,
@@ -94,24 +95,24 @@ pub struct Scenario {
     /// Whether members are reloaded.
     pub reloads: bool,
     /// Whether members run under memory pressure and rate limits, with varying numbers of reactors.
-    pub strain: bool,
+    pub overload: bool,
 }
 
 impl Scenario {
     /// Returns the run of a seed with everything in it.
     pub fn new(seed: u64) -> Self {
-        let faults = ClusterFaults::draw_frequent(seed);
+        let faults = ClusterFaults::draw_high_rate(seed);
         let kills_snapshot_senders = faults.is_some() && seed.is_multiple_of(2);
         Self {
             seed,
             faults,
-            without: BTreeSet::new(),
+            skipped_faults: BTreeSet::new(),
             clients: CLIENTS,
-            is_first: false,
+            starts_empty: false,
             kills_snapshot_senders,
             deletes_live_files: false,
             reloads: reloads::has_reloads(seed),
-            strain: crate::strain::applies_to(seed),
+            overload: crate::overload::applies_to(seed),
         }
     }
 }
@@ -121,65 +122,65 @@ struct Host {
     member: Option<Member>,
     reload: Option<Reload>,
     /// The ports on which it accepts learners.
-    listens: Vec<LearnerPort>,
+    listening_ports: Vec<LearnerPort>,
     /// Packets for these ports are dropped.
     is_port_blocked: bool,
     /// Its connection attempts to such ports.
-    hanging_dials: Vec<(LinkId, Sid, LearnerPort)>,
-    contact: Contact,
+    pending_connects: Vec<(LinkId, Sid, LearnerPort)>,
+    contact: LeaderContact,
     /// The end and the beginning of a pause.
     paused_until_ms: u64,
     paused_since_ms: Option<u64>,
-    /// Until then it is paused by its own work, so that its beats go on.
+    /// Until then it is paused by its own work, so that its heartbeats continue.
     busy_until_ms: u64,
     /// The sum of its pauses.
-    stood_ms: u64,
+    total_paused_ms: u64,
     /// The end of its last pause.
-    went_on_ms: u64,
+    resumed_at_ms: u64,
     /// The number of short pauses that are still to come.
-    stutters: u32,
+    pauses_left: u32,
     clock: Clock,
     /// The offset of its wall clock.
     wall_offset_ms: i64,
     /// The number of its present role, unique among all members.
-    life: u64,
-    lifetimes: Lifetimes,
+    role_id: u64,
+    timeout_checker: SessionTimeoutChecker,
     /// When the process starts again.
     restart_at_ms: u64,
     /// The log thread waits for a slow disk until then.
     slow_until_ms: u64,
     is_full: bool,
     /// A fault for its next disk step.
-    armed: Option<FaultKind>,
-    /// The kinds of catch-up during which the power is to fail, in this life or a later one.
-    awaited: BTreeSet<&'static str>,
+    pending_disk_fault: Option<FaultKind>,
+    /// The kinds of catch-up during which the power is to fail, before or after a restart.
+    power_cut_phases: BTreeSet<&'static str>,
     /// Whether the power is to fail after a truncation.
-    awaited_after_cut: bool,
-    /// A byte of its files was damaged, which may show much later.
-    is_rotten: bool,
-    /// Its damaged directory was emptied, and it has not caught up with a leader since.
-    is_lost: bool,
+    cuts_power_after_truncation: bool,
+    /// A byte of its files was corrupted, which may show much later.
+    is_corrupt: bool,
+    /// Its corrupt directory was emptied, and it has not caught up with a leader since.
+    has_lost_data: bool,
     /// Its logs and snapshots were removed while the process runs.
-    is_bare: bool,
+    has_deleted_files: bool,
     /// Its files belong to another ensemble, until an operator moves them aside.
-    is_stranger: bool,
-    tidied_at_step: usize,
+    has_foreign_files: bool,
+    wipe_at_step: usize,
     /// A snapshot is about to replace its history.
-    is_replaced: bool,
-    /// Its files were exchanged, so that a start may refuse them.
-    is_odd: bool,
+    is_installing_snapshot: bool,
+    /// Its files were replaced, so that a start may refuse them.
+    has_replaced_files: bool,
     /// The files of Oxkeeper that were taken away while Java is the member.
-    javas_life: Option<Vec<(String, Vec<u8>)>>,
+    java_mode: Option<Vec<(String, Vec<u8>)>>,
     /// A copy of its disk.
     archive: Option<SimDisk>,
     /// Whether Java runs before the next start.
-    is_javas_turn: bool,
-    /// Whether it is a leader that was cut off.
-    is_quiet: bool,
+    runs_java_next: bool,
+    /// Whether it is a leader that was partitioned.
+    is_isolated_leader: bool,
     /// The last answer of the ensemble's oracle.
     oracle_answer: Option<bool>,
     /// The step until which it is paused, unless it lacks something that is committed.
-    quiet_until_step: usize,
+    isolated_until_step: usize,
 }
 
 impl Host {
@@ -188,39 +189,39 @@ impl Host {
             disk: SimDisk::new(),
             member: None,
             reload: None,
-            listens: Vec::new(),
+            listening_ports: Vec::new(),
             is_port_blocked: false,
-            hanging_dials: Vec::new(),
-            contact: Contact::default(),
+            pending_connects: Vec::new(),
+            contact: LeaderContact::default(),
             paused_until_ms: 0,
             paused_since_ms: None,
             busy_until_ms: 0,
-            stood_ms: 0,
-            went_on_ms: 0,
-            stutters: 0,
+            total_paused_ms: 0,
+            resumed_at_ms: 0,
+            pauses_left: 0,
             clock: Clock::default(),
             wall_offset_ms: 0,
-            life: 0,
-            lifetimes: Lifetimes::default(),
+            role_id: 0,
+            timeout_checker: SessionTimeoutChecker::default(),
             restart_at_ms: 0,
             slow_until_ms: 0,
             is_full: false,
-            armed: None,
-            awaited: BTreeSet::new(),
-            awaited_after_cut: false,
-            is_rotten: false,
-            is_lost: false,
-            is_bare: false,
-            is_stranger: false,
-            tidied_at_step: 0,
-            is_replaced: false,
-            is_odd: false,
-            javas_life: None,
+            pending_disk_fault: None,
+            power_cut_phases: BTreeSet::new(),
+            cuts_power_after_truncation: false,
+            is_corrupt: false,
+            has_lost_data: false,
+            has_deleted_files: false,
+            has_foreign_files: false,
+            wipe_at_step: 0,
+            is_installing_snapshot: false,
+            has_replaced_files: false,
+            java_mode: None,
             archive: None,
-            is_javas_turn: false,
-            is_quiet: false,
+            runs_java_next: false,
+            is_isolated_leader: false,
             oracle_answer: None,
-            quiet_until_step: 0,
+            isolated_until_step: 0,
         }
     }
 }
@@ -241,7 +242,7 @@ struct Link {
     /// them arrives.
     stalled: [bool; 2],
     /// The sessions that the learner had heard from, for each PING in transit to the leader.
-    signs: VecDeque<Signs>,
+    activity_reports: VecDeque<ActivityReport>,
     /// The leader has named its successor on it.
     has_successor: bool,
 }
@@ -254,9 +255,9 @@ pub struct Cluster {
     scenario: Scenario,
     random: Random,
     /// A second random stream, so that leaving out a fault does not change the others.
-    chance: Random,
+    fault_random: Random,
     /// A third one, for reloads.
-    reloading: Random,
+    reload_random: Random,
     faults: ClusterFaults,
     /// The number of faults so far, left out or not.
     fault_count: usize,
@@ -265,8 +266,8 @@ pub struct Cluster {
     /// Records the faults that were not left out.
     fault_log: Option<FaultLog>,
     is_healing: bool,
-    /// The run ends here: a directory looks damaged though it is not, and the ensemble may need it.
-    is_undecided: bool,
+    /// The run ends here: a directory looks corrupt though it is not, and the ensemble may need it.
+    is_inconclusive: bool,
     /// Whether disks may fail. A planned failure may come after everything else was repaired.
     disks_fail: bool,
     options: MemberOptions,
@@ -274,53 +275,53 @@ pub struct Cluster {
     /// The election messages in transit, and the last one that a cut link holds back.
     election: BTreeMap<(usize, usize), InTransit<Bytes>>,
     held_back: BTreeMap<(usize, usize), Bytes>,
-    /// The beats in transit, by receiver and sender.
-    beats: BTreeMap<(usize, usize), InTransit<LeaseMessage>>,
-    /// The election connections carry no beats, although the links work.
-    are_beats_lost: bool,
-    physics: Physics,
-    told: Told,
-    /// The roles in which each marked write was sent to a leader, by session and record.
+    /// The heartbeats in transit, by receiver and sender.
+    heartbeats: BTreeMap<(usize, usize), InTransit<LeaseMessage>>,
+    /// The election connections carry no heartbeats, although the links work.
+    are_heartbeats_lost: bool,
+    latency: Physics,
+    lease_checker: LeaseChecker,
+    /// The roles in which each numbered write was sent to a leader, by session and record.
     forwarded: BTreeMap<(i64, Bytes), Vec<u64>>,
     /// The roles that have ended with a leadership transfer.
     transferred: BTreeSet<u64>,
     /// Java has been a member.
     had_java: bool,
     /// The directions that are cut.
-    cuts: BTreeMap<(usize, usize), bool>,
+    partitions: BTreeMap<(usize, usize), bool>,
     /// During a short outage: when the bytes arrive that are sent in these directions.
     retransmit_at_ms: Option<u64>,
     links: BTreeMap<u64, Link>,
     next_link: u64,
     clients: Vec<Client>,
     /// The server that each client is connected to.
-    at: Vec<usize>,
+    client_hosts: Vec<usize>,
     /// Whether the whole ensemble knew the client's session when it connected there.
     was_global: [bool; CLIENTS],
     sockets: Vec<Socket>,
-    errand: Option<Errand>,
-    forgetting: Option<Forgetting>,
+    stuck_requests: Option<StuckRequests>,
+    data_loss: Option<DataLoss>,
     /// The longest timeout of a session so far.
-    longest_timeout_ms: u64,
+    max_timeout_ms: u64,
     /// The requests and reads of sessions on each server.
-    asked: Asked,
+    read_checker: ReadYourWritesChecker,
     /// The number of roles that members have begun.
-    lives: u64,
+    role_count: u64,
     /// Whether only one member has a history, until there is a first leader.
     is_growing: bool,
     /// The members began with a backup beside their old epoch files.
     is_restored: bool,
     /// A reconfiguration that a client is to ask for.
-    change: Option<Random>,
-    /// Whether the next leader is to be cut off.
-    isolation: bool,
+    pending_reconfig: Option<Random>,
+    /// Whether the next leader is to be partitioned.
+    isolates_next_leader: bool,
     /// The member that had the only vote that counts when the ensemble began.
     sole_voter: Option<usize>,
-    /// The voter of two that an oracle lets go on alone now and then.
-    oracle_favours: Option<usize>,
-    is_given: bool,
+    /// The voter of two that an oracle lets continue alone now and then.
+    oracle_voter: Option<usize>,
+    oracle_permits: bool,
     /// The step at which an operator has last asked for another leader.
-    asked_to_lead_at_step: usize,
+    last_transfer_step: usize,
     oracle: ClusterOracle,
     now: Now,
     report: ClusterReport,
@@ -339,52 +340,53 @@ impl Cluster {
     /// # Panics
     /// At the first violation, with a message that names it.
     pub fn run(mut self, steps: usize) -> ClusterReport {
-        let begun_ms = self.now.mono_ms;
+        let start_ms = self.now.mono_ms;
         for _ in 0..steps {
             self.report.steps += 1;
-            self.fault();
-            self.isolate();
-            self.draw_reload();
+            self.draw_faults();
+            self.isolate_leader();
+            self.maybe_reload();
             self.step();
-            if self.is_undecided {
+            if self.is_inconclusive {
                 break;
             }
         }
         if self.heal() {
-            self.observe_quiet_time();
+            self.run_quiet_phase();
         }
-        self.report.virtual_ms = self.now.mono_ms - begun_ms;
-        self.report.expiries = self.told.checked;
+        self.report.virtual_ms = self.now.mono_ms - start_ms;
+        self.report.expiries = self.lease_checker.checked;
         self.report.acknowledged = self.oracle.acknowledged;
-        self.report.by_groups = self.oracle.by_groups;
+        self.report.hierarchical_writes = self.oracle.hierarchical_writes;
         self.report.reconfigurations = self.oracle.reconfigurations;
-        self.report.leads = self.oracle.leads;
-        self.report.follows = self.oracle.follows;
-        self.report.watches = self.clients.iter().map(|client| client.events).sum();
+        self.report.leaders_established = self.oracle.leaders_established;
+        self.report.learners_synced = self.oracle.learners_synced;
+        self.report.watch_events = self.clients.iter().map(|client| client.watch_events).sum();
         self.hosts
             .iter()
             .filter_map(|host| host.member.as_ref())
-            .for_each(|member| self.report.count_clients(member));
-        self.report.read_only = self.clients.iter().map(|client| client.read_only).sum();
+            .for_each(|member| self.report.add_member_counts(member));
+        self.report.read_only_replies =
+            self.clients.iter().map(|client| client.read_only_replies).sum();
         self.report.syncs = self.clients.iter().map(|client| client.syncs).sum();
-        self.report.silences = self.clients.iter().map(|client| client.given_up).sum();
-        self.report.behind_writes =
-            self.asked.check(|name| self.oracle.zxid_of(name).map(|zxid| zxid.0));
+        self.report.client_timeouts = self.clients.iter().map(|client| client.timeouts).sum();
+        self.report.reads_after_writes =
+            self.read_checker.check(|name| self.oracle.zxid_of(name).map(|zxid| zxid.0));
         self.report
     }
 
-    fn trace(&mut self, what: u64) {
+    fn hash_event(&mut self, what: u64) {
         self.report.trace =
             (self.report.trace ^ what).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(23);
     }
 
-    fn some_host(&mut self) -> usize {
+    fn random_host(&mut self) -> usize {
         self.random.below(self.hosts.len() as u64) as usize
     }
 
     fn local_now(&self, host: usize) -> Now {
         Now {
-            mono_ms: self.hosts[host].clock.at(self.now.mono_ms),
+            mono_ms: self.hosts[host].clock.local_ms(self.now.mono_ms),
             wall_ms: self.now.wall_ms + self.hosts[host].wall_offset_ms,
         }
     }
@@ -400,7 +402,7 @@ impl Cluster {
         };
         let passed_ms =
             if self.random.one_in(10) { passed_ms.max(self.idle_ms()) } else { passed_ms };
-        self.pass(passed_ms);
+        self.advance_clock(passed_ms);
     }
 
     /// Lets something happen: time passes, and one member does one thing.
@@ -416,21 +418,21 @@ impl Cluster {
         }
         self.tick_clients();
         self.drain_closed_sockets();
-        self.run_errand();
-        self.maintain_files();
-        self.continue_forgetting();
-        let host = self.some_host();
-        self.beat(host);
+        self.continue_stuck_requests();
+        self.run_operator_tasks();
+        self.continue_data_loss();
+        let host = self.random_host();
+        self.exchange_heartbeats(host);
         if self.hosts[host].member.is_none() || self.hosts[host].paused_until_ms > self.now.mono_ms
         {
             return;
         }
         if self.is_power_cut_after_truncation(host) {
             let power_cut = Some(self.random.bits());
-            return self.end(host, power_cut);
+            return self.stop_server(host, power_cut);
         }
-        if self.hosts[host].is_quiet && self.random.one_in(2) {
-            // A member that was cut off serves clients before it looks at the clock.
+        if self.hosts[host].is_isolated_leader && self.random.one_in(2) {
+            // A member that was partitioned serves clients before it looks at the clock.
             for index in 0..self.scenario.clients {
                 if self.hosts[host].member.is_some() {
                     self.client_step(index, host);
@@ -440,32 +442,34 @@ impl Cluster {
         }
         self.end_pause(host);
         self.pause_again(host);
-        if self.oracle_favours.is_some() {
+        if self.oracle_voter.is_some() {
             // The oracle changes its answer now and then.
-            if !self.is_healing && self.random.one_in(if self.is_given { 1000 } else { 300 }) {
-                self.is_given = !self.is_given;
+            if !self.is_healing && self.random.one_in(if self.oracle_permits { 1000 } else { 300 })
+            {
+                self.oracle_permits = !self.oracle_permits;
             }
             self.read_oracle(host);
         }
-        let outcome = self.act(host);
+        let outcome = self.run_random_thread(host);
         self.process_outputs(host);
-        self.judge_outcome(host, outcome);
+        self.stop_if_failed(host, outcome);
     }
 
     /// Returns whether the power is to fail right after a truncation, which chance alone would
     /// seldom arrange.
     fn is_power_cut_after_truncation(&mut self, host: usize) -> bool {
-        let is_truncated =
-            |member: &Member| member.was_cut && matches!(member.moment, "NEWLEADER" | "following");
-        let is_moment = self.hosts[host].awaited_after_cut
+        let is_truncated = |member: &Member| {
+            member.was_truncated && matches!(member.phase, "NEWLEADER" | "following")
+        };
+        let is_due = self.hosts[host].cuts_power_after_truncation
             && self.hosts[host].member.as_ref().is_some_and(is_truncated);
-        if !is_moment
+        if !is_due
             || !self.random.one_in(12)
-            || !std::mem::take(&mut self.hosts[host].awaited_after_cut)
+            || !std::mem::take(&mut self.hosts[host].cuts_power_after_truncation)
         {
             return false;
         }
-        *self.report.power_gone.entry("after a cut".to_owned()).or_default() += 1;
+        *self.report.power_cuts_by_phase.entry("after a cut".to_owned()).or_default() += 1;
         if !self.random.one_in(4) {
             // Otherwise what was truncated seldom comes back.
             self.hosts[host].disk.lose_unsynced();
@@ -477,10 +481,11 @@ impl Cluster {
     ///
     /// # Errors
     /// What ends the process.
-    fn act(&mut self, host: usize) -> Result<(), Death> {
+    fn run_random_thread(&mut self, host: usize) -> Result<(), ExitReason> {
         let now = self.local_now(host);
         let random = self.random.below(100);
-        let Host { member, disk, armed, awaited, slow_until_ms, .. } = &mut self.hosts[host];
+        let Host { member, disk, pending_disk_fault, power_cut_phases, slow_until_ms, .. } =
+            &mut self.hosts[host];
         let member = member.as_mut().expect("looked at just now");
         match random {
             0..20 => {
@@ -494,39 +499,41 @@ impl Cluster {
             50..68 if *slow_until_ms > self.now.mono_ms => Ok(()),
             50..68 => {
                 // Truncations are rare, and NEWLEADER usually arrives before the log thread runs.
-                let interrupts_truncation = member.is_before_cut()
-                    && self.faults.of(FaultKind::PowerCutAt) > 0
+                let interrupts_truncation = member.is_truncation_next()
+                    && self.faults.mean_interval(FaultKind::PowerCutAtPoint) > 0
                     && random < 55;
                 if interrupts_truncation {
-                    member.moment = "TRUNC";
+                    member.phase = "TRUNC";
                 }
-                if interrupts_truncation || (member.has_work() && awaited.remove(member.moment)) {
+                if interrupts_truncation
+                    || (member.has_work() && power_cut_phases.remove(member.phase))
+                {
                     disk.stop_before(self.random.below(3));
                 }
-                match armed.take_if(|_| member.is_before_step()) {
-                    Some(FaultKind::Sync) => disk.fail_sync(self.random.below(4)),
-                    Some(FaultKind::Write) => disk.fail_write(self.random.below(4)),
+                match pending_disk_fault.take_if(|_| member.is_disk_step_next()) {
+                    Some(FaultKind::FsyncError) => disk.fail_sync(self.random.below(4)),
+                    Some(FaultKind::WriteError) => disk.fail_write(self.random.below(4)),
                     Some(_) => disk.stop_before(self.random.below(16)),
                     // Truncations are rare, and one that fails would be rarer still.
-                    None if self.faults.of(FaultKind::Sync) > 0
-                        && member.is_before_cut()
+                    None if self.faults.mean_interval(FaultKind::FsyncError) > 0
+                        && member.is_truncation_next()
                         && self.random.one_in(3) =>
                     {
                         disk.fail_sync(self.random.below(3));
                     }
                     None => {}
                 }
-                member.log(now)
+                member.run_log_thread(now)
             }
             68..78 => {
-                let was_leaving = member.peer().is_handing_over();
+                let was_transferring = member.peer().is_handing_over();
                 member.tick(now);
                 if self.random.one_in(2) {
                     member.reap(now);
                 }
                 self.process_outputs(host);
-                let awake_ms = self.awake_ms(host);
-                self.hosts[host].lifetimes.leaves(awake_ms, was_leaving);
+                let running_ms = self.running_ms(host);
+                self.hosts[host].timeout_checker.note_transfer(running_ms, was_transferring);
                 self.check_silent_sessions(host);
                 Ok(())
             }
@@ -542,7 +549,7 @@ impl Cluster {
                 }
                 Ok(())
             }
-            97..99 => member.snapshot(&mut self.random),
+            97..99 => member.step_snapshot(&mut self.random),
             _ => {
                 member.purge();
                 Ok(())
@@ -550,28 +557,28 @@ impl Cluster {
         }
     }
 
-    /// Ends a member whose power has failed, or whose process has ended itself.
-    fn judge_outcome(&mut self, host: usize, outcome: Result<(), Death>) {
+    /// Ends a member whose power has failed, or whose process has exited.
+    fn stop_if_failed(&mut self, host: usize, outcome: Result<(), ExitReason>) {
         if self.hosts[host].disk.stopped_before().is_some() {
             let power_cut = Some(self.random.bits());
-            self.end(host, power_cut);
+            self.stop_server(host, power_cut);
             return;
         }
-        if let Err(death) = outcome {
+        if let Err(exit_reason) = outcome {
             // A truncation, or the end of an installed snapshot, goes back to files that may be
-            // damaged or removed.
-            let Host { is_rotten, is_bare, .. } = self.hosts[host];
+            // corrupt or removed.
+            let Host { is_corrupt, has_deleted_files, .. } = self.hosts[host];
             assert!(
-                self.disks_fail || is_rotten || is_bare,
-                "seed {}: member {host}: {death:?}",
+                self.disks_fail || is_corrupt || has_deleted_files,
+                "seed {}: member {host}: {exit_reason:?}",
                 self.scenario.seed
             );
             if std::mem::take(&mut self.hosts[host].is_full) {
                 self.hosts[host].disk.set_capacity(None);
             }
-            self.report.failed_logs += 1;
+            self.report.log_failures += 1;
             let power_cut = self.random.one_in(2).then(|| self.random.bits());
-            self.end(host, power_cut);
+            self.stop_server(host, power_cut);
         }
     }
 
@@ -579,49 +586,53 @@ impl Cluster {
     fn end_pause(&mut self, host: usize) {
         let Some(since_ms) = self.hosts[host].paused_since_ms.take() else { return };
         let state = &mut self.hosts[host];
-        state.went_on_ms = self.now.mono_ms;
+        state.resumed_at_ms = self.now.mono_ms;
         if self.now.mono_ms - since_ms < self.options.tick_ms / 2 {
             // Like the server, which looks at the clock twice in a tick.
             return;
         }
-        state.stood_ms += self.now.mono_ms - since_ms;
+        state.total_paused_ms += self.now.mono_ms - since_ms;
         trace!("{host}: goes on after {} ms, at {}", self.now.mono_ms - since_ms, self.now.mono_ms);
-        let since_ms = state.clock.at(since_ms);
-        self.give(host, vec![Input::Stalled { since_ms }]);
+        let since_ms = state.clock.local_ms(since_ms);
+        self.deliver_inputs(host, vec![Input::Stalled { since_ms }]);
     }
 
     /// Lets a starved member pause again and again, with little time in between.
     fn pause_again(&mut self, host: usize) {
         let tick_ms = self.options.tick_ms;
         let state = &mut self.hosts[host];
-        if self.is_healing || state.is_quiet || state.stutters == 0 || !self.random.one_in(4) {
+        if self.is_healing
+            || state.is_isolated_leader
+            || state.pauses_left == 0
+            || !self.random.one_in(4)
+        {
             return;
         }
-        state.stutters -= 1;
-        let (awake_ms, still_ms) =
+        state.pauses_left -= 1;
+        let (running_ms, paused_ms) =
             (tick_ms / 4, tick_ms * 6 / 10 + self.random.below(tick_ms / 10));
-        self.pass(awake_ms);
+        self.advance_clock(running_ms);
         self.hosts[host].paused_since_ms = Some(self.now.mono_ms);
-        self.pass(still_ms);
+        self.advance_clock(paused_ms);
         self.end_pause(host);
     }
 
-    fn pass(&mut self, ms: u64) {
+    fn advance_clock(&mut self, ms: u64) {
         self.now.mono_ms += ms;
         self.now.wall_ms += ms as i64;
     }
 
     /// Returns the time in which a member was not paused.
-    fn awake_ms(&self, host: usize) -> u64 {
-        self.now.mono_ms - self.hosts[host].stood_ms
+    fn running_ms(&self, host: usize) -> u64 {
+        self.now.mono_ms - self.hosts[host].total_paused_ms
     }
 
     /// Lets a member read the answer of the oracle.
     fn read_oracle(&mut self, host: usize) {
-        let Some(oracle_favours) = self.oracle_favours else { return };
-        let oracle_answer = Some(oracle_favours == host && self.is_given);
+        let Some(oracle_voter) = self.oracle_voter else { return };
+        let oracle_answer = Some(oracle_voter == host && self.oracle_permits);
         if std::mem::replace(&mut self.hosts[host].oracle_answer, oracle_answer) != oracle_answer {
-            self.give(host, vec![Input::Oracle { says: oracle_answer }]);
+            self.deliver_inputs(host, vec![Input::Oracle { says: oracle_answer }]);
         }
     }
 
@@ -640,17 +651,17 @@ impl Cluster {
         let timers = self
             .hosts
             .iter()
-            .filter_map(|host| Some(host.clock.world_ms(host.member.as_ref()?.next_timer_ms()?)));
+            .filter_map(|host| Some(host.clock.global_ms(host.member.as_ref()?.next_timer_ms()?)));
         let restarts =
             self.hosts.iter().filter(|host| host.member.is_none()).map(|host| host.restart_at_ms);
         let clients = self.clients.iter().filter_map(Client::next_timer_ms);
         let votes = self.election.iter().map(|((_, to), queue)| (*to, queue.next_ms()));
-        let beats = self.beats.iter().map(|((to, _), queue)| (*to, queue.next_ms()));
+        let heartbeats = self.heartbeats.iter().map(|((to, _), queue)| (*to, queue.next_ms()));
         let packets = self.links.values().flat_map(|l| {
             [(l.leader.0, l.to_leader.next_ms()), (l.learner.0, l.to_learner.next_ms())]
         });
         let arrivals = votes
-            .chain(beats)
+            .chain(heartbeats)
             .chain(packets)
             .filter_map(|(to, at_ms)| at_ms.filter(|_| !is_paused(to)));
         let next = timers
@@ -662,7 +673,7 @@ impl Cluster {
         next.saturating_sub(self.now.mono_ms).min(2_000)
     }
 
-    fn give(&mut self, host: usize, inputs: Vec<Input>) {
+    fn deliver_inputs(&mut self, host: usize, inputs: Vec<Input>) {
         let now = self.local_now(host);
         if let Some(member) = self.hosts[host].member.as_mut() {
             member.handle(now, inputs);
@@ -670,41 +681,45 @@ impl Cluster {
         }
     }
 
-    /// Carries out what a member asks for, and reports its events to the cluster oracle.
+    /// Executes what a member asks for, and reports its events to the cluster oracle.
     fn process_outputs(&mut self, host: usize) {
         let now = self.local_now(host);
         let Some(member) = self.hosts[host].member.as_mut() else { return };
-        member.watch_lease(now);
+        member.poll_lease(now);
         let (events, steps) =
             (std::mem::take(&mut member.events), std::mem::take(&mut member.peer_steps));
         let serves = member.is_serving;
         self.report.snapshots += std::mem::take(&mut member.snapshots);
-        self.note_excuses(host, &events);
+        self.note_disconnect_reasons(host, &events);
         let has_installed = events.iter().any(|event| matches!(event, Event::Installed(..)));
         for event in events {
             if let Event::Appended(zxid, payload) = &event {
-                self.trace(zxid.0 as u64 ^ host as u64);
-                self.judge_session(host, serves, true, payload);
+                self.hash_event(zxid.0 as u64 ^ host as u64);
+                self.check_session_txn(host, serves, true, payload);
             }
             if let Event::Applied(_, payload, _) = &event {
-                self.judge_session(host, serves, false, payload);
+                self.check_session_txn(host, serves, false, payload);
                 self.note_expiry(payload);
-                self.charge(host, payload.len());
+                self.charge_apply_time(host, payload.len());
             }
             if matches!(event, Event::Serving(..)) {
-                self.lives += 1;
-                let awake_ms = self.awake_ms(host);
-                self.hosts[host].life = self.lives;
-                self.hosts[host].lifetimes.begin(awake_ms);
+                self.role_count += 1;
+                let running_ms = self.running_ms(host);
+                self.hosts[host].role_id = self.role_count;
+                self.hosts[host].timeout_checker.restart(running_ms);
             }
             match event {
-                Event::Installing(_) => self.hosts[host].is_replaced = true,
-                Event::Abandoned => self.hosts[host].is_replaced = false,
+                Event::Installing(_) => self.hosts[host].is_installing_snapshot = true,
+                Event::Abandoned => self.hosts[host].is_installing_snapshot = false,
                 Event::Resumed(session, timeout_ms) => {
-                    let awake_ms = self.awake_ms(host);
-                    self.hosts[host].lifetimes.prolonged(session.0, awake_ms, timeout_ms as u64);
-                    self.hosts[host].lifetimes.resumed(session.0, timeout_ms as u64);
-                    self.told.resumed(session.0, timeout_ms as u64);
+                    let running_ms = self.running_ms(host);
+                    self.hosts[host].timeout_checker.extend_deadline(
+                        session.0,
+                        running_ms,
+                        timeout_ms as u64,
+                    );
+                    self.hosts[host].timeout_checker.note_resumption(session.0, timeout_ms as u64);
+                    self.lease_checker.note_resumption(session.0, timeout_ms as u64);
                     self.note_resumption(host, session);
                 }
                 _ => {}
@@ -712,23 +727,24 @@ impl Cluster {
             if matches!(event, Event::EpochDurable) {
                 let host = &mut self.hosts[host];
                 // Another ensemble may lack what was committed here.
-                let is_retained = !host.is_stranger
-                    || !std::mem::take(&mut host.is_replaced)
-                    || histories::has_set_aside(&host.disk);
+                let is_retained = !host.has_foreign_files
+                    || !std::mem::take(&mut host.is_installing_snapshot)
+                    || file_faults::has_set_aside_files(&host.disk);
                 assert!(is_retained, "the history of another ensemble is gone without a trace");
-                (host.is_lost, host.is_stranger, host.is_odd) = (false, false, false);
+                (host.has_lost_data, host.has_foreign_files, host.has_replaced_files) =
+                    (false, false, false);
             }
-            self.report.fed += usize::from(
+            self.report.observer_master_syncs += usize::from(
                 matches!(&event, Event::Serving(serving) if serving.role == Role::Observing)
                     && self.uses_observer_master(host),
             );
-            self.oracle.event(host, event);
+            self.oracle.handle_event(host, event);
         }
         if !serves {
-            self.oracle.retired(host);
+            self.oracle.note_not_serving(host);
         }
         for step in steps {
-            self.carry_out(host, step);
+            self.execute(host, step);
         }
         if has_installed
             && self.scenario.kills_snapshot_senders
@@ -737,9 +753,9 @@ impl Cluster {
         {
             let upstream =
                 self.links.values().find(|link| link.learner.0 == host).map(|link| link.leader.0);
-            upstream.into_iter().for_each(|leader| self.end(leader, None));
+            upstream.into_iter().for_each(|leader| self.stop_server(leader, None));
         }
-        self.show_clients(host);
+        self.deliver_to_clients(host);
     }
 }
 

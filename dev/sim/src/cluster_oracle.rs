@@ -1,13 +1,13 @@
 //! Checks the invariants of an ensemble. There is one list of committed transactions, of which
-//! every member applies a prefix with the same digests; each epoch has one leader; and whatever a
-//! client was learned is in the list for good.
+//! every member applies a prefix with the same digests. Each epoch has one leader. Whatever a
+//! client has observed stays in the list permanently.
 
-use crate::client::{Learned, MARK};
-use crate::hearing::Hearing;
-use crate::machine::Start;
+use crate::client::{ClientEvent, NUMBERED_DATA_PREFIX};
 use crate::member::{Event, Serving};
 use crate::model::Model;
-use crate::quorums::decide;
+use crate::observations::Observations;
+use crate::quorums::is_quorum_of;
+use crate::server_parts::Recovery;
 use crate::trace::trace;
 use bytes::Bytes;
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
@@ -21,7 +21,7 @@ const EPHEMERAL_ON_LOCAL_SESSION: i32 = -120;
 
 /// What is known about a member.
 #[derive(Default)]
-struct Known {
+struct MemberState {
     /// The log behind the snapshot with which it begins, durable or not.
     log: BTreeMap<Zxid, Bytes>,
     /// The last transaction in that snapshot.
@@ -31,24 +31,24 @@ struct Known {
     /// The epoch is being committed, so that a crash may leave either history.
     is_adopting: bool,
     /// The end of the log when that began.
-    settling: Zxid,
+    adopted_through: Zxid,
     /// A snapshot of Java's that is about to be the history.
     installing: Option<Zxid>,
     /// The snapshots that Java has taken of a log with its uncommitted tail.
-    dirty: BTreeSet<Zxid>,
+    java_snapshots: BTreeSet<Zxid>,
     /// The last transaction that the disk has reported as durable. It must be there after any crash
     /// (`first-sync-counts`).
     durable: Zxid,
-    /// Its files were exchanged, and do not count before it has caught up with a leader.
-    is_exchanged: bool,
-    /// Its files were exchanged at some time, perhaps for a copy of a snapshot that Java has taken
+    /// Its files were replaced, and do not count before it has caught up with a leader.
+    has_replaced_files: bool,
+    /// Its files were replaced at some time, perhaps for a copy of a snapshot that Java has taken
     /// elsewhere.
-    was_exchanged: bool,
+    had_replaced_files: bool,
     /// What it had before its directory was emptied, since acknowledgements may still be in
     /// transit.
-    emptied: Option<Box<Known>>,
+    before_wipe: Option<Box<MemberState>>,
     /// The transactions that a truncation has removed, in case it is refused.
-    cut: BTreeMap<Zxid, Bytes>,
+    truncated_txns: BTreeMap<Zxid, Bytes>,
     /// Transactions that truncations have removed and a crash may bring back.
     may_return: BTreeMap<Zxid, Bytes>,
     /// The last transaction in the tree.
@@ -57,13 +57,13 @@ struct Known {
     serves: bool,
 }
 
-/// The knowledge about an ensemble.
+/// Tracks and checks the state of an ensemble.
 pub struct ClusterOracle {
-    members: Vec<Known>,
-    /// The configuration in force at the end of the list.
+    members: Vec<MemberState>,
+    /// The active configuration at the end of the list.
     config: Config,
-    /// The voter of two that the ensemble's oracle lets go on alone.
-    oracle_favours: Option<Sid>,
+    /// The voter of two that the ensemble's oracle lets continue alone.
+    oracle_voter: Option<Sid>,
     /// The number of committed configurations.
     pub reconfigurations: usize,
     /// The list of committed transactions.
@@ -73,7 +73,7 @@ pub struct ClusterOracle {
     /// The counter that no transaction reaches.
     last_counter: u32,
     /// The content of Java's snapshots by their last zxid: a log, and the zxid before it.
-    dirty_histories: BTreeMap<Zxid, (BTreeMap<Zxid, Bytes>, Zxid)>,
+    java_snapshot_logs: BTreeMap<Zxid, (BTreeMap<Zxid, Bytes>, Zxid)>,
     /// The digest of the tree at each zxid.
     digests: BTreeMap<Zxid, u64>,
     /// The leader of each epoch.
@@ -82,46 +82,46 @@ pub struct ClusterOracle {
     promises: BTreeSet<(usize, i64)>,
     /// Sessions whose end was proposed. A leader refuses such a session, as Java's does, though the
     /// proposal may be lost with its role.
-    ends_proposed: BTreeSet<i64>,
+    proposed_closes: BTreeSet<i64>,
     /// The zxid of each committed write by session and cxid, without errors.
-    names: BTreeMap<(i64, i32), Zxid>,
+    write_zxids: BTreeMap<(i64, i32), Zxid>,
     /// The committed errors by session and cxid.
     errors: BTreeSet<(i64, i32)>,
-    /// The zxid of each answered request that was handed on to another leader, which gives its
+    /// The zxid of each answered request that was resubmitted to another leader, which gives its
     /// transaction another cxid.
-    handed_on: BTreeMap<(i64, i32), Zxid>,
-    /// Transactions of requests that were handed on.
-    committed_again: usize,
+    resubmitted: BTreeMap<(i64, i32), Zxid>,
+    /// Transactions of requests that were resubmitted.
+    resubmitted_commits: usize,
     /// The last number that each session has written into a znode.
-    tokens: BTreeMap<i64, u64>,
+    write_numbers: BTreeMap<i64, u64>,
     /// Counts acknowledged writes, and those that groups and weights have decided.
     pub acknowledged: usize,
-    pub by_groups: usize,
+    pub hierarchical_writes: usize,
     /// The highest zxid that any client has learned. Answers behind a sync show at least as much.
-    pub highest_learned: i64,
+    pub max_seen_zxid: i64,
     /// Observers share the links of their observer master, so a session that moves among them may
     /// lose its order, as in Java.
-    pub shares_links: bool,
+    pub has_observer_masters: bool,
     /// Counts roles.
-    pub leads: usize,
-    pub follows: usize,
+    pub leaders_established: usize,
+    pub learners_synced: usize,
 }
 
-impl Known {
+impl MemberState {
     /// Checks that a start has found everything that was durable.
-    fn has_retained(&self, member: usize, begun: &Start) {
-        if (self.is_adopting && self.old.is_some()) || begun.is_short {
+    fn assert_nothing_lost(&self, member: usize, recovery: &Recovery) {
+        if (self.is_adopting && self.old.is_some()) || recovery.is_incomplete {
             return;
         }
         assert!(
-            begun.last >= self.durable,
+            recovery.last >= self.durable,
             "member {member}: {} was durable, and its history ends with {}",
             self.durable,
-            begun.last
+            recovery.last
         );
         let (log, base) =
             self.old.as_ref().map_or((&self.log, self.base), |(log, base)| (log, *base));
-        for (zxid, payload) in &begun.records {
+        for (zxid, payload) in &recovery.records {
             let is_same = log.get(zxid).is_none_or(|logged| logged == payload);
             assert!(
                 is_same || *zxid > self.durable,
@@ -136,14 +136,15 @@ impl Known {
     /// Returns whether a member has a transaction, durable or not. What it had before its
     /// directory was emptied counts, since it has no vote until it holds that again.
     fn has(&self, zxid: Zxid, payload: &Bytes) -> bool {
-        let has_had = self.emptied.as_ref().is_some_and(|before| before.has(zxid, payload));
+        let has_had = self.before_wipe.as_ref().is_some_and(|before| before.has(zxid, payload));
         has_had || self.base >= zxid || self.log.get(&zxid) == Some(payload)
     }
 
     fn has_durably(&self, zxid: Zxid, payload: &Bytes) -> bool {
         let (log, base) =
             self.old.as_ref().map_or((&self.log, self.base), |(log, base)| (log, *base));
-        let has_had = self.emptied.as_ref().is_some_and(|before| before.has_durably(zxid, payload));
+        let has_had =
+            self.before_wipe.as_ref().is_some_and(|before| before.has_durably(zxid, payload));
         has_had || (self.durable >= zxid && (base >= zxid || log.get(&zxid) == Some(payload)))
     }
 }
@@ -154,34 +155,34 @@ impl ClusterOracle {
     pub fn new(
         members: usize,
         config: Config,
-        oracle_favours: Option<Sid>,
+        oracle_voter: Option<Sid>,
         origin: Zxid,
         last_counter: u32,
     ) -> Self {
         Self {
             config,
-            oracle_favours,
+            oracle_voter,
             reconfigurations: 0,
-            members: (0..members).map(|_| Known::default()).collect(),
+            members: (0..members).map(|_| MemberState::default()).collect(),
             committed: BTreeMap::new(),
             origin,
             last_counter,
-            dirty_histories: BTreeMap::new(),
+            java_snapshot_logs: BTreeMap::new(),
             digests: BTreeMap::new(),
             leaders: BTreeMap::new(),
             promises: BTreeSet::new(),
-            ends_proposed: BTreeSet::new(),
-            names: BTreeMap::new(),
+            proposed_closes: BTreeSet::new(),
+            write_zxids: BTreeMap::new(),
             errors: BTreeSet::new(),
-            handed_on: BTreeMap::new(),
-            committed_again: 0,
-            tokens: BTreeMap::new(),
+            resubmitted: BTreeMap::new(),
+            resubmitted_commits: 0,
+            write_numbers: BTreeMap::new(),
             acknowledged: 0,
-            by_groups: 0,
-            highest_learned: 0,
-            shares_links: false,
-            leads: 0,
-            follows: 0,
+            hierarchical_writes: 0,
+            max_seen_zxid: 0,
+            has_observer_masters: false,
+            leaders_established: 0,
+            learners_synced: 0,
         }
     }
 
@@ -204,74 +205,77 @@ impl ClusterOracle {
     }
 
     /// A member has started from its files.
-    pub fn begun(&mut self, member: usize, begun: &Start) {
+    pub fn check_start(&mut self, member: usize, recovery: &Recovery) {
         trace!(
             "{member}: starts: snapshot {}, records {:?}",
-            begun.snapshot,
-            begun.records.iter().map(|(z, _)| z.to_string()).collect::<Vec<_>>()
+            recovery.snapshot,
+            recovery.records.iter().map(|(z, _)| z.to_string()).collect::<Vec<_>>()
         );
         let last_committed = self.last_committed();
-        let known = &mut self.members[member];
-        if !known.is_exchanged {
-            known.has_retained(member, begun);
+        let state = &mut self.members[member];
+        if !state.has_replaced_files {
+            state.assert_nothing_lost(member, recovery);
         }
-        let records = begun.records.iter().cloned();
+        let records = recovery.records.iter().cloned();
         // It may have been adopted right before the end.
-        known.dirty.extend(known.installing.filter(|_| known.is_adopting));
-        let is_copy = known.was_exchanged
-            && !known.is_exchanged
-            && self.dirty_histories.contains_key(&begun.snapshot);
-        let is_dirty = is_copy || known.dirty.contains(&begun.snapshot);
-        if is_dirty {
+        state.java_snapshots.extend(state.installing.filter(|_| state.is_adopting));
+        let is_copy = state.had_replaced_files
+            && !state.has_replaced_files
+            && self.java_snapshot_logs.contains_key(&recovery.snapshot);
+        let is_java_snapshot = is_copy || state.java_snapshots.contains(&recovery.snapshot);
+        if is_java_snapshot {
             // The log up to there is what it was, even if a cut was asked for that the crash has
             // forestalled.
-            (known.log, known.base) = self.dirty_histories[&begun.snapshot].clone();
-            known.log.extend(records);
+            (state.log, state.base) = self.java_snapshot_logs[&recovery.snapshot].clone();
+            state.log.extend(records);
         } else {
-            known.base = begun.snapshot;
-            known.log = records.collect();
+            state.base = recovery.snapshot;
+            state.log = records.collect();
         }
-        (known.old, known.installing) = (None, None);
-        known.may_return.clear();
-        known.is_adopting = false;
+        (state.old, state.installing) = (None, None);
+        state.may_return.clear();
+        state.is_adopting = false;
         // A start makes durable what it reads, before it reads it.
-        known.durable = begun.last;
-        let applied =
-            &begun.records[..begun.records.len() - begun.tail.as_ref().map_or(0, Vec::len)];
-        known.applied = applied.last().map_or(begun.snapshot, |(zxid, _)| *zxid);
-        known.serves = false;
+        state.durable = recovery.last;
+        let applied = &recovery.records
+            [..recovery.records.len() - recovery.tail.as_ref().map_or(0, Vec::len)];
+        state.applied = applied.last().map_or(recovery.snapshot, |(zxid, _)| *zxid);
+        state.serves = false;
         // The content of a snapshot was committed, unless Java has taken it.
         assert!(
-            is_dirty || known.is_exchanged || begun.snapshot <= last_committed,
+            is_java_snapshot || state.has_replaced_files || recovery.snapshot <= last_committed,
             "member {member}: a snapshot of {}, which was never committed",
-            begun.snapshot
+            recovery.snapshot
         );
     }
 
     /// Notes that Java has run here and has taken a snapshot of the whole log.
-    pub fn java_was_here(&mut self, member: usize, last: Zxid) {
-        let known = &mut self.members[member];
-        known.dirty.insert(last);
-        self.dirty_histories.insert(last, (known.log.clone(), known.base));
+    pub fn note_java_snapshot(&mut self, member: usize, last: Zxid) {
+        let state = &mut self.members[member];
+        state.java_snapshots.insert(last);
+        self.java_snapshot_logs.insert(last, (state.log.clone(), state.base));
     }
 
     /// Notes that a member's directory was emptied.
-    pub fn emptied(&mut self, member: usize) {
+    pub fn note_wiped(&mut self, member: usize) {
         self.promises.retain(|(of, _)| *of != member);
         let before = std::mem::take(&mut self.members[member]);
-        self.members[member] =
-            Known { durable: Zxid(-1), emptied: Some(Box::new(before)), ..Known::default() };
+        self.members[member] = MemberState {
+            durable: Zxid(-1),
+            before_wipe: Some(Box::new(before)),
+            ..MemberState::default()
+        };
     }
 
-    /// Notes that a member's files were exchanged.
-    pub fn exchanged(&mut self, member: usize) {
-        self.emptied(member);
-        let known = &mut self.members[member];
-        (known.is_exchanged, known.was_exchanged) = (true, true);
+    /// Notes that a member's files were replaced.
+    pub fn note_files_replaced(&mut self, member: usize) {
+        self.note_wiped(member);
+        let state = &mut self.members[member];
+        (state.has_replaced_files, state.had_replaced_files) = (true, true);
     }
 
     /// Returns whether the list begins late, behind zxid 0.
-    pub fn begins_late(&self) -> bool {
+    pub fn has_nonzero_origin(&self) -> bool {
         self.origin != Zxid::ZERO
     }
 
@@ -285,84 +289,85 @@ impl ClusterOracle {
     }
 
     /// Continues the list of an earlier ensemble.
-    pub fn begins_with(&mut self, committed: BTreeMap<Zxid, Bytes>, origin: Zxid) {
+    pub fn set_initial_history(&mut self, committed: BTreeMap<Zxid, Bytes>, origin: Zxid) {
         // The earlier ensemble was judged by its own rules.
-        let shares_links = std::mem::replace(&mut self.shares_links, true);
+        let has_observer_masters = std::mem::replace(&mut self.has_observer_masters, true);
         for (zxid, payload) in &committed {
-            self.name(*zxid, payload);
+            self.check_request_order(*zxid, payload);
         }
-        self.shares_links = shares_links;
+        self.has_observer_masters = has_observer_masters;
         (self.committed, self.origin) = (committed, origin);
-        self.highest_learned = self.last_committed().0;
+        self.max_seen_zxid = self.last_committed().0;
     }
 
     /// Returns whether a member has everything committed, durably.
-    pub fn holds_all(&self, member: usize) -> bool {
+    pub fn has_all_commits(&self, member: usize) -> bool {
         self.members[member].durable >= self.last_committed()
     }
 
     /// Takes an event of a member.
-    pub fn event(&mut self, member: usize, event: Event) {
+    pub fn handle_event(&mut self, member: usize, event: Event) {
         trace!("{member}: {event:?}");
         match event {
             Event::Appended(zxid, payload) => self.appended(member, zxid, payload),
             Event::Truncated(to) => self.truncated(member, to),
             Event::Installing(zxid) => {
-                let known = &mut self.members[member];
-                known.installing = None;
+                let state = &mut self.members[member];
+                state.installing = None;
                 let old =
-                    (std::mem::take(&mut known.log), std::mem::replace(&mut known.base, zxid));
-                known.old.get_or_insert(old);
+                    (std::mem::take(&mut state.log), std::mem::replace(&mut state.base, zxid));
+                state.old.get_or_insert(old);
                 // A leader that is not established may send a snapshot of Java's.
-                if let Some((log, base)) = self.dirty_histories.get(&zxid) {
-                    (known.log, known.base) = (log.clone(), *base);
-                    known.installing = Some(zxid);
+                if let Some((log, base)) = self.java_snapshot_logs.get(&zxid) {
+                    (state.log, state.base) = (log.clone(), *base);
+                    state.installing = Some(zxid);
                 }
             }
             Event::Installed(zxid, digest) => {
                 self.members[member].applied = zxid;
-                self.same_digest(member, zxid, digest);
+                self.assert_same_digest(member, zxid, digest);
             }
             Event::EpochCommitted => {
-                let known = &mut self.members[member];
-                known.is_adopting = true;
-                known.settling = known.log.last_key_value().map_or(known.base, |(zxid, _)| *zxid);
+                let state = &mut self.members[member];
+                state.is_adopting = true;
+                state.adopted_through =
+                    state.log.last_key_value().map_or(state.base, |(zxid, _)| *zxid);
             }
             Event::EpochDurable => {
-                let known = &mut self.members[member];
-                (known.is_adopting, known.is_exchanged) = (false, false);
-                known.may_return.clear();
-                if known.old.take().is_some() {
-                    known.durable = Zxid::ZERO;
-                    known.dirty = known.installing.into_iter().collect();
+                let state = &mut self.members[member];
+                (state.is_adopting, state.has_replaced_files) = (false, false);
+                state.may_return.clear();
+                if state.old.take().is_some() {
+                    state.durable = Zxid::ZERO;
+                    state.java_snapshots = state.installing.into_iter().collect();
                 }
-                known.durable = known.durable.max(known.settling);
+                state.durable = state.durable.max(state.adopted_through);
             }
             // Not reported for a staged history, which does not count before its epoch.
             Event::Synced(through) => {
-                let known = &mut self.members[member];
-                known.durable = known.durable.max(through);
-                known.may_return.clear();
+                let state = &mut self.members[member];
+                state.durable = state.durable.max(through);
+                state.may_return.clear();
             }
             Event::Resumed(..) => {}
             Event::Abandoned => {
-                let known = &mut self.members[member];
-                if let Some((log, base)) = known.old.take() {
-                    (known.log, known.base, known.serves) = (log, base, false);
-                    known.applied = known.log.last_key_value().map_or(base, |(zxid, _)| *zxid);
+                let state = &mut self.members[member];
+                if let Some((log, base)) = state.old.take() {
+                    (state.log, state.base, state.serves) = (log, base, false);
+                    state.applied = state.log.last_key_value().map_or(base, |(zxid, _)| *zxid);
                 }
             }
             Event::TruncateRefused => {
-                let known = &mut self.members[member];
-                let mut cut = std::mem::take(&mut known.cut);
-                known.log.append(&mut cut);
+                let state = &mut self.members[member];
+                let mut truncated_txns = std::mem::take(&mut state.truncated_txns);
+                state.log.append(&mut truncated_txns);
             }
             Event::Rebuilt(zxid, digest) => {
                 self.members[member].applied = zxid;
-                // Exchanged files are back if the snapshot that would have replaced them is
+                // Replaced files are back if the snapshot that would have replaced them is
                 // dropped.
-                if !self.members[member].is_exchanged {
-                    self.same_digest(member, zxid, digest);
+                if !self.members[member].has_replaced_files {
+                    self.assert_same_digest(member, zxid, digest);
                 }
             }
             Event::Applied(zxid, payload, digest) => self.applied(member, zxid, &payload, digest),
@@ -377,11 +382,11 @@ impl ClusterOracle {
     }
 
     fn appended(&mut self, member: usize, zxid: Zxid, payload: Bytes) {
-        let known = &mut self.members[member];
-        let last = known.log.last_key_value().map_or(known.base, |(zxid, _)| *zxid);
-        // Files of an earlier life may begin behind the end of a truncation, which is refused then.
+        let state = &mut self.members[member];
+        let last = state.log.last_key_value().map_or(state.base, |(zxid, _)| *zxid);
+        // Files of an earlier run may begin behind the end of a truncation, which is refused then.
         // A snapshot follows.
-        let is_refused = known.is_exchanged && zxid <= known.base;
+        let is_refused = state.has_replaced_files && zxid <= state.base;
         assert!(
             is_refused
                 || zxid.0 == last.0 + 1
@@ -394,53 +399,53 @@ impl ClusterOracle {
         );
         let header = LoggedTxn::read(&payload).expect("a transaction").header;
         if header.kind == OpCode::CLOSE_SESSION.0 {
-            self.ends_proposed.insert(header.client_id);
+            self.proposed_closes.insert(header.client_id);
         }
-        known.log.insert(zxid, payload);
+        state.log.insert(zxid, payload);
     }
 
     fn truncated(&mut self, member: usize, to: Zxid) {
-        let known = &mut self.members[member];
-        known.durable = known.durable.min(to);
-        let gone = known.log.split_off(&Zxid(to.0 + 1));
-        known.cut = gone.clone();
-        known.may_return.extend(gone.clone());
+        let state = &mut self.members[member];
+        state.durable = state.durable.min(to);
+        let gone = state.log.split_off(&Zxid(to.0 + 1));
+        state.truncated_txns = gone.clone();
+        state.may_return.extend(gone.clone());
         // A proposal may be committed while a learner that has it is truncated, in order to get it
         // again.
         for (zxid, payload) in
             gone.iter().filter(|(zxid, payload)| self.committed.get(zxid) == Some(payload))
         {
             assert!(
-                self.decides(|sid| self.members[sid.0 as usize - 1].has(*zxid, payload)),
+                self.has_quorum(|sid| self.members[sid.0 as usize - 1].has(*zxid, payload)),
                 "member {member}: {zxid} was committed and is truncated, and no quorum has it"
             );
         }
     }
 
     /// Checks that trees with the same last committed transaction are equal.
-    fn same_digest(&mut self, member: usize, zxid: Zxid, digest: u64) {
+    fn assert_same_digest(&mut self, member: usize, zxid: Zxid, digest: u64) {
         if zxid > self.last_committed() {
             return;
         }
-        let known = *self.digests.entry(zxid).or_insert(digest);
-        assert_eq!(known, digest, "member {member}: the digest at {zxid}");
+        let state = *self.digests.entry(zxid).or_insert(digest);
+        assert_eq!(state, digest, "member {member}: the digest at {zxid}");
     }
 
     fn applied(&mut self, member: usize, zxid: Zxid, payload: &Bytes, digest: u64) {
-        let known = &mut self.members[member];
-        assert!(zxid > known.applied, "member {member}: {zxid} is applied after {}", known.applied);
-        let logged = known.log.get(&zxid);
+        let state = &mut self.members[member];
+        assert!(zxid > state.applied, "member {member}: {zxid} is applied after {}", state.applied);
+        let logged = state.log.get(&zxid);
         assert!(
             logged == Some(payload),
             "member {member}: {zxid} is applied and was not logged so"
         );
-        let next = known.log.range(Zxid(known.applied.0 + 1)..).next().map(|(zxid, _)| *zxid);
-        assert_eq!(next, Some(zxid), "member {member}: what is applied after {}", known.applied);
-        known.applied = zxid;
-        if known.serves {
+        let next = state.log.range(Zxid(state.applied.0 + 1)..).next().map(|(zxid, _)| *zxid);
+        assert_eq!(next, Some(zxid), "member {member}: what is applied after {}", state.applied);
+        state.applied = zxid;
+        if state.serves {
             self.commit(member, zxid, payload);
         }
-        self.same_digest(member, zxid, digest);
+        self.assert_same_digest(member, zxid, digest);
     }
 
     fn commit(&mut self, member: usize, zxid: Zxid, payload: &Bytes) {
@@ -456,80 +461,81 @@ impl ClusterOracle {
             "member {member}: {zxid} is committed behind {}",
             self.last_committed()
         );
-        self.name(zxid, payload);
-        // This must hold even before a client is learned or a crash shows it (`first-sync-counts`).
-        self.is_on_a_quorum(zxid, payload, "committed");
+        self.check_request_order(zxid, payload);
+        // This must hold even before a client gets a reply or a crash shows it
+        // (`first-sync-counts`).
+        self.assert_durable_on_quorum(zxid, payload, "committed");
         if let Some(config) = configuration(payload) {
             self.activate(config);
-            self.is_on_a_quorum(zxid, payload, "committed as the new ensemble");
+            self.assert_durable_on_quorum(zxid, payload, "committed as the new ensemble");
         }
         self.committed.insert(zxid, payload.clone());
     }
 
     /// Checks that each request of a session is committed once, and in order.
-    fn name(&mut self, zxid: Zxid, payload: &Bytes) {
-        let name = name(payload);
+    fn check_request_order(&mut self, zxid: Zxid, payload: &Bytes) {
+        let request = request_id(payload);
         // Whatever becomes of its cxid, the data of a request tells which one it is.
-        if let Some(token) = token(payload) {
-            let last = self.tokens.insert(name.0, token).unwrap_or(0);
+        if let Some(write_number) = write_number(payload) {
+            let last = self.write_numbers.insert(request.0, write_number).unwrap_or(0);
             assert!(
-                last != token,
-                "session {:#x}: write {token} is committed twice, at last at {zxid}",
-                name.0
+                last != write_number,
+                "session {:#x}: write {write_number} is committed twice, at last at {zxid}",
+                request.0
             );
             assert!(
-                last < token || self.shares_links,
-                "session {:#x}: write {token} is committed at {zxid}, behind {last}",
-                name.0
+                last < write_number || self.has_observer_masters,
+                "session {:#x}: write {write_number} is committed at {zxid}, behind {last}",
+                request.0
             );
         }
-        // The leader's own transactions have cxid 0, and requests that were handed on have negative
-        // ones.
-        if name.1 <= 0 {
-            self.committed_again += usize::from(name.1 < 0);
+        // The leader's own transactions have cxid 0, and requests that were resubmitted have
+        // negative ones.
+        if request.1 <= 0 {
+            self.resubmitted_commits += usize::from(request.1 < 0);
             return;
         }
-        let is_error = is(payload, name.0, OpCode::ERROR);
+        let is_error = is_session_txn(payload, request.0, OpCode::ERROR);
         let is_new = if is_error {
-            self.errors.insert(name)
+            self.errors.insert(request)
         } else {
-            self.names.insert(name, zxid).is_none()
+            self.write_zxids.insert(request, zxid).is_none()
         };
         assert!(
-            is_new && !(self.errors.contains(&name) && self.names.contains_key(&name)),
+            is_new && !(self.errors.contains(&request) && self.write_zxids.contains_key(&request)),
             "session {:#x} cxid {} is committed twice",
-            name.0,
-            name.1
+            request.0,
+            request.1
         );
-        if !(is_error || self.shares_links)
+        if !(is_error || self.has_observer_masters)
             && let Some(((_, later), at)) =
-                self.names.range((name.0, name.1 + 1)..=(name.0, i32::MAX)).next()
+                self.write_zxids.range((request.0, request.1 + 1)..=(request.0, i32::MAX)).next()
         {
             panic!(
                 "session {:#x}: cxid {} is committed at {zxid}, and cxid {later} before it, at \
                  {at}",
-                name.0, name.1
+                request.0, request.1
             );
         }
     }
 
     /// Returns how many requests of clients are committed, less those that were acknowledged.
-    pub fn undecided(&self) -> isize {
-        (self.names.len() + self.errors.len() + self.committed_again) as isize
+    pub fn unacknowledged_commits(&self) -> isize {
+        (self.write_zxids.len() + self.errors.len() + self.resubmitted_commits) as isize
             - self.acknowledged as isize
     }
 
     /// Returns the zxid of a write.
-    pub fn zxid_of(&self, name: (i64, i32)) -> Option<Zxid> {
-        self.names.get(&name).or_else(|| self.handed_on.get(&name)).copied()
+    pub fn zxid_of(&self, request: (i64, i32)) -> Option<Zxid> {
+        self.write_zxids.get(&request).or_else(|| self.resubmitted.get(&request)).copied()
     }
 
-    /// Checks the answer to a request that was handed on: no other transaction is of that request,
-    /// and none of a later one comes before it.
-    fn is_handed_on(&mut self, request: (i64, i32), zxid: Zxid) {
-        let other = self.handed_on.insert(request, zxid).filter(|other| *other != zxid);
+    /// Checks the answer to a request that was resubmitted: no other transaction is of that
+    /// request, and none of a later one comes before it.
+    fn check_resubmitted(&mut self, request: (i64, i32), zxid: Zxid) {
+        let other = self.resubmitted.insert(request, zxid).filter(|other| *other != zxid);
         let is_once = other.is_none()
-            && !self.names.contains_key(&request)
+            && !self.write_zxids.contains_key(&request)
             && !self.errors.contains(&request);
         assert!(
             is_once,
@@ -537,11 +543,11 @@ impl ClusterOracle {
             request.0, request.1
         );
         let later = self
-            .names
+            .write_zxids
             .range((request.0, request.1 + 1)..=(request.0, i32::MAX))
             .find(|(_, at)| **at < zxid);
         assert!(
-            later.is_none() || self.shares_links,
+            later.is_none() || self.has_observer_masters,
             "session {:#x}: {later:?} is committed before request {}",
             request.0,
             request.1
@@ -560,22 +566,22 @@ impl ClusterOracle {
         self.config = config;
     }
 
-    /// The configuration in force.
+    /// The active configuration.
     pub fn config(&self) -> &Config {
         &self.config
     }
 
-    /// Returns whether the members in favour are a quorum of the configuration in force.
-    fn decides(&self, in_favour: impl Fn(Sid) -> bool) -> bool {
+    /// Returns whether the members in favour are a quorum of the active configuration.
+    fn has_quorum(&self, in_favour: impl Fn(Sid) -> bool) -> bool {
         let are_two = self.config.voters().count() == 2;
-        self.oracle_favours.is_some_and(|sid| are_two && in_favour(sid))
-            || decide(&self.config, in_favour)
+        self.oracle_voter.is_some_and(|sid| are_two && in_favour(sid))
+            || is_quorum_of(&self.config, in_favour)
     }
 
-    /// Checks that a quorum of the configuration in force has a transaction durably.
-    fn is_on_a_quorum(&self, zxid: Zxid, payload: &Bytes, what: &str) {
+    /// Checks that a quorum of the active configuration has a transaction durably.
+    fn assert_durable_on_quorum(&self, zxid: Zxid, payload: &Bytes, what: &str) {
         let has_it = |sid: Sid| self.members[sid.0 as usize - 1].has_durably(zxid, payload);
-        assert!(self.decides(has_it), "{zxid} was {what} and is not durable on a quorum");
+        assert!(self.has_quorum(has_it), "{zxid} was {what} and is not durable on a quorum");
     }
 
     /// Checks the history of a member that begins to serve: the list or a prefix of it, and for a
@@ -583,23 +589,23 @@ impl ClusterOracle {
     fn serving(&mut self, member: usize, serving: &Serving) {
         let Serving { role, epoch, last: zxid, digest, ref config } = *serving;
         if role == Role::Leading {
-            self.leads += 1;
+            self.leaders_established += 1;
             let leader = *self.leaders.entry(epoch).or_insert(member);
             assert_eq!(leader, member, "epoch {epoch} has two leaders");
         } else {
-            self.follows += 1;
+            self.learners_synced += 1;
         }
-        let known = &mut self.members[member];
-        known.serves = true;
-        assert_eq!(known.applied, zxid, "member {member}: where the tree ends");
+        let state = &mut self.members[member];
+        state.serves = true;
+        assert_eq!(state.applied, zxid, "member {member}: where the tree ends");
         let history: Vec<(Zxid, Bytes)> =
-            known.log.range(..=zxid).map(|(zxid, payload)| (*zxid, payload.clone())).collect();
-        let base = known.base;
+            state.log.range(..=zxid).map(|(zxid, payload)| (*zxid, payload.clone())).collect();
+        let base = state.base;
         let mut expected = self
             .committed
             .range(Zxid(base.0 + 1)..)
             .map(|(zxid, payload)| (*zxid, payload.clone()));
-        let mut behind = Vec::new();
+        let mut uncommitted = Vec::new();
         for (zxid, payload) in history {
             if zxid <= base {
                 continue;
@@ -615,7 +621,7 @@ impl ClusterOracle {
                         "member {member}: its history has another {zxid} than is committed"
                     );
                 }
-                None => behind.push((zxid, payload)),
+                None => uncommitted.push((zxid, payload)),
             }
         }
         let missing = expected.next().map(|(zxid, _)| zxid);
@@ -628,10 +634,10 @@ impl ClusterOracle {
         }
         // Transactions beyond the list are committed now, by the quorum of a new leader or by the
         // leader of a learner.
-        for (zxid, payload) in behind {
+        for (zxid, payload) in uncommitted {
             self.commit(member, zxid, &payload);
         }
-        self.same_digest(member, zxid, digest);
+        self.assert_same_digest(member, zxid, digest);
         if config.version > self.config.version {
             // A proposed configuration, even if only this server has it, is committed with the
             // epoch, as in Java.
@@ -642,7 +648,7 @@ impl ClusterOracle {
             );
             self.activate(config.clone());
             if let Some((zxid, payload)) = self.committed.last_key_value() {
-                self.is_on_a_quorum(
+                self.assert_durable_on_quorum(
                     *zxid,
                     payload,
                     "the end of a history that a new ensemble began with,",
@@ -652,66 +658,69 @@ impl ClusterOracle {
     }
 
     /// Notes that a server which has left the ensemble was emptied, and is a new one.
-    pub fn replaced(&mut self, member: usize) {
-        self.members[member] = Known::default();
+    pub fn note_recreated(&mut self, member: usize) {
+        self.members[member] = MemberState::default();
         self.promises.retain(|(of, _)| *of != member);
     }
 
     /// Notes that a member has stopped or no longer serves.
-    pub fn retired(&mut self, member: usize) {
+    pub fn note_not_serving(&mut self, member: usize) {
         self.members[member].serves = false;
     }
 
     /// Checks what a client has learned from this member.
-    pub fn learned(&mut self, member: usize, learned: Learned) {
-        if let Learned::Write { zxid, .. } | Learned::Read { zxid, .. } | Learned::Zxid(zxid) =
-            learned
+    pub fn check_client_event(&mut self, member: usize, event: ClientEvent) {
+        if let ClientEvent::Write { zxid, .. }
+        | ClientEvent::Read { zxid, .. }
+        | ClientEvent::Zxid(zxid) = event
         {
-            self.highest_learned = self.highest_learned.max(zxid);
+            self.max_seen_zxid = self.max_seen_zxid.max(zxid);
         }
-        match learned {
+        match event {
             // These answers have no transaction of their own.
-            Learned::Write { error: SESSION_EXPIRED | SESSION_MOVED, .. }
-            | Learned::Read { .. }
-            | Learned::Zxid(_) => {}
-            Learned::Write { session, error: EPHEMERAL_ON_LOCAL_SESSION, .. } => {
+            ClientEvent::Write { error: SESSION_EXPIRED | SESSION_MOVED, .. }
+            | ClientEvent::Read { .. }
+            | ClientEvent::Zxid(_) => {}
+            ClientEvent::Write { session, error: EPHEMERAL_ON_LOCAL_SESSION, .. } => {
                 assert!(
                     !self.is_global(session),
                     "{session} is known to all, and was learned that it is not"
                 );
             }
             // A local session has no transaction.
-            Learned::Write { session, error: 0, ends: true, .. } if !self.is_global(session) => {}
-            Learned::Write { session, xid, zxid, .. } => {
+            ClientEvent::Write { session, error: 0, closes_session: true, .. }
+                if !self.is_global(session) => {}
+            ClientEvent::Write { session, xid, zxid, .. } => {
                 self.acknowledged += 1;
-                self.by_groups += usize::from(self.config.is_hierarchical());
+                self.hierarchical_writes += usize::from(self.config.is_hierarchical());
                 let payload = self.committed.get(&Zxid(zxid));
                 let payload = payload.unwrap_or_else(|| {
                     panic!(
                         "member {member}: {zxid:#x} was acknowledged and is not committed \
-                         ({learned:?})"
+                         ({event:?})"
                     )
                 });
-                let name = name(payload);
-                let is_own = name == (session.0, xid) || (name.0 == session.0 && name.1 < 0);
+                let request = request_id(payload);
+                let is_own =
+                    request == (session.0, xid) || (request.0 == session.0 && request.1 < 0);
                 assert!(
                     is_own,
-                    "{zxid:#x}, of {name:x?}, was acknowledged to another ({learned:?})"
+                    "{zxid:#x}, of {request:x?}, was acknowledged to another ({event:?})"
                 );
-                self.is_on_a_quorum(Zxid(zxid), payload, "acknowledged");
-                if name.1 < 0 {
-                    self.is_handed_on((session.0, xid), Zxid(zxid));
+                self.assert_durable_on_quorum(Zxid(zxid), payload, "acknowledged");
+                if request.1 < 0 {
+                    self.check_resubmitted((session.0, xid), Zxid(zxid));
                 }
             }
-            Learned::Session(_) => {}
-            Learned::NoSession(session) => {
+            ClientEvent::Session(_) => {}
+            ClientEvent::NoSession(session) => {
                 let of = |kind: OpCode| {
-                    self.committed.values().any(|payload| is(payload, session.0, kind))
+                    self.committed.values().any(|payload| is_session_txn(payload, session.0, kind))
                 };
                 assert!(
                     !self.is_global(session)
                         || of(OpCode::CLOSE_SESSION)
-                        || self.ends_proposed.contains(&session.0),
+                        || self.proposed_closes.contains(&session.0),
                     "{session} lives and was denied by member {member}"
                 );
             }
@@ -720,19 +729,21 @@ impl ClusterOracle {
 
     /// Returns whether the whole ensemble knows the session, or has known it.
     pub fn is_global(&self, session: SessionId) -> bool {
-        self.committed.values().any(|payload| is(payload, session.0, OpCode::CREATE_SESSION))
+        self.committed
+            .values()
+            .any(|payload| is_session_txn(payload, session.0, OpCode::CREATE_SESSION))
     }
 
-    /// Replays the list on the naive tree, and compares what clients have read and heard with it.
-    pub fn replay(&self, heard: &[&Hearing]) -> Model {
-        Model::replay(self.committed.iter().map(|(zxid, payload)| (zxid.0, payload)), heard)
+    /// Replays the list on the naive tree, and compares what clients have observed with it.
+    pub fn replay(&self, clients: &[&Observations]) -> Model {
+        Model::replay(self.committed.iter().map(|(zxid, payload)| (zxid.0, payload)), clients)
     }
 
     /// Checks that all members of the ensemble hold the whole list.
-    pub fn all_equal(&self) {
+    pub fn assert_converged(&self) {
         for sid in self.config.members.keys() {
-            let (member, known) = (sid.0 - 1, &self.members[sid.0 as usize - 1]);
-            assert_eq!(known.applied, self.last_committed(), "member {member} has not caught up");
+            let (member, state) = (sid.0 - 1, &self.members[sid.0 as usize - 1]);
+            assert_eq!(state.applied, self.last_committed(), "member {member} has not caught up");
         }
     }
 }
@@ -748,20 +759,20 @@ fn configuration(payload: &[u8]) -> Option<Config> {
     }
 }
 
-fn is(payload: &[u8], session: i64, kind: OpCode) -> bool {
+fn is_session_txn(payload: &[u8], session: i64, kind: OpCode) -> bool {
     let header = LoggedTxn::read(payload).expect("a transaction").header;
     header.client_id == session && header.kind == kind.0
 }
 
 /// Returns the session and cxid of a transaction.
-fn name(payload: &[u8]) -> (i64, i32) {
+fn request_id(payload: &[u8]) -> (i64, i32) {
     let header = LoggedTxn::read(payload).expect("a transaction").header;
     (header.client_id, header.cxid)
 }
 
 /// Returns the number that a client has written into a znode, see
-/// [`client::marked`](crate::client::marked).
-fn token(payload: &[u8]) -> Option<u64> {
+/// [`client::numbered_data`](crate::client::numbered_data).
+fn write_number(payload: &[u8]) -> Option<u64> {
     fn of(txn: &Txn<'_>) -> Option<u64> {
         let data = match txn {
             Txn::Create(t) | Txn::Create2(t) => t.data,
@@ -770,7 +781,8 @@ fn token(payload: &[u8]) -> Option<u64> {
             _ => return None,
         };
         let (mark, rest) = data?.split_first()?;
-        (*mark == MARK).then(|| rest.first_chunk().map(|number| u64::from_be_bytes(*number)))?
+        (*mark == NUMBERED_DATA_PREFIX)
+            .then(|| rest.first_chunk().map(|number| u64::from_be_bytes(*number)))?
     }
     of(&LoggedTxn::read(payload).expect("a transaction").txn)
 }

@@ -1,6 +1,5 @@
-//! The configuration files of a member: zoo.cfg, the files beside it, and the copy beside the
-//! history. Carries out what `DynamicConfigFiles` and `ConfigCopy` ask for, step by step like
-//! `server`.
+//! A member's configuration files: zoo.cfg, the dynamic files, and the copy in the data directory.
+//! Executes the steps of `DynamicConfigFiles` and `ConfigCopy` as `server` does.
 
 use oxkeeper_store::DiskRef;
 use oxkeeper_store::disk::sim::SimDisk;
@@ -29,7 +28,7 @@ pub struct ConfigFiles {
 
 impl ConfigFiles {
     /// Writes the first zoo.cfg, which names the members. The server may be unable to change it.
-    pub fn write_first(disk: &SimDisk, config: &Config, is_read_only: bool) {
+    pub fn write_initial(disk: &SimDisk, config: &Config, is_read_only: bool) {
         if is_read_only {
             disk.put(Path::new(READ_ONLY), b"");
         }
@@ -55,19 +54,19 @@ impl ConfigFiles {
         let text = |path: &Path| {
             String::from_utf8(disk.read(path).expect("a file that is there")).expect("text")
         };
-        let whole = |text: &str| Config::parse(text).expect("a whole configuration");
+        let parse = |text: &str| Config::parse(text).expect("a whole configuration");
         let first = text(Path::new(CONFIG_FILE));
         let config = match first.strip_prefix(POINTER) {
             Some(name) => Config {
                 version: DynamicConfigFiles::version_of(name),
-                ..whole(&text(Path::new(name)))
+                ..parse(&text(Path::new(name)))
             },
-            None => whole(&first),
+            None => parse(&first),
         };
-        let next = beside(DynamicConfigFiles::NEXT);
-        let last_seen = disk.exists(&next).unwrap_or(false).then(|| whole(&text(&next)));
+        let next = config_path_with(DynamicConfigFiles::NEXT);
+        let last_seen = disk.exists(&next).unwrap_or(false).then(|| parse(&text(&next)));
         let copy = Path::new(SNAPSHOTS).join(ConfigCopy::NAME);
-        // Like the server, ignores a damaged copy.
+        // Like the server, ignores a corrupt copy.
         let copy =
             disk.read(&copy).ok().and_then(|bytes| std::str::from_utf8(&bytes).ok()?.parse().ok());
         let copy = match auto_reconfig {
@@ -75,7 +74,7 @@ impl ConfigFiles {
             false => copy,
         };
         let known = ConfigCopy::begin(me, config.clone(), last_seen, copy);
-        let (dynamic, at_once) =
+        let (dynamic, first_step) =
             DynamicConfigFiles::new(me, &known.in_force, known.last_seen.as_ref());
         let is_read_only = disk.exists(Path::new(READ_ONLY)).unwrap_or(false);
         let mut files = Self {
@@ -86,9 +85,9 @@ impl ConfigFiles {
             is_read_only,
         };
         // An old file that remains does no harm.
-        let _ = at_once.map(|step| files.carry_out(step));
+        let _ = first_step.map(|step| files.execute(step));
         if known.is_from_copy && known.copy.was_active(&known.in_force) {
-            let _ = files.activate_beside(&known.in_force);
+            let _ = files.activate_dynamic_file(&known.in_force);
         }
         (files, known)
     }
@@ -101,43 +100,46 @@ impl ConfigFiles {
         self.copy.propose(config);
         let copied = self.write_copy();
         let step = self.dynamic.propose(config);
-        self.carry_out(step).or(copied)
+        self.execute(step).or(copied)
     }
 
-    /// Records the configuration in force.
+    /// Records the active configuration.
     ///
     /// # Errors
     /// When the disk fails.
     pub fn activate(&mut self, config: &Config) -> io::Result<()> {
         self.copy.activate(config);
         let copied = self.write_copy();
-        self.activate_beside(config).or(copied)
+        self.activate_dynamic_file(config).or(copied)
     }
 
-    fn activate_beside(&mut self, config: &Config) -> io::Result<()> {
-        self.dynamic.activate(config).into_iter().try_for_each(|step| self.carry_out(step))?;
-        self.dynamic.activated(config).map_or(Ok(()), |step| self.carry_out(step))
+    fn activate_dynamic_file(&mut self, config: &Config) -> io::Result<()> {
+        self.dynamic.activate(config).into_iter().try_for_each(|step| self.execute(step))?;
+        self.dynamic.activated(config).map_or(Ok(()), |step| self.execute(step))
     }
 
     fn write_copy(&self) -> io::Result<()> {
         self.replace(&Path::new(SNAPSHOTS).join(ConfigCopy::NAME), &self.copy.to_text())
     }
 
-    fn carry_out(&self, step: ConfigFileStep) -> io::Result<()> {
+    fn execute(&self, step: ConfigFileStep) -> io::Result<()> {
         if self.is_read_only {
             return Err(io::ErrorKind::ReadOnlyFilesystem.into());
         }
         match step {
-            ConfigFileStep::Replace { suffix, text } => self.replace(&beside(&suffix), &text),
+            ConfigFileStep::Replace { suffix, text } => {
+                self.replace(&config_path_with(&suffix), &text)
+            }
             ConfigFileStep::Point { suffix, .. } => self.replace(
                 Path::new(CONFIG_FILE),
-                &format!("{POINTER}{}", beside(&suffix).display()),
+                &format!("{POINTER}{}", config_path_with(&suffix).display()),
             ),
-            ConfigFileStep::ForgetNext => match self.disk.remove(&beside(DynamicConfigFiles::NEXT))
-            {
-                Err(failure) if failure.kind() != io::ErrorKind::NotFound => Err(failure),
-                _ => Ok(()),
-            },
+            ConfigFileStep::ForgetNext => {
+                match self.disk.remove(&config_path_with(DynamicConfigFiles::NEXT)) {
+                    Err(failure) if failure.kind() != io::ErrorKind::NotFound => Err(failure),
+                    _ => Ok(()),
+                }
+            }
         }
     }
 
@@ -151,6 +153,6 @@ impl ConfigFiles {
     }
 }
 
-fn beside(suffix: &str) -> PathBuf {
+fn config_path_with(suffix: &str) -> PathBuf {
     PathBuf::from(format!("{CONFIG_FILE}{suffix}"))
 }

@@ -9,59 +9,59 @@ pub enum FaultKind {
     /// A member loses its power.
     PowerCut,
     /// A member loses its power between two operations of its disk.
-    PowerCutInside,
+    PowerCutDuringIo,
     /// All members lose their power.
-    Blackout,
+    PowerCutAll,
     /// `kill -9` of a member.
     Kill,
     /// A member is paused.
     Pause,
     /// A direction between two members is cut, or works again.
-    Cut,
+    Partition,
     /// A link between two members is reset.
-    Reset,
+    ConnectionReset,
     /// A later fsync fails.
-    Sync,
+    FsyncError,
     /// A later write fails.
-    Write,
+    WriteError,
     /// A disk is slow.
-    Slow,
+    SlowDisk,
     /// A disk is full, or has room again.
-    Space,
+    DiskFull,
     /// A clock is set.
-    Clock,
-    /// A byte on the disk of a stopped member is damaged, if the ensemble can do without it.
-    Rot,
+    ClockStep,
+    /// A byte on the disk of a stopped member is corrupted, if the ensemble can do without it.
+    Corruption,
     /// Java runs on a member's directory for a while, and takes a snapshot of the whole log.
-    Java,
+    JavaRun,
     /// A member loses its power at a rare moment, the next time that it comes to it.
-    PowerCutAt,
-    /// A leader is paused and cut off from all others, so that it does not know of another leader
-    /// when it continues.
+    PowerCutAtPoint,
+    /// A leader is paused and partitioned from all others, so that it does not know of another
+    /// leader when it continues.
     Isolation,
     /// The requests of a client are stuck in one server, and it goes to another one or comes back.
-    Errand,
-    /// The files of a member are exchanged or removed.
-    Files,
-    /// An operator wants the leader to hand over, or a follower to lead.
-    HandOver,
-    /// A client asks for a reconfiguration, or a server that has left is made anew.
+    StuckRequests,
+    /// The files of a member are replaced or removed.
+    FileReplacement,
+    /// An operator wants the leader to transfer leadership, or a follower to lead.
+    LeadershipTransfer,
+    /// A client asks for a reconfiguration, or a server that has left is recreated.
     Reconfig,
 }
 
 /// A moment at which the power fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Moment {
+pub enum CrashPoint {
     /// Between two operations of the disk during a catch-up of this kind.
     During(&'static str),
     /// From NEWLEADER on, after a truncation, once for each member.
-    AfterCut,
+    AfterTruncation,
     /// Right before a file gets this name, or one with this beginning if it ends with a dot.
     Rename(&'static str),
 }
 
-impl Moment {
-    /// The moments for [`FaultKind::PowerCutAt`]; the rarest are repeated.
+impl CrashPoint {
+    /// The moments for [`FaultKind::PowerCutAtPoint`]; the rarest are repeated.
     pub const ALL: [Self; 19] = [
         Self::During("DIFF"),
         Self::During("TRUNC"),
@@ -69,8 +69,8 @@ impl Moment {
         Self::During("TRUNC"),
         Self::During("TRUNC"),
         Self::During("SNAP"),
-        Self::AfterCut,
-        Self::AfterCut,
+        Self::AfterTruncation,
+        Self::AfterTruncation,
         Self::Rename("acceptedEpoch"),
         Self::Rename("currentEpoch"),
         Self::Rename("currentEpoch.tmp"),
@@ -90,24 +90,24 @@ impl FaultKind {
     /// The last one occurs in a third of the other runs.
     pub const ALL: [(Self, &'static str, u64, u64); 20] = [
         (Self::PowerCut, "power cuts", 3, 600),
-        (Self::PowerCutInside, "power cuts inside", 3, 500),
-        (Self::Blackout, "blackouts", 2, 2000),
+        (Self::PowerCutDuringIo, "power cuts inside", 3, 500),
+        (Self::PowerCutAll, "blackouts", 2, 2000),
         (Self::Kill, "kills", 3, 500),
         (Self::Pause, "pauses", 2, 600),
-        (Self::Cut, "cuts of links", 3, 300),
-        (Self::Reset, "resets", 3, 400),
-        (Self::Sync, "failed syncs", 2, 1500),
-        (Self::Write, "failed writes", 2, 2000),
-        (Self::Slow, "slow disks", 2, 600),
-        (Self::Space, "full disks", 3, 1200),
-        (Self::Clock, "clock steps", 2, 800),
-        (Self::Rot, "rotten bytes", 2, 1500),
-        (Self::Java, "starts of Java", 2, 1000),
-        (Self::PowerCutAt, "power cuts at a moment", 3, 500),
+        (Self::Partition, "cuts of links", 3, 300),
+        (Self::ConnectionReset, "resets", 3, 400),
+        (Self::FsyncError, "failed syncs", 2, 1500),
+        (Self::WriteError, "failed writes", 2, 2000),
+        (Self::SlowDisk, "slow disks", 2, 600),
+        (Self::DiskFull, "full disks", 3, 1200),
+        (Self::ClockStep, "clock steps", 2, 800),
+        (Self::Corruption, "rotten bytes", 2, 1500),
+        (Self::JavaRun, "starts of Java", 2, 1000),
+        (Self::PowerCutAtPoint, "power cuts at a moment", 3, 500),
         (Self::Isolation, "leaders cut off", 3, 1200),
-        (Self::Errand, "requests overtaken", 3, 600),
-        (Self::Files, "changes of files", 2, 900),
-        (Self::HandOver, "hand-overs", 3, 600),
+        (Self::StuckRequests, "requests overtaken", 3, 600),
+        (Self::FileReplacement, "changes of files", 2, 900),
+        (Self::LeadershipTransfer, "hand-overs", 3, 600),
         (Self::Reconfig, "changes of the ensemble", 10, 40),
     ];
     /// The number of kinds.
@@ -139,7 +139,7 @@ impl ClusterFaults {
 
     /// Draws a few kinds that are ten times as frequent as otherwise, for one seed in twelve. So
     /// faults meet that seldom do, such as one during the repair of another.
-    pub fn draw_frequent(seed: u64) -> Option<Self> {
+    pub fn draw_high_rate(seed: u64) -> Option<Self> {
         const STEPS: [u64; 5] = [40, 60, 100, 150, 250];
         let mut random = Random::new(seed ^ 0xf4e9_0e47);
         if !random.one_in(12) {
@@ -154,7 +154,7 @@ impl ClusterFaults {
             add(kind, &mut random);
         }
         if random.one_in(2) {
-            add(FaultKind::Files, &mut random);
+            add(FaultKind::FileReplacement, &mut random);
         }
         if random.one_in(5) {
             add(FaultKind::Reconfig, &mut random);
@@ -163,7 +163,7 @@ impl ClusterFaults {
     }
 
     /// Returns the mean number of steps between two faults of a kind.
-    pub fn of(&self, kind: FaultKind) -> u64 {
+    pub fn mean_interval(&self, kind: FaultKind) -> u64 {
         self.0[kind as usize]
     }
 }

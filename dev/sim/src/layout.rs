@@ -31,7 +31,7 @@ pub fn directories(disk: &dyn Disk) -> Directories {
 }
 
 /// Returns the directories that hold the history.
-pub fn of_history(disk: &dyn Disk) -> BTreeSet<PathBuf> {
+pub fn data_directories(disk: &dyn Disk) -> BTreeSet<PathBuf> {
     let directories = directories(disk);
     BTreeSet::from([directories.snapshots(), directories.logs()])
 }
@@ -39,12 +39,12 @@ pub fn of_history(disk: &dyn Disk) -> BTreeSet<PathBuf> {
 /// Returns the path at which the server looks for a file of this name.
 pub fn path_of(disk: &dyn Disk, name: &str) -> PathBuf {
     let directories = directories(disk);
-    let is_of_logs =
+    let is_in_log_directory =
         name.split('.').any(|part| part == "log") || [CLEAN, RESERVE, TORN].contains(&name);
-    if is_of_logs { directories.logs() } else { directories.snapshots() }.join(name)
+    if is_in_log_directory { directories.logs() } else { directories.snapshots() }.join(name)
 }
 
-/// Returns the path of the operator's file `initialize`.
-pub fn initialize(disk: &dyn Disk) -> PathBuf {
+/// Returns the path of the operator's file `initialize_file`.
+pub fn initialize_file(disk: &dyn Disk) -> PathBuf {
     directories(disk).log.join("initialize")
 }

@@ -1,49 +1,49 @@
-//! Servers in one thread: the machines that `server` runs, on disks and clocks that a seed drives.
+//! A deterministic simulator. It runs the state machines of `server` and of the client in one
+//! thread, on simulated disks, networks and clocks.
 //!
-//! - `machine`: what every process is made of: reactors, a tree from files, a snapshot being
-//!   written.
-//! - `process`: one life of a server process, its threads taken apart into steps.
-//! - `client`: a client that keeps writing, and what it was told.
-//! - `hearing`: what it read, and what its watches told it; `model`: the naive tree that it is
-//!   compared with.
-//! - `oracle`: what must be there after every recovery.
-//! - `member`, `config_files`, `cluster_oracle`, `faults`, `cluster`: the same for an ensemble.
-//! - `shrink`: a failing run of it, made as small as it gets.
-//! - `standalone`: the world of one server: who does the next step, and what goes wrong.
+//! - `cluster`, `standalone`: schedule the steps and inject the faults of an ensemble or a single
+//!   server.
+//! - `member`, `process`: the server processes, built from `server_parts` and `reactors`.
+//! - `client`: clients with a random workload. `observations` records their reads and watch events,
+//!   for comparison with the reference tree in `model`.
+//! - `cluster_oracle`, `oracle`: check the invariants of replication and recovery.
+//! - `session_timeouts`, `lease_checker`, `read_your_writes`: check the session guarantees.
+//! - `shrink`: minimises a failing run.
 //!
-//! Nothing here opens a socket or a file, starts a thread, or looks at a clock: one seed, one run.
+//! Nothing here opens a socket or a file, starts a thread, or reads a clock, so the seed determines
+//! the run.
 
 #![forbid(unsafe_code)]
 
-mod ambiguity;
-mod asked;
 mod client;
 mod clock;
 mod cluster;
 mod cluster_oracle;
 mod config_files;
 mod faults;
-mod hearing;
 mod layout;
-mod lifetimes;
-mod machine;
+mod lease_checker;
 mod member;
 mod model;
 mod mutants;
+mod observations;
 mod oracle;
+mod overload;
 mod process;
 mod quorums;
 mod random;
 mod reactors;
+mod read_your_writes;
+mod server_parts;
+mod session_timeouts;
 mod shrink;
 mod standalone;
-mod strain;
-mod told;
+mod torn_checksum;
 mod trace;
 
 pub use cluster::{Cluster, ClusterReport, FaultLog, ReloadCounts, Scaling, Scenario};
 pub use faults::{ClusterFaults, FaultKind};
-pub use model::KeeperCounts;
+pub use model::ClickHouseCounts;
 pub use random::Random;
 pub use shrink::{Failure, shrink};
 pub use standalone::{Faults, Report, Standalone};

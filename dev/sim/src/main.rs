@@ -17,18 +17,22 @@ const USAGE: &str = "oxkeeper-sim [--seeds COUNT] [--from SEED] [--steps STEPS] 
                      NUMBER,...] [--clients COUNT]";
 
 #[derive(Clone)]
-struct Wanted {
+struct Options {
     from: u64,
     seeds: u64,
     steps: usize,
-    without: BTreeSet<usize>,
+    skipped_faults: BTreeSet<usize>,
     clients: usize,
     is_worker: bool,
 }
 
-impl Wanted {
+impl Options {
     fn scenario(&self, seed: u64) -> Scenario {
-        Scenario { without: self.without.clone(), clients: self.clients, ..Scenario::new(seed) }
+        Scenario {
+            skipped_faults: self.skipped_faults.clone(),
+            clients: self.clients,
+            ..Scenario::new(seed)
+        }
     }
 
     /// Returns the arguments that repeat a scenario.
@@ -45,43 +49,44 @@ impl Wanted {
             "--clients".to_owned(),
             scenario.clients.to_string(),
         ]);
-        if !scenario.without.is_empty() {
-            let numbers: Vec<String> = scenario.without.iter().map(usize::to_string).collect();
+        if !scenario.skipped_faults.is_empty() {
+            let numbers: Vec<String> =
+                scenario.skipped_faults.iter().map(usize::to_string).collect();
             arguments.extend(["--without".to_owned(), numbers.join(",")]);
         }
         arguments
     }
 }
 
-fn wanted(arguments: impl Iterator<Item = String>) -> Option<Wanted> {
-    let mut wanted = Wanted {
+fn parse_options(arguments: impl Iterator<Item = String>) -> Option<Options> {
+    let mut options = Options {
         from: 1,
         seeds: 1000,
         steps: STEPS,
-        without: BTreeSet::new(),
+        skipped_faults: BTreeSet::new(),
         clients: Scenario::new(0).clients,
         is_worker: false,
     };
     let mut arguments = arguments;
     while let Some(argument) = arguments.next() {
         if argument == "--worker" {
-            wanted.is_worker = true;
+            options.is_worker = true;
             continue;
         }
         let value = arguments.next()?;
         match argument.as_str() {
-            "--seeds" => wanted.seeds = value.parse().ok()?,
-            "--from" => wanted.from = value.parse().ok()?,
-            "--steps" => wanted.steps = value.parse().ok()?,
-            "--clients" => wanted.clients = value.parse().ok()?,
+            "--seeds" => options.seeds = value.parse().ok()?,
+            "--from" => options.from = value.parse().ok()?,
+            "--steps" => options.steps = value.parse().ok()?,
+            "--clients" => options.clients = value.parse().ok()?,
             "--without" => {
-                wanted.without =
+                options.skipped_faults =
                     value.split(',').map(|number| number.parse().ok()).collect::<Option<_>>()?
             }
             _ => return None,
         }
     }
-    Some(wanted)
+    Some(options)
 }
 
 /// The report of a worker, one item a line: `row <name> <number>`, `stuck <seed>`,
@@ -90,7 +95,7 @@ fn wanted(arguments: impl Iterator<Item = String>) -> Option<Wanted> {
 #[derive(Default)]
 struct WorkerReport {
     rows: Vec<(String, u64)>,
-    stuck: Vec<String>,
+    stuck_seeds: Vec<String>,
     trace: u64,
     failed_seed: Option<u64>,
     failure: Option<Failure>,
@@ -105,7 +110,7 @@ impl WorkerReport {
                 ["row", name, number] => {
                     report.rows.push((name.to_owned(), number.parse().unwrap_or(0)))
                 }
-                ["stuck", seed] => report.stuck.push(seed.to_owned()),
+                ["stuck", seed] => report.stuck_seeds.push(seed.to_owned()),
                 ["trace", number] => report.trace = number.parse().unwrap_or(0),
                 ["seed", number] => report.failed_seed = number.parse().ok(),
                 ["fault", number, text] => {
@@ -126,20 +131,20 @@ impl WorkerReport {
                 None => self.rows.push((name.clone(), *number)),
             }
         }
-        self.stuck.extend_from_slice(&other.stuck);
+        self.stuck_seeds.extend_from_slice(&other.stuck_seeds);
         self.trace = self.trace.rotate_left(7) ^ other.trace;
     }
 }
 
 /// Makes the runs, as a worker.
-fn work(wanted: &Wanted) {
+fn run_seeds(options: &Options) {
     let progress: Arc<Mutex<(u64, ClusterReport)>> = Arc::default();
     let faults: FaultLog = Arc::default();
-    let (of_hook, faults_of_hook) = (progress.clone(), faults.clone());
-    let usual = std::panic::take_hook();
+    let (hook_progress, hook_faults) = (progress.clone(), faults.clone());
+    let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         // Only the first panic counts, and nothing here may panic again.
-        if let (Ok(mut progress), Ok(faults)) = (of_hook.lock(), faults_of_hook.lock()) {
+        if let (Ok(mut progress), Ok(faults)) = (hook_progress.lock(), hook_faults.lock()) {
             let payload = panic.payload();
             let text = payload
                 .downcast_ref::<String>()
@@ -154,12 +159,14 @@ fn work(wanted: &Wanted) {
             );
             println!("seed\t{}", progress.0);
         }
-        usual(panic);
+        default_hook(panic);
     }));
-    for seed in wanted.from..wanted.from + wanted.seeds {
+    for seed in options.from..options.from + options.seeds {
         progress.lock().expect("no holder panics").0 = seed;
         faults.lock().expect("no holder panics").clear();
-        let report = Cluster::of(wanted.scenario(seed)).with_fault_log(&faults).run(wanted.steps);
+        let report = Cluster::from_scenario(options.scenario(seed))
+            .with_fault_log(&faults)
+            .run(options.steps);
         progress.lock().expect("no holder panics").1 += report;
     }
     print_progress(&progress.lock().expect("no holder panics").1);
@@ -167,7 +174,7 @@ fn work(wanted: &Wanted) {
 
 fn print_progress(report: &ClusterReport) {
     report.rows().iter().for_each(|(name, number)| println!("row\t{name}\t{number}"));
-    report.stuck.iter().for_each(|seed| println!("stuck\t{seed}"));
+    report.stuck_seeds.iter().for_each(|seed| println!("stuck\t{seed}"));
     println!("trace\t{}", report.trace);
 }
 
@@ -189,25 +196,26 @@ fn run_worker(arguments: &[String]) -> std::io::Result<WorkerReport> {
 }
 
 fn report_failure(
-    wanted: &Wanted,
+    options: &Options,
     seed: u64,
     failure: Failure,
     commit: &str,
 ) -> std::io::Result<()> {
     println!("seed {seed} fails on commit {commit}: {}", failure.violation);
-    println!("  oxkeeper-sim {}", wanted.arguments(&wanted.scenario(seed)).join(" "));
+    println!("  oxkeeper-sim {}", options.arguments(&options.scenario(seed)).join(" "));
     let all = failure.faults.len();
-    let mut broken = None;
-    let (scenario, failure) = shrink(wanted.scenario(seed), failure, |scenario| {
-        match run_worker(&wanted.arguments(scenario)) {
-            Ok(report) => report.failure,
-            Err(error) => {
-                broken = Some(error);
-                None
+    let mut worker_error = None;
+    let (scenario, failure) =
+        shrink(options.scenario(seed), failure, |scenario| {
+            match run_worker(&options.arguments(scenario)) {
+                Ok(report) => report.failure,
+                Err(error) => {
+                    worker_error = Some(error);
+                    None
+                }
             }
-        }
-    });
-    if let Some(error) = broken {
+        });
+    if let Some(error) = worker_error {
         return Err(error);
     }
     println!(
@@ -217,23 +225,23 @@ fn report_failure(
         failure.violation
     );
     failure.faults.iter().for_each(|(_, fault)| println!("  {fault}"));
-    println!("  oxkeeper-sim {}", wanted.arguments(&scenario).join(" "));
+    println!("  oxkeeper-sim {}", options.arguments(&scenario).join(" "));
     Ok(())
 }
 
-fn supervise(wanted: &Wanted) -> std::io::Result<bool> {
-    let begun = Instant::now();
+fn supervise(options: &Options) -> std::io::Result<bool> {
+    let started = Instant::now();
     let commit = Command::new("git").args(["rev-parse", "--short", "HEAD"]).output();
     let commit = commit.map_or_else(
         |_| "unknown".to_owned(),
         |output| String::from_utf8_lossy(&output.stdout).trim().to_owned(),
     );
-    let end = wanted.from + wanted.seeds;
-    let (mut sum, mut from, mut failures) = (WorkerReport::default(), wanted.from, 0);
+    let end = options.from + options.seeds;
+    let (mut sum, mut from, mut failures) = (WorkerReport::default(), options.from, 0);
     let mut elapsed = std::time::Duration::ZERO;
     while from < end {
         let at = Instant::now();
-        let range = Wanted { from, seeds: end - from, ..wanted.clone() };
+        let range = Options { from, seeds: end - from, ..options.clone() };
         let mut arguments = range.arguments(&range.scenario(from));
         arguments[3] = range.seeds.to_string();
         let report = run_worker(&arguments)?;
@@ -241,19 +249,19 @@ fn supervise(wanted: &Wanted) -> std::io::Result<bool> {
         sum.add(&report);
         let (Some(seed), Some(failure)) = (report.failed_seed, report.failure) else { break };
         failures += 1;
-        report_failure(wanted, seed, failure, &commit)?;
+        report_failure(options, seed, failure, &commit)?;
         from = seed + 1;
     }
     println!("commit                                   {commit}");
     println!(
         "seeds                                    {}..{end} of {} steps",
-        wanted.from, wanted.steps
+        options.from, options.steps
     );
     println!("violations                               {failures}");
     println!(
         "cost of a seed                           {:.1} ms ({:.0} s in all)",
-        elapsed.as_secs_f64() * 1000.0 / wanted.seeds.max(1) as f64,
-        begun.elapsed().as_secs_f64()
+        elapsed.as_secs_f64() * 1000.0 / options.seeds.max(1) as f64,
+        started.elapsed().as_secs_f64()
     );
     for (name, number) in &sum.rows {
         match name.as_str() {
@@ -264,8 +272,8 @@ fn supervise(wanted: &Wanted) -> std::io::Result<bool> {
             _ => println!("{name:<40} {number}"),
         }
     }
-    if !sum.stuck.is_empty() {
-        println!("seeds stuck in a change                  {}", sum.stuck.join(" "));
+    if !sum.stuck_seeds.is_empty() {
+        println!("seeds stuck in a change                  {}", sum.stuck_seeds.join(" "));
     }
     println!("trace                                    {:016x}", sum.trace);
     Ok(failures == 0)
@@ -273,15 +281,15 @@ fn supervise(wanted: &Wanted) -> std::io::Result<bool> {
 
 fn main() -> ExitCode {
     oxkeeper_tree::compare_plans();
-    let Some(wanted) = wanted(std::env::args().skip(1)) else {
+    let Some(options) = parse_options(std::env::args().skip(1)) else {
         eprintln!("usage: {USAGE}");
         return ExitCode::from(2);
     };
-    if wanted.is_worker {
-        work(&wanted);
+    if options.is_worker {
+        run_seeds(&options);
         return ExitCode::SUCCESS;
     }
-    match supervise(&wanted) {
+    match supervise(&options) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {

@@ -1,17 +1,17 @@
 //! The process of a member: `Core`, `Front`s, tree and ledger, connected as in `server`, with the
-//! work of its threads split into steps that the world calls in any order.
+//! work of its threads split into steps that the simulator calls in any order.
 
 mod repair;
 
 use crate::config_files::ConfigFiles;
-use crate::machine::{
-    self, Death, Entry, MAX_LENGTH, PRE_ALLOC_BYTES, Snapshotting, Start, core_options, schemes,
-    tree_options,
-};
 use crate::mutants;
+use crate::overload::Overload;
 use crate::random::Random;
-use crate::reactors::{Reactors, Seen};
-use crate::strain::Strain;
+use crate::reactors::{ConnectionEvent, Reactors};
+use crate::server_parts::{
+    self, Entry, ExitReason, MAX_LENGTH, PRE_ALLOC_BYTES, Recovery, SnapshotTask, core_options,
+    schemes, tree_options,
+};
 use crate::trace::trace;
 use bytes::Bytes;
 use oxkeeper_auth::Schemes;
@@ -35,7 +35,7 @@ use oxkeeper_zab::{
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-const REMEMBERED_EACH_MS: u64 = 10_000;
+const RECORD_INTERVAL_MS: u64 = 10_000;
 
 /// The options that all members share.
 #[derive(Clone, Debug)]
@@ -69,12 +69,12 @@ pub struct MemberOptions {
     pub clickhouse_enabled: bool,
     /// How much the core does at a time.
     pub slices: Slices,
-    /// The seed of its [`Strain`], if it has one.
-    pub strain: Option<u64>,
+    /// The seed of its [`Overload`], if it has one.
+    pub overload: Option<u64>,
 }
 
 impl MemberOptions {
-    fn of_peer(&self, sid: Sid) -> PeerOptions {
+    fn peer_options(&self, sid: Sid) -> PeerOptions {
         PeerOptions {
             tick_ms: self.tick_ms,
             init_limit: self.init_limit,
@@ -146,7 +146,7 @@ pub struct Serving {
     /// The last zxid of the tree, and its digest.
     pub last: Zxid,
     pub digest: u64,
-    /// The configuration in force.
+    /// The active configuration.
     pub config: Config,
 }
 
@@ -162,42 +162,42 @@ pub struct Member {
     commits: Vec<Commit>,
     /// Whether the core waits for the last applied zxid.
     catches_up: bool,
-    snapshot: Option<Snapshotting>,
+    snapshot: Option<SnapshotTask>,
     /// Containers and TTL nodes that are due.
     due: Vec<String>,
     shrinking: Shrinking,
     received: Option<Received>,
     /// The epoch in LEADERINFO.
     proposed_epoch: i64,
-    /// Whether the log was truncated in this life.
-    pub was_cut: bool,
+    /// Whether the log was truncated since the process started.
+    pub was_truncated: bool,
     files: ConfigFiles,
-    /// The configuration in force, and the last proposed one.
+    /// The active configuration, and the last proposed one.
     members: Config,
     last_seen: Option<Config>,
     reconfig_enabled: bool,
     /// What the member is doing, for the statistics of power cuts.
-    pub moment: &'static str,
+    pub phase: &'static str,
     pub events: Vec<Event>,
-    /// Steps for the world to carry out.
+    /// Steps for the simulator to execute.
     pub peer_steps: Vec<PeerStep>,
     pub is_serving: bool,
     /// The base of its lease at the last tick. The core notices a lost quorum only by these.
     pub ticked_base_ms: u64,
     /// Whether clients that were here before are still connected, with or without a leader.
     pub keeps_clients: bool,
-    /// The number of snapshots finished in this life.
+    /// The number of snapshots finished since the process started.
     pub snapshots: usize,
     pub repairs: repair::Repairs,
     /// When it records the last committed transaction again.
-    remembers_at_ms: u64,
+    next_record_ms: u64,
 }
 
 impl Member {
     /// Starts a member like the server, in the ensemble that its configuration files name.
     ///
-    /// `was_more`: `db.autocreate` is off, so that an empty directory counts as a lost one.
-    /// `handed`: what the process before a reload has left.
+    /// `disables_autocreate`: `db.autocreate` is off, so that an empty directory counts as a lost
+    /// one. `handoff`: what the process before a reload has left.
     ///
     /// # Errors
     /// What ends the server.
@@ -207,33 +207,33 @@ impl Member {
         options: &MemberOptions,
         now: Now,
         seed: u64,
-        was_more: bool,
-        handed: Option<&State>,
-    ) -> Result<(Self, Start), Death> {
+        disables_autocreate: bool,
+        handoff: Option<&State>,
+    ) -> Result<(Self, Recovery), ExitReason> {
         let (mut files, mut known) = ConfigFiles::read(disk, sid, options.auto_reconfig);
-        let (store, mut tree, mut begun) = machine::open_to(
+        let (store, mut tree, mut recovery) = server_parts::open_until(
             disk,
-            &OpenOptions { autocreate_database: !was_more, ..OpenOptions::default() },
-            handed.and_then(State::applied).map(|at| Stop { at, may_have_tail: true }),
+            &OpenOptions { autocreate_database: !disables_autocreate, ..OpenOptions::default() },
+            handoff.and_then(State::applied).map(|at| Stop { at, may_have_tail: true }),
         )?;
-        let start = |error: &dyn std::fmt::Display| Death::Start(error.to_string());
-        let mut durable = oxkeeper_ledger::claims(&store, sid, false).map_err(|damaged| {
-            match damaged.to_string() {
+        let start = |error: &dyn std::fmt::Display| ExitReason::Recovery(error.to_string());
+        let mut durable = oxkeeper_ledger::claims(&store, sid, false).map_err(|corruption| {
+            match corruption.to_string() {
                 // A start may have to write.
                 reason if reason.contains("injected") || reason.contains("cannot be written") => {
-                    Death::Start(reason)
+                    ExitReason::Recovery(reason)
                 }
-                reason => Death::Corrupt(reason),
+                reason => ExitReason::Corrupt(reason),
             }
         })?;
-        if !begun.is_right {
+        if !recovery.digest_matches {
             durable.distrust_tree();
         }
-        let is_whole = begun.mismatches == 0 && !begun.has_orphans;
+        let is_whole = recovery.mismatches == 0 && !recovery.has_orphans;
         assert!(
             is_whole || durable.standing == Standing::Gap,
             "{} digests disagree",
-            begun.mismatches
+            recovery.mismatches
         );
         if options.reconfig_enabled {
             last_seen(sid, &mut known, &tree, durable.current);
@@ -246,7 +246,7 @@ impl Member {
             seed,
             last_seen: last_seen.clone().map(Box::new),
             listed_voters: options.auto_reconfig.then(|| files.listed.voters().collect()),
-            ..options.of_peer(sid)
+            ..options.peer_options(sid)
         };
         let peer = Peer::member(peer_options, config.clone(), durable, now.mono_ms);
         files.disk = store.data_directories().clone();
@@ -274,15 +274,15 @@ impl Member {
             &core_options,
             true,
             options.outstanding_limit,
-            options.strain.map(Strain::new),
+            options.overload.map(Overload::new),
         );
         reactors.set_lease(peer.leases());
         let mut core = Core::member(core_options, schemes.clone(), peer, &tree, now);
         reactors.set_dialect(&mut core, options.clickhouse_enabled);
         core.keep_clients(now, options.keep_clients_ms);
         core.set_slices(options.slices);
-        if let Some(state) = handed {
-            begun.adopted = reactors.adopt(now, &tree, &mut core, state, begun.tail.clone());
+        if let Some(state) = handoff {
+            recovery.adopted = reactors.adopt(now, &tree, &mut core, state, recovery.tail.clone());
         }
         let mut member = Self {
             reactors,
@@ -299,12 +299,12 @@ impl Member {
             shrinking: Shrinking::FIRST,
             received: None,
             proposed_epoch: 0,
-            was_cut: false,
+            was_truncated: false,
             files,
             members: config,
             last_seen,
             reconfig_enabled: options.reconfig_enabled,
-            moment: "looking",
+            phase: "looking",
             events: Vec::new(),
             peer_steps: Vec::new(),
             is_serving: false,
@@ -312,10 +312,10 @@ impl Member {
             keeps_clients: false,
             snapshots: 0,
             repairs: repair::Repairs::default(),
-            remembers_at_ms: now.mono_ms + REMEMBERED_EACH_MS,
+            next_record_ms: now.mono_ms + RECORD_INTERVAL_MS,
         };
         member.handle(now, Vec::new());
-        Ok((member, begun))
+        Ok((member, recovery))
     }
 
     /// The committed tree.
@@ -324,7 +324,7 @@ impl Member {
     }
 
     /// The sessions in the tree that are not about to end, with their timeouts.
-    pub fn living(&self) -> impl Iterator<Item = (SessionId, i32)> {
+    pub fn live_sessions(&self) -> impl Iterator<Item = (SessionId, i32)> {
         let longest_ms = |session, logged_ms: i32| {
             self.core
                 .sessions()
@@ -363,7 +363,7 @@ impl Member {
     }
 
     /// Returns whether it knows the address of another server.
-    pub fn knows(&self, sid: Sid) -> bool {
+    pub fn knows_address(&self, sid: Sid) -> bool {
         let seen = self.last_seen.as_ref().is_some_and(|seen| {
             seen.version > self.members.version && seen.members.contains_key(&sid)
         });
@@ -376,12 +376,12 @@ impl Member {
     }
 
     /// Returns whether the log thread is about to change files.
-    pub fn is_before_step(&self) -> bool {
+    pub fn is_disk_step_next(&self) -> bool {
         matches!(self.work.front(), Some(Work::Step(step)) if !matches!(step, DiskStep::Barrier(_) | DiskStep::Resume))
     }
 
     /// Returns whether the log thread is about to truncate the log.
-    pub fn is_before_cut(&self) -> bool {
+    pub fn is_truncation_next(&self) -> bool {
         matches!(self.work.front(), Some(Work::Step(DiskStep::Truncate(_))))
     }
 
@@ -411,21 +411,21 @@ impl Member {
     }
 
     /// Ends a connection.
-    pub fn hang_up(&mut self, now: Now, front: usize, slot: u32) {
-        let inputs = self.reactors.hang_up(front, slot);
+    pub fn close_connection(&mut self, now: Now, front: usize, slot: u32) {
+        let inputs = self.reactors.close_connection(front, slot);
         self.handle(now, inputs);
     }
 
     /// Reads a frame of a client.
-    pub fn frame(&mut self, now: Now, front: usize, slot: u32, bytes: &[u8]) -> Flow {
-        let (flow, inputs) = self.reactors.frame(now, &self.tree, front, slot, bytes);
+    pub fn read_frame(&mut self, now: Now, front: usize, slot: u32, bytes: &[u8]) -> Flow {
+        let (flow, inputs) = self.reactors.read_frame(now, &self.tree, front, slot, bytes);
         self.handle(now, inputs);
         flow
     }
 
     /// Notes that bytes have come in on a connection that is not read.
-    pub fn heard(&mut self, now: Now, front: usize, slot: u32) {
-        let inputs = self.reactors.heard(now, front, slot);
+    pub fn note_unread_bytes(&mut self, now: Now, front: usize, slot: u32) {
+        let inputs = self.reactors.note_unread_bytes(now, front, slot);
         self.handle(now, inputs);
     }
 
@@ -439,15 +439,15 @@ impl Member {
         self.reactors.is_waiting(front, slot)
     }
 
-    /// Connections that were kept when a role has ended, and requests that were handed on to
+    /// Connections that were kept when a role has ended, and requests that were resubmitted to
     /// another leader.
-    pub fn kept_and_handed_on(&self) -> (u64, u64) {
+    pub fn kept_and_resubmitted(&self) -> (u64, u64) {
         let counts = self.core.counts();
         (counts.kept, counts.handed_on)
     }
 
     /// Inputs of clients that have waited for their turn.
-    pub fn delayed(&self) -> u64 {
+    pub fn delayed_requests(&self) -> u64 {
         self.core.counts().delayed
     }
 
@@ -463,7 +463,7 @@ impl Member {
     }
 
     /// Lets the fronts read the lease if that is due, as reactors do before they send.
-    pub fn watch_lease(&mut self, now: Now) {
+    pub fn poll_lease(&mut self, now: Now) {
         for front in 0..self.reactors.count() {
             if self.reactors.is_due(now, front) {
                 self.drain(now, front);
@@ -480,8 +480,8 @@ impl Member {
     }
 
     /// Takes what a reactor has for its clients.
-    pub fn take_seen(&mut self, now: Now, front: usize) -> Vec<Seen> {
-        let mut seen = self.reactors.take_seen(now, front);
+    pub fn take_events(&mut self, now: Now, front: usize) -> Vec<ConnectionEvent> {
+        let mut seen = self.reactors.take_events(now, front);
         let touches = self.reactors.take_inputs(front);
         if !touches.is_empty() {
             self.handle(now, touches);
@@ -496,10 +496,10 @@ impl Member {
             self.ticked_base_ms = self.peer().lease_base_ms();
             self.handle(now, vec![Input::Tick]);
         }
-        if now.mono_ms >= self.remembers_at_ms {
-            self.remembers_at_ms = now.mono_ms + REMEMBERED_EACH_MS;
+        if now.mono_ms >= self.next_record_ms {
+            self.next_record_ms = now.mono_ms + RECORD_INTERVAL_MS;
             self.repair_files();
-            self.remember();
+            self.record_last_commit();
         }
     }
 
@@ -509,12 +509,12 @@ impl Member {
         self.handle(now, vec![Input::SnapshotReceived { link }]);
     }
 
-    /// Gives inputs to the core and carries out its outputs.
+    /// Gives inputs to the core and executes its outputs.
     pub fn handle(&mut self, now: Now, inputs: Vec<Input>) {
         let mut inputs = VecDeque::from(inputs);
         loop {
             for input in inputs.drain(..) {
-                self.note_moment(&input);
+                self.note_phase(&input);
                 if let Input::ReopenSession { session, timeout_ms, .. } = &input {
                     self.events.push(Event::Resumed(*session, *timeout_ms));
                 }
@@ -529,9 +529,9 @@ impl Member {
         }
     }
 
-    fn note_moment(&mut self, input: &Input) {
+    fn note_phase(&mut self, input: &Input) {
         if self.core.peer().role() == Role::Looking {
-            self.moment = "looking";
+            self.phase = "looking";
         }
         if let Input::Packet { packet, .. } = input
             && matches!(self.core.peer().role(), Role::Following | Role::Observing)
@@ -541,14 +541,14 @@ impl Member {
             }
             match packet.kind {
                 PacketKind::LEADERINFO => {
-                    self.moment = "LEADERINFO";
+                    self.phase = "LEADERINFO";
                     self.proposed_epoch = i64::from(packet.zxid.epoch());
                 }
-                PacketKind::DIFF => self.moment = "DIFF",
-                PacketKind::TRUNC => (self.moment, self.was_cut) = ("TRUNC", true),
-                PacketKind::SNAP => self.moment = "SNAP",
-                PacketKind::NEWLEADER => self.moment = "NEWLEADER",
-                PacketKind::UPTODATE => self.moment = "following",
+                PacketKind::DIFF => self.phase = "DIFF",
+                PacketKind::TRUNC => (self.phase, self.was_truncated) = ("TRUNC", true),
+                PacketKind::SNAP => self.phase = "SNAP",
+                PacketKind::NEWLEADER => self.phase = "NEWLEADER",
+                PacketKind::UPTODATE => self.phase = "following",
                 _ => {}
             }
         }
@@ -583,8 +583,8 @@ impl Member {
     /// Lets the log thread work: a batch of appends up to the next step, or a step.
     ///
     /// # Errors
-    /// The reason why the process ends.
-    pub fn log(&mut self, now: Now) -> Result<(), Death> {
+    /// The reason why the process exits.
+    pub fn run_log_thread(&mut self, now: Now) -> Result<(), ExitReason> {
         if mutants::is_log_idle(&self.work, self.is_serving) {
             return Ok(());
         }
@@ -613,7 +613,7 @@ impl Member {
         }
     }
 
-    fn write(&mut self, now: Now, entries: Vec<Entry>) -> Result<(), Death> {
+    fn write(&mut self, now: Now, entries: Vec<Entry>) -> Result<(), ExitReason> {
         let appended = match self.repairs.holds_writes {
             true => Err(AppendError::NoFile(String::new())),
             false => self.ledger.append(&entries),
@@ -628,9 +628,9 @@ impl Member {
                     .for_each(|entry| self.work.push_front(Work::Append(entry)));
                 return Ok(());
             }
-            Err(AppendError::Fatal(reason)) => return Err(Death::Log(reason)),
+            Err(AppendError::Fatal(reason)) => return Err(ExitReason::Log(reason)),
         }
-        let synced = self.ledger.sync().map_err(|error| Death::Log(error.reason))?;
+        let synced = self.ledger.sync().map_err(|error| ExitReason::Log(error.reason))?;
         let through = synced.through.expect("something was appended");
         debug_assert_eq!(Some(through), entries.last().map(|entry| entry.zxid));
         if !self.ledger.is_staging() {
@@ -646,7 +646,7 @@ impl Member {
         Ok(())
     }
 
-    fn step(&mut self, now: Now, step: DiskStep) -> Result<(), Death> {
+    fn step(&mut self, now: Now, step: DiskStep) -> Result<(), ExitReason> {
         if let DiskStep::Barrier(step) = step {
             self.handle(now, vec![Input::Done { step }]);
             return Ok(());
@@ -661,8 +661,8 @@ impl Member {
         }
         let received =
             if matches!(step, DiskStep::InstallSnapshot(_)) { self.received.take() } else { None };
-        // Behind a refused truncation nothing is carried out until the core resumes.
-        let is_passed_over = self.ledger.is_refusing();
+        // Behind a refused truncation nothing is executed until the core resumes.
+        let is_skipped = self.ledger.is_refusing();
         match self.ledger.step(step, received, self.tree.last_zxid()) {
             Ok(StepOutcome::Unchanged) => {}
             Ok(StepOutcome::Replaced(_)) if mutants::keeps_tree(step) => {}
@@ -687,10 +687,10 @@ impl Member {
                 self.handle(now, vec![Input::DiskBlocked]);
                 return Ok(());
             }
-            Ok(StepOutcome::SnapshotRefused(reason)) => return Err(Death::Log(reason)),
-            Err(error) => return Err(Death::Log(error.reason)),
+            Ok(StepOutcome::SnapshotRefused(reason)) => return Err(ExitReason::Log(reason)),
+            Err(error) => return Err(ExitReason::Log(error.reason)),
         }
-        if matches!(step, DiskStep::CommitEpoch(_)) && !is_passed_over {
+        if matches!(step, DiskStep::CommitEpoch(_)) && !is_skipped {
             self.events.push(Event::EpochDurable);
         }
         Ok(())
@@ -699,24 +699,24 @@ impl Member {
     /// Does one step of a snapshot: begins it, writes a piece, or finishes it.
     ///
     /// # Errors
-    /// The reason why the process ends. A failed snapshot is none.
-    pub fn snapshot(&mut self, random: &mut Random) -> Result<(), Death> {
+    /// The reason why the process exits. A failed snapshot is none.
+    pub fn step_snapshot(&mut self, random: &mut Random) -> Result<(), ExitReason> {
         let Some(current) = &mut self.snapshot else {
             // A member that does not serve may have uncommitted transactions in its tree.
             if !self.is_serving {
                 return Ok(());
             }
-            self.ledger.log().roll_if_possible().map_err(|error| Death::Log(error.0))?;
+            self.ledger.log().roll_if_possible().map_err(|error| ExitReason::Log(error.0))?;
             let store = self.store.lock().expect("one thread");
-            self.snapshot = Some(Snapshotting::begin(&mut self.tree, &store, random));
+            self.snapshot = Some(SnapshotTask::begin(&mut self.tree, &store, random));
             return Ok(());
         };
-        if current.piece(&self.tree) {
+        if current.write_chunk(&self.tree) {
             let mut store = self.store.lock().expect("one thread");
             let finished =
                 self.snapshot.take().expect("checked").finish(&mut self.tree, &mut store);
             drop(store);
-            self.remember();
+            self.record_last_commit();
             self.snapshots += usize::from(finished);
         }
         Ok(())
@@ -751,7 +751,7 @@ impl Member {
     }
 
     /// Records the last committed transaction. Returns whether there was space for it.
-    pub fn remember(&self) -> bool {
+    pub fn record_last_commit(&self) -> bool {
         let Some((committed, begins)) = self.core.peer().to_remember() else { return false };
         let store = self.lock();
         let lost_log = store.lost_log().unwrap_or_default();
@@ -822,10 +822,10 @@ impl Effects for Member {
         // Everything that was committed before must be in the tree before a client is served.
         self.apply_commits();
         if self.is_serving {
-            self.remembers_at_ms = 0;
+            self.next_record_ms = 0;
             let peer = self.core.peer();
             if peer.role() == Role::Leading {
-                self.moment = "leading";
+                self.phase = "leading";
             }
             let (role, epoch, config) = (peer.role(), peer.epoch(), peer.config().clone());
             let serving = Serving {

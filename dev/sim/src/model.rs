@@ -1,13 +1,13 @@
 //! A second, naive tree that shares no code with `crates/tree`. The committed transactions are
-//! replayed on it in the order of their zxids, and what clients have read and heard must agree with
+//! replayed on it in the order of their zxids, and what clients have observed must agree with
 //! it.
 
 mod clickhouse;
 
-pub use clickhouse::KeeperCounts;
+pub use clickhouse::ClickHouseCounts;
 
 use crate::client::clickhouse::{Exchange, op};
-use crate::hearing::{Acl, Answer, Hearing, Read, Stretch, Table, Watch};
+use crate::observations::{Acl, Answer, Observations, PersistentWatch, Read, Watch, WatchKind};
 use crate::trace::trace;
 use bytes::Bytes;
 use oxkeeper_proto::EventType;
@@ -18,7 +18,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The server itself writes below this path.
-const OWN: &str = "/zookeeper";
+const SYSTEM_ROOT: &str = "/zookeeper";
 
 struct Node {
     data: Option<Vec<u8>>,
@@ -30,11 +30,11 @@ struct Node {
 /// Whether the leader removes a znode by itself, which no Stat shows.
 #[derive(Clone, Copy, Debug)]
 enum Kind {
-    Stays,
+    Regular,
     /// When it has had children and has none.
     Container,
     /// When it has no children and was not set for more milliseconds.
-    Outlived(i64),
+    Ttl(i64),
 }
 
 /// A change that watches report.
@@ -51,7 +51,7 @@ pub struct Model {
     sessions: BTreeMap<i64, i32>,
     changes: Vec<Change>,
     /// The cases of ClickHouse Keeper's dialect that were checked.
-    pub keeper: KeeperCounts,
+    pub clickhouse_cases: ClickHouseCounts,
 }
 
 impl Model {
@@ -59,13 +59,16 @@ impl Model {
     ///
     /// # Panics
     /// When a client has read something else.
-    pub fn replay<'a>(txns: impl Iterator<Item = (i64, &'a Bytes)>, heard: &[&Hearing]) -> Self {
+    pub fn replay<'a>(
+        txns: impl Iterator<Item = (i64, &'a Bytes)>,
+        clients: &[&Observations],
+    ) -> Self {
         let mut model = Self::default();
         let mut reads: Vec<(usize, &Read)> =
-            heard.iter().flat_map(|h| h.reads.iter().map(|read| (h.client, read))).collect();
+            clients.iter().flat_map(|h| h.reads.iter().map(|read| (h.client, read))).collect();
         reads.sort_by_key(|(_, read)| read.zxid);
         let mut reads = reads.into_iter().peekable();
-        let mut exchanges: Vec<&Exchange> = heard.iter().flat_map(|h| &h.exchanges).collect();
+        let mut exchanges: Vec<&Exchange> = clients.iter().flat_map(|h| &h.exchanges).collect();
         // A write comes before the reads that show it.
         exchanges.sort_by_key(|exchange| (exchange.zxid, op::is_read(exchange.op)));
         let mut exchanges = exchanges.into_iter().peekable();
@@ -85,12 +88,14 @@ impl Model {
         }
         exchanges.for_each(|read| model.check_keeper_read(read));
         reads.for_each(|(client, read)| model.check_read(client, read));
-        for hearing in heard {
-            hearing.watches.iter().for_each(|watch| model.check_watch(hearing.client, watch));
-            hearing
-                .stretches
+        for observations in clients {
+            observations
+                .watches
                 .iter()
-                .for_each(|stretch| model.check_stretch(hearing.client, stretch));
+                .for_each(|watch| model.check_watch(observations.client, watch));
+            observations.persistent_watches.iter().for_each(|persistent| {
+                model.check_persistent_watch(observations.client, persistent)
+            });
         }
         model
     }
@@ -135,15 +140,15 @@ impl Model {
             }
             Txn::CreateTtl(t) => {
                 self.create(text(&t.path), new_node(t.data, &t.acl, 0, zxid, time)).kind =
-                    Kind::Outlived(t.ttl);
+                    Kind::Ttl(t.ttl);
             }
             Txn::DeleteContainer(t) => {
                 let path = text(&t.path);
                 let Node { stat, kind, .. } = &self.nodes[path];
                 let is_due = match kind {
-                    Kind::Stays => false,
+                    Kind::Regular => false,
                     Kind::Container => stat.cversion > 0,
-                    Kind::Outlived(ttl_ms) => time - stat.mtime > *ttl_ms,
+                    Kind::Ttl(ttl_ms) => time - stat.mtime > *ttl_ms,
                 };
                 assert!(
                     is_due,
@@ -253,9 +258,9 @@ impl Model {
     fn due<'a>(&'a self, watch: &'a Watch) -> impl Iterator<Item = i64> + 'a {
         let is_due = |change: &&Change| {
             let is_children = change.kind == EventType::NodeChildrenChanged;
-            let is_kind = match watch.table {
-                Table::Node | Table::Exist => !is_children,
-                Table::Child => is_children || change.kind == EventType::NodeDeleted,
+            let is_kind = match watch.watch_kind {
+                WatchKind::Node | WatchKind::Exist => !is_children,
+                WatchKind::Child => is_children || change.kind == EventType::NodeDeleted,
             };
             is_kind && change.path == watch.path
         };
@@ -263,9 +268,9 @@ impl Model {
     }
 
     fn check_watch(&self, client: usize, watch: &Watch) {
-        match (watch.since, watch.event) {
-            (Some(since), Some(event)) if event >= 0 => {
-                let first = self.due(watch).find(|zxid| *zxid > since);
+        match (watch.since_zxid, watch.event) {
+            (Some(since_zxid), Some(event)) if event >= 0 => {
+                let first = self.due(watch).find(|zxid| *zxid > since_zxid);
                 assert_eq!(first, Some(event), "client {client}: when {watch:?} is due");
             }
             (None, Some(event)) if event >= 0 => {
@@ -274,14 +279,15 @@ impl Model {
                     "client {client}: {watch:?} is not due"
                 )
             }
-            (Some(since), event) => {
-                let missed = self.due(watch).find(|zxid| *zxid > since && *zxid <= watch.until);
+            (Some(since_zxid), event) => {
+                let missed =
+                    self.due(watch).find(|zxid| *zxid > since_zxid && *zxid <= watch.until_zxid);
                 assert_eq!(
                     missed, None,
                     "client {client}: {watch:?} has no event before something later"
                 );
                 // Events that a new connection has missed come without a zxid.
-                let is_due = event.is_none() || self.due(watch).any(|zxid| zxid > watch.until);
+                let is_due = event.is_none() || self.due(watch).any(|zxid| zxid > watch.until_zxid);
                 assert!(is_due, "client {client}: {watch:?} is not due");
             }
             (None, _) => {}
@@ -289,19 +295,19 @@ impl Model {
     }
 
     /// Checks that a persistent watch reports every change between two answers, and nothing else.
-    fn check_stretch(&self, client: usize, stretch: &Stretch) {
-        let Some(since) = stretch.since else { return };
+    fn check_persistent_watch(&self, client: usize, persistent: &PersistentWatch) {
+        let Some(since_zxid) = persistent.since_zxid else { return };
         let is_reported = |change: &&Change| {
-            let is_kind = !stretch.is_recursive || change.kind != EventType::NodeChildrenChanged;
-            let is_below = stretch.is_recursive
+            let is_kind = !persistent.is_recursive || change.kind != EventType::NodeChildrenChanged;
+            let is_below = persistent.is_recursive
                 && change
                     .path
-                    .strip_prefix(&stretch.path)
+                    .strip_prefix(&persistent.path)
                     .is_some_and(|rest| rest.starts_with('/'));
             is_kind
-                && change.zxid > since
-                && change.zxid <= stretch.until
-                && (is_below || change.path == stretch.path)
+                && change.zxid > since_zxid
+                && change.zxid <= persistent.until_zxid
+                && (is_below || change.path == persistent.path)
         };
         let sorted = |mut events: Vec<(i64, i32, String)>| {
             events.sort();
@@ -314,22 +320,26 @@ impl Model {
             .map(|change| (change.zxid, change.kind as i32, change.path.clone()))
             .collect();
         // Without a second answer the events are checked as far as they go.
-        let event: Vec<_> =
-            stretch.events.iter().filter(|(zxid, ..)| *zxid <= stretch.until).cloned().collect();
+        let event: Vec<_> = persistent
+            .events
+            .iter()
+            .filter(|(zxid, ..)| *zxid <= persistent.until_zxid)
+            .cloned()
+            .collect();
         assert_eq!(
             sorted(event),
             sorted(expected),
-            "client {client}: what the watch of {} tells, {since:#x}..{:#x}",
-            stretch.path,
-            stretch.until
+            "client {client}: what the watch of {} tells, {since_zxid:#x}..{:#x}",
+            persistent.path,
+            persistent.until_zxid
         );
-        let later = stretch.events.iter().filter(|(zxid, ..)| *zxid > stretch.until);
+        let later = persistent.events.iter().filter(|(zxid, ..)| *zxid > persistent.until_zxid);
         for (zxid, kind, path) in later {
-            let is_it = |change: &Change| {
+            let matches = |change: &Change| {
                 change.zxid == *zxid && change.kind as i32 == *kind && change.path == *path
             };
             assert!(
-                self.changes.iter().any(is_it),
+                self.changes.iter().any(matches),
                 "client {client}: an event of {path} at {zxid:#x}, where nothing has changed"
             );
         }
@@ -349,24 +359,24 @@ impl Model {
             let is_own = |node: &Node| node.stat.ephemeral_owner == session.0;
             let own: BTreeSet<&String> =
                 self.nodes.iter().filter(|(_, node)| is_own(node)).map(|(path, _)| path).collect();
-            let theirs: BTreeSet<String> = tree.ephemerals(session).collect();
-            assert!(theirs.iter().eq(own), "ephemerals of {session}: {theirs:?}");
+            let actual: BTreeSet<String> = tree.ephemerals(session).collect();
+            assert!(actual.iter().eq(own), "ephemerals of {session}: {actual:?}");
         }
         let names = |node: oxkeeper_tree::Node<'_>| {
             node.children().map(str::to_owned).collect::<BTreeSet<_>>()
         };
         let mut top = names(tree.get("/").expect("the root"));
-        top.remove(&OWN[1..]);
+        top.remove(&SYSTEM_ROOT[1..]);
         assert!(top.iter().eq(&self.children("/")), "{top:?}");
         for (path, node) in &self.nodes {
-            let Some(theirs) = tree.get(path) else { panic!("{path} is missing") };
-            assert_eq!(theirs.stat(), node.stat, "{path}");
-            assert_eq!(theirs.data(), node.data.as_deref(), "{path}");
+            let Some(actual) = tree.get(path) else { panic!("{path} is missing") };
+            assert_eq!(actual.stat(), node.stat, "{path}");
+            assert_eq!(actual.data(), node.data.as_deref(), "{path}");
             let entry = |entry: &oxkeeper_proto::acl::AclEntry| {
                 (entry.perms, entry.scheme.to_string(), entry.id.to_string())
             };
-            assert_eq!(theirs.acl().iter().map(entry).collect::<Acl>(), node.acl, "{path}");
-            assert!(names(theirs).iter().eq(&self.children(path)), "{path}");
+            assert_eq!(actual.acl().iter().map(entry).collect::<Acl>(), node.acl, "{path}");
+            assert!(names(actual).iter().eq(&self.children(path)), "{path}");
         }
     }
 }
@@ -407,5 +417,5 @@ fn new_node(data: Option<&[u8]>, acl: &TxnAcl<'_>, owner: i64, zxid: i64, time: 
         num_children: 0,
         pzxid: zxid,
     };
-    Node { data: data.map(<[u8]>::to_vec), stat, kind: Kind::Stays, acl: entries(acl) }
+    Node { data: data.map(<[u8]>::to_vec), stat, kind: Kind::Regular, acl: entries(acl) }
 }

@@ -1,6 +1,5 @@
-//! Mutants that break a rule from outside of the product: by the order of a member's disk steps,
-//! and by disk operations that are lost. The others stand beside their rules, as uses of `mutant!`;
-//! see `docs/internals/testing.md`.
+//! Mutants that reorder a member's disk steps or drop disk operations. All others are uses of
+//! `mutant!` in the product; see `docs/internals/testing.md`.
 
 use crate::member::Work;
 use oxkeeper_proto::{Mutant, mutant};
@@ -101,7 +100,7 @@ impl Disk for LossyDisk {
             file: self.disk.open(path, mode)?,
             is_log: name.contains("log."),
             is_snapshot: name.contains("snapshot."),
-            is_of_repair: name.ends_with(".copy-back") || name.ends_with(".state"),
+            is_repair_file: name.ends_with(".copy-back") || name.ends_with(".state"),
             is_read_only: mode == OpenMode::Read,
             is_truncated: AtomicBool::new(false),
             has_fsynced_log: self.has_fsynced_log.clone(),
@@ -137,7 +136,7 @@ struct LossyFile {
     file: FileRef,
     is_log: bool,
     is_snapshot: bool,
-    is_of_repair: bool,
+    is_repair_file: bool,
     is_read_only: bool,
     /// The last change has made the file shorter.
     is_truncated: AtomicBool,
@@ -165,7 +164,7 @@ impl DiskFile for LossyFile {
 
     fn sync_data(&self) -> io::Result<()> {
         let is_lost = (mutant!(SnapshotNotSynced) && self.is_snapshot)
-            || (mutant!(RepairNotSynced) && self.is_of_repair)
+            || (mutant!(RepairNotSynced) && self.is_repair_file)
             || (mutant!(CutNotSynced) && self.is_log && self.is_truncated.load(Relaxed))
             || (mutant!(PageCacheTrusted) && self.is_log && self.is_read_only);
         if is_lost {

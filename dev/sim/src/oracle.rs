@@ -1,11 +1,11 @@
 //! Checks every recovery of a standalone server. Everything that a reply has shown must be there,
 //! byte for byte, once and in order, and nothing that was never proposed or was refused.
 
-use crate::client::Learned;
-use crate::hearing::Hearing;
-use crate::machine::Start;
-use crate::model::{KeeperCounts, Model};
+use crate::client::ClientEvent;
+use crate::model::{ClickHouseCounts, Model};
+use crate::observations::Observations;
 use crate::process::Event;
+use crate::server_parts::Recovery;
 use bytes::Bytes;
 use oxkeeper_proto::txn::LoggedTxn;
 use oxkeeper_proto::{OpCode, SessionId, Zxid};
@@ -16,16 +16,16 @@ const SYSTEM_ERROR: i32 = -1;
 const SESSION_EXPIRED: i32 = -112;
 const SESSION_MOVED: i32 = -118;
 
-/// The knowledge about a standalone server.
+/// Tracks and checks the state of a standalone server.
 pub struct Oracle {
     /// The proposed transactions by zxid. The last ones may not be durable.
     history: BTreeMap<i64, Bytes>,
     /// The highest zxid that a client has seen.
-    pub shown: i64,
+    pub max_seen_zxid: i64,
     /// The writes, by session and cxid, that have failed because the log had no space.
     refused: BTreeSet<(i64, i32)>,
     /// Sessions whose end was refused. They may have been refused while it was in progress.
-    refused_ends: BTreeSet<i64>,
+    refused_closes: BTreeSet<i64>,
     /// A tree with the history up to the last recovery.
     reference: Tree,
     /// The zxid of each successful write by session and cxid.
@@ -45,9 +45,9 @@ impl Oracle {
     pub fn new(reference: Tree) -> Self {
         Self {
             history: BTreeMap::new(),
-            shown: 0,
+            max_seen_zxid: 0,
             refused: BTreeSet::new(),
-            refused_ends: BTreeSet::new(),
+            refused_closes: BTreeSet::new(),
             reference,
             names: BTreeMap::new(),
             transactions: Vec::new(),
@@ -58,10 +58,10 @@ impl Oracle {
     }
 
     /// Takes an event of the process.
-    pub fn event(&mut self, event: Event) {
+    pub fn handle_event(&mut self, event: Event) {
         match event {
             Event::Proposed(zxid, payload) => {
-                self.name(zxid, &payload);
+                self.check_request_order(zxid, &payload);
                 assert!(
                     self.history.insert(zxid.0, payload).is_none(),
                     "{zxid} was given out twice"
@@ -69,16 +69,16 @@ impl Oracle {
             }
             Event::Refused(from) => {
                 assert!(
-                    from.0 > self.shown,
+                    from.0 > self.max_seen_zxid,
                     "{from} was refused, {:#x} had been shown",
-                    self.shown
+                    self.max_seen_zxid
                 );
                 self.names.retain(|_, zxid| *zxid < from.0);
                 let gone = self.history.split_off(&from.0);
                 let headers = gone
                     .values()
                     .map(|payload| LoggedTxn::read(payload).expect("a transaction").header);
-                self.refused_ends.extend(
+                self.refused_closes.extend(
                     headers
                         .filter(|header| header.kind == OpCode::CLOSE_SESSION.0)
                         .map(|header| header.client_id),
@@ -88,8 +88,8 @@ impl Oracle {
     }
 
     /// Checks that the writes of a session take effect in their order.
-    fn name(&mut self, zxid: Zxid, payload: &Bytes) {
-        let (session, xid) = name(payload);
+    fn check_request_order(&mut self, zxid: Zxid, payload: &Bytes) {
+        let (session, xid) = request_id(payload);
         if xid == 0
             || LoggedTxn::read(payload).expect("a transaction").header.kind == OpCode::ERROR.0
         {
@@ -104,47 +104,51 @@ impl Oracle {
     }
 
     /// Returns the zxid of a write.
-    pub fn zxid_of(&self, name: (i64, i32)) -> Option<i64> {
-        self.names.get(&name).copied()
+    pub fn zxid_of(&self, request: (i64, i32)) -> Option<i64> {
+        self.names.get(&request).copied()
     }
 
     /// Checks what a client has learned.
-    pub fn learned(&mut self, learned: Learned) {
-        match learned {
-            Learned::Write { session, xid, error: SYSTEM_ERROR, .. } => {
+    pub fn check_client_event(&mut self, event: ClientEvent) {
+        match event {
+            ClientEvent::Write { session, xid, error: SYSTEM_ERROR, .. } => {
                 self.refusals += 1;
                 self.refused.insert((session.0, xid));
             }
             // These answers have no transaction.
-            Learned::Write { zxid, error: SESSION_EXPIRED | SESSION_MOVED, .. } => {
-                self.shown = self.shown.max(zxid)
+            ClientEvent::Write { zxid, error: SESSION_EXPIRED | SESSION_MOVED, .. } => {
+                self.max_seen_zxid = self.max_seen_zxid.max(zxid)
             }
-            Learned::Write { session, xid, zxid, .. } => {
+            ClientEvent::Write { session, xid, zxid, .. } => {
                 self.acknowledged += 1;
                 let payload = self
                     .history
                     .get(&zxid)
                     .unwrap_or_else(|| panic!("{zxid:#x} was acknowledged and never proposed"));
                 assert_eq!(
-                    name(payload),
+                    request_id(payload),
                     (session.0, xid),
                     "{zxid:#x} was acknowledged to another"
                 );
-                self.shown = self.shown.max(zxid);
+                self.max_seen_zxid = self.max_seen_zxid.max(zxid);
             }
-            Learned::Read { zxid, .. } | Learned::Zxid(zxid) => self.shown = self.shown.max(zxid),
-            Learned::Session(session) => {
+            ClientEvent::Read { zxid, .. } | ClientEvent::Zxid(zxid) => {
+                self.max_seen_zxid = self.max_seen_zxid.max(zxid)
+            }
+            ClientEvent::Session(session) => {
                 // A write from before the last recovery is in the reference.
                 if let Some(zxid) = self.find(session, OpCode::CREATE_SESSION) {
-                    self.shown = self.shown.max(zxid);
+                    self.max_seen_zxid = self.max_seen_zxid.max(zxid);
                 }
             }
-            Learned::NoSession(session) => {
+            ClientEvent::NoSession(session) => {
                 // Only a session that has ended, or was never durable, may be refused. Its end may
                 // be in the reference or behind it.
-                let lives = self.reference.session_timeout_ms(session).is_some();
+                let is_alive = self.reference.session_timeout_ms(session).is_some();
                 assert!(
-                    !lives || self.has_ended(session) || self.refused_ends.contains(&session.0),
+                    !is_alive
+                        || self.has_ended(session)
+                        || self.refused_closes.contains(&session.0),
                     "{session} lives and was denied"
                 );
             }
@@ -157,24 +161,24 @@ impl Oracle {
 
     /// Returns the zxid of a session's transaction since the last recovery.
     fn find(&self, session: SessionId, kind: OpCode) -> Option<i64> {
-        let is_it = |payload: &Bytes| {
+        let matches = |payload: &Bytes| {
             let header = LoggedTxn::read(payload).expect("a transaction").header;
             header.client_id == session.0 && header.kind == kind.0
         };
-        self.history.iter().find(|(_, payload)| is_it(payload)).map(|(zxid, _)| *zxid)
+        self.history.iter().find(|(_, payload)| matches(payload)).map(|(zxid, _)| *zxid)
     }
 
     /// Checks what a process has recovered, which becomes the history.
     ///
     /// # Panics
     /// When something is missing, invented or different.
-    pub fn recovered(&mut self, start: &Start, tree: &Tree) {
+    pub fn check_recovery(&mut self, start: &Recovery, tree: &Tree) {
         let last = start.last.0;
         self.names.retain(|_, zxid| *zxid <= last);
         assert!(
-            last >= self.shown,
+            last >= self.max_seen_zxid,
             "{:#x} had been shown, the history ends with {last:#x}",
-            self.shown
+            self.max_seen_zxid
         );
         let mut next = start.snapshot;
         for (zxid, payload) in &start.records {
@@ -196,30 +200,30 @@ impl Oracle {
         let mut lost = self.history.split_off(&(last + 1));
         lost.clear();
         for (zxid, payload) in std::mem::take(&mut self.history) {
-            let name = name(&payload);
-            assert!(!self.refused.contains(&name), "{zxid:#x} was refused and is there");
+            let request = request_id(&payload);
+            assert!(!self.refused.contains(&request), "{zxid:#x} was refused and is there");
             assert!(
-                name.1 == 0 || self.done.insert(name),
+                request.1 == 0 || self.done.insert(request),
                 "session {:#x} cxid {} is there twice",
-                name.0,
-                name.1
+                request.0,
+                request.1
             );
             let logged = LoggedTxn::read(&payload).expect("a transaction");
             self.reference.apply(&logged, &mut NoopSink);
             self.transactions.push((zxid, payload));
         }
-        self.shown = last;
+        self.max_seen_zxid = last;
         assert_eq!(self.reference.last_zxid(), Zxid(last), "a history without holes");
         self.compare(tree);
     }
 
     /// Replays the history up to the last recovery on the naive tree, and compares what clients
-    /// have read and heard. Returns the cases of ClickHouse Keeper's dialect among that.
-    pub fn replay(&self, heard: &[&Hearing]) -> KeeperCounts {
+    /// have observed. Returns the cases of ClickHouse Keeper's dialect among that.
+    pub fn replay(&self, clients: &[&Observations]) -> ClickHouseCounts {
         let txns = self.transactions.iter().map(|(zxid, payload)| (*zxid, payload));
-        let model = Model::replay(txns, heard);
+        let model = Model::replay(txns, clients);
         model.compare(&self.reference);
-        model.keeper
+        model.clickhouse_cases
     }
 
     fn compare(&self, tree: &Tree) {
@@ -235,15 +239,15 @@ impl Oracle {
     }
 
     fn compare_node(&self, tree: &Tree, path: &str) {
-        let (mine, theirs) = (self.reference.get(path).expect("walked"), tree.get(path));
-        let Some(theirs) = theirs else { panic!("{path} is missing") };
-        assert_eq!(mine.stat(), theirs.stat(), "{path}");
-        assert_eq!(mine.data(), theirs.data(), "{path}");
+        let (expected, actual) = (self.reference.get(path).expect("walked"), tree.get(path));
+        let Some(actual) = actual else { panic!("{path} is missing") };
+        assert_eq!(expected.stat(), actual.stat(), "{path}");
+        assert_eq!(expected.data(), actual.data(), "{path}");
         let names = |node: oxkeeper_tree::Node<'_>| {
             node.children().map(str::to_owned).collect::<BTreeSet<_>>()
         };
-        let children = names(mine);
-        assert_eq!(children, names(theirs), "{path}");
+        let children = names(expected);
+        assert_eq!(children, names(actual), "{path}");
         for child in children {
             let path = if path == "/" { format!("/{child}") } else { format!("{path}/{child}") };
             self.compare_node(tree, &path);
@@ -252,7 +256,7 @@ impl Oracle {
 }
 
 /// Returns the session and cxid of a transaction.
-fn name(payload: &[u8]) -> (i64, i32) {
+fn request_id(payload: &[u8]) -> (i64, i32) {
     let header = LoggedTxn::read(payload).expect("a transaction").header;
     (header.client_id, header.cxid)
 }

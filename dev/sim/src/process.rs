@@ -1,15 +1,16 @@
 //! The process of a standalone server: `Core`, `Front`s, tree, log and snapshots, connected as in
-//! `server`, with the work of its threads split into steps that the world calls in any order.
+//! `server`, with the work of its threads split into steps that the simulator calls in any order.
 //!
-//! The order within a step is that of the server's threads: outputs of the core are carried out
+//! The order within a step is that of the server's threads: outputs of the core are executed
 //! before the next input, an inbox is handled before a frame is read, and everything that the log
 //! thread does between two waits for the disk is one step.
 
-use crate::machine::{
-    self, Death, Entry, MAX_LENGTH, PRE_ALLOC_BYTES, Snapshotting, Start, core_options, schemes,
-};
 use crate::random::Random;
-use crate::reactors::{Reactors, Seen};
+use crate::reactors::{ConnectionEvent, Reactors};
+use crate::server_parts::{
+    self, Entry, ExitReason, MAX_LENGTH, PRE_ALLOC_BYTES, Recovery, SnapshotTask, core_options,
+    schemes,
+};
 use bytes::Bytes;
 use oxkeeper_auth::Schemes;
 use oxkeeper_proto::Zxid;
@@ -49,10 +50,10 @@ pub struct Process {
     commits: Commits,
     slices: Slices,
     applied: Zxid,
-    snapshot: Option<Snapshotting>,
+    snapshot: Option<SnapshotTask>,
     zeros: Option<ZeroAhead>,
     pub events: Vec<Event>,
-    /// The number of snapshots finished in this life.
+    /// The number of snapshots finished since the process started.
     pub snapshots: usize,
 }
 
@@ -60,9 +61,9 @@ impl Process {
     /// Starts a server on a disk.
     ///
     /// # Errors
-    /// The reason why the server ends.
-    pub fn start(disk: &DiskRef, now: Now, slices: Slices) -> Result<(Self, Start), Death> {
-        let (store, tree, start) = machine::open(disk, &OpenOptions::default())?;
+    /// The reason why the server exits.
+    pub fn start(disk: &DiskRef, now: Now, slices: Slices) -> Result<(Self, Recovery), ExitReason> {
+        let (store, tree, start) = server_parts::open(disk, &OpenOptions::default())?;
         let log_options = LogOptions {
             pre_alloc_bytes: PRE_ALLOC_BYTES,
             size_limit_bytes: None,
@@ -70,7 +71,7 @@ impl Process {
             reserve_bytes: RESERVE_BYTES,
         };
         let mut log =
-            store.txn_log(log_options).map_err(|error| Death::Start(error.to_string()))?;
+            store.txn_log(log_options).map_err(|error| ExitReason::Recovery(error.to_string()))?;
         let _ = log.hold_reserve();
         let schemes = schemes(false);
         let core_options = core_options(TICK_MS, 1);
@@ -117,14 +118,14 @@ impl Process {
     }
 
     /// Ends a connection.
-    pub fn hang_up(&mut self, now: Now, front: usize, slot: u32) {
-        let inputs = self.reactors.hang_up(front, slot);
+    pub fn close_connection(&mut self, now: Now, front: usize, slot: u32) {
+        let inputs = self.reactors.close_connection(front, slot);
         self.handle(now, inputs);
     }
 
     /// Reads a frame of a client.
-    pub fn frame(&mut self, now: Now, front: usize, slot: u32, bytes: &[u8]) -> Flow {
-        let (flow, inputs) = self.reactors.frame(now, &self.tree, front, slot, bytes);
+    pub fn read_frame(&mut self, now: Now, front: usize, slot: u32, bytes: &[u8]) -> Flow {
+        let (flow, inputs) = self.reactors.read_frame(now, &self.tree, front, slot, bytes);
         self.handle(now, inputs);
         flow
     }
@@ -136,8 +137,8 @@ impl Process {
     }
 
     /// Takes what a reactor has for its clients.
-    pub fn take_seen(&mut self, now: Now, front: usize) -> Vec<Seen> {
-        self.reactors.take_seen(now, front)
+    pub fn take_events(&mut self, now: Now, front: usize) -> Vec<ConnectionEvent> {
+        self.reactors.take_events(now, front)
     }
 
     /// Notes that time has passed.
@@ -174,8 +175,8 @@ impl Process {
     /// Lets the log thread work: append, fsync, apply.
     ///
     /// # Errors
-    /// The reason why the process ends.
-    pub fn log(&mut self, now: Now) -> Result<(), Death> {
+    /// The reason why the process exits.
+    pub fn run_log_thread(&mut self, now: Now) -> Result<(), ExitReason> {
         if self.waiting.is_empty() {
             return Ok(());
         }
@@ -191,9 +192,9 @@ impl Process {
                 );
                 return Ok(());
             }
-            Err(AppendError::Fatal(reason)) => return Err(Death::Log(reason)),
+            Err(AppendError::Fatal(reason)) => return Err(ExitReason::Log(reason)),
         }
-        let synced = self.log.sync().map_err(|error| Death::Log(error.0))?;
+        let synced = self.log.sync().map_err(|error| ExitReason::Log(error.0))?;
         let through = synced.through.expect("something was appended");
         self.handle(
             now,
@@ -207,7 +208,7 @@ impl Process {
     }
 
     /// Lets the helper fill space ahead.
-    pub fn fill_ahead(&mut self) {
+    pub fn preallocate_log(&mut self) {
         if let Some(work) = self.zeros.take() {
             // Like the server, ignores a failure.
             let _ = work.run();
@@ -215,21 +216,21 @@ impl Process {
     }
 
     /// Notes that a full disk has space again.
-    pub fn space_is_back(&mut self, now: Now) {
+    pub fn note_space_available(&mut self, now: Now) {
         self.handle(now, vec![Input::DiskSpaceAvailable]);
     }
 
     /// Does one step of a snapshot: begins it, writes a piece, or finishes it.
     ///
     /// # Errors
-    /// The reason why the process ends. A failed snapshot is none.
-    pub fn snapshot(&mut self, random: &mut Random) -> Result<(), Death> {
+    /// The reason why the process exits. A failed snapshot is none.
+    pub fn step_snapshot(&mut self, random: &mut Random) -> Result<(), ExitReason> {
         let Some(current) = &mut self.snapshot else {
-            self.log.roll_if_possible().map_err(|error| Death::Log(error.0))?;
-            self.snapshot = Some(Snapshotting::begin(&mut self.tree, &self.store, random));
+            self.log.roll_if_possible().map_err(|error| ExitReason::Log(error.0))?;
+            self.snapshot = Some(SnapshotTask::begin(&mut self.tree, &self.store, random));
             return Ok(());
         };
-        if current.piece(&self.tree) {
+        if current.write_chunk(&self.tree) {
             let finished =
                 self.snapshot.take().expect("checked").finish(&mut self.tree, &mut self.store);
             self.snapshots += usize::from(finished);
@@ -245,10 +246,10 @@ impl Process {
     /// Stops the server: logs everything that waits, and closes the log.
     ///
     /// # Errors
-    /// Those of [`Process::log`].
-    pub fn close(mut self, now: Now) -> Result<(), Death> {
-        self.log(now)?;
-        self.log.close().map_err(|error| Death::Log(error.0))
+    /// Those of [`Process::run_log_thread`].
+    pub fn close(mut self, now: Now) -> Result<(), ExitReason> {
+        self.run_log_thread(now)?;
+        self.log.close().map_err(|error| ExitReason::Log(error.0))
     }
 }
 

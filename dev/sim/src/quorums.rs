@@ -7,16 +7,16 @@ use std::collections::BTreeMap;
 
 /// Returns whether the members in favour are a quorum: more than half of the voters or, where there
 /// are groups, more than half of the groups with weight, each by more than half of its weight.
-pub fn decide(config: &Config, in_favour: impl Fn(Sid) -> bool) -> bool {
-    let for_it = |sid: &Sid| config.is_voter(*sid) && in_favour(*sid);
+pub fn is_quorum_of(config: &Config, in_favour: impl Fn(Sid) -> bool) -> bool {
+    let agrees = |sid: &Sid| config.is_voter(*sid) && in_favour(*sid);
     if config.groups.is_empty() {
-        return 2 * config.voters().filter(for_it).count() > config.voters().count();
+        return 2 * config.voters().filter(agrees).count() > config.voters().count();
     }
     let (mut groups, mut won) = (0, 0);
     for (_, members) in &config.groups {
         let weight_of = |sid: &Sid| config.weights.get(sid).copied().unwrap_or(0);
         let weight: i64 = members.iter().map(weight_of).sum();
-        let in_favour: i64 = members.iter().filter(|sid| for_it(sid)).map(weight_of).sum();
+        let in_favour: i64 = members.iter().filter(|sid| agrees(sid)).map(weight_of).sum();
         groups += i32::from(weight > 0);
         won += i32::from(2 * in_favour > weight);
     }
@@ -24,12 +24,12 @@ pub fn decide(config: &Config, in_favour: impl Fn(Sid) -> bool) -> bool {
 }
 
 /// Returns whether the ensemble has a quorum without any one of its voters.
-pub fn any_can_be_spared(config: &Config) -> bool {
-    config.voters().all(|sid| decide(config, |other| other != sid))
+pub fn tolerates_any_voter_failure(config: &Config) -> bool {
+    config.voters().all(|sid| is_quorum_of(config, |other| other != sid))
 }
 
 /// Draws groups and weights for the same members. Some have no weight, but not all.
-pub fn in_groups(config: &Config, random: &mut Random) -> Config {
+pub fn with_random_groups(config: &Config, random: &mut Random) -> Config {
     loop {
         let count = 1 + random.below(3);
         let mut groups: BTreeMap<u64, Vec<Sid>> = BTreeMap::new();
@@ -48,7 +48,7 @@ pub fn in_groups(config: &Config, random: &mut Random) -> Config {
 }
 
 /// Returns the lines of a configuration, as a client sends them.
-pub fn lines(config: &Config) -> String {
+pub fn reconfig_members(config: &Config) -> String {
     let text = config.to_text();
     text.lines().filter(|line| !line.starts_with("version=")).collect::<Vec<_>>().join(",")
 }
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn groups_and_weights_decide_where_there_are_groups() {
+    fn hierarchical_quorum_uses_groups_and_weights() {
         let members: String = (1..=5).map(|sid| format!("server.{sid}=h:1:2\n")).collect();
         for (groups, servers, enough) in [
             ("", &[1, 2][..], false),
@@ -71,7 +71,7 @@ mod tests {
         ] {
             let config = Config::parse(&format!("{members}{groups}")).unwrap();
             assert_eq!(
-                decide(&config, |sid| servers.contains(&sid.0)),
+                is_quorum_of(&config, |sid| servers.contains(&sid.0)),
                 enough,
                 "{groups} {servers:?}"
             );
@@ -79,13 +79,17 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_that_every_quorum_needs_cannot_be_spared() {
+    fn failure_of_a_voter_in_every_quorum_is_not_tolerated() {
         for (text, can_be) in [
             ("server.1=h:1:2\nserver.2=h:1:2\nserver.3=h:1:2", true),
             ("server.1=h:1:2\nserver.2=h:1:2", false),
             ("server.1=h:1:2\nserver.2=h:1:2\nserver.3=h:1:2\ngroup.1=1:2:3\nweight.3=2", false),
         ] {
-            assert_eq!(any_can_be_spared(&Config::parse(text).unwrap()), can_be, "{text}");
+            assert_eq!(
+                tolerates_any_voter_failure(&Config::parse(text).unwrap()),
+                can_be,
+                "{text}"
+            );
         }
     }
 }

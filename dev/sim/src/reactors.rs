@@ -1,7 +1,7 @@
 //! The reactors of a simulated process: each has a front and the output of its connections.
 
-use crate::machine::MAX_LENGTH;
-use crate::strain::{self, Strain};
+use crate::overload::{self, Overload};
+use crate::server_parts::MAX_LENGTH;
 use oxkeeper_auth::Schemes;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions};
@@ -17,11 +17,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-/// The number of reactors of a process without [`Strain`].
+/// The number of reactors of a process without [`Overload`].
 pub const DEFAULT_FRONTS: usize = 2;
 
 /// Something that a client sees on its connection.
-pub enum Seen {
+pub enum ConnectionEvent {
     /// Bytes from the server.
     Bytes(u32, Vec<u8>),
     /// The server has closed the connection.
@@ -30,24 +30,24 @@ pub enum Seen {
     Resume(u32),
     /// Flow control has closed the connection.
     Evicted(u32, Eviction),
-    /// A front under strain has kept a session with this timeout alive.
+    /// A front under overload has kept a session with this timeout alive.
     KeptAlive(SessionId, u64),
 }
 
 struct Outputs {
     by_slot: Vec<Output>,
-    /// Stands for [`Strain::ballast_bytes`].
-    ballast: Output,
+    /// Stands for [`Overload::background_bytes`].
+    background: Output,
     ledger: OutputAccount,
     closes: Vec<u32>,
     resumes: Vec<u32>,
-    kept_alive: Vec<Seen>,
+    kept_alive: Vec<ConnectionEvent>,
 }
 
 impl Outputs {
     fn new(ledger: OutputAccount) -> Self {
-        let (by_slot, ballast, closes, resumes, kept_alive) = Default::default();
-        Self { by_slot, ballast, ledger, closes, resumes, kept_alive }
+        let (by_slot, background, closes, resumes, kept_alive) = Default::default();
+        Self { by_slot, background, ledger, closes, resumes, kept_alive }
     }
 
     fn output(&mut self, slot: u32) -> (&mut Output, &mut OutputAccount) {
@@ -99,11 +99,11 @@ struct Reactor {
 
 impl Reactor {
     /// Sends the output that the lease and the sockets allow.
-    fn send(&mut self, now: Now, strain: Option<&Strain>, seen: &mut Vec<Seen>) {
+    fn send(&mut self, now: Now, overload: Option<&Overload>, events: &mut Vec<ConnectionEvent>) {
         let Self { front, outputs: Outputs { by_slot, ledger, closes, .. }, .. } = self;
         for (output, slot) in by_slot.iter_mut().zip(0..).filter(|(it, _)| it.pending_bytes() > 0) {
             let (offered_bytes, is_held) = (output.pending_bytes(), front.is_held(slot));
-            let is_full = strain.is_some_and(|it| it.is_socket_full(slot))
+            let is_full = overload.is_some_and(|it| it.is_socket_full(slot))
                 && front.is_open(slot)
                 && !closes.contains(&slot);
             let mut bytes = Vec::new();
@@ -114,20 +114,20 @@ impl Reactor {
                 output.send(&mut bytes, usize::MAX, usize::MAX, ledger).expect("it is memory");
             }
             let (sent_bytes, has_progressed) = (bytes.len(), !bytes.is_empty());
-            if strain.is_some() && !is_held {
+            if overload.is_some() && !is_held {
                 front.tried_to_send(
                     now,
                     slot,
                     SendAttempt { offered_bytes, sent_bytes, has_progressed },
                 );
             }
-            seen.extend(has_progressed.then_some(Seen::Bytes(slot, bytes)));
+            events.extend(has_progressed.then_some(ConnectionEvent::Bytes(slot, bytes)));
         }
     }
 
-    /// Carries out a review, and checks the reason of each eviction.
-    fn review(&mut self, now: Now, strain: &Strain, seen: &mut Vec<Seen>) {
-        let (Self { front, outputs, .. }, budget) = (self, &strain.limits.unsent);
+    /// Executes a review, and checks the reason of each eviction.
+    fn review(&mut self, now: Now, overload: &Overload, events: &mut Vec<ConnectionEvent>) {
+        let (Self { front, outputs, .. }, budget) = (self, &overload.limits.unsent);
         front.balance(&mut outputs.ledger);
         front.review(now, outputs);
         while let Some((slot, action)) = front.poll_action(now) {
@@ -138,7 +138,7 @@ impl Reactor {
                 Action::Close(reason) => {
                     let is_over = |times| budget.used_bytes() > times * budget.max_bytes();
                     let is_justified = match reason {
-                        Eviction::Stalled => is_over(1) && strain.is_socket_full(slot),
+                        Eviction::Stalled => is_over(1) && overload.is_socket_full(slot),
                         Eviction::Lagging => is_over(2) && outputs.pending_bytes(slot) > 0,
                         Eviction::Ceiling => is_over(3) && outputs.pending_bytes(slot) > 0,
                         Eviction::Unverifiable => !front.is_answered(slot),
@@ -146,7 +146,7 @@ impl Reactor {
                     assert!(is_justified, "a healthy connection is closed as {reason:?}");
                     outputs.clear(slot);
                     front.balance(&mut outputs.ledger);
-                    seen.push(Seen::Evicted(slot, reason));
+                    events.push(ConnectionEvent::Evicted(slot, reason));
                 }
             }
         }
@@ -156,7 +156,7 @@ impl Reactor {
 /// The reactors of a process.
 pub struct Reactors {
     all: Vec<Reactor>,
-    strain: Option<Strain>,
+    overload: Option<Overload>,
 }
 
 impl Reactors {
@@ -167,7 +167,7 @@ impl Reactors {
         core: &CoreOptions,
         is_member: bool,
         outstanding_limit: usize,
-        strain: Option<Strain>,
+        overload: Option<Overload>,
     ) -> Self {
         let in_flight = Arc::new(AtomicUsize::new(0));
         let options = FrontOptions {
@@ -176,7 +176,7 @@ impl Reactors {
             max_session_timeout_ms: 20_000,
             max_length: MAX_LENGTH,
             outstanding_limit,
-            limits: strain.as_ref().map(|strain| strain.limits.clone()).unwrap_or_default(),
+            limits: overload.as_ref().map(|overload| overload.limits.clone()).unwrap_or_default(),
             reports: core.reports.clone(),
             serves: !is_member,
             local_sessions: core.local_sessions != LocalSessions::Off,
@@ -190,8 +190,8 @@ impl Reactors {
                 options.clone(),
                 in_flight.clone(),
             );
-            if strain.is_some() {
-                front.use_clock(strain::clock_us);
+            if overload.is_some() {
+                front.use_clock(overload::clock_us);
             }
             Reactor {
                 front,
@@ -199,10 +199,10 @@ impl Reactors {
                 outputs: Outputs::new(OutputAccount::new(&options.limits.unsent)),
             }
         };
-        let count = strain.as_ref().map_or(DEFAULT_FRONTS, |strain| strain.fronts);
+        let count = overload.as_ref().map_or(DEFAULT_FRONTS, |overload| overload.fronts);
         let all: Vec<_> = (0..count).map(reactor).collect();
         FrontShared::index_watches(all.iter().map(|reactor| &reactor.shared));
-        Self { all, strain }
+        Self { all, overload }
     }
 
     /// Returns the number of reactors.
@@ -210,27 +210,27 @@ impl Reactors {
         self.all.len()
     }
 
-    /// Ends the strain, if there is any.
-    pub fn relax(&mut self) {
-        self.strain.iter_mut().for_each(Strain::end);
+    /// Ends the overload, if there is any.
+    pub fn end_overload(&mut self) {
+        self.overload.iter_mut().for_each(Overload::end);
     }
 
     /// Does what a reactor does before it reads: it handles its inbox and its backlogs.
     fn begin_turn(&mut self, now: Now, tree: &Tree, front: usize) {
-        if let Some(strain) = &mut self.strain {
-            strain.begin_turn(now.mono_ms);
+        if let Some(overload) = &mut self.overload {
+            overload.begin_turn(now.mono_ms);
             let Reactor { front, outputs, .. } = &mut self.all[0];
-            outputs.ballast.settle(strain.ballast_bytes, &mut outputs.ledger);
+            outputs.background.settle(overload.background_bytes, &mut outputs.ledger);
             front.balance(&mut outputs.ledger);
         }
         let Reactor { front, outputs, .. } = &mut self.all[front];
-        let Some(strain) = &mut self.strain else { return front.drain(now, tree, outputs) };
+        let Some(overload) = &mut self.overload else { return front.drain(now, tree, outputs) };
         front.balance(&mut outputs.ledger);
         front.follow_rates(outputs);
         front.drain(now, tree, outputs);
         for slot in 0..front.slot_count() {
-            if front.has_backlog(slot) && !strain.skips_slice() {
-                front.begin_slice(strain::clock_us());
+            if front.has_backlog(slot) && !overload.skips_slice() {
+                front.begin_slice(overload::clock_us());
                 front.answer_backlog(now, tree, slot, outputs);
             }
         }
@@ -239,7 +239,7 @@ impl Reactors {
     /// Returns whether flow control forbids reading a connection.
     pub fn is_paused(&self, front: usize, slot: u32) -> bool {
         let Reactor { front, outputs, .. } = &self.all[front];
-        let is_full = self.strain.as_ref().is_some_and(|strain| strain.is_socket_full(slot));
+        let is_full = self.overload.as_ref().is_some_and(|overload| overload.is_socket_full(slot));
         let output = outputs.by_slot.get(slot as usize).filter(|_| is_full);
         front.is_open(slot) && !front.may_read(slot, output.map_or(0, Output::pending_bytes))
     }
@@ -248,16 +248,18 @@ impl Reactors {
     pub fn take_inputs(&mut self, front: usize) -> Vec<Input> {
         let Reactor { front, outputs, .. } = &mut self.all[front];
         let inputs = std::mem::take(front.submissions());
-        for input in inputs.iter().filter(|_| self.strain.is_some()) {
+        for input in inputs.iter().filter(|_| self.overload.is_some()) {
             if let Input::Touch { session, timeout_ms } = *input {
-                outputs.kept_alive.push(Seen::KeptAlive(session, timeout_ms.unsigned_abs().into()));
+                outputs
+                    .kept_alive
+                    .push(ConnectionEvent::KeptAlive(session, timeout_ms.unsigned_abs().into()));
             }
         }
         inputs
     }
 
-    /// Takes a [`Seen::KeptAlive`] for each touch among these inputs.
-    pub fn take_kept_alive(&mut self, front: usize) -> Vec<Seen> {
+    /// Takes a [`ConnectionEvent::KeptAlive`] for each touch among these inputs.
+    pub fn take_kept_alive(&mut self, front: usize) -> Vec<ConnectionEvent> {
         std::mem::take(&mut self.all[front].outputs.kept_alive)
     }
 
@@ -267,7 +269,7 @@ impl Reactors {
     }
 
     /// Ends a connection. Returns inputs for the core.
-    pub fn hang_up(&mut self, front: usize, slot: u32) -> Vec<Input> {
+    pub fn close_connection(&mut self, front: usize, slot: u32) -> Vec<Input> {
         let reactor = &mut self.all[front];
         reactor.front.closed(slot);
         reactor.outputs.clear(slot);
@@ -275,7 +277,7 @@ impl Reactors {
     }
 
     /// Reads a frame. Also returns inputs for the core.
-    pub fn frame(
+    pub fn read_frame(
         &mut self,
         now: Now,
         tree: &Tree,
@@ -292,7 +294,7 @@ impl Reactors {
     }
 
     /// Notes that bytes have come in on a connection that is not read. Returns inputs for the core.
-    pub fn heard(&mut self, now: Now, front: usize, slot: u32) -> Vec<Input> {
+    pub fn note_unread_bytes(&mut self, now: Now, front: usize, slot: u32) -> Vec<Input> {
         let reactor = &mut self.all[front];
         reactor.front.heard(now, slot);
         self.take_inputs(front)
@@ -330,26 +332,26 @@ impl Reactors {
     pub fn is_due(&self, now: Now, front: usize) -> bool {
         let front = &self.all[front].front;
         let has_timer = || front.next_timer_ms().is_some_and(|at_ms| at_ms <= now.mono_ms);
-        front.is_lease_due(|| now.mono_ms) || (self.strain.is_some() && has_timer())
+        front.is_lease_due(|| now.mono_ms) || (self.overload.is_some() && has_timer())
     }
 
     /// Takes what a reactor has for its clients.
-    pub fn take_seen(&mut self, now: Now, front: usize) -> Vec<Seen> {
+    pub fn take_events(&mut self, now: Now, front: usize) -> Vec<ConnectionEvent> {
         let reactor = &mut self.all[front];
-        let mut seen = std::mem::take(&mut reactor.outputs.kept_alive);
-        reactor.send(now, self.strain.as_ref(), &mut seen);
-        if let Some(strain) = &self.strain
+        let mut events = std::mem::take(&mut reactor.outputs.kept_alive);
+        reactor.send(now, self.overload.as_ref(), &mut events);
+        if let Some(overload) = &self.overload
             && reactor.front.flow().next_review_ms() <= now.mono_ms
         {
-            reactor.review(now, strain, &mut seen);
+            reactor.review(now, overload, &mut events);
         }
         let outputs = &mut reactor.outputs;
-        seen.extend(outputs.resumes.drain(..).map(Seen::Resume));
-        seen.extend(outputs.closes.drain(..).map(Seen::Close));
-        seen
+        events.extend(outputs.resumes.drain(..).map(ConnectionEvent::Resume));
+        events.extend(outputs.closes.drain(..).map(ConnectionEvent::Close));
+        events
     }
 
-    /// Makes the fronts come to rest for a reload, or go on.
+    /// Makes the fronts quiesce for a reload, or continue.
     pub fn quiesce(&mut self, is_on: bool) {
         for reactor in &mut self.all {
             reactor.front.quiesce(is_on, &mut reactor.outputs);
@@ -358,8 +360,8 @@ impl Reactors {
 
     /// Returns the longest pause that all clients bear.
     pub fn tolerance_ms(&self, core: &Core, tree: &Tree) -> Option<u64> {
-        let of_fronts = self.all.iter().filter_map(|reactor| reactor.front.tolerance(core, tree));
-        of_fronts.min().map(|tolerance| tolerance.pause_ms)
+        let tolerances = self.all.iter().filter_map(|reactor| reactor.front.tolerance(core, tree));
+        tolerances.min().map(|tolerance| tolerance.pause_ms)
     }
 
     /// Returns the state for a reload, unless the server is busy. Each connection has its front and

@@ -4,7 +4,7 @@
 
 use crate::cluster::Scenario;
 
-/// The most runs, which take a few seconds.
+/// The maximum number of runs, which take a few seconds.
 const MAX_RUNS: usize = 400;
 
 /// A failure of a run.
@@ -39,7 +39,7 @@ pub fn shrink(
         while from < best.faults.len() {
             let mut fewer = smallest.clone();
             fewer
-                .without
+                .skipped_faults
                 .extend(best.faults.iter().skip(from).take(length).map(|(number, _)| *number));
             if !attempt(fewer, &mut smallest, &mut best) {
                 from += length;

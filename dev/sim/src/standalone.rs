@@ -1,16 +1,16 @@
-//! The world of a standalone server: clients that write, and disks and power that fail; all from
+//! Simulates a standalone server under client load, disk faults and power cuts, all determined by
 //! one seed.
 
-use crate::ambiguity::is_undecidable;
-use crate::asked::Asked;
-use crate::client::{Client, Learned, Line};
-use crate::hearing::Hearing;
-use crate::machine::{Death, draw_slices};
-use crate::model::KeeperCounts;
+use crate::client::{Client, ClientEvent, ConnectionState};
+use crate::model::ClickHouseCounts;
+use crate::observations::Observations;
 use crate::oracle::Oracle;
 use crate::process::Process;
 use crate::random::Random;
-use crate::reactors::{DEFAULT_FRONTS, Seen};
+use crate::reactors::{ConnectionEvent, DEFAULT_FRONTS};
+use crate::read_your_writes::ReadYourWritesChecker;
+use crate::server_parts::{ExitReason, draw_slices};
+use crate::torn_checksum::is_torn_checksum;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::Flow;
 use oxkeeper_replica::request::Now;
@@ -65,17 +65,17 @@ pub struct Report {
     pub refusals: usize,
     pub starts: usize,
     pub power_cuts: usize,
-    pub failed_logs: usize,
+    pub log_failures: usize,
     pub failed_starts: usize,
     pub snapshots: usize,
     /// Events of watches.
-    pub watches: usize,
+    pub watch_events: usize,
     /// Connections that a client has closed because nothing came in.
-    pub silences: usize,
-    /// Runs that have ended with a refused start, see `is_undecidable`.
-    pub undecided: usize,
+    pub client_timeouts: usize,
+    /// Runs that have ended with a refused start, see `is_torn_checksum`.
+    pub inconclusive: usize,
     /// The cases of ClickHouse Keeper's dialect that were compared with the model.
-    pub keeper: KeeperCounts,
+    pub clickhouse_cases: ClickHouseCounts,
 }
 
 impl std::ops::AddAssign for Report {
@@ -85,13 +85,13 @@ impl std::ops::AddAssign for Report {
         self.refusals += other.refusals;
         self.starts += other.starts;
         self.power_cuts += other.power_cuts;
-        self.failed_logs += other.failed_logs;
+        self.log_failures += other.log_failures;
         self.failed_starts += other.failed_starts;
         self.snapshots += other.snapshots;
-        self.watches += other.watches;
-        self.silences += other.silences;
-        self.undecided += other.undecided;
-        self.keeper += other.keeper;
+        self.watch_events += other.watch_events;
+        self.client_timeouts += other.client_timeouts;
+        self.inconclusive += other.inconclusive;
+        self.clickhouse_cases += other.clickhouse_cases;
     }
 }
 
@@ -104,7 +104,7 @@ pub struct Standalone {
     process: Option<Process>,
     clients: Vec<Client>,
     oracle: Oracle,
-    asked: Asked,
+    read_checker: ReadYourWritesChecker,
     now: Now,
     is_full: bool,
     report: Report,
@@ -120,13 +120,15 @@ impl Standalone {
             seed,
             faults: faults.unwrap_or(drawn),
             clients: (0..CLIENTS)
-                .map(|index| Client::new(index, 1, random.bits(), false).in_run(seed))
+                .map(|index| {
+                    Client::new(index, 1, random.bits(), false).with_dialect_for_seed(seed)
+                })
                 .collect(),
             random,
             disk: SimDisk::new(),
             process: None,
             oracle: Oracle::new(reference),
-            asked: Asked::default(),
+            read_checker: ReadYourWritesChecker::default(),
             now: Now { mono_ms: 86_400_000, wall_ms: 1_700_000_000_000 },
             is_full: false,
             report: Report::default(),
@@ -141,7 +143,7 @@ impl Standalone {
     pub fn run(mut self, steps: usize) -> Report {
         for _ in 0..steps {
             self.report.steps += 1;
-            self.fault();
+            self.draw_faults();
             if !self.step() {
                 return self.finish();
             }
@@ -151,16 +153,17 @@ impl Standalone {
     }
 
     fn finish(mut self) -> Report {
-        self.clients.iter_mut().for_each(|client| client.hearing.ended());
-        if self.report.undecided == 0 {
-            let heard: Vec<&Hearing> = self.clients.iter().map(|client| &client.hearing).collect();
-            self.report.keeper = self.oracle.replay(&heard);
+        self.clients.iter_mut().for_each(|client| client.observations.end_watches());
+        if self.report.inconclusive == 0 {
+            let clients: Vec<&Observations> =
+                self.clients.iter().map(|client| &client.observations).collect();
+            self.report.clickhouse_cases = self.oracle.replay(&clients);
         }
-        self.asked.check(|name| self.oracle.zxid_of(name));
+        self.read_checker.check(|name| self.oracle.zxid_of(name));
         self.report.acknowledged = self.oracle.acknowledged;
         self.report.refusals = self.oracle.refusals;
-        self.report.watches = self.clients.iter().map(|client| client.events).sum();
-        self.report.silences = self.clients.iter().map(|client| client.given_up).sum();
+        self.report.watch_events = self.clients.iter().map(|client| client.watch_events).sum();
+        self.report.client_timeouts = self.clients.iter().map(|client| client.timeouts).sum();
         self.report
     }
 
@@ -168,7 +171,7 @@ impl Standalone {
         self.faults = Faults::default();
         self.disk.set_capacity(None);
         self.is_full = false;
-        self.end(None);
+        self.stop_server(None);
         let before = self.oracle.acknowledged;
         for _ in 0..400 {
             if !self.step() {
@@ -186,26 +189,26 @@ impl Standalone {
             "seed {}: healed and yet no progress",
             self.seed
         );
-        self.end(None);
+        self.stop_server(None);
         self.start();
     }
 
-    fn fault(&mut self) {
+    fn draw_faults(&mut self) {
         let Faults { power_cut, kill, terminate, sync, write, space } = self.faults;
         if self.random.one_in(power_cut) {
             self.report.power_cuts += 1;
             let seed = self.random.bits();
-            self.end(Some(seed));
+            self.stop_server(Some(seed));
         }
         if self.random.one_in(kill) {
-            self.end(None);
+            self.stop_server(None);
         }
         if self.random.one_in(terminate)
             && let Some(process) = self.process.take()
         {
             // What the reactors have sent counts. The log's last replies are not sent any more.
             let _ = process.close(self.now);
-            self.end(None);
+            self.stop_server(None);
         }
         if self.random.one_in(sync) {
             self.disk.fail_sync(self.random.below(6));
@@ -221,54 +224,57 @@ impl Standalone {
             if let Some(process) =
                 self.process.as_mut().filter(|process| !self.is_full && process.out_of_space())
             {
-                process.space_is_back(now);
+                process.note_space_available(now);
                 self.deliver_replies();
             }
         }
     }
 
     /// Ends the process, with a power cut if there is a seed for it.
-    fn end(&mut self, power_cut: Option<u64>) {
+    fn stop_server(&mut self, power_cut: Option<u64>) {
         self.process = None;
         self.disk.crash();
         if let Some(seed) = power_cut {
             self.disk.power_cut(seed);
         }
         let now_ms = self.now.mono_ms;
-        self.clients.iter_mut().for_each(|client| client.hung_up(now_ms));
+        self.clients.iter_mut().for_each(|client| client.connection_lost(now_ms));
     }
 
     /// Starts the server, with several attempts if needed. Returns false if the directory looks
-    /// damaged after a mere power cut, which ends the run.
+    /// corrupt after a mere power cut, which ends the run.
     fn start(&mut self) -> bool {
         for _ in 0..MAX_FAILED_STARTS {
             let disk: DiskRef = Arc::new(self.disk.clone());
             match Process::start(&disk, self.now, draw_slices(self.seed)) {
                 Ok((mut process, start)) => {
-                    let life = self.report.starts as u64;
-                    process.set_dialect(crate::client::clickhouse::is_in_life(self.seed, life));
-                    self.oracle.recovered(&start, process.tree());
+                    let incarnation = self.report.starts as u64;
+                    process.set_dialect(crate::client::clickhouse::is_enabled_in_process(
+                        self.seed,
+                        incarnation,
+                    ));
+                    self.oracle.check_recovery(&start, process.tree());
                     self.process = Some(process);
                     self.report.starts += 1;
                     return true;
                 }
-                Err(Death::Corrupt(reason)) if is_undecidable(&self.disk, &reason) => {
-                    self.report.undecided += 1;
+                Err(ExitReason::Corrupt(reason)) if is_torn_checksum(&self.disk, &reason) => {
+                    self.report.inconclusive += 1;
                     return false;
                 }
-                Err(Death::Corrupt(reason)) => {
+                Err(ExitReason::Corrupt(reason)) => {
                     panic!("seed {}: nothing rots here, and yet: {reason}", self.seed)
                 }
-                Err(death) => {
+                Err(exit_reason) => {
                     self.report.failed_starts += 1;
                     let is_faulty = self.faults.sync + self.faults.write + self.faults.space > 0;
-                    assert!(is_faulty, "seed {}: {death:?}", self.seed);
+                    assert!(is_faulty, "seed {}: {exit_reason:?}", self.seed);
                     // A disk that stays full would prevent every start.
                     if self.is_full {
                         (self.is_full, _) = (false, self.disk.set_capacity(None));
                     }
                     let power_cut = self.random.one_in(2).then(|| self.random.bits());
-                    self.end(power_cut);
+                    self.stop_server(power_cut);
                 }
             }
         }
@@ -292,7 +298,7 @@ impl Standalone {
                 self.client_step(client);
                 Ok(())
             }
-            50..65 => process.log(now),
+            50..65 => process.run_log_thread(now),
             65..78 => {
                 process.drain(now, self.random.below(DEFAULT_FRONTS as u64) as usize);
                 Ok(())
@@ -302,25 +308,25 @@ impl Standalone {
                 Ok(())
             }
             84..88 => {
-                process.fill_ahead();
+                process.preallocate_log();
                 Ok(())
             }
-            88..98 => process.snapshot(&mut self.random),
+            88..98 => process.step_snapshot(&mut self.random),
             98 => {
                 process.purge();
                 Ok(())
             }
             _ => {
                 let client = self.random.below(CLIENTS as u64) as usize;
-                self.hang_up(client);
+                self.close_connection(client);
                 Ok(())
             }
         };
         self.deliver_replies();
         if outcome.is_err() {
-            self.report.failed_logs += 1;
+            self.report.log_failures += 1;
             let power_cut = self.random.one_in(2).then(|| self.random.bits());
-            self.end(power_cut);
+            self.stop_server(power_cut);
         }
         true
     }
@@ -331,80 +337,93 @@ impl Standalone {
         for index in 0..CLIENTS {
             if self.clients[index].next_timer_ms().is_some_and(|at| at <= now_ms) {
                 self.clients[index].tick(now_ms);
-                self.let_go(index);
+                self.propagate_client_close(index);
             }
         }
     }
 
     /// Ends connections that clients have closed.
-    fn let_go(&mut self, index: usize) {
-        if let Some((front, slot)) = self.clients[index].take_dropped()
+    fn propagate_client_close(&mut self, index: usize) {
+        if let Some((front, slot)) = self.clients[index].take_closed_connection()
             && let Some(process) = self.process.as_mut()
         {
-            process.hang_up(self.now, front, slot);
+            process.close_connection(self.now, front, slot);
         }
     }
 
     fn client_step(&mut self, index: usize) {
         let (client, now) = (&mut self.clients[index], self.now);
-        match client.line {
-            Line::Down if client.wanted.is_some() => {
+        match client.connection {
+            ConnectionState::Down if client.connect_target.is_some() => {
                 let front = self.random.below(DEFAULT_FRONTS as u64) as usize;
                 let slot = self.process.as_mut().expect("started").accept(now, front);
                 client.connect(now.mono_ms, front, slot);
             }
-            Line::Up { .. } => {
+            ConnectionState::Up { .. } => {
                 for _ in 0..1 + self.random.below(4) {
-                    if client.can_ask() {
-                        client.ask(now.mono_ms, &mut self.random, self.oracle.shown);
+                    if client.can_submit() {
+                        client.submit_random_request(
+                            now.mono_ms,
+                            &mut self.random,
+                            self.oracle.max_seen_zxid,
+                        );
                     }
                 }
             }
-            Line::Down | Line::Asking { .. } => {}
+            ConnectionState::Down | ConnectionState::Connecting { .. } => {}
         }
-        self.carry(index);
+        self.send_frames(index);
     }
 
     /// Gives a client's frames to the server.
-    fn carry(&mut self, index: usize) {
-        while let Line::Up { front, slot } | Line::Asking { front, slot } = self.clients[index].line
+    fn send_frames(&mut self, index: usize) {
+        while let ConnectionState::Up { front, slot }
+        | ConnectionState::Connecting { front, slot } = self.clients[index].connection
         {
-            let Some(frame) = self.clients[index].frame(self.now.mono_ms) else { return };
+            let Some(frame) = self.clients[index].take_frame(self.now.mono_ms) else { return };
             let process = self.process.as_mut().expect("started");
-            let (oracle, last, life) =
+            let (oracle, last, incarnation) =
                 (&self.oracle, process.tree().last_zxid().0, self.report.starts as u64);
-            self.asked.taken(life, self.clients[index].session, &frame, |name| {
-                oracle.zxid_of(name).is_some_and(|zxid| zxid <= last)
-            });
-            let flow = process.frame(self.now, front, slot, &frame);
-            self.follow(index, front, slot, flow);
+            self.read_checker.note_request(
+                incarnation,
+                self.clients[index].session,
+                &frame,
+                |name| oracle.zxid_of(name).is_some_and(|zxid| zxid <= last),
+            );
+            let flow = process.read_frame(self.now, front, slot, &frame);
+            self.apply_flow(index, front, slot, flow);
         }
     }
 
-    fn follow(&mut self, index: usize, front: usize, slot: u32, flow: Flow) {
+    fn apply_flow(&mut self, index: usize, front: usize, slot: u32, flow: Flow) {
         match flow {
             Flow::Continue => {}
             Flow::Pause => self.clients[index].readable = false,
             Flow::Drop | Flow::Close => {
                 self.deliver_replies();
-                if matches!(self.clients[index].line, Line::Up { .. } | Line::Asking { .. }) {
-                    self.process.as_mut().expect("started").hang_up(self.now, front, slot);
-                    self.clients[index].hung_up(self.now.mono_ms);
+                if matches!(
+                    self.clients[index].connection,
+                    ConnectionState::Up { .. } | ConnectionState::Connecting { .. }
+                ) {
+                    self.process.as_mut().expect("started").close_connection(self.now, front, slot);
+                    self.clients[index].connection_lost(self.now.mono_ms);
                 }
             }
         }
     }
 
-    fn hang_up(&mut self, index: usize) {
-        if let Line::Up { front, slot } | Line::Asking { front, slot } = self.clients[index].line {
-            self.process.as_mut().expect("started").hang_up(self.now, front, slot);
-            self.clients[index].hung_up(self.now.mono_ms);
+    fn close_connection(&mut self, index: usize) {
+        if let ConnectionState::Up { front, slot } | ConnectionState::Connecting { front, slot } =
+            self.clients[index].connection
+        {
+            self.process.as_mut().expect("started").close_connection(self.now, front, slot);
+            self.clients[index].connection_lost(self.now.mono_ms);
         }
     }
 
     fn client_at(&self, front: usize, slot: u32) -> Option<usize> {
         self.clients.iter().position(
-            |client| matches!(client.line, Line::Up { front: f, slot: s } | Line::Asking { front: f, slot: s } if (f, s) == (front, slot)),
+            |client| matches!(client.connection, ConnectionState::Up { front: f, slot: s } | ConnectionState::Connecting { front: f, slot: s } if (f, s) == (front, slot)),
         )
     }
 
@@ -412,28 +431,32 @@ impl Standalone {
     fn deliver_replies(&mut self) {
         let Some(process) = self.process.as_mut() else { return };
         for event in process.events.drain(..) {
-            self.oracle.event(event);
+            self.oracle.handle_event(event);
         }
         for front in 0..DEFAULT_FRONTS {
-            for seen in self.process.as_mut().expect("started").take_seen(self.now, front) {
-                match seen {
-                    Seen::Bytes(slot, bytes) => {
+            for output in self.process.as_mut().expect("started").take_events(self.now, front) {
+                match output {
+                    ConnectionEvent::Bytes(slot, bytes) => {
                         if let Some(index) = self.client_at(front, slot) {
-                            for learned in self.clients[index].receive(self.now.mono_ms, &bytes) {
-                                self.check_learned(learned);
+                            for client_event in
+                                self.clients[index].receive(self.now.mono_ms, &bytes)
+                            {
+                                self.check_client_event(client_event);
                             }
-                            self.let_go(index);
+                            self.propagate_client_close(index);
                         }
                     }
-                    Seen::Evicted(..) | Seen::KeptAlive(..) => unreachable!("there is no strain"),
-                    Seen::Resume(slot) => {
+                    ConnectionEvent::Evicted(..) | ConnectionEvent::KeptAlive(..) => {
+                        unreachable!("there is no strain")
+                    }
+                    ConnectionEvent::Resume(slot) => {
                         if let Some(index) = self.client_at(front, slot) {
                             self.clients[index].readable = true;
                         }
                     }
-                    Seen::Close(slot) => {
+                    ConnectionEvent::Close(slot) => {
                         if let Some(index) = self.client_at(front, slot) {
-                            self.hang_up(index);
+                            self.close_connection(index);
                         }
                     }
                 }
@@ -443,15 +466,15 @@ impl Standalone {
             self.process.as_mut().map_or(0, |process| std::mem::take(&mut process.snapshots));
     }
 
-    fn check_learned(&mut self, learned: Learned) {
-        if let Learned::Session(session) = learned {
+    fn check_client_event(&mut self, client_event: ClientEvent) {
+        if let ClientEvent::Session(session) = client_event {
             assert_ne!(session, SessionId::NONE);
-            let holders = self.clients.iter().filter(|client| client.session == session).count();
-            assert_eq!(holders, 1, "seed {}: {session} was given to two clients", self.seed);
+            let owners = self.clients.iter().filter(|client| client.session == session).count();
+            assert_eq!(owners, 1, "seed {}: {session} was given to two clients", self.seed);
         }
-        if let Learned::Read { session, xid, zxid } = learned {
-            self.asked.answered(session, xid, zxid);
+        if let ClientEvent::Read { session, xid, zxid } = client_event {
+            self.read_checker.note_reply(session, xid, zxid);
         }
-        self.oracle.learned(learned);
+        self.oracle.check_client_event(client_event);
     }
 }

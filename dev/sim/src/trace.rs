@@ -4,7 +4,7 @@
 use std::sync::LazyLock;
 
 /// Whether the variable is set; read once.
-pub static IS_ON: LazyLock<bool> = LazyLock::new(|| {
+pub static IS_ENABLED: LazyLock<bool> = LazyLock::new(|| {
     let is_on = std::env::var_os("OXKEEPER_SIM_TRACE").is_some();
     if is_on && log::set_logger(&Lines).is_ok() {
         log::set_max_level(log::LevelFilter::Info);
@@ -30,7 +30,7 @@ impl log::Log for Lines {
 /// Prints a line if tracing is on.
 macro_rules! trace {
     ($($arguments:tt)*) => {
-        if *crate::trace::IS_ON {
+        if *crate::trace::IS_ENABLED {
             eprintln!($($arguments)*);
         }
     };

@@ -9,9 +9,9 @@
 
 mod exchange;
 
-pub use exchange::{Exchange, Outcome, Part, op};
+pub use exchange::{Exchange, Outcome, SubRequest, op};
 
-use crate::hearing::{Answer, Hearing, Table};
+use crate::observations::{Answer, Observations, WatchKind};
 use crate::random::Random;
 use oxkeeper_proto::{ErrorCode, Reader};
 use std::collections::BTreeMap;
@@ -26,56 +26,56 @@ pub const READ_FLAGS: u8 = 0xc4;
 const EVENT_XID: i32 = -1;
 
 /// Returns whether the dialect is used in the run of a seed.
-pub fn is_in_run(seed: u64) -> bool {
+pub fn is_enabled_in_run(seed: u64) -> bool {
     Random::new(seed ^ 0x00c1_1c41).one_in(4)
 }
 
 /// Returns whether members may differ in the option, as in half of the runs with the dialect.
-pub fn is_mixed(seed: u64) -> bool {
-    is_in_run(seed) && !Random::new(seed ^ 0xd1ff).one_in(2)
+pub fn is_mixed_run(seed: u64) -> bool {
+    is_enabled_in_run(seed) && !Random::new(seed ^ 0xd1ff).one_in(2)
 }
 
-/// Returns whether the dialect is switched on for one life of a member. In a mixed run, a third of
-/// the lives are without it.
-pub fn is_in_life(seed: u64, life: u64) -> bool {
-    is_in_run(seed) && !(is_mixed(seed) && Random::new(!seed ^ life).one_in(3))
+/// Returns whether the dialect is switched on for one process of a member. In a mixed run, a third
+/// of the processes are without it.
+pub fn is_enabled_in_process(seed: u64, incarnation: u64) -> bool {
+    is_enabled_in_run(seed) && !(is_mixed_run(seed) && Random::new(!seed ^ incarnation).one_in(3))
 }
 
 /// What is known of the flags of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Flags {
     Unread,
-    Asked,
+    Requested,
     Known(u8),
 }
 
 /// The state of the dialect in one client.
-pub struct Speaker {
+pub struct DialectClient {
     random: Random,
     flags: Flags,
     /// The requests of this connection that have no reply yet, by xid.
-    unanswered: BTreeMap<i32, (i32, Vec<Part>)>,
+    pending: BTreeMap<i32, (i32, Vec<SubRequest>)>,
     /// The watches of this connection.
-    watches: Hearing,
+    watches: Observations,
 }
 
-impl Speaker {
+impl DialectClient {
     /// Returns the state for all clients but one in a run with the dialect.
     pub fn draw(seed: u64, client: usize) -> Option<Self> {
-        (is_in_run(seed) && client != 0).then(|| Self {
+        (is_enabled_in_run(seed) && client != 0).then(|| Self {
             random: Random::new(seed.rotate_left(17) ^ client as u64),
             flags: Flags::Unread,
-            unanswered: BTreeMap::new(),
-            watches: Hearing::of(client),
+            pending: BTreeMap::new(),
+            watches: Observations::new(client),
         })
     }
 
     /// Forgets the last connection.
-    pub fn begin_connection(&mut self, hearing: &mut Hearing) {
+    pub fn begin_connection(&mut self, observations: &mut Observations) {
         self.flags = Flags::Unread;
-        self.unanswered.clear();
-        self.watches.ended();
-        hearing.watches.append(&mut self.watches.watches);
+        self.pending.clear();
+        self.watches.end_watches();
+        observations.watches.append(&mut self.watches.watches);
     }
 
     /// Draws the next request, as its operation and its body. Returns `None` if it is to be one of
@@ -83,15 +83,15 @@ impl Speaker {
     pub fn request(&mut self, xid: i32, data: &[u8]) -> Option<(i32, Vec<u8>)> {
         let (op, parts) = match self.flags {
             Flags::Unread => {
-                self.flags = Flags::Asked;
-                (op::GET_DATA, vec![Part::new(op::GET_DATA, FLAGS_PATH.to_owned(), 0)])
+                self.flags = Flags::Requested;
+                (op::GET_DATA, vec![SubRequest::new(op::GET_DATA, FLAGS_PATH.to_owned(), 0)])
             }
             Flags::Known(ALL_FLAGS) if self.random.one_in(2) => self.write(data),
             Flags::Known(ALL_FLAGS | READ_FLAGS) if self.random.one_in(2) => self.read(),
-            Flags::Asked | Flags::Known(_) => return None,
+            Flags::Requested | Flags::Known(_) => return None,
         };
         let body = exchange::encode(op, &parts);
-        self.unanswered.insert(xid, (op, parts));
+        self.pending.insert(xid, (op, parts));
         Some((op, body))
     }
 
@@ -105,7 +105,7 @@ impl Speaker {
         values[self.random.below(values.len() as u64) as usize]
     }
 
-    fn read(&mut self) -> (i32, Vec<Part>) {
+    fn read(&mut self) -> (i32, Vec<SubRequest>) {
         if self.random.one_in(3) {
             return (op::FILTERED_LIST, vec![self.read_part(op::FILTERED_LIST)]);
         }
@@ -116,35 +116,38 @@ impl Speaker {
         (op::MULTI_READ, parts.collect())
     }
 
-    fn read_part(&mut self, op: i32) -> Part {
+    fn read_part(&mut self, op: i32) -> SubRequest {
         let (path, filter) = (self.path(), self.pick(&[0, 1, 2]));
         let filter = if op == op::FILTERED_LIST { filter } else { 0 };
-        Part { watch: self.random.one_in(3), ..Part::new(op, path, filter) }
+        SubRequest { watch: self.random.one_in(3), ..SubRequest::new(op, path, filter) }
     }
 
-    fn write(&mut self, data: &[u8]) -> (i32, Vec<Part>) {
-        const OWN: [i32; 3] =
+    fn write(&mut self, data: &[u8]) -> (i32, Vec<SubRequest>) {
+        const DIALECT_OPS: [i32; 3] =
             [op::CHECK_NOT_EXISTS, op::CREATE_IF_NOT_EXISTS, op::REMOVE_RECURSIVE];
-        const PLAIN: [i32; 4] = [op::CREATE, op::DELETE, op::SET_DATA, op::CHECK];
+        const ZOOKEEPER_OPS: [i32; 4] = [op::CREATE, op::DELETE, op::SET_DATA, op::CHECK];
         match self.random.below(3) {
             0 => {
-                let op = self.pick(&OWN);
+                let op = self.pick(&DIALECT_OPS);
                 (op, vec![self.write_part(op, data)])
             }
             // A znode with all its ancestors, as ClickHouse creates them.
             1 => {
                 let last = self.write_part(op::CREATE_IF_NOT_EXISTS, data);
-                let ancestors = last.path.match_indices('/').skip(1).map(|(end, _)| Part {
+                let ancestors = last.path.match_indices('/').skip(1).map(|(end, _)| SubRequest {
                     path: last.path[..end].to_owned(),
-                    number: 0,
+                    argument: 0,
                     ..last.clone()
                 });
                 (op::MULTI, ancestors.chain([last.clone()]).collect())
             }
             _ => {
                 let parts = (0..1 + self.random.below(4)).map(|_| {
-                    let op =
-                        if self.random.one_in(3) { self.pick(&PLAIN) } else { self.pick(&OWN) };
+                    let op = if self.random.one_in(3) {
+                        self.pick(&ZOOKEEPER_OPS)
+                    } else {
+                        self.pick(&DIALECT_OPS)
+                    };
                     self.write_part(op, data)
                 });
                 (op::MULTI, parts.collect())
@@ -152,23 +155,23 @@ impl Speaker {
         }
     }
 
-    fn write_part(&mut self, op: i32, data: &[u8]) -> Part {
+    fn write_part(&mut self, op: i32, data: &[u8]) -> SubRequest {
         let path = self.path();
-        let number = match op {
+        let argument = match op {
             op::CREATE | op::CREATE_IF_NOT_EXISTS => {
                 i32::from(path != ROOT && self.random.one_in(3))
             }
             op::REMOVE_RECURSIVE => self.pick(&[1, 2, 3, 10_000, 10_000]),
             _ => self.pick(&[-1, -1, 0, 1]),
         };
-        Part { data: data.to_vec(), ..Part::new(op, path, number) }
+        SubRequest { data: data.to_vec(), ..SubRequest::new(op, path, argument) }
     }
 
     /// Reads whole frames from the server, and records what the model is to check.
     ///
     /// # Panics
     /// When a reply has another layout than ClickHouse expects, or an event has no watch.
-    pub fn receive(&mut self, bytes: &[u8], hearing: &mut Hearing) {
+    pub fn receive(&mut self, bytes: &[u8], observations: &mut Observations) {
         // The connect response, which has another header, comes before the flags are asked for.
         if self.flags == Flags::Unread {
             return;
@@ -181,21 +184,21 @@ impl Speaker {
                 (r.int().expect("xid"), r.long().expect("zxid"), r.int().expect("error"));
             if xid == EVENT_XID {
                 let (kind, _state) = (r.int().expect("kind"), r.int().expect("state"));
-                let path = exchange::text(&mut r);
+                let path = exchange::read_string(&mut r);
                 if path.starts_with(ROOT) {
                     self.watches.watch_event(kind, &path, zxid);
                 }
             } else if xid > 0 && zxid >= 0 {
-                self.watches.replied(zxid);
-                if let Some((op, parts)) = self.unanswered.remove(&xid) {
-                    self.answered(Exchange::decode(zxid, op, parts, error, r), hearing);
+                self.watches.note_reply(zxid);
+                if let Some((op, parts)) = self.pending.remove(&xid) {
+                    self.record_exchange(Exchange::decode(zxid, op, parts, error, r), observations);
                 }
             }
         }
-        hearing.watches.append(&mut self.watches.watches);
+        observations.watches.append(&mut self.watches.watches);
     }
 
-    fn answered(&mut self, exchange: Exchange, hearing: &mut Hearing) {
+    fn record_exchange(&mut self, exchange: Exchange, observations: &mut Observations) {
         // These errors say nothing about the tree.
         const UNRELATED: [ErrorCode; 4] = [
             ErrorCode::SYSTEM_ERROR,
@@ -210,16 +213,16 @@ impl Speaker {
             self.flags = Flags::Known(flags);
         }
         for (part, outcome) in exchange.parts.iter().zip(&exchange.outcomes) {
-            let table = match (part.op, &outcome.answer) {
+            let watch_kind = match (part.op, &outcome.answer) {
                 _ if !part.watch => continue,
-                (op::EXISTS, None) => Table::Exist,
+                (op::EXISTS, None) => WatchKind::Exist,
                 (_, None) => continue,
-                (_, Some(Answer::Children(..))) => Table::Child,
-                (_, Some(_)) => Table::Node,
+                (_, Some(Answer::Children(..))) => WatchKind::Child,
+                (_, Some(_)) => WatchKind::Node,
             };
-            self.watches.armed(table, &part.path);
+            self.watches.note_watch(watch_kind, &part.path);
         }
-        hearing.exchanges.push(exchange);
+        observations.exchanges.push(exchange);
     }
 }
 
@@ -227,7 +230,7 @@ impl Speaker {
 mod tests {
     /// `tests/sim/cluster.rs` has these seeds for situations that other requests would not lead to.
     #[test]
-    fn the_seeds_of_special_situations_are_without_the_dialect() {
-        assert!(![83_287, 89_099].into_iter().any(super::is_in_run));
+    fn pinned_seeds_do_not_use_the_clickhouse_dialect() {
+        assert!(![83_287, 89_099].into_iter().any(super::is_enabled_in_run));
     }
 }

@@ -14,21 +14,21 @@ pub(super) struct Socket {
     pub slot: u32,
     /// The client that has opened it.
     pub client: usize,
-    pub excuse: Excuse,
+    pub disconnect: DisconnectReason,
     /// The unread frames, each with its session.
     unread: VecDeque<(SessionId, Vec<u8>)>,
     /// Whether the server reads it.
     is_read: bool,
     /// When the client has closed it and the server can notice.
-    pub over_from_ms: Option<u64>,
+    pub close_visible_at_ms: Option<u64>,
     /// When it was used last, and how long it may be idle.
-    moved_ms: u64,
+    last_active_ms: u64,
     idle_timeout_ms: u64,
-    pace: Pace,
+    timing: RequestTiming,
 }
 
 impl Socket {
-    pub fn is(&self, place: (usize, usize, u32)) -> bool {
+    pub fn is_at(&self, place: (usize, usize, u32)) -> bool {
         (self.host, self.front, self.slot) == place
     }
 }
@@ -43,19 +43,19 @@ impl Cluster {
             if is_due {
                 client.tick(now_ms);
             }
-            if client.wanted.is_some_and(|server| self.hosts[server].member.is_none()) {
-                client.refused(now_ms);
+            if client.connect_target.is_some_and(|server| self.hosts[server].member.is_none()) {
+                client.connection_refused(now_ms);
             }
-            if let Some(server) = self.clients[index].take_probed() {
-                let leads_on =
+            if let Some(server) = self.clients[index].take_probe_target() {
+                let is_serving =
                     self.hosts[server].member.as_ref().is_some_and(|member| member.is_serving);
-                self.clients[index].probe_answered(now_ms, leads_on);
+                self.clients[index].probe_answered(now_ms, is_serving);
             }
-            self.let_go(index);
-            let host = self.at[index];
+            self.propagate_client_close(index);
+            let host = self.client_hosts[index];
             let is_paused = self.hosts[host].paused_until_ms > now_ms;
-            if is_paused && !self.hosts[host].is_quiet && !self.is_healing {
-                self.ask_a_server_that_stands_still(index);
+            if is_paused && !self.hosts[host].is_isolated_leader && !self.is_healing {
+                self.submit_to_paused_server(index);
             }
             if is_due {
                 self.send_frames(index);
@@ -69,9 +69,9 @@ impl Cluster {
 
     /// A client does not know that its server is paused: its requests wait in the socket, even if
     /// the client is gone before the server continues.
-    fn ask_a_server_that_stands_still(&mut self, index: usize) {
+    fn submit_to_paused_server(&mut self, index: usize) {
         let client = &mut self.clients[index];
-        if !matches!(client.line, Line::Up { .. })
+        if !matches!(client.connection, ConnectionState::Up { .. })
             || !self.random.one_in(100)
             || index >= self.scenario.clients
         {
@@ -79,37 +79,43 @@ impl Cluster {
         }
         if self.random.one_in(3) {
             // The client times out, or its network fails.
-            self.break_line(index);
-        } else if client.can_ask() {
-            client.ask(self.now.mono_ms, &mut self.random, self.oracle.highest_learned);
+            self.disconnect_client(index);
+        } else if client.can_submit() {
+            client.submit_random_request(
+                self.now.mono_ms,
+                &mut self.random,
+                self.oracle.max_seen_zxid,
+            );
             self.send_frames(index);
         }
     }
 
     /// Ends a client's connection. The server notices when it has read everything before.
-    pub(super) fn break_line(&mut self, index: usize) {
-        let (Line::Up { front, slot } | Line::Asking { front, slot }) = self.clients[index].line
+    pub(super) fn disconnect_client(&mut self, index: usize) {
+        let (ConnectionState::Up { front, slot } | ConnectionState::Connecting { front, slot }) =
+            self.clients[index].connection
         else {
             return;
         };
-        self.clients[index].hung_up(self.now.mono_ms);
-        self.leave(self.at[index], front, slot);
+        self.clients[index].connection_lost(self.now.mono_ms);
+        self.close_from_client(self.client_hosts[index], front, slot);
     }
 
     /// Lets servers notice connections that clients have closed.
-    pub(super) fn let_go(&mut self, index: usize) {
-        if let Some((front, slot)) = self.clients[index].take_dropped() {
-            self.leave(self.at[index], front, slot);
+    pub(super) fn propagate_client_close(&mut self, index: usize) {
+        if let Some((front, slot)) = self.clients[index].take_closed_connection() {
+            self.close_from_client(self.client_hosts[index], front, slot);
         }
     }
 
-    fn leave(&mut self, host: usize, front: usize, slot: u32) {
+    fn close_from_client(&mut self, host: usize, front: usize, slot: u32) {
         let now_ms = self.now.mono_ms;
         let late_ms = if self.random.one_in(3) { self.random.below(20_000) } else { 0 };
         let is_reset = self.random.one_in(4);
-        if let Some(socket) = self.sockets.iter_mut().find(|socket| socket.is((host, front, slot)))
+        if let Some(socket) =
+            self.sockets.iter_mut().find(|socket| socket.is_at((host, front, slot)))
         {
-            socket.over_from_ms = Some(now_ms + late_ms);
+            socket.close_visible_at_ms = Some(now_ms + late_ms);
             if is_reset {
                 // Unread frames are lost, and the server notices the end whatever it waits for.
                 socket.unread.clear();
@@ -119,21 +125,21 @@ impl Cluster {
     }
 
     /// Ends the connections of a server that has stopped.
-    pub(super) fn forget_sockets(&mut self, host: usize) {
+    pub(super) fn drop_sockets(&mut self, host: usize) {
         self.sockets.retain(|socket| socket.host != host);
     }
 
     /// Returns the front and the slot of each socket of a server.
-    pub(super) fn places(&self, host: usize) -> Vec<(usize, u32)> {
+    pub(super) fn socket_slots(&self, host: usize) -> Vec<(usize, u32)> {
         let sockets = self.sockets.iter().filter(|socket| socket.host == host);
         sockets.map(|socket| (socket.front, socket.slot)).collect()
     }
 
     /// Closes a socket that the server's process knows nothing of.
-    pub(super) fn forget_line(&mut self, host: usize, (front, slot): (usize, u32)) {
-        self.sockets.retain(|socket| !socket.is((host, front, slot)));
+    pub(super) fn drop_socket(&mut self, host: usize, (front, slot): (usize, u32)) {
+        self.sockets.retain(|socket| !socket.is_at((host, front, slot)));
         if let Some(index) = self.client_at(host, front, slot) {
-            self.clients[index].hung_up(self.now.mono_ms);
+            self.clients[index].connection_lost(self.now.mono_ms);
         }
     }
 
@@ -157,20 +163,24 @@ impl Cluster {
             }
             frames.append(&mut socket.unread);
             (socket.unread, socket.is_read) = (frames, connection.parked.is_empty());
-            socket.moved_ms = self.now.mono_ms;
+            socket.last_active_ms = self.now.mono_ms;
         }
-        for (client, _) in self.clients.iter_mut().zip(&self.at).filter(|(_, at)| **at == host) {
-            if let Line::Up { front, slot } | Line::Asking { front, slot } = &mut client.line {
+        for (client, _) in
+            self.clients.iter_mut().zip(&self.client_hosts).filter(|(_, at)| **at == host)
+        {
+            if let ConnectionState::Up { front, slot }
+            | ConnectionState::Connecting { front, slot } = &mut client.connection
+            {
                 find(front, slot).expect("others are closed");
             }
         }
     }
 
-    fn hang_up(&mut self, host: usize, front: usize, slot: u32) {
-        self.sockets.retain(|socket| !socket.is((host, front, slot)));
+    fn close_connection(&mut self, host: usize, front: usize, slot: u32) {
+        self.sockets.retain(|socket| !socket.is_at((host, front, slot)));
         let now = self.local_now(host);
         if let Some(member) = self.hosts[host].member.as_mut() {
-            member.hang_up(now, front, slot);
+            member.close_connection(now, front, slot);
         }
     }
 
@@ -178,12 +188,13 @@ impl Cluster {
     pub(super) fn drain_closed_sockets(&mut self) {
         let now_ms = self.now.mono_ms;
         let is_due = |socket: &Socket| {
-            socket.over_from_ms.is_some_and(|from_ms| from_ms <= now_ms) && socket.is_read
+            socket.close_visible_at_ms.is_some_and(|from_ms| from_ms <= now_ms) && socket.is_read
         };
         let is_running =
             |host: &Host| host.paused_until_ms <= now_ms && host.paused_since_ms.is_none();
         let is_silent = |socket: &Socket| {
-            socket.moved_ms.max(self.hosts[socket.host].went_on_ms) + socket.idle_timeout_ms
+            socket.last_active_ms.max(self.hosts[socket.host].resumed_at_ms)
+                + socket.idle_timeout_ms
                 < now_ms
         };
         let silent: Vec<_> = self
@@ -194,12 +205,12 @@ impl Cluster {
         let silent: Vec<_> =
             silent.into_iter().map(|socket| (socket.host, socket.front, socket.slot)).collect();
         for (host, front, slot) in silent {
-            self.end_line(host, front, slot);
+            self.close_from_server(host, front, slot);
             self.process_outputs(host);
         }
         let has_given_up = |socket: &Socket| {
             let member = self.hosts[socket.host].member.as_ref();
-            socket.over_from_ms.is_some_and(|from_ms| from_ms <= now_ms)
+            socket.close_visible_at_ms.is_some_and(|from_ms| from_ms <= now_ms)
                 && member.is_some_and(|m| m.is_waiting(socket.front, socket.slot))
         };
         let gone: Vec<_> = self
@@ -210,7 +221,7 @@ impl Cluster {
         let gone: Vec<_> =
             gone.into_iter().map(|socket| (socket.host, socket.front, socket.slot)).collect();
         for (host, front, slot) in gone {
-            self.hang_up(host, front, slot);
+            self.close_connection(host, front, slot);
             self.process_outputs(host);
         }
         let due: Vec<_> = self
@@ -233,73 +244,81 @@ impl Cluster {
     pub(super) fn client_step(&mut self, index: usize, host: usize) {
         let (now, now_ms) = (self.local_now(host), self.now.mono_ms);
         let client = &mut self.clients[index];
-        let Host { member, is_quiet, .. } = &mut self.hosts[host];
+        let Host { member, is_isolated_leader, .. } = &mut self.hosts[host];
         let member = member.as_mut().expect("it is its turn");
-        *is_quiet &= member.peer().role() == Role::Leading;
-        let is_quiet = *is_quiet;
-        match client.line {
-            Line::Down if client.wanted == Some(host) && !client.is_done => {
+        *is_isolated_leader &= member.peer().role() == Role::Leading;
+        let is_isolated_leader = *is_isolated_leader;
+        match client.connection {
+            ConnectionState::Down if client.connect_target == Some(host) && !client.is_done => {
                 if self.sockets.iter().filter(|socket| socket.host == host).count()
                     >= connection_limit(self.scenario.seed)
                 {
-                    self.report.shut_out += 1;
-                    return client.refused(now_ms);
+                    self.report.rejected_connections += 1;
+                    return client.connection_refused(now_ms);
                 }
-                self.at[index] = host;
+                self.client_hosts[index] = host;
                 if self.options.local_sessions != LocalSessions::Off {
                     self.was_global[index] = self.oracle.is_global(client.session);
                 }
                 let front = self.random.below(member.reactors().count() as u64) as usize;
                 let slot = member.accept(now, front);
                 let idle_timeout_ms = client.timeout_ms() + self.options.tick_ms;
-                let (unread, is_read, over_from_ms, moved_ms) =
+                let (unread, is_read, close_visible_at_ms, last_active_ms) =
                     (VecDeque::new(), true, None, now_ms);
                 self.sockets.push(Socket {
                     host,
                     front,
                     slot,
                     client: index,
-                    excuse: Excuse::default(),
+                    disconnect: DisconnectReason::default(),
                     unread,
                     is_read,
-                    over_from_ms,
-                    moved_ms,
+                    close_visible_at_ms,
+                    last_active_ms,
                     idle_timeout_ms,
-                    pace: Pace::new(now_ms, client.timeout_ms()),
+                    timing: RequestTiming::new(now_ms, client.timeout_ms()),
                 });
                 client.connect(now_ms, front, slot);
                 // Requests before the session is open wait for it.
-                if is_quiet && client.can_ask() {
-                    client.ask_for_sync(now_ms, self.oracle.highest_learned);
-                } else if self.random.one_in(3) && client.can_ask() {
-                    client.ask_for_own(now_ms);
-                } else if self.random.one_in(2) && client.can_ask() {
-                    client.ask(now_ms, &mut self.random, self.oracle.highest_learned);
+                if is_isolated_leader && client.can_submit() {
+                    client.submit_sync(now_ms, self.oracle.max_seen_zxid);
+                } else if self.random.one_in(3) && client.can_submit() {
+                    client.list_own_children(now_ms);
+                } else if self.random.one_in(2) && client.can_submit() {
+                    client.submit_random_request(
+                        now_ms,
+                        &mut self.random,
+                        self.oracle.max_seen_zxid,
+                    );
                 }
             }
-            Line::Asking { .. } if self.at[index] == host => {}
-            Line::Up { .. } if self.at[index] == host => {
+            ConnectionState::Connecting { .. } if self.client_hosts[index] == host => {}
+            ConnectionState::Up { .. } if self.client_hosts[index] == host => {
                 if self.random.one_in(80) {
-                    return self.break_line(index);
+                    return self.disconnect_client(index);
                 }
                 if self.random.one_in(400) && !self.is_healing {
                     // The client program ends, and nobody resumes its session.
-                    self.break_line(index);
-                    return self.clients[index].die(now_ms);
+                    self.disconnect_client(index);
+                    return self.clients[index].restart(now_ms);
                 }
                 for _ in 0..1 + self.random.below(4) {
-                    if client.can_ask() && is_quiet {
-                        client.ask_for_sync(now_ms, self.oracle.highest_learned);
-                    } else if client.can_ask() {
-                        client.ask(now_ms, &mut self.random, self.oracle.highest_learned);
+                    if client.can_submit() && is_isolated_leader {
+                        client.submit_sync(now_ms, self.oracle.max_seen_zxid);
+                    } else if client.can_submit() {
+                        client.submit_random_request(
+                            now_ms,
+                            &mut self.random,
+                            self.oracle.max_seen_zxid,
+                        );
                     }
                 }
-                if client.can_ask()
-                    && !is_quiet
+                if client.can_submit()
+                    && !is_isolated_leader
                     && member.is_serving
-                    && let Some(mut chance) = self.change.take()
+                    && let Some(mut random) = self.pending_reconfig.take()
                 {
-                    self.change_members(index, &mut chance);
+                    self.submit_reconfig(index, &mut random);
                 }
             }
             _ => return,
@@ -313,11 +332,17 @@ impl Cluster {
     /// Puts the frames of a client into its server's socket.
     pub(super) fn send_frames(&mut self, index: usize) {
         let client = &mut self.clients[index];
-        let (Line::Up { front, slot } | Line::Asking { front, slot }) = client.line else { return };
-        let place = (self.at[index], front, slot);
-        let Some(socket) = self.sockets.iter_mut().find(|socket| socket.is(place)) else { return };
+        let (ConnectionState::Up { front, slot } | ConnectionState::Connecting { front, slot }) =
+            client.connection
+        else {
+            return;
+        };
+        let place = (self.client_hosts[index], front, slot);
+        let Some(socket) = self.sockets.iter_mut().find(|socket| socket.is_at(place)) else {
+            return;
+        };
         let unread = socket.unread.len();
-        while let Some(frame) = client.frame(self.now.mono_ms) {
+        while let Some(frame) = client.take_frame(self.now.mono_ms) {
             socket.unread.push_back((client.session, frame));
         }
         let is_running = self.hosts[place.0].paused_until_ms <= self.now.mono_ms;
@@ -326,17 +351,20 @@ impl Cluster {
             !socket.is_read || member.is_some_and(|it| it.reactors().is_paused(front, slot));
         if socket.unread.len() > unread && is_unread && is_running {
             // Like a reactor, the server notices that bytes have come in.
-            socket.moved_ms = self.now.mono_ms;
-            let (session, timeout_ms, is_up) =
-                (client.session.0, client.timeout_ms(), matches!(client.line, Line::Up { .. }));
-            let (now, awake_ms, now_ms) =
-                (self.local_now(place.0), self.awake_ms(place.0), self.now.mono_ms);
+            socket.last_active_ms = self.now.mono_ms;
+            let (session, timeout_ms, is_up) = (
+                client.session.0,
+                client.timeout_ms(),
+                matches!(client.connection, ConnectionState::Up { .. }),
+            );
+            let (now, running_ms, now_ms) =
+                (self.local_now(place.0), self.running_ms(place.0), self.now.mono_ms);
             let host = &mut self.hosts[place.0];
             if let Some(member) = host.member.as_mut() {
-                member.heard(now, front, slot);
-                host.lifetimes.prolonged(session, awake_ms, timeout_ms);
+                member.note_unread_bytes(now, front, slot);
+                host.timeout_checker.extend_deadline(session, running_ms, timeout_ms);
                 if is_up && member.is_serving && member.is_open(front, slot) {
-                    host.lifetimes.heard(session, now_ms, timeout_ms);
+                    host.timeout_checker.note_activity(session, now_ms, timeout_ms);
                 }
             }
         }
@@ -344,8 +372,9 @@ impl Cluster {
 
     /// Lets the server read the frames of a client.
     pub(super) fn read_socket(&mut self, index: usize, host: usize) {
-        if let Line::Up { front, slot } | Line::Asking { front, slot } = self.clients[index].line
-            && self.at[index] == host
+        if let ConnectionState::Up { front, slot } | ConnectionState::Connecting { front, slot } =
+            self.clients[index].connection
+            && self.client_hosts[index] == host
         {
             self.read_frames(host, front, slot);
         }
@@ -355,7 +384,7 @@ impl Cluster {
         let now = self.local_now(host);
         while self.hosts[host].reload.is_none() {
             let Some(socket) =
-                self.sockets.iter_mut().find(|socket| socket.is((host, front, slot)))
+                self.sockets.iter_mut().find(|socket| socket.is_at((host, front, slot)))
             else {
                 return;
             };
@@ -367,59 +396,68 @@ impl Cluster {
             }
             let next = if socket.is_read { socket.unread.pop_front() } else { return };
             let Some((session, frame)) = next else {
-                if socket.over_from_ms.is_some_and(|from_ms| from_ms <= self.now.mono_ms) {
-                    self.hang_up(host, front, slot);
+                if socket.close_visible_at_ms.is_some_and(|from_ms| from_ms <= self.now.mono_ms) {
+                    self.close_connection(host, front, slot);
                 }
                 return;
             };
-            socket.moved_ms = self.now.mono_ms;
-            socket.excuse.note_request(frame.len());
-            if socket.over_from_ms.is_some() {
+            socket.last_active_ms = self.now.mono_ms;
+            socket.disconnect.note_request(frame.len());
+            if socket.close_visible_at_ms.is_some() {
                 let client = socket.client;
                 self.note_stale_socket(client);
             }
-            self.hear(host, front, slot, session, &frame);
+            self.note_request(host, front, slot, session, &frame);
             let Some(member) = self.hosts[host].member.as_mut() else { return };
-            let flow = member.frame(now, front, slot, &frame);
+            let flow = member.read_frame(now, front, slot, &frame);
             self.note_served(host, front, slot);
             match flow {
                 Flow::Continue => {}
                 Flow::Pause => {
                     if let Some(socket) =
-                        self.sockets.iter_mut().find(|socket| socket.is((host, front, slot)))
+                        self.sockets.iter_mut().find(|socket| socket.is_at((host, front, slot)))
                     {
                         socket.is_read = false;
                     }
                 }
                 Flow::Drop | Flow::Close => {
                     self.process_outputs(host);
-                    self.judge_disconnect(host, front, slot);
-                    self.end_line(host, front, slot);
+                    self.check_disconnect(host, front, slot);
+                    self.close_from_server(host, front, slot);
                 }
             }
         }
     }
 
     /// Notes a request that a server is about to read.
-    fn hear(&mut self, host: usize, front: usize, slot: u32, session: SessionId, frame: &[u8]) {
+    fn note_request(
+        &mut self,
+        host: usize,
+        front: usize,
+        slot: u32,
+        session: SessionId,
+        frame: &[u8],
+    ) {
         let Some(index) = self.client_at(host, front, slot) else {
-            let (awake_ms, timeout_ms) = (self.awake_ms(host), self.longest_timeout_ms);
-            return self.hosts[host].lifetimes.prolonged(session.0, awake_ms, timeout_ms);
+            let (running_ms, timeout_ms) = (self.running_ms(host), self.max_timeout_ms);
+            return self.hosts[host]
+                .timeout_checker
+                .extend_deadline(session.0, running_ms, timeout_ms);
         };
-        let awake_ms = self.awake_ms(host);
+        let running_ms = self.running_ms(host);
         let timeout_ms = self.clients[index].timeout_ms();
-        self.longest_timeout_ms = self.longest_timeout_ms.max(timeout_ms);
+        self.max_timeout_ms = self.max_timeout_ms.max(timeout_ms);
         let host = &mut self.hosts[host];
-        host.lifetimes.prolonged(session.0, awake_ms, timeout_ms);
+        host.timeout_checker.extend_deadline(session.0, running_ms, timeout_ms);
         let Some(member) = host.member.as_ref().filter(|member| member.is_serving) else { return };
         trace!("   client {index}: {session} sends {frame:?}");
         let (oracle, last) = (&self.oracle, member.tree().last_zxid());
-        self.asked.taken(host.life, session, frame, |name| {
+        self.read_checker.note_request(host.role_id, session, frame, |name| {
             oracle.zxid_of(name).is_some_and(|zxid| zxid <= last)
         });
     }
 
-    /// Counts a request as a sign of life if the server has served it. It ignores requests on
+    /// Counts a request as session activity if the server has served it. It ignores requests on
     /// connections that it is closing.
     fn note_served(&mut self, host: usize, front: usize, slot: u32) {
         let Some(index) = self.client_at(host, front, slot) else { return };
@@ -428,35 +466,41 @@ impl Cluster {
             .member
             .as_ref()
             .is_some_and(|member| member.is_serving && member.is_open(front, slot));
-        if is_open && matches!(client.line, Line::Up { .. }) {
+        if is_open && matches!(client.connection, ConnectionState::Up { .. }) {
             trace!(
                 "   client {index}: heard at {} for {}, {}",
                 self.now.mono_ms,
                 client.timeout_ms(),
                 client.session
             );
-            host.lifetimes.heard(client.session.0, self.now.mono_ms, client.timeout_ms());
+            host.timeout_checker.note_activity(
+                client.session.0,
+                self.now.mono_ms,
+                client.timeout_ms(),
+            );
         }
-        if let Some(socket) =
-            self.sockets.iter_mut().find(|socket| socket.is((self.at[index], front, slot)))
+        if let Some(socket) = self
+            .sockets
+            .iter_mut()
+            .find(|socket| socket.is_at((self.client_hosts[index], front, slot)))
         {
-            socket.pace.heard(self.now.mono_ms);
+            socket.timing.note_request(self.now.mono_ms);
         }
     }
 
     /// Lets a client notice that the server has closed its connection.
-    pub(super) fn end_line(&mut self, host: usize, front: usize, slot: u32) {
+    pub(super) fn close_from_server(&mut self, host: usize, front: usize, slot: u32) {
         let client = self.client_at(host, front, slot);
-        self.hang_up(host, front, slot);
+        self.close_connection(host, front, slot);
         if let Some(index) = client {
-            self.clients[index].hung_up(self.now.mono_ms);
+            self.clients[index].connection_lost(self.now.mono_ms);
         }
     }
 
     fn client_at(&self, host: usize, front: usize, slot: u32) -> Option<usize> {
         (0..CLIENTS).find(|index| {
-            self.at[*index] == host
-                && matches!(self.clients[*index].line, Line::Up { front: f, slot: s } | Line::Asking { front: f, slot: s } if (f, s) == (front, slot))
+            self.client_hosts[*index] == host
+                && matches!(self.clients[*index].connection, ConnectionState::Up { front: f, slot: s } | ConnectionState::Connecting { front: f, slot: s } if (f, s) == (front, slot))
         })
     }
 
@@ -466,117 +510,134 @@ impl Cluster {
         else {
             return false;
         };
-        let is_open = |client: &Client| matches!(client.line, Line::Up { front, slot } if member.is_open(front, slot));
+        let is_open = |client: &Client| matches!(client.connection, ConnectionState::Up { front, slot } if member.is_open(front, slot));
         (0..CLIENTS).any(|index| {
-            self.at[index] == host
+            self.client_hosts[index] == host
                 && self.clients[index].session.0 == session
                 && is_open(&self.clients[index])
         })
     }
 
     /// Gives the clients what the reactors have for them.
-    pub(super) fn show_clients(&mut self, host: usize) {
+    pub(super) fn deliver_to_clients(&mut self, host: usize) {
         let fronts = self.hosts[host].member.as_mut().map_or(0, |it| it.reactors().count());
         let now = self.local_now(host);
         for front in 0..fronts {
             let Some(member) = self.hosts[host].member.as_mut() else { return };
-            for seen in member.take_seen(now, front) {
-                match seen {
-                    Seen::Bytes(slot, bytes) => {
-                        let socket =
-                            self.sockets.iter_mut().find(|socket| socket.is((host, front, slot)));
-                        socket.into_iter().for_each(|socket| socket.moved_ms = self.now.mono_ms);
+            for output in member.take_events(now, front) {
+                match output {
+                    ConnectionEvent::Bytes(slot, bytes) => {
+                        let socket = self
+                            .sockets
+                            .iter_mut()
+                            .find(|socket| socket.is_at((host, front, slot)));
+                        socket
+                            .into_iter()
+                            .for_each(|socket| socket.last_active_ms = self.now.mono_ms);
                         let Some(index) = self.client_at(host, front, slot) else { continue };
-                        if let Some((session, timeout_ms, pace)) = self.holder(index) {
-                            self.told.was_answered(
+                        if let Some((session, timeout_ms, timing)) = self.global_session(index) {
+                            self.lease_checker.note_reply(
                                 self.now.mono_ms,
                                 host,
                                 session,
                                 timeout_ms,
-                                pace,
+                                timing,
                             );
                         }
-                        for learned in self.clients[index].receive(self.now.mono_ms, &bytes) {
-                            self.check_learned(host, index, learned);
+                        for event in self.clients[index].receive(self.now.mono_ms, &bytes) {
+                            self.check_client_event(host, index, event);
                         }
-                        self.let_go(index);
+                        self.propagate_client_close(index);
                     }
-                    Seen::Resume(slot) => {
+                    ConnectionEvent::Resume(slot) => {
                         if let Some(socket) =
-                            self.sockets.iter_mut().find(|socket| socket.is((host, front, slot)))
+                            self.sockets.iter_mut().find(|socket| socket.is_at((host, front, slot)))
                         {
                             socket.is_read = true;
                         }
                     }
-                    Seen::KeptAlive(session, timeout_ms) => {
-                        let awake_ms = self.awake_ms(host);
-                        self.hosts[host].lifetimes.prolonged(session.0, awake_ms, timeout_ms);
+                    ConnectionEvent::KeptAlive(session, timeout_ms) => {
+                        let running_ms = self.running_ms(host);
+                        self.hosts[host]
+                            .timeout_checker
+                            .extend_deadline(session.0, running_ms, timeout_ms);
                     }
-                    Seen::Evicted(slot, reason) => {
+                    ConnectionEvent::Evicted(slot, reason) => {
                         trace!("{host}: evicts {front}/{slot}: {reason:?}");
                         if reason == Eviction::Unverifiable {
                             // The session has to live for a full timeout from now.
                             self.note_served(host, front, slot);
-                            self.report.unverifiable += 1;
+                            self.report.throttled_disconnects += 1;
                         } else {
                             self.report.evictions += 1;
                         }
-                        self.end_line(host, front, slot);
+                        self.close_from_server(host, front, slot);
                     }
-                    Seen::Close(slot) => {
-                        self.judge_disconnect(host, front, slot);
-                        self.end_line(host, front, slot)
+                    ConnectionEvent::Close(slot) => {
+                        self.check_disconnect(host, front, slot);
+                        self.close_from_server(host, front, slot)
                     }
                 }
             }
         }
-        for index in (0..CLIENTS).filter(|index| self.at[*index] == host) {
-            if let Some((session, timeout_ms, pace)) = self.holder(index) {
-                self.told.is_open(self.now.mono_ms, host, session, timeout_ms, pace);
+        for index in (0..CLIENTS).filter(|index| self.client_hosts[*index] == host) {
+            if let Some((session, timeout_ms, timing)) = self.global_session(index) {
+                self.lease_checker.note_open_connection(
+                    self.now.mono_ms,
+                    host,
+                    session,
+                    timeout_ms,
+                    timing,
+                );
             }
         }
     }
 
-    /// Returns the session, the timeout and the pace of a client that is connected with a global
-    /// session. If it has resumed that with another timeout, the shorter one counts.
-    pub(super) fn holder(&self, index: usize) -> Option<(i64, u64, Pace)> {
-        let (client, host) = (&self.clients[index], self.at[index]);
-        let pace = self.pace_of(index)?;
+    /// Returns the session, the timeout and the request timing of a client that is connected with a
+    /// global session. If it has resumed that with another timeout, the shorter one counts.
+    pub(super) fn global_session(&self, index: usize) -> Option<(i64, u64, RequestTiming)> {
+        let (client, host) = (&self.clients[index], self.client_hosts[index]);
+        let timing = self.request_timing(index)?;
         let member = self.hosts[host].member.as_ref().filter(|member| member.keeps_clients)?;
         let logged_ms = member.tree().session_timeout_ms(client.session)? as u64;
-        Some((client.session.0, client.timeout_ms().min(logged_ms), pace))
+        Some((client.session.0, client.timeout_ms().min(logged_ms), timing))
     }
 
-    /// Returns the pace of a client that has a session on its connection.
-    pub(super) fn pace_of(&self, index: usize) -> Option<Pace> {
-        let Line::Up { front, slot } = self.clients[index].line else { return None };
-        let place = (self.at[index], front, slot);
-        self.sockets.iter().find(|socket| socket.is(place)).map(|socket| socket.pace)
+    /// Returns the request timing of a client that has a session on its connection.
+    pub(super) fn request_timing(&self, index: usize) -> Option<RequestTiming> {
+        let ConnectionState::Up { front, slot } = self.clients[index].connection else {
+            return None;
+        };
+        let place = (self.client_hosts[index], front, slot);
+        self.sockets.iter().find(|socket| socket.is_at(place)).map(|socket| socket.timing)
     }
 
-    fn check_learned(&mut self, host: usize, index: usize, learned: Learned) {
-        if let Learned::Session(session) = learned {
-            let holders = self.clients.iter().filter(|client| client.session == session).count();
+    fn check_client_event(&mut self, host: usize, index: usize, event: ClientEvent) {
+        if let ClientEvent::Session(session) = event {
+            let owners = self.clients.iter().filter(|client| client.session == session).count();
             assert_eq!(
-                holders, 1,
+                owners, 1,
                 "seed {}: {session} was given to two clients",
                 self.scenario.seed
             );
         }
         // As in Java, a server without a leader does not know whether sessions are local. Its
         // clients must expect that, even if there is a leader before the answer arrives.
-        let may_be_reading =
+        let may_be_read_only =
             self.options.read_only_after_ms.is_some() && self.clients[index].can_be_read_only;
-        let may_be_denied = self.options.local_sessions != LocalSessions::Off && may_be_reading;
+        let may_be_denied = self.options.local_sessions != LocalSessions::Off && may_be_read_only;
         // The same holds for a client that leaves while its session is being made global.
-        if matches!(learned, Learned::NoSession(_)) && (may_be_denied || !self.was_global[index]) {
+        if matches!(event, ClientEvent::NoSession(_)) && (may_be_denied || !self.was_global[index])
+        {
             return;
         }
-        match learned {
-            Learned::Write { zxid, .. } => self.trace(zxid as u64),
-            Learned::Read { session, xid, zxid } => self.asked.answered(session, xid, zxid),
+        match event {
+            ClientEvent::Write { zxid, .. } => self.hash_event(zxid as u64),
+            ClientEvent::Read { session, xid, zxid } => {
+                self.read_checker.note_reply(session, xid, zxid)
+            }
             _ => {}
         }
-        self.oracle.learned(host, learned);
+        self.oracle.check_client_event(host, event);
     }
 }

@@ -1,6 +1,6 @@
 //! Demands a permitted reason whenever a server closes the connection of a client with a session.
 //!
-//! A front closes a connection some time after the cause. So the world watches each server, and
+//! A front closes a connection some time after the cause. So the simulator watches each server, and
 //! marks its sockets as soon as there is a reason. The limits here are those of the manual.
 
 use super::*;
@@ -20,10 +20,10 @@ const LARGE_BYTES: usize = 64 << 10;
 
 /// A server's contact with its ensemble. Times are on its own clock.
 #[derive(Default)]
-pub(super) struct Contact {
+pub(super) struct LeaderContact {
     was_serving: bool,
     /// Whether it last served through an observer master.
-    was_fed: bool,
+    used_observer_master: bool,
     /// The base of its lease at the last look, or the last one that was not revoked.
     base_ms: u64,
     /// The greatest recent age of its lease, and the time of it.
@@ -32,9 +32,9 @@ pub(super) struct Contact {
     release_ms: Option<u64>,
 }
 
-/// What has happened to one connection.
+/// The reasons that permit closing one connection.
 #[derive(Default)]
-pub(super) struct Excuse {
+pub(super) struct DisconnectReason {
     /// Why the server may close it.
     pub reason: Option<&'static str>,
     /// The number of leaders that have failed since its client last had no open request.
@@ -43,7 +43,7 @@ pub(super) struct Excuse {
     has_large_request: bool,
 }
 
-impl Excuse {
+impl DisconnectReason {
     pub fn note_request(&mut self, bytes: usize) {
         self.has_large_request |= bytes > LARGE_BYTES;
     }
@@ -51,9 +51,9 @@ impl Excuse {
 
 impl Cluster {
     /// Marks the sockets that a server may close from now on.
-    pub(super) fn note_excuses(&mut self, host: usize, events: &[Event]) {
+    pub(super) fn note_disconnect_reasons(&mut self, host: usize, events: &[Event]) {
         let (now_ms, sync_limit_ms) = (self.local_now(host).mono_ms, self.sync_limit_ms());
-        let Host { member: Some(member), contact, life, .. } = &mut self.hosts[host] else {
+        let Host { member: Some(member), contact, role_id, .. } = &mut self.hosts[host] else {
             return;
         };
         let (peer, options) = (member.peer(), &self.options);
@@ -70,7 +70,7 @@ impl Cluster {
             let wait_ms = if peer.was_leased() { AFTER_RESET_MS } else { 0 };
             let is_silent = now_ms.saturating_sub(contact.base_ms) >= SILENT_MS;
             contact.release_ms = (!is_silent).then_some(now_ms + wait_ms);
-            self.transferred.extend((!has_failed).then_some(*life));
+            self.transferred.extend((!has_failed).then_some(*role_id));
         } else if was_serving {
             contact.release_ms = None;
         }
@@ -82,18 +82,18 @@ impl Cluster {
         let leaderless_ms =
             if member.is_serving { 0 } else { now_ms.saturating_sub(peer.confirmed_ms()) };
         let is_rejoining = !was_serving && peer.is_serving();
-        let is_promoted = is_rejoining && contact.was_fed;
+        let is_promoted = is_rejoining && contact.used_observer_master;
         if member.is_serving {
-            contact.was_fed = peer.uses_observer_master();
+            contact.used_observer_master = peer.uses_observer_master();
         }
-        let of_server = [
+        let server_reasons = [
             (age_ms.max(leaderless_ms) >= sync_limit_ms, "no leader for syncLimit"),
             (contact.release_ms.is_some_and(|at_ms| now_ms >= at_ms), "no leader after a reset"),
             (has_failed && options.keep_clients_ms == 0, "clients are not kept over elections"),
             (events.iter().any(replaces_tree), "the tree is replaced"),
             (is_rejoining && (!peer.settles_requests() || self.had_java), "requests are unsettled"),
             (
-                is_rejoining && crate::client::clickhouse::is_mixed(self.scenario.seed),
+                is_rejoining && crate::client::clickhouse::is_mixed_run(self.scenario.seed),
                 "other features",
             ),
             (is_promoted, "its requests went through an observer master"),
@@ -105,7 +105,8 @@ impl Cluster {
             if !member.keeps_clients && member.is_waiting(socket.front, socket.slot) {
                 continue;
             }
-            let Excuse { reason, failed_leaders, has_large_request } = &mut socket.excuse;
+            let DisconnectReason { reason, failed_leaders, has_large_request } =
+                &mut socket.disconnect;
             *has_large_request &= client.is_waiting();
             *failed_leaders =
                 if client.is_waiting() { *failed_leaders + usize::from(has_failed) } else { 0 };
@@ -113,7 +114,7 @@ impl Cluster {
             let timeout_ms = client.timeout_ms().min(logged_ms.map_or(u64::MAX, |ms| ms as u64));
             let may_upgrade =
                 options.local_sessions == LocalSessions::Upgraded && logged_ms.is_none();
-            let of_connection = [
+            let connection_reasons = [
                 (age_ms >= timeout_ms / 2, "no leader for half of the session timeout"),
                 (contact.lapse.0 >= timeout_ms * 2 / 3, "its lease has just lapsed"),
                 (*failed_leaders >= 2, "two leaders have failed with its request"),
@@ -121,13 +122,16 @@ impl Cluster {
                 (has_ended && may_upgrade, "the upgrade of its session is undecided"),
                 (member.is_closing(client.session), "its session is being closed"),
             ];
-            let found = of_server.iter().chain(&of_connection).find(|(applies, _)| *applies);
+            let found =
+                server_reasons.iter().chain(&connection_reasons).find(|(applies, _)| *applies);
             *reason = reason.or(found.map(|(_, reason)| *reason));
         }
         if is_rejoining {
             // The server may forward writes from connections whose end it has not noticed.
-            let stale =
-                self.sockets.iter().filter(|it| it.host == host && it.over_from_ms.is_some());
+            let stale = self
+                .sockets
+                .iter()
+                .filter(|it| it.host == host && it.close_visible_at_ms.is_some());
             for client in stale.map(|socket| socket.client).collect::<Vec<_>>() {
                 self.note_stale_socket(client);
             }
@@ -138,7 +142,7 @@ impl Cluster {
     /// may take the session away from the new one.
     pub(super) fn note_stale_socket(&mut self, client: usize) {
         for socket in self.sockets.iter_mut().filter(|socket| socket.client == client) {
-            socket.excuse.reason.get_or_insert("its session has moved");
+            socket.disconnect.reason.get_or_insert("its session has moved");
         }
     }
 
@@ -147,31 +151,34 @@ impl Cluster {
         let Some(index) = self.clients.iter().position(|it| it.session == session) else { return };
         let sockets =
             self.sockets.iter().filter(|it| (it.client, it.host) == (index, host)).count();
-        if self.at[index] != host
+        if self.client_hosts[index] != host
             || sockets > 1
-            || !matches!(self.clients[index].line, Line::Asking { .. })
+            || !matches!(self.clients[index].connection, ConnectionState::Connecting { .. })
         {
             self.note_stale_socket(index);
         }
     }
 
     /// Checks that a server may close this connection.
-    pub(super) fn judge_disconnect(&mut self, host: usize, front: usize, slot: u32) {
-        self.note_excuses(host, &[]);
-        let socket = self.sockets.iter().find(|socket| socket.is((host, front, slot)));
+    pub(super) fn check_disconnect(&mut self, host: usize, front: usize, slot: u32) {
+        self.note_disconnect_reasons(host, &[]);
+        let socket = self.sockets.iter().find(|socket| socket.is_at((host, front, slot)));
         let (Some(socket), Some(member)) = (socket, &self.hosts[host].member) else { return };
         let client = &self.clients[socket.client];
-        if self.at[socket.client] != host || client.line != (Line::Up { front, slot }) {
+        if self.client_hosts[socket.client] != host
+            || client.connection != (ConnectionState::Up { front, slot })
+        {
             return;
         }
         let has_ended = !member.has_session(client.session);
-        let Some(reason) = socket.excuse.reason.or(has_ended.then_some("its session has ended"))
+        let Some(reason) =
+            socket.disconnect.reason.or(has_ended.then_some("its session has ended"))
         else {
             panic!(
                 "seed {}: member {host} disconnects client {} without a reason: {}",
                 self.scenario.seed,
                 socket.client,
-                self.roles()
+                self.describe_members()
             );
         };
         trace!("{host}: disconnects client {}: {reason}", socket.client);

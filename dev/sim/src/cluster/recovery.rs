@@ -4,7 +4,7 @@
 //! faults, of any kind, the run therefore changes to fair scheduling. Nothing is repaired: the
 //! fault and all earlier ones stay as they are.
 
-use super::quiet_time::Disturbed;
+use super::quiet_phase::Aborted;
 use super::*;
 
 /// The mean number of steps between two measurements.
@@ -15,13 +15,13 @@ const ELECTIONS_MS: u64 = 5000;
 
 impl Cluster {
     /// Now and then measures the recovery from the fault that has just occurred.
-    pub(super) fn sample_recovery(&mut self, chance: &mut Random) {
+    pub(super) fn sample_recovery(&mut self, random: &mut Random) {
         let steps = self.report.steps - std::mem::replace(&mut self.fault_step, self.report.steps);
         // With an oracle, no quorum decides who leads. Epochs that end after a few transactions
         // cause one election after the other under load.
-        let is_measurable = self.oracle_favours.is_none() && self.options.last_counter == u32::MAX;
+        let is_measurable = self.oracle_voter.is_none() && self.options.last_counter == u32::MAX;
         if !is_measurable
-            || chance.below(STEPS_BETWEEN) >= steps as u64
+            || random.below(STEPS_BETWEEN) >= steps as u64
             || !self.has_connected_quorum()
         {
             return;
@@ -48,10 +48,10 @@ impl Cluster {
         bound_ms: u64,
         interval_ms: u64,
         cause: &str,
-    ) -> Result<usize, Disturbed> {
+    ) -> Result<usize, Aborted> {
         let (limit_ms, mut awaited) = (self.now.mono_ms + bound_ms, None);
         while self.has_connected_quorum() {
-            self.write_quietly();
+            self.submit_writes();
             let leader = (0..self.hosts.len()).find(|host| self.leads_quorum(*host));
             match leader.and_then(|host| Some((host, self.hosts[host].member.as_ref()?.peer()))) {
                 Some((host, peer))
@@ -67,15 +67,15 @@ impl Cluster {
                 "seed {}: a connected quorum commits nothing {bound_ms} ms after {cause}: {}; cut \
                  {:?}",
                 self.scenario.seed,
-                self.roles(),
-                self.cuts
+                self.describe_members(),
+                self.partitions
                     .iter()
-                    .filter_map(|(path, is_cut)| is_cut.then_some(path))
+                    .filter_map(|(path, is_partitioned)| is_partitioned.then_some(path))
                     .collect::<Vec<_>>(),
             );
-            self.work_for(interval_ms, interval_ms)?;
+            self.run_fairly_for(interval_ms, interval_ms)?;
         }
-        Err(Disturbed)
+        Err(Aborted)
     }
 
     fn leads_quorum(&self, leader: usize) -> bool {
@@ -94,7 +94,7 @@ impl Cluster {
         let peer = self.hosts[leader].member.as_ref().map(Member::peer);
         serves(leader)
             && peer.is_some_and(|peer| peer.role() == Role::Leading && !peer.is_handing_over())
-            && decide(self.oracle.config(), |sid| {
+            && is_quorum_of(self.oracle.config(), |sid| {
                 let host = sid.0 as usize - 1;
                 host == leader || (serves(host) && is_linked(host))
             })
@@ -111,7 +111,7 @@ impl Cluster {
     }
 
     fn are_connected(&self, a: usize, b: usize) -> bool {
-        !self.is_cut(a, b) && !self.is_cut(b, a)
+        !self.is_partitioned(a, b) && !self.is_partitioned(b, a)
     }
 
     /// Returns whether a quorum of healthy voters all reach each other. Where files were lost or a
@@ -125,9 +125,12 @@ impl Cluster {
                     || [peer.config(), peer.last_seen_config()].map(|it| it.version)
                         != [config.version; 2]
             };
-            let has_bad_files = host.is_rotten || host.is_lost || host.is_bare || host.is_odd;
+            let has_bad_files = host.is_corrupt
+                || host.has_lost_data
+                || host.has_deleted_files
+                || host.has_replaced_files;
             has_bad_files
-                || host.is_stranger
+                || host.has_foreign_files
                 || host.is_full
                 || host.reload.is_some()
                 || host.member.as_ref().is_some_and(is_unsettled)
@@ -140,7 +143,7 @@ impl Cluster {
         let is_quorum = |set: u32| {
             let hosts = || (0..self.hosts.len()).filter(move |host| set & 1 << host != 0);
             hosts().all(|a| is_healthy(&self.hosts[a]) && hosts().all(|b| self.are_connected(a, b)))
-                && decide(config, |sid| set & 1 << (sid.0 - 1) != 0)
+                && is_quorum_of(config, |sid| set & 1 << (sid.0 - 1) != 0)
         };
         !self.hosts.iter().any(may_block) && (1..1 << self.hosts.len()).any(is_quorum)
     }

@@ -1,11 +1,11 @@
 //! Reloads of members (`docs/internals/reload.md`): at random moments among all other faults, and
-//! of one member after the other in the quiet time, where no client may notice.
+//! of one member after the other in the quiet phase, where no client may notice.
 //!
 //! All decisions come from a random stream of their own, so a run without reloads is the same as if
 //! this module were not there.
 
-use super::holders::{Holder, UNNOTICED_MS};
-use super::quiet_time::{Disturbed, INTERVAL_MS};
+use super::idle_clients::{Holder, MIN_KEPT_TIMEOUT_MS};
+use super::quiet_phase::{Aborted, INTERVAL_MS};
 use super::*;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::reload::{Connection, State};
@@ -14,9 +14,9 @@ use oxkeeper_zab::Departure;
 
 /// The mean number of steps between two reloads.
 const STEPS_BETWEEN: u64 = 100;
-/// A member that has not come to rest in so many steps goes on.
+/// A member that has not quiesced in so many steps continues.
 const TIMEOUT_STEPS: usize = 300;
-/// In the quiet time a member hands over, comes to rest and rejoins within this time each.
+/// In the quiet phase a member transfers leadership, quiesces and rejoins within this time each.
 const QUIET_BOUND_MS: u64 = 1000;
 
 /// How far the reload of a member is.
@@ -24,16 +24,16 @@ pub(super) enum Reload {
     /// The old process reads no more requests, and waits for the last answers.
     Draining { until_step: usize },
     /// The new process loads its files. The sockets are open.
-    Loading(Handed),
+    Loading(Handoff),
 }
 
 /// What the old process has left.
-pub(super) struct Handed {
+pub(super) struct Handoff {
     bytes: Vec<u8>,
     /// Front and slot of each connection, and when the new process has to close it.
     deadlines: Vec<((usize, u32), u64)>,
     /// The clients with global sessions, each with the timeout that counts for it.
-    holders: Vec<(usize, i64, u64)>,
+    idle_clients: Vec<(usize, i64, u64)>,
 }
 
 /// Returns whether the members of a seed are reloaded.
@@ -42,31 +42,33 @@ pub(super) fn has_reloads(seed: u64) -> bool {
 }
 
 /// Returns the front and the slot that a connection had in the old process.
-fn old_place(connection: &Connection) -> (usize, u32) {
+fn old_slot(connection: &Connection) -> (usize, u32) {
     let (front, slot) = connection.extra.split_first().expect("the export has put it there");
     (usize::from(*front), u32::from_be_bytes(slot.try_into().expect("four bytes")))
 }
 
 impl Cluster {
     /// Now and then tells a member to reload.
-    pub(super) fn draw_reload(&mut self) {
-        if !self.scenario.reloads || self.is_growing || !self.reloading.one_in(STEPS_BETWEEN) {
+    pub(super) fn maybe_reload(&mut self) {
+        if !self.scenario.reloads || self.is_growing || !self.reload_random.one_in(STEPS_BETWEEN) {
             return;
         }
         // Mostly the member of a connected client, since one without clients has little to lose.
-        let first = self.reloading.below(CLIENTS as u64) as usize;
+        let first = self.reload_random.below(CLIENTS as u64) as usize;
         let mut clients = (first..first + CLIENTS).map(|index| index % CLIENTS);
-        let host = match clients.find(|index| self.pace_of(*index).is_some()) {
-            _ if self.reloading.one_in(8) => self.reloading.below(self.hosts.len() as u64) as usize,
-            Some(index) => self.at[index],
+        let host = match clients.find(|index| self.request_timing(*index).is_some()) {
+            _ if self.reload_random.one_in(8) => {
+                self.reload_random.below(self.hosts.len() as u64) as usize
+            }
+            Some(index) => self.client_hosts[index],
             None => return,
         };
-        if !self.is_awake(host) || self.hosts[host].javas_life.is_some() {
+        if !self.is_running(host) || self.hosts[host].java_mode.is_some() {
             return;
         }
-        // A leader that cannot hand over is reloaded as it is.
-        if !self.reloading.one_in(4) {
-            self.hand_over_before_reload(host);
+        // A leader that cannot transfer leadership is reloaded as it is.
+        if !self.reload_random.one_in(4) {
+            self.transfer_before_reload(host);
         }
         self.begin_reload(host);
     }
@@ -75,40 +77,44 @@ impl Cluster {
     pub(super) fn continue_reloads(&mut self) {
         for host in 0..self.hosts.len() {
             match self.hosts[host].reload {
-                Some(Reload::Draining { until_step }) if self.is_awake(host) => {
+                Some(Reload::Draining { until_step }) if self.is_running(host) => {
                     // Sometimes the log is left behind, so that the files lack what clients saw.
-                    let is_hasty = self.reloading.one_in(200);
+                    let skips_log_flush = self.reload_random.one_in(200);
                     if self.is_healing || self.report.steps >= until_step {
-                        self.give_up_reload(host);
-                    } else if self.reloading.one_in(4) && self.try_exec(host, is_hasty) {
-                        let longest_ms = [5, 20, 200, 1500, 8000][self.reloading.below(5) as usize];
-                        let pause_ms = self.reloading.below(longest_ms);
+                        self.abort_reload(host);
+                    } else if self.reload_random.one_in(4) && self.try_exec(host, skips_log_flush) {
+                        let longest_ms =
+                            [5, 20, 200, 1500, 8000][self.reload_random.below(5) as usize];
+                        let pause_ms = self.reload_random.below(longest_ms);
                         self.hosts[host].restart_at_ms = self.now.mono_ms + pause_ms;
                     }
                 }
-                Some(Reload::Loading(_)) if !self.is_healing && self.reloading.one_in(1500) => {
-                    let power_cut = self.reloading.one_in(2).then(|| self.reloading.bits());
+                Some(Reload::Loading(_)) if !self.is_healing && self.reload_random.one_in(1500) => {
+                    let power_cut = self.reload_random.one_in(2).then(|| self.reload_random.bits());
                     self.report.reloads.crashed += 1;
-                    self.end(host, power_cut);
+                    self.stop_server(host, power_cut);
                 }
-                Some(Reload::Loading(_)) => self.watch_deadlines(host),
+                Some(Reload::Loading(_)) => self.enforce_deadlines(host),
                 Some(Reload::Draining { .. }) | None => {}
             }
         }
     }
 
-    fn is_awake(&self, host: usize) -> bool {
+    fn is_running(&self, host: usize) -> bool {
         let host = &self.hosts[host];
         host.member.is_some()
             && host.paused_until_ms <= self.now.mono_ms
             && host.paused_since_ms.is_none()
     }
 
-    fn hand_over_before_reload(&mut self, host: usize) {
+    fn transfer_before_reload(&mut self, host: usize) {
         let member = self.hosts[host].member.as_ref();
         if member.is_some_and(|member| member.peer().may_hand_over(None)) {
-            self.asked_to_lead_at_step = self.report.steps;
-            self.give(host, vec![Input::HandOver { departure: Departure::Follow, to: None }]);
+            self.last_transfer_step = self.report.steps;
+            self.deliver_inputs(
+                host,
+                vec![Input::HandOver { departure: Departure::Follow, to: None }],
+            );
         }
     }
 
@@ -121,7 +127,7 @@ impl Cluster {
         }
     }
 
-    fn give_up_reload(&mut self, host: usize) {
+    fn abort_reload(&mut self, host: usize) {
         trace!("{host}: goes on without a reload");
         self.hosts[host].reload = None;
         self.hosts[host].member.iter_mut().for_each(|member| member.reactors().quiesce(false));
@@ -129,184 +135,205 @@ impl Cluster {
     }
 
     /// Ends the old process if it can be exported. Returns whether it could.
-    fn try_exec(&mut self, host: usize, is_hasty: bool) -> bool {
+    fn try_exec(&mut self, host: usize, skips_log_flush: bool) -> bool {
         let now = self.local_now(host);
         let Some(member) = self.hosts[host].member.as_mut() else { return false };
         (0..member.reactors().count()).for_each(|front| member.drain(now, front));
-        // Bytes for clients may be left. Everything else has to reach the world first.
+        // Bytes for clients may be left. Everything else has to reach the simulator first.
         let is_idle = member.events.is_empty()
             && member.peer_steps.is_empty()
-            && (is_hasty || !member.has_work());
+            && (skips_log_flush || !member.has_work());
         let Some(state) = is_idle.then(|| member.export(now)).flatten() else {
             self.process_outputs(host);
             return false;
         };
         trace!("{host}: is reloaded: {state:?}");
-        let holder = |index: usize| {
-            let (session, timeout_ms, _) = self.holder(index).filter(|_| self.at[index] == host)?;
+        let idle_client = |index: usize| {
+            let (session, timeout_ms, _) =
+                self.global_session(index).filter(|_| self.client_hosts[index] == host)?;
             Some((index, session, timeout_ms))
         };
-        let holders = (0..CLIENTS).filter_map(holder).collect();
+        let idle_clients = (0..CLIENTS).filter_map(idle_client).collect();
         let deadlines: Vec<_> =
-            state.connections.iter().map(|it| (old_place(it), it.deadline_ms)).collect();
+            state.connections.iter().map(|it| (old_slot(it), it.deadline_ms)).collect();
         self.end_process(host, None);
-        for place in self.places(host) {
+        for place in self.socket_slots(host) {
             if !deadlines.iter().any(|(carried, _)| *carried == place) {
-                self.end_line(host, place.0, place.1);
+                self.close_from_server(host, place.0, place.1);
             }
         }
-        let handed = Handed { bytes: state.encode(), deadlines, holders };
-        self.hosts[host].reload = Some(Reload::Loading(handed));
+        let handoff = Handoff { bytes: state.encode(), deadlines, idle_clients };
+        self.hosts[host].reload = Some(Reload::Loading(handoff));
         true
     }
 
-    /// Lets a process that is loading close the connections whose time is up. Clients go on asking.
-    fn watch_deadlines(&mut self, host: usize) {
-        let Some(Reload::Loading(handed)) = &self.hosts[host].reload else { return };
-        let (now_ms, holders) = (self.local_now(host).mono_ms, handed.holders.clone());
-        let due = handed.deadlines.iter().filter(|(_, deadline_ms)| *deadline_ms <= now_ms);
+    /// Lets a process that is loading close the connections whose time is up. Clients continue
+    /// asking.
+    fn enforce_deadlines(&mut self, host: usize) {
+        let Some(Reload::Loading(handoff)) = &self.hosts[host].reload else { return };
+        let (now_ms, idle_clients) = (self.local_now(host).mono_ms, handoff.idle_clients.clone());
+        let due = handoff.deadlines.iter().filter(|(_, deadline_ms)| *deadline_ms <= now_ms);
         for (front, slot) in due.map(|(place, _)| *place).collect::<Vec<_>>() {
-            self.report.reloads.late += usize::from(self.places(host).contains(&(front, slot)));
-            self.end_line(host, front, slot);
+            self.report.reloads.missed_deadlines +=
+                usize::from(self.socket_slots(host).contains(&(front, slot)));
+            self.close_from_server(host, front, slot);
         }
-        for (index, session, timeout_ms) in holders {
-            let is_same = self.at[index] == host && self.clients[index].session.0 == session;
-            let Some(pace) = self.pace_of(index).filter(|_| is_same) else { continue };
-            self.told.is_open(self.now.mono_ms, host, session, timeout_ms, pace);
-            if self.clients[index].can_ask() && self.reloading.one_in(100) {
-                let learned = self.oracle.highest_learned;
-                self.clients[index].ask(self.now.mono_ms, &mut self.reloading, learned);
+        for (index, session, timeout_ms) in idle_clients {
+            let is_same =
+                self.client_hosts[index] == host && self.clients[index].session.0 == session;
+            let Some(timing) = self.request_timing(index).filter(|_| is_same) else { continue };
+            self.lease_checker.note_open_connection(
+                self.now.mono_ms,
+                host,
+                session,
+                timeout_ms,
+                timing,
+            );
+            if self.clients[index].can_submit() && self.reload_random.one_in(100) {
+                let max_seen_zxid = self.oracle.max_seen_zxid;
+                self.clients[index].submit_random_request(
+                    self.now.mono_ms,
+                    &mut self.reload_random,
+                    max_seen_zxid,
+                );
                 self.send_frames(index);
             }
         }
     }
 
     /// Returns what a starting process is handed, without the connections that have ended since.
-    pub(super) fn handed_state(&self, host: usize) -> Option<State> {
-        let Some(Reload::Loading(handed)) = &self.hosts[host].reload else { return None };
-        let mut state = State::decode(&handed.bytes).expect("the old process has written it");
-        let places = self.places(host);
-        state.connections.retain(|connection| places.contains(&old_place(connection)));
+    pub(super) fn handoff_state(&self, host: usize) -> Option<State> {
+        let Some(Reload::Loading(handoff)) = &self.hosts[host].reload else { return None };
+        let mut state = State::decode(&handoff.bytes).expect("the old process has written it");
+        let socket_slots = self.socket_slots(host);
+        state.connections.retain(|connection| socket_slots.contains(&old_slot(connection)));
         Some(state)
     }
 
     /// Gives the sockets to the new process, which has these ids for them.
     pub(super) fn finish_reload(&mut self, host: usize, state: &State, ids: &[Option<ConnId>]) {
         self.hosts[host].reload = None;
-        (0..CLIENTS).for_each(|index| self.let_go(index));
+        (0..CLIENTS).for_each(|index| self.propagate_client_close(index));
         let mut moves = Vec::new();
         for (connection, id) in state.connections.iter().zip(ids) {
             match id {
-                Some(id) => moves.push((old_place(connection), *id, connection)),
-                None => self.forget_line(host, old_place(connection)),
+                Some(id) => moves.push((old_slot(connection), *id, connection)),
+                None => self.drop_socket(host, old_slot(connection)),
             }
         }
         self.move_sockets(host, &moves);
         let has_session = |(.., it): &&(_, _, &Connection)| it.session != SessionId::NONE;
         let counts = &mut self.report.reloads;
-        counts.done += 1;
+        counts.completed += 1;
         counts.connections += moves.iter().filter(has_session).count();
         counts.watches += moves.iter().map(|(.., it)| it.watches.len()).sum::<usize>();
         let member = self.hosts[host].member.as_ref();
-        counts.tails += usize::from(member.is_some_and(|it| it.peer().outstanding() > 0));
+        counts.with_unapplied_txns +=
+            usize::from(member.is_some_and(|it| it.peer().outstanding() > 0));
     }
 }
 
-/// The quiet time.
+/// The quiet phase.
 impl Cluster {
     /// Reloads one member after the other under load. None of its clients is disconnected, and all
     /// of them hear every change.
-    pub(super) fn observe_reloads(&mut self, chance: &mut Random) -> Result<(), Disturbed> {
+    pub(super) fn check_rolling_reload(&mut self, random: &mut Random) -> Result<(), Aborted> {
         self.report.reloads.rounds += 1;
-        let mut holders = self.seat_holders(chance)?;
-        if chance.one_in(3) {
-            return self.observe_reload_in_partition(&holders, chance);
+        let mut idle_clients = self.connect_idle_clients(random)?;
+        if random.one_in(3) {
+            return self.check_reload_in_partition(&idle_clients, random);
         }
         for sid in self.oracle.config().members.keys().copied().collect::<Vec<_>>() {
             let host = sid.0 as usize - 1;
-            self.load_for(QUIET_BOUND_MS / 2, chance, &mut Vec::new())?;
-            holders.retain(|holder| self.is_seated(holder));
-            let is_watched = |holder: &&Holder| holder.host == host && self.must_stay(holder);
-            let mut watched: Vec<Holder> = holders.iter().filter(is_watched).copied().collect();
-            self.reload_quietly(host, chance, &mut watched)?;
-            self.report.reloads.unnoticed += watched.len();
+            self.load_for(QUIET_BOUND_MS / 2, random, &mut Vec::new())?;
+            idle_clients.retain(|idle_client| self.is_still_connected(idle_client));
+            let is_watched =
+                |idle_client: &&Holder| idle_client.host == host && self.must_stay(idle_client);
+            let mut watched: Vec<Holder> =
+                idle_clients.iter().filter(is_watched).copied().collect();
+            self.reload_under_load(host, random, &mut watched)?;
+            self.report.reloads.undisturbed_clients += watched.len();
         }
         self.await_answers()?;
-        self.work_for(QUIET_BOUND_MS, INTERVAL_MS)?;
-        self.clients.iter_mut().for_each(|client| client.hearing.ended());
-        let heard: Vec<&Hearing> = self.clients.iter().map(|client| &client.hearing).collect();
-        self.oracle.replay(&heard);
+        self.run_fairly_for(QUIET_BOUND_MS, INTERVAL_MS)?;
+        self.clients.iter_mut().for_each(|client| client.observations.end_watches());
+        let clients: Vec<&Observations> =
+            self.clients.iter().map(|client| &client.observations).collect();
+        self.oracle.replay(&clients);
         Ok(())
     }
 
     /// Returns whether a client must not notice the reload of its member. A snapshot ends
     /// connections (`only-forward`), and so does read-only mode. In a mixed run, the next process
     /// or leader may lack the flags that a client has read.
-    fn must_stay(&self, holder: &Holder) -> bool {
+    fn must_stay(&self, idle_client: &Holder) -> bool {
         let options = &self.options;
-        holder.timeout_ms >= UNNOTICED_MS
-            && !crate::client::clickhouse::is_mixed(self.scenario.seed)
+        idle_client.timeout_ms >= MIN_KEPT_TIMEOUT_MS
+            && !crate::client::clickhouse::is_mixed_run(self.scenario.seed)
             && !options.force_snapshot_sync
             && options.read_only_after_ms.is_none_or(|after_ms| after_ms >= QUIET_BOUND_MS)
     }
 
-    fn reload_quietly(
+    fn reload_under_load(
         &mut self,
         host: usize,
-        chance: &mut Random,
+        random: &mut Random,
         watched: &mut Vec<Holder>,
-    ) -> Result<(), Disturbed> {
+    ) -> Result<(), Aborted> {
         // A leader may be elected again, and is then reloaded as it is.
         let serves = |cluster: &mut Self| {
             let member = cluster.hosts[host].member.as_ref();
             member.is_some_and(|it| it.is_serving && !it.peer().is_handing_over())
         };
-        self.hand_over_before_reload(host);
-        self.load_until("serves after its hand-over", chance, watched, serves)?;
-        let member = self.hosts[host].member.as_ref().ok_or(Disturbed)?;
+        self.transfer_before_reload(host);
+        self.load_until("serves after its hand-over", random, watched, serves)?;
+        let member = self.hosts[host].member.as_ref().ok_or(Aborted)?;
         // The server refuses a reload that it expects to take longer.
-        let pause_ms = chance.below(member.tolerance_ms().unwrap_or(QUIET_BOUND_MS) / 2);
+        let pause_ms = random.below(member.tolerance_ms().unwrap_or(QUIET_BOUND_MS) / 2);
         self.begin_reload(host);
-        self.load_until("comes to rest", chance, watched, |it| it.try_exec(host, false))?;
-        self.load_for(pause_ms, chance, watched)?;
-        self.start_quietly(host)?;
-        self.load_until("has rejoined", chance, watched, serves)?;
-        self.load_for(QUIET_BOUND_MS / 10, chance, watched)
+        self.load_until("comes to rest", random, watched, |it| it.try_exec(host, false))?;
+        self.load_for(pause_ms, random, watched)?;
+        self.start_if_healthy(host)?;
+        self.load_until("has rejoined", random, watched, serves)?;
+        self.load_for(QUIET_BOUND_MS / 10, random, watched)
     }
 
-    /// A member is cut off while its new process loads, so that only the old lease covers its
-    /// clients. [`crate::told`] judges the expiries.
-    fn observe_reload_in_partition(
+    /// A member is partitioned while its new process loads, so that only the old lease covers its
+    /// clients. [`crate::lease_checker`] checks the expiries.
+    fn check_reload_in_partition(
         &mut self,
-        holders: &[Holder],
-        chance: &mut Random,
-    ) -> Result<(), Disturbed> {
-        let Some(holder) = holders.iter().min_by_key(|holder| holder.timeout_ms) else {
+        idle_clients: &[Holder],
+        random: &mut Random,
+    ) -> Result<(), Aborted> {
+        let Some(idle_client) =
+            idle_clients.iter().min_by_key(|idle_client| idle_client.timeout_ms)
+        else {
             return Ok(());
         };
-        let host = holder.host;
+        let host = idle_client.host;
         self.begin_reload(host);
-        self.load_until("comes to rest", chance, &mut Vec::new(), |it| it.try_exec(host, false))?;
+        self.load_until("comes to rest", random, &mut Vec::new(), |it| it.try_exec(host, false))?;
         for other in 0..self.hosts.len() {
-            self.set_cut(host, other, true);
-            self.set_cut(other, host, true);
+            self.set_partitioned(host, other, true);
+            self.set_partitioned(other, host, true);
         }
-        for _ in 0..chance.below(holder.timeout_ms) / INTERVAL_MS {
-            self.work_for(INTERVAL_MS, INTERVAL_MS)?;
-            self.watch_deadlines(host);
+        for _ in 0..random.below(idle_client.timeout_ms) / INTERVAL_MS {
+            self.run_fairly_for(INTERVAL_MS, INTERVAL_MS)?;
+            self.enforce_deadlines(host);
         }
-        self.start_quietly(host)?;
-        self.work_for(
-            lease::expiry_ms(holder.timeout_ms) + 3 * self.options.tick_ms,
+        self.start_if_healthy(host)?;
+        self.run_fairly_for(
+            lease::expiry_ms(idle_client.timeout_ms) + 3 * self.options.tick_ms,
             5 * INTERVAL_MS,
         )
     }
 
-    fn start_quietly(&mut self, host: usize) -> Result<(), Disturbed> {
-        // Faults that were planned for the next start, or damage that only a start finds.
-        let Host { is_javas_turn, is_rotten, is_bare, is_odd, .. } = self.hosts[host];
-        if is_javas_turn || is_rotten || is_bare || is_odd {
-            return Err(Disturbed);
+    fn start_if_healthy(&mut self, host: usize) -> Result<(), Aborted> {
+        // Faults that were planned for the next start, or corruption that only a start finds.
+        let Host { runs_java_next, is_corrupt, has_deleted_files, has_replaced_files, .. } =
+            self.hosts[host];
+        if runs_java_next || is_corrupt || has_deleted_files || has_replaced_files {
+            return Err(Aborted);
         }
         self.start(host);
         Ok(())
@@ -315,19 +342,19 @@ impl Cluster {
     fn load_until(
         &mut self,
         what: &str,
-        chance: &mut Random,
+        random: &mut Random,
         watched: &mut Vec<Holder>,
         mut is_done: impl FnMut(&mut Self) -> bool,
-    ) -> Result<(), Disturbed> {
+    ) -> Result<(), Aborted> {
         let limit_ms = self.now.mono_ms + self.sync_limit_ms() + 3 * QUIET_BOUND_MS;
         while !is_done(self) {
             assert!(
                 self.now.mono_ms < limit_ms,
                 "seed {}: no reloaded member {what}: {}",
                 self.scenario.seed,
-                self.roles()
+                self.describe_members()
             );
-            self.load_for(INTERVAL_MS, chance, watched)?;
+            self.load_for(INTERVAL_MS, random, watched)?;
         }
         Ok(())
     }
@@ -337,26 +364,38 @@ impl Cluster {
     fn load_for(
         &mut self,
         ms: u64,
-        chance: &mut Random,
+        random: &mut Random,
         watched: &mut Vec<Holder>,
-    ) -> Result<(), Disturbed> {
+    ) -> Result<(), Aborted> {
         for _ in 0..ms.div_ceil(INTERVAL_MS) {
-            for client in self.clients.iter_mut().filter(|it| matches!(it.line, Line::Up { .. })) {
+            for client in self
+                .clients
+                .iter_mut()
+                .filter(|it| matches!(it.connection, ConnectionState::Up { .. }))
+            {
                 // A client that is done stays away once it is disconnected.
                 client.is_done = false;
-                if client.can_ask() && chance.one_in(4) {
-                    client.ask(self.now.mono_ms, chance, self.oracle.highest_learned);
+                if client.can_submit() && random.one_in(4) {
+                    client.submit_random_request(
+                        self.now.mono_ms,
+                        random,
+                        self.oracle.max_seen_zxid,
+                    );
                 }
                 client.is_done = true;
             }
-            self.work_for(INTERVAL_MS, INTERVAL_MS)?;
-            (0..self.hosts.len()).for_each(|host| self.watch_deadlines(host));
-            watched.retain(|holder| self.clients[holder.index].session.0 == holder.session);
-            if let Some(holder) = watched.iter().find(|holder| !self.is_seated(holder)) {
+            self.run_fairly_for(INTERVAL_MS, INTERVAL_MS)?;
+            (0..self.hosts.len()).for_each(|host| self.enforce_deadlines(host));
+            watched.retain(|idle_client| {
+                self.clients[idle_client.index].session.0 == idle_client.session
+            });
+            if let Some(idle_client) =
+                watched.iter().find(|idle_client| !self.is_still_connected(idle_client))
+            {
                 panic!(
-                    "seed {}: {holder:?} has noticed a reload: {}",
+                    "seed {}: {idle_client:?} has noticed a reload: {}",
                     self.scenario.seed,
-                    self.roles()
+                    self.describe_members()
                 );
             }
         }

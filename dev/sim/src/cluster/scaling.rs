@@ -18,10 +18,10 @@ const CHANGE_TIMEOUT_MS: u64 = 600_000;
 const FAULTS: [FaultKind; 6] = [
     FaultKind::Kill,
     FaultKind::PowerCut,
-    FaultKind::PowerCutInside,
-    FaultKind::Cut,
-    FaultKind::Reset,
-    FaultKind::Slow,
+    FaultKind::PowerCutDuringIo,
+    FaultKind::Partition,
+    FaultKind::ConnectionReset,
+    FaultKind::SlowDisk,
 ];
 
 struct Pod {
@@ -61,7 +61,7 @@ impl Scaling {
             if is_orderly { scaling.roll_out() } else { scaling.churn() }
         }
         if !is_orderly {
-            scaling.cluster.repair();
+            scaling.cluster.clear_faults();
             scaling.size = MAX_PODS;
             scaling.roll_out();
         }
@@ -73,11 +73,11 @@ impl Scaling {
         // Mostly small, so that empty servers can be a majority of the next size.
         let size =
             1 + random.below(if seed.is_multiple_of(4) { MAX_PODS as u64 } else { 3 }) as usize;
-        let mut cluster = Cluster::of(Scenario {
+        let mut cluster = Cluster::from_scenario(Scenario {
             faults: Some(ClusterFaults::default()),
             kills_snapshot_senders: false,
             reloads: false,
-            strain: false,
+            overload: false,
             ..Scenario::new(seed)
         });
         cluster.options = MemberOptions {
@@ -96,9 +96,9 @@ impl Scaling {
             (0..CLIENTS).map(|index| Client::new(index, MAX_PODS, random.bits(), false)).collect();
         // The first of two voters may continue alone.
         cluster.oracle =
-            ClusterOracle::new(MAX_PODS, list(size), Some(Sid(1)), Zxid::ZERO, u32::MAX);
-        (cluster.oracle_favours, cluster.disks_fail) = (None, true);
-        cluster.repair();
+            ClusterOracle::new(MAX_PODS, config_of_size(size), Some(Sid(1)), Zxid::ZERO, u32::MAX);
+        (cluster.oracle_voter, cluster.disks_fail) = (None, true);
+        cluster.clear_faults();
         Self { cluster, pods: Default::default(), size, has_signal: random.one_in(2), random }
     }
 
@@ -107,7 +107,7 @@ impl Scaling {
         let size = self.size;
         let voters = |it: &Self| it.cluster.oracle.config().voters().count();
         if self.has_signal {
-            self.until("the signal has no effect", |it| voters(it) <= size);
+            self.run_until("the signal has no effect", |it| voters(it) <= size);
         }
         (size..MAX_PODS).for_each(|host| self.terminate(host));
         for host in (0..size).rev() {
@@ -116,7 +116,7 @@ impl Scaling {
             if self.pods[host].as_ref().is_some_and(|pod| pod.listed != size) {
                 self.terminate(host);
             }
-            self.until("a pod does not become ready", |it| {
+            self.run_until("a pod does not become ready", |it| {
                 (0..size).for_each(|host| it.create(host));
                 it.is_ready(host)
             });
@@ -127,8 +127,8 @@ impl Scaling {
             );
         }
         let before = self.cluster.oracle.acknowledged;
-        self.until("the change does not complete", |it| {
-            it.cluster.oracle.config().members == list(size).members
+        self.run_until("the change does not complete", |it| {
+            it.cluster.oracle.config().members == config_of_size(size).members
                 && it.cluster.oracle.acknowledged > before
                 && it.pods[size..].iter().all(Option::is_none)
         });
@@ -149,7 +149,7 @@ impl Scaling {
                 45 => self.terminate(host),
                 46..52 => {
                     let kind = FAULTS[self.random.below(FAULTS.len() as u64) as usize];
-                    self.cluster.inflict(kind, host, &mut self.random);
+                    self.cluster.inject_fault(kind, host, &mut self.random);
                 }
                 52 => self.partition(host),
                 53 => self.partition(0),
@@ -157,8 +157,8 @@ impl Scaling {
                 _ => {}
             }
             // Chance alone would seldom hit the short time between proposal and commit.
-            if self.cluster.is_changing() && self.random.one_in(500) {
-                self.cluster.inflict(FaultKind::Blackout, host, &mut self.random);
+            if self.cluster.may_be_stuck() && self.random.one_in(500) {
+                self.cluster.inject_fault(FaultKind::PowerCutAll, host, &mut self.random);
             }
             self.step();
         }
@@ -168,9 +168,9 @@ impl Scaling {
     /// Separates the first `boundary` servers from the rest, and heals all other partitions.
     fn partition(&mut self, boundary: usize) {
         for (from, to) in (0..MAX_PODS).flat_map(|from| (0..MAX_PODS).map(move |to| (from, to))) {
-            let is_cut = (from < boundary) != (to < boundary);
-            if is_cut != self.cluster.is_cut(from, to) {
-                self.cluster.set_cut(from, to, is_cut);
+            let is_partitioned = (from < boundary) != (to < boundary);
+            if is_partitioned != self.cluster.is_partitioned(from, to) {
+                self.cluster.set_partitioned(from, to, is_partitioned);
             }
         }
     }
@@ -189,12 +189,12 @@ impl Scaling {
         };
         let is_other = |sid: Sid| sid != sid_of(host);
         if host > 0
-            && decide(config, is_other)
+            && is_quorum_of(config, is_other)
             && config.voters().filter(|sid| is_other(*sid)).all(knows)
         {
             trace!("{host}: loses its volume");
             self.cluster.hosts[host].disk = layout::empty_disk(false);
-            self.cluster.oracle.emptied(host);
+            self.cluster.oracle.note_wiped(host);
         }
     }
 
@@ -202,7 +202,11 @@ impl Scaling {
         if self.pods[host].is_some() {
             return;
         }
-        ConfigFiles::write_first(&self.cluster.hosts[host].disk, &list(self.size), true);
+        ConfigFiles::write_initial(
+            &self.cluster.hosts[host].disk,
+            &config_of_size(self.size),
+            true,
+        );
         self.cluster.hosts[host].restart_at_ms = self.cluster.now.mono_ms + self.random.below(2000);
         self.pods[host] = Some(Pod {
             listed: self.size,
@@ -224,13 +228,17 @@ impl Scaling {
         pod.and_then(|pod| pod.membership.as_ref()).is_some_and(Membership::is_ready)
     }
 
-    fn until(&mut self, failure: &str, is_done: impl Fn(&mut Self) -> bool) {
+    fn run_until(&mut self, failure: &str, is_done: impl Fn(&mut Self) -> bool) {
         let deadline_ms = self.cluster.now.mono_ms + CHANGE_TIMEOUT_MS;
         while !is_done(self) {
             if self.cluster.now.mono_ms >= deadline_ms {
                 self.cluster.note_stuck();
                 let seed = self.cluster.scenario.seed;
-                panic!("seed {seed}: {failure} at size {}: {}", self.size, self.cluster.roles());
+                panic!(
+                    "seed {seed}: {failure} at size {}: {}",
+                    self.size,
+                    self.cluster.describe_members()
+                );
             }
             self.step();
         }
@@ -256,8 +264,9 @@ impl Scaling {
             self.pods[host].take_if(|pod| pod.is_terminating);
             return;
         };
-        let membership =
-            pod.membership.get_or_insert_with(|| Membership::new(sid_of(host), list(pod.listed)));
+        let membership = pod
+            .membership
+            .get_or_insert_with(|| Membership::new(sid_of(host), config_of_size(pod.listed)));
         if now_ms < pod.next_step_ms {
             return;
         }
@@ -271,45 +280,47 @@ impl Scaling {
         let view = View::of(member.peer());
         let mut action = membership.step(now_ms, &view, None);
         if let Action::Poll { servers, .. } = &action {
-            let answers = Answers(servers.iter().filter_map(|sid| self.ask(host, *sid)).collect());
+            let answers =
+                Answers(servers.iter().filter_map(|sid| self.poll_status(host, *sid)).collect());
             let membership = self.pods[host].as_mut().and_then(|pod| pod.membership.as_mut());
             action = membership.expect("it runs").step(now_ms, &view, Some(&answers));
         }
-        self.carry_out(host, action);
+        self.execute(host, action);
     }
 
-    fn ask(&self, from: usize, sid: Sid) -> Option<(Sid, Answer)> {
+    fn poll_status(&self, from: usize, sid: Sid) -> Option<(Sid, Answer)> {
         let to = sid.0 as usize - 1;
         let view = View::of(self.cluster.hosts[to].member.as_ref()?.peer());
         let status = self.pods[to].as_ref()?.membership.as_ref()?.status(&view, sid_of(from), true);
-        let is_connected = !self.cluster.is_cut(from, to) && !self.cluster.is_cut(to, from);
+        let is_connected =
+            !self.cluster.is_partitioned(from, to) && !self.cluster.is_partitioned(to, from);
         is_connected.then(|| (sid, Answer::decode(&status.encode())))
     }
 
-    fn carry_out(&mut self, host: usize, action: Action) {
+    fn execute(&mut self, host: usize, action: Action) {
         let cluster = &mut self.cluster;
         match action {
             Action::Idle | Action::Retry => {}
             Action::Poll { .. } => panic!("pod {host} polls again instead of using the answers"),
             Action::Transfer(to) => {
-                cluster.asked_to_lead_at_step = cluster.report.steps;
+                cluster.last_transfer_step = cluster.report.steps;
                 let transfer = Input::HandOver { departure: Departure::Follow, to: Some(to) };
-                cluster.give(host, vec![transfer]);
+                cluster.deliver_inputs(host, vec![transfer]);
             }
             // The server uses a session of its own. Any client is as good, and adds delay.
             Action::Reconfigure(next) => {
                 let first = self.random.below(CLIENTS as u64) as usize;
-                let can_ask = |index: &usize| {
+                let can_submit = |index: &usize| {
                     let client = &cluster.clients[*index];
-                    matches!(client.line, Line::Up { .. }) && client.can_ask()
+                    matches!(client.connection, ConnectionState::Up { .. }) && client.can_submit()
                 };
-                let Some(index) = (first..CLIENTS).chain(0..first).find(can_ask) else { return };
+                let Some(index) = (first..CLIENTS).chain(0..first).find(can_submit) else { return };
                 let (now_ms, version) = (cluster.now.mono_ms, next.version.cast_signed());
                 cluster.clients[index].reconfigure(
                     now_ms,
                     None,
                     None,
-                    Some(&lines(&next)),
+                    Some(&reconfig_members(&next)),
                     version,
                 );
                 cluster.send_frames(index);
@@ -317,13 +328,13 @@ impl Scaling {
             // A graceful shutdown finishes its disk writes.
             Action::Exit if cluster.hosts[host].member.as_ref().is_some_and(Member::has_work) => {}
             Action::Exit => {
-                cluster.end(host, None);
+                cluster.stop_server(host, None);
                 self.pods[host] = None;
             }
         }
     }
 }
 
-fn list(size: usize) -> Config {
+fn config_of_size(size: usize) -> Config {
     Config::majority((1..=size).map(|sid| member(sid, MemberRole::Participant)).collect())
 }

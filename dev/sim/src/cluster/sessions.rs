@@ -1,10 +1,10 @@
-//! Checks that leaders end sessions neither too early nor too late.
+//! Checks that leaders expire sessions neither too early nor too late.
 
 use super::*;
 
 impl Cluster {
     /// Checks when a leader begins or ends a session.
-    pub(super) fn judge_session(
+    pub(super) fn check_session_txn(
         &mut self,
         host: usize,
         serves: bool,
@@ -21,16 +21,18 @@ impl Cluster {
         let LoggedTxn { header, txn, .. } = LoggedTxn::read(payload).expect("a transaction");
         match txn {
             Txn::CreateSession(created) => {
-                let awake_ms = self.awake_ms(host);
-                self.hosts[host].lifetimes.prolonged(
+                let running_ms = self.running_ms(host);
+                self.hosts[host].timeout_checker.extend_deadline(
                     header.client_id,
-                    awake_ms,
+                    running_ms,
                     created.time_out as u64,
                 );
             }
             Txn::CloseSession(_) if header.cxid == 0 && is_proposed => {
-                self.hosts[host].lifetimes.expires(header.client_id, self.now.mono_ms);
-                self.told.proposed(self.now.mono_ms, header.zxid);
+                self.hosts[host]
+                    .timeout_checker
+                    .check_not_early(header.client_id, self.now.mono_ms);
+                self.lease_checker.note_expiry_proposed(self.now.mono_ms, header.zxid);
             }
             _ => {}
         }
@@ -40,49 +42,53 @@ impl Cluster {
     pub(super) fn note_expiry(&mut self, payload: &[u8]) {
         let header = TxnHeader::read(&mut Reader::new(payload)).expect("a transaction");
         if header.kind == OpCode::CLOSE_SESSION.0 && header.cxid == 0 {
-            self.told.expired(header.client_id, header.zxid);
+            self.lease_checker.note_expiry_committed(header.client_id, header.zxid);
         }
     }
 
     /// Checks that a leader which has just looked at the clock has ended all silent sessions.
     pub(super) fn check_silent_sessions(&mut self, host: usize) {
-        let (awake_ms, now) = (self.awake_ms(host), self.local_now(host));
+        let (running_ms, now) = (self.running_ms(host), self.local_now(host));
         // A new leader waits for the leases of short sessions, and for observers that take none.
         let unleased_ms = if self.had_java {
             u64::from(self.options.sync_limit) * self.options.tick_ms
         } else {
             0
         };
-        let Host { member: Some(member), lifetimes, .. } = &mut self.hosts[host] else { return };
+        let Host { member: Some(member), timeout_checker, .. } = &mut self.hosts[host] else {
+            return;
+        };
         // A session that a client asks for is touched when it is let in, which may wait for a
         // leader or for earlier writes.
-        for client in
-            self.clients.iter().filter(|client| matches!(client.line, Line::Asking { .. }))
+        for client in self
+            .clients
+            .iter()
+            .filter(|client| matches!(client.connection, ConnectionState::Connecting { .. }))
         {
-            lifetimes.prolonged(client.session.0, awake_ms, client.timeout_ms());
+            timeout_checker.extend_deadline(client.session.0, running_ms, client.timeout_ms());
         }
         if !member.is_serving || member.peer().role() != Role::Leading {
             return;
         }
-        // A leader that hands over leaves the expiry to the next one.
-        lifetimes.leaves(awake_ms, member.peer().is_handing_over());
+        // A leader that transfers leadership leaves the expiry to the next one.
+        timeout_checker.note_transfer(running_ms, member.peer().is_handing_over());
         if member.peer().is_handing_over() {
             return;
         }
         // `no-expiry-without-quorum`: timeouts may begin again when a quorum is back.
         let base_ms = member.peer().lease_base_ms().min(member.ticked_base_ms);
-        let lacked_quorum = lifetimes.note_lease(now.mono_ms, base_ms);
-        for (session, timeout_ms) in member.living() {
+        let lacked_quorum = timeout_checker.note_lease(now.mono_ms, base_ms);
+        for (session, timeout_ms) in member.live_sessions() {
             if lacked_quorum {
-                let timeout_ms = self.longest_timeout_ms.max(timeout_ms as u64);
-                lifetimes.prolonged(session.0, awake_ms, timeout_ms);
+                let timeout_ms = self.max_timeout_ms.max(timeout_ms as u64);
+                timeout_checker.extend_deadline(session.0, running_ms, timeout_ms);
             }
             if member.awaits_lease(now, session) || member.is_expiry_waiting(now) {
-                lifetimes.prolonged(session.0, awake_ms, 0);
+                timeout_checker.extend_deadline(session.0, running_ms, 0);
             }
-            lifetimes.lives(
+            timeout_checker.check_not_overdue(
                 session.0,
-                awake_ms,
+                running_ms,
                 lease::expiry_ms(timeout_ms as u64) + unleased_ms,
                 self.options.tick_ms,
             );

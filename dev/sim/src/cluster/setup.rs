@@ -25,7 +25,7 @@ fn draw_options(
         silence_ms: 700,
         clickhouse_enabled: false,
         slices: Slices::DEFAULT,
-        strain: None,
+        overload: None,
     };
     if random.one_in(6) {
         options.local_sessions =
@@ -38,19 +38,19 @@ impl Cluster {
     /// Returns the ensemble of this seed, with these faults or drawn ones.
     pub fn new(seed: u64, faults: Option<ClusterFaults>) -> Self {
         let drawn = Scenario::new(seed);
-        Self::of(Scenario { faults: faults.or(drawn.faults), ..drawn })
+        Self::from_scenario(Scenario { faults: faults.or(drawn.faults), ..drawn })
     }
 
     /// Returns the ensemble of a scenario. Its members have empty directories, or ones near the end
     /// of an epoch's counter.
-    pub fn of(scenario: Scenario) -> Self {
+    pub fn from_scenario(scenario: Scenario) -> Self {
         let mut random = Random::new(scenario.seed);
         let drawn = ClusterFaults::draw(&mut random);
         let mut members = if random.one_in(4) { 5 } else { 3 };
         let mut faults = scenario.faults.unwrap_or(drawn);
-        let has_oracle = drawn.of(FaultKind::Reconfig) == 0
+        let has_oracle = drawn.mean_interval(FaultKind::Reconfig) == 0
             && random.one_in(8)
-            && faults.of(FaultKind::Reconfig) == 0;
+            && faults.mean_interval(FaultKind::Reconfig) == 0;
         if has_oracle {
             members = 2;
         }
@@ -61,7 +61,7 @@ impl Cluster {
         } else {
             usize::from(random.one_in(4))
         };
-        let reconfig_enabled = faults.of(FaultKind::Reconfig) > 0;
+        let reconfig_enabled = faults.mean_interval(FaultKind::Reconfig) > 0;
         // Servers that may join later.
         let spares = if reconfig_enabled { 2 } else { 0 };
         let total = members + observers + spares;
@@ -70,14 +70,14 @@ impl Cluster {
         let mut config =
             Config::majority((1..=members + observers).map(|sid| member(sid, role(sid))).collect());
         if random.one_in(5) && !has_oracle {
-            config = in_groups(&config, &mut random);
+            config = with_random_groups(&config, &mut random);
         }
         // The oracle always chooses the same server, since the other does not know what that one
         // has decided alone.
-        let oracle_favours = has_oracle.then(|| random.below(2) as usize);
-        if !any_can_be_spared(&config) && !reconfig_enabled {
+        let oracle_voter = has_oracle.then(|| random.below(2) as usize);
+        if !tolerates_any_voter_failure(&config) && !reconfig_enabled {
             // A member whose history is gone has no vote.
-            faults.0[FaultKind::Rot as usize] = 0;
+            faults.0[FaultKind::Corruption as usize] = 0;
         }
         let mut options = draw_options(&mut random, reconfig_enabled, observer_masters);
         if keeps_clients(scenario.seed) {
@@ -86,14 +86,15 @@ impl Cluster {
         if Random::new(scenario.seed ^ 0x001e_a5e5).one_in(10) {
             options.silence_ms = 0;
         }
-        options.slices = machine::draw_slices(scenario.seed);
-        let mut told = Told::default();
-        told.is_off = options.silence_ms == 0 || has_oracle;
-        let physics = Physics::draw(scenario.seed);
+        options.slices = server_parts::draw_slices(scenario.seed);
+        let mut lease_checker = LeaseChecker::default();
+        lease_checker.is_disabled = options.silence_ms == 0 || has_oracle;
+        let latency = Physics::draw(scenario.seed);
         // Truncations are rare, so in some runs the power fails after the first one of each member.
-        let awaited_after_cut = faults.of(FaultKind::PowerCutAt) > 0 && random.one_in(2);
+        let cuts_power_after_truncation =
+            faults.mean_interval(FaultKind::PowerCutAtPoint) > 0 && random.one_in(2);
         let disk = || layout::empty_disk(has_separate_logs(scenario.seed));
-        let host = |clock| Host { disk: disk(), awaited_after_cut, clock, ..Host::new() };
+        let host = |clock| Host { disk: disk(), cuts_power_after_truncation, clock, ..Host::new() };
         let hosts: Vec<Host> = (0..total).map(|_| host(Clock::draw(&mut random))).collect();
         let mut origin = Zxid::ZERO;
         if random.one_in(6) {
@@ -101,41 +102,41 @@ impl Cluster {
             let left = random.below(20) as u32;
             origin = Zxid::new(1, u32::MAX - 2 - left);
             options.last_counter = 20 + left;
-            hosts.iter().for_each(|host| machine::begin_at(&host.disk, origin));
+            hosts.iter().for_each(|host| server_parts::initialize_at_zxid(&host.disk, origin));
         }
         for (host, sid) in hosts.iter().zip(1..) {
-            ConfigFiles::write_first(
+            ConfigFiles::write_initial(
                 &host.disk,
                 &with_observer(&config, sid),
                 has_read_only_files(scenario.seed),
             );
         }
         let last_counter = options.last_counter;
-        let has_earlier = !scenario.is_first
+        let has_earlier = !scenario.starts_empty
             && !has_oracle
             && origin == Zxid::ZERO
-            && faults.of(FaultKind::Files) > 0
+            && faults.mean_interval(FaultKind::FileReplacement) > 0
             && random.one_in(3);
         let fails = [
-            FaultKind::Sync,
-            FaultKind::Write,
-            FaultKind::Space,
-            FaultKind::PowerCutInside,
-            FaultKind::PowerCutAt,
+            FaultKind::FsyncError,
+            FaultKind::WriteError,
+            FaultKind::DiskFull,
+            FaultKind::PowerCutDuringIo,
+            FaultKind::PowerCutAtPoint,
         ];
-        let sole_voter = (0..total).find(|host| decide(&config, |sid| sid == sid_of(*host)));
+        let sole_voter = (0..total).find(|host| is_quorum_of(&config, |sid| sid == sid_of(*host)));
         let scenario_seed = scenario.seed;
         let mut cluster = Self {
-            chance: Random::new(random.bits()),
-            reloading: Random::new(scenario.seed ^ 0x0e8e_c000),
+            fault_random: Random::new(random.bits()),
+            reload_random: Random::new(scenario.seed ^ 0x0e8e_c000),
             scenario,
             faults,
             fault_count: 0,
             fault_step: 0,
             fault_log: None,
             is_healing: false,
-            is_undecided: false,
-            disks_fail: fails.iter().any(|kind| faults.of(*kind) > 0),
+            is_inconclusive: false,
+            disks_fail: fails.iter().any(|kind| faults.mean_interval(*kind) > 0),
             clients: (0..CLIENTS)
                 .map(|index| {
                     Client::new(
@@ -144,7 +145,7 @@ impl Cluster {
                         random.bits(),
                         options.read_only_after_ms.is_some() && index % 2 == 0,
                     )
-                    .in_run(scenario_seed)
+                    .with_dialect_for_seed(scenario_seed)
                 })
                 .collect(),
             random,
@@ -152,46 +153,46 @@ impl Cluster {
             hosts,
             election: BTreeMap::new(),
             held_back: BTreeMap::new(),
-            beats: BTreeMap::new(),
-            are_beats_lost: false,
-            physics,
-            told,
+            heartbeats: BTreeMap::new(),
+            are_heartbeats_lost: false,
+            latency,
+            lease_checker,
             forwarded: BTreeMap::new(),
             transferred: BTreeSet::new(),
             retransmit_at_ms: None,
             had_java: false,
-            cuts: BTreeMap::new(),
+            partitions: BTreeMap::new(),
             links: BTreeMap::new(),
             next_link: 1,
-            at: vec![0; CLIENTS],
+            client_hosts: vec![0; CLIENTS],
             was_global: [true; CLIENTS],
             sockets: Vec::new(),
-            errand: None,
-            forgetting: None,
-            longest_timeout_ms: 0,
-            asked: Asked::default(),
-            lives: 0,
+            stuck_requests: None,
+            data_loss: None,
+            max_timeout_ms: 0,
+            read_checker: ReadYourWritesChecker::default(),
+            role_count: 0,
             is_growing: false,
             is_restored: false,
-            change: None,
-            isolation: false,
-            oracle_favours,
+            pending_reconfig: None,
+            isolates_next_leader: false,
+            oracle_voter,
             sole_voter,
-            is_given: true,
-            asked_to_lead_at_step: 0,
+            oracle_permits: true,
+            last_transfer_step: 0,
             oracle: ClusterOracle::new(
                 total,
                 config,
-                oracle_favours.map(sid_of),
+                oracle_voter.map(sid_of),
                 origin,
                 last_counter,
             ),
             now: Now { mono_ms: 86_400_000, wall_ms: 1_700_000_000_000 },
             report: ClusterReport::default(),
         };
-        cluster.oracle.shares_links = cluster.options.observer_masters;
+        cluster.oracle.has_observer_masters = cluster.options.observer_masters;
         if has_earlier {
-            cluster.begin_with_a_history();
+            cluster.start_from_existing_data();
         }
         cluster
     }

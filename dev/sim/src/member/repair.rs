@@ -1,7 +1,7 @@
 //! Runs the store's file repair in a simulated member, as `server` does on its threads.
 
 use super::Member;
-use crate::machine;
+use crate::server_parts;
 use crate::trace::trace;
 use oxkeeper_store::store::integrity::{RepairedServer, TreeState, repair};
 use std::io;
@@ -10,7 +10,7 @@ use std::io;
 #[derive(Default)]
 pub struct Repairs {
     pub holds_writes: bool,
-    /// A repair has succeeded, so a restart must find everything. The world resets this.
+    /// A repair has succeeded, so a restart must find everything. The simulator resets this.
     pub is_reported: bool,
 }
 
@@ -42,7 +42,7 @@ impl RepairedServer for Member {
     }
 
     fn record_committed(&mut self) {
-        self.remember();
+        self.record_last_commit();
     }
 
     /// Cannot wait for commits, so it behaves like a server whose wait has timed out.
@@ -62,6 +62,6 @@ impl RepairedServer for Member {
             running.abandon(&mut self.tree);
         }
         self.snapshots += 1;
-        machine::first_snapshot(&mut self.store.lock().expect("one thread"), &mut self.tree)
+        server_parts::write_snapshot(&mut self.store.lock().expect("one thread"), &mut self.tree)
     }
 }

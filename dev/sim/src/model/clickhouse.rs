@@ -1,19 +1,19 @@
 //! The rules of ClickHouse Keeper's operations, on the naive tree.
 //!
 //! The log has only plain transactions, and replaying them would not show that the leader has made
-//! the wrong ones of a request. So each answered write is also carried out here, on a copy of the
+//! the wrong ones of a request. So each answered write is also executed here, on a copy of the
 //! znodes before its transaction. Both the reply and the znodes afterwards must agree.
 
 use super::{Model, parent};
-use crate::client::clickhouse::{ALL_FLAGS, Exchange, Outcome, Part, READ_FLAGS, ROOT, op};
-use crate::hearing::Answer;
+use crate::client::clickhouse::{ALL_FLAGS, Exchange, Outcome, READ_FLAGS, ROOT, SubRequest, op};
+use crate::observations::Answer;
 use oxkeeper_proto::ErrorCode;
 use oxkeeper_proto::txn::LoggedTxn;
 use std::collections::BTreeMap;
 
 /// What the runs with the dialect have come across.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct KeeperCounts([usize; CASES.len()]);
+pub struct ClickHouseCounts([usize; CASES.len()]);
 
 #[derive(Clone, Copy)]
 enum Case {
@@ -31,7 +31,7 @@ enum Case {
     RemovedNone,
     OverLimit,
     FailedMulti,
-    HandedOn,
+    Resubmitted,
 }
 
 /// The names of the cases, in their order.
@@ -53,7 +53,7 @@ const CASES: [&str; 15] = [
     "writes handed on to another leader",
 ];
 
-impl KeeperCounts {
+impl ClickHouseCounts {
     /// Returns the name and the count of each case.
     pub fn rows(&self) -> impl Iterator<Item = (&'static str, usize)> {
         CASES.into_iter().zip(self.0)
@@ -64,7 +64,7 @@ impl KeeperCounts {
     }
 }
 
-impl std::ops::AddAssign for KeeperCounts {
+impl std::ops::AddAssign for ClickHouseCounts {
     fn add_assign(&mut self, other: Self) {
         self.0.iter_mut().zip(other.0).for_each(|(sum, more)| *sum += more);
     }
@@ -93,20 +93,22 @@ impl Model {
                 0 => Case::NoFlags,
                 _ => panic!("the flags {flags:#x} are offered"),
             };
-            return self.keeper.count(case, true);
+            return self.clickhouse_cases.count(case, true);
         }
         let expected: Vec<Outcome> = read.parts.iter().map(|part| self.read(part)).collect();
         assert!(expected == read.outcomes, "{read:?}, not {expected:?}");
         if read.op == op::MULTI_READ {
             for (part, outcome) in read.parts.iter().zip(&expected) {
-                self.keeper.count(Case::FailedRead, outcome.answer.is_none());
-                self.keeper.count(Case::Watch, part.watch && outcome.answer.is_some());
+                self.clickhouse_cases.count(Case::FailedRead, outcome.answer.is_none());
+                self.clickhouse_cases.count(Case::Watch, part.watch && outcome.answer.is_some());
             }
         }
     }
 
-    fn read(&mut self, part: &Part) -> Outcome {
-        let Some(node) = self.nodes.get(&part.path) else { return Outcome::of(ErrorCode::NO_NODE) };
+    fn read(&mut self, part: &SubRequest) -> Outcome {
+        let Some(node) = self.nodes.get(&part.path) else {
+            return Outcome::new(ErrorCode::NO_NODE);
+        };
         let answer = match part.op {
             op::EXISTS => Answer::Stat(node.stat),
             op::GET_DATA => Answer::Data(node.data.clone(), node.stat),
@@ -114,9 +116,10 @@ impl Model {
                 let mut names = self.children(&part.path);
                 names.retain(|name| {
                     let owner = self.nodes[&format!("{}/{name}", part.path)].stat.ephemeral_owner;
-                    [true, owner == 0, owner != 0][part.number as usize]
+                    [true, owner == 0, owner != 0][part.argument as usize]
                 });
-                self.keeper.count(Case::Filtered, names.len() < node.stat.num_children as usize);
+                self.clickhouse_cases
+                    .count(Case::Filtered, names.len() < node.stat.num_children as usize);
                 Answer::Children(names, (part.op != op::GET_CHILDREN).then_some(node.stat))
             }
         };
@@ -126,20 +129,20 @@ impl Model {
     /// Applies the transaction of a write, and compares the reply and the effect with the rules.
     pub(super) fn apply_keeper_write(&mut self, write: &Exchange, logged: &LoggedTxn<'_>) {
         let mut znodes = self.znodes();
-        let mut expected = vec![Outcome::of(ErrorCode::OK); write.parts.len()];
+        let mut expected = vec![Outcome::new(ErrorCode::OK); write.parts.len()];
         for (at, part) in write.parts.iter().enumerate() {
-            if let Err(error) = carry_out(&mut znodes, part, logged, &mut self.keeper) {
-                expected[at..].fill(Outcome::of(ErrorCode::RUNTIME_INCONSISTENCY));
+            if let Err(error) = execute(&mut znodes, part, logged, &mut self.clickhouse_cases) {
+                expected[at..].fill(Outcome::new(ErrorCode::RUNTIME_INCONSISTENCY));
                 expected[at].error = error;
                 znodes = self.znodes();
-                self.keeper.count(Case::FailedMulti, write.op == op::MULTI);
+                self.clickhouse_cases.count(Case::FailedMulti, write.op == op::MULTI);
                 break;
             }
         }
         assert!(expected == write.outcomes, "{write:?}, not {expected:?}");
         self.apply(logged);
         assert_eq!(self.znodes(), znodes, "the effect of {write:?}");
-        self.keeper.count(Case::HandedOn, logged.header.cxid < 0);
+        self.clickhouse_cases.count(Case::Resubmitted, logged.header.cxid < 0);
     }
 
     fn znodes(&self) -> Znodes {
@@ -153,16 +156,16 @@ impl Model {
     }
 }
 
-fn carry_out(
+fn execute(
     znodes: &mut Znodes,
-    part: &Part,
+    part: &SubRequest,
     logged: &LoggedTxn<'_>,
-    counts: &mut KeeperCounts,
+    counts: &mut ClickHouseCounts,
 ) -> Result<(), ErrorCode> {
-    let Part { path, number, .. } = part;
+    let SubRequest { path, argument, .. } = part;
     let is_within = |other: &String| other == path || other.starts_with(&format!("{path}/"));
     let size = znodes.keys().filter(|other| is_within(other)).count();
-    let has_version = znodes.get(path).is_some_and(|znode| [-1, znode.version].contains(number));
+    let has_version = znodes.get(path).is_some_and(|znode| [-1, znode.version].contains(argument));
     match part.op {
         op::CHECK_NOT_EXISTS => {
             counts.count(if has_version { Case::Present } else { Case::Absent }, true);
@@ -177,12 +180,12 @@ fn carry_out(
                 return Err(ErrorCode::NO_CHILDREN_FOR_EPHEMERALS);
             }
             counts.count(Case::Created, part.op == op::CREATE_IF_NOT_EXISTS);
-            let owner = if *number == 1 { logged.header.client_id } else { 0 };
+            let owner = if *argument == 1 { logged.header.client_id } else { 0 };
             let znode =
                 Znode { data: part.data.clone(), version: 0, owner, czxid: logged.header.zxid };
             znodes.insert(path.clone(), znode);
         }
-        op::REMOVE_RECURSIVE if size > *number as usize => {
+        op::REMOVE_RECURSIVE if size > *argument as usize => {
             counts.count(Case::OverLimit, true);
             return Err(ErrorCode::NOT_EMPTY);
         }

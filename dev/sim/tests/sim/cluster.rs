@@ -1,4 +1,4 @@
-//! Ensembles in the simulator: one list of committed transactions, whatever goes wrong.
+//! Ensembles in the simulator: the invariants must hold under any faults.
 //!
 //! `cargo test` runs a few seeds, and `-- --include-ignored` adds the long run. The seeds are
 //! fixed, so that the result depends on the code alone. `OXKEEPER_SEED` sets the first one, and
@@ -13,10 +13,9 @@ const STEPS: usize = 4_000;
 const FEW_SEEDS: u64 = 100;
 const SEEDS: u64 = 1_500;
 
-/// What so many seeds must have come across at least: the power went while a learner was there, or
-/// right before that operation of its disk. An eighth of what is usual, or less: no choice of seeds
-/// misses it by chance.
-const FLOORS: &[(&str, usize)] = &[
+/// The minimum number of power cuts in the long run, by synchronisation phase or by the interrupted
+/// disk operation. Each is at most an eighth of the typical count, so no seeds miss it by chance.
+const MIN_POWER_CUTS: &[(&str, usize)] = &[
     ("DIFF", 7),
     ("TRUNC", 1),
     ("SNAP", 4),
@@ -33,13 +32,13 @@ const FLOORS: &[(&str, usize)] = &[
     ("rename log", 7),
 ];
 
-fn number(variable: &str) -> Option<u64> {
+fn env_number(variable: &str) -> Option<u64> {
     std::env::var(variable)
         .ok()
         .map(|text| text.parse().unwrap_or_else(|_| panic!("{variable}={text}")))
 }
 
-fn seeds(from: u64, count: u64, faults: Option<ClusterFaults>) -> ClusterReport {
+fn run_seeds(from: u64, count: u64, faults: Option<ClusterFaults>) -> ClusterReport {
     let (next, sum) = (AtomicU64::new(from), Mutex::new(ClusterReport::default()));
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, Into::into) {
@@ -65,84 +64,89 @@ fn seeds(from: u64, count: u64, faults: Option<ClusterFaults>) -> ClusterReport 
 }
 
 #[test]
-fn without_faults_everything_is_answered() {
-    let sum = seeds(1, 10, Some(ClusterFaults::default()));
+fn writes_are_acknowledged_without_faults() {
+    let sum = run_seeds(1, 10, Some(ClusterFaults::default()));
     assert!(sum.acknowledged > 1_000, "{sum:?}");
 }
 
 #[test]
-fn a_few_seeds_violate_nothing() {
-    seeds(number("OXKEEPER_SEED").unwrap_or(1), FEW_SEEDS, None);
+fn invariants_hold_under_random_faults() {
+    run_seeds(env_number("OXKEEPER_SEED").unwrap_or(1), FEW_SEEDS, None);
 }
 
 #[test]
 fn power_cuts_during_and_after_repairs_lose_nothing() {
     let mut faults = ClusterFaults::default();
-    faults.0[FaultKind::Files as usize] = 15;
+    faults.0[FaultKind::FileReplacement as usize] = 15;
     faults.0[FaultKind::PowerCut as usize] = 700;
     let mut sum = ClusterReport::default();
-    let from = number("OXKEEPER_SEED").unwrap_or(1);
-    for seed in from..from + number("OXKEEPER_SEEDS").unwrap_or(SEEDS).max(SEEDS) / 75 {
+    let from = env_number("OXKEEPER_SEED").unwrap_or(1);
+    for seed in from..from + env_number("OXKEEPER_SEEDS").unwrap_or(SEEDS).max(SEEDS) / 75 {
         let scenario =
             Scenario { faults: Some(faults), deletes_live_files: true, ..Scenario::new(seed) };
-        sum += Cluster::of(scenario).run(STEPS);
+        sum += Cluster::from_scenario(scenario).run(STEPS);
     }
-    for moment in ["repair", "after a repair"] {
-        println!("{moment}: {}", sum.power_gone[moment]);
-        assert!(sum.power_gone[moment] >= 2, "{moment}");
+    for phase in ["repair", "after a repair"] {
+        println!("{phase}: {}", sum.power_cuts_by_phase[phase]);
+        assert!(sum.power_cuts_by_phase[phase] >= 2, "{phase}");
     }
 }
 
 /// The learner that completes the quorum needs a snapshot, and the leader has none on its disk.
 #[test]
 fn a_leader_whose_files_were_removed_snapshots_before_it_is_established() {
-    assert_eq!(seeds(83_287, 1, None).reloads.done, 0, "a reload would make it another run");
+    assert_eq!(
+        run_seeds(83_287, 1, None).reloads.completed,
+        0,
+        "a reload would make it another run"
+    );
 }
 
 /// Three paths between five servers are broken, and only some servers avoid the best candidate.
 #[test]
-fn voters_that_avoid_different_candidates_agree() {
-    assert!(seeds(3961, 1, None).recoveries > 0);
+fn election_succeeds_in_a_partial_partition() {
+    assert!(run_seeds(3961, 1, None).recoveries > 0);
 }
 
 /// A follower's log is removed, a snapshot covers all of it but the last transaction, and the next
 /// leader sends transactions of its own epoch.
 #[test]
 fn a_new_epoch_does_not_hide_a_removed_log() {
-    assert_eq!(seeds(89_099, 1, None).reloads.done, 0, "a reload would make it another run");
+    assert_eq!(
+        run_seeds(89_099, 1, None).reloads.completed,
+        0,
+        "a reload would make it another run"
+    );
 }
 
 #[test]
 #[ignore = "long: cargo xtask test runs it"]
-fn whatever_goes_wrong() {
-    let count = number("OXKEEPER_SEEDS").unwrap_or(SEEDS);
-    let first = number("OXKEEPER_SEED").unwrap_or(1);
-    let sum = seeds(first, count, None);
+fn long_run_keeps_invariants_and_covers_rare_cases() {
+    let count = env_number("OXKEEPER_SEEDS").unwrap_or(SEEDS);
+    let first = env_number("OXKEEPER_SEED").unwrap_or(1);
+    let sum = run_seeds(first, count, None);
     if count < SEEDS {
         return;
     }
-    for (moment, floor) in FLOORS {
-        let count = sum.power_gone.get(*moment).copied().unwrap_or(0);
-        assert!(
-            count >= *floor,
-            "power cuts at {moment}: {count}, and at least {floor} are wanted"
-        );
+    for (phase, min) in MIN_POWER_CUTS {
+        let count = sum.power_cuts_by_phase.get(*phase).copied().unwrap_or(0);
+        assert!(count >= *min, "power cuts at {phase}: {count}, and at least {min} are wanted");
     }
-    for (what, count, floor) in
+    for (what, count, min) in
         [("DIFF", sum.diffs, 400), ("TRUNC", sum.truncs, 5), ("SNAP", sum.snaps, 700)]
     {
-        assert!(count >= floor, "{what} from files: {count}, and at least {floor} are wanted");
+        assert!(count >= min, "{what} from files: {count}, and at least {min} are wanted");
     }
     assert!(sum.faults.iter().all(|count| *count > 500), "{:?}", sum.faults);
-    for (what, count, floor) in [
-        ("writes that groups decide", sum.by_groups, 2_000),
-        ("observers fed by followers", sum.fed, 90),
+    for (what, count, min) in [
+        ("writes that groups decide", sum.hierarchical_writes, 2_000),
+        ("observers fed by followers", sum.observer_master_syncs, 90),
         ("configurations", sum.reconfigurations, 500),
-        ("servers made new", sum.replaced, 100),
+        ("servers made new", sum.recreated_servers, 100),
         ("reads", sum.reads, 2_000),
-        ("watches", sum.watched, 500),
+        ("watches", sum.checked_watches, 500),
         ("syncs", sum.syncs, 3_000),
-        ("answers without a leader", sum.read_only, 300),
+        ("answers without a leader", sum.read_only_replies, 300),
         ("expiries of sessions that had a connection", sum.expiries, 1_000),
         ("partitions in the quiet time", sum.experiments[5], 20),
         ("heavy writes in the quiet time", sum.experiments[6], 10),
@@ -153,35 +157,35 @@ fn whatever_goes_wrong() {
         ("timed recoveries", sum.recoveries, 100),
         ("permitted disconnects", sum.disconnects, 1_000),
         ("disconnects for memory", sum.evictions, 5),
-        ("disconnects under rate limits", sum.unverifiable, 1),
-        ("clients turned away", sum.shut_out, 100),
-        ("requests that waited for their turn", sum.delayed, 1_000),
-        ("reloads", sum.reloads.done, 120),
-        ("reloads with a tail", sum.reloads.tails, 15),
-        ("reloads that asked for a long DIFF", sum.reloads.diffs_wanted, 10),
+        ("disconnects under rate limits", sum.throttled_disconnects, 1),
+        ("clients turned away", sum.rejected_connections, 100),
+        ("requests that waited for their turn", sum.delayed_requests, 1_000),
+        ("reloads", sum.reloads.completed, 120),
+        ("reloads with a tail", sum.reloads.with_unapplied_txns, 15),
+        ("reloads that asked for a long DIFF", sum.reloads.diff_requests, 10),
         ("reloads refused", sum.reloads.refused, 15),
         ("crashes in a reload", sum.reloads.crashed, 8),
         ("connections adopted", sum.reloads.connections, 60),
         ("watches adopted", sum.reloads.watches, 20),
-        ("connections closed while loading", sum.reloads.late, 7),
-        ("clients that noticed no reload in the quiet time", sum.reloads.unnoticed, 15),
+        ("connections closed while loading", sum.reloads.missed_deadlines, 7),
+        ("clients that noticed no reload in the quiet time", sum.reloads.undisturbed_clients, 15),
     ] {
-        assert!(count >= floor, "{what}: {count}, and at least {floor} are wanted");
+        assert!(count >= min, "{what}: {count}, and at least {min} are wanted");
     }
-    for (case, count) in sum.keeper.rows() {
+    for (case, count) in sum.clickhouse_cases.rows() {
         assert!(count >= 8, "{case}: {count} in ClickHouse Keeper's dialect, and 8 are wanted");
     }
     assert!(
-        sum.stuck.len() <= count as usize / 50,
+        sum.stuck_seeds.len() <= count as usize / 50,
         "runs that ended in the middle of a change of the ensemble: {:?}",
-        sum.stuck
+        sum.stuck_seeds
     );
     // Clients that never moved, waited or were told would prove nothing of the client.
-    assert!(sum.watches > 0 && sum.silences > 20, "{sum:?}");
+    assert!(sum.watch_events > 0 && sum.client_timeouts > 20, "{sum:?}");
 }
 
 #[test]
-fn a_run_repeats_itself() {
+fn same_seed_gives_the_same_ensemble_run() {
     let run = |seed| Cluster::new(seed, None).run(STEPS);
     assert_eq!(run(7), run(7));
     assert_ne!(run(7).trace, run(8).trace);

@@ -39,27 +39,31 @@ fn is_all() -> bool {
 fn faults(bug: Mutant) -> Option<ClusterFaults> {
     let mut faults = ClusterFaults::default();
     let rates: &[(FaultKind, u64)] = match bug {
-        Mutant::OwnerForgotten => &[(FaultKind::Errand, 100), (FaultKind::Reset, 2000)],
-        Mutant::KeptOverSnapshot => &[(FaultKind::Reset, 150)],
-        Mutant::SnapKeptInMemory | Mutant::RepairNotSynced => &[(FaultKind::Files, 60)],
-        Mutant::StaleReportCounts => &[(FaultKind::Cut, 100), (FaultKind::Slow, 150)],
-        Mutant::NewcomerCounts | Mutant::GapVotes => {
-            &[(FaultKind::Files, 150), (FaultKind::Kill, 800), (FaultKind::Cut, 800)]
+        Mutant::OwnerForgotten => {
+            &[(FaultKind::StuckRequests, 100), (FaultKind::ConnectionReset, 2000)]
         }
+        Mutant::KeptOverSnapshot => &[(FaultKind::ConnectionReset, 150)],
+        Mutant::SnapKeptInMemory | Mutant::RepairNotSynced => &[(FaultKind::FileReplacement, 60)],
+        Mutant::StaleReportCounts => &[(FaultKind::Partition, 100), (FaultKind::SlowDisk, 150)],
+        Mutant::NewcomerCounts | Mutant::GapVotes => &[
+            (FaultKind::FileReplacement, 150),
+            (FaultKind::Kill, 800),
+            (FaultKind::Partition, 800),
+        ],
         _ => return None,
     };
     rates.iter().for_each(|(kind, steps)| faults.0[*kind as usize] = *steps);
     Some(faults)
 }
 
-/// The world in which a bug is looked for.
+/// The simulator in which a bug is looked for.
 fn world(bug: Mutant, seed: u64) -> Cluster {
     let kills_snapshot_senders = matches!(bug, Mutant::SnapKeptInMemory);
     let reloads = matches!(
         bug,
         Mutant::ReloadedInFlight | Mutant::WatchesNotCarried | Mutant::LeaseBegunAnew
     );
-    Cluster::of(Scenario {
+    Cluster::from_scenario(Scenario {
         faults: faults(bug),
         kills_snapshot_senders,
         deletes_live_files: bug == Mutant::RepairNotSynced,
@@ -94,7 +98,7 @@ fn hunt(bug: Mutant, from: u64) -> Option<(u64, String)> {
 
 #[test]
 #[ignore = "long: cargo xtask test runs it"]
-fn each_bug_that_is_put_back_is_found() {
+fn simulator_detects_every_mutant() {
     let only = std::env::var("OXKEEPER_MUTANT").ok();
     let wanted: Vec<_> = Mutant::ALL
         .iter()
@@ -102,7 +106,7 @@ fn each_bug_that_is_put_back_is_found() {
         .collect();
     let ranges = if is_all() { &RANGES[..] } else { &RANGES[..1] };
     // Each violation that is found is a panic.
-    let told = std::panic::take_hook();
+    let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
     let (next, lines) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     let hints = Mutex::new(BTreeSet::new());
@@ -136,7 +140,7 @@ fn each_bug_that_is_put_back_is_found() {
             });
         }
     });
-    std::panic::set_hook(told);
+    std::panic::set_hook(default_hook);
     if std::env::var_os("OXKEEPER_BLESS").is_some() && only.is_none() {
         let hints = String::from_iter(hints.into_inner().expect("no holder panics"));
         std::fs::write(HINTS, hints).expect(HINTS);
@@ -153,7 +157,7 @@ fn each_bug_that_is_put_back_is_found() {
 /// Without a bug the same faults violate nothing. `OXKEEPER_CASES=all` tries ten times the seeds.
 #[test]
 #[ignore = "long: cargo xtask test runs it"]
-fn faults_that_bring_out_bugs_are_none() {
+fn fault_profiles_pass_without_their_mutants() {
     let seeds = if is_all() { 400 } else { 40 };
     for bug in [
         Mutant::OwnerForgotten,

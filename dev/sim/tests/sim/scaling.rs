@@ -4,13 +4,13 @@
 
 use oxkeeper_sim::Scaling;
 
-fn number(variable: &str, default: u64) -> u64 {
+fn env_number(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, |text| text.parse().expect(variable))
 }
 
 #[test]
-fn any_change_of_size_keeps_one_history() {
-    let (first, count) = (number("OXKEEPER_SEED", 1), number("OXKEEPER_SCALING_SEEDS", 20));
+fn resizing_the_ensemble_never_splits_its_history() {
+    let (first, count) = (env_number("OXKEEPER_SEED", 1), env_number("OXKEEPER_SCALING_SEEDS", 20));
     let (mut failed, mut reconfigurations) = (Vec::new(), 0);
     for seed in first..first + count {
         match std::panic::catch_unwind(|| Scaling::run(seed)) {
@@ -23,8 +23,8 @@ fn any_change_of_size_keeps_one_history() {
 }
 
 #[test]
-fn empty_and_restored_servers_lose_no_write_of_the_others() {
-    let (first, count) = (number("OXKEEPER_SEED", 1), number("OXKEEPER_SCALING_SEEDS", 8));
+fn wiped_and_restored_volumes_lose_no_acknowledged_write() {
+    let (first, count) = (env_number("OXKEEPER_SEED", 1), env_number("OXKEEPER_SCALING_SEEDS", 8));
     let fails = |seed: &u64| std::panic::catch_unwind(|| Scaling::replace_volumes(*seed)).is_err();
     let failed: Vec<u64> = (first..first + count).filter(fails).collect();
     assert!(failed.is_empty(), "failed seeds: {failed:?}");

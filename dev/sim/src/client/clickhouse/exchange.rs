@@ -2,7 +2,7 @@
 //! written out here, and share no record with the server.
 
 use super::FLAGS_PATH;
-use crate::hearing::Answer;
+use crate::observations::Answer;
 use oxkeeper_proto::records::Stat;
 use oxkeeper_proto::{ErrorCode, Reader, Record, Write};
 
@@ -34,11 +34,11 @@ pub mod op {
 
 /// An operation, alone or within a multi.
 #[derive(Clone, Debug)]
-pub struct Part {
+pub struct SubRequest {
     pub op: i32,
     pub path: String,
     /// The filter of a list, the flags of a create, the limit of a removal, or a version.
-    pub number: i32,
+    pub argument: i32,
     pub watch: bool,
     pub data: Vec<u8>,
 }
@@ -57,26 +57,26 @@ pub struct Exchange {
     /// The zxid of the reply.
     pub zxid: i64,
     pub op: i32,
-    pub parts: Vec<Part>,
+    pub parts: Vec<SubRequest>,
     /// One for each part, or one for all if the whole request was refused.
     pub outcomes: Vec<Outcome>,
 }
 
 impl Outcome {
-    pub fn of(error: ErrorCode) -> Self {
+    pub fn new(error: ErrorCode) -> Self {
         Self { error, answer: None }
     }
 }
 
-impl Part {
-    pub fn new(op: i32, path: String, number: i32) -> Self {
-        Self { op, path, number, watch: false, data: Vec::new() }
+impl SubRequest {
+    pub fn new(op: i32, path: String, argument: i32) -> Self {
+        Self { op, path, argument, watch: false, data: Vec::new() }
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
         out.buffer(Some(self.path.as_bytes()));
         match self.op {
-            op::FILTERED_LIST => out.extend([u8::from(self.watch), self.number as u8]),
+            op::FILTERED_LIST => out.extend([u8::from(self.watch), self.argument as u8]),
             read if op::is_read(read) => out.boolean(self.watch),
             op::CREATE | op::CREATE_IF_NOT_EXISTS => {
                 out.buffer(Some(&self.data));
@@ -85,20 +85,20 @@ impl Part {
                 out.int(31);
                 out.buffer(Some(b"world"));
                 out.buffer(Some(b"anyone"));
-                out.int(self.number);
+                out.int(self.argument);
             }
             op::SET_DATA => {
                 out.buffer(Some(&self.data));
-                out.int(self.number);
+                out.int(self.argument);
             }
-            _ => out.int(self.number),
+            _ => out.int(self.argument),
         }
     }
 
     /// Reads the body of its reply. A part that has failed has none.
     fn decode(&self, error: i32, r: &mut Reader<'_>) -> Outcome {
         if error != 0 {
-            return Outcome::of(ErrorCode(error));
+            return Outcome::new(ErrorCode(error));
         }
         let stat = |r: &mut Reader<'_>| Stat::read(r).expect("a Stat");
         let answer = match self.op {
@@ -106,12 +106,12 @@ impl Part {
             op::GET_DATA => Some(Answer::Data(r.buffer().expect("data").map(Vec::from), stat(r))),
             op::GET_CHILDREN | op::GET_CHILDREN2 | op::FILTERED_LIST => {
                 let count = r.int().expect("a count");
-                let mut names: Vec<String> = (0..count).map(|_| text(r)).collect();
+                let mut names: Vec<String> = (0..count).map(|_| read_string(r)).collect();
                 names.sort();
                 Some(Answer::Children(names, (self.op != op::GET_CHILDREN).then(|| stat(r))))
             }
             op::CREATE | op::CREATE_IF_NOT_EXISTS => {
-                assert_eq!(text(r), self.path, "the path in the reply to {self:?}");
+                assert_eq!(read_string(r), self.path, "the path in the reply to {self:?}");
                 None
             }
             op::SET_DATA => {
@@ -125,7 +125,7 @@ impl Part {
 }
 
 /// Returns the body of a request.
-pub fn encode(op: i32, parts: &[Part]) -> Vec<u8> {
+pub fn encode(op: i32, parts: &[SubRequest]) -> Vec<u8> {
     let mut out = Vec::new();
     if !matches!(op, op::MULTI | op::MULTI_READ) {
         parts[0].encode(&mut out);
@@ -149,7 +149,13 @@ impl Exchange {
     ///
     /// # Panics
     /// When it has another layout than ClickHouse expects.
-    pub fn decode(zxid: i64, op: i32, parts: Vec<Part>, error: i32, mut r: Reader<'_>) -> Self {
+    pub fn decode(
+        zxid: i64,
+        op: i32,
+        parts: Vec<SubRequest>,
+        error: i32,
+        mut r: Reader<'_>,
+    ) -> Self {
         let header = |r: &mut Reader<'_>| {
             (r.int().expect("a type"), r.boolean().expect("a mark"), r.int().expect("an error"))
         };
@@ -160,7 +166,7 @@ impl Exchange {
                     // A multi fails as in ZooKeeper, but a part of a multi-read keeps its type.
                     (-1, false, error) if op == op::MULTI => {
                         assert_eq!(r.int().ok(), Some(error), "the body of a failed part");
-                        Outcome::of(ErrorCode(error))
+                        Outcome::new(ErrorCode(error))
                     }
                     (kind, is_end, error) => {
                         assert_eq!((kind, is_end), (part.op, false), "the header for {part:?}");
@@ -186,6 +192,6 @@ impl Exchange {
     }
 }
 
-pub fn text(r: &mut Reader<'_>) -> String {
+pub fn read_string(r: &mut Reader<'_>) -> String {
     String::from_utf8(r.buffer().expect("a string").expect("no null").to_vec()).expect("text")
 }

@@ -2,7 +2,7 @@
 //! last server keeps its data, so no acknowledged write may be lost.
 
 use super::*;
-use crate::machine;
+use crate::server_parts;
 use oxkeeper_store::{OpenOptions, begin_as_new_member};
 
 /// How long servers that must wait are watched. It is shorter than the bootstrap timeout.
@@ -44,15 +44,16 @@ impl Scaling {
 
     fn crash_after_writes(&mut self) {
         let wanted = self.cluster.oracle.acknowledged + 10;
-        self.until("no writes", |it| {
+        self.run_until("no writes", |it| {
             (0..it.size).for_each(|host| it.create(host));
-            it.cluster.oracle.acknowledged >= wanted && it.cluster.oracle.holds_all(it.size - 1)
+            it.cluster.oracle.acknowledged >= wanted
+                && it.cluster.oracle.has_all_commits(it.size - 1)
         });
         (0..self.size).for_each(|host| self.kill(host));
     }
 
     fn kill(&mut self, host: usize) {
-        self.cluster.end(host, None);
+        self.cluster.stop_server(host, None);
         self.cluster.fault_count += 1;
         self.pods[host] = None;
     }
@@ -60,31 +61,32 @@ impl Scaling {
     fn wipe(&mut self, host: usize) {
         self.kill(host);
         self.cluster.hosts[host].disk = layout::empty_disk(false);
-        self.cluster.oracle.emptied(host);
+        self.cluster.oracle.note_wiped(host);
     }
 
     /// Leaves what `oxkeeper restore` does, in the old directory or in a new one.
     fn restore(&mut self, host: usize, backup: &SimDisk, bump: u32) {
         let open = |disk: SimDisk| {
-            machine::open(&(Arc::new(disk) as DiskRef), &OpenOptions::default()).expect("intact")
+            server_parts::open(&(Arc::new(disk) as DiskRef), &OpenOptions::default())
+                .expect("intact")
         };
         let (_, mut tree, _) = open(backup.fork());
         if bump > 0 {
             tree.set_last_zxid(Zxid::new(tree.last_zxid().epoch() + bump, 0));
         }
         let staging = layout::empty_disk(false);
-        machine::first_snapshot(&mut open(staging.clone()).0, &mut tree).expect("no faults");
+        server_parts::write_snapshot(&mut open(staging.clone()).0, &mut tree).expect("no faults");
         let snapshot = format!("snapshot.{:x}", tree.last_zxid());
 
         if self.random.one_in(2) {
             self.wipe(host);
         }
         let disk = &self.cluster.hosts[host].disk;
-        histories::remove(disk, histories::is_history);
+        file_faults::remove_files(disk, file_faults::is_log_or_snapshot);
         let shared: DiskRef = Arc::new(disk.clone());
         begin_as_new_member(&shared, &layout::directories(disk).snapshots()).expect("no faults");
-        histories::put(disk, &histories::files(&staging), |name| name == snapshot);
-        self.cluster.oracle.exchanged(host);
+        file_faults::put_files(disk, &file_faults::read_files(&staging), |name| name == snapshot);
+        self.cluster.oracle.note_files_replaced(host);
     }
 
     fn expect_no_service(&mut self, started: std::ops::RangeInclusive<usize>) {
@@ -93,7 +95,11 @@ impl Scaling {
         while self.cluster.now.mono_ms < end_ms {
             self.step();
             let mut members = self.cluster.hosts.iter().filter_map(|host| host.member.as_ref());
-            assert!(!members.any(|it| it.is_serving), "must wait: {}", self.cluster.roles());
+            assert!(
+                !members.any(|it| it.is_serving),
+                "must wait: {}",
+                self.cluster.describe_members()
+            );
         }
     }
 }

@@ -11,17 +11,17 @@ pub(super) const INTERVAL_MS: u64 = 10;
 /// notice.
 const WAITING_INTERVAL_MS: u64 = 200;
 /// After so long without an election, silence is tolerated for the shortest time again.
-const CALM_MS: u64 = 61_000;
+const SETTLE_MS: u64 = 61_000;
 /// The longest pause that must elect nobody.
 const MAX_PAUSE_MS: u64 = 500;
 /// How long one bad link is watched, if syncLimit permits.
 const BAD_LINK_MS: u64 = 3000;
 /// A silent leader has a successor by then: 700 ms of silence, and an election.
-pub(super) const SILENCE_BOUND_MS: u64 = 1500;
-/// A hand-over is over by then.
-const HAND_OVER_BOUND_MS: u64 = 500;
-/// A hand-over may take so many steps of a run in which members seldom work.
-const HAND_OVER_STEPS: usize = 2000;
+pub(super) const FAILOVER_BOUND_MS: u64 = 1500;
+/// A leadership transfer is over by then.
+const TRANSFER_BOUND_MS: u64 = 500;
+/// A leadership transfer may take so many steps of a run in which members seldom work.
+const TRANSFER_STEPS: usize = 2000;
 const MAX_TURNS: usize = 400;
 
 /// What is observed in one run.
@@ -35,9 +35,9 @@ enum Experiment {
     BadLink,
     /// Nobody hears the leader, which still receives everything or nothing.
     SilentLeader,
-    /// The leader hands over under load, and goes on or ends.
+    /// The leader transfers leadership under load, and continues or ends.
     HandOver,
-    /// A minority is cut off, with clients that hold sessions.
+    /// A minority is partitioned, with clients that hold sessions.
     Partition,
     /// One write takes seconds.
     Burden,
@@ -51,8 +51,8 @@ enum Experiment {
     Transfers,
 }
 
-/// A disk that was to fail later has done so now, which ends the quiet time.
-pub(super) struct Disturbed;
+/// A disk that was to fail later has done so now, which ends the quiet phase.
+pub(super) struct Aborted;
 
 impl Experiment {
     const ALL: [Self; 12] = [
@@ -73,58 +73,62 @@ impl Experiment {
 
 impl Cluster {
     /// Makes one experiment after the ensemble has recovered from all faults.
-    pub(super) fn observe_quiet_time(&mut self) {
-        let mut chance = Random::new(self.scenario.seed ^ 0x0051_1e4c_e000);
-        let experiment = Experiment::ALL[chance.below(Experiment::ALL.len() as u64) as usize];
-        // What is disturbed shows nothing.
-        let _ = self.observe(experiment, &mut chance);
+    pub(super) fn run_quiet_phase(&mut self) {
+        let mut random = Random::new(self.scenario.seed ^ 0x0051_1e4c_e000);
+        let experiment = Experiment::ALL[random.below(Experiment::ALL.len() as u64) as usize];
+        // An aborted experiment proves nothing.
+        let _ = self.run_experiment(experiment, &mut random);
     }
 
-    fn observe(&mut self, experiment: Experiment, chance: &mut Random) -> Result<(), Disturbed> {
-        let Some(mut leader) = self.quiet_leader() else { return Ok(()) };
-        // What the clients have read and heard is accounted for. New ones take their places.
+    fn run_experiment(
+        &mut self,
+        experiment: Experiment,
+        random: &mut Random,
+    ) -> Result<(), Aborted> {
+        let Some(mut leader) = self.stable_leader() else { return Ok(()) };
+        // What the clients have observed is accounted for. New ones take their places.
         for index in 0..CLIENTS {
-            self.break_line(index);
-            self.clients[index].die(self.now.mono_ms);
+            self.disconnect_client(index);
+            self.clients[index].restart(self.now.mono_ms);
         }
         let version = self.oracle.config().version;
-        if self.asked_to_lead_at_step + HAND_OVER_STEPS > self.report.steps {
+        if self.last_transfer_step + TRANSFER_STEPS > self.report.steps {
             // The one who is to lead may not have asked yet.
-            self.work_for(CALM_MS, WAITING_INTERVAL_MS)?;
-            leader = self.quiet_leader().ok_or(Disturbed)?;
+            self.run_fairly_for(SETTLE_MS, WAITING_INTERVAL_MS)?;
+            leader = self.stable_leader().ok_or(Aborted)?;
         }
         // A member may first have to notice that its link has died before, and find the leader
         // again.
-        let mut lives = None;
-        while lives.replace(self.lives) != Some(self.lives) {
-            self.work_for(CALM_MS, WAITING_INTERVAL_MS)?;
+        let mut role_count = None;
+        while role_count.replace(self.role_count) != Some(self.role_count) {
+            self.run_fairly_for(SETTLE_MS, WAITING_INTERVAL_MS)?;
         }
         if self.oracle.config().version != version {
             // The last change of the ensemble was still on its way, and may have taken the leader
             // out.
-            return Err(Disturbed);
+            return Err(Aborted);
         }
         // A session may have ended, or an observer have come back. The leader stays.
         assert_eq!(
-            self.quiet_leader(),
+            self.stable_leader(),
             Some(leader),
             "seed {}: {} during a minute without faults",
             self.scenario.seed,
-            self.roles()
+            self.describe_members()
         );
-        if self.scenario.reloads && !self.reloading.one_in(4) {
+        if self.scenario.reloads && !self.reload_random.one_in(4) {
             trace!("quiet time: reloads, {leader} leads");
-            return self.observe_reloads(chance);
+            return self.check_rolling_reload(random);
         }
         trace!("quiet time: {experiment:?}, {leader} leads");
         self.report.experiments[experiment as usize] += 1;
         let before = self.followed_leaders();
         match experiment {
             Experiment::Pause => {
-                let host = chance.below(self.hosts.len() as u64) as usize;
-                self.pause(host, chance.below(MAX_PAUSE_MS + 1));
-                self.work_for(2 * SILENCE_BOUND_MS, INTERVAL_MS)?;
-                self.assert_unchanged(&before, "a short pause");
+                let host = random.below(self.hosts.len() as u64) as usize;
+                self.pause(host, random.below(MAX_PAUSE_MS + 1));
+                self.run_fairly_for(2 * FAILOVER_BOUND_MS, INTERVAL_MS)?;
+                self.assert_same_leaders(&before, "a short pause");
             }
             Experiment::Standstill => {
                 let config = self.oracle.config();
@@ -136,64 +140,64 @@ impl Cluster {
                 };
                 let longest_ms =
                     self.sync_limit_ms().saturating_sub(unheard_ms + 2 * WAITING_INTERVAL_MS);
-                self.pass(chance.below(longest_ms.max(1)));
-                self.work_for(2 * SILENCE_BOUND_MS, INTERVAL_MS)?;
-                self.assert_unchanged(&before, "a standstill of all members");
+                self.advance_clock(random.below(longest_ms.max(1)));
+                self.run_fairly_for(2 * FAILOVER_BOUND_MS, INTERVAL_MS)?;
+                self.assert_same_leaders(&before, "a standstill of all members");
             }
             Experiment::BadLink => {
                 let others: Vec<usize> = (0..self.hosts.len())
                     .filter(|host| *host != leader && self.is_voter(*host))
                     .collect();
-                let other = others[chance.below(others.len() as u64) as usize];
-                let directions = 1 + chance.below(3);
-                self.set_cut(leader, other, directions & 1 != 0);
-                self.set_cut(other, leader, directions & 2 != 0);
+                let other = others[random.below(others.len() as u64) as usize];
+                let directions = 1 + random.below(3);
+                self.set_partitioned(leader, other, directions & 1 != 0);
+                self.set_partitioned(other, leader, directions & 2 != 0);
                 // Afterwards the two give each other up, as in Java.
-                self.work_for(
+                self.run_fairly_for(
                     BAD_LINK_MS.min(self.sync_limit_ms() - 2 * WAITING_INTERVAL_MS),
                     INTERVAL_MS,
                 )?;
-                self.assert_unchanged(&before, "one bad link");
+                self.assert_same_leaders(&before, "one bad link");
             }
             Experiment::SilentLeader => {
-                let is_deaf = chance.one_in(2);
+                let is_bidirectional = random.one_in(2);
                 for other in 0..self.hosts.len() {
-                    self.set_cut(leader, other, true);
-                    self.set_cut(other, leader, is_deaf);
+                    self.set_partitioned(leader, other, true);
+                    self.set_partitioned(other, leader, is_bidirectional);
                 }
-                self.work_for(SILENCE_BOUND_MS, INTERVAL_MS)?;
+                self.run_fairly_for(FAILOVER_BOUND_MS, INTERVAL_MS)?;
                 self.assert_successor(Some(leader), "the leader is silent");
             }
-            Experiment::HandOver => self.observe_hand_over(leader, chance)?,
-            Experiment::Partition => self.observe_partition(leader, chance)?,
-            Experiment::Burden => self.observe_burden(chance)?,
-            Experiment::Outage => self.observe_outage(leader, chance)?,
-            Experiment::RecurringPauses => self.observe_recurring_pauses(leader, chance)?,
-            Experiment::BlockedPort => self.observe_blocked_port(leader, chance)?,
-            Experiment::Transfers => self.observe_transfers(leader, chance)?,
+            Experiment::HandOver => self.check_transfer(leader, random)?,
+            Experiment::Partition => self.check_partition(leader, random)?,
+            Experiment::Burden => self.check_heavy_write(random)?,
+            Experiment::Outage => self.check_outage(leader, random)?,
+            Experiment::RecurringPauses => self.check_recurring_pauses(leader, random)?,
+            Experiment::BlockedPort => self.check_blocked_port(leader, random)?,
+            Experiment::Transfers => self.check_repeated_transfers(leader, random)?,
         }
         Ok(())
     }
 
-    fn observe_hand_over(&mut self, leader: usize, chance: &mut Random) -> Result<(), Disturbed> {
+    fn check_transfer(&mut self, leader: usize, random: &mut Random) -> Result<(), Aborted> {
         self.clients.iter_mut().for_each(|client| client.is_done = false);
         for _ in 0..100 {
-            self.write_quietly();
-            self.work_for(INTERVAL_MS, INTERVAL_MS)?;
+            self.submit_writes();
+            self.run_fairly_for(INTERVAL_MS, INTERVAL_MS)?;
         }
         self.await_answers()?;
-        let before = self.oracle.undecided();
-        for _ in 0..1 + chance.below(5) {
-            self.write_quietly();
-            self.work_for(INTERVAL_MS, INTERVAL_MS)?;
+        let before = self.oracle.unacknowledged_commits();
+        for _ in 0..1 + random.below(5) {
+            self.submit_writes();
+            self.run_fairly_for(INTERVAL_MS, INTERVAL_MS)?;
         }
         // These are on their way when the leader is told.
-        self.write_quietly();
-        let departure = if chance.one_in(2) { Departure::Follow } else { Departure::Stop };
-        self.give(leader, vec![Input::HandOver { departure, to: None }]);
-        self.work_for(HAND_OVER_BOUND_MS, INTERVAL_MS)?;
+        self.submit_writes();
+        let departure = if random.one_in(2) { Departure::Follow } else { Departure::Stop };
+        self.deliver_inputs(leader, vec![Input::HandOver { departure, to: None }]);
+        self.run_fairly_for(TRANSFER_BOUND_MS, INTERVAL_MS)?;
         if departure == Departure::Stop {
-            self.end(leader, None);
+            self.stop_server(leader, None);
         }
         // Where the others elect before they hear of the chosen one, a leader that stays may win.
         let excluded = (departure == Departure::Stop).then_some(leader);
@@ -205,7 +209,7 @@ impl Cluster {
             return Ok(());
         }
         assert_eq!(
-            self.oracle.undecided(),
+            self.oracle.unacknowledged_commits(),
             before,
             "seed {}: a planned hand-over has left writes that are committed and were not answered",
             self.scenario.seed
@@ -214,20 +218,20 @@ impl Cluster {
     }
 
     /// Returns the leader if everybody serves in its epoch, and the ensemble can do without any
-    /// voter. The patience must fit into syncLimit.
-    fn quiet_leader(&self) -> Option<usize> {
+    /// voter. The silence timeout must fit into syncLimit.
+    fn stable_leader(&self) -> Option<usize> {
         let config = self.oracle.config();
         let serves = |sid: &Sid| {
             self.hosts[sid.0 as usize - 1].member.as_ref().is_some_and(|member| member.is_serving)
         };
-        let is_oxkeeper = self.hosts.iter().all(|host| host.javas_life.is_none() && !host.is_full);
+        let is_oxkeeper = self.hosts.iter().all(|host| host.java_mode.is_none() && !host.is_full);
         // An epoch whose counter ends early ends with an election.
         let is_oxkeeper =
             is_oxkeeper && self.options.last_counter == u32::MAX && self.options.silence_ms > 0;
-        let is_possible = self.oracle_favours.is_none()
+        let is_possible = self.oracle_voter.is_none()
             && is_oxkeeper
-            && self.sync_limit_ms() >= SILENCE_BOUND_MS
-            && any_can_be_spared(config);
+            && self.sync_limit_ms() >= FAILOVER_BOUND_MS
+            && tolerates_any_voter_failure(config);
         let leads = |host: &Host| {
             host.member
                 .as_ref()
@@ -266,7 +270,7 @@ impl Cluster {
         self.hosts.iter().map(of).collect()
     }
 
-    pub(super) fn assert_unchanged(&self, before: &[Option<(i64, Option<Sid>)>], why: &str) {
+    pub(super) fn assert_same_leaders(&self, before: &[Option<(i64, Option<Sid>)>], cause: &str) {
         let now = self.followed_leaders();
         // Spare servers that are not members come and go.
         let is_same = |host: usize| {
@@ -274,12 +278,12 @@ impl Cluster {
         };
         assert!(
             (0..now.len()).all(is_same),
-            "seed {}: {why} has cost a leader: {before:?}, and then {now:?}",
+            "seed {}: {cause} has cost a leader: {before:?}, and then {now:?}",
             self.scenario.seed
         );
     }
 
-    fn assert_successor(&self, excluded: Option<usize>, why: &str) {
+    fn assert_successor(&self, excluded: Option<usize>, cause: &str) {
         let leads = |host: &Host| {
             host.member
                 .as_ref()
@@ -289,9 +293,9 @@ impl Cluster {
             self.hosts.iter().enumerate().any(|(at, host)| Some(at) != excluded && leads(host));
         assert!(
             is_found,
-            "seed {}: {why}, and nobody has taken over in time: {}",
+            "seed {}: {cause}, and nobody has taken over in time: {}",
             self.scenario.seed,
-            self.roles()
+            self.describe_members()
         );
     }
 
@@ -301,17 +305,18 @@ impl Cluster {
     }
 
     /// Lets so much time pass, in intervals in which all members do all their work.
-    pub(super) fn work_for(&mut self, ms: u64, interval_ms: u64) -> Result<(), Disturbed> {
+    pub(super) fn run_fairly_for(&mut self, ms: u64, interval_ms: u64) -> Result<(), Aborted> {
         let end_ms = self.now.mono_ms + ms;
         while self.now.mono_ms < end_ms {
-            self.pass(interval_ms);
+            self.advance_clock(interval_ms);
             // Twice, so that an answer takes no longer than the links make it.
-            (0..2 * self.hosts.len()).for_each(|host| self.beat(host % self.hosts.len()));
+            (0..2 * self.hosts.len())
+                .for_each(|host| self.exchange_heartbeats(host % self.hosts.len()));
             for host in 0..self.hosts.len() {
-                self.work(host)?;
+                self.run_until_idle(host)?;
             }
             self.tick_clients();
-            (0..CLIENTS).for_each(|index| self.read_quietly(index));
+            (0..CLIENTS).for_each(|index| self.deliver_requests(index));
             self.drain_closed_sockets();
         }
         Ok(())
@@ -319,7 +324,7 @@ impl Cluster {
 
     /// Lets a member read everything that has come in, and then look at the clock, as the server
     /// does in each turn.
-    fn work(&mut self, host: usize) -> Result<(), Disturbed> {
+    fn run_until_idle(&mut self, host: usize) -> Result<(), Aborted> {
         if self.hosts[host].member.is_none() || self.hosts[host].paused_until_ms > self.now.mono_ms
         {
             return Ok(());
@@ -329,16 +334,16 @@ impl Cluster {
             self.deliver_election(host);
             self.deliver_packets(host);
             let now = self.local_now(host);
-            let Some(member) = self.hosts[host].member.as_mut() else { return Err(Disturbed) };
-            let outcome = member.log(now);
+            let Some(member) = self.hosts[host].member.as_mut() else { return Err(Aborted) };
+            let outcome = member.run_log_thread(now);
             (0..member.reactors().count()).for_each(|front| member.drain(now, front));
             self.process_outputs(host);
-            let is_disturbed = outcome.is_err() || self.hosts[host].disk.stopped_before().is_some();
-            if is_disturbed {
-                self.judge_outcome(host, outcome);
-                return Err(Disturbed);
+            let is_aborted = outcome.is_err() || self.hosts[host].disk.stopped_before().is_some();
+            if is_aborted {
+                self.stop_if_failed(host, outcome);
+                return Err(Aborted);
             }
-            if !self.has_mail(host) {
+            if !self.has_pending_io(host) {
                 break;
             }
         }
@@ -351,7 +356,7 @@ impl Cluster {
     }
 
     /// Returns whether a member has something to read or to write.
-    fn has_mail(&self, host: usize) -> bool {
+    fn has_pending_io(&self, host: usize) -> bool {
         self.election
             .iter()
             .any(|((_, to), queue)| *to == host && queue.has_arrived(self.now.mono_ms))
@@ -360,9 +365,9 @@ impl Cluster {
     }
 
     /// Lets a server read what a client has sent.
-    fn read_quietly(&mut self, index: usize) {
+    fn deliver_requests(&mut self, index: usize) {
         self.send_frames(index);
-        let host = self.at[index];
+        let host = self.client_hosts[index];
         if self.hosts[host].paused_until_ms <= self.now.mono_ms {
             self.read_socket(index, host);
             self.process_outputs(host);
@@ -370,42 +375,46 @@ impl Cluster {
     }
 
     /// Lets each client write, or connect.
-    pub(super) fn write_quietly(&mut self) {
+    pub(super) fn submit_writes(&mut self) {
         for index in 0..self.scenario.clients {
             let now_ms = self.now.mono_ms;
-            match self.clients[index].line {
-                Line::Down => {
+            match self.clients[index].connection {
+                ConnectionState::Down => {
                     let runs =
                         |host: &Host| host.member.is_some() && host.paused_until_ms <= now_ms;
                     if let Some(host) =
-                        self.clients[index].wanted.filter(|host| runs(&self.hosts[*host]))
+                        self.clients[index].connect_target.filter(|host| runs(&self.hosts[*host]))
                     {
                         self.client_step(index, host);
                         self.process_outputs(host);
                     }
                 }
-                Line::Asking { .. } => {}
-                Line::Up { .. } if self.clients[index].can_ask() => {
-                    self.clients[index].ask_to_write(now_ms, &mut self.random);
-                    self.read_quietly(index);
+                ConnectionState::Connecting { .. } => {}
+                ConnectionState::Up { .. } if self.clients[index].can_submit() => {
+                    self.clients[index].submit_write(now_ms, &mut self.random);
+                    self.deliver_requests(index);
                 }
-                Line::Up { .. } => {}
+                ConnectionState::Up { .. } => {}
             }
         }
     }
 
     /// Waits until no server has an open request. A client without a connection keeps its own.
-    pub(super) fn await_answers(&mut self) -> Result<(), Disturbed> {
+    pub(super) fn await_answers(&mut self) -> Result<(), Aborted> {
         for _ in 0..1000 {
-            if !self.clients.iter().any(|client| client.line != Line::Down && client.is_waiting()) {
+            if !self
+                .clients
+                .iter()
+                .any(|client| client.connection != ConnectionState::Down && client.is_waiting())
+            {
                 return Ok(());
             }
-            self.work_for(INTERVAL_MS, INTERVAL_MS)?;
+            self.run_fairly_for(INTERVAL_MS, INTERVAL_MS)?;
         }
         panic!(
             "seed {}: requests without an answer in quiet time: {}",
             self.scenario.seed,
-            self.roles()
+            self.describe_members()
         );
     }
 }

@@ -4,46 +4,46 @@ use oxkeeper_proto::{OpCode, SessionId};
 use std::collections::BTreeMap;
 
 /// A session and the xid of one of its requests.
-pub type Name = (i64, i32);
+pub type RequestId = (i64, i32);
 
 /// An answered read, its zxid, and a write that the session had sent before it.
-struct Answered {
-    read: Name,
+struct AnsweredRead {
+    read: RequestId,
     write: i32,
     zxid: i64,
 }
 
 /// The requests of all sessions.
 #[derive(Default)]
-pub struct Asked {
+pub struct ReadYourWritesChecker {
     /// Writes by the role of the server that has read them and by session, as long as the server's
     /// tree may not show them.
     writes: BTreeMap<(u64, i64), Vec<i32>>,
     /// The writes before each read that was not answered yet.
-    before: BTreeMap<Name, Vec<i32>>,
-    answered: Vec<Answered>,
+    before: BTreeMap<RequestId, Vec<i32>>,
+    answered: Vec<AnsweredRead>,
 }
 
-impl Asked {
-    /// Notes that a server has read a request. `life` numbers the server's role, and `is_shown`
-    /// tells whether its tree shows a write.
-    pub fn taken(
+impl ReadYourWritesChecker {
+    /// Notes that a server has read a request. `role_id` numbers the server's role, and
+    /// `is_applied` tells whether its tree shows a write.
+    pub fn note_request(
         &mut self,
-        life: u64,
+        role_id: u64,
         session: SessionId,
         frame: &[u8],
-        is_shown: impl Fn(Name) -> bool,
+        is_applied: impl Fn(RequestId) -> bool,
     ) {
         let Some((xid, op)) = frame.first_chunk::<8>().map(|head| head.split_at(4)) else { return };
         let number = |bytes: &[u8]| i32::from_be_bytes(bytes.try_into().expect("four bytes"));
         let (xid, op) = (number(xid), OpCode(number(op)));
         if op.is_write() {
-            self.writes.entry((life, session.0)).or_default().push(xid);
+            self.writes.entry((role_id, session.0)).or_default().push(xid);
         } else if xid > 0
             && op.is_read()
-            && let Some(writes) = self.writes.get_mut(&(life, session.0))
+            && let Some(writes) = self.writes.get_mut(&(role_id, session.0))
         {
-            writes.retain(|write| !is_shown((session.0, *write)));
+            writes.retain(|write| !is_applied((session.0, *write)));
             if !writes.is_empty() {
                 self.before.insert((session.0, xid), writes.clone());
             }
@@ -51,10 +51,10 @@ impl Asked {
     }
 
     /// Notes that a read was answered from a tree that ends with this zxid.
-    pub fn answered(&mut self, session: SessionId, xid: i32, zxid: i64) {
+    pub fn note_reply(&mut self, session: SessionId, xid: i32, zxid: i64) {
         let read = (session.0, xid);
         let writes = self.before.remove(&read).unwrap_or_default();
-        self.answered.extend(writes.into_iter().map(|write| Answered { read, write, zxid }));
+        self.answered.extend(writes.into_iter().map(|write| AnsweredRead { read, write, zxid }));
     }
 
     /// Checks all answers against the history, in which `zxid_of` finds the zxid of a write.
@@ -62,8 +62,8 @@ impl Asked {
     ///
     /// # Panics
     /// When a read does not show an earlier write of its session.
-    pub fn check(&self, zxid_of: impl Fn(Name) -> Option<i64>) -> usize {
-        for Answered { read: (session, xid), write, zxid } in &self.answered {
+    pub fn check(&self, zxid_of: impl Fn(RequestId) -> Option<i64>) -> usize {
+        for AnsweredRead { read: (session, xid), write, zxid } in &self.answered {
             if let Some(written) = zxid_of((*session, *write)) {
                 assert!(
                     written <= *zxid,

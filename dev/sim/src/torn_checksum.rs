@@ -1,9 +1,9 @@
-//! Recognises a log that a power cut alone has made look damaged, so that a server refuses it.
+//! Recognises a log that a power cut alone has made look corrupt, so that a server refuses it.
 //!
 //! A record may begin in the last bytes of a sector, so that only a part of its checksum lies
 //! there. If the cut loses that sector and keeps the next ones, and all lost bytes but one were
-//! zero anyway, the log looks as if that byte of an acknowledged record had rotted. ZooKeeper
-//! refuses such a log, too.
+//! zero anyway, the log looks as if that byte of an acknowledged record had been corrupted.
+//! ZooKeeper refuses such a log, too.
 
 use crate::layout;
 use oxkeeper_store::Disk;
@@ -15,7 +15,7 @@ const CHECKSUM_BYTES: usize = 8;
 const HEAD_BYTES: usize = CHECKSUM_BYTES + 4;
 
 /// Returns whether the reason for a refused start names such a record.
-pub fn is_undecidable(disk: &dyn Disk, reason: &str) -> bool {
+pub fn is_torn_checksum(disk: &dyn Disk, reason: &str) -> bool {
     let record = || {
         let (before, after) = reason.split_once(": record checksum mismatch at ")?;
         let offset = after.strip_prefix("offset ")?.split([';', '.']).next()?.parse().ok()?;
@@ -42,7 +42,7 @@ mod tests {
     use oxkeeper_store::format::log::{FILE_HEADER, LogEnd, RECORD_OVERHEAD_BYTES, decode_log};
 
     #[test]
-    fn these_are_exactly_the_lost_sectors_that_a_start_refuses() {
+    fn torn_checksum_is_detected_exactly_when_recovery_rejects_the_log() {
         let mut refused = [0; CHECKSUM_BYTES + 1];
         for (lost, value) in (1..=CHECKSUM_BYTES).flat_map(|lost| (0..=255).map(move |v| (lost, v)))
         {

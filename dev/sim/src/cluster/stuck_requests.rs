@@ -2,69 +2,78 @@
 
 use super::*;
 
-/// The most steps for each stage.
+/// The maximum steps for each stage.
 const TIMEOUT_STEPS: usize = 300;
 
 /// A client with stuck requests.
-pub(super) struct Errand {
+pub(super) struct StuckRequests {
     client: usize,
     /// The server in which its requests are stuck, or which cannot have them committed.
     host: usize,
-    stage: Stage,
+    destination: Destination,
     until_step: usize,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum Destination {
     /// It has gone to another server, and makes requests there.
-    Elsewhere,
+    OtherServer,
     /// It comes back to the same server, which still has the earlier requests.
-    Back,
+    SameServer,
 }
 
 impl Cluster {
     /// Lets a client make requests and pauses its server; or pauses all others, so that nothing is
     /// committed.
-    pub(super) fn begin_errand(&mut self, chance: &mut Random) {
+    pub(super) fn begin_stuck_requests(&mut self, random: &mut Random) {
         let is_up = |index: usize| {
-            matches!(self.clients[index].line, Line::Up { .. }) && self.clients[index].can_ask()
+            matches!(self.clients[index].connection, ConnectionState::Up { .. })
+                && self.clients[index].can_submit()
         };
         let candidates: Vec<usize> = (0..self.scenario.clients)
-            .filter(|index| is_up(*index) && self.serves(self.at[*index]))
+            .filter(|index| is_up(*index) && self.serves(self.client_hosts[*index]))
             .collect();
         // The observers of a follower share its link to the leader, which cannot notice a session
         // that moves among them. Java has the same limit.
-        if candidates.is_empty() || self.errand.is_some() || self.options.observer_masters {
+        if candidates.is_empty() || self.stuck_requests.is_some() || self.options.observer_masters {
             return;
         }
-        let client = candidates[chance.below(candidates.len() as u64) as usize];
-        let host = self.at[client];
-        let stage = if chance.one_in(2) { Stage::Elsewhere } else { Stage::Back };
+        let client = candidates[random.below(candidates.len() as u64) as usize];
+        let host = self.client_hosts[client];
+        let destination =
+            if random.one_in(2) { Destination::OtherServer } else { Destination::SameServer };
         let now_ms = self.now.mono_ms;
         for other in 0..self.hosts.len() {
-            if (other == host) == (stage == Stage::Elsewhere) {
+            if (other == host) == (destination == Destination::OtherServer) {
                 self.hosts[other].paused_until_ms = now_ms + 20_000;
                 self.hosts[other].paused_since_ms.get_or_insert(now_ms);
             }
         }
-        trace!("{host}: client {client} is on an errand, elsewhere {}", stage == Stage::Elsewhere);
-        for _ in 0..1 + chance.below(2) {
-            self.clients[client].ask_to_write(now_ms, chance);
+        trace!(
+            "{host}: client {client} is on an errand, elsewhere {}",
+            destination == Destination::OtherServer
+        );
+        for _ in 0..1 + random.below(2) {
+            self.clients[client].submit_write(now_ms, random);
         }
         self.send_frames(client);
-        if stage == Stage::Back {
+        if destination == Destination::SameServer {
             self.read_socket(client, host);
             self.process_outputs(host);
         }
-        self.clients[client].heads_for = match stage {
-            Stage::Elsewhere => {
+        self.clients[client].forced_server = match destination {
+            Destination::OtherServer => {
                 (0..self.hosts.len()).find(|other| *other != host && self.leads(*other))
             }
-            Stage::Back => Some(host),
+            Destination::SameServer => Some(host),
         };
-        self.break_line(client);
-        self.errand =
-            Some(Errand { client, host, stage, until_step: self.report.steps + TIMEOUT_STEPS });
+        self.disconnect_client(client);
+        self.stuck_requests = Some(StuckRequests {
+            client,
+            host,
+            destination,
+            until_step: self.report.steps + TIMEOUT_STEPS,
+        });
     }
 
     fn serves(&self, host: usize) -> bool {
@@ -81,30 +90,33 @@ impl Cluster {
     }
 
     /// The client continues while the others wait.
-    pub(super) fn run_errand(&mut self) {
-        let Some(Errand { client, host, stage, until_step }) = self.errand else { return };
-        let at = self.clients[client].wanted.unwrap_or(self.at[client]);
+    pub(super) fn continue_stuck_requests(&mut self) {
+        let Some(StuckRequests { client, host, destination, until_step }) = self.stuck_requests
+        else {
+            return;
+        };
+        let at = self.clients[client].connect_target.unwrap_or(self.client_hosts[client]);
         if self.serves(at) && self.random.one_in(3) {
             self.client_step(client, at);
             self.process_outputs(at);
         }
-        let is_up = matches!(self.clients[client].line, Line::Up { .. });
+        let is_up = matches!(self.clients[client].connection, ConnectionState::Up { .. });
         let is_done = is_up
             && self.clients[client].has_been_answered
-            && (stage == Stage::Back || self.at[client] != host);
+            && (destination == Destination::SameServer || self.client_hosts[client] != host);
         if !is_done && self.report.steps < until_step && !self.is_healing {
             return;
         }
-        if is_done && stage == Stage::Elsewhere {
+        if is_done && destination == Destination::OtherServer {
             // It ends, or comes back to the server with its first requests.
-            self.clients[client].heads_for = self.random.one_in(2).then_some(host);
-            self.break_line(client);
+            self.clients[client].forced_server = self.random.one_in(2).then_some(host);
+            self.disconnect_client(client);
         }
-        self.errand = None;
+        self.stuck_requests = None;
         let now_ms = self.now.mono_ms;
         self.hosts
             .iter_mut()
-            .filter(|host| !host.is_quiet)
+            .filter(|host| !host.is_isolated_leader)
             .for_each(|host| host.paused_until_ms = host.paused_until_ms.min(now_ms));
     }
 }

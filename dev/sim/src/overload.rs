@@ -1,5 +1,5 @@
-//! Puts the flow control of a simulated process under load: a tiny memory budget, full sockets, rate
-//! limits and short time slices, on any number of reactors.
+//! Puts the flow control of a simulated process under load: a tiny memory budget, full sockets,
+//! rate limits and short time slices, on any number of reactors.
 //!
 //! All decisions come from a random stream of their own, so other runs are not affected.
 
@@ -25,39 +25,39 @@ pub fn clock_us() -> u64 {
     CLOCK_US.replace(CLOCK_US.get() + SLICE_US)
 }
 
-/// Returns whether the servers of this seed run under strain.
+/// Returns whether the servers of this seed run under overload.
 pub fn applies_to(seed: u64) -> bool {
     Random::new(seed ^ 0x57_4a14).one_in(3)
 }
 
 /// The conditions of one process.
-pub struct Strain {
+pub struct Overload {
     random: Random,
     pub fronts: usize,
     pub limits: Arc<Limits>,
     /// The pending output of clients that are not simulated.
-    pub ballast_bytes: usize,
+    pub background_bytes: usize,
     /// One bit for each slot whose socket is full.
     full_sockets: u64,
     is_over: bool,
 }
 
-impl Strain {
+impl Overload {
     pub fn new(seed: u64) -> Self {
         let mut random = Random::new(seed);
         let fronts = if random.one_in(50) { 64 } else { [1, 1, 3, 8][random.below(4) as usize] };
         let mut limits = Limits::default();
         limits.unsent = Budget::miniature(18 + random.below(4) as u32);
-        let mut strain = Self {
+        let mut overload = Self {
             random,
             fronts,
             limits: Arc::new(limits),
-            ballast_bytes: 0,
+            background_bytes: 0,
             full_sockets: 0,
             is_over: false,
         };
-        strain.change();
-        strain
+        overload.change();
+        overload
     }
 
     /// Begins the turn of a reactor, sometimes with new conditions.
@@ -80,13 +80,13 @@ impl Strain {
 
     /// Lifts all limits permanently.
     pub fn end(&mut self) {
-        (self.is_over, self.ballast_bytes, self.full_sockets) = (true, 0, 0);
+        (self.is_over, self.background_bytes, self.full_sockets) = (true, 0, 0);
         self.limits.rates.replace(&[]);
     }
 
     fn change(&mut self) {
         let random = &mut self.random;
-        self.ballast_bytes = self.limits.unsent.max_bytes() * random.below(4) as usize;
+        self.background_bytes = self.limits.unsent.max_bytes() * random.below(4) as usize;
         self.full_sockets = random.bits() & random.bits();
         let subject = if random.one_in(2) {
             Subject::Path("/".to_owned())

@@ -1,8 +1,8 @@
-//! Checks at each expiry that the session's client was told in time (`told-before-expiry`).
+//! Checks that a client was disconnected in time before its session expired (`told-before-expiry`).
 //!
-//! It looks only at what a client sees: until when its connection was open, and when bytes came. A
-//! connection counts as long as its server has read a request in every two thirds of the timeout. A
-//! client that is silent for longer has given up by itself.
+//! It uses only what the client can observe: how long its connection was open, and when replies
+//! arrived. A connection counts as long as its server reads a request every two thirds of the
+//! timeout. A client that is silent for longer has timed out by itself.
 
 use std::collections::BTreeMap;
 
@@ -13,44 +13,45 @@ fn tolerance_ms(timeout_ms: u64) -> u64 {
 
 /// The requests that a server has read on one connection.
 #[derive(Clone, Copy, Debug)]
-pub struct Pace {
+pub struct RequestTiming {
     /// The timeout of the connection.
     timeout_ms: u64,
-    heard_ms: u64,
+    last_request_ms: u64,
     has_paused: bool,
 }
 
-impl Pace {
+impl RequestTiming {
     pub fn new(now_ms: u64, timeout_ms: u64) -> Self {
-        Self { timeout_ms, heard_ms: now_ms, has_paused: false }
+        Self { timeout_ms, last_request_ms: now_ms, has_paused: false }
     }
 
     /// Notes a request.
-    pub fn heard(&mut self, now_ms: u64) {
-        (self.has_paused, self.heard_ms) = (!self.is_steady(now_ms), now_ms);
+    pub fn note_request(&mut self, now_ms: u64) {
+        (self.has_paused, self.last_request_ms) = (!self.is_steady(now_ms), now_ms);
     }
 
     fn is_steady(&self, now_ms: u64) -> bool {
         !self.has_paused
-            && now_ms - self.heard_ms + tolerance_ms(self.timeout_ms) < self.timeout_ms * 2 / 3
+            && now_ms - self.last_request_ms + tolerance_ms(self.timeout_ms)
+                < self.timeout_ms * 2 / 3
     }
 }
 
 /// Why a session must not expire before a certain time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Claim {
+struct Guarantee {
     until_ms: u64,
     timeout_ms: u64,
     host: usize,
-    what: &'static str,
+    reason: &'static str,
 }
 
 /// What clients have seen, and when their sessions have expired.
 #[derive(Default)]
-pub struct Told {
+pub struct LeaseChecker {
     /// Whether a member has served without a lease, so that no more is promised than by ZooKeeper.
-    pub is_off: bool,
-    claims: BTreeMap<i64, Claim>,
+    pub is_disabled: bool,
+    guarantees: BTreeMap<i64, Guarantee>,
     /// When a leader has proposed an expiry, by zxid.
     proposed_ms: BTreeMap<i64, u64>,
     /// When the expiry of a session was proposed, once it is committed.
@@ -59,18 +60,25 @@ pub struct Told {
     pub checked: usize,
 }
 
-impl Told {
+impl LeaseChecker {
     /// Notes that a server which runs has a connection open: its session has to last another
     /// quarter of the timeout.
-    pub fn is_open(&mut self, now_ms: u64, host: usize, session: i64, timeout_ms: u64, pace: Pace) {
-        if pace.is_steady(now_ms) {
-            self.claim(
+    pub fn note_open_connection(
+        &mut self,
+        now_ms: u64,
+        host: usize,
+        session: i64,
+        timeout_ms: u64,
+        timing: RequestTiming,
+    ) {
+        if timing.is_steady(now_ms) {
+            self.guarantee(
                 session,
-                Claim {
+                Guarantee {
                     until_ms: now_ms + timeout_ms / 4,
                     timeout_ms,
                     host,
-                    what: "its connection was open",
+                    reason: "its connection was open",
                 },
             );
         }
@@ -78,38 +86,43 @@ impl Told {
 
     /// Notes that a client was sent bytes. It relies on its session for two thirds of the timeout,
     /// if nothing more reaches it. Only a client that pings as often as it should can expect that.
-    pub fn was_answered(
+    pub fn note_reply(
         &mut self,
         now_ms: u64,
         host: usize,
         session: i64,
         timeout_ms: u64,
-        pace: Pace,
+        timing: RequestTiming,
     ) {
-        if pace.is_steady(now_ms) && now_ms - pace.heard_ms <= timeout_ms / 3 {
+        if timing.is_steady(now_ms) && now_ms - timing.last_request_ms <= timeout_ms / 3 {
             let until_ms = now_ms + timeout_ms * 2 / 3 - tolerance_ms(timeout_ms);
-            self.claim(session, Claim { until_ms, timeout_ms, host, what: "it was answered" });
+            self.guarantee(
+                session,
+                Guarantee { until_ms, timeout_ms, host, reason: "it was answered" },
+            );
         }
     }
 
     /// Notes that a client asks for its session. With a shorter timeout it gives up what its last
     /// connection has promised.
-    pub fn resumed(&mut self, session: i64, timeout_ms: u64) {
-        if self.claims.get(&session).is_some_and(|claim| timeout_ms < claim.timeout_ms) {
-            self.claims.remove(&session);
+    pub fn note_resumption(&mut self, session: i64, timeout_ms: u64) {
+        if self.guarantees.get(&session).is_some_and(|guarantee| timeout_ms < guarantee.timeout_ms)
+        {
+            self.guarantees.remove(&session);
         }
     }
 
     /// Notes that a leader proposes an expiry.
-    pub fn proposed(&mut self, now_ms: u64, zxid: i64) {
+    pub fn note_expiry_proposed(&mut self, now_ms: u64, zxid: i64) {
         self.proposed_ms.insert(zxid, now_ms);
     }
 
     /// Notes that an expiry is committed.
-    pub fn expired(&mut self, session: i64, zxid: i64) {
+    pub fn note_expiry_committed(&mut self, session: i64, zxid: i64) {
         if let Some(proposed_ms) = self.proposed_ms.remove(&zxid) {
             self.expired_ms.entry(session).or_insert(proposed_ms);
-            self.checked += usize::from(!self.is_off && self.claims.contains_key(&session));
+            self.checked +=
+                usize::from(!self.is_disabled && self.guarantees.contains_key(&session));
             self.check(session);
         }
     }
@@ -119,20 +132,20 @@ impl Told {
         self.expired_ms.contains_key(&session)
     }
 
-    fn claim(&mut self, session: i64, claim: Claim) {
-        let known = self.claims.entry(session).or_insert(claim);
-        *known = claim.max(*known);
+    fn guarantee(&mut self, session: i64, guarantee: Guarantee) {
+        let known = self.guarantees.entry(session).or_insert(guarantee);
+        *known = guarantee.max(*known);
         self.check(session);
     }
 
     fn check(&self, session: i64) {
-        if let (false, Some(expired_ms), Some(claim)) =
-            (self.is_off, self.expired_ms.get(&session), self.claims.get(&session))
+        if let (false, Some(expired_ms), Some(guarantee)) =
+            (self.is_disabled, self.expired_ms.get(&session), self.guarantees.get(&session))
         {
-            let Claim { until_ms, host, what, .. } = claim;
+            let Guarantee { until_ms, host, reason, .. } = guarantee;
             assert!(
                 until_ms <= expired_ms,
-                "session {session:#x} expires {} ms too soon after {what} at member {host}",
+                "session {session:#x} expires {} ms too soon after {reason} at member {host}",
                 until_ms - expired_ms
             );
         }

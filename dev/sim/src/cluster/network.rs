@@ -1,4 +1,4 @@
-//! The network between members: election messages, links, and directions that are cut.
+//! The network between members: election messages, quorum connections and partitions.
 
 use super::*;
 use oxkeeper_zab::packet::{LeaderFlags, RequestData, WANTS_TO_LEAD, decode_touched};
@@ -13,13 +13,13 @@ impl Link {
 }
 
 impl Cluster {
-    pub(super) fn set_cut(&mut self, from: usize, to: usize, cut: bool) {
+    pub(super) fn set_partitioned(&mut self, from: usize, to: usize, cut: bool) {
         if from == to {
             return;
         }
-        self.cuts.insert((from, to), cut);
+        self.partitions.insert((from, to), cut);
         if cut {
-            self.beats.remove(&(to, from));
+            self.heartbeats.remove(&(to, from));
             // Messages in transit are lost, except the newest, which is sent again when the way is
             // open.
             if let Some(last) = self.election.remove(&(from, to)).and_then(InTransit::into_last) {
@@ -29,19 +29,19 @@ impl Cluster {
             if let Some(message) = self.held_back.remove(&(from, to)) {
                 self.election.entry((from, to)).or_default().send(
                     self.now.mono_ms,
-                    self.physics,
+                    self.latency,
                     message,
                 );
             }
-            if !self.is_cut(to, from) {
-                self.connect(from, to, true);
-                self.connect(to, from, true);
+            if !self.is_partitioned(to, from) {
+                self.notify_election_link(from, to, true);
+                self.notify_election_link(to, from, true);
             }
         }
     }
 
-    pub(super) fn is_cut(&self, from: usize, to: usize) -> bool {
-        self.cuts.get(&(from, to)).copied().unwrap_or(false)
+    pub(super) fn is_partitioned(&self, from: usize, to: usize) -> bool {
+        self.partitions.get(&(from, to)).copied().unwrap_or(false)
     }
 
     /// Drops the packets for a member's quorum port, or lets them pass again.
@@ -51,7 +51,7 @@ impl Cluster {
             link.stalled = [true; 2];
         }
         for from in 0..self.hosts.len() {
-            for (link, leader, port) in std::mem::take(&mut self.hosts[from].hanging_dials) {
+            for (link, leader, port) in std::mem::take(&mut self.hosts[from].pending_connects) {
                 self.dial(from, link, leader, port);
             }
         }
@@ -59,15 +59,15 @@ impl Cluster {
 
     pub(super) fn reset_links(&mut self, is_reset: impl Fn(&Link) -> bool) {
         let ids = self.links.iter().filter(|(_, link)| is_reset(link)).map(|(id, _)| *id);
-        ids.collect::<Vec<_>>().into_iter().for_each(|id| self.reset(id));
+        ids.collect::<Vec<_>>().into_iter().for_each(|id| self.reset_link(id));
     }
 
     /// Resets a link: the last bytes in each direction are lost, and both sides notice.
-    pub(super) fn reset(&mut self, id: u64) {
+    pub(super) fn reset_link(&mut self, id: u64) {
         let Some(link) = self.links.remove(&id) else { return };
         for (side, (host, number)) in [link.leader, link.learner].into_iter().enumerate() {
             if link.open[side] {
-                self.give(host, vec![Input::LinkDown { link: number }]);
+                self.deliver_inputs(host, vec![Input::LinkDown { link: number }]);
             }
         }
     }
@@ -75,17 +75,20 @@ impl Cluster {
     /// Opens the election connections of a member that has started.
     pub(super) fn open_election_links(&mut self, host: usize) {
         for other in 0..self.hosts.len() {
-            if other != host && !self.is_cut(host, other) && !self.is_cut(other, host) {
-                self.connect(host, other, true);
-                self.connect(other, host, true);
+            if other != host
+                && !self.is_partitioned(host, other)
+                && !self.is_partitioned(other, host)
+            {
+                self.notify_election_link(host, other, true);
+                self.notify_election_link(other, host, true);
             }
         }
     }
 
     /// Tells a member whether its election connection with another one is open.
-    pub(super) fn connect(&mut self, host: usize, other: usize, is_up: bool) {
+    pub(super) fn notify_election_link(&mut self, host: usize, other: usize, is_up: bool) {
         if self.hosts[other].member.is_some() || !is_up {
-            self.give(host, vec![Input::ElectionLink { peer: sid_of(other), is_up }]);
+            self.deliver_inputs(host, vec![Input::ElectionLink { peer: sid_of(other), is_up }]);
         }
     }
 
@@ -111,13 +114,13 @@ impl Cluster {
             .and_then(|queue| queue.take(now_ms))
             .expect("it has arrived");
         if Suspicion::decode(&message).is_some()
-            && [from, to].iter().any(|end| self.hosts[*end].javas_life.is_some())
+            && [from, to].iter().any(|end| self.hosts[*end].java_mode.is_some())
         {
             // Java neither sends nor reads this.
             return;
         }
-        self.trace((from as u64) << 8 | to as u64);
-        self.give(to, vec![Input::Notification { from: sid_of(from), message }]);
+        self.hash_event((from as u64) << 8 | to as u64);
+        self.deliver_inputs(to, vec![Input::Notification { from: sid_of(from), message }]);
     }
 
     /// Delivers some of the bytes on one of a member's links.
@@ -134,7 +137,7 @@ impl Cluster {
         }
         let id = ids[self.random.below(ids.len() as u64) as usize];
         let count = 1 + self.random.below(6) as usize;
-        let tears = self.random.one_in(4);
+        let splits = self.random.one_in(4);
         let cut_at = self.random.bits() as usize;
         let store = self.hosts[host].member.as_ref().map(|member| member.store().clone());
         let link = self.links.get_mut(&id).expect("found just now");
@@ -146,7 +149,7 @@ impl Cluster {
         let mut failed = false;
         for _ in 0..count {
             let Some(mut piece) = queue.take(now_ms) else { break };
-            if tears && piece.len() > 1 {
+            if splits && piece.len() > 1 {
                 let rest = piece.split_off(1 + cut_at % (piece.len() - 1));
                 queue.put_back(rest);
             }
@@ -158,18 +161,19 @@ impl Cluster {
         if !link.open[side] {
             return;
         }
-        let ends = [link.leader.0, link.learner.0];
+        let endpoints = [link.leader.0, link.learner.0];
         let now = self.local_now(host);
-        let is_javas = ends.into_iter().any(|end| self.hosts[end].javas_life.is_some());
+        let involves_java = endpoints.into_iter().any(|end| self.hosts[end].java_mode.is_some());
         if arrivals.is_empty() {
             // A part of a long packet shows that its sender is alive.
-            self.give(host, vec![Input::Progress { link: number }]);
+            self.deliver_inputs(host, vec![Input::Progress { link: number }]);
         }
         for arrival in arrivals {
             let Some(member) = self.hosts[host].member.as_mut() else { return };
             match arrival {
                 Arrival::Packet(packet) => {
-                    let packet = if is_javas { as_java_has_it(packet, is_leader) } else { packet };
+                    let packet =
+                        if involves_java { strip_extensions(packet, is_leader) } else { packet };
                     self.report.trace = self
                         .report
                         .trace
@@ -178,7 +182,7 @@ impl Cluster {
                     let reported = is_leader.then(|| packet.clone());
                     member.handle(now, vec![Input::Packet { link: number, packet }]);
                     if let Some(packet) = reported {
-                        self.hear_learner(host, id, &packet);
+                        self.note_learner_report(host, id, &packet);
                     }
                 }
                 Arrival::Snapshot(received) => {
@@ -190,7 +194,7 @@ impl Cluster {
         }
         if failed {
             // The disk has refused the snapshot because of a fault.
-            self.reset(id);
+            self.reset_link(id);
         }
     }
 
@@ -201,35 +205,35 @@ impl Cluster {
         master.is_some_and(|member| member.peer().is_observer_master())
     }
 
-    /// Carries out a step for the connections of a member.
-    pub(super) fn carry_out(&mut self, host: usize, step: PeerStep) {
+    /// Executes a step for the connections of a member.
+    pub(super) fn execute(&mut self, host: usize, step: PeerStep) {
         match step {
             PeerStep::Notify { to, message } => {
                 let to = to.0 as usize - 1;
                 assert_ne!(to, host, "nobody sends to himself over the network");
                 if self.hosts.get(to).is_none_or(|other| other.member.is_none())
-                    || self.is_cut(host, to)
+                    || self.is_partitioned(host, to)
                 {
                     self.held_back.insert((host, to), message);
                 } else {
                     // A newer message replaces the one that was held back.
                     self.held_back.remove(&(host, to));
                     let queue = self.election.entry((host, to)).or_default();
-                    queue.send(self.now.mono_ms, self.physics, message);
+                    queue.send(self.now.mono_ms, self.latency, message);
                     queue.limit(100);
                 }
             }
             PeerStep::Listen { on, port } => {
-                let listens = &mut self.hosts[host].listens;
-                listens.retain(|other| *other != port);
-                listens.extend(on.then_some(port));
+                let listening_ports = &mut self.hosts[host].listening_ports;
+                listening_ports.retain(|other| *other != port);
+                listening_ports.extend(on.then_some(port));
             }
             PeerStep::Dial { link, leader, port } => self.dial(host, link, leader, port),
             PeerStep::Send { link, packet } => self.send(host, link, &packet),
             PeerStep::Synchronise { link, job } => self.catch_up(host, link, &job),
             PeerStep::Close { link } => {
-                self.hosts[host].hanging_dials.retain(|(dial, ..)| *dial != link);
-                let Some(id) = self.find(host, link) else { return };
+                self.hosts[host].pending_connects.retain(|(dial, ..)| *dial != link);
+                let Some(id) = self.find_link(host, link) else { return };
                 let link = self.links.get_mut(&id).expect("found just now");
                 let side = usize::from(link.learner.0 == host);
                 link.open[side] = false;
@@ -237,10 +241,10 @@ impl Cluster {
                 let other_open = link.open[1 - side];
                 let is_blocked = self.hosts[link.leader.0].is_port_blocked;
                 // What was sent before may be lost or arrive.
-                if !other_open || !(is_blocked || self.is_cut(host, other)) {
+                if !other_open || !(is_blocked || self.is_partitioned(host, other)) {
                     self.links.remove(&id);
                     if other_open {
-                        self.give(other, vec![Input::LinkDown { link: number }]);
+                        self.deliver_inputs(other, vec![Input::LinkDown { link: number }]);
                     }
                 }
             }
@@ -250,16 +254,17 @@ impl Cluster {
     fn dial(&mut self, host: usize, link: LinkId, leader: Sid, port: LearnerPort) {
         let to = leader.0 as usize - 1;
         if self.hosts[to].is_port_blocked {
-            return self.hosts[host].hanging_dials.push((link, leader, port));
+            return self.hosts[host].pending_connects.push((link, leader, port));
         }
-        let is_known = self.hosts[host].member.as_ref().is_some_and(|member| member.knows(leader));
+        let is_known =
+            self.hosts[host].member.as_ref().is_some_and(|member| member.knows_address(leader));
         let reachable = is_known
-            && self.hosts[to].listens.contains(&port)
+            && self.hosts[to].listening_ports.contains(&port)
             && self.hosts[to].member.is_some()
-            && !self.is_cut(host, to)
-            && !self.is_cut(to, host);
+            && !self.is_partitioned(host, to)
+            && !self.is_partitioned(to, host);
         if !reachable {
-            return self.give(host, vec![Input::LinkDown { link }]);
+            return self.deliver_inputs(host, vec![Input::LinkDown { link }]);
         }
         let id = self.next_link;
         self.next_link += 1;
@@ -274,49 +279,49 @@ impl Cluster {
                 readers: [LinkReader::default(), LinkReader::default()],
                 open: [true, true],
                 stalled: [false, false],
-                signs: VecDeque::new(),
+                activity_reports: VecDeque::new(),
                 has_successor: false,
             },
         );
-        self.give(to, vec![Input::LinkUp { link: number }]);
-        self.give(host, vec![Input::LinkUp { link }]);
+        self.deliver_inputs(to, vec![Input::LinkUp { link: number }]);
+        self.deliver_inputs(host, vec![Input::LinkUp { link }]);
     }
 
     /// Sends a learner what it lacks from the files of its leader.
     fn catch_up(&mut self, host: usize, link: LinkId, job: &SyncJob) {
-        self.report.reloads.diffs_wanted += usize::from(job.wants_diff);
+        self.report.reloads.diff_requests += usize::from(job.wants_diff);
         let member = self.hosts[host].member.as_mut().expect("the member has asked for it");
         let store = member.store().clone();
         let mut pieces = Vec::new();
         let mut take = |_| Ok(member.stream_snapshot());
         // The fallback to a snapshot file and its log is also what a leader on 0.2.0 sends.
         let take = (self.random.one_in(2) || !job.is_tree_committed).then_some(&mut take as _);
-        let means = SyncResources { take, ..SyncResources::default() };
-        let outcome = synchronise_within(&store, job, means, &mut |piece| {
+        let resources = SyncResources { take, ..SyncResources::default() };
+        let outcome = synchronise_within(&store, job, resources, &mut |piece| {
             pieces.push(piece.to_vec());
             Ok(())
         });
         match outcome {
             Ok(Served { plan, last }) => {
                 assert_eq!(last, job.through, "nothing is committed while a learner is served");
-                self.count(plan);
+                self.count_sync(plan);
                 for piece in pieces {
-                    self.push(host, link, piece);
+                    self.send_bytes(host, link, piece);
                 }
                 if self.random.one_in(2) {
-                    self.give(host, vec![Input::Progress { link }]);
+                    self.deliver_inputs(host, vec![Input::Progress { link }]);
                 }
             }
             Err(error) => {
                 trace!("   {host} cannot synchronise {link:?}: {error} ({job:?})");
-                if let Some(id) = self.find(host, link) {
-                    self.reset(id);
+                if let Some(id) = self.find_link(host, link) {
+                    self.reset_link(id);
                 }
             }
         }
     }
 
-    pub(super) fn count(&mut self, plan: SyncPlan) {
+    pub(super) fn count_sync(&mut self, plan: SyncPlan) {
         match plan {
             SyncPlan::Diff { .. } => self.report.diffs += 1,
             SyncPlan::Trunc { .. } => self.report.truncs += 1,
@@ -324,14 +329,14 @@ impl Cluster {
         }
     }
 
-    /// Finds the link that a member has open under this number. One of its earlier lives may have
-    /// had another.
-    pub(super) fn find(&self, host: usize, number: LinkId) -> Option<u64> {
-        let is_its = |link: &Link| {
+    /// Finds the link that a member has open under this number. One of its earlier processes may
+    /// have had another.
+    pub(super) fn find_link(&self, host: usize, number: LinkId) -> Option<u64> {
+        let matches = |link: &Link| {
             (link.leader == (host, number) && link.open[0])
                 || (link.learner == (host, number) && link.open[1])
         };
-        self.links.iter().find(|(_, link)| is_its(link)).map(|(id, _)| *id)
+        self.links.iter().find(|(_, link)| matches(link)).map(|(id, _)| *id)
     }
 
     pub(super) fn send(&mut self, host: usize, link: LinkId, packet: &Packet) {
@@ -339,9 +344,9 @@ impl Cluster {
             self.count_forwarded(host, packet);
         }
         if let Some(link) = self.links.values_mut().find(|it| it.leader == (host, link)) {
-            let terms = LeaderFlags::decode(packet.data.as_deref());
+            let flags = LeaderFlags::decode(packet.data.as_deref());
             link.has_successor |=
-                packet.kind == PacketKind::PING && terms.is_some_and(|it| it.successor.is_some());
+                packet.kind == PacketKind::PING && flags.is_some_and(|it| it.successor.is_some());
             assert!(
                 !link.has_successor || packet.kind != PacketKind::PROPOSAL,
                 "seed {}: member {host} proposes after it has named its successor",
@@ -350,22 +355,23 @@ impl Cluster {
         }
         let mut bytes = Vec::new();
         packet.encode(&mut bytes);
-        let is_on_its_way = self.push(host, link, bytes);
-        if is_on_its_way && names_sessions(packet) {
+        let is_sent = self.send_bytes(host, link, bytes);
+        if is_sent && is_session_report(packet) {
             // Reports can be lost with a link. Behind it, a member vouches only for the clients
             // that it has kept.
             let is_serving =
                 self.hosts[host].member.as_ref().is_some_and(|member| member.is_serving);
-            let signs = self.hosts[host]
-                .lifetimes
+            let activity_reports = self.hosts[host]
+                .timeout_checker
                 .report(|session| is_serving || self.is_connected(host, session));
             let link = self.links.values_mut().find(|other| other.learner == (host, link));
-            link.into_iter().for_each(|link| link.signs.push_back(signs.clone()));
+            link.into_iter()
+                .for_each(|link| link.activity_reports.push_back(activity_reports.clone()));
         }
     }
 
-    /// Checks that a write outlives one failed leader at most (`handed-on-once`). Only marked ones
-    /// can be told apart.
+    /// Checks that a write outlives one failed leader at most (`handed-on-once`). Only numbered
+    /// ones can be told apart.
     fn count_forwarded(&mut self, host: usize, packet: &Packet) {
         let is_relayed = self.hosts[host]
             .member
@@ -376,12 +382,12 @@ impl Cluster {
         else {
             return;
         };
-        if body.windows(5).any(|bytes| bytes == [crate::client::MARK, 0, 0, 0, 0]) {
-            let lives = self.forwarded.entry((session.0, body)).or_default();
-            lives.retain(|life| !self.transferred.contains(life));
-            lives.push(self.hosts[host].life);
+        if body.windows(5).any(|bytes| bytes == [crate::client::NUMBERED_DATA_PREFIX, 0, 0, 0, 0]) {
+            let role_ids = self.forwarded.entry((session.0, body)).or_default();
+            role_ids.retain(|role_id| !self.transferred.contains(role_id));
+            role_ids.push(self.hosts[host].role_id);
             assert!(
-                lives.len() <= 2,
+                role_ids.len() <= 2,
                 "seed {}: member {host} hands a write of {session} on for the second time",
                 self.scenario.seed
             );
@@ -389,37 +395,43 @@ impl Cluster {
     }
 
     /// Takes the sessions in a learner's answer to a PING.
-    fn hear_learner(&mut self, host: usize, id: u64, packet: &Packet) {
+    fn note_learner_report(&mut self, host: usize, id: u64, packet: &Packet) {
         if !matches!(packet.kind, PacketKind::PING | PacketKind::REVALIDATE) {
             return;
         }
-        let awake_ms = self.awake_ms(host);
+        let running_ms = self.running_ms(host);
         for (session, timeout_ms) in decode_touched(packet.data.as_ref()) {
-            self.hosts[host].lifetimes.prolonged(session.0, awake_ms, timeout_ms as u64);
+            self.hosts[host].timeout_checker.extend_deadline(
+                session.0,
+                running_ms,
+                timeout_ms as u64,
+            );
             if let (PacketKind::REVALIDATE, Some(link)) = (packet.kind, self.links.get(&id)) {
                 self.note_resumption(link.learner.0, session);
             }
         }
-        if names_sessions(packet)
-            && let Some(signs) = self.links.get_mut(&id).and_then(|link| link.signs.pop_front())
+        if is_session_report(packet)
+            && let Some(activity_reports) =
+                self.links.get_mut(&id).and_then(|link| link.activity_reports.pop_front())
         {
             trace!(
                 "{host}: hears from {:?} at {}",
                 decode_touched(packet.data.as_ref()),
                 self.now.mono_ms
             );
-            self.hosts[host].lifetimes.reported(signs);
+            self.hosts[host].timeout_checker.merge_report(activity_reports);
         }
     }
 
     /// Puts bytes onto a link. Returns whether they will arrive if the link stays.
-    pub(super) fn push(&mut self, host: usize, number: LinkId, bytes: Vec<u8>) -> bool {
-        let Some(id) = self.find(host, number) else { return false };
+    pub(super) fn send_bytes(&mut self, host: usize, number: LinkId, bytes: Vec<u8>) -> bool {
+        let Some(id) = self.find_link(host, number) else { return false };
         let link = &self.links[&id];
         let to_leader = link.learner == (host, number);
         let other = if to_leader { link.leader.0 } else { link.learner.0 };
-        let is_cut = self.is_cut(host, other);
-        let Some(sent_ms) = (if is_cut { self.retransmit_at_ms } else { Some(self.now.mono_ms) })
+        let is_partitioned = self.is_partitioned(host, other);
+        let Some(sent_ms) =
+            (if is_partitioned { self.retransmit_at_ms } else { Some(self.now.mono_ms) })
         else {
             // A stream cannot lose its middle, so nothing arrives any more, and nobody knows.
             self.links.get_mut(&id).expect("found just now").stalled[usize::from(!to_leader)] =
@@ -433,7 +445,7 @@ impl Cluster {
             (&mut link.to_learner, link.stalled[1])
         };
         if !stalled {
-            queue.send_bytes(sent_ms, self.physics, bytes);
+            queue.send_bytes(sent_ms, self.latency, bytes);
         }
         !stalled
     }
@@ -441,15 +453,15 @@ impl Cluster {
 
 /// Returns whether a learner names the sessions that it has heard from. The answer to a heartbeat
 /// does not.
-fn names_sessions(packet: &Packet) -> bool {
+fn is_session_report(packet: &Packet) -> bool {
     packet.kind == PacketKind::PING
         && packet.data.as_deref().is_some_and(|data| data != WANTS_TO_LEAD)
 }
 
 /// Removes from a packet what Java does not send or read.
-fn as_java_has_it(mut packet: Packet, is_of_learner: bool) -> Packet {
+fn strip_extensions(mut packet: Packet, is_from_learner: bool) -> Packet {
     let length = match packet.kind {
-        PacketKind::PING if !is_of_learner => 0,
+        PacketKind::PING if !is_from_learner => 0,
         PacketKind::FOLLOWERINFO | PacketKind::OBSERVERINFO => 20,
         PacketKind::LEADERINFO => 4,
         PacketKind::DIFF | PacketKind::TRUNC | PacketKind::SNAP => 0,

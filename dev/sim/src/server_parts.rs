@@ -1,5 +1,5 @@
-//! The parts that every simulated process has: a tree from files, and a snapshot that is
-//! written piece by piece.
+//! Code shared by simulated members and standalone servers: recovery, options and incremental
+//! snapshots.
 
 use crate::layout;
 use crate::random::Random;
@@ -36,33 +36,33 @@ impl AsRef<[u8]> for Entry {
     }
 }
 
-/// The reason why a process has ended itself.
+/// The reason why a process has exited.
 #[derive(Debug)]
-pub enum Death {
+pub enum ExitReason {
     /// The directory could not be opened, or the first snapshot not be written.
-    Start(#[allow(dead_code, reason = "for the eye")] String),
-    /// The directory is damaged.
+    Recovery(#[allow(dead_code, reason = "for the eye")] String),
+    /// The directory is corrupt.
     Corrupt(String),
     /// The log is in doubt.
     Log(#[allow(dead_code, reason = "for the eye")] String),
 }
 
-/// The findings of a start.
-pub struct Start {
+/// The result of recovery at startup.
+pub struct Recovery {
     /// The zxid of the snapshot that was loaded.
     pub snapshot: Zxid,
     /// The files show themselves that they have contained more.
-    pub is_short: bool,
+    pub is_incomplete: bool,
     /// There are ephemerals without a session, which an exact snapshot with all of its log does not
     /// have.
     pub has_orphans: bool,
     /// The tree has the digest of the last transaction.
-    pub is_right: bool,
+    pub digest_matches: bool,
     /// The transactions behind the snapshot.
     pub records: Vec<(Zxid, Bytes)>,
     /// Those of them that a reload has left unapplied; `None` after any other start.
     pub tail: Option<Tail>,
-    /// What has become of each connection that a reload has handed over.
+    /// What has become of each connection that a reload has passed on.
     pub adopted: Vec<Option<ConnId>>,
     /// The last zxid.
     pub last: Zxid,
@@ -77,25 +77,25 @@ pub fn tree_options() -> TreeOptions {
 /// Opens a directory like the server, and writes a first snapshot if needed.
 ///
 /// # Errors
-/// The reason why the server ends.
-pub fn open(disk: &DiskRef, options: &OpenOptions) -> Result<(Store, Tree, Start), Death> {
-    open_to(disk, options, None)
+/// The reason why the server exits.
+pub fn open(disk: &DiskRef, options: &OpenOptions) -> Result<(Store, Tree, Recovery), ExitReason> {
+    open_until(disk, options, None)
 }
 
 /// Does the same as [`open`], but stops where the process before a reload has.
 ///
 /// # Errors
 /// Those of [`open`].
-pub fn open_to(
+pub fn open_until(
     disk: &DiskRef,
     options: &OpenOptions,
     stop: Option<Stop>,
-) -> Result<(Store, Tree, Start), Death> {
+) -> Result<(Store, Tree, Recovery), ExitReason> {
     let opened =
         oxkeeper_ledger::open(disk, &layout::directories(&**disk), options, tree_options())
             .map_err(|error| match error {
-                OpenError::Corrupt(damaged) => Death::Corrupt(damaged.to_string()),
-                other => Death::Start(other.to_string()),
+                OpenError::Corrupt(corruption) => ExitReason::Corrupt(corruption.to_string()),
+                other => ExitReason::Recovery(other.to_string()),
             })?;
     let mut tree = match opened.snapshot {
         Some(snapshot) => {
@@ -105,11 +105,11 @@ pub fn open_to(
         }
         None => Tree::new(tree_options()),
     };
-    let is_short = opened.store.found().unfinished.is_some();
-    let mut start = Start {
-        is_short,
+    let is_incomplete = opened.store.found().unfinished.is_some();
+    let mut start = Recovery {
+        is_incomplete,
         has_orphans: false,
-        is_right: true,
+        digest_matches: true,
         snapshot: tree.last_zxid(),
         records: Vec::new(),
         tail: None,
@@ -130,11 +130,12 @@ pub fn open_to(
     if tail.is_none() {
         tree.set_last_zxid(opened.last_zxid);
     }
-    (start.is_right, start.tail) = (is_right, tail);
+    (start.digest_matches, start.tail) = (is_right, tail);
     start.has_orphans = !tree.orphaned_owners().is_empty();
     let mut store = opened.store;
     if opened.needs_snapshot {
-        first_snapshot(&mut store, &mut tree).map_err(|error| Death::Start(error.to_string()))?;
+        write_snapshot(&mut store, &mut tree)
+            .map_err(|error| ExitReason::Recovery(error.to_string()))?;
     }
     Ok((store, tree, start))
 }
@@ -143,7 +144,7 @@ pub fn open_to(
 ///
 /// # Errors
 /// When the disk fails.
-pub fn first_snapshot(store: &mut Store, tree: &mut Tree) -> std::io::Result<()> {
+pub fn write_snapshot(store: &mut Store, tree: &mut Tree) -> std::io::Result<()> {
     let (zxid, digest) = (tree.last_zxid(), tree.digest());
     let writer = store.snapshot_writer(zxid, Compression::None)?;
     let file = write_whole(tree, writer, end(zxid, digest))?;
@@ -155,11 +156,11 @@ pub fn first_snapshot(store: &mut Store, tree: &mut Tree) -> std::io::Result<()>
 ///
 /// # Panics
 /// When the disk fails.
-pub fn begin_at(disk: &SimDisk, zxid: Zxid) {
+pub fn initialize_at_zxid(disk: &SimDisk, zxid: Zxid) {
     let shared: DiskRef = Arc::new(disk.clone());
     let (mut store, mut tree, _) = open(&shared, &OpenOptions::default()).expect("an empty disk");
     tree.set_last_zxid(zxid);
-    first_snapshot(&mut store, &mut tree).expect("a disk without faults");
+    write_snapshot(&mut store, &mut tree).expect("a disk without faults");
     let epoch = i64::from(zxid.epoch());
     store
         .epochs()
@@ -192,7 +193,7 @@ pub fn draw_slices(seed: u64) -> Slices {
     if !random.one_in(4) {
         return Slices::DEFAULT;
     }
-    let mut draw = |least, most| (least + random.below(most - least + 1)) as usize;
+    let mut draw = |min, max| (min + random.below(max - min + 1)) as usize;
     Slices { heavy: draw(0, 3), slice: draw(1, 6), window: draw(1, 12) }
 }
 
@@ -217,14 +218,14 @@ pub fn core_options(tick_ms: u64, sid: u8) -> CoreOptions {
 }
 
 /// A snapshot in progress.
-pub struct Snapshotting {
+pub struct SnapshotTask {
     view: View,
     zxid: Zxid,
     digest: u64,
     writer: Option<SnapshotWriter>,
 }
 
-impl Snapshotting {
+impl SnapshotTask {
     /// Begins a snapshot of the tree.
     pub fn begin(tree: &mut Tree, store: &Store, random: &mut Random) -> Self {
         let (zxid, digest) = (tree.last_zxid(), tree.digest());
@@ -235,7 +236,7 @@ impl Snapshotting {
     }
 
     /// Writes a piece. Returns whether it was the last one, or could not be written.
-    pub fn piece(&mut self, tree: &Tree) -> bool {
+    pub fn write_chunk(&mut self, tree: &Tree) -> bool {
         let mut chunk = Vec::new();
         let done = self.view.next_chunk(tree, &mut chunk, 1024);
         if self.writer.as_mut().is_some_and(|writer| writer.write_all(&chunk).is_err()) {

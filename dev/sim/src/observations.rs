@@ -29,7 +29,7 @@ pub type Acl = Vec<(i32, String, String)>;
 
 /// The table in which a client keeps a one-shot watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Table {
+pub enum WatchKind {
     /// For an existing znode.
     Node,
     /// For a missing znode.
@@ -41,86 +41,86 @@ pub enum Table {
 /// A one-shot watch.
 #[derive(Clone, Debug)]
 pub struct Watch {
-    pub table: Table,
+    pub watch_kind: WatchKind,
     pub path: String,
     /// The zxid of the answer that has set it; `None` if it was set again with a new connection.
-    pub since: Option<i64>,
+    pub since_zxid: Option<i64>,
     /// The zxid of the last answer before its event or its end.
-    pub until: i64,
+    pub until_zxid: i64,
     /// The zxid of its event; -1 if the event came with a new connection.
     pub event: Option<i64>,
 }
 
 /// The events of a persistent watch between two answers on one connection.
 #[derive(Clone, Debug)]
-pub struct Stretch {
+pub struct PersistentWatch {
     pub path: String,
     pub is_recursive: bool,
-    pub since: Option<i64>,
-    pub until: i64,
+    pub since_zxid: Option<i64>,
+    pub until_zxid: i64,
     /// The zxid, kind and path of each event.
     pub events: Vec<(i64, i32, String)>,
 }
 
-/// What a client has read and heard.
+/// What a client has observed.
 #[derive(Default)]
-pub struct Hearing {
+pub struct Observations {
     pub client: usize,
     pub reads: Vec<Read>,
     /// One-shot watches that have ended.
     pub watches: Vec<Watch>,
-    pub stretches: Vec<Stretch>,
+    pub persistent_watches: Vec<PersistentWatch>,
     /// Answered requests of ClickHouse Keeper's dialect.
     pub exchanges: Vec<Exchange>,
-    open: BTreeMap<(Table, String), Watch>,
-    staying: BTreeMap<(String, bool), Stretch>,
+    open: BTreeMap<(WatchKind, String), Watch>,
+    open_persistent: BTreeMap<(String, bool), PersistentWatch>,
     /// The zxid of the last answer.
     last: i64,
 }
 
-impl Hearing {
+impl Observations {
     /// Returns an empty record for this client.
-    pub fn of(client: usize) -> Self {
+    pub fn new(client: usize) -> Self {
         Self { client, ..Self::default() }
     }
 
     /// Notes the zxid of any answer.
-    pub fn replied(&mut self, zxid: i64) {
+    pub fn note_reply(&mut self, zxid: i64) {
         self.last = zxid;
         for watch in self.open.values_mut() {
-            watch.since.get_or_insert(zxid);
+            watch.since_zxid.get_or_insert(zxid);
         }
-        for stretch in self.staying.values_mut() {
-            if stretch.since.is_none() {
-                stretch.since = Some(zxid);
-                stretch.events.retain(|(at, ..)| *at > zxid);
+        for persistent in self.open_persistent.values_mut() {
+            if persistent.since_zxid.is_none() {
+                persistent.since_zxid = Some(zxid);
+                persistent.events.retain(|(at, ..)| *at > zxid);
             }
-            stretch.until = zxid;
+            persistent.until_zxid = zxid;
         }
     }
 
     /// Notes that the last answer has set a one-shot watch, unless there was one.
-    pub fn armed(&mut self, table: Table, path: &str) {
+    pub fn note_watch(&mut self, watch_kind: WatchKind, path: &str) {
         let watch = Watch {
-            table,
+            watch_kind,
             path: path.to_owned(),
-            since: Some(self.last),
-            until: self.last,
+            since_zxid: Some(self.last),
+            until_zxid: self.last,
             event: None,
         };
-        self.open.entry((table, path.to_owned())).or_insert(watch);
+        self.open.entry((watch_kind, path.to_owned())).or_insert(watch);
     }
 
     /// Notes that the last answer has set a persistent watch.
-    pub fn stays(&mut self, path: &str, is_recursive: bool) {
-        let stretch = Stretch {
+    pub fn note_persistent_watch(&mut self, path: &str, is_recursive: bool) {
+        let persistent = PersistentWatch {
             path: path.to_owned(),
             is_recursive,
-            since: Some(self.last),
-            until: self.last,
+            since_zxid: Some(self.last),
+            until_zxid: self.last,
             events: Vec::new(),
         };
-        self.staying.entry((path.to_owned(), is_recursive)).or_insert(stretch);
+        self.open_persistent.entry((path.to_owned(), is_recursive)).or_insert(persistent);
     }
 
     /// Notes the event of a one-shot watch.
@@ -128,19 +128,19 @@ impl Hearing {
     /// # Panics
     /// When there is no such watch, or a later answer has come before.
     pub fn watch_event(&mut self, kind: i32, path: &str, zxid: i64) {
-        self.is_in_order(path, zxid);
-        let tables: &[Table] = match kind {
-            _ if kind == EventType::NodeChildrenChanged as i32 => &[Table::Child],
+        self.assert_in_order(path, zxid);
+        let watch_kinds: &[WatchKind] = match kind {
+            _ if kind == EventType::NodeChildrenChanged as i32 => &[WatchKind::Child],
             _ if kind == EventType::NodeDeleted as i32 => {
-                &[Table::Node, Table::Exist, Table::Child]
+                &[WatchKind::Node, WatchKind::Exist, WatchKind::Child]
             }
-            _ => &[Table::Node, Table::Exist],
+            _ => &[WatchKind::Node, WatchKind::Exist],
         };
         let mut any = false;
-        for table in tables {
-            if let Some(watch) = self.open.remove(&(*table, path.to_owned())) {
+        for watch_kind in watch_kinds {
+            if let Some(watch) = self.open.remove(&(*watch_kind, path.to_owned())) {
                 any = true;
-                self.watches.push(Watch { until: self.last, event: Some(zxid), ..watch });
+                self.watches.push(Watch { until_zxid: self.last, event: Some(zxid), ..watch });
             }
         }
         assert!(any, "client {}: event {kind} of {path}, which nothing watches", self.client);
@@ -151,19 +151,19 @@ impl Hearing {
     /// # Panics
     /// When there is no such watch, or a later answer has come before.
     pub fn persistent_event(&mut self, kind: i32, path: &str, zxid: i64, is_recursive: bool) {
-        self.is_in_order(path, zxid);
-        let is_below = |stretch: &Stretch| {
-            path.strip_prefix(&stretch.path)
+        self.assert_in_order(path, zxid);
+        let is_below = |persistent: &PersistentWatch| {
+            path.strip_prefix(&persistent.path)
                 .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
         };
-        let of_it = self.staying.values_mut().filter(|s| {
+        let matching = self.open_persistent.values_mut().filter(|s| {
             s.is_recursive == is_recursive
                 && if is_recursive { is_below(s) } else { s.path == path }
         });
         let mut any = false;
-        for stretch in of_it {
+        for persistent in matching {
             any = true;
-            stretch.events.push((zxid, kind, path.to_owned()));
+            persistent.events.push((zxid, kind, path.to_owned()));
         }
         assert!(
             any,
@@ -172,7 +172,7 @@ impl Hearing {
         );
     }
 
-    fn is_in_order(&self, path: &str, zxid: i64) {
+    fn assert_in_order(&self, path: &str, zxid: i64) {
         assert!(
             zxid < 0 || zxid > self.last,
             "client {}: an event of {path} at {zxid:#x} after a reply at {:#x}",
@@ -183,25 +183,25 @@ impl Hearing {
 
     /// Notes that the session has a new connection. Its watches are set again; events of persistent
     /// ones, and znodes that were created and deleted meanwhile, are missed.
-    pub fn reconnected(&mut self) {
-        for stretch in self.staying.values_mut() {
-            self.stretches.push(stretch.clone());
-            (stretch.since, stretch.events) = (None, Vec::new());
+    pub fn note_reconnect(&mut self) {
+        for persistent in self.open_persistent.values_mut() {
+            self.persistent_watches.push(persistent.clone());
+            (persistent.since_zxid, persistent.events) = (None, Vec::new());
         }
-        for watch in self.open.values_mut().filter(|watch| watch.table == Table::Exist) {
-            self.watches.push(Watch { until: self.last, ..watch.clone() });
-            watch.since = None;
+        for watch in self.open.values_mut().filter(|watch| watch.watch_kind == WatchKind::Exist) {
+            self.watches.push(Watch { until_zxid: self.last, ..watch.clone() });
+            watch.since_zxid = None;
         }
     }
 
     /// Ends all watches with the session or the run.
-    pub fn ended(&mut self) {
-        self.stretches.extend(std::mem::take(&mut self.staying).into_values());
+    pub fn end_watches(&mut self) {
+        self.persistent_watches.extend(std::mem::take(&mut self.open_persistent).into_values());
         let last = self.last;
         self.watches.extend(
             std::mem::take(&mut self.open)
                 .into_values()
-                .map(|watch| Watch { until: last, ..watch }),
+                .map(|watch| Watch { until_zxid: last, ..watch }),
         );
         self.last = 0;
     }

@@ -1,6 +1,5 @@
-//! What takes time between and within members: the delay and bandwidth of links, and the cost of
-//! transactions. Beats pass both the data that waits on a link and the work that a member is busy
-//! with, as they do in the server.
+//! Models network delay, bandwidth, and the time to apply transactions. As in the server,
+//! heartbeats wait neither behind queued data nor for a busy member.
 
 use super::*;
 
@@ -48,8 +47,8 @@ impl<T> Default for InTransit<T> {
 
 impl<T> InTransit<T> {
     /// Sends a message whose length does not matter.
-    pub fn send(&mut self, now_ms: u64, physics: Physics, message: T) {
-        self.queue.push_back((now_ms + physics.delay_ms, message));
+    pub fn send(&mut self, now_ms: u64, latency: Physics, message: T) {
+        self.queue.push_back((now_ms + latency.delay_ms, message));
     }
 
     /// When the next one arrives.
@@ -75,8 +74,8 @@ impl<T> InTransit<T> {
     }
 
     /// Drops the oldest ones beyond a number.
-    pub fn limit(&mut self, most: usize) {
-        self.queue.drain(..self.queue.len().saturating_sub(most));
+    pub fn limit(&mut self, max: usize) {
+        self.queue.drain(..self.queue.len().saturating_sub(max));
     }
 
     pub fn into_last(mut self) -> Option<T> {
@@ -86,22 +85,22 @@ impl<T> InTransit<T> {
 
 impl InTransit<Vec<u8>> {
     /// Sends bytes behind those that wait.
-    pub fn send_bytes(&mut self, now_ms: u64, physics: Physics, bytes: Vec<u8>) {
-        if physics.bytes_per_ms == 0 {
-            return self.send(now_ms, physics, bytes);
+    pub fn send_bytes(&mut self, now_ms: u64, latency: Physics, bytes: Vec<u8>) {
+        if latency.bytes_per_ms == 0 {
+            return self.send(now_ms, latency, bytes);
         }
         for segment in bytes.chunks(SEGMENT_BYTES) {
-            self.sent_ms = self.sent_ms.max(now_ms) + segment.len() as u64 / physics.bytes_per_ms;
-            self.send(self.sent_ms, physics, segment.to_vec());
+            self.sent_ms = self.sent_ms.max(now_ms) + segment.len() as u64 / latency.bytes_per_ms;
+            self.send(self.sent_ms, latency, segment.to_vec());
         }
     }
 }
 
 impl Cluster {
     /// Keeps a member busy with a transaction that it applies. It does nothing else meanwhile, but
-    /// for its beats.
-    pub(super) fn charge(&mut self, host: usize, bytes: usize) {
-        self.keep_busy(host, self.physics.kilobyte_ms * (bytes as u64 >> 10));
+    /// for its heartbeats.
+    pub(super) fn charge_apply_time(&mut self, host: usize, bytes: usize) {
+        self.keep_busy(host, self.latency.kilobyte_ms * (bytes as u64 >> 10));
     }
 
     /// Keeps a member busy for a time, unless its whole process is paused.
@@ -114,9 +113,9 @@ impl Cluster {
         }
     }
 
-    /// Lets a member answer the beats that have come in, and send those that are due, unless its
-    /// whole process is paused.
-    pub(super) fn beat(&mut self, host: usize) {
+    /// Lets a member answer the heartbeats that have come in, and send those that are due, unless
+    /// its whole process is paused.
+    pub(super) fn exchange_heartbeats(&mut self, host: usize) {
         let (now_ms, local_ms) = (self.now.mono_ms, self.local_now(host).mono_ms);
         let Host { member: Some(member), paused_until_ms, busy_until_ms, .. } = &self.hosts[host]
         else {
@@ -126,21 +125,25 @@ impl Cluster {
             return;
         }
         let leases = member.peer().leases();
-        let mut beats = Vec::new();
-        for ((_, from), queue) in self.beats.range_mut((host, 0)..(host + 1, 0)) {
-            while let Some(beat) = queue.take(now_ms) {
-                beats.extend(leases.hear(local_ms, sid_of(*from), beat));
+        let mut heartbeats = Vec::new();
+        for ((_, from), queue) in self.heartbeats.range_mut((host, 0)..(host + 1, 0)) {
+            while let Some(heartbeat) = queue.take(now_ms) {
+                heartbeats.extend(leases.hear(local_ms, sid_of(*from), heartbeat));
             }
         }
-        beats.extend(leases.tick(local_ms));
-        for beat in beats {
-            let to = beat.to().0 as usize - 1;
-            let is_heard = |other: &Host| other.member.is_some() && other.javas_life.is_none();
-            if self.hosts.get(to).is_some_and(is_heard)
-                && !self.is_cut(host, to)
-                && !self.are_beats_lost
+        heartbeats.extend(leases.tick(local_ms));
+        for heartbeat in heartbeats {
+            let to = heartbeat.to().0 as usize - 1;
+            let is_reachable = |other: &Host| other.member.is_some() && other.java_mode.is_none();
+            if self.hosts.get(to).is_some_and(is_reachable)
+                && !self.is_partitioned(host, to)
+                && !self.are_heartbeats_lost
             {
-                self.beats.entry((to, host)).or_default().send(now_ms, self.physics, beat);
+                self.heartbeats.entry((to, host)).or_default().send(
+                    now_ms,
+                    self.latency,
+                    heartbeat,
+                );
             }
         }
     }
