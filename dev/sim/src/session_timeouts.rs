@@ -89,7 +89,11 @@ impl SessionTimeoutChecker {
 
     /// Notes the base of this leader's lease. Returns whether it may have been without a quorum
     /// since the last call.
-    pub fn note_lease(&mut self, now_ms: u64, base_ms: u64) -> bool {
+    ///
+    /// The core reads the base only at ticks, and last saw `ticked_base_ms`. It cannot know of
+    /// confirmations between two late ticks, so it must assume an outage.
+    pub fn note_lease(&mut self, now_ms: u64, base_ms: u64, ticked_base_ms: u64) -> bool {
+        let base_ms = base_ms.min(ticked_base_ms);
         let before_ms = std::mem::replace(&mut self.lease_base_ms, base_ms);
         now_ms.saturating_sub(before_ms.min(base_ms)) >= oxkeeper_zab::lease::MIN_ANSWER_MS
     }
@@ -133,5 +137,30 @@ impl SessionTimeoutChecker {
              {timeout_ms} ms and ticks of {tick_ms} ms",
             running_ms - until_ms
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::SessionTimeoutChecker;
+
+    /// A quorum confirms the leader at 946, 1939 and 2782 ms, so its lease never lapses. Returns
+    /// whether the checker permits a restart of the session timeouts at the end.
+    fn permits_restart(ticks_after_second_confirmation: bool) -> bool {
+        let mut checker = SessionTimeoutChecker { lease_base_ms: 933, ..Default::default() };
+        assert!(!checker.note_lease(1939, 946, 946));
+        let ticked_base_ms = if ticks_after_second_confirmation { 1939 } else { 946 };
+        assert!(!checker.note_lease(1950, 1939, ticked_base_ms));
+        checker.note_lease(2792, 2782, 2782)
+    }
+
+    #[test]
+    fn session_timeouts_may_restart_if_late_ticks_miss_a_lease_renewal() {
+        assert!(permits_restart(false));
+    }
+
+    #[test]
+    fn session_timeouts_must_not_restart_if_ticks_see_every_lease_renewal() {
+        assert!(!permits_restart(true));
     }
 }

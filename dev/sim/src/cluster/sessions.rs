@@ -76,8 +76,8 @@ impl Cluster {
             return;
         }
         // `no-expiry-without-quorum`: timeouts may begin again when a quorum is back.
-        let base_ms = member.peer().lease_base_ms().min(member.ticked_base_ms);
-        let lacked_quorum = timeout_checker.note_lease(now.mono_ms, base_ms);
+        let base_ms = member.peer().lease_base_ms();
+        let lacked_quorum = timeout_checker.note_lease(now.mono_ms, base_ms, member.ticked_base_ms);
         for (session, timeout_ms) in member.live_sessions() {
             if lacked_quorum {
                 let timeout_ms = self.max_timeout_ms.max(timeout_ms as u64);
