@@ -40,6 +40,7 @@ fn env_number(variable: &str) -> Option<u64> {
 
 fn run_seeds(from: u64, count: u64, faults: Option<ClusterFaults>) -> ClusterReport {
     let (next, sum) = (AtomicU64::new(from), Mutex::new(ClusterReport::default()));
+    let failed = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, Into::into) {
             scope.spawn(|| {
@@ -48,15 +49,19 @@ fn run_seeds(from: u64, count: u64, faults: Option<ClusterFaults>) -> ClusterRep
                     if seed >= from + count {
                         return;
                     }
-                    let run = std::panic::catch_unwind(|| Cluster::new(seed, faults).run(STEPS));
-                    let report = run.unwrap_or_else(|_| {
-                        panic!("seed {seed} fails: oxkeeper-sim --from {seed} --seeds 1 shrinks it")
-                    });
-                    *sum.lock().expect("no holder panics") += report;
+                    match std::panic::catch_unwind(|| Cluster::new(seed, faults).run(STEPS)) {
+                        Ok(report) => *sum.lock().expect("no holder panics") += report,
+                        Err(_) => failed.lock().expect("no holder panics").push(seed),
+                    }
                 }
             });
         }
     });
+    let failed = failed.into_inner().expect("no holder panics");
+    assert!(
+        failed.is_empty(),
+        "seeds {failed:?} fail; shrink with oxkeeper-sim --from SEED --seeds 1"
+    );
     let sum = sum.into_inner().expect("no holder panics");
     println!("seeds {from}..{}", from + count);
     sum.rows().iter().for_each(|(name, number)| println!("{name}: {number}"));

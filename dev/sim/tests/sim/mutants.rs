@@ -1,20 +1,21 @@
-//! Known bugs, put back one at a time: the simulator has to find each. What it does not find is a
-//! hole in it.
+//! Enables each mutant (a known bug) in turn, and checks that the simulator detects it. Mutants
+//! exist only with debug assertions.
 //!
-//! `-- --include-ignored` looks for each in one range of seeds. `OXKEEPER_CASES=all` does it in
-//! several and tells the median of how many seeds it took; `OXKEEPER_MUTANT` names the only one to
-//! be looked for. Mutants are there only with debug assertions.
+//! `-- --include-ignored` searches one range of seeds. `OXKEEPER_SOAK=1` searches several, and
+//! prints the median number of seeds needed. `OXKEEPER_MUTANT` selects one mutant.
 //!
-//! The search in one range first tries the seed that `mutant_seeds.txt` has for the bug. A seed
-//! that no longer finds it only costs time, and `OXKEEPER_BLESS=1` writes the file anew.
+//! The search in one range first tries the seed in `mutant_seeds.txt`. An outdated seed only costs
+//! time, and `OXKEEPER_BLESS=1` regenerates the file.
 
 #![cfg(debug_assertions)]
 
 use oxkeeper_proto::{Mutant, mutant};
 use oxkeeper_sim::{Cluster, ClusterFaults, FaultKind, Scenario};
+use oxkeeper_testkit::is_soak;
+use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, Once};
 
 const STEPS: usize = 4_000;
 /// A bug that hides for longer is as good as not found.
@@ -25,20 +26,16 @@ const RANGES: [u64; 5] = [1, 100_000, 200_000, 300_000, 400_000];
 const HINTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/mutant_seeds.txt");
 
 /// Returns the seed of CI's range that is expected to find a bug.
-fn hint(bug: Mutant) -> Option<u64> {
-    let (hints, name) = (std::fs::read_to_string(HINTS).expect(HINTS), format!("{bug:?} "));
+fn hint(mutant: Mutant) -> Option<u64> {
+    let (hints, name) = (std::fs::read_to_string(HINTS).expect(HINTS), format!("{mutant:?} "));
     let seed = hints.lines().find_map(|line| line.strip_prefix(&name))?.parse().expect(HINTS);
     (RANGES[0]..RANGES[0] + MAX_SEEDS).contains(&seed).then_some(seed)
 }
 
-fn is_all() -> bool {
-    std::env::var("OXKEEPER_CASES").is_ok_and(|cases| cases == "all")
-}
-
-/// Faults that bring a bug out, where it would hide for long among all others.
-fn faults(bug: Mutant) -> Option<ClusterFaults> {
+/// Returns the fault rates for a mutant that random faults would take too long to expose.
+fn fault_profile(mutant: Mutant) -> Option<ClusterFaults> {
     let mut faults = ClusterFaults::default();
-    let rates: &[(FaultKind, u64)] = match bug {
+    let rates: &[(FaultKind, u64)] = match mutant {
         Mutant::OwnerForgotten => {
             &[(FaultKind::StuckRequests, 100), (FaultKind::ConnectionReset, 2000)]
         }
@@ -52,122 +49,167 @@ fn faults(bug: Mutant) -> Option<ClusterFaults> {
         ],
         _ => return None,
     };
-    rates.iter().for_each(|(kind, steps)| faults.0[*kind as usize] = *steps);
+    for (kind, steps) in rates {
+        faults.0[*kind as usize] = *steps;
+    }
     Some(faults)
 }
 
-/// The simulator in which a bug is looked for.
-fn world(bug: Mutant, seed: u64) -> Cluster {
-    let kills_snapshot_senders = matches!(bug, Mutant::SnapKeptInMemory);
+/// Returns the ensemble in which to search for a mutant.
+fn cluster_for(mutant: Mutant, seed: u64) -> Cluster {
+    let kills_snapshot_senders = matches!(mutant, Mutant::SnapKeptInMemory);
     let reloads = matches!(
-        bug,
+        mutant,
         Mutant::ReloadedInFlight | Mutant::WatchesNotCarried | Mutant::LeaseBegunAnew
     );
     Cluster::from_scenario(Scenario {
-        faults: faults(bug),
+        faults: fault_profile(mutant),
         kills_snapshot_senders,
-        deletes_live_files: bug == Mutant::RepairNotSynced,
+        deletes_live_files: mutant == Mutant::RepairNotSynced,
         reloads,
         ..Scenario::new(seed)
     })
 }
 
-/// How many seeds from here on it takes, and what the last one violates. A seed that also fails
-/// without the bug proves nothing, and ends the search.
-fn hunt(bug: Mutant, from: u64) -> Option<(u64, String)> {
-    let hint = hint(bug).filter(|_| !is_all());
-    hint.into_iter().chain(from..from + MAX_SEEDS).find_map(|seed| {
-        let run = std::panic::catch_unwind(|| {
-            mutant::select(Some(bug));
-            world(bug, seed).run(STEPS)
-        });
-        mutant::select(None);
-        let panic = run.err()?;
-        let control = std::panic::catch_unwind(|| world(bug, seed).run(STEPS));
-        if control.is_err() {
-            println!("{bug:?}: seed {seed} fails without the bug, too");
-            return Some(None);
-        }
-        let text = panic
-            .downcast_ref::<String>()
-            .cloned()
-            .or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-        Some(Some((seed - from + 1, text.unwrap_or_default())))
-    })?
+/// Runs one seed, and returns the first line of its violation, if any.
+///
+/// Other tests share this process. Both the mutant and the suppression of panic messages therefore
+/// apply only to this thread, and only during the run.
+fn find_violation(mutant: Mutant, is_enabled: bool, seed: u64) -> Option<String> {
+    thread_local! {
+        static EXPECTS_PANIC: Cell<bool> = const { Cell::new(false) };
+    }
+    static INSTALL_HOOK: Once = Once::new();
+    INSTALL_HOOK.call_once(|| {
+        let default_hook = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| {
+            if !EXPECTS_PANIC.get() {
+                default_hook(panic);
+            }
+        }));
+    });
+
+    EXPECTS_PANIC.set(is_enabled);
+    mutant::select(is_enabled.then_some(mutant));
+    let result = std::panic::catch_unwind(|| cluster_for(mutant, seed).run(STEPS));
+    mutant::select(None);
+    EXPECTS_PANIC.set(false);
+
+    let panic = result.err()?;
+    let message = panic
+        .downcast_ref::<String>()
+        .map(String::as_str)
+        .or_else(|| panic.downcast_ref::<&str>().copied());
+    Some(message.and_then(|text| text.lines().next()).unwrap_or_default().to_owned())
+}
+
+/// Returns a seed of the range that detects the mutant, and its violation.
+fn search_range(mutant: Mutant, from: u64) -> Result<(u64, String), String> {
+    let hint = hint(mutant).filter(|_| !is_soak());
+    for seed in hint.into_iter().chain(from..from + MAX_SEEDS) {
+        let Some(violation) = find_violation(mutant, true, seed) else { continue };
+        return match find_violation(mutant, false, seed) {
+            Some(other) => Err(format!("seed {seed} also fails without the mutant: {other}")),
+            None => Ok((seed, violation)),
+        };
+    }
+    Err(format!("not detected in {MAX_SEEDS} seeds from {from}"))
+}
+
+/// Searches each range, and prints how many seeds that took. Returns the seed of CI's range.
+fn search(mutant: Mutant, invariant: &str) -> Result<u64, String> {
+    let ranges = if is_soak() { &RANGES[..] } else { &RANGES[..1] };
+    let mut detections = Vec::new();
+    for &from in ranges {
+        let (seed, violation) = search_range(mutant, from)?;
+        detections.push((seed - from + 1, violation));
+    }
+    let ci_seed = RANGES[0] + detections[0].0 - 1;
+    detections.sort();
+    let (median, violation) = &detections[detections.len() / 2];
+    let counts: Vec<_> = detections.iter().map(|(count, _)| count.to_string()).collect();
+    println!("{mutant:?} | {invariant} | {median} | {violation} ({})", counts.join(", "));
+    Ok(ci_seed)
 }
 
 #[test]
 #[ignore = "long: cargo xtask test runs it"]
 fn simulator_detects_every_mutant() {
     let only = std::env::var("OXKEEPER_MUTANT").ok();
-    let wanted: Vec<_> = Mutant::ALL
+    let selected: Vec<_> = Mutant::ALL
         .iter()
-        .filter(|(bug, _)| only.as_ref().is_none_or(|only| *only == format!("{bug:?}")))
+        .filter(|(mutant, _)| only.as_ref().is_none_or(|only| *only == format!("{mutant:?}")))
         .collect();
-    let ranges = if is_all() { &RANGES[..] } else { &RANGES[..1] };
-    // Each violation that is found is a panic.
-    let default_hook = std::panic::take_hook();
-    std::panic::set_hook(Box::new(|_| {}));
-    let (next, lines) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
-    let hints = Mutex::new(BTreeSet::new());
+    assert!(!selected.is_empty(), "unknown mutant {only:?}");
+
+    let next = AtomicUsize::new(0);
+    let results = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, Into::into) {
             scope.spawn(|| {
-                while let Some((bug, row)) = wanted.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let mut found: Vec<_> = ranges.iter().map(|from| hunt(*bug, *from)).collect();
-                    if let Some((seeds, _)) = &found[0] {
-                        let line = format!("{bug:?} {}\n", RANGES[0] + seeds - 1);
-                        hints.lock().expect("no holder panics").insert(line);
-                    }
-                    found.sort_by_key(|found| found.as_ref().map_or(u64::MAX, |(seeds, _)| *seeds));
-                    let is_found = found.iter().all(Option::is_some);
-                    let line = match &found[found.len() / 2] {
-                        Some((seeds, violation)) => format!(
-                            "{bug:?} | {row} | {seeds} | {}",
-                            violation.lines().next().unwrap_or_default()
-                        ),
-                        None => format!("{bug:?} | {row} | not in {MAX_SEEDS} seeds"),
-                    };
-                    let each: Vec<_> = found
-                        .iter()
-                        .map(|found| {
-                            found.as_ref().map_or("-".to_owned(), |(seeds, _)| seeds.to_string())
-                        })
-                        .collect();
-                    println!("{line} ({})", each.join(", "));
-                    lines.lock().expect("no holder panics").push((is_found, line));
+                while let Some((mutant, invariant)) =
+                    selected.get(next.fetch_add(1, Ordering::Relaxed))
+                {
+                    let result = search(*mutant, invariant);
+                    results.lock().expect("no holder panics").push((mutant, result));
                 }
             });
         }
     });
-    std::panic::set_hook(default_hook);
-    if std::env::var_os("OXKEEPER_BLESS").is_some() && only.is_none() {
-        let hints = String::from_iter(hints.into_inner().expect("no holder panics"));
-        std::fs::write(HINTS, hints).expect(HINTS);
+
+    let mut hints = BTreeSet::new();
+    let mut failures = BTreeSet::new();
+    for (mutant, result) in results.into_inner().expect("no holder panics") {
+        match result {
+            Ok(seed) => hints.insert(format!("{mutant:?} {seed}\n")),
+            Err(reason) => failures.insert(format!("{mutant:?}: {reason}")),
+        };
     }
-    let missed: Vec<_> = lines
-        .into_inner()
-        .expect("no holder panics")
-        .into_iter()
-        .filter(|(is_found, _)| !is_found)
-        .collect();
-    assert!(missed.is_empty() && !wanted.is_empty(), "not found: {missed:#?}");
+    if std::env::var_os("OXKEEPER_BLESS").is_some() && only.is_none() {
+        std::fs::write(HINTS, String::from_iter(hints)).expect(HINTS);
+    }
+    assert!(failures.is_empty(), "{failures:#?}");
 }
 
-/// Without a bug the same faults violate nothing. `OXKEEPER_CASES=all` tries ten times the seeds.
-#[test]
-#[ignore = "long: cargo xtask test runs it"]
-fn fault_profiles_pass_without_their_mutants() {
-    let seeds = if is_all() { 400 } else { 40 };
-    for bug in [
-        Mutant::OwnerForgotten,
-        Mutant::GapVotes,
-        Mutant::SnapKeptInMemory,
-        Mutant::KeptOverSnapshot,
-        Mutant::StaleReportCounts,
-    ] {
-        for seed in RANGES[0]..RANGES[0] + seeds {
-            world(bug, seed).run(STEPS);
-        }
+/// Each fault profile must pass without its mutant.
+mod fault_profiles {
+    use super::{Mutant, find_violation, is_soak};
+
+    fn assert_profile_passes(mutant: Mutant) {
+        let seeds = if is_soak() { 400 } else { 40 };
+        let failures: Vec<_> = (1..=seeds)
+            .filter_map(|seed| Some((seed, find_violation(mutant, false, seed)?)))
+            .collect();
+        assert!(failures.is_empty(), "failed seeds: {failures:#?}");
+    }
+
+    #[test]
+    #[ignore = "long: cargo xtask test runs it"]
+    fn invariants_hold_under_frequent_client_failovers() {
+        assert_profile_passes(Mutant::OwnerForgotten);
+    }
+
+    #[test]
+    #[ignore = "long: cargo xtask test runs it"]
+    fn invariants_hold_under_file_loss_kills_and_partitions() {
+        assert_profile_passes(Mutant::GapVotes);
+    }
+
+    #[test]
+    #[ignore = "long: cargo xtask test runs it"]
+    fn invariants_hold_under_file_loss_and_killed_snapshot_senders() {
+        assert_profile_passes(Mutant::SnapKeptInMemory);
+    }
+
+    #[test]
+    #[ignore = "long: cargo xtask test runs it"]
+    fn invariants_hold_under_frequent_connection_resets() {
+        assert_profile_passes(Mutant::KeptOverSnapshot);
+    }
+
+    #[test]
+    #[ignore = "long: cargo xtask test runs it"]
+    fn invariants_hold_under_partitions_and_slow_disks() {
+        assert_profile_passes(Mutant::StaleReportCounts);
     }
 }
