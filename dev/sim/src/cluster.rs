@@ -27,7 +27,7 @@ pub use self::scaling::Scaling;
 use self::clients::Socket;
 use self::data_loss::DataLoss;
 use self::disconnects::{DisconnectReason, LeaderContact};
-use self::latency::{InTransit, Physics};
+use self::latency::{InTransit, Latency};
 use self::reloads::Reload;
 use self::stuck_requests::StuckRequests;
 use crate::client::{Client, ClientEvent, ConnectionState};
@@ -279,7 +279,7 @@ pub struct Cluster {
     heartbeats: BTreeMap<(usize, usize), InTransit<LeaseMessage>>,
     /// The election connections carry no heartbeats, although the links work.
     are_heartbeats_lost: bool,
-    latency: Physics,
+    latency: Latency,
     lease_checker: LeaseChecker,
     /// The roles in which each numbered write was sent to a leader, by session and record.
     forwarded: BTreeMap<(i64, Bytes), Vec<u64>>,

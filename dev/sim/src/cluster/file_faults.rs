@@ -22,11 +22,11 @@ pub(super) enum FileFault {
     /// The files are those of the server with the same number in another ensemble.
     Foreign,
     /// The files are those of another member.
-    Borrowed,
+    FromOtherMember,
     /// The logs are removed.
     WithoutLogs,
     /// Logs and snapshots are removed while the member runs.
-    Vanished,
+    DeletedWhileRunning,
 }
 
 const FILE_FAULTS: [FileFault; 7] = [
@@ -34,9 +34,9 @@ const FILE_FAULTS: [FileFault; 7] = [
     FileFault::Older,
     FileFault::OlderHistory,
     FileFault::Foreign,
-    FileFault::Borrowed,
+    FileFault::FromOtherMember,
     FileFault::WithoutLogs,
-    FileFault::Vanished,
+    FileFault::DeletedWhileRunning,
 ];
 
 pub(super) fn is_log_or_snapshot(name: &str) -> bool {
@@ -148,7 +148,7 @@ impl Cluster {
     ) -> bool {
         let disk = self.hosts[host].disk.clone();
         trace!("{host}: its files are changed: {fault:?}");
-        if fault == FileFault::Vanished {
+        if fault == FileFault::DeletedWhileRunning {
             self.delete_live_files(host, random);
             return false;
         }
@@ -157,10 +157,12 @@ impl Cluster {
                 self.hosts[host].archive.as_ref().map(read_files)
             }
             FileFault::Foreign => Some(foreign_files(host, random)),
-            FileFault::Borrowed => {
+            FileFault::FromOtherMember => {
                 Some(read_files(&self.hosts[(host + 1) % self.hosts.len()].disk))
             }
-            FileFault::Emptied | FileFault::WithoutLogs | FileFault::Vanished => Some(Vec::new()),
+            FileFault::Emptied | FileFault::WithoutLogs | FileFault::DeletedWhileRunning => {
+                Some(Vec::new())
+            }
         };
         let Some(source) = source else { return false };
         let is_ready = match fault {
@@ -179,7 +181,7 @@ impl Cluster {
             FileFault::OlderHistory | FileFault::WithoutLogs => self.is_log_committed(host),
             // A new server has forgotten its promises. Where nobody else in a quorum knows the
             // epoch, the one that does cannot join.
-            FileFault::Emptied | FileFault::Borrowed => self.all_others_promised(host),
+            FileFault::Emptied | FileFault::FromOtherMember => self.all_others_promised(host),
             _ => true,
         };
         if !is_ready {

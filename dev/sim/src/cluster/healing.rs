@@ -78,7 +78,7 @@ impl Cluster {
         }
         (self.pending_reconfig, self.isolates_next_leader, self.oracle_permits) =
             (None, false, true);
-        self.latency = Physics::default();
+        self.latency = Latency::default();
         self.partitions.clear();
         for (path, message) in std::mem::take(&mut self.held_back) {
             self.election.entry(path).or_default().send(self.now.mono_ms, self.latency, message);

@@ -2,7 +2,7 @@
 //! connections and expensive requests. [`crate::lease_checker`] checks the resulting session
 //! expiries.
 
-use super::latency::Physics;
+use super::latency::Latency;
 use super::quiet_phase::{Aborted, INTERVAL_MS};
 use super::*;
 use oxkeeper_zab::lease;
@@ -18,7 +18,7 @@ pub(super) const MIN_KEPT_TIMEOUT_MS: u64 = 4000;
 
 /// A client with its connection.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Holder {
+pub(super) struct IdleClient {
     pub index: usize,
     pub host: usize,
     pub session: i64,
@@ -30,7 +30,7 @@ impl Cluster {
     pub(super) fn connect_idle_clients(
         &mut self,
         random: &mut Random,
-    ) -> Result<Vec<Holder>, Aborted> {
+    ) -> Result<Vec<IdleClient>, Aborted> {
         let members: Vec<usize> =
             self.oracle.config().members.keys().map(|sid| sid.0 as usize - 1).collect();
         let first = random.below(members.len() as u64) as usize;
@@ -51,7 +51,7 @@ impl Cluster {
             let is_global =
                 self.hosts[host].member.as_ref()?.tree().session_timeout_ms(session).is_some();
             let is_holding = is_global && matches!(client.connection, ConnectionState::Up { .. });
-            is_holding.then(|| Holder {
+            is_holding.then(|| IdleClient {
                 index,
                 host,
                 session: session.0,
@@ -61,7 +61,7 @@ impl Cluster {
         Ok(self.clients.iter().enumerate().filter_map(idle_client).collect())
     }
 
-    pub(super) fn is_still_connected(&self, idle_client: &Holder) -> bool {
+    pub(super) fn is_still_connected(&self, idle_client: &IdleClient) -> bool {
         matches!(self.clients[idle_client.index].connection, ConnectionState::Up { .. })
     }
 
@@ -129,7 +129,7 @@ impl Cluster {
         self.run_fairly_for(DISCONNECT_BOUND_MS + 4 * self.latency.delay_ms, INTERVAL_MS)?;
         // After silence, clients stay for as long as they can still fail over.
         let is_released = |host: usize| is_reset && !had_links[host];
-        let (lost, stay): (Vec<Holder>, Vec<Holder>) =
+        let (lost, stay): (Vec<IdleClient>, Vec<IdleClient>) =
             idle_clients.into_iter().partition(|idle_client| minority.contains(&idle_client.host));
         for idle_client in lost.iter().filter(|idle_client| is_released(idle_client.host)) {
             assert!(
@@ -192,13 +192,13 @@ impl Cluster {
         let kind = random.below(3);
         match kind {
             0 => {
-                self.latency = Physics {
+                self.latency = Latency {
                     delay_ms: random.below(201),
                     bytes_per_ms: 1 + (KILOBYTES << 10) / write_ms,
-                    kilobyte_ms: 0,
+                    apply_ms_per_kib: 0,
                 }
             }
-            1 => self.latency.kilobyte_ms = write_ms / KILOBYTES,
+            1 => self.latency.apply_ms_per_kib = write_ms / KILOBYTES,
             _ => self.are_heartbeats_lost = true,
         }
         trace!("burden: {:?}, {idle_clients:?}", self.latency);
@@ -207,7 +207,7 @@ impl Cluster {
         self.run_fairly_for(3 * write_ms + 2000, 2 * INTERVAL_MS)?;
         self.assert_same_leaders(&before, "one heavy write");
         // A member that is busy answers none of its own clients, who may give up.
-        let must_stay_connected = |idle_client: &&Holder| {
+        let must_stay_connected = |idle_client: &&IdleClient| {
             idle_client.timeout_ms >= MIN_KEPT_TIMEOUT_MS
                 && (kind != 1 || write_ms < idle_client.timeout_ms / 4)
         };

@@ -18,7 +18,7 @@ enum InitialState {
     /// All have the logs and snapshots of a backup, on new machines.
     Restored,
     /// All have those of a backup beside their old epoch files, and the file `initialize`.
-    RestoredOnOld,
+    RestoredWithOldEpochs,
 }
 
 /// What is left of an earlier ensemble.
@@ -83,7 +83,7 @@ impl Cluster {
         } else {
             InitialState::Grown
         };
-        let initial_state = [first, InitialState::Restored, InitialState::RestoredOnOld]
+        let initial_state = [first, InitialState::Restored, InitialState::RestoredWithOldEpochs]
             [self.random.below(3) as usize];
         let earlier = PreviousEnsemble::new(self.random.bits());
         trace!("begins: {initial_state:?}, {} transactions", earlier.committed.len());
@@ -93,7 +93,7 @@ impl Cluster {
             match initial_state {
                 InitialState::Grown if at > 0 => continue,
                 InitialState::Grown | InitialState::Restored => {}
-                InitialState::RestoredOnOld => {
+                InitialState::RestoredWithOldEpochs => {
                     let later = &earlier.later[at % earlier.later.len()];
                     put_files(&host.disk, later, |name| EPOCH_FILES.contains(&name));
                     host.disk.put(&layout::initialize_file(&host.disk), b"");
@@ -104,6 +104,6 @@ impl Cluster {
         }
         self.oracle.set_initial_history(earlier.committed, earlier.origin);
         self.is_growing = initial_state == InitialState::Grown;
-        self.is_restored = initial_state == InitialState::RestoredOnOld;
+        self.is_restored = initial_state == InitialState::RestoredWithOldEpochs;
     }
 }

@@ -8,16 +8,16 @@ const SEGMENT_BYTES: usize = 1460;
 
 /// The same for all links and members.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Physics {
+pub(super) struct Latency {
     /// Half a round trip.
     pub delay_ms: u64,
     /// 0 for no limit.
     pub bytes_per_ms: u64,
     /// For how long a member is busy with a transaction of a kilobyte. Shorter ones cost nothing.
-    pub kilobyte_ms: u64,
+    pub apply_ms_per_kib: u64,
 }
 
-impl Physics {
+impl Latency {
     /// Draws what holds while faults occur: in one run of four, everything takes a little time.
     pub fn draw(seed: u64) -> Self {
         let mut random = Random::new(seed ^ 0x0f15_1c50);
@@ -25,7 +25,7 @@ impl Physics {
             true => Self {
                 delay_ms: random.below(20),
                 bytes_per_ms: 100 + random.below(2000),
-                kilobyte_ms: random.below(20),
+                apply_ms_per_kib: random.below(20),
             },
             false => Self::default(),
         }
@@ -47,7 +47,7 @@ impl<T> Default for InTransit<T> {
 
 impl<T> InTransit<T> {
     /// Sends a message whose length does not matter.
-    pub fn send(&mut self, now_ms: u64, latency: Physics, message: T) {
+    pub fn send(&mut self, now_ms: u64, latency: Latency, message: T) {
         self.queue.push_back((now_ms + latency.delay_ms, message));
     }
 
@@ -85,7 +85,7 @@ impl<T> InTransit<T> {
 
 impl InTransit<Vec<u8>> {
     /// Sends bytes behind those that wait.
-    pub fn send_bytes(&mut self, now_ms: u64, latency: Physics, bytes: Vec<u8>) {
+    pub fn send_bytes(&mut self, now_ms: u64, latency: Latency, bytes: Vec<u8>) {
         if latency.bytes_per_ms == 0 {
             return self.send(now_ms, latency, bytes);
         }
@@ -100,7 +100,7 @@ impl Cluster {
     /// Keeps a member busy with a transaction that it applies. It does nothing else meanwhile, but
     /// for its heartbeats.
     pub(super) fn charge_apply_time(&mut self, host: usize, bytes: usize) {
-        self.keep_busy(host, self.latency.kilobyte_ms * (bytes as u64 >> 10));
+        self.keep_busy(host, self.latency.apply_ms_per_kib * (bytes as u64 >> 10));
     }
 
     /// Keeps a member busy for a time, unless its whole process is paused.

@@ -30,17 +30,17 @@ enum Experiment {
     /// One member is paused for a moment.
     Pause,
     /// All members stand still at once, as virtual machines of one host.
-    Standstill,
+    PauseAll,
     /// The leader and one follower do not hear each other, in one or both directions.
     BadLink,
     /// Nobody hears the leader, which still receives everything or nothing.
     SilentLeader,
     /// The leader transfers leadership under load, and continues or ends.
-    HandOver,
+    Transfer,
     /// A minority is partitioned, with clients that hold sessions.
     Partition,
     /// One write takes seconds.
-    Burden,
+    HeavyWrite,
     /// The network is silent for a few seconds.
     Outage,
     /// Whoever leads is paused again and again, and the last leader dies.
@@ -48,7 +48,7 @@ enum Experiment {
     /// The leader's quorum port is blocked.
     BlockedPort,
     /// Leadership transfers follow each other, and one follower cannot take over.
-    Transfers,
+    RepeatedTransfers,
 }
 
 /// A disk that was to fail later has done so now, which ends the quiet phase.
@@ -57,17 +57,17 @@ pub(super) struct Aborted;
 impl Experiment {
     const ALL: [Self; 12] = [
         Self::Pause,
-        Self::Standstill,
+        Self::PauseAll,
         Self::BadLink,
         Self::SilentLeader,
-        Self::HandOver,
+        Self::Transfer,
         Self::Partition,
         Self::Partition,
-        Self::Burden,
+        Self::HeavyWrite,
         Self::Outage,
         Self::RecurringPauses,
         Self::BlockedPort,
-        Self::Transfers,
+        Self::RepeatedTransfers,
     ];
 }
 
@@ -130,7 +130,7 @@ impl Cluster {
                 self.run_fairly_for(2 * FAILOVER_BOUND_MS, INTERVAL_MS)?;
                 self.assert_same_leaders(&before, "a short pause");
             }
-            Experiment::Standstill => {
+            Experiment::PauseAll => {
                 let config = self.oracle.config();
                 // Observers are heard only twice in a tick.
                 let unheard_ms = if config.members.keys().all(|sid| config.is_voter(*sid)) {
@@ -168,13 +168,13 @@ impl Cluster {
                 self.run_fairly_for(FAILOVER_BOUND_MS, INTERVAL_MS)?;
                 self.assert_successor(Some(leader), "the leader is silent");
             }
-            Experiment::HandOver => self.check_transfer(leader, random)?,
+            Experiment::Transfer => self.check_transfer(leader, random)?,
             Experiment::Partition => self.check_partition(leader, random)?,
-            Experiment::Burden => self.check_heavy_write(random)?,
+            Experiment::HeavyWrite => self.check_heavy_write(random)?,
             Experiment::Outage => self.check_outage(leader, random)?,
             Experiment::RecurringPauses => self.check_recurring_pauses(leader, random)?,
             Experiment::BlockedPort => self.check_blocked_port(leader, random)?,
-            Experiment::Transfers => self.check_repeated_transfers(leader, random)?,
+            Experiment::RepeatedTransfers => self.check_repeated_transfers(leader, random)?,
         }
         Ok(())
     }

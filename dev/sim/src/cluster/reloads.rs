@@ -4,7 +4,7 @@
 //! All decisions come from a random stream of their own, so a run without reloads is the same as if
 //! this module were not there.
 
-use super::idle_clients::{Holder, MIN_KEPT_TIMEOUT_MS};
+use super::idle_clients::{IdleClient, MIN_KEPT_TIMEOUT_MS};
 use super::quiet_phase::{Aborted, INTERVAL_MS};
 use super::*;
 use oxkeeper_proto::SessionId;
@@ -248,8 +248,8 @@ impl Cluster {
             self.load_for(QUIET_BOUND_MS / 2, random, &mut Vec::new())?;
             idle_clients.retain(|idle_client| self.is_still_connected(idle_client));
             let is_watched =
-                |idle_client: &&Holder| idle_client.host == host && self.must_stay(idle_client);
-            let mut watched: Vec<Holder> =
+                |idle_client: &&IdleClient| idle_client.host == host && self.must_stay(idle_client);
+            let mut watched: Vec<IdleClient> =
                 idle_clients.iter().filter(is_watched).copied().collect();
             self.reload_under_load(host, random, &mut watched)?;
             self.report.reloads.undisturbed_clients += watched.len();
@@ -266,7 +266,7 @@ impl Cluster {
     /// Returns whether a client must not notice the reload of its member. A snapshot ends
     /// connections (`only-forward`), and so does read-only mode. In a mixed run, the next process
     /// or leader may lack the flags that a client has read.
-    fn must_stay(&self, idle_client: &Holder) -> bool {
+    fn must_stay(&self, idle_client: &IdleClient) -> bool {
         let options = &self.options;
         idle_client.timeout_ms >= MIN_KEPT_TIMEOUT_MS
             && !crate::client::clickhouse::is_mixed_run(self.scenario.seed)
@@ -278,7 +278,7 @@ impl Cluster {
         &mut self,
         host: usize,
         random: &mut Random,
-        watched: &mut Vec<Holder>,
+        watched: &mut Vec<IdleClient>,
     ) -> Result<(), Aborted> {
         // A leader may be elected again, and is then reloaded as it is.
         let serves = |cluster: &mut Self| {
@@ -302,7 +302,7 @@ impl Cluster {
     /// clients. [`crate::lease_checker`] checks the expiries.
     fn check_reload_in_partition(
         &mut self,
-        idle_clients: &[Holder],
+        idle_clients: &[IdleClient],
         random: &mut Random,
     ) -> Result<(), Aborted> {
         let Some(idle_client) =
@@ -343,7 +343,7 @@ impl Cluster {
         &mut self,
         what: &str,
         random: &mut Random,
-        watched: &mut Vec<Holder>,
+        watched: &mut Vec<IdleClient>,
         mut is_done: impl FnMut(&mut Self) -> bool,
     ) -> Result<(), Aborted> {
         let limit_ms = self.now.mono_ms + self.sync_limit_ms() + 3 * QUIET_BOUND_MS;
@@ -365,7 +365,7 @@ impl Cluster {
         &mut self,
         ms: u64,
         random: &mut Random,
-        watched: &mut Vec<Holder>,
+        watched: &mut Vec<IdleClient>,
     ) -> Result<(), Aborted> {
         for _ in 0..ms.div_ceil(INTERVAL_MS) {
             for client in self

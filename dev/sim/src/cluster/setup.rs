@@ -89,7 +89,7 @@ impl Cluster {
         options.slices = server_parts::draw_slices(scenario.seed);
         let mut lease_checker = LeaseChecker::default();
         lease_checker.is_disabled = options.silence_ms == 0 || has_oracle;
-        let latency = Physics::draw(scenario.seed);
+        let latency = Latency::draw(scenario.seed);
         // Truncations are rare, so in some runs the power fails after the first one of each member.
         let cuts_power_after_truncation =
             faults.mean_interval(FaultKind::PowerCutAtPoint) > 0 && random.one_in(2);
