@@ -920,7 +920,7 @@ mod tests {
 
     /// By default ZooKeeper purges nothing, so the source keeps what the target has deleted.
     #[test]
-    fn what_is_not_retained_is_not_shipped_again() {
+    fn files_beyond_the_retain_count_are_not_copied_again() {
         let directory = tempfile::tempdir().unwrap();
         let (source, target) = (directory.path().join("source"), directory.path().join("target"));
         write_history(&source, (1..=5).map(|n| n * 0x10));
@@ -942,7 +942,7 @@ mod tests {
     }
 
     #[test]
-    fn older_snapshots_take_the_place_of_those_that_are_not_whole() {
+    fn older_snapshots_are_copied_instead_of_corrupt_ones() {
         let directory = tempfile::tempdir().unwrap();
         let (source, target) = (directory.path().join("source"), directory.path().join("target"));
         write_history(&source, (1..=5).map(|n| n * 0x10));

@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_bin_doubles_a_small_table() {
+    fn a_full_bucket_doubles_a_small_hash_table() {
         // All keys are in bin 0 of 16. The ninth one doubles the table.
         let keys: Vec<i64> = (0..9).map(|n| n * 16).collect();
         let listed = longs(keys.clone(), |key| *key);

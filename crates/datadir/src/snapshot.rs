@@ -354,7 +354,7 @@ mod tests {
     /// Java updates the last zxid before the digest, so a healthy snapshot may have the digest from
     /// before its last transaction.
     #[test]
-    fn only_the_digest_of_the_last_transaction_convicts() {
+    fn only_a_digest_mismatch_at_the_last_zxid_fails_verification() {
         let wrong = |zxid| SnapshotDigest {
             zxid: Zxid(zxid),
             version: oxkeeper_proto::txn::DIGEST_VERSION,

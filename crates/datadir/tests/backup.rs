@@ -325,7 +325,7 @@ fn assert_in_gap(backup: &Path, time_ms: i64, nearest: [Zxid; 2]) {
 }
 
 #[test]
-fn a_time_is_refused_wherever_its_log_is_missing() {
+fn point_in_time_restore_is_refused_if_the_log_is_missing() {
     let end = Zxid::new(1, 10);
     for (lost, time_ms, nearest) in [
         (&["log.1"][..], 5_500, [Zxid(0), Zxid(10)]),
@@ -355,7 +355,7 @@ fn a_time_is_refused_wherever_its_log_is_missing() {
 }
 
 #[test]
-fn a_time_is_found_despite_a_wrong_clock() {
+fn point_in_time_restore_tolerates_a_clock_jump() {
     let scratch = tempfile::tempdir().unwrap();
     let data = Directories::one(scratch.path().join("data"));
     let mut server = Server::start(&data, 0);
@@ -385,7 +385,7 @@ fn a_time_is_found_despite_a_wrong_clock() {
 }
 
 #[test]
-fn the_time_before_the_first_transaction_is_that_of_the_snapshot() {
+fn a_time_before_the_first_transaction_restores_the_snapshot() {
     let scratch = tempfile::tempdir().unwrap();
     let data = Directories::one(scratch.path().join("data"));
     let mut server = Server::start(&data, 0);
@@ -449,7 +449,7 @@ fn a_backup_notices_the_log_directory_of_a_new_server() {
 }
 
 #[test]
-fn a_log_disk_that_goes_away_ends_a_backup_and_a_restore_from_it() {
+fn a_missing_log_disk_fails_backup_and_restore() {
     let scratch = tempfile::tempdir().unwrap();
     let (data, backup) = (separate(scratch.path()), scratch.path().join("backup"));
     Server::start(&data, 0).create(5);
@@ -469,7 +469,7 @@ fn a_log_disk_that_goes_away_ends_a_backup_and_a_restore_from_it() {
 }
 
 #[test]
-fn a_restore_that_leaves_out_the_log_directory_is_refused_by_the_tool_or_the_start() {
+fn a_restore_without_the_log_directory_fails_in_the_tool_or_at_startup() {
     let scratch = tempfile::tempdir().unwrap();
     let (data, backup) = (separate(scratch.path()), scratch.path().join("backup"));
     Server::start(&data, 0).create(40);

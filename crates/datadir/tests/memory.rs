@@ -74,7 +74,7 @@ fn write_history(directory: &Path) {
 }
 
 #[test]
-fn no_tool_holds_a_whole_log() {
+fn tools_read_a_large_log_in_bounded_memory() {
     let scratch = tempfile::tempdir().unwrap();
     let source = Directories::one(scratch.path().join("data"));
     write_history(&source.logs());

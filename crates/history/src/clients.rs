@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_is_named_only_while_it_was_connected() {
+    fn a_change_is_attributed_to_a_client_only_while_it_was_connected() {
         let client = |port, identities: &[&str]| Client {
             address: ([10, 0, 0, 7], port).into(),
             identities: identities.iter().map(|&identity| identity.to_owned()).collect(),

@@ -56,7 +56,7 @@ mod tests {
     use Line::*;
 
     #[test]
-    fn changed_lines_come_with_their_neighbours() {
+    fn a_diff_shows_changed_lines_with_context() {
         let lines = difference(b"a\n1\n2\n3\n4\n5\n6\n7\nz", b"b\n1\n2\n3\n4\n5\n6\n7\nz\n");
         let first = [Removed("a\n"), Added("b\n"), Same("1\n"), Same("2\n"), Same("3\n"), Skipped];
         let second = [Same("5\n"), Same("6\n"), Same("7\n"), Removed("z"), Added("z\n")];

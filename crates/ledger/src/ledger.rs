@@ -532,7 +532,7 @@ mod tests {
 
     /// Otherwise the first transaction of that epoch would hide the hole.
     #[test]
-    fn no_later_epoch_is_logged_behind_a_log_that_was_removed() {
+    fn no_later_epoch_is_logged_after_a_log_was_deleted() {
         assert_refused_after_the_log_was_removed(DiskStep::AnnounceEpoch(2));
     }
 
@@ -556,7 +556,7 @@ mod tests {
     /// then gets an earlier history as a snapshot. After a power cut at any step the announced
     /// epochs must explain the records that are left.
     #[test]
-    fn an_earlier_history_that_takes_the_place_of_a_later_one_may_be_stopped_anywhere() {
+    fn installing_a_shorter_history_survives_a_crash_at_any_step() {
         let (mut old, mut new) = (0, 0);
         for (nth, seed) in (0..40).flat_map(|nth| (0..4).map(move |seed| (nth, seed))) {
             let sim = SimDisk::new();

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proposed_configuration_counts_with_its_transaction_or_its_epoch() {
+    fn a_proposed_configuration_applies_only_if_the_log_or_epoch_reached_its_version() {
         const EPOCH_5: u64 = 5 << 32;
         for (in_file, last, epoch, counts) in [
             (EPOCH_5 + 3, (5 << 32) + 3, 5, true),
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_tree_is_no_copy() {
+    fn an_empty_config_znode_yields_no_proposed_configuration() {
         let mut tree = Tree::new(TreeOptions::default());
         tree.show_config("", Zxid::ZERO, 0);
         assert_eq!(config_in(&tree), None);
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_from_another_ensemble_does_not_change_the_members() {
+    fn a_config_znode_from_another_ensemble_does_not_change_the_members() {
         let mut tree = tree(&config("production", 9), 9);
         let mut known = known(2, None);
         last_seen(ME, &mut known, &tree, 0);

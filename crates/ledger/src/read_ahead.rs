@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn all_records_come_in_order() {
+    fn read_ahead_returns_all_records_in_order() {
         for count in [0, 1, 5, 1000] {
             let log = log(count);
             assert_eq!(log.bytes() >= FROM_BYTES, count == 1000);
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_ends_the_reading() {
+    fn an_error_stops_the_read_ahead() {
         let mut taken = 0;
         let outcome = each_record(&log(1000), |zxid, _| {
             taken += 1;

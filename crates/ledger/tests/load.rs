@@ -68,7 +68,7 @@ fn a_large_snapshot_loads_as_a_small_one_does() {
 }
 
 #[test]
-fn damage_in_a_large_snapshot_ends_the_load() {
+fn corruption_in_a_large_snapshot_fails_the_load() {
     let (sim, _) = written();
     // The highest byte of some length, a path's or the data's, or text that is no name of this
     // parent.

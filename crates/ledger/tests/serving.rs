@@ -178,7 +178,7 @@ fn a_learner_with_clients_from_before_a_reload_gets_a_long_diff() {
 }
 
 #[test]
-fn a_recovery_stops_only_at_a_transaction_that_the_files_hold() {
+fn replay_stops_only_at_a_transaction_that_is_in_the_files() {
     let _turn = TURN.lock();
     let Leader { disk, store, .. } = Leader::behind(3, 6, 0);
     drop(store);
@@ -207,7 +207,7 @@ fn a_recovery_stops_only_at_a_transaction_that_the_files_hold() {
 }
 
 #[test]
-fn a_transaction_that_only_a_snapshot_has_may_be_another_one() {
+fn a_learner_whose_last_zxid_is_only_in_a_snapshot_gets_a_snapshot() {
     let _turn = TURN.lock();
     let leader = Leader::behind(3, 5, 10);
     for (peer_mark, expected) in
@@ -226,7 +226,7 @@ fn a_transaction_that_only_a_snapshot_has_may_be_another_one() {
 }
 
 #[test]
-fn what_is_sent_of_a_log_is_not_held() {
+fn a_long_diff_is_sent_in_bounded_memory() {
     let _turn = TURN.lock();
     let leader = Leader::new(900, 20_000);
     let before = MEMORY.current_usage();
@@ -238,7 +238,7 @@ fn what_is_sent_of_a_log_is_not_held() {
 }
 
 #[test]
-fn a_learner_gets_what_the_leader_has_whatever_became_of_its_files() {
+fn a_learner_is_synchronised_despite_missing_or_corrupt_leader_files() {
     let _turn = TURN.lock();
     let names = |leader: &Leader| {
         let disk: DiskRef = Arc::new(leader.disk.clone());
@@ -329,7 +329,7 @@ fn a_log_that_is_still_being_written_is_waited_for() {
 
 /// A body that ends as one, with a node whose parent is missing.
 #[test]
-fn a_snapshot_that_cannot_be_read_costs_the_link_and_not_the_member() {
+fn an_invalid_received_snapshot_is_refused_without_stopping_the_server() {
     let _turn = TURN.lock();
     let leader = Leader::new(40, 100);
     let options = LedgerOptions { tree: TreeOptions::default(), log: LogOptions::default() };
@@ -411,7 +411,7 @@ fn history(data: u8) -> (SimDisk, u64) {
 }
 
 #[test]
-fn a_snapshot_of_another_history_is_not_started_from() {
+fn startup_skips_a_snapshot_of_another_history() {
     let _turn = TURN.lock();
     let (ours, digest) = history(1);
     let (theirs, other) = history(2);
@@ -464,7 +464,7 @@ fn body(chunks: impl Iterator<Item = std::io::Result<Vec<u8>>>) -> Vec<u8> {
 }
 
 #[test]
-fn a_slow_stream_blocks_no_other_and_spills_beyond_its_bound() {
+fn a_slow_snapshot_stream_blocks_no_other_and_spills_to_disk() {
     let _turn = TURN.lock();
     let (leader, tree) = (Leader::new(0, 0), locked_tree());
     let begin = || {
@@ -514,7 +514,7 @@ fn delete_all(tree: &Arc<impl SharedTree>) {
 }
 
 #[test]
-fn a_stream_spills_while_its_learner_is_stalled() {
+fn a_snapshot_stream_spills_to_disk_while_its_learner_is_stalled() {
     let _turn = TURN.lock();
     let (leader, tree) = (Leader::new(0, 0), locked_tree());
     let expected = body(tree.with_tree_mut(SnapshotStream::buffered).chunks);
@@ -530,7 +530,7 @@ fn a_stream_spills_while_its_learner_is_stalled() {
 }
 
 #[test]
-fn a_stream_ends_with_its_learner_or_its_tree() {
+fn a_snapshot_stream_stops_when_dropped_or_when_the_tree_is_replaced() {
     let _turn = TURN.lock();
     let (leader, tree) = (Leader::new(0, 0), locked_tree());
     let begin = || {

@@ -34,7 +34,7 @@ pub use txn_log::{AppendError, LogOptions, SyncError, Synced, TxnLog};
 #[cfg(test)]
 mod tests {
     #[test]
-    fn no_layer_uses_a_later_one() {
+    fn modules_depend_only_on_lower_layers() {
         let layers = [
             "names",
             "disk",

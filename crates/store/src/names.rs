@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_read_as_java_reads_them() {
+    fn file_names_are_parsed_as_in_zookeeper() {
         let cases = [
             ("log.1", Some(1)),
             ("log.100000001", Some(0x1_0000_0001)),

@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn no_name_breaks_its_line_and_no_changed_byte_passes() {
+    fn entries_escape_special_characters_and_detect_corruption() {
         for fact in [
             Fact::Connected(client(&[])),
             Fact::Identified(client(&["x509:CN=a b,O=ü", "digest:\n00 %41\t\u{1b}[2J", "super:"])),
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn long_and_many_identities_are_cut() {
+    fn oversized_identity_lists_are_truncated() {
         let long = format!("a{}", "ü".repeat(5000));
         let (_, line) = line(Fact::Identified(client(&[long.as_str(); 100])));
         let expected = Fact::Identified(client(&[&long[..255]; Client::MAX_IDENTITIES]));
@@ -217,7 +217,7 @@ mod tests {
 
     /// Later versions must read these bytes.
     #[test]
-    fn the_first_format_is_read() {
+    fn session_log_format_1_is_parsed() {
         let line =
             b"232410fb 0100001234560000 1795405532000 identified 10.0.0.7:51000 digest:a%20b";
         let address = "10.0.0.7:51000".parse().unwrap();

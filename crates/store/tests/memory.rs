@@ -65,7 +65,7 @@ fn fill(disk: &DiskRef, directories: &Directories, closes: bool) {
 }
 
 #[test]
-fn a_long_log_is_never_held() {
+fn a_large_log_is_processed_in_bounded_memory() {
     let sim = SimDisk::new();
     let directory = tempfile::tempdir().unwrap();
     // The simulated disk is in memory itself: what a start writes anew after a crash would count

@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_decides_by_the_common_prefix() {
+    fn the_sync_plan_from_the_log_starts_at_the_common_prefix() {
         let log = [z(1, 3), z(1, 4), z(2, 1), z(2, 2), z(4, 1)];
         for (peer, plan) in [
             (z(1, 3), SyncPlan::Diff { after: z(1, 3) }),
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_decides_where_it_reaches() {
+    fn the_sync_plan_comes_from_memory_if_the_cache_reaches_the_learner() {
         let (mut history, mut outputs) = (History::new(z(1, 2), 3, 1000), VecDeque::new());
         for zxid in [z(1, 3), z(1, 4), z(2, 1), z(2, 2), z(4, 1), z(4, 2)] {
             history.append(zxid, Bytes::new(), &mut outputs);

@@ -618,7 +618,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn known_hosts_take_the_place_of_wildcards() {
+    fn known_hosts_replace_wildcard_addresses() {
         let parse = |line: &str| Config::parse(&format!("server.1={line}")).unwrap();
         for wildcard in ["0.0.0.0", "0", "00.0.0", "[::]", "[0::0]", "[::%1]", "[::ffff:0.0.0.0]"] {
             assert_eq!(
@@ -648,7 +648,7 @@ mod tests {
     /// Texts that were given to Java, and what it made of them; `Configs.java` beside them wrote
     /// the answers.
     #[test]
-    fn a_configuration_has_a_server_here_or_elsewhere() {
+    fn compare_address_detects_moved_and_absent_servers() {
         let parse = |text: &str| Config::parse(text).unwrap();
         let ours = parse("server.1=a:1:2\nserver.2=b:1:2");
         let behind_wildcard = parse("server.1=0.0.0.0:1:2\nserver.2=b:1:2");
@@ -666,7 +666,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_those_of_java() {
+    fn configurations_are_parsed_and_printed_as_in_zookeeper() {
         let given = include_str!("../tests/vectors/configs-in.txt");
         let answers = include_str!("../tests/vectors/configs.txt");
         let mut count = 0;
@@ -693,7 +693,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_versions_are_the_same_ensemble() {
+    fn configurations_with_the_same_version_are_equal() {
         let parse = |text: &str| Config::parse(text).unwrap();
         let one = parse("server.1=a:1:2\nversion=1");
         for (other, same) in [

@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_copy_counts_while_the_files_are_known_to_be_out_of_date() {
+    fn a_newer_membership_record_overrides_only_superseded_config_files() {
         let first = config(0, &[1, 2, 3]);
         let mut copy = ConfigCopy::new(first.clone());
         copy.propose(&config(0x10, &[3, 4, 5]));
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn real_hosts_outlast_wildcards_and_restarts() {
+    fn known_hosts_survive_wildcard_addresses_and_restarts() {
         let with = |host: &str, more: &str| {
             Config::parse(&format!("server.1=a:1:2\nserver.2={host}:1:2\n{more}")).unwrap()
         };
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_come_back_at_each_start_stay_known() {
+    fn config_files_that_are_reset_at_each_start_stay_superseded() {
         let first = config(0, &[1, 2]);
         let mut copy = ConfigCopy::new(first.clone());
         for version in 1..500 {
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_copy_is_refused() {
+    fn a_corrupt_membership_record_is_rejected() {
         let mut copy = ConfigCopy::new(config(1, &[1, 2]));
         copy.activate(&config(2, &[1]));
         copy.propose(&config(3, &[1, 2]));

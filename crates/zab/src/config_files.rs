@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn the_version_follows_the_last_dot() {
+    fn the_version_is_parsed_from_the_dynamic_file_name() {
         for (name, version) in [
             ("zoo.cfg.dynamic.1f", 0x1f),
             ("zoo.cfg.dynamic", 0),

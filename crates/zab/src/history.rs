@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cache_is_a_contiguous_suffix_and_the_base_comes_right_before_it() {
+    fn the_commit_cache_holds_the_latest_transactions_without_gaps() {
         for (entries, base, known) in [
             (0, 6, vec![7, 8]),
             (1, 5, vec![6, 7, 8]),
@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_settled_and_durable_counts_as_committed_on_disk() {
+    fn only_final_and_durable_commits_count_as_committed_on_disk() {
         let (mut history, mut outputs) = (History::new(Zxid::new(1, 2), 2, 1000), VecDeque::new());
         let payload = |counter: u32| Bytes::from(vec![counter as u8; 32]);
         let milestone =

@@ -445,7 +445,7 @@ mod tests {
 
     /// Begins near the last counter, since a test cannot make four thousand million proposals.
     #[test]
-    fn a_member_asks_for_a_new_epoch_at_the_last_counter() {
+    fn a_leader_forces_a_new_epoch_when_the_zxid_counter_is_exhausted() {
         let config =
             Config::majority([(Sid(1), Member::participant("localhost", 2888, 3888))].into());
         let last = Zxid::new(3, u32::MAX - 2);

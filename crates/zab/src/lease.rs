@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_deadlines_keep_their_distances_for_every_timeout() {
+    fn lease_deadlines_keep_their_safety_margins_for_every_session_timeout() {
         for timeout_ms in (12..50_000).step_by(7) {
             assert!(expiry_ms(timeout_ms) - close_ms(timeout_ms) >= timeout_ms / 3);
             assert!(expiry_ms(timeout_ms) - answer_ms(timeout_ms) >= timeout_ms * 2 / 3);
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lapse_is_read_once_although_the_lease_was_renewed() {
+    fn an_expired_lease_is_reported_once_even_after_renewal() {
         let lease = Lease::new(1000);
         lease.renew(6000, 5000);
         lease.renew(6100, 100);

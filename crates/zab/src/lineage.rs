@@ -147,7 +147,7 @@ mod tests {
 
     /// The leader was restored at (3,4), has continued in epochs 5 and 7, and has just restarted.
     #[test]
-    fn a_restored_history_admits_only_its_own_members() {
+    fn a_restored_leader_rejects_learners_that_missed_the_restore() {
         let point = Milestone::unmarked(z(3, 4));
         let (ours, other) = (|epoch| milestone(z(epoch, 1), 1), |epoch| milestone(z(epoch, 1), 2));
         let mut history = History::new(Zxid::ZERO, 0, 0);
@@ -181,7 +181,7 @@ mod tests {
     /// its life; the leader, established or not yet, is of life 1, and remembers (3,4) to (5,2) of
     /// a history that begins with epoch 2.
     #[test]
-    fn a_history_is_known_by_its_transactions() {
+    fn histories_are_compared_by_transaction_hashes() {
         let mut history = History::new(z(3, 4), 100, 10_000);
         let begins = Begins::new(vec![milestone(z(2, 1), 1), milestone(z(3, 1), 1)]);
         history.reset(&End { at: milestone(z(3, 4), 1), begins });

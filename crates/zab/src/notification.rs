@@ -252,7 +252,7 @@ mod tests {
     const JAVA_OPENING: &[u8] = include_bytes!("../tests/vectors/opening.bin");
 
     #[test]
-    fn javas_notification_is_read_and_written() {
+    fn a_zookeeper_notification_round_trips() {
         let read = Notification::decode(JAVA_NOTIFICATION).unwrap();
         let config = read.config.clone().unwrap().unwrap();
         assert_eq!(config.members.len(), 3);
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn every_length_and_version_is_read_by_javas_rules() {
+    fn notifications_of_every_length_and_version_are_decoded_as_in_zookeeper() {
         let zxid = 0x5_0000_0007;
         let whole = encode_notification(
             PeerState::Leading,
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_doubt_stands_where_others_do_not_read() {
+    fn a_leader_suspicion_is_appended_where_zookeeper_ignores_it() {
         let vote =
             encode_notification(PeerState::Following, Sid(3), 7, 9, 6, "server.1=a:1:2\nversion=a");
         assert_eq!(
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn no_bytes_make_a_decoder_panic() {
+    fn malformed_input_never_panics_a_decoder() {
         let mut seed = 7u64;
         let mut next = || {
             seed = seed
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn javas_opening_is_read_from_any_prefix_and_written() {
+    fn a_zookeeper_initial_message_is_decoded_incrementally_and_round_trips() {
         let opening = InitialMessage { sid: Sid(1), addresses: vec![host("127.0.0.1", 22891)] };
         for length in 0..JAVA_OPENING.len() {
             assert_eq!(InitialMessage::decode(&JAVA_OPENING[..length]), Ok(None), "{length}");
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn openings_of_all_versions_are_read() {
+    fn initial_messages_of_all_versions_are_decoded() {
         let opening = InitialMessage {
             sid: Sid(-5),
             addresses: vec![host("a", 1), host("0:0:0:0:0:0:0:1", 2)],

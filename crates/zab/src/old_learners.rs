@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_delay_begins_at_the_third_failure_and_doubles_up_to_a_limit() {
+    fn sync_backoff_starts_at_the_third_failure_and_doubles_up_to_a_limit() {
         let retry_ms = |count| SyncFailures { count, last_ms: 5, ..Default::default() }.retry_ms();
         assert_eq!(
             [1, 2, 3, 4, 9, u32::MAX].map(retry_ms),
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_that_is_needed_or_restarted_waits_one_second() {
+    fn sync_backoff_is_one_second_for_a_needed_or_restarted_learner() {
         let failures = SyncFailures { count: 9, ..Default::default() };
         let restarted = SyncFailures { has_reconnected: true, ..failures };
         let end_ms = |it: SyncFailures, has_quorum| (0..).find(|ms| !it.delays(*ms, has_quorum));

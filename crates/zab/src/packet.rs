@@ -653,7 +653,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_may_stop_at_every_byte() {
+    fn packets_are_decoded_from_a_stream_split_at_any_byte() {
         let (stream, packets): (Vec<_>, Vec<_>) = captured().into_iter().unzip();
         let stream = stream.concat();
         for chunk in 1..=stream.len() {
@@ -670,7 +670,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_that_no_packet_has_are_refused_before_the_bytes_come() {
+    fn invalid_packet_lengths_are_rejected_before_the_body_arrives() {
         for bytes in [
             "00000005 0000000000000000 fffffffe",
             "00000005 0000000000000000 000003e9",
@@ -684,7 +684,7 @@ mod tests {
     }
 
     #[test]
-    fn older_learners_say_less() {
+    fn the_shorter_learner_info_of_older_versions_is_decoded() {
         for (length, sid, version, config) in [
             (0, None, 1, None),
             (8, Some(2), 1, None),
@@ -718,7 +718,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_names_the_writes_of_keeper_only_if_it_has_some() {
+    fn leader_info_lists_keeper_features_only_if_any_are_enabled() {
         for (keeper_features, added) in [(Features::NONE, ""), (Features::WRITES, "38")] {
             let answer = HistoryMatch::Holds;
             let info =
@@ -730,7 +730,7 @@ mod tests {
     }
 
     #[test]
-    fn records_inside_packets_survive_the_wire() {
+    fn packet_payloads_round_trip() {
         let sessions = [(SessionId(7), 4000), (SessionId(-1), 1)];
         assert_eq!(decode_touched(Some(&encode_touched(&sessions))), sessions);
         assert_eq!(decode_touched(Some(&encode_touched(&sessions).slice(..23))), sessions[..1]);

@@ -733,7 +733,7 @@ mod tests {
     /// Several sessions expire at one time, and the epoch's counter is at its end with the first of
     /// them.
     #[test]
-    fn proposals_behind_the_one_that_ends_a_role_are_lost_with_it() {
+    fn proposals_queued_after_a_leader_steps_down_are_dropped() {
         let mut options = PeerOptions::new(Sid(1));
         options.last_counter = 2;
         let config =
@@ -777,7 +777,7 @@ mod tests {
     /// `p` is a proposal, `s` a sync, and a digit the number of transactions that the log reports
     /// as durable.
     #[test]
-    fn a_standalone_server_does_the_same_in_short() {
+    fn the_standalone_fast_path_matches_the_general_path() {
         let proposed = |peer: &Peer| {
             (peer.next_zxid(), Bytes::from(vec![peer.next_zxid().counter() as u8; 40]))
         };

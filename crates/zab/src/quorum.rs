@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_win_by_weight_and_the_ensemble_by_groups() {
+    fn a_hierarchical_quorum_needs_a_weighted_majority_in_most_groups() {
         let groups: Vec<(i64, Vec<Sid>)> = [(1, [1, 2, 3]), (2, [4, 5, 6]), (3, [7, 8, 9])]
             .map(|(group, members)| (group, members.map(Sid).to_vec()))
             .into();

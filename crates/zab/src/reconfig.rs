@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_join_leave_and_change() {
+    fn incremental_reconfig_adds_removes_and_changes_servers() {
         let rules = Rules { standalone_enabled: false, multi_address_enabled: false };
         let from = Config::parse(FROM).unwrap();
         for (change, expected) in [
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ensemble_is_replaced_as_a_whole() {
+    fn non_incremental_reconfig_replaces_all_members() {
         let two = "server.1=h:1:2,server.2=i:1:2";
         for (members, standalone_enabled, expected) in [
             (two, true, Ok(2)),

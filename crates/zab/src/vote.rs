@@ -80,7 +80,7 @@ mod tests {
     use PeerState::{Following, Leading, Looking};
 
     #[test]
-    fn looking_votes_must_be_equal_and_settled_ones_agree_by_leader_and_epoch() {
+    fn looking_votes_match_exactly_and_decided_votes_by_leader_and_epoch() {
         let vote = |leader, zxid, election_epoch, peer_epoch, state, version| Vote {
             leader: Sid(leader),
             zxid,

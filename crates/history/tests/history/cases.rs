@@ -64,7 +64,7 @@ fn damage(server: &Server, prefix: &str, from_end: usize) {
 }
 
 #[test]
-fn a_damaged_log_is_a_gap_and_an_interrupted_write_is_none() {
+fn a_corrupt_log_is_a_gap_but_a_torn_tail_is_not() {
     let server = three_logs(10);
     damage(&server, "log.4", 80);
     let last = fs::read(server.path("log.7")).unwrap();
@@ -88,7 +88,7 @@ fn a_damaged_log_is_a_gap_and_an_interrupted_write_is_none() {
 }
 
 #[test]
-fn an_older_snapshot_stands_in_for_a_damaged_one() {
+fn an_older_snapshot_is_used_if_the_newer_one_is_corrupt() {
     let server = three_logs(10);
     damage(&server, "snapshot.6", 30);
     assert_eq!(exported(&server, Point::Zxid(Zxid(8))), Ok(8));
@@ -109,7 +109,7 @@ fn a_log_that_is_purged_during_a_search_is_a_gap() {
 }
 
 #[test]
-fn logs_of_two_histories_do_not_pass_for_one() {
+fn logs_of_diverged_histories_are_reported_as_a_fork() {
     let (server, mut other) = (three_logs(10), Server::new());
     other.clock_ms = 100_000;
     (0..7).for_each(|_| _ = set(&mut other, b"other"));
@@ -123,7 +123,7 @@ fn logs_of_two_histories_do_not_pass_for_one() {
 
 /// No snapshot and no zxid shows that the log of a whole epoch is gone.
 #[test]
-fn the_record_of_a_member_shows_a_missing_epoch_and_what_is_committed() {
+fn the_epoch_record_reveals_a_missing_epoch_and_the_committed_zxid() {
     let (mut server, mut begins) = (Server::new(), Vec::new());
     for _ in 0..3 {
         server.elect(&mut Rng::with_seed(0));
@@ -143,7 +143,7 @@ fn the_record_of_a_member_shows_a_missing_epoch_and_what_is_committed() {
 }
 
 #[test]
-fn a_moment_is_one_state_or_an_error() {
+fn an_export_point_selects_exactly_one_state_or_fails() {
     let mut server = three_logs(10);
     server.clock_ms = 6500;
     set(&mut server, b"at 7500");
@@ -179,7 +179,7 @@ fn a_moment_is_one_state_or_an_error() {
 }
 
 #[test]
-fn a_budget_ends_a_page_where_the_next_one_can_go_on() {
+fn a_search_that_exceeds_its_budget_continues_on_the_next_page() {
     let server = three_logs(500_000);
     let left = Cell::new(0);
     let proceed = || left.replace(left.get() - 1) > 0;
@@ -215,7 +215,7 @@ fn a_lost_log_is_not_offered_as_a_history() {
 }
 
 #[test]
-fn a_session_has_its_clients_refusals_and_end() {
+fn a_session_search_lists_connections_failed_writes_and_the_close() {
     let (mut server, session) = (Server::new(), SessionId(1));
     let ephemeral = Write::Create("/e".to_owned(), None, 0, Kind::Ephemeral(session));
     server.commit(1, &[ephemeral], false);

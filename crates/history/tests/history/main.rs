@@ -149,7 +149,7 @@ fn check(server: &Server, random: &mut Rng) -> usize {
 }
 
 #[test]
-fn the_past_is_that_of_a_model() {
+fn searches_and_exports_match_a_model_server() {
     let is_long = std::env::var("OXKEEPER_CASES").is_ok_and(|cases| cases == "all");
     let mut exports = 0;
     for seed in seed()..seed() + if is_long { 2000 } else { 12 } {

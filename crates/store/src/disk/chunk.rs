@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_begin_where_the_kernel_copies_quickly() {
+    fn a_chunk_is_aligned_in_memory() {
         let source: Vec<u8> = (0..=255).cycle().take(1 << 20).collect();
         let (mut rest, mut chunk) = (&source[..], Chunk::default());
         for (wanted, got) in [(700_000, 700_000), (1000, 1000), (400_000, 347_576), (10, 0)] {
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_left_of_a_failed_read() {
+    fn a_failed_read_leaves_the_chunk_empty() {
         struct Torn;
         impl Read for Torn {
             fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {

@@ -308,7 +308,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_small_file_that_has_grown_large_is_not_read() {
+    fn reading_a_whole_file_fails_above_the_size_limit() {
         let (disk, path) = (crate::disk::sim::SimDisk::new(), Path::new("/data/acceptedEpoch"));
         disk.put(path, b"7");
         assert_eq!(disk.read(path).unwrap(), b"7");
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_directory_that_cannot_be_fsynced_at_all_is_overlooked() {
+    fn a_directory_fsync_error_is_ignored_only_if_the_call_is_unsupported() {
         let says =
             |errno: rustix::io::Errno| check_directory_fsync(Path::new("/data"), Err(errno.into()));
         for errno in [Errno::INVAL, Errno::NOSYS, Errno::OPNOTSUPP, Errno::PERM, Errno::BADF] {

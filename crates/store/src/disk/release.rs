@@ -71,7 +71,7 @@ mod tests {
     use rustix::fs::{FallocateFlags, fallocate};
 
     #[test]
-    fn removed_files_hold_few_descriptors() {
+    fn deleted_files_waiting_to_be_freed_use_few_descriptors() {
         for _ in 0..20 {
             let padded = tempfile::tempfile().unwrap();
             padded.set_len(64 << 20).unwrap();

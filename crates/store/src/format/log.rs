@@ -524,7 +524,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_are_those_that_java_writes() {
+    fn log_records_are_encoded_as_in_zookeeper() {
         // A createSession record of a Java server, from the reference.
         let hex = "010000126cb80000000000000000000000000001000001a2015bf1c5fffffff6000027100000000200000000\
                    51c6d660";
@@ -540,7 +540,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sector_of_zeros_in_the_data_does_not_excuse_a_flipped_byte() {
+    fn a_flipped_byte_is_corruption_even_if_the_payload_has_a_zero_sector() {
         let records = [payload(1, b"one"), payload(2, &[0; 4096]), payload(3, b"three")];
         let whole = log(&records, 1000);
         assert_eq!(decode_log(&whole).1.end, LogEnd::Clean);

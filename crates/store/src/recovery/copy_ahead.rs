@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_takes_the_place_of_the_log_with_the_same_records() {
+    fn the_background_copy_replaces_the_log_with_identical_records() {
         let (disk, logs): (DiskRef, _) = (Arc::new(SimDisk::new()), Path::new("/logs"));
         let end = write_log(&disk, logs);
         let begin = || CopyAhead::begin(&disk, logs).expect("a large log that was not closed");

@@ -256,7 +256,7 @@ mod tests {
     /// Each row: what lies there, then the standing, the epochs accepted and current, and whether
     /// `last_committed` stays.
     #[test]
-    fn a_start_recognises_what_a_member_may_have_forgotten() {
+    fn startup_detects_lost_or_replaced_data() {
         use Standing::{Gap, New, Whole};
         let files =
             |accepted, current| EpochNumbers { accepted: Some(accepted), current: Some(current) };
@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_read_as_it_was_written_or_not_at_all() {
+    fn the_epoch_record_round_trips_and_detects_corruption() {
         let begins = Begins::new(vec![
             Milestone::default(),
             Milestone { zxid: z(5, 1), mark: Mark(u64::MAX) },
@@ -453,7 +453,7 @@ mod tests {
 
     /// Development builds before 0.1.0 wrote this format, and ignore a file of format 2.
     #[test]
-    fn version_1_is_read() {
+    fn epoch_record_format_1_is_parsed() {
         let read = |text: &str| Record::parse(text.as_bytes());
         let record = Record { accepted: 2, current: 1, next: 1, ..Record::default() };
         assert_eq!(read("2 1 010a0084\n"), Some(record.clone()));

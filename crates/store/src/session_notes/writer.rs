@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn the_files_are_bounded_and_keep_a_long_session_until_after_its_end() {
+    fn rotation_bounds_the_files_and_keeps_entries_of_long_sessions() {
         let (disk, scratch) = (RealDisk::shared(), tempfile::tempdir().unwrap());
         let (directory, backup) = (scratch.path().join("logs"), scratch.path().join("backup"));
         [&directory, &backup].iter().for_each(|path| std::fs::create_dir(path).unwrap());
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_never_outlives_its_end() {
+    fn rotation_never_keeps_a_connect_entry_without_its_disconnect() {
         let (disk, directory) = (RealDisk::shared(), tempfile::tempdir().unwrap());
         let mut writer = Writer::new(&disk, directory.path(), SMALL_FILE_BYTES);
         for note in [connected(1), connected(2), closed(2)] {
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_line_spoils_no_other() {
+    fn a_truncated_line_does_not_corrupt_other_entries() {
         let (disk, directory) = (RealDisk::shared(), tempfile::tempdir().unwrap());
         let mut writer = Writer::new(&disk, directory.path(), FILE_BYTES);
         append(&mut writer, &connected(1), &[]);
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_without_a_disk_drops_notes() {
+    fn a_full_queue_drops_entries() {
         let queue = Queue::default();
         (0..20_000).for_each(|session| queue.push(&connected(session)));
         queue.close();

@@ -415,7 +415,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_is_read_as_it_was_written_or_not_at_all() {
+    fn the_logdir_file_round_trips_and_detects_corruption() {
         let directories = Directories { data: "/var/my data".into(), log: "/\u{65e5}\r".into() };
         for logs in [
             Logs::None,

@@ -157,7 +157,7 @@ mod tests {
 
     /// Records end at, before and behind the ends of chunks, and one is too long to be joined.
     #[test]
-    fn a_log_is_the_same_as_through_the_window() {
+    fn read_ahead_returns_the_same_records_as_plain_reading() {
         let mut bytes = FILE_HEADER.to_vec();
         let first = CHUNK_BYTES - FILE_HEADER.len() - 13;
         let lengths = [first, CHUNK_BYTES - 18, 40, 700_000, 300_000, 1 << 20, 5 << 20, 50, 9000];

@@ -86,7 +86,7 @@ fn found_by_java(disk: &SimDisk) -> (Zxid, Vec<Vec<u8>>) {
 }
 
 #[test]
-fn either_program_starts_after_a_crash_at_any_step() {
+fn oxkeeper_and_zookeeper_start_after_a_crash_at_any_step() {
     // The new history begins later, at the end of the old one (where both have a snapshot of that
     // name), or before.
     for (begins, snapshots) in [
@@ -129,7 +129,7 @@ fn either_program_starts_after_a_crash_at_any_step() {
 }
 
 #[test]
-fn what_another_program_has_written_since_a_crash_counts() {
+fn data_that_zookeeper_wrote_after_a_crash_is_kept() {
     let begins = Zxid::new(2, 7);
     let mut continued = 0;
     for step in 0.. {
@@ -164,7 +164,7 @@ fn what_another_program_has_written_since_a_crash_counts() {
 
 /// What a development build before 0.1.0 leaves when the power goes between two of its steps.
 #[test]
-fn an_adoption_of_the_earlier_version_is_finished() {
+fn a_snapshot_install_interrupted_in_an_older_release_is_finished() {
     let begins = Zxid::new(2, 7);
     for mark in ["1\n", "2\n"] {
         let disk = old_history(&[10]);
@@ -200,7 +200,7 @@ fn set_aside(disk: &SimDisk) -> Vec<String> {
 }
 
 #[test]
-fn a_history_that_was_given_up_is_kept_and_one_that_was_replaced_is_purged() {
+fn purge_keeps_abandoned_data_and_deletes_superseded_data() {
     for (restored, begins, stays) in
         [(true, Zxid(OLD_END), true), (false, Zxid(OLD_END), false), (false, Zxid(5), true)]
     {
@@ -246,7 +246,7 @@ fn a_history_that_was_given_up_is_kept_and_one_that_was_replaced_is_purged() {
 }
 
 #[test]
-fn a_snapshot_that_comes_again_survives_the_end_of_the_first_attempt() {
+fn a_retried_snapshot_transfer_survives_the_cleanup_of_the_first_attempt() {
     let disk = SimDisk::new();
     let opened = open(&disk).unwrap();
     let begin = || {

@@ -69,7 +69,7 @@ fn is_whole(state: &History, whole: &[Vec<u8>]) -> bool {
 }
 
 #[test]
-fn a_damaged_byte_of_a_log_or_a_snapshot_never_changes_the_history() {
+fn a_corrupt_byte_in_a_log_or_snapshot_never_changes_the_history() {
     let files = directory();
     let whole: Vec<Vec<u8>> = (1..=40i64)
         .map(|zxid| payload(zxid, &vec![zxid as u8; [0, 3, 90, 520][zxid as usize % 4]]))
@@ -101,7 +101,7 @@ fn a_damaged_byte_of_a_log_or_a_snapshot_never_changes_the_history() {
 }
 
 #[test]
-fn a_shortened_log_loses_only_what_is_beyond_the_cut() {
+fn a_truncated_log_loses_only_the_truncated_records() {
     let files = directory();
     let whole: Vec<Vec<u8>> = (1..=40i64)
         .map(|zxid| payload(zxid, &vec![zxid as u8; [0, 3, 90, 520][zxid as usize % 4]]))
@@ -159,7 +159,7 @@ fn missing_files_are_noticed() {
 }
 
 #[test]
-fn an_older_snapshot_does_not_bring_back_what_a_leader_replaced() {
+fn an_older_snapshot_does_not_resurrect_replaced_transactions() {
     // Transactions of epoch 1 that were never committed, then a snapshot of epoch 2 from the
     // leader, then its transactions.
     let at = |epoch: u32, counter: u32| Zxid::new(epoch, counter);
@@ -196,7 +196,7 @@ fn an_older_snapshot_does_not_bring_back_what_a_leader_replaced() {
 }
 
 #[test]
-fn what_java_leaves_behind_is_accepted() {
+fn irregular_logs_left_by_zookeeper_are_accepted() {
     let snapshot = directory().into_iter().find(|(name, _)| name == "snapshot.0").unwrap();
     let record = |zxid: i64, kind: i32| {
         let mut payload = payload(zxid, b"data");
@@ -346,7 +346,7 @@ fn is_harmless(disk: &SimDisk, case: &str) {
 }
 
 #[test]
-fn a_damaged_epoch_file_is_noticed_or_harmless() {
+fn a_corrupt_epoch_file_is_detected_or_harmless() {
     let disk = SimDisk::new();
     let opened = open(&disk).unwrap();
     let epochs = opened.store.epochs();

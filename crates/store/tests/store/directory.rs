@@ -88,7 +88,7 @@ fn a_crash_during_truncation_leaves_a_prefix() {
 }
 
 #[test]
-fn truncation_to_what_is_not_there_changes_nothing() {
+fn truncation_to_an_unknown_transaction_changes_nothing() {
     let disk = filled(&[]);
     disk.crash();
     let mut opened = open(&disk).unwrap();
@@ -106,7 +106,7 @@ fn truncation_to_what_is_not_there_changes_nothing() {
 
 /// A leader would otherwise send the transactions behind such a hole as if nothing were missing.
 #[test]
-fn a_hole_that_a_snapshot_has_filled_is_not_sent_to_learners() {
+fn a_log_with_a_gap_covered_by_a_snapshot_is_not_sent_to_learners() {
     let after = |zxids: &[i64], snapshots: &[i64]| {
         let disk = SimDisk::new();
         let mut opened = open(&disk).unwrap();
@@ -191,7 +191,7 @@ fn stage(store: &Store, leaders: Zxid) {
 }
 
 #[test]
-fn a_staged_history_takes_the_place_of_the_old_one_wholly_or_not_at_all() {
+fn a_staged_history_replaces_the_old_one_atomically() {
     let leaders = Zxid::new(2, 7);
     let disk = filled(&[5]);
     disk.crash();
@@ -231,7 +231,7 @@ fn a_staged_history_takes_the_place_of_the_old_one_wholly_or_not_at_all() {
 }
 
 #[test]
-fn files_that_are_set_aside_do_not_come_back() {
+fn files_that_were_moved_aside_are_not_recovered() {
     let disk = filled(&[5]);
     disk.crash();
     let mut opened = open(&disk).unwrap();
@@ -250,7 +250,7 @@ fn files_that_are_set_aside_do_not_come_back() {
 }
 
 #[test]
-fn an_empty_directory_is_an_empty_database_only_if_that_is_meant() {
+fn an_empty_directory_is_an_empty_database_only_with_autocreate_or_initialize() {
     let start = |disk: &SimDisk, autocreate_database| {
         let options = OpenOptions { autocreate_database, ..OpenOptions::default() };
         let opened =
@@ -277,7 +277,7 @@ fn an_empty_directory_is_an_empty_database_only_if_that_is_meant() {
 }
 
 #[test]
-fn logs_without_a_snapshot_need_an_option() {
+fn logs_without_a_snapshot_need_trust_empty_snapshot() {
     let disk = filled(&[]);
     disk.crash();
     shared(&disk).remove(&Path::new(DIRECTORY).join("snapshot.0")).unwrap();
@@ -296,7 +296,7 @@ fn logs_without_a_snapshot_need_an_option() {
 }
 
 #[test]
-fn directories_are_checked() {
+fn missing_or_swapped_data_directories_are_refused() {
     let disk = SimDisk::new();
     let two = Directories { data: "/data".into(), log: "/logs".into() };
     let options = OpenOptions { autocreate_directories: false, ..OpenOptions::default() };
@@ -317,7 +317,7 @@ fn directories_are_checked() {
 }
 
 #[test]
-fn sizes_leave_out_what_is_ours() {
+fn directory_sizes_exclude_oxkeeper_files() {
     let disk = filled(&[]);
     disk.crash();
     let opened = open(&disk).unwrap();
@@ -376,7 +376,7 @@ fn an_announced_epoch_takes_effect_with_its_first_transaction() {
 }
 
 #[test]
-fn a_current_epoch_that_no_promise_explains_is_not_believed() {
+fn a_current_epoch_that_was_never_accepted_is_ignored() {
     let disk = SimDisk::new();
     let epochs = open(&disk).unwrap().store.epochs();
     epochs.set_accepted(1).unwrap();
@@ -401,7 +401,7 @@ fn a_current_epoch_that_no_promise_explains_is_not_believed() {
 
 /// The record may be behind, after a crash or after Java; from the next start on it is not.
 #[test]
-fn later_damage_is_recognised_by_the_record_of_a_start() {
+fn the_epoch_record_written_at_startup_detects_later_corruption() {
     let disk = SimDisk::new();
     let epochs = open(&disk).unwrap().store.epochs();
     epochs.set_accepted(1).unwrap();
@@ -416,7 +416,7 @@ fn later_damage_is_recognised_by_the_record_of_a_start() {
 }
 
 #[test]
-fn an_epoch_that_is_just_becoming_the_current_one_is_believed_before_and_after() {
+fn a_crash_while_updating_current_epoch_leaves_the_old_or_new_epoch() {
     let disk = SimDisk::new();
     let epochs = open(&disk).unwrap().store.epochs();
     epochs.set_accepted(1).unwrap();
@@ -440,7 +440,7 @@ fn an_epoch_that_is_just_becoming_the_current_one_is_believed_before_and_after()
 
 /// Otherwise its vote could count for a leader that lacks what it has acknowledged.
 #[test]
-fn a_member_with_anothers_files_stays_new_through_a_crash() {
+fn a_member_with_another_servers_files_still_counts_as_new_after_a_crash() {
     let disk = filled(&[]);
     let epochs = open(&disk).unwrap().store.epochs();
     epochs.set_accepted(1).unwrap();
@@ -476,7 +476,7 @@ fn a_member_with_anothers_files_stays_new_through_a_crash() {
 /// Directories of members that wrote format 1: the epochs, a checksum, and no last committed
 /// transaction.
 #[test]
-fn what_version_1_wrote_is_whole() {
+fn an_epoch_record_in_format_1_implies_complete_data() {
     let put = |files: &[(&str, &str)]| {
         let disk = SimDisk::new();
         files.iter().for_each(|(name, text)| {
@@ -639,7 +639,7 @@ fn a_last_committed_transaction_that_java_has_dropped_is_forgotten() {
 /// A Java member was killed while it took in the snapshot of its leader, which is beyond its own
 /// log.
 #[test]
-fn a_snapshot_that_was_never_finished_costs_the_vote_and_not_the_start() {
+fn a_member_with_an_unfinished_snapshot_starts_but_cannot_vote() {
     let disk = filled(&[20]);
     disk.crash();
     let whole = shared(&disk).read(&Path::new(DIRECTORY).join("snapshot.14")).unwrap();
@@ -664,7 +664,7 @@ fn a_snapshot_that_was_never_finished_costs_the_vote_and_not_the_start() {
 }
 
 #[test]
-fn the_file_initialize_counts_once() {
+fn the_initialize_file_applies_to_one_start_only() {
     for seed in 0..20 {
         let disk = SimDisk::new();
         disk.put(Path::new("/data/initialize"), b"");
@@ -706,7 +706,7 @@ fn a_standalone_server_starts_on_a_full_disk() {
 
 /// Logs are removed while a member runs, and then a snapshot of an earlier moment is finished.
 #[test]
-fn a_log_that_was_removed_is_missed_until_a_snapshot_covers_it() {
+fn a_deleted_log_is_reported_as_lost_until_a_snapshot_covers_it() {
     let standing = |disk: &SimDisk| {
         let store = open(disk).unwrap().store;
         store
@@ -748,7 +748,7 @@ fn a_log_that_was_removed_is_missed_until_a_snapshot_covers_it() {
 }
 
 #[test]
-fn a_log_that_begins_during_a_search_is_not_missed() {
+fn a_log_created_during_a_check_is_not_reported_as_lost() {
     let disk = filled(&[]);
     let store = open(&disk).unwrap().store;
     let mut log = store.txn_log(options()).unwrap();

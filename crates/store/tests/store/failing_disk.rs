@@ -27,7 +27,7 @@ fn last(disk: &SimDisk) -> i64 {
 }
 
 #[test]
-fn a_failed_sync_of_the_zeros_is_not_kept_from_the_log() {
+fn a_failed_fsync_during_preallocation_fails_the_log() {
     let disk = SimDisk::new();
     let mut log = begin(&disk);
     log.append(&[payload(1, b"one")]).expect("space");
@@ -72,7 +72,7 @@ fn a_transaction_refused_for_lack_of_space_is_not_there_after_a_power_cut() {
 }
 
 #[test]
-fn a_tail_in_doubt_is_written_again_even_without_space_for_a_copy() {
+fn an_unsynced_log_tail_is_rewritten_even_without_space_for_a_copy() {
     for seed in 0..50 {
         let disk = SimDisk::new();
         let mut log = begin(&disk);
@@ -91,7 +91,7 @@ fn a_tail_in_doubt_is_written_again_even_without_space_for_a_copy() {
 }
 
 #[test]
-fn a_sync_that_fails_at_the_start_is_no_damage() {
+fn a_failed_fsync_at_startup_is_not_reported_as_corruption() {
     let disk = SimDisk::new();
     let mut log = begin(&disk);
     log.append(&[payload(1, b"one")]).expect("space");

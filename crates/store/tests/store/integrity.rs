@@ -136,7 +136,7 @@ fn replace_by_copy(path: &Path) {
 }
 
 #[test]
-fn each_damage_is_found_and_repaired() {
+fn each_kind_of_corruption_is_detected_and_repaired() {
     type Change = fn(&Path);
     let changes: [(&str, Change, bool); 5] = [
         ("removed", |path| fs::remove_file(path).unwrap(), true),
@@ -176,7 +176,7 @@ fn a_corrupt_snapshot_is_not_overwritten_by_one_of_the_same_zxid() {
 }
 
 #[test]
-fn a_purge_and_a_copy_of_a_closed_file_are_no_damage() {
+fn a_purge_or_an_identical_copy_of_a_closed_file_is_not_corruption() {
     let server = Running::start();
     ["snapshot.0", "log.1"].iter().for_each(|old| fs::remove_file(server.path(old)).unwrap());
     [SNAPSHOT, CLOSED].iter().for_each(|name| replace_by_copy(&server.path(name)));
@@ -187,7 +187,7 @@ fn a_purge_and_a_copy_of_a_closed_file_are_no_damage() {
 }
 
 #[test]
-fn no_diff_crosses_a_gap_that_a_new_epoch_hides() {
+fn no_diff_is_sent_across_a_log_gap_at_an_epoch_boundary() {
     let mut server = Running::start();
     let serves = |store: &Store, peer| store.read_from(peer).is_ok_and(|diff| diff.is_some());
     assert!(serves(&server.store(), Zxid(2)));
@@ -221,7 +221,7 @@ fn nothing_is_repaired_beside_foreign_files() {
 }
 
 #[test]
-fn another_process_skips_an_incomplete_snapshot_and_finds_an_emptied_log() {
+fn external_verification_skips_an_incomplete_snapshot_and_detects_an_emptied_log() {
     let server = Running::start();
     let verify = || verify_unopened(&RealDisk::shared(), &directories(&server.top));
     for name in ["snapshot.3", "snapshot.2.md5"] {
@@ -233,7 +233,7 @@ fn another_process_skips_an_incomplete_snapshot_and_finds_an_emptied_log() {
 }
 
 #[test]
-fn appends_and_rolls_during_a_check_are_no_damage() {
+fn appends_and_log_rolls_during_a_check_are_not_corruption() {
     let Running { store, mut log, top: _top } = Running::start();
     std::thread::scope(|scope| {
         let writer = scope.spawn(move || {
@@ -249,7 +249,7 @@ fn appends_and_rolls_during_a_check_are_no_damage() {
 }
 
 #[test]
-fn removed_files_are_copied_back() {
+fn deleted_files_are_restored_from_open_descriptors() {
     let mut server = Running::start();
     server.log.roll().unwrap();
     let paths = [SNAPSHOT, CLOSED, OPEN].map(|name| server.path(name));

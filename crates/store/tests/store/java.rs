@@ -39,7 +39,7 @@ fn recovered(files: &[(String, Vec<u8>)]) -> (Zxid, Zxid) {
 }
 
 #[test]
-fn every_directory_has_the_history_that_java_gave_it() {
+fn zookeeper_data_directories_recover_to_the_expected_zxids() {
     // State, zxid of the newest snapshot, last zxid.
     let expected = [
         ("empty", 0, 0),
@@ -140,7 +140,7 @@ fn snapshots_are_written_byte_for_byte_as_java_writes_them() {
 }
 
 #[test]
-fn a_damaged_byte_in_a_directory_of_java_is_noticed_or_harmless() {
+fn a_corrupt_byte_in_a_zookeeper_directory_is_detected_or_harmless() {
     for state in ["3.9.5-twice", "3.8.0-snappy", "3.9.5-gz"] {
         let whole = files(state);
         let truth = |files: &[(String, Vec<u8>)]| {
@@ -169,7 +169,7 @@ fn a_damaged_byte_in_a_directory_of_java_is_noticed_or_harmless() {
 }
 
 #[test]
-fn all_kinds_of_ends_are_read_back() {
+fn all_snapshot_trailer_variants_round_trip() {
     let sim = SimDisk::new();
     let store = common::open(&sim).unwrap().store;
     let disk = common::shared(&sim);
@@ -198,7 +198,7 @@ fn all_kinds_of_ends_are_read_back() {
 }
 
 #[test]
-fn a_full_disk_leaves_no_half_snapshot() {
+fn a_full_disk_leaves_no_partial_snapshot() {
     let sim = SimDisk::new();
     let mut store = common::open(&sim).unwrap().store;
     common::write_snapshot(&mut store, Zxid(1), Compression::None, 100).unwrap();

@@ -52,7 +52,7 @@ fn a_removed_file_can_be_read_to_its_end() {
 }
 
 #[test]
-fn another_name_keeps_what_is_in_the_file() {
+fn a_hard_link_keeps_the_content_of_a_deleted_file() {
     let large = Large::new();
     let other = large.directory.path().join("other");
     std::fs::hard_link(&large.path, &other).unwrap();
@@ -62,7 +62,7 @@ fn another_name_keeps_what_is_in_the_file() {
 }
 
 #[test]
-fn the_space_of_a_removed_file_comes_back() {
+fn the_space_of_a_deleted_file_is_freed() {
     let large = Large::new();
     RealDisk.remove(&large.path).unwrap();
     large.wait_until_closed();

@@ -23,7 +23,7 @@ fn started(disk: &SimDisk, options: LogOptions) -> TxnLog {
 }
 
 #[test]
-fn padded_lengths_are_those_of_java() {
+fn log_padding_matches_zookeeper() {
     let java = 64 << 20;
     let cases = [
         (16, 16, java, 16 + (64 << 20)),
@@ -43,7 +43,7 @@ fn padded_lengths_are_those_of_java() {
 }
 
 #[test]
-fn a_log_is_header_records_and_zeros_of_the_padded_length() {
+fn a_log_consists_of_header_records_and_zero_padding() {
     let disk = SimDisk::new();
     let mut log = started(&disk, options());
     let payloads: Vec<_> = (1..=3).map(|zxid| payload(zxid, b"data")).collect();
@@ -59,7 +59,7 @@ fn a_log_is_header_records_and_zeros_of_the_padded_length() {
 }
 
 #[test]
-fn filling_ahead_never_touches_a_record() {
+fn preallocation_never_overwrites_a_record() {
     let disk = SimDisk::new();
     let mut log = started(&disk, LogOptions { pre_alloc_bytes: 1 << 20, ..options() });
     let mut expected = Vec::new();
@@ -78,7 +78,7 @@ fn filling_ahead_never_touches_a_record() {
 }
 
 #[test]
-fn zeros_stay_ahead_of_the_records_and_end_near_a_planned_roll() {
+fn preallocation_stays_ahead_of_the_records_and_stops_near_a_planned_roll() {
     use std::os::unix::fs::MetadataExt as _;
     const TXNS: i64 = 300;
     if !oxkeeper_kernel::files::reports_errors_per_handle() {
@@ -104,7 +104,7 @@ fn zeros_stay_ahead_of_the_records_and_end_near_a_planned_roll() {
 }
 
 #[test]
-fn a_saturated_log_gets_no_zeros_and_leaves_the_page_cache() {
+fn a_saturated_log_is_not_zero_filled_and_is_evicted_from_the_page_cache() {
     const RECORD_BYTES: usize = 100_000;
     let disk = SimDisk::new();
     let mut log = started(&disk, LogOptions { pre_alloc_bytes: 64 << 20, ..options() });
@@ -171,7 +171,7 @@ fn the_next_file_is_prepared_while_a_long_one_is_written() {
 
 /// Java does not start on a log without a header.
 #[test]
-fn a_crash_between_the_name_of_a_prepared_file_and_its_records_leaves_a_header() {
+fn a_crash_after_renaming_a_preallocated_log_leaves_a_valid_header() {
     let disk = SimDisk::new();
     let mut log = started(&disk, LogOptions { pre_alloc_bytes: 256 << 10, ..options() });
     let first = payload(1, &[1; 20_000]);
@@ -287,7 +287,7 @@ fn after_a_failed_sync_nothing_is_written_or_synced_again() {
 }
 
 #[test]
-fn a_full_disk_refuses_a_batch_whole_and_takes_it_later() {
+fn a_full_disk_rejects_the_whole_batch_and_accepts_a_later_retry() {
     for tight in (0..40).map(|i| i * 512) {
         let disk = SimDisk::new();
         let mut log = started(&disk, options());
@@ -330,7 +330,7 @@ fn a_full_disk_refuses_a_batch_whole_and_takes_it_later() {
 }
 
 #[test]
-fn a_trial_tells_whether_there_is_room_and_changes_no_history() {
+fn probing_for_free_space_does_not_change_the_log() {
     for logged in [0, 3] {
         let disk = SimDisk::new();
         let mut log = started(&disk, options());
@@ -351,7 +351,7 @@ fn a_trial_tells_whether_there_is_room_and_changes_no_history() {
 }
 
 #[test]
-fn the_reserve_gives_space_back() {
+fn deleting_the_reserve_file_frees_space() {
     let disk = SimDisk::new();
     let mut log = started(&disk, LogOptions { reserve_bytes: 1 << 20, ..options() });
     assert!(log.hold_reserve().unwrap());
@@ -376,7 +376,7 @@ fn force_sync_off_syncs_nothing() {
 }
 
 #[test]
-fn a_slow_sync_is_reported_in_the_words_that_tools_look_for() {
+fn the_slow_fsync_warning_matches_zookeeper() {
     let (synced, elapsed) =
         (Synced { through: None, file_bytes: 67108880 }, Duration::from_millis(1001));
     let expected = "fsync-ing the write ahead log in SyncThread:0 took 1001ms which will \
@@ -428,7 +428,7 @@ fn bulk_writes_take_one_fsync_for_8_mib() {
 }
 
 #[test]
-fn a_record_beyond_the_window_is_synced_in_pieces() {
+fn a_record_above_the_unsynced_limit_is_fsynced_in_chunks() {
     let disk = SimDisk::new();
     let mut log = started(&disk, options());
     let before = disk.counts().syncs;

@@ -137,7 +137,7 @@ fn an_outdated_copy_of_the_logs_is_noticed() {
 }
 
 #[test]
-fn directories_may_be_moved_joined_and_divided() {
+fn data_and_log_directories_may_be_moved_merged_and_split() {
     let disk = killed();
     move_files(&disk, DATA, "", "/new/data/version-2");
     move_files(&disk, LOGS, "log.", "/new/logs/version-2");
@@ -158,7 +158,7 @@ fn directories_may_be_moved_joined_and_divided() {
 }
 
 #[test]
-fn logs_that_nothing_needs_may_be_left_behind() {
+fn logs_that_recovery_does_not_need_may_be_missing() {
     let elsewhere = places("/data", "/other");
     let unused = SimDisk::new();
     drop(start(&unused, &usual()).unwrap());
@@ -185,7 +185,7 @@ fn logs_that_nothing_needs_may_be_left_behind() {
 }
 
 #[test]
-fn another_program_may_go_on_and_purge() {
+fn zookeeper_may_append_and_purge_between_two_starts() {
     let disk = killed();
     write_as_java(&disk, 11..=20);
     write_snapshot(&mut open(&disk, &usual()).unwrap(), Zxid(15), Compression::None, 8).unwrap();
@@ -204,7 +204,7 @@ fn an_earlier_release_may_replace_the_history() {
 }
 
 #[test]
-fn a_directory_without_the_record_opens_and_gets_one() {
+fn a_missing_logdir_file_is_created_at_startup() {
     let disk = killed();
     let epochs = open(&disk, &usual()).unwrap().epochs();
     epochs.remember(None, Milestone::unmarked(Zxid(10)), &Begins::of_nothing(), None).unwrap();
@@ -257,7 +257,7 @@ fn at_each_crash(disk: &SimDisk, work: fn(&SimDisk) -> Outcome<()>, check: fn(&S
 }
 
 #[test]
-fn a_member_without_its_logs_has_a_gap_until_it_has_a_new_history() {
+fn a_member_without_its_logs_cannot_vote_until_it_gets_a_snapshot() {
     let disk = member();
     move_files(&disk, LOGS, "", "/away");
     let catch_up = |disk: &SimDisk| {
@@ -284,7 +284,7 @@ fn a_java_leader_may_truncate_the_recorded_log() {
 }
 
 #[test]
-fn no_crash_makes_a_member_miss_its_own_logs() {
+fn a_crash_never_causes_a_false_report_of_missing_logs() {
     let life = |disk: &SimDisk| {
         let mut store = open(disk, &usual())?;
         standing(&store)?;
@@ -300,7 +300,7 @@ fn no_crash_makes_a_member_miss_its_own_logs() {
 }
 
 #[test]
-fn no_crash_loses_the_confirmation_of_the_operator() {
+fn the_initialize_override_survives_a_crash_at_any_step() {
     let disk = killed();
     move_files(&disk, LOGS, "", "/away");
     disk.put(Path::new("/logs/initialize"), b"");
@@ -336,7 +336,7 @@ fn old_logs_do_not_undo_a_restore() {
 }
 
 #[test]
-fn another_program_may_continue_a_restored_state() {
+fn zookeeper_may_continue_a_restored_state() {
     let disk = killed();
     restore(&disk, 10, WRITTEN_MS - 1);
     assert_eq!(last(&disk, &usual()), Ok(10), "the old log adds nothing");

@@ -128,7 +128,7 @@ fn nothing_acknowledged_is_lost_in_a_power_cut() {
 }
 
 #[test]
-fn a_start_makes_what_it_found_durable() {
+fn startup_makes_the_recovered_data_durable() {
     // Bytes written but never synced, a process that dies, a server that starts and acknowledges,
     // then a power cut.
     for seed in 0..100 {
@@ -152,7 +152,7 @@ fn a_start_makes_what_it_found_durable() {
 }
 
 #[test]
-fn a_log_closed_in_good_order_is_not_written_again() {
+fn a_cleanly_closed_log_is_not_rewritten_at_startup() {
     let disk = SimDisk::new();
     let mut opened = open(&disk).unwrap();
     common::write_snapshot(&mut opened.store, Zxid(0), Compression::None, 40).unwrap();

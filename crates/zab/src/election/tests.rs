@@ -66,7 +66,7 @@ fn looking(me: i64, candidate: Candidate) -> Election {
 }
 
 #[test]
-fn a_better_vote_is_adopted_and_stands_after_a_wait() {
+fn a_better_vote_is_adopted_and_wins_after_the_finalize_wait() {
     let mut election = looking(1, SOUND);
     let own = (Looking, 1, SOUND.zxid, 1, 1);
     assert_eq!(sent(&mut election), [2, 3].map(|to| (to, own.0, own.1, own.2, own.3, own.4)));
@@ -87,7 +87,7 @@ fn a_better_vote_is_adopted_and_stands_after_a_wait() {
 }
 
 #[test]
-fn a_better_vote_stops_a_decision() {
+fn a_better_vote_cancels_the_finalize_wait() {
     let mut election = looking(1, SOUND);
     election.notification(1010, Sid(2), notification(Looking, 2, SOUND.zxid, 1, 1));
     assert_eq!(election.next_timer_ms(), Some(1210));
@@ -101,7 +101,7 @@ fn a_better_vote_stops_a_decision() {
 
 /// Server 2 is about to lead with the votes of the first round when server 1 begins the second.
 #[test]
-fn a_later_round_stops_a_decision() {
+fn a_later_round_cancels_the_finalize_wait() {
     let mut election = looking(2, SOUND);
     election.notification(1010, Sid(1), notification(Looking, 2, SOUND.zxid, 1, 1));
     assert_eq!(election.next_timer_ms(), Some(1210));
@@ -140,7 +140,7 @@ fn the_server_with_the_better_history_leads() {
 }
 
 #[test]
-fn rounds_are_merged() {
+fn servers_converge_on_the_latest_election_round() {
     let mut election = looking(2, SOUND);
     outputs(&mut election);
     // A later round is joined, with the better vote of the two.
@@ -158,7 +158,7 @@ fn rounds_are_merged() {
 }
 
 #[test]
-fn a_later_round_forgets_what_was_adopted_before() {
+fn a_later_round_discards_the_adopted_vote() {
     let five: String = (1..=5).map(|sid| format!("server.{sid}=h{sid}:1:2\n")).collect();
     let mut election =
         Election::new(Sid(2), false, ElectionOptions::default(), &config(&(five + "version=5")));
@@ -174,7 +174,7 @@ fn a_later_round_forgets_what_was_adopted_before() {
 }
 
 #[test]
-fn waits_double_up_to_the_longest() {
+fn the_notification_interval_doubles_up_to_the_maximum() {
     let mut election = looking(1, SOUND);
     let mut now = 1000;
     let mut waits = Vec::new();
@@ -244,7 +244,7 @@ fn an_established_ensemble_is_joined_only_if_its_leader_says_so() {
 
 /// It waits until its followers have hung up, and says that it leads.
 #[test]
-fn a_leader_that_has_handed_over_is_not_joined_again() {
+fn a_leader_that_has_transferred_leadership_is_not_joined_again() {
     let mut election = looking(1, SOUND);
     election.stop();
     election.set_departed(Sid(2), 4);
@@ -261,7 +261,7 @@ fn a_leader_that_has_handed_over_is_not_joined_again() {
 
 /// Once the leader has caught up or has been repaired, its history ends elsewhere.
 #[test]
-fn a_refused_leader_is_asked_again_when_it_has_another_history() {
+fn a_rejected_leader_is_retried_when_its_last_zxid_changes() {
     let mut election = looking(1, SOUND);
     let mut offered = |now_ms: u64, zxid: i64| {
         election.notification(now_ms, Sid(2), notification(Following, 3, zxid, 4, 3));
@@ -381,7 +381,7 @@ fn when_all_agree_the_leader_does_not_wait() {
 }
 
 #[test]
-fn the_oracle_of_two_decides_for_one() {
+fn the_quorum_oracle_lets_one_of_two_voters_elect_a_leader() {
     let two = config("server.1=a:1:2\nserver.2=b:1:2\nserver.9=o:1:2:observer\nversion=5");
     let one_of = |config: &Config, says: Option<bool>| {
         let mut election = Election::new(Sid(1), false, ElectionOptions::default(), config);
@@ -451,7 +451,7 @@ fn a_history_with_a_gap_has_no_vote_and_joins_only_an_established_leader() {
 }
 
 #[test]
-fn an_observer_offers_nothing_and_learns_who_leads() {
+fn an_observer_is_no_candidate_and_discovers_the_leader() {
     let mut election = looking(9, SOUND);
     assert_eq!(
         sent(&mut election),
@@ -470,7 +470,7 @@ fn an_observer_offers_nothing_and_learns_who_leads() {
 }
 
 #[test]
-fn an_observer_replies_to_no_voter_and_soon_asks_all_again() {
+fn an_observer_does_not_reply_to_voters_and_soon_polls_them_again() {
     let mut election = looking(9, SOUND);
     election.notification(1000, Sid(2), notification(Looking, 2, SOUND.zxid, 5, 1));
     for now_ms in [1200, 1600, 2400] {
@@ -488,7 +488,7 @@ fn an_observer_replies_to_no_voter_and_soon_asks_all_again() {
 }
 
 #[test]
-fn both_configurations_must_agree_while_two_are_in_force() {
+fn an_election_during_a_reconfiguration_needs_both_quorums() {
     let now = three();
     let next = config("server.1=a:1:2\nserver.3=c:1:2\nserver.4=d:1:2\nserver.5=e:1:2\nversion=6");
     for (voters, decides) in
@@ -509,7 +509,7 @@ fn both_configurations_must_agree_while_two_are_in_force() {
 /// Of two servers that lose their leader one looks first. The other was still following then, so it
 /// has missed that vote.
 #[test]
-fn a_better_vote_answers_a_worse_one_at_once() {
+fn a_worse_vote_is_answered_immediately_with_the_better_one() {
     let mut second = looking(2, SOUND);
     outputs(&mut second);
     second.notification(1000, Sid(1), notification(Looking, 1, SOUND.zxid, 1, 1));
@@ -522,7 +522,7 @@ fn a_better_vote_answers_a_worse_one_at_once() {
 
 /// If both answered, they would write to each other for ever and never hear of a leader.
 #[test]
-fn of_two_servers_that_cannot_agree_one_answers() {
+fn only_one_of_two_disagreeing_servers_replies_to_votes() {
     let config = config(
         "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\ngroup.1=1:2:3\nweight.3=0\nversion=5",
     );
@@ -611,7 +611,7 @@ fn a_server_with_weight_in_the_proposed_configuration_may_be_elected() {
 }
 
 #[test]
-fn of_equal_histories_the_one_with_weight_now_is_elected() {
+fn a_tie_goes_to_the_server_with_weight_in_the_active_configuration() {
     let now = config(
         "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\ngroup.1=2:3\ngroup.2=1\nweight.3=0\n\
          version=5",
@@ -646,7 +646,7 @@ fn a_newer_configuration_is_offered_while_looking() {
 }
 
 #[test]
-fn an_election_does_not_move_a_server() {
+fn a_configuration_in_a_vote_cannot_change_the_local_address() {
     let (old_life, without_us) =
         ("server.1=old-a:1:2\nserver.2=b:1:2\nserver.3=c:1:2", "server.2=b:1:2\nserver.3=c:1:2");
     for (servers, state, leader, is_offered, is_heard) in [

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_work_that_stays_at_one_position_is_stalled() {
+    fn only_pending_work_without_progress_counts_as_stalled() {
         for (positions, tick_ms, is_stall) in [
             (&[None, None, None, None][..], 2000, false),
             (&[Some(1), Some(2), Some(3), Some(4)], 2000, false),

@@ -143,7 +143,7 @@ mod tests {
     use crate::vote::PeerState;
 
     #[test]
-    fn beats_are_read_back_and_are_no_votes() {
+    fn heartbeats_round_trip_and_are_not_parsed_as_votes() {
         for meaning in [
             LeaseMessageKind::Renew {
                 since_ms: 1,

@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn silence_begins_anew_behind_a_standstill() {
+    fn the_heartbeat_timer_restarts_after_a_process_pause() {
         let mut awake = PauseTracker::default();
         for now_ms in [1000, 1100, 1200, 1450] {
             awake.tick(now_ms);
@@ -160,7 +160,7 @@ mod tests {
     /// Each row: the pauses, as the second of their end and their length in milliseconds; the
     /// longest session timeout and the time of the question in seconds; the timeout.
     #[test]
-    fn the_timeout_follows_the_longest_recent_pause() {
+    fn the_heartbeat_timeout_adapts_to_the_longest_recent_pause() {
         for (observed, max_session_s, at_s, timeout_ms) in [
             (&[][..], 40, 5, 0),
             (&[(10, 2000)], 40, 69, 2300),
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tolerated_pause_postpones_the_reset_but_does_not_undo_it() {
+    fn a_tolerated_pause_prolongs_a_raised_timeout_but_does_not_raise_it_again() {
         let mut pauses = LeaderPauses::default();
         pauses.learn(2000, paused_since(0), 40_000);
         pauses.tolerate(50_000);

@@ -83,7 +83,7 @@ fn a_starting_server_adds_itself_and_removes_unwanted_servers() {
 }
 
 #[test]
-fn a_server_corrects_its_own_line_only_after_a_start() {
+fn a_server_updates_its_own_config_entry_only_at_startup() {
     let (mut server, mut view) = (server("123", None, "u.u"), view("123"));
     view.config.members.get_mut(&Sid(2)).unwrap().addresses[0].election_port = 9;
     assert_eq!(step(&mut server, &view, "u.u"), to("123"));
@@ -157,7 +157,7 @@ fn a_server_is_first_ready_when_the_serving_voters_reach_it() {
 }
 
 #[test]
-fn the_record_applies_unless_the_dropped_peers_cannot_have_later_writes() {
+fn the_membership_record_applies_unless_unlisted_peers_cannot_have_later_writes() {
     for (listed, active, proposed, discarded, applies) in [
         ("1", "123", None, None, true),
         ("1", "123", Some("1"), None, true),
@@ -175,7 +175,7 @@ fn the_record_applies_unless_the_dropped_peers_cannot_have_later_writes() {
 }
 
 #[test]
-fn a_server_without_its_recorded_voters_names_the_override() {
+fn a_server_missing_its_recorded_voters_suggests_discard_membership() {
     let wait = server("1", None, ".").wait(&View { leader: None, ..view("123") });
     let (problem, remedy) = wait.unwrap().describe();
     assert!(problem.contains("servers 1, 2, 3"), "{problem}");
@@ -183,7 +183,7 @@ fn a_server_without_its_recorded_voters_names_the_override() {
 }
 
 #[test]
-fn no_ensemble_is_founded_beside_a_possible_smaller_one() {
+fn bootstrap_waits_if_a_smaller_ensemble_may_already_exist() {
     for (listed, present, stopped, is_allowed) in [
         ("123", "13", "", true),
         ("123", "23", "1", false),
@@ -224,7 +224,7 @@ fn a_ready_leader_reports_another_leader_until_that_is_gone() {
 }
 
 #[test]
-fn a_single_server_does_not_wait_for_its_own_name() {
+fn a_single_server_does_not_wait_for_its_own_dns_name() {
     let (mut server, view) = (server("1", None, "."), View { is_listening: false, ..view("1") });
     for _ in 0..REACHABILITY_CHECKS {
         step(&mut server, &view, ".");

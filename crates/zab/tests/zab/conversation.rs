@@ -301,7 +301,7 @@ fn brought_up(server: &mut Server) -> Vec<String> {
 }
 
 #[test]
-fn a_follower_is_brought_up_by_diff() {
+fn a_follower_is_synchronised_by_diff() {
     let mut server = learner(durable(z(2, 3), 2, 2));
     assert_eq!(server.hears(leader_info(5)), ["accept 5", "barrier"]);
     assert_eq!(server.done(), ["ACKEPOCH 2:3 2"]);
@@ -372,7 +372,7 @@ fn a_follower_acknowledges_each_proposal_once_it_is_durable() {
 }
 
 #[test]
-fn life_signs_syncs_and_requests_of_a_follower() {
+fn a_follower_answers_pings_and_forwards_syncs_and_requests() {
     let mut server = serving();
     assert_eq!(server.hears_plain(PacketKind::PING, z(5, 0)), ["ping 5:0"]);
     server.peer.answer_ping(z(5, 0), &[(SessionId(7), 4000)]);
@@ -391,7 +391,7 @@ fn life_signs_syncs_and_requests_of_a_follower() {
 }
 
 #[test]
-fn a_follower_leaves_a_leader_that_it_cannot_follow() {
+fn a_follower_leaves_its_leader_after_a_protocol_error() {
     let broken = [
         (z(5, 2), PacketKind::PROPOSAL, "a gap in the leader's proposals"),
         (z(6, 1), PacketKind::PROPOSAL, "a gap in the leader's proposals"),
@@ -433,7 +433,7 @@ fn the_next_election_waits_for_the_disk() {
 }
 
 #[test]
-fn a_follower_answers_each_epoch_by_its_promises() {
+fn a_follower_answers_leaderinfo_according_to_its_accepted_epoch() {
     // The promised epoch, that of the history, whether it has a gap; the leader's epoch; the
     // answer.
     for (accepted, current, has_gap, epoch, answer) in [
@@ -463,7 +463,7 @@ fn a_follower_answers_each_epoch_by_its_promises() {
 }
 
 #[test]
-fn a_follower_truncates_its_own_tail() {
+fn a_follower_truncates_its_uncommitted_transactions() {
     let mut server = learner(durable(z(2, 3), 2, 2));
     server.promises(5);
     assert_eq!(server.hears_plain(PacketKind::TRUNC, z(2, 1)), ["truncate 2:1"]);
@@ -512,7 +512,7 @@ fn a_log_that_cannot_be_truncated_is_replaced_by_a_snapshot() {
 }
 
 #[test]
-fn a_follower_is_brought_up_by_a_snapshot() {
+fn a_follower_is_synchronised_by_snapshot() {
     let mut server = learner(durable(z(2, 3), 2, 2));
     server.promises(5);
     assert_eq!(server.hears_plain(PacketKind::SNAP, z(4, 7)), NOTHING);
@@ -539,7 +539,7 @@ fn a_follower_is_brought_up_by_a_snapshot() {
 }
 
 #[test]
-fn packets_out_of_order_end_the_role() {
+fn out_of_order_packets_make_a_follower_leave_its_leader() {
     for (packet, reason) in [
         (Packet::new(PacketKind::UPTODATE, Zxid(-1)), "the leader's packets are out of order"),
         (new_leader(6), "NEWLEADER has the wrong epoch"),
@@ -554,7 +554,7 @@ fn packets_out_of_order_end_the_role() {
 }
 
 #[test]
-fn a_leader_that_cannot_be_reached_is_tried_soon_and_then_less_often() {
+fn connecting_to_an_unreachable_leader_is_retried_with_backoff() {
     let mut server = Server::member(1, &three(), durable(z(2, 3), 2, 2), 500);
     server.finds_leader();
     for pause_ms in [10, 20, 40, 80, 100, 100, 100, 100] {
@@ -571,7 +571,7 @@ fn a_leader_that_cannot_be_reached_is_tried_soon_and_then_less_often() {
 }
 
 #[test]
-fn a_silent_leader_is_left() {
+fn a_follower_leaves_an_unresponsive_leader() {
     let mut server = learner(durable(z(2, 3), 2, 2));
     let started_ms = server.now_ms;
     assert_eq!(
@@ -592,7 +592,7 @@ fn a_silent_leader_is_left() {
 }
 
 #[test]
-fn an_observer_logs_and_commits_what_it_is_informed_of() {
+fn an_observer_logs_and_commits_inform_packets() {
     let mut config = three();
     config.members.insert(
         Sid(4),
@@ -638,7 +638,7 @@ fn an_observer_logs_and_commits_what_it_is_informed_of() {
 
 /// It may have promised an epoch that never came about and nobody else knows.
 #[test]
-fn an_observer_follows_below_its_promise_but_not_below_its_history() {
+fn an_observer_accepts_a_leader_below_its_accepted_epoch_but_not_its_current_epoch() {
     let mut config = three();
     config.members.insert(
         Sid(4),
@@ -822,7 +822,7 @@ fn an_uncommitted_tail_is_committed_with_the_new_epoch() {
 }
 
 #[test]
-fn a_late_learner_gets_what_is_committed_then_newleader_then_what_is_not() {
+fn a_late_learner_gets_commits_then_newleader_then_pending_proposals() {
     let mut server = established(500);
     for _ in 0..3 {
         server.propose();
@@ -881,7 +881,7 @@ fn a_late_learner_gets_what_is_committed_then_newleader_then_what_is_not() {
 /// earlier epoch. What comes instead if the learner leaves that tail out: each row has the packets
 /// and what they cause.
 #[test]
-fn a_learner_cuts_the_tail_itself_that_a_java_leader_would_replace_by_a_snapshot() {
+fn a_learner_truncates_its_own_log_to_avoid_a_snapshot_from_zookeeper() {
     let rows: [(&[Zxid], &[&str], &[&str]); 4] = [
         (&[z(6, 1)], &["truncate 5:1", "announce 6", "append 6:1"], &["commit epoch 7", "barrier"]),
         (
@@ -956,7 +956,7 @@ fn an_oxkeeper_learner_is_truncated_across_epochs() {
 
 /// The same zxid with another mark means another history.
 #[test]
-fn another_history_is_replaced_and_not_continued() {
+fn a_learner_with_a_diverged_history_gets_a_snapshot() {
     for (ours, mark, first) in [
         (Mark(5), Mark(5), "1> DIFF 2:3"),
         (Mark(5), Mark(7), "1> job 2:3 snap=true files=2:3 cached=[] through=2:3"),
@@ -989,7 +989,7 @@ fn another_history_is_replaced_and_not_continued() {
 
 /// After a start only the end of the history is in memory, so the disk compares what it cuts.
 #[test]
-fn a_cut_names_the_transaction_that_stays() {
+fn trunc_carries_the_hash_of_the_last_kept_transaction() {
     for (at_cut, expected) in [
         (Milestone { zxid: z(2, 1), mark: Mark(7) }, &["truncate 2:1 mark=7"][..]),
         (Milestone { zxid: z(2, 3), mark: Mark(7) }, &["truncate 2:1"]),
@@ -1012,13 +1012,13 @@ fn a_cut_names_the_transaction_that_stays() {
 /// The simulator seldom meets these situations.
 #[test]
 #[cfg(debug_assertions)]
-fn each_mutant_of_histories_is_found() {
+fn each_injected_history_check_bug_is_detected() {
     use oxkeeper_proto::{Mutant, mutant};
 
     let tests: [(Mutant, fn()); 3] = [
-        (Mutant::CommittedGivenUp, a_learner_keeps_what_is_committed),
-        (Mutant::HistoriesMixed, another_history_is_replaced_and_not_continued),
-        (Mutant::StrangerDeposes, a_member_that_has_promised_a_later_epoch_is_worth_an_election),
+        (Mutant::CommittedGivenUp, a_learner_never_discards_committed_transactions),
+        (Mutant::HistoriesMixed, a_learner_with_a_diverged_history_gets_a_snapshot),
+        (Mutant::StrangerDeposes, a_member_that_accepted_a_later_epoch_triggers_an_election),
     ];
     assert_eq!(
         tests.map(|(bug, _)| bug),
@@ -1058,7 +1058,7 @@ fn a_follower_may_acknowledge_the_transactions_of_its_catch_up() {
 }
 
 #[test]
-fn a_follower_has_its_time_for_what_was_proposed_during_its_catch_up() {
+fn the_ack_timeout_for_proposals_during_a_catch_up_starts_after_it() {
     let mut server = established(500);
     joins(&mut server, 2, 2, 2);
     server.from(2, ack_epoch(z(2, 3), 2));
@@ -1143,7 +1143,7 @@ fn acknowledgements_on_an_older_link_do_not_count() {
 }
 
 #[test]
-fn learners_that_cannot_be_led_are_dropped() {
+fn learners_that_violate_the_protocol_are_dropped() {
     let later_config = LearnerInfo {
         sid: Some(2),
         protocol_version: PROTOCOL_VERSION,
@@ -1201,7 +1201,7 @@ fn learners_that_cannot_be_led_are_dropped() {
 }
 
 #[test]
-fn a_follower_that_is_ahead_does_not_elect() {
+fn a_follower_ahead_of_the_leader_does_not_count_towards_its_quorum() {
     for (last, current) in [(z(2, 4), 2), (z(1, 1), 3)] {
         let mut server = elected(durable(z(2, 3), 2, 2), 500);
         joins(&mut server, 1, 1, 3);
@@ -1218,7 +1218,7 @@ fn a_follower_that_is_ahead_does_not_elect() {
 }
 
 #[test]
-fn a_member_that_has_promised_a_later_epoch_is_worth_an_election() {
+fn a_member_that_accepted_a_later_epoch_triggers_an_election() {
     let promised = |sid, past| {
         let info = LearnerInfo {
             sid: Some(sid),
@@ -1313,7 +1313,7 @@ fn newcomer(of_leader: (Zxid, i64)) -> Server {
 const LEFT: [&str; 3] = ["close", "look: a voter has newer data than the leader", "barrier"];
 
 #[test]
-fn a_new_server_waits_for_voters_that_may_have_more() {
+fn a_new_server_waits_for_voters_that_may_have_newer_data() {
     // In a new ensemble nobody has a history. A server that becomes an ensemble has one, and may be
     // heard late.
     let mut server = newcomer((Zxid::ZERO, 0));
@@ -1375,7 +1375,7 @@ fn a_new_server_waits_for_voters_that_may_have_more() {
 }
 
 #[test]
-fn a_new_leader_counts_itself_by_the_same_rule() {
+fn an_empty_leader_waits_for_voters_that_may_have_newer_data() {
     let new = Durable { standing: Standing::New, ..durable(z(2, 3), 2, 2) };
     for (was_member, established) in [(false, true), (true, false)] {
         let mut server = elected(new.clone(), 500);
@@ -1478,7 +1478,7 @@ fn restored_servers_wait_until_the_last_member_is_restored() {
 }
 
 #[test]
-fn a_restored_tree_is_not_continued_under_an_unrestored_leader() {
+fn a_restored_server_requests_a_snapshot_from_an_unrestored_leader() {
     let mut server = learner(restored(z(2, 3)));
     server.promises(9);
     server.sleep();
@@ -1495,7 +1495,7 @@ fn an_empty_server_does_not_elect_a_member_that_is_behind_a_restored_one() {
 }
 
 #[test]
-fn a_learner_keeps_what_is_committed() {
+fn a_learner_never_discards_committed_transactions() {
     let held = Some(Milestone { zxid: z(2, 3), mark: Mark(7) });
     let member = || Durable { held, ..durable(z(2, 3), 2, 2) };
     let stays_out =
@@ -1549,7 +1549,7 @@ fn an_observer_keeps_its_commits_under_a_leader_that_was_not_established() {
 }
 
 #[test]
-fn a_learner_ahead_in_the_leaders_own_epoch_is_of_another_ensemble() {
+fn a_learner_ahead_in_the_leaders_own_epoch_is_treated_as_foreign() {
     for (last, is_refused) in [(z(3, 9), true), (z(3, 0), false), (z(2, 9), false)] {
         let mut server = established(500);
         let mut hello = info(PacketKind::FOLLOWERINFO, 2, 3);
@@ -1577,7 +1577,7 @@ fn a_learner_ahead_in_the_leaders_own_epoch_is_of_another_ensemble() {
 }
 
 #[test]
-fn a_tree_that_differs_is_replaced_once() {
+fn a_digest_mismatch_triggers_one_snapshot_per_epoch() {
     let mut server = serving();
     let asks =
         ["close", "look: the tree differs from the leader's: a snapshot is needed", "barrier"];
@@ -1638,7 +1638,7 @@ fn a_refused_truncation_forgets_no_proposal() {
 }
 
 #[test]
-fn there_is_no_epoch_beyond_the_last() {
+fn the_epoch_never_exceeds_its_maximum() {
     let last = i64::from(i32::MAX);
     let mut server = elected(durable(z(2, 3), last, 2), 500);
     assert_eq!(
@@ -1672,7 +1672,7 @@ fn a_leader_without_a_quorum_gives_up() {
 }
 
 #[test]
-fn a_leader_that_waits_in_vain_gives_up_when_its_voter_looks_again() {
+fn a_leader_without_a_quorum_steps_down_when_its_voter_is_looking_again() {
     let impatient = |timeout_ms| {
         let options = PeerOptions { epoch_timeout_ms: timeout_ms, ..PeerOptions::new(Sid(3)) };
         let mut server = Server::member_with(&three(), durable(z(2, 3), 2, 2), options);
@@ -1706,7 +1706,7 @@ fn a_leader_that_waits_in_vain_gives_up_when_its_voter_looks_again() {
 }
 
 #[test]
-fn a_follower_that_answers_and_acknowledges_nothing_is_dropped() {
+fn a_follower_that_answers_pings_but_acknowledges_nothing_is_dropped() {
     let mut server = established(500);
     server.propose();
     let proposed_ms = server.now_ms;
@@ -1744,7 +1744,7 @@ fn a_sync_is_answered_when_a_quorum_has_confirmed_the_leader() {
 }
 
 #[test]
-fn a_later_proposal_confirms_a_sync_whose_answer_comes_before_its_commit() {
+fn a_sync_confirmed_by_a_later_proposal_is_answered_before_that_commit() {
     let mut server = established(500);
     server.propose();
     assert_eq!(server.give(Input::Sync { origin: SyncOrigin::Link(LinkId(1)) }), ["1> PING 3:1"]);
@@ -1820,7 +1820,7 @@ fn feeding() -> Server {
 }
 
 #[test]
-fn an_observer_master_feeds_observers_and_relays_their_requests() {
+fn an_observer_master_serves_observers_and_relays_their_requests() {
     let mut server = feeding();
     let request = |op, cxid| {
         let data =
@@ -1874,7 +1874,7 @@ fn an_observer_master_feeds_observers_and_relays_their_requests() {
 }
 
 #[test]
-fn an_observer_master_offers_keepers_writes_only_if_it_and_its_leader_know_them() {
+fn an_observer_master_offers_only_keeper_features_shared_with_its_leader() {
     let (all, none) = (Features::WRITES, Features::NONE);
     // `None` stands for a leader on ZooKeeper.
     for (of_leader, own, offered) in
@@ -2012,7 +2012,7 @@ fn an_observer_tries_each_master_and_then_the_leader() {
 }
 
 #[test]
-fn catch_ups_of_observers_are_limited() {
+fn concurrent_observer_syncs_are_limited() {
     let join = |server: &mut Server, link: u64, kind: PacketKind, last: Zxid| {
         server.give(Input::LinkUp { link: LinkId(link) });
         server.from(link, info(kind, link as i64, 5));
@@ -2058,7 +2058,7 @@ fn an_ensemble_of_one_member_elects_itself() {
 }
 
 #[test]
-fn one_of_two_voters_goes_on_alone_only_with_an_oracle() {
+fn one_of_two_voters_continues_alone_only_with_a_quorum_oracle() {
     let two = Config::majority(
         (1..=2).map(|sid| (Sid(sid), Member::participant("localhost", 2888, 3888))).collect(),
     );
@@ -2098,7 +2098,7 @@ fn one_of_two_voters_goes_on_alone_only_with_an_oracle() {
 
 /// The sessions of its clients belong to its first link.
 #[test]
-fn a_server_outside_the_configuration_is_known_when_it_returns() {
+fn a_server_outside_the_configuration_is_recognised_after_a_reconnect() {
     let mut server = established(500);
     let mut first_link = |link: u64, sid: i64| {
         let info = LearnerInfo {
@@ -2127,7 +2127,7 @@ fn a_server_outside_the_configuration_is_known_when_it_returns() {
 
 /// The others could otherwise form a quorum without what one server has committed alone.
 #[test]
-fn the_oracle_does_not_speak_for_a_proposed_configuration() {
+fn the_quorum_oracle_does_not_apply_to_a_proposed_configuration() {
     let mut server = Server::member_with(
         &four(&[2, 3]),
         durable(z(2, 3), 2, 2),
@@ -2280,7 +2280,7 @@ fn a_reconfiguration_needs_the_quorums_of_both_configurations() {
 }
 
 #[test]
-fn a_leader_outside_the_new_configuration_hands_over() {
+fn a_leader_outside_the_new_configuration_transfers_leadership() {
     let mut server = dynamic();
     server.peer.handle(
         server.now_ms,
@@ -2354,7 +2354,7 @@ fn a_follower_activates_a_configuration() {
 
 /// An observer master is never the leader that a reconfiguration names.
 #[test]
-fn an_observer_that_is_fed_goes_on_as_long_as_the_leader_does() {
+fn an_observer_keeps_its_master_across_a_reconfig_unless_the_leader_changes() {
     for (designated, goes_on) in [(3, true), (2, false)] {
         let options = PeerOptions {
             observer_masters: true,

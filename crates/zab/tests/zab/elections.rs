@@ -364,7 +364,7 @@ impl World {
 }
 
 #[test]
-fn a_connected_majority_always_ends_with_one_leader() {
+fn a_connected_majority_always_elects_one_leader() {
     let (mut slowest_ms, mut restarts) = (0, 0);
     for seed in 0..300 {
         let mut world = World::new(seed);

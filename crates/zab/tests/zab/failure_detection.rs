@@ -242,7 +242,7 @@ impl World {
 }
 
 #[test]
-fn a_leader_that_nobody_hears_is_left_within_a_second() {
+fn an_unresponsive_leader_is_abandoned_within_a_second() {
     for muted in [&[(2, 0), (2, 1)][..], &[(0, 2), (1, 2)], &[(2, 0), (2, 1), (0, 2), (1, 2)]] {
         let mut world = World::new(None);
         world.muted.extend(muted);
@@ -263,7 +263,7 @@ fn a_leader_that_nobody_hears_is_left_within_a_second() {
 }
 
 #[test]
-fn one_bad_link_or_a_short_pause_elects_nobody() {
+fn one_bad_link_or_a_short_pause_causes_no_election() {
     let serving = [Role::Following, Role::Following, Role::Leading];
     for muted in [&[(2, 0)][..], &[(0, 2)], &[(2, 0), (0, 2)]] {
         let mut world = World::new(None);
@@ -292,7 +292,7 @@ fn one_bad_link_or_a_short_pause_elects_nobody() {
 }
 
 #[test]
-fn a_standstill_of_all_members_elects_nobody() {
+fn a_pause_of_all_members_causes_no_election() {
     let mut world = World::new(None);
     world.now_ms += 10_000;
     (0..3).for_each(|at| world.peers[at].handle(world.now_ms, Input::Tick));
@@ -304,12 +304,12 @@ fn a_standstill_of_all_members_elects_nobody() {
 
 #[test]
 #[cfg(debug_assertions)]
-fn each_mutant_of_timers_is_found() {
+fn each_injected_timer_bug_is_detected() {
     let tests: [fn(); 4] = [
-        a_standstill_of_all_members_elects_nobody,
+        a_pause_of_all_members_causes_no_election,
         an_elected_leader_gives_up_when_its_voters_have_left,
         a_learner_leaves_a_leader_that_has_given_up,
-        the_leader_may_be_heard_last_after_an_outage,
+        a_leader_that_reconnects_last_after_an_outage_is_not_replaced,
     ];
     assert_eq!(tests.len(), Mutant::OF_TIMERS.len());
     for ((bug, _), test) in Mutant::OF_TIMERS.iter().zip(tests) {
@@ -349,7 +349,7 @@ fn a_learner_leaves_a_leader_that_has_given_up() {
 }
 
 #[test]
-fn voters_give_up_an_unreachable_winner_together() {
+fn voters_abandon_an_unreachable_elected_leader_together() {
     let mut world = with_unreachable_winner();
     world.run(700);
     world.vote_again(1, 0);
@@ -357,7 +357,7 @@ fn voters_give_up_an_unreachable_winner_together() {
 }
 
 #[test]
-fn a_winner_that_an_indispensable_voter_cannot_reach_is_replaced() {
+fn an_elected_leader_that_a_required_voter_cannot_reach_is_replaced() {
     // A quorum needs both groups, and so servers 1 and 2.
     let mut config = three_voters();
     config.groups = vec![(1, vec![Sid(1)]), (2, vec![Sid(2), Sid(3)])];
@@ -378,7 +378,7 @@ fn a_winner_that_an_indispensable_voter_cannot_reach_is_replaced() {
 }
 
 #[test]
-fn an_unreachable_winner_is_replaced_even_if_its_vote_is_needed() {
+fn an_unreachable_elected_leader_is_replaced_even_if_its_vote_is_needed() {
     for down in [None, Some(0)] {
         let mut world = with_unreachable_winner();
         world.asleep.extend(down);
@@ -388,7 +388,7 @@ fn an_unreachable_winner_is_replaced_even_if_its_vote_is_needed() {
 }
 
 #[test]
-fn a_winner_whose_port_closes_every_connection_is_replaced() {
+fn an_elected_leader_whose_port_closes_every_connection_is_replaced() {
     for down in [None, Some(0)] {
         let mut world = World::new(None);
         world.proxied = Some(2);
@@ -428,7 +428,7 @@ fn a_leader_outlasts_an_outage_in_which_nobody_can_be_elected() {
 }
 
 #[test]
-fn the_leader_may_be_heard_last_after_an_outage() {
+fn a_leader_that_reconnects_last_after_an_outage_is_not_replaced() {
     for (later_ms, leader) in [(1000, 2), (2500, 1)] {
         let mut world = World::new(None);
         world.muted.extend((0..3).flat_map(|a| (0..3).map(move |b| (a, b))));
@@ -442,7 +442,7 @@ fn the_leader_may_be_heard_last_after_an_outage() {
 }
 
 #[test]
-fn pauses_raise_the_silence_timeout_until_a_calm_minute_has_passed() {
+fn leader_pauses_raise_the_heartbeat_timeout_for_a_minute() {
     let mut world = World::new(None);
     let is_replaced = |world: &mut World, pause_ms, calm_ms| {
         let leader = world.roles().iter().position(|role| *role == Role::Leading).unwrap();
@@ -459,7 +459,7 @@ fn pauses_raise_the_silence_timeout_until_a_calm_minute_has_passed() {
 }
 
 #[test]
-fn a_follower_that_cannot_be_checked_is_the_second_choice() {
+fn a_leadership_transfer_prefers_followers_that_can_be_probed() {
     for (blocked, successor) in [(None, 0), (Some(0), 1)] {
         let mut world = World::new(None);
         world.old = Some(1);
@@ -487,7 +487,7 @@ fn a_leader_stays_if_no_follower_can_take_over() {
 }
 
 #[test]
-fn with_a_voter_of_javas_the_waits_are_those_of_java() {
+fn a_zookeeper_voter_disables_fast_failure_detection() {
     let mut world = World::new(Some(0));
     world.asleep.insert(2);
     world.run(u64::from(SYNC_LIMIT - 1) * TICK_MS);
@@ -514,7 +514,7 @@ fn a_leader_resigns_with_or_without_a_successor() {
 }
 
 #[test]
-fn a_leader_hands_over_when_everything_is_committed() {
+fn a_leadership_transfer_waits_until_all_proposals_are_committed() {
     let departures = [Departure::Follow, Departure::Stop];
     for (departure, to) in departures
         .into_iter()
@@ -561,7 +561,7 @@ fn a_follower_may_ask_to_lead() {
 
 /// The successor dies in the moment in which it is named.
 #[test]
-fn a_hand_over_to_nobody_costs_an_election() {
+fn a_leadership_transfer_to_a_dead_successor_falls_back_to_an_election() {
     let mut world = World::new(None);
     world.dies_when_named = true;
     let to = Some(Sid(2));
