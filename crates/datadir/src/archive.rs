@@ -72,18 +72,18 @@ impl Archive {
     /// # Errors
     /// It is not writable, is in use, or holds a continuous backup.
     pub fn open(directory: &Path) -> Result<Self, Failure> {
-        let (disk, shown) = (RealDisk::shared(), directory.display());
+        let (disk, display_path) = (RealDisk::shared(), directory.display());
         // `restore` would read version-2 and overlook the downloads.
         if directory.join(names::VERSION_DIRECTORY).exists() {
             return Err(Failure::usage(format!(
-                "{shown} is a dataDir or a continuous backup; use another directory with --server"
+                "{display_path} is a dataDir or a continuous backup; use another directory with --server"
             )));
         }
-        let failed = |error| Failure::of_file(directory, &error);
-        disk.create_directories(directory).map_err(failed)?;
-        let lock = disk.lock(&directory.join(names::LOCK)).map_err(failed)?;
+        let to_failure = |error| Failure::of_file(directory, &error);
+        disk.create_directories(directory).map_err(to_failure)?;
+        let lock = disk.lock(&directory.join(names::LOCK)).map_err(to_failure)?;
         let lock = lock.ok_or_else(|| {
-            Failure::unexpected(format!("{shown} is in use by another backup or a server"))
+            Failure::unexpected(format!("{display_path} is in use by another backup or a server"))
         })?;
         Ok(Self { disk, directory: directory.to_owned(), lock })
     }

@@ -8,7 +8,7 @@
 //! log truncation on the server, [`earlier`] moves the previous one to a subdirectory.
 
 use crate::purge::purge;
-use crate::{Calendar, Failure, OnBytes, earlier};
+use crate::{Calendar, Failure, OnProgress, earlier};
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::disk::{FileRef, OpenMode, read_full};
 use oxkeeper_store::format::log::{
@@ -31,7 +31,7 @@ const FIRST_WINDOW_BYTES: usize = 64 << 10;
 const MAX_WINDOW_BYTES: usize = 2 << 20;
 
 /// Time without a change after which a file counts as finished.
-const SETTLED_AFTER: Duration = Duration::from_secs(10);
+const FINISHED_AFTER: Duration = Duration::from_secs(10);
 
 /// An open backup of one server.
 pub struct Backup {
@@ -42,22 +42,22 @@ pub struct Backup {
     /// `version-2` in the target directory.
     target: PathBuf,
     /// Logs in the target, by the zxid in their names.
-    logs: BTreeMap<Zxid, Shipped>,
+    logs: BTreeMap<Zxid, CopiedLog>,
     /// Verified snapshots in the target, with size and mtime.
     snapshots: BTreeMap<String, (u64, SystemTime)>,
     /// Corrupt snapshots of the source, which were reported.
-    bad: BTreeMap<String, (u64, SystemTime)>,
+    corrupt_snapshots: BTreeMap<String, (u64, SystemTime)>,
     /// Whether the operator was told that the source has no log.
     has_warned_of_logs: bool,
     /// Whether the operator was told of the logs that the source has lost last.
     has_warned_of_loss: bool,
     /// Whether the operator was told that the session notes cannot be copied.
-    has_warned_of_notes: bool,
+    has_warned_of_session_log: bool,
     lock: oxkeeper_store::disk::Lock,
 }
 
 /// A log in the target.
-struct Shipped {
+struct CopiedLog {
     /// Length of the part that is copied.
     end: u64,
     /// Position of the last record, for the comparison with the source.
@@ -68,7 +68,7 @@ struct Shipped {
     /// Set to the source's mtime if the log is complete, since there is a later one.
     finished: Option<SystemTime>,
     /// Corruption that was reported.
-    complaint: Option<String>,
+    reported_corruption: Option<String>,
 }
 
 /// The result of a pass.
@@ -107,14 +107,14 @@ impl Backup {
         }
         let backup = target.to_owned();
         let target = backup.join(names::VERSION_DIRECTORY);
-        let made = |error: io::Error| Failure::of_file(&target, &error);
-        fs::create_dir_all(&target).map_err(made)?;
+        let create_error = |error: io::Error| Failure::of_file(&target, &error);
+        fs::create_dir_all(&target).map_err(create_error)?;
         let same =
             |directory: PathBuf| fs::canonicalize(directory).ok() == fs::canonicalize(&target).ok();
         if same(source.snapshots()) || same(source.logs()) {
             return Err(Failure::usage("The backup directory must differ from the source"));
         }
-        let Some(lock) = disk.lock(&target.join(names::LOCK)).map_err(made)? else {
+        let Some(lock) = disk.lock(&target.join(names::LOCK)).map_err(create_error)? else {
             return Err(Failure::unexpected(format!(
                 "{} is in use by another backup or server",
                 target.display()
@@ -122,33 +122,33 @@ impl Backup {
         };
         earlier::finish(&backup)?;
         let mut logs = BTreeMap::new();
-        for entry in disk.list(&target).map_err(made)? {
+        for entry in disk.list(&target).map_err(create_error)? {
             let path = target.join(&entry.name);
             if entry.name.starts_with(names::TEMPORARY_PREFIX) {
-                disk.remove(&path).map_err(made)?;
+                disk.remove(&path).map_err(create_error)?;
             } else if names::is_plain_log(&entry.name)
                 && let Some(zxid) = names::log_zxid(&entry.name)
             {
-                let file = disk.open(&path, OpenMode::ReadWrite).map_err(made)?;
-                let size = file.size().map_err(made)?;
-                let mut bytes = LogWindow::of(file.clone()).map_err(made)?;
+                let file = disk.open(&path, OpenMode::ReadWrite).map_err(create_error)?;
+                let size = file.size().map_err(create_error)?;
+                let mut bytes = LogWindow::of(file.clone()).map_err(create_error)?;
                 let mut last_record = 0;
                 let scanned = scan_bytes(&mut bytes, |record| last_record = record.offset as u64)
-                    .map_err(made)?;
-                let end = scanned.good_end as u64;
+                    .map_err(create_error)?;
+                let end = scanned.valid_end as u64;
                 if size > end {
                     // A write was interrupted. The record is copied again.
-                    file.set_size(end).and_then(|()| file.sync_data()).map_err(made)?;
+                    file.set_size(end).and_then(|()| file.sync_data()).map_err(create_error)?;
                 }
                 logs.insert(
                     zxid,
-                    Shipped {
+                    CopiedLog {
                         end,
                         last_record,
                         last_zxid: scanned.last,
                         is_compared: false,
                         finished: None,
-                        complaint: None,
+                        reported_corruption: None,
                     },
                 );
             }
@@ -160,10 +160,10 @@ impl Backup {
             target,
             logs,
             snapshots: BTreeMap::new(),
-            bad: BTreeMap::new(),
+            corrupt_snapshots: BTreeMap::new(),
             has_warned_of_logs: false,
             has_warned_of_loss: false,
-            has_warned_of_notes: false,
+            has_warned_of_session_log: false,
             lock,
         })
     }
@@ -185,25 +185,25 @@ impl Backup {
     pub fn pass_with_progress(
         &mut self,
         retain: Option<usize>,
-        progress: OnBytes<'_>,
+        progress: OnProgress<'_>,
     ) -> Result<Pass, Failure> {
         let mut pass = Pass::default();
         pass.notes.extend(self.lock.warning.take());
         self.check_source(&mut pass)?;
         loop {
-            let damaged = self.bad.len();
+            let corrupt = self.corrupt_snapshots.len();
             // Logs come first, since a snapshot is useful only with the log after it.
-            self.ship_logs(retain, &mut pass, progress)?;
-            self.ship_snapshots(retain, &mut pass, progress)?;
+            self.copy_logs(retain, &mut pass, progress)?;
+            self.copy_snapshots(retain, &mut pass, progress)?;
             // An older snapshot replaces each corrupt one, and needs its logs, too.
-            if retain.is_none() || self.bad.len() == damaged {
+            if retain.is_none() || self.corrupt_snapshots.len() == corrupt {
                 break;
             }
         }
-        self.ship_notes(&mut pass);
-        let of_snapshots =
+        self.copy_session_log(&mut pass);
+        let newest_snapshot =
             self.snapshots.keys().filter_map(|name| names::snapshot_zxid(name)).max();
-        pass.through = of_snapshots.max(self.last_logged());
+        pass.through = newest_snapshot.max(self.last_logged());
         Ok(pass)
     }
 
@@ -215,9 +215,9 @@ impl Backup {
     pub fn retain(&mut self, retain: usize, calendar: &dyn Calendar) -> Result<(), Failure> {
         purge(&self.target, &self.target, retain, calendar, &mut io::sink(), &mut io::sink())?;
         let (disk, target) = (&self.disk, &self.target);
-        let is_there = |name: &str| disk.exists(&target.join(name)).unwrap_or(true);
-        self.logs.retain(|zxid, _| is_there(&names::log_name(*zxid)));
-        self.snapshots.retain(|name, _| is_there(name));
+        let exists = |name: &str| disk.exists(&target.join(name)).unwrap_or(true);
+        self.logs.retain(|zxid, _| exists(&names::log_name(*zxid)));
+        self.snapshots.retain(|name, _| exists(name));
         Ok(())
     }
 
@@ -253,9 +253,9 @@ impl Backup {
     }
 
     /// Copies the session notes. No restore needs them, so a failure does not end the backup.
-    fn ship_notes(&mut self, pass: &mut Pass) {
+    fn copy_session_log(&mut self, pass: &mut Pass) {
         if let Err(error) = session_notes::mirror(&self.disk, &self.source.logs(), &self.target)
-            && !std::mem::replace(&mut self.has_warned_of_notes, true)
+            && !std::mem::replace(&mut self.has_warned_of_session_log, true)
         {
             pass.notes.push(format!(
                 "Cannot copy {}: {error}. `oxkeeper history` will not show client addresses for \
@@ -278,11 +278,11 @@ impl Backup {
         }
     }
 
-    fn ship_logs(
+    fn copy_logs(
         &mut self,
         retain: Option<usize>,
         pass: &mut Pass,
-        progress: OnBytes<'_>,
+        progress: OnProgress<'_>,
     ) -> Result<(), Failure> {
         let directory = self.source.logs();
         let entries =
@@ -309,7 +309,7 @@ impl Backup {
         }
         let first = self.first_needed_log(&found, retain)?;
         for (index, zxid) in found.iter().enumerate().filter(|(_, zxid)| Some(**zxid) >= first) {
-            self.ship_log(*zxid, found.get(index + 1).is_some(), pass, progress)?;
+            self.copy_log(*zxid, found.get(index + 1).is_some(), pass, progress)?;
         }
         Ok(())
     }
@@ -328,16 +328,17 @@ impl Backup {
         // The last log that begins at or before the snapshot may contain transactions after it.
         let needed = logs.iter().copied().filter(|zxid| zxid <= oldest).max();
         // The logs in the target must continue without a gap, however long the backup was stopped.
-        Ok(needed
-            .map(|needed| self.logs.keys().next().map_or(needed, |shipped| needed.min(*shipped))))
+        Ok(needed.map(|needed| {
+            self.logs.keys().next().map_or(needed, |copied_log| needed.min(*copied_log))
+        }))
     }
 
-    fn ship_log(
+    fn copy_log(
         &mut self,
         zxid: Zxid,
-        is_followed: bool,
+        has_later_log: bool,
         pass: &mut Pass,
-        progress: OnBytes<'_>,
+        progress: OnProgress<'_>,
     ) -> Result<(), Failure> {
         let name = names::log_name(zxid);
         let path = self.source.logs().join(&name);
@@ -347,14 +348,14 @@ impl Backup {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             Err(error) => return Err(read(error)),
         };
-        if self.logs.get(&zxid).is_some_and(|shipped| shipped.finished == Some(changed)) {
+        if self.logs.get(&zxid).is_some_and(|copied_log| copied_log.finished == Some(changed)) {
             return Ok(());
         }
         let Some(source) = self.open_source(&path)? else { return Ok(()) };
         let target_path = self.target.join(&name);
         let written = |error: io::Error| Failure::of_file(&target_path, &error);
-        let begin = self.logs.get(&zxid).map_or(0, |shipped| shipped.end);
-        let mut tail = Tail { file: &source, at: begin, window: FIRST_WINDOW_BYTES };
+        let begin = self.logs.get(&zxid).map_or(0, |copied_log| copied_log.end);
+        let mut tail = TailReader { file: &source, at: begin, window: FIRST_WINDOW_BYTES };
         if begin == 0 {
             let mut header = [0; FILE_HEADER.len()];
             let n = read_full(&*source, &mut header, 0).map_err(read)?;
@@ -376,29 +377,29 @@ impl Backup {
             tail.at = header.len() as u64;
             self.logs.insert(
                 zxid,
-                Shipped {
+                CopiedLog {
                     end: tail.at,
                     last_record: 0,
                     last_zxid: None,
                     is_compared: true,
                     finished: None,
-                    complaint: None,
+                    reported_corruption: None,
                 },
             );
         }
         let target = self.disk.open(&target_path, OpenMode::ReadWrite).map_err(written)?;
-        let shipped = self.logs.get_mut(&zxid).expect("the log was added with its header");
+        let copied_log = self.logs.get_mut(&zxid).expect("the log was added with its header");
         let mut is_unsynced = false;
         let end = loop {
             let (bytes, records) = tail.next().map_err(read)?;
             if let Some((last_record, last_zxid)) = records.last {
-                target.write_all_at(&bytes[..records.length], shipped.end).map_err(written)?;
+                target.write_all_at(&bytes[..records.length], copied_log.end).map_err(written)?;
                 progress(records.length as u64);
                 is_unsynced = true;
-                shipped.last_record = shipped.end + last_record;
-                shipped.last_zxid = Some(last_zxid);
-                shipped.end += records.length as u64;
-                tail.at = shipped.end;
+                copied_log.last_record = copied_log.end + last_record;
+                copied_log.last_zxid = Some(last_zxid);
+                copied_log.end += records.length as u64;
+                tail.at = copied_log.end;
                 pass.transactions += records.count;
             } else {
                 break records.end;
@@ -407,18 +408,18 @@ impl Backup {
         if is_unsynced {
             target.sync_data().map_err(written)?;
         }
-        shipped.finished =
-            (is_followed && matches!(end, LogEnd::Clean | LogEnd::Torn { .. })).then_some(changed);
+        copied_log.finished = (has_later_log && matches!(end, LogEnd::Clean | LogEnd::Torn { .. }))
+            .then_some(changed);
         if let LogEnd::Corrupt(reason) = end
-            && is_followed
-            && shipped.complaint.as_ref() != Some(&reason)
+            && has_later_log
+            && copied_log.reported_corruption.as_ref() != Some(&reason)
         {
             pass.notes.push(format!(
                 "{} is corrupt after offset {}: {reason}",
                 path.display(),
-                shipped.end
+                copied_log.end
             ));
-            shipped.complaint = Some(reason);
+            copied_log.reported_corruption = Some(reason);
         }
         Ok(())
     }
@@ -426,22 +427,22 @@ impl Backup {
     /// Compares the history of the source with the backup's. `found` are the logs of the source.
     fn compare_histories(&mut self, found: &[Zxid]) -> Result<History, Failure> {
         let mut common = None;
-        let (mut is_shared, mut is_cut) = (false, false);
+        let (mut is_shared, mut is_truncated) = (false, false);
         for zxid in self.logs.keys().copied().collect::<Vec<_>>() {
             if found.contains(&zxid) {
-                let shipped = self.logs[&zxid].last_zxid;
-                let Common::Through(shared) = self.last_common(zxid)? else { continue };
+                let copied_log = self.logs[&zxid].last_zxid;
+                let CommonPrefix::Through(shared) = self.last_common(zxid)? else { continue };
                 common = shared.or(common);
-                if shared != shipped {
+                if shared != copied_log {
                     return Ok(History::Fork(common));
                 }
-                (is_shared, is_cut) = (true, is_cut && shared.is_none());
+                (is_shared, is_truncated) = (true, is_truncated && shared.is_none());
             } else {
                 // A purge removes the oldest logs only.
-                is_cut |= found.first().is_some_and(|first| zxid > *first);
+                is_truncated |= found.first().is_some_and(|first| zxid > *first);
             }
         }
-        if is_cut {
+        if is_truncated {
             return Ok(History::Absent(common));
         }
         let Some(last) = self.last_logged().filter(|_| !is_shared) else {
@@ -461,7 +462,7 @@ impl Backup {
     }
 
     fn last_logged(&self) -> Option<Zxid> {
-        self.logs.values().filter_map(|shipped| shipped.last_zxid).max()
+        self.logs.values().filter_map(|copied_log| copied_log.last_zxid).max()
     }
 
     /// Returns whether the logs that the source lacks were removed under the running server, whose
@@ -480,7 +481,8 @@ impl Backup {
         // Before the repair only the old files tell. A restore or a leader's snapshot replaces all
         // of them, and a truncation is followed by a new epoch.
         let is_copied = |(_, name): &(Zxid, String)| {
-            state_of(&self.source.snapshots().join(name)) == state_of(&self.target.join(name))
+            size_and_mtime(&self.source.snapshots().join(name))
+                == size_and_mtime(&self.target.join(name))
         };
         let is_unchanged = (snapshots.is_empty()
             || snapshots.iter().any(is_copied)
@@ -490,48 +492,48 @@ impl Backup {
     }
 
     /// Compares a copied log with the source's log of the same name.
-    fn last_common(&mut self, zxid: Zxid) -> Result<Common, Failure> {
+    fn last_common(&mut self, zxid: Zxid) -> Result<CommonPrefix, Failure> {
         let name = names::log_name(zxid);
         let path = self.source.logs().join(&name);
         let read = |error: io::Error| Failure::of_file(&path, &error);
-        let shipped = &self.logs[&zxid];
-        let Some((_, changed)) = state_of(&path) else { return Ok(Common::Purged) };
-        if shipped.finished == Some(changed) {
-            return Ok(Common::Through(shipped.last_zxid));
+        let copied_log = &self.logs[&zxid];
+        let Some((_, changed)) = size_and_mtime(&path) else { return Ok(CommonPrefix::Purged) };
+        if copied_log.finished == Some(changed) {
+            return Ok(CommonPrefix::Through(copied_log.last_zxid));
         }
-        let Some(source) = self.open_source(&path)? else { return Ok(Common::Purged) };
+        let Some(source) = self.open_source(&path)? else { return Ok(CommonPrefix::Purged) };
         let target = self
             .disk
             .open(&self.target.join(&name), OpenMode::Read)
             .map_err(|error| self.failed(&name, &error))?;
         // A finished log changes only if a new leader truncates it, so all of it is compared.
-        let from = if shipped.finished.is_some() || !shipped.is_compared {
+        let from = if copied_log.finished.is_some() || !copied_log.is_compared {
             0
         } else {
-            shipped.last_record
+            copied_log.last_record
         };
-        if equal(&source, &target, from, shipped.end).map_err(read)? {
-            let shipped = self.logs.get_mut(&zxid).expect("the log was looked up above");
-            shipped.is_compared = true;
-            return Ok(Common::Through(shipped.last_zxid));
+        if equal(&source, &target, from, copied_log.end).map_err(read)? {
+            let copied_log = self.logs.get_mut(&zxid).expect("the log was looked up above");
+            copied_log.is_compared = true;
+            return Ok(CommonPrefix::Through(copied_log.last_zxid));
         }
         // No server empties a log or removes its header.
         if !equal(&source, &target, 0, FILE_HEADER.len() as u64).map_err(read)? {
-            return Ok(Common::Purged);
+            return Ok(CommonPrefix::Purged);
         }
-        let mut theirs = LogWindow::of(source).map_err(read)?;
-        let mut ours = LogWindow::of(target).map_err(|error| self.failed(&name, &error))?;
+        let mut source_bytes = LogWindow::of(source).map_err(read)?;
+        let mut target_bytes = LogWindow::of(target).map_err(|error| self.failed(&name, &error))?;
         let mut last = None;
         let mut is_common = Ok(true);
         let mut encoded = Vec::new();
-        let scanned = scan_bytes(&mut ours, |record| {
+        let scanned = scan_bytes(&mut target_bytes, |record| {
             if !matches!(is_common, Ok(true)) {
                 return;
             }
             encoded.clear();
             write_record(&mut encoded, record.payload);
-            is_common = if record.end() <= theirs.length() {
-                theirs.get(record.offset..record.end()).map(|bytes| bytes == encoded)
+            is_common = if record.end() <= source_bytes.length() {
+                source_bytes.get(record.offset..record.end()).map(|bytes| bytes == encoded)
             } else {
                 Ok(false)
             };
@@ -541,7 +543,7 @@ impl Backup {
         });
         scanned.map_err(|error| self.failed(&name, &error))?;
         is_common.map_err(read)?;
-        Ok(Common::Through(last))
+        Ok(CommonPrefix::Through(last))
     }
 
     /// Moves what the source's history does not contain into another directory, with all that its
@@ -557,7 +559,7 @@ impl Backup {
         let (common_logs, other_logs): (Vec<_>, Vec<_>) = self
             .logs
             .iter()
-            .map(|(zxid, shipped)| (*zxid, shipped.last_zxid.unwrap_or(*zxid)))
+            .map(|(zxid, copied_log)| (*zxid, copied_log.last_zxid.unwrap_or(*zxid)))
             .partition(|(_, last)| is_common(*last));
         let base = snapshots.iter().filter(|(zxid, _)| is_common(*zxid)).max();
         let mut copied: Vec<String> = base.iter().map(|(_, name)| name.clone()).collect();
@@ -565,7 +567,7 @@ impl Backup {
             let first = common_logs.iter().rposition(|(zxid, _)| zxid <= base).unwrap_or(0);
             copied.extend(common_logs[first..].iter().map(|(zxid, _)| names::log_name(*zxid)));
         }
-        let notes = [names::OLDER_SESSIONS, names::SESSIONS].into_iter();
+        let notes = [names::OLD_SESSION_LOG, names::SESSIONS].into_iter();
         copied.extend(notes.filter(|name| self.target.join(name).exists()).map(str::to_owned));
         let mut moved: Vec<String> = snapshots
             .iter()
@@ -574,9 +576,13 @@ impl Backup {
             .collect();
         moved.extend(other_logs.iter().map(|(zxid, _)| names::log_name(*zxid)));
         let directory = earlier::set_aside(&self.backup, &copied, &moved)?;
-        let of_snapshots = snapshots.iter().map(|(zxid, _)| *zxid).max();
-        let last =
-            other_logs.iter().map(|(_, last)| *last).max().max(of_snapshots).unwrap_or(Zxid::ZERO);
+        let newest_snapshot = snapshots.iter().map(|(zxid, _)| *zxid).max();
+        let last = other_logs
+            .iter()
+            .map(|(_, last)| *last)
+            .max()
+            .max(newest_snapshot)
+            .unwrap_or(Zxid::ZERO);
         let since =
             common.map_or("from the start".to_owned(), |common| format!("since zxid {common}"));
         pass.notes.push(format!(
@@ -611,29 +617,31 @@ impl Backup {
     }
 
     fn may_be_complete(&self, path: &Path, name: &str) -> bool {
-        let Some(state) = state_of(path) else { return false };
+        let Some(state) = size_and_mtime(path) else { return false };
         // Java writes a snapshot under its final name, so that it may still be incomplete.
         self.snapshots.get(name) == Some(&state)
-            || self.bad.get(name) != Some(&state)
+            || self.corrupt_snapshots.get(name) != Some(&state)
                 && snapshot::looks_complete(&self.disk, path).unwrap_or(false)
     }
 
-    fn ship_snapshots(
+    fn copy_snapshots(
         &mut self,
         retain: Option<usize>,
         pass: &mut Pass,
-        progress: OnBytes<'_>,
+        progress: OnProgress<'_>,
     ) -> Result<(), Failure> {
         let directory = self.source.snapshots();
         // A new backup is useful as soon as it has the newest snapshot.
         for (_, name) in self.wanted_snapshots(retain)? {
             let path = directory.join(&name);
-            let Some(state) = state_of(&path) else { continue };
+            let Some(state) = size_and_mtime(&path) else { continue };
             if self.snapshots.get(&name) == Some(&state) {
                 continue;
             }
             let target = self.target.join(&name);
-            if state_of(&target) == Some(state) && snapshot::verify(&self.disk, &target).is_ok() {
+            if size_and_mtime(&target) == Some(state)
+                && snapshot::verify(&self.disk, &target).is_ok()
+            {
                 self.snapshots.insert(name, state);
                 continue;
             }
@@ -644,11 +652,11 @@ impl Backup {
             if let Err(error) = snapshot::verify(&self.disk, &temporary) {
                 let _ = fs::remove_file(&temporary);
                 // A Java server may still be writing it.
-                if state.1.elapsed().is_ok_and(|age| age < SETTLED_AFTER) {
+                if state.1.elapsed().is_ok_and(|age| age < FINISHED_AFTER) {
                     continue;
                 }
                 pass.notes.push(format!("Skipping corrupt snapshot {}: {error}", path.display()));
-                self.bad.insert(name, state);
+                self.corrupt_snapshots.insert(name, state);
                 continue;
             }
             let renamed = self
@@ -675,7 +683,7 @@ enum History {
 }
 
 /// What a copied log has in common with the source's.
-enum Common {
+enum CommonPrefix {
     /// Its records up to this one, or none.
     Through(Option<Zxid>),
     /// The server has just purged its log, or somebody has emptied it.
@@ -687,7 +695,7 @@ fn copy_snapshot(
     from: &Path,
     to: &Path,
     changed: SystemTime,
-    progress: OnBytes<'_>,
+    progress: OnProgress<'_>,
 ) -> Result<bool, Failure> {
     let read = |error: io::Error| Failure::of_file(from, &error);
     let written = |error: io::Error| Failure::of_file(to, &error);
@@ -717,8 +725,8 @@ fn copy_snapshot(
 /// Refuses a source whose dataDir has recorded other logs than those that were named.
 fn check_log_directory(disk: &DiskRef, source: &Directories) -> Result<(), Failure> {
     let log_directory = LogDirectory::new(disk, source);
-    let unread = |error: io::Error| Failure::of_file(&source.logs(), &error);
-    if let Some(record) = log_directory.unnamed().map_err(unread)? {
+    let read_error = |error: io::Error| Failure::of_file(&source.logs(), &error);
+    if let Some(record) = log_directory.unnamed().map_err(read_error)? {
         return Err(Failure::usage(format!(
             "{} has no transaction log: the server has dataLogDir={}. Pass that directory with \
              --log-dir, or use --config",
@@ -726,7 +734,7 @@ fn check_log_directory(disk: &DiskRef, source: &Directories) -> Result<(), Failu
             record.directories.log.display()
         )));
     }
-    match log_directory.check().map_err(unread)? {
+    match log_directory.check().map_err(read_error)? {
         None => Ok(()),
         Some(old @ Mismatch::Old { .. }) => Err(Failure::unexpected(old.for_start().to_string())),
         Some(missing) => Err(Failure::usage(format!(
@@ -747,9 +755,11 @@ fn snapshots_without_logs(disk: &DiskRef, source: &Directories) -> Result<usize,
         return Ok(0);
     }
     let entries = list(source.snapshots())?;
-    let has = |name: &str| entries.iter().any(|entry| entry.name == name);
+    let has_file = |name: &str| entries.iter().any(|entry| entry.name == name);
     // While a history is replaced, its logs go before its snapshots.
-    if has(names::ADOPTING) || (source.data != source.log && has(names::LOG_DIRECTORY)) {
+    if has_file(names::ADOPTION_PLAN)
+        || (source.data != source.log && has_file(names::LOG_DIRECTORY))
+    {
         return Ok(0);
     }
     let snapshots = entries.iter().filter_map(|entry| names::snapshot_zxid(&entry.name));
@@ -772,7 +782,7 @@ fn has_no_logs(source: &Directories) -> String {
 }
 
 /// New records of a log.
-struct Next {
+struct NewRecords {
     /// Length of the complete records.
     length: usize,
     /// Number of complete records.
@@ -784,14 +794,14 @@ struct Next {
 }
 
 /// Reads the records that are appended to a log.
-struct Tail<'a> {
+struct TailReader<'a> {
     file: &'a FileRef,
     at: u64,
     window: usize,
 }
 
-impl Tail<'_> {
-    fn next(&mut self) -> io::Result<(Vec<u8>, Next)> {
+impl TailReader<'_> {
+    fn next(&mut self) -> io::Result<(Vec<u8>, NewRecords)> {
         loop {
             // The scanner expects a header before the records.
             let mut bytes = FILE_HEADER.to_vec();
@@ -810,24 +820,24 @@ impl Tail<'_> {
                 let wanted = usize::try_from(length).unwrap_or(0) + RECORD_OVERHEAD_BYTES;
                 if wanted > self.window
                     && self.at + wanted as u64 <= self.file.size()?
-                    && (wanted <= MAX_WINDOW_BYTES || self.is_whole(head, wanted)?)
+                    && (wanted <= MAX_WINDOW_BYTES || self.has_valid_checksum(head, wanted)?)
                 {
                     self.window = wanted;
                     continue;
                 }
             }
-            let length = scanned.good_end - FILE_HEADER.len();
+            let length = scanned.valid_end - FILE_HEADER.len();
             bytes.drain(..FILE_HEADER.len());
             if last.is_some() {
                 self.window = (self.window * 4).min(MAX_WINDOW_BYTES.max(self.window));
             }
-            return Ok((bytes, Next { length, count, last, end: scanned.end }));
+            return Ok((bytes, NewRecords { length, count, last, end: scanned.end }));
         }
     }
 
     /// Verifies the checksum of the next record, which begins with `head`, without holding it. A
     /// corrupt length could otherwise ask for as much memory as the log is long.
-    fn is_whole(&self, head: &[u8], bytes: usize) -> io::Result<bool> {
+    fn has_valid_checksum(&self, head: &[u8], bytes: usize) -> io::Result<bool> {
         let stored = u64::from_be_bytes(head[..8].try_into().expect("eight bytes"));
         let (at, mut log) = (self.at as usize, LogWindow::of(self.file.clone())?);
         let payload = at + RECORD_OVERHEAD_BYTES - 1..at + bytes - 1;
@@ -836,7 +846,7 @@ impl Tail<'_> {
 }
 
 /// Returns size and mtime, which identify a snapshot. `None` if the file does not exist.
-fn state_of(path: &Path) -> Option<(u64, SystemTime)> {
+fn size_and_mtime(path: &Path) -> Option<(u64, SystemTime)> {
     let metadata = fs::metadata(path).ok()?;
     Some((metadata.len(), metadata.modified().ok()?))
 }
@@ -952,9 +962,9 @@ mod tests {
                 .open(source.join(names::VERSION_DIRECTORY).join(name))
                 .unwrap()
         };
-        let (damaged, torn) = (open("snapshot.50"), open("snapshot.40"));
-        damaged.write_all_at(b"?", FILE_HEADER.len() as u64 + 8).unwrap();
-        damaged.set_modified(SystemTime::now() - 2 * SETTLED_AFTER).unwrap();
+        let (corrupt, torn) = (open("snapshot.50"), open("snapshot.40"));
+        corrupt.write_all_at(b"?", FILE_HEADER.len() as u64 + 8).unwrap();
+        corrupt.set_modified(SystemTime::now() - 2 * FINISHED_AFTER).unwrap();
         torn.set_len(torn.metadata().unwrap().len() - 1).unwrap();
         let mut backup =
             Backup::open(Directories { log: source.clone(), data: source.clone() }, &target)

@@ -32,7 +32,7 @@ struct Subtree {
 }
 
 /// A snapshot prepared for the comparison. The path of the root is empty.
-pub struct Prepared {
+pub struct IndexedSnapshot {
     subtrees: Vec<Subtree>,
     by_depth: Vec<Vec<usize>>,
     by_path: HashMap<String, usize>,
@@ -56,12 +56,12 @@ pub fn prepare(
     file_name: &str,
     reading: Duration,
     out: &mut dyn Write,
-) -> Result<Prepared, Failure> {
+) -> Result<IndexedSnapshot, Failure> {
     writeln!(out, "Deserialized snapshot in {file_name} in {:.6} seconds", reading.as_secs_f64())?;
-    let begun = Instant::now();
+    let start_time = Instant::now();
     let tree = &snapshot.tree;
     let mut prepared =
-        Prepared { subtrees: Vec::new(), by_depth: Vec::new(), by_path: HashMap::new() };
+        IndexedSnapshot { subtrees: Vec::new(), by_depth: Vec::new(), by_path: HashMap::new() };
     let size = |path: &str| {
         tree.get(path).and_then(|node| node.data()).map_or(0, |data| data.len() as i64)
     };
@@ -117,11 +117,11 @@ pub fn prepare(
         .enumerate()
         .map(|(at, subtree)| (subtree.path.clone(), at))
         .collect();
-    writeln!(out, "Processed data tree in {:.6} seconds", begun.elapsed().as_secs_f64())?;
+    writeln!(out, "Processed data tree in {:.6} seconds", start_time.elapsed().as_secs_f64())?;
     Ok(prepared)
 }
 
-impl Prepared {
+impl IndexedSnapshot {
     /// Returns the number of nodes at each depth.
     fn table(&self) -> String {
         let mut text = format!(
@@ -147,8 +147,8 @@ impl Prepared {
 /// # Errors
 /// The output cannot be written, or standard input ends before the last answer.
 pub fn compare(
-    left: &Prepared,
-    right: &Prepared,
+    left: &IndexedSnapshot,
+    right: &IndexedSnapshot,
     options: Options,
     input: &mut dyn BufRead,
     out: &mut dyn Write,
@@ -197,7 +197,7 @@ pub fn compare(
             if found == (None, None) {
                 writeln!(out, "Path {answer} is neither found in left tree nor right tree.")?;
             } else {
-                let children = |tree: &'_ Prepared, at: Option<&usize>| {
+                let children = |tree: &'_ IndexedSnapshot, at: Option<&usize>| {
                     at.map_or(Vec::new(), |at| tree.subtrees[*at].children.clone())
                 };
                 pair.nodes(&children(left, found.0), &children(right, found.1), out)?;
@@ -229,8 +229,8 @@ pub fn compare(
 }
 
 struct Pair<'a> {
-    left: &'a Prepared,
-    right: &'a Prepared,
+    left: &'a IndexedSnapshot,
+    right: &'a IndexedSnapshot,
     options: Options,
 }
 
@@ -272,12 +272,12 @@ impl Pair<'_> {
                 (Some(a), Some(b)) => {
                     let order = compare_paths(&a.path, &b.path);
                     if debug {
-                        let word = match order {
+                        let relation = match order {
                             Ordering::Less => "left is less",
                             Ordering::Equal => "same",
                             Ordering::Greater => "right is less",
                         };
-                        writeln!(out, "Comparing {} to {}\n{word}", a.path, b.path)?;
+                        writeln!(out, "Comparing {} to {}\n{relation}", a.path, b.path)?;
                     }
                     match order {
                         Ordering::Less => only("left", a, out)?,

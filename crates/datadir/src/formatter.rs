@@ -61,7 +61,7 @@ pub fn text(
     result?;
     buffer.push_str("----\nSession Details (sid, timeout, ephemeralCount):\n");
     for (session, timeout_ms) in
-        java_order::longs(snapshot.sessions.clone(), |(session, _)| session.0)
+        java_order::sort_like_hash_map(snapshot.sessions.clone(), |(session, _)| session.0)
     {
         let _ = writeln!(
             buffer,

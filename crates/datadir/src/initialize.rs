@@ -24,21 +24,23 @@ pub struct Request<'a> {
 /// A directory contains data and `force` is not set, is in use, or cannot be written.
 pub fn initialize(request: &Request<'_>, out: &mut dyn Write) -> Result<(), Failure> {
     let Request { data, log, my_id, force } = request;
-    let places = || {
+    let directories = || {
         [(Some(*data), "data"), (*log, "txnlog")]
             .into_iter()
             .filter_map(|(path, kind)| Some((path?, kind)))
     };
     if *force {
         writeln!(out, "Force enabled, data/txnlog directories will be re-initialized")?;
-    } else if let Some((path, kind)) = places().find(|(path, _)| path.join("version-2").is_dir()) {
+    } else if let Some((path, kind)) =
+        directories().find(|(path, _)| path.join("version-2").is_dir())
+    {
         let path = path.display();
         return Err(Failure::unexpected(format!(
             "ZooKeeper {kind} directory already exists at {path} (or use --force to force \
              re-initialization)"
         )));
     }
-    for (path, _) in places() {
+    for (path, _) in directories() {
         let lock = path.join("version-2/oxkeeper.lock");
         if is_in_use(&lock) {
             return Err(Failure::unexpected(format!(
@@ -66,7 +68,7 @@ pub fn initialize(request: &Request<'_>, out: &mut dyn Write) -> Result<(), Fail
         )?,
     }
     // Java's script puts this file into dataDir only, while servers look for it beside the logs.
-    for (path, _) in places() {
+    for (path, _) in directories() {
         let initialize = path.join("initialize");
         fs::File::options()
             .create(true)

@@ -3,13 +3,13 @@
 
 /// Sorts names as a `HashSet<String>` with this initial capacity does. They must be in the order of
 /// their insertion.
-pub fn strings<T>(names: Vec<T>, capacity: usize, text: impl Fn(&T) -> &str) -> Vec<T> {
+pub fn sort_like_hash_set<T>(names: Vec<T>, capacity: usize, text: impl Fn(&T) -> &str) -> Vec<T> {
     order(names, capacity, |name| string_hash(text(name)))
 }
 
 /// Sorts entries as a `HashMap` with keys of type `Long` does. They must be in the order of their
 /// insertion.
-pub fn longs<T>(entries: Vec<T>, key: impl Fn(&T) -> i64) -> Vec<T> {
+pub fn sort_like_hash_map<T>(entries: Vec<T>, key: impl Fn(&T) -> i64) -> Vec<T> {
     order(entries, 16, |entry| {
         let key = key(entry);
         (key ^ (key as u64 >> 32) as i64) as u32
@@ -63,7 +63,7 @@ mod tests {
     fn names_are_listed_as_a_java_hash_set_lists_them() {
         assert_eq!(string_hash("abc"), 96354);
         assert_eq!(string_hash("日本"), 835_047);
-        let listed = strings(vec!["quota", "config", "b", "a", "ba"], 8, |name| name);
+        let listed = sort_like_hash_set(vec!["quota", "config", "b", "a", "ba"], 8, |name| name);
         let bin = |name: &str| {
             let hash = string_hash(name);
             (hash ^ hash >> 16) & 7
@@ -75,8 +75,8 @@ mod tests {
     fn a_full_bucket_doubles_a_small_hash_table() {
         // All keys are in bin 0 of 16. The ninth one doubles the table.
         let keys: Vec<i64> = (0..9).map(|n| n * 16).collect();
-        let listed = longs(keys.clone(), |key| *key);
+        let listed = sort_like_hash_map(keys.clone(), |key| *key);
         assert_eq!(listed, [0, 32, 64, 96, 128, 16, 48, 80, 112]);
-        assert_eq!(longs(keys[..8].to_vec(), |key| *key), keys[..8]);
+        assert_eq!(sort_like_hash_map(keys[..8].to_vec(), |key| *key), keys[..8]);
     }
 }

@@ -68,7 +68,7 @@ impl From<io::Error> for Failure {
 }
 
 /// Receives the number of bytes that long work has just read or copied.
-pub type OnBytes<'a> = &'a dyn Fn(u64);
+pub type OnProgress<'a> = &'a dyn Fn(u64);
 
 /// Formats times as Java does, in the user's time zone.
 pub trait Calendar {

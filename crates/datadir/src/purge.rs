@@ -53,7 +53,7 @@ pub fn purge(
     let Some(oldest_kept) = oldest_kept else { return Ok(()) };
     // Snapshots go first, so that none is ever left without the log after it. (Java deletes logs
     // first.)
-    let mut doomed: Vec<PathBuf> = found
+    let mut obsolete: Vec<PathBuf> = found
         .iter()
         .filter(|(zxid, _)| *zxid < oldest_kept)
         .map(|(_, name)| snapshots.join(name))
@@ -61,13 +61,13 @@ pub fn purge(
     let found = list(&disk, &logs, names::log_zxid)?;
     // The last log that begins at or before the snapshot may contain transactions after it.
     let needed = found.iter().filter(|(zxid, _)| *zxid <= oldest_kept).map(|(zxid, _)| *zxid).max();
-    doomed.extend(
+    obsolete.extend(
         found
             .iter()
             .filter(|(zxid, _)| *zxid < oldest_kept && Some(*zxid) != needed)
             .map(|(_, name)| logs.join(name)),
     );
-    for path in doomed {
+    for path in obsolete {
         let modified =
             std::fs::metadata(&path).and_then(|metadata| metadata.modified()).unwrap_or(UNIX_EPOCH);
         let epoch_ms =

@@ -7,8 +7,8 @@ mod time;
 
 pub use snapshot_file::SnapshotFile;
 
-use crate::snapshot::{Snapshot, exact_from, load_on, verify};
-use crate::{Calendar, Failure, OnBytes, earlier};
+use crate::snapshot::{Snapshot, exact_from, load_from_disk, verify};
+use crate::{Calendar, Failure, OnProgress, earlier};
 use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn};
 use oxkeeper_store::format::log::{self as log_format, LogEnd, Record, Scan, scan_bytes};
@@ -118,7 +118,7 @@ pub fn build_with_progress(
     point: Point,
     ignore_digests: bool,
     calendar: &dyn Calendar,
-    progress: OnBytes<'_>,
+    progress: OnProgress<'_>,
 ) -> Result<Restored, Failure> {
     let disk = RealDisk::shared();
     if !from.snapshots().is_dir() {
@@ -155,7 +155,8 @@ pub fn build_with_progress(
         ));
     }
     let fail = |reason: &str, mut notes: Vec<String>| {
-        let may_have_it = |earlier: &&Earlier| wanted.is_none_or(|wanted| wanted <= earlier.last);
+        let may_have_it =
+            |earlier: &&EarlierHistory| wanted.is_none_or(|wanted| wanted <= earlier.last);
         notes.extend(earlier.iter().filter(may_have_it).map(|earlier| earlier.advice(calendar)));
         Failure::unexpected(with_notes(reason, &notes))
     };
@@ -166,7 +167,7 @@ pub fn build_with_progress(
         match attempt.map_err(|failure| fail(&failure.message, Vec::new()))? {
             Attempt::Done(mut restored) => {
                 notes.append(&mut restored.notes);
-                let may_be_meant = |earlier: &&Earlier| match point {
+                let may_be_meant = |earlier: &&EarlierHistory| match point {
                     Point::End => restored.zxid < earlier.last,
                     Point::Zxid(zxid) => zxid <= earlier.last,
                     // The earlier history was in use until the first transaction of this one.
@@ -228,13 +229,13 @@ fn restore_from(
     logs: &[Log],
     wanted: Option<Zxid>,
     ignore_digests: bool,
-    progress: OnBytes<'_>,
+    progress: OnProgress<'_>,
 ) -> Result<Attempt, Failure> {
     let path = from.snapshots().join(&file.name);
     let fuzzy = |exact: Zxid| {
         format!("Skipping fuzzy snapshot {}: it contains changes up to zxid {exact}", file.name)
     };
-    let snapshot = match load_on(disk, &path, TreeOptions::default()) {
+    let snapshot = match load_from_disk(disk, &path, TreeOptions::default()) {
         Ok(snapshot) => snapshot,
         Err(failure) => return Ok(Attempt::TryOlder(failure.message)),
     };
@@ -313,7 +314,7 @@ fn replay(
     (wanted, exact): (Option<Zxid>, Zxid),
     restored: &mut Restored,
     mismatch: &mut Option<(Zxid, u64, u64)>,
-    progress: OnBytes<'_>,
+    progress: OnProgress<'_>,
 ) -> Result<(), Failure> {
     let first = logs.iter().rposition(|log| log.zxid <= restored.zxid).unwrap_or(0);
     let is_past = |zxid: Zxid| wanted.is_some_and(|wanted| zxid > wanted);
@@ -321,10 +322,10 @@ fn replay(
         if is_past(log.zxid) {
             break;
         }
-        let mut wrong: Option<String> = None;
+        let mut problem: Option<String> = None;
         let mut is_done = false;
         let scanned = scan(disk, from, log, |record| {
-            if wrong.is_some() || is_done || record.zxid <= restored.zxid {
+            if problem.is_some() || is_done || record.zxid <= restored.zxid {
                 return;
             }
             if is_past(record.zxid) {
@@ -332,7 +333,7 @@ fn replay(
                 return;
             }
             if !follows(restored.zxid, record.zxid) {
-                wrong = Some(format!(
+                problem = Some(format!(
                     "Transactions are missing between zxid {} and {} ({})",
                     restored.zxid, record.zxid, log.name
                 ));
@@ -341,7 +342,7 @@ fn replay(
             let logged = match LoggedTxn::read(record.payload) {
                 Ok(logged) => logged,
                 Err(error) => {
-                    wrong = Some(format!(
+                    problem = Some(format!(
                         "Cannot decode transaction {} in {}: {error}",
                         record.zxid, log.name
                     ));
@@ -365,8 +366,8 @@ fn replay(
             restored.transactions += 1;
             progress(record.payload.len() as u64);
         })?;
-        if let Some(wrong) = wrong {
-            let reason = format!("{wrong}. The last restorable zxid is {}", restored.zxid);
+        if let Some(problem) = problem {
+            let reason = format!("{problem}. The last restorable zxid is {}", restored.zxid);
             return Err(Failure::unexpected(with_notes(&reason, &restored.notes)));
         }
         if is_done {
@@ -396,13 +397,13 @@ fn replay(
 }
 
 /// A history that the source of the backup has abandoned.
-struct Earlier {
+struct EarlierHistory {
     directory: PathBuf,
     last: Zxid,
     time_ms: i64,
 }
 
-impl Earlier {
+impl EarlierHistory {
     fn advice(&self, calendar: &dyn Calendar) -> String {
         let (last, at) = (self.last, calendar.date(self.time_ms));
         format!(
@@ -413,16 +414,17 @@ impl Earlier {
     }
 }
 
-fn earlier_histories(disk: &DiskRef, backup: &Path) -> Result<Vec<Earlier>, Failure> {
+fn earlier_histories(disk: &DiskRef, backup: &Path) -> Result<Vec<EarlierHistory>, Failure> {
     let mut found = Vec::new();
     for directory in earlier::directories(backup) {
-        let places = Directories::one(&directory);
+        let directories = Directories::one(&directory);
         let mut last = None;
-        if let Some(log) = list(disk, &places.logs(), names::is_plain_log, names::log_zxid)?.last()
+        if let Some(log) =
+            list(disk, &directories.logs(), names::is_plain_log, names::log_zxid)?.last()
         {
-            scan(disk, &places, log, |record| last = Some((record.zxid, time_of(record))))?;
+            scan(disk, &directories, log, |record| last = Some((record.zxid, time_of(record))))?;
         }
-        found.extend(last.map(|(last, time_ms)| Earlier { directory, last, time_ms }));
+        found.extend(last.map(|(last, time_ms)| EarlierHistory { directory, last, time_ms }));
     }
     Ok(found)
 }
@@ -491,16 +493,16 @@ pub struct AllowedContent {
 pub fn write(
     restored: &mut Restored,
     to: &Directories,
-    may_hold: AllowedContent,
+    allowed: AllowedContent,
 ) -> Result<PathBuf, Failure> {
     let disk = RealDisk::shared();
     check_target(&disk, to)?;
     let mut locks = Vec::new();
     for directory in [to.snapshots(), to.logs()] {
-        let made = |error: std::io::Error| Failure::of_file(&directory, &error);
-        disk.create_directories(&directory).map_err(made)?;
+        let create_error = |error: std::io::Error| Failure::of_file(&directory, &error);
+        disk.create_directories(&directory).map_err(create_error)?;
         if locks.is_empty() || to.snapshots() != to.logs() {
-            let Some(lock) = disk.lock(&directory.join(names::LOCK)).map_err(made)? else {
+            let Some(lock) = disk.lock(&directory.join(names::LOCK)).map_err(create_error)? else {
                 return Err(Failure::unexpected(format!(
                     "{} is in use by a running server: stop it first",
                     directory.display()
@@ -509,10 +511,10 @@ pub fn write(
             restored.notes.extend(lock.warning.clone());
             locks.push(lock);
         }
-        let entries = disk.list(&directory).map_err(made)?;
+        let entries = disk.list(&directory).map_err(create_error)?;
         let is_state =
             |name: &str| names::log_zxid(name).is_some() || names::snapshot_zxid(name).is_some();
-        if let Some(entry) = entries.iter().find(|entry| is_state(&entry.name) && !may_hold.state) {
+        if let Some(entry) = entries.iter().find(|entry| is_state(&entry.name) && !allowed.state) {
             return Err(Failure::unexpected(format!(
                 "{} already contains data ({}): use --move-aside to rename the existing files, or \
                  restore to another directory",
@@ -521,7 +523,7 @@ pub fn write(
             )));
         }
         if let Some(entry) =
-            entries.iter().find(|entry| entry.name.ends_with("Epoch") && !may_hold.epochs)
+            entries.iter().find(|entry| entry.name.ends_with("Epoch") && !allowed.epochs)
         {
             return Err(Failure::unexpected(format!(
                 "{} already contains an ensemble member's epoch file ({}): use --member, or \
@@ -532,8 +534,9 @@ pub fn write(
         }
     }
     // ZooKeeper keeps no record of its dataLogDir, and would not read ours at its start.
-    let has = |zxid| list(&disk, &to.snapshots(), |_| true, zxid).map(|found| !found.is_empty());
-    if to.data == to.log && has(names::snapshot_zxid)? && !has(names::log_zxid)? {
+    let has_files =
+        |zxid| list(&disk, &to.snapshots(), |_| true, zxid).map(|found| !found.is_empty());
+    if to.data == to.log && has_files(names::snapshot_zxid)? && !has_files(names::log_zxid)? {
         restored.notes.push(format!(
             "{} had snapshots and no transaction log. If the server has a dataLogDir, restore \
              again with --config or --log-dir: ZooKeeper would replay the logs there, and Oxkeeper \
@@ -551,16 +554,18 @@ pub fn write(
     }
     // The snapshot is complete and verified before it replaces anything.
     let directory = to.snapshots();
-    let failed = |error: std::io::Error| Failure::of_file(&directory, &error);
+    let to_failure = |error: std::io::Error| Failure::of_file(&directory, &error);
     let unfinished = directory.join(format!("{}restored", names::TEMPORARY_PREFIX));
-    disk.create_directories(&unfinished).map_err(failed)?;
+    disk.create_directories(&unfinished).map_err(to_failure)?;
     let written = write_snapshot(restored, &disk, &unfinished);
     let replaced = written.and_then(|path| {
-        store_adopt::replace_history(&disk, to, &path, restored.zxid).map_err(failed)?;
+        store_adopt::replace_history(&disk, to, &path, restored.zxid).map_err(to_failure)?;
         // The server may have a dataLogDir of which nothing here knows. Its start then finds the
         // old logs by this record.
         let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis());
-        LogDirectory::new(&disk, to).note_restored(restored.zxid, now_ms as i64).map_err(failed)?;
+        LogDirectory::new(&disk, to)
+            .record_restore(restored.zxid, now_ms as i64)
+            .map_err(to_failure)?;
         Ok(directory.join(path.file_name().unwrap_or_default()))
     });
     let _ = fs::remove_dir_all(&unfinished);
@@ -595,17 +600,17 @@ fn write_snapshot(
     disk: &DiskRef,
     directory: &Path,
 ) -> Result<PathBuf, Failure> {
-    let failed = |error: std::io::Error| Failure::of_file(directory, &error);
+    let to_failure = |error: std::io::Error| Failure::of_file(directory, &error);
     let mut view = restored.tree.begin_view();
     let digest = restored.tree.digest();
     let mut writer = SnapshotWriter::create(disk, directory, restored.zxid, Compression::None)
-        .map_err(failed)?;
+        .map_err(to_failure)?;
     let mut chunk = Vec::new();
     loop {
         chunk.clear();
-        let is_whole = view.next_chunk(&restored.tree, &mut chunk, 1 << 20);
-        writer.write_all(&chunk).map_err(failed)?;
-        if is_whole {
+        let is_complete = view.next_chunk(&restored.tree, &mut chunk, 1 << 20);
+        writer.write_all(&chunk).map_err(to_failure)?;
+        if is_complete {
             break;
         }
     }
@@ -614,7 +619,7 @@ fn write_snapshot(
         digest: Some(SnapshotDigest { zxid: restored.zxid, version: DIGEST_VERSION, digest }),
         last_zxid: Some(restored.zxid),
     };
-    let path = directory.join(writer.finish(end).map_err(failed)?.name);
+    let path = directory.join(writer.finish(end).map_err(to_failure)?.name);
     let verdict = verify(&path)?;
     match verdict.problem {
         None if verdict.nodes + 1 == restored.tree.node_count() => Ok(path),

@@ -28,10 +28,10 @@ pub struct Snapshot {
 /// # Errors
 /// The file cannot be read, or is not a snapshot.
 pub fn load(path: &Path) -> Result<Snapshot, Failure> {
-    load_on(&RealDisk::shared(), path, TreeOptions::default())
+    load_from_disk(&RealDisk::shared(), path, TreeOptions::default())
 }
 
-pub(crate) fn load_on(
+pub(crate) fn load_from_disk(
     disk: &DiskRef,
     path: &Path,
     options: TreeOptions,
@@ -152,16 +152,18 @@ fn skip(reader: &mut SnapshotReader, count: i64) -> io::Result<()> {
 /// It does not. Message and exit code are Java's.
 pub fn require_file(name: &str) -> Result<(), Failure> {
     let path = Path::new(name);
-    let shown = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    let shown = shown.display();
+    let display_path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let display_path = display_path.display();
     let message = match std::fs::metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            format!("Read permission is denied on the file '{shown}'")
+            format!("Read permission is denied on the file '{display_path}'")
         }
-        Err(_) => format!("File '{shown}' does not exist."),
+        Err(_) => format!("File '{display_path}' does not exist."),
         Ok(metadata) => match std::fs::File::open(path) {
-            Err(_) => format!("Read permission is denied on the file '{shown}'"),
-            Ok(_) if metadata.is_dir() => format!("'{shown}' is a directory. it must be a file."),
+            Err(_) => format!("Read permission is denied on the file '{display_path}'"),
+            Ok(_) if metadata.is_dir() => {
+                format!("'{display_path}' is a directory. it must be a file.")
+            }
             Ok(_) => return Ok(()),
         },
     };
@@ -206,7 +208,7 @@ pub fn verify(path: &Path) -> Result<Verdict, Failure> {
         note: None,
         problem: None,
     };
-    let snapshot = match load_on(&disk, path, TreeOptions::default()) {
+    let snapshot = match load_from_disk(&disk, path, TreeOptions::default()) {
         Ok(snapshot) => snapshot,
         Err(failure) => return Ok(Verdict { problem: Some(failure.message), ..none }),
     };
@@ -266,10 +268,11 @@ pub(crate) fn exact_from(
     snapshot: &Snapshot,
 ) -> Result<Zxid, Failure> {
     let end = snapshot.end.clone().unwrap_or_default();
-    let named = snapshot.name_zxid.unwrap_or(Zxid::ZERO).max(end.last_zxid.unwrap_or(Zxid::ZERO));
+    let name_zxid =
+        snapshot.name_zxid.unwrap_or(Zxid::ZERO).max(end.last_zxid.unwrap_or(Zxid::ZERO));
     Ok(latest_change(disk, path)?
         .0
-        .max(named)
+        .max(name_zxid)
         .max(end.digest.map_or(Zxid::ZERO, |digest| digest.zxid)))
 }
 
@@ -294,7 +297,7 @@ pub(crate) fn visit(tree: &Tree, from: &str, mut step: impl FnMut(Visit<'_>)) {
             tree.get(path).map(|node| node.children().collect::<Vec<&str>>()).unwrap_or_default();
         // After loading, the names are in the order of the file, in which Java inserts them into
         // its tables.
-        let mut names = crate::java_order::strings(names, 8, |name| name);
+        let mut names = crate::java_order::sort_like_hash_set(names, 8, |name| name);
         names.reverse();
         names
     };
@@ -355,18 +358,18 @@ mod tests {
     /// before its last transaction.
     #[test]
     fn only_a_digest_mismatch_at_the_last_zxid_fails_verification() {
-        let wrong = |zxid| SnapshotDigest {
+        let wrong_digest = |zxid| SnapshotDigest {
             zxid: Zxid(zxid),
             version: oxkeeper_proto::txn::DIGEST_VERSION,
             digest: 1,
         };
-        let same = snapshot_with(wrong(0x57));
+        let same = snapshot_with(wrong_digest(0x57));
         assert!(
             same.problem.is_some_and(|problem| problem.contains("digest")),
             "another digest of the same zxid"
         );
         for (zxid, part) in [(0x56, "before the last transaction"), (0x58, "fuzzy snapshot")] {
-            let verdict = snapshot_with(wrong(zxid));
+            let verdict = snapshot_with(wrong_digest(zxid));
             assert_eq!(verdict.problem, None, "{zxid:#x}");
             assert!(
                 verdict.note.as_deref().is_some_and(|note| note.contains(part)),

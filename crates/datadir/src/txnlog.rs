@@ -34,14 +34,14 @@ pub struct Recovery {
 }
 
 /// A record of the file, valid or not.
-struct Raw<'a> {
+struct RawRecord<'a> {
     sum: u64,
     payload: &'a [u8],
     /// The end mark; `None` if the file ends before it.
     mark: Option<u8>,
 }
 
-impl Raw<'_> {
+impl RawRecord<'_> {
     fn actual_sum(&self) -> u64 {
         u64::from(simd_adler32::adler32(&self.payload))
     }
@@ -76,8 +76,8 @@ impl<'p> LogFile<'p> {
         let open = || -> io::Result<Self> {
             let (size, mut bytes) = (file.size()?, LogWindow::of(file.clone())?);
             let mut header = [0; FILE_HEADER.len()];
-            let given = bytes.length().min(header.len());
-            header[..given].copy_from_slice(bytes.get(0..given)?);
+            let header_length = bytes.length().min(header.len());
+            header[..header_length].copy_from_slice(bytes.get(0..header_length)?);
             Ok(Self { path, bytes, size, header, offset: header.len() })
         };
         open().map_err(|error| Failure::of_file(path, &error))
@@ -117,14 +117,14 @@ impl<'p> LogFile<'p> {
 
     /// Returns the next of the records that Java finds: up to the first that is empty or
     /// incomplete.
-    fn next_record(&mut self) -> Result<Option<Raw<'_>>, Failure> {
+    fn next_record(&mut self) -> Result<Option<RawRecord<'_>>, Failure> {
         let Self { path, bytes, size, offset, .. } = self;
-        let unread = |error: io::Error| Failure::of_file(path, &error);
+        let read_error = |error: io::Error| Failure::of_file(path, &error);
         let start = *offset + 12;
         if start > bytes.length() {
             return Ok(None);
         }
-        let head = bytes.get(*offset..start).map_err(unread)?;
+        let head = bytes.get(*offset..start).map_err(read_error)?;
         let sum = u64::from_be_bytes(head[..8].try_into().expect("eight bytes"));
         let length = i32::from_be_bytes(head[8..].try_into().expect("four bytes"));
         if length == 0 {
@@ -145,14 +145,14 @@ impl<'p> LogFile<'p> {
         let with_mark = (end + 1).min(bytes.length());
         // A corrupt length could ask for as much memory as the log is long.
         if length > LONG_RECORD_BYTES
-            && (with_mark == end || bytes.byte(end).map_err(unread)? != END_OF_RECORD)
+            && (with_mark == end || bytes.byte(end).map_err(read_error)? != END_OF_RECORD)
         {
             return Err(partial());
         }
         *offset = end + 1;
-        let (payload, mark) = bytes.get(start..with_mark).map_err(unread)?.split_at(length);
+        let (payload, mark) = bytes.get(start..with_mark).map_err(read_error)?.split_at(length);
         let mark = mark.first().copied().or(has_room_for_mark.then_some(0));
-        Ok(Some(Raw { sum, payload, mark }))
+        Ok(Some(RawRecord { sum, payload, mark }))
     }
 }
 
@@ -214,7 +214,7 @@ pub fn recover(
             )));
         }
     };
-    let mut words = Words { input, line: Vec::new() };
+    let mut tokens = Tokens { input, line: Vec::new() };
     let mut fixed = 0;
     let result = (|| -> Result<(), Failure> {
         log.print_header(out)?;
@@ -233,7 +233,7 @@ pub fn recover(
                 } else {
                     write!(out, "CRC ERROR - {line}")?;
                 }
-                if recovery.yes || asks_for_fix(&mut words, out)? {
+                if recovery.yes || asks_for_fix(&mut tokens, out)? {
                     sum = raw.actual_sum();
                     fixed += 1;
                 }
@@ -277,12 +277,12 @@ pub fn recover(
 }
 
 /// The words of the user's answers.
-struct Words<'a> {
+struct Tokens<'a> {
     input: &'a mut dyn BufRead,
     line: Vec<String>,
 }
 
-impl Words<'_> {
+impl Tokens<'_> {
     fn next(&mut self) -> Option<String> {
         while self.line.is_empty() {
             let mut line = String::new();
@@ -295,16 +295,16 @@ impl Words<'_> {
     }
 }
 
-fn asks_for_fix(words: &mut Words<'_>, out: &mut dyn Write) -> Result<bool, Failure> {
+fn asks_for_fix(tokens: &mut Tokens<'_>, out: &mut dyn Write) -> Result<bool, Failure> {
     loop {
         write!(out, "Would you like to fix it (Yes/No/Abort) ? ")?;
         out.flush()?;
-        let Some(word) = words.next() else {
+        let Some(token) = tokens.next() else {
             return Err(Failure::unexpected(
                 "No answer: standard input is closed; use -y to repair without asking",
             ));
         };
-        match word.chars().next().map(|letter| letter.to_ascii_uppercase()) {
+        match token.chars().next().map(|letter| letter.to_ascii_uppercase()) {
             Some('Y') => return Ok(true),
             Some('N') => return Ok(false),
             Some('A') => {
@@ -479,13 +479,13 @@ pub fn verify(path: &Path) -> Result<Verdict, Failure> {
         }
         LogEnd::Clean => {}
         LogEnd::Torn { .. } => {
-            let lost = scan.data_end.saturating_sub(scan.good_end);
+            let lost = scan.data_end.saturating_sub(scan.valid_end);
             verdict.note = Some(format!(
                 "the log ends with an interrupted write at offset {}; {lost} bytes are ignored",
-                scan.good_end
+                scan.valid_end
             ));
         }
-        LogEnd::MarkMissing { zxid, end } => {
+        LogEnd::EndMarkerMissing { zxid, end } => {
             let at = end - 1;
             verdict.note = Some(format!(
                 "the last record, zxid {zxid}, has no end-of-record marker at offset {at}"
@@ -494,8 +494,8 @@ pub fn verify(path: &Path) -> Result<Verdict, Failure> {
         LogEnd::Corrupt(reason) => verdict.problem = verdict.problem.or(Some(reason)),
     }
     debug_assert!(
-        scan.good_end == 0
-            || scan.good_end >= FILE_HEADER.len() + verdict.records * RECORD_OVERHEAD_BYTES
+        scan.valid_end == 0
+            || scan.valid_end >= FILE_HEADER.len() + verdict.records * RECORD_OVERHEAD_BYTES
     );
     Ok(verdict)
 }

@@ -18,9 +18,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Prints times as numbers.
-struct Numbers;
+struct NumericCalendar;
 
-impl Calendar for Numbers {
+impl Calendar for NumericCalendar {
     fn date(&self, epoch_ms: i64) -> String {
         format!("[{epoch_ms}]")
     }
@@ -38,18 +38,18 @@ struct Server {
     store: Arc<Mutex<Store>>,
     log: TxnLog,
     tree: Tree,
-    made: i64,
+    txn_count: i64,
     clock_error_ms: i64,
 }
 
 impl Server {
-    fn start(places: &Directories, made: i64) -> Self {
+    fn start(directories: &Directories, txn_count: i64) -> Self {
         let load = |reader: &mut oxkeeper_store::snapshot::SnapshotReader| {
             oxkeeper_tree::snapshot::load(reader, TreeOptions::default())
                 .map_err(|error| error.to_string())
         };
         let opened =
-            Store::open(&RealDisk::shared(), places, &OpenOptions::default(), load).unwrap();
+            Store::open(&RealDisk::shared(), directories, &OpenOptions::default(), load).unwrap();
         let mut tree = opened
             .snapshot
             .map_or_else(|| Tree::new(TreeOptions::default()), |loaded| loaded.state);
@@ -64,7 +64,7 @@ impl Server {
             log: opened.store.txn_log(options).unwrap(),
             store: Arc::new(Mutex::new(opened.store)),
             tree,
-            made,
+            txn_count,
             clock_error_ms: 0,
         };
         if opened.needs_snapshot {
@@ -75,11 +75,11 @@ impl Server {
 
     fn create(&mut self, count: i64) {
         for _ in 0..count {
-            self.made += 1;
+            self.txn_count += 1;
             let zxid = self.tree.last_zxid().next();
-            let time = self.made * 1000 + self.clock_error_ms;
+            let time = self.txn_count * 1000 + self.clock_error_ms;
             let txn = CreateTxn {
-                path: Some(format!("/n{}", self.made).into()),
+                path: Some(format!("/n{}", self.txn_count).into()),
                 data: None,
                 acl: None,
                 ephemeral: false,
@@ -118,12 +118,12 @@ impl Server {
     }
 }
 
-fn back_up(places: &Directories, to: &Path) -> Pass {
-    Backup::open(places.clone(), to).unwrap().pass(None).unwrap()
+fn back_up(directories: &Directories, to: &Path) -> Pass {
+    Backup::open(directories.clone(), to).unwrap().pass(None).unwrap()
 }
 
 fn build(backup: &Path, point: Point) -> Result<Restored, Failure> {
-    restore::build(&Directories::one(backup), point, false, &Numbers)
+    restore::build(&Directories::one(backup), point, false, &NumericCalendar)
 }
 
 fn files(backup: &Path) -> Vec<String> {
@@ -181,8 +181,12 @@ fn a_backup_continues_after_a_restore_and_keeps_the_old_history() {
     assert!(newest.notes.concat().contains("earlier-1"), "it reaches further");
     assert!(build(&backup, Point::Zxid(Zxid(90))).err().unwrap().message.contains("earlier-1"));
     // A zxid of both histories gives a note, and a time of the old history an error.
-    let of_both = build(&backup, Point::Zxid(Zxid(40))).unwrap();
-    assert!(of_both.notes.iter().any(|note| note.contains("earlier-1")), "{:?}", of_both.notes);
+    let common_state = build(&backup, Point::Zxid(Zxid(40))).unwrap();
+    assert!(
+        common_state.notes.iter().any(|note| note.contains("earlier-1")),
+        "{:?}",
+        common_state.notes
+    );
     let before =
         build(&backup, Point::Time(90_000)).err().expect("that state was given up").message;
     assert!(before.contains("earlier-1") && before.contains("0x64"), "{before}");
@@ -212,7 +216,7 @@ fn a_backup_follows_a_restore_in_place() {
     let directory = data.snapshots();
     let staged = directory.join(format!("{}snapshot.12c", names::STAGED_PREFIX));
     fs::copy(directory.join(names::snapshot_name(old, Compression::None)), &staged).unwrap();
-    let store = Store::open_with(
+    let store = Store::open_with_reader(
         &RealDisk::shared(),
         &data,
         &OpenOptions::default(),
@@ -246,7 +250,7 @@ fn only_the_truncated_transactions_leave_the_backup() {
     server.create(5);
     drop(server);
     back_up(&data, &backup);
-    let mut store = Store::open_with(
+    let mut store = Store::open_with_reader(
         &RealDisk::shared(),
         &data,
         &OpenOptions::default(),
@@ -491,7 +495,7 @@ fn a_restore_without_the_log_directory_fails_in_the_tool_or_at_startup() {
     // The record has gone with it, so only the start can tell.
     restore::write(&mut restored, &alone, AllowedContent::default()).unwrap();
     let read = oxkeeper_store::recovery::read_opaque_body;
-    let opened = Store::open_with(&RealDisk::shared(), &data, &OpenOptions::default(), read);
+    let opened = Store::open_with_reader(&RealDisk::shared(), &data, &OpenOptions::default(), read);
     assert!(opened.err().unwrap().to_string().contains("would undo it"));
     restore::write(&mut restored, &data, aside).unwrap();
     assert_eq!(Server::start(&data, 0).nodes(), restored.tree.node_count());
@@ -535,9 +539,9 @@ fn compressed_snapshots_are_detected_by_content() {
         writer.write_all(&bytes).unwrap();
         let written =
             writer.finish(SnapshotEnd { digest: None, last_zxid: Some(Zxid(9)) }).unwrap();
-        let place = scratch.path().join("given/version-2");
-        fs::create_dir_all(&place).unwrap();
-        fs::copy(data.snapshots().join(written.name), place.join("snapshot.9")).unwrap();
+        let directory = scratch.path().join("given/version-2");
+        fs::create_dir_all(&directory).unwrap();
+        fs::copy(data.snapshots().join(written.name), directory.join("snapshot.9")).unwrap();
         assert_eq!(
             build(&scratch.path().join("given"), Point::End).unwrap().tree.node_count(),
             server.nodes()
@@ -546,12 +550,12 @@ fn compressed_snapshots_are_detected_by_content() {
 }
 
 /// A server that pauses in the middle of its repair.
-struct Repaired<'a> {
+struct RepairingServer<'a> {
     server: &'a mut Server,
     before_snapshot: &'a mut dyn FnMut(),
 }
 
-impl RepairedServer for Repaired<'_> {
+impl RepairedServer for RepairingServer<'_> {
     fn hold_writes(&mut self, _: bool) {}
     fn record_committed(&mut self) {}
     fn roll_log(&mut self) -> io::Result<()> {
@@ -596,7 +600,7 @@ fn logs_that_a_running_server_loses_stay_in_the_backup() {
         assert_reaches(20);
         let store = server.store.clone();
         let before_snapshot = &mut || assert_reaches(20);
-        repair(&store, &mut Repaired { server: &mut server, before_snapshot }).unwrap();
+        repair(&store, &mut RepairingServer { server: &mut server, before_snapshot }).unwrap();
         assert_reaches(20);
         drop(running);
         assert_eq!(back_up(&data, &backup).through, Some(Zxid(20)), "{case}");

@@ -1,5 +1,5 @@
-//! The tools hold a window of a log, however long it is. Bytes of memory are counted, so this file
-//! has one test.
+//! The tools read a log of any size in bounded memory. The allocator counts for the whole process,
+//! so this binary has one test.
 
 use oxkeeper_datadir::Calendar;
 use oxkeeper_datadir::backup::Backup;
@@ -41,12 +41,12 @@ impl Calendar for NoCalendar {
     }
 }
 
-fn within<T>(what: &str, run: impl FnOnce() -> T) -> T {
+fn assert_bounded_memory<T>(operation: &str, run: impl FnOnce() -> T) -> T {
     let before = MEMORY.current_usage();
     MEMORY.reset_peak_usage();
     let result = run();
-    let most = MEMORY.peak_usage().saturating_sub(before);
-    assert!(most <= ALLOWED_BYTES, "{what} held {most} bytes");
+    let peak_bytes = MEMORY.peak_usage().saturating_sub(before);
+    assert!(peak_bytes <= ALLOWED_BYTES, "{operation} held {peak_bytes} bytes");
     result
 }
 
@@ -82,34 +82,46 @@ fn tools_read_a_large_log_in_bounded_memory() {
     let back_up = |name: &str| {
         Backup::open(source.clone(), &scratch.path().join(name)).unwrap().pass(None).unwrap()
     };
-    assert_eq!(within("a backup", || back_up("backup")).transactions, RECORDS as u64);
-    assert_eq!(within("its next run", || back_up("backup")).transactions, 0);
+    assert_eq!(
+        assert_bounded_memory("a backup", || back_up("backup")).transactions,
+        RECORDS as u64
+    );
+    assert_eq!(assert_bounded_memory("its next run", || back_up("backup")).transactions, 0);
 
     let from = Directories::one(scratch.path().join("backup"));
     let build = || restore::build(&from, Point::Time(RECORDS - 1), false, &NoCalendar);
-    assert_eq!(within("a restore", build).unwrap().zxid, Zxid(RECORDS - 1));
+    assert_eq!(assert_bounded_memory("a restore", build).unwrap().zxid, Zxid(RECORDS - 1));
 
-    assert_eq!(within("--verify", || txnlog::verify(&log)).unwrap().records, RECORDS as usize);
+    assert_eq!(
+        assert_bounded_memory("--verify", || txnlog::verify(&log)).unwrap().records,
+        RECORDS as usize
+    );
     let dump = || txnlog::dump(&log, &NoCalendar, &mut io::sink());
-    within("txnlog", dump).unwrap();
+    assert_bounded_memory("txnlog", dump).unwrap();
     let chop = || txnlog::chop(&log, Zxid(RECORDS - 1), &mut io::sink(), &mut io::sink());
-    assert!(within("--chop", chop).unwrap());
+    assert!(assert_bounded_memory("--chop", chop).unwrap());
     let recovery = Recovery { yes: true, verbose: false };
     let recover =
         || txnlog::recover(&log, recovery, &NoCalendar, &mut io::empty(), &mut io::sink());
-    within("--recover", recover).unwrap();
+    assert_bounded_memory("--recover", recover).unwrap();
 
     // A leader truncates the log.
     fs::rename(log.with_file_name(format!("log.1.chopped{}", RECORDS - 1)), &log).unwrap();
-    let pass = within("a backup of another history", || back_up("backup"));
+    let pass = assert_bounded_memory("a backup of another history", || back_up("backup"));
     assert!(pass.notes[0].contains(&format!("since zxid {}", Zxid(RECORDS - 1))), "{pass:?}");
 
-    // The length of the first record is damaged, and reaches almost to the end.
+    // The length of the first record is corrupt, and reaches almost to the end.
     let file = File::options().write(true).open(&log).unwrap();
     file.write_all_at(&15_000_000_u32.to_be_bytes(), FILE_HEADER.len() as u64 + 8).unwrap();
-    assert_eq!(within("a backup of a damaged log", || back_up("second")).transactions, 0);
-    assert!(within("txnlog on a damaged log", dump).is_err());
+    assert_eq!(
+        assert_bounded_memory("a backup of a damaged log", || back_up("second")).transactions,
+        0
+    );
+    assert!(assert_bounded_memory("txnlog on a damaged log", dump).is_err());
     assert!(
-        within("--verify on a damaged log", || txnlog::verify(&log)).unwrap().problem.is_some()
+        assert_bounded_memory("--verify on a damaged log", || txnlog::verify(&log))
+            .unwrap()
+            .problem
+            .is_some()
     );
 }

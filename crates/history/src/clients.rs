@@ -15,25 +15,25 @@ use std::sync::Arc;
 
 /// Transactions get their time from a clock that is read less often than that of the notes. A
 /// connection that is noted this much after a transaction may still have made it.
-pub(crate) const ROUNDING_MS: i64 = 2;
+pub(crate) const CLOCK_TOLERANCE_MS: i64 = 2;
 /// The cache is emptied when it has this many sessions and connections.
 const MAX_CACHED: usize = 20_000;
 /// The horizon of the notes beside the logs that are searched.
 const NO_HORIZON: Zxid = Zxid(i64::MAX);
 
 pub(crate) struct Clients {
-    book: NoteIndex,
-    /// For each file of the book, the last zxid in the directory of its server.
+    index: NoteIndex,
+    /// For each file of the index, the last zxid in the directory of its server.
     horizons: Vec<Zxid>,
     /// Directories whose notes cannot be read, with the reason.
-    unread: Vec<String>,
+    read_errors: Vec<String>,
     /// The decoded sessions, and the number of them and their connections.
-    cache: RefCell<(BTreeMap<SessionId, Rc<Known>>, usize)>,
+    cache: RefCell<(BTreeMap<SessionId, Rc<SessionClients>>, usize)>,
 }
 
 /// The notes of one session.
 #[derive(Default)]
-pub(crate) struct Known {
+pub(crate) struct SessionClients {
     /// Its connections in the order in which they began.
     connections: Vec<Connection>,
     /// The operator who has ended it.
@@ -56,7 +56,7 @@ impl History<'_> {
             let source = &self.source;
             // They are beside the logs, unless those were moved to another directory.
             let mut directories = vec![(&source.snapshots, NO_HORIZON), (&source.logs, NO_HORIZON)];
-            let (mut book, mut horizons, mut unread) =
+            let (mut index, mut horizons, mut read_errors) =
                 (NoteIndex::default(), Vec::new(), Vec::new());
             for directory in &source.notes {
                 let other = Source::new(directory.clone(), directory.clone());
@@ -64,7 +64,7 @@ impl History<'_> {
                 if let Err(error) = &last
                     && !matches!(error, Error::Empty(_))
                 {
-                    unread.push(format!("{}: {error}", directory.display()));
+                    read_errors.push(format!("{}: {error}", directory.display()));
                 }
                 directories.push((directory, last.unwrap_or_default()));
             }
@@ -72,28 +72,28 @@ impl History<'_> {
             directories.sort_by_key(|(_, horizon)| Reverse(*horizon));
             directories.dedup_by_key(|(directory, _)| *directory);
             for (directory, horizon) in directories {
-                if let Err(error) = book.add_directory(&self.disk, directory) {
-                    unread.push(format!("{}: {error}", directory.display()));
+                if let Err(error) = index.add_directory(&self.disk, directory) {
+                    read_errors.push(format!("{}: {error}", directory.display()));
                 }
-                horizons.resize(book.file_count(), horizon);
+                horizons.resize(index.file_count(), horizon);
             }
-            Clients { book, horizons, unread, cache: RefCell::default() }
+            Clients { index, horizons, read_errors, cache: RefCell::default() }
         })
     }
 
     /// Returns the directories whose notes a search has failed to read, each with the reason. The
     /// search shows everything else.
     pub fn unread_notes(&self) -> &[String] {
-        self.clients.get().map_or(&[], |clients| &clients.unread)
+        self.clients.get().map_or(&[], |clients| &clients.read_errors)
     }
 }
 
 impl Clients {
     pub fn notes(&self, session: SessionId) -> Vec<Note> {
-        self.book.notes(session)
+        self.index.notes(session)
     }
 
-    pub fn of(&self, session: SessionId) -> Rc<Known> {
+    pub fn for_session(&self, session: SessionId) -> Rc<SessionClients> {
         let (sessions, count) = &mut *self.cache.borrow_mut();
         if let Some(known) = sessions.get(&session) {
             return known.clone();
@@ -101,15 +101,16 @@ impl Clients {
         if *count > MAX_CACHED {
             (*sessions, *count) = Default::default();
         }
-        let notes = self.book.notes_with_files(session).into_iter();
-        let known = Rc::new(Known::new(notes.map(|(note, file)| (note, self.horizons[file]))));
+        let notes = self.index.entries_with_files(session).into_iter();
+        let known =
+            Rc::new(SessionClients::new(notes.map(|(note, file)| (note, self.horizons[file]))));
         *count += 1 + known.connections.iter().map(|it| it.clients.len()).sum::<usize>();
         sessions.insert(session, known.clone());
         known
     }
 }
 
-impl Known {
+impl SessionClients {
     /// Reads notes, each with the horizon of its server.
     fn new(notes: impl IntoIterator<Item = (Note, Zxid)>) -> Self {
         let mut known = Self::default();
@@ -154,20 +155,20 @@ impl Known {
     /// Returns the client whose connection had the session at a time, with the identities that it
     /// had by then. Outside the noted connections the session may have been on another server.
     pub fn client_at(&self, Moment { zxid, time_ms }: Moment) -> Option<Arc<Client>> {
-        let latest_ms = time_ms.saturating_add(ROUNDING_MS);
-        let begun = self.connections.partition_point(|it| it.begin_ms <= latest_ms);
-        let connection = &self.connections[begun.checked_sub(1)?];
+        let latest_ms = time_ms.saturating_add(CLOCK_TOLERANCE_MS);
+        let started_count = self.connections.partition_point(|it| it.begin_ms <= latest_ms);
+        let connection = &self.connections[started_count.checked_sub(1)?];
         // Rounding can also put a transaction one millisecond after the end of its connection.
         let is_open = (connection.end_ms)
             .map_or(zxid <= connection.horizon, |end_ms| time_ms <= end_ms.saturating_add(1));
         // An identity of the same millisecond may have been added after the transaction.
-        let proved = connection.clients.iter().rfind(|(from_ms, _)| *from_ms < time_ms);
-        let (_, client) = proved.unwrap_or(&connection.clients[0]);
+        let authenticated = connection.clients.iter().rfind(|(from_ms, _)| *from_ms < time_ms);
+        let (_, client) = authenticated.unwrap_or(&connection.clients[0]);
         is_open.then(|| client.clone())
     }
 
     /// Returns the client of the first noted connection, before any authentication.
-    pub fn first_client(&self) -> Option<Arc<Client>> {
+    pub fn initial_client(&self) -> Option<Arc<Client>> {
         self.connections.first().map(|connection| connection.clients[0].1.clone())
     }
 }
@@ -193,7 +194,7 @@ mod tests {
             (450, Fact::Disconnected(anonymous.address)),
         ];
         let notes = facts.map(|(time_ms, fact)| Note { session: SessionId(1), time_ms, fact });
-        let known = Known::new(notes.map(|note| (note, Zxid(7))));
+        let known = SessionClients::new(notes.map(|note| (note, Zxid(7))));
         for (time_ms, expected) in [
             (90, None),
             (99, Some(&anonymous)),

@@ -179,8 +179,8 @@ impl Value {
     /// Estimates the memory that it holds, as if nothing were shared.
     pub(crate) fn memory_bytes(&self) -> usize {
         let entries = self.acl.iter().flat_map(|acl| acl.iter());
-        let of_acl: usize = entries.map(|entry| 72 + entry.scheme.len() + entry.id.len()).sum();
-        self.data.bytes().map_or(0, <[u8]>::len) + of_acl
+        let acl_bytes: usize = entries.map(|entry| 72 + entry.scheme.len() + entry.id.len()).sum();
+        self.data.bytes().map_or(0, <[u8]>::len) + acl_bytes
     }
 }
 
@@ -210,7 +210,7 @@ pub enum Cause {
     Corrupt {
         /// Its name.
         log: String,
-        /// The place and kind of the damage.
+        /// The place and kind of the corruption.
         reason: String,
     },
     /// This log has other transactions under zxids that were used before.

@@ -3,9 +3,9 @@
 use crate::entry::Gap;
 use crate::error::Error;
 use crate::files::History;
-use crate::past::{END, Past};
 use crate::query::Scope;
-use crate::subtree::{Keep, Node, Subtree};
+use crate::rebuild::{END_OF_HISTORY, RebuiltSubtree};
+use crate::subtree::{Node, Retention, Subtree};
 use crate::walk::Step;
 use oxkeeper_proto::Zxid;
 use std::collections::BTreeMap;
@@ -49,14 +49,15 @@ impl History<'_> {
     /// The files do not have that state, the znode did not exist in it, or the budget is spent.
     pub fn export(&self, path: &str, point: Point) -> Result<Export, Error> {
         let target = match point {
-            Point::End => END,
+            Point::End => END_OF_HISTORY,
             Point::Zxid(zxid) => zxid,
             Point::Before(zxid) => Zxid(zxid.0.saturating_sub(1)),
             Point::Time(time_ms) => self.zxid_at(time_ms)?,
         };
         let scope = Scope::subtree(path);
-        let blank = Subtree::new(&scope, Keep::All, self.budget.memory_bytes);
-        let Past { subtree, zxid, time_ms, next } = self.past(&blank, Zxid::ZERO..=target, None)?;
+        let blank = Subtree::new(&scope, Retention::All, self.budget.memory_bytes);
+        let RebuiltSubtree { subtree, zxid, time_ms, next } =
+            self.rebuild(&blank, Zxid::ZERO..=target, None)?;
         let missing = match point {
             Point::End => None,
             Point::Before(wanted) => (next != Some(wanted)).then_some(wanted),
@@ -88,8 +89,8 @@ impl History<'_> {
         // The latest time of the transactions behind `last`.
         let mut latest_ms: Option<i64> = None;
         // An earlier answer, after which the clock had gone on.
-        let mut rival = None;
-        self.walk(self.origin(), |step| {
+        let mut ambiguous_zxid = None;
+        self.walk(self.base_zxid(), |step| {
             match step {
                 Step::Gap(found) if last == Some(found.after) => gap = Some(found),
                 Step::Gap(_) => {}
@@ -99,16 +100,18 @@ impl History<'_> {
                 Step::Record(at, _) => {
                     if latest_ms.take().is_some_and(|ms| ms.saturating_sub(at.time_ms) > JITTER_MS)
                     {
-                        rival = rival.or(last);
+                        ambiguous_zxid = ambiguous_zxid.or(last);
                     }
                     (last, gap) = (Some(at.zxid), None);
                 }
             }
             Ok(ControlFlow::Continue(()))
         })?;
-        match (last, rival, gap) {
+        match (last, ambiguous_zxid, gap) {
             (None, ..) => Err(Error::BeforeHistory),
-            (Some(last), Some(rival), _) => Err(Error::AmbiguousTime(rival, last)),
+            (Some(last), Some(ambiguous_zxid), _) => {
+                Err(Error::AmbiguousTime(ambiguous_zxid, last))
+            }
             (Some(_), None, Some(gap)) => Err(Error::InGap(gap)),
             (Some(last), None, None) => Ok(last),
         }

@@ -4,10 +4,10 @@
 use crate::clients::Clients;
 use crate::entry::Moment;
 use crate::error::Error;
-use crate::snapshot::Reach;
+use crate::snapshot::Coverage;
 use crate::walk::Step;
 use oxkeeper_proto::Zxid;
-use oxkeeper_store::format::epoch_record::Record;
+use oxkeeper_store::format::epoch_record::EpochRecord;
 use oxkeeper_store::store::integrity::Gap;
 use oxkeeper_store::{DiskRef, RealDisk, names};
 use std::cell::{Cell, OnceCell};
@@ -16,7 +16,7 @@ use std::ops::{ControlFlow, RangeInclusive};
 use std::path::{Path, PathBuf};
 
 /// [`Budget::proceed`] is asked after this many bytes.
-const STRIDE_BYTES: usize = 1 << 20;
+const BUDGET_CHECK_BYTES: usize = 1 << 20;
 
 /// Where a history is.
 #[derive(Clone, Debug)]
@@ -63,7 +63,7 @@ pub struct History<'a> {
     pub(crate) logs: Vec<Log>,
     pub(crate) snapshots: Vec<Snapshot>,
     /// `oxkeeper.epochs`, which ZooKeeper and backups do not have.
-    pub(crate) record: Option<Record>,
+    pub(crate) record: Option<EpochRecord>,
     pub(crate) clients: OnceCell<Clients>,
     aside: BTreeSet<String>,
     unreported_bytes: Cell<usize>,
@@ -78,7 +78,7 @@ pub(crate) struct Snapshot {
     pub zxid: Zxid,
     pub name: String,
     /// What a reading has shown, or why it has failed.
-    pub reach: OnceCell<Result<Reach, String>>,
+    pub coverage: OnceCell<Result<Coverage, String>>,
 }
 
 impl<'a> History<'a> {
@@ -112,7 +112,7 @@ impl<'a> History<'a> {
         let snapshots: Vec<Snapshot> = list(&source.snapshots, |name| {
             names::snapshot_zxid(name).filter(|_| names::is_plain_snapshot(name))
         })?
-        .map(|(zxid, name)| Snapshot { zxid, name, reach: OnceCell::new() })
+        .map(|(zxid, name)| Snapshot { zxid, name, coverage: OnceCell::new() })
         .collect();
         let logs: Vec<Log> =
             list(&source.logs, |name| names::log_zxid(name).filter(|_| names::is_plain_log(name)))?
@@ -121,7 +121,7 @@ impl<'a> History<'a> {
         if snapshots.is_empty() && logs.is_empty() {
             return Err(Error::Empty(source.snapshots.clone()));
         }
-        let record = disk.read(&source.snapshots.join(names::EPOCHS)).ok();
+        let record = disk.read(&source.snapshots.join(names::EPOCH_RECORD)).ok();
         let record = record.filter(|_| source.aside.is_none());
         Ok(Self {
             source: source.clone(),
@@ -129,7 +129,7 @@ impl<'a> History<'a> {
             disk,
             logs,
             snapshots,
-            record: record.and_then(|bytes| Record::parse(&bytes)),
+            record: record.and_then(|bytes| EpochRecord::parse(&bytes)),
             clients: OnceCell::new(),
             aside,
             unreported_bytes: Cell::new(0),
@@ -145,7 +145,7 @@ impl<'a> History<'a> {
             budget,
             disk: RealDisk::shared(),
             logs: Vec::new(),
-            snapshots: vec![Snapshot { zxid, name, reach: OnceCell::new() }],
+            snapshots: vec![Snapshot { zxid, name, coverage: OnceCell::new() }],
             record: None,
             clients: OnceCell::new(),
             aside: BTreeSet::new(),
@@ -159,7 +159,7 @@ impl<'a> History<'a> {
     /// A log cannot be read, or the budget is spent.
     pub fn beginning(&self) -> Result<Option<Moment>, Error> {
         let mut first = None;
-        self.walk(self.origin(), |step| {
+        self.walk(self.base_zxid(), |step| {
             let Step::Record(at, _) = step else { return Ok(ControlFlow::Continue(())) };
             first = Some(at);
             Ok(ControlFlow::Break(()))
@@ -181,8 +181,8 @@ impl<'a> History<'a> {
 
     /// Returns the highest zxid in the name of a file.
     pub fn newest_name(&self) -> Zxid {
-        let of_logs = self.logs.last().map(|log| log.zxid);
-        of_logs.max(self.snapshots.last().map(|snapshot| snapshot.zxid)).unwrap_or_default()
+        let log_zxid = self.logs.last().map(|log| log.zxid);
+        log_zxid.max(self.snapshots.last().map(|snapshot| snapshot.zxid)).unwrap_or_default()
     }
 
     /// Returns the labels of the histories that restores and leaders have set aside here, for
@@ -203,24 +203,24 @@ impl<'a> History<'a> {
     }
 
     /// Returns the zxid behind which the logs should have everything.
-    pub(crate) fn origin(&self) -> Zxid {
-        let of_logs = self.logs.first().map(|log| Zxid(log.zxid.0 - 1));
-        let of_snapshots = self.snapshots.first().map(|snapshot| snapshot.zxid);
-        of_logs.into_iter().chain(of_snapshots).min().unwrap_or_default()
+    pub(crate) fn base_zxid(&self) -> Zxid {
+        let log_zxid = self.logs.first().map(|log| Zxid(log.zxid.0 - 1));
+        let snapshot_zxid = self.snapshots.first().map(|snapshot| snapshot.zxid);
+        log_zxid.into_iter().chain(snapshot_zxid).min().unwrap_or_default()
     }
 
     /// Counts bytes that were read against the budget.
     #[inline]
-    pub(crate) fn spend(&self, bytes: usize) -> Result<(), Error> {
+    pub(crate) fn charge_bytes(&self, bytes: usize) -> Result<(), Error> {
         let unreported = self.unreported_bytes.get() + bytes;
-        let is_due = unreported >= STRIDE_BYTES;
+        let is_due = unreported >= BUDGET_CHECK_BYTES;
         self.unreported_bytes.set(if is_due { 0 } else { unreported });
         if is_due && !(self.budget.proceed)() { Err(Error::Stopped) } else { Ok(()) }
     }
 
     /// Counts the opening of a file, so that many small ones are bounded, too.
-    pub(crate) fn spend_file(&self) -> Result<(), Error> {
-        self.spend(STRIDE_BYTES / 4)
+    pub(crate) fn charge_file_open(&self) -> Result<(), Error> {
+        self.charge_bytes(BUDGET_CHECK_BYTES / 4)
     }
 }
 

@@ -6,7 +6,7 @@
 //! held. Callers print the results and check permissions.
 //!
 //! `walk` reads the logs in order and finds the gaps. `snapshot` reads a subtree from a snapshot,
-//! `subtree` applies transactions to it, and `past` combines the three. `search` and `export`
+//! `subtree` applies transactions to it, and `rebuild` combines the three. `search` and `export`
 //! answer the questions.
 
 #![forbid(unsafe_code)]
@@ -18,8 +18,8 @@ mod error;
 mod export;
 mod files;
 mod page;
-mod past;
 mod query;
+mod rebuild;
 mod search;
 mod snapshot;
 mod subtree;
@@ -33,5 +33,5 @@ pub use files::{Budget, History, Source};
 pub use oxkeeper_store::session_notes::{Client, Fact, Note};
 pub use page::Page;
 pub use query::{Bound, Detail, Query, Scope};
-pub use search::Searched;
+pub use search::SearchSummary;
 pub use subtree::Node;

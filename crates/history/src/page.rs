@@ -3,8 +3,8 @@
 use crate::entry::{Entry, Moment, Value};
 use crate::error::Error;
 use crate::files::History;
-use crate::past::END;
 use crate::query::{Bound, Query};
+use crate::rebuild::END_OF_HISTORY;
 use oxkeeper_proto::Zxid;
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
@@ -31,20 +31,21 @@ struct Newest {
 }
 
 impl History<'_> {
-    /// Returns up to `most` entries. The logs are searched one by one from the newest on, so that a
-    /// budget that ends the search leaves the newest entries and the place to continue from.
+    /// Returns up to `max_entries` entries. The logs are searched one by one from the newest on, so
+    /// that a budget that ends the search leaves the newest entries and the place to continue from.
     ///
     /// # Errors
     /// A log cannot be read, or the budget does not suffice for the newest log of the range.
-    pub fn latest(&self, query: &Query, most: usize) -> Result<Page, Error> {
+    pub fn latest(&self, query: &Query, max_entries: usize) -> Result<Page, Error> {
         let mut page = Page::default();
-        let mut until = if let Some(Bound::Zxid(until)) = query.until { until } else { END };
+        let mut until =
+            if let Some(Bound::Zxid(until)) = query.until { until } else { END_OF_HISTORY };
         let mut free_bytes = self.budget.memory_bytes / 2;
         let logs = self.logs.partition_point(|log| log.zxid <= until).max(1);
         for index in (0..logs).rev() {
             // The search of the first log begins with the gap before it, if there is one.
             let since = (index > 0).then(|| self.logs[index].zxid);
-            let room = (most.max(1) - page.entries.len(), free_bytes);
+            let room = (max_entries.max(1) - page.entries.len(), free_bytes);
             let Newest { mut entries, bytes, dropped } =
                 match self.newest(query, since, until, room) {
                     Err(Error::Stopped | Error::TooLarge) if index + 1 < logs => {
@@ -64,7 +65,7 @@ impl History<'_> {
                 break;
             }
             until = Zxid(since.0 - 1);
-            if page.entries.len() >= most || bytes >= free_bytes {
+            if page.entries.len() >= max_entries || bytes >= free_bytes {
                 return Ok(Page { older: Some(until), ..page });
             }
             free_bytes -= bytes;
@@ -79,7 +80,7 @@ impl History<'_> {
         query: &Query,
         since: Option<Zxid>,
         until: Zxid,
-        (most, most_bytes): (usize, usize),
+        (max_entries, max_bytes): (usize, usize),
     ) -> Result<Newest, Error> {
         let (since, until) = (since.map(Bound::Zxid), Some(Bound::Zxid(until)));
         let mut newest = Newest { entries: VecDeque::new(), bytes: 0, dropped: None };
@@ -95,7 +96,7 @@ impl History<'_> {
                 newest.bytes += memory_bytes(&entry);
                 newest.entries.push_back(entry);
             }
-            while newest.entries.len() > if newest.bytes > most_bytes { 1 } else { most } {
+            while newest.entries.len() > if newest.bytes > max_bytes { 1 } else { max_entries } {
                 let oldest = newest.entries.pop_front().expect("there are several");
                 newest.bytes -= memory_bytes(&oldest);
                 newest.dropped = Some(zxid_of(&oldest));

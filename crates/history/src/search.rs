@@ -3,12 +3,12 @@
 //! A transaction has the new value only. The search remembers what it has seen, and reads a
 //! snapshot only when it must show a znode that is older than that.
 
-use crate::clients::ROUNDING_MS;
+use crate::clients::CLOCK_TOLERANCE_MS;
 use crate::entry::{Action, Ending, Entry, Event, Gap, Moment};
 use crate::error::Error;
 use crate::files::History;
 use crate::query::{Bound, Detail, Query};
-use crate::subtree::{Change, Keep, Subtree, ending, refusal};
+use crate::subtree::{Change, Retention, Subtree, session_end_reason, write_error};
 use crate::walk::{Flow, Step};
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
 use oxkeeper_proto::{SessionId, Zxid};
@@ -18,7 +18,7 @@ use std::ops::ControlFlow;
 
 /// What a search has passed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Searched {
+pub struct SearchSummary {
     /// The last transaction that it has read.
     pub last: Option<Moment>,
     /// Whether any transaction that it has read is in the range of the query.
@@ -40,27 +40,31 @@ struct Search<'a, V> {
     oldest_snapshot: Zxid,
     /// The notes on the session that are not reported yet.
     notes: VecDeque<Note>,
-    searched: Searched,
+    searched: SearchSummary,
 }
 
 impl History<'_> {
     /// Passes what a query finds to `visit`, oldest first, until that breaks.
     ///
     /// # Errors
-    /// A log cannot be read, or the budget is spent. Damage is no error, but a gap.
+    /// A log cannot be read, or the budget is spent. Corruption is no error, but a gap.
     pub fn search(
         &self,
         query: &Query,
         visit: impl FnMut(Entry) -> ControlFlow<()>,
-    ) -> Result<Searched, Error> {
-        let begun = match query.since {
+    ) -> Result<SearchSummary, Error> {
+        let started_count = match query.since {
             Some(Bound::Zxid(since)) => self.logs.partition_point(|log| log.zxid <= since),
             Some(Bound::Time(_)) | None => 0,
         };
-        let after = if begun > 0 { Zxid(self.logs[begun - 1].zxid.0 - 1) } else { self.origin() };
+        let after = if started_count > 0 {
+            Zxid(self.logs[started_count - 1].zxid.0 - 1)
+        } else {
+            self.base_zxid()
+        };
         let keep = match query.detail {
-            Detail::Differences => Keep::All,
-            Detail::Changes | Detail::Values => Keep::Ephemerals(query.session),
+            Detail::Differences => Retention::All,
+            Detail::Changes | Detail::Values => Retention::Ephemerals(query.session),
         };
         // Two subtrees exist while one is read from a snapshot, and a page needs its share.
         let mut subtree = Subtree::new(&query.scope, keep, self.budget.memory_bytes / 4);
@@ -75,7 +79,7 @@ impl History<'_> {
             subtree,
             last_change: after,
             oldest_snapshot: Zxid::ZERO,
-            searched: Searched { has_session: !notes.is_empty(), ..Searched::default() },
+            searched: SearchSummary { has_session: !notes.is_empty(), ..SearchSummary::default() },
             notes: notes.into(),
         };
         self.walk(after, |step| match step {
@@ -116,7 +120,7 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
                 self.report_notes(at.zxid, at.time_ms);
             }
         }
-        if is_shown && self.subtree.lacks(&logged.txn) {
+        if is_shown && self.subtree.needs_snapshot_for(&logged.txn) {
             self.complete_before(at.zxid)?;
         }
         // An incomplete subtree does not know which znodes go with such a transaction.
@@ -130,7 +134,7 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
             if !is_shown || flow.is_break() {
                 return;
             }
-            let known = query.with_clients.then(|| history.clients().of(session));
+            let known = query.with_clients.then(|| history.clients().for_session(session));
             if let Action::End(ending) | Action::DeleteWithSession(ending) = &mut action
                 && let Some(operator) = known.as_ref().and_then(|known| known.ended_by.clone())
             {
@@ -143,7 +147,7 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
                 client: known.and_then(|known| match action {
                     // A connection is noted after its session is open. Only a standalone server,
                     // which has epoch 0, is sure to have seen the first one.
-                    Action::Open { .. } if at.zxid.epoch() == 0 => known.first_client(),
+                    Action::Open { .. } if at.zxid.epoch() == 0 => known.initial_client(),
                     _ => known.client_at(at),
                 }),
                 action,
@@ -155,13 +159,13 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
             }));
         };
         subtree.apply(logged, &mut report)?;
-        let of_session = match &logged.txn {
+        let session_action = match &logged.txn {
             _ if !is_asked_for => None,
             Txn::CreateSession(txn) => Some(Action::Open { timeout_ms: txn.time_out }),
-            Txn::CloseSession(_) => Some(Action::End(ending(&logged.header))),
-            txn => refusal(txn).map(Action::Refused),
+            Txn::CloseSession(_) => Some(Action::End(session_end_reason(&logged.header))),
+            txn => write_error(txn).map(Action::Refused),
         };
-        if let Some(action) = of_session {
+        if let Some(action) = session_action {
             report(Change { action, path: "", size: None, before: None, after: None });
         }
         Ok(())
@@ -171,8 +175,8 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
     /// it. Otherwise old values stay unknown until a later snapshot can be used.
     fn complete_before(&mut self, zxid: Zxid) -> Result<(), Error> {
         let snapshots = self.oldest_snapshot..=Zxid(zxid.0.saturating_sub(1));
-        match self.history.past(&self.subtree, snapshots, Some(self.last_change)) {
-            Ok(past) => self.subtree = past.subtree,
+        match self.history.rebuild(&self.subtree, snapshots, Some(self.last_change)) {
+            Ok(rebuilt) => self.subtree = rebuilt.subtree,
             Err(Error::InGap(gap)) => self.oldest_snapshot = Zxid(gap.after.0.saturating_add(1)),
             Err(Error::NoSnapshot { .. }) => {}
             Err(error) => return Err(error),
@@ -181,7 +185,7 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
     }
 
     fn gap(&mut self, gap: Gap) -> ControlFlow<()> {
-        self.subtree = self.subtree.blank();
+        self.subtree = self.subtree.empty_like();
         self.oldest_snapshot = Zxid(gap.after.0.saturating_add(1));
         self.last_change = gap.before.map_or(gap.after, |before| Zxid(before.0.saturating_sub(1)));
         if self.query.overlaps(&gap) {
@@ -196,7 +200,7 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
     /// Reports the notes up to a time. They have no zxid, and take the given one for the range.
     fn report_notes(&mut self, zxid: Zxid, until_ms: i64) {
         let is_due = |note: &Note| match note.fact {
-            Fact::Connected(_) => note.time_ms <= until_ms.saturating_add(ROUNDING_MS),
+            Fact::Connected(_) => note.time_ms <= until_ms.saturating_add(CLOCK_TOLERANCE_MS),
             _ => note.time_ms < until_ms,
         };
         while self.notes.front().is_some_and(is_due) {

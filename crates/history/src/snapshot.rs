@@ -4,14 +4,14 @@ use crate::entry::{Data, Kind, Value};
 use crate::error::Error;
 use crate::files::{History, Snapshot};
 use crate::query::Scope;
-use crate::subtree::{Keep, Node, Subtree};
+use crate::subtree::{Node, Retention, Subtree};
 use oxkeeper_proto::records::StatPersisted;
 use oxkeeper_proto::{AclEntry, Reader, Record as _, SessionId, Zxid, acl, java_string, path};
 use oxkeeper_store::snapshot::SnapshotReader;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead as _, Read as _};
 
-/// A longer path or name in an ACL is taken for damage, before it costs memory.
+/// A longer path or name in an ACL is taken for corruption, before it costs memory.
 const MAX_TEXT_BYTES: usize = 16 << 20;
 /// The id of the ACL that allows everything, which is not in the table.
 const OPEN_ACL: i64 = -1;
@@ -21,7 +21,7 @@ const TTL_MASK: i64 = (1 << 40) - 1;
 
 /// Which transactions a snapshot contains.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Reach {
+pub(crate) struct Coverage {
     /// It has no effect of a transaction behind this one. Java writes a snapshot while transactions
     /// continue, so the state is exact only once the log is replayed up to here.
     pub exact_from: Zxid,
@@ -54,9 +54,9 @@ impl History<'_> {
         &self,
         file: &Snapshot,
         subtree: &mut Subtree<'_>,
-    ) -> Result<Result<Reach, String>, Error> {
+    ) -> Result<Result<Coverage, String>, Error> {
         let found = match self.read_nodes(file, subtree) {
-            Ok(reach) => Ok(reach),
+            Ok(coverage) => Ok(coverage),
             Err(Failure::Budget(error)) => return Err(error),
             Err(Failure::File(error)) => Err(match error.kind() {
                 io::ErrorKind::NotFound => format!("{} was purged during the search", file.name),
@@ -64,17 +64,19 @@ impl History<'_> {
                 _ => format!("{} cannot be read: {error}", file.name),
             }),
         };
-        file.reach.get_or_init(|| found.clone());
+        file.coverage.get_or_init(|| found.clone());
         Ok(found)
     }
 
     /// Returns what a snapshot contains; `None` if it cannot be read.
-    pub(crate) fn reach_of(&self, file: &Snapshot) -> Result<Option<Reach>, Error> {
-        if let Some(known) = file.reach.get() {
+    pub(crate) fn coverage_of(&self, file: &Snapshot) -> Result<Option<Coverage>, Error> {
+        if let Some(known) = file.coverage.get() {
             return Ok(known.clone().ok());
         }
-        let nowhere = Scope::node("\0");
-        Ok(self.read_snapshot(file, &mut Subtree::new(&nowhere, Keep::All, usize::MAX))?.ok())
+        let empty_scope = Scope::node("\0");
+        Ok(self
+            .read_snapshot(file, &mut Subtree::new(&empty_scope, Retention::All, usize::MAX))?
+            .ok())
     }
 
     /// Returns the newest snapshot in which a session is open.
@@ -83,11 +85,11 @@ impl History<'_> {
     /// The budget is spent.
     pub fn last_snapshot_with(&self, session: SessionId) -> Result<Option<Zxid>, Error> {
         for file in self.snapshots.iter().rev() {
-            let mut is_there = false;
-            let read = |mut body: Body<'_>| body.sessions(|id| is_there |= id == session.0);
+            let mut has_session = false;
+            let read = |mut body: Body<'_>| body.sessions(|id| has_session |= id == session.0);
             match self.body(file).and_then(read) {
                 Err(Failure::Budget(error)) => return Err(error),
-                Ok(()) if is_there => return Ok(Some(file.zxid)),
+                Ok(()) if has_session => return Ok(Some(file.zxid)),
                 Ok(()) | Err(Failure::File(_)) => {}
             }
         }
@@ -95,23 +97,23 @@ impl History<'_> {
     }
 
     fn body(&self, file: &Snapshot) -> Result<Body<'_>, Failure> {
-        self.spend_file()?;
+        self.charge_file_open()?;
         let reader = SnapshotReader::open(&self.disk, &self.source.snapshots.join(&file.name))?;
         Ok(Body { history: self, reader })
     }
 
-    fn read_nodes(&self, file: &Snapshot, subtree: &mut Subtree<'_>) -> Result<Reach, Failure> {
+    fn read_nodes(&self, file: &Snapshot, subtree: &mut Subtree<'_>) -> Result<Coverage, Failure> {
         let mut body = self.body(file)?;
         let mut like_ttl = BTreeSet::new();
         body.sessions(|id| like_ttl.extend(is_like_ttl(id).then_some(id)))?;
         // The table of ACLs may be as large as the tree. It is read when the wanted ids are known.
         body.acls(|_| false, |_, _| Ok(()))?;
         let mut paths_by_acl: BTreeMap<i64, Vec<String>> = BTreeMap::new();
-        let mut reach = Reach { exact_from: file.zxid, last_change: Zxid::ZERO };
+        let mut coverage = Coverage { exact_from: file.zxid, last_change: Zxid::ZERO };
         let mut note = |zxid: Zxid| {
-            reach.exact_from = reach.exact_from.max(zxid);
+            coverage.exact_from = coverage.exact_from.max(zxid);
             if zxid <= file.zxid && zxid.counter() != 0 {
-                reach.last_change = reach.last_change.max(zxid);
+                coverage.last_change = coverage.last_change.max(zxid);
             }
         };
         let (mut name, mut data) = (Vec::new(), Vec::new());
@@ -119,10 +121,10 @@ impl History<'_> {
         while body.text(&mut name)? != b"/" {
             let path: &[u8] = if name.is_empty() { b"/" } else { &name };
             let is_wanted = subtree.scope.contains(path);
-            let has_value = is_wanted && subtree.keep == Keep::All;
+            let has_value = is_wanted && subtree.keep == Retention::All;
             let length = body.length()?;
             if has_value {
-                subtree.has_room(length.unwrap_or(0))?;
+                subtree.check_budget(length.unwrap_or(0))?;
             }
             body.bytes(length.unwrap_or(0), has_value.then_some(&mut data))?;
             let acl = i64::from_be_bytes(body.array()?);
@@ -138,7 +140,7 @@ impl History<'_> {
                 id if is_like_ttl(id) && !like_ttl.contains(&id) => Kind::Ttl(id & TTL_MASK),
                 id => Kind::Ephemeral(SessionId(id)),
             };
-            if !is_wanted || !subtree.keeps(kind) {
+            if !is_wanted || !subtree.retains(kind) {
                 continue;
             }
             let path = java_string::decode(path);
@@ -151,7 +153,7 @@ impl History<'_> {
                 }
             }
             subtree.insert(&path, Node { value, kind, next_sequence: stat.cversion });
-            subtree.has_room(0)?;
+            subtree.check_budget(0)?;
         }
         let end = body.reader.finish()?;
         end.last_zxid.into_iter().chain(end.digest.map(|digest| digest.zxid)).for_each(note);
@@ -159,7 +161,7 @@ impl History<'_> {
             self.read_acls(file, &paths_by_acl, subtree)?;
         }
         subtree.is_complete = true;
-        Ok(reach)
+        Ok(coverage)
     }
 
     /// Gives znodes their ACLs. A fuzzy snapshot may lack one that the log sets later.
@@ -176,7 +178,7 @@ impl History<'_> {
             for path in &paths_by_acl[&id] {
                 subtree.change(path, |value| value.acl = Some(list.clone()));
             }
-            subtree.has_room(0)
+            subtree.check_budget(0)
         };
         body.acls(|id| paths_by_acl.contains_key(&id), assign)
     }
@@ -227,7 +229,7 @@ impl Body<'_> {
 
     #[inline]
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Failure> {
-        self.history.spend(N)?;
+        self.history.charge_bytes(N)?;
         if let Some(&array) = self.reader.fill_buf()?.first_chunk() {
             self.reader.consume(N);
             return Ok(array);
@@ -264,7 +266,7 @@ impl Body<'_> {
             }
             buffer.iter_mut().for_each(|buffer| buffer.extend_from_slice(&ready[..count]));
             self.reader.consume(count);
-            self.history.spend(count)?;
+            self.history.charge_bytes(count)?;
             left -= count;
         }
         Ok(())

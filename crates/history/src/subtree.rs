@@ -29,7 +29,7 @@ pub struct Node {
 
 /// Which znodes of the scope are held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Keep {
+pub(crate) enum Retention {
     /// All, with their values.
     All,
     /// The ephemeral ones, or those of one session, without values. Releases before 3.6 do not list
@@ -49,7 +49,7 @@ pub(crate) struct Change<'a> {
 #[derive(Debug)]
 pub(crate) struct Subtree<'a> {
     pub scope: &'a Scope,
-    pub keep: Keep,
+    pub keep: Retention,
     /// Whether it comes from a snapshot, so that a znode that it lacks did not exist.
     pub is_complete: bool,
     /// Whether changes have the data of their transactions even if no values are held.
@@ -73,12 +73,12 @@ struct Creation<'a> {
 
 impl<'a> Subtree<'a> {
     /// Returns a subtree of which nothing is known.
-    pub fn new(scope: &'a Scope, keep: Keep, max_bytes: usize) -> Self {
+    pub fn new(scope: &'a Scope, keep: Retention, max_bytes: usize) -> Self {
         Self {
             scope,
             keep,
             is_complete: false,
-            reports_values: keep == Keep::All,
+            reports_values: keep == Retention::All,
             misfit: None,
             nodes: BTreeMap::new(),
             ephemerals: BTreeSet::new(),
@@ -88,21 +88,23 @@ impl<'a> Subtree<'a> {
     }
 
     /// Returns a subtree like this one of which nothing is known.
-    pub fn blank(&self) -> Self {
+    pub fn empty_like(&self) -> Self {
         let blank = Self::new(self.scope, self.keep, self.max_bytes);
         Self { reports_values: self.reports_values, ..blank }
     }
 
-    pub fn keeps(&self, kind: Kind) -> bool {
+    pub fn retains(&self, kind: Kind) -> bool {
         match (self.keep, kind) {
-            (Keep::All, _) => true,
-            (Keep::Ephemerals(only), Kind::Ephemeral(owner)) => only.is_none_or(|id| id == owner),
-            (Keep::Ephemerals(_), _) => false,
+            (Retention::All, _) => true,
+            (Retention::Ephemerals(only), Kind::Ephemeral(owner)) => {
+                only.is_none_or(|id| id == owner)
+            }
+            (Retention::Ephemerals(_), _) => false,
         }
     }
 
     /// Checks that this many further bytes would fit into the budget.
-    pub fn has_room(&self, bytes: usize) -> Result<(), Error> {
+    pub fn check_budget(&self, bytes: usize) -> Result<(), Error> {
         if self.bytes.saturating_add(bytes) > self.max_bytes {
             Err(Error::TooLarge)
         } else {
@@ -166,11 +168,11 @@ impl<'a> Subtree<'a> {
     }
 
     /// Returns whether a complete subtree would tell more of a transaction than this one.
-    pub fn lacks(&self, txn: &Txn<'_>) -> bool {
+    pub fn needs_snapshot_for(&self, txn: &Txn<'_>) -> bool {
         let is_unknown = |path: &Option<Cow<'_, str>>| {
             let is_whole =
                 |node: &Node| node.value.acl.is_some() && node.value.data != Data::Unknown;
-            self.keep == Keep::All
+            self.keep == Retention::All
                 && self.scope.contains(text(path).as_bytes())
                 && !self.nodes.get(text(path)).is_some_and(is_whole)
         };
@@ -181,7 +183,7 @@ impl<'a> Subtree<'a> {
                 Txn::Delete(t) | Txn::DeleteContainer(t) => is_unknown(&t.path),
                 Txn::SetData(t) | Txn::Reconfig(t) => is_unknown(&t.path),
                 Txn::SetAcl(t) => is_unknown(&t.path),
-                Txn::Multi(parts) => parts.iter().any(|part| self.lacks(part)),
+                Txn::Multi(parts) => parts.iter().any(|part| self.needs_snapshot_for(part)),
                 Txn::CreateSession(_)
                 | Txn::Create(_)
                 | Txn::Create2(_)
@@ -198,10 +200,10 @@ impl<'a> Subtree<'a> {
         logged: &LoggedTxn<'_>,
         report: &mut impl FnMut(Change<'_>),
     ) -> Result<(), Error> {
-        if refusal(&logged.txn).is_none() {
+        if write_error(&logged.txn).is_none() {
             self.apply_part(&logged.header, &logged.txn, report);
         }
-        self.has_room(0)
+        self.check_budget(0)
     }
 
     fn apply_part(
@@ -254,7 +256,7 @@ impl<'a> Subtree<'a> {
                 self.set(zxid, text(&t.path), (action, None), set, report);
             }
             Txn::CloseSession(listed) => {
-                let action = Action::DeleteWithSession(ending(header));
+                let action = Action::DeleteWithSession(session_end_reason(header));
                 for path in listed.iter().flat_map(|t| t.paths2_delete.iter().flatten()) {
                     self.delete(zxid, text(path), action.clone(), report);
                 }
@@ -294,8 +296,8 @@ impl<'a> Subtree<'a> {
             true => Value { data: Data::of(data), acl: Some(acl_of(new.acl)) },
             false => Value::default(),
         };
-        if self.keeps(kind) {
-            let value = if self.keep == Keep::All { value.clone() } else { Value::default() };
+        if self.retains(kind) {
+            let value = if self.keep == Retention::All { value.clone() } else { Value::default() };
             self.insert(path, Node { value, kind, next_sequence: 0 });
         }
         let size = Some(data.map_or(0, <[u8]>::len));
@@ -319,7 +321,7 @@ impl<'a> Subtree<'a> {
         if !self.scope.contains(path.as_bytes()) {
             return;
         }
-        if self.keep == Keep::All
+        if self.keep == Retention::All
             && let Some([before, after]) = self.change(path, &set)
         {
             return report(Change { action, path, size, before: Some(before), after: Some(after) });
@@ -328,7 +330,7 @@ impl<'a> Subtree<'a> {
         set(&mut value);
         if self.is_complete {
             self.misfit = Some(zxid);
-        } else if self.keep == Keep::All {
+        } else if self.keep == Retention::All {
             let node = Node { value: value.clone(), kind: Kind::Persistent, next_sequence: 0 };
             self.insert(path, node);
         }
@@ -350,7 +352,7 @@ impl<'a> Subtree<'a> {
         if removed.is_none() && !matches!(action, Action::DeleteWithSession(_)) {
             self.misfit = Some(zxid);
         }
-        let before = removed.filter(|_| self.keep == Keep::All).map(|node| node.value);
+        let before = removed.filter(|_| self.keep == Retention::All).map(|node| node.value);
         report(Change { action, path, size: None, before, after: None });
     }
 
@@ -369,7 +371,7 @@ impl<'a> Subtree<'a> {
 
 /// Returns the error of a refused write or multi. Java logs the parts of a multi before the failed
 /// one as they were, although none of them is applied.
-pub(crate) fn refusal(txn: &Txn<'_>) -> Option<ErrorCode> {
+pub(crate) fn write_error(txn: &Txn<'_>) -> Option<ErrorCode> {
     let code = |part: &Txn<'_>| match part {
         Txn::Error(error) => Some(ErrorCode(error.err)),
         _ => None,
@@ -382,7 +384,7 @@ pub(crate) fn refusal(txn: &Txn<'_>) -> Option<ErrorCode> {
 
 /// Returns why a session has ended, as far as its last transaction tells. A request of a client has
 /// a cxid, and an expiry is no request. Members assign negative cxids on a resumed connection.
-pub(crate) fn ending(header: &TxnHeader) -> Ending {
+pub(crate) fn session_end_reason(header: &TxnHeader) -> Ending {
     match header.cxid {
         0 => Ending::Expired,
         1.. => Ending::Closed,

@@ -34,7 +34,7 @@ struct Walk<'a, V> {
     /// The latest time of all records so far.
     latest_ms: Option<i64>,
     /// What has gone wrong with the files since the last record.
-    trouble: Option<Cause>,
+    pending_gap_cause: Option<Cause>,
     /// The result of the last record.
     flow: Flow,
 }
@@ -52,17 +52,18 @@ impl History<'_> {
             last: after,
             last_ms: None,
             latest_ms: None,
-            trouble: None,
+            pending_gap_cause: None,
             flow: Ok(ControlFlow::Continue(())),
         };
-        let begun = self.logs.partition_point(|log| log.zxid.0 <= after.0.saturating_add(1));
-        for log in &self.logs[begun.saturating_sub(1)..] {
-            self.spend_file()?;
+        let started_count =
+            self.logs.partition_point(|log| log.zxid.0 <= after.0.saturating_add(1));
+        for log in &self.logs[started_count.saturating_sub(1)..] {
+            self.charge_file_open()?;
             match walk.read_log(log) {
                 Ok(true) => {}
                 Ok(false) => return walk.flow.map(drop),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                    walk.trouble.get_or_insert(Cause::Purged(log.name.clone()));
+                    walk.pending_gap_cause.get_or_insert(Cause::Purged(log.name.clone()));
                 }
                 Err(error) => {
                     return Err(Error::Unreadable(self.source.logs.join(&log.name), error));
@@ -78,7 +79,7 @@ impl History<'_> {
     /// A log cannot be read, or the budget is spent.
     pub fn timeline(&self, mut visit: impl FnMut(Moment)) -> Result<Vec<Gap>, Error> {
         let mut gaps = Vec::new();
-        self.walk(self.origin(), |step| {
+        self.walk(self.base_zxid(), |step| {
             match step {
                 Step::Record(at, _) => visit(at),
                 Step::Gap(gap) => gaps.push(gap),
@@ -110,7 +111,7 @@ impl History<'_> {
             // No transaction has the counter 0. A snapshot with that name is the state with which
             // an epoch began, and only its znodes tell how far the epoch before had come.
             if snapshot.zxid.counter() != 0
-                || self.reach_of(snapshot)?.is_some_and(|reach| reach.last_change > last)
+                || self.coverage_of(snapshot)?.is_some_and(|coverage| coverage.last_change > last)
             {
                 return Ok(true);
             }
@@ -134,18 +135,21 @@ impl<V: FnMut(Step<'_>) -> Flow> Walk<'_, V> {
     fn read_log(&mut self, log: &Log) -> io::Result<bool> {
         let history = self.history;
         let open = || LogFile::open_as(&history.disk, &history.source.logs, &log.name, log.zxid);
-        let Some(mut scan) = self.scan(log, open()?.bytes_ahead())? else { return Ok(false) };
-        // A record that was read while the server wrote it looks damaged, with whole ones behind
-        // it. So damage counts only if a second reading finds it at the same place.
-        while let Some(reason) = damage(&scan) {
-            let offset = scan.has_header.then_some(scan.good_end as u64);
+        let Some(mut scan) = self.scan(log, open()?.bytes_with_read_ahead())? else {
+            return Ok(false);
+        };
+        // A record that was read while the server wrote it looks corrupt, with whole ones behind
+        // it. So corruption counts only if a second reading finds it at the same place.
+        while let Some(reason) = corruption(&scan) {
+            let offset = scan.has_header.then_some(scan.valid_end as u64);
             let window = open()?.from(offset).bytes();
-            let Some(again) = self.scan(log, window)? else { return Ok(false) };
-            if again.good_end <= scan.good_end && damage(&again).is_some() {
-                self.trouble.get_or_insert(Cause::Corrupt { log: log.name.clone(), reason });
+            let Some(rescan) = self.scan(log, window)? else { return Ok(false) };
+            if rescan.valid_end <= scan.valid_end && corruption(&rescan).is_some() {
+                self.pending_gap_cause
+                    .get_or_insert(Cause::Corrupt { log: log.name.clone(), reason });
                 break;
             }
-            scan = again;
+            scan = rescan;
         }
         Ok(true)
     }
@@ -159,7 +163,7 @@ impl<V: FnMut(Step<'_>) -> Flow> Walk<'_, V> {
 
     #[inline]
     fn record(&mut self, log: &Log, record: &Record<'_>) -> Flow {
-        self.history.spend(record.payload.len())?;
+        self.history.charge_bytes(record.payload.len())?;
         let time_ms = log_format::time_of(record.payload).expect("records have a header");
         let at = Moment { zxid: record.zxid, time_ms };
         if record.zxid.0 != self.last.0.wrapping_add(1) {
@@ -177,7 +181,7 @@ impl<V: FnMut(Step<'_>) -> Flow> Walk<'_, V> {
                 return Ok(ControlFlow::Break(()));
             }
         }
-        (self.last, self.last_ms, self.trouble) = (at.zxid, Some(time_ms), None);
+        (self.last, self.last_ms, self.pending_gap_cause) = (at.zxid, Some(time_ms), None);
         self.latest_ms = self.latest_ms.max(Some(time_ms));
         (self.visit)(Step::Record(at, record.payload))
     }
@@ -185,8 +189,8 @@ impl<V: FnMut(Step<'_>) -> Flow> Walk<'_, V> {
     /// Returns why something is missing before a record whose zxid has jumped; `None` if it only
     /// begins an epoch.
     fn cause_before(&mut self, next: &Record<'_>) -> Result<Option<Cause>, Error> {
-        if self.trouble.is_some() {
-            return Ok(self.trouble.take());
+        if self.pending_gap_cause.is_some() {
+            return Ok(self.pending_gap_cause.take());
         }
         let is_missing = !follows(self.last, next.zxid)
             || self.history.has_epoch_between(self.last, next)
@@ -195,8 +199,8 @@ impl<V: FnMut(Step<'_>) -> Flow> Walk<'_, V> {
     }
 
     fn finish(mut self) -> Result<(), Error> {
-        let cause = match self.trouble.take() {
-            Some(trouble) => trouble,
+        let cause = match self.pending_gap_cause.take() {
+            Some(pending_gap_cause) => pending_gap_cause,
             None if self.history.has_snapshot_between(self.last, Zxid(i64::MAX))? => Cause::Missing,
             None => return Ok(()),
         };
@@ -215,12 +219,14 @@ impl<V: FnMut(Step<'_>) -> Flow> Walk<'_, V> {
 }
 
 /// Returns what hides records at the end of a scan. An interrupted last write hides none.
-fn damage(scan: &Scan) -> Option<String> {
+fn corruption(scan: &Scan) -> Option<String> {
     match &scan.end {
         LogEnd::Corrupt(reason) => Some(reason.clone()),
         LogEnd::Torn { records_follow: true } => {
-            Some(format!("a sector is missing at offset {}; valid records follow", scan.good_end))
+            Some(format!("a sector is missing at offset {}; valid records follow", scan.valid_end))
         }
-        LogEnd::Clean | LogEnd::MarkMissing { .. } | LogEnd::Torn { records_follow: false } => None,
+        LogEnd::Clean
+        | LogEnd::EndMarkerMissing { .. }
+        | LogEnd::Torn { records_follow: false } => None,
     }
 }

@@ -2,7 +2,7 @@
 //!
 //!     cargo run --release -p oxkeeper-ledger --example load -- <directory> [nodes]
 //!
-//! The directory is made, and emptied of what this program puts there. For instruction counts run
+//! The directory is made, and emptied of what this example puts there. For instruction counts run
 //! it under `valgrind --tool=callgrind --toggle-collect='load::start'`.
 
 #![forbid(unsafe_code)]
@@ -20,10 +20,10 @@ use shapes::{Filler, SHAPES, resident_bytes};
 use std::time::Instant;
 
 /// Returns the CPU time of all threads that this process has had, in steps of 10 ms.
-fn busy_ms() -> u64 {
+fn cpu_time_ms() -> u64 {
     let text = std::fs::read_to_string("/proc/self/stat").expect("Linux");
-    let (_, behind_name) = text.rsplit_once(") ").expect("a name in brackets");
-    behind_name
+    let (_, after_name) = text.rsplit_once(") ").expect("a name in brackets");
+    after_name
         .split(' ')
         .skip(11)
         .take(2)
@@ -67,14 +67,14 @@ fn main() {
             .expect("there is room");
         drop((tree, store));
 
-        let (resident, busy, begun) = (resident_bytes(), busy_ms(), Instant::now());
+        let (resident, cpu_ms, start_time) = (resident_bytes(), cpu_time_ms(), Instant::now());
         let opened = start(&directories);
-        let (wall, busy) = (begun.elapsed().as_millis(), busy_ms() - busy);
+        let (wall, cpu_ms) = (start_time.elapsed().as_millis(), cpu_time_ms() - cpu_ms);
         let loaded = opened.snapshot.expect("just written").state;
         assert_eq!((loaded.digest(), loaded.node_count()), (digest, created + 5));
         let grown = resident_bytes().saturating_sub(resident) >> 20;
         println!(
-            "{name}: {created} nodes loaded in {wall} ms, {busy} ms of CPU; {grown} MB more than \
+            "{name}: {created} nodes loaded in {wall} ms, {cpu_ms} ms of CPU; {grown} MB more than \
              before"
         );
         let _ = std::fs::remove_dir_all(directories.snapshots());

@@ -153,12 +153,13 @@ impl SyncWriter<'_> {
 pub fn synchronise_within(
     store: &Mutex<Store>,
     job: &SyncJob,
-    means: SyncResources<'_>,
+    resources: SyncResources<'_>,
     send: &mut dyn FnMut(&[u8]) -> io::Result<()>,
 ) -> Result<Served, SyncError> {
     let (piece, version) = (Vec::with_capacity(2 * PIECE_BYTES), job.reader.map(|it| it.version));
     let mut out = SyncWriter { piece, send, last: Zxid::ZERO, version };
-    let from_log = if job.must_snap { Ok(None) } else { plan_by_log(store, job, means.log_share) };
+    let from_log =
+        if job.must_snap { Ok(None) } else { plan_by_log(store, job, resources.log_share) };
     let (plan, replay) = match from_log {
         Ok(Some((plan, replay))) => {
             let (kind, zxid) = match plan {
@@ -173,7 +174,7 @@ pub fn synchronise_within(
             out.packet(kind, zxid, marks.as_deref())?;
             (plan, Some(replay))
         }
-        Err(SyncError::TooEarly(reason)) if means.waits_for_log => {
+        Err(SyncError::TooEarly(reason)) if resources.waits_for_log => {
             return Err(SyncError::TooEarly(reason));
         }
         other => {
@@ -183,10 +184,10 @@ pub fn synchronise_within(
                     job.peer_last
                 );
             }
-            if let Some(objection) = means.snapshot_objection {
+            if let Some(objection) = resources.snapshot_objection {
                 return Err(SyncError::Files(objection.to_owned()));
             }
-            (SyncPlan::Snap, send_snapshot(store, job, means.take, &mut out)?)
+            (SyncPlan::Snap, send_snapshot(store, job, resources.take, &mut out)?)
         }
     };
     if let Some(replay) = replay {
@@ -212,17 +213,17 @@ fn plan_by_log(
     log_share: Option<f64>,
 ) -> Result<Option<(SyncPlan, Replay)>, SyncError> {
     let snapshot_bytes = lock(store).newest_snapshot_bytes()?;
-    let most = match log_share {
+    let max_bytes = match log_share {
         Some(share) if share < 0.0 => return Ok(None),
         Some(share) => (snapshot_bytes as f64 * share) as u64,
         None => MAX_LOG_BYTES.max(snapshot_bytes),
     };
-    let most = if job.wants_diff { most.max(MAX_WANTED_LOG_BYTES) } else { most };
+    let max_bytes = if job.wants_diff { max_bytes.max(MAX_WANTED_LOG_BYTES) } else { max_bytes };
     // An estimate first, so that no gigabytes are read only to be counted.
-    let about = lock(store).log_bytes_from(job.peer_last)?;
-    if about > most.saturating_add(SPARE_BYTES) {
+    let estimated_bytes = lock(store).log_bytes_from(job.peer_last)?;
+    if estimated_bytes > max_bytes.saturating_add(SPARE_BYTES) {
         info!(
-            "Syncing a learner by snapshot: it is behind by about {about} bytes of transaction \
+            "Syncing a learner by snapshot: it is behind by about {estimated_bytes} bytes of transaction \
              log, and the newest snapshot has {snapshot_bytes} bytes"
         );
         return Ok(None);
@@ -247,13 +248,13 @@ fn plan_by_log(
     let Some((zxid, replay)) = common.filter(|(zxid, _)| *zxid <= job.files_through) else {
         return Ok(None);
     };
-    if !reaches(zxid, &replay, job)? {
+    if !log_reaches_cache(zxid, &replay, job)? {
         return Ok(None);
     }
     // Transactions that are also in memory are sent from there.
     let in_memory: usize = job.cached.iter().map(|(_, payload)| payload.len()).sum();
     let log_bytes = replay.bytes().saturating_sub(in_memory as u64);
-    if log_bytes > most {
+    if log_bytes > max_bytes {
         info!(
             "Syncing a learner by snapshot: it is behind by {log_bytes} bytes of transaction log, \
              and the newest snapshot has {snapshot_bytes} bytes"
@@ -293,7 +294,7 @@ fn needs_later_snapshot(
 ///
 /// # Errors
 /// When the log ends before them.
-fn reaches(from: Zxid, replay: &Replay, job: &SyncJob) -> Result<bool, SyncError> {
+fn log_reaches_cache(from: Zxid, replay: &Replay, job: &SyncJob) -> Result<bool, SyncError> {
     if from < job.files_through && replay.last() < job.files_through {
         return Err(SyncError::TooEarly(format!(
             "the transaction log ends at zxid {}, before the required zxid {}",
@@ -365,7 +366,7 @@ fn open_snapshot(store: &Store, job: &SyncJob) -> Result<Base, SyncError> {
         return Ok(Base { zxid, reader, log: None });
     }
     let log = store.read_log(zxid)?;
-    if !reaches(zxid, &log, job)? {
+    if !log_reaches_cache(zxid, &log, job)? {
         return Err(SyncError::Files(format!(
             "the transaction log after snapshot {zxid} does not contain zxid {}",
             job.files_through

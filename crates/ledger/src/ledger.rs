@@ -50,10 +50,10 @@ pub enum StepOutcome {
     /// contain effects of transactions up to this one, so the digests in them must not be compared.
     Adopted(Zxid),
     /// The truncation was refused, and nothing has changed. Give the core `TruncateRefused`. Until
-    /// it answers with [`DiskStep::Resume`] only barriers are carried out.
+    /// it answers with [`DiskStep::Resume`] only barriers are executed.
     TruncateRefused,
     /// The leader's snapshot cannot be used, for this reason, and its link must be closed. The old
-    /// history counts, and nothing is carried out before [`DiskStep::AbandonSnapshot`].
+    /// history counts, and nothing is executed before [`DiskStep::AbandonSnapshot`].
     SnapshotRefused(String),
     /// An epoch file cannot be written until an operator frees space or corrects permissions.
     /// Repeat this step before any later one.
@@ -68,7 +68,7 @@ pub struct Ledger {
     options: LedgerOptions,
     /// After a refused step, everything that was queued behind it assumes that it succeeded. Steps
     /// and appends are ignored until this step shows that the core has seen the refusal.
-    refuses_until: Option<DiskStep>,
+    ignores_until: Option<DiskStep>,
     /// The zxid of a leader's snapshot that is staged: on disk, but not yet part of our history.
     staged: Option<Zxid>,
 }
@@ -80,7 +80,7 @@ impl Ledger {
     /// When the directory of the log cannot be read.
     pub fn new(store: Arc<Mutex<Store>>, options: LedgerOptions) -> io::Result<Self> {
         let log = lock(&store).txn_log(options.log.clone())?;
-        Ok(Self { store, log: Some(log), options, refuses_until: None, staged: None })
+        Ok(Self { store, log: Some(log), options, ignores_until: None, staged: None })
     }
 
     /// Returns the transaction log.
@@ -90,7 +90,7 @@ impl Ledger {
 
     /// Whether appends are to be ignored.
     pub fn is_refusing(&self) -> bool {
-        self.refuses_until.is_some()
+        self.ignores_until.is_some()
     }
 
     /// Appends transactions, see [`TxnLog::append`].
@@ -122,7 +122,7 @@ impl Ledger {
         self.close_log()
     }
 
-    /// Carries out a step. Everything that was appended before must be durable. `received` is
+    /// Executes a step. Everything that was appended before must be durable. `received` is
     /// the snapshot that has come in, if any, and `applied` the last zxid of the running tree.
     ///
     /// # Errors
@@ -133,11 +133,11 @@ impl Ledger {
         received: Option<Received>,
         applied: Zxid,
     ) -> Result<StepOutcome, LedgerError> {
-        if let Some(awaited) = self.refuses_until {
+        if let Some(awaited) = self.ignores_until {
             if step != awaited {
                 return Ok(StepOutcome::Unchanged);
             }
-            self.refuses_until = None;
+            self.ignores_until = None;
         }
         match step {
             DiskStep::SaveAccepted(epoch) => {
@@ -230,10 +230,10 @@ impl Ledger {
         match outcome {
             Ok(()) => self.reopen_log()?,
             // The files do not reach back to this transaction, and nothing has changed.
-            Err(OpenError::Corrupt(damaged)) => {
-                warn!("{damaged}");
+            Err(OpenError::Corrupt(corrupt)) => {
+                warn!("{corrupt}");
                 self.reopen_log()?;
-                self.refuses_until = Some(DiskStep::Resume);
+                self.ignores_until = Some(DiskStep::Resume);
                 return Ok(StepOutcome::TruncateRefused);
             }
             Err(_) if mutant!(FailedCutIgnored) => {
@@ -287,7 +287,7 @@ impl Ledger {
                     ) =>
                 {
                     self.reopen_log()?;
-                    (self.staged, self.refuses_until) =
+                    (self.staged, self.ignores_until) =
                         (Some(zxid), Some(DiskStep::AbandonSnapshot));
                     return Ok(StepOutcome::SnapshotRefused(failed(e).reason));
                 }
@@ -318,7 +318,7 @@ impl Ledger {
         received.writer.finish_unverified()?;
         let mut reader = self.store().staged_snapshot(zxid)?;
         let tree =
-            crate::load::load_reporting(&mut reader, self.options.tree, &received.on_progress);
+            crate::load::load_with_progress(&mut reader, self.options.tree, &received.on_progress);
         let mut tree =
             tree.map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e.to_string()))?;
         reader.finish()?;
@@ -416,7 +416,7 @@ pub fn load_tree(store: &Store, options: TreeOptions) -> Result<Tree, LedgerErro
         &mut tree,
         &log,
         |_, _| {},
-        |wrong| warn!("Digests are not matching at {}", wrong.zxid),
+        |digest_mismatch| warn!("Digests are not matching at {}", digest_mismatch.zxid),
     )?;
     Ok(tree)
 }
@@ -433,7 +433,7 @@ mod tests {
     use oxkeeper_store::{Directories, DiskRef, OpenOptions};
     use oxkeeper_zab::Sid;
 
-    /// A member with a damaged log must not end when its leader goes during the installation of a
+    /// A member with a corrupt log must not end when its leader goes during the installation of a
     /// snapshot.
     #[test]
     fn a_member_without_a_history_survives_an_unfinished_snapshot() {
@@ -591,8 +591,8 @@ mod tests {
             sim.power_cut(seed);
             let last = open(&disk).last_zxid;
             let epochs = crate::claims(&open(&disk).store, Sid(1), false);
-            let epochs = epochs.unwrap_or_else(|damaged| {
-                panic!("stopped before operation {nth}, seed {seed}: {}", damaged.reason)
+            let epochs = epochs.unwrap_or_else(|corrupt| {
+                panic!("stopped before operation {nth}, seed {seed}: {}", corrupt.reason)
             });
             if last == zxid {
                 assert!(outcome.is_err() && epochs.current == 3, "{epochs:?}");

@@ -1,4 +1,4 @@
-//! Connects the files of a server with its tree. [`Ledger`] owns a member's files and carries out
+//! Connects the files of a server with its tree. [`Ledger`] owns a member's files and executes
 //! the core's disk steps, [`synchronise_within`] sends a learner what it lacks,
 //! [`SnapshotReceiver`] takes a leader's snapshot, and [`last_seen`] reads the ensemble's
 //! configuration from the history.

@@ -8,24 +8,24 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread;
 
 /// Announcements that may wait.
-const ANNOUNCEMENTS: usize = 16;
+const MAX_QUEUED_PREFAULTS: usize = 16;
 
 /// Reads the body.
 ///
 /// # Errors
 /// The file cannot be read, or its body is corrupt.
 pub fn load(reader: &mut SnapshotReader, options: TreeOptions) -> Result<Tree, LoadError> {
-    load_reporting(reader, options, &|| {})
+    load_with_progress(reader, options, &|| {})
 }
 
 /// Does the same as [`load`], and calls `on_progress` for each piece.
-pub(crate) fn load_reporting(
+pub(crate) fn load_with_progress(
     reader: &mut SnapshotReader,
     options: TreeOptions,
     on_progress: &dyn Fn(),
 ) -> Result<Tree, LoadError> {
-    let (mut decoder, mut builder) = (Decoder::new(options, provider()), Builder::new(options));
-    reader.in_pieces(
+    let (mut decoder, mut builder) = (Decoder::new(options, prefaulter()), Builder::new(options));
+    reader.decode_in_chunks(
         |reader, piece| decoder.next_piece(reader, piece),
         |piece| {
             on_progress();
@@ -37,19 +37,19 @@ pub(crate) fn load_reporting(
 
 /// Has a thread provide the memory that is announced. It begins with the first announcement, and
 /// ends with the result of this function.
-fn provider() -> impl FnMut(Ahead) {
+fn prefaulter() -> impl FnMut(Ahead) {
     let mut thread: Option<SyncSender<Ahead>> = None;
     move |ahead| {
-        let _ = thread.get_or_insert_with(provide_announced).try_send(ahead);
+        let _ = thread.get_or_insert_with(prefault_queued).try_send(ahead);
     }
 }
 
-fn provide_announced() -> SyncSender<Ahead> {
-    let (sender, announced) = sync_channel::<Ahead>(ANNOUNCEMENTS);
-    let provide =
+fn prefault_queued() -> SyncSender<Ahead> {
+    let (sender, announced) = sync_channel::<Ahead>(MAX_QUEUED_PREFAULTS);
+    let prefault =
         move || announced.iter().for_each(|Ahead { next, block }| provide_pages(&next, &block));
     // Without it, the memory is provided when it is used.
-    let _ = thread::Builder::new().name("snapshot-memory".to_owned()).spawn(provide);
+    let _ = thread::Builder::new().name("snapshot-memory".to_owned()).spawn(prefault);
     sender
 }
 

@@ -19,7 +19,8 @@ pub fn last_seen(me: Sid, known: &mut KnownConfigs, tree: &Tree, epoch: i64) {
     if known.in_force.version == 0 && proposed.is_none() {
         return;
     }
-    let from_file = proposed.filter(|proposed| file_counts(proposed, known, tree, epoch));
+    let from_file =
+        proposed.filter(|proposed| is_proposed_file_valid(proposed, known, tree, epoch));
     let newest_in_files =
         known.in_force.version.max(from_file.as_ref().map_or(0, |config| config.version));
     let from_tree = later_in_tree(me, &known.in_force, newest_in_files, tree, epoch);
@@ -27,7 +28,12 @@ pub fn last_seen(me: Sid, known: &mut KnownConfigs, tree: &Tree, epoch: i64) {
 }
 
 /// Returns whether the proposed configuration in the member's files is valid, and warns if not.
-fn file_counts(proposed: &Config, known: &KnownConfigs, tree: &Tree, epoch: i64) -> bool {
+fn is_proposed_file_valid(
+    proposed: &Config,
+    known: &KnownConfigs,
+    tree: &Tree,
+    epoch: i64,
+) -> bool {
     // It is committed or superseded, wherever the history here ends.
     if proposed.version <= known.in_force.version || known.copy.was_active(proposed) {
         return true;
@@ -166,7 +172,7 @@ mod tests {
     #[test]
     fn a_proposed_configuration_applies_only_if_the_log_or_epoch_reached_its_version() {
         const EPOCH_5: u64 = 5 << 32;
-        for (in_file, last, epoch, counts) in [
+        for (in_file, last, epoch, is_valid) in [
             (EPOCH_5 + 3, (5 << 32) + 3, 5, true),
             (EPOCH_5 + 3, (5 << 32) + 2, 5, false),
             (EPOCH_5 + 3, 0, 0, false),
@@ -176,12 +182,12 @@ mod tests {
         ] {
             let mut known = known(1, Some(in_file));
             last_seen(ME, &mut known, &tree(&config("a", 1), last), epoch);
-            assert_eq!(known.last_seen.is_some(), counts, "{in_file:x} {last:x} {epoch}");
+            assert_eq!(known.last_seen.is_some(), is_valid, "{in_file:x} {last:x} {epoch}");
         }
     }
 
     #[test]
-    fn an_empty_config_znode_yields_no_proposed_configuration() {
+    fn a_new_tree_has_no_configuration_until_it_is_written() {
         let mut tree = Tree::new(TreeOptions::default());
         tree.show_config("", Zxid::ZERO, 0);
         assert_eq!(config_in(&tree), None);

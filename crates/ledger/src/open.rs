@@ -18,12 +18,14 @@ pub fn open(
     tree: TreeOptions,
 ) -> Result<Opened<Tree>, OpenError> {
     let open = |foreign: &[String]| {
-        Store::open_without(disk, directories, options, foreign, |reader| crate::load(reader, tree))
+        Store::open_excluding(disk, directories, options, foreign, |reader| {
+            crate::load(reader, tree)
+        })
     };
     let mut foreign = Vec::new();
     loop {
         let opened = open(&foreign)?;
-        if !opened.is_doubtful {
+        if !opened.is_snapshot_suspect {
             return Ok(opened);
         }
         // `is_foreign` consumes the tree and releases the lock, so each outcome below opens the
@@ -36,12 +38,12 @@ pub fn open(
         let before = foreign.clone();
         foreign.push(name);
         match open(&foreign) {
-            Ok(opened) if !opened.is_doubtful => return Ok(opened),
+            Ok(opened) if !opened.is_snapshot_suspect => return Ok(opened),
             Ok(_) => {}
-            Err(OpenError::Corrupt(damaged)) => {
+            Err(OpenError::Corrupt(corrupt)) => {
                 warn!(
                     "{} does not match the transaction log, but is used because recovery without \
-                     it failed: {damaged}",
+                     it failed: {corrupt}",
                     foreign[foreign.len() - 1]
                 );
                 return open(&before);
@@ -62,9 +64,9 @@ fn is_foreign(opened: Opened<Tree>) -> Result<bool, OpenError> {
     while let Some(record) = records.read_next()? {
         let Ok(txn) = LoggedTxn::read(record.payload) else { break };
         let has_digest = txn.digest.is_some();
-        let wrong = tree.apply(&txn, &mut NoopSink).digest_mismatch;
+        let digest_mismatch = tree.apply(&txn, &mut NoopSink).digest_mismatch;
         if has_digest {
-            return Ok(wrong.is_some());
+            return Ok(digest_mismatch.is_some());
         }
     }
     Ok(true)

@@ -7,7 +7,7 @@ use std::sync::mpsc::sync_channel;
 use std::thread;
 
 /// A second thread takes longer to start than it takes to read smaller logs.
-const FROM_BYTES: u64 = if cfg!(test) { 1 << 10 } else { 1 << 20 };
+const MIN_READ_AHEAD_BYTES: u64 = if cfg!(test) { 1 << 10 } else { 1 << 20 };
 /// Bytes after which a batch is passed on.
 const BATCH_BYTES: usize = if cfg!(test) { 100 } else { 64 << 10 };
 /// Batches that may wait.
@@ -27,11 +27,15 @@ struct Batch {
 /// # Errors
 /// That of `take`, which is not called again, or the log cannot be read. Then `take` has got all
 /// records before.
-pub(crate) fn each_record(
+pub(crate) fn for_each_record(
     log: &Replay,
     take: impl FnMut(Zxid, &[u8]) -> Result<(), LedgerError>,
 ) -> Result<(), LedgerError> {
-    if log.bytes() < FROM_BYTES { read(log, take) } else { read_on_two_threads(log, take) }
+    if log.bytes() < MIN_READ_AHEAD_BYTES {
+        read(log, take)
+    } else {
+        read_on_two_threads(log, take)
+    }
 }
 
 fn read_on_two_threads(
@@ -111,9 +115,9 @@ mod tests {
     fn read_ahead_returns_all_records_in_order() {
         for count in [0, 1, 5, 1000] {
             let log = log(count);
-            assert_eq!(log.bytes() >= FROM_BYTES, count == 1000);
+            assert_eq!(log.bytes() >= MIN_READ_AHEAD_BYTES, count == 1000);
             let mut seen = Vec::new();
-            let outcome = each_record(&log, |zxid, payload| {
+            let outcome = for_each_record(&log, |zxid, payload| {
                 seen.push((zxid, payload.to_vec()));
                 Ok(())
             });
@@ -130,7 +134,7 @@ mod tests {
     #[test]
     fn an_error_stops_the_read_ahead() {
         let mut taken = 0;
-        let outcome = each_record(&log(1000), |zxid, _| {
+        let outcome = for_each_record(&log(1000), |zxid, _| {
             taken += 1;
             if zxid.0 < 500 { Ok(()) } else { Err(LedgerError { reason: "enough".to_owned() }) }
         });

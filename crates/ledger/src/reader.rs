@@ -31,22 +31,22 @@ impl LinkReader {
         self.receiving.is_some()
     }
 
-    /// Takes bytes. `longest` bounds the data and each identity of a packet, and half of a packet.
-    /// `store` takes a snapshot; a leader expects none and gives `None`.
+    /// Takes bytes. `max_length` bounds the data and each identity of a packet, and half of a
+    /// packet. `store` takes a snapshot; a leader expects none and gives `None`.
     ///
     /// # Errors
     /// When the bytes are no packets, or the snapshot cannot be written. The link must be closed.
     pub fn feed(
         &mut self,
         bytes: &[u8],
-        longest: usize,
+        max_length: usize,
         store: Option<&Mutex<Store>>,
         mut arrived: impl FnMut(Arrival),
     ) -> io::Result<()> {
-        let behind = self.receive(bytes, &mut arrived)?;
-        self.input.extend_from_slice(behind);
+        let remaining = self.receive(bytes, &mut arrived)?;
+        self.input.extend_from_slice(remaining);
         while self.receiving.is_none() {
-            let decoded = Packet::decode(&mut self.input, longest);
+            let decoded = Packet::decode(&mut self.input, max_length);
             let Some(packet) =
                 decoded.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?
             else {
@@ -59,13 +59,13 @@ impl LinkReader {
                 arrived(Arrival::Packet(packet));
                 self.receiving = Some(receiver);
                 let rest = self.input.split();
-                let behind = self.receive(&rest, &mut arrived)?;
-                self.input.extend_from_slice(behind);
+                let remaining = self.receive(&rest, &mut arrived)?;
+                self.input.extend_from_slice(remaining);
             } else {
                 arrived(Arrival::Packet(packet));
             }
         }
-        if self.input.len() > longest.saturating_mul(2).saturating_add(bytes.len()) {
+        if self.input.len() > max_length.saturating_mul(2).saturating_add(bytes.len()) {
             // A packet may announce thousands of identities, each within its own bound.
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,

@@ -33,7 +33,7 @@ pub struct SnapshotReceiver {
     scanner: BodyScanner,
     writer: SnapshotWriter,
     /// The received bytes of the signature, once the body has ended.
-    signed: Option<usize>,
+    signature_bytes: Option<usize>,
     bytes: u64,
 }
 
@@ -45,7 +45,7 @@ impl SnapshotReceiver {
     pub fn new(store: &Store, zxid: Zxid) -> io::Result<Self> {
         info!("Getting a snapshot from leader {zxid}");
         let writer = store.staged_snapshot_writer(zxid)?;
-        Ok(Self { zxid, scanner: BodyScanner::default(), writer, signed: None, bytes: 0 })
+        Ok(Self { zxid, scanner: BodyScanner::default(), writer, signature_bytes: None, bytes: 0 })
     }
 
     /// Takes the next piece. Returns `Some(n)` if the snapshot ends with the first n bytes of it.
@@ -54,7 +54,7 @@ impl SnapshotReceiver {
     /// When the bytes are no snapshot, or cannot be written.
     pub fn feed(&mut self, piece: &[u8]) -> io::Result<Option<usize>> {
         let mut at = 0;
-        if self.signed.is_none() {
+        if self.signature_bytes.is_none() {
             let end = self
                 .scanner
                 .feed(piece)
@@ -62,18 +62,18 @@ impl SnapshotReceiver {
             at = end.unwrap_or(piece.len());
             self.writer.write_all(&piece[..at])?;
             self.bytes += at as u64;
-            self.signed = end.map(|_| 0);
+            self.signature_bytes = end.map(|_| 0);
         }
-        let Some(signed) = &mut self.signed else { return Ok(None) };
-        let taken = (SIGNATURE.len() - *signed).min(piece.len() - at);
-        if piece[at..at + taken] != SIGNATURE[*signed..*signed + taken] {
+        let Some(signature_bytes) = &mut self.signature_bytes else { return Ok(None) };
+        let taken = (SIGNATURE.len() - *signature_bytes).min(piece.len() - at);
+        if piece[at..at + taken] != SIGNATURE[*signature_bytes..*signature_bytes + taken] {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 "the snapshot does not end with the leader's signature",
             ));
         }
-        *signed += taken;
-        Ok((*signed == SIGNATURE.len()).then_some(at + taken))
+        *signature_bytes += taken;
+        Ok((*signature_bytes == SIGNATURE.len()).then_some(at + taken))
     }
 
     /// The whole body.
@@ -81,7 +81,11 @@ impl SnapshotReceiver {
     /// # Panics
     /// If [`SnapshotReceiver::feed`] has not returned the end.
     pub fn finish(self) -> Received {
-        assert_eq!(self.signed, Some(SIGNATURE.len()), "only a whole snapshot is finished");
+        assert_eq!(
+            self.signature_bytes,
+            Some(SIGNATURE.len()),
+            "only a whole snapshot is finished"
+        );
         info!("Received snapshot {} from the leader: {} bytes", self.zxid, self.bytes);
         Received { zxid: self.zxid, on_progress: Box::new(|| {}), writer: Box::new(self.writer) }
     }

@@ -1,7 +1,7 @@
 //! Loads a tree from a snapshot and the log, and writes a snapshot of a whole tree.
 
 use crate::ledger::LedgerError;
-use crate::read_ahead::each_record;
+use crate::read_ahead::for_each_record;
 use bytes::Bytes;
 use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn};
 use oxkeeper_proto::{Mark, Milestone, Zxid};
@@ -79,22 +79,22 @@ pub fn replay_to(
         stop.filter(|stop| stop.may_have_tail || stop.at.zxid == last.zxid).map(|stop| stop.at);
     let mark_at = |zxid| if zxid == last.zxid { last.mark } else { store.mark_at(zxid) };
     // A directory that may have been lost ends with -1, and holds not even the empty history.
-    let is_there = store.found().last == last.zxid
+    let is_at_stop = store.found().last == last.zxid
         && at.is_some_and(|at| at.zxid == tree.last_zxid() && !at.mark.differs(mark_at(at.zxid)));
-    replay_until(tree, log, at, is_there, record, mismatch)
+    replay_until(tree, log, at, is_at_stop, record, mismatch)
 }
 
-/// `is_there`: the snapshot itself ends with the stop.
+/// `is_at_stop`: the snapshot itself ends with the stop.
 fn replay_until(
     tree: &mut Tree,
     log: &Replay,
     stop: Option<Milestone>,
-    is_there: bool,
+    is_at_stop: bool,
     mut record: impl FnMut(Zxid, &[u8]),
     mut mismatch: impl FnMut(DigestMismatch),
 ) -> Result<Reached, LedgerError> {
-    let (mut is_right, mut tail) = (true, is_there.then(Tail::new));
-    each_record(log, |zxid, payload| {
+    let (mut is_right, mut tail) = (true, is_at_stop.then(Tail::new));
+    for_each_record(log, |zxid, payload| {
         let txn = LoggedTxn::read(payload).map_err(|e| LedgerError {
             reason: format!("cannot decode transaction {zxid} in the log: {e}"),
         })?;
@@ -103,12 +103,12 @@ fn replay_until(
             tail.push((zxid, Bytes::copy_from_slice(payload)));
             return Ok(());
         }
-        let wrong = tree.apply(&txn, &mut NoopSink).digest_mismatch;
+        let digest_mismatch = tree.apply(&txn, &mut NoopSink).digest_mismatch;
         if txn.digest.is_some() {
-            is_right = wrong.is_none();
+            is_right = digest_mismatch.is_none();
         }
-        if let Some(wrong) = wrong {
-            mismatch(wrong);
+        if let Some(digest_mismatch) = digest_mismatch {
+            mismatch(digest_mismatch);
         }
         if stop.is_some_and(|stop| stop.zxid == zxid && !stop.mark.differs(Mark::of(payload))) {
             tail = Some(Tail::new());

@@ -3,22 +3,23 @@
 
 use log::warn;
 use oxkeeper_proto::{Begins, Standing};
-use oxkeeper_store::{Corrupt, StartFindings, Store};
+use oxkeeper_store::{Corrupt, StartupFindings, Store};
 use oxkeeper_zab::{Durable, Sid};
 
-/// Judges the files of the member `me` (see [`oxkeeper_store::recovery::standing`]), tells the operator if
-/// they are not as the member left them, and returns the state that consensus starts from.
+/// Classifies the files of the member `me` (see [`oxkeeper_store::recovery::standing`]), tells the
+/// operator if they are not as the member left them, and returns the state that consensus starts
+/// from.
 ///
-/// `is_counted` says that the operator lets a new member vote although a voter is missing
-/// (`newcomer-waits`) or was not restored (`restored-yields`). The file `initialize` has the same
-/// effect.
+/// `is_allowed_by_operator` says that the operator lets a new member vote although a voter is
+/// missing (`newcomer-waits`) or was not restored (`restored-yields`). The file `initialize` has
+/// the same effect.
 ///
 /// # Errors
 /// When an epoch file is corrupt or cannot be written.
-pub fn claims(store: &Store, me: Sid, is_counted: bool) -> Result<Durable, Corrupt> {
+pub fn claims(store: &Store, me: Sid, is_allowed_by_operator: bool) -> Result<Durable, Corrupt> {
     let (found, logged) = (store.found(), store.logged());
     let epochs = store.epochs().load(
-        StartFindings { server: Some(me.0), is_counted, ..found },
+        StartupFindings { server: Some(me.0), is_allowed_by_operator, ..found },
         logged,
         |zxid| store.mark_at(zxid),
     )?;
@@ -42,12 +43,12 @@ pub fn claims(store: &Store, me: Sid, is_counted: bool) -> Result<Durable, Corru
         accepted: epochs.accepted,
         current: epochs.current,
         standing: epochs.standing,
-        is_counted: is_counted || found.is_initialized,
+        is_allowed_by_operator: is_allowed_by_operator || found.is_initialized,
         // A DIFF cannot fill a hole in the middle, so the member must ask for a snapshot.
         has_diverged: epochs.has_hole,
         last_mark: logged.last.mark,
-        held: epochs.last_committed,
+        last_committed: epochs.last_committed,
         // The record lists the epochs up to the snapshot, and the log shows those after it.
-        begins: Begins::joined(epochs.begins, logged.behind, logged.begins.clone()),
+        begins: Begins::joined(epochs.begins, logged.snapshot_zxid, logged.begins.clone()),
     })
 }

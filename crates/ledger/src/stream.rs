@@ -41,7 +41,8 @@ pub struct SnapshotStream {
 
 impl SnapshotStream {
     /// Streams the current state of a tree. Spills to the store once the tree has saved more than
-    /// `max_saved_bytes` for this stream, and fails if that leaves less than `min_free_bytes` there.
+    /// `max_saved_bytes` for this stream, and fails if that leaves less than `min_free_bytes`
+    /// there.
     pub fn begin(
         tree: Arc<impl SharedTree + 'static>,
         store: Arc<Mutex<Store>>,

@@ -17,7 +17,7 @@ const FILE: &str = "/data/version-2/snapshot.0";
 
 /// Writes a snapshot of 3 MB whose children come in turns, so that most nodes have another parent
 /// than the one before.
-fn written() -> (SimDisk, Tree) {
+fn write_snapshot() -> (SimDisk, Tree) {
     let sim = SimDisk::new();
     let disk: DiskRef = Arc::new(sim.clone());
     let mut tree = Tree::new(TreeOptions::default());
@@ -51,7 +51,7 @@ fn open(sim: &SimDisk) -> SnapshotReader {
 
 #[test]
 fn a_large_snapshot_loads_as_a_small_one_does() {
-    let (sim, tree) = written();
+    let (sim, tree) = write_snapshot();
     let mut reader = open(&sim);
     let loaded = load(&mut reader, TreeOptions::default()).expect("loads");
     reader.finish().expect("the checksum fits");
@@ -69,7 +69,7 @@ fn a_large_snapshot_loads_as_a_small_one_does() {
 
 #[test]
 fn corruption_in_a_large_snapshot_fails_the_load() {
-    let (sim, _) = written();
+    let (sim, _) = write_snapshot();
     // The highest byte of some length, a path's or the data's, or text that is no name of this
     // parent.
     for offset in (100_000..2_000_000).step_by(190_001) {

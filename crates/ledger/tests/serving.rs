@@ -1,6 +1,5 @@
-//! What a leader sends to a learner from its files, and when it takes a new snapshot instead: of
-//! memory no more than a window of the log is held meanwhile. Bytes of memory are counted, so the
-//! tests take turns.
+//! Synchronising a learner from the leader's log or from a snapshot, in bounded memory. The
+//! allocator counts for the whole process, so the tests run one at a time.
 
 use oxkeeper_ledger::{
     Ledger, LedgerOptions, MAX_LOG_BYTES, Served, SharedTree, SnapshotReceiver, SnapshotStream,
@@ -22,7 +21,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
 
-static TURN: Mutex<()> = Mutex::new(());
+static SERIAL: Mutex<()> = Mutex::new(());
 
 const DIRECTORY: &str = "/data/version-2";
 
@@ -69,11 +68,11 @@ struct Leader {
 
 impl Leader {
     fn new(count: u32, bytes: usize) -> Self {
-        Self::behind(0, count, bytes)
+        Self::with_snapshot_at(0, count, bytes)
     }
 
     /// With a snapshot of the history up to `base`.
-    fn behind(base: u32, count: u32, bytes: usize) -> Self {
+    fn with_snapshot_at(base: u32, count: u32, bytes: usize) -> Self {
         let disk = SimDisk::new();
         let shared: DiskRef = Arc::new(disk.clone());
         let load = |reader: &mut _| oxkeeper_tree::snapshot::load(reader, TreeOptions::default());
@@ -106,25 +105,25 @@ impl Leader {
         log_share: Option<f64>,
     ) -> (Result<Served, SyncError>, usize, usize) {
         let job = job(peer_last, self.last);
-        let (mut sent, mut taken) = (0, 0);
+        let (mut sent, mut snapshot_count) = (0, 0);
         let mut take = |through| {
-            taken += 1;
+            snapshot_count += 1;
             assert_eq!(through, self.last);
             let mut tree = Tree::new(TreeOptions::default());
             tree.set_last_zxid(self.last.next());
             Ok(SnapshotStream::buffered(&mut tree))
         };
-        let means = SyncResources {
+        let resources = SyncResources {
             log_share,
             waits_for_log: false,
             take: Some(&mut take),
             snapshot_objection: None,
         };
-        let served = synchronise_within(&self.store, &job, means, &mut |piece| {
+        let served = synchronise_within(&self.store, &job, resources, &mut |piece| {
             sent += piece.len();
             Ok(())
         });
-        (served, sent, taken)
+        (served, sent, snapshot_count)
     }
 }
 
@@ -142,23 +141,23 @@ fn snap(leader: &Leader) -> Served {
 
 #[test]
 fn a_learner_too_far_behind_gets_a_new_snapshot() {
-    let _turn = TURN.lock();
+    let _serial = SERIAL.lock();
     let count = 900;
     let leader = Leader::new(count, 20_000);
     assert!(u64::from(count) * 20_000 > MAX_LOG_BYTES);
-    let (served, sent, taken) = leader.serve(at(3), None);
-    assert_eq!((served.unwrap(), taken), (snap(&leader), 1));
+    let (served, sent, snapshot_count) = leader.serve(at(3), None);
+    assert_eq!((served.unwrap(), snapshot_count), (snap(&leader), 1));
     assert!(sent < 10_000, "{sent} bytes for an empty tree");
     let before = leader.disk.counts();
     assert_eq!(leader.serve(Zxid::ZERO, None).0.unwrap(), snap(&leader));
     assert_eq!(leader.disk.counts().writes, before.writes, "no file is written for it");
     // A short way stays the shorter one, and is found without a look at the whole log.
     let read_before = leader.disk.counts().read_bytes;
-    let (served, sent, taken) = leader.serve(at(count - 10), None);
+    let (served, sent, snapshot_count) = leader.serve(at(count - 10), None);
     let read = leader.disk.counts().read_bytes - read_before;
     assert!(read < 12 << 20, "{read} bytes were read for ten transactions");
     assert_eq!(
-        (served.unwrap(), taken),
+        (served.unwrap(), snapshot_count),
         (Served { plan: SyncPlan::Diff { after: at(count - 10) }, last: leader.last }, 0)
     );
     assert!((200_000..220_000).contains(&sent), "{sent} bytes for ten transactions");
@@ -166,21 +165,21 @@ fn a_learner_too_far_behind_gets_a_new_snapshot() {
 
 #[test]
 fn a_learner_with_clients_from_before_a_reload_gets_a_long_diff() {
-    let _turn = TURN.lock();
+    let _serial = SERIAL.lock();
     let leader = Leader::new(900, 20_000);
     let diff = SyncPlan::Diff { after: at(3) };
     for (log_share, expected) in [(None, diff), (Some(0.33), diff), (Some(-1.0), SyncPlan::Snap)] {
         let job = SyncJob { wants_diff: true, ..job(at(3), leader.last) };
-        let means = SyncResources { log_share, ..SyncResources::default() };
-        let served = synchronise_within(&leader.store, &job, means, &mut |_| Ok(()));
+        let resources = SyncResources { log_share, ..SyncResources::default() };
+        let served = synchronise_within(&leader.store, &job, resources, &mut |_| Ok(()));
         assert_eq!(served.unwrap().plan, expected, "snapshotSizeFactor {log_share:?}");
     }
 }
 
 #[test]
 fn replay_stops_only_at_a_transaction_that_is_in_the_files() {
-    let _turn = TURN.lock();
-    let Leader { disk, store, .. } = Leader::behind(3, 6, 0);
+    let _serial = SERIAL.lock();
+    let Leader { disk, store, .. } = Leader::with_snapshot_at(3, 6, 0);
     drop(store);
     let disk: DiskRef = Arc::new(disk);
     let of = |counter| Milestone::of(at(counter), &txn(at(counter), 0));
@@ -207,39 +206,39 @@ fn replay_stops_only_at_a_transaction_that_is_in_the_files() {
 }
 
 #[test]
-fn a_learner_whose_last_zxid_is_only_in_a_snapshot_gets_a_snapshot() {
-    let _turn = TURN.lock();
-    let leader = Leader::behind(3, 5, 10);
+fn a_learner_gets_a_snapshot_if_its_last_transaction_hash_cannot_be_verified() {
+    let _serial = SERIAL.lock();
+    let leader = Leader::with_snapshot_at(3, 5, 10);
     for (peer_mark, expected) in
         [(Mark::UNKNOWN, SyncPlan::Diff { after: at(3) }), (Mark(7), SyncPlan::Snap)]
     {
         let job = SyncJob { peer_mark, ..job(at(3), leader.last) };
-        let means = SyncResources {
+        let resources = SyncResources {
             log_share: None,
             waits_for_log: false,
             take: None,
             snapshot_objection: None,
         };
-        let served = synchronise_within(&leader.store, &job, means, &mut |_| Ok(()));
+        let served = synchronise_within(&leader.store, &job, resources, &mut |_| Ok(()));
         assert_eq!(served.unwrap(), Served { plan: expected, last: leader.last }, "{peer_mark:?}");
     }
 }
 
 #[test]
 fn a_long_diff_is_sent_in_bounded_memory() {
-    let _turn = TURN.lock();
+    let _serial = SERIAL.lock();
     let leader = Leader::new(900, 20_000);
     let before = MEMORY.current_usage();
     MEMORY.reset_peak_usage();
     let (served, sent, _) = leader.serve(at(3), Some(1e9));
-    let most = MEMORY.peak_usage().saturating_sub(before);
+    let peak_bytes = MEMORY.peak_usage().saturating_sub(before);
     assert_eq!(served.unwrap().plan, SyncPlan::Diff { after: at(3) });
-    assert!(sent > 897 * 20_000 && most < 2 << 20, "{most} bytes were held of {sent}");
+    assert!(sent > 897 * 20_000 && peak_bytes < 2 << 20, "{peak_bytes} bytes were held of {sent}");
 }
 
 #[test]
 fn a_learner_is_synchronised_despite_missing_or_corrupt_leader_files() {
-    let _turn = TURN.lock();
+    let _serial = SERIAL.lock();
     let names = |leader: &Leader| {
         let disk: DiskRef = Arc::new(leader.disk.clone());
         let entries = disk.list(Path::new(DIRECTORY)).unwrap();
@@ -249,8 +248,8 @@ fn a_learner_is_synchronised_despite_missing_or_corrupt_leader_files() {
             .filter(|name| !name.starts_with("oxkeeper."))
             .collect::<Vec<_>>()
     };
-    type Harm = fn(&Leader, &[String]);
-    let cases: [(&str, Harm); 3] = [
+    type Fault = fn(&Leader, &[String]);
+    let cases: [(&str, Fault); 3] = [
         ("one byte of the log has changed", |leader, _| {
             leader.disk.rot(&Path::new(DIRECTORY).join("log.100000001"), 900, |byte| byte ^ 1)
         }),
@@ -268,9 +267,9 @@ fn a_learner_is_synchronised_despite_missing_or_corrupt_leader_files() {
                 .for_each(|name| disk.remove(&Path::new(DIRECTORY).join(name)).unwrap());
         }),
     ];
-    for (case, harm) in cases {
+    for (case, inject_fault) in cases {
         let leader = Leader::new(40, 100);
-        harm(&leader, &names(&leader));
+        inject_fault(&leader, &names(&leader));
         for peer_last in [Zxid::ZERO, at(5)] {
             let (served, ..) = leader.serve(peer_last, None);
             assert_eq!(
@@ -287,9 +286,9 @@ fn a_learner_is_synchronised_despite_missing_or_corrupt_leader_files() {
         b"ZKSN, and of somebody else\0\0\0\x01/",
     );
     let (mut sent, mut take) = (0, |_| Err(std::io::Error::other("the tree lags")));
-    let means = SyncResources { take: Some(&mut take), ..SyncResources::default() };
+    let resources = SyncResources { take: Some(&mut take), ..SyncResources::default() };
     let job = SyncJob { must_snap: true, ..job(Zxid::ZERO, leader.last) };
-    let served = synchronise_within(&leader.store, &job, means, &mut |piece| {
+    let served = synchronise_within(&leader.store, &job, resources, &mut |piece| {
         sent += piece.len();
         Ok(())
     });
@@ -301,28 +300,28 @@ fn a_learner_is_synchronised_despite_missing_or_corrupt_leader_files() {
 fn a_tree_that_may_hold_uncommitted_transactions_is_not_streamed() {
     let leader = Leader::new(40, 100);
     let mut take = |_| panic!("the learner could not truncate this snapshot");
-    let means = SyncResources { take: Some(&mut take), ..SyncResources::default() };
+    let resources = SyncResources { take: Some(&mut take), ..SyncResources::default() };
     let job = SyncJob { must_snap: true, is_tree_committed: false, ..job(Zxid::ZERO, leader.last) };
-    let served = synchronise_within(&leader.store, &job, means, &mut |_| Ok(()));
+    let served = synchronise_within(&leader.store, &job, resources, &mut |_| Ok(()));
     assert_eq!(served.unwrap(), Served { plan: SyncPlan::Snap, last: leader.last });
 }
 
 #[test]
 fn a_log_that_is_still_being_written_is_waited_for() {
-    let _turn = TURN.lock();
+    let _serial = SERIAL.lock();
     let leader = Leader::new(40, 100);
     let later = leader.last.next();
     for peer_last in [Zxid::ZERO, at(5)] {
         let job = job(peer_last, later);
         let mut take = |_| panic!("a snapshot costs more than patience");
-        let means = SyncResources {
+        let resources = SyncResources {
             log_share: None,
             waits_for_log: true,
             take: Some(&mut take),
             snapshot_objection: None,
         };
         let served =
-            synchronise_within(&leader.store, &job, means, &mut |_| panic!("nothing is sent"));
+            synchronise_within(&leader.store, &job, resources, &mut |_| panic!("nothing is sent"));
         assert!(matches!(served, Err(SyncError::TooEarly(_))), "{served:?}");
     }
 }
@@ -330,7 +329,7 @@ fn a_log_that_is_still_being_written_is_waited_for() {
 /// A body that ends as one, with a node whose parent is missing.
 #[test]
 fn an_invalid_received_snapshot_is_refused_without_stopping_the_server() {
-    let _turn = TURN.lock();
+    let _serial = SERIAL.lock();
     let leader = Leader::new(40, 100);
     let options = LedgerOptions { tree: TreeOptions::default(), log: LogOptions::default() };
     let mut ledger = Ledger::new(leader.store.clone(), options).expect("lists");
@@ -412,14 +411,14 @@ fn history(data: u8) -> (SimDisk, u64) {
 
 #[test]
 fn startup_skips_a_snapshot_of_another_history() {
-    let _turn = TURN.lock();
-    let (ours, digest) = history(1);
-    let (theirs, other) = history(2);
+    let _serial = SERIAL.lock();
+    let (own_disk, digest) = history(1);
+    let (foreign_disk, other) = history(2);
     assert_ne!(digest, other);
     let path = Path::new(DIRECTORY).join("snapshot.10000000a");
-    let foreign = (&theirs as &dyn Disk).read(&path).expect("it is there");
+    let foreign = (&foreign_disk as &dyn Disk).read(&path).expect("it is there");
     for (zxid, expected) in [(at(10), digest), (at(15), digest), (at(20), digest)] {
-        let disk = ours.fork();
+        let disk = own_disk.fork();
         disk.put(&Path::new(DIRECTORY).join(format!("snapshot.{zxid:x}")), &foreign);
         let shared: DiskRef = Arc::new(disk);
         let opened = oxkeeper_ledger::open(
@@ -432,8 +431,13 @@ fn startup_skips_a_snapshot_of_another_history() {
         let snapshot = opened.snapshot.expect("an older one");
         let mut tree = snapshot.state;
         oxkeeper_ledger::place(&mut tree, snapshot.zxid, snapshot.digest);
-        oxkeeper_ledger::replay(&mut tree, &opened.log, |_, _| {}, |wrong| panic!("{wrong:?}"))
-            .expect("reads");
+        oxkeeper_ledger::replay(
+            &mut tree,
+            &opened.log,
+            |_, _| {},
+            |digest_mismatch| panic!("{digest_mismatch:?}"),
+        )
+        .expect("reads");
         assert_eq!((tree.digest(), tree.last_zxid()), (expected, at(20)), "as snapshot {zxid}");
     }
 }
@@ -465,7 +469,7 @@ fn body(chunks: impl Iterator<Item = std::io::Result<Vec<u8>>>) -> Vec<u8> {
 
 #[test]
 fn a_slow_snapshot_stream_blocks_no_other_and_spills_to_disk() {
-    let _turn = TURN.lock();
+    let _serial = SERIAL.lock();
     let (leader, tree) = (Leader::new(0, 0), locked_tree());
     let begin = || {
         SnapshotStream::begin(tree.clone(), leader.store.clone(), 100_000, 0, Box::new(|| true))
@@ -488,7 +492,7 @@ fn a_slow_snapshot_stream_blocks_no_other_and_spills_to_disk() {
 
 #[test]
 fn a_spill_leaves_the_required_space_free() {
-    let _turn = TURN.lock();
+    let _serial = SERIAL.lock();
     for (free_bytes, is_sent) in [(50 << 20, false), (150 << 20, true)] {
         let (leader, tree) = (Leader::new(0, 0), locked_tree());
         leader.disk.set_capacity(Some(free_bytes));
@@ -515,7 +519,7 @@ fn delete_all(tree: &Arc<impl SharedTree>) {
 
 #[test]
 fn a_snapshot_stream_spills_to_disk_while_its_learner_is_stalled() {
-    let _turn = TURN.lock();
+    let _serial = SERIAL.lock();
     let (leader, tree) = (Leader::new(0, 0), locked_tree());
     let expected = body(tree.with_tree_mut(SnapshotStream::buffered).chunks);
     let changed = std::cell::Cell::new(Some(tree.clone()));
@@ -531,7 +535,7 @@ fn a_snapshot_stream_spills_to_disk_while_its_learner_is_stalled() {
 
 #[test]
 fn a_snapshot_stream_stops_when_dropped_or_when_the_tree_is_replaced() {
-    let _turn = TURN.lock();
+    let _serial = SERIAL.lock();
     let (leader, tree) = (Leader::new(0, 0), locked_tree());
     let begin = || {
         SnapshotStream::begin(tree.clone(), leader.store.clone(), 100_000, 0, Box::new(|| true))

@@ -1,6 +1,6 @@
 //! The file formats, as functions of bytes.
 
-pub(crate) mod clean_mark;
+pub(crate) mod clean_marker;
 pub mod epoch_record;
 pub mod log;
 pub mod log_bytes;
@@ -10,7 +10,7 @@ pub mod snapshot;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason} {remedy}")]
 pub struct Corrupt {
-    /// The damage, with file, offset and zxid.
+    /// The corruption, with file, offset and zxid.
     pub reason: String,
     /// The remedy.
     pub remedy: String,

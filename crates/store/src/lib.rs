@@ -26,8 +26,8 @@ pub mod txn_log;
 pub use disk::write_back::Pace;
 pub use disk::{Directories, Disk, DiskFile, DiskRef, FileRef, RealDisk};
 pub use recovery::epochs::{EpochFiles, Epochs, begin_as_new_member};
-pub use recovery::standing::StartFindings;
-pub use recovery::{Corrupt, Logged, OpenError, OpenOptions};
+pub use recovery::standing::StartupFindings;
+pub use recovery::{Corrupt, LogSummary, OpenError, OpenOptions};
 pub use store::{Opened, Store};
 pub use txn_log::{AppendError, LogOptions, SyncError, Synced, TxnLog};
 

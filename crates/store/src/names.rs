@@ -16,7 +16,7 @@ pub const MY_ID: &str = "myid";
 /// The copy of the dynamic configuration.
 pub const MEMBERS: &str = "oxkeeper.members";
 /// The prefix of every name that Java must ignore.
-pub const OWN_PREFIX: &str = "oxkeeper.";
+pub const OXKEEPER_PREFIX: &str = "oxkeeper.";
 /// The lock of a running server.
 pub const LOCK: &str = "oxkeeper.lock";
 /// The reserve, which is removed when the disk is full.
@@ -24,13 +24,13 @@ pub const RESERVE: &str = "oxkeeper.reserve";
 /// The mark that the last log was closed.
 pub const CLEAN: &str = "oxkeeper.clean";
 /// The record of a member ([`crate::recovery::standing`]).
-pub const EPOCHS: &str = "oxkeeper.epochs";
+pub const EPOCH_RECORD: &str = "oxkeeper.epochs";
 /// The record of the log directory that belongs here ([`crate::txn_log::directory`]).
 pub const LOG_DIRECTORY: &str = "oxkeeper.logdir";
 /// The newest notes on sessions, beside the logs ([`crate::session_notes`]).
 pub const SESSIONS: &str = "oxkeeper.sessions";
 /// The notes before those.
-pub const OLDER_SESSIONS: &str = "oxkeeper.sessions.old";
+pub const OLD_SESSION_LOG: &str = "oxkeeper.sessions.old";
 /// The torn tail that the last start has cut off.
 pub const TORN: &str = "oxkeeper.torn";
 /// The prefix of unfinished files, which the next start removes.
@@ -38,16 +38,16 @@ pub const TEMPORARY_PREFIX: &str = "oxkeeper.tmp.";
 /// The file that is prepared for the log.
 pub const NEXT_LOG: &str = "oxkeeper.tmp.next-log";
 /// The file by which the log tries whether a full disk has room again.
-pub const TRIAL: &str = "oxkeeper.tmp.trial";
+pub const SPACE_PROBE: &str = "oxkeeper.tmp.trial";
 /// The rest of a snapshot for a slow learner. The name is removed as soon as the file is open.
 pub const SPILL: &str = "oxkeeper.tmp.spill";
 /// The prefix of a staged history, which is to replace the old one.
 pub const STAGED_PREFIX: &str = "oxkeeper.tmp.staged.";
 /// The mark that the staged history is complete and replaces the old one.
-pub const ADOPTING: &str = "oxkeeper.adopting";
+pub const ADOPTION_PLAN: &str = "oxkeeper.adopting";
 /// The prefix of files that are no longer part of the history.
 pub const ASIDE_PREFIX: &str = "oxkeeper.aside.";
-/// The prefix of a snapshot that was saved at an exit with damaged files. No start loads it.
+/// The prefix of a snapshot that was saved at an exit with corrupt files. No start loads it.
 pub const RESCUE_PREFIX: &str = "oxkeeper.rescue.";
 
 /// The compression of a snapshot, which is the last part of its name.
@@ -84,7 +84,7 @@ impl Compression {
     }
 
     /// Returns the compression of a file by its name.
-    pub fn of_name(name: &str) -> Self {
+    pub fn from_file_name(name: &str) -> Self {
         match name.trim_end_matches('.').rsplit_once('.') {
             Some((_, last)) => Self::from_method(last),
             None => Self::None,
@@ -120,11 +120,12 @@ pub fn is_plain_log(name: &str) -> bool {
 
 /// Returns whether a snapshot has a name that servers give to finished ones.
 pub fn is_plain_snapshot(name: &str) -> bool {
-    snapshot_zxid(name).is_some_and(|zxid| name == snapshot_name(zxid, Compression::of_name(name)))
+    snapshot_zxid(name)
+        .is_some_and(|zxid| name == snapshot_name(zxid, Compression::from_file_name(name)))
 }
 
 /// Returns the index of the first log, in order, that can hold a zxid behind `base`.
-pub(crate) fn needed_from(logs: impl Iterator<Item = Zxid>, base: Zxid) -> usize {
+pub(crate) fn first_needed_log_index(logs: impl Iterator<Item = Zxid>, base: Zxid) -> usize {
     // A log that begins right behind the snapshot makes the one before superfluous.
     logs.take_while(|log| *log <= base.next()).count().saturating_sub(1)
 }
@@ -173,9 +174,9 @@ mod tests {
         ] {
             assert_eq!(is_plain_snapshot(name), plain, "{name}");
         }
-        assert_eq!(Compression::of_name("snapshot.5.gz"), Compression::Gz);
-        assert_eq!(Compression::of_name("snapshot.5.snappy"), Compression::Snappy);
-        assert_eq!(Compression::of_name("snapshot.5.tmp"), Compression::None);
-        assert_eq!(Compression::of_name("snapshot.5"), Compression::None);
+        assert_eq!(Compression::from_file_name("snapshot.5.gz"), Compression::Gz);
+        assert_eq!(Compression::from_file_name("snapshot.5.snappy"), Compression::Snappy);
+        assert_eq!(Compression::from_file_name("snapshot.5.tmp"), Compression::None);
+        assert_eq!(Compression::from_file_name("snapshot.5"), Compression::None);
     }
 }

@@ -1,8 +1,8 @@
 //! Startup recovery: selects the snapshot and transaction logs that form a consistent history, or
 //! explains why the data directory is unusable.
 //!
-//! [`examine`] and [`recover`] change nothing. They take the newest valid snapshot and the logs
-//! after it. The log must have no hole: within an epoch each counter is the successor of the
+//! [`validate_logs`] and [`recover`] change nothing. They take the newest valid snapshot and the
+//! logs after it. The log must have no hole: within an epoch each counter is the successor of the
 //! previous one, and the first counter of an epoch is 1. Java checks none of this, and silently
 //! loses the rest of a file behind a corrupt end mark or length. What Java itself leaves behind is
 //! accepted:
@@ -15,19 +15,19 @@
 //!
 //! [`crate::store`] opens directories with it, and repairs them.
 
-pub(crate) mod copy_ahead;
+pub(crate) mod background_copy;
 pub mod epochs;
 mod history;
 mod log_copy;
+mod log_summary;
 pub(crate) mod log_tail;
-mod logged;
 mod replay;
 pub mod standing;
 
 pub use crate::format::Corrupt;
 pub use crate::format::log::follows;
-pub use history::{History, Piece, Tail, examine};
-pub use logged::Logged;
+pub use history::{History, LogSegment, Tail, validate_logs};
+pub use log_summary::LogSummary;
 pub use replay::{Records, Replay};
 
 use crate::disk::sim::SimDisk;
@@ -38,7 +38,7 @@ use crate::snapshot::{
     looks_complete,
 };
 use crate::txn_log::reader::LogFile;
-use history::{proves, unproven};
+use history::{covers_snapshot, uncovered_snapshot_error};
 use oxkeeper_proto::zxid::Zxid;
 use std::fmt;
 use std::io::{self, Read};
@@ -140,7 +140,7 @@ impl<T> Recovered<T> {
 }
 
 /// The disk and the two `version-2` directories.
-pub(crate) struct Place<'a> {
+pub(crate) struct DataLocation<'a> {
     pub(crate) disk: &'a DiskRef,
     pub(crate) snapshots: &'a Path,
     pub(crate) logs: &'a Path,
@@ -158,15 +158,15 @@ struct Snapshots<T> {
 
 /// Loads the newest snapshot that can be read.
 fn load_newest<T, E: fmt::Display>(
-    place: &Place<'_>,
+    location: &DataLocation<'_>,
     foreign: &[String],
     mut load: impl FnMut(SnapshotReader) -> Result<(T, SnapshotEnd), E>,
     notes: &mut Vec<String>,
 ) -> Result<Snapshots<T>, OpenError> {
-    let entries = place
+    let entries = location
         .disk
-        .list(place.snapshots)
-        .map_err(|error| OpenError::Io(place.snapshots.to_owned(), error))?;
+        .list(location.snapshots)
+        .map_err(|error| OpenError::Io(location.snapshots.to_owned(), error))?;
     let mut candidates: Vec<(Zxid, String)> = entries
         .into_iter()
         .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry.name)))
@@ -176,11 +176,11 @@ fn load_newest<T, E: fmt::Display>(
         .sort_by_key(|(zxid, name)| (std::cmp::Reverse(*zxid), !names::is_plain_snapshot(name)));
     let mut snapshots = Snapshots { loaded: None, failed: Vec::new(), unfinished: Vec::new() };
     for (zxid, name) in candidates {
-        let path = place.snapshots.join(&name);
+        let path = location.snapshots.join(&name);
         // `synced-before-read`: Java does not fsync its snapshots, and a power cut must not take
         // away the one that we build on. If the fsync fails, the disk is at fault and not the file,
         // so the start ends instead of trying an older snapshot.
-        if let Ok(file) = place.disk.open(&path, OpenMode::Read) {
+        if let Ok(file) = location.disk.open(&path, OpenMode::Read) {
             file.sync_data().map_err(|error| OpenError::Io(path.clone(), error))?;
         }
         let mut attempt = || -> Result<Loaded<T>, String> {
@@ -188,10 +188,10 @@ fn load_newest<T, E: fmt::Display>(
             if foreign.contains(&name) {
                 return Err("the snapshot does not match the transaction log".to_owned());
             }
-            if !looks_complete(place.disk, &path).map_err(text)? {
+            if !looks_complete(location.disk, &path).map_err(text)? {
                 return Err("the snapshot is incomplete".to_owned());
             }
-            let reader = SnapshotReader::open(place.disk, &path).map_err(text)?;
+            let reader = SnapshotReader::open(location.disk, &path).map_err(text)?;
             let (state, end) = load(reader).map_err(|error| error.to_string())?;
             Ok(Loaded {
                 state,
@@ -214,7 +214,7 @@ fn load_newest<T, E: fmt::Display>(
                 if names::is_plain_snapshot(&name) && snapshots.failed.last() != Some(&zxid) {
                     snapshots.failed.push(zxid);
                     snapshots.unfinished.extend(
-                        matches!(looks_complete(place.disk, &path), Ok(false)).then_some(zxid),
+                        matches!(looks_complete(location.disk, &path), Ok(false)).then_some(zxid),
                     );
                 }
             }
@@ -225,7 +225,7 @@ fn load_newest<T, E: fmt::Display>(
 
 /// Checks whether logs may be replayed on an empty tree, because no snapshot can be loaded.
 fn check_without_snapshot(
-    place: &Place<'_>,
+    location: &DataLocation<'_>,
     options: &OpenOptions,
     failed: &[Zxid],
     notes: &[String],
@@ -235,7 +235,7 @@ fn check_without_snapshot(
         return Err(corrupt(
             format!(
                 "Not able to find valid snapshots in {}: {}.",
-                place.snapshots.display(),
+                location.snapshots.display(),
                 notes.join("; ")
             ),
             "Restore a snapshot from a backup. Or, if the other servers have a quorum, move the \
@@ -256,11 +256,11 @@ fn check_without_snapshot(
 }
 
 /// Makes a log durable and opens it.
-fn open_log(place: &Place<'_>, name: &str) -> Result<LogFile, OpenError> {
-    let path = place.logs.join(name);
+fn open_log(location: &DataLocation<'_>, name: &str) -> Result<LogFile, OpenError> {
+    let path = location.logs.join(name);
     let open = || -> io::Result<LogFile> {
         // Java, too, starts with logs that it may only read.
-        let file = place.disk.open(&path, OpenMode::Read)?;
+        let file = location.disk.open(&path, OpenMode::Read)?;
         // `synced-before-read`: a process that crashed may have left records in the page cache
         // only. We are about to vote with them, so a power cut must not take them away.
         file.sync_data()?;
@@ -271,18 +271,20 @@ fn open_log(place: &Place<'_>, name: &str) -> Result<LogFile, OpenError> {
 
 /// Reads a directory whose files are durable. `load` reads a snapshot's body up to its terminator,
 /// and is called again for an older one if the body or its end is corrupt. The `foreign` snapshots
-/// count as damaged.
+/// count as corrupt.
 pub(crate) fn recover_in<T, E: fmt::Display>(
-    place: &Place<'_>,
+    location: &DataLocation<'_>,
     options: &OpenOptions,
     foreign: &[String],
     load: impl FnMut(SnapshotReader) -> Result<(T, SnapshotEnd), E>,
 ) -> Result<Recovered<T>, OpenError> {
-    let log_entries =
-        place.disk.list(place.logs).map_err(|error| OpenError::Io(place.logs.to_owned(), error))?;
+    let log_entries = location
+        .disk
+        .list(location.logs)
+        .map_err(|error| OpenError::Io(location.logs.to_owned(), error))?;
     let mut notes = Vec::new();
     let Snapshots { loaded, mut failed, unfinished } =
-        load_newest(place, foreign, load, &mut notes)?;
+        load_newest(location, foreign, load, &mut notes)?;
     let named = log_entries
         .iter()
         .filter_map(|entry| Some((names::log_zxid(&entry.name)?, entry.name.as_str())));
@@ -295,19 +297,21 @@ pub(crate) fn recover_in<T, E: fmt::Display>(
             let history = History { notes, ..History::default() };
             return Ok(Recovered { snapshot: None, history, files: Vec::new(), is_empty: true });
         }
-        check_without_snapshot(place, options, &failed, &notes)?;
+        check_without_snapshot(location, options, &failed, &notes)?;
         failed.clear();
     }
     let base = loaded.as_ref().map_or(Zxid::ZERO, |loaded| loaded.zxid);
-    let first_needed = names::needed_from(logs.iter().map(|(zxid, _)| *zxid), base);
+    let first_needed = names::first_needed_log_index(logs.iter().map(|(zxid, _)| *zxid), base);
     let files = logs[first_needed..]
         .iter()
-        .map(|(_, name)| open_log(place, name))
+        .map(|(_, name)| open_log(location, name))
         .collect::<Result<Vec<_>, _>>()?;
     failed.retain(|zxid| !unfinished.contains(zxid));
-    let mut history = examine(base, &failed, &files)?;
-    history.unfinished =
-        unfinished.into_iter().filter(|zxid| *zxid > base && !proves(&history.epochs, *zxid)).max();
+    let mut history = validate_logs(base, &failed, &files)?;
+    history.unfinished = unfinished
+        .into_iter()
+        .filter(|zxid| *zxid > base && !covers_snapshot(&history.epochs, *zxid))
+        .max();
     odd_logs.retain(|(zxid, _)| *zxid > history.last);
     if let Some((zxid, name)) = odd_logs.first() {
         let reason = format!(
@@ -339,16 +343,16 @@ pub fn recover(
     }
     let disk: DiskRef = Arc::new(disk);
     let _ = disk.create_directories(directory);
-    let place = Place { disk: &disk, snapshots: directory, logs: directory };
+    let location = DataLocation { disk: &disk, snapshots: directory, logs: directory };
     let recovered =
-        recover_in(&place, options, &[], read_opaque_body).map_err(|error| match error {
+        recover_in(&location, options, &[], read_opaque_body).map_err(|error| match error {
             OpenError::Corrupt(corrupt) => corrupt,
             other => corrupt(other.to_string(), ""),
         })?;
     match recovered.history.unfinished {
         Some(zxid) => {
             let base = recovered.snapshot.as_ref().map_or(Zxid::ZERO, |snapshot| snapshot.zxid);
-            Err(unproven(zxid, base, recovered.history.last))
+            Err(uncovered_snapshot_error(zxid, base, recovered.history.last))
         }
         None => Ok(recovered),
     }
@@ -360,7 +364,7 @@ pub fn recover(
 /// When the file cannot be read, or [`io::ErrorKind::InvalidData`] if it is corrupt.
 pub fn read_opaque_body(mut reader: SnapshotReader) -> io::Result<(Vec<u8>, SnapshotEnd)> {
     let mut bytes = FILE_HEADER[..4].to_vec();
-    bytes.extend_from_slice(&reader.header_rest());
+    bytes.extend_from_slice(&reader.version_and_db_id());
     reader.read_to_end(&mut bytes)?;
     let framing = decode_snapshot_framing(&bytes)?;
     bytes.truncate(framing.body.end);

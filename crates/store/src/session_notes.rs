@@ -2,8 +2,8 @@
 //! identities, and who closed a session. `oxkeeper history` uses it to attribute changes.
 //!
 //! The notes lie beside the logs, in [`names::SESSIONS`] and its predecessor
-//! [`names::OLDER_SESSIONS`]. A server never depends on them, so they are not fsynced, and one that
-//! cannot be written is lost. This file has the format. [`Queue`] and [`Writer`] write it,
+//! [`names::OLD_SESSION_LOG`]. A server never depends on them, so they are not fsynced, and one
+//! that cannot be written is lost. This file has the format. [`Queue`] and [`Writer`] write it,
 //! [`NoteIndex`] reads it, and [`mirror`] copies it into a backup.
 //!
 //! ```text
@@ -14,7 +14,7 @@
 //! characters are escaped as in URLs.
 //!
 //! [`names::SESSIONS`]: crate::names::SESSIONS
-//! [`names::OLDER_SESSIONS`]: crate::names::OLDER_SESSIONS
+//! [`names::OLD_SESSION_LOG`]: crate::names::OLDER_SESSIONS
 
 mod index;
 mod writer;
@@ -95,9 +95,9 @@ impl Note {
                     .identities
                     .iter()
                     .take(Client::MAX_IDENTITIES)
-                    .for_each(|id| push_word(out, id));
+                    .for_each(|id| push_field(out, id));
             }
-            Fact::Ended { by } => push_word(out, by),
+            Fact::Ended { by } => push_field(out, by),
             Fact::Closed | Fact::Disconnected(_) => {}
         }
         let sum = simd_adler32::adler32(&&out[start + SUM_BYTES..]);
@@ -111,19 +111,19 @@ impl Note {
         if u32::from_str_radix(sum, 16).ok()? != simd_adler32::adler32(&rest.as_bytes()) {
             return None;
         }
-        let mut words = rest.split(' ').skip(1);
-        let time_ms = words.next()?.parse().ok()?;
-        let fact = match words.next()? {
+        let mut fields = rest.split(' ').skip(1);
+        let time_ms = fields.next()?.parse().ok()?;
+        let fact = match fields.next()? {
             name @ ("connected" | "identified") => {
-                let address = words.next()?.parse().ok()?;
+                let address = fields.next()?.parse().ok()?;
                 let identities =
-                    words.take(Client::MAX_IDENTITIES).map(word).collect::<Option<_>>()?;
+                    fields.take(Client::MAX_IDENTITIES).map(field).collect::<Option<_>>()?;
                 let client = Client { address, identities };
                 if name == "connected" { Fact::Connected(client) } else { Fact::Identified(client) }
             }
             "closed" => Fact::Closed,
-            "disconnected" => Fact::Disconnected(words.next()?.parse().ok()?),
-            "ended" => Fact::Ended { by: word(words.next()?)? },
+            "disconnected" => Fact::Disconnected(fields.next()?.parse().ok()?),
+            "ended" => Fact::Ended { by: field(fields.next()?)? },
             _ => return None,
         };
         Some(Self { session: session_of(line)?, time_ms, fact })
@@ -146,7 +146,7 @@ fn lines(bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
     })
 }
 
-fn push_word(out: &mut Vec<u8>, text: &str) {
+fn push_field(out: &mut Vec<u8>, text: &str) {
     out.push(b' ');
     let end = (0..=MAX_FIELD_BYTES).rfind(|end| text.is_char_boundary(*end)).unwrap_or(0);
     for byte in text[..end].bytes() {
@@ -158,7 +158,7 @@ fn push_word(out: &mut Vec<u8>, text: &str) {
     }
 }
 
-fn word(escaped: &str) -> Option<String> {
+fn field(escaped: &str) -> Option<String> {
     let mut parts = escaped.split('%');
     let mut text = parts.next()?.to_owned();
     for part in parts {

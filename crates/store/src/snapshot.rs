@@ -35,10 +35,10 @@ fn corrupt(reason: impl Into<String>) -> io::Error {
 /// # Errors
 /// When the file cannot be read.
 pub fn compression_of(disk: &DiskRef, path: &Path) -> io::Result<Compression> {
-    packing(&*disk.open(path, OpenMode::Read)?)
+    detect_compression(&*disk.open(path, OpenMode::Read)?)
 }
 
-fn packing(file: &dyn DiskFile) -> io::Result<Compression> {
+fn detect_compression(file: &dyn DiskFile) -> io::Result<Compression> {
     let mut first = [0; SNAPPY_MAGIC.len()];
     let n = crate::disk::read_full(file, &mut first, 0)?;
     Ok(match &first[..n] {
@@ -52,7 +52,7 @@ fn packing(file: &dyn DiskFile) -> io::Result<Compression> {
 pub fn looks_complete(disk: &DiskRef, path: &Path) -> io::Result<bool> {
     let file = disk.open(path, OpenMode::Read)?;
     let size = file.size()?;
-    match packing(&*file)? {
+    match detect_compression(&*file)? {
         Compression::Gz | Compression::Snappy => Ok(true),
         Compression::None if size < 10 => Ok(false),
         Compression::None => {

@@ -10,12 +10,12 @@ mod truncate;
 use crate::disk::{DataDirectories, Directories, DiskRef, Entry, OpenMode};
 use crate::format::log::scan_bytes;
 use crate::names::{self, Compression};
-use crate::recovery::copy_ahead::CopyAhead;
+use crate::recovery::background_copy::BackgroundCopy;
 use crate::recovery::epochs::EpochFiles;
 use crate::recovery::log_tail::repair;
-use crate::recovery::standing::StartFindings;
+use crate::recovery::standing::StartupFindings;
 use crate::recovery::{
-    self, History, Loaded, Logged, OpenError, OpenOptions, Place, Recovered, Replay,
+    self, DataLocation, History, Loaded, LogSummary, OpenError, OpenOptions, Recovered, Replay,
 };
 use crate::snapshot::{SnapshotEnd, SnapshotReader, SnapshotWriter};
 use crate::store::adopt::finish_adopting;
@@ -49,12 +49,12 @@ pub struct Opened<T> {
     /// (`db.autocreate` off, no `initialize` file, nothing there).
     pub last_zxid: Zxid,
     /// Whether a first snapshot must be written before anything else, because the database is empty
-    /// or its logs were trusted without a snapshot. Neither program starts without one.
+    /// or its logs were trusted without a snapshot. Neither server starts without one.
     pub needs_snapshot: bool,
     /// Whether the log has another digest at the snapshot's zxid than the snapshot, or the
     /// snapshot's digest is of an earlier zxid. Then the snapshot may belong to another history, or
     /// a start has changed the tree without a transaction.
-    pub is_doubtful: bool,
+    pub is_snapshot_suspect: bool,
     /// Remarks for the log.
     pub notes: Vec<String>,
 }
@@ -71,8 +71,8 @@ pub struct Store {
     read_back: BTreeMap<(String, u64), Option<bool>>,
     /// The snapshots that this process has written or started with, by name and length.
     own: BTreeSet<(String, u64)>,
-    found: StartFindings,
-    logged: Logged,
+    found: StartupFindings,
+    logged: LogSummary,
     epochs: EpochFiles,
     inventory: Inventory,
     locks: DirectoryLocks,
@@ -90,12 +90,12 @@ impl Store {
         options: &OpenOptions,
         load: impl FnMut(&mut SnapshotReader) -> Result<T, E>,
     ) -> Result<Opened<T>, OpenError> {
-        Self::open_without(disk, directories, options, &[], load)
+        Self::open_excluding(disk, directories, options, &[], load)
     }
 
     /// Does the same as [`Store::open`] without these snapshots, which belong to another history.
-    /// The log must prove the state without them, as without damaged ones.
-    pub fn open_without<T, E: fmt::Display>(
+    /// The log must prove the state without them, as without corrupt ones.
+    pub fn open_excluding<T, E: fmt::Display>(
         disk: &DiskRef,
         directories: &Directories,
         options: &OpenOptions,
@@ -110,7 +110,7 @@ impl Store {
 
     /// Does the same as [`Store::open`] for a `load` that reads to the end of the file (see
     /// [`recovery::read_opaque_body`]).
-    pub fn open_with<T, E: fmt::Display>(
+    pub fn open_with_reader<T, E: fmt::Display>(
         disk: &DiskRef,
         directories: &Directories,
         options: &OpenOptions,
@@ -128,7 +128,7 @@ impl Store {
     ) -> Result<Opened<T>, OpenError> {
         let (snapshots, logs) = (directories.snapshots(), directories.logs());
         make_directories(disk, directories, options)?;
-        check_places(disk, directories)?;
+        check_misplaced_files(disk, directories)?;
         let held = DataDirectories::hold(disk, directories);
         let held = Arc::new(held.map_err(|error| OpenError::Io(snapshots.clone(), error))?);
         let disk = &(held.clone() as DiskRef);
@@ -157,10 +157,10 @@ impl Store {
             Some(Mismatch::Missing { log, .. }) => Some(*log),
             _ => None,
         };
-        let place = Place { disk, snapshots: &snapshots, logs: &logs };
-        let ahead = CopyAhead::begin(disk, &logs);
-        let mut recovered = recovery::recover_in(&place, options, foreign, load)?;
-        repair(disk, &logs, &mut recovered, ahead)
+        let location = DataLocation { disk, snapshots: &snapshots, logs: &logs };
+        let background_copy = BackgroundCopy::begin(disk, &logs);
+        let mut recovered = recovery::recover_in(&location, options, foreign, load)?;
+        repair(disk, &logs, &mut recovered, background_copy)
             .map_err(|error| OpenError::Io(logs.clone(), error))?;
         recovered.history.notes.extend(locks.warnings());
         for Entry { name, .. } in disk.list(&snapshots).unwrap_or_default() {
@@ -189,7 +189,7 @@ impl Store {
                     digest_at_base,
                     begins,
                     last_mark,
-                    places,
+                    index_entries,
                     unfinished,
                     epochs,
                     ..
@@ -204,16 +204,16 @@ impl Store {
             directories: directories.clone(),
             read_back: BTreeMap::new(),
             own: BTreeSet::new(),
-            found: StartFindings {
+            found: StartupFindings {
                 last: last_zxid,
                 is_empty,
                 is_initialized,
                 unfinished,
                 missing_log,
-                ..StartFindings::default()
+                ..StartupFindings::default()
             },
-            logged: Logged {
-                behind: base,
+            logged: LogSummary {
+                snapshot_zxid: base,
                 begins,
                 last: Milestone { zxid: last, mark: last_mark },
                 mismatch,
@@ -221,17 +221,17 @@ impl Store {
                 logs: Vec::new(),
             },
             epochs: EpochFiles::new(disk, &snapshots, is_initialized.then_some(initialize))
-                .with(log_directory),
+                .with_log_directory(log_directory),
             inventory: Inventory::new(held),
             locks,
         };
         store.inventory.logs.reset(last);
-        places.into_iter().for_each(|place| store.inventory.logs.note(place));
+        index_entries.into_iter().for_each(|location| store.inventory.logs.add_entry(location));
         store
             .take_inventory(snapshot.as_ref().map(|snapshot| &*snapshot.name))
             .map_err(|error| OpenError::Io(logs.clone(), error))?;
         store.logged.logs =
-            store.inventory.logs.needed(Zxid::ZERO).iter().map(|log| log.first).collect();
+            store.inventory.logs.needed_after(Zxid::ZERO).iter().map(|log| log.first).collect();
         if let Some(snapshot) = &snapshot
             && let Ok(file) = disk.open(&snapshots.join(&snapshot.name), OpenMode::Read)
         {
@@ -242,10 +242,10 @@ impl Store {
         if store.logged.last.mark == Mark::UNKNOWN {
             store.logged.last.mark = store.mark_at(base);
         }
-        let is_doubtful =
-            snapshot.as_ref().is_some_and(|snapshot| is_doubtful(snapshot, digest_at_base));
+        let is_snapshot_suspect =
+            snapshot.as_ref().is_some_and(|snapshot| is_snapshot_suspect(snapshot, digest_at_base));
         Ok(Opened {
-            is_doubtful,
+            is_snapshot_suspect,
             needs_snapshot: snapshot.is_none() && !is_lost,
             last_zxid,
             log,
@@ -266,7 +266,7 @@ impl Store {
             .map(|entry| entry.size)
             .sum();
         let log = TxnLog::new(&self.disk, &logs, options, self.last_logged(), earlier);
-        Ok(log.indexed(self.inventory.logs.clone()).recorded_in(self.log_directory()))
+        Ok(log.with_index(self.inventory.logs.clone()).with_log_directory(self.log_directory()))
     }
 
     /// Returns the last zxid that was recovered, or logged and synced since.
@@ -327,14 +327,14 @@ impl Store {
 
     pub(crate) fn newest_snapshot_file(
         &self,
-        counts: impl Fn(&Entry) -> bool,
+        is_included: impl Fn(&Entry) -> bool,
     ) -> io::Result<Option<(Zxid, Entry)>> {
         let directory = self.directories.snapshots();
         let mut found: Vec<(Zxid, Entry)> = self
             .disk
             .list(&directory)?
             .into_iter()
-            .filter(|entry| names::is_plain_snapshot(&entry.name) && counts(entry))
+            .filter(|entry| names::is_plain_snapshot(&entry.name) && is_included(entry))
             .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry)))
             .collect();
         found.sort_by(|(left, one), (right, other)| (left, &one.name).cmp(&(right, &other.name)));
@@ -351,7 +351,7 @@ impl Store {
         // The index is asked first. The writer of the log runs meanwhile, and creates a file before
         // it tells the index. In the other order, a log that begins between the two steps would be
         // known and not listed, and so pass for lost.
-        let known = self.inventory.logs.needed(base);
+        let known = self.inventory.logs.needed_after(base);
         let logs = self.logs()?;
         let lost =
             known.iter().map(|log| log.first).find(|log| logs.iter().all(|(zxid, _)| zxid != log));
@@ -368,14 +368,15 @@ impl Store {
             let path = directory.join(names::log_name(lost));
             return Err(OpenError::Io(path, io::ErrorKind::NotFound.into()));
         }
-        let needed = &logs[names::needed_from(logs.iter().map(|(zxid, _)| *zxid), after)..];
+        let needed =
+            &logs[names::first_needed_log_index(logs.iter().map(|(zxid, _)| *zxid), after)..];
         let open = |(first, name): &(Zxid, String)| {
             Ok(LogFile::open(&self.disk, &directory, name)?
                 .from(self.inventory.logs.offset(*first, after)))
         };
         let files =
             needed.iter().map(open).collect::<io::Result<Vec<LogFile>>>().map_err(io_error)?;
-        let history = recovery::examine(after, &[], &files)?;
+        let history = recovery::validate_logs(after, &[], &files)?;
         Ok(Replay::new(after, files, &history))
     }
 
@@ -446,12 +447,12 @@ impl Store {
     }
 
     /// Returns what the start has found, for [`EpochFiles::load`].
-    pub fn found(&self) -> StartFindings {
+    pub fn found(&self) -> StartupFindings {
         self.found
     }
 
     /// Returns what the start has found in the logs.
-    pub fn logged(&self) -> &Logged {
+    pub fn logged(&self) -> &LogSummary {
         &self.logged
     }
 
@@ -489,15 +490,15 @@ impl Store {
     /// Returns the bytes in the directories of snapshots and logs, as `dirs` reports them. Padding
     /// and replaced histories count, other files of Oxkeeper do not.
     pub fn sizes(&self) -> io::Result<(u64, u64)> {
-        let counts = |name: &str| {
-            !name.starts_with(names::OWN_PREFIX) || name.starts_with(names::ASIDE_PREFIX)
+        let is_included = |name: &str| {
+            !name.starts_with(names::OXKEEPER_PREFIX) || name.starts_with(names::ASIDE_PREFIX)
         };
         let size = |directory: &Path| -> io::Result<u64> {
             Ok(self
                 .disk
                 .list(directory)?
                 .iter()
-                .filter(|entry| counts(&entry.name))
+                .filter(|entry| is_included(&entry.name))
                 .map(|entry| entry.size)
                 .sum())
         };
@@ -580,8 +581,9 @@ impl Store {
     }
 }
 
-/// See [`Opened::is_doubtful`]. `logged` is the digest that the log has at the snapshot's zxid.
-fn is_doubtful<T>(snapshot: &Loaded<T>, logged: Option<u64>) -> bool {
+/// See [`Opened::is_snapshot_suspect`]. `logged` is the digest that the log has at the snapshot's
+/// zxid.
+fn is_snapshot_suspect<T>(snapshot: &Loaded<T>, logged: Option<u64>) -> bool {
     let Some(stored) = snapshot
         .digest
         .filter(|stored| stored.version == DIGEST_VERSION && stored.zxid != Zxid::ZERO)
@@ -607,8 +609,8 @@ fn make_directories(
                     directory.display()
                 )));
             }
-            let made = disk.create_directories(&directory);
-            made.map_err(|error| {
+            let created = disk.create_directories(&directory);
+            created.map_err(|error| {
                 OpenError::Directory(format!(
                     "Unable to create {kind} directory {}: {error}",
                     directory.display()
@@ -629,24 +631,24 @@ fn make_directories(
 
 /// Refuses logs in the snapshot directory and the reverse. They show that dataDir or dataLogDir was
 /// changed, and a start would overlook them.
-fn check_places(disk: &DiskRef, directories: &Directories) -> Result<(), OpenError> {
+fn check_misplaced_files(disk: &DiskRef, directories: &Directories) -> Result<(), OpenError> {
     let (snapshots, logs) = (directories.snapshots(), directories.logs());
     if snapshots == logs {
         return Ok(());
     }
-    let has = |directory: &Path, prefix: &str| -> Result<bool, OpenError> {
+    let has_files = |directory: &Path, prefix: &str| -> Result<bool, OpenError> {
         let entries =
             disk.list(directory).map_err(|error| OpenError::Io(directory.to_owned(), error))?;
         Ok(entries.iter().any(|entry| entry.name.starts_with(prefix)))
     };
     let advice = "check whether dataDir and dataLogDir were changed or swapped";
-    if has(&logs, "snapshot.")? {
+    if has_files(&logs, "snapshot.")? {
         return Err(OpenError::Misplaced(format!(
             "Log directory has snapshot files: {}; {advice}",
             logs.display()
         )));
     }
-    if has(&snapshots, "log.")? {
+    if has_files(&snapshots, "log.")? {
         return Err(OpenError::Misplaced(format!(
             "Snapshot directory has log files: {}; {advice}",
             snapshots.display()

@@ -1,5 +1,5 @@
-//! What is held of a log while a directory is opened, read and cut: a window, however long the log
-//! is. Bytes of memory are counted, so this file has one test.
+//! A log of any size is opened, read and truncated in bounded memory. The allocator counts for the
+//! whole process, so this binary has one test.
 
 mod store {
     pub mod common;
@@ -24,14 +24,14 @@ const RECORD_BYTES: usize = 20_000;
 const ALLOWED_BYTES: usize = 3 << 20;
 
 /// Runs something that may hold no more than this beside what is there already.
-fn within<T>(what: &str, run: impl FnOnce() -> T) -> T {
+fn assert_bounded_memory<T>(operation: &str, run: impl FnOnce() -> T) -> T {
     let before = MEMORY.current_usage();
     MEMORY.reset_peak_usage();
     let result = run();
-    let most = MEMORY.peak_usage().saturating_sub(before);
+    let peak_bytes = MEMORY.peak_usage().saturating_sub(before);
     assert!(
-        most <= ALLOWED_BYTES,
-        "{what} held {most} bytes of a log of {} bytes",
+        peak_bytes <= ALLOWED_BYTES,
+        "{operation} held {peak_bytes} bytes of a log of {} bytes",
         RECORDS as usize * RECORD_BYTES
     );
     result
@@ -47,8 +47,9 @@ fn count(log: &Replay) -> usize {
 
 /// A long log behind a small snapshot, closed in good order or not.
 fn fill(disk: &DiskRef, directories: &Directories, closes: bool) {
-    let mut opened = Store::open_with(disk, directories, &OpenOptions::default(), read_opaque_body)
-        .expect("opens");
+    let mut opened =
+        Store::open_with_reader(disk, directories, &OpenOptions::default(), read_opaque_body)
+            .expect("opens");
     common::write_snapshot(&mut opened.store, Zxid(0), Compression::None, 40)
         .expect("there is room");
     let mut log = opened
@@ -68,30 +69,31 @@ fn fill(disk: &DiskRef, directories: &Directories, closes: bool) {
 fn a_large_log_is_processed_in_bounded_memory() {
     let sim = SimDisk::new();
     let directory = tempfile::tempdir().unwrap();
-    // The simulated disk is in memory itself: what a start writes anew after a crash would count
+    // The simulated disk is in memory itself: what a start writes again after a crash would count
     // there.
-    let places = [
+    let locations = [
         (shared(&sim), directories(), true),
         (RealDisk::shared(), Directories::one(directory.path()), false),
     ];
-    for (disk, directories, closes) in places {
+    for (disk, directories, closes) in locations {
         fill(&disk, &directories, closes);
         sim.crash();
         let open = || {
-            Store::open_with(&disk, &directories, &OpenOptions::default(), read_opaque_body)
+            Store::open_with_reader(&disk, &directories, &OpenOptions::default(), read_opaque_body)
                 .expect("opens")
         };
-        let mut opened = within("a start", open);
+        let mut opened = assert_bounded_memory("a start", open);
         assert_eq!(
-            (opened.last_zxid, within("the replay", || count(&opened.log))),
+            (opened.last_zxid, assert_bounded_memory("the replay", || count(&opened.log))),
             (Zxid(RECORDS), RECORDS as usize)
         );
-        let (from, log) =
-            within("the search for a learner's place", || opened.store.read_from(Zxid(7)))
-                .expect("reads")
-                .expect("reaches");
+        let (from, log) = assert_bounded_memory("the search for a learner's place", || {
+            opened.store.read_from(Zxid(7))
+        })
+        .expect("reads")
+        .expect("reaches");
         assert_eq!(
-            (from, within("what a learner is sent", || count(&log))),
+            (from, assert_bounded_memory("what a learner is sent", || count(&log))),
             (Zxid(7), RECORDS as usize - 7)
         );
         assert!(
@@ -99,7 +101,9 @@ fn a_large_log_is_processed_in_bounded_memory() {
                 && log.contains(Zxid(8))
                 && !log.contains(Zxid(7))
         );
-        within("a cut", || opened.store.truncate(Milestone::unmarked(Zxid(RECORDS - 1))))
-            .expect("cuts");
+        assert_bounded_memory("a cut", || {
+            opened.store.truncate(Milestone::unmarked(Zxid(RECORDS - 1)))
+        })
+        .expect("cuts");
     }
 }

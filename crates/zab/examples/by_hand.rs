@@ -1,5 +1,5 @@
 //! Drives one `Peer` by hand: it elects itself, promises an epoch and commits a transaction, and
-//! each of its outputs is printed before it is carried out.
+//! each of its outputs is printed before it is executed.
 //! `cargo run -p oxkeeper-zab --example by_hand`.
 
 use bytes::Bytes;
@@ -12,7 +12,7 @@ fn main() {
     // An election ends when a vote has stood unchallenged for a while: only time has to pass.
     let mut now_ms = 0;
     while !peer.is_serving() {
-        carry_out(&mut peer, now_ms);
+        execute(&mut peer, now_ms);
         now_ms = peer.next_timer_ms().unwrap_or(now_ms);
         peer.handle(now_ms, Input::Tick);
     }
@@ -26,12 +26,12 @@ fn main() {
             payload: Bytes::from_static(b"any bytes: only a reconfig is decoded"),
         },
     );
-    carry_out(&mut peer, now_ms);
+    execute(&mut peer, now_ms);
     assert_eq!(peer.last_committed(), zxid);
 }
 
-/// Carries out what the peer asks for, in order. A server would write files and send packets here.
-fn carry_out(peer: &mut Peer, now_ms: u64) {
+/// Executes what the peer asks for, in order. A server would write files and send packets here.
+fn execute(peer: &mut Peer, now_ms: u64) {
     while let Some(output) = peer.poll() {
         println!("{output:?}");
         match output {

@@ -106,22 +106,24 @@ impl Source {
 /// files can tell.
 pub(crate) fn plan(shared: &Shared, learner: &Learner, through: Zxid) -> Option<SyncPlan> {
     // Find the mark that this history has at the learner's last zxid.
-    let theirs = last_mark(learner);
-    let ours = match (
-        shared.history.seek(learner.last),
+    let learner_mark = last_mark(learner);
+    let leader_mark = match (
+        shared.history.lookup(learner.last),
         shared.history.begins().of_epoch(learner.last.epoch()),
     ) {
         (Lookup::At(mark), _) if mark != Mark::UNKNOWN => mark,
         (_, EpochBegin::At(begin)) if begin.zxid == learner.last => begin.mark,
         // A snapshot ends here, and only the log may tell what its last transaction was.
-        (Lookup::At(_), _) if theirs != Mark::UNKNOWN && !shared.options.force_snapshot_sync => {
+        (Lookup::At(_), _)
+            if learner_mark != Mark::UNKNOWN && !shared.options.force_snapshot_sync =>
+        {
             return None;
         }
         _ => Mark::UNKNOWN,
     };
     // `one-history`: the same zxid with another mark is another transaction. A DIFF would append
     // this leader's history to a different one.
-    let is_other_history = ours.differs(theirs) && !mutant!(HistoriesMixed);
+    let is_other_history = leader_mark.differs(learner_mark) && !mutant!(HistoriesMixed);
     if shared.options.force_snapshot_sync || is_other_history {
         return Some(SyncPlan::Snap);
     }
@@ -132,7 +134,7 @@ pub(crate) fn plan(shared: &Shared, learner: &Learner, through: Zxid) -> Option<
 ///
 /// # Errors
 /// A transaction that the learner cannot read, and that no snapshot can replace.
-pub(crate) fn fit_to_version(
+pub(crate) fn adapt_plan_to_version(
     shared: &Shared,
     learner: &Learner,
     plan: Option<SyncPlan>,
@@ -146,10 +148,10 @@ pub(crate) fn fit_to_version(
         // The storage layer checks what it sends. Proposals follow from memory.
         Some(SyncPlan::Snap) | None => through,
     };
-    let newest_first = shared.history.known(shared.history.last_logged()).rev();
+    let newest_first = shared.history.cached_through(shared.history.last_logged()).rev();
     let mut missing = newest_first.take_while(|(zxid, _)| *zxid > after);
     // Types are not the only obstacle: an earlier transaction may exceed the learner's size limit.
-    let keeps_failing = shared.failing_learners.persistent(learner).is_some();
+    let keeps_failing = shared.failing_learners.persistent_failures(learner).is_some();
     match missing.find(|(_, payload)| !reader.version.can_read(payload)) {
         Some((zxid, _)) if *zxid > through || !reader.may_snap => Err(*zxid),
         Some(_) => Ok(Some(SyncPlan::Snap)),
@@ -230,8 +232,8 @@ fn plan_from_memory(
         }
         return Some(SyncPlan::Trunc { to: through });
     }
-    let zxids =
-        std::iter::once(history.base()).chain(history.known(through).map(|(zxid, _)| *zxid));
+    let zxids = std::iter::once(history.base())
+        .chain(history.cached_through(through).map(|(zxid, _)| *zxid));
     Some(plan_from_log(last, is_oxkeeper, zxids))
 }
 
@@ -270,7 +272,7 @@ pub(crate) fn begin(shared: &mut Shared, learner: &Learner, plan: Option<SyncPla
                 must_snap: plan.is_some(),
                 wants_diff: learner.wants_diff,
                 files_through: history.base().min(through),
-                cached: history.known(through).cloned().collect(),
+                cached: history.cached_through(through).cloned().collect(),
                 through,
                 is_tree_committed: history.is_tree_committed(),
                 reader: OldReader::of(learner, options.compatible_with),
@@ -284,7 +286,7 @@ pub(crate) fn begin(shared: &mut Shared, learner: &Learner, plan: Option<SyncPla
     let mut packet = Packet::new(kind, zxid);
     if kind == PacketKind::TRUNC
         && reads_marks
-        && let Lookup::At(mark) = history.seek(zxid)
+        && let Lookup::At(mark) = history.lookup(zxid)
     {
         packet.data = Some(encode_milestones(&[Milestone { zxid, mark }]));
     }
@@ -292,7 +294,7 @@ pub(crate) fn begin(shared: &mut Shared, learner: &Learner, plan: Option<SyncPla
     // `only-committed-is-served`: each transaction goes out with its COMMIT, so the learner applies
     // it at UPTODATE. A proposal among them could be read there and still be lost in an election.
     let through = if mutant!(UncommittedServed) { history.last_logged() } else { through };
-    for (zxid, payload) in history.known(through).filter(|(zxid, _)| *zxid > after) {
+    for (zxid, payload) in history.cached_through(through).filter(|(zxid, _)| *zxid > after) {
         if mutant!(HoleInMemory) && zxid.epoch() < through.epoch() {
             continue;
         }

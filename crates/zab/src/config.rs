@@ -85,16 +85,16 @@ pub struct ConfigError {
     pub message: String,
     /// ZooKeeper throws an unchecked exception for this error, such as a malformed number, which
     /// changes the error code that clients get.
-    pub is_unchecked: bool,
+    pub is_unchecked_exception: bool,
 }
 
 impl ConfigError {
     fn new(message: String) -> Self {
-        Self { message, is_unchecked: false }
+        Self { message, is_unchecked_exception: false }
     }
 
     fn unchecked(message: String) -> Self {
-        Self { message, is_unchecked: true }
+        Self { message, is_unchecked_exception: true }
     }
 }
 
@@ -170,11 +170,9 @@ impl Config {
                     .into_iter()
                     .map(|sid| number_of(key, sid).map(Sid))
                     .collect::<Result<_, _>>()?;
-                groups.insert(number_of(key, behind_dot(key))?, members);
+                groups.insert(number_of(key, suffix(key))?, members);
             } else if key.starts_with("weight") {
-                config
-                    .weights
-                    .insert(Sid(number_of(key, behind_dot(key))?), number_of(key, value)?);
+                config.weights.insert(Sid(number_of(key, suffix(key))?), number_of(key, value)?);
             } else if key == "version" {
                 config.version = i64::from_str_radix(value, 16)
                     .ok()
@@ -196,8 +194,8 @@ impl Config {
 
     fn group(mut self, groups: BTreeMap<i64, Vec<Sid>>) -> Result<Self, ConfigError> {
         let mut grouped = BTreeSet::new();
-        if let Some(twice) = groups.values().flatten().find(|sid| !grouped.insert(**sid)) {
-            return Err(ConfigError::new(format!("Server {twice} is in multiple groups")));
+        if let Some(duplicate) = groups.values().flatten().find(|sid| !grouped.insert(**sid)) {
+            return Err(ConfigError::new(format!("Server {duplicate} is in multiple groups")));
         }
         for (sid, member) in &self.members {
             if member.role == MemberRole::Participant {
@@ -297,7 +295,7 @@ impl Config {
         if !other.members.contains_key(&sid) {
             return AddressMatch::Absent;
         }
-        match self.has_in_place(sid, other).unwrap_or_else(|| self.shares_a_member(other)) {
+        match self.has_same_address(sid, other).unwrap_or_else(|| self.shares_a_member(other)) {
             true => AddressMatch::Here,
             false => AddressMatch::Elsewhere,
         }
@@ -305,19 +303,19 @@ impl Config {
 
     /// Returns whether some member has the same address in both.
     pub fn shares_a_member(&self, other: &Config) -> bool {
-        self.members.keys().any(|sid| self.has_in_place(*sid, other) == Some(true))
+        self.members.keys().any(|sid| self.has_same_address(*sid, other) == Some(true))
     }
 
     /// Returns whether a server has a common address in both; `None` if one of them has a wildcard.
-    fn has_in_place(&self, sid: Sid, other: &Config) -> Option<bool> {
+    fn has_same_address(&self, sid: Sid, other: &Config) -> Option<bool> {
         let (ours, theirs) =
             (&self.members.get(&sid)?.addresses, &other.members.get(&sid)?.addresses);
         let ports = |address: &MemberAddress| (address.quorum_port, address.election_port);
         if !ours.iter().any(|our| theirs.iter().any(|their| ports(our) == ports(their))) {
             return Some(false);
         }
-        let says_where = !ours.iter().chain(theirs).any(MemberAddress::is_wildcard);
-        says_where.then(|| ours.iter().any(|address| theirs.contains(address)))
+        let has_real_host = !ours.iter().chain(theirs).any(MemberAddress::is_wildcard);
+        has_real_host.then(|| ours.iter().any(|address| theirs.contains(address)))
     }
 
     /// Returns the configuration with real hosts in place of wildcards, from the first of the
@@ -388,7 +386,7 @@ impl Member {
     /// # Errors
     /// When Java would refuse the value.
     pub fn parse(sid: Sid, value: &str) -> Result<Self, ConfigError> {
-        let wrong = || {
+        let format_error = || {
             ConfigError::new(format!(
                 "server.{sid}={value} is invalid; allowed: \
                  host:port:port[:participant|:observer][;[address:]port], addresses joined by |"
@@ -396,29 +394,31 @@ impl Member {
         };
         let parts = split(value, ';');
         if parts.len() > 3 {
-            return Err(wrong());
+            return Err(format_error());
         }
         let client_at = |index: usize| match parts.get(index) {
             None | Some(&"") => Ok(None),
-            Some(text) => client(text).map(Some).ok_or_else(wrong),
+            Some(text) => client(text).map(Some).ok_or_else(format_error),
         };
         let (client, secure_client) = (client_at(1)?, client_at(2)?);
         let mut addresses: Vec<MemberAddress> = Vec::new();
         let mut role = None;
         for address in split(parts[0], '|') {
-            let words = host_and_ports(address).ok_or_else(wrong)?;
-            let (host, quorum_port, election_port, named) = match words[..] {
+            let fields = host_and_ports(address).ok_or_else(format_error)?;
+            let (host, quorum_port, election_port, role_name) = match fields[..] {
                 [host, quorum, election] => (host, quorum, election, None),
                 [host, quorum, election, role] => (host, quorum, election, Some(role)),
-                _ => return Err(wrong()),
+                _ => return Err(format_error()),
             };
             let port_of = |port: &str| {
                 let message =
                     || format!("server.{sid}: {port} is not a port; the address is {host}:{port}");
                 // A number that is too large is an unchecked exception in Java.
                 let is_number = port.parse::<i32>().is_ok();
-                port.parse::<u16>()
-                    .map_err(|_| ConfigError { message: message(), is_unchecked: is_number })
+                port.parse::<u16>().map_err(|_| ConfigError {
+                    message: message(),
+                    is_unchecked_exception: is_number,
+                })
             };
             let (quorum_port, election_port) = (port_of(quorum_port)?, port_of(election_port)?);
             if quorum_port == election_port {
@@ -427,18 +427,22 @@ impl Member {
                      are {quorum_port}"
                 )));
             }
-            if let Some(named) = named {
-                let named = match named.trim().to_ascii_lowercase().as_str() {
+            if let Some(role_name) = role_name {
+                let role_name = match role_name.trim().to_ascii_lowercase().as_str() {
                     "participant" => MemberRole::Participant,
                     "observer" => MemberRole::Observer,
-                    _ => return Err(ConfigError::new(format!("Unrecognised peertype: {named}"))),
+                    _ => {
+                        return Err(ConfigError::new(format!(
+                            "Unrecognised peertype: {role_name}"
+                        )));
+                    }
                 };
-                if role.is_some_and(|role| role != named) {
+                if role.is_some_and(|role| role != role_name) {
                     return Err(ConfigError::new(format!(
                         "server.{sid}: all addresses must have the same role"
                     )));
                 }
-                role = Some(named);
+                role = Some(role_name);
             }
             let address = MemberAddress { host: java_host(host), quorum_port, election_port };
             if !addresses.contains(&address) {
@@ -454,10 +458,10 @@ impl Member {
 impl fmt::Display for Member {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, address) in self.addresses.iter().enumerate() {
-            let joint = if index == 0 { "" } else { "|" };
+            let separator = if index == 0 { "" } else { "|" };
             write!(
                 formatter,
-                "{joint}{}:{}:{}",
+                "{separator}{}:{}:{}",
                 bracketed(&address.host),
                 address.quorum_port,
                 address.election_port
@@ -496,7 +500,7 @@ fn number_of(key: &str, text: &str) -> Result<i64, ConfigError> {
     text.parse().map_err(|_| ConfigError::unchecked(format!("{key}: {text:?} is not a number")))
 }
 
-fn behind_dot(key: &str) -> &str {
+fn suffix(key: &str) -> &str {
     key.split_once('.').map_or(key, |(_, number)| number)
 }
 
@@ -517,8 +521,8 @@ fn host_and_ports(text: &str) -> Option<Vec<&str>> {
     };
     let (host, rest) = rest.split_once(']')?;
     // Java skips one character here without looking at it.
-    let mut behind = rest.chars();
-    match (behind.next(), behind.as_str()) {
+    let mut after_host = rest.chars();
+    match (after_host.next(), after_host.as_str()) {
         (None, _) => Some(vec![host]),
         (Some(_), "") => None,
         (Some(_), ports) => Some(std::iter::once(host).chain(split(ports, ':')).collect()),
@@ -549,8 +553,8 @@ fn java_host(host: &str) -> String {
         if let Some(address) = address.to_ipv4_mapped() {
             return address.to_string();
         }
-        let words = address.segments().map(|word| format!("{word:x}"));
-        return words.join(":") + &scope;
+        let fields = address.segments().map(|segment| format!("{segment:x}"));
+        return fields.join(":") + &scope;
     }
     ipv4(host).map_or_else(|| host.to_owned(), |address| address.to_string())
 }
@@ -667,10 +671,10 @@ mod tests {
 
     #[test]
     fn configurations_are_parsed_and_printed_as_in_zookeeper() {
-        let given = include_str!("../tests/vectors/configs-in.txt");
+        let inputs = include_str!("../tests/vectors/configs-in.txt");
         let answers = include_str!("../tests/vectors/configs.txt");
         let mut count = 0;
-        for (text, answer) in given.split("---\n").zip(answers.split_terminator("\n---\n")) {
+        for (text, answer) in inputs.split("---\n").zip(answers.split_terminator("\n---\n")) {
             let ours = Config::parse(text).map(|config| config.to_text());
             assert_eq!(ours.as_deref().unwrap_or("refused"), answer, "{text}{ours:?}");
             if let Ok(ours) = ours {

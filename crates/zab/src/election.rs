@@ -14,8 +14,8 @@ mod tests;
 mod unreachable;
 
 use crate::config::{AddressMatch, Config};
-use crate::established::Established;
-use crate::membership::Founding;
+use crate::leader_detector::LeaderDetector;
+use crate::membership::BootstrapRule;
 use crate::notification::{Notification, Suspicion, WireError, encode_notification};
 use crate::quorum::{Quorum, Sid};
 use crate::shared::VoterSummary;
@@ -24,9 +24,9 @@ use crate::waiting::Obstacle;
 use bytes::Bytes;
 use log::{info, warn};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use unreachable::Unreachable;
+use unreachable::UnreachableLeaders;
 
-pub(crate) use restored::Restored;
+pub(crate) use restored::RestoreGuard;
 
 /// The longest wait for a vote while clients wait, milliseconds.
 const URGENT_WAIT_MS: u64 = 200;
@@ -108,7 +108,7 @@ enum Phase {
     /// A quorum shares the proposal, which stands at this time unless a better vote arrives.
     Finalizing { until_ms: u64 },
     /// Decided.
-    Settled { state: PeerState, vote: Vote },
+    Decided { state: PeerState, vote: Vote },
 }
 
 /// The election of one server. Times are milliseconds on the caller's clock.
@@ -128,7 +128,7 @@ pub struct Election {
     /// The voters by either rule.
     voters: BTreeSet<Sid>,
     /// Servers whose connection has ended, and whose votes are not waited for.
-    gone: BTreeSet<Sid>,
+    disconnected: BTreeSet<Sid>,
     /// The last leader, if a quorum has left it because it was silent. Its vote is not waited for
     /// either.
     silent: Option<Sid>,
@@ -142,8 +142,8 @@ pub struct Election {
     /// this alone decides.
     designated: Option<Sid>,
     /// The votes that a new ensemble needs (`founder-takes-part`).
-    pub(crate) founding: Option<Founding>,
-    pub(crate) restored: Option<Restored>,
+    pub(crate) bootstrap_rule: Option<BootstrapRule>,
+    pub(crate) restored: Option<RestoreGuard>,
     /// Whether `oxkeeper.autoReconfig` is set.
     pub(crate) auto_reconfig: bool,
     proposal: Vote,
@@ -152,19 +152,19 @@ pub struct Election {
     /// The votes of this round, one for each voter.
     received: BTreeMap<Sid, Vote>,
     /// The votes of servers that have decided, one for each voter.
-    settled: BTreeMap<Sid, Vote>,
+    decided_votes: BTreeMap<Sid, Vote>,
     /// The voters that have elected the leader of the decision, and have not left it since.
-    backers: BTreeSet<Sid>,
+    supporters: BTreeSet<Sid>,
     /// The best offer of each voter since this server started: epoch and zxid.
     offers: BTreeMap<Sid, (i64, i64)>,
     /// The voters that were heard in this election, and whether their histories have a gap.
-    heard: BTreeMap<Sid, bool>,
+    seen_voters: BTreeMap<Sid, bool>,
     /// Leaders that lack transactions committed here, with their last zxids.
     refused: BTreeMap<Sid, i64>,
-    pub(crate) unreachable: Unreachable,
+    pub(crate) unreachable: UnreachableLeaders,
     /// The last leader that has transferred leadership, and its epoch. It says that it leads until
     /// its followers have disconnected.
-    departed: Option<(Sid, i64)>,
+    former_leader: Option<(Sid, i64)>,
     /// Notifications that are not handled yet: this server's own, and while idle the last one of
     /// each server.
     waiting: VecDeque<(Sid, Notification)>,
@@ -174,14 +174,14 @@ pub struct Election {
     /// When all voters are notified again.
     resend_at_ms: u64,
     /// The leaders that other servers follow.
-    followed: Established,
+    followed: LeaderDetector,
     outputs: VecDeque<ElectionOutput>,
 }
 
 impl Election {
     /// Returns an election that begins with [`Self::start`].
     pub fn new(me: Sid, is_observer: bool, options: ElectionOptions, config: &Config) -> Self {
-        let nobody = Vote {
+        let empty_vote = Vote {
             leader: Sid(-1),
             zxid: -1,
             election_epoch: 0,
@@ -199,31 +199,31 @@ impl Election {
             config_text: String::new(),
             refused_config: None,
             voters: BTreeSet::new(),
-            gone: BTreeSet::new(),
+            disconnected: BTreeSet::new(),
             silent: None,
             oracle: None,
             phase: Phase::Idle,
             round: 0,
             candidate: Candidate { zxid: -1, epoch: -1, has_gap: true },
             designated: None,
-            founding: None,
+            bootstrap_rule: None,
             restored: None,
             auto_reconfig: false,
-            proposal: nobody,
+            proposal: empty_vote,
             is_first_proposal: true,
             received: BTreeMap::new(),
-            settled: BTreeMap::new(),
-            backers: BTreeSet::new(),
+            decided_votes: BTreeMap::new(),
+            supporters: BTreeSet::new(),
             offers: BTreeMap::new(),
-            heard: BTreeMap::new(),
+            seen_voters: BTreeMap::new(),
             refused: BTreeMap::new(),
-            unreachable: Unreachable::default(),
-            departed: None,
+            unreachable: UnreachableLeaders::default(),
+            former_leader: None,
             waiting: VecDeque::new(),
             wait_ms: options.min_notification_ms,
             is_urgent: false,
             resend_at_ms: 0,
-            followed: Established::default(),
+            followed: LeaderDetector::default(),
             outputs: VecDeque::new(),
         };
         election.set_config(config, None);
@@ -247,32 +247,32 @@ impl Election {
 
     /// Records whether the connection with a server has ended. A server that was never connected is
     /// not gone: when an ensemble starts, its servers need time to appear.
-    pub fn set_gone(&mut self, sid: Sid, gone: bool) {
-        if gone {
-            self.gone.insert(sid);
-            self.backers.remove(&sid);
+    pub fn set_disconnected(&mut self, sid: Sid, disconnected: bool) {
+        if disconnected {
+            self.disconnected.insert(sid);
+            self.supporters.remove(&sid);
         } else {
-            self.gone.remove(&sid);
+            self.disconnected.remove(&sid);
         }
         self.decide_early();
     }
 
     /// Returns whether the connection with a server has ended.
-    pub(crate) fn is_gone(&self, sid: Sid) -> bool {
-        self.gone.contains(&sid)
+    pub(crate) fn is_disconnected(&self, sid: Sid) -> bool {
+        self.disconnected.contains(&sid)
     }
 
     /// Returns whether a voter has taken part in this election, and is still connected.
     pub(crate) fn is_present(&self, sid: Sid) -> bool {
-        let has_voted = self.received.contains_key(&sid) || self.settled.contains_key(&sid);
-        let is_looking = self.heard.get(&sid) == Some(&false);
-        sid == self.me || ((has_voted || is_looking) && !self.is_gone(sid))
+        let has_voted = self.received.contains_key(&sid) || self.decided_votes.contains_key(&sid);
+        let is_looking = self.seen_voters.get(&sid) == Some(&false);
+        sid == self.me || ((has_voted || is_looking) && !self.is_disconnected(sid))
     }
 
     /// Sets the oracle's answer (`oraclePath`), which counts only while two servers vote. With
     /// `true` one vote is enough; with `false` a server follows a leader that nobody else follows.
-    pub fn set_oracle(&mut self, says: Option<bool>) {
-        self.oracle = says;
+    pub fn set_oracle(&mut self, oracle_answer: Option<bool>) {
+        self.oracle = oracle_answer;
     }
 
     /// Sets the successor that the last leader has named, for the next round.
@@ -282,8 +282,8 @@ impl Election {
 
     /// Records that the leader of an epoch has transferred leadership, so that it is not joined
     /// again.
-    pub fn set_departed(&mut self, leader: Sid, epoch: i64) {
-        self.departed = Some((leader, epoch));
+    pub fn set_former_leader(&mut self, leader: Sid, epoch: i64) {
+        self.former_leader = Some((leader, epoch));
     }
 
     /// Sets whether clients wait for this election. An observer learns the result only by asking
@@ -308,10 +308,10 @@ impl Election {
 
     /// Begins to lead without votes, since the last leader has transferred leadership to this
     /// server. Those that it has told so follow as soon as they hear it.
-    pub fn succeed(&mut self, now_ms: u64, candidate: Candidate) {
+    pub fn lead_as_successor(&mut self, now_ms: u64, candidate: Candidate) {
         self.begin_round(now_ms, candidate);
         info!("Skipping the election: leadership was transferred to this server (id {})", self.me);
-        self.settle(self.proposal);
+        self.decide(self.proposal);
         self.notify_others();
     }
 
@@ -323,8 +323,8 @@ impl Election {
         self.phase = Phase::Voting;
         self.round = self.round.wrapping_add(1);
         self.received.clear();
-        self.settled.clear();
-        self.heard.clear();
+        self.decided_votes.clear();
+        self.seen_voters.clear();
         self.unreachable.begin_election(now_ms);
         self.wait_ms = self.options.min_notification_ms;
         self.resend_at_ms = now_ms.saturating_add(self.wait_ms);
@@ -333,15 +333,15 @@ impl Election {
 
     /// Ignores votes for the last elected leader, which lacks transactions committed here
     /// (`committed-stays`), until its last zxid changes through a sync or a repair.
-    pub fn refuse(&mut self) {
-        if let Phase::Settled { vote, .. } = self.phase {
+    pub fn reject_leader(&mut self) {
+        if let Phase::Decided { vote, .. } = self.phase {
             self.refused.insert(vote.leader, vote.zxid);
         }
     }
 
     /// Returns what decides whether the promise of a new server to the elected leader counts
     /// (`newcomer-waits`).
-    pub(crate) fn heard(&self) -> VoterSummary {
+    pub(crate) fn voter_summary(&self) -> VoterSummary {
         let vote = self.vote();
         let leaders = self
             .offers
@@ -353,33 +353,34 @@ impl Election {
         let is_candidate = |sid: &Sid| *sid != vote.leader && self.may_lead(*sid);
         // A restored server understates its epoch, but may have the only copy of recent writes.
         let by_data = |(epoch, zxid): (i64, i64)| (epoch.max(zxid >> 32), zxid);
-        let is_outbid = |(sid, offer): (&Sid, &(i64, i64))| {
+        let has_newer_voter = |(sid, offer): (&Sid, &(i64, i64))| {
             let is_later = *offer > leaders || by_data(*offer) > by_data(leaders);
             is_later && is_candidate(sid) && self.refused.get(sid) != Some(&offer.1)
         };
         VoterSummary {
-            is_outbid: self.offers.iter().any(is_outbid),
-            are_all: self
+            has_newer_voter: self.offers.iter().any(has_newer_voter),
+            are_all_present: self
                 .voters
                 .iter()
-                .all(|sid| *sid == self.me || self.heard.get(sid) == Some(&false)),
+                .all(|sid| *sid == self.me || self.seen_voters.get(sid) == Some(&false)),
             leader_epoch: vote.peer_epoch,
         }
     }
 
     /// Returns what prevents a decision, judging by the received notifications.
     pub(crate) fn obstacle(&self) -> Option<Obstacle> {
-        let is_there = |sid: &Sid| !self.gone.contains(sid);
+        let is_connected = |sid: &Sid| !self.disconnected.contains(sid);
         let refused = self
             .refused_config
-            .filter(|(from, version)| *version > self.config.version && is_there(from));
+            .filter(|(from, version)| *version > self.config.version && is_connected(from));
         if let Some((from, version)) = refused {
             return Some(Obstacle::OtherAddress { from, version });
         }
-        let has_gap = |sid: Sid| self.heard.get(&sid) == Some(&true);
-        let votes =
-            |sid: Sid| sid == self.me || (self.heard.get(&sid) == Some(&false) && is_there(&sid));
-        let uncounted = self.voters.iter().find(|sid| has_gap(**sid) && is_there(sid))?;
+        let has_gap = |sid: Sid| self.seen_voters.get(&sid) == Some(&true);
+        let votes = |sid: Sid| {
+            sid == self.me || (self.seen_voters.get(&sid) == Some(&false) && is_connected(&sid))
+        };
+        let uncounted = self.voters.iter().find(|sid| has_gap(**sid) && is_connected(sid))?;
         (!self.quorum.is_reached(votes)).then_some(Obstacle::VoteUncounted(*uncounted))
     }
 
@@ -393,10 +394,10 @@ impl Election {
 
     /// Lets the vote carry the epoch of the established leader. Its zxid and round stay those of
     /// the election, as in Java.
-    pub fn established(&mut self, epoch: i64) {
-        if let Phase::Settled { vote, .. } = &mut self.phase {
+    pub fn set_established_epoch(&mut self, epoch: i64) {
+        if let Phase::Decided { vote, .. } = &mut self.phase {
             vote.peer_epoch = epoch;
-            self.unreachable.reached(vote.leader);
+            self.unreachable.mark_reachable(vote.leader);
         }
     }
 
@@ -411,9 +412,9 @@ impl Election {
 
     /// Handles a notification.
     pub fn notification(&mut self, now_ms: u64, from: Sid, mut notification: Notification) {
-        self.followed.hear(from, &notification);
+        self.followed.record_vote(from, &notification);
         self.silent.take_if(|silent| *silent == from);
-        self.departed.take_if(|(leader, _)| {
+        self.former_leader.take_if(|(leader, _)| {
             *leader == from && notification.state == Some(PeerState::Looking)
         });
         if let Some(Ok(config)) = notification.config.take()
@@ -453,7 +454,7 @@ impl Election {
                 return is_led && notification.leader != self.me;
             }
         };
-        if is_taken && !matches!(self.phase, Phase::Settled { .. }) {
+        if is_taken && !matches!(self.phase, Phase::Decided { .. }) {
             self.outputs.push_back(ElectionOutput::NewerConfig { from, config });
         }
         true
@@ -467,17 +468,17 @@ impl Election {
             && vote.leader != self.me
             && self.voters.contains(&vote.leader)
             && !self.is_refused(&vote)
-            && !self.has_departed(&vote)
+            && !self.is_for_former_leader(&vote)
         {
             self.round = vote.election_epoch;
-            self.settle(Vote { state: PeerState::Looking, version: 0, ..vote });
+            self.decide(Vote { state: PeerState::Looking, version: 0, ..vote });
         }
     }
 
     /// Records that time has passed.
     pub fn tick(&mut self, now_ms: u64) {
         match self.phase {
-            Phase::Finalizing { until_ms } if now_ms >= until_ms => self.settle(self.proposal),
+            Phase::Finalizing { until_ms } if now_ms >= until_ms => self.decide(self.proposal),
             Phase::Voting if Some(now_ms) >= self.next_timer_ms() => {
                 // The answers repeat the votes that were ignored until now.
                 self.unreachable.advance(now_ms);
@@ -497,9 +498,9 @@ impl Election {
                 // The oracle's answer may have changed. The wait for better votes is over already.
                 if self.oracle() == Some(true)
                     && !self.candidate.has_gap
-                    && self.is_shared(&self.received, &self.proposal)
+                    && self.has_quorum(&self.received, &self.proposal)
                 {
-                    self.settle(self.proposal);
+                    self.decide(self.proposal);
                 }
             }
             _ => {}
@@ -511,7 +512,7 @@ impl Election {
         match self.phase {
             Phase::Finalizing { until_ms } => Some(until_ms),
             Phase::Voting => Some(self.resend_at_ms.min(self.unreachable.next_timer_ms())),
-            Phase::Idle | Phase::Settled { .. } => None,
+            Phase::Idle | Phase::Decided { .. } => None,
         }
     }
 
@@ -523,7 +524,7 @@ impl Election {
     /// The state that notifications announce.
     pub fn state(&self) -> PeerState {
         match self.phase {
-            Phase::Settled { state, .. } => state,
+            Phase::Decided { state, .. } => state,
             _ => PeerState::Looking,
         }
     }
@@ -531,7 +532,7 @@ impl Election {
     /// The vote that notifications carry.
     pub fn vote(&self) -> Vote {
         match self.phase {
-            Phase::Settled { vote, .. } => vote,
+            Phase::Decided { vote, .. } => vote,
             _ => self.proposal,
         }
     }
@@ -571,23 +572,23 @@ impl Election {
             notification.version,
         );
         if let Some(restored) = &mut self.restored {
-            restored.hear(from, &vote_of(&notification, 0));
+            restored.record_vote(from, &vote_of(&notification, 0));
         }
-        let looks = state == PeerState::Looking;
-        if looks {
+        let is_looking = state == PeerState::Looking;
+        if is_looking {
             // The vote of a server that leads or follows carries an outdated zxid.
-            self.heard.insert(from, notification.zxid == -1);
-            self.note_offer(from, &notification);
+            self.seen_voters.insert(from, notification.zxid == -1);
+            self.record_offer(from, &notification);
         }
         match self.phase {
-            Phase::Settled { vote, .. } => {
-                if looks && from != self.me {
+            Phase::Decided { vote, .. } => {
+                if is_looking && from != self.me {
                     self.send(from, vote.election_epoch);
-                    if vote.leader == self.me && self.backers.contains(&from) {
+                    if vote.leader == self.me && self.supporters.contains(&from) {
                         self.outputs.push_back(ElectionOutput::VoterLooks { from });
                     }
                     if self.is_withdrawal(&notification) {
-                        self.backers.remove(&from);
+                        self.supporters.remove(&from);
                     }
                 }
             }
@@ -596,8 +597,8 @@ impl Election {
                 self.waiting.push_back((from, notification));
             }
             Phase::Voting | Phase::Finalizing { .. } => {
-                if looks && notification.election_epoch < self.round && from != self.me {
-                    self.correct(from);
+                if is_looking && notification.election_epoch < self.round && from != self.me {
+                    self.send_correction(from);
                 }
                 self.waiting.push_back((from, notification));
             }
@@ -610,7 +611,7 @@ impl Election {
     /// learns nothing from it and only repeats its answer, so the two would write to each other at
     /// the speed of the network until the voter has a leader, as ZooKeeper servers do. Each answer
     /// also restarts the wait, so the other voters, which may have a leader, would not be asked.
-    fn correct(&mut self, voter: Sid) {
+    fn send_correction(&mut self, voter: Sid) {
         if self.voters.contains(&self.me) {
             self.send(voter, self.round);
         } else {
@@ -620,7 +621,7 @@ impl Election {
 
     /// Records the history that a vote offers. A voter's own offer replaces the known one; what
     /// others say of it may be older.
-    fn note_offer(&mut self, from: Sid, notification: &Notification) {
+    fn record_offer(&mut self, from: Sid, notification: &Notification) {
         let offer = (notification.peer_epoch, notification.zxid);
         if notification.zxid == -1 {
             self.offers.remove(&from);
@@ -631,7 +632,7 @@ impl Election {
             *known = (*known).max(offer);
             // No member of an ensemble votes for a restored server. So the sender has been emptied
             // or restored since its last offer, and its vote for itself was superseded in transit.
-            if notification.peer_epoch == Restored::EPOCH {
+            if notification.peer_epoch == RestoreGuard::EPOCH {
                 self.offers.entry(from).and_modify(|own| *own = offer.min(*own));
             }
         }
@@ -644,7 +645,7 @@ impl Election {
                 let vote = vote_of(&notification, 0);
                 if !self.is_better(&vote)
                     && !self.is_later(&notification)
-                    && !self.is_defection(from, &vote)
+                    && !self.has_switched_to_avoided(from, &vote)
                 {
                     // Java begins the wait again here. A voter that has missed a vote repeats its
                     // own as often as the wait is long while its clients wait, and would keep the
@@ -670,23 +671,25 @@ impl Election {
     fn next_waiting(&mut self) -> Option<(Sid, Notification)> {
         match self.phase {
             Phase::Voting | Phase::Finalizing { .. } => self.waiting.pop_front(),
-            Phase::Idle | Phase::Settled { .. } => None,
+            Phase::Idle | Phase::Decided { .. } => None,
         }
     }
 
     fn handle(&mut self, now_ms: u64, from: Sid, notification: &Notification) {
         let is_for_a_voter = self.voters.contains(&notification.leader);
         match notification.state {
-            Some(PeerState::Looking) => self.looking(now_ms, from, notification, is_for_a_voter),
+            Some(PeerState::Looking) => {
+                self.handle_looking_vote(now_ms, from, notification, is_for_a_voter)
+            }
             Some(PeerState::Following | PeerState::Leading) if is_for_a_voter => {
-                self.decided(from, notification)
+                self.handle_decided_vote(from, notification)
             }
             Some(PeerState::Following | PeerState::Leading | PeerState::Observing) | None => {}
         }
     }
 
     /// Handles the vote of a server that is looking for a leader.
-    fn looking(
+    fn handle_looking_vote(
         &mut self,
         now_ms: u64,
         from: Sid,
@@ -719,7 +722,7 @@ impl Election {
             // The sender may have missed the better vote, because it did not look for a leader when
             // that arrived. Java waits until one of the two notifies all again. The order is by
             // rank, so that of two servers that cannot agree only one answers.
-            self.correct(from);
+            self.send_correction(from);
         }
         if is_obsolete {
             return;
@@ -731,7 +734,7 @@ impl Election {
             return;
         }
         self.received.insert(from, vote);
-        if self.is_shared(&self.received, &self.proposal) {
+        if self.has_quorum(&self.received, &self.proposal) {
             self.phase = Phase::Finalizing {
                 until_ms: now_ms.saturating_add(self.options.finalize_wait_ms),
             };
@@ -745,7 +748,7 @@ impl Election {
         let vote = vote_of(notification, 0);
         if self.designated == Some(from) && vote.leader == from && vote.state == PeerState::Leading
         {
-            return self.settle(Vote { state: PeerState::Looking, ..vote });
+            return self.decide(Vote { state: PeerState::Looking, ..vote });
         }
         if vote.rank() != self.proposal.rank() || vote.election_epoch != self.round {
             return;
@@ -755,44 +758,47 @@ impl Election {
                 self.received.insert(from, vote);
                 self.decide_early();
             }
-            Some(PeerState::Leading) if from == vote.leader => self.settle(self.proposal),
+            Some(PeerState::Leading) if from == vote.leader => self.decide(self.proposal),
             _ => {}
         }
     }
 
     /// Handles the vote of a server that follows or leads.
-    fn decided(&mut self, from: Sid, notification: &Notification) {
+    fn handle_decided_vote(&mut self, from: Sid, notification: &Notification) {
         let vote = vote_of(notification, notification.version);
-        if self.is_refused(&vote) || self.has_departed(&vote) {
+        if self.is_refused(&vote) || self.is_for_former_leader(&vote) {
             return;
         }
         // Like Java, takes round and epoch of the leader from the notification.
-        let ends = Vote { state: PeerState::Looking, version: 0, ..vote };
+        let final_vote = Vote { state: PeerState::Looking, version: 0, ..vote };
         if vote.election_epoch == self.round {
             self.received.insert(from, Vote { version: 0, ..vote });
-            if self.is_led(&self.received, &vote) && self.can_lead(&self.received, &vote) {
-                self.settle(ends);
+            if self.has_follower_quorum(&self.received, &vote)
+                && self.can_lead(&self.received, &vote)
+            {
+                self.decide(final_vote);
                 return;
             }
         }
-        self.settled.insert(from, vote);
+        self.decided_votes.insert(from, vote);
         // A ZooKeeper leader that this server failed to reach waits for initLimit, and has no
         // quorum to show until this server follows it again.
         let is_retried = vote.leader != self.me && self.unreachable.is_due_for_retry(vote.leader);
-        if (self.designated == Some(vote.leader) || is_retried)
-            && self.is_designation_enough(vote.leader)
+        if (self.designated == Some(vote.leader) || is_retried) && self.can_skip_voting(vote.leader)
         {
-            return self.settle(ends);
+            return self.decide(final_vote);
         }
-        if self.is_led(&self.settled, &vote) && self.can_lead(&self.settled, &vote) {
+        if self.has_follower_quorum(&self.decided_votes, &vote)
+            && self.can_lead(&self.decided_votes, &vote)
+        {
             self.round = vote.election_epoch;
-            self.settle(ends);
+            self.decide(final_vote);
         } else if vote.state == PeerState::Leading
             && self.oracle() == Some(false)
             && vote.leader != self.me
         {
             // The oracle lets one of two servers lead alone, and it is the other one.
-            self.settle(ends);
+            self.decide(final_vote);
         }
     }
 
@@ -849,9 +855,9 @@ impl Election {
         )
     }
 
-    /// Sends the vote with a doubt about a leader appended.
-    pub(crate) fn send_doubt(&mut self, to: Sid, doubt: Suspicion) {
-        let message = doubt.append_to(&self.encode(self.vote().election_epoch));
+    /// Sends the vote with a suspicion about a leader appended.
+    pub(crate) fn send_suspicion(&mut self, to: Sid, suspicion: Suspicion) {
+        let message = suspicion.append_to(&self.encode(self.vote().election_epoch));
         self.outputs.push_back(ElectionOutput::Send { to, message });
     }
 }

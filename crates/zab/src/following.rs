@@ -27,23 +27,23 @@ use oxkeeper_proto::{Begins, Milestone, SessionId, Zxid};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     /// Connecting, or pausing between two attempts.
-    Dialling { attempts: u32, retry_ms: u64 },
+    Connecting { attempts: u32, retry_ms: u64 },
     /// FOLLOWERINFO or OBSERVERINFO is sent.
     Registering,
     /// The promise of the epoch is being written to disk.
     Accepting { step: u64 },
     /// A new server waits for votes of the voters that it has not heard yet (`newcomer-waits`).
-    AwaitingVoters { until_ms: u64, was_outbid: bool },
+    AwaitingVoters { until_ms: u64, had_newer_voter: bool },
     /// Waiting for DIFF, TRUNC or SNAP.
-    Deciding,
+    AwaitingSync,
     /// A snapshot is arriving.
     Receiving { zxid: Zxid },
     /// Transactions are arriving, until NEWLEADER.
     CatchingUp,
     /// The history is being written to disk.
-    Settling { step: u64 },
+    Persisting { step: u64 },
     /// NEWLEADER is acknowledged; waiting for UPTODATE.
-    Settled,
+    AwaitingUpToDate,
     /// Up to date.
     Serving,
 }
@@ -72,12 +72,12 @@ pub(crate) struct Following {
     /// When the upstream was heard last, milliseconds.
     heard_ms: u64,
     /// What the upstream has said last about leases and leadership transfers, from UPTODATE on.
-    terms: LeaderFlags,
+    flags: LeaderFlags,
     /// The configuration in NEWLEADER, which UPTODATE activates.
     new_config: Option<Config>,
     /// The last digest mismatch: its zxid, the difference, and how many consecutive transactions
     /// had that difference.
-    suspect: Option<(Zxid, u64, u32)>,
+    last_mismatch: Option<(Zxid, u64, u32)>,
     /// The upstream is an Oxkeeper server.
     is_upstream_oxkeeper: bool,
     /// The upstream has been part of an ensemble before.
@@ -104,7 +104,7 @@ pub(crate) struct Following {
     /// Every proposal up to here is acknowledged, or needs no acknowledgement.
     acknowledged: Zxid,
     /// The observers that an observer master feeds once it is up to date.
-    feeding: Option<ObserverMaster>,
+    observer_master: Option<ObserverMaster>,
     prober: Prober,
 }
 
@@ -125,15 +125,15 @@ impl Following {
             upstream,
             leader,
             is_observer: shared.is_observer(),
-            stage: Stage::Dialling { attempts: 0, retry_ms: now_ms },
+            stage: Stage::Connecting { attempts: 0, retry_ms: now_ms },
             link: None,
             epoch: 0,
             began_ms: now_ms,
             deadline_ms: now_ms + connect_timeout_ms.min(shared.ticks_ms(limit)),
             heard_ms: now_ms,
-            terms: LeaderFlags::default(),
+            flags: LeaderFlags::default(),
             new_config: None,
-            suspect: None,
+            last_mismatch: None,
             is_upstream_oxkeeper: false,
             was_upstream_member: false,
             is_upstream_established: false,
@@ -145,7 +145,7 @@ impl Following {
             common: None,
             committed: shared.history.last_committed(),
             acknowledged: Zxid::ZERO,
-            feeding: None,
+            observer_master: None,
             prober: Prober::default(),
         };
         following.dial(shared, 0);
@@ -180,12 +180,12 @@ impl Following {
 
     /// Whether the upstream has answered, and the learner is on its way to serving.
     pub fn is_admitted(&self) -> bool {
-        !matches!(self.stage, Stage::Dialling { .. } | Stage::Registering)
+        !matches!(self.stage, Stage::Connecting { .. } | Stage::Registering)
     }
 
     /// The leader's epoch, once it is that of the history here.
-    pub fn settled_epoch(&self) -> Option<i64> {
-        matches!(self.stage, Stage::Settled | Stage::Serving).then_some(self.epoch)
+    pub fn synced_epoch(&self) -> Option<i64> {
+        matches!(self.stage, Stage::AwaitingUpToDate | Stage::Serving).then_some(self.epoch)
     }
 
     /// The link to the upstream, open or being made.
@@ -205,36 +205,40 @@ impl Following {
 
     /// Whether the leader may transfer leadership to this server.
     pub fn may_lead_next(&self) -> bool {
-        (self.terms.hands_over || self.terms.is_frequent) && !self.is_observer
+        (self.flags.supports_transfer || self.flags.has_frequent_pings) && !self.is_observer
     }
 
     pub fn next_timer_ms(&self, shared: &Shared) -> u64 {
-        let feeding =
-            self.feeding.as_ref().map_or(u64::MAX, |feeding| feeding.next_timer_ms(shared));
+        let observer_master = self
+            .observer_master
+            .as_ref()
+            .map_or(u64::MAX, |observer_master| observer_master.next_timer_ms(shared));
         match self.stage {
-            Stage::Dialling { retry_ms, .. } if self.link.is_none() => {
+            Stage::Connecting { retry_ms, .. } if self.link.is_none() => {
                 retry_ms.min(self.deadline_ms)
             }
             Stage::AwaitingVoters { until_ms, .. } => until_ms.min(self.deadline_ms),
             Stage::Serving if self.needs_ticks() => {
-                feeding.min(self.deadline_ms).min(shared.awake.next_tick_ms())
+                observer_master.min(self.deadline_ms).min(shared.pause_tracker.next_tick_ms())
             }
-            _ => feeding.min(self.deadline_ms),
+            _ => observer_master.min(self.deadline_ms),
         }
     }
 
-    pub fn feeding(&self) -> Option<&ObserverMaster> {
-        self.feeding.as_ref()
+    pub fn observer_master(&self) -> Option<&ObserverMaster> {
+        self.observer_master.as_ref()
     }
 
     /// Records that a client of this server has asked for a sync.
-    pub fn own_sync(&mut self) {
-        self.feed(ObserverMaster::own_sync);
+    pub fn record_local_sync(&mut self) {
+        self.with_observer_master(ObserverMaster::record_local_sync);
     }
 
     /// Records that this server has asked whether a session is valid.
-    pub fn own_revalidation(&mut self, session: SessionId, timeout_ms: i32) {
-        self.feed(|feeding| feeding.own_revalidation(session, timeout_ms));
+    pub fn record_local_revalidation(&mut self, session: SessionId, timeout_ms: i32) {
+        self.with_observer_master(|observer_master| {
+            observer_master.record_local_revalidation(session, timeout_ms)
+        });
     }
 
     /// # Errors
@@ -250,10 +254,10 @@ impl Following {
                 self.send(shared, Probe::Cancel.to_packet())
             }
             Input::LinkUp { link } if self.link == Some(link) => {
-                self.register(now_ms, shared, link)
+                self.send_learner_info(now_ms, shared, link)
             }
-            Input::LinkUp { link } => match &mut self.feeding {
-                Some(feeding) => feeding.link_up(now_ms, link),
+            Input::LinkUp { link } => match &mut self.observer_master {
+                Some(observer_master) => observer_master.link_up(now_ms, link),
                 None => shared.outputs.push_back(Output::Peer(PeerStep::Close { link })),
             },
             Input::LinkDown { link } if self.link == Some(link) => {
@@ -263,22 +267,30 @@ impl Following {
                 return self.packet(now_ms, shared, packet);
             }
             Input::SnapshotReceived { link } if self.link == Some(link) => {
-                return self.snapshot_received(now_ms, shared);
+                return self.handle_snapshot(now_ms, shared);
             }
-            Input::Progress { link } if self.link == Some(link) => self.heard(now_ms, shared),
-            Input::LinkDown { link } => self.feed(|feeding| feeding.link_down(link)),
+            Input::Progress { link } if self.link == Some(link) => {
+                self.extend_deadline(now_ms, shared)
+            }
+            Input::LinkDown { link } => {
+                self.with_observer_master(|observer_master| observer_master.link_down(link))
+            }
             Input::Packet { link, packet } => {
                 let is_leased = self.is_leased();
-                self.feed(|feeding| feeding.packet(now_ms, shared, link, packet, is_leased));
+                self.with_observer_master(|observer_master| {
+                    observer_master.packet(now_ms, shared, link, packet, is_leased)
+                });
             }
-            Input::Progress { link } => self.feed(|feeding| feeding.progress(now_ms, link)),
+            Input::Progress { link } => {
+                self.with_observer_master(|observer_master| observer_master.progress(now_ms, link))
+            }
             Input::LogSynced { through } => {
-                shared.history.note_durable(through);
+                shared.history.mark_durable(through);
                 self.acknowledge(shared);
             }
             Input::Done { step } => {
-                shared.done(step);
-                self.done(now_ms, shared, step);
+                shared.handle_barrier_done(step);
+                self.handle_barrier_done(now_ms, shared, step);
             }
             Input::TruncateRefused => {
                 // A snapshot does not need the log to reach back. The promise has counted already.
@@ -287,10 +299,10 @@ impl Following {
                      needed",
                     self.upstream.sid.0
                 );
-                shared.cut_refused();
-                self.ask_for_snapshot(now_ms, shared);
+                shared.handle_truncate_refused();
+                self.request_snapshot(now_ms, shared);
             }
-            Input::Diverged { zxid, by } => return self.diverged(shared, zxid, by),
+            Input::Diverged { zxid, by } => return self.handle_digest_mismatch(shared, zxid, by),
             Input::HandOver { to, .. } if to == Some(shared.me()) && self.may_lead_next() => {
                 self.send(
                     shared,
@@ -309,22 +321,22 @@ impl Following {
     }
 
     /// Calls a method of [`ObserverMaster`] if this server is an observer master.
-    fn feed(&mut self, with: impl FnOnce(&mut ObserverMaster)) {
-        if let Some(feeding) = &mut self.feeding {
-            with(feeding);
+    fn with_observer_master(&mut self, with: impl FnOnce(&mut ObserverMaster)) {
+        if let Some(observer_master) = &mut self.observer_master {
+            with(observer_master);
         }
     }
 
     fn packet(&mut self, now_ms: u64, shared: &mut Shared, packet: Packet) -> Result<(), Reason> {
-        self.heard(now_ms, shared);
+        self.extend_deadline(now_ms, shared);
         match self.stage {
-            Stage::Registering => self.leader_info(shared, &packet),
-            Stage::Deciding => self.decide(now_ms, shared, &packet),
-            Stage::CatchingUp | Stage::Settling { .. } | Stage::Settled => {
-                self.catch_up(now_ms, shared, packet)
+            Stage::Registering => self.handle_leader_info(shared, &packet),
+            Stage::AwaitingSync => self.handle_sync_start(now_ms, shared, &packet),
+            Stage::CatchingUp | Stage::Persisting { .. } | Stage::AwaitingUpToDate => {
+                self.handle_sync_packet(now_ms, shared, packet)
             }
-            Stage::Serving => self.serve(now_ms, shared, packet),
-            Stage::Dialling { .. }
+            Stage::Serving => self.handle_broadcast(now_ms, shared, packet),
+            Stage::Connecting { .. }
             | Stage::Accepting { .. }
             | Stage::AwaitingVoters { .. }
             | Stage::Receiving { .. } => Err("unexpected packet from the leader"),
@@ -333,9 +345,9 @@ impl Following {
 
     /// Extends the deadline by the read timeout of Java's socket: initLimit until NEWLEADER is
     /// acknowledged, then syncLimit.
-    fn heard(&mut self, now_ms: u64, shared: &Shared) {
+    fn extend_deadline(&mut self, now_ms: u64, shared: &Shared) {
         let limit = match self.stage {
-            Stage::Settled | Stage::Serving => shared.options.sync_limit,
+            Stage::AwaitingUpToDate | Stage::Serving => shared.options.sync_limit,
             _ => shared.options.init_limit,
         };
         self.deadline_ms = now_ms + shared.ticks_ms(limit);
@@ -343,10 +355,14 @@ impl Following {
     }
 
     /// Continues when the disk has executed a step.
-    fn done(&mut self, now_ms: u64, shared: &mut Shared, step: u64) {
+    fn handle_barrier_done(&mut self, now_ms: u64, shared: &mut Shared, step: u64) {
         match self.stage {
-            Stage::Accepting { step: awaited } if awaited <= step => self.promise(now_ms, shared),
-            Stage::Settling { step: awaited } if awaited <= step => self.settled(now_ms, shared),
+            Stage::Accepting { step: awaited } if awaited <= step => {
+                self.answer_leader_info(now_ms, shared)
+            }
+            Stage::Persisting { step: awaited } if awaited <= step => {
+                self.acknowledge_new_leader(now_ms, shared)
+            }
             _ => {}
         }
     }
@@ -354,15 +370,15 @@ impl Following {
     fn tick(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
         if now_ms >= self.deadline_ms {
             return Err(match self.stage {
-                Stage::Dialling { .. } => {
-                    self.note_unreachable(shared);
+                Stage::Connecting { .. } => {
+                    self.mark_unreachable(shared);
                     "timed out connecting to the leader"
                 }
                 Stage::Serving => LEADER_TIMED_OUT,
                 _ => "timed out synchronising with the leader",
             });
         }
-        if let Stage::Dialling { attempts, retry_ms } = self.stage
+        if let Stage::Connecting { attempts, retry_ms } = self.stage
             && self.link.is_none()
             && now_ms >= retry_ms
         {
@@ -373,7 +389,9 @@ impl Following {
             self.renew_lease(now_ms, shared);
         }
         let is_leased = self.is_leased();
-        self.feed(|feeding| feeding.tick(now_ms, shared, is_leased));
+        self.with_observer_master(|observer_master| {
+            observer_master.tick(now_ms, shared, is_leased)
+        });
         Ok(())
     }
 

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 
 /// The end of a history, from which it can be restored.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct End {
+pub(crate) struct HistoryEnd {
     /// Its last transaction.
     pub at: Milestone,
     /// The first transaction of each epoch.
@@ -43,13 +43,14 @@ pub(crate) struct History {
     base_mark: Mark,
     /// The first transaction of each epoch.
     begins: Begins,
-    /// The last transaction that was committed and durable here when `is_settled` was last true.
+    /// The last transaction that was committed and durable here when `are_commits_final` was last
+    /// true.
     committed_on_disk: Option<Milestone>,
     /// Commits are final: the role is that of an established leader, or of a learner that is up to
     /// date.
-    is_settled: bool,
+    are_commits_final: bool,
     /// The last commit of the last such role.
-    last_settled: Option<Zxid>,
+    last_final_commit: Option<Zxid>,
     /// Transactions that are logged and not committed, oldest first. Bounded by the credit of the
     /// ensemble's connections.
     tail: VecDeque<(Zxid, Bytes)>,
@@ -70,8 +71,8 @@ impl History {
             base_mark: Mark::UNKNOWN,
             begins: Begins::default(),
             committed_on_disk: None,
-            is_settled: false,
-            last_settled: None,
+            are_commits_final: false,
+            last_final_commit: None,
             tail: VecDeque::new(),
             last_logged: last,
             last_committed: last,
@@ -122,7 +123,7 @@ impl History {
     }
 
     /// Looks up a zxid in memory.
-    pub fn seek(&self, zxid: Zxid) -> Lookup {
+    pub fn lookup(&self, zxid: Zxid) -> Lookup {
         if zxid == self.base {
             return Lookup::At(self.base_mark);
         }
@@ -140,23 +141,23 @@ impl History {
     }
 
     /// The end of the history.
-    pub fn end(&self) -> End {
-        let mark = match self.seek(self.last_logged) {
+    pub fn end(&self) -> HistoryEnd {
+        let mark = match self.lookup(self.last_logged) {
             Lookup::At(mark) => mark,
             _ => Mark::UNKNOWN,
         };
-        End { at: Milestone { zxid: self.last_logged, mark }, begins: self.begins.clone() }
+        HistoryEnd { at: Milestone { zxid: self.last_logged, mark }, begins: self.begins.clone() }
     }
 
     /// Sets the last committed transaction that the files name.
-    pub fn remember(&mut self, committed_on_disk: Option<Milestone>) {
+    pub fn set_committed_on_disk(&mut self, committed_on_disk: Option<Milestone>) {
         self.committed_on_disk = committed_on_disk;
     }
 
     /// The last transaction that is known to be committed and is durable here. The member records
     /// it, and refuses a leader that lacks it (`committed-stays`).
     pub fn last_committed_on_disk(&self) -> Option<Milestone> {
-        if !self.is_settled {
+        if !self.are_commits_final {
             return self.committed_on_disk;
         }
         let at = match self.committed.partition_point(|(zxid, _)| *zxid <= self.durable) {
@@ -168,27 +169,28 @@ impl History {
     }
 
     /// Makes commits final: a leader is established, or a learner up to date.
-    pub fn settle(&mut self) {
-        self.is_settled = true;
+    pub fn mark_commits_final(&mut self) {
+        self.are_commits_final = true;
     }
 
-    /// Marks commits as provisional again when the role ends, until the next [`History::settle`].
-    pub fn unsettle(&mut self) {
+    /// Marks commits as provisional again when the role ends, until the next
+    /// [`History::mark_commits_final`].
+    pub fn mark_commits_provisional(&mut self) {
         self.committed_on_disk = self.last_committed_on_disk();
-        if std::mem::take(&mut self.is_settled) {
-            self.last_settled = Some(self.last_committed);
+        if std::mem::take(&mut self.are_commits_final) {
+            self.last_final_commit = Some(self.last_committed);
         }
     }
 
     /// Returns whether a quorum is known to have committed all that was given to the tree. A start
     /// applies the whole log, and a catch-up the history of a leader that may never be established.
     pub fn is_tree_committed(&self) -> bool {
-        let known = [self.last_settled, self.committed_on_disk.map(|at| at.zxid)];
-        self.is_settled || known.contains(&Some(self.last_committed))
+        let known = [self.last_final_commit, self.committed_on_disk.map(|at| at.zxid)];
+        self.are_commits_final || known.contains(&Some(self.last_committed))
     }
 
     /// The transactions in memory up to a zxid, oldest first.
-    pub fn known(&self, through: Zxid) -> impl DoubleEndedIterator<Item = &(Zxid, Bytes)> {
+    pub fn cached_through(&self, through: Zxid) -> impl DoubleEndedIterator<Item = &(Zxid, Bytes)> {
         let committed = self.committed.partition_point(|(z, _)| *z <= through);
         let tail = self.tail.partition_point(|(z, _)| *z <= through);
         self.committed.range(..committed).chain(self.tail.range(..tail))
@@ -220,12 +222,12 @@ impl History {
 
     /// Records that the log is durable up to a zxid. Reports about transactions that were truncated
     /// since are ignored.
-    pub fn note_durable(&mut self, through: Zxid) {
+    pub fn mark_durable(&mut self, through: Zxid) {
         self.durable = self.durable.max(through.min(self.last_logged));
     }
 
     /// Records that the whole log is durable.
-    pub fn note_all_durable(&mut self) {
+    pub fn mark_all_durable(&mut self) {
         self.durable = self.last_logged;
     }
 
@@ -258,7 +260,7 @@ impl History {
 
     /// Commits all transactions up to a zxid, and moves them into `commits`, which is empty. For a
     /// history that keeps none of them.
-    pub fn take_through(&mut self, through: Zxid, commits: &mut VecDeque<(Zxid, Bytes)>) {
+    pub fn commit_into(&mut self, through: Zxid, commits: &mut VecDeque<(Zxid, Bytes)>) {
         debug_assert!(self.cache_entries == 0 && commits.is_empty());
         if self.last_logged <= through {
             std::mem::swap(&mut self.tail, commits);
@@ -301,13 +303,13 @@ impl History {
     pub fn install(&mut self, zxid: Zxid, mut begins: Begins, outputs: &mut VecDeque<Output>) {
         // The leader also sends the epochs of the transactions after the snapshot.
         begins.cut(zxid);
-        self.reset(&End { at: Milestone { zxid, mark: Mark::UNKNOWN }, begins });
+        self.reset(&HistoryEnd { at: Milestone { zxid, mark: Mark::UNKNOWN }, begins });
         outputs.push_back(Output::Disk(DiskStep::InstallSnapshot(zxid)));
     }
 
     /// Replaces the history by another one, of which memory holds nothing. What is known to be
     /// committed stays known.
-    pub fn reset(&mut self, end: &End) {
+    pub fn reset(&mut self, end: &HistoryEnd) {
         let committed_on_disk = self.last_committed_on_disk();
         *self = Self {
             base_mark: end.at.mark,
@@ -360,7 +362,7 @@ mod tests {
     }
 
     fn counters(history: &History) -> Vec<u32> {
-        history.known(history.last_logged()).map(|(zxid, _)| zxid.counter()).collect()
+        history.cached_through(history.last_logged()).map(|(zxid, _)| zxid.counter()).collect()
     }
 
     #[test]
@@ -400,7 +402,7 @@ mod tests {
             (1, 1, vec![], 1),
         ] {
             let (mut history, mut outputs) = filled(3);
-            history.note_durable(Zxid::new(1, 8));
+            history.mark_durable(Zxid::new(1, 8));
             history.truncate(Milestone::unmarked(Zxid::new(1, to)), &mut outputs);
             assert_eq!(
                 (history.base(), counters(&history)),
@@ -412,7 +414,7 @@ mod tests {
                 (history.last_logged(), history.durable()),
                 (Zxid::new(1, to), Zxid::new(1, to))
             );
-            history.note_durable(Zxid::new(1, 8));
+            history.mark_durable(Zxid::new(1, 8));
             assert_eq!(history.durable(), Zxid::new(1, to), "an old report proves nothing");
         }
     }
@@ -448,20 +450,20 @@ mod tests {
         let milestone =
             |counter: u32| Some(Milestone::of(Zxid::new(1, counter), &payload(counter)));
         let earlier = milestone(1);
-        history.remember(earlier);
+        history.set_committed_on_disk(earlier);
         for counter in 3..=8 {
             history.append(Zxid::new(1, counter), payload(counter), &mut outputs);
         }
         history.commit_through(Zxid::new(1, 7), &mut outputs);
         assert_eq!(history.last_committed_on_disk(), earlier, "a leader may still give it up");
-        history.settle();
+        history.mark_commits_final();
         assert_eq!(history.last_committed_on_disk(), earlier, "nothing new is durable");
         for (durable, committed_on_disk) in [(5, 5), (6, 6), (8, 7)] {
-            history.note_durable(Zxid::new(1, durable));
+            history.mark_durable(Zxid::new(1, durable));
             assert_eq!(history.last_committed_on_disk(), milestone(committed_on_disk));
         }
-        history.unsettle();
-        history.reset(&End::default());
+        history.mark_commits_provisional();
+        history.reset(&HistoryEnd::default());
         assert_eq!(history.last_committed_on_disk(), milestone(7), "whatever takes its place");
     }
 

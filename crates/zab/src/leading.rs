@@ -10,7 +10,7 @@ mod epoch;
 mod leadership_transfer;
 mod lease;
 mod progress;
-mod survey;
+mod reachability;
 mod syncs;
 
 use crate::learner::{Learner, Learners, Stage};
@@ -18,7 +18,7 @@ use crate::output::{ClientEvent, Output, PeerStep};
 use crate::packet::{self, Packet, PacketKind};
 use crate::peer::{Input, LeaderView, LearnerPort, LearnerView, LinkId};
 use crate::quorum::{Quorum, Sid};
-use crate::shared::{NOT_FOLLOWED, Reason, Shared, epoch_of, epoch_zxid};
+use crate::shared::{Reason, Shared, TOO_FEW_FOLLOWERS, epoch_of, epoch_zxid};
 use broadcast::Reconfiguration;
 use leadership_transfer::LeadershipTransfer;
 use lease::LeaseTimer;
@@ -60,7 +60,7 @@ pub(crate) struct Leading {
     ping_ms: u64,
     ping_rounds: u64,
     heartbeats: LeaseTimer,
-    hand_over: Option<Box<LeadershipTransfer>>,
+    transfer: Option<Box<LeadershipTransfer>>,
     syncs: PendingSyncs,
     /// The proposed configuration, at most one. Its quorum is needed from the proposal on.
     reconfiguration: Option<Reconfiguration>,
@@ -100,7 +100,7 @@ impl Leading {
         };
         // An ensemble of one has its quorum at once. If there is no later epoch, the deadline ends
         // the role.
-        let _ = leading.discover(now_ms, shared);
+        let _ = leading.choose_epoch(now_ms, shared);
         leading
     }
 
@@ -119,7 +119,7 @@ impl Leading {
             ping_ms: u64::MAX,
             ping_rounds: 0,
             heartbeats: LeaseTimer::default(),
-            hand_over: None,
+            transfer: None,
             syncs: PendingSyncs::default(),
             reconfiguration: None,
             is_deposed: false,
@@ -135,7 +135,7 @@ impl Leading {
 
     /// Returns whether the leader has waited longer than this for a quorum to connect, and still
     /// does.
-    pub fn has_waited_longer(&self, now_ms: u64, epoch_timeout_ms: u64) -> bool {
+    pub fn is_quorum_overdue(&self, now_ms: u64, epoch_timeout_ms: u64) -> bool {
         self.phase == Phase::Discovery && now_ms.saturating_sub(self.elected_ms) > epoch_timeout_ms
     }
 
@@ -150,14 +150,14 @@ impl Leading {
 
     /// Returns whether the server is standalone and not shutting down.
     #[inline]
-    pub fn is_undisturbed(&self) -> bool {
-        self.is_standalone && self.hand_over.is_none()
+    pub fn is_running_standalone(&self) -> bool {
+        self.is_standalone && self.transfer.is_none()
     }
 
     /// Returns whether nothing but commits can follow when the log of this server is durable.
     #[inline]
-    pub fn only_commits(&self) -> bool {
-        self.is_undisturbed() && self.syncs.len() == 0
+    pub fn can_commit_directly(&self) -> bool {
+        self.is_running_standalone() && self.syncs.len() == 0
     }
 
     pub fn confirmed_ms(&self) -> u64 {
@@ -188,7 +188,7 @@ impl Leading {
         }
         let silence = self.learners.next_timer_ms(shared);
         let phase = if self.is_established() { u64::MAX } else { self.deadline_ms };
-        let own = self.next_heartbeat_ms(shared).min(self.hand_over_deadline_ms());
+        let own = self.next_heartbeat_ms(shared).min(self.transfer_deadline_ms());
         self.ping_ms.min(phase).min(silence.unwrap_or(u64::MAX)).min(own)
     }
 
@@ -199,12 +199,12 @@ impl Leading {
     /// Returns the first link in this term of the member at the other end of `link`.
     #[inline]
     pub fn first_link(&self, link: LinkId) -> LinkId {
-        self.learners.find(link).map_or(link, |at| self.learners[at].first_link)
+        self.learners.find(link).map_or(link, |index| self.learners[index].first_link)
     }
 
     /// Returns the id of the member at the other end of `link`.
     pub fn learner(&self, link: LinkId) -> Option<Sid> {
-        self.learners.find(link).map(|at| self.learners[at].sid)
+        self.learners.find(link).map(|index| self.learners[index].sid)
     }
 
     pub fn view(&self) -> LeaderView {
@@ -228,7 +228,7 @@ impl Leading {
     pub fn handle(&mut self, now_ms: u64, shared: &mut Shared, input: Input) -> Result<(), Reason> {
         let has_link_ended = matches!(input, Input::LinkDown { .. });
         self.take(now_ms, shared, input)?;
-        self.continue_hand_over(now_ms, shared)?;
+        self.continue_transfer(now_ms, shared)?;
         if has_link_ended { self.check_links(shared) } else { Ok(()) }
     }
 
@@ -236,7 +236,7 @@ impl Leading {
         match input {
             Input::Propose { zxid, payload } => return self.propose(now_ms, shared, zxid, payload),
             Input::LogSynced { through } => {
-                shared.history.note_durable(through);
+                shared.history.mark_durable(through);
                 self.commit(shared);
             }
             Input::LogRefused { from } => {
@@ -249,12 +249,12 @@ impl Leading {
                 }
             }
             Input::Packet { link, packet } => {
-                if let Some(at) = self.learners.find(link) {
-                    return self.packet(now_ms, shared, at, packet);
+                if let Some(index) = self.learners.find(link) {
+                    return self.packet(now_ms, shared, index, packet);
                 }
             }
-            _ if self.hand_over.as_ref().is_some_and(|it| it.owns(&input)) => {
-                self.take_own_probe(shared, &input)
+            _ if self.transfer.as_ref().is_some_and(|it| it.owns(&input)) => {
+                self.handle_own_probe(shared, &input)
             }
             // A cancelled probe may have connected just before.
             Input::LinkUp { link } if self.is_standalone || link.0 & LinkId::DIALLED != 0 => {
@@ -262,17 +262,17 @@ impl Leading {
             }
             Input::LinkUp { link } => self.learners.connect(now_ms, link),
             Input::LinkDown { link } => {
-                let learner = self.learners.find(link).map(|at| &self.learners[at]);
+                let learner = self.learners.find(link).map(|index| &self.learners[index]);
                 if let Some(learner) = learner.filter(|it| it.stage == Stage::CatchingUp) {
-                    shared.failing_learners.note_failure(now_ms, learner);
+                    shared.failing_learners.record_failure(now_ms, learner);
                 }
                 self.learners.disconnect(link);
             }
             Input::Progress { link } => {
-                if let Some(at) = self.learners.find(link) {
-                    self.learners[at].heard(now_ms);
+                if let Some(index) = self.learners.find(link) {
+                    self.learners[index].record_activity(now_ms);
                     if let Phase::CatchingUp { .. } = self.phase
-                        && shared.quorum.is_voter(self.learners[at].sid)
+                        && shared.quorum.is_voter(self.learners[index].sid)
                     {
                         // Java gives up here, and never gets a large tree across
                         // (`serving-waits-for-no-snapshot`).
@@ -281,13 +281,11 @@ impl Leading {
                 }
             }
             Input::Done { step } => {
-                shared.done(step);
-                self.done(now_ms, shared, step);
+                shared.handle_barrier_done(step);
+                self.handle_barrier_done(now_ms, shared, step);
             }
             Input::Sync { origin } => self.sync(shared, origin),
-            Input::HandOver { departure, to } => {
-                self.begin_hand_over(now_ms, shared, departure, to)
-            }
+            Input::HandOver { departure, to } => self.begin_transfer(now_ms, shared, departure, to),
             Input::Tick => return self.tick(now_ms, shared),
             Input::SnapshotReceived { .. }
             | Input::TruncateRefused
@@ -307,17 +305,17 @@ impl Leading {
         self.is_granted && shared.oracle == Some(true)
     }
 
-    /// Returns whether this server and the learners that `is_in` selects are a quorum.
-    fn is_quorum(&self, shared: &Shared, is_in: impl Fn(&Learner) -> bool) -> bool {
+    /// Returns whether this server and the learners that `is_included` selects are a quorum.
+    fn is_quorum(&self, shared: &Shared, is_included: impl Fn(&Learner) -> bool) -> bool {
         self.is_granted(shared)
             || shared.is_quorum(|sid| {
-                sid == shared.me() || self.learners.iter().any(|l| l.sid == sid && is_in(l))
+                sid == shared.me() || self.learners.iter().any(|l| l.sid == sid && is_included(l))
             })
     }
 
     /// Returns whether the followers that have caught up are a quorum by this rule. Observers
     /// acknowledge nothing, so they cannot be part of one.
-    pub fn is_led(&self, shared: &Shared, quorum: &Quorum) -> bool {
+    pub fn has_synced_quorum(&self, shared: &Shared, quorum: &Quorum) -> bool {
         let follows = |l: &Learner| l.stage >= Stage::CaughtUp && !l.is_observer;
         quorum.is_reached(|sid| {
             sid == shared.me() || self.learners.iter().any(|l| l.sid == sid && follows(l))
@@ -328,16 +326,16 @@ impl Leading {
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
-        at: usize,
+        index: usize,
         packet: Packet,
     ) -> Result<(), Reason> {
-        self.learners[at].heard(now_ms);
-        match (self.learners[at].stage, packet.kind) {
+        self.learners[index].record_activity(now_ms);
+        match (self.learners[index].stage, packet.kind) {
             (Stage::Connected, PacketKind::FOLLOWERINFO | PacketKind::OBSERVERINFO) => {
-                return self.register(now_ms, shared, at, &packet);
+                return self.register(now_ms, shared, index, &packet);
             }
             (Stage::Informed, PacketKind::ACKEPOCH) => {
-                return self.promised(now_ms, shared, at, &packet);
+                return self.handle_ack_epoch(now_ms, shared, index, &packet);
             }
             // A ZooKeeper follower may acknowledge the transactions of its catch-up before it
             // answers NEWLEADER.
@@ -345,25 +343,25 @@ impl Leading {
                 if epoch_of(packet.zxid) <= self.epoch
                     && epoch::is_transaction(&shared.history, packet.zxid, self.epoch) => {}
             (Stage::CatchingUp, PacketKind::ACK) if packet.zxid == epoch_zxid(self.epoch) => {
-                self.caught_up(now_ms, shared, at)
+                self.handle_new_leader_ack(now_ms, shared, index)
             }
             (Stage::CaughtUp | Stage::Serving, PacketKind::ACK) => {
-                self.acknowledged(shared, at, packet.zxid)
+                self.handle_ack(shared, index, packet.zxid)
             }
             (Stage::CaughtUp | Stage::Serving, PacketKind::PING) => {
-                self.pinged(now_ms, shared, at, &packet)
+                self.handle_ping(now_ms, shared, index, &packet)
             }
-            (Stage::Serving, PacketKind::PROBE) => self.take_probe(shared, at, &packet),
+            (Stage::Serving, PacketKind::PROBE) => self.handle_probe(shared, index, &packet),
             (Stage::Serving, PacketKind::BEAT) => {
-                self.handle_lease_message(now_ms, shared, at, &packet)
+                self.handle_lease_message(now_ms, shared, index, &packet)
             }
             (Stage::CaughtUp | Stage::Serving, PacketKind::REQUEST) => {
-                self.request(shared, at, packet)
+                self.request(shared, index, packet)
             }
             (Stage::CaughtUp | Stage::Serving, PacketKind::REVALIDATE) => {
                 match packet::decode_revalidate(packet.data.as_ref()) {
                     Some((session, timeout_ms)) => {
-                        let link = self.learners[at].link;
+                        let link = self.learners[index].link;
                         shared.counts.revalidations += 1;
                         shared.outputs.push_back(Output::Client(ClientEvent::Revalidate {
                             link,
@@ -371,18 +369,18 @@ impl Leading {
                             timeout_ms,
                         }));
                     }
-                    None => self.learners.close(shared, at, "malformed REVALIDATE"),
+                    None => self.learners.close(shared, index, "malformed REVALIDATE"),
                 }
             }
             (Stage::CaughtUp | Stage::Serving, kind) => {
                 warn!(
                     "Ignoring unexpected packet from learner {}: {kind} {}",
-                    self.learners[at].sid.0, packet.zxid
+                    self.learners[index].sid.0, packet.zxid
                 );
             }
             (_, kind) => self.learners.close(
                 shared,
-                at,
+                index,
                 &format!("unexpected packet {kind} {}", packet.zxid),
             ),
         }
@@ -402,7 +400,7 @@ impl Leading {
             });
         }
         self.learners.close_silent(now_ms, shared);
-        self.beat(now_ms, shared)?;
+        self.check_heartbeats(now_ms, shared)?;
         if now_ms < self.ping_ms {
             return Ok(());
         }
@@ -411,7 +409,7 @@ impl Leading {
         }
         self.ping_ms = now_ms + shared.options.tick_ms / 2;
         self.ping_rounds += 1;
-        self.catch_up_promised(now_ms, shared);
+        self.start_pending_catch_ups(now_ms, shared);
         let limit_ms = shared.ticks_ms(shared.options.sync_limit);
         let tick_ms = shared.options.tick_ms;
         let is_late = |l: &Learner| {
@@ -419,17 +417,17 @@ impl Leading {
                 && l.unacknowledged.is_older_than(now_ms, limit_ms)
                 && (l.durable >= l.backlog_end || l.log.duration_ms(tick_ms) >= limit_ms)
         };
-        while let Some(at) = self.learners.iter().position(is_late) {
-            self.learners.close(shared, at, "a proposal was not acknowledged in time");
+        while let Some(index) = self.learners.iter().position(is_late) {
+            self.learners.close(shared, index, "a proposal was not acknowledged in time");
         }
         // Like Java, with every second round of PINGs.
         if self.is_established()
             && self.ping_rounds.is_multiple_of(2)
             && !self.is_quorum(shared, Learner::gets_broadcasts)
         {
-            return Err(NOT_FOLLOWED);
+            return Err(TOO_FEW_FOLLOWERS);
         }
-        self.watch_progress(shared);
+        self.check_commit_progress(shared);
         self.ping(now_ms, shared, true);
         Ok(())
     }

@@ -78,13 +78,13 @@ pub(crate) struct Learner {
     /// The last transaction that it has acknowledged on this link. Earlier links do not count: the
     /// catch-up may have truncated what was acknowledged there.
     pub durable: Zxid,
-    pub unacknowledged: Unacknowledged,
+    pub unacknowledged: AckTimer,
     /// The last proposal that was queued during a catch-up longer than `syncLimit`. Up to there
     /// the learner does not serve, and only has to make progress.
     pub backlog_end: Zxid,
     /// For how long it has acknowledged nothing although proposals wait.
     pub log: StallCounter,
-    pub pings: Pings,
+    pub pings: PingTracker,
 }
 
 impl Learner {
@@ -109,10 +109,10 @@ impl Learner {
             was_member: false,
             caught_up_to: Zxid(-1),
             durable: Zxid(-1),
-            unacknowledged: Unacknowledged::default(),
+            unacknowledged: AckTimer::default(),
             backlog_end: Zxid(-1),
             log: StallCounter::default(),
-            pings: Pings::default(),
+            pings: PingTracker::default(),
         }
     }
 
@@ -122,7 +122,7 @@ impl Learner {
     }
 
     /// Records that something has arrived on its link.
-    pub fn heard(&mut self, now_ms: u64) {
+    pub fn record_activity(&mut self, now_ms: u64) {
         self.heard_ms = now_ms;
     }
 
@@ -132,7 +132,7 @@ impl Learner {
     }
 
     /// Whether it has acknowledged the whole history up to this zxid, by its catch-up or since.
-    pub fn has_all_through(&self, zxid: Zxid) -> bool {
+    pub fn has_acked_through(&self, zxid: Zxid) -> bool {
         self.durable.max(self.caught_up_to) >= zxid
     }
 
@@ -151,15 +151,15 @@ impl Learner {
 /// Times the acknowledgements of a follower: the oldest proposal that it has not acknowledged, and
 /// one after it.
 #[derive(Default)]
-pub(crate) struct Unacknowledged {
+pub(crate) struct AckTimer {
     /// The zxid and when it was sent, milliseconds.
     oldest: Option<(Zxid, u64)>,
     /// Timed once `oldest` is acknowledged.
     next: Option<(Zxid, u64)>,
 }
 
-impl Unacknowledged {
-    pub fn sent(&mut self, now_ms: u64, zxid: Zxid) {
+impl AckTimer {
+    pub fn record_sent(&mut self, now_ms: u64, zxid: Zxid) {
         let slot = if self.oldest.is_none() { &mut self.oldest } else { &mut self.next };
         slot.get_or_insert((zxid, now_ms));
     }
@@ -169,7 +169,7 @@ impl Unacknowledged {
         self.oldest.iter_mut().chain(&mut self.next).for_each(|(_, sent_ms)| *sent_ms = now_ms);
     }
 
-    pub fn acknowledged(&mut self, zxid: Zxid) {
+    pub fn handle_ack(&mut self, zxid: Zxid) {
         if self.oldest.is_some_and(|(oldest, _)| oldest <= zxid) {
             self.oldest = self.next.take().filter(|(next, _)| *next > zxid);
         }
@@ -187,7 +187,7 @@ impl Unacknowledged {
 
 /// Counts the PINGs since UPTODATE, which a learner answers in order.
 #[derive(Default)]
-pub(crate) struct Pings {
+pub(crate) struct PingTracker {
     sent: u64,
     answered: u64,
     /// The PING whose answer confirms the leader in the current round (`sync-confirmed`).
@@ -198,17 +198,17 @@ pub(crate) struct Pings {
     pub confirmed_ms: u64,
 }
 
-impl Pings {
-    pub fn sent(&mut self) {
+impl PingTracker {
+    pub fn record_sent(&mut self) {
         self.sent += 1;
     }
 
     /// Remembers when the last PING was sent, unless an earlier one is without an answer.
-    pub fn time_last(&mut self, now_ms: u64) {
+    pub fn time_last_ping(&mut self, now_ms: u64) {
         self.timed.get_or_insert((self.sent, now_ms));
     }
 
-    pub fn answered(&mut self) {
+    pub fn record_reply(&mut self) {
         self.answered += u64::from(self.answered < self.sent);
         let answered = self.answered;
         if let Some((_, sent_ms)) = self.timed.take_if(|(number, _)| *number <= answered) {
@@ -217,7 +217,7 @@ impl Pings {
     }
 
     /// Lets the last PING confirm the leader, unless an earlier one does already.
-    pub fn confirm_by_last(&mut self) {
+    pub fn confirm_with_last_ping(&mut self) {
         self.confirming.get_or_insert(self.sent);
     }
 
@@ -248,7 +248,7 @@ pub(crate) struct CatchUpTarget {
 pub(crate) struct Learners {
     list: Vec<Learner>,
     /// The number of learners that had no server id.
-    nameless: i64,
+    anonymous_count: i64,
 }
 
 impl Deref for Learners {
@@ -267,14 +267,14 @@ impl DerefMut for Learners {
 
 impl Learners {
     pub fn connect(&mut self, now_ms: u64, link: LinkId) {
-        let at = self.list.partition_point(|learner| learner.link < link);
-        self.list.insert(at, Learner::new(link, now_ms));
+        let index = self.list.partition_point(|learner| learner.link < link);
+        self.list.insert(index, Learner::new(link, now_ms));
     }
 
     /// Forgets a learner whose link is gone.
     pub fn disconnect(&mut self, link: LinkId) {
-        if let Some(at) = self.find(link) {
-            self.list.remove(at);
+        if let Some(index) = self.find(link) {
+            self.list.remove(index);
         }
     }
 
@@ -303,30 +303,30 @@ impl Learners {
     }
 
     /// Closes the link to a learner.
-    pub fn close(&mut self, shared: &mut Shared, at: usize, reason: &str) {
-        let learner = self.list.remove(at);
+    pub fn close(&mut self, shared: &mut Shared, index: usize, reason: &str) {
+        let learner = self.list.remove(index);
         warn!("Closing the connection to learner {}: {reason}", learner.sid.0);
         shared.outputs.push_back(Output::Peer(PeerStep::Close { link: learner.link }));
     }
 
     /// Closes the link to a learner whose version of ZooKeeper cannot read a transaction.
     #[cold]
-    pub fn close_too_old(&mut self, now_ms: u64, shared: &mut Shared, at: usize, zxid: Zxid) {
-        shared.failing_learners.note_failure(now_ms, &self.list[at]);
+    pub fn close_too_old(&mut self, now_ms: u64, shared: &mut Shared, index: usize, zxid: Zxid) {
+        shared.failing_learners.record_failure(now_ms, &self.list[index]);
         let reason = format!(
             "its ZooKeeper version cannot read transaction {zxid}; see oxkeeper.compatibleWith"
         );
-        self.close(shared, at, &reason);
+        self.close(shared, index, &reason);
     }
 
     /// Closes the links on which nothing has arrived for too long.
     pub fn close_silent(&mut self, now_ms: u64, shared: &mut Shared) {
-        while let Some(at) = self
+        while let Some(index) = self
             .list
             .iter()
             .position(|l| l.silence_ends_ms(shared).is_some_and(|end_ms| now_ms >= end_ms))
         {
-            self.close(shared, at, "read timed out");
+            self.close(shared, index, "read timed out");
         }
     }
 
@@ -341,7 +341,7 @@ impl Learners {
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
-        at: usize,
+        index: usize,
         packet: &Packet,
     ) -> bool {
         let info = LearnerInfo::decode(packet.data.as_deref());
@@ -349,12 +349,12 @@ impl Learners {
             Ok(sid) => sid,
             Err(reason) => {
                 // The warning names the server that is refused.
-                self.list[at].sid = Sid(info.sid.unwrap_or_default());
-                self.close(shared, at, reason);
+                self.list[index].sid = Sid(info.sid.unwrap_or_default());
+                self.close(shared, index, reason);
                 return false;
             }
         };
-        let learner = &mut self.list[at];
+        let learner = &mut self.list[index];
         (learner.sid, learner.stage) = (sid, Stage::Registered);
         learner.is_observer = packet.kind == PacketKind::OBSERVERINFO;
         (learner.is_oxkeeper, learner.past, learner.supports_leases) =
@@ -384,8 +384,8 @@ impl Learners {
             return Err("its configuration version is newer");
         }
         let Some(sid) = info.sid.map(Sid) else {
-            self.nameless += 1;
-            return Ok(Sid(-self.nameless));
+            self.anonymous_count += 1;
+            return Ok(Sid(-self.anonymous_count));
         };
         // `one-server-a-number`. PINGs go out twice in a tick, so a learner that has lost its link
         // gets in again when the old link has been silent for a tick.
@@ -398,15 +398,15 @@ impl Learners {
     }
 
     /// Sends LEADERINFO. `is_established`: this server is a leader that no longer needs promises.
-    pub fn inform(
+    pub fn send_leader_info(
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
-        at: usize,
+        index: usize,
         epoch: i64,
         is_established: bool,
     ) {
-        let learner = &mut self.list[at];
+        let learner = &mut self.list[index];
         learner.stage = Stage::Informed;
         learner.heard_ms = now_ms;
         let info = shared.leader_info(learner.past.as_ref(), is_established);
@@ -427,10 +427,10 @@ impl Learners {
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
-        at: usize,
+        index: usize,
         target: CatchUpTarget,
     ) -> Option<&mut Learner> {
-        let (link, sid) = (self.list[at].link, self.list[at].sid);
+        let (link, sid) = (self.list[index].link, self.list[index].sid);
         // Acknowledgements on an older link would count for transactions that are about to be
         // truncated.
         while let Some(older) = self
@@ -440,23 +440,28 @@ impl Learners {
         {
             self.close(shared, older, "a newer connection replaces it");
         }
-        let at = self.find(link).expect("only older links were closed");
-        let plan = catch_up::plan(shared, &self.list[at], target.through);
-        let plan = match catch_up::fit_to_version(shared, &self.list[at], plan, target.through) {
+        let index = self.find(link).expect("only older links were closed");
+        let plan = catch_up::plan(shared, &self.list[index], target.through);
+        let plan = match catch_up::adapt_plan_to_version(
+            shared,
+            &self.list[index],
+            plan,
+            target.through,
+        ) {
             Ok(plan) => plan,
             Err(zxid) => {
-                self.close_too_old(now_ms, shared, at, zxid);
+                self.close_too_old(now_ms, shared, index, zxid);
                 return None;
             }
         };
         let source = Source::of(plan);
-        if self.list[at].is_observer
+        if self.list[index].is_observer
             && self.count_catching_up(source) >= source.limit(&shared.options)
         {
-            self.close(shared, at, "too many concurrent learner syncs");
+            self.close(shared, index, "too many concurrent learner syncs");
             return None;
         }
-        let learner = &mut self.list[at];
+        let learner = &mut self.list[index];
         catch_up::begin(shared, learner, plan, target.through);
         // NEWLEADER precedes the proposals that are not committed: a follower of 3.8 forgets those
         // that come before it (ZOOKEEPER-4394), and must not acknowledge them first
@@ -482,16 +487,16 @@ impl Learners {
             .count()
     }
 
-    /// Sends UPTODATE, with the terms of the leases for a learner that takes them.
-    pub fn up_to_date(&mut self, shared: &mut Shared, at: usize, terms: LeaderFlags) {
-        let learner = &mut self.list[at];
+    /// Sends UPTODATE, with the lease flags for a learner that takes them.
+    pub fn send_up_to_date(&mut self, shared: &mut Shared, index: usize, flags: LeaderFlags) {
+        let learner = &mut self.list[index];
         learner.stage = Stage::Serving;
-        let data = learner.supports_leases.then(|| terms.encode());
+        let data = learner.supports_leases.then(|| flags.encode());
         shared.send(learner.link, Packet { data, ..Packet::new(PacketKind::UPTODATE, Zxid(-1)) });
     }
 
     /// Returns whether a learner serves clients without a lease.
-    pub fn has_unleased(&self) -> bool {
+    pub fn has_unleased_learner(&self) -> bool {
         self.list.iter().any(|learner| learner.stage == Stage::Serving && !learner.supports_leases)
     }
 }

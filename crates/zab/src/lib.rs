@@ -23,19 +23,19 @@
 
 mod catch_up;
 mod config;
-mod config_copy;
 mod config_files;
 mod election;
-mod established;
 mod following;
 mod history;
+mod history_check;
 mod input;
+mod leader_detector;
 mod leading;
 mod learner;
 pub mod lease;
-mod lineage;
-mod masters;
+mod master_selector;
 pub mod membership;
+mod membership_record;
 mod notification;
 mod observer_master;
 mod old_learners;
@@ -53,12 +53,12 @@ mod waiting;
 
 pub use catch_up::{SyncJob, SyncPlan, committed_packets, plan_from_log};
 pub use config::{AddressMatch, Config, ConfigError, HostPort, Member, MemberAddress, MemberRole};
-pub use config_copy::{ConfigCopy, CorruptCopy, KnownConfigs};
 pub use config_files::{ConfigFileStep, DynamicConfigFiles};
 pub use election::{Candidate, Election, ElectionOptions, ElectionOutput};
 pub use leading::stall_ms;
 pub use lease::message::LeaseMessage;
 pub use lease::state::Leases;
+pub use membership_record::{ConfigCopy, CorruptMembershipRecord, KnownConfigs};
 pub use notification::{
     ANONYMOUS, InitialMessage, MAX_ADDRESS_BYTES, MAX_MESSAGE_BYTES, Notification, Suspicion,
     WireError, encode_notification,

@@ -4,13 +4,13 @@
 //! An orchestrator resizes an ensemble by starting and stopping servers with different `server.N`
 //! lists, whose majorities need not overlap. So a list only says who is wanted. The voters change
 //! by ordinary reconfigurations, and safety does not depend on when those are requested. It depends
-//! on two rules: [`recorded_membership`] and that of `founding.rs`.
+//! on two rules: [`recorded_membership`] and that of `bootstrap_rule.rs`.
 //!
 //! A stopping server is not told whether it will return. If the orchestrator signals the wanted
 //! size, exactly the surplus servers leave. Otherwise every server after the third assumes that the
 //! ensemble shrinks, and joins again if it is restarted.
 
-mod founding;
+mod bootstrap_rule;
 mod split_brain;
 mod status;
 #[cfg(test)]
@@ -18,13 +18,13 @@ mod tests;
 mod view;
 mod wait;
 
-pub(crate) use founding::Founding;
+pub(crate) use bootstrap_rule::BootstrapRule;
 pub use status::{Answer, Answers, Status};
 pub use view::View;
 pub use wait::Wait;
 
 use crate::config::Config;
-use crate::config_copy::ConfigCopy;
+use crate::membership_record::ConfigCopy;
 use crate::quorum::Sid;
 use split_brain::SplitBrainCheck;
 use std::collections::BTreeSet;
@@ -59,7 +59,7 @@ pub fn recorded_membership(
     if drops_peers || is_discarded || !listed.members.contains_key(&me) {
         return None;
     }
-    record.outrank(listed);
+    record.override_files(listed);
     Some(record)
 }
 
@@ -178,7 +178,7 @@ impl Membership {
                 version: view.config.version,
             });
         }
-        view.founding.clone()
+        view.bootstrap_wait.clone()
     }
 
     /// Decides what to do next. `answers` are those to the [`Action::Poll`] of the previous step.
@@ -273,8 +273,9 @@ impl Membership {
     fn step_stopping(&mut self, waited_ms: u64, view: &View, answers: Option<&Answers>) -> Action {
         let config = &view.config;
         // The shrink may have been cancelled since.
-        self.was_removed &= answers
-            .is_none_or(|all| config.voters().any(|sid| all.says(sid, |it| it.omits_sender)));
+        self.was_removed &= answers.is_none_or(|all| {
+            config.voters().any(|sid| all.status_matches(sid, |it| it.omits_sender))
+        });
         let is_leaving = self.is_leaving(config);
         let is_involved = is_leaving || config.voters().any(|sid| self.may_leave(config, sid));
         let has_left = !config.members.contains_key(&self.me) && view.is_stable();
@@ -288,12 +289,13 @@ impl Membership {
         }
         let Some(answers) = answers else { return self.poll(view) };
         let has_answered = |sid| sid == self.me || answers.has_answered(sid);
-        let stays = |sid| answers.has_answered(sid) && !answers.says(sid, |it| it.is_stopping);
+        let stays =
+            |sid| answers.has_answered(sid) && !answers.status_matches(sid, |it| it.is_stopping);
         let is_full_stop = !config.voters().any(stays) && self.wanted_size.is_none();
         if is_full_stop || !config.quorum().is_reached(has_answered) {
             return Action::Exit;
         }
-        let leaves = |sid| sid == self.me || answers.says(sid, |it| it.is_leaving);
+        let leaves = |sid| sid == self.me || answers.status_matches(sid, |it| it.is_leaving);
         // Those that leave need the answer and the vote of this server. And a server that has left
         // waits for a leader, since the others may need its vote to learn of its removal.
         if !is_leaving || !view.is_stable() {
@@ -313,7 +315,8 @@ impl Membership {
             && (self.wanted_size.is_some() || is_last_chance || next.voters().all(is_serving));
         if !is_safe {
             // If others stop too, this may be a shrink in which a remaining voter is restarting.
-            let others_stop = config.voters().any(|sid| answers.says(sid, |it| it.is_stopping));
+            let others_stop =
+                config.voters().any(|sid| answers.status_matches(sid, |it| it.is_stopping));
             let may_recover = next.voters().all(has_answered) || (is_needed && others_stop);
             return if may_recover { Action::Retry } else { Action::Exit };
         }
@@ -330,7 +333,8 @@ impl Membership {
         // because a StatefulSet restarts it last.
         let must_follow = !next.is_voter(self.me) || !view.takes_clients;
         let is_fit = |sid: &&Sid| {
-            next.is_voter(**sid) && !answers.is_some_and(|all| all.says(**sid, |it| it.is_stopping))
+            next.is_voter(**sid)
+                && !answers.is_some_and(|all| all.status_matches(**sid, |it| it.is_stopping))
         };
         match view.successors.iter().find(is_fit) {
             Some(successor) if must_follow && self.transfer_epoch != Some(view.epoch) => {

@@ -11,14 +11,14 @@ use oxkeeper_proto::java_string;
 
 /// The longest notification that a connection may announce.
 pub const MAX_MESSAGE_BYTES: usize = 512 * 1024;
-/// The longest list of addresses in the opening message.
+/// The longest list of addresses in the initial message.
 pub const MAX_ADDRESS_BYTES: usize = 2048;
 /// The placeholder id of a server without one. The accepting server assigns it an id.
 pub const ANONYMOUS: Sid = Sid(i64::MAX);
 
-/// The opening message with one address.
+/// The initial message with one address.
 const VERSION_1: i64 = -65536;
-/// The opening message with several addresses, only if all members have `multiAddress.enabled`.
+/// The initial message with several addresses, only if all members have `multiAddress.enabled`.
 const VERSION_2: i64 = -65535;
 /// The version of a notification that carries a configuration.
 const NOTIFICATION_VERSION: i32 = 2;
@@ -116,30 +116,30 @@ pub struct Suspicion {
     /// The leader's epoch.
     pub epoch: i64,
     /// Whether the receiver is to answer if it does not hear that leader either.
-    pub is_question: bool,
+    pub wants_reply: bool,
 }
 
 impl Suspicion {
-    /// Reads the doubt in a notification, if it has one.
+    /// Reads the suspicion in a notification, if it has one.
     pub fn decode(notification: &[u8]) -> Option<Self> {
         let config_length =
             i32::from_be_bytes(notification.get(HEAD_BYTES - 4..HEAD_BYTES)?.try_into().ok()?);
         let config_end = HEAD_BYTES.checked_add(usize::try_from(config_length).ok()?)?;
-        let (is_question, epoch) =
+        let (wants_reply, epoch) =
             notification.get(config_end..)?.strip_prefix(EXTENSION_MAGIC)?.split_first()?;
         Some(Self {
             epoch: i64::from_be_bytes(epoch.get(..8)?.try_into().ok()?),
-            is_question: *is_question != 0,
+            wants_reply: *wants_reply != 0,
         })
     }
 
-    /// Returns the notification with this doubt appended.
+    /// Returns the notification with this suspicion appended.
     pub fn append_to(self, notification: &[u8]) -> Bytes {
         Bytes::from(
             [
                 notification,
                 EXTENSION_MAGIC,
-                &[u8::from(self.is_question)],
+                &[u8::from(self.wants_reply)],
                 &self.epoch.to_be_bytes(),
             ]
             .concat(),
@@ -249,7 +249,7 @@ mod tests {
 
     /// What a ZooKeeper server sent; `capture.py` beside it wrote it.
     const JAVA_NOTIFICATION: &[u8] = include_bytes!("../tests/vectors/notification.bin");
-    const JAVA_OPENING: &[u8] = include_bytes!("../tests/vectors/opening.bin");
+    const JAVA_INITIAL_MESSAGE: &[u8] = include_bytes!("../tests/vectors/opening.bin");
 
     #[test]
     fn a_zookeeper_notification_round_trips() {
@@ -346,10 +346,10 @@ mod tests {
             ),
             (None, None, None)
         );
-        for is_question in [true, false] {
-            let doubt = Suspicion { epoch: 6, is_question };
-            let message = doubt.append_to(&vote);
-            assert_eq!(Suspicion::decode(&message), Some(doubt));
+        for wants_reply in [true, false] {
+            let suspicion = Suspicion { epoch: 6, wants_reply };
+            let message = suspicion.append_to(&vote);
+            assert_eq!(Suspicion::decode(&message), Some(suspicion));
             assert_eq!(Notification::decode(&message), Notification::decode(&vote));
             assert_eq!(Suspicion::decode(&message[..message.len() - 1]), None);
         }
@@ -364,7 +364,7 @@ mod tests {
                 .wrapping_add(1_442_695_040_888_963_407);
             (seed >> 33) as usize
         };
-        for origin in [JAVA_NOTIFICATION, JAVA_OPENING] {
+        for origin in [JAVA_NOTIFICATION, JAVA_INITIAL_MESSAGE] {
             for _ in 0..20_000 {
                 let mut bytes = origin.to_vec();
                 for _ in 0..next() % 6 {
@@ -387,27 +387,38 @@ mod tests {
 
     #[test]
     fn a_zookeeper_initial_message_is_decoded_incrementally_and_round_trips() {
-        let opening = InitialMessage { sid: Sid(1), addresses: vec![host("127.0.0.1", 22891)] };
-        for length in 0..JAVA_OPENING.len() {
-            assert_eq!(InitialMessage::decode(&JAVA_OPENING[..length]), Ok(None), "{length}");
+        let initial_message =
+            InitialMessage { sid: Sid(1), addresses: vec![host("127.0.0.1", 22891)] };
+        for length in 0..JAVA_INITIAL_MESSAGE.len() {
+            assert_eq!(
+                InitialMessage::decode(&JAVA_INITIAL_MESSAGE[..length]),
+                Ok(None),
+                "{length}"
+            );
         }
-        let mut more = JAVA_OPENING.to_vec();
+        let mut more = JAVA_INITIAL_MESSAGE.to_vec();
         more.push(0);
-        assert_eq!(InitialMessage::decode(&more), Ok(Some((opening.clone(), JAVA_OPENING.len()))));
-        assert_eq!(opening.encode(false), JAVA_OPENING);
+        assert_eq!(
+            InitialMessage::decode(&more),
+            Ok(Some((initial_message.clone(), JAVA_INITIAL_MESSAGE.len())))
+        );
+        assert_eq!(initial_message.encode(false), JAVA_INITIAL_MESSAGE);
     }
 
     #[test]
     fn initial_messages_of_all_versions_are_decoded() {
-        let opening = InitialMessage {
+        let initial_message = InitialMessage {
             sid: Sid(-5),
             addresses: vec![host("a", 1), host("0:0:0:0:0:0:0:1", 2)],
         };
-        assert_eq!(opening.encode(true)[..8], (-65535i64).to_be_bytes());
-        assert_eq!(opening.encode(true)[20..], *b"a:1|[0:0:0:0:0:0:0:1]:2");
-        assert_eq!(InitialMessage::decode(&opening.encode(true)), Ok(Some((opening.clone(), 43))));
+        assert_eq!(initial_message.encode(true)[..8], (-65535i64).to_be_bytes());
+        assert_eq!(initial_message.encode(true)[20..], *b"a:1|[0:0:0:0:0:0:0:1]:2");
+        assert_eq!(
+            InitialMessage::decode(&initial_message.encode(true)),
+            Ok(Some((initial_message.clone(), 43)))
+        );
         let first = InitialMessage { sid: Sid(-5), addresses: vec![host("a", 1)] };
-        assert_eq!(InitialMessage::decode(&opening.encode(false)), Ok(Some((first, 23))));
+        assert_eq!(InitialMessage::decode(&initial_message.encode(false)), Ok(Some((first, 23))));
         let bare = InitialMessage { sid: Sid(7), addresses: Vec::new() };
         assert_eq!(InitialMessage::decode(&[0, 0, 0, 0, 0, 0, 0, 7, 1]), Ok(Some((bare, 8))));
         let raw = |version: i64, length: i32, text: &str| {

@@ -31,7 +31,7 @@ struct Revalidation {
 }
 
 /// Returns the lease settings that an observer master sends to its observers.
-fn terms(is_leased: bool, is_stalled: bool) -> LeaderFlags {
+fn leader_flags(is_leased: bool, is_stalled: bool) -> LeaderFlags {
     LeaderFlags {
         grants_leases: is_leased,
         asks_for_sessions: true,
@@ -54,7 +54,7 @@ pub(crate) struct ObserverMaster {
     revalidations: VecDeque<Revalidation>,
     /// The last `Reported` message of each observer. It is held back until this server's next
     /// session report, which includes the observer's sessions and must arrive first.
-    ends_of_reports: BTreeMap<Sid, LeaseMessage>,
+    report_markers: BTreeMap<Sid, LeaseMessage>,
 }
 
 impl ObserverMaster {
@@ -69,7 +69,7 @@ impl ObserverMaster {
             ping_ms,
             syncs,
             revalidations,
-            ends_of_reports: BTreeMap::new(),
+            report_markers: BTreeMap::new(),
         }
     }
 
@@ -94,18 +94,18 @@ impl ObserverMaster {
     }
 
     pub fn progress(&mut self, now_ms: u64, link: LinkId) {
-        if let Some(at) = self.observers.find(link) {
-            self.observers[at].heard(now_ms);
+        if let Some(index) = self.observers.find(link) {
+            self.observers[index].record_activity(now_ms);
         }
     }
 
     /// Returns whether an observer serves clients without a lease.
-    pub fn has_unleased(&self) -> bool {
-        self.observers.has_unleased()
+    pub fn has_unleased_learner(&self) -> bool {
+        self.observers.has_unleased_learner()
     }
 
-    pub fn take_ends_of_reports(&mut self) -> BTreeMap<Sid, LeaseMessage> {
-        std::mem::take(&mut self.ends_of_reports)
+    pub fn take_report_markers(&mut self) -> BTreeMap<Sid, LeaseMessage> {
+        std::mem::take(&mut self.report_markers)
     }
 
     /// `is_leased`: the leader grants leases. Observers ask it for them themselves.
@@ -116,8 +116,9 @@ impl ObserverMaster {
         }
         self.ping_ms = now_ms + shared.options.tick_ms / 2;
         for observer in self.observers.iter().filter(|observer| observer.gets_broadcasts()) {
-            let data =
-                observer.supports_leases.then(|| terms(is_leased, shared.is_stalled).encode());
+            let data = observer
+                .supports_leases
+                .then(|| leader_flags(is_leased, shared.is_stalled).encode());
             shared.send(
                 observer.link,
                 Packet { data, ..Packet::new(PacketKind::PING, shared.history.last_committed()) },
@@ -135,23 +136,23 @@ impl ObserverMaster {
         packet: Packet,
         is_leased: bool,
     ) {
-        let Some(at) = self.observers.find(link) else { return };
-        self.observers[at].heard(now_ms);
-        match (self.observers[at].stage, packet.kind) {
+        let Some(index) = self.observers.find(link) else { return };
+        self.observers[index].record_activity(now_ms);
+        match (self.observers[index].stage, packet.kind) {
             (Stage::Connected, PacketKind::OBSERVERINFO) => {
-                if self.observers.register(now_ms, shared, at, &packet) {
+                if self.observers.register(now_ms, shared, index, &packet) {
                     // Not as an established leader: another master may have sent the observer more
                     // than this one has.
-                    self.observers.inform(now_ms, shared, at, self.epoch, false);
+                    self.observers.send_leader_info(now_ms, shared, index, self.epoch, false);
                 }
             }
             (Stage::Informed, PacketKind::ACKEPOCH) => {
-                self.observers[at].last = packet.zxid;
-                self.catch_up(now_ms, shared, at);
+                self.observers[index].last = packet.zxid;
+                self.catch_up(now_ms, shared, index);
             }
             (Stage::CatchingUp, PacketKind::ACK) if packet.zxid == epoch_zxid(self.epoch) => {
-                let terms = terms(is_leased, shared.is_stalled);
-                self.observers.up_to_date(shared, at, terms);
+                let flags = leader_flags(is_leased, shared.is_stalled);
+                self.observers.send_up_to_date(shared, index, flags);
             }
             // The second acknowledgement of NEWLEADER.
             (Stage::Serving, PacketKind::ACK) if packet.zxid.counter() == 0 => {}
@@ -159,17 +160,17 @@ impl ObserverMaster {
                 let sessions = packet::decode_touched(packet.data.as_ref());
                 if !sessions.is_empty() {
                     shared.outputs.push_back(Output::Client(ClientEvent::Touched {
-                        from: self.observers[at].sid,
+                        from: self.observers[index].sid,
                         sessions,
                     }));
                 }
             }
             (Stage::Serving, PacketKind::BEAT) => {
-                match LeaseMessage::of_packet(&packet).filter(|_| is_leased) {
+                match LeaseMessage::from_packet(&packet).filter(|_| is_leased) {
                     Some(
-                        beat @ LeaseMessage { meaning: LeaseMessageKind::Reported { .. }, .. },
+                        heartbeat @ LeaseMessage { body: LeaseMessageKind::Reported { .. }, .. },
                     ) => {
-                        self.ends_of_reports.insert(self.observers[at].sid, beat);
+                        self.report_markers.insert(self.observers[index].sid, heartbeat);
                     }
                     Some(_) => shared.send(self.leader, packet),
                     None => {}
@@ -183,7 +184,7 @@ impl ObserverMaster {
                         }
                         shared.send(self.leader, packet);
                     }
-                    None => self.observers.close(shared, at, "malformed REQUEST"),
+                    None => self.observers.close(shared, index, "malformed REQUEST"),
                 }
             }
             (Stage::Serving, PacketKind::REVALIDATE) => {
@@ -196,24 +197,24 @@ impl ObserverMaster {
                         });
                         shared.send(self.leader, packet);
                     }
-                    None => self.observers.close(shared, at, "malformed REVALIDATE"),
+                    None => self.observers.close(shared, index, "malformed REVALIDATE"),
                 }
             }
             (_, kind) => self.observers.close(
                 shared,
-                at,
+                index,
                 &format!("unexpected packet {kind} {}", packet.zxid),
             ),
         }
     }
 
-    fn catch_up(&mut self, now_ms: u64, shared: &mut Shared, at: usize) {
+    fn catch_up(&mut self, now_ms: u64, shared: &mut Shared, index: usize) {
         // `only-committed-is-served`: the end of a follower's log may never be committed.
         let history = &shared.history;
         let through =
             if mutant!(FedUncommitted) { history.last_logged() } else { history.last_committed() };
         let target = CatchUpTarget { epoch: self.epoch, through, config: shared.config.to_text() };
-        if let Some(observer) = self.observers.catch_up(now_ms, shared, at, target) {
+        if let Some(observer) = self.observers.catch_up(now_ms, shared, index, target) {
             info!("Forwarding commits to observer {} after zxid {through}", observer.sid.0);
         }
     }
@@ -222,7 +223,7 @@ impl ObserverMaster {
 
     /// Forwards the transaction that was committed last; `designated` is the leader that a
     /// reconfiguration names.
-    pub fn committed(&self, shared: &mut Shared, zxid: Zxid, designated: Option<Sid>) {
+    pub fn forward_commit(&self, shared: &mut Shared, zxid: Zxid, designated: Option<Sid>) {
         if self.observers.is_empty() {
             return;
         }
@@ -242,7 +243,7 @@ impl ObserverMaster {
     }
 
     /// Passes a grant on to an observer.
-    pub fn pass_on(&self, shared: &mut Shared, to: Sid, packet: Packet) {
+    pub fn forward_to_observer(&self, shared: &mut Shared, to: Sid, packet: Packet) {
         if let Some(observer) = self
             .observers
             .iter()
@@ -253,31 +254,38 @@ impl ObserverMaster {
     }
 
     /// Records that a client of this server has asked for a sync.
-    pub fn own_sync(&mut self) {
+    pub fn record_local_sync(&mut self) {
         self.syncs.push_back(Origin::Own);
     }
 
     /// Records that this server has asked whether a session is valid.
-    pub fn own_revalidation(&mut self, session: SessionId, timeout_ms: i32) {
+    pub fn record_local_revalidation(&mut self, session: SessionId, timeout_ms: i32) {
         self.revalidations.push_back(Revalidation { session, timeout_ms, origin: Origin::Own });
     }
 
     /// Passes the leader's SYNC on to the origin of the oldest pending one.
-    pub fn synced(&mut self, shared: &mut Shared) {
+    pub fn forward_sync_reply(&mut self, shared: &mut Shared) {
         match self.syncs.pop_front().unwrap_or(Origin::Own) {
             Origin::Own => shared.outputs.push_back(Output::Client(ClientEvent::Synced)),
             Origin::Observer(link) if self.observers.find(link).is_some() => {
-                shared.send_plain(link, PacketKind::SYNC, Zxid::ZERO)
+                shared.send_without_data(link, PacketKind::SYNC, Zxid::ZERO)
             }
             Origin::Observer(_) => {}
         }
     }
 
     /// Passes the leader's answer on a session to the origin of the question.
-    pub fn revalidated(&mut self, shared: &mut Shared, session: SessionId, is_valid: bool) {
-        let at = self.revalidations.iter().position(|asked| asked.session == session);
-        let asked = at.and_then(|at| self.revalidations.remove(at));
-        let Some(Revalidation { timeout_ms, origin: Origin::Observer(link), .. }) = asked else {
+    pub fn forward_revalidation_reply(
+        &mut self,
+        shared: &mut Shared,
+        session: SessionId,
+        is_valid: bool,
+    ) {
+        let index =
+            self.revalidations.iter().position(|revalidation| revalidation.session == session);
+        let revalidation = index.and_then(|index| self.revalidations.remove(index));
+        let Some(Revalidation { timeout_ms, origin: Origin::Observer(link), .. }) = revalidation
+        else {
             return shared
                 .outputs
                 .push_back(Output::Client(ClientEvent::Revalidated { session, is_valid }));

@@ -59,7 +59,7 @@ impl SyncFailures {
 
     /// Returns whether the next catch-up has to wait. It waits only briefly if the leader has no
     /// quorum, or if the learner may have been repaired.
-    pub(crate) fn delays(&self, now_ms: u64, has_quorum: bool) -> bool {
+    pub(crate) fn should_delay(&self, now_ms: u64, has_quorum: bool) -> bool {
         let is_urgent = !has_quorum || self.has_reconnected;
         self.retry_ms().is_some_and(|retry_ms| {
             now_ms < if is_urgent { self.last_ms + MIN_DELAY_MS } else { retry_ms }
@@ -73,7 +73,7 @@ impl SyncFailures {
 pub(crate) struct FailingLearners(BTreeMap<Sid, SyncFailures>);
 
 impl FailingLearners {
-    pub fn note_failure(&mut self, now_ms: u64, learner: &Learner) {
+    pub fn record_failure(&mut self, now_ms: u64, learner: &Learner) {
         let has_room = self.0.len() < MAX_LEARNERS || self.0.contains_key(&learner.sid);
         if has_room && !learner.is_oxkeeper {
             let failures = self.0.entry(learner.sid).or_default();
@@ -84,16 +84,16 @@ impl FailingLearners {
     }
 
     /// Records a new election connection. A learner keeps that open while its catch-ups fail.
-    pub fn note_reconnect(&mut self, sid: Sid) {
+    pub fn record_reconnect(&mut self, sid: Sid) {
         self.0.entry(sid).and_modify(|failures| failures.has_reconnected = true);
     }
 
-    pub fn note_success(&mut self, sid: Sid) {
+    pub fn record_success(&mut self, sid: Sid) {
         self.0.remove(&sid);
     }
 
     /// Returns the failures of a learner, if they are persistent.
-    pub fn persistent(&self, learner: &Learner) -> Option<&SyncFailures> {
+    pub fn persistent_failures(&self, learner: &Learner) -> Option<&SyncFailures> {
         self.0.get(&learner.sid).filter(|it| !learner.is_oxkeeper && it.count >= FAILURE_THRESHOLD)
     }
 
@@ -119,7 +119,8 @@ mod tests {
     fn sync_backoff_is_one_second_for_a_needed_or_restarted_learner() {
         let failures = SyncFailures { count: 9, ..Default::default() };
         let restarted = SyncFailures { has_reconnected: true, ..failures };
-        let end_ms = |it: SyncFailures, has_quorum| (0..).find(|ms| !it.delays(*ms, has_quorum));
+        let end_ms =
+            |it: SyncFailures, has_quorum| (0..).find(|ms| !it.should_delay(*ms, has_quorum));
         assert_eq!(
             [end_ms(failures, true), end_ms(failures, false), end_ms(restarted, true)],
             [Some(10_000), Some(1_000), Some(1_000)]

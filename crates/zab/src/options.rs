@@ -141,14 +141,14 @@ pub struct Durable {
     pub standing: Standing,
     /// The operator has confirmed that the promise of a new server counts although a voter is
     /// missing (`newcomer-waits`).
-    pub is_counted: bool,
+    pub is_allowed_by_operator: bool,
     /// The tree does not match the history, because a log is missing or digests differ. Only a
     /// snapshot repairs it.
     pub has_diverged: bool,
     /// The mark of the last transaction.
     pub last_mark: Mark,
     /// The last transaction that is known to be committed.
-    pub held: Option<Milestone>,
+    pub last_committed: Option<Milestone>,
     /// The first transaction of each epoch of the history.
     pub begins: Begins,
 }

@@ -255,7 +255,7 @@ pub enum HistoryMatch {
     #[default]
     Unknown,
     /// The leader's history holds the learner's.
-    Holds,
+    Contains,
     /// The leader's history lacks something: these are two histories, or the leader has lost
     /// transactions.
     Lacks,
@@ -281,7 +281,7 @@ impl LeaderInfo {
         let added = data?.get(4..)?.strip_prefix(EXTENSION_MAGIC)?;
         let [was_member, is_established, answer, rest @ ..] = added else { return None };
         let answer = match answer {
-            1 => HistoryMatch::Holds,
+            1 => HistoryMatch::Contains,
             2 => HistoryMatch::Lacks,
             _ => HistoryMatch::Unknown,
         };
@@ -310,11 +310,11 @@ impl LeaderInfo {
 pub struct LeaderFlags {
     /// PINGs come often, and followers agree to leave the leader soon after they end. Only leaders
     /// on Oxkeeper 0.1.0, which grant no leases, say that.
-    pub is_frequent: bool,
+    pub has_frequent_pings: bool,
     /// The learner is to hold a lease, and to leave the leader soon after its grants end.
     pub grants_leases: bool,
     /// All voters understand a leadership transfer.
-    pub hands_over: bool,
+    pub supports_transfer: bool,
     /// The answer is to name the sessions that were heard from, as it does to a PING without data.
     pub asks_for_sessions: bool,
     /// The leader cannot commit. Learners only report it.
@@ -328,7 +328,7 @@ impl LeaderFlags {
     const SESSIONS: u8 = 2;
     const SUCCESSOR: u8 = 4;
     const LEASES: u8 = 8;
-    const HANDS_OVER: u8 = 16;
+    const SUPPORTS_TRANSFER: u8 = 16;
     const STALLED: u8 = 32;
 
     /// Reads the data of a PING; `None` from a leader that says nothing.
@@ -336,9 +336,9 @@ impl LeaderFlags {
         let (flags, rest) = data?.split_first()?;
         let successor = rest.get(..8).filter(|_| flags & Self::SUCCESSOR != 0);
         Some(Self {
-            is_frequent: flags & Self::FREQUENT != 0,
+            has_frequent_pings: flags & Self::FREQUENT != 0,
             grants_leases: flags & Self::LEASES != 0,
-            hands_over: flags & Self::HANDS_OVER != 0,
+            supports_transfer: flags & Self::SUPPORTS_TRANSFER != 0,
             asks_for_sessions: flags & Self::SESSIONS != 0,
             is_stalled: flags & Self::STALLED != 0,
             successor: successor
@@ -349,9 +349,9 @@ impl LeaderFlags {
     /// Writes the data of a PING.
     pub fn encode(&self) -> Bytes {
         let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
-        let flags = flag(self.is_frequent, Self::FREQUENT)
+        let flags = flag(self.has_frequent_pings, Self::FREQUENT)
             | flag(self.grants_leases, Self::LEASES)
-            | flag(self.hands_over, Self::HANDS_OVER)
+            | flag(self.supports_transfer, Self::SUPPORTS_TRANSFER)
             | flag(self.asks_for_sessions, Self::SESSIONS)
             | flag(self.is_stalled, Self::STALLED)
             | flag(self.successor.is_some(), Self::SUCCESSOR);
@@ -720,7 +720,7 @@ mod tests {
     #[test]
     fn leader_info_lists_keeper_features_only_if_any_are_enabled() {
         for (keeper_features, added) in [(Features::NONE, ""), (Features::WRITES, "38")] {
-            let answer = HistoryMatch::Holds;
+            let answer = HistoryMatch::Contains;
             let info =
                 LeaderInfo { was_member: true, is_established: false, answer, keeper_features };
             let bytes = hex(&format!("00010000 6f786b6565706572 01 00 01 {added}"));
@@ -736,16 +736,19 @@ mod tests {
         assert_eq!(decode_touched(Some(&encode_touched(&sessions).slice(..23))), sessions[..1]);
         assert_eq!(decode_touched(None), []);
         for (successor, length) in [(None, 1), (Some(Sid(-3)), 9)] {
-            let heartbeat = LeaderFlags {
-                is_frequent: true,
+            let leader_flags = LeaderFlags {
+                has_frequent_pings: true,
                 grants_leases: true,
-                hands_over: successor.is_some(),
+                supports_transfer: successor.is_some(),
                 asks_for_sessions: successor.is_none(),
                 is_stalled: successor.is_none(),
                 successor,
             };
-            let data = heartbeat.encode();
-            assert_eq!((data.len(), LeaderFlags::decode(Some(&data))), (length, Some(heartbeat)));
+            let data = leader_flags.encode();
+            assert_eq!(
+                (data.len(), LeaderFlags::decode(Some(&data))),
+                (length, Some(leader_flags))
+            );
         }
         assert_eq!((LeaderFlags::decode(None), LeaderFlags::decode(Some(&[]))), (None, None));
         assert_eq!(

@@ -13,12 +13,12 @@ mod status;
 mod waiting;
 
 use crate::config::{Config, Member};
-use crate::election::{Candidate, Election, ElectionOptions, ElectionOutput, Restored};
+use crate::election::{Candidate, Election, ElectionOptions, ElectionOutput, RestoreGuard};
 use crate::following::{Following, Upstream};
-use crate::history::{End, History};
+use crate::history::{History, HistoryEnd};
 use crate::leading::Leading;
 use crate::lease::timeout::LeaderPauses;
-use crate::masters::Masters;
+use crate::master_selector::ObserverMasterSelector;
 use crate::notification::{Notification, Suspicion};
 use crate::observer_master::ObserverMaster;
 use crate::output::{DiskStep, Output, PeerStep, RoleChange};
@@ -70,14 +70,14 @@ pub struct Peer {
     /// Since when this server has had no leader, milliseconds, and why.
     leaderless: Option<(u64, ElectionCause)>,
     /// What other members say about a leader that this server does not hear.
-    doubts: Suspicions,
+    suspicions: Suspicions,
     /// This server has transferred leadership and is shutting down, so it joins no election.
     is_retired: bool,
     pauses: LeaderPauses,
-    prospects: Isolation,
+    isolation: Isolation,
     /// The epoch of the last role in which clients were served, and whether that role had a lease.
     served: Option<(i64, bool)>,
-    masters: Masters,
+    masters: ObserverMasterSelector,
 }
 
 impl Peer {
@@ -89,9 +89,9 @@ impl Peer {
         let config = Config::majority([(me, Member::participant("localhost", 0, 0))].into());
         let mut history = History::new(last_zxid, 0, 0);
         if last_zxid == Zxid::ZERO {
-            history.reset(&End { begins: Begins::of_nothing(), ..End::default() });
+            history.reset(&HistoryEnd { begins: Begins::of_nothing(), ..HistoryEnd::default() });
         }
-        history.settle();
+        history.mark_commits_final();
         let shared = Shared::new(options, config, history, Durable::default()).without_epochs();
         Self {
             state: State::Leading(Leading::standalone(&shared)),
@@ -100,18 +100,18 @@ impl Peer {
             announced: None,
             looking_since_ms: None,
             leaderless: None,
-            doubts: Suspicions::default(),
+            suspicions: Suspicions::default(),
             is_retired: false,
             pauses: LeaderPauses::default(),
-            prospects: Isolation::default(),
+            isolation: Isolation::default(),
             served: None,
-            masters: Masters::default(),
+            masters: ObserverMasterSelector::default(),
         }
     }
 
     /// Returns a member of an ensemble, which begins with an election.
     pub fn member(options: PeerOptions, config: Config, durable: Durable, now_ms: u64) -> Self {
-        let times = ElectionOptions {
+        let election_options = ElectionOptions {
             finalize_wait_ms: options.finalize_wait_ms,
             min_notification_ms: options.min_notification_ms,
             max_notification_ms: options.max_notification_ms,
@@ -119,24 +119,25 @@ impl Peer {
         let (me, last_seen) = (options.me, options.last_seen.clone());
         let mut history =
             History::new(durable.last_zxid, options.cache_entries, options.cache_bytes);
-        history.reset(&End {
+        history.reset(&HistoryEnd {
             at: Milestone { zxid: durable.last_zxid, mark: durable.last_mark },
             begins: durable.begins.clone(),
         });
-        history.remember(durable.held);
+        history.set_committed_on_disk(durable.last_committed);
         let mut shared = Shared::new(options, config, history, durable);
         shared.bootstrap = Bootstrap::begin(now_ms, &shared.options);
         if let Some(last_seen) = last_seen {
-            shared.note_proposed(*last_seen);
+            shared.record_proposed_config(*last_seen);
             shared.outputs.clear();
         }
-        let mut election = Election::new(me, shared.is_observer(), times, &shared.config);
+        let mut election =
+            Election::new(me, shared.is_observer(), election_options, &shared.config);
         election.auto_reconfig = shared.options.listed_voters.is_some();
         election.set_config(&shared.config, Some(shared.last_seen()));
         if shared.is_restored() {
             // A `currentEpoch` that the restore has kept belongs to the replaced history.
             shared.current = epoch_of(shared.history.last_logged());
-            election.restored = Some(Restored::new(shared.history.last_logged()));
+            election.restored = Some(RestoreGuard::new(shared.history.last_logged()));
         }
         let mut peer = Self {
             shared,
@@ -145,15 +146,15 @@ impl Peer {
             announced: None,
             looking_since_ms: None,
             leaderless: Some((now_ms, ElectionCause::Start)),
-            doubts: Suspicions::default(),
+            suspicions: Suspicions::default(),
             is_retired: false,
             pauses: LeaderPauses::default(),
-            prospects: Isolation::default(),
+            isolation: Isolation::default(),
             served: None,
-            masters: Masters::default(),
+            masters: ObserverMasterSelector::default(),
         };
-        peer.shared.share_quorums();
-        peer.look(now_ms);
+        peer.shared.update_lease_quorums();
+        peer.start_election(now_ms);
         peer.poll_election(now_ms);
         peer
     }
@@ -173,7 +174,7 @@ impl Peer {
         let is_tick = matches!(input, Input::Tick);
         match input {
             Input::TruncateRefused => self.shared.outputs.push_back(Output::Disk(DiskStep::Resume)),
-            Input::Tick => self.shared.awake.tick(now_ms),
+            Input::Tick => self.shared.pause_tracker.tick(now_ms),
             Input::Stopping(is_stopping) => self.shared.is_stopping = is_stopping,
             Input::HandOver { departure, .. } => self.is_retired |= departure == Departure::Stop,
             _ => {}
@@ -193,15 +194,15 @@ impl Peer {
             if std::mem::take(&mut self.shared.refuses_leader)
                 && let Some(election) = &mut self.election
             {
-                election.refuse();
+                election.reject_leader();
             }
-            self.leave(now_ms, reason);
+            self.end_role(now_ms, reason);
         }
         if is_tick {
-            self.watch_leader(now_ms);
-            self.watch_bootstrap(now_ms);
+            self.check_leader_liveness(now_ms);
+            self.check_bootstrap(now_ms);
         }
-        self.settle_role(now_ms);
+        self.after_role_change(now_ms);
         if is_tick {
             self.update_isolation(now_ms);
         }
@@ -214,10 +215,10 @@ impl Peer {
     #[must_use]
     pub fn propose(&mut self, now_ms: u64, zxid: Zxid, payload: Bytes) -> Option<Bytes> {
         if let State::Leading(leading) = &mut self.state
-            && leading.is_undisturbed()
+            && leading.is_running_standalone()
             && self.shared.outputs.is_empty()
         {
-            leading.propose_alone(&mut self.shared, zxid, payload.clone());
+            leading.propose_standalone(&mut self.shared, zxid, payload.clone());
             return Some(payload);
         }
         self.handle(now_ms, Input::Propose { zxid, payload });
@@ -234,38 +235,38 @@ impl Peer {
         commits: &mut VecDeque<(Zxid, Bytes)>,
     ) {
         if let State::Leading(leading) = &self.state
-            && leading.only_commits()
+            && leading.can_commit_directly()
             && self.shared.outputs.is_empty()
         {
             let history = &mut self.shared.history;
-            history.note_durable(through);
+            history.mark_durable(through);
             let durable =
                 if mutant!(OwnLogNotAwaited) { history.last_logged() } else { history.durable() };
-            return history.take_through(durable, commits);
+            return history.commit_into(durable, commits);
         }
         self.handle(now_ms, Input::LogSynced { through });
     }
 
     /// Does what follows from a change of the role or the configuration.
-    fn settle_role(&mut self, now_ms: u64) {
+    fn after_role_change(&mut self, now_ms: u64) {
         self.update_election_config();
         self.announce_epoch();
-        self.note_leader(now_ms);
+        self.record_leader_found(now_ms);
         self.poll_election(now_ms);
     }
 
     /// Handles what concerns the election, whatever the role.
     fn handle_for_election(&mut self, now_ms: u64, input: Input) {
         if let Input::ElectionLink { peer, is_up: true } = input {
-            self.shared.failing_learners.note_reconnect(peer);
+            self.shared.failing_learners.record_reconnect(peer);
         }
         match (input, &mut self.election) {
             (Input::Notification { from, message }, Some(_)) => {
-                if let Some(doubt) = Suspicion::decode(&message) {
-                    return self.handle_suspicion(now_ms, from, doubt);
+                if let Some(suspicion) = Suspicion::decode(&message) {
+                    return self.handle_suspicion(now_ms, from, suspicion);
                 }
                 match Notification::decode(&message) {
-                    Ok(vote) => self.hear_vote(now_ms, from, vote),
+                    Ok(vote) => self.handle_vote(now_ms, from, vote),
                     Err(error) => {
                         warn!("Invalid election notification from server {from}: {error}")
                     }
@@ -278,28 +279,30 @@ impl Peer {
                 }
             }
             (Input::ElectionLink { peer, is_up }, Some(election)) => {
-                self.pauses.note_offline(peer);
-                election.set_gone(peer, !is_up)
+                self.pauses.mark_offline(peer);
+                election.set_disconnected(peer, !is_up)
             }
             _ => {}
         }
         self.poll_election(now_ms);
     }
 
-    fn hear_vote(&mut self, now_ms: u64, from: Sid, vote: Notification) {
+    fn handle_vote(&mut self, now_ms: u64, from: Sid, vote: Notification) {
         let is_looking = vote.state == Some(PeerState::Looking);
         if is_looking {
-            self.shared.leases.lock().reach(now_ms, from, true);
-            self.note_applicant(now_ms, from);
-            self.learn_pause(now_ms, from, &vote);
+            self.shared.leases.lock().record_reachable(now_ms, from, true);
+            self.record_joining_server(now_ms, from);
+            self.adapt_heartbeat_timeout(now_ms, from, &vote);
         }
-        let was_backer = self.election.as_ref().is_some_and(|election| election.is_backer(from));
+        let was_supporter =
+            self.election.as_ref().is_some_and(|election| election.is_supporter(from));
         if let Some(election) = &mut self.election {
             election.notification(now_ms, from, vote.clone());
         }
-        if is_looking && let Some(reason) = self.reason_to_give_up(now_ms, from, was_backer, &vote)
+        if is_looking
+            && let Some(reason) = self.reason_to_end_role(now_ms, from, was_supporter, &vote)
         {
-            self.leave(now_ms, reason);
+            self.end_role(now_ms, reason);
             // The vote counts in the next election, and may not be repeated soon.
             if let Some(election) = &mut self.election {
                 election.notification(now_ms, from, vote);
@@ -317,7 +320,7 @@ impl Peer {
             return;
         }
         if let Some(election) = &self.election {
-            self.shared.heard = election.heard();
+            self.shared.voter_summary = election.voter_summary();
         }
         let result = match &mut self.state {
             State::Leading(leading) => {
@@ -328,13 +331,13 @@ impl Peer {
             _ => Ok(()),
         };
         if let Err(reason) = result {
-            self.leave(now_ms, reason);
-            self.settle_role(now_ms);
+            self.end_role(now_ms, reason);
+            self.after_role_change(now_ms);
         }
     }
 
     /// Returns what the storage layer should persist periodically: the last committed and durable
-    /// transaction ([`Durable::held`]), and the first transaction of each epoch
+    /// transaction ([`Durable::last_committed`]), and the first transaction of each epoch
     /// ([`Durable::begins`]). `None` while a snapshot is replacing the history.
     pub fn to_remember(&self) -> Option<(Milestone, Begins)> {
         let history = &self.shared.history;
@@ -395,7 +398,7 @@ impl Peer {
         if let State::Following(following) = &mut self.state
             && op == OpCode::SYNC
         {
-            following.own_sync();
+            following.record_local_sync();
         }
         self.send_upstream(Packet {
             kind: PacketKind::REQUEST,
@@ -408,7 +411,7 @@ impl Peer {
     /// Asks the leader whether a session is valid; answered by [`crate::ClientEvent::Revalidated`].
     pub fn revalidate(&mut self, session: SessionId, timeout_ms: i32) {
         if let State::Following(following) = &mut self.state {
-            following.own_revalidation(session, timeout_ms);
+            following.record_local_revalidation(session, timeout_ms);
         }
         let data = packet::encode_revalidate(session, timeout_ms);
         self.send_upstream(Packet::with_data(PacketKind::REVALIDATE, Zxid(-1), data));
@@ -422,7 +425,7 @@ impl Peer {
             packet::encode_touched(touched),
         ));
         if let State::Following(following) = &mut self.state {
-            following.end_report(&mut self.shared);
+            following.finish_session_report(&mut self.shared);
         }
     }
 
@@ -457,16 +460,16 @@ impl Peer {
     fn handle_without_role(&mut self, now_ms: u64, input: Input) {
         match input {
             Input::Done { step } => {
-                self.shared.done(step);
+                self.shared.handle_barrier_done(step);
                 if matches!(self.state, State::Ending { step: awaited } if awaited <= step) {
                     match self.draw_pause_ms() {
-                        0 => self.look(now_ms),
+                        0 => self.start_election(now_ms),
                         pause_ms => self.state = State::Pausing { until_ms: now_ms + pause_ms },
                     }
                 }
             }
-            Input::LogSynced { through } => self.shared.history.note_durable(through),
-            Input::TruncateRefused => self.shared.cut_refused(),
+            Input::LogSynced { through } => self.shared.history.mark_durable(through),
+            Input::TruncateRefused => self.shared.handle_truncate_refused(),
             Input::LogRefused { from } => {
                 self.shared.history.withdraw(from, &mut self.shared.outputs);
             }
@@ -476,11 +479,11 @@ impl Peer {
             // An earlier proposal has ended the role, and the proposer has not been told yet.
             Input::Propose { .. } => {}
             Input::Tick if matches!(self.state, State::Pausing { until_ms } if now_ms >= until_ms) => {
-                self.look(now_ms)
+                self.start_election(now_ms)
             }
             Input::Tick => {
                 if let (State::Looking, Some(election)) = (&self.state, &mut self.election) {
-                    election.founding = self.shared.founding();
+                    election.bootstrap_rule = self.shared.bootstrap_rule();
                     election.tick(now_ms);
                 }
             }
@@ -505,13 +508,13 @@ impl Peer {
     }
 
     /// Begins an election.
-    fn look(&mut self, now_ms: u64) {
+    fn start_election(&mut self, now_ms: u64) {
         let Some(election) = &mut self.election else { return };
         if self.is_retired {
             self.state = State::Pausing { until_ms: u64::MAX };
             return;
         }
-        self.shared.history.note_all_durable();
+        self.shared.history.mark_all_durable();
         self.state = State::Looking;
         self.shared.counts.lookings += 1;
         self.shared.applicants.clear();
@@ -522,14 +525,18 @@ impl Peer {
         election.restored.take_if(|_| !self.shared.is_restored());
         let candidate = Candidate {
             zxid: self.shared.history.last_logged().0,
-            epoch: if election.restored.is_some() { Restored::EPOCH } else { self.shared.current },
+            epoch: if election.restored.is_some() {
+                RestoreGuard::EPOCH
+            } else {
+                self.shared.current
+            },
             has_gap,
         };
-        election.founding = self.shared.founding();
+        election.bootstrap_rule = self.shared.bootstrap_rule();
         let successor = self.shared.successor;
         election.designate(self.shared.designated.take().or(successor));
         match successor == Some(self.shared.me()) {
-            true => election.succeed(now_ms, candidate),
+            true => election.lead_as_successor(now_ms, candidate),
             false => election.start(now_ms, candidate),
         }
     }
@@ -539,8 +546,11 @@ impl Peer {
     fn confirmation(&self, now_ms: u64) -> Option<(u64, bool)> {
         match &self.state {
             State::Leading(leading) if leading.is_established() => {
-                let by_beats_ms = self.shared.leases.lock().confirmed_ms(now_ms, self.me());
-                Some((leading.confirmed_ms().max(by_beats_ms.unwrap_or(0)), leading.is_leased()))
+                let lease_confirmed_ms = self.shared.leases.lock().confirmed_ms(now_ms, self.me());
+                Some((
+                    leading.confirmed_ms().max(lease_confirmed_ms.unwrap_or(0)),
+                    leading.is_leased(),
+                ))
             }
             State::Following(following) if following.is_serving() => {
                 Some((following.last_heard_ms(&self.shared), following.is_leased()))
@@ -550,23 +560,24 @@ impl Peer {
     }
 
     /// Ends the role.
-    fn leave(&mut self, now_ms: u64, reason: Reason) {
+    fn end_role(&mut self, now_ms: u64, reason: Reason) {
         info!("Restarting leader election: {reason}");
         if let Some(obstacle) = self.obstacle_of_role(now_ms) {
             self.shared.report_obstacle(obstacle);
         }
-        self.note_unreachable_leader(now_ms, reason);
+        self.record_unreachable_leader(now_ms, reason);
         self.shared.is_stalled = false;
         self.leaderless.get_or_insert((now_ms, ElectionCause::of(reason)));
-        self.doubts = Suspicions::default();
+        self.suspicions = Suspicions::default();
         let links: Vec<LinkId> = match &mut self.state {
             State::Leading(leading) => {
-                leading.end_probes(&mut self.shared);
+                leading.cancel_probes(&mut self.shared);
                 leading.links().collect()
             }
             State::Following(following) => {
-                following.end_probes(&mut self.shared);
-                let observers = following.feeding().into_iter().flat_map(ObserverMaster::links);
+                following.cancel_probes(&mut self.shared);
+                let observers =
+                    following.observer_master().into_iter().flat_map(ObserverMaster::links);
                 following.link().into_iter().chain(observers).collect()
             }
             State::Ending { .. } | State::Pausing { .. } | State::Looking => Vec::new(),
@@ -579,7 +590,7 @@ impl Peer {
                 .shared
                 .outputs
                 .push_back(Output::Peer(PeerStep::Listen { on: false, port: LearnerPort::Quorum })),
-            State::Following(following) if following.feeding().is_some() => {
+            State::Following(following) if following.observer_master().is_some() => {
                 self.shared.outputs.push_back(Output::Peer(PeerStep::Listen {
                     on: false,
                     port: LearnerPort::Observers,
@@ -590,7 +601,7 @@ impl Peer {
         if let Some((confirmed_ms, was_leased)) = self.confirmation(now_ms) {
             self.shared.confirmed_ms = self.shared.confirmed_ms.max(confirmed_ms);
             self.served = Some((self.shared.current, was_leased));
-            self.note_role_end(now_ms);
+            self.record_role_end(now_ms);
         }
         self.shared.leases.lock().resign();
         if let Some(election) = &mut self.election {
@@ -598,10 +609,10 @@ impl Peer {
             if let State::Following(following) = &self.state
                 && reason == LEADERSHIP_TRANSFERRED
             {
-                election.set_departed(following.leader(), following.epoch());
+                election.set_former_leader(following.leader(), following.epoch());
             }
         }
-        self.shared.history.unsettle();
+        self.shared.history.mark_commits_provisional();
         self.shared.abandon_snapshot();
         self.shared.outputs.push_back(Output::Role(RoleChange::Look { reason }));
         self.state = State::Ending { step: self.shared.barrier() };
@@ -609,7 +620,7 @@ impl Peer {
     }
 
     /// Begins the role that an election has given.
-    fn elected(&mut self, now_ms: u64, leader: Sid) {
+    fn begin_role(&mut self, now_ms: u64, leader: Sid) {
         // A new configuration may have restarted the election since.
         let is_decided = self
             .election
@@ -626,7 +637,7 @@ impl Peer {
         );
         self.count_election(now_ms);
         let Some(election) = &self.election else { return };
-        self.shared.heard = election.heard();
+        self.shared.voter_summary = election.voter_summary();
         let connect_timeout_ms = election.unreachable.connect_timeout_ms();
         let is_successor = self.shared.successor.take() == Some(self.shared.me());
         self.state = if leader == self.shared.me() {
@@ -659,7 +670,7 @@ impl Peer {
         {
             election.set_config(&self.shared.config, Some(self.shared.last_seen()));
             election.set_observer(self.shared.is_observer());
-            self.shared.share_quorums();
+            self.shared.update_lease_quorums();
         }
     }
 
@@ -668,14 +679,14 @@ impl Peer {
         let Some(election) = &mut self.election else { return };
         let epoch = match &self.state {
             State::Leading(leading) if leading.is_established() => Some(leading.epoch()),
-            State::Following(following) if following.is_serving() => following.settled_epoch(),
+            State::Following(following) if following.is_serving() => following.synced_epoch(),
             _ => None,
         };
         if self.announced != epoch
             && let Some(epoch) = epoch
         {
-            election.established(epoch);
-            self.masters.found();
+            election.set_established_epoch(epoch);
+            self.masters.record_success();
         }
         self.announced = epoch;
     }
@@ -696,17 +707,20 @@ impl Peer {
                 ElectionOutput::Send { to, message } => {
                     self.shared.outputs.push_back(Output::Peer(PeerStep::Notify { to, message }))
                 }
-                ElectionOutput::Elected { leader, .. } => self.elected(now_ms, leader),
+                ElectionOutput::Elected { leader, .. } => self.begin_role(now_ms, leader),
                 ElectionOutput::VoterLooks { from } => {
                     let epoch_timeout_ms = self.shared.options.epoch_timeout_ms;
                     if let State::Leading(leading) = &self.state
                         && epoch_timeout_ms.is_some_and(|epoch_timeout_ms| {
-                            leading.has_waited_longer(now_ms, epoch_timeout_ms)
+                            leading.is_quorum_overdue(now_ms, epoch_timeout_ms)
                         })
                     {
                         info!("Server {from} voted for this server but is LOOKING again");
                         self.shared.counts.disloyal_voters += 1;
-                        self.leave(now_ms, "a server that voted for this leader is LOOKING again");
+                        self.end_role(
+                            now_ms,
+                            "a server that voted for this leader is LOOKING again",
+                        );
                     }
                 }
                 ElectionOutput::NewerConfig { config, .. } => {
@@ -717,7 +731,7 @@ impl Peer {
                         let has_changed = self.shared.activate(config);
                         self.update_election_config();
                         if has_changed && matches!(self.state, State::Looking) {
-                            self.look(now_ms);
+                            self.start_election(now_ms);
                         }
                     }
                 }

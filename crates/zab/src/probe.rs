@@ -26,7 +26,7 @@ pub(crate) enum Probe {
 }
 
 impl Probe {
-    pub fn of_packet(packet: &Packet) -> Option<Self> {
+    pub fn from_packet(packet: &Packet) -> Option<Self> {
         match packet.data.as_deref()? {
             [1, sid @ ..] => Some(Self::Port(Sid(i64::from_be_bytes(*sid.first_chunk()?)))),
             [2, ..] => Some(Self::Unchecked),

@@ -70,7 +70,7 @@ fn total<'a>(weights: impl Iterator<Item = &'a i64>) -> i128 {
 
 impl Quorum {
     /// The quorum of an ensemble of one.
-    pub fn alone(sid: Sid) -> Self {
+    pub fn single(sid: Sid) -> Self {
         Quorum::Majority(BTreeSet::from([sid]))
     }
 
@@ -98,7 +98,7 @@ impl Quorum {
     }
 
     /// Whether an oracle may let one of the voters continue alone.
-    pub fn is_of_two(&self) -> bool {
+    pub fn has_two_voters(&self) -> bool {
         matches!(self, Quorum::Majority(voters) if voters.len() == 2)
     }
 

@@ -48,7 +48,11 @@ pub(crate) struct Rules {
 }
 
 /// Applies a change to a configuration, and keeps its version.
-pub(crate) fn changed(from: &Config, change: &Change<'_>, rules: Rules) -> Result<Config, Refusal> {
+pub(crate) fn apply_change(
+    from: &Config,
+    change: &Change<'_>,
+    rules: Rules,
+) -> Result<Config, Refusal> {
     if change.from_version != -1 && change.from_version != from.version.cast_signed() {
         return Err(Refusal::OtherVersion);
     }
@@ -56,17 +60,19 @@ pub(crate) fn changed(from: &Config, change: &Change<'_>, rules: Rules) -> Resul
         Some(members) => replaced(members, rules)?,
         None => adjusted(from, change, rules)?,
     };
-    let least = if rules.standalone_enabled { 2 } else { 1 };
-    match config.voters().count() < least {
-        true => refuse(&format!("the new configuration must have at least {least} participants")),
+    let min_voters = if rules.standalone_enabled { 2 } else { 1 };
+    match config.voters().count() < min_voters {
+        true => {
+            refuse(&format!("the new configuration must have at least {min_voters} participants"))
+        }
         false => Ok(config),
     }
 }
 
 fn replaced(members: &str, rules: Rules) -> Result<Config, Refusal> {
-    let config = Config::parse(&members.replace(',', "\n")).or_else(wrong)?;
+    let config = Config::parse(&members.replace(',', "\n")).or_else(to_refusal)?;
     for (sid, member) in &config.members {
-        permit(*sid, member, rules)?;
+        check_supported(*sid, member, rules)?;
     }
     // Java runs the check for files at a start here, and does not catch its exceptions.
     let (voters, observers) = (config.voters().count(), config.observers().count());
@@ -83,10 +89,10 @@ fn adjusted(from: &Config, change: &Change<'_>, rules: Rules) -> Result<Config, 
         return refuse("incremental reconfig is not supported with groups");
     }
     let mut config = from.clone();
-    for sid in change.leaving.into_iter().flat_map(words) {
+    for sid in change.leaving.into_iter().flat_map(split_list) {
         config.members.remove(&Sid(sid.parse().map_err(|_| Refusal::Unreadable)?));
     }
-    for joiner in change.joining.into_iter().flat_map(words) {
+    for joiner in change.joining.into_iter().flat_map(split_list) {
         let (sid, member) = joining(joiner, rules)?;
         if let Some((other, _)) =
             config.members.iter().find(|(other, there)| **other != sid && collides(&member, there))
@@ -106,8 +112,8 @@ fn joining(joiner: &str, rules: Rules) -> Result<(Sid, Member), Refusal> {
     };
     let number = name.rsplit_once('.').map_or(name, |(_, number)| number);
     let sid = Sid(number.parse().map_err(|_| Refusal::Unreadable)?);
-    let member = Member::parse(sid, value).or_else(wrong)?;
-    permit(sid, &member, rules)?;
+    let member = Member::parse(sid, value).or_else(to_refusal)?;
+    check_supported(sid, &member, rules)?;
     if member.client.is_none() {
         return refuse(&format!("server {sid}: a joining server must specify its client port"));
     }
@@ -115,7 +121,7 @@ fn joining(joiner: &str, rules: Rules) -> Result<(Sid, Member), Refusal> {
 }
 
 /// Refuses what a line may ask for and this ensemble does not support.
-fn permit(sid: Sid, member: &Member, rules: Rules) -> Result<(), Refusal> {
+fn check_supported(sid: Sid, member: &Member, rules: Rules) -> Result<(), Refusal> {
     if !rules.multi_address_enabled && member.addresses.len() > 1 {
         return refuse(&format!("server {sid}: several addresses need multiAddress.enabled=true"));
     }
@@ -125,19 +131,19 @@ fn permit(sid: Sid, member: &Member, rules: Rules) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn wrong<T>(error: ConfigError) -> Result<T, Refusal> {
-    if error.is_unchecked { Err(Refusal::Unreadable) } else { refuse(&error.message) }
+fn to_refusal<T>(error: ConfigError) -> Result<T, Refusal> {
+    if error.is_unchecked_exception { Err(Refusal::Unreadable) } else { refuse(&error.message) }
 }
 
 /// Returns whether both would listen on one address. Loopback and wildcard addresses are ignored,
 /// since every machine has them.
 fn collides(one: &Member, other: &Member) -> bool {
     let taken: Vec<HostPort> =
-        places(other).into_iter().filter(|place| !is_everywhere(&place.host)).collect();
-    places(one).iter().any(|place| taken.contains(place))
+        addresses(other).into_iter().filter(|endpoint| !is_everywhere(&endpoint.host)).collect();
+    addresses(one).iter().any(|endpoint| taken.contains(endpoint))
 }
 
-fn places(member: &Member) -> Vec<HostPort> {
+fn addresses(member: &Member) -> Vec<HostPort> {
     let peers = member.addresses.iter().flat_map(|address| [address.quorum(), address.election()]);
     peers.chain(member.client.clone()).collect()
 }
@@ -150,12 +156,12 @@ fn is_everywhere(host: &str) -> bool {
 }
 
 /// Splits like Java: trims blanks around an item and drops empty ones.
-fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(',').map(str::trim).filter(|word| !word.is_empty())
+fn split_list(text: &str) -> impl Iterator<Item = &str> {
+    text.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
-fn refuse<T>(why: &str) -> Result<T, Refusal> {
-    warn!("Reconfiguration rejected: {why}");
+fn refuse<T>(reason: &str) -> Result<T, Refusal> {
+    warn!("Reconfiguration rejected: {reason}");
     Err(Refusal::BadArguments)
 }
 
@@ -208,7 +214,7 @@ mod tests {
             (change("server.1=10.0.0.1:1:2:observer;3", ""), Ok(vec![2])),
             (change("server.3=127.0.0.1:1:2;3,server.4=127.0.0.1:1:2;3", ""), Ok(vec![1, 2, 3, 4])),
         ] {
-            let voters = changed(&from, &change, rules)
+            let voters = apply_change(&from, &change, rules)
                 .map(|config| config.voters().map(|sid| sid.0).collect());
             assert_eq!(voters, expected, "{change:?}");
         }
@@ -240,13 +246,13 @@ mod tests {
                 leaving: Some("x"),
                 from_version: -1,
             };
-            let voters = changed(&Config::parse(FROM).unwrap(), &change, rules)
+            let voters = apply_change(&Config::parse(FROM).unwrap(), &change, rules)
                 .map(|config| config.voters().count());
             assert_eq!(voters, expected, "{members} {standalone_enabled}");
         }
         let groups =
             Config::parse("server.1=h:1:2\nserver.2=i:1:2\ngroup.1=1:2\nversion=1").unwrap();
         let rules = Rules { standalone_enabled: true, multi_address_enabled: false };
-        assert_eq!(changed(&groups, &change("", "9"), rules), Err(Refusal::BadArguments));
+        assert_eq!(apply_change(&groups, &change("", "9"), rules), Err(Refusal::BadArguments));
     }
 }

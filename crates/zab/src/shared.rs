@@ -1,11 +1,11 @@
 //! The state that all roles of a server share: configuration, history, epochs, and outputs.
 
 use crate::config::{Config, MemberRole};
-use crate::history::{End, History};
+use crate::history::{History, HistoryEnd};
+use crate::history_check::{compare_histories, identifying_epoch_start};
 use crate::lease::state::Leases;
 use crate::lease::timeout::PauseTracker;
-use crate::lineage::{compare_histories, identifying_begin};
-use crate::membership::Founding;
+use crate::membership::BootstrapRule;
 use crate::old_learners::FailingLearners;
 use crate::output::{ConfigStep, DiskStep, Output, PeerStep};
 use crate::packet::{
@@ -29,8 +29,8 @@ pub(crate) type Reason = &'static str;
 pub(crate) const LINK_BROKEN: Reason = "lost the connection to the leader";
 pub(crate) const LEADER_SILENT: Reason = "a quorum gets no heartbeats from the leader";
 pub(crate) const LEADER_TIMED_OUT: Reason = "no packet from the leader within syncLimit";
-pub(crate) const NO_ANSWER: Reason = "the followers have left this leader";
-pub(crate) const NOT_FOLLOWED: Reason = "not enough followers are synchronised";
+pub(crate) const FOLLOWERS_LEFT: Reason = "the followers have left this leader";
+pub(crate) const TOO_FEW_FOLLOWERS: Reason = "not enough followers are synchronised";
 pub(crate) const LEADERSHIP_TRANSFERRED: Reason = "leadership transfer";
 
 /// The shared state.
@@ -40,7 +40,7 @@ pub(crate) struct Shared {
     pub config: Config,
     pub quorum: Quorum,
     /// A later configuration that is proposed, and its rule.
-    seen: Option<(Config, Quorum)>,
+    proposed: Option<(Config, Quorum)>,
     /// The answer of the oracle; `None` without one.
     pub oracle: Option<bool>,
     /// The configuration has changed, and the election does not know it yet.
@@ -53,7 +53,7 @@ pub(crate) struct Shared {
     pub successor: Option<Sid>,
     /// See [`crate::Input::Stopping`].
     pub is_stopping: bool,
-    pub awake: PauseTracker,
+    pub pause_tracker: PauseTracker,
     pub leases: Arc<Leases>,
     pub history: History,
     /// The promised epoch and that of the history, both durable.
@@ -63,10 +63,10 @@ pub(crate) struct Shared {
     accepting: Option<(u64, i64)>,
     committing: Option<(u64, i64)>,
     /// The end of the history that a snapshot is about to replace.
-    replaced: Option<End>,
+    replaced: Option<HistoryEnd>,
     /// While a truncation is being written to disk: the last barrier before it, and the history as
     /// it was.
-    before_cut: Option<(u64, History)>,
+    before_truncation: Option<(u64, History)>,
     /// The epoch in `currentEpoch.tmp`, durable or on its way; `None` for a standalone server,
     /// which has no epoch files.
     announced: Option<i64>,
@@ -78,7 +78,7 @@ pub(crate) struct Shared {
     pub is_allowed_by_operator: bool,
     pub bootstrap: Option<Bootstrap>,
     /// What the election has heard of other voters, for a new server.
-    pub heard: VoterSummary,
+    pub voter_summary: VoterSummary,
     /// The role ends because the leader lacks what is committed here: the election must not choose
     /// it again.
     pub refuses_leader: bool,
@@ -89,7 +89,7 @@ pub(crate) struct Shared {
     /// See [`crate::Peer::prefer_diff`].
     pub wants_diff: bool,
     /// The epoch whose leader was left in order to get a snapshot.
-    pub left_for_snapshot: Option<i64>,
+    pub snapshot_request_epoch: Option<i64>,
     /// A member has promised this epoch, which the quorum did not know. A new leader takes a later
     /// one.
     pub epoch_floor: i64,
@@ -99,7 +99,7 @@ pub(crate) struct Shared {
     /// What has prevented this server from joining since it last served.
     pub obstacle: Option<Obstacle>,
     /// The leader that has closed the last links without an answer, and their number.
-    pub unanswered: Option<(Sid, u32)>,
+    pub rejected_connections: Option<(Sid, u32)>,
     /// See [`crate::Peer::keeper_features`].
     pub keeper_features: Features,
     /// See [`crate::Peer::is_stalled`].
@@ -123,13 +123,13 @@ impl Shared {
     pub fn new(options: PeerOptions, config: Config, history: History, durable: Durable) -> Self {
         Self {
             quorum: config.quorum(),
-            seen: None,
+            proposed: None,
             oracle: None,
             config_has_changed: false,
             designated: None,
             successor: None,
             is_stopping: false,
-            awake: PauseTracker::default(),
+            pause_tracker: PauseTracker::default(),
             leases: Leases::new(options.me),
             options,
             config,
@@ -139,21 +139,21 @@ impl Shared {
             accepting: None,
             committing: None,
             replaced: None,
-            before_cut: None,
+            before_truncation: None,
             announced: Some(0),
             standing: durable.standing,
-            is_allowed_by_operator: durable.is_counted,
+            is_allowed_by_operator: durable.is_allowed_by_operator,
             bootstrap: None,
-            heard: VoterSummary::default(),
+            voter_summary: VoterSummary::default(),
             refuses_leader: false,
             pause_ms: 0,
             has_diverged: durable.has_diverged,
             wants_diff: false,
-            left_for_snapshot: None,
+            snapshot_request_epoch: None,
             epoch_floor: 0,
             confirmed_ms: 0,
             obstacle: None,
-            unanswered: None,
+            rejected_connections: None,
             keeper_features: Features::NONE,
             is_stalled: false,
             applicants: BTreeMap::new(),
@@ -187,25 +187,27 @@ impl Shared {
         self.options.silence_ms > 0 && self.me() != crate::ANONYMOUS
     }
 
-    /// Returns the silence after which another server is doubted. A round trip is added, since TCP
-    /// needs that much longer to repeat a lost heartbeat.
-    pub fn silence_timeout_ms(&self) -> u64 {
+    /// Returns the silence after which another server is suspected. A round trip is added, since
+    /// TCP needs that much longer to repeat a lost heartbeat.
+    pub fn heartbeat_timeout_ms(&self) -> u64 {
         let configured_ms = self.options.silence_ms;
         let round_trip_ms = self.leases.lock().round_trip_ms().min(configured_ms);
         (configured_ms + round_trip_ms).min(self.ticks_ms(self.options.sync_limit))
     }
 
     /// Passes the current quorum rules to the lease state.
-    pub fn share_quorums(&self) {
-        let seen = self.seen.iter().map(|(_, quorum)| quorum);
-        self.leases.lock().set_quorums([&self.quorum].into_iter().chain(seen).cloned().collect());
+    pub fn update_lease_quorums(&self) {
+        let proposed = self.proposed.iter().map(|(_, quorum)| quorum);
+        self.leases
+            .lock()
+            .set_quorums([&self.quorum].into_iter().chain(proposed).cloned().collect());
     }
 
     pub fn send(&mut self, link: LinkId, packet: Packet) {
         self.outputs.push_back(Output::Peer(PeerStep::Send { link, packet }));
     }
 
-    pub fn send_plain(&mut self, link: LinkId, kind: PacketKind, zxid: Zxid) {
+    pub fn send_without_data(&mut self, link: LinkId, kind: PacketKind, zxid: Zxid) {
         self.send(link, Packet::new(kind, zxid));
     }
 
@@ -223,8 +225,8 @@ impl Shared {
 
     pub fn truncate(&mut self, to: Milestone) {
         // The disk refuses the truncation if its log does not reach back so far. The files then
-        // stay as they are, and memory has to return to them (`Shared::cut_refused`).
-        self.before_cut.get_or_insert_with(|| (self.last_step, self.history.clone()));
+        // stay as they are, and memory has to return to them (`Shared::handle_truncate_refused`).
+        self.before_truncation.get_or_insert_with(|| (self.last_step, self.history.clone()));
         self.history.truncate(to, &mut self.outputs);
     }
 
@@ -279,7 +281,7 @@ impl Shared {
     }
 
     /// Writes `acceptedEpoch`. Returns the barrier after which it is durable.
-    pub fn accept(&mut self, epoch: i64) -> u64 {
+    pub fn accept_epoch(&mut self, epoch: i64) -> u64 {
         debug_assert!(epoch >= self.accepted, "epochs-in-order: {epoch} after {}", self.accepted);
         self.outputs.push_back(Output::Disk(DiskStep::SaveAccepted(epoch)));
         let step = self.barrier();
@@ -311,8 +313,8 @@ impl Shared {
     }
 
     /// Records that everything before a barrier is durable.
-    pub fn done(&mut self, step: u64) {
-        self.before_cut.take_if(|(before, _)| step > *before);
+    pub fn handle_barrier_done(&mut self, step: u64) {
+        self.before_truncation.take_if(|(before, _)| step > *before);
         if let Some((_, epoch)) = self.accepting.take_if(|(at, _)| *at <= step) {
             self.accepted = epoch;
         }
@@ -330,21 +332,21 @@ impl Shared {
 
     /// The last proposed configuration, or the committed one if none is later.
     pub fn last_seen(&self) -> &Config {
-        self.seen.as_ref().map_or(&self.config, |(config, _)| config)
+        self.proposed.as_ref().map_or(&self.config, |(config, _)| config)
     }
 
     /// Returns whether the servers `in_favour` are a quorum, by the committed configuration and by
     /// a proposed one.
     pub fn is_quorum(&self, in_favour: impl Fn(Sid) -> bool) -> bool {
         self.quorum.is_reached(&in_favour)
-            && self.seen.as_ref().is_none_or(|(_, quorum)| quorum.is_reached(&in_favour))
+            && self.proposed.as_ref().is_none_or(|(_, quorum)| quorum.is_reached(&in_favour))
             && self
-                .founding()
+                .bootstrap_rule()
                 .is_none_or(|rule| rule.allows(self.history.last_logged(), &in_favour))
     }
 
     /// Returns the additional rule for the quorums of a new server (`founder-takes-part`).
-    pub fn founding(&self) -> Option<Founding> {
+    pub fn bootstrap_rule(&self) -> Option<BootstrapRule> {
         // A server counts as a member from its first epoch on, even if that epoch's leader was
         // never established. The version or a transaction proves that one was.
         let is_founded = || {
@@ -360,7 +362,7 @@ impl Shared {
         // little. Elsewhere a first start may leave a minority stopped, as ZooKeeper allows.
         let is_stopped =
             |sid: &Sid| !self.options.has_size_signal && self.leases.lock().has_refused(*sid);
-        Some(Founding {
+        Some(BootstrapRule {
             listed: listed.clone(),
             stopped: listed.iter().copied().filter(is_stopped).collect(),
             is_waiting: self.bootstrap.is_some(),
@@ -368,25 +370,25 @@ impl Shared {
     }
 
     /// Records a proposed configuration. From now on its quorums are needed, too.
-    pub fn note_proposed(&mut self, config: Config) {
+    pub fn record_proposed_config(&mut self, config: Config) {
         if !self.options.reconfig_enabled || config.version <= self.last_seen().version {
             return;
         }
         self.outputs.push_back(Output::Config(ConfigStep::Propose(Box::new(config.clone()))));
         let quorum = config.quorum();
-        self.seen = Some((config, quorum));
+        self.proposed = Some((config, quorum));
         self.config_has_changed = true;
     }
 
     /// Adopts the last proposed configuration of a leader. A later one that only this server has
     /// seen was never committed, and is no longer in the history.
-    pub fn adopt_proposed(&mut self, config: Config) {
+    pub fn adopt_proposed_config(&mut self, config: Config) {
         if !self.options.reconfig_enabled || config.version == self.last_seen().version {
             return;
         }
-        self.seen = None;
+        self.proposed = None;
         match config.version > self.config.version {
-            true => self.note_proposed(config),
+            true => self.record_proposed_config(config),
             false => {
                 self.config_has_changed = true;
                 self.outputs
@@ -412,7 +414,7 @@ impl Shared {
             // leader takes it.
             self.options.is_observer = false;
         }
-        self.seen.take_if(|(seen, _)| seen.version <= self.config.version);
+        self.proposed.take_if(|(proposed, _)| proposed.version <= self.config.version);
         self.config_has_changed = true;
         self.outputs.push_back(Output::Config(ConfigStep::Activate(Box::new(self.config.clone()))));
         has_changed
@@ -427,7 +429,7 @@ impl Shared {
 
     /// Returns the configuration that a transaction proposes, if it is a reconfiguration. The type
     /// in the header tells that without decoding the others.
-    pub fn reconfiguration(&self, payload: &[u8]) -> Option<Config> {
+    pub fn decode_reconfig(&self, payload: &[u8]) -> Option<Config> {
         const TYPE: std::ops::Range<usize> = txn::HEADER_LENGTH - 4..txn::HEADER_LENGTH;
         if !self.options.reconfig_enabled
             || payload.get(TYPE) != Some(&OpCode::RECONFIG.0.to_be_bytes())
@@ -447,12 +449,12 @@ impl Shared {
 
     /// Restores the history after a refused truncation. The disk has skipped all steps since. The
     /// uncommitted tail returns, too: it may still be committed, and the tree does not have it.
-    pub fn cut_refused(&mut self) {
+    pub fn handle_truncate_refused(&mut self) {
         self.replaced = None;
-        if let Some((_, history)) = self.before_cut.take() {
+        if let Some((_, history)) = self.before_truncation.take() {
             self.history = history;
             // The log was closed, and so fsynced, before the attempt.
-            self.history.note_all_durable();
+            self.history.mark_all_durable();
         }
         self.committing = None;
         self.announced = self.announced.map(|_| 0);
@@ -469,7 +471,7 @@ impl Shared {
 
     /// Returns whether the promise of this server counts, or its own vote if it leads.
     /// `was_other_member`: the leader, or a follower of this leader, has been part of an ensemble.
-    pub fn promise_counts(&self, was_other_member: bool) -> bool {
+    pub fn counts_towards_quorum(&self, was_other_member: bool) -> bool {
         match self.standing {
             Standing::Whole => true,
             Standing::Gap if mutant!(GapVotes) => true,
@@ -482,9 +484,10 @@ impl Shared {
             // offered a later history, and no voter can be missing that has one: the ensemble is
             // new, too, or all voters were heard, or the operator has said so.
             Standing::New => {
-                let is_nobody_missing =
-                    !was_other_member || self.heard.are_all || self.is_allowed_by_operator;
-                is_nobody_missing && !self.heard.is_outbid
+                let is_nobody_missing = !was_other_member
+                    || self.voter_summary.are_all_present
+                    || self.is_allowed_by_operator;
+                is_nobody_missing && !self.voter_summary.has_newer_voter
             }
         }
     }
@@ -501,9 +504,9 @@ impl Shared {
     }
 
     /// Returns what this server tells a leader about its history.
-    pub fn past(&self) -> HistorySummary {
+    pub fn history_summary(&self) -> HistorySummary {
         let (last, last_committed) = (self.history.end().at, self.history.last_committed_on_disk());
-        let begin = identifying_begin(self.history.begins(), last.zxid, last_committed);
+        let begin = identifying_epoch_start(self.history.begins(), last.zxid, last_committed);
         HistorySummary {
             was_member: self.was_member(),
             current: self.current,
@@ -543,9 +546,9 @@ impl Shared {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct VoterSummary {
     /// A voter has offered a later history than the leader's since this server started.
-    pub is_outbid: bool,
+    pub has_newer_voter: bool,
     /// Every voter has been heard in this election, none with a gap in its history.
-    pub are_all: bool,
+    pub are_all_present: bool,
     /// The epoch that the leader offered.
     pub leader_epoch: i64,
 }

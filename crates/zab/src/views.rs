@@ -3,8 +3,8 @@
 use crate::input::LinkId;
 use crate::quorum::Sid;
 use crate::shared::{
-    LEADER_SILENT, LEADER_TIMED_OUT, LEADERSHIP_TRANSFERRED, LINK_BROKEN, NO_ANSWER, NOT_FOLLOWED,
-    Reason,
+    FOLLOWERS_LEFT, LEADER_SILENT, LEADER_TIMED_OUT, LEADERSHIP_TRANSFERRED, LINK_BROKEN, Reason,
+    TOO_FEW_FOLLOWERS,
 };
 use oxkeeper_proto::Zxid;
 
@@ -46,7 +46,7 @@ impl ElectionCause {
     pub(crate) fn of(reason: Reason) -> Self {
         match reason {
             LINK_BROKEN => Self::LinkLost,
-            LEADER_SILENT | LEADER_TIMED_OUT | NO_ANSWER | NOT_FOLLOWED => Self::Silence,
+            LEADER_SILENT | LEADER_TIMED_OUT | FOLLOWERS_LEFT | TOO_FEW_FOLLOWERS => Self::Silence,
             LEADERSHIP_TRANSFERRED => Self::HandOver,
             _ => Self::Other,
         }

@@ -38,7 +38,7 @@ pub enum Obstacle {
         /// The leader.
         leader: Sid,
         /// The last transaction that is committed here.
-        held: Zxid,
+        last_committed: Zxid,
         /// The current epoch here.
         epoch: i64,
     },
@@ -101,8 +101,8 @@ impl Obstacle {
                 "the vote of server {sid} does not count, since its files are new, copied or \
                  incomplete, and there is no quorum without it"
             ),
-            Self::LeaderLacks { leader, held, epoch } => format!(
-                "this server cannot join: it has committed {held} (epoch {epoch}), which the \
+            Self::LeaderLacks { leader, last_committed, epoch } => format!(
+                "this server cannot join: it has committed {last_committed} (epoch {epoch}), which the \
                  ensemble led by {leader} lacks. Its data is unchanged"
             ),
             Self::PromisedLater { leader, offered, promised } => format!(

@@ -26,23 +26,26 @@ impl SnapshotFile {
     /// # Errors
     /// It is unreadable, truncated or corrupt.
     pub fn load(path: &Path) -> Result<Self, Failure> {
-        let failed = |reason| Failure::unexpected(format!("{}: {reason}", path.display()));
+        let to_failure = |reason| Failure::unexpected(format!("{}: {reason}", path.display()));
         let mut loaded = snapshot::load(path)?;
-        let end = loaded.end.clone().map_err(failed)?;
+        let end = loaded.end.clone().map_err(to_failure)?;
         let mut notes = Vec::new();
         // A download may have any name, such as snapshot.20261229. Servers name a snapshot above
         // its last zxid only at the start of an epoch, or when they restore it in place.
         let is_of_server = path.parent().is_some_and(|it| it.ends_with(VERSION_DIRECTORY));
-        if let (Some(named), Some(last), false) = (loaded.name_zxid, end.last_zxid, is_of_server)
-            && named.counter() != 0
-            && (named > last || named.epoch() < last.epoch())
+        if let (Some(name_zxid), Some(last), false) =
+            (loaded.name_zxid, end.last_zxid, is_of_server)
+            && name_zxid.counter() != 0
+            && (name_zxid > last || name_zxid.epoch() < last.epoch())
         {
-            notes.push(format!("Ignoring zxid {named} in the file name; the snapshot has {last}"));
+            notes.push(format!(
+                "Ignoring zxid {name_zxid} in the file name; the snapshot has {last}"
+            ));
             loaded.name_zxid = None;
         }
         // A file that is truncated between two sections has valid checksums, but no last zxid.
         let declared = loaded.name_zxid.or(end.last_zxid).ok_or_else(|| {
-            failed(
+            to_failure(
                 "the snapshot has no last zxid. It is truncated, or it was written before \
                  ZooKeeper 3.9 and needs its original name, snapshot.<zxid>"
                     .to_owned(),

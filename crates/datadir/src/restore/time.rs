@@ -1,9 +1,9 @@
 //! Finds the zxid for `restore --to-time`. If the files lack the state of that time, the restore is
 //! refused with the nearest states that they have.
 
-use super::{Attempt, Earlier, Log, replay, restore_from, with_notes};
+use super::{Attempt, EarlierHistory, Log, replay, restore_from, with_notes};
 use crate::snapshot::latest_change;
-use crate::{Calendar, Failure, OnBytes};
+use crate::{Calendar, Failure, OnProgress};
 use oxkeeper_history::{Budget, Cause, Gap, History, Moment, Source};
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::recovery::follows;
@@ -68,7 +68,7 @@ impl<'a> Timeline<'a> {
     /// Returns the zxid of the state at the time, or `None` for the newest state.
     pub fn select(
         &self,
-        earlier: &[Earlier],
+        earlier: &[EarlierHistory],
         notes: &mut Vec<String>,
     ) -> Result<Option<Zxid>, Failure> {
         let date = |time_ms| self.calendar.date(time_ms);
@@ -106,7 +106,7 @@ impl<'a> Timeline<'a> {
     /// is missing between it and the next one.
     fn select_snapshot(
         &self,
-        earlier: &[Earlier],
+        earlier: &[EarlierHistory],
         notes: &mut Vec<String>,
     ) -> Result<Zxid, Failure> {
         let Some(file) = self.snapshots.iter().rfind(|file| self.is_before_next(file)) else {
@@ -142,7 +142,11 @@ impl<'a> Timeline<'a> {
 
     /// Refuses a time between two epochs if the first transaction of the later one has the digest
     /// of another state. Any epoch may follow any zxid, so nothing else may show a missing log.
-    pub fn check_end_of_epoch(&self, logs: &[Log], progress: OnBytes<'_>) -> Result<(), Failure> {
+    pub fn check_end_of_epoch(
+        &self,
+        logs: &[Log],
+        progress: OnProgress<'_>,
+    ) -> Result<(), Failure> {
         let (Some(last), Some(next)) = (self.last, self.next) else { return Ok(()) };
         if next.zxid.epoch() == last.zxid.epoch()
             || self.gaps.iter().any(|gap| gap.after == last.zxid)
@@ -208,7 +212,7 @@ impl<'a> Timeline<'a> {
         (zxid == file.zxid || self.is_reachable(zxid)).then_some(zxid)
     }
 
-    fn refusal(&self, earlier: &[Earlier], notes: &[String]) -> Failure {
+    fn refusal(&self, earlier: &[EarlierHistory], notes: &[String]) -> Failure {
         let last = self.last.map(|last| last.zxid);
         let count = self.snapshots.partition_point(|file| {
             Some(file.zxid) <= last || self.is_before_next(file) && self.is_older(file)

@@ -2,7 +2,7 @@
 //! code with the search, and writes what a real server does only by chance: fuzzy snapshots, holes
 //! and uncommitted tails. `compat-tests/tests/tools/history.rs` has the real servers.
 
-mod cases;
+mod edge_cases;
 mod server;
 
 use oxkeeper_history::{
@@ -60,7 +60,7 @@ fn check_exports(server: &Server, history: &History<'_>, root: &str) -> usize {
 /// Each logged change is listed with its old value and ACL. These may be unknown only where the
 /// files do not have the state before it, and are never wrong.
 fn check_changes(server: &Server, entries: &[Entry], root: &str, session: Option<SessionId>) {
-    let is_right = |found: &Option<Value>, wanted: &Option<Value>| match (found, wanted) {
+    let matches_model = |found: &Option<Value>, wanted: &Option<Value>| match (found, wanted) {
         (Some(found), Some(wanted)) => {
             (found.data == Data::Unknown || found.data == wanted.data)
                 && (found.acl.is_none() || found.acl == wanted.acl)
@@ -83,8 +83,8 @@ fn check_changes(server: &Server, entries: &[Entry], root: &str, session: Option
             for event in found {
                 let fits = |change: &&server::Change| {
                     change.path == event.path
-                        && is_right(&event.before, &change.before)
-                        && is_right(&event.after, &change.after)
+                        && matches_model(&event.before, &change.before)
+                        && matches_model(&event.after, &change.after)
                 };
                 assert!(wanted.iter().any(fits), "{event:?}");
             }
@@ -129,8 +129,8 @@ fn check(server: &Server, random: &mut Rng) -> usize {
         check_gaps(server, entries);
     }
     let session = Some(SessionId(random.i64(1..=server.sessions)));
-    let of_session = search(&history, &Query { session, ..all.clone() });
-    check_changes(server, &of_session, root, session);
+    let session_entries = search(&history, &Query { session, ..all.clone() });
+    check_changes(server, &session_entries, root, session);
 
     // Without values the same events are found.
     let known = |entries: &[Entry]| -> Vec<_> {
@@ -141,7 +141,7 @@ fn check(server: &Server, random: &mut Rng) -> usize {
         let events = events(entries).filter(follows_state);
         events.map(|event| (event.zxid, event.path.clone(), event.action.clone())).collect()
     };
-    for (session, entries) in [(None, &entries), (session, &of_session)] {
+    for (session, entries) in [(None, &entries), (session, &session_entries)] {
         let plain = Query { session, detail: Detail::Changes, ..all.clone() };
         assert_eq!(known(&search(&history, &plain)), known(entries));
     }
@@ -150,9 +150,8 @@ fn check(server: &Server, random: &mut Rng) -> usize {
 
 #[test]
 fn searches_and_exports_match_a_model_server() {
-    let is_long = std::env::var("OXKEEPER_CASES").is_ok_and(|cases| cases == "all");
     let mut exports = 0;
-    for seed in seed()..seed() + if is_long { 2000 } else { 12 } {
+    for seed in seed()..seed() + if oxkeeper_testkit::is_soak() { 2000 } else { 12 } {
         println!("OXKEEPER_SEED={seed}");
         let (mut random, mut server) = (Rng::with_seed(seed), Server::new());
         for round in 1..=12 {

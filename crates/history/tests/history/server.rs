@@ -77,7 +77,7 @@ pub struct Server {
     /// The zxids in each log. The newest takes further records unless it `is_rolled`.
     logs: Vec<Vec<Zxid>>,
     is_rolled: bool,
-    is_cut_off: bool,
+    is_partitioned: bool,
     last_record: Vec<u8>,
     /// The zxid of each snapshot, with the one from which it is exact.
     snapshots: BTreeMap<Zxid, Zxid>,
@@ -103,7 +103,7 @@ impl Server {
             next: Zxid(1),
             logs: Vec::new(),
             is_rolled: true,
-            is_cut_off: false,
+            is_partitioned: false,
             last_record: Vec::new(),
             snapshots: BTreeMap::new(),
         };
@@ -142,7 +142,7 @@ impl Server {
         (self.next, self.clock_ms) = (zxid.next(), self.clock_ms + 1000);
         let (time, kind) = (self.clock_ms, txn.op().0);
         let header = TxnHeader { client_id: session, cxid, zxid: zxid.0, time, kind };
-        if !self.is_cut_off {
+        if !self.is_partitioned {
             if std::mem::take(&mut self.is_rolled) {
                 fs::write(self.path(&names::log_name(zxid)), FILE_HEADER).unwrap();
                 self.logs.push(Vec::new());
@@ -170,7 +170,7 @@ impl Server {
     pub fn commit(&mut self, session: i64, writes: &[Write], fails: bool) -> Zxid {
         let (mut state, mut changes, mut parts) = (self.last().1.clone(), Vec::new(), Vec::new());
         for write in writes {
-            let (txn, change) = carry_out(&mut state, write, SessionId(session), self.next);
+            let (txn, change) = execute(&mut state, write, SessionId(session), self.next);
             parts.push(txn);
             changes.push(change);
         }
@@ -191,9 +191,8 @@ impl Server {
         let mut state = self.last().1.clone();
         let owned = state.iter().filter(|(_, node)| node.kind == Kind::Ephemeral(session));
         let paths: Vec<String> = owned.map(|(path, _)| path.clone()).collect();
-        let mut delete = |path: &String| {
-            carry_out(&mut state, &Write::Delete(path.clone()), session, self.next).1
-        };
+        let mut delete =
+            |path: &String| execute(&mut state, &Write::Delete(path.clone()), session, self.next).1;
         let changes = paths.iter().map(&mut delete).collect();
         let paths2_delete = Some(paths.into_iter().map(|path| Some(path.into())).collect());
         let txn = Txn::CloseSession(lists_paths.then_some(CloseSessionTxn { paths2_delete }));
@@ -232,7 +231,7 @@ impl Server {
                 (true, 1 | 2) if children(&state, &path).next().is_none() => Write::Delete(path),
                 (true, _) => Write::Set(path, data),
             };
-            carry_out(&mut state, &write, SessionId(session), self.next);
+            execute(&mut state, &write, SessionId(session), self.next);
             writes.push(write);
         }
         self.commit(session, &writes, count > 1 && random.usize(..3) == 0);
@@ -297,10 +296,10 @@ impl Server {
             self.log(1, 1, &Txn::SetData(lost));
             self.elect(random);
         }
-        self.is_cut_off = true;
+        self.is_partitioned = true;
         (0..random.usize(..5)).for_each(|_| self.write(random));
         let mut name = self.commit(1, &[Write::Set("/".to_owned(), Some(vec![1]))], false);
-        self.is_cut_off = false;
+        self.is_partitioned = false;
         if random.bool() {
             self.elect(random);
             name = if random.bool() { Zxid(self.next.0 - 1) } else { name };
@@ -332,10 +331,11 @@ impl Server {
             return;
         }
         let zxid = known[random.usize(..known.len())];
-        let place = Directories::one(self.directory.path());
-        let mut restored = restore::build(&place, restore::Point::Zxid(zxid), false, &NoCalendar);
+        let directories = Directories::one(self.directory.path());
+        let mut restored =
+            restore::build(&directories, restore::Point::Zxid(zxid), false, &NoCalendar);
         let found = restore::AllowedContent { epochs: true, state: true };
-        restore::write(restored.as_mut().unwrap(), &place, found).unwrap();
+        restore::write(restored.as_mut().unwrap(), &directories, found).unwrap();
         self.states.retain(|known, _| *known <= zxid);
         self.changes.retain(|known, _| *known <= zxid);
         (self.next, self.is_rolled, self.logs) = (zxid.next(), true, Vec::new());
@@ -343,7 +343,7 @@ impl Server {
     }
 }
 
-fn carry_out<'a>(
+fn execute<'a>(
     state: &mut State,
     write: &'a Write,
     session: SessionId,

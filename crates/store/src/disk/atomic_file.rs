@@ -39,7 +39,7 @@ pub(crate) fn replace_with(
     // The content must be durable before the rename. Otherwise a power cut could leave the final
     // name on an empty or partial file, with the old content gone.
     write_durably(disk, temporary, fill)?;
-    put_in_place(disk, directory, temporary, name)
+    rename_into_place(disk, directory, temporary, name)
 }
 
 /// Creates and fsyncs a file. Nothing is left of it after an error.
@@ -57,7 +57,7 @@ pub(crate) fn write_durably(
 }
 
 /// Gives a durable file its name, which may be that of an older one, and fsyncs the directory.
-pub(crate) fn put_in_place(
+pub(crate) fn rename_into_place(
     disk: &DiskRef,
     directory: &Path,
     temporary: &Path,

@@ -73,7 +73,7 @@ impl DataDirectories {
 
     /// Translates a configured path for a message, or for a reader that does not use this disk.
     pub fn current_path(&self, path: &Path) -> PathBuf {
-        let mut moved = self.held.iter().filter(|held| !held.is_in_place());
+        let mut moved = self.held.iter().filter(|held| !held.is_at_configured_path());
         let translate = |held: &HeldDirectory| -> Option<PathBuf> {
             Some(held.current_path()?.join(path.strip_prefix(&held.path).ok()?))
         };
@@ -90,8 +90,10 @@ impl DataDirectories {
     }
 
     /// Returns places for a rescue snapshot if the snapshot directory is unusable, best first.
-    pub(crate) fn substitutes(&self) -> Vec<(DiskRef, PathBuf)> {
-        self.find(&self.paths.snapshots()).map(HeldDirectory::substitutes).unwrap_or_default()
+    pub(crate) fn rescue_directories(&self) -> Vec<(DiskRef, PathBuf)> {
+        self.find(&self.paths.snapshots())
+            .map(HeldDirectory::rescue_directories)
+            .unwrap_or_default()
     }
 
     /// Compares each state file with its remembered content.
@@ -128,7 +130,7 @@ impl DataDirectories {
     /// After a move, `myid` belongs wherever the operator wants the next start to look.
     fn is_needed(&self, file: StateFile) -> bool {
         file != StateFile::MyId
-            || self.find(&self.paths.snapshots()).is_none_or(HeldDirectory::is_in_place)
+            || self.find(&self.paths.snapshots()).is_none_or(HeldDirectory::is_at_configured_path)
     }
 
     fn compare(&self, file: StateFile, remembered: &[u8]) -> io::Result<Content> {
@@ -190,8 +192,10 @@ impl Disk for DataDirectories {
         let Some(file) = self.state_file(path) else { return self.read_stored(path) };
         let remembered = self.state_files();
         match (self.read_stored(path), remembered.get(&file)) {
-            (Ok(found), Some(ours)) if file.compare(ours, &found) != Content::Corrupt => Ok(found),
-            (_, Some(ours)) => Ok(ours.clone()),
+            (Ok(found), Some(expected)) if file.compare(expected, &found) != Content::Corrupt => {
+                Ok(found)
+            }
+            (_, Some(expected)) => Ok(expected.clone()),
             (stored, None) => stored,
         }
     }
@@ -224,7 +228,11 @@ impl Disk for DataDirectories {
 
     fn lock(&self, path: &Path) -> io::Result<Option<Lock>> {
         // The server's own disk passes its locks on in a reload, which needs the configured path.
-        if path.parent().and_then(|it| self.find(it)).is_some_and(HeldDirectory::is_in_place) {
+        if path
+            .parent()
+            .and_then(|it| self.find(it))
+            .is_some_and(HeldDirectory::is_at_configured_path)
+        {
             return self.disk.lock(path);
         }
         let (disk, path) = self.resolve(path);

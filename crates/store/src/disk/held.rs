@@ -28,7 +28,9 @@ impl fmt::Display for DirectoryWarning {
                 write!(f, "{} was moved to {}", from.display(), to.display())
             }
             Self::Moved(from, None) => write!(f, "{} was moved or unmounted", from.display()),
-            Self::Inaccessible(path, why) => write!(f, "cannot access {}: {why}", path.display()),
+            Self::Inaccessible(path, cause) => {
+                write!(f, "cannot access {}: {cause}", path.display())
+            }
         }
     }
 }
@@ -65,7 +67,7 @@ impl HeldDirectory {
     }
 
     /// Whether the configured path leads to this directory.
-    pub fn is_in_place(&self) -> bool {
+    pub fn is_at_configured_path(&self) -> bool {
         self.is_at(&self.path).unwrap_or(false)
     }
 
@@ -74,7 +76,8 @@ impl HeldDirectory {
         // The link count alone is unreliable: some network file systems always report 0, and
         // overlayfs may never do so.
         let is_unlinked = file.metadata().map_or_else(|it| is_missing(&it), |it| it.nlink() == 0);
-        !self.is_in_place() && (is_unlinked || path_of(file).is_some_and(|(_, deleted)| deleted))
+        !self.is_at_configured_path()
+            && (is_unlinked || path_of(file).is_some_and(|(_, deleted)| deleted))
     }
 
     /// Returns where the directory is now, if that is known.
@@ -108,7 +111,8 @@ impl HeldDirectory {
     /// Creates a deleted directory again in its original parent, unless an operator has moved or
     /// replaced it.
     pub fn recreate(&self) -> io::Result<()> {
-        let refusal = |why: &str| io::Error::other(format!("{} was {why}", self.path.display()));
+        let refusal =
+            |cause: &str| io::Error::other(format!("{} was {cause}", self.path.display()));
         let name = Path::new(VERSION_DIRECTORY);
         let parent = self.parent.as_ref().ok_or_else(|| refusal("deleted"))?;
         if let Some((deleted_at, _)) = path_of(&self.directory().file)
@@ -128,7 +132,7 @@ impl HeldDirectory {
 
     /// Returns the directories along the configured path, nearest first, that are on the original
     /// file system. Any other may be a mount point, whose files the next mount would hide.
-    pub fn substitutes(&self) -> Vec<(DiskRef, PathBuf)> {
+    pub fn rescue_directories(&self) -> Vec<(DiskRef, PathBuf)> {
         let open = |path: &Path| -> Option<(DiskRef, PathBuf)> {
             let file = OpenDirectory::open_in(&RealDisk, path).ok()?.file;
             let is_original = file.metadata().ok()?.dev() == self.device;

@@ -196,7 +196,7 @@ fn is_unsupported(error: &io::Error) -> bool {
     )
 }
 
-/// Judges the result of a directory's fsync, which some file systems lack (shared folders of
+/// Checks the result of a directory's fsync, which some file systems lack (shared folders of
 /// virtual machines, FUSE). There a name is as durable as that system makes it, also for Java.
 fn check_directory_fsync(directory: &Path, outcome: io::Result<()>) -> io::Result<()> {
     match outcome {
@@ -209,8 +209,8 @@ fn check_directory_fsync(directory: &Path, outcome: io::Result<()>) -> io::Resul
 }
 
 fn warn_of_directory(directory: &Path, error: &io::Error) {
-    static TOLD: Once = Once::new();
-    TOLD.call_once(|| {
+    static HAS_WARNED: Once = Once::new();
+    HAS_WARNED.call_once(|| {
         log::warn!(
             "Directory fsync is not supported by the file system of {} ({error}): the newest files \
              may be lost in a power failure",
@@ -249,11 +249,11 @@ impl DiskFile for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        static TOLD: Once = Once::new();
+        static HAS_WARNED: Once = Once::new();
         match self.0.sync_data() {
             // Some file systems sync only what is open for writing. Java syncs nothing else.
             Err(error) if self.1 == OpenMode::Read && is_unsupported(&error) => {
-                TOLD.call_once(|| {
+                HAS_WARNED.call_once(|| {
                     log::warn!(
                         "The file system cannot fsync files opened read-only ({error}): a power \
                          failure soon after startup may lose data that the previous server process \
@@ -318,13 +318,13 @@ mod tests {
 
     #[test]
     fn a_directory_fsync_error_is_ignored_only_if_the_call_is_unsupported() {
-        let says =
+        let check_errno =
             |errno: rustix::io::Errno| check_directory_fsync(Path::new("/data"), Err(errno.into()));
         for errno in [Errno::INVAL, Errno::NOSYS, Errno::OPNOTSUPP, Errno::PERM, Errno::BADF] {
-            assert!(says(errno).is_ok(), "{errno}");
+            assert!(check_errno(errno).is_ok(), "{errno}");
         }
         for errno in [rustix::io::Errno::IO, rustix::io::Errno::NOSPC, rustix::io::Errno::ACCESS] {
-            assert_eq!(says(errno).unwrap_err().raw_os_error(), Some(errno.raw_os_error()));
+            assert_eq!(check_errno(errno).unwrap_err().raw_os_error(), Some(errno.raw_os_error()));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! A disk in memory that loses power, fills up and fails, for tests and the simulator.
 //!
-//! It has two halves: what a running program sees, and what a power cut would leave. Writes change
+//! It has two halves: what a running process sees, and what a power cut would leave. Writes change
 //! the first half, [`DiskFile::sync_data`] and [`Disk::sync_directory`] copy them to the second,
 //! and [`SimDisk::power_cut`] copies a random part of the rest. Sectors of 512 bytes are atomic.
 //! The same seed gives the same outcome. Directories themselves are durable at once.
@@ -33,11 +33,11 @@ enum Fault {
 #[derive(Default)]
 struct State {
     /// The number of crashes. Open files from before the last one are dead.
-    life: u64,
+    generation: u64,
     directories: BTreeSet<PathBuf>,
     files: BTreeMap<u64, Inode>,
     next_inode: u64,
-    seen: BTreeMap<PathBuf, u64>,
+    visible: BTreeMap<PathBuf, u64>,
     durable: BTreeMap<PathBuf, u64>,
     pending_names: Vec<NameChange>,
     locks: BTreeSet<PathBuf>,
@@ -47,10 +47,10 @@ struct State {
     capacity_bytes: Option<u64>,
     counts: Counts,
     /// The power fails after so many operations that change something.
-    power_left: Option<u64>,
+    operations_until_power_cut: Option<u64>,
     /// The power fails before a rename to this name, or to a name with this beginning if it ends
     /// with a dot.
-    power_ends_at: Option<String>,
+    power_cut_at_rename: Option<String>,
     /// The power has failed, right before this operation.
     stopped_before: Option<String>,
 }
@@ -105,7 +105,7 @@ impl NameChange {
 
 #[derive(Clone, Default)]
 struct Inode {
-    seen: Content,
+    visible: Content,
     durable: Content,
     /// The sectors that differ, with the number of their last write.
     dirty: BTreeMap<u64, u64>,
@@ -161,37 +161,37 @@ impl Inode {
             let index = at / SECTOR_BYTES;
             let start = (at % SECTOR_BYTES) as usize;
             let n = rest.len().min(SECTOR_BYTES as usize - start);
-            let mut sector = *self.seen.sector(index);
+            let mut sector = *self.visible.sector(index);
             sector[start..start + n].copy_from_slice(&rest[..n]);
-            self.seen.set_sector(index, &sector);
+            self.visible.set_sector(index, &sector);
             self.dirty.insert(index, number);
             at += n as u64;
             rest = &rest[n..];
         }
-        if at > self.seen.size {
-            self.seen.size = at;
+        if at > self.visible.size {
+            self.visible.size = at;
             self.size_is_dirty = true;
         }
     }
 
     fn set_size(&mut self, size: u64, number: u64) {
-        if size < self.seen.size {
+        if size < self.visible.size {
             let first = size / SECTOR_BYTES;
-            let gone: Vec<u64> = self
-                .seen
+            let removed: Vec<u64> = self
+                .visible
                 .sectors
                 .range(first..)
                 .map(|(index, _)| *index)
                 .chain(self.durable.sectors.range(first..).map(|(index, _)| *index))
                 .collect();
-            self.dirty.extend(gone.into_iter().map(|index| (index, number)));
+            self.dirty.extend(removed.into_iter().map(|index| (index, number)));
         }
-        self.seen.cut(size);
+        self.visible.cut(size);
         self.size_is_dirty = true;
     }
 
     fn persist(&mut self, index: u64) {
-        match self.seen.sectors.get(&index) {
+        match self.visible.sectors.get(&index) {
             Some(sector) => {
                 let sector = sector.clone();
                 self.durable.sectors.insert(index, sector);
@@ -206,7 +206,7 @@ impl Inode {
         for index in std::mem::take(&mut self.dirty).into_keys() {
             self.persist(index);
         }
-        self.durable.size = self.seen.size;
+        self.durable.size = self.visible.size;
         self.size_is_dirty = false;
         let size = self.durable.size;
         self.durable.cut(size);
@@ -221,7 +221,7 @@ impl Inode {
             }
         }
         if self.size_is_dirty && random.below(2) == 0 {
-            self.durable.size = self.seen.size;
+            self.durable.size = self.visible.size;
         }
         self.size_is_dirty = false;
     }
@@ -229,7 +229,7 @@ impl Inode {
     fn power_cut(&mut self, random: &mut Random) {
         let dirty = std::mem::take(&mut self.dirty);
         if self.size_is_dirty && random.below(3) > 0 {
-            let size = self.seen.size;
+            let size = self.visible.size;
             if size < self.durable.size {
                 self.durable.cut(size);
             }
@@ -250,7 +250,7 @@ impl Inode {
         }
         let size = self.durable.size;
         self.durable.cut(size);
-        self.seen = self.durable.clone();
+        self.visible = self.durable.clone();
     }
 }
 
@@ -290,11 +290,11 @@ impl SimDisk {
     pub fn fork(&self) -> Self {
         let state = self.state();
         Self(Arc::new(Mutex::new(State {
-            life: 0,
+            generation: 0,
             directories: state.directories.clone(),
             files: state.files.clone(),
             next_inode: state.next_inode,
-            seen: state.seen.clone(),
+            visible: state.visible.clone(),
             durable: state.durable.clone(),
             pending_names: state.pending_names.clone(),
             locks: BTreeSet::new(),
@@ -302,8 +302,8 @@ impl SimDisk {
             reports_errors_once: state.reports_errors_once,
             capacity_bytes: state.capacity_bytes,
             counts: state.counts,
-            power_left: None,
-            power_ends_at: None,
+            operations_until_power_cut: None,
+            power_cut_at_rename: None,
             stopped_before: None,
         })))
     }
@@ -312,10 +312,11 @@ impl SimDisk {
     /// in the cache only.
     pub fn crash(&self) {
         let mut state = self.state();
-        state.life += 1;
+        state.generation += 1;
         state.locks.clear();
         state.faults.clear();
-        (state.power_left, state.power_ends_at, state.stopped_before) = (None, None, None);
+        (state.operations_until_power_cut, state.power_cut_at_rename, state.stopped_before) =
+            (None, None, None);
     }
 
     /// Cuts the power. The seed chooses which part of the data that was not fsynced is left.
@@ -333,7 +334,7 @@ impl SimDisk {
                 change.apply(&mut names);
             }
         }
-        state.seen.clone_from(&names);
+        state.visible.clone_from(&names);
         state.durable = names;
         let alive: BTreeSet<u64> = state.durable.values().copied().collect();
         state.files.retain(|inode, _| alive.contains(inode));
@@ -347,13 +348,13 @@ impl SimDisk {
         self.crash();
         let state = &mut *self.state();
         state.pending_names.clear();
-        state.seen.clone_from(&state.durable);
+        state.visible.clone_from(&state.durable);
         let alive: BTreeSet<u64> = state.durable.values().copied().collect();
         state.files.retain(|inode, _| alive.contains(inode));
         for inode in state.files.values_mut() {
             inode.dirty.clear();
             inode.size_is_dirty = false;
-            inode.seen.clone_from(&inode.durable);
+            inode.visible.clone_from(&inode.durable);
         }
     }
 
@@ -371,13 +372,13 @@ impl SimDisk {
     /// Cuts the power right before the `nth` next operation that changes something (0 is the next).
     /// That one and all later ones fail, and [`SimDisk::power_cut`] finds the state from before.
     pub fn stop_before(&self, nth: u64) {
-        self.state().power_left = Some(nth);
+        self.state().operations_until_power_cut = Some(nth);
     }
 
     /// Does the same before the next rename to this name, or to any name with this beginning if it
     /// ends with a dot.
     pub fn stop_before_rename(&self, name: &str) {
-        self.state().power_ends_at = Some(name.to_owned());
+        self.state().power_cut_at_rename = Some(name.to_owned());
     }
 
     /// Returns the operation before which the power has failed: `write`, `sync`, `remove` or
@@ -401,12 +402,12 @@ impl SimDisk {
         self.state().counts
     }
 
-    /// Damages a byte of a file, in both halves.
+    /// Corrupts a byte of a file, in both halves.
     pub fn rot(&self, path: &Path, offset: u64, change: impl Fn(u8) -> u8) {
         let mut state = self.state();
-        let inode = state.seen[path];
+        let inode = state.visible[path];
         let inode = state.files.get_mut(&inode).expect("a named file exists");
-        for content in [&mut inode.seen, &mut inode.durable] {
+        for content in [&mut inode.visible, &mut inode.durable] {
             let index = offset / SECTOR_BYTES;
             let mut sector = *content.sector(index);
             let byte = &mut sector[(offset % SECTOR_BYTES) as usize];
@@ -425,16 +426,16 @@ impl SimDisk {
         let inode = state.files.get_mut(&number).expect("just added");
         inode.write(bytes, 0, 0);
         inode.sync();
-        state.seen.insert(path.to_owned(), number);
+        state.visible.insert(path.to_owned(), number);
         state.durable.insert(path.to_owned(), number);
     }
 }
 
 impl State {
     fn used_bytes(&self) -> u64 {
-        self.seen
+        self.visible
             .values()
-            .map(|inode| self.files[inode].seen.sectors.len() as u64 * SECTOR_BYTES)
+            .map(|inode| self.files[inode].visible.sectors.len() as u64 * SECTOR_BYTES)
             .sum()
     }
 
@@ -465,38 +466,41 @@ impl State {
     }
 
     /// Begins an operation that changes something, and fails if the power has failed.
-    fn begin(&mut self, what: &str, path: &Path) -> io::Result<()> {
+    fn begin(&mut self, operation: &str, path: &Path) -> io::Result<()> {
         if self.stopped_before.is_none() {
-            if self.power_left.is_none() && self.power_ends_at.is_none() {
+            if self.operations_until_power_cut.is_none() && self.power_cut_at_rename.is_none() {
                 return Ok(());
             }
             let name = path.file_name().unwrap_or_default().display().to_string();
-            let is_awaited =
-                self.power_ends_at.as_ref().is_some_and(|awaited| match awaited.ends_with('.') {
-                    true => name.starts_with(awaited),
-                    false => name == *awaited,
-                });
-            let is_due = self.power_left == Some(0) || (what == "rename" && is_awaited);
-            self.power_left = self.power_left.map(|left| left.saturating_sub(1));
+            let is_awaited = self.power_cut_at_rename.as_ref().is_some_and(|awaited| match awaited
+                .ends_with('.')
+            {
+                true => name.starts_with(awaited),
+                false => name == *awaited,
+            });
+            let is_due =
+                self.operations_until_power_cut == Some(0) || (operation == "rename" && is_awaited);
+            self.operations_until_power_cut =
+                self.operations_until_power_cut.map(|left| left.saturating_sub(1));
             if !is_due {
                 return Ok(());
             }
-            self.stopped_before = Some(format!("{what} {name}"));
+            self.stopped_before = Some(format!("{operation} {name}"));
         }
         Err(io::Error::other("injected: the power is gone"))
     }
 
-    fn begin_in(&mut self, what: &str, inode: u64) -> io::Result<()> {
-        if self.power_left.is_none() && self.stopped_before.is_none() {
+    fn begin_in(&mut self, operation: &str, inode: u64) -> io::Result<()> {
+        if self.operations_until_power_cut.is_none() && self.stopped_before.is_none() {
             return Ok(());
         }
         let path = self
-            .seen
+            .visible
             .iter()
             .find(|(_, of)| **of == inode)
             .map(|(path, _)| path.clone())
             .unwrap_or_default();
-        self.begin(what, &path)
+        self.begin(operation, &path)
     }
 
     fn sync_is_due_to_fail(&mut self) -> bool {
@@ -527,16 +531,16 @@ impl Disk for SimDisk {
         let of = |(path, inode): (&PathBuf, &u64)| {
             (path.parent() == Some(directory)).then(|| Entry {
                 name: path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
-                size: state.files[inode].seen.size,
-                stored: state.files[inode].seen.sectors.len() as u64 * SECTOR_BYTES,
+                size: state.files[inode].visible.size,
+                stored: state.files[inode].visible.sectors.len() as u64 * SECTOR_BYTES,
             })
         };
-        Ok(state.seen.iter().filter_map(of).collect())
+        Ok(state.visible.iter().filter_map(of).collect())
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
         let state = self.state();
-        Ok(state.seen.contains_key(path) || state.directories.contains(path))
+        Ok(state.visible.contains_key(path) || state.directories.contains(path))
     }
 
     fn create_directories(&self, directory: &Path) -> io::Result<()> {
@@ -549,14 +553,14 @@ impl Disk for SimDisk {
         if mode == OpenMode::Create {
             state.begin("create", path)?;
         }
-        let inode = match (state.seen.get(path).copied(), mode) {
+        let inode = match (state.visible.get(path).copied(), mode) {
             (Some(inode), _) => inode,
             (None, OpenMode::Create) => {
                 if !path.parent().is_some_and(|parent| state.directories.contains(parent)) {
                     return Err(missing(path));
                 }
                 let inode = state.add_inode();
-                state.seen.insert(path.to_owned(), inode);
+                state.visible.insert(path.to_owned(), inode);
                 state.pending_names.push(NameChange::Link(path.to_owned(), inode));
                 inode
             }
@@ -565,36 +569,36 @@ impl Disk for SimDisk {
         if mode == OpenMode::Create {
             let number = state.counts.writes;
             let file = state.files.get_mut(&inode).expect("named");
-            if file.seen.size > 0 {
+            if file.visible.size > 0 {
                 file.set_size(0, number);
             }
         }
-        let told = AtomicU64::new(state.files[&inode].failures);
+        let reported_failures = AtomicU64::new(state.files[&inode].failures);
         Ok(Arc::new(SimFile {
             disk: self.clone(),
             inode,
-            life: state.life,
+            generation: state.generation,
             writable: mode != OpenMode::Read,
-            told,
+            reported_failures,
         }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.state();
         state.begin("rename", to)?;
-        let inode = state.seen.remove(from).ok_or_else(|| missing(from))?;
-        state.seen.insert(to.to_owned(), inode);
+        let inode = state.visible.remove(from).ok_or_else(|| missing(from))?;
+        state.visible.insert(to.to_owned(), inode);
         state.pending_names.push(NameChange::Rename(from.to_owned(), to.to_owned(), inode));
         Ok(())
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state();
-        if !state.seen.contains_key(path) {
+        if !state.visible.contains_key(path) {
             return Err(missing(path));
         }
         state.begin("remove", path)?;
-        let inode = state.seen.remove(path).expect("looked at just now");
+        let inode = state.visible.remove(path).expect("looked at just now");
         state.pending_names.push(NameChange::Unlink(path.to_owned(), inode));
         Ok(())
     }
@@ -623,20 +627,24 @@ impl Disk for SimDisk {
         if !state.locks.insert(path.to_owned()) {
             return Ok(None);
         }
-        Ok(Some(Lock::new(SimLock { disk: self.clone(), path: path.to_owned(), life: state.life })))
+        Ok(Some(Lock::new(SimLock {
+            disk: self.clone(),
+            path: path.to_owned(),
+            generation: state.generation,
+        })))
     }
 }
 
 struct SimLock {
     disk: SimDisk,
     path: PathBuf,
-    life: u64,
+    generation: u64,
 }
 
 impl Drop for SimLock {
     fn drop(&mut self) {
         let mut state = self.disk.state();
-        if state.life == self.life {
+        if state.generation == self.generation {
             state.locks.remove(&self.path);
         }
     }
@@ -645,16 +653,16 @@ impl Drop for SimLock {
 struct SimFile {
     disk: SimDisk,
     inode: u64,
-    life: u64,
+    generation: u64,
     writable: bool,
     /// The failures that this open file has reported.
-    told: AtomicU64,
+    reported_failures: AtomicU64,
 }
 
 impl SimFile {
     fn with<T>(&self, change: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
         let mut state = self.disk.state();
-        if state.life != self.life || !state.files.contains_key(&self.inode) {
+        if state.generation != self.generation || !state.files.contains_key(&self.inode) {
             return Err(io::Error::other("the process that opened this file is dead"));
         }
         change(&mut state)
@@ -671,12 +679,12 @@ impl SimFile {
 
 impl DiskFile for SimFile {
     fn size(&self) -> io::Result<u64> {
-        self.with(|state| Ok(state.files[&self.inode].seen.size))
+        self.with(|state| Ok(state.files[&self.inode].visible.size))
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         self.with(|state| {
-            let n = state.files[&self.inode].seen.read(buffer, offset);
+            let n = state.files[&self.inode].visible.read(buffer, offset);
             state.counts.read_bytes += n as u64;
             Ok(n)
         })
@@ -694,7 +702,7 @@ impl DiskFile for SimFile {
             if let Some(capacity) = state.capacity_bytes {
                 let first = offset / SECTOR_BYTES;
                 let end = (offset + bytes.len() as u64).div_ceil(SECTOR_BYTES);
-                let sectors = &state.files[&self.inode].seen.sectors;
+                let sectors = &state.files[&self.inode].visible.sectors;
                 let mut free = capacity.saturating_sub(state.used_bytes()) / SECTOR_BYTES;
                 for index in first..end {
                     if !sectors.contains_key(&index) {
@@ -743,7 +751,8 @@ impl DiskFile for SimFile {
             } else {
                 file.sync();
             }
-            let is_new = self.told.swap(file.failures, Ordering::Relaxed) != file.failures;
+            let is_new =
+                self.reported_failures.swap(file.failures, Ordering::Relaxed) != file.failures;
             if failed || (is_new && !state.reports_errors_once) {
                 Err(input_output_error())
             } else {
@@ -763,13 +772,13 @@ impl DiskFile for SimFile {
 
     fn next_data(&self, offset: u64) -> io::Result<Option<u64>> {
         self.with(|state| {
-            let seen = &state.files[&self.inode].seen;
-            let found = seen
+            let visible = &state.files[&self.inode].visible;
+            let found = visible
                 .sectors
                 .range(offset / SECTOR_BYTES..)
                 .next()
                 .map(|(index, _)| (index * SECTOR_BYTES).max(offset));
-            Ok(found.filter(|data| *data < seen.size))
+            Ok(found.filter(|data| *data < visible.size))
         })
     }
 
@@ -778,7 +787,7 @@ impl DiskFile for SimFile {
         self.with(|state| {
             let file = state.files.get_mut(&self.inode).expect("checked");
             if file.dirty.is_empty() && !file.size_is_dirty {
-                file.seen = file.durable.clone();
+                file.visible = file.durable.clone();
             }
             Ok(())
         })

@@ -39,7 +39,7 @@ impl StateFile {
             Self::Members => names::MEMBERS,
             Self::MyId => names::MY_ID,
             Self::LogDirectory => names::LOG_DIRECTORY,
-            Self::EpochRecord => names::EPOCHS,
+            Self::EpochRecord => names::EPOCH_RECORD,
             Self::AcceptedEpoch => names::ACCEPTED_EPOCH,
             Self::CurrentEpoch => names::CURRENT_EPOCH,
         }
@@ -58,7 +58,7 @@ impl StateFile {
     }
 
     /// Whether the file tells a start that the snapshot and logs beside it are complete.
-    pub fn vouches_for_history(self) -> bool {
+    pub fn declares_data_complete(self) -> bool {
         matches!(self, Self::AcceptedEpoch | Self::CurrentEpoch)
     }
 

@@ -56,9 +56,10 @@ impl WriteBack {
         }
         match pace {
             Pace::Background if end - self.completed >= self.piece_bytes() => {
-                let begun = Instant::now();
+                let start_time = Instant::now();
                 file.write_back(self.completed..end, true)?;
-                self.latency = Some(begun.elapsed().min(self.latency.unwrap_or(Duration::MAX)));
+                self.latency =
+                    Some(start_time.elapsed().min(self.latency.unwrap_or(Duration::MAX)));
                 (self.started, self.completed) = (end, end);
             }
             Pace::FullSpeed if end - self.started >= FULL_SPEED_PIECE_BYTES => {

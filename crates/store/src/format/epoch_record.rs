@@ -7,7 +7,7 @@ use std::fmt::Write;
 
 /// What a member has written down about its own history: the content of `oxkeeper.epochs`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Record {
+pub struct EpochRecord {
     /// The member's server id; `None` if it was not known.
     pub server: Option<i64>,
     /// The highest promised epoch.
@@ -31,9 +31,9 @@ pub struct Record {
 
 /// The first line of format 2. A server that knows only format 1 ignores such a file, which is
 /// safe.
-const TITLE: &str = "oxkeeper.epochs 2";
+const HEADER_LINE: &str = "oxkeeper.epochs 2";
 
-impl Record {
+impl EpochRecord {
     /// Reads a record; `None` if it is corrupt. Format 1 has one line: the epochs and a checksum.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?;
@@ -41,7 +41,7 @@ impl Record {
         if sum != checksum(body) {
             return None;
         }
-        let Some(lines) = body.strip_prefix(TITLE) else {
+        let Some(lines) = body.strip_prefix(HEADER_LINE) else {
             let mut numbers = body.split(' ').map(|number| number.parse().ok());
             let (accepted, current) = (numbers.next()??, numbers.next()??);
             let next = numbers.next().unwrap_or(Some(current))?;
@@ -75,7 +75,7 @@ impl Record {
 
     /// Returns the text of the file.
     pub fn to_text(&self) -> String {
-        let mut text = TITLE.to_owned();
+        let mut text = HEADER_LINE.to_owned();
         let mut line =
             |key: &str, value: String| write!(text, "\n{key} {value}").expect("a string takes all");
         if let Some(server) = self.server {

@@ -7,7 +7,7 @@
 //! zeros up to the length that was allocated in advance
 //! ```
 //! A payload is a TxnHeader (client id, cxid, zxid, time, type: 32 bytes), a body, and perhaps a
-//! digest. These are pure functions of bytes. Whether damage is harmless also depends on the
+//! digest. These are pure functions of bytes. Whether corruption is harmless also depends on the
 //! neighbouring files, which [`crate::recovery`] reads.
 
 pub use super::log_bytes::FILE_HEADER;
@@ -27,12 +27,12 @@ pub const END_OF_RECORD: u8 = b'B';
 /// The type of a transaction that records a failed request.
 pub const ERROR_TYPE: i32 = -1;
 /// The most bytes that the writer leaves without an fsync, and so the longest part of a log that
-/// one power cut can damage. Java's own batches (1,000 requests) are far shorter unless they carry
+/// one power cut can corrupt. Java's own batches (1,000 requests) are far shorter unless they carry
 /// megabytes of data each.
 pub const MAX_BATCH_BYTES: usize = 8 << 20;
 
 /// The length of one write. A single record that exceeds [`MAX_BATCH_BYTES`] is also fsynced in
-/// such pieces, so that a power cut can damage only the last one.
+/// such pieces, so that a power cut can corrupt only the last one.
 pub(crate) const PIECE_BYTES: usize = 1 << 20;
 
 /// The unit that a disk writes atomically.
@@ -68,7 +68,7 @@ pub enum LogEnd {
     Clean,
     /// With a record whose checksum is right and whose last byte, the end mark, is zero, since the
     /// write lacked one byte. Java ignores such a record.
-    MarkMissing {
+    EndMarkerMissing {
         /// The record's zxid.
         zxid: Zxid,
         /// The end of the record.
@@ -96,7 +96,7 @@ pub struct Scan {
     /// Zxid of the last good record.
     pub last: Option<Zxid>,
     /// The end of the last valid record; 0 without a header.
-    pub good_end: usize,
+    pub valid_end: usize,
     /// The end of the last byte that is not zero.
     pub data_end: usize,
     /// What follows the last valid record.
@@ -177,18 +177,18 @@ pub fn scan_while(
         has_header: false,
         first: None,
         last: None,
-        good_end: 0,
+        valid_end: 0,
         data_end,
         end: LogEnd::Clean,
     };
     if bytes.length() < FILE_HEADER.len() || data_end < 4 || bytes.get(0..4)? != &FILE_HEADER[..4] {
-        scan.end = judge_header(bytes, data_end)?;
+        scan.end = classify_header(bytes, data_end)?;
         return Ok(Some(scan));
     }
     scan.has_header = true;
-    scan.good_end = bytes.begin();
+    scan.valid_end = bytes.begin();
     loop {
-        let offset = scan.good_end;
+        let offset = scan.valid_end;
         if offset >= data_end {
             return Ok(Some(scan));
         }
@@ -196,7 +196,7 @@ pub fn scan_while(
             Ok(record) => {
                 scan.first.get_or_insert(record.zxid);
                 scan.last = Some(record.zxid);
-                scan.good_end = record.end();
+                scan.valid_end = record.end();
                 if visit(&record) {
                     continue;
                 }
@@ -204,7 +204,7 @@ pub fn scan_while(
             }
             Err(problem) => problem,
         };
-        scan.end = judge(bytes, offset, data_end, problem)?;
+        scan.end = classify_bad_record(bytes, offset, data_end, problem)?;
         return Ok(Some(scan));
     }
 }
@@ -219,11 +219,11 @@ pub(crate) fn known_record_at(
         Ok(_) | Err(Problem::Mark(_, 0)) => {}
         Err(_) => return Ok(None),
     }
-    good_record_at(bytes, offset).map(Some)
+    valid_record_at(bytes, offset).map(Some)
 }
 
 /// The record that begins at an offset, if [`known_record_at`] has found it there just now.
-pub(crate) fn good_record_at(bytes: &mut impl LogBytes, offset: usize) -> io::Result<Record<'_>> {
+pub(crate) fn valid_record_at(bytes: &mut impl LogBytes, offset: usize) -> io::Result<Record<'_>> {
     let (_, length) = head_at(bytes, offset)?;
     let payload = offset + PAYLOAD_OFFSET..offset + PAYLOAD_OFFSET + length as usize;
     let payload = bytes.get(payload)?;
@@ -287,8 +287,8 @@ fn record_at(bytes: &mut impl LogBytes, offset: usize) -> io::Result<Result<Reco
     })
 }
 
-/// A log without a whole header: was it never written, or is it damaged?
-fn judge_header(bytes: &mut impl LogBytes, data_end: usize) -> io::Result<LogEnd> {
+/// A log without a whole header: was it never written, or is it corrupt?
+fn classify_header(bytes: &mut impl LogBytes, data_end: usize) -> io::Result<LogEnd> {
     if data_end == 0 {
         return Ok(LogEnd::Clean);
     }
@@ -306,13 +306,13 @@ fn judge_header(bytes: &mut impl LogBytes, data_end: usize) -> io::Result<LogEnd
     Ok(LogEnd::Corrupt("bad magic number, expected ZKLG".to_owned()))
 }
 
-/// Judges a place where no valid record begins although data follow.
+/// Classifies an offset where no valid record begins although data follow.
 ///
 /// An interrupted write leaves new bytes up to some point and zeros behind it, or lacks whole
 /// sectors, which then hold the zeros that were there before: a disk writes sectors atomically, but
-/// those of one long write in any order. Nothing else looks like that, so damage to an acknowledged
-/// record is recognised.
-fn judge(
+/// those of one long write in any order. Nothing else looks like that, so corruption of an
+/// acknowledged record is recognised.
+fn classify_bad_record(
     bytes: &mut impl LogBytes,
     offset: usize,
     data_end: usize,
@@ -330,7 +330,7 @@ fn judge(
     }
     let records_follow = follows != Found::None;
     let whole_to = if let Found::At(next) = follows { next } else { data_end };
-    if is_whole_with_wrong_length(bytes, offset, whole_to)? {
+    if is_valid_except_length(bytes, offset, whole_to)? {
         return Ok(LogEnd::Corrupt(format!("invalid record length at offset {offset}")));
     }
     if !records_follow {
@@ -338,7 +338,7 @@ fn judge(
             debug_assert!(length >= TXN_HEADER_BYTES);
             let header =
                 bytes.get(offset + PAYLOAD_OFFSET..offset + PAYLOAD_OFFSET + TXN_HEADER_BYTES)?;
-            return Ok(LogEnd::MarkMissing {
+            return Ok(LogEnd::EndMarkerMissing {
                 zxid: zxid_of(header).expect("long enough"),
                 end: extent,
             });
@@ -349,7 +349,7 @@ fn judge(
         }
     }
     let explained_by_one_byte = match problem {
-        // A missing end mark would be a second damaged byte.
+        // A missing end mark would be a second corrupt byte.
         Problem::Sum(length) => {
             bytes.byte(offset + PAYLOAD_OFFSET + length)? == END_OF_RECORD
                 && one_byte_explains(bytes, offset, length)?
@@ -375,8 +375,8 @@ fn judge(
         Problem::Sum(_) => "record checksum mismatch",
         Problem::Mark(..) => "invalid end-of-record marker",
     };
-    let behind = if records_follow { "; valid records follow" } else { "" };
-    Ok(LogEnd::Corrupt(format!("{what} at offset {offset}{behind}")))
+    let suffix = if records_follow { "; valid records follow" } else { "" };
+    Ok(LogEnd::Corrupt(format!("{what} at offset {offset}{suffix}")))
 }
 
 /// Returns whether one of the sectors with the bytes of `offset..extent` holds zeros in place of
@@ -428,7 +428,7 @@ fn one_byte_explains(bytes: &mut impl LogBytes, offset: usize, length: usize) ->
 }
 
 /// Returns whether `offset..end` is one valid record except for its length field.
-fn is_whole_with_wrong_length(
+fn is_valid_except_length(
     bytes: &mut impl LogBytes,
     offset: usize,
     end: usize,
@@ -570,7 +570,7 @@ mod tests {
                 LogEnd::Torn { records_follow: false },
                 "{in_last}"
             );
-            // The byte alone is damage.
+            // The byte alone is corruption.
             let mut bytes = whole;
             bytes[2 * SECTOR_BYTES + in_last - 2] ^= 7;
             assert!(matches!(decode_log(&bytes).1.end, LogEnd::Corrupt(_)), "{in_last}");
@@ -614,7 +614,7 @@ mod tests {
             bytes[sector * SECTOR_BYTES..(sector + 1) * SECTOR_BYTES].fill(0);
             let (good, scan) = decode_log(&bytes);
             assert_eq!(scan.end, LogEnd::Torn { records_follow: true }, "{sector}");
-            assert!(scan.good_end <= sector * SECTOR_BYTES && good.len() < 40);
+            assert!(scan.valid_end <= sector * SECTOR_BYTES && good.len() < 40);
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! ZooKeeper's epoch files have no checksum, and nothing ties them to the logs beside them. A
 //! changed digit or a restored backup would let a member claim more than it has. So a member also
-//! writes a checksummed [`Record`], which Java ignores, and each start compares the two
+//! writes a checksummed [`EpochRecord`], which Java ignores, and each start compares the two
 //! ([`crate::recovery::standing`]).
 //!
 //! Each file is replaced atomically, but no two are replaced together. The writes here are ordered
@@ -10,10 +10,10 @@
 
 use crate::disk::atomic_file::{replace, write_atomically};
 use crate::disk::{DiskRef, is_no_space};
-use crate::format::epoch_record::{Record, parse_epoch};
+use crate::format::epoch_record::{EpochRecord, parse_epoch};
 use crate::names::{self, ACCEPTED_EPOCH as ACCEPTED, CURRENT_EPOCH as CURRENT};
-use crate::recovery::standing::{EpochNumbers, Judgement, StartFindings, judge};
-use crate::recovery::{Corrupt, Logged};
+use crate::recovery::standing::{Classification, EpochNumbers, StartupFindings, classify};
+use crate::recovery::{Corrupt, LogSummary};
 use crate::txn_log::directory::LogDirectory;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::lineage::{Begins, Mark, Milestone, Standing};
@@ -48,18 +48,18 @@ pub struct Epochs {
 /// Looks for a hole in the committed history that zxids alone do not show. Any epoch may follow any
 /// other, so a log file at the end of an epoch can vanish without a trace in the remaining logs.
 /// Returns a zxid in the hole.
-fn find_hole(logged: &Logged, record: &Record) -> Option<Zxid> {
+fn find_hole(logged: &LogSummary, record: &EpochRecord) -> Option<Zxid> {
     let committed = record.last_committed.map_or(Zxid::ZERO, |committed| committed.zxid);
 
     // The running server saw this log disappear, and no snapshot has covered it since.
     if let Some(log) = record.lost_log
-        && logged.behind < committed
+        && logged.snapshot_zxid < committed
         && !logged.has_log(log)
     {
         return Some(log);
     }
     // The record lists an epoch whose first transaction is in no log.
-    if let Some(first) = record.begins.missing_in(logged.behind, &logged.begins, committed) {
+    if let Some(first) = record.begins.missing_in(logged.snapshot_zxid, &logged.begins, committed) {
         return Some(first);
     }
     // The logs skip the last committed transaction itself.
@@ -68,11 +68,11 @@ fn find_hole(logged: &Logged, record: &Record) -> Option<Zxid> {
 
 /// Records the restore point if a new server's history is only a snapshot. Recognising a restore by
 /// its result also covers those by earlier releases, and a snapshot that was copied by hand.
-fn note_restore(record: &mut Record, logged: &Logged) {
-    let is_only_snapshot =
-        logged.behind > Zxid::ZERO && logged.last == Milestone::unmarked(logged.behind);
+fn note_restore(record: &mut EpochRecord, logged: &LogSummary) {
+    let is_only_snapshot = logged.snapshot_zxid > Zxid::ZERO
+        && logged.last == Milestone::unmarked(logged.snapshot_zxid);
     if record.is_new && record.last_committed.is_none() && is_only_snapshot {
-        record.begins = Begins::of_restore(logged.behind);
+        record.begins = Begins::of_restore(logged.snapshot_zxid);
     }
 }
 
@@ -83,7 +83,7 @@ pub struct EpochFiles {
     directory: PathBuf,
     /// The operator's file `initialize`, if a start has found one.
     initialize: Option<PathBuf>,
-    /// The record of the logs, which a start renews together with its judgement.
+    /// The record of the logs, which a start renews together with its classification.
     log_directory: Option<LogDirectory>,
     changing: Arc<Mutex<()>>,
 }
@@ -100,7 +100,7 @@ impl EpochFiles {
     }
 
     /// Lets a start renew this record, too.
-    pub(crate) fn with(self, log_directory: LogDirectory) -> Self {
+    pub(crate) fn with_log_directory(self, log_directory: LogDirectory) -> Self {
         Self { log_directory: Some(log_directory), ..self }
     }
 
@@ -112,8 +112,8 @@ impl EpochFiles {
     /// When a file cannot be read or written, or does not contain an epoch.
     pub fn load(
         &self,
-        mut found: StartFindings,
-        logged: &Logged,
+        mut found: StartupFindings,
+        logged: &LogSummary,
         mark_at: impl FnOnce(Zxid) -> Mark,
     ) -> Result<Epochs, Corrupt> {
         let _changing = self.lock();
@@ -128,7 +128,7 @@ impl EpochFiles {
                 // Nobody else has promised an epoch here since, so the record describes these logs.
                 found.missing = find_hole(logged, record);
             } else if found.mark_at_last_committed == Mark::UNKNOWN
-                && record.last_committed.is_some_and(|committed| logged.goes_past(committed.zxid))
+                && record.last_committed.is_some_and(|committed| logged.spans(committed.zxid))
             {
                 // Java has run here since, and the logs continue without our last committed
                 // transaction: Java has truncated the history or continued a restored one. That is
@@ -137,8 +137,8 @@ impl EpochFiles {
             }
         }
 
-        let Judgement { standing, reason, accepted, current, last_committed } =
-            judge(files, record.as_ref(), &found);
+        let Classification { standing, reason, accepted, current, last_committed } =
+            classify(files, record.as_ref(), &found);
         debug_assert!(
             files.accepted <= Some(accepted)
                 && record.as_ref().is_none_or(|record| record.accepted <= accepted),
@@ -157,7 +157,7 @@ impl EpochFiles {
             Some(record) if is_announced => record.next.max(current),
             _ => current,
         };
-        let mut new = Record {
+        let mut new = EpochRecord {
             server: found.server,
             accepted,
             current,
@@ -168,14 +168,14 @@ impl EpochFiles {
             lost_log: None,
         };
         note_restore(&mut new, logged);
-        if new.is_restored() && (found.is_initialized || found.is_counted) {
+        if new.is_restored() && (found.is_initialized || found.is_allowed_by_operator) {
             new.begins = Begins::default();
         }
 
         // With a gap nothing is written. The old record is the evidence, and each start must find
         // the gap again until a leader has filled it (`gap-has-no-vote`).
         if standing != Standing::Gap {
-            self.write_judgement(files, &new, logged)
+            self.write_classification(files, &new, logged)
                 .map_err(|error| self.write_failed("The epoch files", &error))?;
         }
         Ok(Epochs {
@@ -194,11 +194,11 @@ impl EpochFiles {
 
     /// Makes the record and the epoch files agree with `new`. `files` is what the start found in
     /// the epoch files. Each of the writes is durable before the next begins.
-    fn write_judgement(
+    fn write_classification(
         &self,
         files: EpochNumbers,
-        new: &Record,
-        logged: &Logged,
+        new: &EpochRecord,
+        logged: &LogSummary,
     ) -> io::Result<()> {
         // 1. Lower a `currentEpoch` that a new member must not claim. If the record came first, a
         // crash would leave the record of a new member beside a higher `currentEpoch`. The next
@@ -242,7 +242,7 @@ impl EpochFiles {
     ///
     /// # Errors
     /// When the directory once had more transactions than now, or the record cannot be written.
-    pub fn load_alone(&self, found: StartFindings, logged: &Logged) -> Result<(), Corrupt> {
+    pub fn load_alone(&self, found: StartupFindings, logged: &LogSummary) -> Result<(), Corrupt> {
         let _changing = self.lock();
         let mut record = self.record_or_files();
         note_restore(&mut record, logged);
@@ -277,7 +277,7 @@ impl EpochFiles {
                     "Committed transactions are missing: the data ends at zxid {}, but had reached \
                      {reached} according to {}.",
                     Zxid(found.last.0.max(0)),
-                    self.directory.join(names::EPOCHS).display()
+                    self.directory.join(names::EPOCH_RECORD).display()
                 ),
                 remedy: "Check that dataLogDir is configured and its disk is mounted. Only if you \
                          restored an older copy on purpose: create the file `initialize` in \
@@ -301,11 +301,11 @@ impl EpochFiles {
         let last_committed = if had_more { None } else { record.last_committed };
         let is_update_optional =
             record.is_new && last_committed == record.last_committed && self.initialize.is_none();
-        let new = Record {
+        let new = EpochRecord {
             is_new: true,
             lost_log: None,
             last_committed,
-            begins: record.begins.joined(logged.behind, logged.begins.clone()),
+            begins: record.begins.joined(logged.snapshot_zxid, logged.begins.clone()),
             ..record
         };
         // The records come before the removal of `initialize`. In the other order a crash would
@@ -315,16 +315,16 @@ impl EpochFiles {
             // A server must start on a full disk, to serve reads. The old record will do: it only
             // lists fewer epochs.
             Err(error) if is_no_space(&error) && is_update_optional => {}
-            Err(error) => return Err(self.write_failed(names::EPOCHS, &error)),
+            Err(error) => return Err(self.write_failed(names::EPOCH_RECORD, &error)),
         }
         self.record_logs(logged)
             .map_err(|error| self.write_failed(names::LOG_DIRECTORY, &error))?;
-        self.remove_initialize().map_err(|error| self.write_failed(names::EPOCHS, &error))
+        self.remove_initialize().map_err(|error| self.write_failed(names::EPOCH_RECORD, &error))
     }
 
-    fn record_logs(&self, logged: &Logged) -> io::Result<()> {
+    fn record_logs(&self, logged: &LogSummary) -> io::Result<()> {
         let Some(log_directory) = &self.log_directory else { return Ok(()) };
-        log_directory.settle(&log_directory.logs()?, logged.last.zxid)
+        log_directory.record_at_startup(&log_directory.logs()?, logged.last.zxid)
     }
 
     /// Returns the zxid of the last transaction that the record knows to be committed.
@@ -360,7 +360,7 @@ impl EpochFiles {
     }
 
     /// Announces an epoch durably, before its first transaction is logged. Java refuses to start on
-    /// a log that is ahead of `currentEpoch`, unless the epoch is announced. So either program can
+    /// a log that is ahead of `currentEpoch`, unless the epoch is announced. So either server can
     /// start after a crash at any moment until [`EpochFiles::set_current`].
     ///
     /// # Errors
@@ -440,7 +440,7 @@ impl EpochFiles {
         let is_standalone = server.is_none();
         let mut record = self
             .read_record()
-            .unwrap_or_else(|| Record { is_new: is_standalone, ..self.record_of_files() });
+            .unwrap_or_else(|| EpochRecord { is_new: is_standalone, ..self.record_of_files() });
         // A standalone server passes only the epochs that it has begun itself.
         record.begins = if is_standalone { record.begins.extended(begins) } else { begins.clone() };
         // The mark is unknown if only a snapshot has the transaction. Do not lose a known one.
@@ -465,7 +465,7 @@ impl EpochFiles {
         // Java may have raised `currentEpoch` above the record. The next start would take that for
         // a catch-up after the restore.
         let current = record.current.max(self.record_of_files().current);
-        self.write_record(&Record {
+        self.write_record(&EpochRecord {
             is_new: true,
             current,
             next: current,
@@ -477,10 +477,10 @@ impl EpochFiles {
 
     /// Removes the restore point of a member that takes a leader's history instead. After a crash
     /// it would otherwise count as the beginning of that history.
-    pub(crate) fn forget_restore(&self) -> io::Result<()> {
+    pub(crate) fn clear_restore_point(&self) -> io::Result<()> {
         let _changing = self.lock();
-        match self.read_record().filter(Record::is_restored) {
-            Some(record) => self.write_record(&Record { begins: Begins::default(), ..record }),
+        match self.read_record().filter(EpochRecord::is_restored) {
+            Some(record) => self.write_record(&EpochRecord { begins: Begins::default(), ..record }),
             None => Ok(()),
         }
     }
@@ -521,8 +521,9 @@ impl EpochFiles {
 
     /// Reads the record; `None` if it is missing or corrupt. If `currentEpoch` has reached the
     /// record's `next`, applies the update that [`EpochFiles::set_current`] has put off.
-    fn read_record(&self) -> Option<Record> {
-        let mut record = Record::parse(&self.disk.read(&self.directory.join(names::EPOCHS)).ok()?)?;
+    fn read_record(&self) -> Option<EpochRecord> {
+        let mut record =
+            EpochRecord::parse(&self.disk.read(&self.directory.join(names::EPOCH_RECORD)).ok()?)?;
         if record.next > record.current && self.read(CURRENT).ok().flatten() == Some(record.next) {
             (record.current, record.is_new) = (record.next, false);
         }
@@ -530,34 +531,39 @@ impl EpochFiles {
     }
 
     /// Reads the record, or derives one from the epoch files if there is none.
-    fn record_or_files(&self) -> Record {
+    fn record_or_files(&self) -> EpochRecord {
         self.read_record().unwrap_or_else(|| self.record_of_files())
     }
 
     /// Returns the record that the epoch files alone would give.
-    fn record_of_files(&self) -> Record {
+    fn record_of_files(&self) -> EpochRecord {
         let read = |name| self.read(name).ok().flatten().unwrap_or(0);
         let current = read(CURRENT);
-        Record { accepted: read(ACCEPTED), current, next: current, ..Record::default() }
+        EpochRecord { accepted: read(ACCEPTED), current, next: current, ..EpochRecord::default() }
     }
 
-    fn change_record(&self, change: impl FnOnce(&mut Record)) -> io::Result<()> {
+    fn change_record(&self, change: impl FnOnce(&mut EpochRecord)) -> io::Result<()> {
         let mut record = self.record_or_files();
         change(&mut record);
         self.write_record(&record)
     }
 
     /// Writes the record unless the file already has these bytes.
-    fn update_record(&self, record: &Record) -> io::Result<()> {
+    fn update_record(&self, record: &EpochRecord) -> io::Result<()> {
         let is_same = self
             .disk
-            .read(&self.directory.join(names::EPOCHS))
+            .read(&self.directory.join(names::EPOCH_RECORD))
             .is_ok_and(|bytes| bytes == record.to_text().as_bytes());
         if is_same { Ok(()) } else { self.write_record(record) }
     }
 
-    fn write_record(&self, record: &Record) -> io::Result<()> {
-        write_atomically(&self.disk, &self.directory, names::EPOCHS, record.to_text().as_bytes())
+    fn write_record(&self, record: &EpochRecord) -> io::Result<()> {
+        write_atomically(
+            &self.disk,
+            &self.directory,
+            names::EPOCH_RECORD,
+            record.to_text().as_bytes(),
+        )
     }
 
     fn write_failed(&self, what: &str, error: &io::Error) -> Corrupt {

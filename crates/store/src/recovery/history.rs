@@ -4,7 +4,7 @@
 use super::{Corrupt, OpenError, corrupt};
 use crate::format::log::{ERROR_TYPE, LogEnd, Record, Scan, follows, known_record_at, scan_bytes};
 use crate::format::log_bytes::LogBytes as _;
-use crate::txn_log::index::{LogIndex, Waypoint};
+use crate::txn_log::index::{IndexEntry, LogIndex};
 use crate::txn_log::reader::{LogFile, LogWindow};
 use oxkeeper_proto::lineage::{Begins, Mark};
 use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn};
@@ -14,7 +14,7 @@ use std::path::PathBuf;
 
 /// The part of a log that counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Piece {
+pub struct LogSegment {
     /// Index of the file.
     pub file: usize,
     /// The offset of the first new record.
@@ -30,14 +30,14 @@ pub struct History {
     pub last: Zxid,
     /// The parts of the files with the records behind the snapshot. Repeated records are still
     /// among them.
-    pub pieces: Vec<Piece>,
+    pub pieces: Vec<LogSegment>,
     /// The first and last zxid of each epoch. None is missing between them.
     pub epochs: Vec<(Zxid, Zxid)>,
     /// The digest of the tree at the snapshot's zxid, if that transaction is in the log and has
     /// one.
     pub digest_at_base: Option<u64>,
     /// The offsets of some records, some megabytes apart.
-    pub(crate) places: Vec<Waypoint>,
+    pub(crate) index_entries: Vec<IndexEntry>,
     /// The first transaction of each epoch.
     pub begins: Begins,
     /// The mark of the last record; unknown without one.
@@ -63,13 +63,13 @@ pub struct Tail {
     /// The end of its data. Those behind `end` do not count.
     pub data_end: usize,
     /// Whether the last record lacks its end mark.
-    pub mark_is_missing: bool,
+    pub is_end_marker_missing: bool,
 }
 
 impl Tail {
     /// Returns whether nothing but zeros follows the last record.
     pub fn is_clean(&self) -> bool {
-        !self.mark_is_missing && self.data_end <= self.end
+        !self.is_end_marker_missing && self.data_end <= self.end
     }
 }
 
@@ -84,7 +84,7 @@ const REMEDY_LOG: &str = "If the other servers have a quorum: move the version-2
 /// equal name, and all later ones. `failed` are later snapshots that cannot be read; without them
 /// the history is proven only if the log runs through their zxids. Reads each log once, through a
 /// window.
-pub fn examine(base: Zxid, failed: &[Zxid], logs: &[LogFile]) -> Result<History, OpenError> {
+pub fn validate_logs(base: Zxid, failed: &[Zxid], logs: &[LogFile]) -> Result<History, OpenError> {
     let mut history = History::default();
     let begins = if base == Zxid::ZERO { Begins::of_nothing() } else { Begins::default() };
     let mut chain = Chain {
@@ -92,17 +92,17 @@ pub fn examine(base: Zxid, failed: &[Zxid], logs: &[LogFile]) -> Result<History,
         last: base,
         epochs: Vec::new(),
         begins,
-        places: Vec::new(),
+        index_entries: Vec::new(),
         last_mark: Mark::default(),
         digest_at_base: None,
         repeated: None,
     };
     let mut headless: Option<&str> = None;
     for (index, file) in logs.iter().enumerate() {
-        let Examined { scan, from, end, mark_is_missing } =
-            examine_log(&mut chain, logs, index, &mut history.notes)?;
+        let ValidRange { scan, from, end, is_end_marker_missing } =
+            validate_log(&mut chain, logs, index, &mut history.notes)?;
         let last = chain.last;
-        if scan.first.is_none() && !mark_is_missing {
+        if scan.first.is_none() && !is_end_marker_missing {
             history.empty.push(index);
             if !scan.has_header {
                 headless.get_or_insert(&file.name);
@@ -119,9 +119,10 @@ pub fn examine(base: Zxid, failed: &[Zxid], logs: &[LogFile]) -> Result<History,
             return Err(corrupt_log(&format!("{name} is empty, though later logs exist")));
         }
         history.empty.clear();
-        history.tail = Some(Tail { file: index, end, data_end: scan.data_end, mark_is_missing });
+        history.tail =
+            Some(Tail { file: index, end, data_end: scan.data_end, is_end_marker_missing });
         if let Some(from) = from {
-            history.pieces.push(Piece { file: index, from, to: end });
+            history.pieces.push(LogSegment { file: index, from, to: end });
         }
     }
     history.last = chain.last;
@@ -129,15 +130,15 @@ pub fn examine(base: Zxid, failed: &[Zxid], logs: &[LogFile]) -> Result<History,
         (chain.begins, chain.last_mark, chain.digest_at_base);
     let epochs = chain.epochs;
     for zxid in failed {
-        if !proves(&epochs, *zxid) {
-            return Err(unproven(*zxid, base, history.last).into());
+        if !covers_snapshot(&epochs, *zxid) {
+            return Err(uncovered_snapshot_error(*zxid, base, history.last).into());
         }
         history.notes.push(format!(
             "Cannot read snapshot {zxid}; recovering the same state from an older snapshot and the \
              transaction log"
         ));
     }
-    (history.epochs, history.places) = (epochs, chain.places);
+    (history.epochs, history.index_entries) = (epochs, chain.index_entries);
     Ok(history)
 }
 
@@ -146,76 +147,77 @@ fn corrupt_log(reason: &str) -> OpenError {
 }
 
 /// What one log adds to a history.
-struct Examined {
+struct ValidRange {
     scan: Scan,
     /// The offset of the first new record.
     from: Option<usize>,
     /// The end of the last record that counts.
     end: usize,
-    mark_is_missing: bool,
+    is_end_marker_missing: bool,
 }
 
 /// Adds the records of one log to a chain, until one does not fit.
-struct Acceptor<'a> {
+struct RecordValidator<'a> {
     chain: &'a mut Chain,
     logs: &'a [LogFile],
     index: usize,
     /// The offset of the first new record.
     from: Option<usize>,
     /// Why a record, or the end of the log, does not fit.
-    wrong: Option<String>,
-    unread: Option<io::Error>,
+    rejection: Option<String>,
+    read_error: Option<io::Error>,
 }
 
-impl Acceptor<'_> {
+impl RecordValidator<'_> {
     fn accept(&mut self, record: &Record<'_>) {
-        if self.wrong.is_some() || self.unread.is_some() {
+        if self.rejection.is_some() || self.read_error.is_some() {
             return;
         }
         match self.chain.accept(self.logs, self.index, record) {
             Ok(Accepted::New) => {
                 self.from.get_or_insert(record.offset);
             }
-            Ok(Accepted::Known) => {}
-            Ok(Accepted::Wrong(reason)) => self.wrong = Some(reason),
-            Err(error) => self.unread = Some(error),
+            Ok(Accepted::Duplicate) => {}
+            Ok(Accepted::Rejected(reason)) => self.rejection = Some(reason),
+            Err(error) => self.read_error = Some(error),
         }
     }
 }
 
 /// Examines one log, which continues the chain.
-fn examine_log(
+fn validate_log(
     chain: &mut Chain,
     logs: &[LogFile],
     index: usize,
     notes: &mut Vec<String>,
-) -> Result<Examined, OpenError> {
+) -> Result<ValidRange, OpenError> {
     let file = &logs[index];
     let next_name = logs.get(index + 1).map(|next| next.zxid);
     let io_error = |error| OpenError::Io(PathBuf::from(&file.name), error);
-    let mut records = Acceptor { chain, logs, index, from: None, wrong: None, unread: None };
+    let mut records =
+        RecordValidator { chain, logs, index, from: None, rejection: None, read_error: None };
     let mut bytes = file.bytes();
     let scan = scan_bytes(&mut bytes, |record| records.accept(record)).map_err(io_error)?;
     let last = records.chain.last;
-    let (mut end, mut mark_is_missing) = (scan.good_end, false);
+    let (mut end, mut is_end_marker_missing) = (scan.valid_end, false);
     match &scan.end {
-        _ if records.wrong.is_some() => {}
+        _ if records.rejection.is_some() => {}
         LogEnd::Clean => {}
-        LogEnd::MarkMissing { zxid, end: whole_end } => {
+        LogEnd::EndMarkerMissing { zxid, end: whole_end } => {
             // Java ignores such a record. If it has gone on since, the next file tells whether the
             // record counts.
-            let counts = next_name.is_none_or(|next| next == zxid.next()) && *zxid > last;
+            let is_valid = next_name.is_none_or(|next| next == zxid.next()) && *zxid > last;
             let is_dropped = next_name.is_none_or(|next| next == last.next()) || *zxid <= last;
-            if counts {
+            if is_valid {
                 if let Some(record) =
-                    known_record_at(&mut bytes, scan.good_end).map_err(io_error)?
+                    known_record_at(&mut bytes, scan.valid_end).map_err(io_error)?
                 {
                     records.accept(&record);
                 }
-                (end, mark_is_missing) = (*whole_end, true);
+                (end, is_end_marker_missing) = (*whole_end, true);
             } else if !is_dropped {
                 let name = &file.name;
-                records.wrong = Some(format!(
+                records.rejection = Some(format!(
                     "the last record of {name} has no end-of-record marker, and the next log does \
                      not start at a matching zxid"
                 ));
@@ -232,7 +234,7 @@ fn examine_log(
             Some(next) if follows(last, next) && !records_follow => {}
             Some(next) => {
                 let name = &file.name;
-                records.wrong = Some(format!(
+                records.rejection = Some(format!(
                     "{name} ends with an interrupted write after zxid {last}, but the next log \
                      starts at zxid {next}"
                 ));
@@ -246,15 +248,15 @@ fn examine_log(
                     file.name
                 ));
             }
-            _ => records.wrong = Some(format!("{}: {reason}", file.name)),
+            _ => records.rejection = Some(format!("{}: {reason}", file.name)),
         },
     }
-    if let Some(error) = records.unread {
+    if let Some(error) = records.read_error {
         return Err(io_error(error));
     }
-    match records.wrong {
-        Some(wrong) => Err(corrupt_log(&wrong)),
-        None => Ok(Examined { from: records.from, scan, end, mark_is_missing }),
+    match records.rejection {
+        Some(rejection) => Err(corrupt_log(&rejection)),
+        None => Ok(ValidRange { from: records.from, scan, end, is_end_marker_missing }),
     }
 }
 
@@ -263,12 +265,12 @@ fn examine_log(
 /// That snapshot may have come from a leader and replaced a tail that the logs still have. So the
 /// logs must contain `zxid`, and must either end in its epoch or go from exactly `zxid` to the next
 /// epoch. Records between `zxid` and a later epoch could be such a tail.
-pub(super) fn proves(epochs: &[(Zxid, Zxid)], zxid: Zxid) -> bool {
+pub(super) fn covers_snapshot(epochs: &[(Zxid, Zxid)], zxid: Zxid) -> bool {
     let position = epochs.iter().position(|(first, last)| *first <= zxid && zxid <= *last);
     position.is_some_and(|i| i + 1 == epochs.len() || epochs[i].1 == zxid)
 }
 
-pub(super) fn unproven(zxid: Zxid, base: Zxid, last: Zxid) -> Corrupt {
+pub(super) fn uncovered_snapshot_error(zxid: Zxid, base: Zxid, last: Zxid) -> Corrupt {
     let reason = format!(
         "Cannot read snapshot {zxid}, and cannot verify that the older snapshot {base} with the \
          transaction logs (up to zxid {last}) leads to the same state."
@@ -286,7 +288,7 @@ struct Chain {
     /// First and last zxid of each epoch.
     epochs: Vec<(Zxid, Zxid)>,
     begins: Begins,
-    places: Vec<Waypoint>,
+    index_entries: Vec<IndexEntry>,
     last_mark: Mark,
     digest_at_base: Option<u64>,
     /// The earlier log in which the last repeated record was found, and where the next one is to be
@@ -299,9 +301,9 @@ enum Accepted {
     /// It is the next record.
     New,
     /// It repeats an earlier record.
-    Known,
+    Duplicate,
     /// It does not fit, for this reason.
-    Wrong(String),
+    Rejected(String),
 }
 
 impl Chain {
@@ -312,9 +314,11 @@ impl Chain {
         record: &Record<'_>,
     ) -> io::Result<Accepted> {
         let (name, zxid, last, offset) = (&logs[index].name, record.zxid, self.last, record.offset);
-        let wrong = |reason: String| Ok(Accepted::Wrong(reason));
+        let rejection = |reason: String| Ok(Accepted::Rejected(reason));
         if offset == crate::format::log::FILE_HEADER.len() && zxid != logs[index].zxid {
-            return wrong(format!("{name} starts at zxid {zxid}, which does not match its name"));
+            return rejection(format!(
+                "{name} starts at zxid {zxid}, which does not match its name"
+            ));
         }
         if zxid == self.base && record.kind != ERROR_TYPE {
             let digest = LoggedTxn::read(record.payload).ok().and_then(|logged| logged.digest);
@@ -327,15 +331,15 @@ impl Chain {
                 || (zxid == last && record.kind == ERROR_TYPE)
                 || self.is_repeated(logs, index, record)?;
             return if is_known {
-                Ok(Accepted::Known)
+                Ok(Accepted::Duplicate)
             } else {
-                wrong(format!(
+                rejection(format!(
                     "zxid out of order in {name} at offset {offset}: {zxid} comes after {last}"
                 ))
             };
         }
         if !follows(last, zxid) {
-            return wrong(format!(
+            return rejection(format!(
                 "transactions are missing in {name} at offset {offset}: zxid {zxid} comes after \
                  {last}"
             ));
@@ -346,12 +350,16 @@ impl Chain {
         }
         self.begins.note(last, zxid, record.payload);
         let last_offset = self
-            .places
+            .index_entries
             .last()
-            .filter(|place| place.log == logs[index].zxid)
-            .map_or(0, |place| place.offset);
+            .filter(|entry| entry.log == logs[index].zxid)
+            .map_or(0, |entry| entry.offset);
         if LogIndex::is_due(last_offset, offset as u64) {
-            self.places.push(Waypoint { log: logs[index].zxid, zxid, offset: offset as u64 });
+            self.index_entries.push(IndexEntry {
+                log: logs[index].zxid,
+                zxid,
+                offset: offset as u64,
+            });
         }
         self.last_mark = Mark::of(record.payload);
         self.last = zxid;

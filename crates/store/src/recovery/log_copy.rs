@@ -9,7 +9,7 @@ use std::io;
 
 /// A log is copied in pieces of this length, each fsynced by itself, since other processes use the
 /// disk, too.
-const COPIED_BYTES: usize = 8 << 20;
+const SYNC_INTERVAL_BYTES: usize = 8 << 20;
 const BUFFER_BYTES: usize = 1 << 20;
 
 /// Writes a file from front to back.
@@ -31,7 +31,7 @@ impl<'a> Copy<'a> {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        if self.dirty_bytes >= COPIED_BYTES {
+        if self.dirty_bytes >= SYNC_INTERVAL_BYTES {
             self.to.sync_data()?;
             self.dirty_bytes = 0;
         }
@@ -70,19 +70,19 @@ pub(super) fn copy_known_records(file: &LogFile, tail: &Tail, to: &dyn DiskFile)
     Ok(())
 }
 
-/// Copies a log up to `until`, or to the first record that is not good, or while `goes_on`. Returns
-/// the end of the last copied record.
+/// Copies a log up to `until`, or to the first record that is not good, or while `should_continue`.
+/// Returns the end of the last copied record.
 pub(crate) fn copy_records(
     file: &LogFile,
     until: usize,
     to: &dyn DiskFile,
-    goes_on: impl Fn() -> bool,
+    should_continue: impl Fn() -> bool,
 ) -> io::Result<usize> {
     let mut bytes = file.bytes();
     let mut copy = Copy::new(to);
     copy.write(bytes.get(0..FILE_HEADER.len())?)?;
     let mut offset = FILE_HEADER.len();
-    while offset < until && goes_on() {
+    while offset < until && should_continue() {
         let Some(record) = known_record_at(&mut bytes, offset)? else { break };
         let end = record.end();
         copy.write(&bytes.get(offset..end)?[..end - offset - 1])?;

@@ -4,9 +4,9 @@
 use super::log_copy::{copy, copy_known_records};
 use crate::disk::atomic_file::replace_with;
 use crate::disk::{DiskFile, DiskRef, OpenMode, is_no_space};
-use crate::format::clean_mark::CleanMark;
+use crate::format::clean_marker::CleanMarker;
 use crate::names;
-use crate::recovery::copy_ahead::CopyAhead;
+use crate::recovery::background_copy::BackgroundCopy;
 use crate::recovery::{Recovered, Tail};
 use crate::txn_log::reader::LogFile;
 use oxkeeper_proto::mutant;
@@ -18,12 +18,12 @@ pub(crate) fn repair<T>(
     disk: &DiskRef,
     logs: &Path,
     recovered: &mut Recovered<T>,
-    ahead: Option<CopyAhead>,
+    background_copy: Option<BackgroundCopy>,
 ) -> io::Result<()> {
     let history = &mut recovered.history;
     if let Some(tail) = history.tail {
         let file = &mut recovered.files[tail.file];
-        let was_closed = CleanMark::read(disk, logs).is_some_and(|mark| {
+        let was_closed = CleanMarker::read(disk, logs).is_some_and(|mark| {
             mark.log == file.name && mark.end == tail.end as u64 && mark.last == history.last
         });
         let has_records = history.pieces.iter().any(|piece| piece.file == tail.file);
@@ -34,7 +34,7 @@ pub(crate) fn repair<T>(
         // cut takes away. Only writing them again makes them durable.
         let may_be_only_cached = has_records && !was_closed && !mutant!(PageCacheTrusted);
         if may_be_only_cached || !tail.is_clean() {
-            rewrite_log(disk, logs, file, &tail, ahead, &mut history.notes)?;
+            rewrite_log(disk, logs, file, &tail, background_copy, &mut history.notes)?;
             *file = LogFile::open(disk, logs, &file.name)?;
         }
     }
@@ -45,7 +45,7 @@ pub(crate) fn repair<T>(
             disk.remove(&logs.join(name))?;
         }
         // The removal must be durable before the next log is begun. An empty log that a power cut
-        // brought back in front of later ones could look like damage.
+        // brought back in front of later ones could look like corruption.
         disk.sync_directory(logs)?;
     }
     Ok(())
@@ -58,7 +58,7 @@ fn rewrite_log(
     logs: &Path,
     file: &LogFile,
     tail: &Tail,
-    ahead: Option<CopyAhead>,
+    background_copy: Option<BackgroundCopy>,
     notes: &mut Vec<String>,
 ) -> io::Result<()> {
     let name = &file.name;
@@ -70,8 +70,8 @@ fn rewrite_log(
 
     // The copy is made durable under a temporary name, and then renamed over the log. A crash
     // leaves the old file or the whole new one, and never two logs with the same records.
-    if let Some(ahead) = ahead
-        && ahead.replace(name, tail.end)?
+    if let Some(background_copy) = background_copy
+        && background_copy.replace(name, tail.end)?
     {
         return Ok(());
     }
@@ -82,7 +82,7 @@ fn rewrite_log(
 
     // There is no space for a copy, so the file is repaired in place. Writing the records again
     // makes their pages dirty for the fsync. They are the same bytes at the same offsets, so a
-    // crash in the middle damages none of them.
+    // crash in the middle corrupts none of them.
     notes.push(format!("Not enough disk space to rewrite {name}; repairing it in place"));
     let to = disk.open(&logs.join(name), OpenMode::ReadWrite)?;
     copy_known_records(file, tail, &*to)?;

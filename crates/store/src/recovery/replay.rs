@@ -1,7 +1,7 @@
 //! Iterates over the log records that recovery has validated, so that the caller can replay them.
 
-use super::{History, OpenError, Piece, corrupt};
-use crate::format::log::{Record, good_record_at, known_record_at};
+use super::{History, LogSegment, OpenError, corrupt};
+use crate::format::log::{Record, known_record_at, valid_record_at};
 use crate::txn_log::reader::{LogFile, LogWindow};
 use oxkeeper_proto::zxid::Zxid;
 use std::path::PathBuf;
@@ -13,7 +13,7 @@ pub struct Replay {
     base: Zxid,
     last: Zxid,
     files: Vec<LogFile>,
-    pieces: Vec<Piece>,
+    pieces: Vec<LogSegment>,
     epochs: Vec<(Zxid, Zxid)>,
 }
 
@@ -106,7 +106,7 @@ impl Records<'_> {
             }
         };
         let bytes = self.bytes.as_mut().expect("opened above");
-        good_record_at(bytes, at)
+        valid_record_at(bytes, at)
             .map(Some)
             .map_err(|error| OpenError::Io(PathBuf::from(&file.name), error))
     }

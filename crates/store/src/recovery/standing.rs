@@ -2,20 +2,20 @@
 //! result, its [`Standing`], determines whether its vote counts.
 //!
 //! Zab is safe only while no member forgets, but a directory can be emptied, restored or copied. To
-//! notice that, a member compares its files with the [`Record`] that it has written earlier
+//! notice that, a member compares its files with the [`EpochRecord`] that it has written earlier
 //! (`oxkeeper.epochs`). Java ignores the record and may have run here since. So the files may be
 //! ahead of the record, but they must never be behind it.
 //!
-//! Nothing here touches the disk; [`crate::recovery::epochs`] does. `docs/internals/histories.md` has the
-//! rules as a table.
+//! Nothing here touches the disk; [`crate::recovery::epochs`] does. `docs/internals/histories.md`
+//! has the rules as a table.
 
-use crate::format::epoch_record::Record;
+use crate::format::epoch_record::EpochRecord;
 use oxkeeper_proto::lineage::{Mark, Milestone, Standing};
 use oxkeeper_proto::zxid::Zxid;
 
 /// What a start has found in the logs and snapshots.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct StartFindings {
+pub struct StartupFindings {
     /// The last zxid of the history; -1 if the database is missing and must not be created
     /// (`db.autocreate=false`).
     pub last: Zxid,
@@ -25,7 +25,7 @@ pub struct StartFindings {
     /// there is.
     pub is_initialized: bool,
     /// The operator has set `db.autocreate=true`, so that a new member does not wait.
-    pub is_counted: bool,
+    pub is_allowed_by_operator: bool,
     /// An unfinished snapshot beyond the end of the log.
     pub unfinished: Option<Zxid>,
     /// A committed transaction whose log file is missing, although later logs exist.
@@ -35,7 +35,7 @@ pub struct StartFindings {
     pub missing_log: Option<Zxid>,
     /// The id of the server that is starting.
     pub server: Option<i64>,
-    /// The mark that the log has at the zxid of [`Record::last_committed`].
+    /// The mark that the log has at the zxid of [`EpochRecord::last_committed`].
     pub mark_at_last_committed: Mark,
 }
 
@@ -50,7 +50,7 @@ pub struct EpochNumbers {
 
 /// What a member may claim.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Judgement {
+pub struct Classification {
     /// Whether the history is complete, which decides what the member's vote is worth.
     pub standing: Standing,
     /// The reason if it is not; empty for a directory that is simply new.
@@ -64,10 +64,14 @@ pub struct Judgement {
 }
 
 /// Decides what a member with these files may claim.
-pub fn judge(files: EpochNumbers, record: Option<&Record>, found: &StartFindings) -> Judgement {
+pub fn classify(
+    files: EpochNumbers,
+    record: Option<&EpochRecord>,
+    found: &StartupFindings,
+) -> Classification {
     let epoch_of_last = if found.last.0 > 0 { i64::from(found.last.epoch()) } else { 0 };
     let promised = files.accepted.unwrap_or(0).max(record.map_or(0, |record| record.accepted));
-    let verdict = judge_standing(files, record, found, promised, epoch_of_last);
+    let verdict = classify_standing(files, record, found, promised, epoch_of_last);
 
     // `epoch-claimed-as-proven`: an election prefers the higher current epoch, so a claim that is
     // too high would elect a member that lacks committed transactions. If the files are not the
@@ -82,10 +86,10 @@ pub fn judge(files: EpochNumbers, record: Option<&Record>, found: &StartFindings
     let accepted = promised.max(epoch_of_last).max(files.current.unwrap_or(0));
 
     let Verdict { standing, reason, last_committed } = verdict;
-    Judgement { standing, reason, accepted, current, last_committed }
+    Classification { standing, reason, accepted, current, last_committed }
 }
 
-/// A [`Judgement`] without the epochs.
+/// A [`Classification`] without the epochs.
 struct Verdict {
     standing: Standing,
     reason: String,
@@ -94,10 +98,10 @@ struct Verdict {
 
 /// Decides the standing; the first rule that fits counts. `promised` is the higher one of
 /// `acceptedEpoch` and the record's promise.
-fn judge_standing(
+fn classify_standing(
     files: EpochNumbers,
-    record: Option<&Record>,
-    found: &StartFindings,
+    record: Option<&EpochRecord>,
+    found: &StartupFindings,
     promised: i64,
     epoch_of_last: i64,
 ) -> Verdict {
@@ -105,7 +109,7 @@ fn judge_standing(
 
     // Somebody has put other files here. The last committed transaction still counts only if these
     // logs have that very transaction.
-    if let Some(reason) = why_foreign(files.accepted.unwrap_or(0), record, found) {
+    if let Some(reason) = foreign_data_reason(files.accepted.unwrap_or(0), record, found) {
         let last_committed =
             last_committed.filter(|committed| found.mark_at_last_committed.is_same(committed.mark));
         return Verdict { standing: Standing::New, reason, last_committed };
@@ -113,7 +117,7 @@ fn judge_standing(
 
     // The member has lost transactions that it may have acknowledged. Its vote could elect a leader
     // that lacks them, too (`gap-has-no-vote`). Only the operator can accept the loss.
-    if let Some(reason) = why_incomplete(promised, last_committed, found) {
+    if let Some(reason) = data_loss_reason(promised, last_committed, found) {
         if !found.is_initialized {
             return Verdict { standing: Standing::Gap, reason, last_committed };
         }
@@ -146,20 +150,24 @@ fn judge_standing(
 }
 
 /// Returns the number in `currentEpoch` if something explains it, and otherwise the record's.
-fn explained_epoch(files: EpochNumbers, record: Option<&Record>) -> i64 {
+fn explained_epoch(files: EpochNumbers, record: Option<&EpochRecord>) -> i64 {
     // Only Java has run here, and there is nothing to compare the file with.
     let Some(record) = record else { return files.current.unwrap_or(0) };
     let Some(current) = files.current else { return record.current };
 
-    let is_ours = current == record.current || current == record.next;
+    let is_set_by_oxkeeper = current == record.current || current == record.next;
     // Java has followed a later leader since. It has then promised that leader's epoch, too.
     let accepted = files.accepted.unwrap_or(0);
-    let is_javas = accepted > record.accepted && current <= accepted;
-    if is_ours || is_javas { current } else { record.current }
+    let is_set_by_zookeeper = accepted > record.accepted && current <= accepted;
+    if is_set_by_oxkeeper || is_set_by_zookeeper { current } else { record.current }
 }
 
 /// Returns the evidence that these are not the files that the record describes, if there is any.
-fn why_foreign(accepted: i64, record: Option<&Record>, found: &StartFindings) -> Option<String> {
+fn foreign_data_reason(
+    accepted: i64,
+    record: Option<&EpochRecord>,
+    found: &StartupFindings,
+) -> Option<String> {
     let record = record?;
     if let (Some(before), Some(now)) = (record.server, found.server)
         && before != now
@@ -186,10 +194,10 @@ fn why_foreign(accepted: i64, record: Option<&Record>, found: &StartFindings) ->
 }
 
 /// Returns the evidence that the directory once had more transactions than now, if there is any.
-fn why_incomplete(
+fn data_loss_reason(
     epoch: i64,
     last_committed: Option<Milestone>,
-    found: &StartFindings,
+    found: &StartupFindings,
 ) -> Option<String> {
     if let Some(committed) = last_committed
         && committed.zxid > found.last
@@ -229,24 +237,24 @@ mod tests {
         Zxid::new(epoch, counter)
     }
 
-    fn record() -> Record {
+    fn record() -> EpochRecord {
         let last_committed = Milestone { zxid: z(5, 7), mark: Mark(9) };
-        Record {
+        EpochRecord {
             server: Some(1),
             accepted: 6,
             current: 5,
             next: 5,
             last_committed: Some(last_committed),
-            ..Record::default()
+            ..EpochRecord::default()
         }
     }
 
-    fn found() -> StartFindings {
-        StartFindings {
+    fn found() -> StartupFindings {
+        StartupFindings {
             last: z(5, 9),
             server: Some(1),
             mark_at_last_committed: Mark(9),
-            ..StartFindings::default()
+            ..StartupFindings::default()
         }
     }
 
@@ -260,24 +268,25 @@ mod tests {
         use Standing::{Gap, New, Whole};
         let files =
             |accepted, current| EpochNumbers { accepted: Some(accepted), current: Some(current) };
-        let empty = StartFindings {
+        let empty = StartupFindings {
             last: Zxid::ZERO,
             is_empty: true,
             mark_at_last_committed: Mark::UNKNOWN,
             ..found()
         };
-        let unmarked = StartFindings { mark_at_last_committed: Mark::UNKNOWN, ..found() };
-        let initialized = |found: StartFindings| StartFindings { is_initialized: true, ..found };
-        let none_committed = Record { last_committed: None, ..record() };
-        let alone = Record { is_new: true, ..record() };
-        let first = Record { accepted: 7, next: 7, ..alone.clone() };
+        let unmarked = StartupFindings { mark_at_last_committed: Mark::UNKNOWN, ..found() };
+        let initialized =
+            |found: StartupFindings| StartupFindings { is_initialized: true, ..found };
+        let none_committed = EpochRecord { last_committed: None, ..record() };
+        let alone = EpochRecord { is_new: true, ..record() };
+        let first = EpochRecord { accepted: 7, next: 7, ..alone.clone() };
         for (case, numbers, record, found, expected) in [
             ("as it was left", FILES, Some(record()), found(), (Whole, 6, 5, true)),
             (
                 "Java has followed a later leader",
                 files(8, 8),
                 Some(record()),
-                StartFindings { last: z(8, 1), ..found() },
+                StartupFindings { last: z(8, 1), ..found() },
                 (Whole, 8, 8, true),
             ),
             (
@@ -291,7 +300,7 @@ mod tests {
                 "the same, with writes",
                 files(6, 6),
                 Some(record()),
-                StartFindings { last: z(6, 1), ..found() },
+                StartupFindings { last: z(6, 1), ..found() },
                 (Whole, 6, 6, true),
             ),
             (
@@ -328,7 +337,7 @@ mod tests {
                 "epoch files of a backup",
                 files(3, 3),
                 Some(record()),
-                StartFindings { last: z(3, 9), ..unmarked },
+                StartupFindings { last: z(3, 9), ..unmarked },
                 (New, 6, 3, false),
             ),
             (
@@ -342,14 +351,14 @@ mod tests {
                 "of another server",
                 FILES,
                 Some(record()),
-                StartFindings { server: Some(2), ..found() },
+                StartupFindings { server: Some(2), ..found() },
                 (New, 6, 5, true),
             ),
             (
                 "another life's log",
                 FILES,
                 Some(record()),
-                StartFindings { mark_at_last_committed: Mark(8), ..found() },
+                StartupFindings { mark_at_last_committed: Mark(8), ..found() },
                 (New, 6, 5, false),
             ),
             ("all but the record is gone", NONE, Some(record()), empty, (New, 6, 0, false)),
@@ -357,7 +366,7 @@ mod tests {
                 "a later history, by hand",
                 files(6, 5),
                 Some(record()),
-                StartFindings { last: z(9, 1), ..found() },
+                StartupFindings { last: z(9, 1), ..found() },
                 (New, 9, 9, true),
             ),
             // More was there.
@@ -365,14 +374,14 @@ mod tests {
                 "the log is shorter",
                 FILES,
                 Some(record()),
-                StartFindings { last: z(5, 6), ..found() },
+                StartupFindings { last: z(5, 6), ..found() },
                 (Gap, 6, 5, true),
             ),
             (
                 "the same, and all there is",
                 FILES,
                 Some(record()),
-                initialized(StartFindings { last: z(5, 6), ..found() }),
+                initialized(StartupFindings { last: z(5, 6), ..found() }),
                 (New, 6, 5, false),
             ),
             (
@@ -387,21 +396,21 @@ mod tests {
                 "Java was taking in a snapshot",
                 FILES,
                 None,
-                StartFindings { unfinished: Some(z(5, 20)), ..found() },
+                StartupFindings { unfinished: Some(z(5, 20)), ..found() },
                 (Gap, 6, 5, false),
             ),
             (
                 "a log between others is gone",
                 FILES,
                 Some(record()),
-                StartFindings { missing: Some(z(4, 1)), ..found() },
+                StartupFindings { missing: Some(z(4, 1)), ..found() },
                 (Gap, 6, 5, true),
             ),
             (
                 "no database",
                 NONE,
                 None,
-                StartFindings { last: Zxid(-1), ..empty },
+                StartupFindings { last: Zxid(-1), ..empty },
                 (Gap, 0, 0, false),
             ),
             // New ones.
@@ -419,17 +428,18 @@ mod tests {
             (
                 "a new one of version 1",
                 files(0, 0),
-                Some(Record::default()),
-                StartFindings { last: Zxid::ZERO, ..found() },
+                Some(EpochRecord::default()),
+                StartupFindings { last: Zxid::ZERO, ..found() },
                 (Whole, 0, 0, false),
             ),
         ] {
-            let judgement = judge(numbers, record.as_ref(), &found);
-            let Judgement { standing, accepted, current, last_committed, .. } = &judgement;
+            let classification = classify(numbers, record.as_ref(), &found);
+            let Classification { standing, accepted, current, last_committed, .. } =
+                &classification;
             assert_eq!(
                 (*standing, *accepted, *current, last_committed.is_some()),
                 expected,
-                "{case}: {judgement:?}"
+                "{case}: {classification:?}"
             );
         }
     }
@@ -440,24 +450,24 @@ mod tests {
             Milestone::default(),
             Milestone { zxid: z(5, 1), mark: Mark(u64::MAX) },
         ]);
-        let record = Record { begins, is_new: true, next: 6, ..record() };
+        let record = EpochRecord { begins, is_new: true, next: 6, ..record() };
         let text = record.to_text();
-        assert_eq!(Record::parse(text.as_bytes()), Some(record));
+        assert_eq!(EpochRecord::parse(text.as_bytes()), Some(record));
         for at in 0..text.len() {
             let mut bytes = text.clone().into_bytes();
             bytes[at] ^= 1;
-            assert_eq!(Record::parse(&bytes), None, "byte {at}");
-            assert_eq!(Record::parse(&text.as_bytes()[..at]), None, "{at} bytes");
+            assert_eq!(EpochRecord::parse(&bytes), None, "byte {at}");
+            assert_eq!(EpochRecord::parse(&text.as_bytes()[..at]), None, "{at} bytes");
         }
     }
 
     /// Development builds before 0.1.0 wrote this format, and ignore a file of format 2.
     #[test]
     fn epoch_record_format_1_is_parsed() {
-        let read = |text: &str| Record::parse(text.as_bytes());
-        let record = Record { accepted: 2, current: 1, next: 1, ..Record::default() };
+        let read = |text: &str| EpochRecord::parse(text.as_bytes());
+        let record = EpochRecord { accepted: 2, current: 1, next: 1, ..EpochRecord::default() };
         assert_eq!(read("2 1 010a0084\n"), Some(record.clone()));
-        assert_eq!(read("2 1 2 028400d6\n"), Some(Record { next: 2, ..record }));
+        assert_eq!(read("2 1 2 028400d6\n"), Some(EpochRecord { next: 2, ..record }));
         assert_eq!(read("2 2 010a0084\n"), None);
     }
 }

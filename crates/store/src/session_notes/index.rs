@@ -27,7 +27,7 @@ impl NoteIndex {
     pub fn add_directory(&mut self, disk: &DiskRef, directory: &Path) -> io::Result<()> {
         // The server may rename the newer file to the older one meanwhile. In this order that file
         // is read twice, and in the other one not at all.
-        let [newer, older] = [names::SESSIONS, names::OLDER_SESSIONS].map(|name| {
+        let [newer, older] = [names::SESSIONS, names::OLD_SESSION_LOG].map(|name| {
             match disk.read(&directory.join(name)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
                 read => read,
@@ -54,11 +54,11 @@ impl NoteIndex {
 
     /// Returns the notes of a session, oldest first.
     pub fn notes(&self, session: SessionId) -> Vec<Note> {
-        self.notes_with_files(session).into_iter().map(|(note, _)| note).collect()
+        self.entries_with_files(session).into_iter().map(|(note, _)| note).collect()
     }
 
     /// Returns the same, each with the index of the first file that has it.
-    pub fn notes_with_files(&self, session: SessionId) -> Vec<(Note, usize)> {
+    pub fn entries_with_files(&self, session: SessionId) -> Vec<(Note, usize)> {
         let from = self.index.partition_point(|entry| entry.0 < session);
         let to = self.index.partition_point(|entry| entry.0 <= session);
         let decode = |&(_, file, at): &(SessionId, u32, u32)| {

@@ -3,7 +3,7 @@
 
 use super::{Fact, Note, lines};
 use crate::disk::{DiskRef, FileRef, OpenMode, read_full};
-use crate::names::{OLDER_SESSIONS, SESSIONS};
+use crate::names::{OLD_SESSION_LOG, SESSIONS};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::SessionId;
 use oxkeeper_proto::collections::HashSet;
@@ -17,9 +17,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub const FILE_BYTES: u64 = 8 << 20;
 /// Notes are dropped while this many bytes wait for the disk.
 const QUEUE_BYTES: usize = 1 << 20;
-const TITLE: &str = "oxkeeper.sessions 1";
+const HEADER_LINE: &str = "oxkeeper.sessions 1";
 /// The first line is never longer.
-const TITLE_BYTES: usize = 64;
+const MAX_HEADER_BYTES: usize = 64;
 
 /// Encoded notes that wait for the [`Writer`].
 #[derive(Debug, Default)]
@@ -32,9 +32,9 @@ pub struct Queue {
 struct Waiting {
     lines: Vec<u8>,
     /// The writer's thread sleeps in [`Queue::take`].
-    is_awaited: bool,
+    is_writer_idle: bool,
     /// Somebody waits for [`Queue::is_written`].
-    is_hurried: bool,
+    is_flush_requested: bool,
     is_closed: bool,
 }
 
@@ -45,7 +45,7 @@ impl Queue {
         if waiting.lines.len() < QUEUE_BYTES {
             note.encode(&mut waiting.lines);
         }
-        if std::mem::take(&mut waiting.is_awaited) {
+        if std::mem::take(&mut waiting.is_writer_idle) {
             drop(waiting);
             self.filled.notify_one();
         }
@@ -55,7 +55,7 @@ impl Queue {
     pub fn take(&self) -> Option<Vec<u8>> {
         let mut waiting = self.lock();
         while waiting.lines.is_empty() && !waiting.is_closed {
-            (waiting.is_awaited, waiting.is_hurried) = (true, false);
+            (waiting.is_writer_idle, waiting.is_flush_requested) = (true, false);
             waiting = unpoisoned(self.filled.wait(waiting));
         }
         Some(std::mem::take(&mut waiting.lines)).filter(|lines| !lines.is_empty())
@@ -63,16 +63,16 @@ impl Queue {
 
     /// Lets notes gather for so long, unless the queue is closed. They wake nobody meanwhile.
     pub fn pause(&self, time: std::time::Duration) {
-        let has_time = |waiting: &mut Waiting| !waiting.is_closed && !waiting.is_hurried;
+        let has_time = |waiting: &mut Waiting| !waiting.is_closed && !waiting.is_flush_requested;
         drop(self.filled.wait_timeout_while(self.lock(), time, has_time));
     }
 
     /// Returns whether the writer has dealt with all notes. If not, it makes no pause until then.
     pub fn is_written(&self) -> bool {
         let mut waiting = self.lock();
-        waiting.is_hurried = !waiting.is_awaited;
+        waiting.is_flush_requested = !waiting.is_writer_idle;
         self.filled.notify_one();
-        waiting.is_awaited
+        waiting.is_writer_idle
     }
 
     /// Ends [`Queue::take`] and [`Queue::pause`].
@@ -113,7 +113,7 @@ impl Writer {
         if length + lines.len() as u64 > self.file_bytes {
             let kept = self.still_needed(is_open);
             self.disk
-                .rename(&self.directory.join(SESSIONS), &self.directory.join(OLDER_SESSIONS))?;
+                .rename(&self.directory.join(SESSIONS), &self.directory.join(OLD_SESSION_LOG))?;
             (file, length) = self.open_newer()?;
             file.write_all_at(&kept, length)?;
             length += kept.len() as u64;
@@ -135,7 +135,7 @@ impl Writer {
         let mut last = [0];
         let first = if length == 0 {
             let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-            format!("{TITLE} {:x}\n", now.as_nanos())
+            format!("{HEADER_LINE} {:x}\n", now.as_nanos())
         } else if read_full(&*file, &mut last, length - 1)? == 1 && last == *b"\n" {
             String::new()
         } else {
@@ -153,7 +153,7 @@ impl Writer {
     /// its end. The end of a connection goes with it, or it would seem to be open. Neither counts
     /// as a reason to carry them on again, so that a session is forgotten at last.
     fn still_needed(&self, is_open: impl Fn(SessionId) -> bool) -> Vec<u8> {
-        let (older, newer) = (self.read(OLDER_SESSIONS), self.read(SESSIONS));
+        let (older, newer) = (self.read(OLD_SESSION_LOG), self.read(SESSIONS));
         let is_connection =
             |note: &Note| matches!(note.fact, Fact::Connected(_) | Fact::Identified(_));
         let sessions = |are_connections: bool| -> HashSet<SessionId> {
@@ -187,7 +187,7 @@ impl Writer {
     /// Returns lines that end the connections which the files show as open, at `end_ms` or at
     /// their last note. A process that is killed notes no ends.
     pub fn missing_ends(&self, end_ms: i64) -> Vec<u8> {
-        let (older, newer) = (self.read(OLDER_SESSIONS), self.read(SESSIONS));
+        let (older, newer) = (self.read(OLD_SESSION_LOG), self.read(SESSIONS));
         let (mut open, mut closed) = (BTreeMap::new(), HashSet::default());
         for Note { session, time_ms, fact } in notes(&older).chain(notes(&newer)) {
             match fact {
@@ -199,13 +199,14 @@ impl Writer {
                 Fact::Ended { .. } => {}
             }
         }
-        let mut ends = Vec::new();
+        let mut disconnects = Vec::new();
         for ((session, address), time_ms) in open {
             if !closed.contains(&session) {
-                Note { session, time_ms, fact: Fact::Disconnected(address) }.encode(&mut ends);
+                Note { session, time_ms, fact: Fact::Disconnected(address) }
+                    .encode(&mut disconnects);
             }
         }
-        ends
+        disconnects
     }
 
     fn read(&self, name: &str) -> Vec<u8> {
@@ -228,22 +229,22 @@ pub fn mirror(disk: &DiskRef, from: &Path, to: &Path) -> io::Result<()> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             opened => opened?,
         };
-        let mut first = [0; TITLE_BYTES];
+        let mut first = [0; MAX_HEADER_BYTES];
         let count = read_full(&*file, &mut first, 0)?;
         Ok(lines(&first[..count]).next().map(|(_, title)| (title.to_vec(), file)))
     };
     // As in `NoteIndex::add_directory`, the newer one is opened first so that a rename hides none.
     let newer = open(from.join(SESSIONS), OpenMode::Read)?;
-    let older = open(from.join(OLDER_SESSIONS), OpenMode::Read)?;
+    let older = open(from.join(OLD_SESSION_LOG), OpenMode::Read)?;
     for (title, source) in older.into_iter().chain(newer) {
         let newer = open(to.join(SESSIONS), OpenMode::ReadWrite)?;
-        let older = open(to.join(OLDER_SESSIONS), OpenMode::ReadWrite)?;
+        let older = open(to.join(OLD_SESSION_LOG), OpenMode::ReadWrite)?;
         let has_newer = newer.is_some();
         let target = match newer.into_iter().chain(older).find(|(known, _)| *known == title) {
             Some((_, target)) => target,
             None => {
                 if has_newer {
-                    disk.rename(&to.join(SESSIONS), &to.join(OLDER_SESSIONS))?;
+                    disk.rename(&to.join(SESSIONS), &to.join(OLD_SESSION_LOG))?;
                 }
                 disk.open(&to.join(SESSIONS), OpenMode::Create)?
             }
@@ -283,9 +284,9 @@ mod tests {
     }
 
     fn notes(directory: &Path, session: i64) -> Vec<Note> {
-        let mut book = NoteIndex::default();
-        book.add_directory(&RealDisk::shared(), directory).unwrap();
-        book.notes(SessionId(session))
+        let mut index = NoteIndex::default();
+        index.add_directory(&RealDisk::shared(), directory).unwrap();
+        index.notes(SessionId(session))
     }
 
     #[test]
@@ -323,12 +324,12 @@ mod tests {
         for note in [connected(1), connected(2), closed(2)] {
             append(&mut writer, &note, &[1]);
         }
-        let ends = writer.missing_ends(50);
-        writer.append(&ends, |_| true).unwrap();
+        let disconnects = writer.missing_ends(50);
+        writer.append(&disconnects, |_| true).unwrap();
         assert_eq!(writer.missing_ends(60), b"");
         let fact = Fact::Disconnected(([10, 0, 0, 7], 1).into());
         let expected = [connected(1), Note { session: SessionId(1), time_ms: 50, fact }];
-        assert_eq!(super::notes(&ends).collect::<Vec<_>>(), expected[1..]);
+        assert_eq!(super::notes(&disconnects).collect::<Vec<_>>(), expected[1..]);
         for session in 3..300 {
             append(&mut writer, &connected(session), if session < 150 { &[1] } else { &[] });
             let found = notes(directory.path(), 1);

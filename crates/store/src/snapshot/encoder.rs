@@ -94,7 +94,7 @@ impl<W: Write> Write for SnapshotEncoder<W> {
 struct SnappyWriter<W> {
     out: W,
     block: Vec<u8>,
-    packed: Vec<u8>,
+    compressed: Vec<u8>,
 }
 
 impl<W: Write> SnappyWriter<W> {
@@ -102,7 +102,7 @@ impl<W: Write> SnappyWriter<W> {
         Self {
             out,
             block: Vec::with_capacity(SNAPPY_BLOCK_BYTES),
-            packed: vec![0; snap::raw::max_compress_len(SNAPPY_BLOCK_BYTES)],
+            compressed: vec![0; snap::raw::max_compress_len(SNAPPY_BLOCK_BYTES)],
         }
     }
 
@@ -112,24 +112,24 @@ impl<W: Write> SnappyWriter<W> {
             self.block.extend_from_slice(&bytes[..n]);
             bytes = &bytes[n..];
             if self.block.len() == SNAPPY_BLOCK_BYTES {
-                self.pack()?;
+                self.compress_block()?;
             }
         }
         Ok(())
     }
 
-    fn pack(&mut self) -> io::Result<()> {
+    fn compress_block(&mut self) -> io::Result<()> {
         let n = snap::raw::Encoder::new()
-            .compress(&self.block, &mut self.packed)
+            .compress(&self.block, &mut self.compressed)
             .map_err(io::Error::other)?;
         self.block.clear();
         self.out.write_all(&(n as u32).to_be_bytes())?;
-        self.out.write_all(&self.packed[..n])
+        self.out.write_all(&self.compressed[..n])
     }
 
     fn finish(mut self) -> io::Result<W> {
         if !self.block.is_empty() {
-            self.pack()?;
+            self.compress_block()?;
         }
         Ok(self.out)
     }

@@ -1,8 +1,8 @@
 //! Reads and verifies snapshot files. Threads read and decode a large one ahead.
 
 use super::{
-    END_BYTES, FILE_HEADER, SNAPPY_HEADER, SNAPPY_MAGIC, SnapshotEnd, corrupt, find_tail, packing,
-    read_tail,
+    END_BYTES, FILE_HEADER, SNAPPY_HEADER, SNAPPY_MAGIC, SnapshotEnd, corrupt, detect_compression,
+    find_tail, read_tail,
 };
 use crate::disk::chunk::Chunk;
 use crate::disk::{DiskRef, FileReader, OpenMode};
@@ -85,7 +85,7 @@ pub struct SnapshotReader {
     /// The Adler-32 of all bytes before the chunk.
     sum_before: u32,
     /// The version and database id, which the checksum covers and nobody checks.
-    header_rest: [u8; 12],
+    version_and_db_id: [u8; 12],
 }
 
 enum Feed {
@@ -106,9 +106,9 @@ impl SnapshotReader {
     fn open_ahead(disk: &DiskRef, path: &Path, ahead: bool) -> io::Result<Self> {
         let file = disk.open(path, OpenMode::Read)?;
         let size = file.size()?;
-        let compression = packing(&*file)?;
+        let compression = detect_compression(&*file)?;
         let bytes = FileReader { file, offset: 0 };
-        let unpacked: Box<dyn Read + Send> = match compression {
+        let decompressed: Box<dyn Read + Send> = match compression {
             Compression::None => Box::new(bytes),
             Compression::Gz => Box::new(flate2::read::MultiGzDecoder::new(
                 io::BufReader::with_capacity(64 << 10, bytes),
@@ -118,9 +118,9 @@ impl SnapshotReader {
             }
         };
         let feed = if ahead && size >= READ_AHEAD_FROM_BYTES {
-            read_ahead(unpacked)?
+            read_ahead(decompressed)?
         } else {
-            Feed::Inline(unpacked)
+            Feed::Inline(decompressed)
         };
         let chunk_bytes = if ahead { CHUNK_BYTES } else { READ_BACK_BYTES };
         let mut reader = Self {
@@ -129,7 +129,7 @@ impl SnapshotReader {
             chunk: Chunk::default(),
             position: 0,
             sum_before: Adler32::new().finish(),
-            header_rest: [0; 12],
+            version_and_db_id: [0; 12],
         };
         let mut header = [0; FILE_HEADER.len()];
         reader.read_exact(&mut header).map_err(|error| {
@@ -139,7 +139,7 @@ impl SnapshotReader {
         if header[..4] != FILE_HEADER[..4] {
             return Err(corrupt("the snapshot has a bad magic number, expected ZKSN"));
         }
-        reader.header_rest.copy_from_slice(&header[4..]);
+        reader.version_and_db_id.copy_from_slice(&header[4..]);
         Ok(reader)
     }
 
@@ -150,7 +150,7 @@ impl SnapshotReader {
     ///
     /// # Errors
     /// As `decode` or `take`, which ends the decoding, or when there can be no further thread.
-    pub fn in_pieces<P: Default + Send, E: From<io::Error> + Send>(
+    pub fn decode_in_chunks<P: Default + Send, E: From<io::Error> + Send>(
         &mut self,
         mut decode: impl FnMut(&mut Self, &mut P) -> Result<bool, E> + Send,
         mut take: impl FnMut(&mut P) -> Result<(), E>,
@@ -162,10 +162,10 @@ impl SnapshotReader {
             }
             return Ok(());
         }
-        self.in_pieces_ahead(decode, take)
+        self.decode_in_background(decode, take)
     }
 
-    fn in_pieces_ahead<P: Default + Send, E: From<io::Error> + Send>(
+    fn decode_in_background<P: Default + Send, E: From<io::Error> + Send>(
         &mut self,
         mut decode: impl FnMut(&mut Self, &mut P) -> Result<bool, E> + Send,
         mut take: impl FnMut(&mut P) -> Result<(), E>,
@@ -203,8 +203,8 @@ impl SnapshotReader {
     }
 
     /// Returns the version and database id in the header.
-    pub(crate) fn header_rest(&self) -> [u8; 12] {
-        self.header_rest
+    pub(crate) fn version_and_db_id(&self) -> [u8; 12] {
+        self.version_and_db_id
     }
 
     /// Reads and checks the sections behind the body.
@@ -289,27 +289,33 @@ fn read_ahead(mut bytes: Box<dyn Read + Send>) -> io::Result<Feed> {
 
 struct SnappyReader<R> {
     bytes: R,
-    packed: Vec<u8>,
+    compressed: Vec<u8>,
     block: Vec<u8>,
     position: usize,
-    begun: bool,
+    has_read_header: bool,
 }
 
 impl<R: BufRead> SnappyReader<R> {
     fn new(bytes: R) -> Self {
-        Self { bytes, packed: Vec::new(), block: Vec::new(), position: 0, begun: false }
+        Self {
+            bytes,
+            compressed: Vec::new(),
+            block: Vec::new(),
+            position: 0,
+            has_read_header: false,
+        }
     }
 
     /// Decompresses the next block. Returns false at the end of the file.
     fn next_block(&mut self) -> io::Result<bool> {
         let broken = |_| corrupt("a block of the compressed snapshot is corrupt");
-        if !self.begun {
+        if !self.has_read_header {
             let mut header = [0; SNAPPY_HEADER.len()];
             self.bytes.read_exact(&mut header).map_err(|_| ended())?;
             if header[..8] != SNAPPY_MAGIC {
                 return Err(corrupt("the snapshot has an invalid snappy-java header"));
             }
-            self.begun = true;
+            self.has_read_header = true;
         }
         loop {
             if self.bytes.fill_buf()?.is_empty() {
@@ -329,18 +335,20 @@ impl<R: BufRead> SnappyReader<R> {
                     "compressed snappy block is too large: {length} bytes"
                 )));
             }
-            self.packed.resize(length, 0);
-            self.bytes.read_exact(&mut self.packed).map_err(|_| ended())?;
-            let unpacked = snap::raw::decompress_len(&self.packed).map_err(broken)?;
-            if unpacked > MAX_SNAPPY_BLOCK_BYTES {
+            self.compressed.resize(length, 0);
+            self.bytes.read_exact(&mut self.compressed).map_err(|_| ended())?;
+            let decompressed = snap::raw::decompress_len(&self.compressed).map_err(broken)?;
+            if decompressed > MAX_SNAPPY_BLOCK_BYTES {
                 return Err(corrupt(format!(
-                    "uncompressed snappy block is too large: {unpacked} bytes"
+                    "uncompressed snappy block is too large: {decompressed} bytes"
                 )));
             }
-            self.block.resize(unpacked, 0);
-            snap::raw::Decoder::new().decompress(&self.packed, &mut self.block).map_err(broken)?;
+            self.block.resize(decompressed, 0);
+            snap::raw::Decoder::new()
+                .decompress(&self.compressed, &mut self.block)
+                .map_err(broken)?;
             self.position = 0;
-            if unpacked > 0 {
+            if decompressed > 0 {
                 return Ok(true);
             }
         }

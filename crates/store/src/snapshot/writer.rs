@@ -19,7 +19,7 @@ pub struct SnapshotWriter {
     name: String,
     temporary: PathBuf,
     encoder: Option<SnapshotEncoder<FileWriter>>,
-    named: bool,
+    is_published: bool,
 }
 
 impl SnapshotWriter {
@@ -62,7 +62,7 @@ impl SnapshotWriter {
             name,
             temporary,
             encoder: None,
-            named: false,
+            is_published: false,
         };
         writer.encoder = Some(SnapshotEncoder::new(file, compression)?);
         Ok(writer)
@@ -120,7 +120,7 @@ impl SnapshotWriter {
         // Make the name durable before the caller builds on it. A power cut must not undo the
         // rename after the first log was begun (`snapshot-before-log`) or older files were purged.
         self.disk.rename(&self.temporary, &self.directory.join(&self.name))?;
-        self.named = true;
+        self.is_published = true;
         self.disk.sync_directory(&self.directory)?;
         Ok(SnapshotFile { zxid: self.zxid, name: self.name.clone(), size_bytes })
     }
@@ -150,7 +150,7 @@ fn free_name(disk: &DiskRef, directory: &Path, name: &str) -> io::Result<PathBuf
 
 impl Drop for SnapshotWriter {
     fn drop(&mut self) {
-        if !self.named {
+        if !self.is_published {
             // A dropped GzEncoder writes its trailer, which does no harm to a file that is removed.
             self.encoder = None;
             if let Err(error) = self.disk.remove(&self.temporary) {

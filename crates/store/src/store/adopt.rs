@@ -19,7 +19,7 @@ use crate::format::log::scan_bytes;
 use crate::names::{self, Compression};
 use crate::recovery::epochs::begin_as_new_member;
 use crate::store::{Directories, Store};
-use crate::txn_log::directory::{LogDirectory, Logs};
+use crate::txn_log::directory::{LogDirectory, LogState};
 use crate::txn_log::reader::LogFile;
 use oxkeeper_proto::zxid::Zxid;
 use std::collections::BTreeSet;
@@ -44,7 +44,7 @@ impl Store {
     /// When the disk fails.
     pub fn adopt_staged(&mut self, last: Zxid) -> io::Result<()> {
         let old_ends_later = Files::list(&self.disk, &self.directories)?.end()? > Some(last);
-        self.epochs().forget_restore()?;
+        self.epochs().clear_restore_point()?;
         self.adopt(last, if old_ends_later { GIVEN_UP } else { REPLACED })
     }
 
@@ -73,7 +73,7 @@ impl Store {
         let base = self.own.first().map(|(name, _)| name.clone());
         self.take_inventory(base.as_deref())?;
         let newest = self.logs()?.pop().map(|(first, _)| first);
-        self.log_directory().advance(Logs::closed(newest, last));
+        self.log_directory().record_added_logs(LogState::closed(newest, last));
         Ok(())
     }
 
@@ -139,7 +139,12 @@ fn adopt(
     let old: Vec<&str> = files.history.iter().map(|file| file.name.as_str()).collect();
     // This write is the commit point. After a crash before it, a start removes the staged files.
     // After a crash behind it, a start adopts them. No old file may be renamed earlier.
-    write_atomically(disk, &directories.snapshots(), names::ADOPTING, &Plan::text(&label, &old))?;
+    write_atomically(
+        disk,
+        &directories.snapshots(),
+        names::ADOPTION_PLAN,
+        &Plan::text(&label, &old),
+    )?;
     finish_adopting(disk, directories)
 }
 
@@ -158,11 +163,11 @@ pub fn is_replaced_before(name: &str, oldest_retained: Zxid) -> bool {
 }
 
 /// Returns the name of a snapshot that a truncation sets aside.
-pub(crate) fn cut_name(name: &str, zxid: Zxid) -> String {
+pub(crate) fn truncated_snapshot_name(name: &str, zxid: Zxid) -> String {
     format!("{}{name}.{REPLACED}{zxid:x}", names::ASIDE_PREFIX)
 }
 
-/// The content of the file [`names::ADOPTING`].
+/// The content of the file [`names::ADOPTION_PLAN`].
 struct Plan {
     /// The label of the old files.
     label: String,
@@ -185,9 +190,13 @@ impl Plan {
         let read = || {
             let (sum, lines) = std::str::from_utf8(bytes).ok()?.split_once('\n')?;
             let (label, old) = lines.split_once('\n')?;
-            let is_whole = sum == format!("{:08x}", simd_adler32::adler32(&lines.as_bytes()));
+            let is_complete = sum == format!("{:08x}", simd_adler32::adler32(&lines.as_bytes()));
             let old = old.lines().map(str::to_owned).collect();
-            is_whole.then(|| Self { label: label.to_owned(), old: Some(old), is_set_aside: false })
+            is_complete.then(|| Self {
+                label: label.to_owned(),
+                old: Some(old),
+                is_set_aside: false,
+            })
         };
         read().unwrap_or_else(|| Self {
             label: format!("{GIVEN_UP}0"),
@@ -231,14 +240,14 @@ impl<'a> Files<'a> {
             for entry in disk.list(&directory)? {
                 let staged = entry.name.strip_prefix(names::STAGED_PREFIX);
                 let name = staged.unwrap_or(&entry.name);
-                let (of_log, of_snapshot) = (names::log_zxid(name), names::snapshot_zxid(name));
+                let (log_zxid, snapshot_zxid) = (names::log_zxid(name), names::snapshot_zxid(name));
                 if entry.name.starts_with(names::ASIDE_PREFIX) {
                     files.aside.push(entry.name);
-                } else if let Some(zxid) = of_log.or(of_snapshot) {
+                } else if let Some(zxid) = log_zxid.or(snapshot_zxid) {
                     let is_new = staged.is_some();
                     let file =
                         File { directory: directory.clone(), name: entry.name.clone(), zxid };
-                    match (is_new, of_log) {
+                    match (is_new, log_zxid) {
                         (true, Some(_)) => files.logs.push(file),
                         (true, None) => files.snapshot = Some(file),
                         (false, None) if entry.name.contains(ADOPTED) => {
@@ -257,8 +266,8 @@ impl<'a> Files<'a> {
     /// Returns the last zxid of the history, by the names and the last log.
     fn end(&self) -> io::Result<Option<Zxid>> {
         let newest_log = self.history.iter().rfind(|file| names::log_zxid(&file.name).is_some());
-        let of_log = newest_log.map(|file| self.last_record(file)).transpose()?.flatten();
-        Ok(self.history.last().map(|file| file.zxid).max(of_log))
+        let log_zxid = newest_log.map(|file| self.last_record(file)).transpose()?.flatten();
+        Ok(self.history.last().map(|file| file.zxid).max(log_zxid))
     }
 
     fn last_record(&self, log: &File) -> io::Result<Option<Zxid>> {
@@ -276,7 +285,7 @@ impl<'a> Files<'a> {
 
     /// Returns whether Java has written a log or snapshot here since the plan was made. It may
     /// have acknowledged those writes, so its history counts and the plan is void.
-    fn is_continued_by_java(&self, plan: &Plan) -> bool {
+    fn is_continued_by_zookeeper(&self, plan: &Plan) -> bool {
         let Some(old) = &plan.old else { return false };
         if self.snapshot.is_some() {
             return self.history.iter().any(|file| !old.contains(&file.name));
@@ -296,16 +305,16 @@ impl<'a> Files<'a> {
     }
 }
 
-/// Carries out the plan in [`names::ADOPTING`], if there is one. It finds from the file names how
+/// Executes the plan in [`names::ADOPTION_PLAN`], if there is one. It finds from the file names how
 /// far an earlier attempt got, so it can be interrupted and repeated any number of times.
 pub(crate) fn finish_adopting(disk: &DiskRef, directories: &Directories) -> io::Result<()> {
     let snapshots = directories.snapshots();
-    let plan = match disk.read(&snapshots.join(names::ADOPTING)) {
+    let plan = match disk.read(&snapshots.join(names::ADOPTION_PLAN)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         bytes => Plan::parse(&bytes?),
     };
     let mut files = Files::list(disk, directories)?;
-    if files.is_continued_by_java(&plan) {
+    if files.is_continued_by_zookeeper(&plan) {
         log::warn!(
             "Discarding an interrupted snapshot installation in {}: another server, such as \
              ZooKeeper, has written there since. Using its files",
@@ -316,9 +325,9 @@ pub(crate) fn finish_adopting(disk: &DiskRef, directories: &Directories) -> io::
         // The record must not name a log that is set aside, or a start would miss it. It changes
         // only now that the plan is durable: it may be the evidence of a member's gap, which the
         // old history still has.
-        LogDirectory::new(disk, directories).retract(Logs::None)?;
+        LogDirectory::new(disk, directories).record_removed_logs(LogState::None)?;
         if let Some(snapshot) = files.snapshot.take() {
-            put_in_place(&files, snapshot, &plan, directories)?;
+            rename_into_place(&files, snapshot, &plan, directories)?;
         }
         // The new logs come after the snapshot, or Java would replay them on the old history. They
         // are renamed oldest first, each durably, so that a power cut cannot leave a later log
@@ -331,12 +340,12 @@ pub(crate) fn finish_adopting(disk: &DiskRef, directories: &Directories) -> io::
     // The plan goes last: after a crash without it, a start would remove what is still staged. The
     // removal must be durable, or after a power cut the old plan could adopt the unfinished files
     // of a later catch-up.
-    disk.remove(&snapshots.join(names::ADOPTING))?;
+    disk.remove(&snapshots.join(names::ADOPTION_PLAN))?;
     disk.sync_directory(&snapshots)
 }
 
 /// Gives the new snapshot its final name, and sets all old files aside (`new-name-first`).
-fn put_in_place(
+fn rename_into_place(
     files: &Files<'_>,
     snapshot: File,
     plan: &Plan,
@@ -369,7 +378,7 @@ fn put_in_place(
 
     // 2. Make the new snapshot visible while the old ones still are. A crash in the other order
     // would leave no snapshot, and Java would refuse to start or start empty.
-    let compression = Compression::of_name(&final_name).extension();
+    let compression = Compression::from_file_name(&final_name).extension();
     let plain = final_name.strip_suffix(compression).unwrap_or(&final_name);
     let adopted = snapshots.join(format!("{plain}{ADOPTED}{compression}"));
     if snapshot.path() != adopted {

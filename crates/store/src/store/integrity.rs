@@ -101,7 +101,7 @@ impl Store {
         for (part, path, is_intact) in self.inventory.needed_files() {
             // A permission error must not hide a loss that is already known.
             if is_intact.as_ref().is_err_and(is_denied) {
-                found.extend(earlier.iter().find(|damage| damage.part == part).cloned());
+                found.extend(earlier.iter().find(|corruption| corruption.part == part).cloned());
             }
             found.extend(Defect::of(is_intact)?.map(|defect| Damage { path, defect, part }));
         }
@@ -135,10 +135,10 @@ impl Store {
         })
     }
 
-    /// Returns whether this damage includes the log that is open for appending.
-    fn affects_open_log(&self, damage: &[Damage]) -> bool {
+    /// Returns whether this corruption includes the log that is open for appending.
+    fn affects_open_log(&self, corruption: &[Damage]) -> bool {
         let open = self.inventory.logs.newest().filter(KnownLog::is_open);
-        open.is_some_and(|log| damage.iter().any(|it| it.part == Part::Log(log.first)))
+        open.is_some_and(|log| corruption.iter().any(|it| it.part == Part::Log(log.first)))
     }
 
     /// Returns the first zxid of a log that a start would need, and that was removed or changed
@@ -152,7 +152,7 @@ impl Store {
             // A start would fall back to an older snapshot, and need more logs.
             _ => self.newest_snapshot_file(|_| true)?.map_or(Zxid::ZERO, |(zxid, _)| zxid),
         };
-        for log in self.inventory.logs.needed(base) {
+        for log in self.inventory.logs.needed_after(base) {
             if let Some(Defect::Missing | Defect::Changed) = self.log_defect(&log)? {
                 return Ok(Some(log.first));
             }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 pub const MIN_RETAINED: usize = 3;
 
 /// A snapshot that was not verified yet.
-pub struct Unread {
+pub struct UnverifiedSnapshot {
     /// Where it is.
     pub path: PathBuf,
     key: (String, u64),
@@ -20,7 +20,7 @@ pub struct Unread {
 
 /// The files that a purge removes.
 #[derive(Default)]
-pub struct Obsolete {
+pub struct ObsoleteFiles {
     /// The files, in the order in which to remove them.
     pub files: Vec<PathBuf>,
     /// The verified snapshot that makes them obsolete.
@@ -32,7 +32,7 @@ impl Store {
     pub fn note_verified(&mut self, file: &snapshot::SnapshotFile) {
         self.read_back.insert((file.name.clone(), file.size_bytes), Some(true));
         self.own.insert((file.name.clone(), file.size_bytes));
-        self.note_base(&file.name);
+        self.set_base_snapshot(&file.name);
     }
 
     /// Returns a snapshot that [`Store::purge`] would have to verify. To avoid a long lock, verify
@@ -40,13 +40,13 @@ impl Store {
     ///
     /// # Errors
     /// When the directory cannot be read.
-    pub fn unread(&mut self, retain: usize) -> io::Result<Option<Unread>> {
+    pub fn unread(&mut self, retain: usize) -> io::Result<Option<UnverifiedSnapshot>> {
         let found = self.snapshots()?;
         Ok(self.oldest_retained(&found, retain).err())
     }
 
     /// Notes the outcome of verifying a snapshot that [`Store::unread`] has returned.
-    pub fn note_read(&mut self, unread: Unread, outcome: io::Result<()>) {
+    pub fn note_read(&mut self, unread: UnverifiedSnapshot, outcome: io::Result<()>) {
         if let Err(error) = &outcome {
             log::warn!("invalid snapshot {}: {error}", unread.path.display());
         }
@@ -73,7 +73,7 @@ impl Store {
         &self,
         found: &[(Zxid, Entry)],
         retain: usize,
-    ) -> Result<Option<Zxid>, Unread> {
+    ) -> Result<Option<Zxid>, UnverifiedSnapshot> {
         let mut retained = Vec::new();
         for (zxid, entry) in found.iter().filter(|(_, entry)| names::is_plain_snapshot(&entry.name))
         {
@@ -85,7 +85,7 @@ impl Store {
                 Some(Some(true)) => retained.push(*zxid),
                 Some(_) => {}
                 None => {
-                    return Err(Unread {
+                    return Err(UnverifiedSnapshot {
                         path: self.directories.snapshots().join(&entry.name),
                         key,
                     });
@@ -107,7 +107,7 @@ impl Store {
 
     /// Returns the files that [`Store::purge`] would remove. To avoid a long lock, remove them one
     /// at a time with [`Store::remove_obsolete`].
-    pub fn obsolete(&mut self, retain: usize) -> io::Result<Obsolete> {
+    pub fn obsolete(&mut self, retain: usize) -> io::Result<ObsoleteFiles> {
         while let Some(unread) = self.unread(retain)? {
             let outcome = snapshot::read_back(&self.disk, &unread.path, &mut || Ok(())).map(drop);
             self.note_read(unread, outcome);
@@ -116,9 +116,9 @@ impl Store {
         let found = self.snapshots()?;
         let oldest_retained = self.oldest_retained(&found, retain);
         // The next purge tries the unreadable ones again.
-        self.read_back.retain(|_, is_whole| is_whole.is_some());
+        self.read_back.retain(|_, is_complete| is_complete.is_some());
         let Ok(Some(oldest_retained)) = oldest_retained else {
-            return Ok(Obsolete::default());
+            return Ok(ObsoleteFiles::default());
         };
         let mut removed = Vec::new();
         let is_verified = |entry: &Entry| {
@@ -153,14 +153,14 @@ impl Store {
         );
         removed.extend(self.replaced_before(oldest_retained)?);
         self.own.retain(|(name, _)| names::snapshot_zxid(name) >= Some(oldest_retained));
-        Ok(Obsolete { files: removed, retained })
+        Ok(ObsoleteFiles { files: removed, retained })
     }
 
     /// Removes one of the obsolete files. After the last one, makes the removals durable.
     ///
     /// # Errors
     /// When the disk fails, or the history was truncated or replaced since the files were listed.
-    pub fn remove_obsolete(&mut self, obsolete: &Obsolete, path: &Path) -> io::Result<()> {
+    pub fn remove_obsolete(&mut self, obsolete: &ObsoleteFiles, path: &Path) -> io::Result<()> {
         if !self.disk.exists(&obsolete.retained)? {
             let retained = obsolete.retained.display();
             return Err(io::Error::other(format!("the retained snapshot {retained} is missing")));

@@ -5,8 +5,8 @@ use crate::disk::{OpenMode, is_denied};
 use crate::format::log::scan_bytes;
 use crate::recovery::{Corrupt, OpenError};
 use crate::store::Store;
-use crate::store::adopt::cut_name;
-use crate::txn_log::directory::Logs;
+use crate::store::adopt::truncated_snapshot_name;
+use crate::txn_log::directory::LogState;
 use crate::txn_log::reader::LogFile;
 use crate::{names, snapshot};
 use oxkeeper_proto::{Mark, Milestone, Zxid, mutant};
@@ -51,13 +51,15 @@ impl Store {
         // The record must not name a log that is removed below, or a start would miss it.
         let kept = self.logs().map_err(log_error)?.into_iter().map(|(first, _)| first);
         let newest = kept.filter(|first| *first <= to.zxid).max();
-        self.log_directory().retract(Logs::closed(newest, to.zxid)).map_err(snapshot_error)?;
+        self.log_directory()
+            .record_removed_logs(LogState::closed(newest, to.zxid))
+            .map_err(snapshot_error)?;
 
         // 1. Set the later snapshots aside, durably, before any log changes. A start loads the
         // newest snapshot. One that survived a crash would bring the removed transactions back,
         // without the log that shows where they came from.
         for (_, name) in later_snapshots.iter().rev() {
-            let aside = snapshots.join(cut_name(name, to.zxid));
+            let aside = snapshots.join(truncated_snapshot_name(name, to.zxid));
             self.disk.rename(&snapshots.join(name), &aside).map_err(snapshot_error)?;
         }
         self.disk.sync_directory(&snapshots).map_err(snapshot_error)?;
@@ -72,7 +74,7 @@ impl Store {
         // 3. Shorten the last log, which would also have left a hole while later logs existed. The
         // new length must be durable before the leader's transactions go into a new file, or a
         // power cut would bring the old tail back in front of them.
-        self.inventory.logs.cut(to.zxid);
+        self.inventory.logs.truncate_after(to.zxid);
         if let Some(LastRecord { log, end, .. }) = last_record {
             let file = self.disk.open(&logs.join(&log), OpenMode::ReadWrite).map_err(log_error)?;
             file.set_size(end).map_err(log_error)?;
@@ -82,16 +84,16 @@ impl Store {
             }
         }
 
-        self.note_base(&base);
+        self.set_base_snapshot(&base);
         Ok(())
     }
 
     /// Finds what must change, or refuses. Writes nothing.
     fn plan_truncation(&self, to: Milestone) -> Result<Truncation, OpenError> {
         let zxid = to.zxid;
-        let refuse = |why: &str| {
+        let refuse = |cause: &str| {
             Err(OpenError::Corrupt(Corrupt {
-                reason: format!("Cannot truncate the transaction log to zxid {zxid}: {why}."),
+                reason: format!("Cannot truncate the transaction log to zxid {zxid}: {cause}."),
                 remedy: "The server needs a snapshot from its leader.".to_owned(),
             }))
         };
@@ -129,7 +131,7 @@ impl Store {
         // `common-prefix-decides`, `one-history`: we must have the leader's very transaction.
         match &last_record {
             None if base_zxid != zxid => refuse("the log does not contain that zxid"),
-            Some(ours) if ours.mark.differs(to.mark) => {
+            Some(record) if record.mark.differs(to.mark) => {
                 refuse("the leader has a different transaction with that zxid")
             }
             _ => Ok(Truncation { base, later_snapshots, later_logs, last_record }),

@@ -25,20 +25,20 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
-const TITLE: &str = "oxkeeper.logdir 1";
+const HEADER_LINE: &str = "oxkeeper.logdir 1";
 
 /// The content of `oxkeeper.logdir`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Record {
+pub struct LogDirectoryRecord {
     /// The absolute paths that its writer had for the directories.
     pub directories: Directories,
     /// What the log directory held.
-    pub logs: Logs,
+    pub logs: LogState,
 }
 
 /// What a log directory held when the record was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Logs {
+pub enum LogState {
     /// No log that is known to stay.
     None,
     /// The log with this first zxid, and a server was writing. It may have got arbitrarily far.
@@ -59,7 +59,7 @@ pub enum Logs {
     },
 }
 
-impl Logs {
+impl LogState {
     /// Describes a history that is not being written.
     pub(crate) fn closed(newest: Option<Zxid>, end: Zxid) -> Self {
         newest.map_or(Self::None, |newest| Self::Closed { newest, end })
@@ -73,29 +73,31 @@ impl Logs {
     }
 }
 
-impl Record {
+impl LogDirectoryRecord {
     /// Reads a record; `None` if it is corrupt.
     fn parse(bytes: &[u8]) -> Option<Self> {
         let (body, sum) = std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?.rsplit_once('\n')?;
         let mut lines = body.split('\n');
-        if sum != checksum(body) || lines.next() != Some(TITLE) {
+        if sum != checksum(body) || lines.next() != Some(HEADER_LINE) {
             return None;
         }
         let zxid = |text: &str| i64::from_str_radix(text, 16).ok().map(Zxid);
-        let (mut data, mut log, mut logs) = (None, None, Logs::None);
+        let (mut data, mut log, mut logs) = (None, None, LogState::None);
         for line in lines {
             match line.split_once(' ')? {
                 ("dataDir", path) => data = Some(path.into()),
                 ("dataLogDir", path) => log = Some(path.into()),
-                ("open", newest) => logs = Logs::Open(zxid(newest)?),
+                ("open", newest) => logs = LogState::Open(zxid(newest)?),
                 ("closed", value) => {
                     let (newest, end) = value.split_once(' ')?;
-                    logs = Logs::Closed { newest: zxid(newest)?, end: zxid(end)? };
+                    logs = LogState::Closed { newest: zxid(newest)?, end: zxid(end)? };
                 }
                 ("restored", value) => {
                     let (snapshot, time) = value.split_once(' ')?;
-                    logs =
-                        Logs::Restored { snapshot: zxid(snapshot)?, time_ms: time.parse().ok()? };
+                    logs = LogState::Restored {
+                        snapshot: zxid(snapshot)?,
+                        time_ms: time.parse().ok()?,
+                    };
                 }
                 // Written by a later version.
                 _ => {}
@@ -108,12 +110,14 @@ impl Record {
         let line = |path: &Path| path.to_string_lossy().replace('\n', "\u{fffd}");
         let Directories { data, log } = &self.directories;
         let logs = match self.logs {
-            Logs::None => String::new(),
-            Logs::Open(newest) => format!("\nopen {newest:x}"),
-            Logs::Closed { newest, end } => format!("\nclosed {newest:x} {end:x}"),
-            Logs::Restored { snapshot, time_ms } => format!("\nrestored {snapshot:x} {time_ms}"),
+            LogState::None => String::new(),
+            LogState::Open(newest) => format!("\nopen {newest:x}"),
+            LogState::Closed { newest, end } => format!("\nclosed {newest:x} {end:x}"),
+            LogState::Restored { snapshot, time_ms } => {
+                format!("\nrestored {snapshot:x} {time_ms}")
+            }
         };
-        let body = format!("{TITLE}\ndataDir {}\ndataLogDir {}{logs}", line(data), line(log));
+        let body = format!("{HEADER_LINE}\ndataDir {}\ndataLogDir {}{logs}", line(data), line(log));
         format!("{body}\n{}\n", checksum(&body))
     }
 }
@@ -209,8 +213,8 @@ impl LogDirectory {
     }
 
     /// Reads the record; `None` if it is missing or corrupt.
-    pub fn record(&self) -> Option<Record> {
-        Record::parse(&self.disk.read(&self.path()).ok()?)
+    pub fn record(&self) -> Option<LogDirectoryRecord> {
+        LogDirectoryRecord::parse(&self.disk.read(&self.path()).ok()?)
     }
 
     /// Compares the log directory with the record. Changes nothing, and a server may be running.
@@ -225,15 +229,16 @@ impl LogDirectory {
         let logs = self.logs()?;
         let entries = self.list(&self.directories.snapshots())?;
         let snapshot = entries.iter().filter_map(|entry| names::snapshot_zxid(&entry.name)).max();
-        let is_changing =
-            entries.iter().any(|entry| entry.name == names::ADOPTING) || record != self.record();
+        let is_changing = entries.iter().any(|entry| entry.name == names::ADOPTION_PLAN)
+            || record != self.record();
         // A missing disk takes no snapshots with it. Without any, the history was removed on
         // purpose, and the rules for empty directories apply.
         let Some(snapshot) = snapshot.filter(|_| !is_changing) else { return Ok(None) };
 
         let directory = self.directories.logs();
         let read = |name| self.disk.read(&self.directories.snapshots().join(name)).ok();
-        let epochs = read(names::EPOCHS).and_then(|bytes| epoch_record::Record::parse(&bytes));
+        let epochs =
+            read(names::EPOCH_RECORD).and_then(|bytes| epoch_record::EpochRecord::parse(&bytes));
         let Some(record) = record else {
             let committed = epochs.and_then(|epochs| Some(epochs.last_committed?.zxid));
             let reached = committed.filter(|zxid| logs.is_empty() && *zxid > snapshot);
@@ -245,7 +250,7 @@ impl LogDirectory {
             return Ok(None);
         }
         Ok(match record.logs {
-            Logs::Restored { snapshot: restored, time_ms }
+            LogState::Restored { snapshot: restored, time_ms }
                 if restored == snapshot && self.is_separate() =>
             {
                 let log = self.old_log(&logs, restored, time_ms)?;
@@ -264,7 +269,7 @@ impl LogDirectory {
     ///
     /// # Errors
     /// When the directory cannot be read.
-    pub fn unnamed(&self) -> io::Result<Option<Record>> {
+    pub fn unnamed(&self) -> io::Result<Option<LogDirectoryRecord>> {
         let record =
             self.record().filter(|record| record.directories.data != record.directories.log);
         if record.is_none() || self.is_separate() || !self.logs()?.is_empty() {
@@ -289,9 +294,9 @@ impl LogDirectory {
     ///
     /// # Errors
     /// When the disk fails.
-    pub fn note_restored(&self, snapshot: Zxid, time_ms: i64) -> io::Result<()> {
+    pub fn record_restore(&self, snapshot: Zxid, time_ms: i64) -> io::Result<()> {
         // Also with one directory: the restore may not have been told of the other.
-        self.write(Logs::Restored { snapshot, time_ms })
+        self.write(LogState::Restored { snapshot, time_ms })
     }
 
     /// Whether the logs have a directory of their own.
@@ -301,7 +306,7 @@ impl LogDirectory {
 
     /// Records logs that include all that the record names so far. A failure only warns: the old
     /// record claims less, and a full `dataDir` must not stop a log on another disk.
-    pub(crate) fn advance(&self, logs: Logs) -> bool {
+    pub(crate) fn record_added_logs(&self, logs: LogState) -> bool {
         let outcome = self.store(logs);
         if let Err(error) = &outcome {
             log::warn!(
@@ -314,7 +319,7 @@ impl LogDirectory {
 
     /// Records logs that may lack what the record names so far. On a full disk the record is
     /// removed, since the old one would stop the next start.
-    pub(crate) fn retract(&self, logs: Logs) -> io::Result<()> {
+    pub(crate) fn record_removed_logs(&self, logs: LogState) -> io::Result<()> {
         match self.store(logs) {
             Err(error) if crate::disk::is_no_space(&error) => self.remove(),
             outcome => outcome,
@@ -322,16 +327,16 @@ impl LogDirectory {
     }
 
     /// Records the logs with which a start continues, and the last zxid of its history.
-    pub(crate) fn settle(&self, logs: &[Zxid], end: Zxid) -> io::Result<()> {
-        let new = Logs::closed(logs.iter().max().copied(), end);
+    pub(crate) fn record_at_startup(&self, logs: &[Zxid], end: Zxid) -> io::Result<()> {
+        let new = LogState::closed(logs.iter().max().copied(), end);
         let is_outdated = self.record().is_some_and(|record| match record.logs {
-            Logs::Restored { .. } => true,
+            LogState::Restored { .. } => true,
             recorded => recorded.newest().is_some_and(|newest| !logs.contains(&newest)),
         });
         if is_outdated {
-            return self.retract(new);
+            return self.record_removed_logs(new);
         }
-        self.advance(new);
+        self.record_added_logs(new);
         Ok(())
     }
 
@@ -365,15 +370,15 @@ impl LogDirectory {
         Ok(entries.iter().any(|entry| entry.name.starts_with(&prefix)))
     }
 
-    fn store(&self, logs: Logs) -> io::Result<()> {
+    fn store(&self, logs: LogState) -> io::Result<()> {
         if self.is_separate() { self.write(logs) } else { self.remove() }
     }
 
-    fn write(&self, logs: Logs) -> io::Result<()> {
+    fn write(&self, logs: LogState) -> io::Result<()> {
         let Directories { data, log } = &self.directories;
         let directories =
             Directories { data: std::path::absolute(data)?, log: std::path::absolute(log)? };
-        let text = Record { directories, logs }.to_text();
+        let text = LogDirectoryRecord { directories, logs }.to_text();
         if self.disk.read(&self.path()).is_ok_and(|bytes| bytes == text.as_bytes()) {
             return Ok(());
         }
@@ -401,12 +406,12 @@ impl LogDirectory {
 
 /// Returns the recorded log if it is not among `logs` and nothing explains that. `snapshot` is the
 /// zxid of the newest snapshot.
-fn missing_log(recorded: Logs, logs: &[Zxid], snapshot: Zxid) -> Option<Zxid> {
+fn missing_log(recorded: LogState, logs: &[Zxid], snapshot: Zxid) -> Option<Zxid> {
     let newest = recorded.newest().filter(|newest| !logs.contains(newest))?;
     // A purge removes a log only if a snapshot covers it, and leaves later ones.
     let is_purged = newest <= snapshot && logs.last().is_some_and(|last| *last > newest);
     // The snapshot has every transaction, so an operator may have left the logs behind.
-    let is_needless = matches!(recorded, Logs::Closed { end, .. } if end <= snapshot);
+    let is_needless = matches!(recorded, LogState::Closed { end, .. } if end <= snapshot);
     (!is_purged && !is_needless).then_some(newest)
 }
 
@@ -418,18 +423,21 @@ mod tests {
     fn the_logdir_file_round_trips_and_detects_corruption() {
         let directories = Directories { data: "/var/my data".into(), log: "/\u{65e5}\r".into() };
         for logs in [
-            Logs::None,
-            Logs::Open(Zxid::new(3, 1)),
-            Logs::Closed { newest: Zxid(1), end: Zxid(0x2a) },
-            Logs::Restored { snapshot: Zxid::ZERO, time_ms: -5 },
+            LogState::None,
+            LogState::Open(Zxid::new(3, 1)),
+            LogState::Closed { newest: Zxid(1), end: Zxid(0x2a) },
+            LogState::Restored { snapshot: Zxid::ZERO, time_ms: -5 },
         ] {
-            let record = Record { directories: directories.clone(), logs };
+            let record = LogDirectoryRecord { directories: directories.clone(), logs };
             let text = record.to_text().into_bytes();
-            assert_eq!(Record::parse(&text), Some(record));
+            assert_eq!(LogDirectoryRecord::parse(&text), Some(record));
             for at in 0..text.len() {
                 let mut changed = text.clone();
                 changed[at] ^= 1;
-                assert_eq!((Record::parse(&changed), Record::parse(&text[..at])), (None, None));
+                assert_eq!(
+                    (LogDirectoryRecord::parse(&changed), LogDirectoryRecord::parse(&text[..at])),
+                    (None, None)
+                );
             }
         }
     }
@@ -437,7 +445,11 @@ mod tests {
     #[test]
     fn keys_of_later_versions_are_ignored() {
         let body = "oxkeeper.logdir 1\ndataDir /d\nvolume 7\ndataLogDir /l\nopen 2b";
-        let record = Record::parse(format!("{body}\n{}\n", checksum(body)).as_bytes()).unwrap();
-        assert_eq!((record.directories.log, record.logs), ("/l".into(), Logs::Open(Zxid(0x2b))));
+        let record =
+            LogDirectoryRecord::parse(format!("{body}\n{}\n", checksum(body)).as_bytes()).unwrap();
+        assert_eq!(
+            (record.directories.log, record.logs),
+            ("/l".into(), LogState::Open(Zxid(0x2b)))
+        );
     }
 }

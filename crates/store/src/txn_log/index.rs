@@ -7,22 +7,22 @@
 
 use super::known::KnownLog;
 use crate::disk::kept_file::KeptFile;
-use crate::names::needed_from;
+use crate::names::first_needed_log_index;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::zxid::Zxid;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// One place in so many bytes of a log is noted.
+/// One offset in so many bytes of a log is noted.
 const STEP_BYTES: u64 = 4 << 20;
 /// 16 GiB of log.
-const MAX_WAYPOINTS: usize = 4096;
+const MAX_ENTRIES: usize = 4096;
 /// Bounds the descriptors from which removed logs can be copied back.
 const MAX_KEPT_LOGS: usize = 16;
 
 /// The beginning of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Waypoint {
+pub struct IndexEntry {
     /// The zxid in the log's name.
     pub log: Zxid,
     /// The record's zxid.
@@ -33,34 +33,34 @@ pub struct Waypoint {
 
 /// What is noted, in order of zxids.
 #[derive(Debug, Default)]
-struct Notes {
-    places: VecDeque<Waypoint>,
+struct IndexState {
+    index_entries: VecDeque<IndexEntry>,
     logs: VecDeque<KnownLog>,
     /// The last synced zxid of the history, which may be in a snapshot only.
     last: Option<Zxid>,
     /// The log that is being created.
     announced: Option<Zxid>,
-    /// See [`LogIndex::request_record`].
-    is_record_requested: bool,
+    /// See [`LogIndex::request_logdir_update`].
+    is_logdir_update_requested: bool,
 }
 
-/// Places and logs; clones share them.
+/// Entries and logs; clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct LogIndex(Arc<Mutex<Notes>>);
+pub struct LogIndex(Arc<Mutex<IndexState>>);
 
 impl LogIndex {
-    fn lock(&self) -> MutexGuard<'_, Notes> {
+    fn lock(&self) -> MutexGuard<'_, IndexState> {
         unpoisoned(self.0.lock())
     }
 
-    /// Whether a record at this offset is worth a place, if the last one of its log is there.
+    /// Whether a record at this offset is worth an entry, if the last one of its log is there.
     pub fn is_due(last_offset: u64, offset: u64) -> bool {
         offset >= last_offset + STEP_BYTES
     }
 
-    /// Notes a place behind all others; the oldest goes if there are too many.
-    pub fn note(&self, place: Waypoint) {
-        push(&mut self.lock().places, place);
+    /// Notes an entry behind all others; the oldest goes if there are too many.
+    pub fn add_entry(&self, entry: IndexEntry) {
+        push(&mut self.lock().index_entries, entry);
     }
 
     /// Notes a log before its file exists, so that the file is never taken for somebody else's.
@@ -70,14 +70,14 @@ impl LogIndex {
 
     /// Notes a log behind all others.
     pub(crate) fn begin_log(&self, log: KnownLog) {
-        let notes = &mut *self.lock();
-        if notes.logs.back().is_some_and(|newest| newest.first == log.first) {
-            notes.logs.pop_back();
+        let state = &mut *self.lock();
+        if state.logs.back().is_some_and(|newest| newest.first == log.first) {
+            state.logs.pop_back();
         }
-        push(&mut notes.logs, log);
-        notes.announced = None;
-        if let Some(old) = notes.logs.iter_mut().nth_back(MAX_KEPT_LOGS) {
-            old.kept = None;
+        push(&mut state.logs, log);
+        state.announced = None;
+        if let Some(old) = state.logs.iter_mut().nth_back(MAX_KEPT_LOGS) {
+            old.kept_file = None;
         }
     }
 
@@ -89,37 +89,37 @@ impl LogIndex {
     }
 
     /// Takes the descriptor from which a log could be copied back.
-    pub(crate) fn take_kept(&self, first: Zxid) -> Option<KeptFile> {
-        self.lock().logs.iter_mut().rfind(|log| log.first == first)?.kept.take()
+    pub(crate) fn take_kept_file(&self, first: Zxid) -> Option<KeptFile> {
+        self.lock().logs.iter_mut().rfind(|log| log.first == first)?.kept_file.take()
     }
 
     /// Asks the writer to put the log that it syncs next into `oxkeeper.logdir`.
-    pub(crate) fn request_record(&self) {
-        self.lock().is_record_requested = true;
+    pub(crate) fn request_logdir_update(&self) {
+        self.lock().is_logdir_update_requested = true;
     }
 
-    pub(crate) fn take_record_request(&self) -> bool {
-        std::mem::take(&mut self.lock().is_record_requested)
+    pub(crate) fn take_logdir_request(&self) -> bool {
+        std::mem::take(&mut self.lock().is_logdir_update_requested)
     }
 
     /// Closes the logs that a snapshot covers, so that a purge frees their space.
     pub(crate) fn close_unneeded(&self, base: Zxid) {
-        let mut notes = self.lock();
-        let from = needed_from(notes.logs.iter().map(|log| log.first), base);
-        let needed = notes.logs.get(from).map(|log| log.first);
+        let mut state = self.lock();
+        let from = first_needed_log_index(state.logs.iter().map(|log| log.first), base);
+        let needed = state.logs.get(from).map(|log| log.first);
         let is_unneeded = |log: &KnownLog| Some(log.first) < needed || log.is_covered_by(base);
-        let unneeded = notes.logs.iter_mut().filter(|log| is_unneeded(log));
-        let files: Vec<_> = unneeded.filter_map(|log| log.kept.take()).collect();
+        let unneeded = state.logs.iter_mut().filter(|log| is_unneeded(log));
+        let files: Vec<_> = unneeded.filter_map(|log| log.kept_file.take()).collect();
         // Closing a removed file frees its space, for which the log writer must not wait.
-        drop(notes);
+        drop(state);
         drop(files);
     }
 
     /// Notes where the newest log ends; see [`KnownLog::set_end`].
     pub fn set_end(&self, last: Option<Zxid>, end: u64, size: u64) {
-        let mut notes = self.lock();
-        notes.last = last;
-        if let Some(log) = notes.logs.back_mut() {
+        let mut state = self.lock();
+        state.last = last;
+        if let Some(log) = state.logs.back_mut() {
             log.set_end(last, end, size);
         }
     }
@@ -130,9 +130,9 @@ impl LogIndex {
     }
 
     /// Returns the known logs that may hold transactions after `base`.
-    pub(crate) fn needed(&self, base: Zxid) -> Vec<KnownLog> {
+    pub(crate) fn needed_after(&self, base: Zxid) -> Vec<KnownLog> {
         let logs = &self.lock().logs;
-        let from = needed_from(logs.iter().map(|log| log.first), base);
+        let from = first_needed_log_index(logs.iter().map(|log| log.first), base);
         logs.range(from..).filter(|log| !log.is_covered_by(base)).cloned().collect()
     }
 
@@ -146,10 +146,10 @@ impl LogIndex {
 
     /// Returns whether a log is known, is being created, or is too old to be remembered.
     pub fn may_own(&self, first: Zxid) -> bool {
-        let Notes { logs, announced, .. } = &*self.lock();
+        let IndexState { logs, announced, .. } = &*self.lock();
         *announced == Some(first)
             || logs.iter().any(|log| log.first == first)
-            || (logs.len() == MAX_WAYPOINTS && first < logs[0].first)
+            || (logs.len() == MAX_ENTRIES && first < logs[0].first)
     }
 
     /// Forgets a log and all earlier ones.
@@ -158,34 +158,34 @@ impl LogIndex {
     }
 
     /// Forgets what lies behind a zxid.
-    pub fn cut(&self, zxid: Zxid) {
-        let notes = &mut *self.lock();
-        notes.last = Some(zxid);
-        notes.places.retain(|place| place.zxid <= zxid);
-        notes.logs.retain(|log| log.first <= zxid);
+    pub fn truncate_after(&self, zxid: Zxid) {
+        let state = &mut *self.lock();
+        state.last = Some(zxid);
+        state.index_entries.retain(|entry| entry.zxid <= zxid);
+        state.logs.retain(|log| log.first <= zxid);
     }
 
     /// Starts again with a history that ends at `last`.
     pub fn reset(&self, last: Zxid) {
-        *self.lock() = Notes { last: Some(last), ..Notes::default() };
+        *self.lock() = IndexState { last: Some(last), ..IndexState::default() };
     }
 
     /// Where to begin in a log if nothing up to this zxid is wanted but the transaction itself;
     /// `None`: at its beginning.
     pub fn offset(&self, log: Zxid, zxid: Zxid) -> Option<u64> {
         self.lock()
-            .places
+            .index_entries
             .iter()
             .rev()
-            .find(|place| place.log == log && place.zxid <= zxid)
-            .map(|place| place.offset)
+            .find(|entry| entry.log == log && entry.zxid <= zxid)
+            .map(|entry| entry.offset)
     }
 }
 
 /// Adds to the end; the oldest goes if there are too many.
-fn push<T>(notes: &mut VecDeque<T>, note: T) {
-    if notes.len() >= MAX_WAYPOINTS {
-        notes.pop_front();
+fn push<T>(state: &mut VecDeque<T>, note: T) {
+    if state.len() >= MAX_ENTRIES {
+        state.pop_front();
     }
-    notes.push_back(note);
+    state.push_back(note);
 }

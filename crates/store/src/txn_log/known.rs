@@ -20,7 +20,7 @@ pub(crate) struct KnownLog {
     pub identity: Option<Identity>,
     pub fingerprint: Option<Fingerprint>,
     pub writer: Option<Weak<dyn DiskFile>>,
-    pub kept: Option<KeptFile>,
+    pub kept_file: Option<KeptFile>,
 }
 
 impl KnownLog {
@@ -31,7 +31,7 @@ impl KnownLog {
             identity: disk.identity(path).ok(),
             fingerprint: Fingerprint::of_log(&**file).ok(),
             writer: Some(Arc::downgrade(file)),
-            kept: KeptFile::open(disk, path),
+            kept_file: KeptFile::open(disk, path),
             ..Self::default()
         }
     }

@@ -18,9 +18,9 @@ const READ_AHEAD_FROM_BYTES: usize = 4 << 20;
 /// and is left to the window, which checks the sum before it holds the record.
 const MAX_JOINED_BYTES: usize = 4 << 20;
 
-/// See [`LogFile::bytes_ahead`]. A range that does not
+/// See [`LogFile::bytes_with_read_ahead`]. A range that does not
 /// continue the pass is read through the window.
-pub struct LogAhead {
+pub struct LogReadAhead {
     window: LogWindow,
     /// Full chunks from the thread, and the way back for used ones. The thread ends when these are
     /// dropped.
@@ -37,12 +37,12 @@ pub struct LogAhead {
 impl LogFile {
     /// Returns its bytes for one pass from its first record on. A thread reads a long log ahead,
     /// with up to 3 MiB.
-    pub fn bytes_ahead(&self) -> LogAhead {
-        LogAhead::new(self.file.clone(), self.bytes())
+    pub fn bytes_with_read_ahead(&self) -> LogReadAhead {
+        LogReadAhead::new(self.file.clone(), self.bytes())
     }
 }
 
-impl LogAhead {
+impl LogReadAhead {
     pub(crate) fn new(file: FileRef, window: LogWindow) -> Self {
         let is_long = window.length() >= READ_AHEAD_FROM_BYTES;
         // Without a thread the window does all the work.
@@ -113,7 +113,7 @@ fn start(
     Ok((full, used))
 }
 
-impl LogBytes for LogAhead {
+impl LogBytes for LogReadAhead {
     fn length(&self) -> usize {
         self.window.length()
     }
@@ -166,24 +166,25 @@ mod tests {
             payload[length - 1] = 0xee;
             write_record(&mut bytes, &payload);
         }
-        for damaged in [None, Some(1_500_000)] {
+        for corrupt in [None, Some(1_500_000)] {
             let mut bytes = bytes.clone();
-            damaged.into_iter().for_each(|at| bytes[at] ^= 1);
+            corrupt.into_iter().for_each(|at| bytes[at] ^= 1);
             let disk = SimDisk::new();
             disk.put(Path::new("/d/log.1"), &bytes);
             let disk: DiskRef = Arc::new(disk);
             let file = LogFile::open(&disk, Path::new("/d"), "log.1").unwrap();
             let (mut ahead, mut windowed) = (Vec::new(), Vec::new());
-            let scan = scan_bytes(&mut file.bytes_ahead(), |record| ahead.push(record.end()));
+            let scan =
+                scan_bytes(&mut file.bytes_with_read_ahead(), |record| ahead.push(record.end()));
             let expected = scan_bytes(&mut file.bytes(), |record| windowed.push(record.end()));
             assert_eq!((scan.unwrap(), &ahead), (expected.unwrap(), &windowed));
-            assert_eq!(ahead.len(), if damaged.is_some() { 3 } else { lengths.len() });
+            assert_eq!(ahead.len(), if corrupt.is_some() { 3 } else { lengths.len() });
 
             // A leader truncates the log after it was opened.
             let writable = disk.open(Path::new("/d/log.1"), OpenMode::ReadWrite).unwrap();
             writable.set_size(ahead[2] as u64).unwrap();
-            let scan = scan_bytes(&mut file.bytes_ahead(), |_| {}).unwrap();
-            assert_eq!((scan.good_end, scan.end), (ahead[2], LogEnd::Clean));
+            let scan = scan_bytes(&mut file.bytes_with_read_ahead(), |_| {}).unwrap();
+            assert_eq!((scan.valid_end, scan.end), (ahead[2], LogEnd::Clean));
         }
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! A helper thread prepares the space that the log writes into ([`ZeroAhead`]).
 
-mod pieces;
+mod batch;
 mod zero_ahead;
 
 pub use zero_ahead::ZeroAhead;
@@ -14,22 +14,22 @@ pub use zero_ahead::ZeroAhead;
 use super::known::KnownLog;
 use crate::disk::atomic_file::write_atomically;
 use crate::disk::{DiskFile, DiskRef, FileRef, OpenMode, is_missing, is_no_space, is_temporary};
-use crate::format::clean_mark::CleanMark;
+use crate::format::clean_marker::CleanMarker;
 use crate::format::log::{
     ERROR_TYPE, FILE_HEADER, MAX_BATCH_BYTES, PIECE_BYTES, RECORD_OVERHEAD_BYTES, follows, type_of,
     zxid_of,
 };
 use crate::names;
-use crate::txn_log::directory::{LogDirectory, Logs};
-use crate::txn_log::index::{LogIndex, Waypoint};
+use crate::txn_log::directory::{LogDirectory, LogState};
+use crate::txn_log::index::{IndexEntry, LogIndex};
+use batch::BatchWriter;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::zxid::Zxid;
-use pieces::Pieces;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
-use zero_ahead::{Frontier, Next};
+use zero_ahead::{FillState, NextFile};
 
 /// Zeros written into a new file together with its first records.
 const FIRST_CHUNK_BYTES: u64 = 64 << 10;
@@ -139,7 +139,7 @@ pub struct TxnLog {
     disk: DiskRef,
     directory: PathBuf,
     options: LogOptions,
-    current: Option<Current>,
+    current: Option<OpenLog>,
     /// The last zxid, appended or found at the start.
     last: Option<Zxid>,
     /// The last durable zxid.
@@ -152,7 +152,7 @@ pub struct TxnLog {
     index: LogIndex,
     /// The prefix of its file names, which only a staged history has.
     prefix: &'static str,
-    next: Arc<Mutex<Next>>,
+    next: Arc<Mutex<NextFile>>,
     /// Moving average of the bytes of a batch behind its first record. They have queued up during
     /// the fsync before.
     backlog_bytes: u64,
@@ -162,7 +162,7 @@ pub struct TxnLog {
     recorded: Option<Zxid>,
 }
 
-struct Current {
+struct OpenLog {
     file: FileRef,
     path: PathBuf,
     /// The zxid in its name.
@@ -176,13 +176,13 @@ struct Current {
     records: u64,
     /// The length of the file.
     size: u64,
-    frontier: Arc<Mutex<Frontier>>,
+    fill_state: Arc<Mutex<FillState>>,
     /// Before this position [`TxnLog::prepare_ahead`] has nothing to do.
     prepared_until: u64,
     /// The records before this position have been dropped from the page cache.
     evicted_until: u64,
     /// Whether the directory entry of the file is durable.
-    is_named: bool,
+    is_name_durable: bool,
     /// Whether the next [`TxnLog::sync`] is to put the file into the data directory's record.
     is_to_be_recorded: bool,
     /// Whether the next append tries to begin another file.
@@ -226,12 +226,12 @@ impl TxnLog {
     }
 
     /// Notes the offsets of some records in this index.
-    pub(crate) fn indexed(self, index: LogIndex) -> Self {
+    pub(crate) fn with_index(self, index: LogIndex) -> Self {
         Self { index, ..self }
     }
 
     /// Keeps this record up to date.
-    pub(crate) fn recorded_in(self, log_directory: LogDirectory) -> Self {
+    pub(crate) fn with_log_directory(self, log_directory: LogDirectory) -> Self {
         Self { log_directory: log_directory.is_separate().then_some(log_directory), ..self }
     }
 
@@ -255,13 +255,13 @@ impl TxnLog {
         let dirty_bytes =
             self.current.as_ref().map_or(0, |current| current.position - current.durable_position);
         // Recovery accepts lost sectors only in the last `MAX_BATCH_BYTES` of a log. With more
-        // than that in flight, a power cut could leave something that looks like damage.
+        // than that in flight, a power cut could leave something that looks like corruption.
         if dirty_bytes > 0 && dirty_bytes + bytes as u64 > MAX_BATCH_BYTES as u64 {
             self.sync()?;
         }
         let last = self.check_zxids(payloads)?;
         if !self.try_new_file(first, payloads, bytes as u64)? {
-            self.write_on(first, payloads, bytes as u64)?;
+            self.append_to_current(first, payloads, bytes as u64)?;
         }
         self.last = last;
         let backlog_bytes = (bytes - payloads[0].as_ref().len() - RECORD_OVERHEAD_BYTES) as u64;
@@ -339,7 +339,7 @@ impl TxnLog {
             records_end
         };
         self.index.announce(first);
-        let prepared = self.take_next(&path, size, records_end);
+        let prepared = self.take_prepared_file(&path, size, records_end);
         let is_new = prepared.is_none();
         let file = match prepared {
             Some((file, zeroed)) => {
@@ -352,7 +352,8 @@ impl TxnLog {
         let make = || -> io::Result<FileRef> {
             buffer.clear();
             buffer.extend_from_slice(&FILE_HEADER);
-            let mut pieces = Pieces { file: &*file, buffer, at: 0, window_start: 0, force_sync };
+            let mut pieces =
+                BatchWriter { file: &*file, buffer, at: 0, window_start: 0, force_sync };
             payloads.iter().try_for_each(|payload| pieces.record(payload.as_ref()))?;
             if is_new {
                 pieces.buffer.resize((filled - pieces.at) as usize, 0);
@@ -369,7 +370,7 @@ impl TxnLog {
                 self.index.begin_log(KnownLog::created(&self.disk, &path, first, &file));
                 size = size.max(filled);
                 self.leave_file();
-                self.current = Some(Current {
+                self.current = Some(OpenLog {
                     file,
                     path,
                     first,
@@ -378,14 +379,14 @@ impl TxnLog {
                     durable_position: 0,
                     records: payloads.len() as u64,
                     size,
-                    frontier: Arc::new(Mutex::new(Frontier {
+                    fill_state: Arc::new(Mutex::new(FillState {
                         written: records_end,
                         zeroed: filled,
                         busy: false,
                     })),
                     prepared_until: 0,
                     evicted_until: 0,
-                    is_named: false,
+                    is_name_durable: false,
                     is_to_be_recorded: self.log_directory.is_some() && self.recorded.is_none(),
                     is_due_to_roll: false,
                     has_failed_to_roll: false,
@@ -428,7 +429,7 @@ impl TxnLog {
     }
 
     /// Writes records behind the last one.
-    fn write_on<P: AsRef<[u8]>>(
+    fn append_to_current<P: AsRef<[u8]>>(
         &mut self,
         first: Zxid,
         payloads: &[P],
@@ -438,7 +439,7 @@ impl TxnLog {
         let size = padded_size(current.position, current.size, self.options.pre_alloc_bytes);
         let end = current.position + bytes;
         // Claim the range before writing, so that the helper cannot put zeros over these records.
-        lock(&current.frontier).written = end;
+        lock(&current.fill_state).written = end;
         let mut write = || -> io::Result<()> {
             if size > current.size {
                 current.file.set_size(size)?;
@@ -446,7 +447,7 @@ impl TxnLog {
             }
             self.buffer.clear();
             let force_sync = self.options.force_sync;
-            let mut pieces = Pieces {
+            let mut pieces = BatchWriter {
                 file: &*current.file,
                 buffer: &mut self.buffer,
                 at: current.position,
@@ -459,7 +460,7 @@ impl TxnLog {
         match write() {
             Ok(()) => {
                 if LogIndex::is_due(current.indexed_offset, current.position) {
-                    self.index.note(Waypoint {
+                    self.index.add_entry(IndexEntry {
                         log: current.first,
                         zxid: first,
                         offset: current.position,
@@ -476,7 +477,7 @@ impl TxnLog {
                 // next attempt begins at the same offset over zeros.
                 let position = current.position;
                 let size = current.size;
-                let mut frontier = lock(&current.frontier);
+                let mut fill_state = lock(&current.fill_state);
                 // The cut must be durable. The zxids of these records will be given out again
                 // (`full-disk-withdraws`), and a power cut must not bring the refused ones back.
                 let cut = current
@@ -484,10 +485,10 @@ impl TxnLog {
                     .set_size(position)
                     .and_then(|()| current.file.set_size(size))
                     .and_then(|()| current.file.sync_data());
-                frontier.written = position;
-                frontier.zeroed = position;
+                fill_state.written = position;
+                fill_state.zeroed = position;
                 current.prepared_until = 0;
-                drop(frontier);
+                drop(fill_state);
                 match cut {
                     Ok(()) => Err(AppendError::NoSpace),
                     Err(cut) => {
@@ -518,7 +519,7 @@ impl TxnLog {
             return Ok(Synced { through: self.last_durable, file_bytes: 0 });
         };
         current.is_to_be_recorded |=
-            self.log_directory.is_some() && self.index.take_record_request();
+            self.log_directory.is_some() && self.index.take_logdir_request();
         // A file that the record names must survive a power cut, also without `forceSync`.
         let must_sync = self.options.force_sync || current.is_to_be_recorded;
         if must_sync && current.durable_position < current.position {
@@ -526,7 +527,7 @@ impl TxnLog {
             // directory a power cut could lose a new log with all its acknowledged records. A
             // failure of either is final: see `SyncError`.
             let mut outcome = current.file.sync_data();
-            if outcome.is_ok() && !current.is_named {
+            if outcome.is_ok() && !current.is_name_durable {
                 outcome = self.disk.sync_directory(&self.directory);
             }
             if let Err(error) = outcome {
@@ -536,19 +537,19 @@ impl TxnLog {
             if let Some(reason) = self.failed.get() {
                 return Err(SyncError(reason.clone()));
             }
-            current.is_named = true;
+            current.is_name_durable = true;
             // The record comes before the first acknowledgement, so that a start after any crash
             // knows that there are logs. Later files are not recorded: that would make each roll
             // wait for the disk of the snapshots.
             if std::mem::take(&mut current.is_to_be_recorded)
                 && let Some(log_directory) = &self.log_directory
-                && log_directory.advance(Logs::Open(current.first))
+                && log_directory.record_added_logs(LogState::Open(current.first))
             {
                 self.recorded = Some(current.first);
             }
         }
         debug_assert!(
-            current.is_named || !self.options.force_sync,
+            current.is_name_durable || !self.options.force_sync,
             "first-sync-counts: records count only in a file whose name is durable"
         );
         current.durable_position = current.position;
@@ -600,7 +601,7 @@ impl TxnLog {
                 written
             }
             None => {
-                let path = self.directory.join(names::TRIAL);
+                let path = self.directory.join(names::SPACE_PROBE);
                 let file = self.disk.open(&path, OpenMode::Create);
                 let written = file.and_then(|file| write_zeros(&*file, 0, bytes));
                 let _ = self.disk.remove(&path);
@@ -660,21 +661,21 @@ impl TxnLog {
         // after a crash in the other order it would trust records that are only in the page cache.
         // Without the mark, the next start is merely slower.
         self.sync()?;
-        if matches!(*lock(&self.next), Next::Ready { .. }) {
+        if matches!(*lock(&self.next), NextFile::Ready { .. }) {
             // Otherwise the next start removes it.
             let _ = self.disk.remove(&self.directory.join(names::NEXT_LOG));
-            *lock(&self.next) = Next::Missing;
+            *lock(&self.next) = NextFile::Missing;
         }
         if let (Some(log_directory), Some(newest), Some(end)) =
             (&self.log_directory, self.recorded.take(), self.last)
         {
-            log_directory.advance(Logs::Closed { newest, end });
+            log_directory.record_added_logs(LogState::Closed { newest, end });
         }
         if let (Some(current), Some(last), true) =
             (&self.current, self.last_durable, self.options.force_sync)
         {
             let name = current.path.file_name().unwrap_or_default().to_string_lossy();
-            let mark = CleanMark { log: name.into_owned(), end: current.position, last };
+            let mark = CleanMarker { log: name.into_owned(), end: current.position, last };
             if let Err(error) =
                 write_atomically(&self.disk, &self.directory, names::CLEAN, mark.text().as_bytes())
             {

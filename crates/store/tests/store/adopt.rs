@@ -1,5 +1,5 @@
-//! One history takes the place of another: what either program finds after a crash at any step, and
-//! what is kept of the old one.
+//! Replacing a history after SNAP or a restore: recovery by Oxkeeper and ZooKeeper after a crash at
+//! any step, and retention of the old files.
 
 use crate::common;
 
@@ -154,7 +154,8 @@ fn data_that_zookeeper_wrote_after_a_crash_is_kept() {
         assert!(
             !names(&disk)
                 .iter()
-                .any(|name| name.starts_with(names::TEMPORARY_PREFIX) || name == names::ADOPTING),
+                .any(|name| name.starts_with(names::TEMPORARY_PREFIX)
+                    || name == names::ADOPTION_PLAN),
             "step {step}"
         );
         continued += 1;
@@ -184,7 +185,7 @@ fn a_snapshot_install_interrupted_in_an_older_release_is_finished() {
                 shared(&disk).rename(&at(&name), &at(&new_name)).unwrap();
             }
         }
-        disk.put(&at(names::ADOPTING), mark.as_bytes());
+        disk.put(&at(names::ADOPTION_PLAN), mark.as_bytes());
         let opened = open(&disk).unwrap();
         assert_eq!(
             (opened.snapshot.as_ref().unwrap().zxid, opened.last_zxid),
@@ -207,14 +208,14 @@ fn purge_keeps_abandoned_data_and_deletes_superseded_data() {
         let disk = old_history(&[10]);
         let mut opened = open(&disk).unwrap();
         let end = Zxid(begins.0 + 2);
-        let put_in_place = |store: &mut Store| {
+        let rename_into_place = |store: &mut Store| {
             stage(store, begins);
             if restored { store.adopt_restored(end) } else { store.adopt_staged(end) }.unwrap();
         };
-        put_in_place(&mut opened.store);
+        rename_into_place(&mut opened.store);
         let first = set_aside(&disk);
         assert_eq!(first.len(), 4, "two snapshots and two logs: {first:?}");
-        put_in_place(&mut opened.store);
+        rename_into_place(&mut opened.store);
         let both = set_aside(&disk);
         assert!(
             first.iter().all(|name| both.contains(name)) && both.len() == 7,
@@ -235,9 +236,9 @@ fn purge_keeps_abandoned_data_and_deletes_superseded_data() {
                 .unwrap();
             opened.store.purge(3).unwrap();
         }
-        let is_there = set_aside(&disk).iter().filter(|name| first.contains(name)).count();
+        let exists = set_aside(&disk).iter().filter(|name| first.contains(name)).count();
         assert_eq!(
-            is_there,
+            exists,
             if stays { 4 } else { 0 },
             "restored {restored}, from {begins}: {:?}",
             names(&disk)

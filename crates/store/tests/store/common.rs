@@ -1,6 +1,6 @@
 //! Shared by the tests of this crate: payloads, a tree that is a list of zxids, and directories on
 //! a simulated disk.
-#![allow(dead_code)] // each test program uses its part
+#![allow(dead_code)] // each test binary uses its part
 
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::disk::sim::SimDisk;
@@ -41,7 +41,12 @@ pub fn shared(disk: &SimDisk) -> DiskRef {
 
 /// Opens with bodies taken as they are.
 pub fn open(disk: &SimDisk) -> Result<Opened<Vec<u8>>, OpenError> {
-    Store::open_with(&shared(disk), &directories(), &OpenOptions::default(), read_opaque_body)
+    Store::open_with_reader(
+        &shared(disk),
+        &directories(),
+        &OpenOptions::default(),
+        read_opaque_body,
+    )
 }
 
 /// Writes a snapshot whose body says its zxid.

@@ -1,4 +1,4 @@
-//! With one damaged byte a start finds the same history, or none and the reason; never another one.
+//! With one corrupt byte, recovery either finds the same history or fails with a reason.
 
 use crate::common;
 
@@ -7,7 +7,7 @@ use oxkeeper_proto::{Mark, Zxid};
 use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::Compression;
 use oxkeeper_store::recovery::recover;
-use oxkeeper_store::{Corrupt, LogOptions, Logged, OpenOptions, StartFindings, Store};
+use oxkeeper_store::{Corrupt, LogOptions, LogSummary, OpenOptions, StartupFindings, Store};
 use std::path::Path;
 
 type Files = Vec<(String, Vec<u8>)>;
@@ -62,7 +62,7 @@ fn read(files: &Files) -> Result<History, Corrupt> {
 }
 
 /// Returns whether a state is the whole history of [`directory`], from whatever snapshot.
-fn is_whole(state: &History, whole: &[Vec<u8>]) -> bool {
+fn is_complete(state: &History, whole: &[Vec<u8>]) -> bool {
     let (zxid, body_read, payloads) = state;
     *body_read == body(*zxid, if zxid.0 == 0 { 40 } else { 300 })
         && *payloads == whole[zxid.0 as usize..]
@@ -74,7 +74,7 @@ fn a_corrupt_byte_in_a_log_or_snapshot_never_changes_the_history() {
     let whole: Vec<Vec<u8>> = (1..=40i64)
         .map(|zxid| payload(zxid, &vec![zxid as u8; [0, 3, 90, 520][zxid as usize % 4]]))
         .collect();
-    assert!(is_whole(&read(&files).unwrap(), &whole));
+    assert!(is_complete(&read(&files).unwrap(), &whole));
     let mut counts = [0; 2];
     for (index, (name, bytes)) in files.iter().enumerate() {
         let used = bytes.iter().rposition(|byte| *byte != 0).unwrap() + 20;
@@ -85,7 +85,7 @@ fn a_corrupt_byte_in_a_log_or_snapshot_never_changes_the_history() {
                 match read(&files) {
                     Ok(state) => {
                         assert!(
-                            is_whole(&state, &whole),
+                            is_complete(&state, &whole),
                             "{name} at {at}: {} transactions from {}",
                             state.2.len(),
                             state.0
@@ -120,7 +120,7 @@ fn a_truncated_log_loses_only_the_truncated_records() {
                     "{cut}"
                 );
             } else {
-                assert!(is_whole(&state, &whole), "{name} cut at {cut}");
+                assert!(is_complete(&state, &whole), "{name} cut at {cut}");
             }
         }
     }
@@ -330,16 +330,16 @@ fn irregular_logs_left_by_zookeeper_are_accepted() {
                 .max_by_key(|(name, _)| oxkeeper_store::names::log_zxid(name))
                 .unwrap();
             let scan = oxkeeper_store::format::log::decode_log(&last.1).1;
-            assert!(scan.first.is_some() && scan.data_end == scan.good_end, "{case}");
+            assert!(scan.first.is_some() && scan.data_end == scan.valid_end, "{case}");
         }
     }
 }
 
 /// A promise can only have become a stronger one, and the history keeps its epoch.
 fn is_harmless(disk: &SimDisk, case: &str) {
-    let found = StartFindings { last: Zxid::new(127, 3), ..StartFindings::default() };
+    let found = StartupFindings { last: Zxid::new(127, 3), ..StartupFindings::default() };
     if let Ok(epochs) =
-        open(disk).unwrap().store.epochs().load(found, &Logged::default(), |_| Mark::UNKNOWN)
+        open(disk).unwrap().store.epochs().load(found, &LogSummary::default(), |_| Mark::UNKNOWN)
     {
         assert!(epochs.accepted >= 127 && epochs.current == 127, "{case}: {epochs:?}");
     }

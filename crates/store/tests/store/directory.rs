@@ -8,7 +8,7 @@ use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::Compression;
 use oxkeeper_store::recovery::read_opaque_body;
 use oxkeeper_store::{
-    Directories, EpochFiles, Logged, OpenError, OpenOptions, StartFindings, Store,
+    Directories, EpochFiles, LogSummary, OpenError, OpenOptions, StartupFindings, Store,
     begin_as_new_member,
 };
 use std::collections::BTreeSet;
@@ -26,7 +26,7 @@ fn at(zxid: i64) -> Milestone {
 }
 
 /// 30 transactions, a new log after every tenth, snapshots at 0 and wherever asked.
-fn filled(snapshots: &[i64]) -> SimDisk {
+fn filled_directory(snapshots: &[i64]) -> SimDisk {
     let disk = SimDisk::new();
     let mut opened = open(&disk).unwrap();
     common::write_snapshot(&mut opened.store, Zxid(0), Compression::None, 40).unwrap();
@@ -47,7 +47,7 @@ fn filled(snapshots: &[i64]) -> SimDisk {
 #[test]
 fn truncation_keeps_the_zxid_and_nothing_above_it() {
     for to in 0..=30 {
-        let disk = filled(&[15]);
+        let disk = filled_directory(&[15]);
         disk.crash();
         let mut opened = open(&disk).unwrap();
         opened.store.truncate(at(to)).unwrap();
@@ -72,7 +72,7 @@ fn truncation_keeps_the_zxid_and_nothing_above_it() {
 #[test]
 fn a_crash_during_truncation_leaves_a_prefix() {
     for seed in 0..200u64 {
-        let disk = filled(&[15]);
+        let disk = filled_directory(&[15]);
         disk.crash();
         let mut opened = open(&disk).unwrap();
         if seed % 2 == 0 {
@@ -89,14 +89,14 @@ fn a_crash_during_truncation_leaves_a_prefix() {
 
 #[test]
 fn truncation_to_an_unknown_transaction_changes_nothing() {
-    let disk = filled(&[]);
+    let disk = filled_directory(&[]);
     disk.crash();
     let mut opened = open(&disk).unwrap();
     let before = names(&disk);
     assert!(matches!(opened.store.truncate(at(31)), Err(OpenError::Corrupt(_))));
     assert!(matches!(opened.store.truncate(at(Zxid::new(1, 0).0)), Err(OpenError::Corrupt(_))));
-    let of_another_history = Milestone { mark: Mark::of(&[1; 32]), ..at(4) };
-    assert!(matches!(opened.store.truncate(of_another_history), Err(OpenError::Corrupt(_))));
+    let foreign = Milestone { mark: Mark::of(&[1; 32]), ..at(4) };
+    assert!(matches!(opened.store.truncate(foreign), Err(OpenError::Corrupt(_))));
     assert_eq!(names(&disk), before);
     opened
         .store
@@ -145,8 +145,8 @@ fn a_log_with_a_gap_covered_by_a_snapshot_is_not_sent_to_learners() {
 
 #[test]
 fn purge_keeps_good_snapshots_and_the_logs_they_need() {
-    let disk = filled(&[5, 12, 18, 25, 28]);
-    // The newest is damaged, and so pushes none out.
+    let disk = filled_directory(&[5, 12, 18, 25, 28]);
+    // The newest is corrupt, and so pushes none out.
     disk.rot(&Path::new(DIRECTORY).join("snapshot.1c"), 40, |byte| byte ^ 1);
     disk.crash();
     let mut opened = open(&disk).unwrap();
@@ -169,7 +169,7 @@ fn purge_keeps_good_snapshots_and_the_logs_they_need() {
 
 #[test]
 fn a_purge_stops_when_the_history_changes_under_it() {
-    let disk = filled(&[5, 12, 18, 25]);
+    let disk = filled_directory(&[5, 12, 18, 25]);
     let mut store = open(&disk).unwrap().store;
     let obsolete = store.obsolete(3).unwrap();
     stage(&store, Zxid(5));
@@ -193,7 +193,7 @@ fn stage(store: &Store, leaders: Zxid) {
 #[test]
 fn a_staged_history_replaces_the_old_one_atomically() {
     let leaders = Zxid::new(2, 7);
-    let disk = filled(&[5]);
+    let disk = filled_directory(&[5]);
     disk.crash();
     let before = open(&disk).unwrap().last_zxid;
     let opened = open(&disk).unwrap();
@@ -207,7 +207,7 @@ fn a_staged_history_replaces_the_old_one_atomically() {
     let (mut old, mut new) = (0, 0);
     for failing in 0..60 {
         for seed in 0..3 {
-            let disk = filled(&[5]);
+            let disk = filled_directory(&[5]);
             disk.crash();
             let mut opened = open(&disk).unwrap();
             stage(&opened.store, leaders);
@@ -232,7 +232,7 @@ fn a_staged_history_replaces_the_old_one_atomically() {
 
 #[test]
 fn files_that_were_moved_aside_are_not_recovered() {
-    let disk = filled(&[5]);
+    let disk = filled_directory(&[5]);
     disk.crash();
     let mut opened = open(&disk).unwrap();
     let leaders = Zxid::new(2, 7);
@@ -254,7 +254,8 @@ fn an_empty_directory_is_an_empty_database_only_with_autocreate_or_initialize() 
     let start = |disk: &SimDisk, autocreate_database| {
         let options = OpenOptions { autocreate_database, ..OpenOptions::default() };
         let opened =
-            Store::open_with(&shared(disk), &directories(), &options, read_opaque_body).unwrap();
+            Store::open_with_reader(&shared(disk), &directories(), &options, read_opaque_body)
+                .unwrap();
         (opened.last_zxid, opened.needs_snapshot)
     };
     let disk = SimDisk::new();
@@ -268,8 +269,9 @@ fn an_empty_directory_is_an_empty_database_only_with_autocreate_or_initialize() 
         "the mark counts until its effect is written down"
     );
     let options = OpenOptions { autocreate_database: false, ..OpenOptions::default() };
-    let store =
-        Store::open_with(&shared(&disk), &directories(), &options, read_opaque_body).unwrap().store;
+    let store = Store::open_with_reader(&shared(&disk), &directories(), &options, read_opaque_body)
+        .unwrap()
+        .store;
     store.epochs().load_alone(store.found(), store.logged()).unwrap();
     drop(store);
     disk.power_cut(7);
@@ -278,13 +280,14 @@ fn an_empty_directory_is_an_empty_database_only_with_autocreate_or_initialize() 
 
 #[test]
 fn logs_without_a_snapshot_need_trust_empty_snapshot() {
-    let disk = filled(&[]);
+    let disk = filled_directory(&[]);
     disk.crash();
     shared(&disk).remove(&Path::new(DIRECTORY).join("snapshot.0")).unwrap();
     assert!(matches!(open(&disk), Err(OpenError::Corrupt(_))));
     let options = OpenOptions { trust_empty_snapshot: true, ..OpenOptions::default() };
     let opened =
-        Store::open_with(&shared(&disk), &directories(), &options, read_opaque_body).unwrap();
+        Store::open_with_reader(&shared(&disk), &directories(), &options, read_opaque_body)
+            .unwrap();
     assert_eq!(
         (opened.last_zxid, opened.needs_snapshot, history(&opened).len()),
         (Zxid(30), true, 30)
@@ -292,7 +295,10 @@ fn logs_without_a_snapshot_need_trust_empty_snapshot() {
     // An empty tree is no beginning for a log that lacks its own.
     drop(opened);
     shared(&disk).remove(&Path::new(DIRECTORY).join("log.1")).unwrap();
-    assert!(Store::open_with(&shared(&disk), &directories(), &options, read_opaque_body).is_err());
+    assert!(
+        Store::open_with_reader(&shared(&disk), &directories(), &options, read_opaque_body)
+            .is_err()
+    );
 }
 
 #[test]
@@ -301,11 +307,11 @@ fn missing_or_swapped_data_directories_are_refused() {
     let two = Directories { data: "/data".into(), log: "/logs".into() };
     let options = OpenOptions { autocreate_directories: false, ..OpenOptions::default() };
     assert!(matches!(
-        Store::open_with(&shared(&disk), &two, &options, read_opaque_body),
+        Store::open_with_reader(&shared(&disk), &two, &options, read_opaque_body),
         Err(OpenError::Directory(_))
     ));
     let open_two = |disk: &SimDisk| {
-        Store::open_with(&shared(disk), &two, &OpenOptions::default(), read_opaque_body)
+        Store::open_with_reader(&shared(disk), &two, &OpenOptions::default(), read_opaque_body)
             .map(|opened| opened.last_zxid)
     };
     assert_eq!(open_two(&disk).unwrap(), Zxid(0));
@@ -318,7 +324,7 @@ fn missing_or_swapped_data_directories_are_refused() {
 
 #[test]
 fn directory_sizes_exclude_oxkeeper_files() {
-    let disk = filled(&[]);
+    let disk = filled_directory(&[]);
     disk.crash();
     let opened = open(&disk).unwrap();
     let all: u64 = shared(&disk)
@@ -332,13 +338,14 @@ fn directory_sizes_exclude_oxkeeper_files() {
 }
 
 /// Returns the findings of a start whose history ends here.
-fn ending(last: Zxid) -> StartFindings {
-    StartFindings { last, ..StartFindings::default() }
+fn findings_up_to(last: Zxid) -> StartupFindings {
+    StartupFindings { last, ..StartupFindings::default() }
 }
 
 /// Returns the epochs and the standing.
-fn claims(epochs: &EpochFiles, last: Zxid) -> (i64, i64, Standing) {
-    let loaded = epochs.load(ending(last), &Logged::default(), |_| Mark::UNKNOWN).unwrap();
+fn load_epochs(epochs: &EpochFiles, last: Zxid) -> (i64, i64, Standing) {
+    let loaded =
+        epochs.load(findings_up_to(last), &LogSummary::default(), |_| Mark::UNKNOWN).unwrap();
     (loaded.accepted, loaded.current, loaded.standing)
 }
 
@@ -354,25 +361,25 @@ fn an_announced_epoch_takes_effect_with_its_first_transaction() {
         let disk = disk.fork();
         disk.power_cut(seed);
         let epochs = open(&disk).unwrap().store.epochs();
-        assert_eq!(claims(&epochs, Zxid::new(1, 5)), (2, 1, Standing::Whole));
-        assert_eq!(claims(&epochs, Zxid::new(2, 1)), (2, 2, Standing::Whole));
+        assert_eq!(load_epochs(&epochs, Zxid::new(1, 5)), (2, 1, Standing::Whole));
+        assert_eq!(load_epochs(&epochs, Zxid::new(2, 1)), (2, 2, Standing::Whole));
         disk.power_cut(seed);
         let epochs = open(&disk).unwrap().store.epochs();
         assert_eq!(
-            claims(&epochs, Zxid::new(3, 1)),
+            load_epochs(&epochs, Zxid::new(3, 1)),
             (3, 3, Standing::New),
             "a history that was never promised here"
         );
     }
     let disk = SimDisk::new();
     let fresh = open(&disk).unwrap().store.epochs();
-    assert_eq!(claims(&fresh, Zxid(0)), (0, 0, Standing::New));
+    assert_eq!(load_epochs(&fresh, Zxid(0)), (0, 0, Standing::New));
     // A new member that dies in its first synchronisation has not got the epoch that it was being
     // synchronised for.
     fresh.set_accepted(3).unwrap();
     fresh.announce_current(3).unwrap();
-    assert_eq!(claims(&fresh, Zxid(0)), (3, 0, Standing::New));
-    assert_eq!(claims(&fresh, Zxid::new(2, 7)), (3, 2, Standing::New));
+    assert_eq!(load_epochs(&fresh, Zxid(0)), (3, 0, Standing::New));
+    assert_eq!(load_epochs(&fresh, Zxid::new(2, 7)), (3, 2, Standing::New));
 }
 
 #[test]
@@ -388,7 +395,7 @@ fn a_current_epoch_that_was_never_accepted_is_ignored() {
     for seed in 0..20 {
         let disk = disk.fork();
         let epochs = open(&disk).unwrap().store.epochs();
-        assert_eq!(claims(&epochs, last), (3, 1, Standing::Whole), "the record knows better");
+        assert_eq!(load_epochs(&epochs, last), (3, 1, Standing::Whole), "the record knows better");
         disk.power_cut(seed);
         assert_eq!(shared(&disk).read(current).unwrap(), b"1", "nor does Java claim it");
     }
@@ -396,7 +403,7 @@ fn a_current_epoch_that_was_never_accepted_is_ignored() {
     disk.put(Path::new("/data/version-2/acceptedEpoch"), b"5");
     disk.put(current, b"5");
     let epochs = open(&disk).unwrap().store.epochs();
-    assert_eq!(claims(&epochs, last), (5, 5, Standing::Whole));
+    assert_eq!(load_epochs(&epochs, last), (5, 5, Standing::Whole));
 }
 
 /// The record may be behind, after a crash or after Java; from the next start on it is not.
@@ -408,11 +415,11 @@ fn the_epoch_record_written_at_startup_detects_later_corruption() {
     epochs.set_current(1).unwrap();
     disk.put(Path::new("/data/version-2/acceptedEpoch"), b"3");
     let last = Zxid::new(1, 5);
-    assert_eq!(claims(&epochs, last), (3, 1, Standing::Whole));
+    assert_eq!(load_epochs(&epochs, last), (3, 1, Standing::Whole));
     disk.power_cut(1);
     disk.rot(Path::new("/data/version-2/currentEpoch"), 0, |byte| byte ^ 2);
     let epochs = open(&disk).unwrap().store.epochs();
-    assert_eq!(claims(&epochs, last), (3, 1, Standing::Whole));
+    assert_eq!(load_epochs(&epochs, last), (3, 1, Standing::Whole));
 }
 
 #[test]
@@ -431,7 +438,7 @@ fn a_crash_while_updating_current_epoch_leaves_the_old_or_new_epoch() {
         disk.crash();
         disk.power_cut(operation);
         let (accepted, current, standing) =
-            claims(&open(&disk).unwrap().store.epochs(), Zxid::new(1, 5));
+            load_epochs(&open(&disk).unwrap().store.epochs(), Zxid::new(1, 5));
         assert_eq!((accepted, standing), (2, Standing::Whole), "before operation {operation}");
         found.insert(current);
     }
@@ -441,7 +448,7 @@ fn a_crash_while_updating_current_epoch_leaves_the_old_or_new_epoch() {
 /// Otherwise its vote could count for a leader that lacks what it has acknowledged.
 #[test]
 fn a_member_with_another_servers_files_still_counts_as_new_after_a_crash() {
-    let disk = filled(&[]);
+    let disk = filled_directory(&[]);
     let epochs = open(&disk).unwrap().store.epochs();
     epochs.set_accepted(1).unwrap();
     epochs.set_current(1).unwrap();
@@ -455,7 +462,7 @@ fn a_member_with_another_servers_files_still_counts_as_new_after_a_crash() {
         .unwrap();
     let load = |disk: &SimDisk| {
         let store = open(disk).unwrap().store;
-        let found = StartFindings { server: Some(1), ..store.found() };
+        let found = StartupFindings { server: Some(1), ..store.found() };
         store.epochs().load(found, store.logged(), |_| Mark::UNKNOWN)
     };
     let mut failures = 0;
@@ -463,7 +470,7 @@ fn a_member_with_another_servers_files_still_counts_as_new_after_a_crash() {
         let disk = disk.fork();
         let store = open(&disk).unwrap().store;
         disk.stop_before(operation);
-        let found = StartFindings { server: Some(1), ..store.found() };
+        let found = StartupFindings { server: Some(1), ..store.found() };
         failures +=
             usize::from(store.epochs().load(found, store.logged(), |_| Mark::UNKNOWN).is_err());
         disk.crash();
@@ -487,25 +494,27 @@ fn an_epoch_record_in_format_1_implies_complete_data() {
     let last = Zxid::new(1, 5);
     let files =
         [("acceptedEpoch", "2"), ("currentEpoch", "1"), ("oxkeeper.epochs", "2 1 010a0084\n")];
-    assert_eq!(claims(&put(&files), last), (2, 1, Standing::Whole));
+    assert_eq!(load_epochs(&put(&files), last), (2, 1, Standing::Whole));
     // Its power went while the second epoch became the current one.
     let files =
         [("acceptedEpoch", "2"), ("currentEpoch", "2"), ("oxkeeper.epochs", "2 1 2 028400d6\n")];
-    assert_eq!(claims(&put(&files), last), (2, 2, Standing::Whole));
+    assert_eq!(load_epochs(&put(&files), last), (2, 2, Standing::Whole));
 }
 
 #[test]
 fn the_last_committed_transaction_is_known_until_a_restore() {
-    let disk = filled(&[1, 2, 3]);
+    let disk = filled_directory(&[1, 2, 3]);
     let committed = Milestone { zxid: Zxid(2), mark: open(&disk).unwrap().store.mark_at(Zxid(2)) };
     assert_ne!(committed.mark, Mark::UNKNOWN);
     let load = |disk: &SimDisk, server| {
         let store = open(disk).unwrap().store;
         store
             .epochs()
-            .load(StartFindings { server: Some(server), ..store.found() }, store.logged(), |zxid| {
-                store.mark_at(zxid)
-            })
+            .load(
+                StartupFindings { server: Some(server), ..store.found() },
+                store.logged(),
+                |zxid| store.mark_at(zxid),
+            )
             .unwrap()
     };
     assert_eq!(load(&disk, 1).standing, Standing::New, "a single server's files");
@@ -584,9 +593,9 @@ fn a_restore_point_is_recorded_until_a_leader_replaces_the_history() {
     begin_as_new_member(&shared(&disk), Path::new(DIRECTORY)).unwrap();
     common::write_snapshot(&mut store, point, Compression::None, 40).unwrap();
     drop(store);
-    let start = |disk: &SimDisk, is_counted| {
+    let start = |disk: &SimDisk, is_allowed_by_operator| {
         let store = open(disk).unwrap().store;
-        let found = StartFindings { is_counted, ..store.found() };
+        let found = StartupFindings { is_allowed_by_operator, ..store.found() };
         let loaded = store.epochs().load(found, store.logged(), |_| Mark::UNKNOWN).unwrap();
         loaded.begins.restore_point()
     };
@@ -612,7 +621,7 @@ fn a_restore_point_is_recorded_until_a_leader_replaces_the_history() {
 /// holds as committed is of another life.
 #[test]
 fn a_last_committed_transaction_that_java_has_dropped_is_forgotten() {
-    let disk = filled(&[]);
+    let disk = filled_directory(&[]);
     let mut log = open(&disk).unwrap().store.txn_log(options()).unwrap();
     log.append(&[payload(Zxid::new(1, 1).0, b"new")]).unwrap();
     log.sync().unwrap();
@@ -623,24 +632,24 @@ fn a_last_committed_transaction_that_java_has_dropped_is_forgotten() {
     epochs
         .remember(Some(1), Milestone { zxid: Zxid(31), mark: Mark(7) }, &Begins::default(), None)
         .unwrap();
-    let claims = |disk: &SimDisk| {
+    let load_epochs = |disk: &SimDisk| {
         let store = open(disk).unwrap().store;
-        let found = StartFindings { server: Some(1), ..store.found() };
+        let found = StartupFindings { server: Some(1), ..store.found() };
         let loaded =
             store.epochs().load(found, store.logged(), |zxid| store.mark_at(zxid)).unwrap();
         (loaded.standing, loaded.last_committed.map(|committed| committed.zxid))
     };
-    assert_eq!(claims(&disk.fork()), (Standing::Gap, Some(Zxid(31))), "only ours was here");
+    assert_eq!(load_epochs(&disk.fork()), (Standing::Gap, Some(Zxid(31))), "only ours was here");
     disk.put(&Path::new(DIRECTORY).join("acceptedEpoch"), b"2");
     disk.put(&Path::new(DIRECTORY).join("currentEpoch"), b"2");
-    assert_eq!(claims(&disk), (Standing::Whole, None));
+    assert_eq!(load_epochs(&disk), (Standing::Whole, None));
 }
 
 /// A Java member was killed while it took in the snapshot of its leader, which is beyond its own
 /// log.
 #[test]
 fn a_member_with_an_unfinished_snapshot_starts_but_cannot_vote() {
-    let disk = filled(&[20]);
+    let disk = filled_directory(&[20]);
     disk.crash();
     let whole = shared(&disk).read(&Path::new(DIRECTORY).join("snapshot.14")).unwrap();
     let put = |name: &str| {
@@ -681,7 +690,7 @@ fn the_initialize_file_applies_to_one_start_only() {
 
 #[test]
 fn a_standalone_server_starts_on_a_full_disk() {
-    let disk = filled(&[20]);
+    let disk = filled_directory(&[20]);
     let alone = |disk: &SimDisk| {
         let store = open(disk).unwrap().store;
         store.epochs().load_alone(store.found(), store.logged())
@@ -711,13 +720,13 @@ fn a_deleted_log_is_reported_as_lost_until_a_snapshot_covers_it() {
         let store = open(disk).unwrap().store;
         store
             .epochs()
-            .load(StartFindings { server: Some(1), ..store.found() }, store.logged(), |zxid| {
+            .load(StartupFindings { server: Some(1), ..store.found() }, store.logged(), |zxid| {
                 store.mark_at(zxid)
             })
             .unwrap()
             .standing
     };
-    let disk = filled(&[]);
+    let disk = filled_directory(&[]);
     let mut store = open(&disk).unwrap().store;
     store.epochs().set_accepted(1).and_then(|()| store.epochs().set_current(1)).unwrap();
     assert_eq!(store.lost_log().unwrap(), None);
@@ -749,7 +758,7 @@ fn a_deleted_log_is_reported_as_lost_until_a_snapshot_covers_it() {
 
 #[test]
 fn a_log_created_during_a_check_is_not_reported_as_lost() {
-    let disk = filled(&[]);
+    let disk = filled_directory(&[]);
     let store = open(&disk).unwrap().store;
     let mut log = store.txn_log(options()).unwrap();
     std::thread::scope(|scope| {

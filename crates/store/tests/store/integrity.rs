@@ -1,4 +1,4 @@
-//! Somebody changes the files of an open store, on the real disk.
+//! Detection and repair of files that are changed under a running server, on the real disk.
 
 use crate::common;
 
@@ -26,28 +26,28 @@ const CLOSED: &str = "log.3";
 const OPEN: &str = "log.100000001";
 const LAST: Zxid = Zxid(0x1_0000_0002);
 
-struct Running {
+struct RunningStore {
     store: Mutex<Store>,
     log: TxnLog,
-    top: TempDir,
+    root: TempDir,
 }
 
-fn directories(top: &TempDir) -> Directories {
-    Directories { data: top.path().join("data"), log: top.path().join("log") }
+fn directories(root: &TempDir) -> Directories {
+    Directories { data: root.path().join("data"), log: root.path().join("log") }
 }
 
-fn open(top: &TempDir) -> Store {
+fn open(root: &TempDir) -> Store {
     let (disk, options) = (RealDisk::shared(), OpenOptions::default());
-    Store::open_with(&disk, &directories(top), &options, read_opaque_body).unwrap().store
+    Store::open_with_reader(&disk, &directories(root), &options, read_opaque_body).unwrap().store
 }
 
-impl Running {
+impl RunningStore {
     fn start() -> Self {
-        let top = tempfile::tempdir().unwrap();
-        let mut store = open(&top);
+        let root = tempfile::tempdir().unwrap();
+        let mut store = open(&root);
         store.epochs().set_accepted(1).and_then(|()| store.epochs().set_current(1)).unwrap();
-        fs::write(top.path().join("data/myid"), "1\n").unwrap();
-        fs::write(top.path().join("data/version-2/oxkeeper.members"), "server.1\n").unwrap();
+        fs::write(root.path().join("data/myid"), "1\n").unwrap();
+        fs::write(root.path().join("data/version-2/oxkeeper.members"), "server.1\n").unwrap();
         store.data_directories().remember_state_files(true);
         write_snapshot(&mut store, Zxid(0), Compression::None, 200).unwrap();
         let mut log = store.txn_log(options()).unwrap();
@@ -57,7 +57,7 @@ impl Running {
         }
         log.sync().unwrap();
         write_snapshot(&mut store, Zxid(2), Compression::None, 200).unwrap();
-        Self { store: Mutex::new(store), log, top }
+        Self { store: Mutex::new(store), log, root }
     }
 
     fn store(&self) -> MutexGuard<'_, Store> {
@@ -65,7 +65,7 @@ impl Running {
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        let both = directories(&self.top);
+        let both = directories(&self.root);
         if name.contains("log.") { both.logs() } else { both.snapshots() }.join(name)
     }
 
@@ -88,14 +88,14 @@ impl Running {
 
     fn shell(&self, script: &str) {
         let mut command = std::process::Command::new("sh");
-        assert!(command.args(["-ec", script]).current_dir(&self.top).status().unwrap().success());
+        assert!(command.args(["-ec", script]).current_dir(&self.root).status().unwrap().success());
     }
 
     fn crash_and_start(self) -> (Store, TempDir) {
         drop((self.store, self.log));
-        let store = open(&self.top);
+        let store = open(&self.root);
         store.epochs().load_alone(store.found(), store.logged()).unwrap();
-        (store, self.top)
+        (store, self.root)
     }
 }
 
@@ -145,29 +145,32 @@ fn each_kind_of_corruption_is_detected_and_repaired() {
         ("without its end", |path| overwrite(path, 150, &[0; 200]), true),
         ("one wrong byte", |path| overwrite(path, 180, &[0xee]), false),
     ];
-    for (how, change, is_obvious) in changes {
+    for (description, change, fails_quick_check) in changes {
         for name in [SNAPSHOT, CLOSED, OPEN, "acceptedEpoch"] {
-            let mut server = Running::start();
+            let mut server = RunningStore::start();
             change(&server.path(name));
             let is_found = !server.store().check().unwrap().is_empty();
-            assert!(is_found || !is_obvious, "{name} {how}");
+            assert!(is_found || !fails_quick_check, "{name} {description}");
             let found = verify(&server.store).unwrap();
-            assert!(found.iter().any(|it| it.path == server.path(name)), "{name} {how}: {found:?}");
+            assert!(
+                found.iter().any(|it| it.path == server.path(name)),
+                "{name} {description}: {found:?}"
+            );
             let evidence = fs::read(server.path(name)).ok();
 
             server.repair();
             let mut files = fs::read_dir(server.path(name).parent().unwrap()).unwrap();
             let is_kept = files.any(|file| fs::read(file.unwrap().path()).ok() == evidence);
-            assert!(is_kept || evidence.is_none(), "{name} {how}");
+            assert!(is_kept || evidence.is_none(), "{name} {description}");
             assert_eq!(fs::read(server.path("acceptedEpoch")).unwrap(), b"1");
-            assert_eq!(server.crash_and_start().0.found().last, LAST, "{name} {how}");
+            assert_eq!(server.crash_and_start().0.found().last, LAST, "{name} {description}");
         }
     }
 }
 
 #[test]
 fn a_corrupt_snapshot_is_not_overwritten_by_one_of_the_same_zxid() {
-    let mut server = Running::start();
+    let mut server = RunningStore::start();
     write_snapshot(&mut server.store(), LAST, Compression::None, 200).unwrap();
     fs::write(server.path("snapshot.100000002"), "evidence").unwrap();
     server.repair();
@@ -177,7 +180,7 @@ fn a_corrupt_snapshot_is_not_overwritten_by_one_of_the_same_zxid() {
 
 #[test]
 fn a_purge_or_an_identical_copy_of_a_closed_file_is_not_corruption() {
-    let server = Running::start();
+    let server = RunningStore::start();
     ["snapshot.0", "log.1"].iter().for_each(|old| fs::remove_file(server.path(old)).unwrap());
     [SNAPSHOT, CLOSED].iter().for_each(|name| replace_by_copy(&server.path(name)));
     assert_eq!(verify(&server.store).unwrap(), []);
@@ -188,20 +191,20 @@ fn a_purge_or_an_identical_copy_of_a_closed_file_is_not_corruption() {
 
 #[test]
 fn no_diff_is_sent_across_a_log_gap_at_an_epoch_boundary() {
-    let mut server = Running::start();
+    let mut server = RunningStore::start();
     let serves = |store: &Store, peer| store.read_from(peer).is_ok_and(|diff| diff.is_some());
     assert!(serves(&server.store(), Zxid(2)));
     fs::remove_file(server.path(CLOSED)).unwrap();
     assert!(!serves(&server.store(), Zxid(2)));
     server.repair();
     assert!(!serves(&server.store(), Zxid(2)));
-    let (store, _top) = server.crash_and_start();
+    let (store, _root) = server.crash_and_start();
     assert!(!serves(&store, Zxid(2)) && serves(&store, LAST));
 }
 
 #[test]
 fn nothing_is_repaired_beside_foreign_files() {
-    let mut server = Running::start();
+    let mut server = RunningStore::start();
     for later in ["snapshot.200000000", "log.200000001"] {
         fs::write(server.path(later), "foreign").unwrap();
         assert!(verify(&server.store).is_err() && server.obstacle().contains(later));
@@ -222,8 +225,8 @@ fn nothing_is_repaired_beside_foreign_files() {
 
 #[test]
 fn external_verification_skips_an_incomplete_snapshot_and_detects_an_emptied_log() {
-    let server = Running::start();
-    let verify = || verify_unopened(&RealDisk::shared(), &directories(&server.top));
+    let server = RunningStore::start();
+    let verify = || verify_unopened(&RealDisk::shared(), &directories(&server.root));
     for name in ["snapshot.3", "snapshot.2.md5"] {
         fs::write(server.path(name), "ZKSN").unwrap();
     }
@@ -234,7 +237,7 @@ fn external_verification_skips_an_incomplete_snapshot_and_detects_an_emptied_log
 
 #[test]
 fn appends_and_log_rolls_during_a_check_are_not_corruption() {
-    let Running { store, mut log, top: _top } = Running::start();
+    let RunningStore { store, mut log, root: _root } = RunningStore::start();
     std::thread::scope(|scope| {
         let writer = scope.spawn(move || {
             for zxid in LAST.0 + 1..LAST.0 + 200 {
@@ -250,7 +253,7 @@ fn appends_and_log_rolls_during_a_check_are_not_corruption() {
 
 #[test]
 fn deleted_files_are_restored_from_open_descriptors() {
-    let mut server = Running::start();
+    let mut server = RunningStore::start();
     server.log.roll().unwrap();
     let paths = [SNAPSHOT, CLOSED, OPEN].map(|name| server.path(name));
     let read = || paths.each_ref().map(|path| fs::read(path).unwrap());
@@ -265,7 +268,7 @@ fn deleted_files_are_restored_from_open_descriptors() {
 
 #[test]
 fn a_replaced_lock_file_is_locked_again() {
-    let mut server = Running::start();
+    let mut server = RunningStore::start();
     let lock = server.path("oxkeeper.lock");
     replace_by_copy(&lock);
     server.repair();
@@ -274,7 +277,7 @@ fn a_replaced_lock_file_is_locked_again() {
 
 #[test]
 fn a_backup_that_is_copied_over_the_open_log_is_not_repaired() {
-    let mut server = Running::start();
+    let mut server = RunningStore::start();
     let backup = fs::read(server.path(OPEN)).unwrap();
     server.log.append(&[payload(LAST.0 + 1, &[7; 50])]).unwrap();
     server.log.sync().unwrap();
@@ -290,7 +293,7 @@ fn a_backup_that_is_copied_over_the_open_log_is_not_repaired() {
 
 #[test]
 fn an_old_log_that_is_put_back_blocks_no_repair() {
-    let mut server = Running::start();
+    let mut server = RunningStore::start();
     let (path, archived) = (server.path(OPEN), fs::read(server.path(OPEN)).unwrap());
     fs::remove_file(&path).unwrap();
     server.repair();
@@ -300,7 +303,7 @@ fn an_old_log_that_is_put_back_blocks_no_repair() {
 
 #[test]
 fn a_complete_copy_of_the_open_log_blocks_no_repair() {
-    let mut server = Running::start();
+    let mut server = RunningStore::start();
     replace_by_copy(&server.path(OPEN));
     server.repair();
     server.log.append(&[payload(LAST.0 + 1, &[7; 50])]).unwrap();
@@ -310,7 +313,7 @@ fn a_complete_copy_of_the_open_log_blocks_no_repair() {
 
 #[test]
 fn each_state_file_is_written_again_without_a_snapshot() {
-    let mut server = Running::start();
+    let mut server = RunningStore::start();
     let own = ["oxkeeper.members", "oxkeeper.epochs", "oxkeeper.logdir"];
     for name in own.into_iter().chain(["acceptedEpoch", "currentEpoch", "../myid"]) {
         let before = fs::read(server.path(name)).unwrap();
@@ -326,7 +329,7 @@ fn each_state_file_is_written_again_without_a_snapshot() {
 
 #[test]
 fn an_edited_state_file_is_not_overwritten() {
-    let mut server = Running::start();
+    let mut server = RunningStore::start();
     server.shell("echo 7 >data/myid");
     server.repair();
     server.shell("echo server.7 >data/version-2/oxkeeper.members");
@@ -337,7 +340,7 @@ fn an_edited_state_file_is_not_overwritten() {
 #[test]
 fn new_files_follow_a_moved_directory() {
     for (data, log) in [("data", "log"), ("data/version-2", "log/version-2")] {
-        let mut server = Running::start();
+        let mut server = RunningStore::start();
         server.shell(&format!("mv {data} a; mv {log} b; mkdir {data}"));
         assert!(matches!(server.store().warning(), Some(DirectoryWarning::Moved(..))));
         assert_eq!(server.store().check().unwrap(), []);
@@ -357,7 +360,7 @@ fn new_files_follow_a_moved_directory() {
 
 #[test]
 fn files_that_are_moved_back_into_a_new_parent_are_intact() {
-    let server = Running::start();
+    let server = RunningStore::start();
     server.shell("mv data old; mkdir data; mv old/* data; rmdir old");
     assert_eq!(server.store().check().unwrap(), []);
     server.store().data_directories().check_in_place().unwrap();
@@ -365,7 +368,7 @@ fn files_that_are_moved_back_into_a_new_parent_are_intact() {
 
 #[test]
 fn a_log_that_was_moved_out_is_lost() {
-    let server = Running::start();
+    let server = RunningStore::start();
     server.shell(&format!("mv log/version-2/{OPEN} log"));
     assert_eq!(server.store().lost_log().unwrap(), Some(Zxid(LAST.0 - 1)));
 }
@@ -373,13 +376,13 @@ fn a_log_that_was_moved_out_is_lost() {
 #[test]
 #[cfg(target_os = "linux")]
 fn without_its_directory_a_server_writes_only_a_rescue_snapshot() {
-    for (script, reason, place) in [
+    for (script, reason, location) in [
         ("rm -r data", "its parent", ""),
         ("rm -r data; mkdir data", "its parent", "data"),
         ("rm -r data/version-2; mkdir data/version-2", "replaced", "data/version-2"),
         ("mv data/version-2 old; rm -r old", "another path", "data"),
     ] {
-        let mut server = Running::start();
+        let mut server = RunningStore::start();
         server.shell(script);
         let (outcome, is_held) = server.try_repair(TreeState::Serving(LAST));
         let obstacle = outcome.unwrap_err().to_string();
@@ -391,7 +394,7 @@ fn without_its_directory_a_server_writes_only_a_rescue_snapshot() {
             writer.write_all(&common::body(LAST, 200))?;
             writer.finish(SnapshotEnd::default())
         });
-        let expected = server.top.path().join(place).join("oxkeeper.rescue.snapshot.100000002");
+        let expected = server.root.path().join(location).join("oxkeeper.rescue.snapshot.100000002");
         assert!(saved.unwrap() == expected && expected.exists(), "{script}");
     }
 }
@@ -399,14 +402,14 @@ fn without_its_directory_a_server_writes_only_a_rescue_snapshot() {
 #[test]
 fn after_a_repair_only_a_new_log_is_required_in_the_log_directory() {
     for has_new_log in [false, true] {
-        let mut server = Running::start();
+        let mut server = RunningStore::start();
         fs::remove_file(server.path(OPEN)).unwrap();
         server.repair();
         if has_new_log {
             server.log.append(&[payload(LAST.0 + 1, &[7; 50])]).unwrap();
             server.log.sync().unwrap();
         }
-        let both = directories(&server.top);
+        let both = directories(&server.root);
         fs::remove_dir_all(both.logs()).unwrap();
         let mismatch = LogDirectory::new(&RealDisk::shared(), &both).check().unwrap();
         assert_eq!(mismatch.is_some(), has_new_log, "{mismatch:?}");

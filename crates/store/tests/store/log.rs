@@ -55,7 +55,7 @@ fn a_log_consists_of_header_records_and_zero_padding() {
     assert_eq!(log.current_bytes(), bytes.len() as u64);
     let (records, scan) = decode_log(&bytes);
     assert_eq!(records.iter().map(|record| record.payload).collect::<Vec<_>>(), payloads);
-    assert_eq!(scan.data_end, scan.good_end);
+    assert_eq!(scan.data_end, scan.valid_end);
 }
 
 #[test]
@@ -154,9 +154,9 @@ fn the_next_file_is_prepared_while_a_long_one_is_written() {
         while let Some(helper) = log.prepare_ahead() {
             helper.run().unwrap();
         }
-        let is_there = shared(&disk).exists(&prepared).unwrap();
+        let exists = shared(&disk).exists(&prepared).unwrap();
         // The file needs 4 KiB of records before.
-        assert_eq!(is_there, zxid % 20 > 3 || zxid % 20 == 0, "behind {zxid}");
+        assert_eq!(exists, zxid % 20 > 3 || zxid % 20 == 0, "behind {zxid}");
         if zxid % 20 == 0 {
             log.roll().unwrap();
         }

@@ -11,7 +11,7 @@ use oxkeeper_store::recovery::read_opaque_body;
 use oxkeeper_store::snapshot::SnapshotEnd;
 use oxkeeper_store::txn_log::directory::LogDirectory;
 use oxkeeper_store::{
-    Directories, Disk as _, LogOptions, OpenOptions, StartFindings, Store, TxnLog,
+    Directories, Disk as _, LogOptions, OpenOptions, StartupFindings, Store, TxnLog,
 };
 use std::error::Error;
 use std::io::Write as _;
@@ -24,17 +24,17 @@ const LOGS: &str = "/logs/version-2";
 /// The time of all transactions of [`payload`].
 const WRITTEN_MS: i64 = 0x1a2_015b_f1e5;
 
-fn places(data: &str, log: &str) -> Directories {
+fn directories_at(data: &str, log: &str) -> Directories {
     Directories { data: data.into(), log: log.into() }
 }
 
-fn usual() -> Directories {
-    places("/data", "/logs")
+fn default_directories() -> Directories {
+    directories_at("/data", "/logs")
 }
 
 fn open(disk: &SimDisk, at: &Directories) -> Outcome<Store> {
     let mut opened =
-        Store::open_with(&shared(disk), at, &OpenOptions::default(), read_opaque_body)?;
+        Store::open_with_reader(&shared(disk), at, &OpenOptions::default(), read_opaque_body)?;
     if opened.needs_snapshot {
         write_snapshot(&mut opened.store, Zxid::ZERO, Compression::None, 8)?;
     }
@@ -54,7 +54,7 @@ fn last(disk: &SimDisk, at: &Directories) -> Result<i64, String> {
 }
 
 fn standing(store: &Store) -> Outcome<Standing> {
-    let found = StartFindings { server: Some(1), ..store.found() };
+    let found = StartupFindings { server: Some(1), ..store.found() };
     Ok(store.epochs().load(found, store.logged(), |zxid| store.mark_at(zxid))?.standing)
 }
 
@@ -69,7 +69,7 @@ fn append(log: &mut TxnLog, zxids: impl Iterator<Item = i64>) -> Outcome<()> {
     Ok(log.sync().map(drop)?)
 }
 
-/// Writes a log as a program does that knows nothing of the record.
+/// Writes a log as ZooKeeper does, without updating `oxkeeper.logdir`.
 fn write_as_java(disk: &SimDisk, zxids: impl Iterator<Item = i64>) {
     let mut log = TxnLog::new(&shared(disk), Path::new(LOGS), common::options(), None, 0);
     append(&mut log, zxids).unwrap();
@@ -78,7 +78,7 @@ fn write_as_java(disk: &SimDisk, zxids: impl Iterator<Item = i64>) {
 /// Returns the disk of a server that was killed after ten transactions.
 fn killed() -> SimDisk {
     let disk = SimDisk::new();
-    write(&start(&disk, &usual()).unwrap(), 1..=10, true).unwrap();
+    write(&start(&disk, &default_directories()).unwrap(), 1..=10, true).unwrap();
     disk
 }
 
@@ -95,35 +95,42 @@ fn move_files(disk: &SimDisk, from: &str, prefix: &str, to: &str) {
 }
 
 #[track_caller]
-fn assert_refused(outcome: Result<i64, String>, words: &[&str]) {
+fn assert_refused(outcome: Result<i64, String>, fragments: &[&str]) {
     let refusal = outcome.expect_err("a refusal");
-    assert!(words.iter().all(|word| refusal.contains(word)), "{refusal}");
+    assert!(fragments.iter().all(|fragment| refusal.contains(fragment)), "{refusal}");
 }
 
 #[test]
 fn missing_logs_are_noticed_after_any_kind_of_stop() {
     for (force_sync, closes) in [(true, true), (true, false), (false, true), (false, false)] {
         let disk = SimDisk::new();
-        let log = write(&start(&disk, &usual()).unwrap(), 1..=10, force_sync).unwrap();
+        let log =
+            write(&start(&disk, &default_directories()).unwrap(), 1..=10, force_sync).unwrap();
         if closes {
             log.close().unwrap();
         }
         disk.lose_unsynced();
         move_files(&disk, LOGS, "", "/away");
-        assert_refused(last(&disk, &usual()), &["log.1", "dataLogDir=/logs", "mounted"]);
+        assert_refused(
+            last(&disk, &default_directories()),
+            &["log.1", "dataLogDir=/logs", "mounted"],
+        );
         // The line of dataLogDir is lost.
         assert_refused(last(&disk, &Directories::one("/data")), &["dataLogDir=/logs"]);
 
         // A refusal leaves the evidence, and the directories can still be brought together.
-        assert!(start(&disk, &usual()).is_err() && start(&disk, &usual()).is_err());
+        assert!(
+            start(&disk, &default_directories()).is_err()
+                && start(&disk, &default_directories()).is_err()
+        );
         let mounted = disk.fork();
         move_files(&mounted, "/away", "", LOGS);
-        assert_eq!(last(&mounted, &usual()), Ok(10));
+        assert_eq!(last(&mounted, &default_directories()), Ok(10));
 
         disk.put(Path::new("/logs/initialize"), b"");
-        drop(start(&disk, &usual()).unwrap());
+        drop(start(&disk, &default_directories()).unwrap());
         assert!(!disk.exists(Path::new("/logs/initialize")).unwrap());
-        assert_eq!(last(&disk, &usual()), Ok(0));
+        assert_eq!(last(&disk, &default_directories()), Ok(0));
     }
 }
 
@@ -131,9 +138,9 @@ fn missing_logs_are_noticed_after_any_kind_of_stop() {
 #[test]
 fn an_outdated_copy_of_the_logs_is_noticed() {
     let disk = killed();
-    write(&start(&disk, &usual()).unwrap(), 11..=20, false).unwrap();
+    write(&start(&disk, &default_directories()).unwrap(), 11..=20, false).unwrap();
     move_files(&disk, LOGS, "log.b", "/away");
-    assert_refused(last(&disk, &usual()), &["log.b", "mounted"]);
+    assert_refused(last(&disk, &default_directories()), &["log.b", "mounted"]);
 }
 
 #[test]
@@ -141,7 +148,7 @@ fn data_and_log_directories_may_be_moved_merged_and_split() {
     let disk = killed();
     move_files(&disk, DATA, "", "/new/data/version-2");
     move_files(&disk, LOGS, "log.", "/new/logs/version-2");
-    let moved = places("/new/data", "/new/logs");
+    let moved = directories_at("/new/data", "/new/logs");
     write(&start(&disk, &moved).unwrap(), 11..=20, true).unwrap();
     assert_eq!(LogDirectory::new(&shared(&disk), &moved).record().unwrap().directories, moved);
 
@@ -151,7 +158,7 @@ fn data_and_log_directories_may_be_moved_merged_and_split() {
     assert_eq!(LogDirectory::new(&shared(&disk), &one).record(), None);
 
     move_files(&disk, "/new/data/version-2", "log.", LOGS);
-    let divided = places("/new/data", "/logs");
+    let divided = directories_at("/new/data", "/logs");
     assert_eq!(start(&disk, &divided).unwrap().found().last, Zxid(30));
     move_files(&disk, LOGS, "", "/away");
     assert_refused(last(&disk, &divided), &["log.15"]);
@@ -159,18 +166,24 @@ fn data_and_log_directories_may_be_moved_merged_and_split() {
 
 #[test]
 fn logs_that_recovery_does_not_need_may_be_missing() {
-    let elsewhere = places("/data", "/other");
+    let elsewhere = directories_at("/data", "/other");
     let unused = SimDisk::new();
-    drop(start(&unused, &usual()).unwrap());
+    drop(start(&unused, &default_directories()).unwrap());
     assert_eq!(last(&unused, &elsewhere), Ok(0));
 
     // A snapshot at the start has everything.
     let disk = killed();
-    write_snapshot(&mut start(&disk, &usual()).unwrap(), Zxid(10), Compression::None, 8).unwrap();
+    write_snapshot(
+        &mut start(&disk, &default_directories()).unwrap(),
+        Zxid(10),
+        Compression::None,
+        8,
+    )
+    .unwrap();
     assert_eq!(last(&disk, &elsewhere), Ok(10));
 
     // So has one before a clean stop. After a crash nobody knows.
-    let mut store = start(&disk, &usual()).unwrap();
+    let mut store = start(&disk, &default_directories()).unwrap();
     let log = write(&store, 11..=20, true).unwrap();
     write_snapshot(&mut store, Zxid(20), Compression::None, 8).unwrap();
     assert_refused(last(&disk, &elsewhere), &["log.b"]);
@@ -181,16 +194,22 @@ fn logs_that_recovery_does_not_need_may_be_missing() {
     let wiped = killed();
     move_files(&wiped, LOGS, "log.", "/away");
     move_files(&wiped, DATA, "snapshot.", "/away");
-    assert_eq!(last(&wiped, &usual()), Ok(0));
+    assert_eq!(last(&wiped, &default_directories()), Ok(0));
 }
 
 #[test]
 fn zookeeper_may_append_and_purge_between_two_starts() {
     let disk = killed();
     write_as_java(&disk, 11..=20);
-    write_snapshot(&mut open(&disk, &usual()).unwrap(), Zxid(15), Compression::None, 8).unwrap();
+    write_snapshot(
+        &mut open(&disk, &default_directories()).unwrap(),
+        Zxid(15),
+        Compression::None,
+        8,
+    )
+    .unwrap();
     move_files(&disk, LOGS, "log.1", "/away");
-    assert_eq!(last(&disk, &usual()), Ok(20));
+    assert_eq!(last(&disk, &default_directories()), Ok(20));
 }
 
 #[test]
@@ -198,32 +217,34 @@ fn an_earlier_release_may_replace_the_history() {
     let disk = killed();
     let record = Path::new(DATA).join(names::LOG_DIRECTORY);
     let before = disk.read(&record).unwrap();
-    adopt(&mut open(&disk, &usual()).unwrap(), Zxid(5)).unwrap();
+    adopt(&mut open(&disk, &default_directories()).unwrap(), Zxid(5)).unwrap();
     disk.put(&record, &before);
-    assert_eq!(last(&disk, &usual()), Ok(5));
+    assert_eq!(last(&disk, &default_directories()), Ok(5));
 }
 
 #[test]
 fn a_missing_logdir_file_is_created_at_startup() {
     let disk = killed();
-    let epochs = open(&disk, &usual()).unwrap().epochs();
+    let epochs = open(&disk, &default_directories()).unwrap().epochs();
     epochs.remember(None, Milestone::unmarked(Zxid(10)), &Begins::of_nothing(), None).unwrap();
     move_files(&disk, DATA, names::LOG_DIRECTORY, "/away");
 
     let unmounted = disk.fork();
     move_files(&unmounted, LOGS, "", "/away");
-    assert_refused(last(&unmounted, &usual()), &["had reached zxid 0xa", "mounted"]);
-    assert!(LogDirectory::new(&shared(&unmounted), &usual()).check().unwrap().is_some());
+    assert_refused(last(&unmounted, &default_directories()), &["had reached zxid 0xa", "mounted"]);
+    assert!(
+        LogDirectory::new(&shared(&unmounted), &default_directories()).check().unwrap().is_some()
+    );
 
-    assert_eq!(start(&disk, &usual()).unwrap().found().last, Zxid(10));
-    assert!(LogDirectory::new(&shared(&disk), &usual()).record().is_some());
+    assert_eq!(start(&disk, &default_directories()).unwrap().found().last, Zxid(10));
+    assert!(LogDirectory::new(&shared(&disk), &default_directories()).record().is_some());
 }
 
 /// Returns the disk of a member that has logged two files in two runs.
 fn member() -> SimDisk {
     let disk = SimDisk::new();
     for zxids in [1..=10, 11..=20] {
-        let store = open(&disk, &usual()).unwrap();
+        let store = open(&disk, &default_directories()).unwrap();
         standing(&store).unwrap();
         store.epochs().set_accepted(1).unwrap();
         store.epochs().set_current(1).unwrap();
@@ -261,12 +282,12 @@ fn a_member_without_its_logs_cannot_vote_until_it_gets_a_snapshot() {
     let disk = member();
     move_files(&disk, LOGS, "", "/away");
     let catch_up = |disk: &SimDisk| {
-        let mut store = open(disk, &usual())?;
+        let mut store = open(disk, &default_directories())?;
         assert_eq!(standing(&store)?, Standing::Gap);
         adopt(&mut store, Zxid(30))
     };
     at_each_crash(&disk, catch_up, |disk, is_finished| {
-        let store = open(disk, &usual()).unwrap();
+        let store = open(disk, &default_directories()).unwrap();
         let has_caught_up = store.found().last == Zxid(30);
         assert!(has_caught_up || !is_finished);
         let expected = if has_caught_up { Standing::Whole } else { Standing::Gap };
@@ -278,15 +299,18 @@ fn a_member_without_its_logs_cannot_vote_until_it_gets_a_snapshot() {
 fn a_java_leader_may_truncate_the_recorded_log() {
     let disk = member();
     move_files(&disk, LOGS, "log.b", "/away");
-    assert_eq!(standing(&open(&disk.fork(), &usual()).unwrap()).unwrap(), Standing::Gap);
+    assert_eq!(
+        standing(&open(&disk.fork(), &default_directories()).unwrap()).unwrap(),
+        Standing::Gap
+    );
     disk.put(&Path::new(DATA).join("acceptedEpoch"), b"2");
-    assert_eq!(standing(&open(&disk, &usual()).unwrap()).unwrap(), Standing::Whole);
+    assert_eq!(standing(&open(&disk, &default_directories()).unwrap()).unwrap(), Standing::Whole);
 }
 
 #[test]
 fn a_crash_never_causes_a_false_report_of_missing_logs() {
-    let life = |disk: &SimDisk| {
-        let mut store = open(disk, &usual())?;
+    let run_server = |disk: &SimDisk| {
+        let mut store = open(disk, &default_directories())?;
         standing(&store)?;
         write(&store, 21..=25, false)?.close()?;
         store.truncate(Milestone::unmarked(Zxid(5)))?;
@@ -294,8 +318,11 @@ fn a_crash_never_causes_a_false_report_of_missing_logs() {
         adopt(&mut store, Zxid(30))?;
         Ok(write(&store, 31..=35, false)?.close()?)
     };
-    at_each_crash(&member(), life, |disk, _| {
-        assert_eq!(standing(&open(disk, &usual()).unwrap()).unwrap(), Standing::Whole);
+    at_each_crash(&member(), run_server, |disk, _| {
+        assert_eq!(
+            standing(&open(disk, &default_directories()).unwrap()).unwrap(),
+            Standing::Whole
+        );
     });
 }
 
@@ -304,8 +331,8 @@ fn the_initialize_override_survives_a_crash_at_any_step() {
     let disk = killed();
     move_files(&disk, LOGS, "", "/away");
     disk.put(Path::new("/logs/initialize"), b"");
-    let confirm = |disk: &SimDisk| start(disk, &usual()).map(drop);
-    at_each_crash(&disk, confirm, |disk, _| assert_eq!(last(disk, &usual()), Ok(0)));
+    let confirm = |disk: &SimDisk| start(disk, &default_directories()).map(drop);
+    at_each_crash(&disk, confirm, |disk, _| assert_eq!(last(disk, &default_directories()), Ok(0)));
 }
 
 /// Leaves a snapshot as a restore does that knows nothing of the dataLogDir.
@@ -313,7 +340,7 @@ fn restore(disk: &SimDisk, zxid: i64, time_ms: i64) {
     move_files(disk, DATA, "", "/away");
     let one = Directories::one("/data");
     write_snapshot(&mut open(disk, &one).unwrap(), Zxid(zxid), Compression::None, 8).unwrap();
-    LogDirectory::new(&shared(disk), &one).note_restored(Zxid(zxid), time_ms).unwrap();
+    LogDirectory::new(&shared(disk), &one).record_restore(Zxid(zxid), time_ms).unwrap();
 }
 
 #[test]
@@ -322,16 +349,19 @@ fn old_logs_do_not_undo_a_restore() {
     for (zxid, time_ms) in [(5, WRITTEN_MS - 1), (0, WRITTEN_MS + 1)] {
         let disk = killed();
         restore(&disk, zxid, time_ms);
-        assert_refused(last(&disk, &usual()), &["log.1", "would undo it", "--move-aside"]);
-        assert!(open(&disk, &usual()).is_err(), "a member is refused, too");
+        assert_refused(
+            last(&disk, &default_directories()),
+            &["log.1", "would undo it", "--move-aside"],
+        );
+        assert!(open(&disk, &default_directories()).is_err(), "a member is refused, too");
 
         let cleared = disk.fork();
         move_files(&cleared, LOGS, "", "/away");
-        assert_eq!(last(&cleared, &usual()), Ok(zxid));
+        assert_eq!(last(&cleared, &default_directories()), Ok(zxid));
 
         disk.put(Path::new("/logs/initialize"), b"");
-        drop(start(&disk, &usual()).unwrap());
-        assert_eq!(last(&disk, &usual()), Ok(10));
+        drop(start(&disk, &default_directories()).unwrap());
+        assert_eq!(last(&disk, &default_directories()), Ok(10));
     }
 }
 
@@ -339,7 +369,7 @@ fn old_logs_do_not_undo_a_restore() {
 fn zookeeper_may_continue_a_restored_state() {
     let disk = killed();
     restore(&disk, 10, WRITTEN_MS - 1);
-    assert_eq!(last(&disk, &usual()), Ok(10), "the old log adds nothing");
+    assert_eq!(last(&disk, &default_directories()), Ok(10), "the old log adds nothing");
     write_as_java(&disk, 11..=20);
-    assert_eq!(last(&disk, &usual()), Ok(20));
+    assert_eq!(last(&disk, &default_directories()), Ok(20));
 }

@@ -1,5 +1,5 @@
-//! Power cuts: whatever a cut leaves of what was not synced, nothing acknowledged is missing and
-//! the server starts, also when the power goes again while it starts.
+//! After a power cut, even one during recovery, the server starts and has every acknowledged
+//! transaction.
 
 use crate::common;
 
@@ -22,19 +22,19 @@ fn data(zxid: i64, random: &mut Rng) -> Vec<u8> {
 }
 
 /// One life of a server; returns the last acknowledged zxid and the last one appended.
-fn live(
+fn run_server(
     disk: &SimDisk,
     seed: u64,
     random: &mut Rng,
-    expect_at_least: i64,
-    at_most: i64,
+    min_zxid: i64,
+    max_zxid: i64,
 ) -> (i64, i64) {
     let mut opened = open(disk).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
     let base = opened.snapshot.as_ref().map_or(0, |snapshot| snapshot.zxid.0);
     let last = opened.last_zxid.0;
     assert!(
-        (expect_at_least..=at_most).contains(&last),
-        "seed {seed}: acknowledged {expect_at_least}, appended {at_most}, found {last}"
+        (min_zxid..=max_zxid).contains(&last),
+        "seed {seed}: acknowledged {min_zxid}, appended {max_zxid}, found {last}"
     );
     let found: Vec<_> = common::history(&opened);
     assert_eq!(
@@ -96,15 +96,15 @@ fn nothing_acknowledged_is_lost_in_a_power_cut() {
         let disk = SimDisk::new();
         let random = &mut Rng::with_seed(seed);
         let (mut acknowledged, mut appended) = (0, 0);
-        for life in 0..6 {
-            (acknowledged, appended) = live(&disk, seed, random, acknowledged, appended);
+        for run in 0..6 {
+            (acknowledged, appended) = run_server(&disk, seed, random, acknowledged, appended);
             // A crash of the process alone loses nothing that was appended, unless the power goes
             // afterwards.
             let only_the_process = random.u64(..4) == 0;
             if only_the_process {
                 disk.crash()
             } else {
-                disk.power_cut(seed * 100 + life)
+                disk.power_cut(seed * 100 + run)
             }
             // The power goes again while the server starts, at some write or sync.
             if random.u64(..2) == 0 {
@@ -119,7 +119,7 @@ fn nothing_acknowledged_is_lost_in_a_power_cut() {
                     acknowledged = opened.last_zxid.0;
                     appended = acknowledged;
                 }
-                disk.power_cut(seed * 100 + life + 50);
+                disk.power_cut(seed * 100 + run + 50);
             } else if only_the_process {
                 acknowledged = appended;
             }

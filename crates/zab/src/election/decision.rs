@@ -15,18 +15,17 @@ impl Election {
             |sid: &Sid| self.received.get(sid).is_some_and(|vote| vote.agrees_with(&self.proposal));
         if matches!(self.phase, Phase::Finalizing { .. })
             && self.proposal.leader == self.me
-            && self
-                .voters
-                .iter()
-                .all(|sid| agrees(sid) || self.gone.contains(sid) || self.silent == Some(*sid))
+            && self.voters.iter().all(|sid| {
+                agrees(sid) || self.disconnected.contains(sid) || self.silent == Some(*sid)
+            })
         {
-            self.settle(self.proposal);
+            self.decide(self.proposal);
             self.notify_others();
         }
     }
 
     /// Ends the election with this vote.
-    pub(super) fn settle(&mut self, vote: Vote) {
+    pub(super) fn decide(&mut self, vote: Vote) {
         let state = match (vote.leader == self.me, self.is_observer) {
             (true, _) => PeerState::Leading,
             (false, false) => PeerState::Following,
@@ -35,14 +34,14 @@ impl Election {
         let is_for = |other: &Vote| {
             other.leader == vote.leader && other.election_epoch == vote.election_epoch
         };
-        self.backers = self
+        self.supporters = self
             .received
             .iter()
-            .chain(&self.settled)
+            .chain(&self.decided_votes)
             .filter(|(_, other)| is_for(other))
             .map(|(sid, _)| *sid)
             .collect();
-        self.phase = Phase::Settled { state, vote };
+        self.phase = Phase::Decided { state, vote };
         self.waiting.clear();
         self.outputs.push_back(ElectionOutput::Elected {
             state,
@@ -64,7 +63,7 @@ impl Election {
 
     /// Returns whether a voter has left the proposal for a candidate that this server avoids. The
     /// proposal may have no quorum without it, and both candidates would fail in every round.
-    pub(super) fn is_defection(&self, from: Sid, vote: &Vote) -> bool {
+    pub(super) fn has_switched_to_avoided(&self, from: Sid, vote: &Vote) -> bool {
         vote.state == PeerState::Looking
             && vote.election_epoch == self.round
             && self.unreachable.is_avoided(vote.leader)
@@ -73,8 +72,8 @@ impl Election {
     }
 
     /// Returns whether a voter has elected the leader of the decision, and has not left it since.
-    pub(crate) fn is_backer(&self, sid: Sid) -> bool {
-        self.backers.contains(&sid)
+    pub(crate) fn is_supporter(&self, sid: Sid) -> bool {
+        self.supporters.contains(&sid)
     }
 
     /// Returns whether this server sent the vote before it was emptied or restored. Others may
@@ -93,52 +92,53 @@ impl Election {
     }
 
     /// Returns whether the leader of a server that has decided has transferred leadership since.
-    pub(super) fn has_departed(&self, vote: &Vote) -> bool {
-        self.departed
+    pub(super) fn is_for_former_leader(&self, vote: &Vote) -> bool {
+        self.former_leader
             .is_some_and(|(leader, epoch)| vote.leader == leader && vote.peer_epoch <= epoch)
     }
 
     /// Returns whether a designated leader needs no votes: it leads already, or is this server and
     /// has enough followers.
-    pub(super) fn is_designation_enough(&self, leader: Sid) -> bool {
+    pub(super) fn can_skip_voting(&self, leader: Sid) -> bool {
         if leader != self.me {
             return self
-                .settled
+                .decided_votes
                 .get(&leader)
                 .is_some_and(|own| own.leader == leader && own.state == PeerState::Leading);
         }
         let follows = |sid| {
-            sid == self.me || self.settled.get(&sid).is_some_and(|vote| vote.leader == self.me)
+            sid == self.me
+                || self.decided_votes.get(&sid).is_some_and(|vote| vote.leader == self.me)
         };
         !self.candidate.has_gap && self.quorum.is_reached(follows)
     }
 
     /// The oracle's answer, if two servers vote.
     pub(super) fn oracle(&self) -> Option<bool> {
-        self.oracle.filter(|_| self.quorum.is_of_two())
+        self.oracle.filter(|_| self.quorum.has_two_voters())
     }
 
     /// Returns whether the votes that agree with this one are a quorum, also by the proposed
     /// configuration if there is one.
-    pub(super) fn is_shared(&self, votes: &BTreeMap<Sid, Vote>, vote: &Vote) -> bool {
+    pub(super) fn has_quorum(&self, votes: &BTreeMap<Sid, Vote>, vote: &Vote) -> bool {
         let agrees = |sid| votes.get(&sid).is_some_and(|other| vote.agrees_with(other));
         // A new leader would wait for these votes anyway, but would not notice an existing ensemble
         // meanwhile.
-        let founding = self.founding.as_ref().filter(|_| self.is_founding(vote));
-        self.is_led(votes, vote)
+        let bootstrap_rule = self.bootstrap_rule.as_ref().filter(|_| self.is_bootstrap_vote(vote));
+        self.has_follower_quorum(votes, vote)
             && self.restored.as_ref().is_none_or(|restored| restored.allows(vote))
-            && founding.is_none_or(|rule| rule.allows(Zxid(vote.zxid), agrees))
+            && bootstrap_rule.is_none_or(|rule| rule.allows(Zxid(vote.zxid), agrees))
             && self.next_quorum.as_ref().is_none_or(|quorum| quorum.is_reached(agrees))
     }
 
     /// Returns whether a new server would found an ensemble with this vote, instead of joining one.
-    pub(crate) fn is_founding(&self, vote: &Vote) -> bool {
+    pub(crate) fn is_bootstrap_vote(&self, vote: &Vote) -> bool {
         vote.peer_epoch <= self.candidate.epoch
     }
 
     /// Returns whether a quorum of the active configuration has decided for this vote. Java also
     /// asks for a quorum of the proposed one, and cannot join if its members never follow.
-    pub(super) fn is_led(&self, votes: &BTreeMap<Sid, Vote>, vote: &Vote) -> bool {
+    pub(super) fn has_follower_quorum(&self, votes: &BTreeMap<Sid, Vote>, vote: &Vote) -> bool {
         let agrees = |sid| votes.get(&sid).is_some_and(|other| vote.agrees_with(other));
         let is_granted =
             self.oracle() == Some(true) && self.quorum.voters().iter().any(|sid| agrees(*sid));

@@ -13,14 +13,14 @@ use oxkeeper_proto::Zxid;
 use std::collections::BTreeMap;
 
 #[derive(Debug)]
-pub(crate) struct Restored {
+pub(crate) struct RestoreGuard {
     last: Zxid,
     /// The voters whose latest vote conflicts, and their candidates. A voter that stops keeps its
     /// entry, since it keeps its data.
     conflicts: BTreeMap<Sid, Sid>,
 }
 
-impl Restored {
+impl RestoreGuard {
     /// The epoch in the votes for a restored server. Every member of an ensemble has a higher one.
     pub const EPOCH: i64 = 0;
 
@@ -37,7 +37,7 @@ impl Restored {
             && (vote.peer_epoch, zxid) < (epoch_of(self.last), self.last.0)
     }
 
-    pub(super) fn hear(&mut self, from: Sid, vote: &Vote) {
+    pub(super) fn record_vote(&mut self, from: Sid, vote: &Vote) {
         if self.conflicts_with(vote) {
             self.conflicts.insert(from, vote.leader);
         } else {

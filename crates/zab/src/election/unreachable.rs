@@ -19,7 +19,7 @@ const AVOID_EARLIER_MS: u64 = 400;
 const CONNECT_TIMEOUT_MS: u64 = 2000;
 
 #[derive(Debug, Default)]
-pub(crate) struct Unreachable {
+pub(crate) struct UnreachableLeaders {
     /// The time of each server's last failure. It includes this server if nobody connected to it.
     failed_ms: BTreeMap<Sid, u64>,
     /// The number of failures since this server last served.
@@ -29,7 +29,7 @@ pub(crate) struct Unreachable {
     elapsed_ms: u64,
 }
 
-impl Unreachable {
+impl UnreachableLeaders {
     pub fn add(&mut self, now_ms: u64, leader: Sid) {
         if !mutant!(UnreachableReelected) {
             self.failed_ms.insert(leader, now_ms);
@@ -44,7 +44,7 @@ impl Unreachable {
     }
 
     /// Records that this server serves under a leader.
-    pub(super) fn reached(&mut self, leader: Sid) {
+    pub(super) fn mark_reachable(&mut self, leader: Sid) {
         self.failed_ms.remove(&leader);
         self.failures = 0;
     }

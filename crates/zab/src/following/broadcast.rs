@@ -17,7 +17,7 @@ const MISMATCH_THRESHOLD: u32 = 3;
 
 impl Following {
     /// Handles a packet after UPTODATE.
-    pub(super) fn serve(
+    pub(super) fn handle_broadcast(
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
@@ -26,7 +26,7 @@ impl Following {
         match packet.kind {
             PacketKind::PROPOSAL => {
                 shared.counts.proposals_received += 1;
-                return self.propose(shared, packet);
+                return self.handle_proposal(shared, packet);
             }
             PacketKind::COMMIT => {
                 shared.counts.commits_received += 1;
@@ -35,15 +35,15 @@ impl Following {
             PacketKind::INFORM => {
                 shared.counts.commits_received += 1;
                 let zxid = packet.zxid;
-                self.propose(shared, packet)?;
+                self.handle_proposal(shared, packet)?;
                 return self.commit(shared, zxid);
             }
             PacketKind::COMMITANDACTIVATE | PacketKind::INFORMANDACTIVATE => {
                 return self.commit_and_activate(shared, packet);
             }
-            PacketKind::PING => return self.pinged(now_ms, shared, &packet),
+            PacketKind::PING => return self.handle_ping(now_ms, shared, &packet),
             PacketKind::BEAT => self.handle_lease_message(now_ms, shared, packet),
-            PacketKind::PROBE => self.take_probe(shared, &packet),
+            PacketKind::PROBE => self.handle_probe(shared, &packet),
             PacketKind::MOVED => {
                 let id = packet.data.as_deref().and_then(<[u8]>::first_chunk);
                 let session =
@@ -51,16 +51,18 @@ impl Following {
                 shared.outputs.push_back(Output::Client(ClientEvent::Disowned { session }));
             }
             PacketKind::REVALIDATE => match packet::decode_revalidated(packet.data.as_ref()) {
-                Some((session, is_valid)) => match &mut self.feeding {
-                    Some(feeding) => feeding.revalidated(shared, session, is_valid),
+                Some((session, is_valid)) => match &mut self.observer_master {
+                    Some(observer_master) => {
+                        observer_master.forward_revalidation_reply(shared, session, is_valid)
+                    }
                     None => shared
                         .outputs
                         .push_back(Output::Client(ClientEvent::Revalidated { session, is_valid })),
                 },
                 None => return Err("malformed REVALIDATE"),
             },
-            PacketKind::SYNC => match &mut self.feeding {
-                Some(feeding) => feeding.synced(shared),
+            PacketKind::SYNC => match &mut self.observer_master {
+                Some(observer_master) => observer_master.forward_sync_reply(shared),
                 None => shared.outputs.push_back(Output::Client(ClientEvent::Synced)),
             },
             kind => warn!("Ignoring unexpected packet {kind} {} from the leader", packet.zxid),
@@ -70,16 +72,21 @@ impl Following {
 
     /// Answers a PING: with the sessions if it asks for them, as those of ZooKeeper leaders do, and
     /// otherwise at once.
-    fn pinged(&mut self, now_ms: u64, shared: &mut Shared, packet: &Packet) -> Result<(), Reason> {
-        let heartbeat = LeaderFlags::decode(packet.data.as_deref());
-        if let Some(successor) = heartbeat.and_then(|heartbeat| heartbeat.successor) {
+    fn handle_ping(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        packet: &Packet,
+    ) -> Result<(), Reason> {
+        let leader_flags = LeaderFlags::decode(packet.data.as_deref());
+        if let Some(successor) = leader_flags.and_then(|leader_flags| leader_flags.successor) {
             shared.successor = Some(successor);
             return Err(LEADERSHIP_TRANSFERRED);
         }
-        if let Some(terms) = heartbeat {
-            self.apply_leader_flags(now_ms, shared, terms);
+        if let Some(flags) = leader_flags {
+            self.apply_leader_flags(now_ms, shared, flags);
         }
-        match heartbeat.is_none_or(|heartbeat| heartbeat.asks_for_sessions) {
+        match leader_flags.is_none_or(|leader_flags| leader_flags.asks_for_sessions) {
             true => {
                 shared.outputs.push_back(Output::Client(ClientEvent::Ping { zxid: packet.zxid }))
             }
@@ -89,7 +96,11 @@ impl Following {
     }
 
     /// Logs a proposal.
-    pub(super) fn propose(&mut self, shared: &mut Shared, packet: Packet) -> Result<(), Reason> {
+    pub(super) fn handle_proposal(
+        &mut self,
+        shared: &mut Shared,
+        packet: Packet,
+    ) -> Result<(), Reason> {
         let zxid = packet.zxid;
         let Some(payload) = packet.data else { return Err("a proposal without a transaction") };
         self.compare_tail(shared, zxid, &payload);
@@ -105,8 +116,8 @@ impl Following {
             );
             return Err("a gap in the leader's proposals");
         }
-        if let Some(config) = shared.reconfiguration(&payload) {
-            shared.note_proposed(config);
+        if let Some(config) = shared.decode_reconfig(&payload) {
+            shared.record_proposed_config(config);
         }
         if shared.options.compatible_with.is_some_and(|version| !version.can_read(&payload)) {
             shared.newer_txn.get_or_insert(zxid);
@@ -127,14 +138,17 @@ impl Following {
         };
         let designated = Sid(data.get_i64());
         if packet.kind == PacketKind::INFORMANDACTIVATE {
-            self.propose(shared, Packet::with_data(PacketKind::PROPOSAL, packet.zxid, data))?;
+            self.handle_proposal(
+                shared,
+                Packet::with_data(PacketKind::PROPOSAL, packet.zxid, data),
+            )?;
         }
         let proposal = shared
             .history
             .tail_after(self.committed)
             .next()
             .filter(|(zxid, _)| *zxid == packet.zxid);
-        let config = proposal.and_then(|(_, payload)| shared.reconfiguration(payload));
+        let config = proposal.and_then(|(_, payload)| shared.decode_reconfig(payload));
         self.commit_as(shared, packet.zxid, Some(designated))?;
         config.map_or(Ok(()), |config| self.activate(shared, config, Some(designated)))
     }
@@ -195,7 +209,9 @@ impl Following {
         if self.stage == Stage::Serving {
             shared.history.commit_first(&mut shared.outputs);
             debug_assert!(shared.history.last_committed() <= zxid, "only-committed-is-served");
-            self.feed(|feeding| feeding.committed(shared, zxid, designated));
+            self.with_observer_master(|observer_master| {
+                observer_master.forward_commit(shared, zxid, designated)
+            });
         }
         Ok(())
     }
@@ -210,7 +226,7 @@ impl Following {
             if mutant!(LogNotAwaited) { history.last_logged() } else { history.durable() };
         if self.is_observer
             || durable <= self.acknowledged
-            || !matches!(self.stage, Stage::Settled | Stage::Serving)
+            || !matches!(self.stage, Stage::AwaitingUpToDate | Stage::Serving)
         {
             return;
         }
@@ -228,22 +244,23 @@ impl Following {
     /// differ afterwards, the leader's are wrong. ZooKeeper leaders occasionally send wrong
     /// digests, even consecutively, but each is off by a different amount. With them,
     /// [`MISMATCH_THRESHOLD`] equal differences in a row are required.
-    pub(super) fn diverged(
+    pub(super) fn handle_digest_mismatch(
         &mut self,
         shared: &mut Shared,
         zxid: Zxid,
         by: u64,
     ) -> Result<(), Reason> {
-        let before =
-            self.suspect.filter(|(suspect, same, _)| suspect.next() == zxid && *same == by);
-        let times = before.map_or(1, |(.., times)| times + 1);
-        self.suspect = Some((zxid, by, times));
-        let is_proven = self.is_upstream_oxkeeper || times >= MISMATCH_THRESHOLD;
-        if !is_proven || !self.is_continued || shared.left_for_snapshot == Some(self.epoch) {
+        let before = self
+            .last_mismatch
+            .filter(|(last_mismatch, same, _)| last_mismatch.next() == zxid && *same == by);
+        let count = before.map_or(1, |(.., count)| count + 1);
+        self.last_mismatch = Some((zxid, by, count));
+        let is_proven = self.is_upstream_oxkeeper || count >= MISMATCH_THRESHOLD;
+        if !is_proven || !self.is_continued || shared.snapshot_request_epoch == Some(self.epoch) {
             return Ok(());
         }
         warn!("Digest mismatch with leader {}; requesting a snapshot", self.upstream.sid.0);
-        (shared.left_for_snapshot, shared.has_diverged) = (Some(self.epoch), true);
+        (shared.snapshot_request_epoch, shared.has_diverged) = (Some(self.epoch), true);
         Err("the tree differs from the leader's: a snapshot is needed")
     }
 }

@@ -3,9 +3,9 @@
 
 use super::{Following, Stage};
 use crate::config::Config;
-use crate::election::Restored;
+use crate::election::RestoreGuard;
 use crate::history::Lookup;
-use crate::lineage::compare_epochs;
+use crate::history_check::compare_epochs;
 use crate::observer_master::ObserverMaster;
 use crate::output::{Output, PeerStep, RoleChange};
 use crate::packet::{self, HistoryMatch, LeaderFlags, Packet, PacketKind};
@@ -16,7 +16,7 @@ use oxkeeper_proto::{Begins, Mark, Milestone, Standing, Zxid, mutant};
 
 impl Following {
     /// Handles DIFF, TRUNC or SNAP.
-    pub(super) fn decide(
+    pub(super) fn handle_sync_start(
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
@@ -27,12 +27,13 @@ impl Following {
         self.is_continued = packet.kind != PacketKind::SNAP && self.reported == last;
         // A restored tree need not be the one that the ensemble had at that zxid: the restore may
         // have expired sessions, or used the backup of another ensemble.
-        let is_unverified = shared.is_restored() && shared.heard.leader_epoch > Restored::EPOCH;
+        let is_unverified =
+            shared.is_restored() && shared.voter_summary.leader_epoch > RestoreGuard::EPOCH;
         if (shared.has_diverged || is_unverified) && self.is_continued {
             // The tree here is wrong, and a DIFF or TRUNC would preserve it. ACKEPOCH had to name
             // the true end of the log for the promise to count. On a second link it need not, and
             // can ask for a snapshot.
-            self.ask_for_snapshot(now_ms, shared);
+            self.request_snapshot(now_ms, shared);
             return Ok(());
         }
         info!(
@@ -61,14 +62,16 @@ impl Following {
                 // A snapshot from an idle leader has the zxid of its epoch, with counter 0. A
                 // leader on ZooKeeper 3.4 finds no such transaction, and cuts back to the one
                 // before it. It lacks nothing, but the snapshot here cannot be truncated.
-                let cuts_snapshot = |zxid: Zxid| zxid.counter() == 0 && zxid > packet.zxid;
+                let truncates_into_snapshot =
+                    |zxid: Zxid| zxid.counter() == 0 && zxid > packet.zxid;
                 let committed = shared.history.last_committed_on_disk();
                 if !self.is_upstream_oxkeeper
-                    && (cuts_snapshot(self.reported)
-                        || committed.is_some_and(|committed| cuts_snapshot(committed.zxid)))
+                    && (truncates_into_snapshot(self.reported)
+                        || committed
+                            .is_some_and(|committed| truncates_into_snapshot(committed.zxid)))
                 {
                     info!("Cannot truncate to {}: asking for a snapshot", packet.zxid);
-                    self.ask_for_snapshot(now_ms, shared);
+                    self.request_snapshot(now_ms, shared);
                     return Ok(());
                 }
                 // `committed-stays`, also under a ZooKeeper leader, which has not compared the
@@ -80,8 +83,8 @@ impl Following {
                 }
                 // `one-history`: if the transaction at the cut is not the leader's, neither is
                 // what precedes it.
-                let is_other = |cut: &Milestone| match shared.history.seek(cut.zxid) {
-                    Lookup::At(ours) => ours.differs(cut.mark),
+                let is_other = |cut: &Milestone| match shared.history.lookup(cut.zxid) {
+                    Lookup::At(local_txn) => local_txn.differs(cut.mark),
                     Lookup::Absent | Lookup::Beyond | Lookup::Earlier => false,
                 };
                 if milestones().first().is_some_and(is_other) && !mutant!(HistoriesMixed) {
@@ -89,7 +92,7 @@ impl Following {
                         "History differs from leader {} at the TRUNC zxid: a snapshot is needed",
                         self.upstream.sid.0
                     );
-                    self.ask_for_snapshot(now_ms, shared);
+                    self.request_snapshot(now_ms, shared);
                     return Ok(());
                 }
                 // After a restart only the end of the history is in memory, so the check above may
@@ -115,14 +118,14 @@ impl Following {
         Ok(())
     }
 
-    /// Whether this learner refuses a history that ends before its commits. An observer does so only
-    /// directly under an Oxkeeper leader: an observer master may lag behind the previous one.
+    /// Whether this learner refuses a history that ends before its commits. An observer does so
+    /// only directly under an Oxkeeper leader: an observer master may lag behind the previous one.
     fn guards_commits(&self) -> bool {
         !self.is_observer || (self.is_upstream_oxkeeper && self.upstream.sid == self.leader)
     }
 
     /// Connects again and asks for a snapshot. The promise has counted already.
-    pub(super) fn ask_for_snapshot(&mut self, now_ms: u64, shared: &mut Shared) {
+    pub(super) fn request_snapshot(&mut self, now_ms: u64, shared: &mut Shared) {
         self.wants_snapshot = true;
         self.connect_again(now_ms, shared);
     }
@@ -144,7 +147,7 @@ impl Following {
     }
 
     /// Removes the tail that the upstream does not have.
-    fn cut_tail(&mut self, shared: &mut Shared) {
+    fn truncate_tail(&mut self, shared: &mut Shared) {
         if let Some(common) =
             self.common.take().filter(|common| *common < shared.history.last_logged())
         {
@@ -159,14 +162,15 @@ impl Following {
         // acknowledged it, so it may be committed, and a crash in between would leave less than a
         // quorum with it.
         let Some(common) = self.common.filter(|common| *common < zxid) else { return };
-        let ours = shared.history.tail_after(common).next();
-        let is_same = ours.is_some_and(|(at, ours)| {
-            *at == zxid && (!Mark::of(ours).differs(Mark::of(payload)) || mutant!(HistoriesMixed))
+        let local_txn = shared.history.tail_after(common).next();
+        let is_same = local_txn.is_some_and(|(at, local_txn)| {
+            *at == zxid
+                && (!Mark::of(local_txn).differs(Mark::of(payload)) || mutant!(HistoriesMixed))
         });
         if is_same {
             self.common = Some(zxid);
         } else {
-            self.cut_tail(shared);
+            self.truncate_tail(shared);
         }
     }
 
@@ -174,11 +178,11 @@ impl Following {
         if let Some(link) = self.link.take() {
             shared.outputs.push_back(Output::Peer(PeerStep::Close { link }));
         }
-        self.heard(now_ms, shared);
+        self.extend_deadline(now_ms, shared);
         self.dial(shared, 0);
     }
 
-    pub(super) fn snapshot_received(
+    pub(super) fn handle_snapshot(
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
@@ -196,35 +200,35 @@ impl Following {
     fn begin_transactions(&mut self, now_ms: u64, shared: &Shared) {
         self.stage = Stage::CatchingUp;
         self.committed = self.common.unwrap_or(shared.history.last_logged());
-        self.heard(now_ms, shared);
+        self.extend_deadline(now_ms, shared);
     }
 
     /// Handles a packet between DIFF, TRUNC or SNAP and UPTODATE.
-    pub(super) fn catch_up(
+    pub(super) fn handle_sync_packet(
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
         packet: Packet,
     ) -> Result<(), Reason> {
         match packet.kind {
-            PacketKind::PROPOSAL => self.propose(shared, packet),
+            PacketKind::PROPOSAL => self.handle_proposal(shared, packet),
             PacketKind::COMMIT => self.commit(shared, packet.zxid),
             PacketKind::INFORM => {
                 let zxid = packet.zxid;
-                self.propose(shared, packet)?;
+                self.handle_proposal(shared, packet)?;
                 self.commit(shared, zxid)
             }
             PacketKind::COMMITANDACTIVATE | PacketKind::INFORMANDACTIVATE => {
                 self.commit_and_activate(shared, packet)
             }
             PacketKind::NEWLEADER if self.stage == Stage::CatchingUp => {
-                self.new_leader(shared, &packet)
+                self.handle_new_leader(shared, &packet)
             }
-            PacketKind::UPTODATE if self.stage == Stage::Settled => {
+            PacketKind::UPTODATE if self.stage == Stage::AwaitingUpToDate => {
                 if let Some(config) = self.new_config.take() {
                     self.activate(shared, config, None)?;
                 }
-                self.up_to_date(
+                self.handle_up_to_date(
                     now_ms,
                     shared,
                     LeaderFlags::decode(packet.data.as_deref()).unwrap_or_default(),
@@ -240,7 +244,7 @@ impl Following {
     }
 
     /// Handles NEWLEADER: the history is complete, and becomes that of the epoch.
-    fn new_leader(&mut self, shared: &mut Shared, packet: &Packet) -> Result<(), Reason> {
+    fn handle_new_leader(&mut self, shared: &mut Shared, packet: &Packet) -> Result<(), Reason> {
         if packet.zxid != epoch_zxid(self.epoch) {
             return Err("NEWLEADER has the wrong epoch");
         }
@@ -249,16 +253,16 @@ impl Following {
         if self.guards_commits() {
             self.check_committed(shared, self.compare_committed(shared))?;
         }
-        self.cut_tail(shared);
+        self.truncate_tail(shared);
         // Every later release sends its configuration here.
         shared.is_upstream_3_4 = !self.is_upstream_oxkeeper && packet.data.is_none();
         self.new_config = read_config(shared, packet.data.as_deref());
         if let Some(config) = &self.new_config {
-            shared.adopt_proposed(config.clone());
+            shared.adopt_proposed_config(config.clone());
         }
         // The proposals before NEWLEADER are not acknowledged one by one (`newleader-first`).
         self.acknowledged = self.committed;
-        self.stage = Stage::Settling { step: shared.commit_epoch(self.epoch) };
+        self.stage = Stage::Persisting { step: shared.commit_epoch(self.epoch) };
         Ok(())
     }
 
@@ -268,7 +272,7 @@ impl Following {
         let Some(committed) = shared.history.last_committed_on_disk() else {
             return HistoryMatch::Unknown;
         };
-        match shared.history.seek(committed.zxid) {
+        match shared.history.lookup(committed.zxid) {
             Lookup::At(mark) if mark.differs(committed.mark) => HistoryMatch::Lacks,
             Lookup::Absent | Lookup::Beyond => HistoryMatch::Lacks,
             Lookup::At(_) | Lookup::Earlier => {
@@ -279,25 +283,25 @@ impl Following {
 
     /// Acknowledges NEWLEADER, when first the history and then the epoch are durable
     /// (`durable-before-acknowledged`).
-    pub(super) fn settled(&mut self, now_ms: u64, shared: &mut Shared) {
+    pub(super) fn acknowledge_new_leader(&mut self, now_ms: u64, shared: &mut Shared) {
         debug_assert_eq!(shared.current, self.epoch, "durable-before-acknowledged: NEWLEADER");
         // Whatever this server had forgotten, it now has all that was ever committed.
         shared.standing = Standing::Whole;
         shared.has_diverged &= self.is_continued;
         self.acknowledge_one(shared, epoch_zxid(self.epoch));
-        self.stage = Stage::Settled;
-        self.heard(now_ms, shared);
+        self.stage = Stage::AwaitingUpToDate;
+        self.extend_deadline(now_ms, shared);
         self.acknowledge(shared);
     }
 
-    fn up_to_date(&mut self, now_ms: u64, shared: &mut Shared, terms: LeaderFlags) {
+    fn handle_up_to_date(&mut self, now_ms: u64, shared: &mut Shared, flags: LeaderFlags) {
         debug_assert!(!shared.is_replacing(), "staged-until-complete");
         // ZooKeeper followers acknowledge NEWLEADER a second time, which leaders ignore.
         self.acknowledge_one(shared, epoch_zxid(self.epoch));
         self.stage = Stage::Serving;
-        self.heard(now_ms, shared);
+        self.extend_deadline(now_ms, shared);
         shared.commit_through(self.committed);
-        shared.history.settle();
+        shared.history.mark_commits_final();
         let counts = &mut shared.counts;
         if self.is_observer {
             counts.observer_syncs += 1;
@@ -309,12 +313,12 @@ impl Following {
             "Up to date with leader {} in epoch {:x} at {}",
             self.upstream.sid.0, self.epoch, self.committed
         );
-        self.apply_leader_flags(now_ms, shared, terms);
+        self.apply_leader_flags(now_ms, shared, flags);
         shared.outputs.push_back(Output::Role(RoleChange::Serve));
         if let Some(link) =
             self.link.filter(|_| shared.options.observer_masters && !self.is_observer)
         {
-            self.feeding = Some(ObserverMaster::begin(now_ms, shared, self.epoch, link));
+            self.observer_master = Some(ObserverMaster::begin(now_ms, shared, self.epoch, link));
             shared.outputs.push_back(Output::Peer(PeerStep::Listen {
                 on: true,
                 port: LearnerPort::Observers,

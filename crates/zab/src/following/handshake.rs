@@ -11,7 +11,7 @@ use crate::waiting::{JoinStep, Obstacle};
 use oxkeeper_proto::{Standing, Zxid, mutant};
 
 /// Attempts to connect, which take at least as long as Java's five.
-const DIAL_ATTEMPTS: u32 = 9;
+const CONNECT_ATTEMPTS: u32 = 9;
 /// The pause before the second attempt, milliseconds; it is doubled up to
 /// [`PeerOptions::dial_pause_ms`]. Both sides decide an election at the same moment, so the leader
 /// may begin to listen a moment later.
@@ -20,20 +20,20 @@ const DIAL_ATTEMPTS: u32 = 9;
 const FIRST_PAUSE_MS: u64 = 10;
 /// This many consecutive connections closed before LEADERINFO mean that the leader refuses this
 /// server. One or two also occur when the leader steps down.
-const REFUSALS: u32 = 3;
+const REJECTION_THRESHOLD: u32 = 3;
 
 impl Following {
     /// Returns how far this learner is; `None` once it serves.
     pub fn join_step(&self) -> Option<JoinStep> {
         let sid = self.upstream.sid;
         match self.stage {
-            Stage::Dialling { .. } => Some(JoinStep::Connecting(sid)),
+            Stage::Connecting { .. } => Some(JoinStep::Connecting(sid)),
             Stage::Registering
             | Stage::Accepting { .. }
             | Stage::AwaitingVoters { .. }
-            | Stage::Deciding
-            | Stage::Settled => Some(JoinStep::AwaitingLeader(sid)),
-            Stage::Receiving { .. } | Stage::CatchingUp | Stage::Settling { .. } => {
+            | Stage::AwaitingSync
+            | Stage::AwaitingUpToDate => Some(JoinStep::AwaitingLeader(sid)),
+            Stage::Receiving { .. } | Stage::CatchingUp | Stage::Persisting { .. } => {
                 Some(JoinStep::Receiving(sid))
             }
             Stage::Serving => None,
@@ -45,21 +45,22 @@ impl Following {
     pub fn obstacle(&self, now_ms: u64, shared: &Shared) -> Option<Obstacle> {
         let is_leader_new =
             self.is_upstream_oxkeeper && !self.was_upstream_member && !self.is_upstream_established;
-        let waits = self.stage == Stage::Deciding && now_ms >= self.heard_ms + shared.ticks_ms(2);
-        (is_leader_new && waits && shared.was_member())
+        let is_overdue =
+            self.stage == Stage::AwaitingSync && now_ms >= self.heard_ms + shared.ticks_ms(2);
+        (is_leader_new && is_overdue && shared.was_member())
             .then_some(Obstacle::VoteUncounted(self.leader))
     }
 
     /// Returns whether the leader's port has closed this link, and those before, without an answer.
-    pub fn is_turned_away(&self, shared: &Shared) -> bool {
-        let is_repeated = |(sid, links)| sid == self.upstream.sid && links >= REFUSALS;
+    pub fn is_rejected_by_leader(&self, shared: &Shared) -> bool {
+        let is_repeated = |(sid, links)| sid == self.upstream.sid && links >= REJECTION_THRESHOLD;
         self.stage == Stage::Registering
             && self.link.is_none()
-            && shared.unanswered.is_some_and(is_repeated)
+            && shared.rejected_connections.is_some_and(is_repeated)
     }
 
     /// Records that the leader cannot be reached. An observer just tries the next observer master.
-    pub(super) fn note_unreachable(&self, shared: &mut Shared) {
+    pub(super) fn mark_unreachable(&self, shared: &mut Shared) {
         if !self.uses_observer_master() {
             shared.report_obstacle(Obstacle::Unreachable(self.upstream.sid));
         }
@@ -68,7 +69,7 @@ impl Following {
     pub(super) fn dial(&mut self, shared: &mut Shared, attempts: u32) {
         let link = shared.new_link();
         self.link = Some(link);
-        self.stage = Stage::Dialling { attempts: attempts + 1, retry_ms: 0 };
+        self.stage = Stage::Connecting { attempts: attempts + 1, retry_ms: 0 };
         shared.outputs.push_back(Output::Peer(PeerStep::Dial {
             link,
             leader: self.upstream.sid,
@@ -79,21 +80,21 @@ impl Following {
     pub(super) fn link_down(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
         self.link = None;
         match self.stage {
-            Stage::Dialling { attempts, .. } if attempts < DIAL_ATTEMPTS => {
+            Stage::Connecting { attempts, .. } if attempts < CONNECT_ATTEMPTS => {
                 let pause_ms = (FIRST_PAUSE_MS << (attempts - 1)).min(shared.options.dial_pause_ms);
-                self.stage = Stage::Dialling { attempts, retry_ms: now_ms + pause_ms };
+                self.stage = Stage::Connecting { attempts, retry_ms: now_ms + pause_ms };
                 Ok(())
             }
-            Stage::Dialling { .. } => {
-                self.note_unreachable(shared);
+            Stage::Connecting { .. } => {
+                self.mark_unreachable(shared);
                 Err("the leader cannot be reached")
             }
             Stage::Registering => {
                 let sid = self.upstream.sid;
-                let before = shared.unanswered.filter(|(leader, _)| *leader == sid);
+                let before = shared.rejected_connections.filter(|(leader, _)| *leader == sid);
                 let links = before.map_or(1, |(_, links)| links.saturating_add(1));
-                shared.unanswered = Some((sid, links));
-                if links == REFUSALS {
+                shared.rejected_connections = Some((sid, links));
+                if links == REJECTION_THRESHOLD {
                     shared.report_obstacle(Obstacle::TurnedAway(sid));
                 }
                 Err(LINK_BROKEN)
@@ -103,13 +104,13 @@ impl Following {
     }
 
     /// Sends FOLLOWERINFO or OBSERVERINFO.
-    pub(super) fn register(&mut self, now_ms: u64, shared: &mut Shared, link: LinkId) {
+    pub(super) fn send_learner_info(&mut self, now_ms: u64, shared: &mut Shared, link: LinkId) {
         shared.obstacle.take_if(|obstacle| matches!(obstacle, Obstacle::Unreachable(_)));
         self.stage = Stage::Registering;
-        self.heard(now_ms, shared);
+        self.extend_deadline(now_ms, shared);
         let kind =
             if self.is_observer { PacketKind::OBSERVERINFO } else { PacketKind::FOLLOWERINFO };
-        let past = shared.past();
+        let past = shared.history_summary();
         self.begin = past.begin;
         let info = LearnerInfo {
             sid: Some(shared.me().0),
@@ -124,7 +125,7 @@ impl Following {
     }
 
     /// Handles LEADERINFO, and promises the epoch unless a later one was promised.
-    pub(super) fn leader_info(
+    pub(super) fn handle_leader_info(
         &mut self,
         shared: &mut Shared,
         packet: &Packet,
@@ -136,14 +137,14 @@ impl Following {
         shared.obstacle.take_if(|obstacle| {
             matches!(obstacle, Obstacle::TurnedAway(_) | Obstacle::PromisedLater { .. })
         });
-        shared.unanswered = None;
+        shared.rejected_connections = None;
         self.epoch = epoch_of(packet.zxid);
         let info = LeaderInfo::decode(packet.data.as_deref());
         self.is_upstream_oxkeeper = info.is_some();
-        let of_upstream = info.map(|info| info.keeper_features).unwrap_or_default();
-        shared.keeper_features = of_upstream & shared.options.keeper_features;
+        let upstream_features = info.map(|info| info.keeper_features).unwrap_or_default();
+        shared.keeper_features = upstream_features & shared.options.keeper_features;
         self.was_upstream_member =
-            info.map_or(shared.heard.leader_epoch > 0, |info| info.was_member);
+            info.map_or(shared.voter_summary.leader_epoch > 0, |info| info.was_member);
         self.is_upstream_established = info.is_some_and(|info| info.is_established);
         self.check_committed(shared, info.map_or(HistoryMatch::Unknown, |info| info.answer))?;
         // An observer's promise elects nobody. Binding it to a later epoch than that of its history
@@ -167,7 +168,7 @@ impl Following {
         if self.epoch > shared.accepted
             || (mutant!(PromiseCountedTwice) && self.epoch == shared.accepted)
         {
-            self.stage = Stage::Accepting { step: shared.accept(self.epoch) };
+            self.stage = Stage::Accepting { step: shared.accept_epoch(self.epoch) };
         } else {
             self.acknowledge_epoch(shared, -1);
         }
@@ -189,7 +190,7 @@ impl Following {
             .map_or(shared.history.last_logged(), |committed| committed.zxid);
         shared.report_obstacle(Obstacle::LeaderLacks {
             leader: self.leader,
-            held: at,
+            last_committed: at,
             epoch: shared.current,
         });
         shared.refuses_leader = true;
@@ -197,15 +198,15 @@ impl Following {
     }
 
     /// Answers LEADERINFO, now that the promise is durable.
-    pub(super) fn promise(&mut self, now_ms: u64, shared: &mut Shared) {
-        let counts = shared.promise_counts(self.was_upstream_member);
+    pub(super) fn answer_leader_info(&mut self, now_ms: u64, shared: &mut Shared) {
+        let counts = shared.counts_towards_quorum(self.was_upstream_member);
         // The answer cannot be taken back. After a power failure, a new server and a stale one may
         // be up a moment before the voter that has the latest writes, and would elect a leader
         // without them. So a new server waits up to a tick for the voters that it has not heard
         // (`newcomer-waits`), unless its answer cannot elect anybody.
         let is_everybody_known = shared.standing != Standing::New
             || shared.is_allowed_by_operator
-            || shared.heard.are_all;
+            || shared.voter_summary.are_all_present;
         let elects_nobody =
             self.is_observer || self.is_upstream_established || shared.standing == Standing::Gap;
         if elects_nobody || (counts && is_everybody_known) {
@@ -213,7 +214,7 @@ impl Following {
         } else {
             self.stage = Stage::AwaitingVoters {
                 until_ms: now_ms + shared.options.tick_ms,
-                was_outbid: shared.heard.is_outbid,
+                had_newer_voter: shared.voter_summary.has_newer_voter,
             };
         }
     }
@@ -224,12 +225,12 @@ impl Following {
     /// # Errors
     /// A voter has a later history than this leader, and can lead in its place.
     pub fn recheck_promise(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
-        let Stage::AwaitingVoters { until_ms, was_outbid } = self.stage else { return Ok(()) };
-        let counts = shared.promise_counts(self.was_upstream_member);
-        if shared.heard.is_outbid && !was_outbid {
+        let Stage::AwaitingVoters { until_ms, had_newer_voter } = self.stage else { return Ok(()) };
+        let counts = shared.counts_towards_quorum(self.was_upstream_member);
+        if shared.voter_summary.has_newer_voter && !had_newer_voter {
             return Err("a voter has newer data than the leader");
         }
-        if counts && (shared.heard.are_all || now_ms >= until_ms) {
+        if counts && (shared.voter_summary.are_all_present || now_ms >= until_ms) {
             self.acknowledge_epoch(shared, shared.current);
         } else if now_ms >= until_ms {
             shared.report_obstacle(Obstacle::Newcomer);
@@ -254,6 +255,6 @@ impl Following {
         let mut data = (current as i32).to_be_bytes().to_vec();
         data.extend((shared.wants_diff && self.is_upstream_oxkeeper).then_some(WANTS_DIFF));
         self.send(shared, Packet::with_data(PacketKind::ACKEPOCH, self.reported, data.into()));
-        self.stage = Stage::Deciding;
+        self.stage = Stage::AwaitingSync;
     }
 }

@@ -13,13 +13,13 @@ impl Following {
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
-        terms: LeaderFlags,
+        flags: LeaderFlags,
     ) {
-        let was_leased = std::mem::replace(&mut self.terms, terms).grants_leases;
-        shared.is_stalled = terms.is_stalled;
+        let was_leased = std::mem::replace(&mut self.flags, flags).grants_leases;
+        shared.is_stalled = flags.is_stalled;
         let mut leases = shared.leases.lock();
-        leases.set_enabled(now_ms, terms.grants_leases || terms.is_frequent);
-        match terms.grants_leases {
+        leases.set_enabled(now_ms, flags.grants_leases || flags.has_frequent_pings);
+        match flags.grants_leases {
             true => leases.follow(
                 now_ms,
                 self.leader,
@@ -36,18 +36,18 @@ impl Following {
 
     /// Whether the leader grants leases, which also enables fast failure detection.
     pub fn is_leased(&self) -> bool {
-        self.terms.grants_leases
+        self.flags.grants_leases
     }
 
     /// Whether [`Self::renew_lease`] is needed ten times a second.
     pub(super) fn needs_ticks(&self) -> bool {
-        self.terms.grants_leases || self.terms.is_frequent
+        self.flags.grants_leases || self.flags.has_frequent_pings
     }
 
     /// Updates the lease state and sends a renewal request over the quorum connection.
     pub(super) fn renew_lease(&self, now_ms: u64, shared: &mut Shared) {
         let mut leases = shared.leases.lock();
-        if self.terms.is_frequent {
+        if self.flags.has_frequent_pings {
             // A leader on Oxkeeper 0.1.0 grants no lease, but its followers replace it after 700
             // ms, which a follower on ZooKeeper would prevent. Its last packet is the best base
             // there is. Observers get a PING only twice in a tick.
@@ -56,37 +56,44 @@ impl Following {
         }
         leases.set_unleased(
             now_ms,
-            self.is_leased() && self.feeding.as_ref().is_some_and(|feeding| feeding.has_unleased()),
+            self.is_leased()
+                && self
+                    .observer_master
+                    .as_ref()
+                    .is_some_and(|observer_master| observer_master.has_unleased_learner()),
         );
         // Also renew over the quorum connection, although replies may be slow there. ZooKeeper does
         // not need the election connection between elections, so a firewall that drops it must not
         // disconnect clients here either.
         let renewal = leases.renewal(now_ms);
         drop(leases);
-        if let Some(beat) = renewal {
-            self.send(shared, beat.to_packet());
+        if let Some(heartbeat) = renewal {
+            self.send(shared, heartbeat.to_packet());
         }
     }
 
     /// Handles a grant that has come over the link, or passes it on to the observer that it is for.
     pub(super) fn handle_lease_message(&self, now_ms: u64, shared: &mut Shared, packet: Packet) {
-        match (LeaseMessage::of_packet(&packet), &self.feeding) {
-            (Some(beat), Some(feeding)) if beat.to != shared.me() => {
-                feeding.pass_on(shared, beat.to, packet)
+        match (LeaseMessage::from_packet(&packet), &self.observer_master) {
+            (Some(heartbeat), Some(observer_master)) if heartbeat.to != shared.me() => {
+                observer_master.forward_to_observer(shared, heartbeat.to, packet)
             }
-            (Some(beat), _) => drop(shared.leases.lock().hear(now_ms, beat, false)),
+            (Some(heartbeat), _) => drop(shared.leases.lock().hear(now_ms, heartbeat, false)),
             (None, _) => {}
         }
     }
 
     /// Tells the leader up to which time the session report just sent is complete, for this learner
     /// and for its observers.
-    pub fn end_report(&mut self, shared: &mut Shared) {
-        let of_observers =
-            self.feeding.as_mut().map(|feeding| feeding.take_ends_of_reports()).unwrap_or_default();
-        let Some(own) = shared.leases.lock().end_of_report() else { return };
-        for beat in of_observers.into_values().chain([own]) {
-            self.send(shared, beat.to_packet());
+    pub fn finish_session_report(&mut self, shared: &mut Shared) {
+        let observer_markers = self
+            .observer_master
+            .as_mut()
+            .map(|observer_master| observer_master.take_report_markers())
+            .unwrap_or_default();
+        let Some(own) = shared.leases.lock().session_report_marker() else { return };
+        for heartbeat in observer_markers.into_values().chain([own]) {
+            self.send(shared, heartbeat.to_packet());
         }
     }
 
@@ -96,8 +103,8 @@ impl Following {
         let on_link_ms =
             if self.uses_observer_master() && self.is_leased() { 0 } else { self.heard_ms };
         // `life-does-not-queue`: a heartbeat counts, too, since large writes can block the link.
-        let by_beat_ms =
+        let heartbeat_ms =
             if mutant!(BeatsQueue) { 0 } else { shared.leases.lock().heard_ms(self.leader) };
-        on_link_ms.max(by_beat_ms)
+        on_link_ms.max(heartbeat_ms)
     }
 }

@@ -45,25 +45,25 @@ impl Leading {
             "epochs-in-order: proposing {zxid} after accepting epoch {}",
             shared.accepted
         );
-        if let Some(config) = shared.reconfiguration(&payload) {
-            shared.note_proposed(config.clone());
+        if let Some(config) = shared.decode_reconfig(&payload) {
+            shared.record_proposed_config(config.clone());
             self.reconfiguration = Some(Reconfiguration { zxid, quorum: config.quorum(), config });
         }
         self.last_proposed = zxid;
         if !self.is_standalone {
             let size = payload.len();
-            let [_, least, most] = self.proposal_sizes.unwrap_or([size; 3]);
-            self.proposal_sizes = Some([size, least.min(size), most.max(size)]);
+            let [_, min, max] = self.proposal_sizes.unwrap_or([size; 3]);
+            self.proposal_sizes = Some([size, min.min(size), max.max(size)]);
             shared.counts.proposals += 1;
         }
         // 3.4 would acknowledge a multi with an unknown part, and apply only some of it.
-        while let Some(at) = self.learners.iter().position(|learner| {
+        while let Some(index) = self.learners.iter().position(|learner| {
             learner.is_3_4 && learner.gets_broadcasts() && !V3_4.can_read(&payload)
         }) {
-            self.learners.close_too_old(now_ms, shared, at, zxid);
+            self.learners.close_too_old(now_ms, shared, index, zxid);
         }
         for learner in self.learners.iter_mut().filter(|l| l.gets_broadcasts() && !l.is_observer) {
-            learner.unacknowledged.sent(now_ms, zxid);
+            learner.unacknowledged.record_sent(now_ms, zxid);
             shared.outputs.push_back(Output::Peer(PeerStep::Send {
                 link: learner.link,
                 packet: Packet::with_data(PacketKind::PROPOSAL, zxid, payload.clone()),
@@ -76,14 +76,14 @@ impl Leading {
     /// Does the same as [`Leading::propose`] on a standalone server, but leaves it to the caller to
     /// give the transaction to the log.
     #[inline]
-    pub(crate) fn propose_alone(&mut self, shared: &mut Shared, zxid: Zxid, payload: Bytes) {
+    pub(crate) fn propose_standalone(&mut self, shared: &mut Shared, zxid: Zxid, payload: Bytes) {
         assert_eq!(zxid, self.next_zxid(), "proposals are consecutive");
         self.last_proposed = zxid;
         shared.history.add(zxid, payload);
     }
 
     /// Handles a learner's ACK.
-    pub(super) fn acknowledged(&mut self, shared: &mut Shared, at: usize, zxid: Zxid) {
+    pub(super) fn handle_ack(&mut self, shared: &mut Shared, index: usize, zxid: Zxid) {
         // Counter 0 is the second acknowledgement of NEWLEADER. A ZooKeeper follower also
         // acknowledges the transactions of its catch-up, which are committed already.
         if zxid.counter() == 0 || epoch_of(zxid) < self.epoch {
@@ -92,13 +92,13 @@ impl Leading {
         if zxid > self.last_proposed {
             return self.learners.close(
                 shared,
-                at,
+                index,
                 &format!("it acknowledged {zxid}, and the last proposal is {}", self.last_proposed),
             );
         }
-        let learner = &mut self.learners[at];
+        let learner = &mut self.learners[index];
         learner.durable = learner.durable.max(zxid);
-        learner.unacknowledged.acknowledged(zxid);
+        learner.unacknowledged.handle_ack(zxid);
         if shared.history.first_outstanding().is_some_and(|first| first <= zxid) {
             self.commit(shared);
         }
@@ -141,7 +141,7 @@ impl Leading {
         if self.is_standalone {
             return own >= zxid;
         }
-        let has_it = |sid| {
+        let has_logged = |sid| {
             if sid == shared.options.me {
                 own >= zxid
             } else {
@@ -151,9 +151,9 @@ impl Leading {
         let is_enough_later = self
             .reconfiguration
             .as_ref()
-            .is_none_or(|next| zxid < next.zxid || next.quorum.is_reached(has_it));
+            .is_none_or(|next| zxid < next.zxid || next.quorum.is_reached(has_logged));
         let is_enough_now =
-            shared.quorum.is_reached(has_it) || (self.is_granted(shared) && own >= zxid);
+            shared.quorum.is_reached(has_logged) || (self.is_granted(shared) && own >= zxid);
         is_enough_now && is_enough_later
     }
 
@@ -211,12 +211,12 @@ impl Leading {
         if config.is_voter(me) && address(config) == address(&shared.config) {
             return me;
         }
-        let has_it = |l: &&Learner| {
+        let has_logged = |l: &&Learner| {
             config.is_voter(l.sid)
                 && l.stage >= Stage::CaughtUp
                 && (l.durable >= zxid || zxid <= self.initial)
         };
-        self.learners.iter().filter(has_it).max_by_key(|l| l.durable).map_or(me, |l| l.sid)
+        self.learners.iter().filter(has_logged).max_by_key(|l| l.durable).map_or(me, |l| l.sid)
     }
 
     /// See [`crate::Peer::announce_move`].
@@ -229,12 +229,12 @@ impl Leading {
     }
 
     /// Passes a request on that a learner forwards for its client.
-    pub(super) fn request(&mut self, shared: &mut Shared, at: usize, packet: Packet) {
+    pub(super) fn request(&mut self, shared: &mut Shared, index: usize, packet: Packet) {
         let Some(request) = RequestData::decode(packet.data.as_ref()) else {
-            return self.learners.close(shared, at, "malformed REQUEST");
+            return self.learners.close(shared, index, "malformed REQUEST");
         };
         shared.outputs.push_back(Output::Client(ClientEvent::Request {
-            link: self.learners[at].link,
+            link: self.learners[index].link,
             session: request.session,
             cxid: request.cxid,
             op: request.op,

@@ -4,8 +4,8 @@
 use super::{Leading, Phase};
 use crate::config::Config;
 use crate::history::{History, Lookup};
+use crate::history_check::compare_histories;
 use crate::learner::{CatchUpTarget, Learner, Stage};
-use crate::lineage::compare_histories;
 use crate::output::{Output, PeerStep, RoleChange};
 use crate::packet::{HistoryMatch, HistorySummary, Packet, PacketKind};
 use crate::shared::{Reason, Shared, epoch_zxid};
@@ -26,14 +26,14 @@ impl Leading {
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
-        at: usize,
+        index: usize,
         packet: &Packet,
     ) -> Result<(), Reason> {
-        if !self.learners.register(now_ms, shared, at, packet) {
+        if !self.learners.register(now_ms, shared, index, packet) {
             return Ok(());
         }
-        self.is_granted &= self.learners[at].is_observer;
-        let learner = &mut self.learners[at];
+        self.is_granted &= self.learners[index].is_observer;
+        let learner = &mut self.learners[index];
         // Sessions belong to a learner's first link. An Oxkeeper server outside the configuration
         // is recorded, too: it serves clients, and a reconfiguration adds it without a new link. A
         // ZooKeeper server needs no record, since it disconnects its clients on losing the link.
@@ -44,23 +44,23 @@ impl Leading {
             learner.first_link = *self.first_links.entry(learner.sid).or_insert(learner.link);
         }
         match self.phase {
-            Phase::Discovery => self.discover(now_ms, shared),
-            _ if self.is_worth_an_election(shared, &self.learners[at]) => {
+            Phase::Discovery => self.choose_epoch(now_ms, shared),
+            _ if self.justifies_election(shared, &self.learners[index]) => {
                 // The learner has accepted a higher epoch that was never established, so it cannot
                 // follow this leader. ZooKeeper locks it out until the next leader; an election is
                 // cheaper than losing a voter.
-                shared.epoch_floor = shared.epoch_floor.max(self.learners[at].accepted);
+                shared.epoch_floor = shared.epoch_floor.max(self.learners[index].accepted);
                 Err("a follower has accepted a higher epoch")
             }
             _ => {
-                self.inform(now_ms, shared, at);
+                self.send_leader_info(now_ms, shared, index);
                 Ok(())
             }
         }
     }
 
     /// Returns whether the learner is a voter that could join but for its higher accepted epoch.
-    fn is_worth_an_election(&self, shared: &Shared, learner: &Learner) -> bool {
+    fn justifies_election(&self, shared: &Shared, learner: &Learner) -> bool {
         // With `oxkeeper.autoReconfig` a follower becomes a voter only after it has joined.
         let will_vote = shared.options.listed_voters.is_some() && !learner.is_observer;
         if !(shared.quorum.is_voter(learner.sid) || will_vote)
@@ -83,7 +83,7 @@ impl Leading {
     }
 
     /// Chooses the epoch above all that a quorum has promised, once a quorum has connected.
-    pub fn discover(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
+    pub fn choose_epoch(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
         if !self.is_quorum(shared, |learner| learner.stage == Stage::Registered) {
             return Ok(());
         }
@@ -104,7 +104,7 @@ impl Leading {
         if shared.last_seen().version == 0 {
             // The first leader of a dynamic ensemble numbers its configuration, so that it outranks
             // the one that servers which join later have in their files (ZOOKEEPER-1783).
-            shared.note_proposed(Config {
+            shared.record_proposed_config(Config {
                 version: epoch_zxid(self.epoch).0.cast_unsigned(),
                 ..shared.config.clone()
             });
@@ -113,19 +113,19 @@ impl Leading {
         // of all members overlap. That is safe, since `finish_discovery` waits for it: if a crash
         // loses the promise, this server has not led in that epoch.
         debug_assert!(!shared.has_pending_epoch(), "epoch-promised-once: stale accepted epoch");
-        shared.accept(self.epoch);
+        shared.accept_epoch(self.epoch);
         self.phase = Phase::Promises;
         self.deadline_ms = now_ms + shared.ticks_ms(shared.options.init_limit);
-        for at in 0..self.learners.len() {
-            if self.learners[at].stage == Stage::Registered {
-                self.inform(now_ms, shared, at);
+        for index in 0..self.learners.len() {
+            if self.learners[index].stage == Stage::Registered {
+                self.send_leader_info(now_ms, shared, index);
             }
         }
         Ok(())
     }
 
     /// Continues when the disk has executed a step.
-    pub(super) fn done(&mut self, now_ms: u64, shared: &mut Shared, step: u64) {
+    pub(super) fn handle_barrier_done(&mut self, now_ms: u64, shared: &mut Shared, step: u64) {
         match self.phase {
             Phase::Promises => self.finish_discovery(now_ms, shared),
             Phase::CatchingUp { own_step: Some(awaited) } if awaited <= step => {
@@ -137,17 +137,17 @@ impl Leading {
         }
     }
 
-    fn inform(&mut self, now_ms: u64, shared: &mut Shared, at: usize) {
+    fn send_leader_info(&mut self, now_ms: u64, shared: &mut Shared, index: usize) {
         let is_established = self.is_established();
-        self.learners.inform(now_ms, shared, at, self.epoch, is_established);
+        self.learners.send_leader_info(now_ms, shared, index, self.epoch, is_established);
     }
 
     /// Handles a learner's ACKEPOCH.
-    pub(super) fn promised(
+    pub(super) fn handle_ack_epoch(
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
-        at: usize,
+        index: usize,
         packet: &Packet,
     ) -> Result<(), Reason> {
         let Some(current) = packet
@@ -156,32 +156,32 @@ impl Leading {
             .and_then(|data| data.get(..4))
             .map(|b| i32::from_be_bytes(b.try_into().expect("four")))
         else {
-            self.learners.close(shared, at, "malformed ACKEPOCH");
+            self.learners.close(shared, index, "malformed ACKEPOCH");
             return Ok(());
         };
-        let learner = &mut self.learners[at];
+        let learner = &mut self.learners[index];
         learner.last = packet.zxid;
         learner.wants_diff = crate::catch_up::wants_diff(packet);
         learner.stage = Stage::Promised;
         learner.was_member |= learner.past.is_none() && current > 0;
         if self.phase != Phase::Promises {
-            self.catch_up_promised(now_ms, shared);
+            self.start_pending_catch_ups(now_ms, shared);
             return Ok(());
         }
         // -1 is the answer of a server whose promise does not count.
         if current != -1 {
             // The election should have chosen the latest history, but votes can be stale. The
             // promise of a learner that has more must not help to truncate what it has.
-            let ours = (shared.current, shared.history.last_logged());
-            if (i64::from(current), packet.zxid) > ours {
+            let leader_position = (shared.current, shared.history.last_logged());
+            if (i64::from(current), packet.zxid) > leader_position {
                 if shared.standing == Standing::New
-                    && shared.quorum.weight(self.learners[at].sid) != 0
+                    && shared.quorum.weight(self.learners[index].sid) != 0
                 {
                     return Err("a voter has newer data than this new server");
                 }
                 self.learners.close(
                     shared,
-                    at,
+                    index,
                     &format!(
                         "it is ahead of the leader, with epoch {current:x} and zxid {}",
                         packet.zxid
@@ -189,7 +189,7 @@ impl Leading {
                 );
                 return Ok(());
             }
-            self.learners[at].has_promised = packet.zxid != Zxid(-1);
+            self.learners[index].has_promised = packet.zxid != Zxid(-1);
         }
         self.finish_discovery(now_ms, shared);
         Ok(())
@@ -225,7 +225,7 @@ impl Leading {
     /// Returns whether this leader's own vote counts. That of a new one does by the same rule as
     /// its promise would (`newcomer-waits`).
     fn is_own_counted(&self, shared: &Shared) -> bool {
-        shared.promise_counts(
+        shared.counts_towards_quorum(
             self.learners.iter().any(|learner| learner.was_member && !learner.is_observer),
         )
     }
@@ -252,26 +252,26 @@ impl Leading {
         self.deadline_ms = now_ms + shared.ticks_ms(shared.options.init_limit);
         self.phase = Phase::CatchingUp { own_step: Some(shared.commit_epoch(self.epoch)) };
         info!("A quorum accepted epoch {:x}; last zxid is {}", self.epoch, self.initial);
-        self.catch_up_promised(now_ms, shared);
+        self.start_pending_catch_ups(now_ms, shared);
     }
 
     /// Begins the catch-up of the learners that wait for it, except those that keep failing and
     /// whose delay has not passed.
-    pub(super) fn catch_up_promised(&mut self, now_ms: u64, shared: &mut Shared) {
+    pub(super) fn start_pending_catch_ups(&mut self, now_ms: u64, shared: &mut Shared) {
         if matches!(self.phase, Phase::Discovery | Phase::Promises) {
             return;
         }
-        while let Some(at) = self.learners.iter().position(|learner| {
-            let failures = shared.failing_learners.persistent(learner);
+        while let Some(index) = self.learners.iter().position(|learner| {
+            let failures = shared.failing_learners.persistent_failures(learner);
             learner.stage == Stage::Promised
-                && failures.is_none_or(|it| !it.delays(now_ms, self.is_established()))
+                && failures.is_none_or(|it| !it.should_delay(now_ms, self.is_established()))
         }) {
-            self.catch_up(now_ms, shared, at);
+            self.catch_up(now_ms, shared, index);
         }
     }
 
     /// Sends a learner the committed history, NEWLEADER, and the proposals that are not committed.
-    fn catch_up(&mut self, now_ms: u64, shared: &mut Shared, at: usize) {
+    fn catch_up(&mut self, now_ms: u64, shared: &mut Shared, index: usize) {
         // The initial history is committed as soon as the leader is established.
         let through = self.initial.max(shared.history.last_committed());
         // An epoch begins with the configuration that was proposed last. Afterwards one that is
@@ -279,11 +279,11 @@ impl Leading {
         // UPTODATE.
         let config = if self.is_established() { &shared.config } else { shared.last_seen() };
         let target = CatchUpTarget { epoch: self.epoch, through, config: config.to_text() };
-        let Some(learner) = self.learners.catch_up(now_ms, shared, at, target) else { return };
+        let Some(learner) = self.learners.catch_up(now_ms, shared, index, target) else { return };
         if !learner.is_observer {
             let Shared { history, outputs, .. } = shared;
             for (zxid, payload) in history.tail_after(through) {
-                learner.unacknowledged.sent(now_ms, *zxid);
+                learner.unacknowledged.record_sent(now_ms, *zxid);
                 let packet = Packet::with_data(PacketKind::PROPOSAL, *zxid, payload.clone());
                 outputs.push_back(Output::Peer(PeerStep::Send { link: learner.link, packet }));
             }
@@ -291,19 +291,19 @@ impl Leading {
     }
 
     /// Handles a learner's acknowledgement of NEWLEADER.
-    pub(super) fn caught_up(&mut self, now_ms: u64, shared: &mut Shared, at: usize) {
-        let learner = &mut self.learners[at];
+    pub(super) fn handle_new_leader_ack(&mut self, now_ms: u64, shared: &mut Shared, index: usize) {
+        let learner = &mut self.learners[index];
         learner.stage = Stage::CaughtUp;
         let limit_ms = shared.ticks_ms(shared.options.sync_limit);
         if learner.is_oxkeeper && learner.unacknowledged.is_older_than(now_ms, limit_ms) {
             learner.backlog_end = self.last_proposed;
         }
         learner.unacknowledged.restart(now_ms);
-        shared.applicants.remove(&self.learners[at].sid);
-        shared.failing_learners.note_success(self.learners[at].sid);
+        shared.applicants.remove(&self.learners[index].sid);
+        shared.failing_learners.record_success(self.learners[index].sid);
         if self.is_established() {
             self.update_leases(now_ms, shared);
-            self.up_to_date(now_ms, shared, at);
+            self.send_up_to_date(now_ms, shared, index);
         } else {
             self.establish(now_ms, shared);
         }
@@ -326,17 +326,17 @@ impl Leading {
         self.last_proposed = epoch_zxid(self.epoch);
         shared.commit_through(self.initial);
         debug_assert_eq!(shared.history.outstanding(), 0, "settled-first: undecided proposals");
-        shared.history.settle();
+        shared.history.mark_commits_final();
         info!("Leading in epoch {:x} from {}", self.epoch, self.initial);
         // A configuration that an earlier leader proposed is committed with the initial history.
         self.is_deposed = !self.activate(shared, shared.last_seen().clone(), self.initial);
-        shared.share_quorums();
+        shared.update_lease_quorums();
         shared.leases.lock().lead(self.epoch, self.elected_ms);
         self.update_leases(now_ms, shared);
         shared.outputs.push_back(Output::Role(RoleChange::Lead { epoch: self.epoch }));
-        for at in 0..self.learners.len() {
-            if self.learners[at].stage == Stage::CaughtUp {
-                self.up_to_date(now_ms, shared, at);
+        for index in 0..self.learners.len() {
+            if self.learners[index].stage == Stage::CaughtUp {
+                self.send_up_to_date(now_ms, shared, index);
             }
         }
     }
@@ -349,10 +349,11 @@ impl Leading {
         if now_ms < self.ping_ms {
             return Ok(());
         }
-        self.is_granted = shared.quorum.is_of_two() && !is_followed && shared.oracle == Some(true);
+        self.is_granted =
+            shared.quorum.has_two_voters() && !is_followed && shared.oracle == Some(true);
         if self.is_granted {
             if self.phase == Phase::Discovery {
-                self.discover(now_ms, shared)?;
+                self.choose_epoch(now_ms, shared)?;
             }
             self.finish_discovery(now_ms, shared);
             self.establish(now_ms, shared);
@@ -368,5 +369,5 @@ pub(super) fn is_transaction(history: &History, zxid: Zxid, epoch: i64) -> bool 
     zxid.counter() != 0
         || (zxid != epoch_zxid(epoch)
             && zxid != history.base()
-            && matches!(history.seek(zxid), Lookup::At(_)))
+            && matches!(history.lookup(zxid), Lookup::At(_)))
 }

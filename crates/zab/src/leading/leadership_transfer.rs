@@ -7,7 +7,7 @@
 //! vote.
 
 use super::Leading;
-use super::survey::Survey;
+use super::reachability::ReachabilityCheck;
 use crate::input::{Departure, Input};
 use crate::learner::{Learner, Stage};
 use crate::packet::{LeaderFlags, Packet, PacketKind};
@@ -19,21 +19,21 @@ use oxkeeper_proto::mutant;
 
 /// How long a leader looks for a successor, milliseconds. A server's second address is tried after
 /// one second.
-const SURVEY_MS: u64 = 1500;
-/// Servers before 0.3.0 cannot be probed. They become eligible when this much of [`SURVEY_MS`]
-/// remains.
-const TRUST_MS: u64 = 1200;
+const PROBE_TIMEOUT_MS: u64 = 1500;
+/// Servers before 0.3.0 cannot be probed. They become eligible when this much of
+/// [`PROBE_TIMEOUT_MS`] remains.
+const UNPROBED_FALLBACK_MS: u64 = 1200;
 /// How long it then waits for its last commits, milliseconds.
 const DRAIN_TIMEOUT_MS: u64 = 1000;
-/// The round trips of a survey with TLS and SASL, which add to its limit.
-const SURVEY_ROUND_TRIPS: u64 = 8;
+/// The round trips of a probe with TLS and SASL, which add to its limit.
+const PROBE_ROUND_TRIPS: u64 = 8;
 /// How long the leader waits for the notified followers to disconnect.
 const DISCONNECT_TIMEOUT_MS: u64 = 200;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     /// No follower is known to be fit yet. Writes continue.
-    Surveying,
+    Probing,
     /// New writes wait, and the last proposals are being committed.
     Draining,
     /// The followers know who leads next.
@@ -48,46 +48,46 @@ pub(super) struct LeadershipTransfer {
     step: Step,
     /// The end of the step, milliseconds.
     deadline_ms: u64,
-    survey: Survey,
+    reachability: ReachabilityCheck,
     /// Servers that cannot be checked count as reachable, and as reaching all others.
-    trusts: bool,
+    accepts_unprobed: bool,
 }
 
 impl LeadershipTransfer {
     pub fn owns(&self, input: &Input) -> bool {
-        self.survey.prober.owns(input)
+        self.reachability.prober.owns(input)
     }
 }
 
 impl Leading {
     pub fn is_handing_over(&self) -> bool {
-        self.hand_over.is_some()
+        self.transfer.is_some()
     }
 
     #[inline]
     pub fn is_draining(&self) -> bool {
-        self.hand_over.as_ref().is_some_and(|hand_over| hand_over.step != Step::Surveying)
+        self.transfer.as_ref().is_some_and(|transfer| transfer.step != Step::Probing)
     }
 
     pub(super) fn has_named_successor(&self) -> bool {
-        self.hand_over.as_ref().is_some_and(|hand_over| hand_over.step == Step::Announced)
+        self.transfer.as_ref().is_some_and(|transfer| transfer.step == Step::Announced)
     }
 
-    pub(super) fn hand_over_deadline_ms(&self) -> u64 {
-        self.hand_over.as_ref().map_or(u64::MAX, |it| match it.step {
-            Step::Surveying | Step::Draining => it.deadline_ms.min(it.survey.next_timer_ms()),
+    pub(super) fn transfer_deadline_ms(&self) -> u64 {
+        self.transfer.as_ref().map_or(u64::MAX, |it| match it.step {
+            Step::Probing | Step::Draining => it.deadline_ms.min(it.reachability.next_timer_ms()),
             Step::Announced => it.deadline_ms,
         })
     }
 
-    pub(super) fn begin_hand_over(
+    pub(super) fn begin_transfer(
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
         departure: Departure,
         to: Option<Sid>,
     ) {
-        let is_under_way = self.hand_over.as_ref().is_some_and(|it| {
+        let is_under_way = self.transfer.as_ref().is_some_and(|it| {
             it.departure != Departure::Follow || (it.departure, it.to) == (departure, to)
         });
         if !self.is_established()
@@ -105,36 +105,37 @@ impl Leading {
             shared.history.outstanding()
         );
         let round_trip_ms = shared.leases.lock().round_trip_ms().min(DRAIN_TIMEOUT_MS / 2);
-        let deadline_ms = now_ms + SURVEY_MS + SURVEY_ROUND_TRIPS * round_trip_ms;
-        let survey = self.hand_over.take().map(|earlier| earlier.survey).unwrap_or_default();
-        self.hand_over = Some(Box::new(LeadershipTransfer {
+        let deadline_ms = now_ms + PROBE_TIMEOUT_MS + PROBE_ROUND_TRIPS * round_trip_ms;
+        let reachability =
+            self.transfer.take().map(|earlier| earlier.reachability).unwrap_or_default();
+        self.transfer = Some(Box::new(LeadershipTransfer {
             departure,
             to,
-            step: Step::Surveying,
+            step: Step::Probing,
             deadline_ms,
-            survey,
-            trusts: false,
+            reachability,
+            accepts_unprobed: false,
         }));
     }
 
     /// Handles the answer of a follower to a probe.
-    pub(super) fn take_probe(&mut self, shared: &Shared, at: usize, packet: &Packet) {
-        if let (Some(hand_over), Some(answer)) = (&mut self.hand_over, Probe::of_packet(packet)) {
-            hand_over.survey.hear(shared, self.learners[at].sid, answer);
+    pub(super) fn handle_probe(&mut self, shared: &Shared, index: usize, packet: &Packet) {
+        if let (Some(transfer), Some(answer)) = (&mut self.transfer, Probe::from_packet(packet)) {
+            transfer.reachability.handle_reply(shared, self.learners[index].sid, answer);
         }
     }
 
     /// Handles the outcome of a probe of this leader.
-    pub(super) fn take_own_probe(&mut self, shared: &mut Shared, input: &Input) {
-        if let Some(LeadershipTransfer { survey, .. }) = self.hand_over.as_deref_mut()
-            && let Some(reached) = survey.prober.take(shared, input)
+    pub(super) fn handle_own_probe(&mut self, shared: &mut Shared, input: &Input) {
+        if let Some(LeadershipTransfer { reachability, .. }) = self.transfer.as_deref_mut()
+            && let Some(reached) = reachability.prober.take(shared, input)
         {
-            survey.hear(shared, shared.me(), Probe::Port(reached));
+            reachability.handle_reply(shared, shared.me(), Probe::Port(reached));
         }
     }
 
-    pub fn end_probes(&mut self, shared: &mut Shared) {
-        self.hand_over.iter_mut().for_each(|hand_over| hand_over.survey.prober.close(shared));
+    pub fn cancel_probes(&mut self, shared: &mut Shared) {
+        self.transfer.iter_mut().for_each(|transfer| transfer.reachability.prober.close(shared));
     }
 
     /// Takes the next steps of a transfer, if one is in progress.
@@ -142,18 +143,18 @@ impl Leading {
     /// # Errors
     /// The role ends.
     #[inline]
-    pub(super) fn continue_hand_over(
+    pub(super) fn continue_transfer(
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
     ) -> Result<(), Reason> {
-        let Some(mut hand_over) = self.hand_over.take() else { return Ok(()) };
-        if self.advance(now_ms, shared, &mut hand_over) {
-            self.hand_over = Some(hand_over);
+        let Some(mut transfer) = self.transfer.take() else { return Ok(()) };
+        if self.advance(now_ms, shared, &mut transfer) {
+            self.transfer = Some(transfer);
             return Ok(());
         }
-        hand_over.survey.prober.close(shared);
-        if hand_over.step == Step::Announced || hand_over.departure != Departure::Follow {
+        transfer.reachability.prober.close(shared);
+        if transfer.step == Step::Announced || transfer.departure != Departure::Follow {
             // Without a successor the others hold an election, as when a ZooKeeper leader stops.
             return Err(LEADERSHIP_TRANSFERRED);
         }
@@ -161,7 +162,7 @@ impl Leading {
             "Leadership transfer failed: no follower is up to date, reachable on its quorum port \
              and not stopping; this server remains the leader"
         );
-        for learner in self.learners.iter().filter(|l| understands(l) && l.supports_probes) {
+        for learner in self.learners.iter().filter(|l| supports_transfer(l) && l.supports_probes) {
             shared.send(learner.link, Probe::Cancel.to_packet());
         }
         Ok(())
@@ -176,19 +177,24 @@ impl Leading {
                     || mutant!(ProposedDuringTransfer),
                 "handed-over-complete: uncommitted proposals after naming the successor"
             );
-            return now_ms < it.deadline_ms && self.learners.iter().any(was_told);
+            return now_ms < it.deadline_ms && self.learners.iter().any(is_notified);
         }
-        let voters: Vec<_> = self.learners.iter().filter(|learner| understands(learner)).collect();
+        let voters: Vec<_> =
+            self.learners.iter().filter(|learner| supports_transfer(learner)).collect();
         let candidates: Vec<_> = self.candidates(shared, it.to).map(|l| l.sid).collect();
-        it.survey.ask(now_ms, shared, &voters, &candidates);
-        it.trusts |= it.step == Step::Surveying && now_ms + TRUST_MS >= it.deadline_ms;
-        let trusts = it.trusts || self.candidates(shared, it.to).all(|l| !l.supports_probes);
-        let fit: Vec<_> =
-            self.candidates(shared, it.to).filter(|l| self.is_fit(shared, it, l, trusts)).collect();
+        it.reachability.send_probes(now_ms, shared, &voters, &candidates);
+        it.accepts_unprobed |=
+            it.step == Step::Probing && now_ms + UNPROBED_FALLBACK_MS >= it.deadline_ms;
+        let accepts_unprobed =
+            it.accepts_unprobed || self.candidates(shared, it.to).all(|l| !l.supports_probes);
+        let eligible: Vec<_> = self
+            .candidates(shared, it.to)
+            .filter(|l| self.is_eligible(shared, it, l, accepts_unprobed))
+            .collect();
         let must_leave = it.departure != Departure::Follow;
         let is_hopeless =
             now_ms >= it.deadline_ms || !self.may_have_successor(shared, it.departure);
-        if it.step == Step::Surveying && (!fit.is_empty() || (must_leave && is_hopeless)) {
+        if it.step == Step::Probing && (!eligible.is_empty() || (must_leave && is_hopeless)) {
             (it.step, it.deadline_ms) = (Step::Draining, now_ms + DRAIN_TIMEOUT_MS);
         }
         // `handed-over-complete`: wait until every proposal is committed, so that its client has
@@ -196,9 +202,10 @@ impl Leading {
         let is_drained = shared.history.outstanding() == 0 || mutant!(HandedOverEarly);
         if it.step == Step::Draining && is_drained {
             let last = shared.history.last_committed();
-            let successor = fit.iter().filter(|l| l.has_all_through(last)).map(|l| l.sid).max();
+            let successor =
+                eligible.iter().filter(|l| l.has_acked_through(last)).map(|l| l.sid).max();
             let Some(successor) = successor else {
-                return !fit.is_empty() && now_ms < it.deadline_ms;
+                return !eligible.is_empty() && now_ms < it.deadline_ms;
             };
             info!("Transferring leadership to server {successor}; last committed zxid is {last}");
             self.announce(shared, successor);
@@ -216,7 +223,7 @@ impl Leading {
 
     fn candidates(&self, shared: &Shared, to: Option<Sid>) -> impl Iterator<Item = &Learner> {
         let can_lead = move |l: &&Learner| {
-            understands(l)
+            supports_transfer(l)
                 && shared.quorum.is_voter(l.sid)
                 && shared.quorum.weight(l.sid) != 0
                 && to.is_none_or(|wanted| wanted == l.sid)
@@ -226,20 +233,21 @@ impl Leading {
 
     /// Returns whether a candidate is not stopping, and a quorum would follow it and can reach it
     /// (`successor-is-fit`).
-    fn is_fit(
+    fn is_eligible(
         &self,
         shared: &Shared,
-        hand_over: &LeadershipTransfer,
+        transfer: &LeadershipTransfer,
         candidate: &Learner,
-        trusts: bool,
+        accepts_unprobed: bool,
     ) -> bool {
-        let has_reached = |sid| hand_over.survey.has_reached(sid, candidate);
+        let has_reached = |sid| transfer.reachability.has_reached(sid, candidate);
         let follows = |l: &Learner| {
-            understands(l) && if l.supports_probes { has_reached(l.sid) } else { trusts }
+            supports_transfer(l)
+                && if l.supports_probes { has_reached(l.sid) } else { accepts_unprobed }
         };
         follows(candidate)
             && shared.is_quorum(|sid| match sid == shared.me() {
-                true => hand_over.departure == Departure::Follow && has_reached(sid),
+                true => transfer.departure == Departure::Follow && has_reached(sid),
                 false => self.learners.iter().any(|l| l.sid == sid && follows(l)),
             })
     }
@@ -249,13 +257,13 @@ impl Leading {
         let stays = departure == Departure::Follow;
         shared.is_quorum(|sid| {
             (stays && sid == shared.me())
-                || self.learners.iter().any(|l| l.sid == sid && understands(l))
+                || self.learners.iter().any(|l| l.sid == sid && supports_transfer(l))
         })
     }
 
     fn announce(&self, shared: &mut Shared, successor: Sid) {
         let data = LeaderFlags { successor: Some(successor), ..LeaderFlags::default() }.encode();
-        for learner in self.learners.iter().filter(|learner| was_told(learner)) {
+        for learner in self.learners.iter().filter(|learner| is_notified(learner)) {
             shared.send(
                 learner.link,
                 Packet::with_data(PacketKind::PING, self.last_proposed, data.clone()),
@@ -266,11 +274,11 @@ impl Leading {
 }
 
 /// Returns whether the learner is notified of the successor.
-fn was_told(learner: &Learner) -> bool {
+fn is_notified(learner: &Learner) -> bool {
     learner.stage == Stage::Serving && learner.past.is_some()
 }
 
 /// Returns whether a follower accepts the successor that this leader names.
-fn understands(learner: &Learner) -> bool {
-    was_told(learner) && !learner.is_observer
+fn supports_transfer(learner: &Learner) -> bool {
+    is_notified(learner) && !learner.is_observer
 }

@@ -11,7 +11,7 @@ use crate::learner::{Learner, Stage};
 use crate::lease::message::LeaseMessage;
 use crate::lease::timeout::HEARTBEAT_MS;
 use crate::packet::{LeaderFlags, Packet, PacketKind};
-use crate::shared::{NOT_FOLLOWED, Reason, Shared};
+use crate::shared::{Reason, Shared, TOO_FEW_FOLLOWERS};
 use oxkeeper_proto::mutant;
 
 #[derive(Default)]
@@ -23,7 +23,7 @@ pub(super) struct LeaseTimer {
 }
 
 impl Leading {
-    /// When [`Self::beat`] is due.
+    /// When [`Self::check_heartbeats`] is due.
     pub(super) fn next_heartbeat_ms(&self, shared: &Shared) -> u64 {
         if self.is_leased() || self.may_lease(shared) { self.heartbeats.next_ms } else { u64::MAX }
     }
@@ -32,11 +32,11 @@ impl Leading {
         self.heartbeats.leased_since_ms.is_some()
     }
 
-    fn all_voters(&self, shared: &Shared, is_so: impl Fn(&Learner) -> bool) -> bool {
+    fn all_voters(&self, shared: &Shared, predicate: impl Fn(&Learner) -> bool) -> bool {
         self.learners
             .iter()
             .filter(|l| l.stage > Stage::Connected && shared.quorum.is_voter(l.sid))
-            .all(is_so)
+            .all(predicate)
     }
 
     /// Returns whether leases can be used. The oracle of two voters decides by the link, not by
@@ -63,7 +63,7 @@ impl Leading {
         leases.set_learners(
             self.learners.iter().filter(|l| l.stage >= Stage::CaughtUp).map(|l| l.sid),
         );
-        leases.set_unleased(now_ms, is_leased && self.learners.has_unleased());
+        leases.set_unleased(now_ms, is_leased && self.learners.has_unleased_learner());
         leases.set_enabled(now_ms, is_leased);
         leases.confirm(now_ms);
     }
@@ -72,7 +72,11 @@ impl Leading {
     ///
     /// # Errors
     /// The learners that are still connected do not form a quorum.
-    pub(super) fn beat(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
+    pub(super) fn check_heartbeats(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+    ) -> Result<(), Reason> {
         if now_ms < self.next_heartbeat_ms(shared) {
             return Ok(());
         }
@@ -85,21 +89,21 @@ impl Leading {
         self.check_links(shared)
     }
 
-    /// Returns whether no quorum has been heard within the silence timeout. A learner that is
+    /// Returns whether no quorum has been heard within the heartbeat timeout. A learner that is
     /// catching up may be silent for longer.
-    pub fn is_unanswered(&self, now_ms: u64, shared: &Shared) -> bool {
+    pub fn is_quorum_silent(&self, now_ms: u64, shared: &Shared) -> bool {
         let since_ms = self.heartbeats.leased_since_ms.filter(|_| !self.is_departing());
         let Some(since_ms) = since_ms else { return false };
-        let timeout_ms = shared.silence_timeout_ms();
+        let timeout_ms = shared.heartbeat_timeout_ms();
         !self.is_quorum(shared, |learner| {
             // `life-does-not-queue`: a heartbeat counts, too, since large writes can block the
             // link.
-            let by_beat_ms =
+            let heartbeat_ms =
                 if mutant!(BeatsQueue) { 0 } else { shared.leases.lock().heard_ms(learner.sid) };
-            let heard_ms = learner.heard_ms().max(by_beat_ms).max(since_ms);
+            let heard_ms = learner.heard_ms().max(heartbeat_ms).max(since_ms);
             learner.gets_broadcasts()
                 && (learner.stage < Stage::Serving
-                    || shared.awake.silence_ms(heard_ms, now_ms) < timeout_ms)
+                    || shared.pause_tracker.silence_ms(heard_ms, now_ms) < timeout_ms)
         })
     }
 
@@ -109,7 +113,7 @@ impl Leading {
     pub(super) fn check_links(&self, shared: &Shared) -> Result<(), Reason> {
         let is_needed = self.is_established() && shared.oracle.is_none() && !self.is_departing();
         let is_left = is_needed && !self.is_quorum(shared, Learner::gets_broadcasts);
-        if is_left && !mutant!(LeadsWithoutLinks) { Err(NOT_FOLLOWED) } else { Ok(()) }
+        if is_left && !mutant!(LeadsWithoutLinks) { Err(TOO_FEW_FOLLOWERS) } else { Ok(()) }
     }
 
     /// Answers a heartbeat that has come over a link.
@@ -117,28 +121,28 @@ impl Leading {
         &self,
         now_ms: u64,
         shared: &mut Shared,
-        at: usize,
+        index: usize,
         packet: &Packet,
     ) {
-        let answer = LeaseMessage::of_packet(packet)
-            .and_then(|beat| shared.leases.lock().hear(now_ms, beat, false));
+        let answer = LeaseMessage::from_packet(packet)
+            .and_then(|heartbeat| shared.leases.lock().hear(now_ms, heartbeat, false));
         if let Some(answer) = answer {
-            shared.send(self.learners[at].link, answer.to_packet());
+            shared.send(self.learners[index].link, answer.to_packet());
         }
     }
 
     /// Sends UPTODATE. A learner with a lease is asked for a session report at once, because no
     /// session can expire before its first one.
-    pub(super) fn up_to_date(&mut self, now_ms: u64, shared: &mut Shared, at: usize) {
-        let heartbeat = self.heartbeat_for(shared, &self.learners[at], false);
-        self.learners[at].heard(now_ms);
-        self.learners.up_to_date(shared, at, heartbeat);
-        if heartbeat.grants_leases {
-            self.ping_one(now_ms, shared, at, true);
+    pub(super) fn send_up_to_date(&mut self, now_ms: u64, shared: &mut Shared, index: usize) {
+        let leader_flags = self.flags_for(shared, &self.learners[index], false);
+        self.learners[index].record_activity(now_ms);
+        self.learners.send_up_to_date(shared, index, leader_flags);
+        if leader_flags.grants_leases {
+            self.ping_one(now_ms, shared, index, true);
         }
     }
 
-    fn heartbeat_for(
+    fn flags_for(
         &self,
         shared: &Shared,
         learner: &Learner,
@@ -146,7 +150,8 @@ impl Leading {
     ) -> LeaderFlags {
         LeaderFlags {
             grants_leases: self.is_leased() && learner.supports_leases,
-            hands_over: shared.oracle.is_none() && self.all_voters(shared, |l| l.past.is_some()),
+            supports_transfer: shared.oracle.is_none()
+                && self.all_voters(shared, |l| l.past.is_some()),
             asks_for_sessions,
             is_stalled: shared.is_stalled,
             ..LeaderFlags::default()
@@ -166,7 +171,7 @@ impl Leading {
             Some(_) => Packet::with_data(
                 PacketKind::PING,
                 self.last_proposed,
-                self.heartbeat_for(shared, learner, asks_for_sessions).encode(),
+                self.flags_for(shared, learner, asks_for_sessions).encode(),
             ),
         }
     }

@@ -28,9 +28,9 @@ pub(crate) struct StallCounter {
 
 impl StallCounter {
     /// Records how far the work is; `None` if there is none.
-    fn look(&mut self, position: Option<Zxid>) {
-        let stands = position.is_some() && position == self.position;
-        *self = Self { position, rounds: if stands { self.rounds + 1 } else { 0 } };
+    fn observe(&mut self, position: Option<Zxid>) {
+        let is_unchanged = position.is_some() && position == self.position;
+        *self = Self { position, rounds: if is_unchanged { self.rounds + 1 } else { 0 } };
     }
 
     pub fn duration_ms(self, tick_ms: u64) -> u64 {
@@ -45,15 +45,15 @@ impl StallCounter {
 impl Leading {
     /// Checks whether commits are stalled, or would be: if the voters whose logs still advance do
     /// not form a quorum, the next write cannot succeed.
-    pub(super) fn watch_progress(&mut self, shared: &mut Shared) {
+    pub(super) fn check_commit_progress(&mut self, shared: &mut Shared) {
         if !self.is_established() || self.is_departing() {
             return;
         }
         let (history, tick_ms) = (&shared.history, shared.options.tick_ms);
-        self.commits.look(history.first_outstanding());
-        self.own_log.look(Some(history.durable()).filter(|zxid| *zxid < history.last_logged()));
+        self.commits.observe(history.first_outstanding());
+        self.own_log.observe(Some(history.durable()).filter(|zxid| *zxid < history.last_logged()));
         for learner in self.learners.iter_mut() {
-            learner.log.look(learner.unacknowledged.since_ms().map(|_| learner.durable));
+            learner.log.observe(learner.unacknowledged.since_ms().map(|_| learner.durable));
         }
         let has_own_log = !self.own_log.is_stall(tick_ms);
         let logs = |learner: &Learner| learner.gets_broadcasts() && !learner.log.is_stall(tick_ms);
@@ -83,9 +83,9 @@ mod tests {
             (&[Some(1); 4], 500, false),
             (&[Some(1); 5], 500, true),
         ] {
-            let mut standstill = StallCounter::default();
-            positions.iter().for_each(|position| standstill.look(position.map(Zxid)));
-            assert_eq!(standstill.is_stall(tick_ms), is_stall, "{positions:?} {tick_ms}");
+            let mut counter = StallCounter::default();
+            positions.iter().for_each(|position| counter.observe(position.map(Zxid)));
+            assert_eq!(counter.is_stall(tick_ms), is_stall, "{positions:?} {tick_ms}");
         }
     }
 }

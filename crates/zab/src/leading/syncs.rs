@@ -76,9 +76,9 @@ impl Leading {
         for learner in self.learners.iter_mut() {
             learner.pings.begin_round();
             if learner.stage == Stage::Serving && shared.quorum.is_voter(learner.sid) {
-                learner.pings.sent();
-                learner.pings.confirm_by_last();
-                shared.send_plain(learner.link, PacketKind::PING, self.last_proposed);
+                learner.pings.record_sent();
+                learner.pings.confirm_with_last_ping();
+                shared.send_without_data(learner.link, PacketKind::PING, self.last_proposed);
             }
         }
         self.end_round(shared);
@@ -120,7 +120,7 @@ impl Leading {
                 shared.outputs.push_back(Output::Client(ClientEvent::SyncDone { ticket }))
             }
             SyncOrigin::Link(link) if self.learners.find(link).is_some() => {
-                shared.send_plain(link, PacketKind::SYNC, Zxid::ZERO)
+                shared.send_without_data(link, PacketKind::SYNC, Zxid::ZERO)
             }
             SyncOrigin::Link(_) => {}
         }
@@ -129,15 +129,15 @@ impl Leading {
     /// Sends PINGs. `asks_for_sessions`: to all learners, twice in a tick as Java does. Otherwise
     /// they only tell the learners that support leases whether there are any.
     pub(super) fn ping(&mut self, now_ms: u64, shared: &mut Shared, asks_for_sessions: bool) {
-        for at in 0..self.learners.len() {
-            let learner = &self.learners[at];
+        for index in 0..self.learners.len() {
+            let learner = &self.learners[index];
             let is_wanted = if asks_for_sessions {
                 learner.gets_broadcasts()
             } else {
                 learner.stage == Stage::Serving && learner.supports_leases
             };
             if is_wanted {
-                self.ping_one(now_ms, shared, at, asks_for_sessions);
+                self.ping_one(now_ms, shared, index, asks_for_sessions);
             }
         }
     }
@@ -146,36 +146,42 @@ impl Leading {
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
-        at: usize,
+        index: usize,
         asks_for_sessions: bool,
     ) {
         shared.send(
-            self.learners[at].link,
-            self.ping_for(shared, &self.learners[at], asks_for_sessions),
+            self.learners[index].link,
+            self.ping_for(shared, &self.learners[index], asks_for_sessions),
         );
-        let learner = &mut self.learners[at];
+        let learner = &mut self.learners[index];
         if learner.stage == Stage::Serving {
-            learner.pings.sent();
-            learner.pings.time_last(now_ms);
+            learner.pings.record_sent();
+            learner.pings.time_last_ping(now_ms);
             if self.syncs.is_round_on && shared.quorum.is_voter(learner.sid) {
                 // The learners that the round began with may have gone.
-                learner.pings.confirm_by_last();
+                learner.pings.confirm_with_last_ping();
             }
         }
     }
 
     /// Handles a learner's PING reply, or its request for a leadership transfer.
-    pub(super) fn pinged(&mut self, now_ms: u64, shared: &mut Shared, at: usize, packet: &Packet) {
+    pub(super) fn handle_ping(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        index: usize,
+        packet: &Packet,
+    ) {
         if packet.data.as_deref() == Some(WANTS_TO_LEAD) {
-            return self.begin_hand_over(
+            return self.begin_transfer(
                 now_ms,
                 shared,
                 Departure::Follow,
-                Some(self.learners[at].sid),
+                Some(self.learners[index].sid),
             );
         }
-        self.learners[at].pings.answered();
-        let confirmed_ms = self.learners[at].pings.confirmed_ms;
+        self.learners[index].pings.record_reply();
+        let confirmed_ms = self.learners[index].pings.confirmed_ms;
         if confirmed_ms > self.confirmed_ms
             && self.is_quorum(shared, |learner| learner.pings.confirmed_ms >= confirmed_ms)
         {
@@ -184,7 +190,7 @@ impl Leading {
         let sessions = packet::decode_touched(packet.data.as_ref());
         if !sessions.is_empty() {
             shared.outputs.push_back(Output::Client(ClientEvent::Touched {
-                from: self.learners[at].sid,
+                from: self.learners[index].sid,
                 sessions,
             }));
         }

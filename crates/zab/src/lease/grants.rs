@@ -104,7 +104,7 @@ impl Grants {
         true
     }
 
-    pub fn reported(&mut self, from: Sid, since_ms: u64, through_ms: u64) {
+    pub fn record_report(&mut self, from: Sid, since_ms: u64, through_ms: u64) {
         if let Some(holder) =
             self.holders.get_mut(&from).filter(|holder| holder.since_ms == since_ms)
         {

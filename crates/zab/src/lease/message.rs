@@ -34,7 +34,7 @@ pub(crate) enum LeaseMessageKind {
         /// observer master.
         via: Sid,
         /// The learner is the observer master of an observer without lease support.
-        has_unleased: bool,
+        has_unleased_learner: bool,
     },
     /// Leader to learner: the answer to [`Self::Renew`].
     Grant {
@@ -45,7 +45,7 @@ pub(crate) enum LeaseMessageKind {
         /// How long ago a quorum has confirmed the leader.
         age_ms: u64,
         /// An observer of the ensemble has no lease support.
-        has_unleased: bool,
+        has_unleased_learner: bool,
     },
     /// Learner to leader, after a session report on the same connection: all session activity up to
     /// `through_ms` on the leader's clock has been reported.
@@ -62,7 +62,7 @@ pub struct LeaseMessage {
     pub(crate) from: Sid,
     pub(crate) to: Sid,
     pub(crate) epoch: i64,
-    pub(crate) meaning: LeaseMessageKind,
+    pub(crate) body: LeaseMessageKind,
 }
 
 impl LeaseMessage {
@@ -78,37 +78,42 @@ impl LeaseMessage {
             (Sid(rest.get_i64()), Sid(rest.get_i64()), rest.get_i64(), Sid(rest.get_i64()));
         let (_version, kind, flag) = (rest.get_i32(), rest.get_u8(), rest.get_u8() != 0);
         let [since_ms, sent_ms, echo_ms, span_ms] = std::array::from_fn(|_| rest.get_u64());
-        let meaning = match kind {
+        let body = match kind {
             1 => LeaseMessageKind::Renew {
                 since_ms,
                 sent_ms,
                 echo_ms,
                 round_trip_ms: span_ms,
                 via,
-                has_unleased: flag,
+                has_unleased_learner: flag,
             },
-            2 => LeaseMessageKind::Grant { sent_ms, echo_ms, age_ms: span_ms, has_unleased: flag },
+            2 => LeaseMessageKind::Grant {
+                sent_ms,
+                echo_ms,
+                age_ms: span_ms,
+                has_unleased_learner: flag,
+            },
             3 => LeaseMessageKind::Reported { since_ms, through_ms: echo_ms },
             4 => LeaseMessageKind::Probe,
             5 => LeaseMessageKind::ProbeReply { is_leaderless: flag },
             _ => return None,
         };
-        Some(Self { from, to, epoch, meaning })
+        Some(Self { from, to, epoch, body })
     }
 
     /// Writes the message, without its length.
     pub fn encode(&self) -> Bytes {
-        let (kind, flag, via, times_ms) = match self.meaning {
+        let (kind, flag, via, times_ms) = match self.body {
             LeaseMessageKind::Renew {
                 since_ms,
                 sent_ms,
                 echo_ms,
                 round_trip_ms,
                 via,
-                has_unleased,
-            } => (1, has_unleased, via.0, [since_ms, sent_ms, echo_ms, round_trip_ms]),
-            LeaseMessageKind::Grant { sent_ms, echo_ms, age_ms, has_unleased } => {
-                (2, has_unleased, 0, [0, sent_ms, echo_ms, age_ms])
+                has_unleased_learner,
+            } => (1, has_unleased_learner, via.0, [since_ms, sent_ms, echo_ms, round_trip_ms]),
+            LeaseMessageKind::Grant { sent_ms, echo_ms, age_ms, has_unleased_learner } => {
+                (2, has_unleased_learner, 0, [0, sent_ms, echo_ms, age_ms])
             }
             LeaseMessageKind::Reported { since_ms, through_ms } => {
                 (3, false, 0, [since_ms, 0, through_ms, 0])
@@ -127,7 +132,7 @@ impl LeaseMessage {
         out.into()
     }
 
-    pub(crate) fn of_packet(packet: &Packet) -> Option<Self> {
+    pub(crate) fn from_packet(packet: &Packet) -> Option<Self> {
         Self::decode(packet.data.as_deref()?)
     }
 
@@ -144,23 +149,28 @@ mod tests {
 
     #[test]
     fn heartbeats_round_trip_and_are_not_parsed_as_votes() {
-        for meaning in [
+        for body in [
             LeaseMessageKind::Renew {
                 since_ms: 1,
                 sent_ms: u64::MAX,
                 echo_ms: 2,
                 round_trip_ms: 3,
                 via: Sid(4),
-                has_unleased: true,
+                has_unleased_learner: true,
             },
-            LeaseMessageKind::Grant { sent_ms: 1, echo_ms: 2, age_ms: 3, has_unleased: false },
+            LeaseMessageKind::Grant {
+                sent_ms: 1,
+                echo_ms: 2,
+                age_ms: 3,
+                has_unleased_learner: false,
+            },
             LeaseMessageKind::Reported { since_ms: 6, through_ms: 7 },
             LeaseMessageKind::Probe,
             LeaseMessageKind::ProbeReply { is_leaderless: true },
         ] {
-            let beat = LeaseMessage { from: Sid(1), to: Sid(-2), epoch: 9, meaning };
-            let message = beat.encode();
-            assert_eq!(LeaseMessage::decode(&message), Some(beat));
+            let heartbeat = LeaseMessage { from: Sid(1), to: Sid(-2), epoch: 9, body };
+            let message = heartbeat.encode();
+            assert_eq!(LeaseMessage::decode(&message), Some(heartbeat));
             assert!(
                 (0..message.len()).all(|length| LeaseMessage::decode(&message[..length]).is_none())
             );

@@ -41,7 +41,7 @@ pub(crate) struct State {
     me: Sid,
     /// The quorum rules of the active configuration and of a pending one.
     quorums: Vec<Quorum>,
-    part: LeaseRole,
+    role: LeaseRole,
     /// The base of this member's lease: 0 without one, [`UNLIMITED`] if it needs none. It outlives
     /// the role.
     base_ms: u64,
@@ -51,7 +51,7 @@ pub(crate) struct State {
     /// The last round trip between the leader and a voter, or this learner.
     round_trip_ms: u64,
     /// A learner that has no lease support is connected to this member.
-    has_unleased: bool,
+    has_unleased_learner: bool,
     /// When such a learner was last known to be connected anywhere in the ensemble.
     unleased_ms: Option<u64>,
     /// This server has no contact with a leader.
@@ -69,11 +69,11 @@ pub(crate) struct State {
 enum LeaseRole {
     None,
     Granting(Grants),
-    Holding(Holding),
+    HeldLease(HeldLease),
 }
 
 /// A learner that renews its lease.
-struct Holding {
+struct HeldLease {
     leader: Sid,
     epoch: i64,
     via: Sid,
@@ -89,12 +89,12 @@ impl Leases {
         Arc::new(Self(Mutex::new(State {
             me,
             quorums: Vec::new(),
-            part: LeaseRole::None,
+            role: LeaseRole::None,
             base_ms: 0,
             readers: Vec::new(),
             next_ms: 0,
             round_trip_ms: 0,
-            has_unleased: false,
+            has_unleased_learner: false,
             unleased_ms: None,
             is_leaderless: true,
             probes_until_ms: 0,
@@ -117,12 +117,12 @@ impl Leases {
     }
 
     /// Handles a heartbeat from the election connection with `from`. Returns the answer.
-    pub fn hear(&self, now_ms: u64, from: Sid, beat: LeaseMessage) -> Option<LeaseMessage> {
+    pub fn hear(&self, now_ms: u64, from: Sid, heartbeat: LeaseMessage) -> Option<LeaseMessage> {
         // `Reported` proves that a session report has arrived only if it follows that report on the
         // quorum connection, so it is ignored here.
         let is_fit =
-            beat.from == from && !matches!(beat.meaning, LeaseMessageKind::Reported { .. });
-        is_fit.then(|| self.lock().hear(now_ms, beat, true)).flatten()
+            heartbeat.from == from && !matches!(heartbeat.body, LeaseMessageKind::Reported { .. });
+        is_fit.then(|| self.lock().hear(now_ms, heartbeat, true)).flatten()
     }
 
     /// Records that a server has refused an election connection.
@@ -156,7 +156,7 @@ impl Leases {
             from: state.me,
             to: *to,
             epoch: 0,
-            meaning: LeaseMessageKind::Probe,
+            body: LeaseMessageKind::Probe,
         });
         probes.chain(state.renewal(now_ms)).collect()
     }
@@ -164,9 +164,9 @@ impl Leases {
     /// Returns the earliest time at which the leader may expire a session. By then every server has
     /// disconnected its client.
     pub fn earliest_expiry_ms(&self, session: &SessionLocation) -> u64 {
-        match &self.lock().part {
+        match &self.lock().role {
             LeaseRole::Granting(grants) => grants.earliest_expiry_ms(session),
-            LeaseRole::None | LeaseRole::Holding(_) => 0,
+            LeaseRole::None | LeaseRole::HeldLease(_) => 0,
         }
     }
 }
@@ -180,21 +180,21 @@ impl State {
     /// Starts granting leases. A quorum accepted the epoch after `elected_ms`, so no newer leader
     /// existed at that time.
     pub fn lead(&mut self, epoch: i64, elected_ms: u64) {
-        self.part = LeaseRole::Granting(Grants::new(epoch, elected_ms));
+        self.role = LeaseRole::Granting(Grants::new(epoch, elected_ms));
     }
 
     /// Tells a leader which learners are up to date. Only these, and the observers that they feed,
     /// get leases.
     pub fn set_learners(&mut self, learners: impl Iterator<Item = Sid>) {
-        if let LeaseRole::Granting(grants) = &mut self.part {
+        if let LeaseRole::Granting(grants) = &mut self.role {
             grants.set_learners(learners);
         }
     }
 
     /// Begins to ask a leader for leases, unless this member does already.
     pub fn follow(&mut self, now_ms: u64, leader: Sid, epoch: i64, via: Sid) {
-        if !matches!(self.part, LeaseRole::Holding(_)) {
-            self.part = LeaseRole::Holding(Holding {
+        if !matches!(self.role, LeaseRole::HeldLease(_)) {
+            self.role = LeaseRole::HeldLease(HeldLease {
                 leader,
                 epoch,
                 via,
@@ -208,17 +208,17 @@ impl State {
     /// Stops granting or renewing leases. Must be called before accepting another leader's epoch,
     /// because every renewal confirms the old leader.
     pub fn resign(&mut self) {
-        (self.part, self.has_unleased) = (LeaseRole::None, false);
+        (self.role, self.has_unleased_learner) = (LeaseRole::None, false);
     }
 
     pub fn has_resigned(&self) -> bool {
-        matches!(self.part, LeaseRole::None)
+        matches!(self.role, LeaseRole::None)
     }
 
     /// Records whether a learner that has no lease support is connected to this member.
-    pub fn set_unleased(&mut self, now_ms: u64, has_unleased: bool) {
-        self.has_unleased = has_unleased;
-        self.note_unleased(now_ms, has_unleased);
+    pub fn set_unleased(&mut self, now_ms: u64, has_unleased_learner: bool) {
+        self.has_unleased_learner = has_unleased_learner;
+        self.note_unleased(now_ms, has_unleased_learner);
     }
 
     fn note_unleased(&mut self, now_ms: u64, is_known: bool) {
@@ -287,7 +287,7 @@ impl State {
     /// Returns when a quorum last confirmed this leader, counting the leader and `present` as
     /// confirming it now. No newer leader can have been established before that time.
     pub fn confirmed_ms(&self, now_ms: u64, present: Sid) -> Option<u64> {
-        let LeaseRole::Granting(grants) = &self.part else { return None };
+        let LeaseRole::Granting(grants) = &self.role else { return None };
         Some(self.latest_quorum_ms(|sid| {
             if sid == self.me || sid == present { now_ms } else { grants.confirmed_ms(sid) }
         }))
@@ -315,12 +315,12 @@ impl State {
     pub fn hear(
         &mut self,
         now_ms: u64,
-        beat: LeaseMessage,
+        heartbeat: LeaseMessage,
         is_direct: bool,
     ) -> Option<LeaseMessage> {
-        let LeaseMessage { from, to, epoch, meaning } = beat;
+        let LeaseMessage { from, to, epoch, body } = heartbeat;
         let is_voter = self.quorums.iter().any(|quorum| quorum.is_voter(from));
-        let answer = match (meaning, &mut self.part) {
+        let answer = match (body, &mut self.role) {
             _ if to != self.me => return None,
             (
                 LeaseMessageKind::Renew {
@@ -329,7 +329,7 @@ impl State {
                     echo_ms,
                     round_trip_ms,
                     via,
-                    has_unleased,
+                    has_unleased_learner,
                 },
                 LeaseRole::Granting(grants),
             ) if grants.epoch == epoch => {
@@ -339,7 +339,7 @@ impl State {
                 if is_voter {
                     self.round_trip_ms = round_trip_ms;
                 }
-                self.note_unleased(now_ms, has_unleased);
+                self.note_unleased(now_ms, has_unleased_learner);
                 self.confirm(now_ms);
                 // `told-before-expiry`: a grant is only as fresh as this leader's last confirmation
                 // by a quorum. If it was partitioned together with the learner, a successor may
@@ -350,34 +350,39 @@ impl State {
                 } else {
                     now_ms.saturating_sub(confirmed_ms)
                 };
-                let has_unleased =
+                let has_unleased_learner =
                     self.unleased_ms.is_some_and(|at_ms| now_ms < at_ms + UNLEASED_MS);
-                LeaseMessageKind::Grant { sent_ms: now_ms, echo_ms: sent_ms, age_ms, has_unleased }
+                LeaseMessageKind::Grant {
+                    sent_ms: now_ms,
+                    echo_ms: sent_ms,
+                    age_ms,
+                    has_unleased_learner,
+                }
             }
             (
-                LeaseMessageKind::Grant { sent_ms, echo_ms, age_ms, has_unleased },
-                LeaseRole::Holding(holding),
+                LeaseMessageKind::Grant { sent_ms, echo_ms, age_ms, has_unleased_learner },
+                LeaseRole::HeldLease(holding),
             ) if (holding.leader, holding.epoch) == (from, epoch) && echo_ms <= now_ms => {
                 (holding.echo_ms, holding.heard_ms) =
                     (holding.echo_ms.max(sent_ms), holding.heard_ms.max(now_ms));
                 if is_direct {
                     self.round_trip_ms = now_ms - echo_ms;
                 }
-                self.note_unleased(now_ms, has_unleased);
+                self.note_unleased(now_ms, has_unleased_learner);
                 self.renew(now_ms, echo_ms.saturating_sub(age_ms));
                 return None;
             }
             (LeaseMessageKind::Reported { since_ms, through_ms }, LeaseRole::Granting(grants))
                 if grants.epoch == epoch =>
             {
-                grants.reported(from, since_ms, through_ms);
+                grants.record_report(from, since_ms, through_ms);
                 return None;
             }
             (LeaseMessageKind::Probe, _) => {
                 LeaseMessageKind::ProbeReply { is_leaderless: self.is_leaderless }
             }
             (LeaseMessageKind::ProbeReply { is_leaderless }, _) => {
-                self.reach(now_ms, from, is_leaderless);
+                self.record_reachable(now_ms, from, is_leaderless);
                 return None;
             }
             (
@@ -389,37 +394,34 @@ impl State {
                 return None;
             }
         };
-        Some(LeaseMessage { from: self.me, to: from, epoch, meaning: answer })
+        Some(LeaseMessage { from: self.me, to: from, epoch, body: answer })
     }
 
-    fn to_leader(
-        &self,
-        meaning: impl FnOnce(&Holding) -> LeaseMessageKind,
-    ) -> Option<LeaseMessage> {
-        let LeaseRole::Holding(holding) = &self.part else { return None };
+    fn to_leader(&self, body: impl FnOnce(&HeldLease) -> LeaseMessageKind) -> Option<LeaseMessage> {
+        let LeaseRole::HeldLease(holding) = &self.role else { return None };
         Some(LeaseMessage {
             from: self.me,
             to: holding.leader,
             epoch: holding.epoch,
-            meaning: meaning(holding),
+            body: body(holding),
         })
     }
 
     /// Returns the renewal request to send, if this server holds a lease.
     pub fn renewal(&self, now_ms: u64) -> Option<LeaseMessage> {
-        let (round_trip_ms, has_unleased) = (self.round_trip_ms, self.has_unleased);
+        let (round_trip_ms, has_unleased_learner) = (self.round_trip_ms, self.has_unleased_learner);
         self.to_leader(|holding| LeaseMessageKind::Renew {
             since_ms: holding.since_ms,
             sent_ms: now_ms,
             echo_ms: holding.echo_ms,
             round_trip_ms,
             via: holding.via,
-            has_unleased,
+            has_unleased_learner,
         })
     }
 
     /// Returns the `Reported` message to send after a session report.
-    pub fn end_of_report(&self) -> Option<LeaseMessage> {
+    pub fn session_report_marker(&self) -> Option<LeaseMessage> {
         self.to_leader(|holding| LeaseMessageKind::Reported {
             since_ms: holding.since_ms,
             through_ms: holding.echo_ms,
@@ -429,10 +431,10 @@ impl State {
     /// When the last heartbeat has arrived from a learner of this leader, or from the leader of
     /// this learner.
     pub fn heard_ms(&self, sid: Sid) -> u64 {
-        match &self.part {
+        match &self.role {
             LeaseRole::None => 0,
             LeaseRole::Granting(grants) => grants.granted_ms(sid),
-            LeaseRole::Holding(holding) => holding.heard_ms,
+            LeaseRole::HeldLease(holding) => holding.heard_ms,
         }
     }
 
@@ -449,7 +451,7 @@ impl State {
     }
 
     /// Records that a voter was heard, and whether it has no leader.
-    pub fn reach(&mut self, now_ms: u64, sid: Sid, is_leaderless: bool) {
+    pub fn record_reachable(&mut self, now_ms: u64, sid: Sid, is_leaderless: bool) {
         if self.quorums.iter().any(|quorum| quorum.is_voter(sid)) {
             self.reached_ms.insert(sid, now_ms);
             if is_leaderless {
@@ -469,10 +471,10 @@ impl State {
         !self.quorums.iter().all(|quorum| quorum.is_reached(may_answer))
     }
 
-    /// Returns when a quorum was last reachable. With `only_adrift`, only voters without a leader
-    /// count.
-    pub fn quorum_reached_ms(&self, now_ms: u64, only_adrift: bool) -> u64 {
-        let heard_ms = if only_adrift { &self.leaderless_ms } else { &self.reached_ms };
+    /// Returns when a quorum was last reachable. With `only_leaderless`, only voters without a
+    /// leader count.
+    pub fn quorum_reached_ms(&self, now_ms: u64, only_leaderless: bool) -> u64 {
+        let heard_ms = if only_leaderless { &self.leaderless_ms } else { &self.reached_ms };
         self.latest_quorum_ms(|sid| {
             if sid == self.me { now_ms } else { heard_ms.get(&sid).copied().unwrap_or(0) }
         })

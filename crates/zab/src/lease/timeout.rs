@@ -10,9 +10,9 @@ use oxkeeper_proto::mutant;
 pub(crate) const HEARTBEAT_MS: u64 = 100;
 /// A gap of this length between two ticks means that this process was paused.
 const PAUSE_THRESHOLD_MS: u64 = 250;
-/// The silence timeout is reset after this long without a leader pause, milliseconds.
+/// The heartbeat timeout is reset after this long without a leader pause, milliseconds.
 const RESET_AFTER_MS: u64 = 60_000;
-/// How far the silence timeout exceeds an observed pause, milliseconds.
+/// How far the heartbeat timeout exceeds an observed pause, milliseconds.
 const PAUSE_MARGIN_MS: u64 = 3 * HEARTBEAT_MS;
 /// A longer pause is tolerated only once it has recurred, milliseconds. Clients with the usual
 /// minimum timeout of 4 s may give up their sessions while they wait for that long.
@@ -49,7 +49,7 @@ impl PauseTracker {
     }
 }
 
-/// Raises the silence timeout above the pauses of leaders that were replaced and turned out to be
+/// Raises the heartbeat timeout above the pauses of leaders that were replaced and turned out to be
 /// alive (`pauses-are-learned`).
 ///
 /// Every new leader grants each session a full timeout. If each pause caused an election, recurring
@@ -83,17 +83,17 @@ impl LeaderPauses {
     }
 
     /// Records that the election connection with a server has broken or was replaced.
-    pub fn note_offline(&mut self, sid: Sid) {
+    pub fn mark_offline(&mut self, sid: Sid) {
         self.suspect.iter_mut().for_each(|suspect| suspect.is_offline |= suspect.leader == sid);
     }
 
     /// Records a vote of a server. Returns the suspect if it is that server.
-    pub fn hear(&mut self, from: Sid) -> Option<Suspect> {
+    pub fn record_vote(&mut self, from: Sid) -> Option<Suspect> {
         self.suspect.take_if(|suspect| suspect.leader == from)
     }
 
     /// Raises the timeout above the pause of a suspect, which has just ended.
-    pub fn learn(&mut self, now_ms: u64, suspect: Suspect, max_session_ms: u64) {
+    pub fn raise_timeout(&mut self, now_ms: u64, suspect: Suspect, max_session_ms: u64) {
         // Pauses that are more than a minute apart can still keep the longest sessions alive.
         // Only then does the timeout stay raised for longer, so that it covers the next one.
         let interval_ms = self.observed_ms.map(|at_ms| now_ms.saturating_sub(at_ms));
@@ -116,7 +116,7 @@ impl LeaderPauses {
     }
 
     /// Records a pause that a raised timeout tolerates. It postpones the reset.
-    pub fn tolerate(&mut self, now_ms: u64) {
+    pub fn record_tolerated_pause(&mut self, now_ms: u64) {
         if self.is_raised(now_ms) {
             self.observed_ms = Some(now_ms);
         }
@@ -126,7 +126,7 @@ impl LeaderPauses {
         self.observed_ms.is_some_and(|at_ms| now_ms < at_ms + self.reset_after_ms)
     }
 
-    /// Returns the lower bound for the silence timeout, or 0.
+    /// Returns the lower bound for the heartbeat timeout, or 0.
     pub fn min_timeout_ms(&self, now_ms: u64, is_offline: bool) -> u64 {
         let pause_ms = if is_offline { self.longest_offline_ms } else { self.longest_ms };
         let is_raised = pause_ms > 0 && self.is_raised(now_ms) && !mutant!(TimeoutNeverGrows);
@@ -140,17 +140,24 @@ mod tests {
 
     #[test]
     fn the_heartbeat_timer_restarts_after_a_process_pause() {
-        let mut awake = PauseTracker::default();
+        let mut pause_tracker = PauseTracker::default();
         for now_ms in [1000, 1100, 1200, 1450] {
-            awake.tick(now_ms);
+            pause_tracker.tick(now_ms);
         }
-        assert_eq!(awake.silence_ms(1050, 1450), 400);
-        assert_eq!(awake.next_tick_ms(), 1550);
-        awake.tick(1701);
-        assert_eq!(awake.silence_ms(1050, 1701), 0);
-        awake.tick(1801);
-        assert_eq!((awake.silence_ms(1050, 1801), awake.silence_ms(1780, 1801)), (100, 21));
-        assert_eq!(awake.silence_ms(1900, 1801), 0, "another thread may have read a later time");
+        assert_eq!(pause_tracker.silence_ms(1050, 1450), 400);
+        assert_eq!(pause_tracker.next_tick_ms(), 1550);
+        pause_tracker.tick(1701);
+        assert_eq!(pause_tracker.silence_ms(1050, 1701), 0);
+        pause_tracker.tick(1801);
+        assert_eq!(
+            (pause_tracker.silence_ms(1050, 1801), pause_tracker.silence_ms(1780, 1801)),
+            (100, 21)
+        );
+        assert_eq!(
+            pause_tracker.silence_ms(1900, 1801),
+            0,
+            "another thread may have read a later time"
+        );
     }
 
     fn paused_since(heard_ms: u64) -> Suspect {
@@ -175,7 +182,7 @@ mod tests {
         ] {
             let mut pauses = LeaderPauses::default();
             for (second, pause_ms) in observed {
-                pauses.learn(
+                pauses.raise_timeout(
                     second * 1000,
                     paused_since(second * 1000 - pause_ms),
                     max_session_s * 1000,
@@ -194,9 +201,9 @@ mod tests {
         for (broken, timeout_ms) in [(Sid(2), 0), (Sid(1), 3300)] {
             let mut pauses = LeaderPauses::default();
             pauses.suspect(paused_since(0));
-            pauses.note_offline(broken);
-            let suspect = pauses.hear(Sid(1)).unwrap();
-            pauses.learn(3000, suspect, 40_000);
+            pauses.mark_offline(broken);
+            let suspect = pauses.record_vote(Sid(1)).unwrap();
+            pauses.raise_timeout(3000, suspect, 40_000);
             let timeouts_ms =
                 [false, true].map(|is_offline| pauses.min_timeout_ms(4000, is_offline));
             assert_eq!(timeouts_ms, [3300, timeout_ms]);
@@ -206,10 +213,10 @@ mod tests {
     #[test]
     fn a_tolerated_pause_prolongs_a_raised_timeout_but_does_not_raise_it_again() {
         let mut pauses = LeaderPauses::default();
-        pauses.learn(2000, paused_since(0), 40_000);
-        pauses.tolerate(50_000);
+        pauses.raise_timeout(2000, paused_since(0), 40_000);
+        pauses.record_tolerated_pause(50_000);
         assert_eq!(pauses.min_timeout_ms(109_000, false), 2300);
-        pauses.tolerate(110_000);
+        pauses.record_tolerated_pause(110_000);
         assert_eq!(pauses.min_timeout_ms(110_000, false), 0);
     }
 }

@@ -83,8 +83,8 @@ impl Answers {
         if let Answer::Status(status) = self.0.get(&sid)? { Some(status) } else { None }
     }
 
-    pub(super) fn says(&self, sid: Sid, is_so: impl Fn(&Status) -> bool) -> bool {
-        self.status(sid).is_some_and(is_so)
+    pub(super) fn status_matches(&self, sid: Sid, predicate: impl Fn(&Status) -> bool) -> bool {
+        self.status(sid).is_some_and(predicate)
     }
 
     pub(super) fn has_answered(&self, sid: Sid) -> bool {
@@ -92,7 +92,7 @@ impl Answers {
     }
 
     pub(super) fn is_serving(&self, sid: Sid) -> bool {
-        self.has_answered(sid) && !self.says(sid, |status| status.leader.is_none())
+        self.has_answered(sid) && !self.status_matches(sid, |status| status.leader.is_none())
     }
 
     /// Returns the serving voters that cannot connect to this server.
@@ -100,8 +100,8 @@ impl Answers {
     /// A voter with a higher id opens the election connection, so with a stale address it cannot
     /// even answer. The leader's list of followers distinguishes it from one that is down.
     pub(super) fn unable_to_reach(&self, me: Sid, view: &View) -> BTreeSet<Sid> {
-        let of_leader = view.leader.and_then(|leader| self.status(leader));
-        let followers = of_leader.map_or(&view.followers, |status| &status.followers);
+        let leader_status = view.leader.and_then(|leader| self.status(leader));
+        let followers = leader_status.map_or(&view.followers, |status| &status.followers);
         let is_unable = |sid: &Sid| match self.0.get(sid) {
             Some(Answer::Status(it)) => it.leader.is_some() && !it.reaches_sender,
             Some(Answer::Unsupported | Answer::Silent) => false,

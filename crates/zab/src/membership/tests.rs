@@ -18,7 +18,7 @@ fn view(voters: &str) -> View {
         epoch: 1,
         config: members(voters),
         proposed: None,
-        founding: None,
+        bootstrap_wait: None,
         is_transferring: false,
         followers: Vec::new(),
         successors: Vec::new(),
@@ -193,14 +193,14 @@ fn bootstrap_waits_if_a_smaller_ensemble_may_already_exist() {
         ("1234567", "1267", "", false),
         ("1234567", "1357", "", true),
     ] {
-        let founding = Founding {
+        let bootstrap_rule = BootstrapRule {
             listed: ids(listed).collect(),
             stopped: ids(stopped).collect(),
             is_waiting: false,
         };
-        let takes_part = |sid| ids(present).any(|other| other == sid);
+        let is_present = |sid| ids(present).any(|other| other == sid);
         assert_eq!(
-            founding.allows(oxkeeper_proto::Zxid::ZERO, takes_part),
+            bootstrap_rule.allows(oxkeeper_proto::Zxid::ZERO, is_present),
             is_allowed,
             "{present} of {listed}"
         );

@@ -20,7 +20,7 @@ pub struct View {
     /// A configuration that is proposed and not committed.
     pub(super) proposed: Option<Config>,
     /// The servers without which this one founds no ensemble.
-    pub(super) founding: Option<Wait>,
+    pub(super) bootstrap_wait: Option<Wait>,
     pub(super) is_transferring: bool,
     /// On a leader, the followers that are in sync.
     pub(super) followers: Vec<Sid>,
@@ -42,7 +42,7 @@ impl View {
             epoch: peer.epoch(),
             config: config.clone(),
             proposed: (last_seen.version != config.version).then(|| last_seen.clone()),
-            founding: peer.founding_wait(),
+            bootstrap_wait: peer.bootstrap_wait(),
             is_transferring: peer.is_handing_over(),
             followers: followers().collect(),
             successors: followers().filter(|sid| peer.may_hand_over(Some(*sid))).collect(),

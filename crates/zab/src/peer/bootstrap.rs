@@ -26,11 +26,11 @@ impl Bootstrap {
 
 impl Peer {
     /// Returns whom this server needs to found an ensemble, until it has been part of one.
-    pub(crate) fn founding_wait(&self) -> Option<Wait> {
-        let (rule, election) = (self.shared.founding()?, self.election.as_ref()?);
+    pub(crate) fn bootstrap_wait(&self) -> Option<Wait> {
+        let (rule, election) = (self.shared.bootstrap_rule()?, self.election.as_ref()?);
         let absent = rule.listed.iter().copied().filter(|sid| !election.is_present(*sid));
         let vote = election.vote();
-        let needs_all = election.is_founding(&vote) && rule.needs_all(Zxid(vote.zxid));
+        let needs_all = election.is_bootstrap_vote(&vote) && rule.needs_all(Zxid(vote.zxid));
         if needs_all && absent.clone().next().is_some() {
             let timeout_ms = self.shared.options.bootstrap_timeout_ms;
             return Some(Wait::Bootstrap { absent: absent.collect(), timeout_ms });
@@ -39,11 +39,11 @@ impl Peer {
     }
 
     /// Logs the absent voters when they change, and stops waiting for them at the timeout.
-    pub(super) fn watch_bootstrap(&mut self, now_ms: u64) {
+    pub(super) fn check_bootstrap(&mut self, now_ms: u64) {
         if self.shared.bootstrap.is_none() {
             return;
         }
-        let (Some(wait), Some(bootstrap)) = (self.founding_wait(), &mut self.shared.bootstrap)
+        let (Some(wait), Some(bootstrap)) = (self.bootstrap_wait(), &mut self.shared.bootstrap)
         else {
             self.shared.bootstrap = None;
             return;
@@ -58,8 +58,8 @@ impl Peer {
             && now_ms >= bootstrap.quiet_until_ms
             && bootstrap.logged.as_ref() != Some(&wait)
         {
-            let (what, remedy) = wait.describe();
-            warn!("Not serving: {what}. To continue, {remedy}");
+            let (problem, remedy) = wait.describe();
+            warn!("Not serving: {problem}. To continue, {remedy}");
             bootstrap.logged = Some(wait);
         }
     }
@@ -68,11 +68,11 @@ impl Peer {
     fn end_bootstrap(&mut self, now_ms: u64) {
         self.shared.bootstrap = None;
         match &mut self.state {
-            State::Looking => self.look(now_ms),
+            State::Looking => self.start_election(now_ms),
             // Servers whose timeout passed earlier have elected this one.
             State::Leading(leading) if !leading.has_quorum() => {
-                if let Err(reason) = leading.discover(now_ms, &mut self.shared) {
-                    self.leave(now_ms, reason);
+                if let Err(reason) = leading.choose_epoch(now_ms, &mut self.shared) {
+                    self.end_role(now_ms, reason);
                 }
             }
             _ => {}

@@ -15,11 +15,11 @@ const MIN_ATTEMPT_MS: u64 = 5 * HEARTBEAT_MS;
 
 impl Peer {
     /// Returns why the role has to end, now that another server is looking for a leader.
-    pub(super) fn reason_to_give_up(
+    pub(super) fn reason_to_end_role(
         &self,
         now_ms: u64,
         from: Sid,
-        was_backer: bool,
+        was_supporter: bool,
         vote: &Notification,
     ) -> Option<Reason> {
         let election = self.election.as_ref().filter(|_| !self.is_serving())?;
@@ -33,22 +33,22 @@ impl Peer {
             State::Following(following) => {
                 let is_stuck = matches!(following.join_step(), Some(JoinStep::Connecting(_)))
                     && now_ms >= following.began_ms() + MIN_ATTEMPT_MS;
-                (was_backer && is_stuck)
+                (was_supporter && is_stuck)
                     .then_some("the leader cannot be reached, and another voter has left it")
             }
             State::Leading(leading) => {
                 let can_vote = self.shared.quorum.is_voter(from) && vote.zxid != -1;
                 // A named successor has no votes to go by, and gives up soon in any case. With an
                 // oracle a leader may need no follower.
-                let is_elected = election.is_backer(self.me());
+                let is_elected = election.is_supporter(self.me());
                 let needs_votes =
                     (is_elected || leading.has_quorum()) && self.shared.oracle.is_none();
                 let is_overdue =
-                    leading.has_waited_longer(now_ms, election.unreachable.connect_timeout_ms());
+                    leading.is_quorum_overdue(now_ms, election.unreachable.connect_timeout_ms());
                 let can_win = self.shared.quorum.is_reached(|sid| {
                     sid == self.me()
                         || leading.views().any(|learner| learner.sid == sid)
-                        || (election.is_backer(sid) && !is_overdue)
+                        || (election.is_supporter(sid) && !is_overdue)
                 });
                 (can_vote && needs_votes && !can_win && !mutant!(AbandonedLeaderWaits))
                     .then_some("the remaining followers do not form a quorum")
@@ -58,13 +58,13 @@ impl Peer {
     }
 
     /// Tells the election if the role is about to end because of the leader's quorum port.
-    pub(super) fn note_unreachable_leader(&mut self, now_ms: u64, reason: Reason) {
+    pub(super) fn record_unreachable_leader(&mut self, now_ms: u64, reason: Reason) {
         let is_unreachable = match &self.state {
-            State::Leading(leading) => leading.has_waited_longer(now_ms, MIN_ATTEMPT_MS),
+            State::Leading(leading) => leading.is_quorum_overdue(now_ms, MIN_ATTEMPT_MS),
             // A proxy without a backend accepts connections and closes them at once. The pause
             // bounds the rate of elections, and lets the leader see that nobody has connected.
             State::Following(following)
-                if !following.is_observer() && following.is_turned_away(&self.shared) =>
+                if !following.is_observer() && following.is_rejected_by_leader(&self.shared) =>
             {
                 self.shared.pause_ms = MIN_ATTEMPT_MS + 2 * HEARTBEAT_MS;
                 true

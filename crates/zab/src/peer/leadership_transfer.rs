@@ -39,12 +39,12 @@ impl Peer {
     }
 
     /// Measures how long this server had no leader, once it has one.
-    pub(super) fn note_leader(&mut self, now_ms: u64) {
+    pub(super) fn record_leader_found(&mut self, now_ms: u64) {
         if !self.is_serving() {
             return;
         }
         let Some((since_ms, cause)) = self.leaderless.take() else { return };
-        (self.shared.obstacle, self.shared.unanswered) = (None, None);
+        (self.shared.obstacle, self.shared.rejected_connections) = (None, None);
         self.shared.wants_diff = false;
         self.update_isolation(now_ms);
         let ms = now_ms.saturating_sub(since_ms);

@@ -59,7 +59,7 @@ impl Peer {
     /// Returns the last committed transaction.
     pub fn committed_milestone(&self) -> Milestone {
         let zxid = self.last_committed();
-        match self.shared.history.seek(zxid) {
+        match self.shared.history.lookup(zxid) {
             Lookup::At(mark) => Milestone { zxid, mark },
             Lookup::Absent | Lookup::Beyond | Lookup::Earlier => {
                 Milestone { zxid, mark: Mark::UNKNOWN }
@@ -70,7 +70,7 @@ impl Peer {
     /// Returns whether a reconfiguration is logged and not committed.
     pub fn is_reconfiguring(&self) -> bool {
         let mut tail = self.shared.history.tail_after(self.last_committed());
-        tail.any(|(_, payload)| self.shared.reconfiguration(payload).is_some())
+        tail.any(|(_, payload)| self.shared.decode_reconfig(payload).is_some())
     }
 
     /// Whether this server is an observer that uses an observer master.

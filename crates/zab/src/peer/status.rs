@@ -194,17 +194,18 @@ impl Peer {
         };
         let config = Config {
             version: zxid.0.cast_unsigned(),
-            ..reconfig::changed(last_seen, change, rules)?
+            ..reconfig::apply_change(last_seen, change, rules)?
         };
-        if self.is_led(&config) { Ok(config) } else { Err(Refusal::NoQuorum) }
+        if self.has_synced_quorum(&config) { Ok(config) } else { Err(Refusal::NoQuorum) }
     }
 
     /// Returns whether a quorum of this configuration follows this leader, which a new
     /// configuration needs before it is proposed.
-    pub fn is_led(&self, config: &Config) -> bool {
+    pub fn has_synced_quorum(&self, config: &Config) -> bool {
         match &self.state {
             State::Leading(leading) => {
-                leading.is_established() && leading.is_led(&self.shared, &config.quorum())
+                leading.is_established()
+                    && leading.has_synced_quorum(&self.shared, &config.quorum())
             }
             _ => false,
         }
@@ -225,7 +226,7 @@ impl Peer {
         match &self.state {
             State::Leading(leading) => leading.views().collect(),
             State::Following(following) => {
-                following.feeding().into_iter().flat_map(ObserverMaster::views).collect()
+                following.observer_master().into_iter().flat_map(ObserverMaster::views).collect()
             }
             _ => Vec::new(),
         }
@@ -233,7 +234,7 @@ impl Peer {
 
     /// Whether this server is an observer master.
     pub fn is_observer_master(&self) -> bool {
-        matches!(&self.state, State::Following(following) if following.feeding().is_some())
+        matches!(&self.state, State::Following(following) if following.observer_master().is_some())
     }
 
     /// The counters since the start.

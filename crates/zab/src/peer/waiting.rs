@@ -15,7 +15,7 @@ impl Peer {
             State::Leading(leading) => leading.join_step()?,
             State::Following(following) => following.join_step()?,
         };
-        let of_election = || {
+        let election_obstacle = || {
             let election = self.election.as_ref().filter(|_| step == JoinStep::Electing)?;
             let has_gap = self.shared.standing == Standing::Gap && !self.shared.is_observer();
             has_gap.then_some(Obstacle::Gap).or_else(|| election.obstacle())
@@ -27,7 +27,7 @@ impl Peer {
             .shared
             .obstacle
             .filter(|obstacle| !is_advancing || matches!(obstacle, Obstacle::LeaderLacks { .. }));
-        let obstacle = self.obstacle_of_role(now_ms).or(earlier).or_else(of_election);
+        let obstacle = self.obstacle_of_role(now_ms).or(earlier).or_else(election_obstacle);
         Some(Waiting { step, obstacle })
     }
 
@@ -59,7 +59,7 @@ impl Peer {
     }
 
     /// Records that a server has asked for a leader.
-    pub(super) fn note_applicant(&mut self, now_ms: u64, sid: Sid) {
+    pub(super) fn record_joining_server(&mut self, now_ms: u64, sid: Sid) {
         if self.shared.config.members.contains_key(&sid) {
             let first = Applicant { first_ms: now_ms, last_ms: now_ms };
             self.shared.applicants.entry(sid).or_insert(first).last_ms = now_ms;

@@ -12,9 +12,9 @@ use oxkeeper_zab::{
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The time in which a leader needs followers (Java's initLimit and tickTime).
-const GATHER_MS: u64 = 2000;
+const QUORUM_TIMEOUT_MS: u64 = 2000;
 /// When the last link breaks.
-const CALM_MS: u64 = 8000;
+const FAULTS_END_MS: u64 = 8000;
 /// When there must be a leader: the longest wait between notifications is 60 s.
 const END_MS: u64 = 400_000;
 
@@ -36,7 +36,7 @@ struct Direction {
     /// The message that waits to be sent.
     slot: Option<Vec<u8>>,
     last: Option<Vec<u8>>,
-    flying: VecDeque<(u64, Vec<u8>)>,
+    in_flight: VecDeque<(u64, Vec<u8>)>,
 }
 
 struct Server {
@@ -51,7 +51,7 @@ struct Server {
     up: bool,
 }
 
-struct World {
+struct Cluster {
     random: Random,
     now_ms: u64,
     quorum: Quorum,
@@ -59,7 +59,7 @@ struct World {
     /// Whether the servers of a pair, the smaller number first, are connected.
     connected: BTreeMap<(Sid, Sid), bool>,
     /// Pairs that stay disconnected at the end.
-    cut: BTreeSet<(Sid, Sid)>,
+    partitioned: BTreeSet<(Sid, Sid)>,
     directions: BTreeMap<(Sid, Sid), Direction>,
     restarts: u64,
 }
@@ -68,7 +68,7 @@ fn pair(one: Sid, other: Sid) -> (Sid, Sid) {
     (one.min(other), one.max(other))
 }
 
-impl World {
+impl Cluster {
     fn new(seed: u64) -> Self {
         let mut random = Random(fastrand::Rng::with_seed(seed));
         let voters = [1, 2, 3, 3, 4, 5, 5, 7, 9][random.below(9) as usize];
@@ -111,41 +111,43 @@ impl World {
                 },
             );
         }
-        let mut world = Self {
+        let mut cluster = Self {
             random,
             now_ms: 0,
             quorum,
             servers,
             connected: BTreeMap::new(),
-            cut: BTreeSet::new(),
+            partitioned: BTreeSet::new(),
             directions: BTreeMap::new(),
             restarts: 0,
         };
-        let sids: Vec<Sid> = world.servers.keys().copied().collect();
+        let sids: Vec<Sid> = cluster.servers.keys().copied().collect();
         for one in &sids {
             for other in sids.iter().filter(|other| *other != one) {
-                world.connected.insert(pair(*one, *other), false);
-                world.directions.insert((*one, *other), Direction::default());
+                cluster.connected.insert(pair(*one, *other), false);
+                cluster.directions.insert((*one, *other), Direction::default());
             }
         }
         // Some voters may stay down or have a gap, as long as the others are a quorum.
-        for sid in sids.iter().filter(|sid| world.quorum.is_voter(**sid)) {
-            let others = |world: &World, gone: Sid| {
-                world.quorum.is_reached(|sid| {
-                    sid != gone && world.servers[&sid].up && !world.servers[&sid].candidate.has_gap
+        for sid in sids.iter().filter(|sid| cluster.quorum.is_voter(**sid)) {
+            let others = |cluster: &Cluster, gone: Sid| {
+                cluster.quorum.is_reached(|sid| {
+                    sid != gone
+                        && cluster.servers[&sid].up
+                        && !cluster.servers[&sid].candidate.has_gap
                 })
             };
-            if others(&world, *sid) && world.random.one_in(4) {
-                let server = world.servers.get_mut(sid).expect("a server");
-                if world.random.one_in(2) {
+            if others(&cluster, *sid) && cluster.random.one_in(4) {
+                let server = cluster.servers.get_mut(sid).expect("a server");
+                if cluster.random.one_in(2) {
                     server.candidate.has_gap = true;
                 } else {
                     server.up = false;
-                    world.cut.extend(sids.iter().map(|other| pair(*sid, *other)));
+                    cluster.partitioned.extend(sids.iter().map(|other| pair(*sid, *other)));
                 }
             }
         }
-        world
+        cluster
     }
 
     fn start(&mut self, sid: Sid) {
@@ -155,10 +157,10 @@ impl World {
         server.election.start(now_ms, server.candidate);
         server.review_at_ms = None;
         server.established = false;
-        self.carry_out(sid);
+        self.execute(sid);
     }
 
-    fn carry_out(&mut self, from: Sid) {
+    fn execute(&mut self, from: Sid) {
         let server = self.servers.get_mut(&from).expect("a server");
         let mut sent = Vec::new();
         while let Some(output) = server.election.poll() {
@@ -169,7 +171,7 @@ impl World {
                     sent.push((to, message));
                 }
                 ElectionOutput::Elected { .. } => {
-                    server.review_at_ms = Some(self.now_ms + GATHER_MS)
+                    server.review_at_ms = Some(self.now_ms + QUORUM_TIMEOUT_MS)
                 }
                 // This test has no leaders' time limits.
                 ElectionOutput::VoterLooks { .. } => {}
@@ -191,15 +193,15 @@ impl World {
         let direction = self.directions.get_mut(&(from, to)).expect("a link");
         if let Some(message) = direction.slot.take() {
             let at_ms =
-                direction.flying.back().map_or(0, |(at_ms, _)| *at_ms).max(self.now_ms + delay);
+                direction.in_flight.back().map_or(0, |(at_ms, _)| *at_ms).max(self.now_ms + delay);
             direction.last = Some(message.clone());
-            direction.flying.push_back((at_ms, message));
+            direction.in_flight.push_back((at_ms, message));
         }
     }
 
     fn connect(&mut self, one: Sid, other: Sid) {
         self.connected.insert(pair(one, other), true);
-        self.tell(one, other, false);
+        self.set_disconnected(one, other, false);
         for (from, to) in [(one, other), (other, one)] {
             let direction = self.directions.get_mut(&(from, to)).expect("a link");
             if direction.slot.is_none() {
@@ -213,61 +215,61 @@ impl World {
         self.connected.insert(pair(one, other), false);
         // Some broken links are noticed, and others only by the silence.
         if self.random.one_in(2) {
-            self.tell(one, other, true);
+            self.set_disconnected(one, other, true);
         }
-        for ends in [(one, other), (other, one)] {
-            self.directions.get_mut(&ends).expect("a link").flying.clear();
+        for endpoints in [(one, other), (other, one)] {
+            self.directions.get_mut(&endpoints).expect("a link").in_flight.clear();
         }
     }
 
-    fn tell(&mut self, one: Sid, other: Sid, gone: bool) {
+    fn set_disconnected(&mut self, one: Sid, other: Sid, gone: bool) {
         for (sid, other) in [(one, other), (other, one)] {
-            self.servers.get_mut(&sid).expect("a server").election.set_gone(other, gone);
-            self.carry_out(sid);
+            self.servers.get_mut(&sid).expect("a server").election.set_disconnected(other, gone);
+            self.execute(sid);
         }
     }
 
     /// Runs for 5 ms.
     fn step(&mut self) {
         self.now_ms += 5;
-        let calm = self.now_ms >= CALM_MS;
-        for ends in self.connected.keys().copied().collect::<Vec<_>>() {
-            let connected = self.connected[&ends];
-            if calm {
-                if connected == self.cut.contains(&ends) {
+        let are_faults_over = self.now_ms >= FAULTS_END_MS;
+        for endpoints in self.connected.keys().copied().collect::<Vec<_>>() {
+            let connected = self.connected[&endpoints];
+            if are_faults_over {
+                if connected == self.partitioned.contains(&endpoints) {
                     if connected {
-                        self.disconnect(ends.0, ends.1)
+                        self.disconnect(endpoints.0, endpoints.1)
                     } else {
-                        self.connect(ends.0, ends.1)
+                        self.connect(endpoints.0, endpoints.1)
                     }
                 }
             } else if self.random.one_in(if connected { 300 } else { 60 }) {
                 if connected {
-                    self.disconnect(ends.0, ends.1)
+                    self.disconnect(endpoints.0, endpoints.1)
                 } else {
-                    self.connect(ends.0, ends.1)
+                    self.connect(endpoints.0, endpoints.1)
                 }
             }
         }
-        for ends in self.directions.keys().copied().collect::<Vec<_>>() {
-            while let Some((at_ms, _)) = self.directions[&ends].flying.front()
+        for endpoints in self.directions.keys().copied().collect::<Vec<_>>() {
+            while let Some((at_ms, _)) = self.directions[&endpoints].in_flight.front()
                 && *at_ms <= self.now_ms
             {
                 let (_, message) = self
                     .directions
-                    .get_mut(&ends)
+                    .get_mut(&endpoints)
                     .expect("a link")
-                    .flying
+                    .in_flight
                     .pop_front()
                     .expect("a message");
                 let now_ms = self.now_ms;
                 self.servers
-                    .get_mut(&ends.1)
+                    .get_mut(&endpoints.1)
                     .expect("a server")
                     .election
-                    .receive(now_ms, ends.0, &message)
+                    .receive(now_ms, endpoints.0, &message)
                     .expect("our own bytes");
-                self.carry_out(ends.1);
+                self.execute(endpoints.1);
             }
         }
         for sid in self.servers.keys().copied().collect::<Vec<_>>() {
@@ -275,12 +277,12 @@ impl World {
             let server = self.servers.get_mut(&sid).expect("a server");
             if server.election.next_timer_ms().is_some_and(|at_ms| at_ms <= now_ms) {
                 server.election.tick(now_ms);
-                self.carry_out(sid);
+                self.execute(sid);
             }
             if self.servers[&sid].review_at_ms.is_some_and(|at_ms| at_ms <= now_ms) {
                 self.review(sid);
             }
-            if !calm && self.random.one_in(2000) {
+            if !are_faults_over && self.random.one_in(2000) {
                 self.restarts += 1;
                 self.start(sid);
             }
@@ -324,7 +326,7 @@ impl World {
         server.candidate.has_gap = false;
         server.established = true;
         if !server.is_old {
-            server.election.established(epoch);
+            server.election.set_established_epoch(epoch);
         }
         server.review_at_ms = Some(now_ms + 500);
     }
@@ -367,13 +369,13 @@ impl World {
 fn a_connected_majority_always_elects_one_leader() {
     let (mut slowest_ms, mut restarts) = (0, 0);
     for seed in 0..300 {
-        let mut world = World::new(seed);
-        for sid in world.servers.keys().copied().collect::<Vec<_>>() {
-            world.start(sid);
+        let mut cluster = Cluster::new(seed);
+        for sid in cluster.servers.keys().copied().collect::<Vec<_>>() {
+            cluster.start(sid);
         }
-        while world.now_ms < CALM_MS || !world.is_settled() {
-            assert!(world.now_ms < END_MS, "seed {seed}: no leader of all: {:?}", {
-                world
+        while cluster.now_ms < FAULTS_END_MS || !cluster.is_settled() {
+            assert!(cluster.now_ms < END_MS, "seed {seed}: no leader of all: {:?}", {
+                cluster
                     .servers
                     .iter()
                     .map(|(sid, server)| {
@@ -381,10 +383,10 @@ fn a_connected_majority_always_elects_one_leader() {
                     })
                     .collect::<Vec<_>>()
             });
-            world.step();
+            cluster.step();
         }
-        slowest_ms = slowest_ms.max(world.now_ms);
-        restarts += world.restarts;
+        slowest_ms = slowest_ms.max(cluster.now_ms);
+        restarts += cluster.restarts;
     }
     // The run must have met the situations that it is for.
     assert!(restarts > 300, "{restarts}");

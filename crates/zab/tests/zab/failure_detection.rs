@@ -1,5 +1,5 @@
-//! Three peers on an ideal network, in which directions can be muted and members can stand still:
-//! who is left, by whom, and what a hand-over does.
+//! Failure detection and leadership transfer among three peers, with one-way partitions and process
+//! pauses.
 
 use bytes::Bytes;
 #[cfg(debug_assertions)]
@@ -19,7 +19,7 @@ const INTERVAL_MS: u64 = 10;
 /// One end of a link.
 type End = (usize, LinkId);
 
-struct World {
+struct Cluster {
     peers: Vec<Peer>,
     now_ms: u64,
     listens: [bool; 3],
@@ -34,7 +34,7 @@ struct World {
     /// Directions in which nothing arrives.
     muted: BTreeSet<(usize, usize)>,
     /// Members that do not run.
-    asleep: BTreeSet<usize>,
+    paused: BTreeSet<usize>,
     /// What waits for each member.
     inputs: [VecDeque<Input>; 3],
     /// The member that says as little as Java's.
@@ -50,7 +50,7 @@ fn three_voters() -> Config {
     )
 }
 
-impl World {
+impl Cluster {
     /// Returns an ensemble in which member 2 leads.
     fn new(java: Option<usize>) -> Self {
         Self::with_config(&three_voters(), java)
@@ -65,7 +65,7 @@ impl World {
             };
             Peer::member(options, config.clone(), Durable::default(), 0)
         };
-        let mut world = Self {
+        let mut cluster = Self {
             peers: (1..=3).map(peer).collect(),
             now_ms: 0,
             listens: [false; 3],
@@ -75,15 +75,15 @@ impl World {
             links: BTreeMap::new(),
             next_link: 1,
             muted: BTreeSet::new(),
-            asleep: BTreeSet::new(),
+            paused: BTreeSet::new(),
             inputs: Default::default(),
             java,
             dies_when_named: false,
             old: None,
         };
-        world.run(3000);
-        assert_eq!(world.roles(), [Role::Following, Role::Following, Role::Leading]);
-        world
+        cluster.run(3000);
+        assert_eq!(cluster.roles(), [Role::Following, Role::Following, Role::Leading]);
+        cluster
     }
 
     fn roles(&self) -> Vec<Role> {
@@ -102,10 +102,10 @@ impl World {
         let end_ms = self.now_ms + ms;
         while self.now_ms < end_ms {
             self.now_ms += INTERVAL_MS;
-            self.beat();
+            self.exchange_heartbeats();
             self.exchange();
             for at in 0..3 {
-                if !self.asleep.contains(&at)
+                if !self.paused.contains(&at)
                     && self.peers[at].next_timer_ms().is_some_and(|due_ms| due_ms <= self.now_ms)
                 {
                     self.peers[at].handle(self.now_ms, Input::Tick);
@@ -116,16 +116,19 @@ impl World {
     }
 
     /// Exchanges the heartbeats and probes of the election connections.
-    fn beat(&self) {
-        let deliver = |from: usize, beat: LeaseMessage| {
-            let to = beat.to().0 as usize - 1;
-            let arrives = !self.is_muted(from, to) && !self.asleep.contains(&to);
+    fn exchange_heartbeats(&self) {
+        let deliver = |from: usize, heartbeat: LeaseMessage| {
+            let to = heartbeat.to().0 as usize - 1;
+            let arrives = !self.is_muted(from, to) && !self.paused.contains(&to);
             let sender = Sid(from as i64 + 1);
-            Some((to, arrives.then(|| self.peers[to].leases().hear(self.now_ms, sender, beat))??))
+            Some((
+                to,
+                arrives.then(|| self.peers[to].leases().hear(self.now_ms, sender, heartbeat))??,
+            ))
         };
-        for at in (0..3).filter(|at| !self.asleep.contains(at)) {
-            for beat in self.peers[at].leases().tick(self.now_ms) {
-                deliver(at, beat).and_then(|(from, answer)| deliver(from, answer));
+        for at in (0..3).filter(|at| !self.paused.contains(at)) {
+            for heartbeat in self.peers[at].leases().tick(self.now_ms) {
+                deliver(at, heartbeat).and_then(|(from, answer)| deliver(from, answer));
             }
         }
     }
@@ -134,10 +137,10 @@ impl World {
     fn exchange(&mut self) {
         loop {
             let mut is_idle = true;
-            for at in (0..3).filter(|at| !self.asleep.contains(at)).collect::<Vec<_>>() {
+            for at in (0..3).filter(|at| !self.paused.contains(at)).collect::<Vec<_>>() {
                 while let Some(output) = self.peers[at].poll() {
                     is_idle = false;
-                    self.carry_out(at, output);
+                    self.execute(at, output);
                 }
                 if let Some(input) = self.inputs[at].pop_front() {
                     is_idle = false;
@@ -150,7 +153,7 @@ impl World {
         }
     }
 
-    fn carry_out(&mut self, at: usize, output: Output) {
+    fn execute(&mut self, at: usize, output: Output) {
         match output {
             Output::Append { zxid, .. } => {
                 self.inputs[at].push_back(Input::LogSynced { through: zxid })
@@ -194,7 +197,7 @@ impl World {
                 if self.dies_when_named && packet.kind == PacketKind::PING {
                     let named =
                         LeaderFlags::decode(packet.data.as_deref()).and_then(|it| it.successor);
-                    self.asleep.extend(named.map(|sid| sid.0 as usize - 1));
+                    self.paused.extend(named.map(|sid| sid.0 as usize - 1));
                 }
                 self.send(at, to, Input::Packet { link, packet });
             }
@@ -244,19 +247,19 @@ impl World {
 #[test]
 fn an_unresponsive_leader_is_abandoned_within_a_second() {
     for muted in [&[(2, 0), (2, 1)][..], &[(0, 2), (1, 2)], &[(2, 0), (2, 1), (0, 2), (1, 2)]] {
-        let mut world = World::new(None);
-        world.muted.extend(muted);
-        world.run(1000);
-        assert_eq!(world.roles()[..2], [Role::Following, Role::Leading], "{muted:?}");
+        let mut cluster = Cluster::new(None);
+        cluster.muted.extend(muted);
+        cluster.run(1000);
+        assert_eq!(cluster.roles()[..2], [Role::Following, Role::Leading], "{muted:?}");
     }
-    let mut world = World::new(None);
-    world.asleep.insert(2);
-    world.run(1000);
-    assert_eq!(world.roles()[..2], [Role::Following, Role::Leading], "its process is stopped");
-    world.asleep.clear();
-    world.run(2000);
+    let mut cluster = Cluster::new(None);
+    cluster.paused.insert(2);
+    cluster.run(1000);
+    assert_eq!(cluster.roles()[..2], [Role::Following, Role::Leading], "its process is stopped");
+    cluster.paused.clear();
+    cluster.run(2000);
     assert_eq!(
-        world.roles(),
+        cluster.roles(),
         [Role::Following, Role::Leading, Role::Following],
         "it finds that out and joins"
     );
@@ -266,40 +269,40 @@ fn an_unresponsive_leader_is_abandoned_within_a_second() {
 fn one_bad_link_or_a_short_pause_causes_no_election() {
     let serving = [Role::Following, Role::Following, Role::Leading];
     for muted in [&[(2, 0)][..], &[(0, 2)], &[(2, 0), (0, 2)]] {
-        let mut world = World::new(None);
-        world.muted.extend(muted);
-        world.run(10_000);
+        let mut cluster = Cluster::new(None);
+        cluster.muted.extend(muted);
+        cluster.run(10_000);
         assert_eq!(
-            (world.roles(), world.found_after(ElectionCause::Silence)),
+            (cluster.roles(), cluster.found_after(ElectionCause::Silence)),
             (serving.to_vec(), vec![0; 3]),
             "{muted:?}"
         );
     }
-    for asleep in [&[2][..], &[0], &[0, 1], &[0, 1, 2]] {
-        let mut world = World::new(None);
+    for paused in [&[2][..], &[0], &[0, 1], &[0, 1, 2]] {
+        let mut cluster = Cluster::new(None);
         for _ in 0..10 {
-            world.asleep.extend(asleep);
-            world.run(500);
-            world.asleep.clear();
-            world.run(300);
+            cluster.paused.extend(paused);
+            cluster.run(500);
+            cluster.paused.clear();
+            cluster.run(300);
         }
         assert_eq!(
-            (world.roles(), world.found_after(ElectionCause::Silence)),
+            (cluster.roles(), cluster.found_after(ElectionCause::Silence)),
             (serving.to_vec(), vec![0; 3]),
-            "{asleep:?}"
+            "{paused:?}"
         );
     }
 }
 
 #[test]
 fn a_pause_of_all_members_causes_no_election() {
-    let mut world = World::new(None);
-    world.now_ms += 10_000;
-    (0..3).for_each(|at| world.peers[at].handle(world.now_ms, Input::Tick));
-    assert!(!world.peers.iter().any(Peer::is_isolated));
-    world.run(3000);
-    assert_eq!(world.roles(), [Role::Following, Role::Following, Role::Leading]);
-    assert_eq!(world.found_after(ElectionCause::Silence), [0; 3]);
+    let mut cluster = Cluster::new(None);
+    cluster.now_ms += 10_000;
+    (0..3).for_each(|at| cluster.peers[at].handle(cluster.now_ms, Input::Tick));
+    assert!(!cluster.peers.iter().any(Peer::is_isolated));
+    cluster.run(3000);
+    assert_eq!(cluster.roles(), [Role::Following, Role::Following, Role::Leading]);
+    assert_eq!(cluster.found_after(ElectionCause::Silence), [0; 3]);
 }
 
 #[test]
@@ -321,39 +324,39 @@ fn each_injected_timer_bug_is_detected() {
 }
 
 /// Returns an ensemble that has just elected member 2, and cannot connect to it.
-fn with_unreachable_winner() -> World {
-    let mut world = World::new(None);
-    world.blocked.insert(2);
-    world.reset_links();
-    world.run(300);
-    assert!(world.peers.iter().all(|peer| peer.leader() == Some(Sid(3)) && !peer.is_serving()));
-    world
+fn with_unreachable_winner() -> Cluster {
+    let mut cluster = Cluster::new(None);
+    cluster.blocked.insert(2);
+    cluster.reset_links();
+    cluster.run(300);
+    assert!(cluster.peers.iter().all(|peer| peer.leader() == Some(Sid(3)) && !peer.is_serving()));
+    cluster
 }
 
 #[test]
 fn an_elected_leader_gives_up_when_its_voters_have_left() {
-    let mut world = with_unreachable_winner();
-    world.vote_again(0, 2);
-    assert_eq!(world.peers[2].role(), Role::Leading, "member 1 may still connect");
-    world.vote_again(1, 2);
-    assert_eq!(world.peers[2].role(), Role::Looking);
+    let mut cluster = with_unreachable_winner();
+    cluster.vote_again(0, 2);
+    assert_eq!(cluster.peers[2].role(), Role::Leading, "member 1 may still connect");
+    cluster.vote_again(1, 2);
+    assert_eq!(cluster.peers[2].role(), Role::Looking);
 }
 
 #[test]
 fn a_learner_leaves_a_leader_that_has_given_up() {
-    let mut world = with_unreachable_winner();
-    world.vote_again(1, 0);
-    assert_eq!(world.peers[0].role(), Role::Following);
-    world.vote_again(2, 0);
-    assert_eq!(world.peers[0].role(), Role::Looking);
+    let mut cluster = with_unreachable_winner();
+    cluster.vote_again(1, 0);
+    assert_eq!(cluster.peers[0].role(), Role::Following);
+    cluster.vote_again(2, 0);
+    assert_eq!(cluster.peers[0].role(), Role::Looking);
 }
 
 #[test]
 fn voters_abandon_an_unreachable_elected_leader_together() {
-    let mut world = with_unreachable_winner();
-    world.run(700);
-    world.vote_again(1, 0);
-    assert_eq!(world.peers[0].role(), Role::Looking);
+    let mut cluster = with_unreachable_winner();
+    cluster.run(700);
+    cluster.vote_again(1, 0);
+    assert_eq!(cluster.peers[0].role(), Role::Looking);
 }
 
 #[test]
@@ -362,154 +365,158 @@ fn an_elected_leader_that_a_required_voter_cannot_reach_is_replaced() {
     let mut config = three_voters();
     config.groups = vec![(1, vec![Sid(1)]), (2, vec![Sid(2), Sid(3)])];
     config.weights = [(Sid(1), 1), (Sid(2), 2), (Sid(3), 1)].into();
-    let mut world = World::with_config(&config, None);
-    world.propose(2);
-    world.run(INTERVAL_MS);
+    let mut cluster = Cluster::with_config(&config, None);
+    cluster.propose(2);
+    cluster.run(INTERVAL_MS);
     // Server 3 gets the longest history, so it gives way to nobody.
-    world.muted.extend([(2, 0), (2, 1)]);
-    world.propose(2);
-    world.run(INTERVAL_MS);
-    world.muted.clear();
-    world.blocked.insert(2);
-    world.exempt = Some(1);
-    world.reset_links();
-    world.run(10_000);
-    assert_eq!(world.roles()[..2], [Role::Following, Role::Leading]);
+    cluster.muted.extend([(2, 0), (2, 1)]);
+    cluster.propose(2);
+    cluster.run(INTERVAL_MS);
+    cluster.muted.clear();
+    cluster.blocked.insert(2);
+    cluster.exempt = Some(1);
+    cluster.reset_links();
+    cluster.run(10_000);
+    assert_eq!(cluster.roles()[..2], [Role::Following, Role::Leading]);
 }
 
 #[test]
 fn an_unreachable_elected_leader_is_replaced_even_if_its_vote_is_needed() {
     for down in [None, Some(0)] {
-        let mut world = with_unreachable_winner();
-        world.asleep.extend(down);
-        world.run(3000);
-        assert_eq!(world.roles()[1..], [Role::Leading, Role::Following], "{down:?}");
+        let mut cluster = with_unreachable_winner();
+        cluster.paused.extend(down);
+        cluster.run(3000);
+        assert_eq!(cluster.roles()[1..], [Role::Leading, Role::Following], "{down:?}");
     }
 }
 
 #[test]
 fn an_elected_leader_whose_port_closes_every_connection_is_replaced() {
     for down in [None, Some(0)] {
-        let mut world = World::new(None);
-        world.proxied = Some(2);
-        world.asleep.extend(down);
-        world.reset_links();
-        world.run(4000);
-        assert_eq!(world.roles()[1..], [Role::Leading, Role::Following], "{down:?}");
+        let mut cluster = Cluster::new(None);
+        cluster.proxied = Some(2);
+        cluster.paused.extend(down);
+        cluster.reset_links();
+        cluster.run(4000);
+        assert_eq!(cluster.roles()[1..], [Role::Leading, Role::Following], "{down:?}");
     }
 }
 
 #[test]
 fn an_unreachable_server_with_the_only_full_history_is_tried_again() {
-    let mut world = World::new(None);
-    world.propose(2);
-    world.run(INTERVAL_MS);
-    world.asleep.insert(0);
-    world.muted.insert((2, 1));
-    world.propose(2);
-    world.run(INTERVAL_MS);
-    world.muted.clear();
-    world.blocked.insert(2);
-    world.reset_links();
-    world.run(2500);
-    world.blocked.clear();
-    world.run(2000);
-    assert_eq!(world.roles()[1..], [Role::Following, Role::Leading]);
+    let mut cluster = Cluster::new(None);
+    cluster.propose(2);
+    cluster.run(INTERVAL_MS);
+    cluster.paused.insert(0);
+    cluster.muted.insert((2, 1));
+    cluster.propose(2);
+    cluster.run(INTERVAL_MS);
+    cluster.muted.clear();
+    cluster.blocked.insert(2);
+    cluster.reset_links();
+    cluster.run(2500);
+    cluster.blocked.clear();
+    cluster.run(2000);
+    assert_eq!(cluster.roles()[1..], [Role::Following, Role::Leading]);
 }
 
 #[test]
 fn a_leader_outlasts_an_outage_in_which_nobody_can_be_elected() {
-    let mut world = World::new(None);
-    world.muted.extend((0..3).flat_map(|a| (0..3).map(move |b| (a, b))));
-    world.run(5000);
-    assert!(world.peers.iter().all(|peer| peer.is_serving() && peer.is_isolated()));
-    world.run(u64::from(SYNC_LIMIT) * TICK_MS - 4800);
-    assert_eq!(world.roles(), [Role::Looking; 3], "but not beyond syncLimit");
+    let mut cluster = Cluster::new(None);
+    cluster.muted.extend((0..3).flat_map(|a| (0..3).map(move |b| (a, b))));
+    cluster.run(5000);
+    assert!(cluster.peers.iter().all(|peer| peer.is_serving() && peer.is_isolated()));
+    cluster.run(u64::from(SYNC_LIMIT) * TICK_MS - 4800);
+    assert_eq!(cluster.roles(), [Role::Looking; 3], "but not beyond syncLimit");
 }
 
 #[test]
 fn a_leader_that_reconnects_last_after_an_outage_is_not_replaced() {
     for (later_ms, leader) in [(1000, 2), (2500, 1)] {
-        let mut world = World::new(None);
-        world.muted.extend((0..3).flat_map(|a| (0..3).map(move |b| (a, b))));
-        world.run(3000);
-        world.muted.retain(|(a, b)| *a == 2 || *b == 2);
-        world.run(later_ms);
-        world.muted.clear();
-        world.run(1000);
-        assert_eq!(world.roles()[leader], Role::Leading, "{later_ms}");
+        let mut cluster = Cluster::new(None);
+        cluster.muted.extend((0..3).flat_map(|a| (0..3).map(move |b| (a, b))));
+        cluster.run(3000);
+        cluster.muted.retain(|(a, b)| *a == 2 || *b == 2);
+        cluster.run(later_ms);
+        cluster.muted.clear();
+        cluster.run(1000);
+        assert_eq!(cluster.roles()[leader], Role::Leading, "{later_ms}");
     }
 }
 
 #[test]
 fn leader_pauses_raise_the_heartbeat_timeout_for_a_minute() {
-    let mut world = World::new(None);
-    let is_replaced = |world: &mut World, pause_ms, calm_ms| {
-        let leader = world.roles().iter().position(|role| *role == Role::Leading).unwrap();
-        world.asleep.insert(leader);
-        world.run(pause_ms);
-        world.asleep.clear();
-        world.run(calm_ms);
-        world.roles()[leader] != Role::Leading
+    let mut cluster = Cluster::new(None);
+    let is_replaced = |cluster: &mut Cluster, pause_ms, calm_ms| {
+        let leader = cluster.roles().iter().position(|role| *role == Role::Leading).unwrap();
+        cluster.paused.insert(leader);
+        cluster.run(pause_ms);
+        cluster.paused.clear();
+        cluster.run(calm_ms);
+        cluster.roles()[leader] != Role::Leading
     };
-    assert!(is_replaced(&mut world, 2000, 7000));
-    assert!((0..20).all(|_| !is_replaced(&mut world, 2000, 7000)));
-    assert!(is_replaced(&mut world, 2700, 61_000), "a longer silence may be a death");
-    assert!(is_replaced(&mut world, 1000, 1000));
+    assert!(is_replaced(&mut cluster, 2000, 7000));
+    assert!((0..20).all(|_| !is_replaced(&mut cluster, 2000, 7000)));
+    assert!(is_replaced(&mut cluster, 2700, 61_000), "a longer silence may be a death");
+    assert!(is_replaced(&mut cluster, 1000, 1000));
 }
 
 #[test]
 fn a_leadership_transfer_prefers_followers_that_can_be_probed() {
     for (blocked, successor) in [(None, 0), (Some(0), 1)] {
-        let mut world = World::new(None);
-        world.old = Some(1);
-        world.reset_links();
-        world.run(1000);
-        world.blocked.extend(blocked);
-        world.peers[2]
-            .handle(world.now_ms, Input::HandOver { departure: Departure::Follow, to: None });
-        world.run(500);
-        assert_eq!(world.roles()[successor], Role::Leading, "{blocked:?}");
+        let mut cluster = Cluster::new(None);
+        cluster.old = Some(1);
+        cluster.reset_links();
+        cluster.run(1000);
+        cluster.blocked.extend(blocked);
+        cluster.peers[2]
+            .handle(cluster.now_ms, Input::HandOver { departure: Departure::Follow, to: None });
+        cluster.run(500);
+        assert_eq!(cluster.roles()[successor], Role::Leading, "{blocked:?}");
     }
 }
 
 #[test]
 fn a_leader_stays_if_no_follower_can_take_over() {
-    let mut world = World::new(None);
-    world.blocked.insert(0);
-    world.peers[1].handle(world.now_ms, Input::Stopping(true));
-    world.peers[2].handle(world.now_ms, Input::HandOver { departure: Departure::Follow, to: None });
-    world.run(500);
-    assert!(world.listens[0] && !world.peers[2].is_draining(), "writes continue");
-    world.run(1500);
-    assert_eq!(world.roles(), [Role::Following, Role::Following, Role::Leading]);
-    assert_eq!((world.listens, world.peers[2].is_handing_over()), ([false, false, true], false));
+    let mut cluster = Cluster::new(None);
+    cluster.blocked.insert(0);
+    cluster.peers[1].handle(cluster.now_ms, Input::Stopping(true));
+    cluster.peers[2]
+        .handle(cluster.now_ms, Input::HandOver { departure: Departure::Follow, to: None });
+    cluster.run(500);
+    assert!(cluster.listens[0] && !cluster.peers[2].is_draining(), "writes continue");
+    cluster.run(1500);
+    assert_eq!(cluster.roles(), [Role::Following, Role::Following, Role::Leading]);
+    assert_eq!(
+        (cluster.listens, cluster.peers[2].is_handing_over()),
+        ([false, false, true], false)
+    );
 }
 
 #[test]
 fn a_zookeeper_voter_disables_fast_failure_detection() {
-    let mut world = World::new(Some(0));
-    world.asleep.insert(2);
-    world.run(u64::from(SYNC_LIMIT - 1) * TICK_MS);
-    assert_eq!(world.roles()[..2], [Role::Following, Role::Following]);
-    world.asleep.clear();
-    world.run(2000);
-    assert_eq!(world.roles(), [Role::Following, Role::Following, Role::Leading]);
+    let mut cluster = Cluster::new(Some(0));
+    cluster.paused.insert(2);
+    cluster.run(u64::from(SYNC_LIMIT - 1) * TICK_MS);
+    assert_eq!(cluster.roles()[..2], [Role::Following, Role::Following]);
+    cluster.paused.clear();
+    cluster.run(2000);
+    assert_eq!(cluster.roles(), [Role::Following, Role::Following, Role::Leading]);
 }
 
 #[test]
 fn a_leader_resigns_with_or_without_a_successor() {
     for java in [None, Some(1)] {
-        let mut world = World::new(java);
+        let mut cluster = Cluster::new(java);
         let resign = Input::HandOver { departure: Departure::Resign, to: None };
-        world.peers[2].handle(world.now_ms, resign);
+        cluster.peers[2].handle(cluster.now_ms, resign);
         // Without a successor it leaves at once. Its log works here, so it may be elected again.
         if java.is_none() {
-            world.run(INTERVAL_MS);
+            cluster.run(INTERVAL_MS);
         }
-        assert_ne!(world.roles()[2], Role::Leading, "{java:?}");
-        world.run(5000);
-        assert!(!world.roles().contains(&Role::Looking), "it takes part in the next election");
+        assert_ne!(cluster.roles()[2], Role::Leading, "{java:?}");
+        cluster.run(5000);
+        assert!(!cluster.roles().contains(&Role::Looking), "it takes part in the next election");
     }
 }
 
@@ -520,13 +527,13 @@ fn a_leadership_transfer_waits_until_all_proposals_are_committed() {
         .into_iter()
         .flat_map(|departure| [None, Some(Sid(1)), Some(Sid(2))].map(|to| (departure, to)))
     {
-        let mut world = World::new(None);
-        world.propose(2);
-        world.peers[2].handle(world.now_ms, Input::HandOver { departure, to });
-        assert!(world.peers[2].is_handing_over(), "a proposal is not committed");
-        world.run(INTERVAL_MS);
-        let found = world.roles().iter().position(|role| *role == Role::Leading);
-        let leader = found.unwrap_or_else(|| panic!("{departure:?} {to:?}: {:?}", world.roles()));
+        let mut cluster = Cluster::new(None);
+        cluster.propose(2);
+        cluster.peers[2].handle(cluster.now_ms, Input::HandOver { departure, to });
+        assert!(cluster.peers[2].is_handing_over(), "a proposal is not committed");
+        cluster.run(INTERVAL_MS);
+        let found = cluster.roles().iter().position(|role| *role == Role::Leading);
+        let leader = found.unwrap_or_else(|| panic!("{departure:?} {to:?}: {:?}", cluster.roles()));
         assert!(
             leader != 2 && to.is_none_or(|to| to == Sid(leader as i64 + 1)),
             "{departure:?} {to:?}: {leader} leads"
@@ -536,37 +543,40 @@ fn a_leadership_transfer_waits_until_all_proposals_are_committed() {
         if departure == Departure::Stop {
             roles[2] = Role::Looking;
         }
-        assert_eq!(world.roles(), roles, "{departure:?} {to:?}");
+        assert_eq!(cluster.roles(), roles, "{departure:?} {to:?}");
         assert!(
-            world.peers.iter().all(|peer| peer.last_committed() == world.peers[0].last_committed())
+            cluster
+                .peers
+                .iter()
+                .all(|peer| peer.last_committed() == cluster.peers[0].last_committed())
         );
-        assert_eq!(world.found_after(ElectionCause::HandOver)[..2], [1, 1]);
-        world.run(5000);
-        assert_eq!(world.roles(), roles, "and so it stays");
+        assert_eq!(cluster.found_after(ElectionCause::HandOver)[..2], [1, 1]);
+        cluster.run(5000);
+        assert_eq!(cluster.roles(), roles, "and so it stays");
     }
 }
 
 #[test]
 fn a_follower_may_ask_to_lead() {
-    let mut world = World::new(None);
-    assert!(world.peers[0].may_hand_over(Some(Sid(1))) && !world.peers[0].may_hand_over(None));
-    world.peers[0]
-        .handle(world.now_ms, Input::HandOver { departure: Departure::Follow, to: Some(Sid(1)) });
-    world.run(INTERVAL_MS);
-    assert_eq!(world.roles(), [Role::Leading, Role::Following, Role::Following]);
+    let mut cluster = Cluster::new(None);
+    assert!(cluster.peers[0].may_hand_over(Some(Sid(1))) && !cluster.peers[0].may_hand_over(None));
+    cluster.peers[0]
+        .handle(cluster.now_ms, Input::HandOver { departure: Departure::Follow, to: Some(Sid(1)) });
+    cluster.run(INTERVAL_MS);
+    assert_eq!(cluster.roles(), [Role::Leading, Role::Following, Role::Following]);
 
-    let world = World::new(Some(1));
-    assert!(!world.peers[0].may_hand_over(Some(Sid(1))), "Java's server would not follow");
+    let cluster = Cluster::new(Some(1));
+    assert!(!cluster.peers[0].may_hand_over(Some(Sid(1))), "Java's server would not follow");
 }
 
 /// The successor dies in the moment in which it is named.
 #[test]
 fn a_leadership_transfer_to_a_dead_successor_falls_back_to_an_election() {
-    let mut world = World::new(None);
-    world.dies_when_named = true;
+    let mut cluster = Cluster::new(None);
+    cluster.dies_when_named = true;
     let to = Some(Sid(2));
-    world.peers[2].handle(world.now_ms, Input::HandOver { departure: Departure::Follow, to });
-    world.run(5000);
-    assert_eq!((world.roles()[0], world.roles()[2]), (Role::Following, Role::Leading));
-    assert_eq!(world.found_after(ElectionCause::HandOver), [1, 0, 1]);
+    cluster.peers[2].handle(cluster.now_ms, Input::HandOver { departure: Departure::Follow, to });
+    cluster.run(5000);
+    assert_eq!((cluster.roles()[0], cluster.roles()[2]), (Role::Following, Role::Leading));
+    assert_eq!(cluster.found_after(ElectionCause::HandOver), [1, 0, 1]);
 }

@@ -1,5 +1,5 @@
 //! Integration tests of `oxkeeper-zab`.
 
-mod conversation;
 mod elections;
 mod failure_detection;
+mod protocol;

@@ -7,25 +7,27 @@ use crate::store::Store;
 use std::io;
 
 impl Store {
-    /// Copies back removed files, up to the first damage that a copy cannot repair. The log must
-    /// have been rolled.
+    /// Copies back removed files, up to the first corruption that a copy cannot repair. The log
+    /// must have been rolled.
     pub(super) fn copy_back(&mut self) -> io::Result<()> {
         // The oldest log comes first and the snapshot last, so a crash hides no loss from a start.
         for Damage { path, defect, part } in self.check()? {
             match (defect, part) {
                 (Defect::Missing, Part::Log(first)) => {
                     let mut log = self.inventory.logs.find(first).unwrap_or_default();
-                    let Some(kept) = log.kept.take().filter(|_| !log.is_open()) else { break };
-                    kept.copy_to(&self.disk, &path, log.end)?;
-                    log.kept = KeptFile::open(&self.disk, &path).or(Some(kept));
+                    let Some(kept_file) = log.kept_file.take().filter(|_| !log.is_open()) else {
+                        break;
+                    };
+                    kept_file.copy_to(&self.disk, &path, log.end)?;
+                    log.kept_file = KeptFile::open(&self.disk, &path).or(Some(kept_file));
                     self.inventory.logs.update(log);
                 }
                 (Defect::Missing, Part::Snapshot(_)) => {
                     let Some(base) = &mut self.inventory.base else { break };
-                    let Some(kept) = base.kept.clone() else { break };
-                    kept.copy_to(&self.disk, &path, None)?;
-                    base.kept = KeptFile::open(&self.disk, &path).or(Some(kept));
-                    self.inventory.note_snapshot(path);
+                    let Some(kept_file) = base.kept_file.clone() else { break };
+                    kept_file.copy_to(&self.disk, &path, None)?;
+                    base.kept_file = KeptFile::open(&self.disk, &path).or(Some(kept_file));
+                    self.inventory.record_snapshot(path);
                 }
                 _ => break,
             }

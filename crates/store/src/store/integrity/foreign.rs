@@ -15,10 +15,10 @@ impl Store {
     /// Returns whether another history has taken the place of ours, so that our record of what is
     /// committed does not belong there.
     pub fn is_displaced(&self, is_member: bool) -> bool {
-        let record = self.directories.snapshots().join(names::EPOCHS);
+        let record = self.directories.snapshots().join(names::EPOCH_RECORD);
         // A member must not forget what it has acknowledged while its own record is still there.
         !(is_member && self.disk.exists(&record).unwrap_or(true))
-            && self.check().is_ok_and(|damage| !damage.is_empty())
+            && self.check().is_ok_and(|corruption| !corruption.is_empty())
             && self.foreign_file().is_ok_and(|file| file.is_some())
     }
 
@@ -33,7 +33,7 @@ impl Store {
     }
 
     fn foreign_file(&self) -> io::Result<Option<PathBuf>> {
-        let logs = self.inventory.logs.needed(self.inventory.base_zxid());
+        let logs = self.inventory.logs.needed_after(self.inventory.base_zxid());
         let outdated = logs.iter().find(|log| self.is_outdated_copy(log).unwrap_or(false));
         let outdated = outdated.map(|log| self.log_path(log.first));
         Ok(self.later_file()?.or(outdated).or_else(|| self.copied_snapshot()))

@@ -23,14 +23,14 @@ use std::time::SystemTime;
 
 /// The snapshot that a start would load.
 #[derive(Clone, Debug)]
-pub(super) struct Base {
+pub(super) struct BaseSnapshot {
     pub zxid: Zxid,
     pub path: PathBuf,
     fingerprint: Option<Fingerprint>,
-    pub kept: Option<KeptFile>,
+    pub kept_file: Option<KeptFile>,
 }
 
-impl Base {
+impl BaseSnapshot {
     pub fn is_intact(&self, disk: &DiskRef) -> io::Result<bool> {
         let found = Fingerprint::of_snapshot(disk, &self.path)?;
         Ok(self.fingerprint.is_none_or(|known| known == found))
@@ -42,7 +42,7 @@ pub(crate) struct Inventory {
     pub directories: Arc<DataDirectories>,
     /// Shared with the log writer, which keeps it up to date.
     pub logs: LogIndex,
-    pub(super) base: Option<Base>,
+    pub(super) base: Option<BaseSnapshot>,
     /// Changes with the base, and so whenever the history is truncated or replaced.
     pub(super) generation: u64,
     /// The birth time of each snapshot that was found or written, where the file system has one.
@@ -80,7 +80,7 @@ impl Inventory {
         for path in directories.deleted() {
             files.push((Part::Directory, path.clone(), Err(io::ErrorKind::NotFound.into())));
         }
-        for log in logs.needed(self.base_zxid()) {
+        for log in logs.needed_after(self.base_zxid()) {
             let path = directories.paths.logs().join(names::log_name(log.first));
             files.push((Part::Log(log.first), path.clone(), log.is_intact(&disk, &path)));
         }
@@ -94,7 +94,7 @@ impl Inventory {
         files
     }
 
-    pub(super) fn note_snapshot(&mut self, path: PathBuf) {
+    pub(super) fn record_snapshot(&mut self, path: PathBuf) {
         let created = self.directories.identity(&path).ok().and_then(|file| file.created);
         self.snapshots.insert(path, created);
     }
@@ -131,9 +131,9 @@ impl Store {
         let found = || found.iter().map(String::as_str);
         self.inventory.later_snapshots().extend(found().filter_map(names::snapshot_zxid));
         for name in found().filter(|name| names::is_plain_snapshot(name)) {
-            self.inventory.note_snapshot(self.directories.snapshots().join(name));
+            self.inventory.record_snapshot(self.directories.snapshots().join(name));
         }
-        base.into_iter().for_each(|name| self.note_base(name));
+        base.into_iter().for_each(|name| self.set_base_snapshot(name));
         let base = self.inventory.base_zxid();
         // A gap after the base belongs to a history that was replaced by a shorter one.
         self.inventory.gap =
@@ -141,14 +141,14 @@ impl Store {
 
         let logs = found().filter(|name| names::is_plain_log(name)).filter_map(names::log_zxid);
         let logs: BTreeSet<Zxid> = logs.collect();
-        let first_needed = names::needed_from(logs.iter().copied(), base);
+        let first_needed = names::first_needed_log_index(logs.iter().copied(), base);
         for (at, first) in logs.iter().copied().enumerate() {
             let last = self.last_logged().filter(|_| at + 1 == logs.len());
             let mut log = KnownLog { first, last, ..KnownLog::default() };
             if at >= first_needed {
                 let file = self.disk.open(&self.log_path(first), OpenMode::Read)?;
                 log.fingerprint = Some(Fingerprint::of_log(&*file)?);
-                log.kept = Some(KeptFile(file));
+                log.kept_file = Some(KeptFile(file));
             }
             self.inventory.logs.begin_log(log);
         }
@@ -156,17 +156,17 @@ impl Store {
     }
 
     /// Notes that a start would load this snapshot, which was just verified.
-    pub(crate) fn note_base(&mut self, name: &str) {
+    pub(crate) fn set_base_snapshot(&mut self, name: &str) {
         let Some(zxid) = names::snapshot_zxid(name) else { return };
         let path = self.directories.snapshots().join(name);
         let fingerprint = Fingerprint::of_snapshot(&self.disk, &path).ok();
-        let kept = KeptFile::open(&self.disk, &path);
+        let kept_file = KeptFile::open(&self.disk, &path);
         self.inventory.logs.close_unneeded(zxid);
         let inventory = &mut self.inventory;
-        inventory.note_snapshot(path.clone());
-        inventory.base = Some(Base { zxid, path, fingerprint, kept });
+        inventory.record_snapshot(path.clone());
+        inventory.base = Some(BaseSnapshot { zxid, path, fingerprint, kept_file });
         inventory.generation += 1;
         inventory.later_snapshots().retain(|later| *later > zxid);
-        inventory.corrupt.retain(|damage| !matches!(damage.part, Part::Snapshot(_)));
+        inventory.corrupt.retain(|corruption| !matches!(corruption.part, Part::Snapshot(_)));
     }
 }

@@ -7,7 +7,7 @@ use crate::disk::state_files::StateFile;
 use crate::disk::{OpenMode, is_no_space};
 use crate::names;
 use crate::store::Store;
-use crate::txn_log::directory::Logs;
+use crate::txn_log::directory::LogState;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::Zxid;
 use std::io;
@@ -45,12 +45,12 @@ pub enum TreeState {
 /// The files are still missing or corrupt. Writes stay held unless they would be durable.
 pub fn repair(store: &Mutex<Store>, server: &mut impl RepairedServer) -> io::Result<()> {
     let lock = || unpoisoned(store.lock());
-    let damage = lock().check()?;
-    if lock().affects_open_log(&damage) {
+    let corruption = lock().check()?;
+    if lock().affects_open_log(&corruption) {
         server.hold_writes(true);
         server.roll_log()?;
     }
-    let has_lost_history = damage.iter().any(Damage::affects_history);
+    let has_lost_history = corruption.iter().any(Damage::affects_history);
     let reclaimed = lock().reclaim_directories();
     let must_hold = reclaimed.is_err() && has_lost_history && !lock().can_log();
     server.hold_writes(must_hold);
@@ -59,7 +59,7 @@ pub fn repair(store: &Mutex<Store>, server: &mut impl RepairedServer) -> io::Res
     if has_lost_history {
         // After a crash during the snapshot, a start must know its ensemble, and that a log is
         // lost. A failure must not prevent the snapshot, and is reported by the second attempt.
-        let _ = lock().restore_state_files(|file| !file.vouches_for_history());
+        let _ = lock().restore_state_files(|file| !file.declares_data_complete());
         server.record_committed();
         let state = server.settle()?;
         let replaced = replace_history(store, server, state);
@@ -74,7 +74,7 @@ pub fn repair(store: &Mutex<Store>, server: &mut impl RepairedServer) -> io::Res
     }
     let mut store = lock();
     let is_complete = !store.check()?.iter().any(Damage::affects_history);
-    let is_due = |file: StateFile| is_complete || !file.vouches_for_history();
+    let is_due = |file: StateFile| is_complete || !file.declares_data_complete();
     match store.restore_state_files(is_due) {
         Err(error) if is_no_space(&error) && is_complete => {
             store.release_space();
@@ -94,17 +94,17 @@ fn replace_history(
     if !matches!(state, TreeState::Serving(_)) {
         locked.copy_back()?;
     }
-    let damage = locked.check()?;
-    if damage.iter().any(Damage::affects_history) {
+    let corruption = locked.check()?;
+    if corruption.iter().any(Damage::affects_history) {
         let zxid = locked.snapshot_zxid(state);
         let zxid =
             zxid.ok_or_else(|| io::Error::other("cannot take a snapshot without a quorum"))?;
-        locked.distrust_snapshot(&damage, zxid)?;
+        locked.distrust_snapshot(&corruption, zxid)?;
         drop(locked);
         server.take_snapshot(state)?;
         locked = unpoisoned(store.lock());
     }
-    locked.set_aside_logs(&damage)
+    locked.set_aside_logs(&corruption)
 }
 
 impl Store {
@@ -132,8 +132,8 @@ impl Store {
     }
 
     fn restore_state_files(&self, is_due: impl Fn(StateFile) -> bool) -> io::Result<()> {
-        for damage in self.check()? {
-            match damage.part {
+        for corruption in self.check()? {
+            match corruption.part {
                 Part::State(file) if is_due(file) => self.inventory.directories.restore(file)?,
                 _ => {}
             }
@@ -147,8 +147,8 @@ impl Store {
         let _ = self.disk.remove(&self.directories.logs().join(names::RESERVE));
         for Damage { part, .. } in self.check().unwrap_or_default() {
             match (part, &mut self.inventory.base) {
-                (Part::Log(first), _) => drop(self.inventory.logs.take_kept(first)),
-                (Part::Snapshot(_), Some(base)) => base.kept = None,
+                (Part::Log(first), _) => drop(self.inventory.logs.take_kept_file(first)),
+                (Part::Snapshot(_), Some(base)) => base.kept_file = None,
                 _ => {}
             }
         }
@@ -156,13 +156,13 @@ impl Store {
 
     /// Returns the zxid that a snapshot must reach to cover all closed logs.
     pub fn last_synced(&self) -> Option<Zxid> {
-        let logs = self.inventory.logs.needed(self.inventory.base_zxid());
+        let logs = self.inventory.logs.needed_after(self.inventory.base_zxid());
         logs.iter().filter_map(|log| log.last).max()
     }
 
     /// Prepares for a snapshot of a tree that has reached `applied`.
-    fn distrust_snapshot(&mut self, damage: &[Damage], applied: Zxid) -> io::Result<()> {
-        for Damage { path, part, .. } in damage {
+    fn distrust_snapshot(&mut self, corruption: &[Damage], applied: Zxid) -> io::Result<()> {
+        for Damage { path, part, .. } in corruption {
             let Part::Snapshot(zxid) = *part else { continue };
             // Neither a purge nor a learner may rely on it.
             self.read_back.retain(|(name, _), _| !path.ends_with(name));
@@ -176,9 +176,9 @@ impl Store {
     }
 
     /// Takes the lost logs that the newest snapshot covers out of the history.
-    fn set_aside_logs(&mut self, damage: &[Damage]) -> io::Result<()> {
+    fn set_aside_logs(&mut self, corruption: &[Damage]) -> io::Result<()> {
         let (covered_by, directory) = (self.inventory.base_zxid(), self.directories.logs());
-        for Damage { path, part, .. } in damage {
+        for Damage { path, part, .. } in corruption {
             let Part::Log(log) = *part else { continue };
             if self
                 .inventory
@@ -203,10 +203,11 @@ impl Store {
         }
         // The recorded log may be among the lost files. One that the snapshot covers must not take
         // its place: its removal would go unnoticed, and stop a start after a crash.
-        let logs = self.inventory.logs.needed(covered_by);
+        let logs = self.inventory.logs.needed_after(covered_by);
         let recorded = logs.iter().find(|log| log.last.is_some()).map(|log| log.first);
-        self.log_directory().retract(recorded.map_or(Logs::None, Logs::Open))?;
-        self.inventory.logs.request_record();
+        self.log_directory()
+            .record_removed_logs(recorded.map_or(LogState::None, LogState::Open))?;
+        self.inventory.logs.request_logdir_update();
         Ok(())
     }
 }

@@ -30,7 +30,7 @@ impl Store {
         let (writer, directory) = match create(&self.disk, &snapshots) {
             Ok(writer) => (writer, held.current_path(&snapshots)),
             Err(error) => held
-                .substitutes()
+                .rescue_directories()
                 .into_iter()
                 .find_map(|(disk, path)| Some((create(&disk, Path::new(".")).ok()?, path)))
                 .ok_or(error)?,

@@ -4,7 +4,7 @@
 use super::{Damage, Defect, Part};
 use crate::disk::DiskRef;
 use crate::recovery::epochs::EpochFiles;
-use crate::recovery::{History, OpenError, examine};
+use crate::recovery::{History, OpenError, validate_logs};
 use crate::store::{Directories, Store};
 use crate::txn_log::directory::LogDirectory;
 use crate::txn_log::reader::LogFile;
@@ -39,7 +39,7 @@ pub fn verify(store: &Mutex<Store>) -> io::Result<Vec<Damage>> {
         if let Some(defect) = Defect::of(snapshot::verify(&disk, &base.path).map(|_| true))? {
             corrupt.push(Damage { path: base.path, defect, part: Part::Snapshot(base.zxid) });
         }
-        let (known, newest) = (index.needed(base.zxid), index.newest().unwrap_or_default());
+        let (known, newest) = (index.needed_after(base.zxid), index.newest().unwrap_or_default());
         let mut logs = needed_logs(&disk, &directories, base.zxid)?;
         let mut history = read_logs(&disk, &directories, base.zxid, &logs, None);
         if history.is_err() && index.newest().is_some_and(|now| now.last != newest.last) {
@@ -101,7 +101,7 @@ pub fn verify_unopened(disk: &DiskRef, directories: &Directories) -> io::Result<
 /// Lists the logs that a start would read after a snapshot.
 fn needed_logs(disk: &DiskRef, directories: &Directories, base: Zxid) -> io::Result<Vec<Zxid>> {
     let mut logs = LogDirectory::new(disk, directories).logs()?;
-    Ok(logs.split_off(names::needed_from(logs.iter().copied(), base)))
+    Ok(logs.split_off(names::first_needed_log_index(logs.iter().copied(), base)))
 }
 
 /// Examines logs, and one of them only up to the offset in `end`.
@@ -117,8 +117,8 @@ fn read_logs(
         Ok(file.until(end.filter(|(of, _)| of == log).map(|(_, end)| end)))
     };
     let files = logs.iter().map(open).collect::<io::Result<Vec<_>>>()?;
-    examine(base, &[], &files).map_err(|error| match error {
-        OpenError::Corrupt(damaged) => io::Error::other(damaged.reason),
+    validate_logs(base, &[], &files).map_err(|error| match error {
+        OpenError::Corrupt(corrupt) => io::Error::other(corrupt.reason),
         error => io::Error::other(error),
     })
 }

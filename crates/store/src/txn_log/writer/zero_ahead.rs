@@ -39,7 +39,7 @@ const NEXT_FROM_PART: u64 = 16;
 
 /// The file that is prepared for the records behind the current one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Next {
+pub(super) enum NextFile {
     #[default]
     Missing,
     /// A helper is to make it.
@@ -52,7 +52,7 @@ pub(super) enum Next {
 
 /// The state shared with the helper, which must never write zeros over a record.
 #[derive(Debug)]
-pub(super) struct Frontier {
+pub(super) struct FillState {
     /// The end of what the log has written or is about to write.
     pub(super) written: u64,
     /// The end of the space that is filled with zeros.
@@ -65,8 +65,8 @@ pub(super) struct Frontier {
 pub struct ZeroAhead(Task);
 
 enum Task {
-    Fill(Filling),
-    Begin(Beginning),
+    Fill(FillTask),
+    Begin(CreateTask),
     Evict { file: FileRef, until: u64 },
 }
 
@@ -84,23 +84,26 @@ impl ZeroAhead {
 }
 
 /// Makes the next file.
-struct Beginning {
+struct CreateTask {
     disk: DiskRef,
     path: PathBuf,
     size: u64,
-    next: Arc<Mutex<Next>>,
+    next: Arc<Mutex<NextFile>>,
 }
 
-impl Beginning {
+impl CreateTask {
     fn run(self) -> io::Result<()> {
         let filled = self.size.min(ZERO_AHEAD_BYTES);
-        let made = self.make(filled);
-        if made.is_err() {
+        let created = self.make(filled);
+        if created.is_err() {
             let _ = self.disk.remove(&self.path);
         }
-        *lock(&self.next) =
-            if made.is_ok() { Next::Ready { size: self.size, filled } } else { Next::Failed };
-        made
+        *lock(&self.next) = if created.is_ok() {
+            NextFile::Ready { size: self.size, filled }
+        } else {
+            NextFile::Failed
+        };
+        created
     }
 
     fn make(&self, filled: u64) -> io::Result<()> {
@@ -124,15 +127,15 @@ impl Beginning {
 }
 
 /// Fills space of the current file with zeros.
-struct Filling {
+struct FillTask {
     disk: DiskRef,
     path: PathBuf,
-    frontier: Arc<Mutex<Frontier>>,
+    fill_state: Arc<Mutex<FillState>>,
     until: u64,
     failed: Arc<OnceLock<String>>,
 }
 
-impl Filling {
+impl FillTask {
     fn run(self) -> io::Result<()> {
         // The helper opens the file again, because Linux reports a write error only once to each
         // open file. Through the log's own one, the helper's fsync could consume the error, and the
@@ -143,16 +146,16 @@ impl Filling {
         let mut write_back = None;
         let mut last_end = None;
         loop {
-            let mut frontier = lock(&self.frontier);
-            let start = frontier.zeroed.max(frontier.written);
+            let mut fill_state = lock(&self.fill_state);
+            let start = fill_state.zeroed.max(fill_state.written);
             // The frontier moves back when the disk is full.
             if start >= self.until || last_end > Some(start) {
                 break;
             }
             let end = self.until.min(start + ZERO_CHUNK_BYTES as u64);
             file.write_all_at(&zeros[..(end - start) as usize], start)?;
-            frontier.zeroed = end;
-            drop(frontier);
+            fill_state.zeroed = end;
+            drop(fill_state);
             last_end = Some(end);
             let write_back = write_back.get_or_insert_with(|| WriteBack::starting_at(start));
             write_back.advance(&*file, end, Pace::Background).inspect_err(fail)?;
@@ -161,9 +164,9 @@ impl Filling {
     }
 }
 
-impl Drop for Filling {
+impl Drop for FillTask {
     fn drop(&mut self) {
-        lock(&self.frontier).busy = false;
+        lock(&self.fill_state).busy = false;
     }
 }
 
@@ -184,28 +187,28 @@ impl TxnLog {
         if current.position < current.prepared_until || current.is_due_to_roll {
             return None;
         }
-        let mut frontier = lock(&current.frontier);
-        if self.failed.get().is_some() || frontier.busy {
+        let mut fill_state = lock(&current.fill_state);
+        if self.failed.get().is_some() || fill_state.busy {
             return None;
         }
         let expected = txns.saturating_mul(current.position.div_ceil(current.records));
         let ahead = expected.saturating_add(ZERO_SPARE_BYTES).min(ZERO_AHEAD_BYTES);
-        let least = (ahead - ZERO_SPARE_BYTES / 2).min(ZERO_AHEAD_BYTES / 2);
+        let min_ahead = (ahead - ZERO_SPARE_BYTES / 2).min(ZERO_AHEAD_BYTES / 2);
         let until = (current.position + ahead).min(current.size);
         // Where only the first fsync sees a write error, the helper must not sync the open log: the
         // writer could acknowledge lost records before it hears of the error.
         if !current.file.reports_errors_per_handle()
-            || frontier.zeroed >= until
-            || frontier.zeroed >= current.position + least
+            || fill_state.zeroed >= until
+            || fill_state.zeroed >= current.position + min_ahead
         {
-            let enough_until = frontier.zeroed.saturating_sub(least);
-            drop(frontier);
+            let enough_until = fill_state.zeroed.saturating_sub(min_ahead);
+            drop(fill_state);
             return self.prepare_next(enough_until);
         }
-        frontier.busy = true;
-        let (path, frontier) = (current.path.clone(), current.frontier.clone());
+        fill_state.busy = true;
+        let (path, fill_state) = (current.path.clone(), current.fill_state.clone());
         let (disk, failed) = (self.disk.clone(), self.failed.clone());
-        Some(ZeroAhead(Task::Fill(Filling { disk, path, frontier, until, failed })))
+        Some(ZeroAhead(Task::Fill(FillTask { disk, path, fill_state, until, failed })))
     }
 
     /// Has old records of a saturated log dropped from the page cache. The next ones then get the
@@ -229,15 +232,15 @@ impl TxnLog {
         );
         let is_long = size > FILE_HEADER.len() as u64 && current.position >= size / NEXT_FROM_PART;
         let mut next = lock(&self.next);
-        if !is_long || *next != Next::Missing || !self.prefix.is_empty() {
+        if !is_long || *next != NextFile::Missing || !self.prefix.is_empty() {
             // A file that is not long yet may become so earlier.
             current.prepared_until =
                 if is_long { enough_until } else { enough_until.min(size / NEXT_FROM_PART) };
             return None;
         }
-        *next = Next::Begun;
+        *next = NextFile::Begun;
         let path = self.directory.join(names::NEXT_LOG);
-        Some(ZeroAhead(Task::Begin(Beginning {
+        Some(ZeroAhead(Task::Begin(CreateTask {
             disk: self.disk.clone(),
             path,
             size,
@@ -247,18 +250,18 @@ impl TxnLog {
 
     /// Gives the prepared file this path if it has the length and room for the first records.
     /// Returns it, and where its zeros end.
-    pub(super) fn take_next(
+    pub(super) fn take_prepared_file(
         &mut self,
         path: &Path,
         wanted: u64,
         records_end: u64,
     ) -> Option<(FileRef, u64)> {
         let mut next = lock(&self.next);
-        let Next::Ready { size, filled } = *next else { return None };
+        let NextFile::Ready { size, filled } = *next else { return None };
         if size != wanted || filled < records_end {
             return None;
         }
-        *next = Next::Missing;
+        *next = NextFile::Missing;
         // Nothing may fail after the rename. If the old file were continued then, recovery would
         // skip it for this empty one.
         let prepared = self.directory.join(names::NEXT_LOG);

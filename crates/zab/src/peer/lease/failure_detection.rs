@@ -13,13 +13,13 @@ use crate::lease::timeout::{HEARTBEAT_MS, Suspect};
 use crate::notification::{Notification, Suspicion};
 use crate::peer::{Peer, State};
 use crate::quorum::Sid;
-use crate::shared::{LEADER_SILENT, NO_ANSWER};
+use crate::shared::{FOLLOWERS_LEFT, LEADER_SILENT};
 use log::info;
 use oxkeeper_proto::mutant;
 use std::collections::BTreeMap;
 
 /// How long the agreement of a voter counts, milliseconds. It is repeated as long as it holds.
-const VALID_MS: u64 = 3 * HEARTBEAT_MS;
+const SUSPICION_TTL_MS: u64 = 3 * HEARTBEAT_MS;
 
 /// After an outage, the connection to the leader may recover this much later than the others,
 /// milliseconds. Connections are retried every second.
@@ -32,13 +32,13 @@ pub(in crate::peer) struct Suspicions {
     agreed: BTreeMap<Sid, u64>,
     /// When the voters were asked last, milliseconds.
     asked_ms: Option<u64>,
-    /// The leader is not doubted before this time, since the network was down.
+    /// The leader is not suspected before this time, since the network was down.
     excused_until_ms: u64,
 }
 
 impl Suspicions {
     fn has_agreed(&self, now_ms: u64, sid: Sid) -> bool {
-        self.agreed.get(&sid).is_some_and(|at_ms| now_ms < at_ms + VALID_MS)
+        self.agreed.get(&sid).is_some_and(|at_ms| now_ms < at_ms + SUSPICION_TTL_MS)
     }
 }
 
@@ -48,19 +48,19 @@ impl Peer {
         let State::Following(following) = &self.state else { return None };
         // A leader that has lost its quorum may still be able to send. Its packets must not keep
         // this server from the election, so only the lease counts then.
-        let heard_ms = match self.doubts.has_agreed(now_ms, following.leader()) {
+        let heard_ms = match self.suspicions.has_agreed(now_ms, following.leader()) {
             true => self.lease_base_ms(),
             false => following.last_heard_ms(&self.shared),
         };
-        following.is_leased().then(|| self.shared.awake.silence_ms(heard_ms, now_ms))
+        following.is_leased().then(|| self.shared.pause_tracker.silence_ms(heard_ms, now_ms))
     }
 
     /// Returns whether this learner has not heard its leader, or this leader no quorum, for the
-    /// configured silence timeout. Always false without leases.
+    /// configured heartbeat timeout. Always false without leases.
     pub(in crate::peer) fn has_heartbeat_timed_out(&self, now_ms: u64) -> bool {
         match &self.state {
-            State::Leading(leading) => leading.is_unanswered(now_ms, &self.shared),
-            _ => self.leader_silence_ms(now_ms) >= Some(self.shared.silence_timeout_ms()),
+            State::Leading(leading) => leading.is_quorum_silent(now_ms, &self.shared),
+            _ => self.leader_silence_ms(now_ms) >= Some(self.shared.heartbeat_timeout_ms()),
         }
     }
 
@@ -68,51 +68,54 @@ impl Peer {
     /// shorter than recent pauses.
     fn is_pause_tolerated(&self, now_ms: u64) -> bool {
         let tolerated_ms = self.pauses.min_timeout_ms(now_ms, self.is_leader_offline());
-        let is_excused = now_ms < self.doubts.excused_until_ms && !mutant!(OutageDeposesLeader);
+        let is_excused = now_ms < self.suspicions.excused_until_ms && !mutant!(OutageDeposesLeader);
         self.leader_silence_ms(now_ms).is_some_and(|ms| is_excused || ms < tolerated_ms)
     }
 
     fn is_leader_offline(&self) -> bool {
-        self.election.as_ref().zip(self.leader()).is_some_and(|(it, leader)| it.is_gone(leader))
+        self.election
+            .as_ref()
+            .zip(self.leader())
+            .is_some_and(|(it, leader)| it.is_disconnected(leader))
     }
 
     /// Records for how long no quorum has answered the probes of this server.
     ///
     /// `outage-elects-nobody`: when the network is back, the followers may reach each other before
     /// they reach the leader. An election would then restart all session timeouts for nothing.
-    pub(in crate::peer) fn note_unanswered(&mut self, now_ms: u64, unanswered_ms: u64) {
-        if unanswered_ms >= VALID_MS + 2 * self.shared.leases.lock().round_trip_ms() {
-            self.doubts.excused_until_ms = now_ms + (2 * unanswered_ms).min(MAX_RECONNECT_MS);
+    pub(in crate::peer) fn record_quorum_silence(&mut self, now_ms: u64, unanswered_ms: u64) {
+        if unanswered_ms >= SUSPICION_TTL_MS + 2 * self.shared.leases.lock().round_trip_ms() {
+            self.suspicions.excused_until_ms = now_ms + (2 * unanswered_ms).min(MAX_RECONNECT_MS);
         }
     }
 
     /// After a heartbeat timeout, ends the role if the voters agree, and queries them otherwise.
     /// Call on every tick.
-    pub(in crate::peer) fn watch_leader(&mut self, now_ms: u64) {
+    pub(in crate::peer) fn check_leader_liveness(&mut self, now_ms: u64) {
         let Some(leader) = self.leader().filter(|_| self.has_heartbeat_timed_out(now_ms)) else {
-            self.doubts.asked_ms = None;
+            self.suspicions.asked_ms = None;
             return;
         };
         if self.is_pause_tolerated(now_ms) {
-            return self.pauses.tolerate(now_ms);
+            return self.pauses.record_tolerated_pause(now_ms);
         }
         let (me, epoch) = (self.me(), self.epoch());
-        let agrees = |sid| sid != leader && (sid == me || self.doubts.has_agreed(now_ms, sid));
+        let agrees = |sid| sid != leader && (sid == me || self.suspicions.has_agreed(now_ms, sid));
         if leader == me {
             if !self.shared.is_quorum(|sid| !agrees(sid)) || mutant!(ResignsOnSilence) {
-                return self.leave(now_ms, NO_ANSWER);
+                return self.end_role(now_ms, FOLLOWERS_LEFT);
             }
         } else if (self.shared.is_quorum(agrees) || mutant!(LeftAlone))
             && !mutant!(SilenceTolerated)
         {
             // The others wait for this agreement.
-            self.send_suspicions(leader, Suspicion { epoch, is_question: false });
+            self.send_suspicions(leader, Suspicion { epoch, wants_reply: false });
             let heard_ms = now_ms - self.leader_silence_ms(now_ms).unwrap_or(0);
             self.pauses.suspect(Suspect { leader, heard_ms, is_offline: self.is_leader_offline() });
-            self.leave(now_ms, LEADER_SILENT);
+            self.end_role(now_ms, LEADER_SILENT);
             return self.election.iter_mut().for_each(|election| election.set_silent(leader));
         }
-        if self.doubts.asked_ms.is_none() {
+        if self.suspicions.asked_ms.is_none() {
             match self.leader_silence_ms(now_ms) {
                 Some(ms) => {
                     info!(
@@ -125,62 +128,72 @@ impl Peer {
                 }
             }
         }
-        if self.doubts.asked_ms.is_none_or(|asked_ms| now_ms >= asked_ms + HEARTBEAT_MS) {
-            self.doubts.asked_ms = Some(now_ms);
-            self.send_suspicions(leader, Suspicion { epoch, is_question: true });
+        if self.suspicions.asked_ms.is_none_or(|asked_ms| now_ms >= asked_ms + HEARTBEAT_MS) {
+            self.suspicions.asked_ms = Some(now_ms);
+            self.send_suspicions(leader, Suspicion { epoch, wants_reply: true });
         }
     }
 
-    /// Raises the silence timeout if a vote shows that a replaced leader is alive.
-    pub(in crate::peer) fn learn_pause(&mut self, now_ms: u64, from: Sid, vote: &Notification) {
-        let Some(suspect) = self.pauses.hear(from) else { return };
+    /// Raises the heartbeat timeout if a vote shows that a replaced leader is alive.
+    pub(in crate::peer) fn adapt_heartbeat_timeout(
+        &mut self,
+        now_ms: u64,
+        from: Sid,
+        vote: &Notification,
+    ) {
+        let Some(suspect) = self.pauses.record_vote(from) else { return };
         let pause_ms = now_ms.saturating_sub(suspect.heard_ms);
         // A process that votes in its first round was restarted. A pause beyond syncLimit ends the
-        // role whatever the silence timeout is, so a higher one would only delay the failover.
+        // role whatever the heartbeat timeout is, so a higher one would only delay the failover.
         if vote.election_epoch > 1 && pause_ms < self.sync_limit_ms() {
             let max_session_ms = self.shared.options.max_session_ms + self.sync_limit_ms();
-            self.pauses.learn(now_ms, suspect, max_session_ms);
+            self.pauses.raise_timeout(now_ms, suspect, max_session_ms);
             let timeout_ms = self.pauses.min_timeout_ms(now_ms, suspect.is_offline);
             info!(
                 "Former leader {from} is alive after {pause_ms} ms of silence; the silence \
                  timeout is now {} ms",
-                timeout_ms.clamp(self.shared.silence_timeout_ms(), self.sync_limit_ms())
+                timeout_ms.clamp(self.shared.heartbeat_timeout_ms(), self.sync_limit_ms())
             );
         }
     }
 
-    /// Sends a doubt to the other voters. A leader also tells its observers.
-    fn send_suspicions(&mut self, leader: Sid, doubt: Suspicion) {
+    /// Sends a suspicion to the other voters. A leader also tells its observers.
+    fn send_suspicions(&mut self, leader: Sid, suspicion: Suspicion) {
         let Some(election) = &mut self.election else { return };
         let (me, config) = (self.shared.me(), &self.shared.config);
         let others = config.members.keys().filter(|sid| ![me, leader].contains(sid));
         for to in others.filter(|sid| leader == me || config.is_voter(**sid)) {
-            election.send_doubt(*to, doubt);
+            election.send_suspicion(*to, suspicion);
         }
     }
 
     /// Handles another server's suspicion of a leader.
-    pub(in crate::peer) fn handle_suspicion(&mut self, now_ms: u64, from: Sid, doubt: Suspicion) {
+    pub(in crate::peer) fn handle_suspicion(
+        &mut self,
+        now_ms: u64,
+        from: Sid,
+        suspicion: Suspicion,
+    ) {
         let is_own_leader = match &self.state {
-            State::Following(following) => following.epoch() == doubt.epoch,
-            State::Leading(leading) => leading.epoch() == doubt.epoch,
+            State::Following(following) => following.epoch() == suspicion.epoch,
+            State::Leading(leading) => leading.epoch() == suspicion.epoch,
             State::Ending { .. } | State::Pausing { .. } | State::Looking => false,
         };
         if is_own_leader && self.shared.quorum.is_voter(from) {
-            self.doubts.agreed.insert(from, now_ms);
+            self.suspicions.agreed.insert(from, now_ms);
         }
         // To the leader itself, an agreement means that this server has left.
         let agrees = !is_own_leader
             || (self.leader() != Some(from)
                 && self.has_heartbeat_timed_out(now_ms)
                 && !self.is_pause_tolerated(now_ms));
-        if doubt.is_question
+        if suspicion.wants_reply
             && agrees
             && let Some(election) = &mut self.election
         {
-            election.send_doubt(from, Suspicion { is_question: false, ..doubt });
+            election.send_suspicion(from, Suspicion { wants_reply: false, ..suspicion });
         }
-        self.watch_leader(now_ms);
-        self.settle_role(now_ms);
+        self.check_leader_liveness(now_ms);
+        self.after_role_change(now_ms);
     }
 }

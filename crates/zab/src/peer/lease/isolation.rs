@@ -22,7 +22,7 @@ pub const WITHOUT_PROSPECT_MS: u64 = 1000;
 #[derive(Default)]
 pub(in crate::peer) struct Isolation {
     /// When this server last had a leader, or the prospect of one.
-    prospect_ms: u64,
+    leader_expected_ms: u64,
     /// When the fault last looked like a silent outage.
     silent_ms: u64,
     /// The last role that served clients has ended during a silent outage.
@@ -36,52 +36,52 @@ impl Peer {
     /// Limits how long an isolated server keeps its clients. With 0 the limit is `syncLimit`, for
     /// which ZooKeeper also keeps them.
     pub fn limit_isolation(&mut self, limit_ms: u64) {
-        self.prospects.limit_ms = Some(limit_ms).filter(|limit_ms| *limit_ms > 0);
+        self.isolation.limit_ms = Some(limit_ms).filter(|limit_ms| *limit_ms > 0);
     }
 
     /// Returns for how long this process has run without a reason to keep its clients.
     /// It is measured by [`crate::Input::Tick`], which is due at [`Self::next_watch_ms`] for that.
     pub fn without_prospect_ms(&self, now_ms: u64) -> u64 {
-        let Isolation { prospect_ms, silent_ms, .. } = self.prospects;
-        self.shared.awake.silence_ms(prospect_ms.max(silent_ms), now_ms)
+        let Isolation { leader_expected_ms, silent_ms, .. } = self.isolation;
+        self.shared.pause_tracker.silence_ms(leader_expected_ms.max(silent_ms), now_ms)
     }
 
     /// Returns whether this server has lost its role in a silent outage that may still end in time
     /// for its clients.
     pub fn is_in_silent_outage(&self, now_ms: u64) -> bool {
         self.leaderless.is_some()
-            && self.prospects.has_ended_silently
+            && self.isolation.has_ended_silently
             && now_ms < self.shared.confirmed_ms + self.isolation_limit_ms()
             && !self.shared.leases.lock().is_quorum_refused(now_ms)
     }
 
     /// Whether this server refuses new clients, since it hears neither a leader nor a quorum.
     pub fn is_isolated(&self) -> bool {
-        self.prospects.outage == Outage::Isolated
+        self.isolation.outage == Outage::Isolated
     }
 
     fn isolation_limit_ms(&self) -> u64 {
         if mutant!(SilenceDisconnects) {
             return 0;
         }
-        self.prospects.limit_ms.unwrap_or(self.sync_limit_ms())
+        self.isolation.limit_ms.unwrap_or(self.sync_limit_ms())
     }
 
     /// Records that a role which serves clients is about to end.
-    pub(in crate::peer) fn note_role_end(&mut self, now_ms: u64) {
+    pub(in crate::peer) fn record_role_end(&mut self, now_ms: u64) {
         // When the network is back, the first thing that an isolated server gets may be a reset
         // from those that gave up on it. So the age of the lease decides, not how the role ends. A
         // healthy lease is up to two round trips old.
         let round_trip_ms = self.shared.leases.lock().round_trip_ms();
-        let stale_ms = self.shared.silence_timeout_ms() + round_trip_ms;
+        let stale_ms = self.shared.heartbeat_timeout_ms() + round_trip_ms;
         let age_ms = (now_ms + HEARTBEAT_MS).saturating_sub(self.lease_base_ms());
-        self.prospects.has_ended_silently = self.was_leased() && age_ms >= stale_ms;
-        self.prospects.prospect_ms = now_ms;
+        self.isolation.has_ended_silently = self.was_leased() && age_ms >= stale_ms;
+        self.isolation.leader_expected_ms = now_ms;
     }
 
     /// When the next tick is due while clients wait for a leader, milliseconds.
     pub fn next_watch_ms(&self) -> u64 {
-        self.shared.awake.next_tick_ms()
+        self.shared.pause_tracker.next_tick_ms()
     }
 
     /// Whether a lease bounds how long the clients of the last role are kept.
@@ -129,23 +129,25 @@ impl Peer {
         let is_leaderless = has_heartbeat_timed_out || self.leaderless.is_some();
         // A server that is still in its role may be heard again at any moment, so any quorum in
         // reach is a prospect for it.
-        let prospect_ms = match is_leaderless && !is_joining {
+        let leader_expected_ms = match is_leaderless && !is_joining {
             true => self.shared.leases.lock().quorum_reached_ms(now_ms, !has_heartbeat_timed_out),
             false => now_ms,
         };
-        self.prospects.prospect_ms = self.prospects.prospect_ms.max(prospect_ms);
-        let unanswered_ms = self.shared.awake.silence_ms(self.prospects.prospect_ms, now_ms);
+        self.isolation.leader_expected_ms =
+            self.isolation.leader_expected_ms.max(leader_expected_ms);
+        let unanswered_ms =
+            self.shared.pause_tracker.silence_ms(self.isolation.leader_expected_ms, now_ms);
         if has_heartbeat_timed_out {
-            self.note_unanswered(now_ms, unanswered_ms);
+            self.record_quorum_silence(now_ms, unanswered_ms);
         }
-        let has_prospect = unanswered_ms < WITHOUT_PROSPECT_MS;
+        let expects_leader = unanswered_ms < WITHOUT_PROSPECT_MS;
         let is_silent = has_heartbeat_timed_out || self.is_in_silent_outage(now_ms);
         if is_silent {
-            self.prospects.silent_ms = now_ms;
+            self.isolation.silent_ms = now_ms;
         }
         let shared_ms = || self.shared.leases.lock().quorum_reached_ms(now_ms, true);
         let outage = match is_silent {
-            true if !has_prospect => Outage::Isolated,
+            true if !expects_leader => Outage::Isolated,
             true if now_ms < shared_ms() + 3 * HEARTBEAT_MS => Outage::Shared,
             _ => Outage::Unknown,
         };
@@ -156,7 +158,7 @@ impl Peer {
             && self
                 .leaderless
                 .is_some_and(|(since_ms, _)| now_ms < since_ms + self.sync_limit_ms());
-        let is_searching = !is_joining && (is_silent || (has_prospect && is_recent));
+        let is_searching = !is_joining && (is_silent || (expects_leader && is_recent));
         let probes_until_ms = if is_searching { now_ms + 3 * HEARTBEAT_MS } else { 0 };
         self.shared.leases.lock().set_leaderless(is_leaderless, probes_until_ms);
         self.election.iter_mut().for_each(|election| election.set_urgent(is_searching));
@@ -164,7 +166,7 @@ impl Peer {
 
     fn set_outage(&mut self, now_ms: u64, outage: Outage) {
         let is_isolated = outage == Outage::Isolated;
-        if std::mem::replace(&mut self.prospects.outage, outage) != outage {
+        if std::mem::replace(&mut self.isolation.outage, outage) != outage {
             self.shared.leases.lock().set_outage(outage);
             if is_isolated {
                 info!(

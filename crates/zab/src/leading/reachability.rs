@@ -13,23 +13,23 @@ use std::collections::BTreeSet;
 const REPEAT_MS: u64 = 50;
 
 #[derive(Default)]
-pub(super) struct Survey {
+pub(super) struct ReachabilityCheck {
     /// Pairs of a voter and a candidate that it has reached. A candidate that has opened its port
     /// has reached itself.
     reached: BTreeSet<(Sid, Sid)>,
-    /// When [`Self::ask`] is due, milliseconds.
+    /// When [`Self::send_probes`] is due, milliseconds.
     next_ms: u64,
     /// The leader's own probes.
     pub prober: Prober,
 }
 
-impl Survey {
+impl ReachabilityCheck {
     pub fn next_timer_ms(&self) -> u64 {
         self.next_ms
     }
 
     /// Sends the probes that have no answer yet, if that is due.
-    pub fn ask(
+    pub fn send_probes(
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
@@ -55,7 +55,7 @@ impl Survey {
     }
 
     /// Handles the answer of a voter.
-    pub fn hear(&mut self, shared: &Shared, from: Sid, answer: Probe) {
+    pub fn handle_reply(&mut self, shared: &Shared, from: Sid, answer: Probe) {
         match answer {
             Probe::Port(candidate) if shared.quorum.is_voter(candidate) => {
                 if self.reached.insert((from, candidate)) && from == candidate {

@@ -8,7 +8,7 @@ use std::io;
 
 /// Writes a batch in pieces of whole records. It fsyncs only to keep the unsynced records within
 /// [`MAX_BATCH_BYTES`].
-pub(super) struct Pieces<'a> {
+pub(super) struct BatchWriter<'a> {
     pub file: &'a dyn DiskFile,
     /// The bytes that are not written yet.
     pub buffer: &'a mut Vec<u8>,
@@ -19,7 +19,7 @@ pub(super) struct Pieces<'a> {
     pub force_sync: bool,
 }
 
-impl Pieces<'_> {
+impl BatchWriter<'_> {
     pub fn record(&mut self, payload: &[u8]) -> io::Result<()> {
         let length = self.buffer.len() + payload.len() + RECORD_OVERHEAD_BYTES;
         let exceeds_window = self.exceeds_window(length);

@@ -1,9 +1,10 @@
 //! Copies the last transaction log in the background while startup loads the snapshot, if
-//! [`crate::recovery::log_tail`] will probably have to rewrite that log. This shortens recovery after a crash.
+//! [`crate::recovery::log_tail`] will probably have to rewrite that log. This shortens recovery
+//! after a crash.
 
 use crate::disk::DiskRef;
-use crate::disk::atomic_file::{put_in_place, write_durably};
-use crate::format::clean_mark::CleanMark;
+use crate::disk::atomic_file::{rename_into_place, write_durably};
+use crate::format::clean_marker::CleanMarker;
 use crate::names;
 use crate::recovery::log_copy::copy_records;
 use crate::txn_log::reader::LogFile;
@@ -14,10 +15,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{Builder, JoinHandle};
 
 /// Copies of smaller logs take less time than it is worth.
-const FROM_BYTES: u64 = 4 << 20;
+const MIN_LOG_BYTES: u64 = 4 << 20;
 
 /// The copy of a log, and the thread that makes it.
-pub(crate) struct CopyAhead {
+pub(crate) struct BackgroundCopy {
     disk: DiskRef,
     logs: PathBuf,
     name: String,
@@ -27,18 +28,18 @@ pub(crate) struct CopyAhead {
     thread: Option<JoinHandle<io::Result<usize>>>,
 }
 
-impl CopyAhead {
+impl BackgroundCopy {
     /// Begins to copy the last log if it is large and was not closed.
     pub fn begin(disk: &DiskRef, logs: &Path) -> Option<Self> {
         let entries = disk.list(logs).ok()?;
         let plain = entries.iter().filter(|entry| names::is_plain_log(&entry.name));
         let name = &plain.max_by_key(|entry| names::log_zxid(&entry.name))?.name;
-        if CleanMark::read(disk, logs).is_some_and(|mark| mark.log == *name) {
+        if CleanMarker::read(disk, logs).is_some_and(|mark| mark.log == *name) {
             return None;
         }
         LogFile::open(disk, logs, name)
             .ok()
-            .filter(|file| file.length() >= FROM_BYTES)
+            .filter(|file| file.length() >= MIN_LOG_BYTES)
             .and_then(|file| Self::copy(disk, logs, file))
     }
 
@@ -85,12 +86,12 @@ impl CopyAhead {
         if copied != Some(end) {
             return Ok(false);
         }
-        put_in_place(&self.disk, &self.logs, &self.temporary, name)?;
+        rename_into_place(&self.disk, &self.logs, &self.temporary, name)?;
         Ok(true)
     }
 }
 
-impl Drop for CopyAhead {
+impl Drop for BackgroundCopy {
     fn drop(&mut self) {
         self.is_unwanted.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
@@ -111,7 +112,7 @@ mod tests {
     const RECORDS: usize = 5000;
     const DATA_BYTES: usize = 1000;
 
-    /// Writes a log of more than [`FROM_BYTES`], which is not closed. Returns the end of its
+    /// Writes a log of more than [`MIN_LOG_BYTES`], which is not closed. Returns the end of its
     /// records.
     fn write_log(disk: &DiskRef, logs: &Path) -> usize {
         disk.create_directories(logs).unwrap();
@@ -130,7 +131,7 @@ mod tests {
     fn the_background_copy_replaces_the_log_with_identical_records() {
         let (disk, logs): (DiskRef, _) = (Arc::new(SimDisk::new()), Path::new("/logs"));
         let end = write_log(&disk, logs);
-        let begin = || CopyAhead::begin(&disk, logs).expect("a large log that was not closed");
+        let begin = || BackgroundCopy::begin(&disk, logs).expect("a large log that was not closed");
         for (name, end) in [("log.1", end - 1), ("log.2", end)] {
             assert!(!begin().replace(name, end).unwrap(), "{name} {end}");
         }
@@ -145,9 +146,9 @@ mod tests {
     #[test]
     fn a_closed_or_small_log_is_not_copied() {
         let (disk, logs): (DiskRef, _) = (Arc::new(SimDisk::new()), Path::new("/logs"));
-        assert!(CopyAhead::begin(&disk, logs).is_none());
+        assert!(BackgroundCopy::begin(&disk, logs).is_none());
         let end = write_log(&disk, logs);
-        let mark = CleanMark {
+        let mark = CleanMarker {
             log: "log.1".to_owned(),
             end: end as u64,
             last: oxkeeper_proto::Zxid(RECORDS as i64),
@@ -159,8 +160,8 @@ mod tests {
             mark.text().as_bytes(),
         )
         .unwrap();
-        assert!(CopyAhead::begin(&disk, logs).is_none());
+        assert!(BackgroundCopy::begin(&disk, logs).is_none());
         disk.open(&logs.join("log.1388"), crate::disk::OpenMode::Create).unwrap();
-        assert!(CopyAhead::begin(&disk, logs).is_none());
+        assert!(BackgroundCopy::begin(&disk, logs).is_none());
     }
 }

@@ -13,14 +13,15 @@ use crate::packet::{HistoryMatch, HistorySummary};
 use oxkeeper_proto::lineage::EpochBegin;
 use oxkeeper_proto::{Begins, Mark, Milestone, Zxid};
 
-/// Returns the answer of the leader that has this history to a learner that has this past.
+/// Returns the answer of the leader that has this history to a learner that sent this summary.
 pub(crate) fn compare_histories(
     history: &History,
     past: &HistorySummary,
     is_established: bool,
 ) -> HistoryMatch {
     // An uncommitted tail may be missing here, but no other transaction can have its zxid.
-    if matches!(history.seek(past.last.zxid), Lookup::At(ours) if ours.differs(past.last.mark)) {
+    if matches!(history.lookup(past.last.zxid), Lookup::At(leader_start) if leader_start.differs(past.last.mark))
+    {
         return HistoryMatch::Lacks;
     }
     if has_missed_restore(history, past) {
@@ -32,9 +33,9 @@ pub(crate) fn compare_histories(
         let is_other_history = epoch_began_differently(history, past.begin, past.last.zxid);
         return if is_other_history { HistoryMatch::Lacks } else { HistoryMatch::Unknown };
     };
-    match history.seek(committed.zxid) {
+    match history.lookup(committed.zxid) {
         Lookup::At(mark) if mark.differs(committed.mark) => HistoryMatch::Lacks,
-        Lookup::At(mark) if mark.is_same(committed.mark) => HistoryMatch::Holds,
+        Lookup::At(mark) if mark.is_same(committed.mark) => HistoryMatch::Contains,
         Lookup::Absent => HistoryMatch::Lacks,
         // An established leader has every transaction that its ensemble has ever committed. A
         // candidate may merely be behind, which it learns from the learner's ACKEPOCH.
@@ -46,7 +47,7 @@ pub(crate) fn compare_histories(
 }
 
 /// Returns a learner's [`HistorySummary::begin`].
-pub(crate) fn identifying_begin(
+pub(crate) fn identifying_epoch_start(
     begins: &Begins,
     last: Zxid,
     committed: Option<Milestone>,
@@ -77,7 +78,7 @@ fn has_missed_restore(history: &History, past: &HistorySummary) -> bool {
     let has_served = past.was_member || past.last_committed.is_some();
     let is_contained = last <= Zxid::ZERO
         || last == point
-        || matches!(history.seek(last), Lookup::At(ours) if ours.is_same(past.last.mark));
+        || matches!(history.lookup(last), Lookup::At(leader_start) if leader_start.is_same(past.last.mark));
     let continues_restore = match past.begin {
         Some(begin) if !begins.list().contains(&begin) => false,
         Some(begin) if begin.mark != Mark::UNKNOWN => true,
@@ -89,44 +90,50 @@ fn has_missed_restore(history: &History, past: &HistorySummary) -> bool {
     has_served && !is_contained && !continues_restore
 }
 
-/// Returns whether the epoch of `zxid` began with another transaction here than `theirs`. False if
-/// either side does not know.
-fn epoch_began_differently(history: &History, theirs: Option<Milestone>, zxid: Zxid) -> bool {
-    let (EpochBegin::At(ours), Some(theirs)) = (history.begins().of_epoch(zxid.epoch()), theirs)
+/// Returns whether the epoch of `zxid` began with another transaction here than `learner_start`.
+/// False if either side does not know.
+fn epoch_began_differently(
+    history: &History,
+    learner_start: Option<Milestone>,
+    zxid: Zxid,
+) -> bool {
+    let (EpochBegin::At(leader_start), Some(learner_start)) =
+        (history.begins().of_epoch(zxid.epoch()), learner_start)
     else {
         return false;
     };
-    ours.zxid == theirs.zxid && ours.mark.differs(theirs.mark)
+    leader_start.zxid == learner_start.zxid && leader_start.mark.differs(learner_start.mark)
 }
 
 /// Returns the answer for a committed transaction whose mark cannot be compared, by the first
-/// transaction of its epoch. `theirs` is that one in the learner's history.
+/// transaction of its epoch. `learner_start` is that one in the learner's history.
 pub(crate) fn compare_epochs(
     history: &History,
-    theirs: Option<Milestone>,
+    learner_start: Option<Milestone>,
     committed: Zxid,
 ) -> HistoryMatch {
-    let ours = match history.begins().of_epoch(committed.epoch()) {
-        EpochBegin::At(ours) => ours,
+    let leader_start = match history.begins().of_epoch(committed.epoch()) {
+        EpochBegin::At(leader_start) => leader_start,
         EpochBegin::Absent => return HistoryMatch::Lacks,
         EpochBegin::Unknown => return HistoryMatch::Unknown,
     };
-    if epoch_began_differently(history, theirs, committed) {
+    if epoch_began_differently(history, learner_start, committed) {
         return HistoryMatch::Lacks;
     }
     // An epoch has one leader and one order. If it began alike, and this history has a later
     // transaction of it, then it has the committed one, too. If memory begins in a later epoch, it
     // is unknown how far this one went.
-    let began_alike =
-        theirs.is_some_and(|theirs| ours.zxid == theirs.zxid && ours.mark.is_same(theirs.mark));
+    let began_alike = learner_start.is_some_and(|learner_start| {
+        leader_start.zxid == learner_start.zxid && leader_start.mark.is_same(learner_start.mark)
+    });
     let goes_further = history.base().epoch() == committed.epoch();
-    if began_alike && goes_further { HistoryMatch::Holds } else { HistoryMatch::Unknown }
+    if began_alike && goes_further { HistoryMatch::Contains } else { HistoryMatch::Unknown }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::End;
+    use crate::history::HistoryEnd;
     use bytes::Bytes;
     use std::collections::VecDeque;
 
@@ -135,23 +142,27 @@ mod tests {
     }
 
     /// A transaction of one of two lives.
-    fn payload(zxid: Zxid, life: u8) -> Bytes {
-        let mut payload = vec![life; 32];
+    fn payload(zxid: Zxid, history_id: u8) -> Bytes {
+        let mut payload = vec![history_id; 32];
         payload[12..20].copy_from_slice(&zxid.0.to_be_bytes());
         payload.into()
     }
 
-    fn milestone(zxid: Zxid, life: u8) -> Milestone {
-        Milestone::of(zxid, &payload(zxid, life))
+    fn milestone(zxid: Zxid, history_id: u8) -> Milestone {
+        Milestone::of(zxid, &payload(zxid, history_id))
     }
 
     /// The leader was restored at (3,4), has continued in epochs 5 and 7, and has just restarted.
     #[test]
     fn a_restored_leader_rejects_learners_that_missed_the_restore() {
         let point = Milestone::unmarked(z(3, 4));
-        let (ours, other) = (|epoch| milestone(z(epoch, 1), 1), |epoch| milestone(z(epoch, 1), 2));
+        let (leader_start, other) =
+            (|epoch| milestone(z(epoch, 1), 1), |epoch| milestone(z(epoch, 1), 2));
         let mut history = History::new(Zxid::ZERO, 0, 0);
-        history.reset(&End { at: ours(7), begins: Begins::new(vec![point, ours(5), ours(7)]) });
+        history.reset(&HistoryEnd {
+            at: leader_start(7),
+            begins: Begins::new(vec![point, leader_start(5), leader_start(7)]),
+        });
         for (case, begins, last, committed, is_refused) in [
             ("before a bumped epoch", vec![other(2)], z(2, 9), Some(z(2, 9)), true),
             ("stale record", vec![other(3)], z(3, 9), Some(z(3, 2)), true),
@@ -160,9 +171,15 @@ mod tests {
             ("earlier restore", vec![point, other(5)], z(5, 9), Some(z(3, 4)), true),
             ("exactly the backup", vec![other(3)], z(3, 4), Some(z(3, 4)), false),
             ("no writes", vec![], Zxid::ZERO, None, false),
-            ("member, stale record", vec![point, ours(5)], z(5, 9), Some(z(3, 4)), false),
-            ("member, uncommitted epoch", vec![point, ours(5), ours(6)], z(6, 1), None, false),
-            ("member on 0.3.0", vec![ours(5)], z(5, 9), Some(z(3, 4)), false),
+            ("member, stale record", vec![point, leader_start(5)], z(5, 9), Some(z(3, 4)), false),
+            (
+                "member, uncommitted epoch",
+                vec![point, leader_start(5), leader_start(6)],
+                z(6, 1),
+                None,
+                false,
+            ),
+            ("member on 0.3.0", vec![leader_start(5)], z(5, 9), Some(z(3, 4)), false),
         ] {
             let last_committed = committed.map(Milestone::unmarked);
             let past = HistorySummary {
@@ -170,7 +187,7 @@ mod tests {
                 current: 6,
                 last: Milestone::unmarked(last),
                 last_committed,
-                begin: identifying_begin(&Begins::new(begins), last, last_committed),
+                begin: identifying_epoch_start(&Begins::new(begins), last, last_committed),
             };
             let answer = compare_histories(&history, &past, true);
             assert_eq!(answer == HistoryMatch::Lacks, is_refused, "{case}");
@@ -184,21 +201,26 @@ mod tests {
     fn histories_are_compared_by_transaction_hashes() {
         let mut history = History::new(z(3, 4), 100, 10_000);
         let begins = Begins::new(vec![milestone(z(2, 1), 1), milestone(z(3, 1), 1)]);
-        history.reset(&End { at: milestone(z(3, 4), 1), begins });
+        history.reset(&HistoryEnd { at: milestone(z(3, 4), 1), begins });
         let mut outputs = VecDeque::new();
         for zxid in [z(3, 5), z(3, 6), z(5, 1), z(5, 2)] {
             history.append(zxid, payload(zxid, 1), &mut outputs);
         }
-        use HistoryMatch::{Holds, Lacks, Unknown};
+        use HistoryMatch::{Contains, Lacks, Unknown};
         for (case, last, last_committed, expected) in [
-            ("the same", (z(5, 2), 1), Some((z(5, 2), 1)), [Holds, Holds]),
-            ("behind", (z(3, 6), 1), Some((z(3, 5), 1)), [Holds, Holds]),
-            ("with an end of its own", (z(3, 9), 1), Some((z(3, 6), 1)), [Holds, Holds]),
+            ("the same", (z(5, 2), 1), Some((z(5, 2), 1)), [Contains, Contains]),
+            ("behind", (z(3, 6), 1), Some((z(3, 5), 1)), [Contains, Contains]),
+            ("with an end of its own", (z(3, 9), 1), Some((z(3, 6), 1)), [Contains, Contains]),
             ("another life, by its end", (z(5, 1), 2), None, [Lacks, Lacks]),
             ("another life, by what it holds", (z(5, 9), 2), Some((z(3, 5), 2)), [Lacks, Lacks]),
             ("it holds what the log runs past", (z(4, 9), 1), Some((z(4, 8), 1)), [Lacks, Lacks]),
             ("it holds more", (z(5, 9), 1), Some((z(5, 8), 1)), [Lacks, Unknown]),
-            ("before memory, the same epoch", (z(3, 2), 1), Some((z(3, 2), 1)), [Holds, Holds]),
+            (
+                "before memory, the same epoch",
+                (z(3, 2), 1),
+                Some((z(3, 2), 1)),
+                [Contains, Contains],
+            ),
             ("before memory, an earlier one", (z(2, 2), 1), Some((z(2, 2), 1)), [Unknown, Unknown]),
             ("before memory, another life", (z(2, 2), 2), Some((z(2, 2), 2)), [Lacks, Lacks]),
             ("before all that is known", (z(1, 2), 1), Some((z(1, 2), 1)), [Unknown, Unknown]),
@@ -206,7 +228,8 @@ mod tests {
             ("before memory, nothing committed, another life", (z(2, 2), 2), None, [Lacks, Lacks]),
             ("nothing", (z(0, 0), 1), None, [Unknown, Unknown]),
         ] {
-            let last_committed = last_committed.map(|(zxid, life)| milestone(zxid, life));
+            let last_committed =
+                last_committed.map(|(zxid, history_id)| milestone(zxid, history_id));
             let begin = milestone(
                 z(last_committed.map_or(last.0, |last_committed| last_committed.zxid).epoch(), 1),
                 if case.contains("another life") { 2 } else { 1 },

@@ -1,4 +1,4 @@
-//! Large files: they come and go in pieces, so that nobody's log waits long for the disk.
+//! Large deleted files are freed in steps, so that they do not delay the log's fsyncs.
 
 use oxkeeper_store::disk::{Disk, OpenMode, RealDisk};
 use oxkeeper_testkit::wait_until;
@@ -8,12 +8,12 @@ use tempfile::TempDir;
 const BYTES: usize = 20 << 20;
 
 /// A file of more than 16 MiB in a directory that goes with it.
-struct Large {
+struct LargeFile {
     directory: TempDir,
     path: PathBuf,
 }
 
-impl Large {
+impl LargeFile {
     fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
         // `/proc/self/fd` shows paths without symbolic links.
@@ -36,14 +36,14 @@ impl Large {
 /// Returns when no file that was removed earlier can still be shortened. One thread shortens them
 /// in the order of their removal, so this removes another one and waits for its end.
 fn wait_for_earlier_removals() {
-    let witness = Large::new();
-    RealDisk.remove(&witness.path).unwrap();
-    witness.wait_until_closed();
+    let sentinel = LargeFile::new();
+    RealDisk.remove(&sentinel.path).unwrap();
+    sentinel.wait_until_closed();
 }
 
 #[test]
 fn a_removed_file_can_be_read_to_its_end() {
-    let large = Large::new();
+    let large = LargeFile::new();
     let reader = RealDisk.open(&large.path, OpenMode::Read).unwrap();
     RealDisk.remove(&large.path).unwrap();
     assert!(!large.path.exists());
@@ -53,7 +53,7 @@ fn a_removed_file_can_be_read_to_its_end() {
 
 #[test]
 fn a_hard_link_keeps_the_content_of_a_deleted_file() {
-    let large = Large::new();
+    let large = LargeFile::new();
     let other = large.directory.path().join("other");
     std::fs::hard_link(&large.path, &other).unwrap();
     RealDisk.remove(&large.path).unwrap();
@@ -63,7 +63,7 @@ fn a_hard_link_keeps_the_content_of_a_deleted_file() {
 
 #[test]
 fn the_space_of_a_deleted_file_is_freed() {
-    let large = Large::new();
+    let large = LargeFile::new();
     RealDisk.remove(&large.path).unwrap();
     large.wait_until_closed();
 }

@@ -1,10 +1,10 @@
-//! `oxkeeper.members`, a copy of the ensemble configuration in the data directory. The files next
-//! to zoo.cfg may be read-only, or be reset with a container, and an acknowledged reconfiguration
-//! must survive that.
+//! `oxkeeper.members`, the membership record: a copy of the ensemble configuration in the data
+//! directory. The files next to zoo.cfg may be read-only, or be reset with a container, and an
+//! acknowledged reconfiguration must survive that.
 //!
-//! The copy overrides those files only if it recognises them, by checksum, as superseded versions.
-//! An operator can therefore still write a new server list, and a copied data directory does not
-//! carry its servers into another ensemble. ZooKeeper ignores the copy.
+//! The record overrides those files only if it recognises them, by checksum, as superseded
+//! versions. An operator can therefore still write a new server list, and a copied data directory
+//! does not carry its servers into another ensemble. ZooKeeper ignores the record.
 //!
 //! It also stores the real hosts of servers whose lines have a wildcard address, which the other
 //! files lose.
@@ -21,11 +21,11 @@ const HEAD: &str = "# The configuration of the ensemble, as Oxkeeper keeps it be
 const SUPERSEDED: &str = "superseded=";
 /// Begins the lines of the configuration with real hosts. They stand before the list of files,
 /// where Oxkeeper 0.1.0 skips them.
-const REACHED: &str = "reached.";
+const RESOLVED: &str = "reached.";
 const PROPOSED: &str = "[proposed]\n";
 const CHECKSUM: &str = "checksum=";
 
-/// The copy, as it is on the disk.
+/// The record, as it is on the disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigCopy {
     /// Checksums of the earlier files next to zoo.cfg, the latest last.
@@ -33,7 +33,7 @@ pub struct ConfigCopy {
     in_force: Config,
     proposed: Option<Config>,
     /// `in_force` with the hosts that were last known in place of its wildcards.
-    reached: Config,
+    resolved: Config,
 }
 
 /// The configurations that a member knows at its start.
@@ -43,16 +43,16 @@ pub struct KnownConfigs {
     pub in_force: Config,
     /// The last proposed configuration, if it is later.
     pub last_seen: Option<Config>,
-    /// The copy to continue.
+    /// The record to continue.
     pub copy: ConfigCopy,
-    /// Whether the copy was later than the files next to zoo.cfg.
+    /// Whether the record was later than the files next to zoo.cfg.
     pub is_from_copy: bool,
 }
 
 /// Why the text of a [`ConfigCopy`] cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum CorruptCopy {
+pub enum CorruptMembershipRecord {
     /// It ends before its checksum.
     #[error("the file is truncated")]
     Truncated,
@@ -72,17 +72,18 @@ pub enum CorruptCopy {
 
 /// Reads what [`ConfigCopy::to_text`] has written.
 impl FromStr for ConfigCopy {
-    type Err = CorruptCopy;
+    type Err = CorruptMembershipRecord;
 
-    fn from_str(text: &str) -> Result<Self, CorruptCopy> {
-        let (text, checksum) = text.rsplit_once(CHECKSUM).ok_or(CorruptCopy::Truncated)?;
+    fn from_str(text: &str) -> Result<Self, CorruptMembershipRecord> {
+        let (text, checksum) =
+            text.rsplit_once(CHECKSUM).ok_or(CorruptMembershipRecord::Truncated)?;
         if u64::from_str_radix(checksum.trim_end(), 16) != Ok(checksum_of(text)) {
-            return Err(CorruptCopy::WrongChecksum);
+            return Err(CorruptMembershipRecord::WrongChecksum);
         }
         let (before, rest) = text.split_once(&format!("\n{SUPERSEDED}")).unwrap_or_default();
-        let (head, configs) = rest.split_once('\n').ok_or(CorruptCopy::NoFileList)?;
-        let reached: Vec<&str> =
-            before.lines().filter_map(|line| line.strip_prefix(REACHED)).collect();
+        let (head, configs) = rest.split_once('\n').ok_or(CorruptMembershipRecord::NoFileList)?;
+        let resolved: Vec<&str> =
+            before.lines().filter_map(|line| line.strip_prefix(RESOLVED)).collect();
         let superseded = head
             .split_terminator(',')
             .map(|sum| u64::from_str_radix(sum, 16))
@@ -90,11 +91,11 @@ impl FromStr for ConfigCopy {
         let (in_force, proposed) = configs
             .split_once(PROPOSED)
             .map_or((configs, None), |(first, second)| (first, Some(second)));
-        let config = |text: &str| Config::parse(text).map_err(CorruptCopy::BadConfig);
+        let config = |text: &str| Config::parse(text).map_err(CorruptMembershipRecord::BadConfig);
         let in_force = config(in_force)?;
         Ok(Self {
-            superseded: superseded.map_err(CorruptCopy::BadFileList)?,
-            reached: in_force.with_hosts_from(&[&config(&reached.join("\n"))?]),
+            superseded: superseded.map_err(CorruptMembershipRecord::BadFileList)?,
+            resolved: in_force.with_hosts_from(&[&config(&resolved.join("\n"))?]),
             in_force,
             proposed: proposed.map(config).transpose()?,
         })
@@ -105,14 +106,14 @@ impl ConfigCopy {
     /// The name of the file in the snapshot directory.
     pub const NAME: &str = "oxkeeper.members";
 
-    /// Returns the first copy of a member, from the files next to zoo.cfg.
+    /// Returns the first record of a member, from the files next to zoo.cfg.
     pub fn new(in_force: Config) -> Self {
-        Self { superseded: Vec::new(), reached: in_force.clone(), in_force, proposed: None }
+        Self { superseded: Vec::new(), resolved: in_force.clone(), in_force, proposed: None }
     }
 
     /// Returns a configuration with the hosts that were last known in place of its wildcards.
     pub fn with_known_hosts(&self, config: &Config) -> Config {
-        config.with_hosts_from(&[&self.reached])
+        config.with_hosts_from(&[&self.resolved])
     }
 
     /// Returns the active configuration, and then the proposed one if there is one.
@@ -124,15 +125,18 @@ impl ConfigCopy {
     pub fn to_text(&self) -> String {
         let sums: Vec<String> = self.superseded.iter().map(|sum| format!("{sum:x}")).collect();
         let differing = self
-            .reached
+            .resolved
             .members
             .iter()
             .filter(|(sid, member)| self.in_force.members.get(sid) != Some(member));
-        let reached: Vec<String> =
-            differing.map(|(sid, member)| format!("{REACHED}server.{sid}={member}\n")).collect();
-        let reached = reached.concat();
-        let mut text =
-            format!("{HEAD}{reached}{SUPERSEDED}{}\n{}\n", sums.join(","), self.in_force.to_text());
+        let resolved: Vec<String> =
+            differing.map(|(sid, member)| format!("{RESOLVED}server.{sid}={member}\n")).collect();
+        let resolved = resolved.concat();
+        let mut text = format!(
+            "{HEAD}{resolved}{SUPERSEDED}{}\n{}\n",
+            sums.join(","),
+            self.in_force.to_text()
+        );
         if let Some(proposed) = &self.proposed {
             text.push_str(&format!("{PROPOSED}{}\n", proposed.to_text()));
         }
@@ -152,13 +156,13 @@ impl ConfigCopy {
     pub fn activate(&mut self, config: &Config) {
         let before = checksum_of(&self.in_force.to_text());
         self.supersede(before);
-        (self.in_force, self.reached) = (config.clone(), self.with_known_hosts(config));
+        (self.in_force, self.resolved) = (config.clone(), self.with_known_hosts(config));
         self.proposed.take_if(|proposed| proposed.version <= config.version);
     }
 
-    /// Makes this copy override `files` if they have a server in common.
-    pub fn outrank(&mut self, files: &Config) {
-        if self.reached.shares_a_member(files) {
+    /// Makes this record override `files` if they have a server in common.
+    pub fn override_files(&mut self, files: &Config) {
+        if self.resolved.shares_a_member(files) {
             self.supersede(checksum_of(&files.to_text()));
         }
     }
@@ -176,11 +180,11 @@ impl ConfigCopy {
         self.in_force.version == config.version
     }
 
-    /// Compares the files next to zoo.cfg with the copy of an earlier run.
+    /// Compares the files next to zoo.cfg with the record of an earlier run.
     ///
-    /// If this server has left the ensemble by the copy, it starts with the files and needs quorums
-    /// of both configurations. Otherwise servers that have left could form an ensemble of their
-    /// own.
+    /// If this server has left the ensemble by the record, it starts with the files and needs
+    /// quorums of both configurations. Otherwise servers that have left could form an ensemble of
+    /// their own.
     pub fn begin(me: Sid, files: Config, next: Option<Config>, copy: Option<Self>) -> KnownConfigs {
         let sum = checksum_of(&files.to_text());
         let is_known = |copy: &Self| {
@@ -189,11 +193,11 @@ impl ConfigCopy {
         // The hosts also count after an operator has edited the files, but not in another ensemble.
         let earlier = copy
             .as_ref()
-            .filter(|copy| is_known(copy) || copy.reached.shares_a_member(&files))
-            .map(|copy| copy.reached.clone());
+            .filter(|copy| is_known(copy) || copy.resolved.shares_a_member(&files))
+            .map(|copy| copy.resolved.clone());
         let hosts: Vec<&Config> = [&files].into_iter().chain(&earlier).collect();
         let Some(mut copy) = copy.filter(is_known) else {
-            let copy = Self { reached: files.with_hosts_from(&hosts), ..Self::new(files.clone()) };
+            let copy = Self { resolved: files.with_hosts_from(&hosts), ..Self::new(files.clone()) };
             return KnownConfigs { copy, in_force: files, last_seen: next, is_from_copy: false };
         };
         let latest = |one: Option<Config>, other: Option<Config>| {
@@ -201,12 +205,12 @@ impl ConfigCopy {
         };
         let last_seen = latest(copy.proposed.clone(), next);
         if copy.in_force.version <= files.version {
-            (copy.in_force, copy.reached) = (files.clone(), files.with_hosts_from(&hosts));
+            (copy.in_force, copy.resolved) = (files.clone(), files.with_hosts_from(&hosts));
             return KnownConfigs { in_force: files, last_seen, copy, is_from_copy: false };
         }
         // The same files may be there at each start.
         copy.supersede(sum);
-        copy.reached = copy.in_force.with_hosts_from(&hosts);
+        copy.resolved = copy.in_force.with_hosts_from(&hosts);
         let in_force = copy.in_force.clone();
         match in_force.members.contains_key(&me) {
             true => KnownConfigs { in_force, last_seen, copy, is_from_copy: true },
@@ -237,7 +241,7 @@ mod tests {
         Config::parse(&format!("{}\nversion={version:x}", lines.join("\n"))).unwrap()
     }
 
-    /// What a start knows: the active version, the one seen, whether the copy has told.
+    /// What a start knows: the active version, the one seen, whether the record was used.
     fn begin(
         me: i64,
         files: Config,
@@ -286,13 +290,13 @@ mod tests {
         let with = |host: &str, more: &str| {
             Config::parse(&format!("server.1=a:1:2\nserver.2={host}:1:2\n{more}")).unwrap()
         };
-        let (first, of_leader) = (with("b", ""), with("0.0.0.0", "version=10"));
+        let (first, leader_config) = (with("b", ""), with("0.0.0.0", "version=10"));
         let mut copy = ConfigCopy::new(first.clone());
-        copy.activate(&of_leader);
+        copy.activate(&leader_config);
         let foreign = Config::parse("server.1=x:1:2\nserver.2=0:1:2").unwrap();
         for (files, host) in [
             (first.clone(), "b"),
-            (of_leader.clone(), "b"),
+            (leader_config.clone(), "b"),
             (with("0", "server.3=c:1:2"), "b"),
             (foreign, "0.0.0.0"),
         ] {
@@ -309,7 +313,7 @@ mod tests {
         }
         let text = copy.to_text();
         assert!(
-            !text.split_once(SUPERSEDED).unwrap().1.contains(REACHED),
+            !text.split_once(SUPERSEDED).unwrap().1.contains(RESOLVED),
             "Oxkeeper 0.1.0 reads what follows the list of files"
         );
     }

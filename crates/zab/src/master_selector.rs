@@ -11,14 +11,14 @@ const ROUNDS: usize = 2;
 
 /// The order of the masters, and the next one in it.
 #[derive(Default)]
-pub(crate) struct Masters {
+pub(crate) struct ObserverMasterSelector {
     order: Vec<Sid>,
     next: usize,
     /// Failed attempts since one has succeeded.
     failed: usize,
 }
 
-impl Masters {
+impl ObserverMasterSelector {
     /// Returns the next server to connect to. When all masters have failed it is the leader: Java
     /// never tries it, and cannot join as long as no follower has the port open.
     pub fn next(&mut self, shared: &mut Shared, leader: Sid) -> Upstream {
@@ -49,7 +49,7 @@ impl Masters {
     }
 
     /// Records that the last attempt has succeeded.
-    pub fn found(&mut self) {
+    pub fn record_success(&mut self) {
         self.failed = 0;
     }
 

@@ -6,27 +6,27 @@ use oxkeeper_proto::Zxid;
 use std::path::Path;
 
 /// The mark of a server that has closed its log. It names the log and its end, so that it no longer
-/// counts when another program has written since.
+/// counts when another server has written since.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct CleanMark {
+pub(crate) struct CleanMarker {
     pub(crate) log: String,
     pub(crate) end: u64,
     pub(crate) last: Zxid,
 }
 
-impl CleanMark {
+impl CleanMarker {
     pub(crate) fn text(&self) -> String {
         format!("{} {} {:x}\n", self.log, self.end, self.last)
     }
 
     pub(crate) fn read(disk: &DiskRef, directory: &Path) -> Option<Self> {
         let text = String::from_utf8(disk.read(&directory.join(names::CLEAN)).ok()?).ok()?;
-        let mut words = text.strip_suffix('\n')?.split(' ');
+        let mut fields = text.strip_suffix('\n')?.split(' ');
         let mark = Self {
-            log: words.next()?.to_owned(),
-            end: words.next()?.parse().ok()?,
-            last: Zxid(i64::from_str_radix(words.next()?, 16).ok()?),
+            log: fields.next()?.to_owned(),
+            end: fields.next()?.parse().ok()?,
+            last: Zxid(i64::from_str_radix(fields.next()?, 16).ok()?),
         };
-        words.next().is_none().then_some(mark)
+        fields.next().is_none().then_some(mark)
     }
 }

@@ -6,9 +6,9 @@ use oxkeeper_proto::zxid::Zxid;
 
 /// What a start has found in the logs after the loaded snapshot.
 #[derive(Clone, Debug, Default)]
-pub struct Logged {
+pub struct LogSummary {
     /// The zxid of that snapshot, or 0 without one.
-    pub behind: Zxid,
+    pub snapshot_zxid: Zxid,
     /// The first transaction of each epoch in these logs.
     pub begins: Begins,
     /// The last transaction of the history.
@@ -21,7 +21,7 @@ pub struct Logged {
     pub(crate) logs: Vec<Zxid>,
 }
 
-impl Logged {
+impl LogSummary {
     /// Returns whether a log with this first zxid is there.
     pub fn has_log(&self, first: Zxid) -> bool {
         self.logs.contains(&first)
@@ -29,7 +29,7 @@ impl Logged {
 
     /// Returns whether the logs have transactions on both sides of a zxid, with or without that
     /// zxid itself.
-    pub fn goes_past(&self, zxid: Zxid) -> bool {
+    pub fn spans(&self, zxid: Zxid) -> bool {
         let is_between = self.logs.iter().any(|first| *first <= zxid)
             && self.logs.iter().any(|first| *first > zxid);
         is_between || self.lacks(zxid)
@@ -38,7 +38,7 @@ impl Logged {
     /// Returns whether a zxid lies between the snapshot and the end of the history, and yet is in
     /// no log.
     pub fn lacks(&self, zxid: Zxid) -> bool {
-        zxid > self.behind
+        zxid > self.snapshot_zxid
             && zxid <= self.last.zxid
             && !self.epochs.iter().any(|(first, last)| (*first..=*last).contains(&zxid))
     }

@@ -1,4 +1,4 @@
-//! Conversations of one server with the others, packet by packet. Server 1 learns from server 3, or
+//! The quorum protocol of one server, packet by packet. Server 1 learns from server 3, or
 //! server 3 leads.
 //!
 //! Each output of the server is written as a line, with zxids as `epoch:counter`.
@@ -72,7 +72,7 @@ impl Server {
     }
 
     /// Returns its outputs as lines, without notifications.
-    fn wants(&mut self) -> Vec<String> {
+    fn take_outputs(&mut self) -> Vec<String> {
         let mut lines = Vec::new();
         while let Some(output) = self.peer.poll() {
             lines.push(match output {
@@ -83,9 +83,9 @@ impl Server {
                 }
                 Output::Peer(PeerStep::Dial { link, leader, port }) => {
                     self.dialled = link;
-                    let of_master =
+                    let master_suffix =
                         if port == LearnerPort::Observers { " as an observer" } else { "" };
-                    format!("dial {leader}{of_master}")
+                    format!("dial {leader}{master_suffix}")
                 }
                 Output::Append { zxid, payload: bytes } => {
                     assert_eq!(bytes, payload(zxid));
@@ -163,42 +163,42 @@ impl Server {
         if link == self.dialled { String::new() } else { format!("{}> ", link.0) }
     }
 
-    fn give(&mut self, input: Input) -> Vec<String> {
+    fn handle(&mut self, input: Input) -> Vec<String> {
         self.peer.handle(self.now_ms, input);
-        self.wants()
+        self.take_outputs()
     }
 
     fn done(&mut self) -> Vec<String> {
-        self.give(Input::Done { step: self.step })
+        self.handle(Input::Done { step: self.step })
     }
 
     /// Gives it a packet of the leader.
-    fn hears(&mut self, packet: Packet) -> Vec<String> {
+    fn leader_sends(&mut self, packet: Packet) -> Vec<String> {
         let link = self.dialled;
-        self.give(Input::Packet { link, packet })
+        self.handle(Input::Packet { link, packet })
     }
 
-    fn hears_plain(&mut self, kind: PacketKind, zxid: Zxid) -> Vec<String> {
-        self.hears(Packet::new(kind, zxid))
+    fn leader_sends_plain(&mut self, kind: PacketKind, zxid: Zxid) -> Vec<String> {
+        self.leader_sends(Packet::new(kind, zxid))
     }
 
     fn proposed(&mut self, zxid: Zxid) -> Vec<String> {
-        self.hears(Packet::with_data(PacketKind::PROPOSAL, zxid, payload(zxid)))
+        self.leader_sends(Packet::with_data(PacketKind::PROPOSAL, zxid, payload(zxid)))
     }
 
     /// Gives it a packet of a learner.
-    fn from(&mut self, link: u64, packet: Packet) -> Vec<String> {
-        self.give(Input::Packet { link: LinkId(link), packet })
+    fn learner_sends(&mut self, link: u64, packet: Packet) -> Vec<String> {
+        self.handle(Input::Packet { link: LinkId(link), packet })
     }
 
-    fn plain_from(&mut self, link: u64, kind: PacketKind, zxid: Zxid) -> Vec<String> {
-        self.from(link, Packet::new(kind, zxid))
+    fn learner_sends_plain(&mut self, link: u64, kind: PacketKind, zxid: Zxid) -> Vec<String> {
+        self.learner_sends(link, Packet::new(kind, zxid))
     }
 
     /// Lets time pass until the next timer.
     fn sleep(&mut self) -> Vec<String> {
         self.now_ms = self.peer.next_timer_ms().expect("a timer").max(self.now_ms);
-        self.give(Input::Tick)
+        self.handle(Input::Tick)
     }
 
     fn notification(
@@ -210,29 +210,29 @@ impl Server {
         epoch: i64,
     ) -> Vec<String> {
         let message = encode_notification(state, Sid(leader), zxid.0, 1, epoch, "version=0");
-        self.give(Input::Notification { from: Sid(from), message })
+        self.handle(Input::Notification { from: Sid(from), message })
     }
 
     /// Tells it that server 3 leads and server 2 follows.
-    fn finds_leader(&mut self) -> Vec<String> {
+    fn find_leader(&mut self) -> Vec<String> {
         self.notification(3, PeerState::Leading, 3, z(9, 9), 9);
         self.notification(2, PeerState::Following, 3, z(9, 9), 9)
     }
 
     /// Opens the link that it has dialled.
     fn link_up(&mut self) -> Vec<String> {
-        self.give(Input::LinkUp { link: self.dialled })
+        self.handle(Input::LinkUp { link: self.dialled })
     }
 
     /// Lets it promise the leader's epoch, durably.
-    fn promises(&mut self, epoch: u32) {
-        self.hears(leader_info(epoch));
+    fn accept_epoch(&mut self, epoch: u32) {
+        self.leader_sends(leader_info(epoch));
         self.done();
     }
 
     fn propose(&mut self) -> Vec<String> {
         let zxid = self.peer.next_zxid();
-        self.give(Input::Propose { zxid, payload: payload(zxid) })
+        self.handle(Input::Propose { zxid, payload: payload(zxid) })
     }
 }
 
@@ -269,8 +269,8 @@ fn learner(durable: Durable) -> Server {
 fn learner_with(durable: Durable, options: PeerOptions) -> Server {
     let accepted = durable.accepted;
     let mut server = Server::member_with(&three(), durable, options);
-    assert_eq!(server.wants(), NOTHING);
-    assert_eq!(server.finds_leader(), ["dial 3"]);
+    assert_eq!(server.take_outputs(), NOTHING);
+    assert_eq!(server.find_leader(), ["dial 3"]);
     assert_eq!(server.peer.role(), Role::Following);
     let hello = server.link_up();
     assert_eq!(hello, [format!("FOLLOWERINFO {accepted}:0 86 bytes")]);
@@ -288,27 +288,27 @@ fn new_leader(epoch: u32) -> Packet {
 /// Returns a follower at 2:3 that has caught up with leader 3 in epoch 5.
 fn serving() -> Server {
     let mut server = learner(durable(z(2, 3), 2, 2));
-    assert_eq!(brought_up(&mut server), ["ACK 5:0", "serve"]);
+    assert_eq!(synchronised(&mut server), ["ACK 5:0", "serve"]);
     server
 }
 
-fn brought_up(server: &mut Server) -> Vec<String> {
-    server.promises(5);
-    server.hears_plain(PacketKind::DIFF, z(2, 3));
-    server.hears(new_leader(5));
+fn synchronised(server: &mut Server) -> Vec<String> {
+    server.accept_epoch(5);
+    server.leader_sends_plain(PacketKind::DIFF, z(2, 3));
+    server.leader_sends(new_leader(5));
     server.done();
-    server.hears_plain(PacketKind::UPTODATE, Zxid(-1))
+    server.leader_sends_plain(PacketKind::UPTODATE, Zxid(-1))
 }
 
 #[test]
 fn a_follower_is_synchronised_by_diff() {
     let mut server = learner(durable(z(2, 3), 2, 2));
-    assert_eq!(server.hears(leader_info(5)), ["accept 5", "barrier"]);
+    assert_eq!(server.leader_sends(leader_info(5)), ["accept 5", "barrier"]);
     assert_eq!(server.done(), ["ACKEPOCH 2:3 2"]);
-    assert_eq!(server.hears_plain(PacketKind::DIFF, z(4, 1)), NOTHING);
+    assert_eq!(server.leader_sends_plain(PacketKind::DIFF, z(4, 1)), NOTHING);
     assert_eq!(server.proposed(z(2, 4)), ["append 2:4"]);
     assert_eq!(
-        server.hears_plain(PacketKind::COMMIT, z(2, 4)),
+        server.leader_sends_plain(PacketKind::COMMIT, z(2, 4)),
         NOTHING,
         "nothing reaches the tree before UPTODATE"
     );
@@ -318,11 +318,11 @@ fn a_follower_is_synchronised_by_diff() {
         "a proposal that the catch-up has brought already"
     );
     assert_eq!(server.proposed(z(4, 1)), ["announce 4", "append 4:1"]);
-    assert_eq!(server.hears_plain(PacketKind::COMMIT, z(4, 1)), NOTHING);
-    assert_eq!(server.hears(new_leader(5)), ["commit epoch 5", "barrier"]);
+    assert_eq!(server.leader_sends_plain(PacketKind::COMMIT, z(4, 1)), NOTHING);
+    assert_eq!(server.leader_sends(new_leader(5)), ["commit epoch 5", "barrier"]);
     assert_eq!(server.proposed(z(5, 1)), ["append 5:1"], "the epoch is announced by then");
     assert_eq!(
-        server.give(Input::LogSynced { through: z(5, 1) }),
+        server.handle(Input::LogSynced { through: z(5, 1) }),
         NOTHING,
         "no proposal is acknowledged before NEWLEADER"
     );
@@ -330,18 +330,18 @@ fn a_follower_is_synchronised_by_diff() {
     assert_eq!(server.done(), ["ACK 5:0", "ACK 5:1"]);
     assert_eq!(server.peer.epoch(), 5);
     assert_eq!(
-        server.hears_plain(PacketKind::PING, z(5, 1)),
+        server.leader_sends_plain(PacketKind::PING, z(5, 1)),
         NOTHING,
         "Java does not answer it yet"
     );
     assert_eq!(
-        server.hears_plain(PacketKind::COMMIT, z(5, 1)),
+        server.leader_sends_plain(PacketKind::COMMIT, z(5, 1)),
         NOTHING,
         "newleader-first: it finds its place"
     );
     assert!(!server.peer.is_serving());
     assert_eq!(
-        server.hears_plain(PacketKind::UPTODATE, Zxid(-1)),
+        server.leader_sends_plain(PacketKind::UPTODATE, Zxid(-1)),
         ["ACK 5:0", "commit 2:4", "commit 4:1", "commit 5:1", "serve"]
     );
     assert!(server.peer.is_serving());
@@ -355,39 +355,39 @@ fn a_follower_acknowledges_each_proposal_once_it_is_durable() {
         assert_eq!(server.proposed(z(5, counter)), [format!("append 5:{counter}")]);
     }
     assert_eq!(
-        server.hears_plain(PacketKind::COMMIT, z(5, 1)),
+        server.leader_sends_plain(PacketKind::COMMIT, z(5, 1)),
         ["commit 5:1"],
         "a quorum of others was faster"
     );
-    assert_eq!(server.give(Input::LogSynced { through: z(5, 2) }), ["ACK 5:1", "ACK 5:2"]);
-    assert_eq!(server.give(Input::LogSynced { through: z(5, 2) }), NOTHING);
-    assert_eq!(server.hears_plain(PacketKind::COMMIT, z(5, 2)), ["commit 5:2"]);
+    assert_eq!(server.handle(Input::LogSynced { through: z(5, 2) }), ["ACK 5:1", "ACK 5:2"]);
+    assert_eq!(server.handle(Input::LogSynced { through: z(5, 2) }), NOTHING);
+    assert_eq!(server.leader_sends_plain(PacketKind::COMMIT, z(5, 2)), ["commit 5:2"]);
     assert_eq!(
-        server.hears_plain(PacketKind::COMMIT, z(5, 2)),
+        server.leader_sends_plain(PacketKind::COMMIT, z(5, 2)),
         NOTHING,
         "nothing of it is pending"
     );
-    assert_eq!(server.give(Input::LogSynced { through: z(5, 3) }), ["ACK 5:3"]);
+    assert_eq!(server.handle(Input::LogSynced { through: z(5, 3) }), ["ACK 5:3"]);
     assert_eq!(server.peer.outstanding(), 1);
 }
 
 #[test]
 fn a_follower_answers_pings_and_forwards_syncs_and_requests() {
     let mut server = serving();
-    assert_eq!(server.hears_plain(PacketKind::PING, z(5, 0)), ["ping 5:0"]);
+    assert_eq!(server.leader_sends_plain(PacketKind::PING, z(5, 0)), ["ping 5:0"]);
     server.peer.answer_ping(z(5, 0), &[(SessionId(7), 4000)]);
-    assert_eq!(server.wants(), ["PING 5:0 12 bytes"]);
+    assert_eq!(server.take_outputs(), ["PING 5:0 12 bytes"]);
     server.peer.request(SessionId(7), 1, OpCode::SYNC, Bytes::from_static(b"/a"), None);
-    assert_eq!(server.wants(), ["REQUEST -1:4294967295 18 bytes"]);
-    assert_eq!(server.hears_plain(PacketKind::SYNC, Zxid::ZERO), ["synced"]);
+    assert_eq!(server.take_outputs(), ["REQUEST -1:4294967295 18 bytes"]);
+    assert_eq!(server.leader_sends_plain(PacketKind::SYNC, Zxid::ZERO), ["synced"]);
     server.peer.revalidate(SessionId(7), 4000);
-    assert_eq!(server.wants(), ["REVALIDATE -1:4294967295 12 bytes"]);
+    assert_eq!(server.take_outputs(), ["REVALIDATE -1:4294967295 12 bytes"]);
     let answer = Packet::with_data(
         PacketKind::REVALIDATE,
         Zxid(-1),
         packet::encode_revalidated(SessionId(7), true),
     );
-    assert_eq!(server.hears(answer), ["revalidated 7 true"]);
+    assert_eq!(server.leader_sends(answer), ["revalidated 7 true"]);
 }
 
 #[test]
@@ -399,15 +399,15 @@ fn a_follower_leaves_its_leader_after_a_protocol_error() {
     ];
     for (zxid, kind, reason) in broken {
         let mut server = serving();
-        let heard = server.hears(Packet::with_data(kind, zxid, payload(zxid)));
-        assert_eq!(heard, ["close".to_owned(), format!("look: {reason}"), "barrier".to_owned()]);
+        let outputs = server.leader_sends(Packet::with_data(kind, zxid, payload(zxid)));
+        assert_eq!(outputs, ["close".to_owned(), format!("look: {reason}"), "barrier".to_owned()]);
         assert_eq!(server.peer.role(), Role::Looking);
     }
     let mut server = serving();
     server.proposed(z(5, 1));
     server.proposed(z(5, 2));
     assert_eq!(
-        server.hears_plain(PacketKind::COMMIT, z(5, 2))[1],
+        server.leader_sends_plain(PacketKind::COMMIT, z(5, 2))[1],
         "look: a commit that does not match the proposals"
     );
 }
@@ -418,7 +418,7 @@ fn the_next_election_waits_for_the_disk() {
     server.proposed(z(5, 1));
     let link = server.dialled;
     assert_eq!(
-        server.give(Input::LinkDown { link }),
+        server.handle(Input::LinkDown { link }),
         ["look: lost the connection to the leader", "barrier"]
     );
     server.notification(3, PeerState::Leading, 3, z(9, 9), 9);
@@ -454,33 +454,33 @@ fn a_follower_answers_leaderinfo_according_to_its_accepted_epoch() {
             standing: if has_gap { Standing::Gap } else { Standing::Whole },
             ..durable(z(2, 3), accepted, current)
         });
-        let mut heard = server.hears(leader_info(epoch));
-        if heard.last().is_some_and(|last| last == "barrier") && heard.len() == 2 {
-            heard.extend(server.done());
+        let mut outputs = server.leader_sends(leader_info(epoch));
+        if outputs.last().is_some_and(|last| last == "barrier") && outputs.len() == 2 {
+            outputs.extend(server.done());
         }
-        assert_eq!(heard, answer, "promised {accepted}");
+        assert_eq!(outputs, answer, "promised {accepted}");
     }
 }
 
 #[test]
 fn a_follower_truncates_its_uncommitted_transactions() {
     let mut server = learner(durable(z(2, 3), 2, 2));
-    server.promises(5);
-    assert_eq!(server.hears_plain(PacketKind::TRUNC, z(2, 1)), ["truncate 2:1"]);
+    server.accept_epoch(5);
+    assert_eq!(server.leader_sends_plain(PacketKind::TRUNC, z(2, 1)), ["truncate 2:1"]);
     assert_eq!(server.peer.last_logged(), z(2, 1));
     assert_eq!(server.proposed(z(3, 1)), ["announce 3", "append 3:1"]);
-    server.hears_plain(PacketKind::COMMIT, z(3, 1));
-    assert_eq!(server.hears(new_leader(5)), ["commit epoch 5", "barrier"]);
+    server.leader_sends_plain(PacketKind::COMMIT, z(3, 1));
+    assert_eq!(server.leader_sends(new_leader(5)), ["commit epoch 5", "barrier"]);
     assert_eq!(server.done(), ["ACK 5:0"]);
     assert_eq!(
-        server.hears_plain(PacketKind::UPTODATE, Zxid(-1)),
+        server.leader_sends_plain(PacketKind::UPTODATE, Zxid(-1)),
         ["ACK 5:0", "commit 3:1", "serve"]
     );
 
     let mut server = learner(durable(z(2, 3), 2, 2));
-    server.promises(5);
+    server.accept_epoch(5);
     assert_eq!(
-        server.hears_plain(PacketKind::TRUNC, z(2, 4))[1],
+        server.leader_sends_plain(PacketKind::TRUNC, z(2, 4))[1],
         "look: the leader sent TRUNC with a zxid that this server does not have"
     );
 }
@@ -488,25 +488,25 @@ fn a_follower_truncates_its_uncommitted_transactions() {
 #[test]
 fn a_log_that_cannot_be_truncated_is_replaced_by_a_snapshot() {
     let mut server = learner(durable(z(2, 3), 2, 2));
-    server.promises(5);
-    server.hears_plain(PacketKind::TRUNC, z(2, 1));
+    server.accept_epoch(5);
+    server.leader_sends_plain(PacketKind::TRUNC, z(2, 1));
     server.proposed(z(3, 1));
-    assert_eq!(server.give(Input::TruncateRefused), ["resume", "close", "dial 3"]);
+    assert_eq!(server.handle(Input::TruncateRefused), ["resume", "close", "dial 3"]);
     assert_eq!(server.peer.last_logged(), z(2, 3));
     assert_eq!(server.link_up(), ["FOLLOWERINFO 5:0 86 bytes"]);
     assert_eq!(
-        server.hears(leader_info(5)),
+        server.leader_sends(leader_info(5)),
         ["ACKEPOCH 0:0 -1"],
         "the promise was made; now only a snapshot will do"
     );
     assert_eq!(
-        server.hears_plain(PacketKind::DIFF, z(3, 1)),
+        server.leader_sends_plain(PacketKind::DIFF, z(3, 1)),
         ["install 0:0"],
         "everything there is, instead"
     );
     assert_eq!(server.proposed(z(1, 1)), ["append 1:1"]);
     let link = server.dialled;
-    let lost = server.give(Input::LinkDown { link });
+    let lost = server.handle(Input::LinkDown { link });
     assert_eq!(lost, ["abandon", "look: lost the connection to the leader", "barrier"]);
     assert_eq!(server.peer.last_logged(), z(2, 3), "the old history is what counts");
 }
@@ -514,25 +514,25 @@ fn a_log_that_cannot_be_truncated_is_replaced_by_a_snapshot() {
 #[test]
 fn a_follower_is_synchronised_by_snapshot() {
     let mut server = learner(durable(z(2, 3), 2, 2));
-    server.promises(5);
-    assert_eq!(server.hears_plain(PacketKind::SNAP, z(4, 7)), NOTHING);
+    server.accept_epoch(5);
+    assert_eq!(server.leader_sends_plain(PacketKind::SNAP, z(4, 7)), NOTHING);
     let link = server.dialled;
-    assert_eq!(server.give(Input::SnapshotReceived { link }), ["install 4:7"]);
+    assert_eq!(server.handle(Input::SnapshotReceived { link }), ["install 4:7"]);
     assert_eq!(
         server.proposed(z(4, 8)),
         ["append 4:8"],
         "the old history is what a restart begins with: its epoch stays"
     );
-    server.hears_plain(PacketKind::COMMIT, z(4, 8));
-    assert_eq!(server.hears(new_leader(5)), ["commit epoch 5", "barrier"]);
+    server.leader_sends_plain(PacketKind::COMMIT, z(4, 8));
+    assert_eq!(server.leader_sends(new_leader(5)), ["commit epoch 5", "barrier"]);
     assert_eq!(server.done(), ["ACK 5:0"]);
     assert_eq!(
-        server.hears_plain(PacketKind::UPTODATE, Zxid(-1)),
+        server.leader_sends_plain(PacketKind::UPTODATE, Zxid(-1)),
         ["ACK 5:0", "commit 4:8", "serve"]
     );
     let link = server.dialled;
     assert_eq!(
-        server.give(Input::LinkDown { link }).first().unwrap(),
+        server.handle(Input::LinkDown { link }).first().unwrap(),
         "look: lost the connection to the leader",
         "nothing to abandon"
     );
@@ -545,27 +545,27 @@ fn out_of_order_packets_make_a_follower_leave_its_leader() {
         (new_leader(6), "NEWLEADER has the wrong epoch"),
     ] {
         let mut server = learner(durable(z(2, 3), 2, 2));
-        server.promises(5);
-        server.hears_plain(PacketKind::DIFF, z(2, 3));
-        assert_eq!(server.hears(packet)[1], format!("look: {reason}"));
+        server.accept_epoch(5);
+        server.leader_sends_plain(PacketKind::DIFF, z(2, 3));
+        assert_eq!(server.leader_sends(packet)[1], format!("look: {reason}"));
     }
     let mut server = learner(durable(z(2, 3), 2, 2));
-    assert_eq!(server.hears(new_leader(5))[1], "look: expected LEADERINFO from the leader");
+    assert_eq!(server.leader_sends(new_leader(5))[1], "look: expected LEADERINFO from the leader");
 }
 
 #[test]
 fn connecting_to_an_unreachable_leader_is_retried_with_backoff() {
     let mut server = Server::member(1, &three(), durable(z(2, 3), 2, 2), 500);
-    server.finds_leader();
+    server.find_leader();
     for pause_ms in [10, 20, 40, 80, 100, 100, 100, 100] {
         let (link, before_ms) = (server.dialled, server.now_ms);
-        assert_eq!(server.give(Input::LinkDown { link }), NOTHING);
+        assert_eq!(server.handle(Input::LinkDown { link }), NOTHING);
         assert_eq!(server.sleep(), ["dial 3"]);
         assert_eq!(server.now_ms, before_ms + pause_ms);
     }
     let link = server.dialled;
     assert_eq!(
-        server.give(Input::LinkDown { link }),
+        server.handle(Input::LinkDown { link }),
         ["look: the leader cannot be reached", "barrier"]
     );
 }
@@ -582,7 +582,7 @@ fn a_follower_leaves_an_unresponsive_leader() {
 
     let mut server = serving();
     server.now_ms += 3000;
-    server.hears_plain(PacketKind::PING, z(5, 0));
+    server.leader_sends_plain(PacketKind::PING, z(5, 0));
     let heard_ms = server.now_ms;
     assert_eq!(
         server.sleep(),
@@ -599,22 +599,22 @@ fn an_observer_logs_and_commits_inform_packets() {
         Member { role: MemberRole::Observer, ..Member::participant("localhost", 2888, 3888) },
     );
     let mut server = Server::member(4, &config, durable(z(2, 3), 2, 2), 500);
-    assert_eq!(server.finds_leader(), ["dial 3"]);
+    assert_eq!(server.find_leader(), ["dial 3"]);
     assert_eq!(server.peer.role(), Role::Observing);
     let link = server.dialled;
     assert_eq!(server.link_up(), ["OBSERVERINFO 2:0 86 bytes"]);
-    server.promises(5);
-    server.hears_plain(PacketKind::DIFF, z(2, 3));
-    server.hears(new_leader(5));
+    server.accept_epoch(5);
+    server.leader_sends_plain(PacketKind::DIFF, z(2, 3));
+    server.leader_sends(new_leader(5));
     let informed = Packet::with_data(PacketKind::INFORM, z(5, 1), payload(z(5, 1)));
-    assert_eq!(server.hears(informed), ["append 5:1"]);
+    assert_eq!(server.leader_sends(informed), ["append 5:1"]);
     assert_eq!(server.done(), ["ACK 5:0"]);
     assert_eq!(
-        server.hears_plain(PacketKind::UPTODATE, Zxid(-1)),
+        server.leader_sends_plain(PacketKind::UPTODATE, Zxid(-1)),
         ["ACK 5:0", "commit 5:1", "serve"]
     );
     let informed = Packet::with_data(PacketKind::INFORM, z(5, 2), payload(z(5, 2)));
-    assert_eq!(server.hears(informed), ["append 5:2", "commit 5:2"]);
+    assert_eq!(server.leader_sends(informed), ["append 5:2", "commit 5:2"]);
     let counts = server.peer.counts();
     assert_eq!(
         (counts.proposals_received, counts.commits_received),
@@ -623,17 +623,17 @@ fn an_observer_logs_and_commits_inform_packets() {
     );
     assert_eq!((counts.elections, counts.follower_syncs, counts.observer_syncs), (0, 0, 1));
     assert_eq!(
-        server.give(Input::LogSynced { through: z(5, 2) }),
+        server.handle(Input::LogSynced { through: z(5, 2) }),
         NOTHING,
         "an observer acknowledges nothing"
     );
     // It pauses, so that the voters find each other first.
-    server.give(Input::LinkDown { link });
+    server.handle(Input::LinkDown { link });
     let ended_ms = server.now_ms;
     assert_eq!(server.done(), NOTHING);
     server.sleep();
     assert!(server.now_ms < ended_ms + 200 && server.peer.role() == Role::Looking);
-    assert_eq!(server.finds_leader(), ["dial 3"]);
+    assert_eq!(server.find_leader(), ["dial 3"]);
 }
 
 /// It may have promised an epoch that never came about and nobody else knows.
@@ -646,21 +646,23 @@ fn an_observer_accepts_a_leader_below_its_accepted_epoch_but_not_its_current_epo
     );
     let registered = |current: i64| {
         let mut server = Server::member(4, &config, durable(z(2, 3), 7, current), 500);
-        server.finds_leader();
+        server.find_leader();
         assert_eq!(server.link_up(), ["OBSERVERINFO 7:0 86 bytes"]);
         server
     };
     let mut server = registered(5);
-    assert_eq!(server.hears(leader_info(5)), ["ACKEPOCH 2:3 -1"], "and promises nothing");
-    server.hears_plain(PacketKind::DIFF, z(2, 3));
-    server.hears(new_leader(5));
+    assert_eq!(server.leader_sends(leader_info(5)), ["ACKEPOCH 2:3 -1"], "and promises nothing");
+    server.leader_sends_plain(PacketKind::DIFF, z(2, 3));
+    server.leader_sends(new_leader(5));
     server.done();
-    assert!(server.hears_plain(PacketKind::UPTODATE, Zxid(-1)).contains(&"serve".to_owned()));
+    assert!(
+        server.leader_sends_plain(PacketKind::UPTODATE, Zxid(-1)).contains(&"serve".to_owned())
+    );
 
     let mut server = registered(6);
-    let said = server.hears(leader_info(5));
+    let reply = server.leader_sends(leader_info(5));
     assert_eq!(
-        said,
+        reply,
         ["close", "look: the leader's epoch is lower than the accepted epoch", "barrier"]
     );
 }
@@ -675,7 +677,7 @@ fn elected(durable: Durable, cache_entries: usize) -> Server {
 fn elected_in(config: &Config, durable: Durable, cache_entries: usize) -> Server {
     let (last_zxid, current) = (durable.last_zxid, durable.current);
     let mut server = Server::member(3, config, durable, cache_entries);
-    server.wants();
+    server.take_outputs();
     server.notification(1, PeerState::Looking, 3, last_zxid, current);
     assert_eq!(server.sleep(), ["listen true"]);
     assert_eq!(server.peer.role(), Role::Leading);
@@ -700,8 +702,8 @@ fn ack_epoch(last: Zxid, current: i32) -> Packet {
 }
 
 fn joins(server: &mut Server, link: u64, sid: i64, accepted: u32) -> Vec<String> {
-    server.give(Input::LinkUp { link: LinkId(link) });
-    server.from(link, info(PacketKind::FOLLOWERINFO, sid, accepted))
+    server.handle(Input::LinkUp { link: LinkId(link) });
+    server.learner_sends(link, info(PacketKind::FOLLOWERINFO, sid, accepted))
 }
 
 /// Returns server 3, which leads epoch 3 from 2:3. Server 1 follows on link 1.
@@ -713,16 +715,16 @@ fn established_in(config: &Config, cache_entries: usize) -> Server {
     let mut server = elected_in(config, durable(z(2, 3), 2, 2), cache_entries);
     assert_eq!(joins(&mut server, 1, 1, 2), ["accept 3", "barrier", "1> LEADERINFO 3:0 4 bytes"]);
     assert_eq!(server.done(), NOTHING);
-    let synchronised = server.from(1, ack_epoch(z(2, 3), 2));
+    let synchronised = server.learner_sends(1, ack_epoch(z(2, 3), 2));
     assert_eq!(synchronised[..3], ["commit epoch 3", "barrier", "1> DIFF 2:3"]);
     assert!(synchronised[3].starts_with("1> NEWLEADER 3:0 "), "{synchronised:?}");
     assert_eq!(
-        server.plain_from(1, PacketKind::ACK, z(3, 0)),
+        server.learner_sends_plain(1, PacketKind::ACK, z(3, 0)),
         NOTHING,
         "our own epoch is not durable"
     );
     assert_eq!(server.done(), ["lead 3", "1> UPTODATE -1:4294967295"]);
-    assert_eq!(server.plain_from(1, PacketKind::ACK, z(3, 0)), NOTHING);
+    assert_eq!(server.learner_sends_plain(1, PacketKind::ACK, z(3, 0)), NOTHING);
     server
 }
 
@@ -737,12 +739,18 @@ fn a_leader_is_established_by_a_quorum() {
     assert_eq!(server.propose(), ["1> PROPOSAL 3:1", "append 3:1"]);
     assert_eq!(server.propose(), ["1> PROPOSAL 3:2", "append 3:2"]);
     assert_eq!(
-        server.plain_from(1, PacketKind::ACK, z(3, 1)),
+        server.learner_sends_plain(1, PacketKind::ACK, z(3, 1)),
         NOTHING,
         "its own log is not durable"
     );
-    assert_eq!(server.give(Input::LogSynced { through: z(3, 2) }), ["commit 3:1", "1> COMMIT 3:1"]);
-    assert_eq!(server.plain_from(1, PacketKind::ACK, z(3, 2)), ["commit 3:2", "1> COMMIT 3:2"]);
+    assert_eq!(
+        server.handle(Input::LogSynced { through: z(3, 2) }),
+        ["commit 3:1", "1> COMMIT 3:1"]
+    );
+    assert_eq!(
+        server.learner_sends_plain(1, PacketKind::ACK, z(3, 2)),
+        ["commit 3:2", "1> COMMIT 3:2"]
+    );
     assert_eq!(server.peer.outstanding(), 0);
 }
 
@@ -767,13 +775,13 @@ fn a_leader_reports_its_counters_and_its_state() {
         Some([4, 3, 4]),
         "\"3:10\""
     );
-    server.give(Input::Sync { origin: SyncOrigin::Local(1) });
+    server.handle(Input::Sync { origin: SyncOrigin::Local(1) });
     assert_eq!(server.peer.leading().map(|view| view.pending_syncs), Some(1));
-    server.give(Input::LogSynced { through: z(3, 10) });
-    server.plain_from(1, PacketKind::ACK, z(3, 2));
+    server.handle(Input::LogSynced { through: z(3, 10) });
+    server.learner_sends_plain(1, PacketKind::ACK, z(3, 2));
     let counts = server.peer.counts();
     assert_eq!((counts.proposals, counts.commits, counts.revalidations), (10, 2, 0));
-    server.from(
+    server.learner_sends(
         1,
         Packet::with_data(
             PacketKind::REVALIDATE,
@@ -784,7 +792,7 @@ fn a_leader_reports_its_counters_and_its_state() {
     assert_eq!(server.peer.counts().revalidations, 1);
     server.peer.forget_proposal_sizes();
     assert_eq!(server.peer.leading().and_then(|view| view.proposal_sizes), None);
-    server.give(Input::LinkDown { link: LinkId(1) });
+    server.handle(Input::LinkDown { link: LinkId(1) });
     while server.peer.role() == Role::Leading {
         server.sleep();
     }
@@ -798,25 +806,25 @@ fn an_uncommitted_tail_is_committed_with_the_new_epoch() {
     // Server 3 has followed in epoch 3 and holds a proposal that was never committed.
     let mut server = established(500);
     server.propose();
-    server.give(Input::LogSynced { through: z(3, 1) });
+    server.handle(Input::LogSynced { through: z(3, 1) });
     assert_eq!(
-        server.give(Input::LinkDown { link: LinkId(1) }),
+        server.handle(Input::LinkDown { link: LinkId(1) }),
         ["listen false", "look: not enough followers are synchronised", "barrier"]
     );
     server.done();
     server.notification(1, PeerState::Looking, 3, z(3, 1), 3);
     // Its second election is its second round.
     let message = encode_notification(PeerState::Looking, Sid(3), z(3, 1).0, 2, 3, "version=0");
-    server.give(Input::Notification { from: Sid(1), message });
+    server.handle(Input::Notification { from: Sid(1), message });
     assert_eq!(server.sleep(), ["listen true"]);
     joins(&mut server, 2, 1, 3);
     server.done();
-    let synchronised = server.from(2, ack_epoch(z(2, 3), 3));
+    let synchronised = server.learner_sends(2, ack_epoch(z(2, 3), 3));
     // A Java follower logs before NEWLEADER only what is followed by COMMIT.
     assert_eq!(synchronised[2..5], ["2> DIFF 3:1", "2> PROPOSAL 3:1", "2> COMMIT 3:1"]);
     server.done();
     assert_eq!(
-        server.plain_from(2, PacketKind::ACK, z(4, 0)),
+        server.learner_sends_plain(2, PacketKind::ACK, z(4, 0)),
         ["commit 3:1", "lead 4", "2> UPTODATE -1:4294967295"]
     );
 }
@@ -827,8 +835,8 @@ fn a_late_learner_gets_commits_then_newleader_then_pending_proposals() {
     for _ in 0..3 {
         server.propose();
     }
-    server.give(Input::LogSynced { through: z(3, 3) });
-    server.plain_from(1, PacketKind::ACK, z(3, 1));
+    server.handle(Input::LogSynced { through: z(3, 3) });
+    server.learner_sends_plain(1, PacketKind::ACK, z(3, 1));
     let cases = [
         (PacketKind::FOLLOWERINFO, 2, z(2, 3), vec!["DIFF 3:1", "PROPOSAL 3:1", "COMMIT 3:1"]),
         (PacketKind::FOLLOWERINFO, 2, z(3, 1), vec!["DIFF 3:1"]),
@@ -856,12 +864,12 @@ fn a_late_learner_gets_commits_then_newleader_then_pending_proposals() {
         (PacketKind::OBSERVERINFO, 7, z(3, 1), vec!["DIFF 3:1"]),
     ];
     for (number, (kind, sid, last, first)) in (10..).zip(cases) {
-        server.give(Input::LinkUp { link: LinkId(number) });
+        server.handle(Input::LinkUp { link: LinkId(number) });
         assert_eq!(
-            server.from(number, info(kind, sid, 2)),
+            server.learner_sends(number, info(kind, sid, 2)),
             [format!("{number}> LEADERINFO 3:0 4 bytes")]
         );
-        let mut lines = server.from(number, ack_epoch(last, -1));
+        let mut lines = server.learner_sends(number, ack_epoch(last, -1));
         lines.retain(|line| !line.ends_with("close"));
         let lines: Vec<String> =
             lines.iter().map(|line| line.replace(&format!("{number}> "), "")).collect();
@@ -872,8 +880,11 @@ fn a_late_learner_gets_commits_then_newleader_then_pending_proposals() {
             if kind == PacketKind::OBSERVERINFO { &[] } else { &["PROPOSAL 3:2", "PROPOSAL 3:3"] };
         assert_eq!(rest[1..], *outstanding);
     }
-    assert_eq!(server.plain_from(16, PacketKind::ACK, z(3, 0)), ["16> UPTODATE -1:4294967295"]);
-    let committed = server.plain_from(1, PacketKind::ACK, z(3, 2));
+    assert_eq!(
+        server.learner_sends_plain(16, PacketKind::ACK, z(3, 0)),
+        ["16> UPTODATE -1:4294967295"]
+    );
+    let committed = server.learner_sends_plain(1, PacketKind::ACK, z(3, 2));
     assert_eq!(committed, ["commit 3:2", "1> COMMIT 3:2", "15> COMMIT 3:2", "16> INFORM 3:2"]);
 }
 
@@ -899,33 +910,33 @@ fn a_learner_truncates_its_own_log_to_avoid_a_snapshot_from_zookeeper() {
     for (history, early, late) in rows {
         let mut server = serving();
         (1..=3).for_each(|counter| drop(server.proposed(z(5, counter))));
-        server.hears_plain(PacketKind::COMMIT, z(5, 1));
+        server.leader_sends_plain(PacketKind::COMMIT, z(5, 1));
         let link = server.dialled;
-        server.give(Input::LinkDown { link });
-        server.finds_leader();
+        server.handle(Input::LinkDown { link });
+        server.find_leader();
         assert_eq!(server.done(), ["dial 3"]);
         server.link_up();
-        server.hears(leader_info(7));
+        server.leader_sends(leader_info(7));
         assert_eq!(server.done(), ["ACKEPOCH 5:3 5"]);
         assert_eq!(
-            server.hears_plain(PacketKind::SNAP, z(6, 1)).last().map(String::as_str),
+            server.leader_sends_plain(PacketKind::SNAP, z(6, 1)).last().map(String::as_str),
             Some("dial 3")
         );
         server.link_up();
-        assert_eq!(server.hears(leader_info(7)), ["ACKEPOCH 5:1 -1"]);
-        assert_eq!(server.hears_plain(PacketKind::DIFF, z(6, 1)), NOTHING);
-        let mut caused = Vec::new();
+        assert_eq!(server.leader_sends(leader_info(7)), ["ACKEPOCH 5:1 -1"]);
+        assert_eq!(server.leader_sends_plain(PacketKind::DIFF, z(6, 1)), NOTHING);
+        let mut outputs = Vec::new();
         for zxid in history {
-            caused.extend(server.proposed(*zxid));
-            caused.extend(server.hears_plain(PacketKind::COMMIT, *zxid));
+            outputs.extend(server.proposed(*zxid));
+            outputs.extend(server.leader_sends_plain(PacketKind::COMMIT, *zxid));
         }
-        assert_eq!(caused, early);
-        assert_eq!(server.hears(new_leader(7)), late);
+        assert_eq!(outputs, early);
+        assert_eq!(server.leader_sends(new_leader(7)), late);
         assert_eq!(server.done(), ["ACK 7:0"]);
         let committed: Vec<String> =
             history.iter().map(|zxid| format!("commit {}", text(*zxid))).collect();
         assert_eq!(
-            server.hears_plain(PacketKind::UPTODATE, Zxid(-1)),
+            server.leader_sends_plain(PacketKind::UPTODATE, Zxid(-1)),
             [&["ACK 7:0".to_owned()], &committed[..], &["serve".to_owned()]].concat()
         );
     }
@@ -935,10 +946,10 @@ fn a_learner_truncates_its_own_log_to_avoid_a_snapshot_from_zookeeper() {
 fn an_oxkeeper_learner_is_truncated_across_epochs() {
     let mut server = established(500);
     server.propose();
-    server.give(Input::LogSynced { through: z(3, 1) });
-    server.plain_from(1, PacketKind::ACK, z(3, 1));
-    server.give(Input::LinkUp { link: LinkId(2) });
-    let ours = LearnerInfo {
+    server.handle(Input::LogSynced { through: z(3, 1) });
+    server.learner_sends_plain(1, PacketKind::ACK, z(3, 1));
+    server.handle(Input::LinkUp { link: LinkId(2) });
+    let oxkeeper_info = LearnerInfo {
         sid: Some(2),
         protocol_version: PROTOCOL_VERSION,
         config_version: Some(0),
@@ -947,9 +958,12 @@ fn an_oxkeeper_learner_is_truncated_across_epochs() {
         supports_leases: false,
         supports_probes: false,
     };
-    server.from(2, Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), ours.encode()));
+    server.learner_sends(
+        2,
+        Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), oxkeeper_info.encode()),
+    );
     assert_eq!(
-        server.from(2, ack_epoch(z(2, 9), 2))[..3],
+        server.learner_sends(2, ack_epoch(z(2, 9), 2))[..3],
         ["2> TRUNC 2:3", "2> PROPOSAL 3:1", "2> COMMIT 3:1"]
     );
 }
@@ -957,13 +971,14 @@ fn an_oxkeeper_learner_is_truncated_across_epochs() {
 /// The same zxid with another mark means another history.
 #[test]
 fn a_learner_with_a_diverged_history_gets_a_snapshot() {
-    for (ours, mark, first) in [
+    for (oxkeeper_info, mark, first) in [
         (Mark(5), Mark(5), "1> DIFF 2:3"),
         (Mark(5), Mark(7), "1> job 2:3 snap=true files=2:3 cached=[] through=2:3"),
         // The log may tell more than the memory.
         (Mark::UNKNOWN, Mark(7), "1> job 2:3 snap=false files=2:3 cached=[] through=2:3"),
     ] {
-        let mut server = elected(Durable { last_mark: ours, ..durable(z(2, 3), 2, 2) }, 500);
+        let mut server =
+            elected(Durable { last_mark: oxkeeper_info, ..durable(z(2, 3), 2, 2) }, 500);
         let past = HistorySummary {
             was_member: true,
             current: 2,
@@ -979,10 +994,11 @@ fn a_learner_with_a_diverged_history_gets_a_snapshot() {
             supports_leases: false,
             supports_probes: false,
         };
-        server.give(Input::LinkUp { link: LinkId(1) });
-        server.from(1, Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), info.encode()));
+        server.handle(Input::LinkUp { link: LinkId(1) });
+        server
+            .learner_sends(1, Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), info.encode()));
         server.done();
-        let lines = server.from(1, ack_epoch(z(2, 3), 2));
+        let lines = server.learner_sends(1, ack_epoch(z(2, 3), 2));
         assert!(lines.iter().any(|line| line == first), "{lines:?}");
     }
 }
@@ -990,21 +1006,21 @@ fn a_learner_with_a_diverged_history_gets_a_snapshot() {
 /// After a start only the end of the history is in memory, so the disk compares what it cuts.
 #[test]
 fn trunc_carries_the_hash_of_the_last_kept_transaction() {
-    for (at_cut, expected) in [
+    for (at_truncation, expected) in [
         (Milestone { zxid: z(2, 1), mark: Mark(7) }, &["truncate 2:1 mark=7"][..]),
         (Milestone { zxid: z(2, 3), mark: Mark(7) }, &["truncate 2:1"]),
         (Milestone { zxid: z(2, 3), mark: Mark(8) }, &["close", "dial 3"]),
     ] {
         let mut server = learner(Durable { last_mark: Mark(7), ..durable(z(2, 3), 2, 2) });
-        server.promises(5);
+        server.accept_epoch(5);
         assert_eq!(
-            server.hears(Packet::with_data(
+            server.leader_sends(Packet::with_data(
                 PacketKind::TRUNC,
                 z(2, 1),
-                encode_milestones(&[at_cut])
+                encode_milestones(&[at_truncation])
             )),
             expected,
-            "{at_cut:?}"
+            "{at_truncation:?}"
         );
     }
 }
@@ -1037,22 +1053,25 @@ fn each_injected_history_check_bug_is_detected() {
 fn a_follower_may_acknowledge_the_transactions_of_its_catch_up() {
     let mut server = established(500);
     server.propose();
-    server.give(Input::LogSynced { through: z(3, 1) });
-    server.plain_from(1, PacketKind::ACK, z(3, 1));
+    server.handle(Input::LogSynced { through: z(3, 1) });
+    server.learner_sends_plain(1, PacketKind::ACK, z(3, 1));
     joins(&mut server, 2, 2, 2);
-    server.from(2, ack_epoch(z(2, 3), 2));
+    server.learner_sends(2, ack_epoch(z(2, 3), 2));
     // The acknowledgements may come before the one of NEWLEADER, or after it.
     for early in [z(2, 2), z(3, 1)] {
-        assert_eq!(server.plain_from(2, PacketKind::ACK, early), NOTHING, "{early}");
+        assert_eq!(server.learner_sends_plain(2, PacketKind::ACK, early), NOTHING, "{early}");
     }
-    assert_eq!(server.plain_from(2, PacketKind::ACK, z(3, 0)), ["2> UPTODATE -1:4294967295"]);
+    assert_eq!(
+        server.learner_sends_plain(2, PacketKind::ACK, z(3, 0)),
+        ["2> UPTODATE -1:4294967295"]
+    );
     for late in [z(2, 3), z(3, 1)] {
-        assert_eq!(server.plain_from(2, PacketKind::ACK, late), NOTHING, "{late}");
+        assert_eq!(server.learner_sends_plain(2, PacketKind::ACK, late), NOTHING, "{late}");
     }
     server.propose();
-    server.give(Input::LogSynced { through: z(3, 2) });
+    server.handle(Input::LogSynced { through: z(3, 2) });
     assert_eq!(
-        server.plain_from(2, PacketKind::ACK, z(3, 2)),
+        server.learner_sends_plain(2, PacketKind::ACK, z(3, 2)),
         ["commit 3:2", "1> COMMIT 3:2", "2> COMMIT 3:2"]
     );
 }
@@ -1061,10 +1080,10 @@ fn a_follower_may_acknowledge_the_transactions_of_its_catch_up() {
 fn the_ack_timeout_for_proposals_during_a_catch_up_starts_after_it() {
     let mut server = established(500);
     joins(&mut server, 2, 2, 2);
-    server.from(2, ack_epoch(z(2, 3), 2));
+    server.learner_sends(2, ack_epoch(z(2, 3), 2));
     server.propose();
-    server.give(Input::LogSynced { through: z(3, 1) });
-    server.plain_from(1, PacketKind::ACK, z(3, 1));
+    server.handle(Input::LogSynced { through: z(3, 1) });
+    server.learner_sends_plain(1, PacketKind::ACK, z(3, 1));
     let limit_ms = u64::from(SYNC_LIMIT) * TICK_MS;
     // Waits until it is dropped, while the other follower answers.
     let wait = |server: &mut Server, until_ms: u64| {
@@ -1072,26 +1091,30 @@ fn the_ack_timeout_for_proposals_during_a_catch_up_starts_after_it() {
             if server.sleep().iter().any(|line| line == "2> close") {
                 break;
             }
-            server.plain_from(1, PacketKind::PING, z(3, 1));
+            server.learner_sends_plain(1, PacketKind::PING, z(3, 1));
         }
         server.now_ms
     };
     let proposed_ms = server.now_ms;
     let synchronised_ms = wait(&mut server, proposed_ms + limit_ms + TICK_MS);
-    assert_eq!(server.plain_from(2, PacketKind::ACK, z(3, 0)), ["2> UPTODATE -1:4294967295"]);
-    server.plain_from(2, PacketKind::PING, z(3, 1));
+    assert_eq!(
+        server.learner_sends_plain(2, PacketKind::ACK, z(3, 0)),
+        ["2> UPTODATE -1:4294967295"]
+    );
+    server.learner_sends_plain(2, PacketKind::PING, z(3, 1));
     assert!(wait(&mut server, synchronised_ms + 2 * limit_ms) >= synchronised_ms + limit_ms);
 }
 
 #[test]
 fn a_follower_stays_while_it_works_off_the_backlog_of_a_long_catch_up() {
     let mut server = established(500);
-    server.give(Input::LinkUp { link: LinkId(2) });
-    let mut ours = info(PacketKind::FOLLOWERINFO, 2, 2);
-    let described = LearnerInfo { is_oxkeeper: true, ..LearnerInfo::decode(ours.data.as_deref()) };
-    ours.data = Some(described.encode());
-    server.from(2, ours);
-    server.from(2, ack_epoch(z(2, 3), 2));
+    server.handle(Input::LinkUp { link: LinkId(2) });
+    let mut oxkeeper_info = info(PacketKind::FOLLOWERINFO, 2, 2);
+    let described =
+        LearnerInfo { is_oxkeeper: true, ..LearnerInfo::decode(oxkeeper_info.data.as_deref()) };
+    oxkeeper_info.data = Some(described.encode());
+    server.learner_sends(2, oxkeeper_info);
+    server.learner_sends(2, ack_epoch(z(2, 3), 2));
     let limit_ms = u64::from(SYNC_LIMIT) * TICK_MS;
     // Both followers answer pings. Returns whether the second one stays.
     let stays_for = |server: &mut Server, ms: u64, links: &[u64]| {
@@ -1100,20 +1123,22 @@ fn a_follower_stays_while_it_works_off_the_backlog_of_a_long_catch_up() {
             if server.sleep().iter().any(|line| line == "2> close") {
                 return false;
             }
-            links.iter().for_each(|link| drop(server.plain_from(*link, PacketKind::PING, z(3, 1))));
+            links.iter().for_each(|link| {
+                drop(server.learner_sends_plain(*link, PacketKind::PING, z(3, 1)))
+            });
         }
         true
     };
     let commit = |server: &mut Server, counter| {
         server.propose();
-        server.give(Input::LogSynced { through: z(3, counter) });
-        server.plain_from(1, PacketKind::ACK, z(3, counter));
+        server.handle(Input::LogSynced { through: z(3, counter) });
+        server.learner_sends_plain(1, PacketKind::ACK, z(3, counter));
     };
     (1..=10).for_each(|counter| commit(&mut server, counter));
     assert!(stays_for(&mut server, limit_ms + TICK_MS, &[1]));
-    server.plain_from(2, PacketKind::ACK, z(3, 0));
+    server.learner_sends_plain(2, PacketKind::ACK, z(3, 0));
     for counter in 1..=8 {
-        server.plain_from(2, PacketKind::ACK, z(3, counter));
+        server.learner_sends_plain(2, PacketKind::ACK, z(3, counter));
         commit(&mut server, 10 + counter);
         assert!(stays_for(&mut server, limit_ms / 2, &[1, 2]), "at {counter}");
     }
@@ -1124,22 +1149,25 @@ fn a_follower_stays_while_it_works_off_the_backlog_of_a_long_catch_up() {
 fn acknowledgements_on_an_older_link_do_not_count() {
     let mut server = established(500);
     server.propose();
-    server.plain_from(1, PacketKind::ACK, z(3, 1));
+    server.learner_sends_plain(1, PacketKind::ACK, z(3, 1));
     // Another server with its number is refused as long as the old link answers.
-    server.give(Input::LinkUp { link: LinkId(2) });
-    assert_eq!(server.from(2, info(PacketKind::FOLLOWERINFO, 1, 3)), ["2> close"]);
+    server.handle(Input::LinkUp { link: LinkId(2) });
+    assert_eq!(server.learner_sends(2, info(PacketKind::FOLLOWERINFO, 1, 3)), ["2> close"]);
     // It connects again, before its old link is closed, and is truncated.
     server.now_ms += TICK_MS;
     joins(&mut server, 3, 1, 3);
-    let lines = server.from(3, ack_epoch(z(3, 1), -1));
+    let lines = server.learner_sends(3, ack_epoch(z(3, 1), -1));
     assert_eq!(lines[..2], ["1> close", "3> TRUNC 2:3"]);
     assert_eq!(
-        server.give(Input::LogSynced { through: z(3, 1) }),
+        server.handle(Input::LogSynced { through: z(3, 1) }),
         NOTHING,
         "server 1 may have cut it off"
     );
-    server.plain_from(3, PacketKind::ACK, z(3, 0));
-    assert_eq!(server.plain_from(3, PacketKind::ACK, z(3, 1)), ["commit 3:1", "3> COMMIT 3:1"]);
+    server.learner_sends_plain(3, PacketKind::ACK, z(3, 0));
+    assert_eq!(
+        server.learner_sends_plain(3, PacketKind::ACK, z(3, 1)),
+        ["commit 3:1", "3> COMMIT 3:1"]
+    );
 }
 
 #[test]
@@ -1187,14 +1215,17 @@ fn learners_that_violate_the_protocol_are_dropped() {
     ];
     for (what, packets) in cases {
         let mut server = established(500);
-        server.give(Input::LinkUp { link: LinkId(2) });
-        let last =
-            packets.into_iter().map(|packet| server.from(2, packet)).last().expect("one at least");
+        server.handle(Input::LinkUp { link: LinkId(2) });
+        let last = packets
+            .into_iter()
+            .map(|packet| server.learner_sends(2, packet))
+            .last()
+            .expect("one at least");
         assert_eq!(last, ["2> close"], "{what}");
     }
     let mut server = established(500);
     assert_eq!(
-        server.plain_from(1, PacketKind::ACK, z(3, 1)),
+        server.learner_sends_plain(1, PacketKind::ACK, z(3, 1)),
         ["1> close"],
         "it acknowledges what was not proposed"
     );
@@ -1206,15 +1237,19 @@ fn a_follower_ahead_of_the_leader_does_not_count_towards_its_quorum() {
         let mut server = elected(durable(z(2, 3), 2, 2), 500);
         joins(&mut server, 1, 1, 3);
         server.done();
-        assert_eq!(server.from(1, ack_epoch(last, current)), ["1> close"], "{last} {current}");
+        assert_eq!(
+            server.learner_sends(1, ack_epoch(last, current)),
+            ["1> close"],
+            "{last} {current}"
+        );
     }
     // A promise that was given to another leader does not count either.
     let mut server = elected(durable(z(2, 3), 2, 2), 500);
     joins(&mut server, 1, 1, 3);
     server.done();
-    assert_eq!(server.from(1, ack_epoch(z(2, 3), -1)), NOTHING);
+    assert_eq!(server.learner_sends(1, ack_epoch(z(2, 3), -1)), NOTHING);
     joins(&mut server, 2, 2, 2);
-    assert_eq!(server.from(2, ack_epoch(z(2, 3), 2))[0], "commit epoch 4");
+    assert_eq!(server.learner_sends(2, ack_epoch(z(2, 3), 2))[0], "commit epoch 4");
 }
 
 #[test]
@@ -1231,9 +1266,9 @@ fn a_member_that_accepted_a_later_epoch_triggers_an_election() {
         };
         Packet::with_data(PacketKind::FOLLOWERINFO, z(6, 0), info.encode())
     };
-    let comes = |server: &mut Server, packet| {
-        server.give(Input::LinkUp { link: LinkId(2) });
-        server.from(2, packet)
+    let connect = |server: &mut Server, packet| {
+        server.handle(Input::LinkUp { link: LinkId(2) });
+        server.learner_sends(2, packet)
     };
     let member = HistorySummary {
         was_member: true,
@@ -1244,24 +1279,24 @@ fn a_member_that_accepted_a_later_epoch_triggers_an_election() {
     // A server with an unknown or later history deposes no leader (`stranger-deposes-nobody`).
     let mut server = established(500);
     assert_eq!(
-        comes(&mut server, info(PacketKind::FOLLOWERINFO, 2, 6)),
+        connect(&mut server, info(PacketKind::FOLLOWERINFO, 2, 6)),
         ["2> LEADERINFO 3:0 4 bytes"],
         "as Java"
     );
     let mut server = established(500);
     assert_eq!(
-        comes(&mut server, promised(2, None)),
+        connect(&mut server, promised(2, None)),
         ["2> LEADERINFO 3:0 4 bytes"],
         "an Oxkeeper that does not describe its history"
     );
     let mut server = established(500);
     assert_eq!(
-        comes(&mut server, promised(2, Some(HistorySummary { current: 6, ..member }))),
+        connect(&mut server, promised(2, Some(HistorySummary { current: 6, ..member }))),
         ["2> LEADERINFO 3:0 15 bytes"]
     );
     let mut server = established(500);
     assert_eq!(
-        comes(&mut server, promised(2, Some(member))),
+        connect(&mut server, promised(2, Some(member))),
         [
             "1> close",
             "2> close",
@@ -1272,7 +1307,7 @@ fn a_member_that_accepted_a_later_epoch_triggers_an_election() {
     );
     server.done();
     let message = encode_notification(PeerState::Looking, Sid(3), z(2, 3).0, 2, 3, "version=0");
-    server.give(Input::Notification { from: Sid(1), message });
+    server.handle(Input::Notification { from: Sid(1), message });
     server.sleep();
     assert_eq!(joins(&mut server, 3, 1, 3), ["accept 7", "barrier", "3> LEADERINFO 7:0 4 bytes"]);
     // No election is held for an observer.
@@ -1282,9 +1317,9 @@ fn a_member_that_accepted_a_later_epoch_triggers_an_election() {
         Member { role: MemberRole::Observer, ..Member::participant("localhost", 2888, 3888) },
     );
     let mut server = established_in(&config, 500);
-    server.give(Input::LinkUp { link: LinkId(2) });
+    server.handle(Input::LinkUp { link: LinkId(2) });
     assert_eq!(
-        server.from(2, info(PacketKind::OBSERVERINFO, 9, 6))[0],
+        server.learner_sends(2, info(PacketKind::OBSERVERINFO, 9, 6))[0],
         "2> LEADERINFO 3:0 4 bytes"
     );
     // An epoch that would use up all others is ignored.
@@ -1292,18 +1327,18 @@ fn a_member_that_accepted_a_later_epoch_triggers_an_election() {
     assert_eq!(joins(&mut server, 2, 2, i32::MAX as u32), ["2> LEADERINFO 3:0 4 bytes"]);
 }
 
-fn leader_says(epoch: u32, said: LeaderInfo) -> Packet {
-    Packet::with_data(PacketKind::LEADERINFO, z(epoch, 0), said.encode())
+fn leader_info_with(epoch: u32, reply: LeaderInfo) -> Packet {
+    Packet::with_data(PacketKind::LEADERINFO, z(epoch, 0), reply.encode())
 }
 
 /// Returns server 1, which is new and has elected server 3 before it has heard of server 2.
-fn newcomer(of_leader: (Zxid, i64)) -> Server {
+fn newcomer(leader_vote: (Zxid, i64)) -> Server {
     let mut server = Server::member_with(
         &three(),
         Durable { standing: Standing::New, ..Durable::default() },
         PeerOptions::new(Sid(1)),
     );
-    server.notification(3, PeerState::Looking, 3, of_leader.0, of_leader.1);
+    server.notification(3, PeerState::Looking, 3, leader_vote.0, leader_vote.1);
     assert_eq!(server.sleep(), ["dial 3"]);
     server.link_up();
     server
@@ -1317,7 +1352,7 @@ fn a_new_server_waits_for_voters_that_may_have_newer_data() {
     // In a new ensemble nobody has a history. A server that becomes an ensemble has one, and may be
     // heard late.
     let mut server = newcomer((Zxid::ZERO, 0));
-    assert_eq!(server.hears(leader_info(1)), ["accept 1", "barrier"]);
+    assert_eq!(server.leader_sends(leader_info(1)), ["accept 1", "barrier"]);
     assert_eq!(server.done(), NOTHING);
     assert_eq!(
         server.notification(2, PeerState::Looking, 2, Zxid::ZERO, 0),
@@ -1325,11 +1360,11 @@ fn a_new_server_waits_for_voters_that_may_have_newer_data() {
         "nobody has anything"
     );
     let mut server = newcomer((Zxid::ZERO, 0));
-    server.hears(leader_info(1));
+    server.leader_sends(leader_info(1));
     server.done();
     assert_eq!(server.sleep(), ["ACKEPOCH 0:0 0"], "server 2 is not there");
     let mut server = newcomer((Zxid::ZERO, 0));
-    server.hears(leader_info(1));
+    server.leader_sends(leader_info(1));
     server.done();
     assert_eq!(
         server.notification(2, PeerState::Looking, 2, z(0, 7), 0),
@@ -1339,7 +1374,7 @@ fn a_new_server_waits_for_voters_that_may_have_newer_data() {
     // The leader has been part of an ensemble, and server 2 may hold what only those two have
     // acknowledged.
     let mut server = newcomer((z(2, 3), 2));
-    server.hears(leader_info(5));
+    server.leader_sends(leader_info(5));
     assert_eq!(server.done(), NOTHING);
     assert_eq!(
         server.notification(2, PeerState::Looking, 2, z(2, 1), 2),
@@ -1347,35 +1382,36 @@ fn a_new_server_waits_for_voters_that_may_have_newer_data() {
         "it has not"
     );
     let mut server = newcomer((z(2, 3), 2));
-    server.promises(5);
+    server.accept_epoch(5);
     assert_eq!(server.notification(2, PeerState::Looking, 2, z(2, 4), 2), LEFT, "it has");
     let mut server = newcomer((z(2, 3), 2));
-    server.promises(5);
+    server.accept_epoch(5);
     assert_eq!(server.sleep(), ["ACKEPOCH 0:0 -1"], "it does not say");
     // A restored leader has not been part of one, and an established leader needs no promise.
-    let says = |was_member, is_established| {
+    let leader_info_for = |was_member, is_established| {
         let (answer, keeper_features) = (HistoryMatch::Unknown, Features::NONE);
-        leader_says(5, LeaderInfo { was_member, is_established, answer, keeper_features })
+        leader_info_with(5, LeaderInfo { was_member, is_established, answer, keeper_features })
     };
     let mut server = newcomer((z(2, 3), 2));
-    server.hears(says(false, false));
+    server.leader_sends(leader_info_for(false, false));
     assert_eq!(server.done(), NOTHING);
     assert_eq!(server.sleep(), ["ACKEPOCH 0:0 0"]);
     let mut server = newcomer((z(2, 3), 2));
-    server.hears(says(true, true));
+    server.leader_sends(leader_info_for(true, true));
     assert_eq!(server.done(), ["ACKEPOCH 0:0 -1"]);
-    // The operator has confirmed that server 2 is gone for good.
-    let durable = Durable { standing: Standing::New, is_counted: true, ..Durable::default() };
+    // The operator has confirmed that server 2 is gone permanently.
+    let durable =
+        Durable { standing: Standing::New, is_allowed_by_operator: true, ..Durable::default() };
     let mut server = Server::member_with(&three(), durable, PeerOptions::new(Sid(1)));
     server.notification(3, PeerState::Looking, 3, z(2, 3), 2);
     server.sleep();
     server.link_up();
-    server.hears(leader_info(5));
+    server.leader_sends(leader_info(5));
     assert_eq!(server.done(), ["ACKEPOCH 0:0 0"]);
 }
 
 #[test]
-fn an_empty_leader_waits_for_voters_that_may_have_newer_data() {
+fn a_new_server_as_leader_waits_for_voters_that_may_have_newer_data() {
     let new = Durable { standing: Standing::New, ..durable(z(2, 3), 2, 2) };
     for (was_member, established) in [(false, true), (true, false)] {
         let mut server = elected(new.clone(), 500);
@@ -1394,10 +1430,11 @@ fn an_empty_leader_waits_for_voters_that_may_have_newer_data() {
             supports_leases: false,
             supports_probes: false,
         };
-        server.give(Input::LinkUp { link: LinkId(1) });
-        server.from(1, Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), info.encode()));
+        server.handle(Input::LinkUp { link: LinkId(1) });
+        server
+            .learner_sends(1, Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), info.encode()));
         server.done();
-        let lines = server.from(1, ack_epoch(z(2, 3), 2));
+        let lines = server.learner_sends(1, ack_epoch(z(2, 3), 2));
         assert_eq!(
             lines.first().is_some_and(|line| line == "commit epoch 3"),
             established,
@@ -1414,7 +1451,7 @@ fn an_empty_leader_waits_for_voters_that_may_have_newer_data() {
 }
 
 /// Returns a new server with `oxkeeper.autoReconfig`.
-fn founder(me: i64, durable: Durable, bootstrap_timeout_ms: Option<u64>) -> Server {
+fn bootstrapping_server(me: i64, durable: Durable, bootstrap_timeout_ms: Option<u64>) -> Server {
     let listed_voters = Some(three().voters().collect());
     let options = PeerOptions { listed_voters, bootstrap_timeout_ms, ..PeerOptions::new(Sid(me)) };
     Server::member_with(&three(), Durable { standing: Standing::New, ..durable }, options)
@@ -1422,14 +1459,18 @@ fn founder(me: i64, durable: Durable, bootstrap_timeout_ms: Option<u64>) -> Serv
 
 #[test]
 fn only_empty_servers_wait_for_all_voters() {
-    for (case, voters, last, is_counted, timeout_ms, role) in [
+    for (case, voters, last, is_allowed_by_operator, timeout_ms, role) in [
         ("one is absent", &[2][..], Zxid::ZERO, false, None, Role::Looking),
         ("all take part", &[2, 3], Zxid::ZERO, false, None, Role::Following),
         ("the candidate has data", &[2], z(0, 7), false, None, Role::Following),
         ("override", &[2], Zxid::ZERO, true, None, Role::Following),
         ("no wait", &[2], Zxid::ZERO, false, Some(0), Role::Following),
     ] {
-        let mut server = founder(1, Durable { is_counted, ..Durable::default() }, timeout_ms);
+        let mut server = bootstrapping_server(
+            1,
+            Durable { is_allowed_by_operator, ..Durable::default() },
+            timeout_ms,
+        );
         for voter in voters {
             server.notification(*voter, PeerState::Looking, 2, last, 0);
         }
@@ -1440,17 +1481,17 @@ fn only_empty_servers_wait_for_all_voters() {
 
 #[test]
 fn an_empty_leader_waits_for_its_own_bootstrap_timeout() {
-    let mut server = founder(2, Durable::default(), Some(3 * TICK_MS));
+    let mut server = bootstrapping_server(2, Durable::default(), Some(3 * TICK_MS));
     let deadline_ms = server.now_ms + 3 * TICK_MS;
     server.notification(1, PeerState::Following, 2, Zxid::ZERO, 0);
-    server.give(Input::LinkUp { link: LinkId(1) });
+    server.handle(Input::LinkUp { link: LinkId(1) });
     let info = LearnerInfo {
         sid: Some(1),
         protocol_version: PROTOCOL_VERSION,
         ..LearnerInfo::decode(None)
     };
-    let mut lines =
-        server.from(1, Packet::with_data(PacketKind::FOLLOWERINFO, Zxid::ZERO, info.encode()));
+    let mut lines = server
+        .learner_sends(1, Packet::with_data(PacketKind::FOLLOWERINFO, Zxid::ZERO, info.encode()));
     while server.now_ms < deadline_ms {
         assert_eq!(lines, NOTHING);
         lines = server.sleep();
@@ -1469,7 +1510,7 @@ fn restored_servers_wait_until_the_last_member_is_restored() {
     let mut server = Server::member(3, &three(), restored(bumped), 500);
     server.notification(1, PeerState::Looking, 1, z(2, 9), 2);
     server.notification(2, PeerState::Looking, 3, bumped, 0);
-    server.give(Input::ElectionLink { peer: Sid(1), is_up: false });
+    server.handle(Input::ElectionLink { peer: Sid(1), is_up: false });
     assert_eq!(server.sleep(), NOTHING);
     let obstacle = |server: &Server| server.peer.waiting(server.now_ms).unwrap().obstacle;
     assert!(obstacle(&server).unwrap().what().contains("server 1 was not"));
@@ -1480,25 +1521,25 @@ fn restored_servers_wait_until_the_last_member_is_restored() {
 #[test]
 fn a_restored_server_requests_a_snapshot_from_an_unrestored_leader() {
     let mut server = learner(restored(z(2, 3)));
-    server.promises(9);
+    server.accept_epoch(9);
     server.sleep();
-    assert_eq!(server.hears_plain(PacketKind::DIFF, z(9, 9)), ["close", "dial 3"]);
+    assert_eq!(server.leader_sends_plain(PacketKind::DIFF, z(9, 9)), ["close", "dial 3"]);
     server.link_up();
-    assert_eq!(server.hears(leader_info(9)), ["ACKEPOCH 0:0 -1"]);
+    assert_eq!(server.leader_sends(leader_info(9)), ["ACKEPOCH 0:0 -1"]);
 }
 
 #[test]
 fn an_empty_server_does_not_elect_a_member_that_is_behind_a_restored_one() {
     let mut server = newcomer((z(2, 3), 2));
-    server.promises(5);
+    server.accept_epoch(5);
     assert_eq!(server.notification(2, PeerState::Looking, 2, z(2, 4), 0), LEFT);
 }
 
 #[test]
 fn a_learner_never_discards_committed_transactions() {
-    let held = Some(Milestone { zxid: z(2, 3), mark: Mark(7) });
-    let member = || Durable { held, ..durable(z(2, 3), 2, 2) };
-    let stays_out =
+    let last_committed = Some(Milestone { zxid: z(2, 3), mark: Mark(7) });
+    let member = || Durable { last_committed, ..durable(z(2, 3), 2, 2) };
+    let cannot_join =
         ["close", "look: the leader lacks transactions that this server has committed", "barrier"];
     let mut server = learner(member());
     let lacks = LeaderInfo {
@@ -1507,22 +1548,22 @@ fn a_learner_never_discards_committed_transactions() {
         answer: HistoryMatch::Lacks,
         keeper_features: Features::NONE,
     };
-    assert_eq!(server.hears(leader_says(5, lacks)), stays_out);
+    assert_eq!(server.leader_sends(leader_info_with(5, lacks)), cannot_join);
     server.done();
     // The server does not follow it again, though the others do.
-    assert_eq!(server.finds_leader(), NOTHING);
+    assert_eq!(server.find_leader(), NOTHING);
     assert_eq!(server.notification(2, PeerState::Following, 3, z(9, 9), 8), NOTHING);
     // A Java leader sends no answer, and is judged by what it sends.
     let mut server = learner(member());
-    server.promises(5);
-    assert_eq!(server.hears_plain(PacketKind::TRUNC, z(2, 2)), stays_out);
+    server.accept_epoch(5);
+    assert_eq!(server.leader_sends_plain(PacketKind::TRUNC, z(2, 2)), cannot_join);
     let mut server = learner(member());
-    server.promises(5);
-    server.hears_plain(PacketKind::SNAP, z(1, 9));
+    server.accept_epoch(5);
+    server.leader_sends_plain(PacketKind::SNAP, z(1, 9));
     let link = server.dialled;
-    server.give(Input::SnapshotReceived { link });
-    let lines = server.hears(new_leader(5));
-    assert_eq!(lines, ["close", "abandon", stays_out[1], "barrier"]);
+    server.handle(Input::SnapshotReceived { link });
+    let lines = server.leader_sends(new_leader(5));
+    assert_eq!(lines, ["close", "abandon", cannot_join[1], "barrier"]);
     assert_eq!(server.peer.last_logged(), z(2, 3));
 }
 
@@ -1532,19 +1573,20 @@ fn an_observer_keeps_its_commits_under_a_leader_that_was_not_established() {
     let member =
         Member { role: MemberRole::Observer, ..Member::participant("localhost", 2888, 3888) };
     config.members.insert(Sid(4), member);
-    let held = Some(Milestone { zxid: z(2, 3), mark: Mark(7) });
-    let mut server = Server::member(4, &config, Durable { held, ..durable(z(2, 3), 2, 2) }, 500);
-    server.finds_leader();
+    let last_committed = Some(Milestone { zxid: z(2, 3), mark: Mark(7) });
+    let mut server =
+        Server::member(4, &config, Durable { last_committed, ..durable(z(2, 3), 2, 2) }, 500);
+    server.find_leader();
     server.link_up();
     let (answer, keeper_features) = (HistoryMatch::Unknown, Features::NONE);
-    server.hears(leader_says(
+    server.leader_sends(leader_info_with(
         5,
         LeaderInfo { was_member: false, is_established: false, answer, keeper_features },
     ));
     server.done();
-    server.hears_plain(PacketKind::SNAP, z(1, 9));
-    server.give(Input::SnapshotReceived { link: server.dialled });
-    assert_eq!(server.hears(new_leader(5))[..2], ["close", "abandon"]);
+    server.leader_sends_plain(PacketKind::SNAP, z(1, 9));
+    server.handle(Input::SnapshotReceived { link: server.dialled });
+    assert_eq!(server.leader_sends(new_leader(5))[..2], ["close", "abandon"]);
     assert_eq!(server.peer.last_logged(), z(2, 3));
 }
 
@@ -1564,7 +1606,7 @@ fn a_learner_ahead_in_the_leaders_own_epoch_is_treated_as_foreign() {
             supports_probes: false,
         };
         hello.data = Some(learner.encode());
-        server.give(Input::LinkUp { link: LinkId(2) });
+        server.handle(Input::LinkUp { link: LinkId(2) });
         server.peer.handle(server.now_ms, Input::Packet { link: LinkId(2), packet: hello });
         let reply = std::iter::from_fn(|| server.peer.poll()).find_map(|output| match output {
             Output::Peer(PeerStep::Send { packet, .. }) => {
@@ -1586,22 +1628,30 @@ fn a_digest_mismatch_triggers_one_snapshot_per_epoch() {
     for (counter, by) in
         [(7, 1), (9, 1), (10, 1), (11, 2), (12, 3), (13, 4), (14, 4), (16, 4), (17, 4)]
     {
-        assert_eq!(server.give(Input::Diverged { zxid: z(5, counter), by }), NOTHING, "{counter}");
+        assert_eq!(
+            server.handle(Input::Diverged { zxid: z(5, counter), by }),
+            NOTHING,
+            "{counter}"
+        );
     }
-    assert_eq!(server.give(Input::Diverged { zxid: z(5, 18), by: 4 }), asks);
+    assert_eq!(server.handle(Input::Diverged { zxid: z(5, 18), by: 4 }), asks);
     server.done();
-    server.finds_leader();
+    server.find_leader();
     let link = server.dialled;
     server.link_up();
-    assert_eq!(server.hears(leader_info(5)), ["ACKEPOCH 0:0 -1"], "nothing is left to build on");
-    server.hears_plain(PacketKind::SNAP, z(2, 3));
-    assert_eq!(server.give(Input::SnapshotReceived { link }), ["install 2:3"]);
-    server.hears(new_leader(5));
+    assert_eq!(
+        server.leader_sends(leader_info(5)),
+        ["ACKEPOCH 0:0 -1"],
+        "nothing is left to build on"
+    );
+    server.leader_sends_plain(PacketKind::SNAP, z(2, 3));
+    assert_eq!(server.handle(Input::SnapshotReceived { link }), ["install 2:3"]);
+    server.leader_sends(new_leader(5));
     server.done();
-    assert_eq!(server.hears_plain(PacketKind::UPTODATE, Zxid(-1)), ["ACK 5:0", "serve"]);
+    assert_eq!(server.leader_sends_plain(PacketKind::UPTODATE, Zxid(-1)), ["ACK 5:0", "serve"]);
     for counter in 1..=3 {
         assert_eq!(
-            server.give(Input::Diverged { zxid: z(5, counter), by: 1 }),
+            server.handle(Input::Diverged { zxid: z(5, counter), by: 1 }),
             NOTHING,
             "the leader's digests are wrong"
         );
@@ -1612,27 +1662,27 @@ fn a_digest_mismatch_triggers_one_snapshot_per_epoch() {
 /// snapshot comes after all.
 #[test]
 fn a_refused_truncation_forgets_no_proposal() {
-    let returns = |server: &mut Server| {
+    let reconnect = |server: &mut Server| {
         server.done();
-        server.finds_leader();
+        server.find_leader();
         server.link_up();
-        server.hears(leader_info(5))
+        server.leader_sends(leader_info(5))
     };
     let mut server = serving();
     assert_eq!(server.proposed(z(5, 1)), ["append 5:1"]);
-    server.give(Input::LinkDown { link: server.dialled });
-    assert_eq!(returns(&mut server), ["ACKEPOCH 5:1 -1"]);
-    assert_eq!(server.hears_plain(PacketKind::TRUNC, z(2, 3)), ["truncate 2:3"]);
-    assert_eq!(server.give(Input::TruncateRefused), ["resume", "close", "dial 3"]);
+    server.handle(Input::LinkDown { link: server.dialled });
+    assert_eq!(reconnect(&mut server), ["ACKEPOCH 5:1 -1"]);
+    assert_eq!(server.leader_sends_plain(PacketKind::TRUNC, z(2, 3)), ["truncate 2:3"]);
+    assert_eq!(server.handle(Input::TruncateRefused), ["resume", "close", "dial 3"]);
     let link = server.dialled;
     server.link_up();
-    server.give(Input::LinkDown { link });
-    assert_eq!(returns(&mut server), ["ACKEPOCH 5:1 -1"]);
-    server.hears_plain(PacketKind::DIFF, z(5, 1));
-    server.hears(new_leader(5));
+    server.handle(Input::LinkDown { link });
+    assert_eq!(reconnect(&mut server), ["ACKEPOCH 5:1 -1"]);
+    server.leader_sends_plain(PacketKind::DIFF, z(5, 1));
+    server.leader_sends(new_leader(5));
     server.done();
     assert_eq!(
-        server.hears_plain(PacketKind::UPTODATE, Zxid(-1)),
+        server.leader_sends_plain(PacketKind::UPTODATE, Zxid(-1)),
         ["ACK 5:0", "commit 5:1", "serve"]
     );
 }
@@ -1673,35 +1723,35 @@ fn a_leader_without_a_quorum_gives_up() {
 
 #[test]
 fn a_leader_without_a_quorum_steps_down_when_its_voter_is_looking_again() {
-    let impatient = |timeout_ms| {
+    let with_epoch_timeout = |timeout_ms| {
         let options = PeerOptions { epoch_timeout_ms: timeout_ms, ..PeerOptions::new(Sid(3)) };
         let mut server = Server::member_with(&three(), durable(z(2, 3), 2, 2), options);
-        server.wants();
+        server.take_outputs();
         server.notification(1, PeerState::Looking, 3, z(2, 3), 2);
         assert_eq!(server.sleep(), ["listen true"]);
         server
     };
-    let looks =
+    let looking_vote =
         |server: &mut Server, sid| server.notification(sid, PeerState::Looking, sid, z(2, 3), 2);
-    let gives_up =
+    let steps_down =
         ["listen false", "look: a server that voted for this leader is LOOKING again", "barrier"];
 
-    let mut server = impatient(Some(300));
+    let mut server = with_epoch_timeout(Some(300));
     server.now_ms += 300;
-    assert_eq!(looks(&mut server, 1), NOTHING, "not longer than that");
+    assert_eq!(looking_vote(&mut server, 1), NOTHING, "not longer than that");
     server.now_ms += 1;
-    assert_eq!(looks(&mut server, 2), NOTHING, "server 2 has not elected it");
-    assert_eq!(looks(&mut server, 1), gives_up);
+    assert_eq!(looking_vote(&mut server, 2), NOTHING, "server 2 has not elected it");
+    assert_eq!(looking_vote(&mut server, 1), steps_down);
     assert_eq!(server.peer.counts().disloyal_voters, 1);
 
-    let mut server = impatient(Some(0));
+    let mut server = with_epoch_timeout(Some(0));
     assert_eq!(joins(&mut server, 1, 1, 2), ["accept 3", "barrier", "1> LEADERINFO 3:0 4 bytes"]);
     server.now_ms += 500;
-    assert_eq!(looks(&mut server, 1), NOTHING, "a quorum has come");
+    assert_eq!(looking_vote(&mut server, 1), NOTHING, "a quorum has come");
 
-    let mut server = impatient(None);
+    let mut server = with_epoch_timeout(None);
     server.now_ms += 500;
-    assert_eq!(looks(&mut server, 1), NOTHING);
+    assert_eq!(looking_vote(&mut server, 1), NOTHING);
     assert_eq!(server.peer.role(), Role::Leading);
 }
 
@@ -1715,7 +1765,7 @@ fn a_follower_that_answers_pings_but_acknowledges_nothing_is_dropped() {
         if lines.iter().any(|line| line == "1> close") {
             break;
         }
-        server.plain_from(1, PacketKind::PING, z(3, 1));
+        server.learner_sends_plain(1, PacketKind::PING, z(3, 1));
     }
     assert_eq!(server.now_ms, proposed_ms + u64::from(SYNC_LIMIT) * TICK_MS);
 }
@@ -1724,21 +1774,24 @@ fn a_follower_that_answers_pings_but_acknowledges_nothing_is_dropped() {
 fn a_sync_is_answered_when_a_quorum_has_confirmed_the_leader() {
     let mut server = established(500);
     // Without pending proposals a PING confirms the leader.
-    assert_eq!(server.give(Input::Sync { origin: SyncOrigin::Local(1) }), ["1> PING 3:0"]);
+    assert_eq!(server.handle(Input::Sync { origin: SyncOrigin::Local(1) }), ["1> PING 3:0"]);
     assert_eq!(
-        server.give(Input::Sync { origin: SyncOrigin::Link(LinkId(1)) }),
+        server.handle(Input::Sync { origin: SyncOrigin::Link(LinkId(1)) }),
         NOTHING,
         "it joins the next round"
     );
-    assert_eq!(server.plain_from(1, PacketKind::PING, z(3, 0)), ["sync 1 done", "1> PING 3:0"]);
-    assert_eq!(server.plain_from(1, PacketKind::PING, z(3, 0)), ["1> SYNC 0:0"]);
+    assert_eq!(
+        server.learner_sends_plain(1, PacketKind::PING, z(3, 0)),
+        ["sync 1 done", "1> PING 3:0"]
+    );
+    assert_eq!(server.learner_sends_plain(1, PacketKind::PING, z(3, 0)), ["1> SYNC 0:0"]);
     // Everything that was proposed before must be committed, too.
     server.propose();
-    assert_eq!(server.give(Input::Sync { origin: SyncOrigin::Link(LinkId(1)) }), ["1> PING 3:1"]);
-    assert_eq!(server.plain_from(1, PacketKind::PING, z(3, 1)), NOTHING);
-    server.give(Input::LogSynced { through: z(3, 1) });
+    assert_eq!(server.handle(Input::Sync { origin: SyncOrigin::Link(LinkId(1)) }), ["1> PING 3:1"]);
+    assert_eq!(server.learner_sends_plain(1, PacketKind::PING, z(3, 1)), NOTHING);
+    server.handle(Input::LogSynced { through: z(3, 1) });
     assert_eq!(
-        server.plain_from(1, PacketKind::ACK, z(3, 1)),
+        server.learner_sends_plain(1, PacketKind::ACK, z(3, 1)),
         ["commit 3:1", "1> COMMIT 3:1", "1> SYNC 0:0"]
     );
 }
@@ -1747,22 +1800,22 @@ fn a_sync_is_answered_when_a_quorum_has_confirmed_the_leader() {
 fn a_sync_confirmed_by_a_later_proposal_is_answered_before_that_commit() {
     let mut server = established(500);
     server.propose();
-    assert_eq!(server.give(Input::Sync { origin: SyncOrigin::Link(LinkId(1)) }), ["1> PING 3:1"]);
+    assert_eq!(server.handle(Input::Sync { origin: SyncOrigin::Link(LinkId(1)) }), ["1> PING 3:1"]);
     server.propose();
-    server.give(Input::LogSynced { through: z(3, 2) });
+    server.handle(Input::LogSynced { through: z(3, 2) });
     assert_eq!(
-        server.plain_from(1, PacketKind::ACK, z(3, 2)),
+        server.learner_sends_plain(1, PacketKind::ACK, z(3, 2)),
         ["commit 3:1", "1> COMMIT 3:1", "1> SYNC 0:0", "commit 3:2", "1> COMMIT 3:2"]
     );
     // Later followers may answer the PING when the first ones have gone.
-    assert_eq!(server.give(Input::Sync { origin: SyncOrigin::Local(5) }), NOTHING);
-    assert_eq!(server.plain_from(1, PacketKind::PING, z(3, 1)), ["1> PING 3:2"]);
+    assert_eq!(server.handle(Input::Sync { origin: SyncOrigin::Local(5) }), NOTHING);
+    assert_eq!(server.learner_sends_plain(1, PacketKind::PING, z(3, 1)), ["1> PING 3:2"]);
     joins(&mut server, 2, 2, 2);
-    server.from(2, ack_epoch(z(3, 2), -1));
-    server.plain_from(2, PacketKind::ACK, z(3, 0));
-    server.give(Input::LinkDown { link: LinkId(1) });
+    server.learner_sends(2, ack_epoch(z(3, 2), -1));
+    server.learner_sends_plain(2, PacketKind::ACK, z(3, 0));
+    server.handle(Input::LinkDown { link: LinkId(1) });
     assert_eq!(server.sleep(), ["2> PING 3:2"]);
-    assert_eq!(server.plain_from(2, PacketKind::PING, z(3, 2)), ["sync 5 done"]);
+    assert_eq!(server.learner_sends_plain(2, PacketKind::PING, z(3, 2)), ["sync 5 done"]);
 }
 
 #[test]
@@ -1777,64 +1830,80 @@ fn requests_of_learners_are_passed_on() {
     .encode();
     let auth = Some(vec![("ip".to_owned(), "127.0.0.1".to_owned())]);
     let request = Packet { kind: PacketKind::REQUEST, zxid: Zxid(-1), data: Some(data), auth };
-    assert_eq!(server.from(1, request), ["1> request 7 2 1 b\"body\" [(\"ip\", \"127.0.0.1\")]"]);
+    assert_eq!(
+        server.learner_sends(1, request),
+        ["1> request 7 2 1 b\"body\" [(\"ip\", \"127.0.0.1\")]"]
+    );
     let question = Packet::with_data(
         PacketKind::REVALIDATE,
         Zxid(-1),
         packet::encode_revalidate(SessionId(7), 4000),
     );
-    assert_eq!(server.from(1, question), ["1> revalidate 7 4000"]);
+    assert_eq!(server.learner_sends(1, question), ["1> revalidate 7 4000"]);
     server.peer.answer_revalidate(LinkId(1), SessionId(7), false);
     server.peer.answer_revalidate(LinkId(2), SessionId(7), false);
-    assert_eq!(server.wants(), ["1> REVALIDATE -1:4294967295 9 bytes"]);
+    assert_eq!(server.take_outputs(), ["1> REVALIDATE -1:4294967295 9 bytes"]);
     let touched = packet::encode_touched(&[(SessionId(7), 4000)]);
     let answer = Packet::with_data(PacketKind::PING, z(3, 0), touched);
-    assert_eq!(server.from(1, answer), ["touched [(SessionId(7), 4000)]"]);
-    assert_eq!(server.plain_from(1, PacketKind::REQUEST, Zxid(-1)), ["1> close"]);
+    assert_eq!(server.learner_sends(1, answer), ["touched [(SessionId(7), 4000)]"]);
+    assert_eq!(server.learner_sends_plain(1, PacketKind::REQUEST, Zxid(-1)), ["1> close"]);
 }
 
 /// Returns a follower that feeds observers. The first one, number 9, is up to date on link 7.
-fn feeding() -> Server {
+fn observer_master() -> Server {
     let mut server = learner_with(
         durable(z(2, 3), 2, 2),
         PeerOptions { observer_masters: true, ..PeerOptions::new(Sid(1)) },
     );
-    assert_eq!(brought_up(&mut server), ["ACK 5:0", "serve", "listen true Observers"]);
+    assert_eq!(synchronised(&mut server), ["ACK 5:0", "serve", "listen true Observers"]);
     server.proposed(z(5, 1));
-    assert_eq!(server.hears_plain(PacketKind::COMMIT, z(5, 1)), ["commit 5:1"]);
+    assert_eq!(server.leader_sends_plain(PacketKind::COMMIT, z(5, 1)), ["commit 5:1"]);
     assert_eq!(server.proposed(z(5, 2)), ["append 5:2"]);
-    server.give(Input::LinkUp { link: LinkId(7) });
-    assert_eq!(server.from(7, info(PacketKind::OBSERVERINFO, 9, 2)), ["7> LEADERINFO 5:0 4 bytes"]);
-    let history = ["7> DIFF 5:1", "7> PROPOSAL 5:1", "7> COMMIT 5:1"].map(str::to_owned);
-    let given = server.from(7, ack_epoch(z(2, 3), 2));
-    assert_eq!(given[..3], history, "no more than what is committed");
-    assert!(given[3].starts_with("7> NEWLEADER 5:0 ") && given.len() == 4, "{given:?}");
+    server.handle(Input::LinkUp { link: LinkId(7) });
     assert_eq!(
-        server.hears_plain(PacketKind::COMMIT, z(5, 2)),
+        server.learner_sends(7, info(PacketKind::OBSERVERINFO, 9, 2)),
+        ["7> LEADERINFO 5:0 4 bytes"]
+    );
+    let history = ["7> DIFF 5:1", "7> PROPOSAL 5:1", "7> COMMIT 5:1"].map(str::to_owned);
+    let outputs = server.learner_sends(7, ack_epoch(z(2, 3), 2));
+    assert_eq!(outputs[..3], history, "no more than what is committed");
+    assert!(outputs[3].starts_with("7> NEWLEADER 5:0 ") && outputs.len() == 4, "{outputs:?}");
+    assert_eq!(
+        server.leader_sends_plain(PacketKind::COMMIT, z(5, 2)),
         ["commit 5:2", "7> INFORM 5:2"],
         "before NEWLEADER is acknowledged, too"
     );
-    assert_eq!(server.plain_from(7, PacketKind::ACK, z(5, 0)), ["7> UPTODATE -1:4294967295"]);
-    assert_eq!(server.plain_from(7, PacketKind::ACK, z(5, 0)), NOTHING, "Java sends it twice");
+    assert_eq!(
+        server.learner_sends_plain(7, PacketKind::ACK, z(5, 0)),
+        ["7> UPTODATE -1:4294967295"]
+    );
+    assert_eq!(
+        server.learner_sends_plain(7, PacketKind::ACK, z(5, 0)),
+        NOTHING,
+        "Java sends it twice"
+    );
     server
 }
 
 #[test]
 fn an_observer_master_serves_observers_and_relays_their_requests() {
-    let mut server = feeding();
+    let mut server = observer_master();
     let request = |op, cxid| {
         let data =
             RequestData { session: SessionId(70), cxid, op, body: Bytes::from_static(b"body") };
         Packet::with_data(PacketKind::REQUEST, Zxid(-1), data.encode())
     };
-    assert_eq!(server.from(7, request(OpCode::CREATE, 1)), ["REQUEST -1:4294967295 20 bytes"]);
+    assert_eq!(
+        server.learner_sends(7, request(OpCode::CREATE, 1)),
+        ["REQUEST -1:4294967295 20 bytes"]
+    );
     // Answers to syncs go to their origins in the order of the requests.
-    server.from(7, request(OpCode::SYNC, 2));
+    server.learner_sends(7, request(OpCode::SYNC, 2));
     server.peer.request(SessionId(1), 3, OpCode::SYNC, Bytes::new(), None);
-    server.wants();
-    server.from(7, request(OpCode::SYNC, 4));
+    server.take_outputs();
+    server.learner_sends(7, request(OpCode::SYNC, 4));
     for answer in ["7> SYNC 0:0", "synced", "7> SYNC 0:0"] {
-        assert_eq!(server.hears_plain(PacketKind::SYNC, Zxid::ZERO), [answer]);
+        assert_eq!(server.leader_sends_plain(PacketKind::SYNC, Zxid::ZERO), [answer]);
     }
     // So do answers about sessions. A live session is touched here, and has moved to the observer.
     let ask = |session| {
@@ -1851,33 +1920,33 @@ fn an_observer_master_serves_observers_and_relays_their_requests() {
             packet::encode_revalidated(SessionId(session), lives),
         )
     };
-    assert_eq!(server.from(7, ask(70)), ["REVALIDATE -1:4294967295 12 bytes"]);
+    assert_eq!(server.learner_sends(7, ask(70)), ["REVALIDATE -1:4294967295 12 bytes"]);
     server.peer.revalidate(SessionId(71), 4000);
-    server.wants();
-    server.from(7, ask(72));
+    server.take_outputs();
+    server.learner_sends(7, ask(72));
     let touched = format!("touched {:?}", [(SessionId(70), 4000)]);
     assert_eq!(
-        server.hears(answer(70, true)),
+        server.leader_sends(answer(70, true)),
         [&touched, "moved 70", "7> REVALIDATE -1:4294967295 9 bytes"]
     );
-    assert_eq!(server.hears(answer(71, true)), ["revalidated 71 true"]);
-    assert_eq!(server.hears(answer(72, false)), ["7> REVALIDATE -1:4294967295 9 bytes"]);
+    assert_eq!(server.leader_sends(answer(71, true)), ["revalidated 71 true"]);
+    assert_eq!(server.leader_sends(answer(72, false)), ["7> REVALIDATE -1:4294967295 9 bytes"]);
     let sessions = [(SessionId(70), 4000)];
     let ping = Packet::with_data(PacketKind::PING, z(5, 2), packet::encode_touched(&sessions));
-    assert_eq!(server.from(7, ping), [touched]);
+    assert_eq!(server.learner_sends(7, ping), [touched]);
     // The answer for an observer that has gone is dropped.
-    server.from(7, request(OpCode::SYNC, 5));
-    server.from(7, ask(70));
-    server.give(Input::LinkDown { link: LinkId(7) });
-    assert_eq!(server.hears_plain(PacketKind::SYNC, Zxid::ZERO), NOTHING);
-    assert_eq!(server.hears(answer(70, false)), NOTHING);
+    server.learner_sends(7, request(OpCode::SYNC, 5));
+    server.learner_sends(7, ask(70));
+    server.handle(Input::LinkDown { link: LinkId(7) });
+    assert_eq!(server.leader_sends_plain(PacketKind::SYNC, Zxid::ZERO), NOTHING);
+    assert_eq!(server.leader_sends(answer(70, false)), NOTHING);
 }
 
 #[test]
 fn an_observer_master_offers_only_keeper_features_shared_with_its_leader() {
     let (all, none) = (Features::WRITES, Features::NONE);
     // `None` stands for a leader on ZooKeeper.
-    for (of_leader, own, offered) in
+    for (leader_vote, own, offered) in
         [(Some(all), all, all), (Some(all), none, none), (Some(none), all, none), (None, all, none)]
     {
         let options = PeerOptions {
@@ -1886,35 +1955,40 @@ fn an_observer_master_offers_only_keeper_features_shared_with_its_leader() {
             ..PeerOptions::new(Sid(1))
         };
         let mut server = learner_with(durable(z(2, 3), 2, 2), options);
-        server.hears(of_leader.map_or(leader_info(5), |keeper_features| {
+        server.leader_sends(leader_vote.map_or(leader_info(5), |keeper_features| {
             let (was_member, is_established, answer) = (true, true, HistoryMatch::Unknown);
-            leader_says(5, LeaderInfo { was_member, is_established, answer, keeper_features })
+            leader_info_with(5, LeaderInfo { was_member, is_established, answer, keeper_features })
         }));
         server.done();
-        server.hears_plain(PacketKind::DIFF, z(2, 3));
-        server.hears(new_leader(5));
+        server.leader_sends_plain(PacketKind::DIFF, z(2, 3));
+        server.leader_sends(new_leader(5));
         server.done();
-        server.hears_plain(PacketKind::UPTODATE, Zxid(-1));
+        server.leader_sends_plain(PacketKind::UPTODATE, Zxid(-1));
         assert!(server.peer.is_observer_master() && server.peer.keeper_features() == offered);
 
-        let of_java = info(PacketKind::OBSERVERINFO, 9, 2);
-        let mut of_ours = LearnerInfo::decode(of_java.data.as_deref());
-        (of_ours.sid, of_ours.is_oxkeeper, of_ours.past) =
+        let zookeeper_info = info(PacketKind::OBSERVERINFO, 9, 2);
+        let mut oxkeeper_info = LearnerInfo::decode(zookeeper_info.data.as_deref());
+        (oxkeeper_info.sid, oxkeeper_info.is_oxkeeper, oxkeeper_info.past) =
             (Some(8), true, Some(HistorySummary::default()));
-        let of_ours = Packet { data: Some(of_ours.encode()), ..of_java.clone() };
-        for (link, hello, bytes) in [(7, of_java, 4), (8, of_ours, 15 + u8::from(offered == all))] {
-            server.give(Input::LinkUp { link: LinkId(link) });
-            assert_eq!(server.from(link, hello), [format!("{link}> LEADERINFO 5:0 {bytes} bytes")]);
+        let oxkeeper_info = Packet { data: Some(oxkeeper_info.encode()), ..zookeeper_info.clone() };
+        for (link, hello, bytes) in
+            [(7, zookeeper_info, 4), (8, oxkeeper_info, 15 + u8::from(offered == all))]
+        {
+            server.handle(Input::LinkUp { link: LinkId(link) });
+            assert_eq!(
+                server.learner_sends(link, hello),
+                [format!("{link}> LEADERINFO 5:0 {bytes} bytes")]
+            );
         }
     }
 }
 
 #[test]
 fn an_observer_master_refuses_and_drops_observers() {
-    let mut server = feeding();
-    let fed = server.peer.learners();
+    let mut server = observer_master();
+    let observers = server.peer.learners();
     assert_eq!(
-        (fed.len(), fed[0].sid, fed[0].is_observer, fed[0].is_synced),
+        (observers.len(), observers[0].sid, observers[0].is_observer, observers[0].is_synced),
         (1, Sid(9), true, true)
     );
     // A follower, and packets out of order.
@@ -1923,24 +1997,27 @@ fn an_observer_master_refuses_and_drops_observers() {
         (9, ack_epoch(z(2, 3), 2)),
         (10, Packet::new(PacketKind::PING, z(5, 2))),
     ] {
-        server.give(Input::LinkUp { link: LinkId(link) });
-        assert_eq!(server.from(link, packet), [format!("{link}> close")]);
+        server.handle(Input::LinkUp { link: LinkId(link) });
+        assert_eq!(server.learner_sends(link, packet), [format!("{link}> close")]);
     }
     // Another server with the number of an observer that answers; then that observer itself.
-    server.give(Input::LinkUp { link: LinkId(13) });
-    assert_eq!(server.from(13, info(PacketKind::OBSERVERINFO, 9, 5)), ["13> close"]);
+    server.handle(Input::LinkUp { link: LinkId(13) });
+    assert_eq!(server.learner_sends(13, info(PacketKind::OBSERVERINFO, 9, 5)), ["13> close"]);
     server.now_ms += TICK_MS;
-    server.give(Input::LinkUp { link: LinkId(11) });
-    server.from(11, info(PacketKind::OBSERVERINFO, 9, 5));
-    let given = server.from(11, ack_epoch(z(5, 2), 5));
-    assert_eq!(given[..2], ["7> close".to_owned(), "11> DIFF 5:2".to_owned()]);
-    assert_eq!(server.plain_from(11, PacketKind::ACK, z(5, 0)), ["11> UPTODATE -1:4294967295"]);
+    server.handle(Input::LinkUp { link: LinkId(11) });
+    server.learner_sends(11, info(PacketKind::OBSERVERINFO, 9, 5));
+    let outputs = server.learner_sends(11, ack_epoch(z(5, 2), 5));
+    assert_eq!(outputs[..2], ["7> close".to_owned(), "11> DIFF 5:2".to_owned()]);
+    assert_eq!(
+        server.learner_sends_plain(11, PacketKind::ACK, z(5, 0)),
+        ["11> UPTODATE -1:4294967295"]
+    );
     // It sends PINGs every half tick, and drops observers that are silent for syncLimit.
     let mut closed = Vec::new();
     let begun_ms = server.now_ms;
     for _ in 0..12 {
         // The leader is alive.
-        server.hears_plain(PacketKind::PING, z(5, 2));
+        server.leader_sends_plain(PacketKind::PING, z(5, 2));
         closed = server.sleep();
         if closed == ["11> close"] {
             break;
@@ -1952,9 +2029,9 @@ fn an_observer_master_refuses_and_drops_observers() {
         (vec!["11> close".to_owned()], u64::from(SYNC_LIMIT) * TICK_MS)
     );
     // The end of the role closes all links.
-    server.give(Input::LinkUp { link: LinkId(12) });
+    server.handle(Input::LinkUp { link: LinkId(12) });
     let link = server.dialled;
-    let ended = server.give(Input::LinkDown { link });
+    let ended = server.handle(Input::LinkDown { link });
     assert!(
         ended.contains(&"12> close".to_owned())
             && ended.contains(&"listen false Observers".to_owned()),
@@ -1978,14 +2055,14 @@ fn an_observer_tries_each_master_and_then_the_leader() {
             ..PeerOptions::new(Sid(4))
         };
         let mut server = Server::member_with(&config, durable(z(2, 3), 2, 2), options);
-        server.wants();
+        server.take_outputs();
         let mut turns = Vec::new();
         while turns.len() < 6 {
-            turns.extend(server.finds_leader());
+            turns.extend(server.find_leader());
             // No master can be reached.
             while server.peer.role() == Role::Observing {
                 let link = server.dialled;
-                server.give(Input::LinkDown { link });
+                server.handle(Input::LinkDown { link });
                 if server.peer.role() == Role::Observing {
                     server.sleep();
                 }
@@ -2014,9 +2091,9 @@ fn an_observer_tries_each_master_and_then_the_leader() {
 #[test]
 fn concurrent_observer_syncs_are_limited() {
     let join = |server: &mut Server, link: u64, kind: PacketKind, last: Zxid| {
-        server.give(Input::LinkUp { link: LinkId(link) });
-        server.from(link, info(kind, link as i64, 5));
-        server.from(link, ack_epoch(last, 5))[0].clone()
+        server.handle(Input::LinkUp { link: LinkId(link) });
+        server.learner_sends(link, info(kind, link as i64, 5));
+        server.learner_sends(link, ack_epoch(last, 5))[0].clone()
     };
     let first = |line: String| line.split(' ').take(2).collect::<Vec<_>>().join(" ");
     let options = PeerOptions {
@@ -2026,13 +2103,13 @@ fn concurrent_observer_syncs_are_limited() {
         ..PeerOptions::new(Sid(1))
     };
     let mut server = learner_with(durable(z(2, 3), 2, 2), options);
-    brought_up(&mut server);
+    synchronised(&mut server);
     // One of each kind is synchronised at a time.
     assert_eq!(first(join(&mut server, 7, PacketKind::OBSERVERINFO, z(2, 3))), "7> DIFF");
     assert_eq!(first(join(&mut server, 8, PacketKind::OBSERVERINFO, z(0, 0))), "8> job");
     assert_eq!(join(&mut server, 9, PacketKind::OBSERVERINFO, z(2, 3)), "9> close");
     assert_eq!(join(&mut server, 10, PacketKind::OBSERVERINFO, z(0, 0)), "10> close");
-    server.plain_from(7, PacketKind::ACK, z(5, 0));
+    server.learner_sends_plain(7, PacketKind::ACK, z(5, 0));
     assert_eq!(first(join(&mut server, 11, PacketKind::OBSERVERINFO, z(2, 3))), "11> DIFF");
     // Every learner gets a snapshot.
     let options = PeerOptions {
@@ -2041,7 +2118,7 @@ fn concurrent_observer_syncs_are_limited() {
         ..PeerOptions::new(Sid(1))
     };
     let mut server = learner_with(durable(z(2, 3), 2, 2), options);
-    brought_up(&mut server);
+    synchronised(&mut server);
     assert!(join(&mut server, 7, PacketKind::OBSERVERINFO, z(2, 3)).contains("snap=true"));
 }
 
@@ -2053,8 +2130,8 @@ fn an_ensemble_of_one_member_elects_itself() {
     assert_eq!(server.done(), ["commit epoch 1", "barrier"]);
     assert_eq!(server.done(), ["lead 1"]);
     assert_eq!(server.propose(), ["append 1:1"]);
-    assert_eq!(server.give(Input::LogSynced { through: z(1, 1) }), ["commit 1:1"]);
-    assert_eq!(server.give(Input::Sync { origin: SyncOrigin::Local(1) }), ["sync 1 done"]);
+    assert_eq!(server.handle(Input::LogSynced { through: z(1, 1) }), ["commit 1:1"]);
+    assert_eq!(server.handle(Input::Sync { origin: SyncOrigin::Local(1) }), ["sync 1 done"]);
 }
 
 #[test]
@@ -2068,17 +2145,17 @@ fn one_of_two_voters_continues_alone_only_with_a_quorum_oracle() {
         server.sleep();
         joins(&mut server, 1, 1, 2);
         server.done();
-        server.from(1, ack_epoch(z(2, 3), 2));
+        server.learner_sends(1, ack_epoch(z(2, 3), 2));
         server.done();
-        assert_eq!(server.plain_from(1, PacketKind::ACK, z(3, 0))[0], "lead 3");
-        server.give(Input::Oracle { says });
+        assert_eq!(server.learner_sends_plain(1, PacketKind::ACK, z(3, 0))[0], "lead 3");
+        server.handle(Input::Oracle { says });
         server.propose();
         assert_eq!(
-            server.give(Input::LogSynced { through: z(3, 1) }),
+            server.handle(Input::LogSynced { through: z(3, 1) }),
             NOTHING,
             "the other is there"
         );
-        let mut lines = server.give(Input::LinkDown { link: LinkId(1) });
+        let mut lines = server.handle(Input::LinkDown { link: LinkId(1) });
         for _ in 0..2 {
             if server.peer.role() == Role::Leading {
                 lines.extend(server.sleep());
@@ -2110,10 +2187,13 @@ fn a_server_outside_the_configuration_is_recognised_after_a_reconnect() {
             supports_leases: false,
             supports_probes: false,
         };
-        server.give(Input::LinkUp { link: LinkId(link) });
-        server.from(link, Packet::with_data(PacketKind::FOLLOWERINFO, z(3, 0), info.encode()));
+        server.handle(Input::LinkUp { link: LinkId(link) });
+        server.learner_sends(
+            link,
+            Packet::with_data(PacketKind::FOLLOWERINFO, z(3, 0), info.encode()),
+        );
         let first = server.peer.first_link(LinkId(link));
-        server.give(Input::LinkDown { link: LinkId(link) });
+        server.handle(Input::LinkDown { link: LinkId(link) });
         first.0
     };
     assert_eq!([first_link(10, 9), first_link(11, 9)], [10, 10]);
@@ -2137,18 +2217,18 @@ fn the_quorum_oracle_does_not_apply_to_a_proposed_configuration() {
     server.sleep();
     joins(&mut server, 2, 2, 2);
     server.done();
-    server.from(2, ack_epoch(z(2, 3), 2));
+    server.learner_sends(2, ack_epoch(z(2, 3), 2));
     server.done();
-    assert_eq!(server.plain_from(2, PacketKind::ACK, z(3, 0))[0], "lead 3");
+    assert_eq!(server.learner_sends_plain(2, PacketKind::ACK, z(3, 0))[0], "lead 3");
     server.peer.handle(server.now_ms, Input::Propose { zxid: z(3, 1), payload: payload(z(3, 1)) });
     server.peer.handle(
         server.now_ms,
         Input::Propose { zxid: z(3, 2), payload: reconfiguration(z(3, 2), &[2, 3, 4]) },
     );
     kinds(&mut server.peer);
-    server.give(Input::Oracle { says: Some(true) });
-    server.give(Input::LogSynced { through: z(3, 2) });
-    let mut lines = server.give(Input::LinkDown { link: LinkId(2) });
+    server.handle(Input::Oracle { says: Some(true) });
+    server.handle(Input::LogSynced { through: z(3, 2) });
+    let mut lines = server.handle(Input::LinkDown { link: LinkId(2) });
     (0..3).for_each(|_| lines.extend(server.sleep()));
     lines.retain(|line| line.starts_with("commit"));
     assert_eq!(lines, ["commit 3:1"]);
@@ -2217,7 +2297,7 @@ fn kinds(peer: &mut Peer) -> Vec<String> {
 /// 2, observer 4 on link 4.
 fn dynamic() -> Server {
     let mut server = reconfigurable(PeerOptions::new(Sid(3)));
-    server.wants();
+    server.take_outputs();
     server.notification(1, PeerState::Looking, 3, z(2, 3), 2);
     server.sleep();
     for (link, kind) in [
@@ -2225,16 +2305,16 @@ fn dynamic() -> Server {
         (2, PacketKind::FOLLOWERINFO),
         (4, PacketKind::OBSERVERINFO),
     ] {
-        server.give(Input::LinkUp { link: LinkId(link) });
-        server.from(link, info(kind, link as i64, 2));
+        server.handle(Input::LinkUp { link: LinkId(link) });
+        server.learner_sends(link, info(kind, link as i64, 2));
         if link == 1 {
             server.done();
         }
-        server.from(link, ack_epoch(z(2, 3), 2));
+        server.learner_sends(link, ack_epoch(z(2, 3), 2));
     }
     server.done();
     for link in [1, 2, 4] {
-        server.plain_from(link, PacketKind::ACK, z(3, 0));
+        server.learner_sends_plain(link, PacketKind::ACK, z(3, 0));
     }
     assert!(server.peer.is_serving());
     server
@@ -2243,8 +2323,11 @@ fn dynamic() -> Server {
 #[test]
 fn a_reconfiguration_needs_the_quorums_of_both_configurations() {
     let mut server = dynamic();
-    assert!(server.peer.is_led(&four(&[1, 2, 3, 4])), "three of the four, and they follow");
-    assert!(!server.peer.is_led(&four(&[3, 4])), "an observer acknowledges nothing");
+    assert!(
+        server.peer.has_synced_quorum(&four(&[1, 2, 3, 4])),
+        "three of the four, and they follow"
+    );
+    assert!(!server.peer.has_synced_quorum(&four(&[3, 4])), "an observer acknowledges nothing");
     assert_eq!((server.peer.config().version, server.peer.last_seen_config().version), (1, 1));
     server.peer.handle(
         server.now_ms,
@@ -2257,7 +2340,7 @@ fn a_reconfiguration_needs_the_quorums_of_both_configurations() {
         (1, 0x3_0000_0001)
     );
     server.peer.handle(server.now_ms, Input::LogSynced { through: z(3, 1) });
-    server.plain_from(1, PacketKind::ACK, z(3, 1));
+    server.learner_sends_plain(1, PacketKind::ACK, z(3, 1));
     assert_eq!(server.peer.outstanding(), 1, "two are a quorum of the three, and not of the four");
     server.peer.handle(
         server.now_ms,
@@ -2274,9 +2357,9 @@ fn a_reconfiguration_needs_the_quorums_of_both_configurations() {
     assert_eq!(server.peer.config().version, 0x3_0000_0001);
     // From now on the new quorum counts.
     server.propose();
-    server.give(Input::LogSynced { through: z(3, 2) });
-    assert_eq!(server.plain_from(1, PacketKind::ACK, z(3, 2)), NOTHING);
-    assert_eq!(server.plain_from(2, PacketKind::ACK, z(3, 2))[0], "commit 3:2");
+    server.handle(Input::LogSynced { through: z(3, 2) });
+    assert_eq!(server.learner_sends_plain(1, PacketKind::ACK, z(3, 2)), NOTHING);
+    assert_eq!(server.learner_sends_plain(2, PacketKind::ACK, z(3, 2))[0], "commit 3:2");
 }
 
 #[test]
@@ -2288,7 +2371,7 @@ fn a_leader_outside_the_new_configuration_transfers_leadership() {
     );
     server.peer.handle(server.now_ms, Input::LogSynced { through: z(3, 1) });
     kinds(&mut server.peer);
-    server.plain_from(1, PacketKind::ACK, z(3, 1));
+    server.learner_sends_plain(1, PacketKind::ACK, z(3, 1));
     server.peer.handle(
         server.now_ms,
         Input::Packet { link: LinkId(2), packet: Packet::new(PacketKind::ACK, z(3, 1)) },
@@ -2305,10 +2388,10 @@ fn a_leader_outside_the_new_configuration_transfers_leadership() {
     }
     assert!(matches!(designated, Some(1 | 2)), "{designated:?}");
     server.propose();
-    server.give(Input::LogSynced { through: z(3, 2) });
-    server.plain_from(1, PacketKind::ACK, z(3, 2));
+    server.handle(Input::LogSynced { through: z(3, 2) });
+    server.learner_sends_plain(1, PacketKind::ACK, z(3, 2));
     assert_eq!(
-        server.plain_from(2, PacketKind::ACK, z(3, 2)),
+        server.learner_sends_plain(2, PacketKind::ACK, z(3, 2)),
         NOTHING,
         "its successor commits that"
     );
@@ -2318,21 +2401,21 @@ fn a_leader_outside_the_new_configuration_transfers_leadership() {
 
 #[test]
 fn a_follower_activates_a_configuration() {
-    for (voters, designated, goes_on) in
+    for (voters, designated, stays_connected) in
         [(&[1, 2, 3, 4][..], 3, true), (&[1, 2], 2, false), (&[2, 3], 3, false)]
     {
         let mut server = reconfigurable(PeerOptions::new(Sid(1)));
-        server.finds_leader();
+        server.find_leader();
         let link = server.dialled;
         server.link_up();
-        server.promises(5);
-        server.hears_plain(PacketKind::DIFF, z(2, 3));
+        server.accept_epoch(5);
+        server.leader_sends_plain(PacketKind::DIFF, z(2, 3));
         let numbered = Config { version: 0x5_0000_0000, ..four(&[1, 2, 3]) };
         let new_leader =
             Packet::with_data(PacketKind::NEWLEADER, z(5, 0), numbered.to_text().into());
-        assert_eq!(server.hears(new_leader)[0], format!("seen {}", 0x5_0000_0000_u64));
+        assert_eq!(server.leader_sends(new_leader)[0], format!("seen {}", 0x5_0000_0000_u64));
         server.done();
-        let up = server.hears_plain(PacketKind::UPTODATE, Zxid(-1));
+        let up = server.leader_sends_plain(PacketKind::UPTODATE, Zxid(-1));
         assert_eq!(
             up,
             [format!("active {}", 0x5_0000_0000_u64), "ACK 5:0".to_owned(), "serve".to_owned()]
@@ -2347,38 +2430,43 @@ fn a_follower_activates_a_configuration() {
         server.peer.handle(server.now_ms, Input::Packet { link, packet });
         let lines = kinds(&mut server.peer);
         assert_eq!(lines[..2], ["commit 5:1", "active 500000001"]);
-        assert_eq!(lines.len() == 2, goes_on, "{voters:?}: {lines:?}");
-        assert_eq!(server.peer.role() == Role::Following, goes_on);
+        assert_eq!(lines.len() == 2, stays_connected, "{voters:?}: {lines:?}");
+        assert_eq!(server.peer.role() == Role::Following, stays_connected);
     }
 }
 
 /// An observer master is never the leader that a reconfiguration names.
 #[test]
 fn an_observer_keeps_its_master_across_a_reconfig_unless_the_leader_changes() {
-    for (designated, goes_on) in [(3, true), (2, false)] {
+    for (designated, stays_connected) in [(3, true), (2, false)] {
         let options = PeerOptions {
             observer_masters: true,
             observer_delay_ms: 0,
             ..PeerOptions::new(Sid(4))
         };
         let mut server = reconfigurable(options);
-        let dialled = server.finds_leader();
+        let dialled = server.find_leader();
         assert!(dialled[0].ends_with(" as an observer"), "{dialled:?}");
         let link = server.dialled;
         server.link_up();
-        server.promises(5);
-        server.hears_plain(PacketKind::DIFF, z(2, 3));
-        server.hears(Packet::with_data(
+        server.accept_epoch(5);
+        server.leader_sends_plain(PacketKind::DIFF, z(2, 3));
+        server.leader_sends(Packet::with_data(
             PacketKind::NEWLEADER,
             z(5, 0),
             four(&[1, 2, 3]).to_text().into(),
         ));
         server.done();
-        server.hears_plain(PacketKind::UPTODATE, Zxid(-1));
+        server.leader_sends_plain(PacketKind::UPTODATE, Zxid(-1));
         let data = [&i64::to_be_bytes(designated)[..], &reconfiguration(z(5, 1), &[2, 3])].concat();
         let packet = Packet::with_data(PacketKind::INFORMANDACTIVATE, z(5, 1), data.into());
         server.peer.handle(server.now_ms, Input::Packet { link, packet });
-        assert_eq!(server.peer.role() == Role::Observing, goes_on, "{:?}", kinds(&mut server.peer));
+        assert_eq!(
+            server.peer.role() == Role::Observing,
+            stays_connected,
+            "{:?}",
+            kinds(&mut server.peer)
+        );
     }
 }
 
@@ -2395,11 +2483,11 @@ fn a_standalone_server_is_established_and_has_no_timers() {
     assert_eq!(server.peer.next_timer_ms(), None);
     assert_eq!(server.propose(), ["append 0:5"]);
     assert_eq!(server.propose(), ["append 0:6"]);
-    assert_eq!(server.give(Input::Sync { origin: SyncOrigin::Local(1) }), NOTHING);
-    assert_eq!(server.give(Input::LogSynced { through: z(0, 5) }), ["commit 0:5"]);
-    assert_eq!(server.give(Input::LogSynced { through: z(0, 6) }), ["commit 0:6", "sync 1 done"]);
+    assert_eq!(server.handle(Input::Sync { origin: SyncOrigin::Local(1) }), NOTHING);
+    assert_eq!(server.handle(Input::LogSynced { through: z(0, 5) }), ["commit 0:5"]);
+    assert_eq!(server.handle(Input::LogSynced { through: z(0, 6) }), ["commit 0:6", "sync 1 done"]);
     assert_eq!(server.peer.last_committed(), z(0, 6));
-    assert_eq!(server.give(Input::LinkUp { link: LinkId(1) }), ["1> close"]);
+    assert_eq!(server.handle(Input::LinkUp { link: LinkId(1) }), ["1> close"]);
 }
 
 #[test]
@@ -2408,17 +2496,20 @@ fn zxids_of_refused_transactions_are_used_again() {
     for _ in 0..3 {
         server.propose();
     }
-    server.give(Input::Sync { origin: SyncOrigin::Local(1) });
-    assert_eq!(server.give(Input::LogRefused { from: z(0, 2) }), ["withdrawn 0:2"]);
+    server.handle(Input::Sync { origin: SyncOrigin::Local(1) });
+    assert_eq!(server.handle(Input::LogRefused { from: z(0, 2) }), ["withdrawn 0:2"]);
     assert_eq!(server.peer.next_zxid(), z(0, 2));
     assert_eq!(
-        server.give(Input::LogSynced { through: z(0, 1) }),
+        server.handle(Input::LogSynced { through: z(0, 1) }),
         ["commit 0:1", "sync 1 done"],
         "nothing else is left to wait for"
     );
     server.propose();
-    server.give(Input::Sync { origin: SyncOrigin::Local(2) });
-    assert_eq!(server.give(Input::LogRefused { from: z(0, 2) }), ["withdrawn 0:2", "sync 2 done"]);
+    server.handle(Input::Sync { origin: SyncOrigin::Local(2) });
+    assert_eq!(
+        server.handle(Input::LogRefused { from: z(0, 2) }),
+        ["withdrawn 0:2", "sync 2 done"]
+    );
 }
 
 #[test]

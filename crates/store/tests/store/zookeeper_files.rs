@@ -34,7 +34,7 @@ fn recovered(files: &[(String, Vec<u8>)]) -> (Zxid, Zxid) {
     let borrowed: Vec<_> =
         files.iter().map(|(name, bytes)| (name.as_str(), bytes.as_slice())).collect();
     let found =
-        recover(&borrowed, &OpenOptions::default()).unwrap_or_else(|damaged| panic!("{damaged}"));
+        recover(&borrowed, &OpenOptions::default()).unwrap_or_else(|corrupt| panic!("{corrupt}"));
     (found.snapshot.expect("there is one").zxid, found.history.last)
 }
 
@@ -74,11 +74,11 @@ fn logs_are_written_byte_for_byte_as_java_writes_them() {
                 .filter(|(name, _)| is_plain_log(name))
             {
                 let (records, scan) = decode_log(&bytes);
-                let mut ours = FILE_HEADER.to_vec();
-                records.iter().for_each(|record| write_record(&mut ours, record.payload));
-                assert_eq!(scan.data_end, ours.len(), "{version}-{state} {name}");
-                ours.resize(bytes.len(), 0);
-                assert!(ours == bytes, "{version}-{state} {name}");
+                let mut written = FILE_HEADER.to_vec();
+                records.iter().for_each(|record| write_record(&mut written, record.payload));
+                assert_eq!(scan.data_end, written.len(), "{version}-{state} {name}");
+                written.resize(bytes.len(), 0);
+                assert!(written == bytes, "{version}-{state} {name}");
                 seen += 1;
             }
         }
@@ -116,16 +116,16 @@ fn snapshots_are_written_byte_for_byte_as_java_writes_them() {
                     expected,
                     "{version}-{state} {name}"
                 );
-                let compression = Compression::of_name(&name);
+                let compression = Compression::from_file_name(&name);
                 let mut writer =
                     store.snapshot_writer(snapshot_zxid(&name).unwrap(), compression).unwrap();
                 writer.write_all(&body).unwrap();
                 let file = writer.finish(end).unwrap();
                 store.note_verified(&file);
                 assert_eq!(file.name, name);
-                let ours = disk.read(&Path::new("/data/version-2").join(&name)).unwrap();
+                let written = disk.read(&Path::new("/data/version-2").join(&name)).unwrap();
                 if compression == Compression::None {
-                    assert!(ours == bytes, "{version}-{state} {name}");
+                    assert!(written == bytes, "{version}-{state} {name}");
                     assert_eq!(decode_snapshot_framing(&bytes).unwrap().end, end);
                 } else {
                     // Two compressors need not agree; the content does.
@@ -143,7 +143,7 @@ fn snapshots_are_written_byte_for_byte_as_java_writes_them() {
 fn a_corrupt_byte_in_a_zookeeper_directory_is_detected_or_harmless() {
     for state in ["3.9.5-twice", "3.8.0-snappy", "3.9.5-gz"] {
         let whole = files(state);
-        let truth = |files: &[(String, Vec<u8>)]| {
+        let recover_history = |files: &[(String, Vec<u8>)]| {
             let borrowed: Vec<_> =
                 files.iter().map(|(name, bytes)| (name.as_str(), bytes.as_slice())).collect();
             recover(&borrowed, &OpenOptions::default()).ok().map(|found| {
@@ -151,14 +151,14 @@ fn a_corrupt_byte_in_a_zookeeper_directory_is_detected_or_harmless() {
                 (snapshot.zxid, snapshot.state, found.history.last)
             })
         };
-        let good = truth(&whole).unwrap();
+        let good = recover_history(&whole).unwrap();
         for (index, (name, bytes)) in whole.iter().enumerate() {
             let used = bytes.iter().rposition(|byte| *byte != 0).unwrap() + 1;
             for (at, old) in bytes.iter().enumerate().take(used) {
                 for change in [|byte: u8| byte ^ 1, |byte: u8| byte ^ 0x80, |_| 0] {
                     let mut files = whole.clone();
                     files[index].1[at] = change(*old);
-                    if let Some(found) = truth(&files) {
+                    if let Some(found) = recover_history(&files) {
                         assert_eq!(found.2, good.2, "{state} {name} at {at}");
                         assert!(found.0 != good.0 || found.1 == good.1, "{state} {name} at {at}");
                     }

@@ -9,10 +9,10 @@ use oxkeeper_proto::Zxid;
 use std::ops::{ControlFlow, RangeInclusive};
 
 /// Stands for the end of the history.
-pub(crate) const END: Zxid = Zxid(i64::MAX);
+pub(crate) const END_OF_HISTORY: Zxid = Zxid(i64::MAX);
 
 /// A complete subtree after a transaction.
-pub(crate) struct Past<'s> {
+pub(crate) struct RebuiltSubtree<'s> {
     pub subtree: Subtree<'s>,
     /// The last transaction that was read, or the zxid of the snapshot.
     pub zxid: Zxid,
@@ -26,37 +26,38 @@ impl History<'_> {
     /// Rebuilds a subtree after all transactions up to the end of `snapshots`, from the newest
     /// usable snapshot in that range. If the caller knows that nothing behind `last_change` has
     /// touched the scope, the log is read only that far.
-    pub(crate) fn past<'s>(
+    pub(crate) fn rebuild<'s>(
         &self,
-        like: &Subtree<'s>,
+        template: &Subtree<'s>,
         snapshots: RangeInclusive<Zxid>,
         last_change: Option<Zxid>,
-    ) -> Result<Past<'s>, Error> {
+    ) -> Result<RebuiltSubtree<'s>, Error> {
         let target = *snapshots.end();
         let mut reasons = Vec::new();
         for file in self.snapshots.iter().rev().filter(|file| snapshots.contains(&file.zxid)) {
-            let mut subtree = like.blank();
-            let reach = match file.reach.get() {
-                Some(Ok(reach)) if reach.exact_from > target => Ok(*reach),
+            let mut subtree = template.empty_like();
+            let coverage = match file.coverage.get() {
+                Some(Ok(coverage)) if coverage.exact_from > target => Ok(*coverage),
                 Some(Err(reason)) => Err(reason.clone()),
                 _ => self.read_snapshot(file, &mut subtree)?,
             };
-            let exact_from = match reach {
-                Ok(reach) => reach.exact_from,
+            let exact_from = match coverage {
+                Ok(coverage) => coverage.exact_from,
                 Err(reason) => {
                     reasons.push(reason);
                     continue;
                 }
             };
             if exact_from <= target {
-                let mut past = Past { subtree, zxid: file.zxid, time_ms: None, next: None };
+                let mut rebuilt =
+                    RebuiltSubtree { subtree, zxid: file.zxid, time_ms: None, next: None };
                 if last_change.is_none_or(|zxid| zxid > file.zxid) {
-                    self.replay(&mut past, last_change.unwrap_or(target))?;
+                    self.replay(&mut rebuilt, last_change.unwrap_or(target))?;
                 }
                 // The logs may end before the last transaction of which the snapshot has a part.
-                if past.zxid >= exact_from || past.next.is_some() || last_change.is_some() {
-                    past.subtree.misfit.take_if(|misfit| *misfit <= exact_from);
-                    return Ok(past);
+                if rebuilt.zxid >= exact_from || rebuilt.next.is_some() || last_change.is_some() {
+                    rebuilt.subtree.misfit.take_if(|misfit| *misfit <= exact_from);
+                    return Ok(rebuilt);
                 }
             }
             reasons.push(format!(
@@ -67,23 +68,25 @@ impl History<'_> {
         Err(Error::NoSnapshot { oldest: self.snapshots.first().map(|file| file.zxid), reasons })
     }
 
-    fn replay(&self, past: &mut Past<'_>, through: Zxid) -> Result<(), Error> {
-        self.walk(past.zxid, |step| match step {
-            Step::Gap(_) if past.zxid == through => Ok(ControlFlow::Break(())),
+    fn replay(&self, rebuilt: &mut RebuiltSubtree<'_>, through: Zxid) -> Result<(), Error> {
+        self.walk(rebuilt.zxid, |step| match step {
+            Step::Gap(_) if rebuilt.zxid == through => Ok(ControlFlow::Break(())),
             // A backup may have a snapshot, but not yet the logs that make it usable.
-            Step::Gap(Gap { before: None, cause: Cause::Missing, .. }) if through == END => {
+            Step::Gap(Gap { before: None, cause: Cause::Missing, .. })
+                if through == END_OF_HISTORY =>
+            {
                 Ok(ControlFlow::Break(()))
             }
             Step::Gap(gap) => Err(Error::InGap(gap)),
             Step::Record(at, _) if at.zxid > through => {
-                past.next = Some(at.zxid);
+                rebuilt.next = Some(at.zxid);
                 Ok(ControlFlow::Break(()))
             }
             Step::Record(at, payload) => {
-                if let Some(logged) = past.subtree.decode(at.zxid, payload, None)? {
-                    past.subtree.apply(&logged, &mut |_| {})?;
+                if let Some(logged) = rebuilt.subtree.decode(at.zxid, payload, None)? {
+                    rebuilt.subtree.apply(&logged, &mut |_| {})?;
                 }
-                (past.zxid, past.time_ms) = (at.zxid, Some(at.time_ms));
+                (rebuilt.zxid, rebuilt.time_ms) = (at.zxid, Some(at.time_ms));
                 Ok(ControlFlow::Continue(()))
             }
         })

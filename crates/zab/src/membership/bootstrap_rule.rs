@@ -14,7 +14,7 @@ use oxkeeper_proto::Zxid;
 
 /// The rule for a server that has never been part of an ensemble.
 #[derive(Clone, Debug)]
-pub(crate) struct Founding {
+pub(crate) struct BootstrapRule {
     /// The listed voters, by ascending id.
     pub listed: Vec<Sid>,
     /// Servers that are known not to run, and so cannot have a second leader.
@@ -23,20 +23,20 @@ pub(crate) struct Founding {
     pub is_waiting: bool,
 }
 
-impl Founding {
+impl BootstrapRule {
     /// Returns whether a leader with this last zxid needs every listed voter.
     pub fn needs_all(&self, last: Zxid) -> bool {
         self.is_waiting && last == Zxid::ZERO
     }
 
     /// Returns whether these servers may found an ensemble whose history ends with `last`.
-    pub fn allows(&self, last: Zxid, takes_part: impl Fn(Sid) -> bool) -> bool {
+    pub fn allows(&self, last: Zxid, is_present: impl Fn(Sid) -> bool) -> bool {
         if self.needs_all(last) {
-            return self.listed.iter().all(|sid| takes_part(*sid));
+            return self.listed.iter().all(|sid| is_present(*sid));
         }
-        let is_unknown = |sid: &&Sid| !takes_part(**sid) && !self.stopped.contains(sid);
+        let is_unknown = |sid: &&Sid| !is_present(**sid) && !self.stopped.contains(sid);
         let may_exist = |size| 2 * self.listed[..size].iter().filter(is_unknown).count() > size;
-        self.listed.first().is_none_or(|first| takes_part(*first))
+        self.listed.first().is_none_or(|first| is_present(*first))
             && !(1..self.listed.len()).any(may_exist)
     }
 }

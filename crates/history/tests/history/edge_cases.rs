@@ -1,5 +1,5 @@
-//! What the random runs do not reach: damage, clocks, budgets, notes, and files that go while they
-//! are read.
+//! Cases that the random runs do not reach: corruption, clock jumps, budgets, the session log, and
+//! files that are deleted during a search.
 
 use crate::server::{Server, Write};
 use crate::{events, query, search};
@@ -9,7 +9,7 @@ use oxkeeper_history::{
 };
 use oxkeeper_proto::lineage::{Begins, Milestone};
 use oxkeeper_proto::{ErrorCode, SessionId, Zxid};
-use oxkeeper_store::format::epoch_record::Record;
+use oxkeeper_store::format::epoch_record::EpochRecord;
 use oxkeeper_store::format::log::decode_log;
 use oxkeeper_store::names;
 use oxkeeper_testkit::Rng;
@@ -52,7 +52,7 @@ fn exported(server: &Server, point: Point) -> Result<i64, String> {
     open(server).export("/", point).map(|export| export.zxid.0).map_err(|error| error.to_string())
 }
 
-fn damage(server: &Server, prefix: &str, from_end: usize) {
+fn corrupt_file(server: &Server, prefix: &str, from_end: usize) {
     let entries = fs::read_dir(server.path("")).unwrap().map(|entry| entry.unwrap());
     let mut entries =
         entries.filter(|entry| entry.file_name().to_str().unwrap().starts_with(prefix));
@@ -66,7 +66,7 @@ fn damage(server: &Server, prefix: &str, from_end: usize) {
 #[test]
 fn a_corrupt_log_is_a_gap_but_a_torn_tail_is_not() {
     let server = three_logs(10);
-    damage(&server, "log.4", 80);
+    corrupt_file(&server, "log.4", 80);
     let last = fs::read(server.path("log.7")).unwrap();
     fs::write(server.path("log.7"), &last[..last.len() - 20]).unwrap();
     let entries = search(&open(&server), &root());
@@ -90,10 +90,10 @@ fn a_corrupt_log_is_a_gap_but_a_torn_tail_is_not() {
 #[test]
 fn an_older_snapshot_is_used_if_the_newer_one_is_corrupt() {
     let server = three_logs(10);
-    damage(&server, "snapshot.6", 30);
+    corrupt_file(&server, "snapshot.6", 30);
     assert_eq!(exported(&server, Point::Zxid(Zxid(8))), Ok(8));
-    damage(&server, "snapshot.3", 30);
-    damage(&server, "snapshot.0", 30);
+    corrupt_file(&server, "snapshot.3", 30);
+    corrupt_file(&server, "snapshot.0", 30);
     assert!(exported(&server, Point::End).unwrap_err().contains("snapshot.3"));
     assert_eq!(outline(&search(&open(&server), &root())).0.len(), 9);
 }
@@ -135,8 +135,9 @@ fn the_epoch_record_reveals_a_missing_epoch_and_the_committed_zxid() {
     let tail = set(&mut server, b"proposed");
     fs::remove_file(server.path(&names::log_name(begins[1].zxid))).unwrap();
     let (last_committed, committed) = (Some(begins[2]), begins[2].zxid);
-    let record = Record { last_committed, begins: Begins::new(begins), ..Record::default() };
-    fs::write(server.path(names::EPOCHS), record.to_text()).unwrap();
+    let record =
+        EpochRecord { last_committed, begins: Begins::new(begins), ..EpochRecord::default() };
+    fs::write(server.path(names::EPOCH_RECORD), record.to_text()).unwrap();
     let history = open(&server);
     assert_eq!(outline(&search(&history, &root())).1[0].before, Some(committed));
     assert_eq!([committed, tail].map(|zxid| history.is_committed(zxid)), [true, false]);
@@ -222,7 +223,7 @@ fn a_session_search_lists_connections_failed_writes_and_the_close() {
     server.commit(1, &[Write::Delete("/e".to_owned())], true);
     server.replace_session(0, false);
     server.replace_session(7, true);
-    let story = |server: &Server, session, with_clients| -> Vec<_> {
+    let session_events = |server: &Server, session, with_clients| -> Vec<_> {
         let all = query(Scope::subtree("/"), Detail::Changes);
         let query = Query { session: Some(SessionId(session)), with_clients, ..all };
         let line = |entry| match entry {
@@ -237,8 +238,8 @@ fn a_session_search_lists_connections_failed_writes_and_the_close() {
         [Action::Create(create), Action::Refused(refused), gone, Action::End(ending)]
     };
     let without_notes = actions(Ending::Expired).map(|action| Ok((action, None)));
-    assert_eq!(story(&server, 1, true), without_notes);
-    assert_eq!(story(&server, 2, true), [Ok((Action::End(Ending::Closed), None))]);
+    assert_eq!(session_events(&server, 1, true), without_notes);
+    assert_eq!(session_events(&server, 2, true), [Ok((Action::End(Ending::Closed), None))]);
 
     let client = |port| Client { address: ([10, 0, 0, 7], port).into(), identities: Vec::new() };
     let notes = [
@@ -254,11 +255,11 @@ fn a_session_search_lists_connections_failed_writes_and_the_close() {
     let [first, second, _] = notes.map(|note| Err(Box::new(Entry::Note(note))));
     let later = [refused, gone, end].map(|action| Ok((action, Some(2))));
     let expected = [first, Ok((create, Some(1))), second].into_iter().chain(later);
-    assert_eq!(story(&server, 1, true), Vec::from_iter(expected));
-    assert_eq!(story(&server, 1, false), without_notes);
+    assert_eq!(session_events(&server, 1, true), Vec::from_iter(expected));
+    assert_eq!(session_events(&server, 1, false), without_notes);
 
     // Only the member that received `endsession` has a note.
     server.replace_session(i32::MIN + 1, true);
     let unattributed = Action::End(Ending::ClosedAfterResume);
-    assert_eq!(story(&server, 3, true).pop(), Some(Ok((unattributed, None))));
+    assert_eq!(session_events(&server, 3, true).pop(), Some(Ok((unattributed, None))));
 }
