@@ -94,7 +94,7 @@ impl Members {
         let programs = directory.path.join("bin");
         fs::create_dir(&programs).expect("writable");
         // The server's user may not reach the one that was built.
-        fs::copy(oxkeeper_program(), programs.join("oxkeeper")).expect("the program is built");
+        must(Command::new("cp").arg(oxkeeper_program()).arg(programs.join("oxkeeper")));
         for name in ["docker-entrypoint.sh", "zkServer.sh"] {
             symlink("oxkeeper", programs.join(name)).expect("writable");
         }

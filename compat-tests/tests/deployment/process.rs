@@ -487,7 +487,8 @@ fn an_unreadable_data_directory_ends_the_start() {
         .expect("permitted");
     let program = oxkeeper_program();
     let copy = directory.path.join("oxkeeper");
-    fs::copy(program, &copy).expect("copy");
+    // With `fs::copy`, a concurrent fork could inherit the open file and cause ETXTBSY.
+    assert!(Command::new("cp").arg(program).arg(&copy).status().expect("cp runs").success());
     let output = Command::new("setpriv")
         .args(["--reuid=65534", "--regid=65534", "--clear-groups"])
         .arg(&copy)

@@ -1,6 +1,6 @@
 //! Known vulnerabilities of ZooKeeper that concern a standalone server: one test for each CVE, and
 //! for those without a number. Each compares a conversation with Java 3.9.6 and ours, and checks
-//! what must hold on both. `storm.rs` tests load and memory.
+//! what must hold on both. `protocol/overload.rs` tests load and memory.
 
 use std::fs;
 use std::time::{Duration, Instant};

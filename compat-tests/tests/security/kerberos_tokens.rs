@@ -1,7 +1,7 @@
 //! Logins against a KDC on loopback that the test starts, between ours and with Java.
 
 use oxkeeper_compat_tests::kdc::{Kdc, REALM};
-use oxkeeper_compat_tests::subject::{Options, Server, Subject};
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
 use oxkeeper_driver::client::State;
 use oxkeeper_driver::{Builder, Properties, Security};
 use oxkeeper_kerberos::{Initiator, Kerberos};
@@ -10,10 +10,10 @@ use oxkeeper_sasl::{
     KerberosLogin, Verdict,
 };
 use oxkeeper_testkit::wait_until;
-use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::process::{Child, Command};
+use std::{env, fs, thread};
 
 /// The keys of a principal in one of the KDC's keytabs.
 fn login(kdc: &Kdc, principal: &str, keytab: &str) -> KerberosLogin {
@@ -38,10 +38,11 @@ fn start_java(kdc: &Kdc, listener: &TcpListener) -> Child {
     );
     fs::write(kdc.file("jaas.conf"), sections).unwrap();
     Command::new("java")
+        .args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"])
         .arg(format!("-Djava.security.krb5.conf={}", kdc.file("krb5.conf").display()))
         .arg(format!("-Djava.security.auth.login.config={}", kdc.file("jaas.conf").display()))
         .arg("-Djavax.security.auth.useSubjectCredsOnly=false")
-        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kerberos_tokens/JavaPeer.java"))
+        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/security/kerberos_tokens/JavaPeer.java"))
         .arg(listener.local_addr().unwrap().port().to_string())
         .spawn()
         .unwrap()
@@ -77,49 +78,79 @@ fn receive(stream: &mut TcpStream) -> Vec<u8> {
     token
 }
 
-/// One test, since the library reads the environment of the whole process.
-#[test]
-fn kerberos_logins() {
-    let mut kdc = Kdc::start();
-    // SAFETY: no other thread of this process reads or writes the environment now.
-    unsafe { std::env::set_var("KRB5_CONFIG", kdc.file("krb5.conf")) };
-    let kerberos = Kerberos::load().unwrap();
-    assert_eq!(kerberos.default_realm().unwrap(), REALM);
+/// Runs the calling test again in a child process, and calls `test` there with a new KDC.
+///
+/// The GSSAPI library reads `KRB5_CONFIG` from the environment, and one test counts the threads and
+/// descriptors of the whole process.
+fn in_own_process(test: impl FnOnce(&mut Kdc, Kerberos)) {
+    const CHILD_MARKER: &str = "OXKEEPER_TEST_CHILD";
+    if env::var_os(CHILD_MARKER).is_some() {
+        let mut kdc = Kdc::start();
+        fs::copy(kdc.file("krb5.conf"), env::var_os("KRB5_CONFIG").unwrap()).unwrap();
+        test(&mut kdc, Kerberos::load().unwrap());
+        return;
+    }
+    let directory = TemporaryDirectory::new();
+    let output = Command::new(env::current_exe().unwrap())
+        .args(["--exact", thread::current().name().expect("the name of the test")])
+        .env(CHILD_MARKER, "1")
+        .env("KRB5_CONFIG", directory.path.join("krb5.conf"))
+        .output()
+        .unwrap();
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    // A filter that matches no test would also exit with 0.
+    assert!(output.status.success() && text.contains(" 1 passed;"), "{text}");
+}
+
+/// Returns a function that accepts one client with the keys of `zookeeper/localhost`.
+fn acceptor_factory(kdc: &Kdc, kerberos: Kerberos) -> impl Fn() -> GssAcceptor {
     let acceptor =
-        kerberos.acceptor(&login(&kdc, "zookeeper/localhost", "zookeeper.keytab")).unwrap();
-    let alice = kerberos.initiator(&login(&kdc, "alice", "alice.keytab")).unwrap();
-    let accept = || GssAcceptor::new(acceptor.context());
+        kerberos.acceptor(&login(kdc, "zookeeper/localhost", "zookeeper.keytab")).unwrap();
+    move || GssAcceptor::new(acceptor.context())
+}
 
-    let (who, ticket) = talk(&mut accept(), &alice);
-    assert_eq!((who.name.as_str(), who.acts_as, who.token), ("alice@TEST.LOCAL", None, None));
-    let error = accept().step(&ticket).unwrap_err().to_string();
-    assert!(error.contains("a ticket was used a second time"), "{error}");
+#[test]
+fn token_is_accepted_once_and_corrupt_copies_never() {
+    in_own_process(|kdc, kerberos| {
+        assert_eq!(kerberos.default_realm().unwrap(), REALM);
+        let accept = acceptor_factory(kdc, kerberos);
+        let alice = kerberos.initiator(&login(kdc, "alice", "alice.keytab")).unwrap();
+        let (who, ticket) = talk(&mut accept(), &alice);
+        assert_eq!((who.name.as_str(), who.acts_as, who.token), ("alice@TEST.LOCAL", None, None));
+        let error = accept().step(&ticket).unwrap_err().to_string();
+        assert!(error.contains("a ticket was used a second time"), "{error}");
+        damaged_tokens_are_refused(&ticket, accept);
+    });
+}
 
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let mut java = start_java(&kdc, &listener);
-    java_logs_in(&mut listener.accept().unwrap().0, &mut accept());
-    we_log_in_to_java(&mut listener.accept().unwrap().0, &alice);
-    assert!(java.wait().unwrap().success());
-    damaged_tokens_are_refused(&ticket, accept);
-    mistakes_are_named(&kdc, kerberos);
-    a_wrong_clock_is_named(kerberos);
-    a_ticket_does_without_a_keytab(&kdc, kerberos, accept);
-    logins_leave_nothing_behind(&kdc, kerberos);
-    the_rust_client_fails_without_a_ticket(&kdc);
-    a_silent_kdc_is_named(&mut kdc, kerberos);
+#[test]
+fn gssapi_interoperates_with_java_as_client_and_server() {
+    in_own_process(|kdc, kerberos| {
+        let accept = acceptor_factory(kdc, kerberos);
+        let alice = kerberos.initiator(&login(kdc, "alice", "alice.keytab")).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut java = start_java(kdc, &listener);
+        java_logs_in(&mut listener.accept().unwrap().0, &mut accept());
+        we_log_in_to_java(&mut listener.accept().unwrap().0, &alice);
+        assert!(java.wait().unwrap().success());
+    });
 }
 
 /// Only the CLI continues without SASL.
-fn the_rust_client_fails_without_a_ticket(kdc: &Kdc) {
-    let (jaas, cache) = (kdc.file("client.conf"), kdc.file("nowhere.cache"));
-    let module = "com.sun.security.auth.module.Krb5LoginModule required useTicketCache=true";
-    fs::write(&jaas, format!("Client {{ {module} ticketCache={cache:?}; }};")).unwrap();
-    let mut properties = Properties::default();
-    properties.define(&format!("java.security.auth.login.config={}", jaas.display()));
-    let server = Server::start(Subject::Java39, &Options::default());
-    let builder = Builder::new(&server.address().to_string(), 30_000).unwrap();
-    let client = builder.security(Security::from_properties(&properties).unwrap()).start().unwrap();
-    wait_until("the state AuthFailed", || client.state() == State::AuthFailed);
+#[test]
+fn rust_client_fails_without_a_ticket() {
+    in_own_process(|kdc, _| {
+        let (jaas, cache) = (kdc.file("client.conf"), kdc.file("nowhere.cache"));
+        let module = "com.sun.security.auth.module.Krb5LoginModule required useTicketCache=true";
+        fs::write(&jaas, format!("Client {{ {module} ticketCache={cache:?}; }};")).unwrap();
+        let mut properties = Properties::default();
+        properties.define(&format!("java.security.auth.login.config={}", jaas.display()));
+        let server = Server::start(Subject::Java39, &Options::default());
+        let builder = Builder::new(&server.address().to_string(), 30_000).unwrap();
+        let client =
+            builder.security(Security::from_properties(&properties).unwrap()).start().unwrap();
+        wait_until("the state AuthFailed", || client.state() == State::AuthFailed);
+    });
 }
 
 fn java_logs_in(stream: &mut TcpStream, server: &mut GssAcceptor) {
@@ -169,129 +200,147 @@ fn damaged_tokens_are_refused(ticket: &[u8], accept: impl Fn() -> GssAcceptor) {
     }
 }
 
-fn mistakes_are_named(kdc: &Kdc, kerberos: Kerberos) {
-    let refused = |login: &KerberosLogin| kerberos.acceptor(login).err().unwrap().to_string();
-    for (principal, keytab, expected) in [
-        ("zookeeper/other", "zookeeper.keytab", "the keytab has no such principal"),
-        ("zookeeper/localhost", "nowhere.keytab", "correct keyTab in the JAAS file"),
-    ] {
-        let error = refused(&login(kdc, principal, keytab));
-        assert!(error.contains(expected), "{error}");
-    }
-    assert!(refused(&KerberosLogin::default()).contains("the login module has no principal"));
-    let alice = kerberos.initiator(&login(kdc, "alice", "alice.keytab")).unwrap();
-    let error = alice.context("zookeeper", "nowhere").unwrap().step(&[]).unwrap_err().to_string();
-    assert!(error.contains("add the principal to the KDC"), "{error}");
+#[test]
+fn keytab_and_principal_errors_state_the_remedy() {
+    in_own_process(|kdc, kerberos| {
+        let refused = |login: &KerberosLogin| kerberos.acceptor(login).err().unwrap().to_string();
+        for (principal, keytab, expected) in [
+            ("zookeeper/other", "zookeeper.keytab", "the keytab has no such principal"),
+            ("zookeeper/localhost", "nowhere.keytab", "correct keyTab in the JAAS file"),
+        ] {
+            let error = refused(&login(kdc, principal, keytab));
+            assert!(error.contains(expected), "{error}");
+        }
+        assert!(refused(&KerberosLogin::default()).contains("the login module has no principal"));
+        let alice = kerberos.initiator(&login(kdc, "alice", "alice.keytab")).unwrap();
+        let error =
+            alice.context("zookeeper", "nowhere").unwrap().step(&[]).unwrap_err().to_string();
+        assert!(error.contains("add the principal to the KDC"), "{error}");
+    });
 }
 
 /// As in Java, a section may name both, and either will do.
-fn a_ticket_does_without_a_keytab(kdc: &Kdc, kerberos: Kerberos, accept: impl Fn() -> GssAcceptor) {
-    let with = |keytab: &str, cache: &str| {
-        let ticket_cache = Some(kdc.file(cache).display().to_string());
-        kerberos
-            .initiator(&KerberosLogin {
-                uses_ticket_cache: true,
-                ticket_cache,
-                ..login(kdc, "alice", keytab)
-            })
-            .unwrap()
-    };
-    let get_ticket = |principal: &str, keytab: &str, cache: &str| {
-        let mut kinit = Command::new("kinit");
-        kinit
-            .arg("-k")
-            .arg("-t")
-            .arg(kdc.file(keytab))
-            .arg("-c")
-            .arg(kdc.file(cache))
-            .arg(principal);
-        assert!(kinit.status().unwrap().success());
-    };
-    get_ticket("alice", "alice.keytab", "alice.cache");
-    get_ticket("zookeeper/localhost", "zookeeper.keytab", "other.cache");
-    for (keytab, cache) in [
-        ("nowhere.keytab", "alice.cache"),
-        ("zookeeper.keytab", "alice.cache"),
-        ("alice.keytab", "nowhere.cache"),
-        ("alice.keytab", "other.cache"),
-    ] {
-        assert_eq!(
-            talk(&mut accept(), &with(keytab, cache)).0.name,
-            "alice@TEST.LOCAL",
-            "{keytab} {cache}"
-        );
-    }
-    for (keytab, remedy) in [
-        ("nowhere.keytab", "correct keyTab in the JAAS file"),
-        ("zookeeper.keytab", "the keytab has no such principal"),
-    ] {
-        let file = kdc.file(keytab).display().to_string();
-        for initiator in [
-            kerberos.initiator(&login(kdc, "alice", keytab)).unwrap(),
-            with(keytab, "nowhere.cache"),
+#[test]
+fn either_ticket_cache_or_keytab_suffices() {
+    in_own_process(|kdc, kerberos| {
+        let accept = acceptor_factory(kdc, kerberos);
+        let with = |keytab: &str, cache: &str| {
+            let ticket_cache = Some(kdc.file(cache).display().to_string());
+            kerberos
+                .initiator(&KerberosLogin {
+                    uses_ticket_cache: true,
+                    ticket_cache,
+                    ..login(kdc, "alice", keytab)
+                })
+                .unwrap()
+        };
+        let get_ticket = |principal: &str, keytab: &str, cache: &str| {
+            let mut kinit = Command::new("kinit");
+            kinit
+                .arg("-k")
+                .arg("-t")
+                .arg(kdc.file(keytab))
+                .arg("-c")
+                .arg(kdc.file(cache))
+                .arg(principal);
+            assert!(kinit.status().unwrap().success());
+        };
+        get_ticket("alice", "alice.keytab", "alice.cache");
+        get_ticket("zookeeper/localhost", "zookeeper.keytab", "other.cache");
+        for (keytab, cache) in [
+            ("nowhere.keytab", "alice.cache"),
+            ("zookeeper.keytab", "alice.cache"),
+            ("alice.keytab", "nowhere.cache"),
+            ("alice.keytab", "other.cache"),
         ] {
-            let error = initiator.context("zookeeper", "localhost").err().unwrap().to_string();
-            assert!(
-                error.contains(&format!("keyTab={file}: ")) && error.contains(remedy),
-                "{error}"
+            assert_eq!(
+                talk(&mut accept(), &with(keytab, cache)).0.name,
+                "alice@TEST.LOCAL",
+                "{keytab} {cache}"
             );
         }
-    }
+        for (keytab, remedy) in [
+            ("nowhere.keytab", "correct keyTab in the JAAS file"),
+            ("zookeeper.keytab", "the keytab has no such principal"),
+        ] {
+            let file = kdc.file(keytab).display().to_string();
+            for initiator in [
+                kerberos.initiator(&login(kdc, "alice", keytab)).unwrap(),
+                with(keytab, "nowhere.cache"),
+            ] {
+                let error = initiator.context("zookeeper", "localhost").err().unwrap().to_string();
+                assert!(
+                    error.contains(&format!("keyTab={file}: ")) && error.contains(remedy),
+                    "{error}"
+                );
+            }
+        }
+    });
 }
 
 /// Java has a thread for each login, which renews its ticket and stays after a change of role
 /// (ZOOKEEPER-5059).
-fn logins_leave_nothing_behind(kdc: &Kdc, kerberos: Kerberos) {
-    let count = |what: &str| fs::read_dir(format!("/proc/self/{what}")).unwrap().count();
-    let log_in = || {
-        let acceptor =
-            kerberos.acceptor(&login(kdc, "zookeeper/localhost", "zookeeper.keytab")).unwrap();
-        let alice = kerberos.initiator(&login(kdc, "alice", "alice.keytab")).unwrap();
-        assert_eq!(
-            talk(&mut GssAcceptor::new(acceptor.context()), &alice).0.name,
-            "alice@TEST.LOCAL"
-        );
-    };
-    log_in();
-    let before = (count("task"), count("fd"));
-    (0..20).for_each(|_| log_in());
-    assert_eq!((count("task"), count("fd")), before, "threads and open files");
+#[test]
+fn kerberos_logins_leak_no_threads_or_descriptors() {
+    in_own_process(|kdc, kerberos| {
+        let count = |what: &str| fs::read_dir(format!("/proc/self/{what}")).unwrap().count();
+        let log_in = || {
+            let acceptor =
+                kerberos.acceptor(&login(kdc, "zookeeper/localhost", "zookeeper.keytab")).unwrap();
+            let alice = kerberos.initiator(&login(kdc, "alice", "alice.keytab")).unwrap();
+            assert_eq!(
+                talk(&mut GssAcceptor::new(acceptor.context()), &alice).0.name,
+                "alice@TEST.LOCAL"
+            );
+        };
+        log_in();
+        let before = (count("task"), count("fd"));
+        (0..20).for_each(|_| log_in());
+        assert_eq!((count("task"), count("fd")), before, "threads and open files");
+    });
 }
 
 /// The KDC's port is open, and nobody answers.
-fn a_silent_kdc_is_named(kdc: &mut Kdc, kerberos: Kerberos) {
-    let port = kdc.stop();
-    let _silent = (
-        TcpListener::bind(("127.0.0.1", port)).unwrap(),
-        UdpSocket::bind(("127.0.0.1", port)).unwrap(),
-    );
-    let alice = kerberos.initiator(&login(kdc, "alice", "alice.keytab")).unwrap();
-    let error = match alice.context("zookeeper", "localhost") {
-        Ok(mut context) => context.step(&[]).unwrap_err().to_string(),
-        Err(error) => error.to_string(),
-    };
-    assert!(
-        error.contains("TEST.LOCAL") && error.contains("check krb5.conf and the KDC"),
-        "{error}"
-    );
+#[test]
+fn unresponsive_kdc_is_reported() {
+    in_own_process(|kdc, kerberos| {
+        let port = kdc.stop();
+        let _silent = (
+            TcpListener::bind(("127.0.0.1", port)).unwrap(),
+            UdpSocket::bind(("127.0.0.1", port)).unwrap(),
+        );
+        let alice = kerberos.initiator(&login(kdc, "alice", "alice.keytab")).unwrap();
+        let error = match alice.context("zookeeper", "localhost") {
+            Ok(mut context) => context.step(&[]).unwrap_err().to_string(),
+            Err(error) => error.to_string(),
+        };
+        assert!(
+            error.contains("TEST.LOCAL") && error.contains("check krb5.conf and the KDC"),
+            "{error}"
+        );
+    });
 }
 
 /// The token in `tickets` was made when the clock showed another year, and its ticket is still
 /// good.
-fn a_wrong_clock_is_named(kerberos: Kerberos) {
-    const TICKETS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/kerberos/tests/tickets");
-    let principal = Some("zookeeper/localhost@TEST.LOCAL".to_owned());
-    let keys = KerberosLogin {
-        principal,
-        keytab: Some(format!("{TICKETS}/zookeeper.keytab")),
-        ..KerberosLogin::default()
-    };
-    let acceptor = kerberos.acceptor(&keys).unwrap();
-    for file in ["plain", "mutual"] {
-        let error = GssAcceptor::new(acceptor.context())
-            .step(&fs::read(format!("{TICKETS}/{file}")).unwrap())
-            .unwrap_err()
-            .to_string();
-        assert!(error.contains("synchronize the clocks of both machines"), "{error}");
-    }
+#[test]
+fn clock_skew_is_reported() {
+    in_own_process(|_, kerberos| {
+        const TICKETS: &str =
+            concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/kerberos/tests/tickets");
+        let principal = Some("zookeeper/localhost@TEST.LOCAL".to_owned());
+        let keys = KerberosLogin {
+            principal,
+            keytab: Some(format!("{TICKETS}/zookeeper.keytab")),
+            ..KerberosLogin::default()
+        };
+        let acceptor = kerberos.acceptor(&keys).unwrap();
+        for file in ["plain", "mutual"] {
+            let error = GssAcceptor::new(acceptor.context())
+                .step(&fs::read(format!("{TICKETS}/{file}")).unwrap())
+                .unwrap_err()
+                .to_string();
+            assert!(error.contains("synchronize the clocks of both machines"), "{error}");
+        }
+    });
 }

@@ -3,7 +3,7 @@
 //!
 //! `<!-- test: skip -->` excludes a block. `<!-- test: background -->` marks one that the reader
 //! leaves running in another terminal; it is interrupted at the next section. The migration guide
-//! needs ZooKeeper, and runs in `migration.rs`.
+//! needs ZooKeeper, and runs in `deployment/migration_guide.rs`.
 
 use std::fs;
 use std::process::Command;

@@ -26,6 +26,7 @@ const FILES: [(&str, &str); 6] = [
 /// Returns when the cluster is ready. The first call starts it.
 pub fn ensure_running() {
     static START: Once = Once::new();
+    node::assert_sandboxed();
     START.call_once(|| {
         let begun = Instant::now();
         node::prepare();

@@ -9,7 +9,7 @@ pub const ADDRESS: &str = "10.244.0.1";
 pub const SERVICE_RANGE: &str = "10.96.0.0/16";
 
 pub fn prepare() {
-    assert_sandboxed();
+    assert_eq!(NODE.run("ip -o link show up"), "", "the sandbox must have no network");
     NODE.run(
         "hostname node
          mount -t tmpfs -o mode=755 tmpfs /run
@@ -32,12 +32,11 @@ pub fn prepare() {
 }
 
 /// Protects the host from a plain `cargo test -- --ignored`.
-fn assert_sandboxed() {
+pub fn assert_sandboxed() {
     let map = fs::read_to_string("/proc/self/uid_map").expect("uid_map");
     let maps_real_root = map.lines().any(|line| line.split_whitespace().nth(1) == Some("0"));
     assert!(
         !maps_real_root && std::os::unix::process::parent_id() == 1,
         "not in the sandbox: run `cargo xtask real kubernetes`"
     );
-    assert_eq!(NODE.run("ip -o link show up"), "", "the sandbox must have no network");
 }

@@ -1,4 +1,4 @@
-//! One JVM that answers for all tests of this file: `Readers.java`.
+//! One JVM that answers for all tests of file formats: `Readers.java`.
 
 use oxkeeper_compat_tests::subject::{Subject, class_path};
 use std::io::{BufRead, BufReader, Write};
@@ -12,7 +12,7 @@ static JAVA: LazyLock<Mutex<Child>> = LazyLock::new(|| {
         .args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dknown=yes", "-Dempty="])
         .arg("--add-exports=java.security.jgss/sun.security.krb5=ALL-UNNAMED")
         .args(["-cp", &class_path(Subject::Java39)])
-        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/readers/Readers.java"));
+        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/security/file_formats/Readers.java"));
     Mutex::new(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("java"))
 });
 
