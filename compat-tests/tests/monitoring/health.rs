@@ -615,7 +615,9 @@ impl Drop for Strace {
 #[test]
 fn the_disk_is_slow() {
     let directory = TemporaryDirectory::new();
-    let (server, patient) = alone(&directory, Options::usual());
+    // An fsync of more than 1.5 ticks also counts as stalled writes. Each poll below writes again,
+    // so with a short tick that finding could hide the slow disk in every sample.
+    let (server, patient) = alone(&directory, Options::usual().line("tickTime", "60000"));
     let slow = Strace::delay_syncs(server.process_id(), Duration::from_millis(2500));
     const SLOW: Table = &[
         (Hlth, "warning all slow-syncs."),
