@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::directory::dump;
+use oxkeeper_compat_tests::small_disk::SmallDisk;
 use oxkeeper_compat_tests::subject::{
     Options, SUPER_DIGEST, Server, Subject, TemporaryDirectory, four_letter, free_port,
     oxkeeper_program, serves, target_directory, workspace,
@@ -777,6 +778,8 @@ fn assert_rpms_install(packages: &[PathBuf]) {
 #[test]
 fn systemd_is_notified_of_start_health_and_stop() {
     let directory = TemporaryDirectory::new();
+    // The status would mention the host's disk if that were nearly full.
+    let _disk = SmallDisk::with_size(directory.path.clone(), 1024);
     let path = directory.path.join("notify");
     for name in [text(&path).to_owned(), format!("@oxkeeper-test-{}", std::process::id())] {
         let socket = match name.strip_prefix('@') {

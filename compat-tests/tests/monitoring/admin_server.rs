@@ -571,7 +571,10 @@ fn responses_are_secure() {
 /// Probes, before and while the server serves.
 #[test]
 fn probes_answer() {
-    let (_server, port) = start(Subject::Oxkeeper, Options::usual());
+    let directory = TemporaryDirectory::new();
+    let _disk = crate::mount_empty_disk(&directory.path);
+    let options = Options::usual().line("dataDir", &directory.path.display().to_string());
+    let (_server, port) = start(Subject::Oxkeeper, options);
     for (target, text) in
         [("/livez", "ok\n"), ("/readyz", "ok, standalone\n"), ("/quorumz", "ok, standalone\n")]
     {

@@ -57,8 +57,8 @@ impl Prometheus {
         Prometheus { _child: ChildGuard::spawn(&mut command), port }
     }
 
-    /// Returns the names of the firing alerts, except the one that other programs raise by writing
-    /// to the same file system. `alerts.test.yml` covers that one.
+    /// Returns the names of the firing alerts, except the one that extrapolates the first
+    /// seconds of disk usage. `alerts.test.yml` covers that one.
     fn firing(&self) -> Option<BTreeSet<String>> {
         let answer = http::get(self.port, "/api/v1/alerts").ok()?;
         let reported: serde_json::Value = serde_json::from_slice(&answer.body).ok()?;
@@ -153,6 +153,7 @@ fn each_finding_has_an_alert_and_advice() {
 #[test]
 fn alerts_fire_when_a_member_is_killed() {
     let directory = TemporaryDirectory::new();
+    let _disk = crate::mount_empty_disk(&directory.path);
     let ports: Vec<[u16; 4]> = (0..3).map(|_| std::array::from_fn(|_| free_port())).collect();
     let mut servers: Vec<Server> = (0..3)
         .map(|index| {

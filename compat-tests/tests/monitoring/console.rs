@@ -62,8 +62,10 @@ fn the_console_works_in_a_browser() {
     // With the default limit, the long list of children would be a finding.
     let options = with_console(port).property("jute.maxbuffer", "4000000");
     let options = options.line("oxkeeper.console.edit", "true");
-    let server =
-        Server::start(Subject::Oxkeeper, &options.line("oxkeeper.endSession.enabled", "true"));
+    let options = options.line("oxkeeper.endSession.enabled", "true");
+    let directory = TemporaryDirectory::new();
+    let _disk = crate::mount_empty_disk(&directory.path);
+    let server = Server::start_in(Subject::Oxkeeper, &options, &directory.path);
     let mut client = Conversation::begin(server.address());
     client.connect("a");
     for path in

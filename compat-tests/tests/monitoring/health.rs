@@ -6,6 +6,7 @@ mod calm;
 mod limits;
 mod waiting;
 
+use crate::mount_empty_disk;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
 use oxkeeper_compat_tests::four_letter::{WORDS, bytes, normalized};
 use oxkeeper_compat_tests::http;
@@ -99,6 +100,8 @@ struct Patient {
     /// Length of the log when the sickness began.
     healthy_bytes: usize,
     status: ServiceStatus,
+    /// The file system of a standalone server's data directory.
+    _disk: Option<SmallDisk>,
 }
 
 impl Patient {
@@ -240,6 +243,8 @@ fn brief(json: &str) -> String {
 
 /// Three members with AdminServers and service managers of their own. Server 3 leads.
 struct Ward {
+    /// Declared first, so that they are unmounted before the ensemble deletes its directory.
+    _disks: Vec<SmallDisk>,
     ensemble: Ensemble,
     patients: Vec<Patient>,
     /// Holds the sockets.
@@ -274,7 +279,14 @@ impl Ward {
         };
         let patients =
             ensemble.all_members().into_iter().map(|index| patient(index, &mut ensemble)).collect();
-        Ward { ensemble, patients, _directory: directory }
+        let mut disks = Vec::new();
+        for member in &ensemble.members {
+            let data = member.server.data_directory();
+            let myid = std::fs::read(data.join("myid")).expect("myid");
+            disks.push(mount_empty_disk(&data));
+            std::fs::write(data.join("myid"), myid).expect("myid");
+        }
+        Ward { _disks: disks, ensemble, patients, _directory: directory }
     }
 
     fn is_well(&self) {
@@ -319,7 +331,7 @@ fn service_manager(directory: &TemporaryDirectory, number: usize) -> (String, Se
 
 fn patient(name: &str, server: &Server, admin: SocketAddr, status: ServiceStatus) -> Patient {
     let (address, log) = (server.address(), server.log_path());
-    Patient { name: name.to_owned(), address, admin, log, healthy_bytes: 0, status }
+    Patient { name: name.to_owned(), address, admin, log, healthy_bytes: 0, status, _disk: None }
 }
 
 const LEADER_WELL: Table = &[
@@ -529,9 +541,11 @@ fn alone(directory: &TemporaryDirectory, options: Options) -> (Server, Patient) 
         .line("admin.enableServer", "true")
         .line("admin.serverPort", &admin.to_string());
     options.environment.push(("NOTIFY_SOCKET".to_owned(), path));
+    let disk = mount_empty_disk(&directory.path.join("data"));
     let server = Server::start_in(Subject::Oxkeeper, &options, &directory.path);
+    let admin = SocketAddr::new(server.address().ip(), admin);
     let mut patient =
-        patient("the server", &server, SocketAddr::new(server.address().ip(), admin), service);
+        Patient { _disk: Some(disk), ..patient("the server", &server, admin, service) };
     patient.expect(
         "all is well",
         &[(Hlth, "well all."), (Readyz, "200 ok, standalone"), (Service, "ok, standalone")],
