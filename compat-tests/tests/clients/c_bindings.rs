@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::c_library::{
-    Implementation, Threading, installed, on, output, output_within, prepared,
+    Implementation, Threading, archive, on, output, output_within, prepared,
 };
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, workspace};
 
@@ -68,7 +68,7 @@ fn the_node_addon_sees_no_difference() {
     output(compile.arg(modules.join("zookeeper/src/node-zk.cpp")).arg("-o").arg(&object));
 
     let mut transcripts = Vec::new();
-    let archive = installed().join("lib/libzookeeper_st.a");
+    let archive = archive(Threading::Single);
     for (name, library) in
         [("shared", Implementation::Ours.library(Threading::Single)), ("archive", archive)]
     {

@@ -16,12 +16,13 @@ use std::process::Command;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use oxkeeper_compat_tests::c_library::{self, Implementation, Threading};
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::directory::dump;
 use oxkeeper_compat_tests::small_disk::SmallDisk;
 use oxkeeper_compat_tests::subject::{
     Options, SUPER_DIGEST, Server, Subject, TemporaryDirectory, four_letter, free_port,
-    oxkeeper_program, serves, target_directory, workspace,
+    oxkeeper_program, serves, workspace,
 };
 use oxkeeper_compat_tests::tools::{Outcome, run};
 use oxkeeper_compat_tests::wire::request;
@@ -43,36 +44,38 @@ fn build_into(directory: &Path, arguments: &[&str]) {
     must("cargo", &[&["xtask", "dist", "--quick", "--out", text(directory)], arguments].concat());
 }
 
-/// Packages the program and the C library that are being tested.
+/// Packages the binary and the C library under test.
 fn package_into(directory: &Path, kinds: &[&str]) {
-    let (program, libraries) = (oxkeeper_program(), libraries());
-    let given = ["--program", text(&program), "--libraries", text(&libraries)];
+    let (program, libraries) = (oxkeeper_program(), link_c_libraries());
+    let given = ["--program", text(&program), "--libraries", text(&libraries.path)];
     build_into(directory, &[kinds, &given].concat());
 }
 
-/// Builds all binary packages once for all tests of this file.
+/// Builds all binary packages once for all tests of this module.
 fn dist() -> &'static Path {
-    static DIST: OnceLock<TemporaryDirectory> = OnceLock::new();
-    let built = DIST.get_or_init(|| {
-        let directory = TemporaryDirectory::new();
-        package_into(&directory.path, &["tarball", "deb", "rpm", "image", "debug-image"]);
-        // The value is never dropped, so at least the large part is removed.
-        fs::remove_dir_all(directory.path.join("stage")).expect("there");
+    static DIST: OnceLock<PathBuf> = OnceLock::new();
+    DIST.get_or_init(|| {
+        // A static is never dropped, so each run replaces the packages of the previous one.
+        let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("packages");
+        let _ = fs::remove_dir_all(&directory);
+        fs::create_dir_all(&directory).expect("writable");
+        package_into(&directory, &["tarball", "deb", "rpm", "image", "debug-image"]);
+        fs::remove_dir_all(directory.join("stage")).expect("there");
         directory
-    });
-    &built.path
+    })
 }
 
-/// The directory of the C library that the earlier step `cargo xtask install-capi --debug` has
-/// built.
-fn libraries() -> PathBuf {
-    let directory = target_directory().join("debug");
-    let library = directory.join("libzookeeper_mt.so");
-    assert!(
-        library.exists(),
-        "{} is missing: run `cargo xtask install-capi --prefix target/capi --debug`",
-        library.display()
-    );
+/// Links to the installed C libraries under cargo's file names, which `--libraries` expects.
+fn link_c_libraries() -> TemporaryDirectory {
+    let directory = TemporaryDirectory::new();
+    for threading in Threading::BOTH {
+        let shared = Implementation::Ours.library(threading);
+        for (file, suffix) in [(shared, ".so"), (c_library::archive(threading), "_static.a")] {
+            let link = directory.path.join(format!("lib{}{suffix}", threading.library()));
+            let file = fs::canonicalize(file).expect("an installed library");
+            std::os::unix::fs::symlink(file, link).expect("a link");
+        }
+    }
     directory
 }
 

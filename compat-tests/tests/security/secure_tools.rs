@@ -9,8 +9,7 @@ use oxkeeper_compat_tests::c_library::{self, Implementation, Program, Threading,
 use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::kdc::Kdc;
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_program, target_directory,
-    workspace,
+    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_program, workspace,
 };
 use oxkeeper_testkit::TIMEOUT;
 
@@ -237,9 +236,7 @@ fn the_command_line_client_logs_in_with_a_ticket() {
 /// Compiles `secured.c` as programs are compiled for ZooKeeper's C client with OpenSSL and Cyrus
 /// SASL.
 fn compile(threading: Threading) -> Program {
-    let headers = target_directory().join("capi-debian/libsasl2-dev/usr/include");
-    assert!(headers.exists(), "{} is missing: run `cargo xtask prerequisites`", headers.display());
-    let include = format!("-I{}", headers.display());
+    let [include, _] = c_library::cyrus_flags();
     let library = library_of_sasl();
     c_library::compile(
         "secured.c",
