@@ -10,6 +10,7 @@ use oxkeeper_compat_tests::c_library::{
     Implementation, Threading, archive, compile, compile_for_races, cyrus_flags, installed, on,
     output, output_within, run_with_race_detector, under_valgrind,
 };
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, workspace};
 
 /// Time limit of a program that takes seconds.
@@ -590,55 +591,61 @@ fn foreign_function_interfaces_see_no_difference() {
 }
 
 /// Runs every function under valgrind: no uninitialised reads, no leaks.
-#[test]
-fn memory_is_clean_under_valgrind() {
+fn c_api_is_clean_under_valgrind(_case: &str, threading: Threading) {
     let server = Server::start(Subject::Oxkeeper, &Options::usual());
-    for threading in Threading::BOTH {
-        let program = compile("api.c", threading, Implementation::Ours, &[]);
-        let mut command = under_valgrind(&program.path, threading);
-        let (code, text) =
-            output_within(command.arg(server.address().to_string()).arg("exact"), TIMEOUT);
-        assert_eq!(code, 0, "{threading:?}:\n{text}");
-    }
+    let program = compile("api.c", threading, Implementation::Ours, &[]);
+    let mut command = under_valgrind(&program.path, threading);
+    let (code, text) =
+        output_within(command.arg(server.address().to_string()).arg("exact"), TIMEOUT);
+    assert_eq!(code, 0, "{threading:?}:\n{text}");
 }
+
+cases!(c_api_is_clean_under_valgrind, c_api_is_clean_under_valgrind, {
+    multi_threaded(Threading::Multi),
+    single_threaded(Threading::Single),
+});
 
 /// Runs every function, and `beyond.c` with its threads and fork, under ThreadSanitizer in program
 /// and library. `OXKEEPER_RACE_ROUNDS` sets the number of rounds.
-#[test]
-fn no_races_are_seen() {
+fn thread_sanitizer_finds_no_race(_case: &str, source: &str, arguments: &[&str]) {
     let rounds: usize =
         std::env::var("OXKEEPER_RACE_ROUNDS").map_or(1, |text| text.parse().expect("a number"));
     let options = Options::usual().property("zookeeper.extendedTypesEnabled", "true");
     let server = Server::start(Subject::Oxkeeper, &options);
-    for (source, arguments) in [("api.c", &["exact"][..]), ("beyond.c", &[])] {
-        let program = compile_for_races(source);
-        for round in 0..rounds {
-            let mut command = run_with_race_detector(&program.path);
-            let (code, text) =
-                output_within(command.arg(server.address().to_string()).args(arguments), TIMEOUT);
-            assert!(
-                code == 0 && !text.contains("ThreadSanitizer"),
-                "{source}, round {round}: {code}\n{text}"
-            );
-        }
+    let program = compile_for_races(source);
+    for round in 0..rounds {
+        let mut command = run_with_race_detector(&program.path);
+        let (code, text) =
+            output_within(command.arg(server.address().to_string()).args(arguments), TIMEOUT);
+        assert!(
+            code == 0 && !text.contains("ThreadSanitizer"),
+            "{source}, round {round}: {code}\n{text}"
+        );
     }
 }
 
+cases!(thread_sanitizer_finds_no_race, thread_sanitizer_finds_no_race, {
+    standard_api("api.c", &["exact"]),
+    extensions("beyond.c", &[]),
+});
+
 /// Runs every function under AddressSanitizer: no double free, use after free, or leak.
-#[test]
-fn memory_is_clean_under_address_sanitizer() {
+fn c_api_is_clean_under_address_sanitizer(_case: &str, threading: Threading) {
     let server = Server::start(Subject::Oxkeeper, &Options::usual());
-    for threading in Threading::BOTH {
-        let program = compile(
-            "api.c",
-            threading,
-            Implementation::Ours,
-            &["-fsanitize=address,undefined", "-fno-omit-frame-pointer"],
-        );
-        let mut command = on(&program.path, threading, Implementation::Ours);
-        let (code, text) =
-            output_within(command.arg(server.address().to_string()).arg("exact"), TIMEOUT);
-        assert_eq!(code, 0, "{threading:?}:\n{text}");
-        assert!(!text.contains("runtime error"), "{threading:?}:\n{text}");
-    }
+    let program = compile(
+        "api.c",
+        threading,
+        Implementation::Ours,
+        &["-fsanitize=address,undefined", "-fno-omit-frame-pointer"],
+    );
+    let mut command = on(&program.path, threading, Implementation::Ours);
+    let (code, text) =
+        output_within(command.arg(server.address().to_string()).arg("exact"), TIMEOUT);
+    assert_eq!(code, 0, "{threading:?}:\n{text}");
+    assert!(!text.contains("runtime error"), "{threading:?}:\n{text}");
 }
+
+cases!(c_api_is_clean_under_address_sanitizer, c_api_is_clean_under_address_sanitizer, {
+    multi_threaded(Threading::Multi),
+    single_threaded(Threading::Single),
+});

@@ -1,6 +1,6 @@
 //! Third-party bindings in C and C++, compiled with our headers: npm's `zookeeper`, with its
 //! bundled client replaced, and PyPI's `zkpython`. `cargo xtask prerequisites` downloads their
-//! sources. Each must behave the same with Debian's library and ours; `OXKEEPER_CASES=all` adds
+//! sources. Each must behave the same with Debian's library and ours; the soak adds
 //! Java's servers.
 
 use std::path::{Path, PathBuf};
@@ -11,6 +11,7 @@ use oxkeeper_compat_tests::c_library::{
     Implementation, Threading, archive, on, output, output_within, prepared,
 };
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, workspace};
+use oxkeeper_testkit::is_soak;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -20,8 +21,7 @@ fn scripts(binding: &str) -> PathBuf {
 
 /// The servers to run the bindings on.
 fn servers() -> &'static [Subject] {
-    let is_long = std::env::var("OXKEEPER_CASES").as_deref() == Ok("all");
-    if is_long {
+    if is_soak() {
         &[Subject::Oxkeeper, Subject::Java39, Subject::Java38]
     } else {
         &[Subject::Oxkeeper]

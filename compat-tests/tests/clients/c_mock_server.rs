@@ -15,7 +15,7 @@ use oxkeeper_compat_tests::c_library::{
     Implementation, Program, Threading, compile, compile_for_races, on, output_within,
     run_with_race_detector, under_valgrind,
 };
-use oxkeeper_testkit::Rng;
+use oxkeeper_testkit::{Rng, is_soak};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -155,7 +155,7 @@ fn case(
     }
 }
 
-/// Returns the ways to run the program: directly and, with `OXKEEPER_CASES=all`, with our library
+/// Returns the ways to run the program: directly and, in the soak, with our library
 /// also under each checker of memory and threads. valgrind is thirty times slower, so cases with
 /// timeouts below two seconds omit it.
 fn ways(
@@ -164,9 +164,7 @@ fn ways(
     timeout_ms: u32,
 ) -> Vec<(&'static str, Command)> {
     let mut ways = vec![("as it is", on(&program(threading), threading, implementation))];
-    if implementation == Implementation::Ours
-        && std::env::var("OXKEEPER_CASES").as_deref() == Ok("all")
-    {
+    if implementation == Implementation::Ours && is_soak() {
         ways.push((
             "with AddressSanitizer",
             on(&watched_program(Sanitizer::Address, threading), threading, implementation),
@@ -703,8 +701,7 @@ fn clients_spread_evenly_when_servers_come_and_go() {
         // Allows six standard deviations.
         let slack = 6.0 * expected.sqrt();
         // The original is slow with many handles, so only the soak runs it, on two cases.
-        let is_long = std::env::var("OXKEEPER_CASES").as_deref() == Ok("all");
-        let implementations = if is_long && before == (1, 9) { BOTH } else { OURS };
+        let implementations = if is_soak() && before == (1, 9) { BOTH } else { OURS };
         for implementation in implementations {
             let text = spread(*implementation);
             let counts: Vec<(usize, f64)> = text
@@ -737,7 +734,7 @@ fn a_hostile_server_does_no_harm() {
         std::env::var("OXKEEPER_HOSTILE_ROUNDS").map_or(20, |text| text.parse().expect("a number"));
     let mut ways: Vec<(Sanitizer, Threading)> =
         Threading::BOTH.map(|threading| (Sanitizer::Address, threading)).to_vec();
-    if std::env::var("OXKEEPER_CASES").as_deref() == Ok("all") {
+    if is_soak() {
         ways.push((Sanitizer::Races, Threading::Multi));
     }
     for (sanitizer, threading) in ways {

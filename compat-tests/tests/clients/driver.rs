@@ -11,6 +11,7 @@ use std::time::Duration;
 use oxkeeper_client::{
     AclRef, AddWatchMode, CreateMode, MultiOp, Operation, ReadOp, State, TableKind, WatchesToRemove,
 };
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, across_a_start};
 use oxkeeper_driver::{Acl, Builder, Error, Event, MultiOutcome, ZooKeeper};
 use oxkeeper_proto::ErrorCode;
@@ -483,63 +484,58 @@ fn watches_behave_the_same_on_both_with_and_without_a_connection() {
     }
 }
 
-#[test]
-fn clients_reconnect_to_a_restarted_server() {
-    for subject in SUBJECTS {
-        // Java's reference may be tried again.
-        across_a_start(subject != Subject::Oxkeeper, || {
-            let mut server = Server::start(subject, &options());
-            let (zookeeper, events) = connect(&server.address().to_string());
-            zookeeper
-                .create("/e", None, &Acl::open(), CreateMode::EPHEMERAL, -1)
-                .expect("it is new");
-            let session = zookeeper.handle().session();
-            server.kill();
-            assert_eq!(next(&events).state, State::Connecting);
-            assert!(matches!(
-                zookeeper.get("/e", false),
-                Err(Error::Code(ErrorCode::CONNECTION_LOSS))
-            ));
-            server.restart();
-            assert_eq!(next(&events).state, State::Connected, "{subject}");
-            assert_eq!(zookeeper.handle().session(), session);
-            let (_, stat) = zookeeper.get("/e", false).expect("the session is open");
-            assert_eq!(stat.ephemeral_owner, session.0.0);
-            zookeeper.close();
-        });
-    }
+fn clients_reconnect_to_a_restarted_server(_case: &str, subject: Subject) {
+    // Java's reference may be tried again.
+    across_a_start(subject != Subject::Oxkeeper, || {
+        let mut server = Server::start(subject, &options());
+        let (zookeeper, events) = connect(&server.address().to_string());
+        zookeeper.create("/e", None, &Acl::open(), CreateMode::EPHEMERAL, -1).expect("it is new");
+        let session = zookeeper.handle().session();
+        server.kill();
+        assert_eq!(next(&events).state, State::Connecting);
+        assert!(matches!(zookeeper.get("/e", false), Err(Error::Code(ErrorCode::CONNECTION_LOSS))));
+        server.restart();
+        assert_eq!(next(&events).state, State::Connected, "{subject}");
+        assert_eq!(zookeeper.handle().session(), session);
+        let (_, stat) = zookeeper.get("/e", false).expect("the session is open");
+        assert_eq!(stat.ephemeral_owner, session.0.0);
+        zookeeper.close();
+    });
 }
 
-#[test]
-fn an_expired_session_is_reported() {
-    for subject in SUBJECTS {
-        let server = Server::start(subject, &options());
-        let (first, first_events) = connect(&server.address().to_string());
-        let (session, password) = first.handle().session();
-        // Another connection resumes the session and closes it.
-        let (sender, events) = mpsc::channel();
-        let builder = Builder::new(&server.address().to_string(), 30_000)
-            .expect("a good list")
-            .session(session, password);
-        let second =
-            builder.on_event(move |event| drop(sender.send(event))).start().expect("a thread");
-        assert_eq!(next(&events).state, State::Connected);
-        assert_eq!(second.handle().session().0, session);
-        second.close();
-        while next(&first_events).state != State::Expired {}
-        assert!(
-            matches!(first.get("/", false), Err(Error::Code(code)) if code.0 == -9),
-            "{subject}: C's ZINVALIDSTATE"
-        );
-        let (third, third_events) = connect(&server.address().to_string());
-        let refused = third.add_auth("nobody-knows", b"x");
-        assert!(
-            matches!(refused, Err(Error::Code(ErrorCode::AUTH_FAILED))),
-            "{subject}: {refused:?}"
-        );
-        assert_eq!(next(&third_events).state, State::AuthFailed);
-    }
+cases!(clients_reconnect_to_a_restarted_server, clients_reconnect_to_a_restarted_server, {
+    java39(Subject::Java39),
+    oxkeeper(Subject::Oxkeeper),
+});
+
+fn session_expiry_and_auth_failure_are_reported(_case: &str, subject: Subject) {
+    let server = Server::start(subject, &options());
+    let (first, first_events) = connect(&server.address().to_string());
+    let (session, password) = first.handle().session();
+    // Another connection resumes the session and closes it.
+    let (sender, events) = mpsc::channel();
+    let builder = Builder::new(&server.address().to_string(), 30_000)
+        .expect("a good list")
+        .session(session, password);
+    let second = builder.on_event(move |event| drop(sender.send(event))).start().expect("a thread");
+    assert_eq!(next(&events).state, State::Connected);
+    assert_eq!(second.handle().session().0, session);
+    second.close();
+    while next(&first_events).state != State::Expired {}
+    assert!(
+        matches!(first.get("/", false), Err(Error::Code(code)) if code.0 == -9),
+        "{subject}: C's ZINVALIDSTATE"
+    );
+    let (third, third_events) = connect(&server.address().to_string());
+    let refused = third.add_auth("nobody-knows", b"x");
+    assert!(matches!(refused, Err(Error::Code(ErrorCode::AUTH_FAILED))), "{subject}: {refused:?}");
+    assert_eq!(next(&third_events).state, State::AuthFailed);
 }
+
+cases!(session_expiry_and_auth_failure_are_reported, session_expiry_and_auth_failure_are_reported, {
+    java39(Subject::Java39),
+    oxkeeper(Subject::Oxkeeper),
+});
 
 /// Runs one client while servers are killed: it always has requests in flight, and a watch that
 /// must report every change. Returns the numbers of successful requests, of those lost with the

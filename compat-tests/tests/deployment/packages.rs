@@ -17,6 +17,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::c_library::{self, Implementation, Threading};
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::directory::dump;
 use oxkeeper_compat_tests::small_disk::SmallDisk;
@@ -26,18 +27,13 @@ use oxkeeper_compat_tests::subject::{
 };
 use oxkeeper_compat_tests::tools::{Outcome, run};
 use oxkeeper_compat_tests::wire::request;
-use oxkeeper_testkit::{ChildGuard, Wait};
+use oxkeeper_testkit::{ChildGuard, Wait, is_soak};
 
 use root::{Network, Root};
 
 /// Texts in the notices of the C library and of the program.
 const LIBRARY_NOTICES: &[&str] = &["The Rust Project Developers", "Unicode, Inc", "\nlibc v"];
 const PROGRAM_NOTICES: &[&str] = &["The Rust Project Developers", "aws-lc/LICENSE", "\nsnap v"];
-
-/// Whether this is the soak, which also runs what takes too long for CI.
-fn is_long() -> bool {
-    std::env::var("OXKEEPER_CASES").as_deref() == Ok("all")
-}
 
 /// Runs `cargo xtask dist`.
 fn build_into(directory: &Path, arguments: &[&str]) {
@@ -134,7 +130,7 @@ fn debian_packages_pass_lintian() {
     // takes too long for CI. The two libraries are packaged alike.
     let mut checked = packages.clone();
     checked
-        .retain(|path| is_long() || !["-dev_", "-st2_"].iter().any(|it| text(path).contains(it)));
+        .retain(|path| is_soak() || !["-dev_", "-st2_"].iter().any(|it| text(path).contains(it)));
     assert_lintian_is_content(&checked);
     let server = packages
         .iter()
@@ -227,7 +223,7 @@ fn the_c_library_is_packaged_for_programs_and_for_builds() {
 fn two_builds_are_the_same() {
     let again = TemporaryDirectory::new();
     let all = ["tarball", "image", "debug-image", "deb"];
-    package_into(&again.path, if is_long() { &all } else { &all[..2] });
+    package_into(&again.path, if is_soak() { &all } else { &all[..2] });
     for path in entries(&again.path, "").iter().filter(|path| path.is_file()) {
         let first = dist().join(path.file_name().expect("a name"));
         let is_same = fs::read(path).expect("built") == fs::read(first).expect("built");
@@ -385,71 +381,74 @@ fn the_service_reads_the_files_of_variables_as_a_shell_does() {
 
 /// A configuration of Debian's server, without AdminServer and with settings that only root can
 /// read.
-#[test]
-fn an_upgrade_opens_no_port_and_loses_no_settings() {
-    for (configuration, arguments, is_closed) in [
-        ("conf_mine", &["configure"][..], true),
-        ("conf_mine", &["configure", "0.1.0"], false),
-        ("conf_oxkeeper", &["configure"], false),
+fn postinst_opens_no_port_and_keeps_settings(
+    _case: &str,
+    configuration: &str,
+    arguments: &[&str],
+    is_closed: bool,
+) {
+    let directory = TemporaryDirectory::new();
+    let root = &directory.path;
+    package_below(root);
+    let (conf, stubs) = (root.join("etc/zookeeper/conf"), root.join("stubs"));
+    fs::create_dir_all(root.join("etc/zookeeper").join(configuration)).expect("writable");
+    std::os::unix::fs::symlink(root.join("etc/zookeeper").join(configuration), &conf)
+        .expect("a link");
+    // The script creates it.
+    let data = root.join("data");
+    fs::write(conf.join("zoo.cfg"), format!("dataDir={}\nclientPort=2181\n", data.display()))
+        .expect("writable");
+    fs::write(conf.join("environment"), "JAVA_OPTS=-Da=b\n").expect("writable");
+    must("chmod", &["600", text(&conf.join("environment"))]);
+    // Replaces the commands that would change users and services of this machine.
+    fs::create_dir(&stubs).expect("writable");
+    for name in [
+        "getent",
+        "dpkg-query",
+        "chown",
+        "chgrp",
+        "update-alternatives",
+        "deb-systemd-helper",
+        "deb-systemd-invoke",
+        "systemctl",
     ] {
-        let directory = TemporaryDirectory::new();
-        let root = &directory.path;
-        package_below(root);
-        let (conf, stubs) = (root.join("etc/zookeeper/conf"), root.join("stubs"));
-        fs::create_dir_all(root.join("etc/zookeeper").join(configuration)).expect("writable");
-        std::os::unix::fs::symlink(root.join("etc/zookeeper").join(configuration), &conf)
-            .expect("a link");
-        // The script creates it.
-        let data = root.join("data");
-        fs::write(conf.join("zoo.cfg"), format!("dataDir={}\nclientPort=2181\n", data.display()))
-            .expect("writable");
-        fs::write(conf.join("environment"), "JAVA_OPTS=-Da=b\n").expect("writable");
-        must("chmod", &["600", text(&conf.join("environment"))]);
-        // Replaces the commands that would change users and services of this machine.
-        fs::create_dir(&stubs).expect("writable");
-        for name in [
-            "getent",
-            "dpkg-query",
-            "chown",
-            "chgrp",
-            "update-alternatives",
-            "deb-systemd-helper",
-            "deb-systemd-invoke",
-            "systemctl",
-        ] {
-            fs::write(stubs.join(name), "#!/bin/sh\nexit 0\n").expect("writable");
-            must("chmod", &["755", text(&stubs.join(name))]);
-        }
-        fs::create_dir(root.join("usr/share/oxkeeper")).expect("writable");
-        fs::copy(stubs.join("getent"), root.join("usr/share/oxkeeper/find-zookeeper"))
-            .expect("copy");
-        let mut command = Command::new("sh");
-        command.arg(root.join("usr/share/zookeeper/bin/postinst")).args(arguments);
-        command.env("PATH", format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", stubs.display()));
-        let outcome = run(command, root, "");
-        assert_eq!(outcome.code, Some(0), "{outcome:?}");
-        let settings = root.join("etc/default/oxkeeper");
-        assert_eq!(settings.exists(), is_closed, "{configuration} {arguments:?}: {outcome:?}");
-        assert_eq!(
-            must("stat", &["-c", "%a", text(&conf.join("environment"))]).trim(),
-            "640",
-            "{outcome:?}"
+        fs::write(stubs.join(name), "#!/bin/sh\nexit 0\n").expect("writable");
+        must("chmod", &["755", text(&stubs.join(name))]);
+    }
+    fs::create_dir(root.join("usr/share/oxkeeper")).expect("writable");
+    fs::copy(stubs.join("getent"), root.join("usr/share/oxkeeper/find-zookeeper")).expect("copy");
+    let mut command = Command::new("sh");
+    command.arg(root.join("usr/share/zookeeper/bin/postinst")).args(arguments);
+    command.env("PATH", format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", stubs.display()));
+    let outcome = run(command, root, "");
+    assert_eq!(outcome.code, Some(0), "{outcome:?}");
+    let settings = root.join("etc/default/oxkeeper");
+    assert_eq!(settings.exists(), is_closed, "{configuration} {arguments:?}: {outcome:?}");
+    assert_eq!(
+        must("stat", &["-c", "%a", text(&conf.join("environment"))]).trim(),
+        "640",
+        "{outcome:?}"
+    );
+    if is_closed {
+        let mut print = Command::new("bash");
+        print
+            .arg(root.join("usr/share/zookeeper/bin/zkServer.sh"))
+            .arg("print-cmd")
+            .env_clear()
+            .env("PATH", "/usr/bin:/bin");
+        let printed = run(print, root, "");
+        assert!(
+            printed.output.contains("-Dzookeeper.admin.enableServer=false -Da=b"),
+            "{printed:?}"
         );
-        if is_closed {
-            let mut print = Command::new("bash");
-            print
-                .arg(root.join("usr/share/zookeeper/bin/zkServer.sh"))
-                .arg("print-cmd")
-                .env_clear()
-                .env("PATH", "/usr/bin:/bin");
-            let printed = run(print, root, "");
-            assert!(
-                printed.output.contains("-Dzookeeper.admin.enableServer=false -Da=b"),
-                "{printed:?}"
-            );
-        }
     }
 }
+
+cases!(postinst_opens_no_port_and_keeps_settings, postinst_opens_no_port_and_keeps_settings, {
+    replacing_zookeeper("conf_mine", &["configure"], true),
+    upgrading_oxkeeper("conf_mine", &["configure", "0.1.0"], false),
+    fresh_install("conf_oxkeeper", &["configure"], false),
+});
 
 /// Files on the machine, the configuration to start with, and what speaks against it.
 #[test]

@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::time::Duration;
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::directory::dump;
 use oxkeeper_compat_tests::ensemble::POLL;
@@ -246,43 +247,44 @@ fn sigquit_prints_a_thread_dump_and_oxkeeper_continues() {
 }
 
 /// A soft quota only logs a warning, whose text monitoring tools expect.
-#[test]
-fn an_exceeded_quota_causes_a_warning() {
-    for subject in [Subject::Java39, Subject::Oxkeeper] {
-        let server = Server::start(subject, &Options::usual().line("enforceQuota", "true"));
-        let mut client = Conversation::begin(server.address());
-        client.connect("a");
-        for (root, limits) in
-            [("/soft", "count=2,bytes=-1"), ("/hard", "count=-1,bytes=-1=;byteHardLimit=3")]
-        {
-            let quota = format!("/zookeeper/quota{root}");
-            for (path, data) in [
-                (root.to_owned(), ""),
-                (quota.clone(), ""),
-                (format!("{quota}/zookeeper_limits"), limits),
-                (format!("{quota}/zookeeper_stats"), "count=1,bytes=0"),
-                (format!("{root}/one"), "123"),
-                (format!("{root}/two"), "4"),
-            ] {
-                client.ask("a", &request::create(&path, data)).expect("an answer");
-            }
-        }
-        let log = fs::read_to_string(server.log_path()).expect("a log");
-        for wanted in [
-            "/soft [current count=3, softCountLimit=2]",
-            "/hard [current bytes=4, hardByteLimit=3]",
+fn an_exceeded_quota_causes_a_warning(_case: &str, subject: Subject) {
+    let server = Server::start(subject, &Options::usual().line("enforceQuota", "true"));
+    let mut client = Conversation::begin(server.address());
+    client.connect("a");
+    for (root, limits) in
+        [("/soft", "count=2,bytes=-1"), ("/hard", "count=-1,bytes=-1=;byteHardLimit=3")]
+    {
+        let quota = format!("/zookeeper/quota{root}");
+        for (path, data) in [
+            (root.to_owned(), ""),
+            (quota.clone(), ""),
+            (format!("{quota}/zookeeper_limits"), limits),
+            (format!("{quota}/zookeeper_stats"), "count=1,bytes=0"),
+            (format!("{root}/one"), "123"),
+            (format!("{root}/two"), "4"),
         ] {
-            let is_warning = |line: &str| {
-                line.contains("WARN") && line.contains(&format!("Quota exceeded: {wanted}"))
-            };
-            assert_eq!(
-                log.lines().filter(|line| is_warning(line)).count(),
-                1,
-                "{subject}, {wanted}: {log}"
-            );
+            client.ask("a", &request::create(&path, data)).expect("an answer");
         }
     }
+    let log = fs::read_to_string(server.log_path()).expect("a log");
+    for wanted in
+        ["/soft [current count=3, softCountLimit=2]", "/hard [current bytes=4, hardByteLimit=3]"]
+    {
+        let is_warning = |line: &str| {
+            line.contains("WARN") && line.contains(&format!("Quota exceeded: {wanted}"))
+        };
+        assert_eq!(
+            log.lines().filter(|line| is_warning(line)).count(),
+            1,
+            "{subject}, {wanted}: {log}"
+        );
+    }
 }
+
+cases!(an_exceeded_quota_causes_a_warning, an_exceeded_quota_causes_a_warning, {
+    java39(Subject::Java39),
+    oxkeeper(Subject::Oxkeeper),
+});
 
 /// Lists the ports on which a process listens.
 fn listening_ports(process: u32) -> Vec<u16> {
@@ -390,27 +392,29 @@ fn oxkeeper_expires_no_session_after_its_own_pause() {
 }
 
 /// A peer that does not read its replies has stopped or disappeared.
-#[test]
-fn a_connection_that_reads_nothing_ends_with_its_session() {
-    for subject in [Subject::Java39, Subject::Oxkeeper] {
-        let directory = TemporaryDirectory::new();
-        let server = Server::start_in(subject, &Options::usual(), &directory.path);
-        let (mut connection, _) = connect(server.address(), None, 4_000).expect("a session");
-        connection.send(&request::create("/large", &"x".repeat(900_000)).frame(1));
-        assert_eq!(header(&connection.receive(TIMEOUT).expect("an answer")).2, 0);
-        // More than all buffers can hold.
-        let reads: Vec<u8> =
-            (2..40).flat_map(|xid| request::read(op::DATA, "/large", false).frame(xid)).collect();
-        connection.send(&reads);
-        let count = || {
-            four_letter(server.address(), b"cons")
-                .map_or(0, |text| text.lines().filter(|line| line.contains("sid=0x")).count())
-        };
-        assert_eq!(count(), 1);
-        assert!(POLL.holds(|| count() == 0), "{subject} keeps the connection");
-        drop(connection);
-    }
+fn unread_connection_is_closed_when_its_session_expires(_case: &str, subject: Subject) {
+    let directory = TemporaryDirectory::new();
+    let server = Server::start_in(subject, &Options::usual(), &directory.path);
+    let (mut connection, _) = connect(server.address(), None, 4_000).expect("a session");
+    connection.send(&request::create("/large", &"x".repeat(900_000)).frame(1));
+    assert_eq!(header(&connection.receive(TIMEOUT).expect("an answer")).2, 0);
+    // More than all buffers can hold.
+    let reads: Vec<u8> =
+        (2..40).flat_map(|xid| request::read(op::DATA, "/large", false).frame(xid)).collect();
+    connection.send(&reads);
+    let count = || {
+        four_letter(server.address(), b"cons")
+            .map_or(0, |text| text.lines().filter(|line| line.contains("sid=0x")).count())
+    };
+    assert_eq!(count(), 1);
+    assert!(POLL.holds(|| count() == 0), "{subject} keeps the connection");
+    drop(connection);
 }
+
+cases!(unread_connection_is_closed_when_its_session_expires, unread_connection_is_closed_when_its_session_expires, {
+    java39(Subject::Java39),
+    oxkeeper(Subject::Oxkeeper),
+});
 
 /// Its socket takes only a part of some reply, and the rest must come before the next one.
 #[test]
@@ -457,24 +461,32 @@ fn oxkeeper_refuses_a_directory_in_use() {
 }
 
 /// The arguments `<port> <dataDir> [tickTime] [maxClientCnxns]`, as in Java.
-#[test]
-fn port_and_directory_as_arguments() {
-    for subject in [Subject::Java39, Subject::Oxkeeper] {
-        for more in [&[][..], &["700"], &["700", "5"]] {
-            let directory = TemporaryDirectory::new();
-            let options = Options::default().property("zookeeper.admin.enableServer", "false");
-            let mut server = Server::prepare(subject, &options, &directory.path);
-            let port = free_port();
-            server.port = port;
-            let data = directory.path.join("other");
-            let mut arguments = vec![port.to_string(), data.display().to_string()];
-            arguments.extend(more.iter().map(|more| (*more).to_owned()));
-            server.spawn_with(&arguments);
-            server.wait_until_serving();
-            assert!(data.join("version-2").exists());
-        }
-    }
+fn server_accepts_port_and_data_directory_as_arguments(
+    _case: &str,
+    subject: Subject,
+    more: &[&str],
+) {
+    let directory = TemporaryDirectory::new();
+    let options = Options::default().property("zookeeper.admin.enableServer", "false");
+    let mut server = Server::prepare(subject, &options, &directory.path);
+    let port = free_port();
+    server.port = port;
+    let data = directory.path.join("other");
+    let mut arguments = vec![port.to_string(), data.display().to_string()];
+    arguments.extend(more.iter().map(|more| (*more).to_owned()));
+    server.spawn_with(&arguments);
+    server.wait_until_serving();
+    assert!(data.join("version-2").exists());
 }
+
+cases!(server_accepts_port_and_data_directory_as_arguments, server_accepts_port_and_data_directory_as_arguments, {
+    java39(Subject::Java39, &[]),
+    java39_with_tick_time(Subject::Java39, &["700"]),
+    java39_with_connection_limit(Subject::Java39, &["700", "5"]),
+    oxkeeper(Subject::Oxkeeper, &[]),
+    oxkeeper_with_tick_time(Subject::Oxkeeper, &["700"]),
+    oxkeeper_with_connection_limit(Subject::Oxkeeper, &["700", "5"]),
+});
 
 #[test]
 fn an_unreadable_data_directory_ends_the_start() {

@@ -7,6 +7,7 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::{Duration, Instant};
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::four_letter::is_added_metric;
@@ -328,111 +329,111 @@ fn java_39_is_like_itself() {
 }
 
 /// Each server can start on the other's streamed snapshot.
-#[test]
-fn a_streamed_snapshot_is_a_snapshot() {
-    for (from, to) in [(Subject::Oxkeeper, Subject::Java39), (Subject::Java39, Subject::Oxkeeper)] {
-        let (server, port) = start(from, Options::usual());
-        let mut client = Conversation::begin(server.address());
-        client.connect("a");
-        for number in 0..200 {
-            client.ask("a", &request::create(&format!("/n{number}"), &"x".repeat(number * 10)));
-        }
+fn server_starts_from_a_streamed_snapshot(_case: &str, from: Subject, to: Subject) {
+    let (server, port) = start(from, Options::usual());
+    let mut client = Conversation::begin(server.address());
+    client.connect("a");
+    for number in 0..200 {
+        client.ask("a", &request::create(&format!("/n{number}"), &"x".repeat(number * 10)));
+    }
+    let answer =
+        http::ask(port, "GET", "/commands/snapshot", &[("Authorization", "digest any:body")], &[])
+            .expect("an answer");
+    assert_eq!(answer.status, 200, "{}", answer.text());
+    assert_eq!(answer.field("content-type"), Some("application/octet-stream"));
+    assert_eq!(answer.field("snapshot_size"), Some(answer.body.len().to_string().as_str()));
+    let zxid = answer
+        .field("last_zxid")
+        .expect("a zxid")
+        .strip_prefix("0x")
+        .expect("hexadecimal")
+        .to_owned();
+    let restarted = Server::start_prepared(to, &Options::usual(), |directory| {
+        let version_2 = directory.join("data/version-2");
+        std::fs::create_dir_all(&version_2).expect("directory");
+        std::fs::write(version_2.join(format!("snapshot.{zxid}")), &answer.body).expect("snapshot");
+    });
+    let mut client = Conversation::begin(restarted.address());
+    client.connect("a");
+    let reply = client.ask("a", &request::read(op::DATA, "/n199", false)).expect("a reply");
+    assert_eq!(reply.header.error, 0, "{from} to {to}");
+    assert!(
+        reply.frame.windows(1990).any(|bytes| bytes.iter().all(|byte| *byte == b'x')),
+        "{from} to {to}"
+    );
+}
+
+cases!(server_starts_from_a_streamed_snapshot, server_starts_from_a_streamed_snapshot, {
+    oxkeeper_to_java39(Subject::Oxkeeper, Subject::Java39),
+    java39_to_oxkeeper(Subject::Java39, Subject::Oxkeeper),
+});
+
+/// The ACL of `/` controls access to snapshots.
+fn root_acl_controls_access_to_snapshots(_case: &str, subject: Subject) {
+    let (server, port) =
+        start(subject, Options::usual().line("admin.rateLimiterIntervalInMS", "0"));
+    let mut client = Conversation::begin(server.address());
+    client.connect("a");
+    client.become_super("a");
+    // user:password
+    let id = "user:tpUq/4Pn5A64fVZyQ0gOJ8ZWqkY=";
+    client.ask(
+        "a",
+        &request::set_acl(
+            "/",
+            &[
+                oxkeeper_compat_tests::wire::acl(31, "digest", id),
+                oxkeeper_compat_tests::wire::acl(1, "world", "anyone"),
+            ],
+            -1,
+        ),
+    );
+    for (login, status) in [
+        ("digest user:password", 200),
+        ("digest user:wrong", 403),
+        ("ip", 403),
+        ("digest super:secret", 200),
+        ("x", 401),
+    ] {
         let answer = http::ask(
             port,
             "GET",
-            "/commands/snapshot",
-            &[("Authorization", "digest any:body")],
+            "/commands/snapshot?streaming=false",
+            &[("Authorization", login)],
             &[],
         )
         .expect("an answer");
-        assert_eq!(answer.status, 200, "{}", answer.text());
-        assert_eq!(answer.field("content-type"), Some("application/octet-stream"));
-        assert_eq!(answer.field("snapshot_size"), Some(answer.body.len().to_string().as_str()));
-        let zxid = answer
-            .field("last_zxid")
-            .expect("a zxid")
-            .strip_prefix("0x")
-            .expect("hexadecimal")
-            .to_owned();
-        let restarted = Server::start_prepared(to, &Options::usual(), |directory| {
-            let version_2 = directory.join("data/version-2");
-            std::fs::create_dir_all(&version_2).expect("directory");
-            std::fs::write(version_2.join(format!("snapshot.{zxid}")), &answer.body)
-                .expect("snapshot");
-        });
-        let mut client = Conversation::begin(restarted.address());
-        client.connect("a");
-        let reply = client.ask("a", &request::read(op::DATA, "/n199", false)).expect("a reply");
-        assert_eq!(reply.header.error, 0, "{from} to {to}");
-        assert!(
-            reply.frame.windows(1990).any(|bytes| bytes.iter().all(|byte| *byte == b'x')),
-            "{from} to {to}"
-        );
+        assert_eq!(answer.status, status, "{subject} {login}: {}", answer.text());
+        // Java's rate limiter needs an interval of at least a millisecond.
+        std::thread::sleep(Duration::from_millis(20));
     }
 }
 
-/// The ACL of `/` controls access to snapshots.
-#[test]
-fn the_acl_of_the_root_guards_snapshots() {
-    for subject in [Subject::Java39, Subject::Oxkeeper] {
-        let (server, port) =
-            start(subject, Options::usual().line("admin.rateLimiterIntervalInMS", "0"));
-        let mut client = Conversation::begin(server.address());
-        client.connect("a");
-        client.become_super("a");
-        // user:password
-        let id = "user:tpUq/4Pn5A64fVZyQ0gOJ8ZWqkY=";
-        client.ask(
-            "a",
-            &request::set_acl(
-                "/",
-                &[
-                    oxkeeper_compat_tests::wire::acl(31, "digest", id),
-                    oxkeeper_compat_tests::wire::acl(1, "world", "anyone"),
-                ],
-                -1,
-            ),
-        );
-        for (login, status) in [
-            ("digest user:password", 200),
-            ("digest user:wrong", 403),
-            ("ip", 403),
-            ("digest super:secret", 200),
-            ("x", 401),
-        ] {
-            let answer = http::ask(
-                port,
-                "GET",
-                "/commands/snapshot?streaming=false",
-                &[("Authorization", login)],
-                &[],
-            )
-            .expect("an answer");
-            assert_eq!(answer.status, status, "{subject} {login}: {}", answer.text());
-            // Java's rate limiter needs an interval of at least a millisecond.
-            std::thread::sleep(Duration::from_millis(20));
-        }
-    }
-}
+cases!(root_acl_controls_access_to_snapshots, root_acl_controls_access_to_snapshots, {
+    java39(Subject::Java39),
+    oxkeeper(Subject::Oxkeeper),
+});
 
 /// A port in use ends the start with the same code and words.
-#[test]
-fn a_port_in_use_ends_the_start() {
+fn occupied_admin_port_fails_startup(_case: &str, subject: Subject) {
     let taken = std::net::TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).expect("a port");
     let port = taken.local_addr().expect("bound").port().to_string();
-    for subject in [Subject::Java39, Subject::Oxkeeper] {
-        let directory = TemporaryDirectory::new();
-        let options =
-            Options::usual().line("admin.enableServer", "true").line("admin.serverPort", &port);
-        let mut server = Server::spawn_in(subject, &options, &directory.path);
-        assert_eq!(server.wait_for_exit().code(), Some(4), "{subject}: {}", server.log_tail());
-        assert!(
-            server.log_tail().contains("Unable to start AdminServer, exiting abnormally"),
-            "{subject}: {}",
-            server.log_tail()
-        );
-    }
+    let directory = TemporaryDirectory::new();
+    let options =
+        Options::usual().line("admin.enableServer", "true").line("admin.serverPort", &port);
+    let mut server = Server::spawn_in(subject, &options, &directory.path);
+    assert_eq!(server.wait_for_exit().code(), Some(4), "{subject}: {}", server.log_tail());
+    assert!(
+        server.log_tail().contains("Unable to start AdminServer, exiting abnormally"),
+        "{subject}: {}",
+        server.log_tail()
+    );
 }
+
+cases!(occupied_admin_port_fails_startup, occupied_admin_port_fails_startup, {
+    java39(Subject::Java39),
+    oxkeeper(Subject::Oxkeeper),
+});
 
 /// Slow clients cannot block others, and requests that are too long or invalid are refused.
 #[test]
@@ -800,96 +801,89 @@ fn the_log_level_can_be_changed() {
 
 /// Each server restores the other's snapshot: the state equals the snapshot, later writes are kept,
 /// and a restart shows the same. An invalid snapshot changes nothing.
-#[test]
-fn snapshots_are_restored() {
+fn snapshots_are_restored(_case: &str, from: Subject, to: Subject) {
     let login = &[("Authorization", "digest super:secret")];
     let post = |port: u16, bytes: &[u8]| {
         http::ask(port, "POST", "/commands/restore", login, bytes).expect("an answer")
     };
-    for (from, to) in [
-        (Subject::Java39, Subject::Oxkeeper),
-        (Subject::Oxkeeper, Subject::Java39),
-        (Subject::Oxkeeper, Subject::Oxkeeper),
-    ] {
-        let (source, source_port) = start(from, Options::usual());
-        let mut client = Conversation::begin(source.address());
-        client.connect("a");
-        client.ask("a", &request::create("/kept", "from the snapshot"));
-        client.ask("a", &request::create_flags("/kept/e", 1));
-        let snapshot =
-            http::ask(source_port, "GET", "/commands/snapshot", login, &[]).expect("an answer");
-        let zxid = u64::from_str_radix(
-            snapshot.field("last_zxid").expect("a zxid").trim_start_matches("0x"),
-            16,
-        )
-        .expect("a number");
+    let (source, source_port) = start(from, Options::usual());
+    let mut client = Conversation::begin(source.address());
+    client.connect("a");
+    client.ask("a", &request::create("/kept", "from the snapshot"));
+    client.ask("a", &request::create_flags("/kept/e", 1));
+    let snapshot =
+        http::ask(source_port, "GET", "/commands/snapshot", login, &[]).expect("an answer");
+    let zxid = u64::from_str_radix(
+        snapshot.field("last_zxid").expect("a zxid").trim_start_matches("0x"),
+        16,
+    )
+    .expect("a number");
 
-        let (mut server, port) =
-            start(to, Options::usual().line("admin.rateLimiterIntervalInMS", "1"));
-        let mut client = Conversation::begin(server.address());
-        client.connect("a");
-        for number in 0..50 {
-            client.ask("a", &request::create(&format!("/lost{number}"), ""));
-        }
-        let mut damaged = snapshot.body.clone();
-        let middle = damaged.len() / 2;
-        damaged[middle] ^= 1;
-        for wrong in [&b""[..], b"nonsense", &snapshot.body[..snapshot.body.len() / 2], &damaged] {
-            // Java accepts some damaged snapshots; ours must not.
-            if to == Subject::Oxkeeper || wrong.len() < 10 {
-                let answer = post(port, wrong);
-                assert_eq!(answer.status, 500, "{to}: {}", answer.text());
-                std::thread::sleep(Duration::from_millis(10));
-            }
-        }
-        let reply = client.ask("a", &request::read(op::DATA, "/lost7", false)).expect("a reply");
-        assert_eq!(reply.header.error, 0, "{to} has lost data through a refused restore");
-
-        let answer = post(port, &snapshot.body);
-        assert_eq!(
-            (answer.status, json(&answer)["last_zxid"].as_u64()),
-            (200, Some(zxid)),
-            "{from} to {to}: {}",
-            answer.text()
-        );
-        let look = |server: &Server, expect_last: bool| {
-            let mut client = Conversation::begin(server.address());
-            client.connect("b");
-            let kept = client.ask("b", &request::read(op::DATA, "/kept", false)).expect("a reply");
-            assert!(
-                kept.frame.windows(17).any(|bytes| bytes == b"from the snapshot"),
-                "{from} to {to}"
-            );
-            let lost =
-                client.ask("b", &request::read(op::EXISTS, "/lost7", false)).expect("a reply");
-            assert_eq!(lost.header.error, -101, "{from} to {to}");
-            let after =
-                client.ask("b", &request::read(op::EXISTS, "/after", false)).expect("a reply");
-            assert_eq!(after.header.error, if expect_last { 0 } else { -101 }, "{from} to {to}");
-            client.ask("b", &request::create("/after", ""))
-        };
-        let created = look(&server, false).expect("a reply");
-        // Zxids must not go back, since clients would refuse to connect.
-        assert!(
-            created.header.error == 0 && created.header.zxid > reply.header.zxid,
-            "{from} to {to}"
-        );
-        let status = json(&http::get(port, "/commands/srvr").expect("an answer"));
-        assert_eq!(status["error"], Value::Null);
-        if to == Subject::Oxkeeper {
-            server.kill();
-            server.restart();
-            look(&server, true);
-            let _ = server.terminate();
-            // A Java server starts on the resulting files.
-            let data = server.data_directory();
-            let copy = |directory: &std::path::Path| {
-                oxkeeper_compat_tests::subject::copy_directory(&data, &directory.join("data"))
-            };
-            look(&Server::start_prepared(Subject::Java39, &Options::usual(), copy), true);
+    let (mut server, port) = start(to, Options::usual().line("admin.rateLimiterIntervalInMS", "1"));
+    let mut client = Conversation::begin(server.address());
+    client.connect("a");
+    for number in 0..50 {
+        client.ask("a", &request::create(&format!("/lost{number}"), ""));
+    }
+    let mut damaged = snapshot.body.clone();
+    let middle = damaged.len() / 2;
+    damaged[middle] ^= 1;
+    for wrong in [&b""[..], b"nonsense", &snapshot.body[..snapshot.body.len() / 2], &damaged] {
+        // Java accepts some damaged snapshots; ours must not.
+        if to == Subject::Oxkeeper || wrong.len() < 10 {
+            let answer = post(port, wrong);
+            assert_eq!(answer.status, 500, "{to}: {}", answer.text());
+            std::thread::sleep(Duration::from_millis(10));
         }
     }
+    let reply = client.ask("a", &request::read(op::DATA, "/lost7", false)).expect("a reply");
+    assert_eq!(reply.header.error, 0, "{to} has lost data through a refused restore");
+
+    let answer = post(port, &snapshot.body);
+    assert_eq!(
+        (answer.status, json(&answer)["last_zxid"].as_u64()),
+        (200, Some(zxid)),
+        "{from} to {to}: {}",
+        answer.text()
+    );
+    let look = |server: &Server, expect_last: bool| {
+        let mut client = Conversation::begin(server.address());
+        client.connect("b");
+        let kept = client.ask("b", &request::read(op::DATA, "/kept", false)).expect("a reply");
+        assert!(
+            kept.frame.windows(17).any(|bytes| bytes == b"from the snapshot"),
+            "{from} to {to}"
+        );
+        let lost = client.ask("b", &request::read(op::EXISTS, "/lost7", false)).expect("a reply");
+        assert_eq!(lost.header.error, -101, "{from} to {to}");
+        let after = client.ask("b", &request::read(op::EXISTS, "/after", false)).expect("a reply");
+        assert_eq!(after.header.error, if expect_last { 0 } else { -101 }, "{from} to {to}");
+        client.ask("b", &request::create("/after", ""))
+    };
+    let created = look(&server, false).expect("a reply");
+    // Zxids must not go back, since clients would refuse to connect.
+    assert!(created.header.error == 0 && created.header.zxid > reply.header.zxid, "{from} to {to}");
+    let status = json(&http::get(port, "/commands/srvr").expect("an answer"));
+    assert_eq!(status["error"], Value::Null);
+    if to == Subject::Oxkeeper {
+        server.kill();
+        server.restart();
+        look(&server, true);
+        let _ = server.terminate();
+        // A Java server starts on the resulting files.
+        let data = server.data_directory();
+        let copy = |directory: &std::path::Path| {
+            oxkeeper_compat_tests::subject::copy_directory(&data, &directory.join("data"))
+        };
+        look(&Server::start_prepared(Subject::Java39, &Options::usual(), copy), true);
+    }
 }
+
+cases!(snapshots_are_restored, snapshots_are_restored, {
+    java39_to_oxkeeper(Subject::Java39, Subject::Oxkeeper),
+    oxkeeper_to_java39(Subject::Oxkeeper, Subject::Java39),
+    oxkeeper_to_oxkeeper(Subject::Oxkeeper, Subject::Oxkeeper),
+});
 
 #[test]
 fn shedding_closes_connections_and_keeps_their_sessions() {

@@ -74,20 +74,6 @@ enum Clients {
     Refused,
 }
 
-/// Runs sicknesses at the same time, since each mostly waits for the server's patience to end.
-fn side_by_side(sicknesses: &[(&str, fn())]) {
-    let wanted = std::env::var("OXKEEPER_CASES").ok().filter(|text| text != "all");
-    let sicknesses = sicknesses
-        .iter()
-        .filter(|(name, _)| wanted.as_ref().is_none_or(|text| name.contains(text)));
-    std::thread::scope(|scope| {
-        for (name, sickness) in sicknesses {
-            let thread = std::thread::Builder::new().name((*name).to_owned());
-            thread.spawn_scoped(scope, sickness).expect("a thread");
-        }
-    });
-}
-
 /// The last status that the server has given to its service manager.
 type ServiceStatus = Arc<Mutex<String>>;
 

@@ -7,6 +7,7 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::four_letter::is_added_metric;
@@ -321,50 +322,50 @@ fn the_page_needs_no_provider() {
 }
 
 /// The HTTP server: other paths and methods, names alone, an occupied port, and no provider.
-#[test]
-fn the_http_server_behaves_as_in_java() {
+fn metrics_http_server_behaves_as_in_java(_case: &str, subject: Subject) {
     let taken = std::net::TcpListener::bind(("0.0.0.0", 0)).expect("a port");
     let port = taken.local_addr().expect("bound").port().to_string();
-    for subject in [Subject::Java39, Subject::Oxkeeper] {
-        let started = start(subject);
-        for (method, target, status) in [
-            ("GET", "/", 404),
-            ("GET", "/metrics/", 404),
-            ("GET", "/nothing", 404),
-            ("POST", "/metrics", 200),
-            ("HEAD", "/metrics", 200),
-            ("TRACE", "/metrics", 403),
-            ("PUT", "/metrics", 405),
-        ] {
-            let answer = http::ask(started.metrics, method, target, &[], &[]).expect("an answer");
-            assert_eq!(answer.status, status, "{subject} {method} {target}");
-        }
-        let named =
-            http::get(started.metrics, "/metrics?name[]=znode_count&name%5B%5D=readlatency_count")
-                .expect("an answer")
-                .text();
-        let lines: BTreeSet<&str> = named.lines().filter(|line| !line.starts_with('#')).collect();
-        let wanted: BTreeSet<&str> = ["znode_count 5.0", "readlatency_count 0.0"].into();
-        assert_eq!(lines, wanted, "{subject}");
-
-        let directory = TemporaryDirectory::new();
-        let options = Options::usual()
-            .line("metricsProvider.className", PROVIDER)
-            .line("metricsProvider.httpPort", &port);
-        let mut server = Server::spawn_in(subject, &options, &directory.path);
-        assert_eq!(server.wait_for_exit().code(), Some(1), "{subject}: {}", server.log_tail());
-
-        let options = Options::usual().line(
-            "metricsProvider.className",
-            "org.apache.zookeeper.metrics.impl.NullMetricsProvider",
-        );
-        let server = Server::start(subject, &options);
-        let mntr = four_letter(server.address(), b"mntr").expect("an answer");
-        let keys: Vec<&str> =
-            mntr.lines().map(|line| line.split('\t').next().unwrap_or_default()).collect();
-        assert_eq!(keys, ["zk_version", "zk_server_state"], "{subject}");
+    let started = start(subject);
+    for (method, target, status) in [
+        ("GET", "/", 404),
+        ("GET", "/metrics/", 404),
+        ("GET", "/nothing", 404),
+        ("POST", "/metrics", 200),
+        ("HEAD", "/metrics", 200),
+        ("TRACE", "/metrics", 403),
+        ("PUT", "/metrics", 405),
+    ] {
+        let answer = http::ask(started.metrics, method, target, &[], &[]).expect("an answer");
+        assert_eq!(answer.status, status, "{subject} {method} {target}");
     }
+    let named =
+        http::get(started.metrics, "/metrics?name[]=znode_count&name%5B%5D=readlatency_count")
+            .expect("an answer")
+            .text();
+    let lines: BTreeSet<&str> = named.lines().filter(|line| !line.starts_with('#')).collect();
+    let wanted: BTreeSet<&str> = ["znode_count 5.0", "readlatency_count 0.0"].into();
+    assert_eq!(lines, wanted, "{subject}");
+
+    let directory = TemporaryDirectory::new();
+    let options = Options::usual()
+        .line("metricsProvider.className", PROVIDER)
+        .line("metricsProvider.httpPort", &port);
+    let mut server = Server::spawn_in(subject, &options, &directory.path);
+    assert_eq!(server.wait_for_exit().code(), Some(1), "{subject}: {}", server.log_tail());
+
+    let options = Options::usual()
+        .line("metricsProvider.className", "org.apache.zookeeper.metrics.impl.NullMetricsProvider");
+    let server = Server::start(subject, &options);
+    let mntr = four_letter(server.address(), b"mntr").expect("an answer");
+    let keys: Vec<&str> =
+        mntr.lines().map(|line| line.split('\t').next().unwrap_or_default()).collect();
+    assert_eq!(keys, ["zk_version", "zk_server_state"], "{subject}");
 }
+
+cases!(metrics_http_server_behaves_as_in_java, metrics_http_server_behaves_as_in_java, {
+    java39(Subject::Java39),
+    oxkeeper(Subject::Oxkeeper),
+});
 
 #[test]
 fn operations_and_ttl_nodes_are_counted() {
@@ -471,73 +472,71 @@ fn slow_requests_are_logged() {
 
 /// Reports need the tree, the sessions and the connections of each reactor, all of which are in
 /// use. They must not deadlock with reads and writes.
-#[test]
-fn reports_under_load_do_not_block_requests() {
-    for subject in [Subject::Java39, Subject::Oxkeeper] {
-        let started =
-            start_with(subject, Options::usual().line("admin.rateLimiterIntervalInMS", "0"));
-        let address = started.server.address();
-        let mut load = Load::new(4, 16, 7);
-        // Java's reports take longest.
-        let rounds = if subject == Subject::Oxkeeper { 150 } else { 15 };
-        load.run(address, |progress| {
-            let is_over = AtomicBool::new(false);
-            std::thread::scope(|scope| {
-                let _is_over = SetOnDrop(&is_over);
-                for reader in 0..2 {
-                    let is_over = &is_over;
-                    scope.spawn(move || {
-                        let mut session = ReadSession::open(address);
-                        let base = format!("/client{reader}");
-                        let reads = [op::DATA, op::EXISTS, op::CHILDREN]
-                            .map(|code| request::read(code, &base, false));
-                        let many: Vec<_> = reads.iter().cycle().take(60).cloned().collect();
-                        while !is_over.load(Ordering::Relaxed) {
-                            session.ask(&many);
-                        }
-                    });
-                }
-                let askers = [
-                    scope.spawn(|| {
-                        for word in ["mntr", "srvr", "stat", "cons", "dump", "wchs", "wchp", "dirs"]
+fn monitoring_under_load_does_not_block_requests(_case: &str, subject: Subject) {
+    let started = start_with(subject, Options::usual().line("admin.rateLimiterIntervalInMS", "0"));
+    let address = started.server.address();
+    let mut load = Load::new(4, 16, 7);
+    // Java's reports take longest.
+    let rounds = if subject == Subject::Oxkeeper { 150 } else { 15 };
+    load.run(address, |progress| {
+        let is_over = AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            let _is_over = SetOnDrop(&is_over);
+            for reader in 0..2 {
+                let is_over = &is_over;
+                scope.spawn(move || {
+                    let mut session = ReadSession::open(address);
+                    let base = format!("/client{reader}");
+                    let reads = [op::DATA, op::EXISTS, op::CHILDREN]
+                        .map(|code| request::read(code, &base, false));
+                    let many: Vec<_> = reads.iter().cycle().take(60).cloned().collect();
+                    while !is_over.load(Ordering::Relaxed) {
+                        session.ask(&many);
+                    }
+                });
+            }
+            let askers = [
+                scope.spawn(|| {
+                    for word in ["mntr", "srvr", "stat", "cons", "dump", "wchs", "wchp", "dirs"]
+                        .repeat(rounds)
+                    {
+                        let text = four_letter(address, word.as_bytes())
+                            .unwrap_or_else(|error| panic!("{word}: {error}"));
+                        assert!(!text.is_empty(), "{word}");
+                    }
+                }),
+                scope.spawn(|| {
+                    for command in
+                        ["monitor", "stats", "connections", "sessions", "watch_summary", "hash"]
                             .repeat(rounds)
-                        {
-                            let text = four_letter(address, word.as_bytes())
-                                .unwrap_or_else(|error| panic!("{word}: {error}"));
-                            assert!(!text.is_empty(), "{word}");
-                        }
-                    }),
-                    scope.spawn(|| {
-                        for command in
-                            ["monitor", "stats", "connections", "sessions", "watch_summary", "hash"]
-                                .repeat(rounds)
-                        {
-                            let answer = http::get(started.admin, &format!("/commands/{command}"));
-                            assert_eq!(
-                                answer.unwrap_or_else(|error| panic!("{command}: {error}")).status,
-                                200,
-                                "{command}"
-                            );
-                        }
-                    }),
-                    scope.spawn(|| {
-                        for _ in 0..rounds {
-                            page(started.metrics);
-                        }
-                    }),
-                ];
-                let ends: Vec<_> = askers.into_iter().map(|asker| asker.join()).collect();
-                is_over.store(true, Ordering::Relaxed);
-                assert!(ends.iter().all(Result::is_ok), "a report of {subject} is missing");
-            });
-            assert!(
-                progress.load(Ordering::Relaxed) > 0,
-                "no write was answered during the reports"
-            );
+                    {
+                        let answer = http::get(started.admin, &format!("/commands/{command}"));
+                        assert_eq!(
+                            answer.unwrap_or_else(|error| panic!("{command}: {error}")).status,
+                            200,
+                            "{command}"
+                        );
+                    }
+                }),
+                scope.spawn(|| {
+                    for _ in 0..rounds {
+                        page(started.metrics);
+                    }
+                }),
+            ];
+            let ends: Vec<_> = askers.into_iter().map(|asker| asker.join()).collect();
+            is_over.store(true, Ordering::Relaxed);
+            assert!(ends.iter().all(Result::is_ok), "a report of {subject} is missing");
         });
-        load.verify(address);
-    }
+        assert!(progress.load(Ordering::Relaxed) > 0, "no write was answered during the reports");
+    });
+    load.verify(address);
 }
+
+cases!(monitoring_under_load_does_not_block_requests, monitoring_under_load_does_not_block_requests, {
+    java39(Subject::Java39),
+    oxkeeper(Subject::Oxkeeper),
+});
 
 /// The metrics of mntr that count who comes without protection, and who means another ensemble.
 const UNPROTECTED: [&str; 6] = [

@@ -1,5 +1,6 @@
 //! The number of reactors, and what the server says when one of them takes no turns.
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port};
 use oxkeeper_testkit::{ChildGuard, Wait};
@@ -10,28 +11,29 @@ use std::process::Stdio;
 use std::time::Duration;
 use std::{fs, iter, thread};
 
-#[test]
-fn the_option_and_the_variable_set_the_number_of_reactors() {
-    for (option, variable, expected) in [
-        (Some("3"), "", 3),
-        (Some("3"), "5", 3),
-        (None, "5", 5),
-        (None, "4/2", 4),
-        (None, "4/any", 4),
-    ] {
-        let mut options = option
-            .into_iter()
-            .fold(Options::usual(), |options, count| options.line("oxkeeper.reactors", count));
-        options.environment.push(("OXKEEPER_REACTORS".to_owned(), variable.to_owned()));
-        let mut server = Server::start(Subject::Oxkeeper, &options);
-        assert!(server.terminate().success());
-        let log = fs::read_to_string(server.log_path()).expect("the server writes a log");
-        assert!(
-            log.contains(&format!("with {expected} reactors")),
-            "{option:?}, {variable:?}: {log}"
-        );
-    }
+fn reactor_count_is_configurable(
+    _case: &str,
+    option: Option<&str>,
+    variable: &str,
+    expected: usize,
+) {
+    let mut options = option
+        .into_iter()
+        .fold(Options::usual(), |options, count| options.line("oxkeeper.reactors", count));
+    options.environment.push(("OXKEEPER_REACTORS".to_owned(), variable.to_owned()));
+    let mut server = Server::start(Subject::Oxkeeper, &options);
+    assert!(server.terminate().success());
+    let log = fs::read_to_string(server.log_path()).expect("the server writes a log");
+    assert!(log.contains(&format!("with {expected} reactors")), "{option:?}, {variable:?}: {log}");
 }
+
+cases!(reactor_count_is_configurable, reactor_count_is_configurable, {
+    by_option(Some("3"), "", 3),
+    option_overrides_variable(Some("3"), "5", 3),
+    by_variable(None, "5", 5),
+    variable_with_numeric_suffix(None, "4/2", 4),
+    variable_with_any_suffix(None, "4/any", 4),
+});
 
 /// Nobody reads the log here, so the reactor blocks in one of its lines while it holds neither the
 /// core nor the tree.

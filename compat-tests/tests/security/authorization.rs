@@ -686,6 +686,7 @@ fn protection_that_is_not_in_force_is_a_finding() {
     let flags = directory.path.join("flags");
     fs::write(&flags, "# -Dzookeeper.admin.forceHttps=true\n-Dzookeeper.audit.enable=true\n")
         .expect("a file");
+    let mut failures = Vec::new();
     for (options, option) in [
         (variable("JAVA_OPTS", &format!("@{}", flags.display())), Some("audit.enable")),
         (variable("JDK_JAVA_OPTIONS", &format!("@{}", flags.display())), None),
@@ -721,8 +722,11 @@ fn protection_that_is_not_in_force_is_a_finding() {
         let named = health
             .split_once("requests the security setting ")
             .and_then(|(_, rest)| rest.split(',').next());
-        assert_eq!(named, option, "{health}");
+        if named != option {
+            failures.push(format!("{options:?}: expected {option:?} in {health}"));
+        }
     }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! handshakes, as the server and when dialling. `openssl` makes the certificates.
 //!
 //! The version of TLS matters only for the key that signs the handshake, and the role only for the
-//! peer's own certificate. The other set-ups try both only with `OXKEEPER_CASES=all`.
+//! peer's own certificate. The other set-ups try both only in the soak.
 
 mod crl_scopes;
 mod issuing;
@@ -19,7 +19,7 @@ use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, class_path, four_letter, free_port, oxkeeper_program, workspace,
 };
 use oxkeeper_server::tls::{self, Context, Family, Phase, PortMode, Side};
-use oxkeeper_testkit::{ChildGuard, wait_for};
+use oxkeeper_testkit::{ChildGuard, is_soak, wait_for};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const VERSIONS: [&str; 2] = ["TLSv1.3", "TLSv1.2"];
@@ -130,16 +130,15 @@ fn chains_are_judged_as_by_java() {
     let (files, mut java) = (Files::new(), Java::start());
     let usual = files.request("/CN=judge", None, LEAF).make();
     let (usual_keys, usual_trust) = (files.key_store(&[&usual]), files.trust_store(&[&usual]));
-    let is_long = std::env::var("OXKEEPER_CASES").is_ok_and(|cases| cases == "all");
     let (set_ups, mut faults, mut counts) = (set_ups::all(&files), Vec::new(), [0, 0]);
     for set_ups::SetUp { name, trust_store, key_store } in &set_ups {
         let (judge, peer) = ([&*usual_keys, trust_store], [&**key_store, &usual_trust]);
         let is_of_key = name.starts_with("key ");
-        for version in &VERSIONS[..if is_of_key || is_long { 2 } else { 1 }] {
+        for version in &VERSIONS[..if is_of_key || is_soak() { 2 } else { 1 }] {
             let different = DIFFERENCES.iter().find(|it| it.0 == name && it.2.contains(version));
             let roles = [(Side::Server, Side::Client), (Side::Client, Side::Server)];
             let is_of_leaf = is_of_key || name.starts_with("leaf ") || name.starts_with("pinned ");
-            for &(side, other) in &roles[..if is_of_leaf || is_long { 2 } else { 1 }] {
+            for &(side, other) in &roles[..if is_of_leaf || is_soak() { 2 } else { 1 }] {
                 let theirs = match side {
                     Side::Server => java.alone(version, judge, peer),
                     _ => java.alone(version, peer, judge),

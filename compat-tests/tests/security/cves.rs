@@ -5,6 +5,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::connection::{Connect, Connected, Connection, ReceiveError};
 use oxkeeper_compat_tests::conversation::{Conversation, differences};
 use oxkeeper_compat_tests::ensemble::POLL;
@@ -42,23 +43,25 @@ fn error(client: &mut Conversation, name: &str, request: &Request) -> i32 {
     reply.unwrap_or_else(|| panic!("no reply:\n{}", client.transcript.join("\n"))).header.error
 }
 
-#[test]
-fn cve_2017_5637_words_that_cost_are_off_by_default() {
-    for subject in [Subject::Java39, Subject::Oxkeeper] {
-        let server = Server::start(subject, &Options::default());
-        for word in ["wchp", "wchc", "wchs", "dump", "cons", "stat", "mntr", "ruok"] {
-            let answer = four_letter(server.address(), word.as_bytes()).expect("an answer");
-            assert_eq!(
-                answer.trim_end(),
-                format!("{word} is not executed because it is not in the whitelist."),
-                "{subject}"
-            );
-        }
-        assert!(
-            four_letter(server.address(), b"srvr").expect("an answer").contains("Mode: standalone")
+fn cve_2017_5637_expensive_commands_are_off_by_default(_case: &str, subject: Subject) {
+    let server = Server::start(subject, &Options::default());
+    for word in ["wchp", "wchc", "wchs", "dump", "cons", "stat", "mntr", "ruok"] {
+        let answer = four_letter(server.address(), word.as_bytes()).expect("an answer");
+        assert_eq!(
+            answer.trim_end(),
+            format!("{word} is not executed because it is not in the whitelist."),
+            "{subject}"
         );
     }
+    assert!(
+        four_letter(server.address(), b"srvr").expect("an answer").contains("Mode: standalone")
+    );
 }
+
+cases!(cve_2017_5637_expensive_commands_are_off_by_default, cve_2017_5637_expensive_commands_are_off_by_default, {
+    java39(Subject::Java39),
+    oxkeeper(Subject::Oxkeeper),
+});
 
 #[test]
 fn cve_2019_0201_get_acl_hides_hashes() {
@@ -242,41 +245,38 @@ fn start_with_trace_log(options: &Options) -> Server {
 /// Without a CVE number: a session's password is derived from its id by a public rule, so that
 /// sessions can move between servers. Ours must accept what Java accepts and nothing else
 /// (docs/security.md).
-#[test]
-fn a_session_is_taken_over_with_the_computed_password_and_no_other() {
-    for subject in [Subject::Java39, Subject::Oxkeeper] {
-        let server = Server::start(subject, &Options::usual());
-        let mut victim = Connection::open(server.address()).expect("a socket");
-        victim.send(&Connect::default().frame());
-        let session = Connected::parse(&victim.receive(TIMEOUT).expect("a response"))
+fn session_resumes_only_with_the_derived_password(_case: &str, subject: Subject) {
+    let server = Server::start(subject, &Options::usual());
+    let mut victim = Connection::open(server.address()).expect("a socket");
+    victim.send(&Connect::default().frame());
+    let session =
+        Connected::parse(&victim.receive(TIMEOUT).expect("a response")).expect("readable").session;
+    let good = session_password(session);
+    let mut flipped = good;
+    flipped[7] ^= 1;
+    for wrong in
+        [Some(flipped.to_vec()), Some(good[..15].to_vec()), Some(Vec::new()), Some(vec![0; 16])]
+    {
+        let mut thief = Connection::open(server.address()).expect("a socket");
+        thief.send(&Connect { session, password: wrong.clone(), ..Connect::default() }.frame());
+        let got = Connected::parse(&thief.receive(TIMEOUT).expect("a response"))
             .expect("readable")
             .session;
-        let good = session_password(session);
-        let mut flipped = good;
-        flipped[7] ^= 1;
-        for wrong in
-            [Some(flipped.to_vec()), Some(good[..15].to_vec()), Some(Vec::new()), Some(vec![0; 16])]
-        {
-            let mut thief = Connection::open(server.address()).expect("a socket");
-            thief.send(&Connect { session, password: wrong.clone(), ..Connect::default() }.frame());
-            let got = Connected::parse(&thief.receive(TIMEOUT).expect("a response"))
-                .expect("readable")
-                .session;
-            assert_eq!(got, 0, "{subject}: {wrong:?}");
-        }
-        let mut heir = Connection::open(server.address()).expect("a socket");
-        heir.send(
-            &Connect { session, password: Some(good.to_vec()), ..Connect::default() }.frame(),
-        );
-        assert_eq!(
-            Connected::parse(&heir.receive(TIMEOUT).expect("a response"))
-                .expect("readable")
-                .session,
-            session,
-            "{subject}"
-        );
+        assert_eq!(got, 0, "{subject}: {wrong:?}");
     }
+    let mut heir = Connection::open(server.address()).expect("a socket");
+    heir.send(&Connect { session, password: Some(good.to_vec()), ..Connect::default() }.frame());
+    assert_eq!(
+        Connected::parse(&heir.receive(TIMEOUT).expect("a response")).expect("readable").session,
+        session,
+        "{subject}"
+    );
 }
+
+cases!(session_resumes_only_with_the_derived_password, session_resumes_only_with_the_derived_password, {
+    java39(Subject::Java39),
+    oxkeeper(Subject::Oxkeeper),
+});
 
 /// ZOOKEEPER-4306: closeSession lists all ephemerals of a session in one transaction. An unreadable
 /// one would prevent every later start.
@@ -320,47 +320,49 @@ fn zookeeper_4306_a_session_ends_in_a_transaction_that_can_be_read() {
 
 /// Java selects all expired nodes at once, then deletes them one after the other, 60,000 /
 /// maxPerMinute ms apart, without checking again.
-#[test]
-fn a_node_that_is_set_in_time_does_not_expire() {
+fn ttl_node_updated_before_deletion(_case: &str, subject: Subject) {
     let options = Options::usual()
         .property("zookeeper.extendedTypesEnabled", "true")
         .property("znode.container.checkIntervalMs", "200")
         .property("znode.container.maxPerMinute", "20");
-    for subject in [Subject::Java39, Subject::Oxkeeper] {
-        let server = Server::start(subject, &options);
-        let mut client = Conversation::begin(server.address());
-        client.connect("a");
-        let paths: Vec<String> = (0..6).map(|at| format!("/outlived{at}")).collect();
-        // One transaction gives all nodes the same time, so that one check selects them all.
-        let creates: Vec<Request> =
-            paths.iter().map(|path| request::create_ttl(path, &open(), 5, 2000)).collect();
-        let reply = client.ask("a", &request::multi(op::MULTI, &creates)).expect("a reply");
-        assert!(multi_errors(&reply.frame).iter().all(|error| *error == 0), "{subject}");
-        let mut succeeds = |request: Request| error(&mut client, "a", &request) == 0;
-        let exists = |path: &str| request::read(op::EXISTS, path, false);
-        let mut living = paths;
-        POLL.until(format!("the first expiry on {subject}"), || {
-            living.retain(|path| succeeds(exists(path)));
-            living.len() < creates.len()
-        });
-        let before = living.len();
-        // This node outlives the others' time to live. Its deletion proves that the server has
-        // finished with the nodes that it had selected, and has checked again.
-        assert!(succeeds(request::create_ttl("/witness", &open(), 5, 4000)), "{subject}");
-        POLL.until(format!("a later expiry on {subject}"), || {
-            let is_over = !succeeds(exists("/witness"));
-            living.retain(|path| succeeds(request::set_data(path, Some(b"again"), -1)));
-            is_over || living.len() < before
-        });
-        match subject {
-            Subject::Oxkeeper => assert_eq!(living.len(), before, "{subject}: {living:?}"),
-            _ => assert!(
-                living.len() < before,
-                "{subject} keeps such nodes: remove the row in docs/reference/compatibility.md"
-            ),
-        }
+    let server = Server::start(subject, &options);
+    let mut client = Conversation::begin(server.address());
+    client.connect("a");
+    let paths: Vec<String> = (0..6).map(|at| format!("/outlived{at}")).collect();
+    // One transaction gives all nodes the same time, so that one check selects them all.
+    let creates: Vec<Request> =
+        paths.iter().map(|path| request::create_ttl(path, &open(), 5, 2000)).collect();
+    let reply = client.ask("a", &request::multi(op::MULTI, &creates)).expect("a reply");
+    assert!(multi_errors(&reply.frame).iter().all(|error| *error == 0), "{subject}");
+    let mut succeeds = |request: Request| error(&mut client, "a", &request) == 0;
+    let exists = |path: &str| request::read(op::EXISTS, path, false);
+    let mut living = paths;
+    POLL.until(format!("the first expiry on {subject}"), || {
+        living.retain(|path| succeeds(exists(path)));
+        living.len() < creates.len()
+    });
+    let before = living.len();
+    // This node outlives the others' time to live. Its deletion proves that the server has
+    // finished with the nodes that it had selected, and has checked again.
+    assert!(succeeds(request::create_ttl("/witness", &open(), 5, 4000)), "{subject}");
+    POLL.until(format!("a later expiry on {subject}"), || {
+        let is_over = !succeeds(exists("/witness"));
+        living.retain(|path| succeeds(request::set_data(path, Some(b"again"), -1)));
+        is_over || living.len() < before
+    });
+    match subject {
+        Subject::Oxkeeper => assert_eq!(living.len(), before, "{subject}: {living:?}"),
+        _ => assert!(
+            living.len() < before,
+            "{subject} keeps such nodes: remove the row in docs/reference/compatibility.md"
+        ),
     }
 }
+
+cases!(ttl_node_updated_before_deletion, ttl_node_updated_before_deletion, {
+    is_deleted_by_java39(Subject::Java39),
+    is_kept_by_oxkeeper(Subject::Oxkeeper),
+});
 
 /// Control characters from clients must not create log lines.
 #[test]
@@ -432,65 +434,63 @@ fn a_slow_handshake_has_an_absolute_deadline() {
 }
 
 /// The limits on connections equal Java's: no client that Java serves is refused.
-#[test]
-fn limits_on_connections_are_those_of_java() {
-    for (options, served) in [
-        (Options::default(), 60),
-        (Options::default().line("maxClientCnxns", "7"), 7),
-        (Options::default().line("maxCnxns", "5"), 5),
-    ] {
-        for subject in [Subject::Java39, Subject::Oxkeeper] {
-            let server = Server::start(subject, &options);
-            let connect = || {
-                // A refused connection may be closed before this side sees it.
-                let mut connection =
-                    Connection::open(server.address()).map_err(|_| ReceiveError::Closed)?;
-                connection.send(&Connect::default().frame());
-                connection.receive(TIMEOUT).map(|_| connection)
-            };
-            // The connection of the readiness check may still be open.
-            let mut kept = Vec::new();
-            let is_full = Wait::DEFAULT.every(Duration::ZERO).holds(|| {
-                kept.extend(connect());
-                kept.len() == served
-            });
-            assert!(is_full, "{subject} serves only {} of {served}", kept.len());
-            assert!(
-                matches!(connect(), Err(ReceiveError::Closed)),
-                "{subject} serves more than {served}"
-            );
-            kept.pop();
-            server.wait_until("the place of a closed connection", || connect().is_ok());
-        }
+fn connection_limits_match_java(_case: &str, options: Options, served: usize) {
+    for subject in [Subject::Java39, Subject::Oxkeeper] {
+        let server = Server::start(subject, &options);
+        let connect = || {
+            // A refused connection may be closed before this side sees it.
+            let mut connection =
+                Connection::open(server.address()).map_err(|_| ReceiveError::Closed)?;
+            connection.send(&Connect::default().frame());
+            connection.receive(TIMEOUT).map(|_| connection)
+        };
+        // The connection of the readiness check may still be open.
+        let mut kept = Vec::new();
+        let is_full = Wait::DEFAULT.every(Duration::ZERO).holds(|| {
+            kept.extend(connect());
+            kept.len() == served
+        });
+        assert!(is_full, "{subject} serves only {} of {served}", kept.len());
+        assert!(
+            matches!(connect(), Err(ReceiveError::Closed)),
+            "{subject} serves more than {served}"
+        );
+        kept.pop();
+        server.wait_until("the place of a closed connection", || connect().is_ok());
     }
 }
 
-#[test]
-fn connect_requests_are_throttled_as_in_java() {
+cases!(connection_limits_match_java, connection_limits_match_java, {
+    by_default(Options::default(), 60),
+    max_client_cnxns(Options::default().line("maxClientCnxns", "7"), 7),
+    max_cnxns(Options::default().line("maxCnxns", "5"), 5),
+});
+
+fn connect_requests_are_throttled_as_in_java(_case: &str, subject: Subject) {
     let options = Options::usual()
         .line("connection_throttle_tokens", "5")
         .line("connection_throttle_fill_time", "100000000")
         .line("connection_throttle_fill_count", "1");
-    for subject in [Subject::Java39, Subject::Oxkeeper] {
-        let server = Server::start(subject, &options);
-        let connect = || {
-            let mut connection = Connection::open(server.address()).expect("a socket");
-            connection.send(&Connect::default().frame());
-            connection.receive(TIMEOUT)
-        };
-        for _ in 0..5 {
-            assert!(connect().is_ok(), "{subject}");
-        }
-        for _ in 0..3 {
-            assert_eq!(connect(), Err(ReceiveError::Closed), "{subject}");
-        }
-        let counts = four_letter(server.address(), b"mntr").expect("an answer");
-        assert!(
-            counts.lines().any(|line| line == "zk_connection_rejected\t3"),
-            "{subject}: {counts}"
-        );
+    let server = Server::start(subject, &options);
+    let connect = || {
+        let mut connection = Connection::open(server.address()).expect("a socket");
+        connection.send(&Connect::default().frame());
+        connection.receive(TIMEOUT)
+    };
+    for _ in 0..5 {
+        assert!(connect().is_ok(), "{subject}");
     }
+    for _ in 0..3 {
+        assert_eq!(connect(), Err(ReceiveError::Closed), "{subject}");
+    }
+    let counts = four_letter(server.address(), b"mntr").expect("an answer");
+    assert!(counts.lines().any(|line| line == "zk_connection_rejected\t3"), "{subject}: {counts}");
 }
+
+cases!(connect_requests_are_throttled_as_in_java, connect_requests_are_throttled_as_in_java, {
+    java39(Subject::Java39),
+    oxkeeper(Subject::Oxkeeper),
+});
 
 #[test]
 fn large_requests_are_limited_as_in_java() {

@@ -1,7 +1,7 @@
 //! Our readers of files beside those of the JDK and of ZooKeeper 3.9.6, on generated inputs.
 //!
 //! Whatever Java reads must mean the same here. Files as editors save them, which Java refuses,
-//! must mean what their plain form means to Java. `OXKEEPER_CASES=all` draws twenty times as many
+//! must mean what their plain form means to Java. The soak draws twenty times as many
 //! inputs.
 
 mod java;
@@ -15,14 +15,10 @@ use oxkeeper_java_text::pattern::{Pattern, PatternError};
 use oxkeeper_java_text::system;
 use oxkeeper_kerberos::Profile;
 use oxkeeper_sasl::{JaasFile, Login, PrincipalRules, Unmapped};
-use oxkeeper_testkit::{Rng, rng};
+use oxkeeper_testkit::{Rng, is_soak, rng};
 
 fn rounds(usual: usize) -> usize {
-    if std::env::var("OXKEEPER_CASES").is_ok_and(|cases| cases == "all") {
-        usual * 20
-    } else {
-        usual
-    }
+    if is_soak() { usual * 20 } else { usual }
 }
 
 fn pick<'a>(random: &mut Rng, choices: &[&'a str]) -> &'a str {

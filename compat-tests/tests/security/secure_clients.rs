@@ -5,6 +5,7 @@ mod programs;
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client_security::{
     JAAS, SecureServer, Tunnel, answer_to, identities, log_in, output, store, token, with_tls,
     with_users,
@@ -72,90 +73,91 @@ fn a_certificate_is_an_identity_and_acls_know_it() {
     );
 }
 
-#[test]
-fn words_are_answered_over_tls_in_each_version() {
-    for subject in BOTH {
-        let secure = SecureServer::start(subject, |options| {
-            options.line("ssl.enabledProtocols", "TLSv1.3,TLSv1.2")
-        });
-        for version in ["-tls1_3", "-tls1_2"] {
-            let tunnel = Tunnel::to(
-                secure.tls_port,
-                &["-cert", &store("client.crt"), "-key", &store("client.key"), version],
-            );
-            assert_eq!(word(tunnel.address, "ruok"), "imok", "{subject} {version}");
-            let conf = word(tunnel.address, "conf");
-            assert!(
-                conf.contains(&format!("secureClientPort={}\n", secure.tls_port)),
-                "{subject}: {conf}"
-            );
-        }
+fn four_letter_commands_work_over_tls_1_2_and_1_3(_case: &str, subject: Subject) {
+    let secure = SecureServer::start(subject, |options| {
+        options.line("ssl.enabledProtocols", "TLSv1.3,TLSv1.2")
+    });
+    for version in ["-tls1_3", "-tls1_2"] {
+        let tunnel = Tunnel::to(
+            secure.tls_port,
+            &["-cert", &store("client.crt"), "-key", &store("client.key"), version],
+        );
+        assert_eq!(word(tunnel.address, "ruok"), "imok", "{subject} {version}");
+        let conf = word(tunnel.address, "conf");
+        assert!(
+            conf.contains(&format!("secureClientPort={}\n", secure.tls_port)),
+            "{subject}: {conf}"
+        );
     }
 }
 
-#[test]
-fn a_client_without_the_right_certificate_is_refused() {
-    for subject in BOTH {
-        for (client_auth, nameless_is_served) in [("need", false), ("want", true), ("none", true)] {
-            let secure =
-                SecureServer::start(subject, |options| options.line("ssl.clientAuth", client_auth));
-            let nameless = Tunnel::to(secure.tls_port, &[]);
-            let answer = answer_to(nameless.address, b"ruok", TIMEOUT);
-            assert_eq!(
-                answer == b"imok",
-                nameless_is_served,
-                "{subject} {client_auth}: {answer:?}"
-            );
-            // Its certificate is of no authority that the server knows.
-            let stranger = Tunnel::to(
-                secure.tls_port,
-                &["-cert", &store("first-version.pem"), "-key", &store("client.key")],
-            );
-            let answer = answer_to(stranger.address, b"ruok", TIMEOUT);
-            assert_eq!(
-                answer == b"imok",
-                client_auth == "none",
-                "{subject} {client_auth}: {answer:?}"
-            );
-            assert!(
-                answer_to(
-                    ([127, 0, 0, 1], secure.tls_port).into(),
-                    &Connect::default().frame(),
-                    TIMEOUT
-                )
-                .is_empty()
-            );
-            assert!(
-                four_letter(secure.server.address(), b"srvr")
-                    .expect("an answer")
-                    .contains("Mode: standalone")
-            );
-            if client_auth == "need" {
-                // Tools look for these words.
-                secure.server.wait_for_log("Unsuccessful handshake with session 0x0");
-            }
-        }
+cases!(four_letter_commands_work_over_tls_1_2_and_1_3, four_letter_commands_work_over_tls_1_2_and_1_3, {
+    java39(Subject::Java39),
+    oxkeeper(Subject::Oxkeeper),
+});
+
+fn client_auth_setting_is_enforced(
+    _case: &str,
+    subject: Subject,
+    client_auth: &str,
+    nameless_is_served: bool,
+) {
+    let secure =
+        SecureServer::start(subject, |options| options.line("ssl.clientAuth", client_auth));
+    let nameless = Tunnel::to(secure.tls_port, &[]);
+    let answer = answer_to(nameless.address, b"ruok", TIMEOUT);
+    assert_eq!(answer == b"imok", nameless_is_served, "{subject} {client_auth}: {answer:?}");
+    // Its certificate is of no authority that the server knows.
+    let stranger = Tunnel::to(
+        secure.tls_port,
+        &["-cert", &store("first-version.pem"), "-key", &store("client.key")],
+    );
+    let answer = answer_to(stranger.address, b"ruok", TIMEOUT);
+    assert_eq!(answer == b"imok", client_auth == "none", "{subject} {client_auth}: {answer:?}");
+    assert!(
+        answer_to(([127, 0, 0, 1], secure.tls_port).into(), &Connect::default().frame(), TIMEOUT)
+            .is_empty()
+    );
+    assert!(
+        four_letter(secure.server.address(), b"srvr")
+            .expect("an answer")
+            .contains("Mode: standalone")
+    );
+    if client_auth == "need" {
+        // Tools look for these words.
+        secure.server.wait_for_log("Unsuccessful handshake with session 0x0");
     }
 }
 
-#[test]
-fn one_port_takes_plain_clients_and_tls() {
-    for subject in BOTH {
-        let secure =
-            SecureServer::start(subject, |options| options.line("client.portUnification", "true"));
-        let port = secure.server.port;
-        let tunnel = Tunnel::with_certificate(port);
-        assert_eq!(word(tunnel.address, "ruok"), "imok", "{subject}");
-        for address in [secure.server.address(), tunnel.address] {
-            let mut client = Conversation::begin(address);
-            client.connect("a");
-            let reply = client.ask("a", &request::bare(op::WHO_AM_I)).expect("a reply");
-            let is_known = String::from_utf8_lossy(&reply.frame).contains("CN=client");
-            assert_eq!(is_known, address == tunnel.address, "{subject}");
-            client.finish();
-        }
+cases!(client_auth_setting_is_enforced, client_auth_setting_is_enforced, {
+    java39_need(Subject::Java39, "need", false),
+    java39_want(Subject::Java39, "want", true),
+    java39_none(Subject::Java39, "none", true),
+    oxkeeper_need(Subject::Oxkeeper, "need", false),
+    oxkeeper_want(Subject::Oxkeeper, "want", true),
+    oxkeeper_none(Subject::Oxkeeper, "none", true),
+});
+
+fn unified_port_accepts_plaintext_and_tls(_case: &str, subject: Subject) {
+    let secure =
+        SecureServer::start(subject, |options| options.line("client.portUnification", "true"));
+    let port = secure.server.port;
+    let tunnel = Tunnel::with_certificate(port);
+    assert_eq!(word(tunnel.address, "ruok"), "imok", "{subject}");
+    for address in [secure.server.address(), tunnel.address] {
+        let mut client = Conversation::begin(address);
+        client.connect("a");
+        let reply = client.ask("a", &request::bare(op::WHO_AM_I)).expect("a reply");
+        let is_known = String::from_utf8_lossy(&reply.frame).contains("CN=client");
+        assert_eq!(is_known, address == tunnel.address, "{subject}");
+        client.finish();
     }
 }
+
+cases!(unified_port_accepts_plaintext_and_tls, unified_port_accepts_plaintext_and_tls, {
+    java39(Subject::Java39),
+    oxkeeper(Subject::Oxkeeper),
+});
 
 #[test]
 fn java_and_python_log_in_with_passwords_over_tls() {
@@ -298,8 +300,7 @@ fn ask_all(server: &Server, requests: &[Request]) -> Vec<Option<Answer>> {
     requests.iter().enumerate().map(ask).collect()
 }
 
-#[test]
-fn logins_that_fail_end_as_in_java() {
+fn failed_sasl_auth_is_handled_as_in_java(_case: &str, lines: &[(&str, &str)]) {
     let digest = |user: &str| {
         format!(
             "username=\"{user}\",realm=\"zk-sasl-md5\",nonce=\"x\",cnonce=\"y\",response=00,\
@@ -311,118 +312,117 @@ fn logins_that_fail_end_as_in_java() {
         token(Some(digest("bob").as_bytes())),
         request::read(op::DATA, "/zookeeper", false),
     );
-    for (lines, name) in [
-        (&[][..], "by default"),
-        (&[("allowSaslFailedClients", "true")], "failed clients are served"),
-        (&[("sessionRequireClientSASLAuth", "true")], "required"),
-        (
-            &[("allowSaslFailedClients", "true"), ("sessionRequireClientSASLAuth", "true")],
-            "required in any case",
-        ),
-    ] {
-        let [reference, ours] = BOTH.map(|subject| {
-            let files = TemporaryDirectory::new();
-            let jaas = files.path.join("server.jaas");
-            fs::write(&jaas, JAAS).expect("a JAAS file");
-            let options = lines
-                .iter()
-                .fold(with_users(subject, Options::usual(), &jaas), |options, (key, value)| {
-                    options.line(key, value)
-                });
-            let server = Server::start(subject, &options);
-            [
-                ask_all(&server, &[empty.clone(), bad.clone(), read.clone()]),
-                ask_all(&server, &[empty.clone(), read.clone(), bad.clone(), empty.clone()]),
-                ask_all(&server, &[read.clone(), read.clone()]),
-            ]
-        });
-        assert_eq!(reference, ours, "{name}");
-        let refusals = ours
+    let [reference, ours] = BOTH.map(|subject| {
+        let files = TemporaryDirectory::new();
+        let jaas = files.path.join("server.jaas");
+        fs::write(&jaas, JAAS).expect("a JAAS file");
+        let options = lines
             .iter()
-            .flatten()
-            .flatten()
-            .filter(|(error, token)| *error == -115 && *token == Ok(None))
-            .count();
-        assert!(refusals > 0 || !lines.is_empty(), "a refused login gets a null token: {ours:?}");
-    }
+            .fold(with_users(subject, Options::usual(), &jaas), |options, (key, value)| {
+                options.line(key, value)
+            });
+        let server = Server::start(subject, &options);
+        [
+            ask_all(&server, &[empty.clone(), bad.clone(), read.clone()]),
+            ask_all(&server, &[empty.clone(), read.clone(), bad.clone(), empty.clone()]),
+            ask_all(&server, &[read.clone(), read.clone()]),
+        ]
+    });
+    assert_eq!(reference, ours);
+    let refusals = ours
+        .iter()
+        .flatten()
+        .flatten()
+        .filter(|(error, token)| *error == -115 && *token == Ok(None))
+        .count();
+    assert!(refusals > 0 || !lines.is_empty(), "a refused login gets a null token: {ours:?}");
 }
 
-#[test]
-fn kerberos_proves_who_java_clients_are() {
+cases!(failed_sasl_auth_is_handled_as_in_java, failed_sasl_auth_is_handled_as_in_java, {
+    by_default(&[]),
+    failed_clients_allowed(&[("allowSaslFailedClients", "true")]),
+    sasl_required(&[("sessionRequireClientSASLAuth", "true")]),
+    failed_clients_allowed_but_sasl_required(
+        &[("allowSaslFailedClients", "true"), ("sessionRequireClientSASLAuth", "true")],
+    ),
+});
+
+fn java_client_authenticates_with_kerberos(_case: &str, lines: &[(&str, &str)], expected: String) {
     let kdc = Kdc::start();
     let server_jaas = kdc.jaas("Server", "zookeeper/localhost", "zookeeper.keytab");
     let client_jaas = kdc.jaas("Client", "alice", "alice.keytab");
     let krb5 = kdc.file("krb5.conf").display().to_string();
-    for (lines, expected) in [
-        (&[][..], format!("sasl: alice@{REALM}")),
-        (&[("kerberos.removeRealmFromPrincipal", "true")], "sasl: alice".to_owned()),
-    ] {
-        for subject in BOTH {
-            let options = with_users(subject, Options::usual(), &server_jaas)
-                .property("java.security.krb5.conf", &krb5);
-            let server = Server::start(
-                subject,
-                &lines.iter().fold(options, |options, (key, value)| options.line(key, value)),
-            );
-            let mut java = std::process::Command::new("java");
-            java.args(["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
-            java.arg(format!("-Djava.security.krb5.conf={krb5}"))
-                .arg(format!("-Djava.security.auth.login.config={}", client_jaas.display()));
-            java.arg("-cp")
-                .arg(class_path(Subject::Java39))
-                .args(["org.apache.zookeeper.ZooKeeperMain", "-server"]);
-            let text = output(java.arg(format!("localhost:{}", server.port)).arg("whoami"));
-            assert!(
-                text.lines().any(|line| line.trim() == expected),
-                "{subject}: {text}\n{}",
-                server.log_tail()
-            );
-        }
+    for subject in BOTH {
+        let options = with_users(subject, Options::usual(), &server_jaas)
+            .property("java.security.krb5.conf", &krb5);
+        let server = Server::start(
+            subject,
+            &lines.iter().fold(options, |options, (key, value)| options.line(key, value)),
+        );
+        let mut java = std::process::Command::new("java");
+        java.args(["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
+        java.arg(format!("-Djava.security.krb5.conf={krb5}"))
+            .arg(format!("-Djava.security.auth.login.config={}", client_jaas.display()));
+        java.arg("-cp")
+            .arg(class_path(Subject::Java39))
+            .args(["org.apache.zookeeper.ZooKeeperMain", "-server"]);
+        let text = output(java.arg(format!("localhost:{}", server.port)).arg("whoami"));
+        assert!(
+            text.lines().any(|line| line.trim() == expected),
+            "{subject}: {text}\n{}",
+            server.log_tail()
+        );
     }
 }
 
+cases!(java_client_authenticates_with_kerberos, java_client_authenticates_with_kerberos, {
+    keeping_the_realm(&[], format!("sasl: alice@{REALM}")),
+    removing_the_realm(&[("kerberos.removeRealmFromPrincipal", "true")], "sasl: alice".to_owned()),
+});
+
 /// A client counts from the end of its handshake on, so that silent ones lock out nobody. The
 /// AdminServer lists clients by their ports.
-#[test]
-fn connections_over_tls_are_counted_after_their_handshakes() {
+fn connections_over_tls_are_counted_after_their_handshakes(_case: &str, subject: Subject) {
     const MAX: usize = 3;
-    for subject in BOTH {
-        let admin = free_port();
-        let secure = SecureServer::start(subject, |options| {
-            let options =
-                options.line("maxClientCnxns", &MAX.to_string()).line("admin.enableServer", "true");
-            options
-                .line("admin.serverAddress", "127.0.0.1")
-                .line("admin.serverPort", &admin.to_string())
-        });
-        let connect = |address| {
-            let mut connection = Connection::open(address).ok()?;
-            connection.send(&Connect::default().frame());
-            connection.receive(TIMEOUT).ok().map(|_| connection)
-        };
-        let silent: Vec<_> = (0..2 * MAX)
-            .map(|_| TcpStream::connect(("127.0.0.1", secure.tls_port)).expect("the port is open"))
-            .collect();
-        let tunnel = Tunnel::with_certificate(secure.tls_port);
-        let served: Vec<_> = (0..MAX).filter_map(|_| connect(tunnel.address)).collect();
-        assert_eq!(served.len(), MAX, "{subject}: {}", secure.server.log_tail());
-        assert!(connect(tunnel.address).is_none(), "{subject} serves more than {MAX}");
-        let _plain =
-            connect(secure.server.address()).expect("the other port has a limit of its own");
-        let answer = get(admin, "/commands/connections").expect("an answer");
-        let lists: serde_json::Value = serde_json::from_slice(&answer.body).expect("JSON");
-        let sessions = |key: &str| {
-            let list = lists[key].as_array().expect("a list");
-            list.iter().filter(|connection| connection["session_id"].as_i64() != Some(0)).count()
-        };
-        assert_eq!(
-            (sessions("secure_connections"), sessions("connections")),
-            (MAX, 1),
-            "{subject}: {lists}"
-        );
-        drop(silent);
-    }
+    let admin = free_port();
+    let secure = SecureServer::start(subject, |options| {
+        let options =
+            options.line("maxClientCnxns", &MAX.to_string()).line("admin.enableServer", "true");
+        options
+            .line("admin.serverAddress", "127.0.0.1")
+            .line("admin.serverPort", &admin.to_string())
+    });
+    let connect = |address| {
+        let mut connection = Connection::open(address).ok()?;
+        connection.send(&Connect::default().frame());
+        connection.receive(TIMEOUT).ok().map(|_| connection)
+    };
+    let silent: Vec<_> = (0..2 * MAX)
+        .map(|_| TcpStream::connect(("127.0.0.1", secure.tls_port)).expect("the port is open"))
+        .collect();
+    let tunnel = Tunnel::with_certificate(secure.tls_port);
+    let served: Vec<_> = (0..MAX).filter_map(|_| connect(tunnel.address)).collect();
+    assert_eq!(served.len(), MAX, "{subject}: {}", secure.server.log_tail());
+    assert!(connect(tunnel.address).is_none(), "{subject} serves more than {MAX}");
+    let _plain = connect(secure.server.address()).expect("the other port has a limit of its own");
+    let answer = get(admin, "/commands/connections").expect("an answer");
+    let lists: serde_json::Value = serde_json::from_slice(&answer.body).expect("JSON");
+    let sessions = |key: &str| {
+        let list = lists[key].as_array().expect("a list");
+        list.iter().filter(|connection| connection["session_id"].as_i64() != Some(0)).count()
+    };
+    assert_eq!(
+        (sessions("secure_connections"), sessions("connections")),
+        (MAX, 1),
+        "{subject}: {lists}"
+    );
+    drop(silent);
 }
+
+cases!(connections_over_tls_are_counted_after_their_handshakes, connections_over_tls_are_counted_after_their_handshakes, {
+    java39(Subject::Java39),
+    oxkeeper(Subject::Oxkeeper),
+});
 
 #[test]
 fn silent_and_slow_clients_hold_nobody_up() {
@@ -505,6 +505,7 @@ fn a_start_that_fails_names_the_cause_and_no_secret() {
                     principal=\"zookeeper/localhost@TEST.LOCAL\"; };";
     let key = store("keytool17.p12");
     let tls = [("secureClientPort", "0"), ("ssl.clientAuth", "none")];
+    let mut failures = Vec::new();
     for (lines, properties, text, expected) in [
         (
             [tls[0], tls[1], ("ssl.keyStore.location", "/nonexistent/a.jks")],
@@ -564,7 +565,10 @@ fn a_start_that_fails_names_the_cause_and_no_secret() {
         let mut server = Server::spawn_in(Subject::Oxkeeper, &options, &directory.path);
         let status = server.wait_for_exit();
         let log = server.log_tail();
-        assert!(!status.success() && log.contains(expected), "{expected}: {status}\n{log}");
-        assert!(!log.contains("swordfish") && !log.contains("bobsecret"), "{log}");
+        let has_secret = log.contains("swordfish") || log.contains("bobsecret");
+        if status.success() || !log.contains(expected) || has_secret {
+            failures.push(format!("expected {expected:?} and no secret: {status}\n{log}"));
+        }
     }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }

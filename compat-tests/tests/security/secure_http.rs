@@ -4,6 +4,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::c_library::output_within;
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_program, workspace,
 };
@@ -56,75 +57,73 @@ fn curl(words: &[&str], url: &str) -> (i32, String) {
     )
 }
 
-#[test]
-fn the_admin_server_speaks_tls_as_javas_does() {
+fn admin_server_serves_https(_case: &str, subject: Subject, option: &str) {
     let files = TemporaryDirectory::new();
     let authority = authority(&files);
     let trusted = ["--cacert", authority.as_str()];
-    for subject in [Subject::Java39, Subject::Oxkeeper] {
-        for option in ["admin.forceHttps", "admin.portUnification"] {
-            let port = free_port();
-            let _server = Server::start(subject, &admin(port).line(option, "true"));
-            let url = format!("localhost:{port}/commands/ruok");
-            let (code, text) = curl(&trusted, &format!("https://{url}"));
-            assert!(
-                code == 0
-                    && text.starts_with("HTTP/1.1 200")
-                    && text.contains("\"command\" : \"ruok\""),
-                "{subject} {option}: {text}"
-            );
-            assert!(
-                text.contains("Strict-Transport-Security: max-age=86400; includeSubDomains"),
-                "{subject} {option}: {text}"
-            );
-            let (code, text) = curl(&[], &format!("http://{url}"));
-            let is_answered = code == 0 && text.starts_with("HTTP/1.1 200");
-            assert_eq!(
-                is_answered,
-                option == "admin.portUnification",
-                "{subject} {option}: {text}"
-            );
-            assert!(!text.contains("Strict-Transport-Security"), "{subject} {option}: {text}");
-        }
-    }
+    let port = free_port();
+    let _server = Server::start(subject, &admin(port).line(option, "true"));
+    let url = format!("localhost:{port}/commands/ruok");
+    let (code, text) = curl(&trusted, &format!("https://{url}"));
+    assert!(
+        code == 0 && text.starts_with("HTTP/1.1 200") && text.contains("\"command\" : \"ruok\""),
+        "{subject} {option}: {text}"
+    );
+    assert!(
+        text.contains("Strict-Transport-Security: max-age=86400; includeSubDomains"),
+        "{subject} {option}: {text}"
+    );
+    let (code, text) = curl(&[], &format!("http://{url}"));
+    let is_answered = code == 0 && text.starts_with("HTTP/1.1 200");
+    assert_eq!(is_answered, option == "admin.portUnification", "{subject} {option}: {text}");
+    assert!(!text.contains("Strict-Transport-Security"), "{subject} {option}: {text}");
 }
 
+cases!(admin_server_serves_https, admin_server_serves_https, {
+    java39_forced(Subject::Java39, "admin.forceHttps"),
+    java39_unified_port(Subject::Java39, "admin.portUnification"),
+    oxkeeper_forced(Subject::Oxkeeper, "admin.forceHttps"),
+    oxkeeper_unified_port(Subject::Oxkeeper, "admin.portUnification"),
+});
+
 /// Without the words, all figures come from there.
-#[test]
-fn top_asks_an_admin_server_that_takes_tls_alone() {
+fn top_queries_an_https_only_admin_server(_case: &str, subject: Subject) {
     let files = TemporaryDirectory::new();
     let trusted = format!("-Dzookeeper.ssl.trustStore.location={}", authority(&files));
-    for subject in [Subject::Java39, Subject::Oxkeeper] {
-        let port = free_port();
-        let server = Server::start(
-            subject,
-            &admin(port).line("admin.forceHttps", "true").line("4lw.commands.whitelist", "srvr"),
-        );
-        // A cold JVM can need longer for its first answer over TLS than `top` waits.
-        for command in ["stats", "monitor"] {
-            let url = format!("https://localhost:{port}/commands/{command}");
-            assert_eq!(curl(&["--insecure"], &url).0, 0, "{subject}");
-        }
-        let top = |properties: &[&str]| {
-            let mut command = Command::new(oxkeeper_program());
-            command
-                .arg("cli")
-                .args(properties)
-                .args(["-server", &format!("localhost:{}", server.port)]);
-            output_within(command.args(["top", "-b", "-a", &port.to_string()]), TIMEOUT)
-        };
-        let (code, text) = top(&[&trusted]);
-        assert!(
-            code == 0 && text.contains("standalone") && !text.contains("4lw.commands.whitelist"),
-            "{subject}: {text}"
-        );
-        let (code, text) = top(&[]);
-        assert!(
-            code == 0 && text.contains("-Dzookeeper.ssl.trustStore.location=FILE"),
-            "{subject}: {text}"
-        );
+    let port = free_port();
+    let server = Server::start(
+        subject,
+        &admin(port).line("admin.forceHttps", "true").line("4lw.commands.whitelist", "srvr"),
+    );
+    // A cold JVM can need longer for its first answer over TLS than `top` waits.
+    for command in ["stats", "monitor"] {
+        let url = format!("https://localhost:{port}/commands/{command}");
+        assert_eq!(curl(&["--insecure"], &url).0, 0, "{subject}");
     }
+    let top = |properties: &[&str]| {
+        let mut command = Command::new(oxkeeper_program());
+        command
+            .arg("cli")
+            .args(properties)
+            .args(["-server", &format!("localhost:{}", server.port)]);
+        output_within(command.args(["top", "-b", "-a", &port.to_string()]), TIMEOUT)
+    };
+    let (code, text) = top(&[&trusted]);
+    assert!(
+        code == 0 && text.contains("standalone") && !text.contains("4lw.commands.whitelist"),
+        "{subject}: {text}"
+    );
+    let (code, text) = top(&[]);
+    assert!(
+        code == 0 && text.contains("-Dzookeeper.ssl.trustStore.location=FILE"),
+        "{subject}: {text}"
+    );
 }
+
+cases!(top_queries_an_https_only_admin_server, top_queries_an_https_only_admin_server, {
+    java39(Subject::Java39),
+    oxkeeper(Subject::Oxkeeper),
+});
 
 #[test]
 fn the_admin_server_asks_for_certificates_and_takes_them_as_logins() {
@@ -177,27 +176,30 @@ fn metrics_are_served_over_tls() {
     }
 }
 
-#[test]
-fn a_start_without_the_protection_that_is_asked_for_ends() {
-    for (line, value, parts) in [
-        ("ssl.quorum.keyStore.password", "swordfish", ["keytool17.p12", "password"]),
-        (
-            "ssl.quorum.keyStore.location",
-            "/nonexistent/node.p12",
-            ["/nonexistent/node.p12", "no such file"],
-        ),
-        ("admin.forceHttps", "false", ["admin.needClientAuth=true", "add admin.forceHttps=true"]),
-    ] {
-        let files = TemporaryDirectory::new();
-        let options = admin(free_port())
-            .line("admin.forceHttps", "true")
-            .line("admin.needClientAuth", "true")
-            .line(line, value);
-        let mut server = Server::spawn_in(Subject::Oxkeeper, &options, &files.path);
-        let status = server.wait_for_exit();
-        let log = server.log_tail();
-        assert_eq!(status.code(), Some(2), "{line}: {log}");
-        let found = log.lines().filter(|text| parts.iter().all(|part| text.contains(part))).count();
-        assert!(found == 1 && !log.contains("swordfish"), "{line}: {log}");
-    }
+fn invalid_admin_tls_setting_fails_startup(_case: &str, line: &str, value: &str, parts: [&str; 2]) {
+    let files = TemporaryDirectory::new();
+    let options = admin(free_port())
+        .line("admin.forceHttps", "true")
+        .line("admin.needClientAuth", "true")
+        .line(line, value);
+    let mut server = Server::spawn_in(Subject::Oxkeeper, &options, &files.path);
+    let status = server.wait_for_exit();
+    let log = server.log_tail();
+    assert_eq!(status.code(), Some(2), "{line}: {log}");
+    let found = log.lines().filter(|text| parts.iter().all(|part| text.contains(part))).count();
+    assert!(found == 1 && !log.contains("swordfish"), "{line}: {log}");
 }
+
+cases!(invalid_admin_tls_setting_fails_startup, invalid_admin_tls_setting_fails_startup, {
+    wrong_password("ssl.quorum.keyStore.password", "swordfish", ["keytool17.p12", "password"]),
+    missing_key_store(
+        "ssl.quorum.keyStore.location",
+        "/nonexistent/node.p12",
+        ["/nonexistent/node.p12", "no such file"],
+    ),
+    client_auth_without_https(
+        "admin.forceHttps",
+        "false",
+        ["admin.needClientAuth=true", "add admin.forceHttps=true"],
+    ),
+});

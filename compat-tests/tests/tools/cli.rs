@@ -16,6 +16,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, class_path, free_port, oxkeeper_program,
@@ -888,34 +889,36 @@ fn exit_ends_the_shell_and_its_session() {
     assert_eq!(run(&server, &["ls", "/"]).out.last().map(String::as_str), Some("[zookeeper]"));
 }
 
-#[test]
-fn masked_hashes_are_neither_exported_nor_imported() {
-    for subject in [Subject::Oxkeeper, Subject::Java39] {
-        let server = server(subject);
-        let directory = TemporaryDirectory::new();
-        let file = directory.path.join("export").display().to_string();
-        let login = "addauth digest alice:wonder";
-        let made = shell(&server, &format!("{login}\ncreate /a v auth::cdrwa,world:anyone:r\n"));
-        assert_eq!(made.code, Some(0), "{made:?}");
-        let refuses = |words: &[&str]| {
-            let printed = run(&server, words);
-            assert!(
-                printed.code == Some(1) && printed.err[0].contains("digest:alice:x"),
-                "{printed:?}"
-            );
-        };
-        refuses(&["export", "/a", &file]);
-        assert!(!Path::new(&file).exists());
-        assert_eq!(run(&server, &["export", "-m", "/a", &file]).code, Some(0));
-        refuses(&["import", &file, "/copy"]);
-        assert_eq!(run(&server, &["stat", "/copy"]).code, Some(1));
-        assert_eq!(run(&server, &["import", "-n", &file, "/open"]).code, Some(0));
-        assert_eq!(run(&server, &["import", "-m", &file, "/locked"]).code, Some(0));
-        let whole = format!("{login}\nexport /a {file}\nimport {file} /copy\nset /copy w\n");
-        let printed = shell(&server, &whole);
-        assert!(printed.code == Some(0) && printed.err.is_empty(), "{subject}: {printed:?}");
-    }
+fn masked_acl_hashes_are_neither_exported_nor_imported(_case: &str, subject: Subject) {
+    let server = server(subject);
+    let directory = TemporaryDirectory::new();
+    let file = directory.path.join("export").display().to_string();
+    let login = "addauth digest alice:wonder";
+    let made = shell(&server, &format!("{login}\ncreate /a v auth::cdrwa,world:anyone:r\n"));
+    assert_eq!(made.code, Some(0), "{made:?}");
+    let refuses = |words: &[&str]| {
+        let printed = run(&server, words);
+        assert!(
+            printed.code == Some(1) && printed.err[0].contains("digest:alice:x"),
+            "{printed:?}"
+        );
+    };
+    refuses(&["export", "/a", &file]);
+    assert!(!Path::new(&file).exists());
+    assert_eq!(run(&server, &["export", "-m", "/a", &file]).code, Some(0));
+    refuses(&["import", &file, "/copy"]);
+    assert_eq!(run(&server, &["stat", "/copy"]).code, Some(1));
+    assert_eq!(run(&server, &["import", "-n", &file, "/open"]).code, Some(0));
+    assert_eq!(run(&server, &["import", "-m", &file, "/locked"]).code, Some(0));
+    let whole = format!("{login}\nexport /a {file}\nimport {file} /copy\nset /copy w\n");
+    let printed = shell(&server, &whole);
+    assert!(printed.code == Some(0) && printed.err.is_empty(), "{subject}: {printed:?}");
 }
+
+cases!(masked_acl_hashes_are_neither_exported_nor_imported, masked_acl_hashes_are_neither_exported_nor_imported, {
+    oxkeeper(Subject::Oxkeeper),
+    java39(Subject::Java39),
+});
 
 #[test]
 fn an_import_names_the_znode_that_is_too_long() {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::directory::{EPOCH_STATES, STATES, dump, files};
 use oxkeeper_compat_tests::subject::{
@@ -88,96 +89,67 @@ fn without_timestamp(output: &str) -> String {
     }
 }
 
-fn every_file(implementation: Subject, wanted: &[&str]) {
+fn compare_file_dumps(_case: &str, implementation: Subject, state_name: &str) {
+    let mut states = STATES.iter().chain(EPOCH_STATES);
+    let state = states.find(|state| state.name == state_name).expect("a known state");
     let mut report = Report::default();
-    let mut seen = 0;
-    for state in STATES.iter().chain(EPOCH_STATES).filter(|state| wanted.contains(&state.name)) {
-        let directory = TemporaryDirectory::new();
-        let at = &directory.path;
-        (state.make)(implementation, at);
-        seen += 1;
-        // Starting Java is slow, so only the first two and the last two logs are read.
-        let logs = files(at, "log.");
-        for (index, log) in logs.iter().enumerate() {
-            if index < 2 || index + 2 >= logs.len() {
-                report.same(TXN_LOG, &[text(log)], at);
-            }
-        }
-        let mut snapshots = files(at, "snapshot.");
-        let mut is_cut = false;
-        for (index, snapshot) in snapshots.iter().rev().take(2).enumerate() {
-            let shown = report.same(FORMATTER, &[text(snapshot)], at);
-            // A Java server writes its snapshots in place, and was killed, maybe while it wrote the
-            // last one.
-            is_cut |= index == 0 && implementation != Subject::Oxkeeper && shown.code != Some(0);
-            if index == 0 {
-                report.same(FORMATTER, &["-d", text(snapshot)], at);
-                report.compare(
-                    FORMATTER,
-                    &["-json", text(snapshot)],
-                    [at, at],
-                    "",
-                    without_timestamp,
-                );
-                for (start, depth) in [("/", "0"), ("/", "1"), ("/zookeeper", "2")] {
-                    report.same(SUMMARY, &[text(snapshot), start, depth], at);
-                }
-            }
-        }
-        if is_cut {
-            let outcome = run_ours(
-                &["snapshot", "--verify", text(&snapshots.pop().expect("the one that is cut"))],
-                at,
-            );
-            assert_eq!(
-                outcome.code,
-                Some(1),
-                "{}: {} {}",
-                state.name,
-                outcome.output,
-                outcome.errors
-            );
-        }
-        // Our own checks find no problem in the files of a healthy server.
-        let whole: Vec<PathBuf> = snapshots.into_iter().chain(files(at, "log.")).collect();
-        for file in whole {
-            let kind = if text(&file).contains("/log.") { "txnlog" } else { "snapshot" };
-            let outcome = run_ours(&[kind, "--verify", text(&file)], at);
-            assert_eq!(
-                outcome.code,
-                Some(0),
-                "{}: {} {}",
-                state.name,
-                outcome.output,
-                outcome.errors
-            );
+    let directory = TemporaryDirectory::new();
+    let at = &directory.path;
+    (state.make)(implementation, at);
+    // Starting Java is slow, so only the first two and the last two logs are read.
+    let logs = files(at, "log.");
+    for (index, log) in logs.iter().enumerate() {
+        if index < 2 || index + 2 >= logs.len() {
+            report.same(TXN_LOG, &[text(log)], at);
         }
     }
-    assert_eq!(seen, wanted.len(), "a state has another name now");
+    let mut snapshots = files(at, "snapshot.");
+    let mut is_cut = false;
+    for (index, snapshot) in snapshots.iter().rev().take(2).enumerate() {
+        let shown = report.same(FORMATTER, &[text(snapshot)], at);
+        // A Java server writes its snapshots in place, and was killed, maybe while it wrote the
+        // last one.
+        is_cut |= index == 0 && implementation != Subject::Oxkeeper && shown.code != Some(0);
+        if index == 0 {
+            report.same(FORMATTER, &["-d", text(snapshot)], at);
+            report.compare(FORMATTER, &["-json", text(snapshot)], [at, at], "", without_timestamp);
+            for (start, depth) in [("/", "0"), ("/", "1"), ("/zookeeper", "2")] {
+                report.same(SUMMARY, &[text(snapshot), start, depth], at);
+            }
+        }
+    }
+    if is_cut {
+        let outcome = run_ours(
+            &["snapshot", "--verify", text(&snapshots.pop().expect("the one that is cut"))],
+            at,
+        );
+        assert_eq!(outcome.code, Some(1), "{}: {} {}", state.name, outcome.output, outcome.errors);
+    }
+    // Our own checks find no problem in the files of a healthy server.
+    let whole: Vec<PathBuf> = snapshots.into_iter().chain(files(at, "log.")).collect();
+    for file in whole {
+        let kind = if text(&file).contains("/log.") { "txnlog" } else { "snapshot" };
+        let outcome = run_ours(&[kind, "--verify", text(&file)], at);
+        assert_eq!(outcome.code, Some(0), "{}: {} {}", state.name, outcome.output, outcome.errors);
+    }
     report.end();
 }
 
-#[test]
-fn files_of_java_are_shown_the_same() {
-    let states = [
-        "many snapshots and logs",
-        "undecodable writes",
-        "gz snapshots",
-        "snappy snapshots",
-        "big",
-        "several epochs",
-        "without digests",
-    ];
-    every_file(Subject::Java39, &states);
-}
+cases!(dumps_of_java_files_match_java_tools, compare_file_dumps, {
+    many_snapshots_and_logs(Subject::Java39, "many snapshots and logs"),
+    undecodable_writes(Subject::Java39, "undecodable writes"),
+    gz_snapshots(Subject::Java39, "gz snapshots"),
+    snappy_snapshots(Subject::Java39, "snappy snapshots"),
+    large_data(Subject::Java39, "big"),
+    several_epochs(Subject::Java39, "several epochs"),
+    without_digests(Subject::Java39, "without digests"),
+});
 
-#[test]
-fn files_of_oxkeeper_are_shown_the_same() {
-    every_file(
-        Subject::Oxkeeper,
-        &["many snapshots and logs", "counters at their ends", "gz snapshots"],
-    );
-}
+cases!(dumps_of_oxkeeper_files_match_java_tools, compare_file_dumps, {
+    many_snapshots_and_logs(Subject::Oxkeeper, "many snapshots and logs"),
+    counters_at_their_limits(Subject::Oxkeeper, "counters at their ends"),
+    gz_snapshots(Subject::Oxkeeper, "gz snapshots"),
+});
 
 /// Creates a directory with several snapshots and logs, with our server since it starts faster.
 fn many(directory: &Path) {

@@ -17,7 +17,7 @@ use oxkeeper_compat_tests::subject::{
     target_directory, workspace,
 };
 use oxkeeper_compat_tests::tools::{Outcome, first_difference, run, run_ours};
-use oxkeeper_testkit::{ChildGuard, Wait, wait_until};
+use oxkeeper_testkit::{ChildGuard, Wait, is_soak, wait_until};
 
 /// Returns the directories of the original scripts, the newest last.
 fn originals() -> Vec<PathBuf> {
@@ -34,13 +34,9 @@ fn newest_original() -> PathBuf {
     originals().pop().expect("there is one")
 }
 
-/// Returns the scripts to compare with: the newest, or all with `OXKEEPER_CASES=all`.
+/// Returns the scripts to compare with: the newest, or all in the soak.
 fn references() -> Vec<PathBuf> {
-    if std::env::var("OXKEEPER_CASES").as_deref() == Ok("all") {
-        originals()
-    } else {
-        vec![newest_original()]
-    }
+    if is_soak() { originals() } else { vec![newest_original()] }
 }
 
 /// An installation in its own directory: `bin`, `conf`, `data`, `logs`.

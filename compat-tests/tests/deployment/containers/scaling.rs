@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use oxkeeper_client::CreateMode;
-use oxkeeper_compat_tests::ensemble::run_fixed_cases;
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::subject::four_letter;
 use oxkeeper_driver::{Acl, ZooKeeper};
 use oxkeeper_testkit::{SetOnDrop, TIMEOUT};
@@ -42,40 +42,46 @@ use Step::{Empty, Few, FirstChart, Kill, Lead, Members, MembersWith};
 /// All six changes.
 const ROUND: [usize; 6] = [4, 5, 3, 5, 4, 3];
 
-fn cases() -> Vec<(String, Vec<Step>)> {
-    let round = |between: &dyn Fn(usize, usize) -> Vec<Step>| -> Vec<Step> {
-        let before = [3].into_iter().chain(ROUND);
-        let steps = before.zip(ROUND).flat_map(|(from, to)| [between(from, to), vec![Members(to)]]);
-        [Members(3)].into_iter().chain(steps.flatten()).collect()
-    };
-    let cases = [
-        ("short", vec![Members(3), Members(5), Lead(4), Members(3), Members(4)]),
-        ("onto old volumes, the last pod leads", round(&|from, _| vec![Lead(from - 1)])),
-        (
-            "onto empty volumes, the pod that is replaced first leads",
-            round(&|from, to| (from..to).map(Empty).chain([Lead(from.min(to) - 1)]).collect()),
-        ),
-        (
-            "a surplus pod has failed",
-            vec![Members(5), Lead(0), Kill(4), Members(3), Members(5), Kill(4), Members(4)],
-        ),
-        (
-            "two of five lose their disks",
-            vec![Members(3), Members(5), Kill(0), Kill(1), Empty(0), Empty(1), Members(5)],
-        ),
-        ("down to one and back", vec![Members(3), Few(2), Few(1), Few(2), Members(3)]),
-        ("upgrade of five", vec![FirstChart(5), Lead(3), Members(5), Members(3)]),
-        (
-            "upgrade, rollback, upgrade",
-            vec![FirstChart(3), Members(3), FirstChart(3), Members(3), Members(5)],
-        ),
-        (
-            "qualified names",
-            vec![Members(4), MembersWith(4, "clusterDomain=cluster.local"), Members(3)],
-        ),
-    ];
-    cases.into_iter().map(|(name, steps)| (name.to_owned(), steps)).collect()
+/// Returns the steps of [`ROUND`], with those of `before_each(from, to)` before each change.
+fn all_resizes(before_each: impl Fn(usize, usize) -> Vec<Step>) -> Vec<Step> {
+    let before = [3].into_iter().chain(ROUND);
+    let steps = before.zip(ROUND).flat_map(|(from, to)| [before_each(from, to), vec![Members(to)]]);
+    [Members(3)].into_iter().chain(steps.flatten()).collect()
 }
+
+cases!(helm_scaling_loses_no_write, run, {
+    #[ignore = "needs helm"]
+    up_and_down_removing_the_leader(&[Members(3), Members(5), Lead(4), Members(3), Members(4)]),
+});
+
+cases!(helm_scaling_loses_no_write_soak, run, {
+    #[ignore = "soak; needs helm"]
+    onto_old_volumes_with_the_last_pod_leading(&all_resizes(|from, _| vec![Lead(from - 1)])),
+    #[ignore = "soak; needs helm"]
+    onto_empty_volumes_with_the_leader_replaced_first(&all_resizes(|from, to| {
+        (from..to).map(Empty).chain([Lead(from.min(to) - 1)]).collect()
+    })),
+    #[ignore = "soak; needs helm"]
+    with_a_failed_surplus_pod(
+        &[Members(5), Lead(0), Kill(4), Members(3), Members(5), Kill(4), Members(4)],
+    ),
+    #[ignore = "soak; needs helm"]
+    when_two_of_five_lose_their_disks(
+        &[Members(3), Members(5), Kill(0), Kill(1), Empty(0), Empty(1), Members(5)],
+    ),
+    #[ignore = "soak; needs helm"]
+    down_to_one_member_and_back(&[Members(3), Few(2), Few(1), Few(2), Members(3)]),
+    #[ignore = "soak; needs helm"]
+    after_upgrading_five_members(&[FirstChart(5), Lead(3), Members(5), Members(3)]),
+    #[ignore = "soak; needs helm"]
+    after_upgrade_rollback_and_upgrade(
+        &[FirstChart(3), Members(3), FirstChart(3), Members(3), Members(5)],
+    ),
+    #[ignore = "soak; needs helm"]
+    with_fully_qualified_names(
+        &[Members(4), MembersWith(4, "clusterDomain=cluster.local"), Members(3)],
+    ),
+});
 
 fn render(members: usize, more: &str) -> Manifests {
     let values = format!("members: {members}\noptions: {{4lw.commands.whitelist: [srvr, rqld]}}");
@@ -126,7 +132,7 @@ fn assert_present(cluster: &Cluster, acknowledged: &BTreeSet<String>) {
     }
 }
 
-fn run(steps: &[Step]) {
+fn run(_case: &str, steps: &[Step]) {
     let (mut cluster, begun) = (Cluster::new(), Instant::now());
     let (acknowledged, is_over) = (Mutex::new(BTreeSet::new()), AtomicBool::new(false));
     let count = || acknowledged.lock().expect("no panic").len();
@@ -167,10 +173,4 @@ fn run(steps: &[Step]) {
             }
         }
     });
-}
-
-#[test]
-#[ignore = "needs helm"]
-fn helm_changes_the_number_of_members_while_clients_write() {
-    run_fixed_cases("scaling", cases(), &["short"], |_, steps| run(&steps));
 }

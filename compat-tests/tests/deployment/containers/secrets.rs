@@ -4,7 +4,6 @@ use std::fs;
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
-use oxkeeper_compat_tests::ensemble::run_fixed_cases;
 use oxkeeper_compat_tests::subject::TemporaryDirectory;
 
 use crate::containers::cluster::{Cluster, POLL};
@@ -88,16 +87,7 @@ fn who_without_login(cluster: &Cluster) -> String {
 
 #[test]
 #[ignore = "needs helm"]
-fn helm_protects_pods_with_secrets() {
-    let cases: Vec<(String, fn())> = vec![
-        ("renewal".to_owned(), renew_under_an_arbitrary_user),
-        ("running release".to_owned(), protect_a_running_release),
-        ("backup and restore".to_owned(), back_up_and_restore),
-    ];
-    run_fixed_cases("secrets", cases, &["renewal"], |_, case| case());
-}
-
-fn renew_under_an_arbitrary_user() {
+fn helm_pods_reload_renewed_certificates_under_an_arbitrary_user() {
     let mut cluster = cluster_with_secrets();
     let more = ["--set", "members=4,storage.log.enabled=true,storage.subPath=data"];
     let on_openshift = [&more[..], &["--api-versions", "security.openshift.io/v1"]].concat();
@@ -134,7 +124,9 @@ fn renew_under_an_arbitrary_user() {
 }
 
 /// The steps are those of docs/operate/kubernetes.md.
-fn protect_a_running_release() {
+#[test]
+#[ignore = "soak; needs helm"]
+fn helm_enables_tls_and_sasl_on_a_running_release_soak() {
     let steps = [
         "options.portUnification=true,options.sslQuorum=false,auth.client.required=false,\
          options.quorum.auth.learnerRequireSasl=false,options.quorum.auth.serverRequireSasl=false",
@@ -163,7 +155,9 @@ fn protect_a_running_release() {
 }
 
 /// The release has only a secure client port, so the tools in the pods need TLS and SASL.
-fn back_up_and_restore() {
+#[test]
+#[ignore = "soak; needs helm"]
+fn helm_backs_up_and_restores_a_secured_release_soak() {
     let values = "tls.client.only=true,storage.log.enabled=true,backup.enabled=true,\
                   backup.existingClaim=backups,backup.existingSecret=passwords";
     let render = |more| Manifests::render(PROTECTED, &["--set", values, "--set", more]);

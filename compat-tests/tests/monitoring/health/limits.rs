@@ -7,19 +7,6 @@ use oxkeeper_testkit::ChildGuard;
 use std::fs;
 use std::net::TcpStream;
 
-#[test]
-fn a_limit_is_near() {
-    side_by_side(&[
-        ("disk", disk),
-        ("descriptors", descriptors),
-        ("memory", memory),
-        ("children", children),
-        ("data", data),
-        ("ephemerals", ephemerals),
-        ("counters", counters),
-    ]);
-}
-
 fn succeed(session: &mut ReadSession, requests: &[Request]) {
     assert!(session.ask(requests).iter().all(|(error, _)| *error == 0));
 }
@@ -38,7 +25,8 @@ impl Patient {
     }
 }
 
-fn disk() {
+#[test]
+fn low_disk_space_and_inodes_cause_warnings() {
     let directory = TemporaryDirectory::new();
     let disk = SmallDisk::mount(directory.path.join("small"));
     run(Command::new("mount").args(["-o", "remount,nr_inodes=100"]).arg(&disk.path));
@@ -67,7 +55,8 @@ fn disk() {
     patient.becomes_well();
 }
 
-fn descriptors() {
+#[test]
+fn nearing_the_descriptor_limit_causes_a_warning() {
     let directory = TemporaryDirectory::new();
     let options = Options::usual()
         .line("maxClientCnxns", "0")
@@ -88,7 +77,8 @@ fn descriptors() {
 }
 
 /// The server gets a directory of ours in place of the kernel's files for control groups.
-fn memory() {
+#[test]
+fn nearing_the_cgroup_memory_limit_causes_a_warning() {
     let directory = TemporaryDirectory::new();
     let (mut server, patient) = alone(&directory, Options::usual());
     server.terminate();
@@ -114,7 +104,8 @@ fn memory() {
     patient.becomes_well();
 }
 
-fn children() {
+#[test]
+fn long_child_list_causes_a_warning() {
     let directory = TemporaryDirectory::new();
     let (server, patient) = alone(&directory, Options::usual());
     let mut session = ReadSession::open(server.address());
@@ -138,7 +129,8 @@ fn children() {
     patient.becomes_well();
 }
 
-fn data() {
+#[test]
+fn large_znodes_and_requests_cause_warnings() {
     let directory = TemporaryDirectory::new();
     let (server, patient) = alone(&directory, Options::usual().property("jute.maxbuffer", "10000"));
     let mut session = ReadSession::open(server.address());
@@ -160,7 +152,8 @@ fn data() {
     patient.warns("request-size", "the request multi from");
 }
 
-fn ephemerals() {
+#[test]
+fn nearing_the_ephemeral_limit_causes_a_warning() {
     const EPHEMERAL: i32 = 1;
     const QUOTA_EXCEEDED: i32 = -125;
     let directory = TemporaryDirectory::new();
@@ -202,7 +195,8 @@ fn log_of(txns: Vec<(i32, Writer)>) -> Vec<u8> {
 }
 
 /// Two thousand million writes are put into a log, since no test can wait for them.
-fn counters() {
+#[test]
+fn sequence_and_version_counters_warn_before_overflow() {
     const HIGH: i32 = 2_000_000_000;
     let directory = TemporaryDirectory::new();
     let (mut server, patient) = alone(&directory, Options::usual());

@@ -2,6 +2,7 @@
 //! sickness ends by doing what the finding advises.
 
 use super::*;
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::load::ReadSession;
 use oxkeeper_compat_tests::subject::copy_directory;
 use oxkeeper_compat_tests::wire::request;
@@ -9,30 +10,6 @@ use oxkeeper_compat_tests::writer::{SequentialWriter, assert_present};
 use std::fs;
 
 const VOTE_WAITS: &str = "this server's vote does not count";
-
-#[test]
-fn a_member_waits_or_stays_outside() {
-    side_by_side(&[
-        ("emptied", emptied),
-        ("copied", copied),
-        ("lost logs", lost_logs),
-        ("the ensemble is right", || another_history(false)),
-        ("the server is right", || another_history(true)),
-        ("later epoch", later_epoch),
-        ("closed quorum port", closed_quorum_port),
-        ("same number", same_number),
-        ("moved", moved),
-    ]);
-}
-
-#[test]
-fn writes_do_not_complete() {
-    side_by_side(&[
-        ("full leader", full_leader),
-        ("full follower", full_follower),
-        ("hanging sync", hanging_sync),
-    ]);
-}
 
 /// A leader that waits for votes begins anew after `initLimit`, which is short here.
 fn plan_with(observers: usize) -> Plan {
@@ -101,7 +78,8 @@ impl Ward {
 }
 
 /// Server 1 is empty and server 3 is down, so server 2 is elected in vain.
-fn emptied() {
+#[test]
+fn wiped_member_reports_that_its_vote_does_not_count() {
     let mut ward = ward("emptied", &plan_with(0));
     let paths = ward.with_past();
     ward.ensemble.remove_data(0);
@@ -115,7 +93,8 @@ fn emptied() {
 }
 
 /// Server 2 has a copy of the files of server 1, and is elected for its higher number.
-fn copied() {
+#[test]
+fn member_with_copied_data_reports_that_its_vote_does_not_count() {
     let mut ward = ward("copied", &plan_with(0));
     ward.with_past();
     ward.ensemble.remove_data(1);
@@ -128,7 +107,8 @@ fn copied() {
     ward.becomes_well();
 }
 
-fn lost_logs() {
+#[test]
+fn member_without_its_logs_reports_a_history_gap() {
     let mut ward = ward("lost logs", &plan_with(0));
     let paths = ward.with_past();
     for entry in fs::read_dir(ward.file(0, "version-2")).expect("a directory").flatten() {
@@ -144,9 +124,14 @@ fn lost_logs() {
     assert_present(&ward.ensemble, &paths);
 }
 
-/// Servers 2 and 3 begin anew while server 1 has the old data.
-fn another_history(is_server_right: bool) {
-    let mut ward = ward("another history", &plan_with(0));
+cases!(diverged_history_is_reported_and_resolved, resolve_diverged_history, {
+    keeping_the_ensembles_data(false),
+    keeping_the_servers_data(true),
+});
+
+/// Servers 2 and 3 start empty while server 1 has the old data.
+fn resolve_diverged_history(case: &str, is_server_right: bool) {
+    let mut ward = ward(case, &plan_with(0));
     let mut paths = ward.with_past();
     [1, 2].iter().for_each(|index| ward.ensemble.remove_data(*index));
     ward.start(&[1, 2]);
@@ -177,7 +162,8 @@ fn another_history(is_server_right: bool) {
     assert_present(&ward.ensemble, &paths);
 }
 
-fn later_epoch() {
+#[test]
+fn accepted_epoch_above_the_leaders_is_reported() {
     let mut ward = ward("later epoch", &plan_with(0));
     ward.with_past();
     // No leader resigns for an epoch in the upper half of the range.
@@ -195,7 +181,8 @@ fn later_epoch() {
     ward.becomes_well();
 }
 
-fn closed_quorum_port() {
+#[test]
+fn unreachable_quorum_port_is_reported() {
     let mut ward = ward("closed quorum port", &plan_with(0));
     let leader = ward.host(2);
     ward.edit_configuration(0, |text| {
@@ -211,7 +198,8 @@ fn closed_quorum_port() {
 }
 
 /// The machine of the observer is set up as a second server 3.
-fn same_number() {
+#[test]
+fn duplicate_server_id_is_reported() {
     let mut ward = ward("same number", &plan_with(1));
     ward.start(&[0, 1]);
     ward.start(&[2]);
@@ -232,7 +220,8 @@ fn same_number() {
 }
 
 /// Server 3 comes back empty with other ports, which the dynamic files of the others do not know.
-fn moved() {
+#[test]
+fn changed_member_address_is_reported() {
     let mut ward = ward("moved", &plan_with(0).line("reconfigEnabled", "true"));
     ward.with_past();
     ward.ensemble.remove_data(2);
@@ -270,7 +259,8 @@ fn with_full_disk(name: &str, index: usize, disk: &SmallDisk) -> Ward {
 }
 
 /// Nobody tries to write after the follower is killed, so the others know only the leader's word.
-fn full_leader() {
+#[test]
+fn full_leader_disk_and_dead_follower_are_reported_as_stalled_writes() {
     let directory = TemporaryDirectory::new();
     let disk = SmallDisk::mount(directory.path.join("small"));
     let mut ward = with_full_disk("full leader", 2, &disk);
@@ -288,7 +278,8 @@ fn full_leader() {
 }
 
 /// The leader drops a follower that acknowledges nothing, which then cannot even vote.
-fn full_follower() {
+#[test]
+fn follower_with_a_full_disk_reports_that_it_cannot_vote() {
     let directory = TemporaryDirectory::new();
     let disk = SmallDisk::mount(directory.path.join("small"));
     let ward = with_full_disk("full follower", 0, &disk);
@@ -300,7 +291,8 @@ fn full_follower() {
     ward.becomes_well();
 }
 
-fn hanging_sync() {
+#[test]
+fn hanging_fsync_is_reported_as_stalled_writes() {
     let directory = TemporaryDirectory::new();
     let (server, patient) = alone(&directory, Options::usual());
     let mut session = ReadSession::open(server.address());

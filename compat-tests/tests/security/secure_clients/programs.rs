@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use oxkeeper_compat_tests::c_library::{Implementation, Threading, installed, on};
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::kdc::{Kdc, REALM};
 use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory, target_directory, workspace};
 
@@ -208,8 +209,7 @@ fn the_original_c_client_speaks_tls_and_logs_in() {
     }
 }
 
-#[test]
-fn our_c_shells_speak_tls_and_log_in() {
+fn c_shells_support_tls_and_sasl(_case: &str, subject: Subject) {
     let files = TemporaryDirectory::new();
     let [right, wrong] = ["bobsecret", "guess"].map(|password| {
         let path = files.path.join(password);
@@ -217,82 +217,81 @@ fn our_c_shells_speak_tls_and_log_in() {
         path.display().to_string()
     });
     let certificates = ["ca.pem", "client.crt", "client.key"].map(store).join(",");
-    for subject in BOTH {
-        let secure = SecureServer::start(subject, |options| {
-            options.line("enforce.auth.enabled", "true").line("enforce.auth.schemes", "sasl,x509")
-        });
-        let (plain, tls) =
-            (format!("127.0.0.1:{}", secure.server.port), format!("localhost:{}", secure.tls_port));
-        let cases: [(&[&str], bool); 6] = [
-            (&["--host", &tls, "--ssl", &certificates], true),
-            (
-                &[
-                    "--host",
-                    &plain,
-                    "--mechlist=DIGEST-MD5",
-                    "--server-fqdn=zk-sasl-md5",
-                    "--user=bob",
-                    "--password-file",
-                    &right,
-                ],
-                true,
-            ),
-            (
-                &[
-                    "-h",
-                    &plain,
-                    "-n",
-                    "DIGEST-MD5",
-                    "-o",
-                    "zk-sasl-md5",
-                    "-z",
-                    "zookeeper",
-                    "-u",
-                    "bob",
-                    "-p",
-                    &right,
-                ],
-                true,
-            ),
-            (
-                &["-h", &plain, "-n", "DIGEST-MD5", "-o", "zk-sasl-md5", "-u", "bob", "-p", &wrong],
-                false,
-            ),
-            // SASL with TLS is refused, and does not fall back to plain text.
-            (
-                &[
-                    "-h",
-                    &plain,
-                    "-n",
-                    "DIGEST-MD5",
-                    "-o",
-                    "zk-sasl-md5",
-                    "-u",
-                    "bob",
-                    "-p",
-                    &right,
-                    "-s",
-                    &certificates,
-                ],
-                false,
-            ),
-            (&["-h", &plain], false),
-        ];
-        for (program, threading) in
-            [("bin/cli_mt", Threading::Multi), ("bin/cli_st", Threading::Single)]
-        {
-            for (words, is_served) in cases {
-                let mut shell = on(&installed().join(program), threading, Implementation::Ours);
-                let text = output(shell.args(words).args(["--cmd", "ls /zookeeper"]));
-                assert_eq!(
-                    text.contains("quota"),
-                    is_served,
-                    "{subject}: {program} {words:?}: {text}"
-                );
-            }
+    let secure = SecureServer::start(subject, |options| {
+        options.line("enforce.auth.enabled", "true").line("enforce.auth.schemes", "sasl,x509")
+    });
+    let (plain, tls) =
+        (format!("127.0.0.1:{}", secure.server.port), format!("localhost:{}", secure.tls_port));
+    let cases: [(&[&str], bool); 6] = [
+        (&["--host", &tls, "--ssl", &certificates], true),
+        (
+            &[
+                "--host",
+                &plain,
+                "--mechlist=DIGEST-MD5",
+                "--server-fqdn=zk-sasl-md5",
+                "--user=bob",
+                "--password-file",
+                &right,
+            ],
+            true,
+        ),
+        (
+            &[
+                "-h",
+                &plain,
+                "-n",
+                "DIGEST-MD5",
+                "-o",
+                "zk-sasl-md5",
+                "-z",
+                "zookeeper",
+                "-u",
+                "bob",
+                "-p",
+                &right,
+            ],
+            true,
+        ),
+        (
+            &["-h", &plain, "-n", "DIGEST-MD5", "-o", "zk-sasl-md5", "-u", "bob", "-p", &wrong],
+            false,
+        ),
+        // SASL with TLS is refused, and does not fall back to plain text.
+        (
+            &[
+                "-h",
+                &plain,
+                "-n",
+                "DIGEST-MD5",
+                "-o",
+                "zk-sasl-md5",
+                "-u",
+                "bob",
+                "-p",
+                &right,
+                "-s",
+                &certificates,
+            ],
+            false,
+        ),
+        (&["-h", &plain], false),
+    ];
+    for (program, threading) in
+        [("bin/cli_mt", Threading::Multi), ("bin/cli_st", Threading::Single)]
+    {
+        for (words, is_served) in cases {
+            let mut shell = on(&installed().join(program), threading, Implementation::Ours);
+            let text = output(shell.args(words).args(["--cmd", "ls /zookeeper"]));
+            assert_eq!(text.contains("quota"), is_served, "{subject}: {program} {words:?}: {text}");
         }
     }
 }
+
+cases!(c_shells_support_tls_and_sasl, c_shells_support_tls_and_sasl, {
+    java39(Subject::Java39),
+    oxkeeper(Subject::Oxkeeper),
+});
 
 #[test]
 fn python_and_c_clients_are_known_by_tickets() {
