@@ -538,15 +538,17 @@ fn programs_of_the_package_run_on_ours() {
 #[test]
 fn ours_is_right_where_the_original_is_not() {
     let options = Options::usual().property("zookeeper.extendedTypesEnabled", "true");
-    for subject in [Subject::Java39, Subject::Oxkeeper] {
-        let server = Server::start(subject, &options);
-        for threading in Threading::BOTH {
-            let program = compile(
-                "beyond.c",
-                threading,
-                Implementation::Ours,
-                &["-fsanitize=address,undefined", "-fno-omit-frame-pointer"],
-            );
+    let servers =
+        [Subject::Java39, Subject::Oxkeeper].map(|subject| Server::start(subject, &options));
+    for threading in Threading::BOTH {
+        let program = compile(
+            "beyond.c",
+            threading,
+            Implementation::Ours,
+            &["-fsanitize=address,undefined", "-fno-omit-frame-pointer"],
+        );
+        for server in &servers {
+            let subject = server.subject;
             let mut command = on(&program.path, threading, Implementation::Ours);
             let (code, text) = output_within(command.arg(server.address().to_string()), TIMEOUT);
             assert_eq!(code, 0, "{threading:?} {subject}:\n{text}");

@@ -12,7 +12,7 @@ use std::thread;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::c_library::{
-    Implementation, Program, Threading, compile, compile_for_races, on, output_within,
+    Implementation, Threading, compile, compile_for_races, on, output, output_within,
     run_with_race_detector, under_valgrind,
 };
 use oxkeeper_testkit::{Rng, is_soak};
@@ -197,10 +197,10 @@ fn program(threading: Threading) -> PathBuf {
 
 /// Returns the program with a sanitizer.
 fn watched_program(sanitizer: Sanitizer, threading: Threading) -> PathBuf {
-    static COMPILED: Mutex<Vec<((Sanitizer, Threading), Program)>> = Mutex::new(Vec::new());
+    static COMPILED: Mutex<Vec<((Sanitizer, Threading), PathBuf)>> = Mutex::new(Vec::new());
     let mut compiled = COMPILED.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    if let Some((_, program)) = compiled.iter().find(|(of, _)| *of == (sanitizer, threading)) {
-        return program.path.clone();
+    if let Some((_, path)) = compiled.iter().find(|(of, _)| *of == (sanitizer, threading)) {
+        return path.clone();
     }
     let program = match sanitizer {
         Sanitizer::None => compile("cases.c", threading, Implementation::Ours, &[]),
@@ -212,8 +212,11 @@ fn watched_program(sanitizer: Sanitizer, threading: Threading) -> PathBuf {
         ),
         Sanitizer::Races => compile_for_races("cases.c"),
     };
-    let path = program.path.clone();
-    compiled.push(((sanitizer, threading), program));
+    // A static is never dropped, so it would leak the temporary directory.
+    let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR"))
+        .join(format!("cases-{sanitizer:?}-{threading:?}"));
+    output(Command::new("install").arg("-D").arg(&program.path).arg(&path));
+    compiled.push(((sanitizer, threading), path.clone()));
     path
 }
 

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use oxkeeper_compat_tests::cases;
@@ -125,17 +126,20 @@ fn families(text: &str) -> BTreeMap<String, Family> {
 const JVM: &[&str] =
     &["jvm_threads", "jvm_memory", "jvm_gc", "jvm_classes", "jvm_buffer", "jvm_info"];
 
+/// Returns the metrics page of a new server after the requests of `history`.
+fn page_after_requests(subject: Subject) -> String {
+    let started = start(subject);
+    history(&mut Conversation::begin(started.server.address()));
+    settled(started.metrics);
+    page(started.metrics)
+}
+
+static JAVA_PAGE: LazyLock<String> = LazyLock::new(|| page_after_requests(Subject::Java39));
+
 #[test]
 fn names_types_and_labels_are_those_of_java() {
-    let seen: Vec<BTreeMap<String, Family>> = [Subject::Java39, Subject::Oxkeeper]
-        .into_iter()
-        .map(|subject| {
-            let started = start(subject);
-            history(&mut Conversation::begin(started.server.address()));
-            settled(started.metrics)
-        })
-        .collect();
-    let (reference, mine) = (&seen[0], &seen[1]);
+    let reference = families(&JAVA_PAGE);
+    let mine = families(&page_after_requests(Subject::Oxkeeper));
     for (name, theirs) in reference
         .iter()
         .filter(|(name, _)| !JVM.iter().any(|beginning| name.starts_with(beginning)))
@@ -208,10 +212,7 @@ fn oxkeeper_role_gauges() -> BTreeSet<&'static str> {
 /// promtool reports no problem that it does not report for Java's page.
 #[test]
 fn promtool_reads_it() {
-    let violations = |subject| {
-        let started = start(subject);
-        history(&mut Conversation::begin(started.server.address()));
-        let text = page(started.metrics);
+    let violations = |subject, text: &str| {
         let mut promtool = Command::new("promtool")
             .args(["check", "metrics"])
             .stdin(Stdio::piped())
@@ -227,7 +228,8 @@ fn promtool_reads_it() {
         assert!(matches!(output.status.code(), Some(0 | 3)), "{subject}: {printed}");
         printed.lines().map(str::to_owned).collect::<BTreeSet<_>>()
     };
-    let (reference, mine) = (violations(Subject::Java39), violations(Subject::Oxkeeper));
+    let reference = violations(Subject::Java39, &JAVA_PAGE);
+    let mine = violations(Subject::Oxkeeper, &page_after_requests(Subject::Oxkeeper));
     // The counters of ZooKeeper 3.10 have names in the style of its older ones.
     let is_of_3_10 = |line: &str| {
         (line.starts_with("op_count_") || line.starts_with("ttl_node_"))
@@ -492,6 +494,8 @@ fn monitoring_under_load_does_not_block_requests(_case: &str, subject: Subject) 
                     let many: Vec<_> = reads.iter().cycle().take(60).cloned().collect();
                     while !is_over.load(Ordering::Relaxed) {
                         session.ask(&many);
+                        // Leaves CPU time for the reports, which determine the duration.
+                        std::thread::sleep(std::time::Duration::from_millis(2));
                     }
                 });
             }

@@ -8,6 +8,7 @@ use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, Site};
 use oxkeeper_compat_tests::subject::{
     Subject, TemporaryDirectory, class_path, free_port, oxkeeper_program,
 };
+use oxkeeper_compat_tests::tools::short_lived_java;
 
 fn output(command: &mut Command) -> String {
     let output = command.output().expect("it runs");
@@ -53,7 +54,11 @@ fn members_and_clients_of_both_kinds_work_with_the_files() {
     assert!(status.contains(&ports), "{status}");
 
     let shell = |is_java: bool, server: &str, words: &[&str]| {
-        let mut command = Command::new(if is_java { "java".into() } else { oxkeeper_program() });
+        let mut command = if is_java {
+            short_lived_java(Subject::Java39)
+        } else {
+            Command::new(oxkeeper_program())
+        };
         if is_java {
             command.arg("-cp").arg(class_path(Subject::Java39));
         }

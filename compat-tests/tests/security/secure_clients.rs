@@ -17,6 +17,7 @@ use oxkeeper_compat_tests::kdc::{Kdc, REALM};
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, class_path, four_letter, free_port, workspace,
 };
+use oxkeeper_compat_tests::tools::short_lived_java;
 use oxkeeper_compat_tests::wire::{Reader, Request, Short, acl, op, request};
 use oxkeeper_testkit::{TIMEOUT, wait_for_ok};
 
@@ -359,8 +360,8 @@ fn java_client_authenticates_with_kerberos(_case: &str, lines: &[(&str, &str)], 
             subject,
             &lines.iter().fold(options, |options, (key, value)| options.line(key, value)),
         );
-        let mut java = std::process::Command::new("java");
-        java.args(["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
+        let mut java = short_lived_java(Subject::Java39);
+        java.arg("-Xmx128m");
         java.arg(format!("-Djava.security.krb5.conf={krb5}"))
             .arg(format!("-Djava.security.auth.login.config={}", client_jaas.display()));
         java.arg("-cp")

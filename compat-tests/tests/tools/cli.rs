@@ -64,6 +64,7 @@ fn classes() -> &'static Path {
     CLASSES.get_or_init(|| {
         let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("zkcli");
         let mut compile = Command::new("javac");
+        compile.args(["-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC", "-proc:none"]);
         compile.arg("-nowarn").arg("-d").arg(&directory);
         compile.arg("-cp").arg(class_path(Subject::Java39));
         compile.args(["OneShots.java", "WholeLines.java"].map(|name| sources().join(name)));

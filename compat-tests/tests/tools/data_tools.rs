@@ -1,6 +1,8 @@
 //! The operator's tools: compares output and exit codes of Java's classes and ours on the same
 //! files, and tests backup and restore under load against a model.
 
+mod java_tools;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -8,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use java_tools::JavaTools;
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::directory::{EPOCH_STATES, STATES, dump, files};
@@ -29,6 +32,7 @@ const PURGE: &str = "server.PurgeTxnLog";
 struct Report {
     text: String,
     compared: usize,
+    java: Option<JavaTools>,
 }
 
 impl Report {
@@ -42,9 +46,9 @@ impl Report {
         input: &str,
         mask: fn(&str) -> String,
     ) -> Outcome {
-        let [theirs, ours] =
-            [(Subject::Java39, directories[0]), (Subject::Oxkeeper, directories[1])]
-                .map(|(subject, directory)| run_class(subject, class, arguments, directory, input));
+        let java = self.java.get_or_insert_with(|| JavaTools::start(directories[0]));
+        let theirs = java.run(class, arguments, directories[0], input);
+        let ours = run_class(Subject::Oxkeeper, class, arguments, directories[1], input);
         self.compared += 1;
         let what = format!("== {class} {arguments:?}");
         if theirs.code != ours.code {
@@ -96,7 +100,7 @@ fn compare_file_dumps(_case: &str, implementation: Subject, state_name: &str) {
     let directory = TemporaryDirectory::new();
     let at = &directory.path;
     (state.make)(implementation, at);
-    // Starting Java is slow, so only the first two and the last two logs are read.
+    // Only the first two and the last two logs are read.
     let logs = files(at, "log.");
     for (index, log) in logs.iter().enumerate() {
         if index < 2 || index + 2 >= logs.len() {
@@ -258,8 +262,10 @@ fn damaged_logs_are_repaired_and_cut_the_same() {
     let both = || [places[0].as_path(), places[1].as_path()];
     let prepare = |bytes: &[u8]| {
         for place in &places {
-            let _ = fs::remove_dir_all(place);
-            fs::create_dir(place).expect("writable");
+            fs::create_dir_all(place).expect("writable");
+            for entry in fs::read_dir(place).expect("readable").flatten() {
+                fs::remove_file(entry.path()).expect("a file");
+            }
             fs::write(place.join("log.1"), bytes).expect("writable");
         }
     };
@@ -353,6 +359,7 @@ fn invalid_invocations_end_the_same() {
     fs::write(at.join("file"), "x").expect("writable");
     fs::create_dir(at.join("directory")).expect("writable");
     let mut report = Report::default();
+    let mut java = JavaTools::start(at);
     for (class, arguments) in [
         (TXN_LOG, &[][..]),
         (TXN_LOG, &["-h"]),
@@ -384,7 +391,7 @@ fn invalid_invocations_end_the_same() {
         ("client.FourLetterWordMain", &[]),
         ("client.FourLetterWordMain", &["localhost", "1", "srvr"]),
     ] {
-        let theirs = run_class(Subject::Java39, class, arguments, at, "");
+        let theirs = java.run(class, arguments, at, "");
         let ours = run_class(Subject::Oxkeeper, class, arguments, at, "");
         report.compared += 1;
         if theirs.code != ours.code || before_usage(&theirs.output) != before_usage(&ours.output) {
@@ -426,7 +433,7 @@ fn old_files_are_deleted_the_same() {
     for count in ["3", "4", "100"] {
         let places = ["java", "ours"].map(|name| directory.path.join(name));
         for place in &places {
-            let _ = fs::remove_dir_all(place);
+            let _ = fs::remove_dir_all(place.join("version-2"));
             copy_directory(&made.join("data"), place);
         }
         fn sorted(output: &str) -> String {
@@ -459,9 +466,6 @@ fn old_files_are_deleted_the_same() {
     }
     report.end();
 }
-
-// ------------------------------------------------------------------------------------------ backup
-// and restore
 
 /// The expected tree after each zxid.
 #[derive(Default)]

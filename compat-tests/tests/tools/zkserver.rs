@@ -74,7 +74,8 @@ impl Place {
                  $# -gt 1 ]; then ZOOCFGDIR=$2; shift 2; \
                  fi\nZOOCFG=\"$ZOOCFGDIR/${{ZOOCFG:-zoo.cfg}}\"\nZOO_LOG_DIR=\"${{ZOO_LOG_DIR:\
                  -$ZOOBINDIR/../logs}}\"\nJAVA=java\nCLASSPATH='{}'\ncygwin=false\nexport \
-                 CLIENT_JVMFLAGS SERVER_JVMFLAGS=\"-XX:TieredStopAtLevel=1 -XX:+UseSerialGC \
+                 CLIENT_JVMFLAGS=\"-XX:TieredStopAtLevel=1 -XX:+UseSerialGC\" \
+                 SERVER_JVMFLAGS=\"-XX:TieredStopAtLevel=1 -XX:+UseSerialGC \
                  $SERVER_JVMFLAGS\"\n",
                 class_path(subject)
             );

@@ -43,6 +43,7 @@ fn compile(files: &TemporaryDirectory) -> Vec<String> {
     let one = |(source, jars): (&str, &str)| {
         let (classes, libraries) = (files.path.join(jars), prepared(&format!("clients/{jars}")));
         let mut compile = Command::new("javac");
+        compile.args(["-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC", "-proc:none"]);
         compile
             .arg("-nowarn")
             .arg("-d")

@@ -1,0 +1,71 @@
+//! Runs ZooKeeper's data tools in one JVM per test, because starting a JVM costs more than a run.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::LazyLock;
+
+use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory, class_path, workspace};
+use oxkeeper_compat_tests::tools::{Outcome, short_lived_java};
+use oxkeeper_testkit::ChildGuard;
+
+static CLASSES: LazyLock<PathBuf> = LazyLock::new(|| {
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("tool-runner");
+    let mut javac = Command::new("javac");
+    javac.args(["-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC", "-proc:none", "-nowarn"]);
+    javac.args(["-cp", &class_path(Subject::Java39), "-d"]).arg(&directory);
+    javac.arg(workspace().join("compat-tests/tests/tools/data_tools/ToolRunner.java"));
+    let output = javac.output().expect("javac");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    directory
+});
+
+/// A running `ToolRunner.java`. Static fields of the tools outlive a run, so
+/// `SnapshotFormatter -json`, which numbers the znodes with one, may run only once.
+pub struct JavaTools {
+    process: ChildGuard,
+    working_directory: PathBuf,
+    streams: TemporaryDirectory,
+}
+
+impl JavaTools {
+    /// The working directory must not be deleted afterwards, since a JVM cannot change it.
+    pub fn start(working_directory: &Path) -> Self {
+        let streams = TemporaryDirectory::new();
+        let mut java = short_lived_java(Subject::Java39);
+        java.arg("-cp").arg(format!("{}:{}", class_path(Subject::Java39), CLASSES.display()));
+        java.arg("ToolRunner").arg(&streams.path).current_dir(working_directory);
+        // The settings with which `run_class` starts Oxkeeper's tools.
+        java.env("LC_ALL", "C.UTF-8").env("TZ", "Europe/Berlin");
+        let process = ChildGuard::spawn(java.stdin(Stdio::piped()).stdout(Stdio::piped()));
+        Self { process, working_directory: working_directory.to_owned(), streams }
+    }
+
+    /// Runs a main class below `org.apache.zookeeper`. Log lines are removed from its output.
+    pub fn run(
+        &mut self,
+        class: &str,
+        arguments: &[&str],
+        directory: &Path,
+        input: &str,
+    ) -> Outcome {
+        assert_eq!(directory, self.working_directory);
+        fs::write(self.streams.path.join("stdin"), input).expect("writable");
+        let request = [&[class], arguments].concat().join("\t");
+        let requests = self.process.stdin.as_mut().expect("piped");
+        writeln!(requests, "org.apache.zookeeper.{request}").expect("the JVM runs");
+        let lines = BufReader::new(self.process.stdout.as_mut().expect("piped")).lines();
+        let code =
+            lines.map_while(Result::ok).find_map(|line| line.strip_prefix("exit ")?.parse().ok());
+        assert!(code.is_some(), "the JVM exited during {request}");
+
+        let [output, errors] = ["stdout", "stderr"].map(|name| {
+            let bytes = fs::read(self.streams.path.join(name)).expect(name);
+            String::from_utf8_lossy(&bytes).into_owned()
+        });
+        let is_logged = |line: &str| line.get(23..).is_some_and(|rest| rest.starts_with(" [myid:"));
+        let output = output.split_inclusive('\n').filter(|line| !is_logged(line)).collect();
+        Outcome { code, output, errors }
+    }
+}
