@@ -15,6 +15,7 @@ pub mod background;
 pub mod c_library;
 mod cases;
 pub mod chronicle;
+pub mod client;
 pub mod client_security;
 pub mod connection;
 pub mod conversation;

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use oxkeeper_testkit::{Rng, SetOnDrop, TIMEOUT, Wait};
 
+pub use crate::client::Session;
 use crate::connection::{Connect, Connected, Connection, ReceiveError};
 use crate::wire::{Reader, Request, Writer, frame, multi_errors, op, open, request};
 
@@ -165,13 +166,6 @@ impl Model {
         );
         name
     }
-}
-
-/// A session that can be resumed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Session {
-    pub id: i64,
-    pub password: Vec<u8>,
 }
 
 /// Opens a session or resumes one. Returns `None` if the server closes the connection or reports
@@ -500,7 +494,7 @@ fn stat(reader: &mut Reader) -> Stat {
     read().expect("a Stat")
 }
 
-/// A session for reading.
+/// Superseded by [`crate::client::Client`], as are [`connect`] and [`header`].
 pub struct ReadSession {
     connection: Connection,
     session: Session,

@@ -2,31 +2,78 @@
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A tmpfs, unmounted when dropped.
+const DEFAULT_SIZE_MIB: u32 = 16;
+
+#[derive(Clone, Copy, Debug)]
+pub enum FileSystem {
+    Tmpfs,
+    Overlay,
+    Ext4,
+    Xfs,
+}
+
+/// A mounted file system, unmounted when dropped.
 pub struct SmallDisk {
     pub path: PathBuf,
+    /// The tmpfs that holds the layers of an overlay.
+    layers: Option<Box<SmallDisk>>,
 }
 
 impl SmallDisk {
-    /// Mounts 16 MiB.
+    /// Mounts a tmpfs of 16 MiB.
     pub fn mount(path: PathBuf) -> SmallDisk {
-        SmallDisk::with_size(path, 16)
+        SmallDisk::with_size(path, DEFAULT_SIZE_MIB)
     }
 
-    /// # Panics
-    /// Without root.
+    /// Mounts a tmpfs.
     pub fn with_size(path: PathBuf, size_mib: u32) -> SmallDisk {
-        fs::create_dir_all(&path).expect("mount point");
-        let status = Command::new("mount")
-            .args(["-t", "tmpfs", "-o", &format!("size={size_mib}m"), "tmpfs"])
-            .arg(&path)
-            .status()
-            .expect("mount runs");
-        assert!(status.success(), "this test mounts a tmpfs and needs root for it");
-        SmallDisk { path }
+        SmallDisk::run_mount(path, "tmpfs", &format!("size={size_mib}m"), Path::new("tmpfs"))
+    }
+
+    /// Mounts any kind of file system. Its image or its layers are created beside `path`.
+    pub fn with_file_system(path: PathBuf, file_system: FileSystem) -> SmallDisk {
+        match file_system {
+            FileSystem::Tmpfs => SmallDisk::mount(path),
+            FileSystem::Overlay => SmallDisk::mount_overlay(path),
+            FileSystem::Ext4 => SmallDisk::mount_image(path, "ext4", 32),
+            // The minimum of mkfs.xfs. The image is sparse.
+            FileSystem::Xfs => SmallDisk::mount_image(path, "xfs", 320),
+        }
+    }
+
+    fn mount_overlay(path: PathBuf) -> SmallDisk {
+        let layers = SmallDisk::mount(path.with_extension("layers"));
+        let options = ["lower", "upper", "work"].map(|name| {
+            let layer = layers.path.join(name);
+            fs::create_dir(&layer).expect("a layer");
+            format!("{name}dir={}", layer.display())
+        });
+        let mut disk =
+            SmallDisk::run_mount(path, "overlay", &options.join(","), Path::new("overlay"));
+        disk.layers = Some(Box::new(layers));
+        disk
+    }
+
+    fn mount_image(path: PathBuf, kind: &str, size_mib: u64) -> SmallDisk {
+        let image = path.with_extension("image");
+        File::create(&image).and_then(|file| file.set_len(size_mib << 20)).expect("an image");
+        run(Command::new(format!("mkfs.{kind}")).arg("-q").arg(&image));
+        SmallDisk::run_mount(path, kind, "loop", &image)
+    }
+
+    fn run_mount(path: PathBuf, kind: &str, options: &str, source: &Path) -> SmallDisk {
+        fs::create_dir_all(&path).expect("a mount point");
+        run(Command::new("mount").args(["-t", kind, "-o", options]).arg(source).arg(&path));
+        SmallDisk { path, layers: None }
+    }
+
+    /// Limits the number of inodes of a tmpfs.
+    pub fn limit_inodes(&self, count: u32) {
+        let options = format!("remount,nr_inodes={count}");
+        run(Command::new("mount").args(["-o", &options]).arg(&self.path));
     }
 
     fn ballast(&self) -> PathBuf {
@@ -62,4 +109,10 @@ impl Drop for SmallDisk {
     fn drop(&mut self) {
         let _ = Command::new("umount").arg("-l").arg(&self.path).status();
     }
+}
+
+fn run(command: &mut Command) {
+    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{command:?} failed; this test needs root: {stderr}");
 }

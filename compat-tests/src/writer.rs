@@ -1,12 +1,9 @@
 //! Helpers of the ensemble tests: a client that creates numbered nodes, and the checks after a
 //! load.
 
-use oxkeeper_testkit::TIMEOUT;
-
 use crate::chronicle::{RecordedLoad, missing_on};
-use crate::connection::Connection;
+use crate::client::Client;
 use crate::ensemble::{Ensemble, tree_of};
-use crate::load::{connect, header};
 use crate::subject::Subject;
 use crate::verdict::{Syncs, find_violations};
 use crate::wire::request;
@@ -49,8 +46,8 @@ pub fn assert_consistent_among(ensemble: &Ensemble, load: RecordedLoad, members:
 
 /// A session that creates numbered nodes.
 pub struct SequentialWriter {
-    pub connection: Connection,
-    pub xid: i32,
+    pub client: Client,
+    last_number: usize,
     pub prefix: &'static str,
     pub acknowledged: Vec<String>,
 }
@@ -61,11 +58,10 @@ impl SequentialWriter {
     /// # Panics
     /// If that takes too long.
     pub fn open(ensemble: &Ensemble, index: usize, prefix: &'static str) -> SequentialWriter {
-        let (connection, _) = ensemble
-            .wait_for(format!("a session at server {}", index + 1), || {
-                connect(ensemble.address(index), None, 30_000)
-            });
-        SequentialWriter { connection, xid: 0, prefix, acknowledged: Vec::new() }
+        let client = ensemble.wait_for(format!("a session at server {}", index + 1), || {
+            Client::try_connect_with(ensemble.address(index), None, 30_000)
+        });
+        SequentialWriter { client, last_number: 0, prefix, acknowledged: Vec::new() }
     }
 
     /// Continues in a new session at this member.
@@ -75,22 +71,19 @@ impl SequentialWriter {
     pub fn again(self, ensemble: &Ensemble, index: usize) -> SequentialWriter {
         SequentialWriter {
             acknowledged: self.acknowledged,
-            xid: self.xid,
+            last_number: self.last_number,
             ..SequentialWriter::open(ensemble, index, self.prefix)
         }
     }
 
     /// Sends `count` writes without waiting and returns their paths.
     pub fn send(&mut self, count: usize) -> Vec<String> {
-        let paths: Vec<String> = (0..count as i32)
-            .map(|at| format!("/{}{:04}", self.prefix, self.xid + 1 + at))
+        let paths: Vec<String> = (1..=count)
+            .map(|offset| format!("/{}{:04}", self.prefix, self.last_number + offset))
             .collect();
-        let frames: Vec<u8> = (self.xid + 1..)
-            .zip(&paths)
-            .flat_map(|(xid, path)| request::create(path, path).frame(xid))
-            .collect();
-        self.xid += count as i32;
-        self.connection.send(&frames);
+        self.last_number += count;
+        let requests: Vec<_> = paths.iter().map(|path| request::create(path, path)).collect();
+        self.client.send_all(&requests);
         paths
     }
 
@@ -99,11 +92,8 @@ impl SequentialWriter {
     /// # Panics
     /// If one of them is not acknowledged.
     pub fn write(&mut self, count: usize) {
-        let first = self.xid + 1;
-        for (xid, path) in (first..).zip(self.send(count)) {
-            let payload = self.connection.receive(TIMEOUT).expect("an answer");
-            let (found, _, error) = header(&payload);
-            assert_eq!((found, error), (xid, 0), "{path}");
+        for path in self.send(count) {
+            assert_eq!(self.client.receive().error, 0, "{path}");
             self.acknowledged.push(path);
         }
     }
@@ -113,16 +103,7 @@ impl SequentialWriter {
     /// # Panics
     /// As [`SequentialWriter::write`].
     pub fn write_over(&mut self, path: &str, count: usize) {
-        let first = self.xid + 1;
-        self.xid += count as i32;
-        let request = request::set_data(path, Some(b"again"), -1);
-        self.connection
-            .send(&(first..=self.xid).flat_map(|xid| request.frame(xid)).collect::<Vec<u8>>());
-        for xid in first..=self.xid {
-            let payload = self.connection.receive(TIMEOUT).expect("an answer");
-            let (found, _, error) = header(&payload);
-            assert_eq!((found, error), (xid, 0), "{path}");
-        }
+        self.client.call_all_ok(&vec![request::set_data(path, Some(b"again"), -1); count]);
     }
 }
 
