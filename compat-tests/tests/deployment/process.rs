@@ -7,15 +7,15 @@ use std::process::Command;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::directory::dump;
 use oxkeeper_compat_tests::ensemble::POLL;
-use oxkeeper_compat_tests::load::{ReadSession, connect, header};
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program, serves,
 };
 use oxkeeper_compat_tests::wire::{op, request};
-use oxkeeper_testkit::{ChildGuard, TIMEOUT, Wait};
+use oxkeeper_testkit::{ChildGuard, Wait};
 
 /// A start that must fail.
 struct Failure {
@@ -379,36 +379,31 @@ fn oxkeeper_keeps_everything_over_kill_9() {
 #[test]
 fn oxkeeper_expires_no_session_after_its_own_pause() {
     let server = Server::start(Subject::Oxkeeper, &Options::usual().line("tickTime", "500"));
-    let (mut connection, _) = connect(server.address(), None, 4000).expect("a session");
+    let mut client = Client::with_session_timeout(server.address(), 4000);
     send_signal(server.process_id(), "-STOP");
     std::thread::sleep(Duration::from_secs(6));
     send_signal(server.process_id(), "-CONT");
     // The server logs this when it looks for expired sessions for the first time after the pause.
     server.wait_for_log("Process paused for");
-    connection.send(&request::create("/after", "data").frame(1));
-    let reply = connection.receive(TIMEOUT).expect("an answer");
-    let (xid, _, error) = header(&reply);
-    assert_eq!((xid, error), (1, 0), "{}", server.log_tail());
+    let reply = client.call(&request::create("/after", "data"));
+    assert_eq!(reply.error, 0, "{}", server.log_tail());
 }
 
 /// A peer that does not read its replies has stopped or disappeared.
 fn unread_connection_is_closed_when_its_session_expires(_case: &str, subject: Subject) {
     let directory = TemporaryDirectory::new();
     let server = Server::start_in(subject, &Options::usual(), &directory.path);
-    let (mut connection, _) = connect(server.address(), None, 4_000).expect("a session");
-    connection.send(&request::create("/large", &"x".repeat(900_000)).frame(1));
-    assert_eq!(header(&connection.receive(TIMEOUT).expect("an answer")).2, 0);
+    let mut client = Client::with_session_timeout(server.address(), 4_000);
+    client.call_ok(&request::create("/large", &"x".repeat(900_000)));
     // More than all buffers can hold.
-    let reads: Vec<u8> =
-        (2..40).flat_map(|xid| request::read(op::DATA, "/large", false).frame(xid)).collect();
-    connection.send(&reads);
+    client.send_all(&vec![request::read(op::DATA, "/large", false); 38]);
     let count = || {
         four_letter(server.address(), b"cons")
             .map_or(0, |text| text.lines().filter(|line| line.contains("sid=0x")).count())
     };
     assert_eq!(count(), 1);
     assert!(POLL.holds(|| count() == 0), "{subject} keeps the connection");
-    drop(connection);
+    drop(client);
 }
 
 cases!(unread_connection_is_closed_when_its_session_expires, unread_connection_is_closed_when_its_session_expires, {
@@ -421,8 +416,8 @@ cases!(unread_connection_is_closed_when_its_session_expires, unread_connection_i
 fn a_client_that_reads_late_gets_all_replies_in_order() {
     let directory = TemporaryDirectory::new();
     let server = Server::start_in(Subject::Oxkeeper, &Options::usual(), &directory.path);
-    let (mut connection, _) = connect(server.address(), None, 30_000).expect("a session");
-    let mut other = ReadSession::open(server.address());
+    let mut client = Client::with_session_timeout(server.address(), 30_000);
+    let mut other = Client::connect(server.address());
     // The replies repeat the paths.
     let name = "x".repeat(100_000);
     let path = |xid: i32| format!("/{name}{xid}");
@@ -432,18 +427,17 @@ fn a_client_that_reads_late_gets_all_replies_in_order() {
     let mut is_served = true;
     while is_served {
         sent += 1;
-        connection.send(&request::create(&path(sent), "").frame(sent));
+        client.send(&request::create(&path(sent), ""));
         let wait = Wait::DEFAULT.within(Duration::from_secs(3)).every(Duration::from_millis(1));
         is_served = wait.holds(|| other.exists(&path(sent)));
     }
     for xid in 1..=sent {
-        let reply = connection.receive(TIMEOUT).expect("an answer");
-        let (answered, _, error) = header(&reply);
-        assert_eq!((answered, error), (xid, 0), "{}", server.log_tail());
+        let reply = client.receive();
+        assert_eq!((reply.xid, reply.error), (xid, 0), "{}", server.log_tail());
         assert!(
-            reply.ends_with(path(xid).as_bytes()),
+            reply.payload.ends_with(path(xid).as_bytes()),
             "the reply to {xid} has {} bytes",
-            reply.len()
+            reply.payload.len()
         );
     }
 }

@@ -7,10 +7,10 @@ mod limits;
 mod waiting;
 
 use crate::mount_empty_disk;
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
 use oxkeeper_compat_tests::four_letter::{WORDS, bytes, normalized};
 use oxkeeper_compat_tests::http;
-use oxkeeper_compat_tests::load::connect;
 use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::small_disk::SmallDisk;
 use oxkeeper_compat_tests::subject::{
@@ -568,7 +568,7 @@ fn the_disk_is_full() {
     ];
     // Each new session is a write.
     patient.expect_everywhere("the disk is full", FULL, || {
-        drop(connect(server.address(), None, 1000))
+        drop(Client::try_connect_with(server.address(), None, 1000))
     });
     disk.make_room();
     patient.expect(
@@ -636,7 +636,7 @@ fn the_disk_is_slow() {
         (Service, "standalone, but "),
     ];
     patient.expect_everywhere("the disk is slow", SLOW, || {
-        drop(connect(server.address(), None, 10_000))
+        drop(Client::try_connect_with(server.address(), None, 10_000))
     });
     drop(slow);
 }
@@ -691,7 +691,7 @@ fn a_clock_is_wrong() {
     ];
     // The time in a transaction is the leader's.
     ward.patients[0].expect_everywhere("the clock is an hour ahead", AHEAD, || {
-        drop(connect(leader, None, 1000))
+        drop(Client::try_connect_with(leader, None, 1000))
     });
     ward.patients[2].expect("the leader's is right", &[(Hlth, "well all.")], || {});
 }

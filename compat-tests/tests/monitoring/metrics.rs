@@ -9,11 +9,12 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::four_letter::is_added_metric;
 use oxkeeper_compat_tests::http;
-use oxkeeper_compat_tests::load::{Load, ReadSession};
+use oxkeeper_compat_tests::load::Load;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, four_letter, free_port, workspace,
 };
@@ -487,13 +488,13 @@ fn monitoring_under_load_does_not_block_requests(_case: &str, subject: Subject) 
             for reader in 0..2 {
                 let is_over = &is_over;
                 scope.spawn(move || {
-                    let mut session = ReadSession::open(address);
+                    let mut session = Client::connect(address);
                     let base = format!("/client{reader}");
                     let reads = [op::DATA, op::EXISTS, op::CHILDREN]
                         .map(|code| request::read(code, &base, false));
                     let many: Vec<_> = reads.iter().cycle().take(60).cloned().collect();
                     while !is_over.load(Ordering::Relaxed) {
-                        session.ask(&many);
+                        session.call_all(&many);
                         // Leaves CPU time for the reports, which determine the duration.
                         std::thread::sleep(std::time::Duration::from_millis(2));
                     }

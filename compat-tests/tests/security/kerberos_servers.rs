@@ -9,7 +9,7 @@ use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use oxkeeper_compat_tests::connection::{Connect, Connection};
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::kdc::Kdc;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, free_port, oxkeeper_program};
 use oxkeeper_compat_tests::tools::{Outcome, run};
@@ -134,9 +134,7 @@ fn assert_is_alice(outcome: &Outcome, server: &Server) {
 
 /// Sends a SASL request in a new session, and returns the error code of the reply.
 fn submit(server: &Server, request: &[u8]) -> i32 {
-    let mut connection = Connection::open(server.address()).unwrap();
-    connection.send(&Connect::default().frame());
-    connection.receive(TIMEOUT).unwrap();
+    let mut connection = Client::connect(server.address()).connection;
     connection.send(request);
     reply_header(&connection.receive(TIMEOUT).unwrap()).unwrap().error
 }

@@ -6,11 +6,12 @@ use std::fs;
 use std::net::{SocketAddr, TcpStream};
 
 use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::client_security::{
     JAAS, SecureServer, Tunnel, answer_to, identities, log_in, output, store, token, with_tls,
     with_users,
 };
-use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
+use oxkeeper_compat_tests::connection::Connect;
 use oxkeeper_compat_tests::conversation::{Conversation, differences};
 use oxkeeper_compat_tests::http::get;
 use oxkeeper_compat_tests::kdc::{Kdc, REALM};
@@ -237,26 +238,15 @@ fn a_session_that_moves_leaves_its_identities_behind() {
             options.line("audit.enable", "true").property("logback.configurationFile", &logback)
         });
         let tunnel = Tunnel::with_certificate(secure.tls_port);
-        let connect = |address, request: &Connect| {
-            let mut connection = Connection::open(address).expect("the port is open");
-            connection.send(&request.frame());
-            let connected = Connected::parse(&connection.receive(TIMEOUT).expect("a response"))
-                .expect("readable");
-            (connection, connected)
-        };
-        let (mut first, opened) = connect(tunnel.address, &Connect::default());
-        let mut seen = vec![identities(&mut first)];
-        log_in(&mut first, "bob", "bobsecret");
-        seen.push(identities(&mut first));
-        first.send(&request::create_acl("/bob", &[acl(31, "sasl", "bob")]).frame(7));
-        first.receive(TIMEOUT).expect("a reply");
-        let (session, password) = (opened.session, Some(opened.password));
-        let (mut second, moved) =
-            connect(secure.server.address(), &Connect { session, password, ..Connect::default() });
-        assert_eq!(moved.session, session, "{subject}");
-        seen.push(identities(&mut second));
-        second.send(&request::read(op::DATA, "/bob", false).frame(8));
-        seen.push(format!("{:?}", second.receive(TIMEOUT).expect("a reply").get(12..16)));
+        let mut first = Client::connect(tunnel.address);
+        let mut seen = vec![identities(&mut first.connection)];
+        log_in(&mut first.connection, "bob", "bobsecret");
+        seen.push(identities(&mut first.connection));
+        first.call_ok(&request::create_acl("/bob", &[acl(31, "sasl", "bob")]));
+        let mut second = Client::resume(secure.server.address(), &first.session);
+        assert_eq!(second.session.id, first.session.id, "{subject}");
+        seen.push(identities(&mut second.connection));
+        seen.push(second.call(&request::read(op::DATA, "/bob", false)).error.to_string());
         drop((first, second));
         let _ = secure.server.terminate();
         let log = fs::read_to_string(secure.server.log_path()).expect("a log");
@@ -278,7 +268,7 @@ fn a_session_that_moves_leaves_its_identities_behind() {
         "{seen:?}"
     );
     assert_eq!(seen[2], "ip:127.0.0.1");
-    assert_eq!(seen[3], format!("{:?}", Some((-102_i32).to_be_bytes())), "others may not read it");
+    assert_eq!(seen[3], "-102", "others may not read it");
     assert!(seen[4].contains("bob"), "{seen:?}");
 }
 
@@ -288,17 +278,12 @@ type Answer = (i32, Result<Option<usize>, Short>);
 
 /// Sends requests on one connection. Returns the replies; `None` where the server has closed.
 fn ask_all(server: &Server, requests: &[Request]) -> Vec<Option<Answer>> {
-    let mut connection = Connection::open(server.address()).expect("the port is open");
-    connection.send(&Connect::default().frame());
-    connection.receive(TIMEOUT).expect("a session");
-    let ask = |(index, request): (usize, &Request)| {
-        connection.send(&request.frame(index as i32 + 1));
-        let frame = connection.receive(TIMEOUT).ok()?;
-        let mut reader = Reader { rest: frame.get(12..).expect("a header") };
-        let error = reader.int().expect("an error");
-        Some((error, reader.buffer().map(|token| token.map(<[u8]>::len))))
+    let mut client = Client::connect(server.address());
+    let call = |request| {
+        let reply = client.try_call(request).ok()?;
+        Some((reply.error, Reader::new(reply.body()).buffer().map(|token| token.map(<[u8]>::len))))
     };
-    requests.iter().enumerate().map(ask).collect()
+    requests.iter().map(call).collect()
 }
 
 fn failed_sasl_auth_is_handled_as_in_java(_case: &str, lines: &[(&str, &str)]) {
@@ -393,11 +378,7 @@ fn connections_over_tls_are_counted_after_their_handshakes(_case: &str, subject:
             .line("admin.serverAddress", "127.0.0.1")
             .line("admin.serverPort", &admin.to_string())
     });
-    let connect = |address| {
-        let mut connection = Connection::open(address).ok()?;
-        connection.send(&Connect::default().frame());
-        connection.receive(TIMEOUT).ok().map(|_| connection)
-    };
+    let connect = Client::try_connect;
     let silent: Vec<_> = (0..2 * MAX)
         .map(|_| TcpStream::connect(("127.0.0.1", secure.tls_port)).expect("the port is open"))
         .collect();

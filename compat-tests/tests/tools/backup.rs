@@ -7,11 +7,10 @@ use std::io::Write as _;
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, tree_of};
 use oxkeeper_compat_tests::http;
-use oxkeeper_compat_tests::load::{connect, header};
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_program, workspace,
 };
@@ -47,15 +46,11 @@ fn run_command(command: &str, configuration: &Path, backup: &Path, zxid: i64) ->
 
 /// Creates nodes below the root and returns the last zxid.
 fn write(server: &Server, name: &str, count: usize) -> i64 {
-    let (mut client, _) = connect(server.address(), None, 30_000).expect("a session");
-    let mut last = 0;
+    let mut client = Client::connect(server.address());
     for number in 0..count {
-        client.send(&request::create(&format!("/{name}{number}"), name).frame(number as i32 + 1));
-        let (_, zxid, error) = header(&client.receive(Duration::from_secs(60)).expect("an answer"));
-        assert_eq!(error, 0, "{name}{number}");
-        last = zxid;
+        client.call_ok(&request::create(&format!("/{name}{number}"), name));
     }
-    last
+    client.last_zxid
 }
 
 /// Counts the nodes with each name.

@@ -1,15 +1,16 @@
 //! `who`, `disconnect` and `endsession` in ensembles: with the locks of Curator and kazoo, with a
-//! member that is down, and with one that runs Java. `guards.rs` tests their permissions.
+//! member that is down, and with one that runs Java. `security/authorization.rs` tests their
+//! permissions.
 
 use std::net::SocketAddr;
 use std::path::Path;
 
 use oxkeeper_compat_tests::background::BackgroundClient;
+use oxkeeper_compat_tests::client::{Client, Session};
 use oxkeeper_compat_tests::connection::{Connect, Connection, ReceiveError};
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
 use oxkeeper_compat_tests::http;
-use oxkeeper_compat_tests::load::{Session, connect};
 use oxkeeper_compat_tests::subject::Subject;
 use oxkeeper_compat_tests::tools::{Outcome, run_ours};
 use oxkeeper_compat_tests::wire::{op, request};
@@ -33,14 +34,11 @@ fn column(rows: &Value, key: &str) -> Value {
 }
 
 /// Opens a session that contends for `/lock`.
-fn contend(address: SocketAddr) -> (Connection, Session) {
-    let (mut connection, session) = connect(address, None, 30_000).expect("a session");
-    let join = request::create_flags("/lock/x-", EPHEMERAL_SEQUENTIAL);
-    for (request, xid) in [request::create("/lock", ""), join].iter().zip(1..) {
-        connection.send(&request.frame(xid));
-        connection.receive(TIMEOUT).expect("a reply");
-    }
-    (connection, session)
+fn contend(address: SocketAddr) -> Client {
+    let mut client = Client::with_session_timeout(address, 30_000);
+    client.call(&request::create("/lock", ""));
+    client.call_ok(&request::create_flags("/lock/x-", EPHEMERAL_SEQUENTIAL));
+    client
 }
 
 fn is_closed(connection: &mut Connection) -> bool {
@@ -119,9 +117,9 @@ fn a_member_that_is_down_or_runs_java_leaves_a_partial_answer() {
     let mut ensemble = Ensemble::new("on-call-mixed", &plan);
     ensemble.start_led_by(2);
     let (members, positions) = (ensemble.addresses(), ensemble.log_positions());
-    let (mut at_java, first) = contend(members[2]);
-    let (_at_ours, second) = contend(members[0]);
-    let sessions = [first.id, second.id].map(|id| format!("{id:#x}"));
+    let mut at_java = contend(members[2]);
+    let at_oxkeeper = contend(members[0]);
+    let sessions = [at_java.session.id, at_oxkeeper.session.id].map(|id| format!("{id:#x}"));
     ensemble.kill(1);
 
     let lock = ask(members[0], &["who", "/lock"]);
@@ -142,7 +140,7 @@ fn a_member_that_is_down_or_runs_java_leaves_a_partial_answer() {
     assert!(refused.code == Some(1) && refused.errors.contains("runs ZooKeeper"), "{refused:?}");
 
     assert_eq!(ask(members[0], &["endsession", "-f", &sessions[0]])["is_told_first"], false);
-    assert!(is_closed(&mut at_java));
+    assert!(is_closed(&mut at_java.connection));
     assert_eq!(
         column(&ask(members[0], &["who", "/lock"])["ephemerals"], "session")[0],
         sessions[1]
@@ -183,15 +181,16 @@ fn a_leader_without_clients_ends_local_and_global_sessions() {
         assert_eq!(answer.status, 200, "{}", answer.text());
     };
 
-    let (mut connection, local) = connect(home, None, 30_000).expect("a session");
+    let Client { mut connection, session: local, .. } = Client::with_session_timeout(home, 30_000);
     assert_eq!(ask(other, &["disconnect", &format!("{:#x}", local.id)])["closed_count"], 1);
     assert!(is_closed(&mut connection));
-    let (mut connection, _) = connect(home, Some(&local), 30_000).expect("the session goes on");
+    let resume = || Client::try_connect_with(home, Some(&local), 30_000);
+    let mut connection = resume().expect("the session is still open").connection;
     end(&local, "");
-    assert!(is_closed(&mut connection) && connect(home, Some(&local), 30_000).is_none());
+    assert!(is_closed(&mut connection) && resume().is_none());
 
     // A barred client gets no answer at any member, and keeps its lock meanwhile.
-    let (mut connection, global) = contend(home);
+    let Client { mut connection, session: global, .. } = contend(home);
     ensemble.wait_until("the lock", || ask(other, &["who", "/lock"])["ephemeral_count"] == 1);
     end(&global, "");
     assert!(is_closed(&mut connection));

@@ -10,8 +10,8 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::POLL;
-use oxkeeper_compat_tests::load::ReadSession;
 use oxkeeper_compat_tests::subject::{
     Subject, TemporaryDirectory, class_path, four_letter, free_port, oxkeeper_program, serves,
     target_directory, workspace,
@@ -866,7 +866,7 @@ fn a_reload_keeps_the_process_and_its_clients_or_says_why_not() {
     place.configure("zoo.cfg", "maxSessionTimeout=60000\n");
     assert!(place.script("zkServer.sh", &["start"], &[]).output.contains("STARTED"));
     place.wait_until_serving();
-    let mut client = ReadSession::open(address);
+    let mut client = Client::connect(address);
     place.configure("zoo.cfg", "maxSessionTimeout=60000\n4lw.commands.whitelist=ruok\n");
     reload(&[], 0, "... RELOADED\nReloaded after a pause of");
     assert_eq!(four_letter(address, b"ruok").expect("an answer"), "imok");

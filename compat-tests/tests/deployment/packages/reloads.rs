@@ -4,7 +4,7 @@
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 
-use oxkeeper_compat_tests::load::ReadSession;
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::subject::{four_letter, serves};
 use oxkeeper_compat_tests::wire::{op, request};
 
@@ -36,10 +36,10 @@ impl Service<'_> {
     #[track_caller]
     fn expect(&self, script: &str, expected: Effect, text: &str) -> Option<i32> {
         let root = self.root;
-        let mut client = ReadSession::open(self.address);
+        let mut client = Client::connect(self.address);
         // The counters of `srvr` begin anew with each program.
         let ping = request::read(op::EXISTS, "/", false);
-        client.ask(&vec![ping.clone(); 1000]);
+        client.call_all(&vec![ping.clone(); 1000]);
         let process = root.property("MainPID");
         let outcome = root.run(script);
         root.until("the service", || {
@@ -48,7 +48,7 @@ impl Service<'_> {
         let state = four_letter(self.address, b"srvr").expect("an answer");
         let received = state.lines().find_map(|line| line.strip_prefix("Received: "));
         let is_new = received.expect("a counter").parse::<u64>().expect("a number") < 1000;
-        let is_kept = client.try_ask(&[ping, request::bare(op::CLOSE_SESSION)]).is_some();
+        let is_kept = client.try_call_all(&[ping, request::bare(op::CLOSE_SESSION)]).is_ok();
         let effect = match (root.property("MainPID") == process, is_kept, is_new) {
             (true, true, false) => Effect::None,
             (true, true, true) => Effect::Reload,

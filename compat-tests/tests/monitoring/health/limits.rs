@@ -1,15 +1,10 @@
 //! The warnings before a limit is hit. Each ends when its advice is followed.
 
 use super::*;
-use oxkeeper_compat_tests::load::ReadSession;
 use oxkeeper_compat_tests::wire::{Request, Writer, acl, op, open, request};
 use oxkeeper_testkit::ChildGuard;
 use std::fs;
 use std::net::TcpStream;
-
-fn succeed(session: &mut ReadSession, requests: &[Request]) {
-    assert!(session.ask(requests).iter().all(|(error, _)| *error == 0));
-}
 
 fn run(command: &mut Command) {
     assert!(command.status().expect("the tool runs").success(), "{command:?}");
@@ -29,12 +24,12 @@ impl Patient {
 fn low_disk_space_and_inodes_cause_warnings() {
     let directory = TemporaryDirectory::new();
     let disk = SmallDisk::mount(directory.path.join("small"));
-    run(Command::new("mount").args(["-o", "remount,nr_inodes=100"]).arg(&disk.path));
+    disk.limit_inodes(100);
     let data = disk.path.join("data").display().to_string();
     let options = Options::usual().line("preAllocSize", "64").line("dataDir", &data);
     let (server, patient) = alone(&directory, options);
     // The first session makes the server reserve the room for its log.
-    drop(ReadSession::open(server.address()));
+    drop(Client::connect(server.address()));
     patient.expect("the disk was looked at", &[(Metrics, "oxkeeper_disk_free_bytes{")], || {});
     let junk = disk.path.join("junk");
     fs::create_dir(&junk).expect("a directory");
@@ -108,24 +103,24 @@ fn nearing_the_cgroup_memory_limit_causes_a_warning() {
 fn long_child_list_causes_a_warning() {
     let directory = TemporaryDirectory::new();
     let (server, patient) = alone(&directory, Options::usual());
-    let mut session = ReadSession::open(server.address());
+    let mut session = Client::connect(server.address());
     let path = |number: usize| format!("/many/{number:09996}");
     let creates = |numbers: std::ops::Range<usize>| -> Vec<Request> {
         numbers.map(|number| request::create(&path(number), "")).collect()
     };
-    succeed(&mut session, &[request::create("/many", "")]);
-    succeed(&mut session, &creates(0..83));
+    session.call_all_ok(&[request::create("/many", "")]);
+    session.call_all_ok(&creates(0..83));
     assert_eq!(patient.says(Hlth), "well all.");
-    succeed(&mut session, &creates(83..84));
+    session.call_all_ok(&creates(83..84));
     patient.warns("child-list", "the child list of");
-    succeed(&mut session, &[request::read(op::CHILDREN, "/many", false)]);
+    session.call_all_ok(&[request::read(op::CHILDREN, "/many", false)]);
     patient.warns("reply-size", "the reply to getChildren");
     let named = [(Readyz, "of znode /many is 820.4 KiB, 80 %"), (Readyz, "/many from 127.0.0.1")];
     patient.expect("path and client", &named, || {});
-    succeed(&mut session, &creates(84..105));
+    session.call_all_ok(&creates(84..105));
     patient.expect("it cannot be listed", &[(Hlth, "critical all child-list")], || {});
     let deletes: Vec<Request> = (0..30).map(|number| request::delete(&path(number), -1)).collect();
-    succeed(&mut session, &deletes);
+    session.call_all_ok(&deletes);
     patient.becomes_well();
 }
 
@@ -133,12 +128,12 @@ fn long_child_list_causes_a_warning() {
 fn large_znodes_and_requests_cause_warnings() {
     let directory = TemporaryDirectory::new();
     let (server, patient) = alone(&directory, Options::usual().property("jute.maxbuffer", "10000"));
-    let mut session = ReadSession::open(server.address());
+    let mut session = Client::connect(server.address());
     let set = |bytes: usize| request::set_data("/secret", Some(&vec![0; bytes]), -1);
-    succeed(&mut session, &[request::create("/secret", ""), set(8000)]);
+    session.call_all_ok(&[request::create("/secret", ""), set(8000)]);
     patient.warns("data-size", "znode /secret holds 7.8 KiB");
-    session.become_super();
-    succeed(&mut session, &[request::set_acl("/secret", &[acl(31, "ip", "10.1.2.3")], -1)]);
+    session.add_superuser_auth();
+    session.call_all_ok(&[request::set_acl("/secret", &[acl(31, "ip", "10.1.2.3")], -1)]);
     let address = server.address();
     for said in [patient.says(Readyz), four_letter(address, b"hlth").expect("an answer")] {
         assert!(
@@ -146,9 +141,9 @@ fn large_znodes_and_requests_cause_warnings() {
             "{said}"
         );
     }
-    succeed(&mut session, &[set(7999)]);
+    session.call_all_ok(&[set(7999)]);
     patient.becomes_well();
-    succeed(&mut session, &[request::multi(op::MULTI, &[set(4500), set(4500)])]);
+    session.call_all_ok(&[request::multi(op::MULTI, &[set(4500), set(4500)])]);
     patient.warns("request-size", "the request multi from");
 }
 
@@ -161,17 +156,17 @@ fn nearing_the_ephemeral_limit_causes_a_warning() {
         .property("jute.maxbuffer", "10000")
         .property("zookeeper.jute.maxbuffer.extrasize", "10000");
     let (server, patient) = alone(&directory, options);
-    let mut session = ReadSession::open(server.address());
+    let mut session = Client::connect(server.address());
     let creates: Vec<Request> = (0..20)
         .map(|number| request::create_flags(&format!("/{number:0995}"), EPHEMERAL))
         .collect();
-    succeed(&mut session, &creates[..15]);
+    session.call_all_ok(&creates[..15]);
     assert_eq!(patient.says(Hlth), "well all.");
-    succeed(&mut session, &creates[15..16]);
+    session.call_all_ok(&creates[15..16]);
     patient.warns("ephemerals", "the ephemeral znode paths");
     // The warning is about the limit that is really enforced.
-    assert_eq!(session.ask(&creates[16..]).last().expect("replies").0, QUOTA_EXCEEDED);
-    succeed(&mut session, &[request::bare(op::CLOSE_SESSION)]);
+    assert_eq!(session.call_all(&creates[16..]).last().expect("replies").error, QUOTA_EXCEEDED);
+    session.call_all_ok(&[request::bare(op::CLOSE_SESSION)]);
     patient.becomes_well();
 }
 
@@ -215,8 +210,8 @@ fn sequence_and_version_counters_warn_before_overflow() {
     server.restart();
     patient.warns("sequence-counter", "the sequence counter of");
     patient.warns("version-counter", "the version of znode /count");
-    let mut session = ReadSession::open(server.address());
-    succeed(&mut session, &["/lock/a", "/lock", "/count"].map(|path| request::delete(path, -1)));
-    succeed(&mut session, &["/lock", "/count"].map(|path| request::create(path, "")));
+    let mut session = Client::connect(server.address());
+    session.call_all_ok(&["/lock/a", "/lock", "/count"].map(|path| request::delete(path, -1)));
+    session.call_all_ok(&["/lock", "/count"].map(|path| request::create(path, "")));
     patient.becomes_well();
 }

@@ -3,7 +3,6 @@
 
 use super::*;
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::load::ReadSession;
 use oxkeeper_compat_tests::subject::copy_directory;
 use oxkeeper_compat_tests::wire::request;
 use oxkeeper_compat_tests::writer::{SequentialWriter, assert_present};
@@ -233,10 +232,10 @@ fn changed_member_address_is_reported() {
     ward.patients[2].reports("address-differs:2", "server 2 has a newer", Clients::Refused);
     ward.start(&[0]);
     ward.ensemble.wait_until_serving(2);
-    let mut session = ReadSession::open(ward.ensemble.address(0));
-    session.become_super();
+    let mut session = Client::connect(ward.ensemble.address(0));
+    session.add_superuser_auth();
     let line = format!("server.3={new}:participant;{host}:2181");
-    assert_eq!(session.ask(&[request::reconfig(Some(&line), None, None, -1)])[0].0, 0);
+    session.call_ok(&request::reconfig(Some(&line), None, None, -1));
     ward.patients[2].becomes_well();
 }
 
@@ -249,11 +248,11 @@ fn with_full_disk(name: &str, index: usize, disk: &SmallDisk) -> Ward {
     );
     let mut ward = ward(name, &plan);
     ward.ensemble.start_led_by(2);
-    let mut session = ReadSession::open(ward.ensemble.address(2));
-    session.ask(&[request::create("/a", "")]);
+    let mut session = Client::connect(ward.ensemble.address(2));
+    session.call(&request::create("/a", ""));
     disk.fill();
     ward.patients[index].expect("its disk is full", &[(Hlth, "disk-full")], || {
-        session.ask(&[request::set_data("/a", Some(&[0; 200_000]), -1)]);
+        session.call(&request::set_data("/a", Some(&[0; 200_000]), -1));
     });
     ward
 }
@@ -295,13 +294,13 @@ fn follower_with_a_full_disk_reports_that_it_cannot_vote() {
 fn hanging_fsync_is_reported_as_stalled_writes() {
     let directory = TemporaryDirectory::new();
     let (server, patient) = alone(&directory, Options::usual());
-    let mut session = ReadSession::open(server.address());
+    let mut session = Client::connect(server.address());
     let hang = Strace::delay_syncs(server.process_id(), Duration::from_secs(600));
     std::thread::scope(|scope| {
         // The first writes may be faster than strace attaches.
         scope.spawn(|| {
             while !server.log().contains("Health: writes are stalled") {
-                session.ask(&[request::set_data("/", None, -1)]);
+                session.call(&request::set_data("/", None, -1));
             }
         });
         patient.reports("writes-stalled", "writes are stalled", Clients::Reading);
