@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// What the original exports only if it is built with OpenSSL and Cyrus SASL, which Debian's is
 /// not.
-const SECURED: &[&str] = &[
+const TLS_AND_SASL_SYMBOLS: &[&str] = &[
     "zookeeper_init_ssl",
     "zookeeper_init_sasl",
     "zoo_sasl_make_basic_callbacks",
@@ -32,7 +32,7 @@ fn is_extension(name: &str, threading: Threading) -> bool {
     let (common, threaded) = header.split_once("#ifdef THREADED").expect("two parts");
     let declares =
         |text: &str| [' ', '*'].iter().any(|before| text.contains(&format!("{before}{name}(")));
-    SECURED.contains(&name)
+    TLS_AND_SASL_SYMBOLS.contains(&name)
         || name == "zoo_version_str"
         || declares(common)
         || (threading == Threading::Multi && declares(threaded))
@@ -43,8 +43,8 @@ fn symbols(library: &Path) -> BTreeMap<String, String> {
     let text = output(Command::new("readelf").args(["-W", "--dyn-syms"]).arg(library));
     let mut symbols = BTreeMap::new();
     for line in text.lines() {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        if let [_, _, size, kind, binding, visibility, section, name] = words[..]
+        let columns: Vec<&str> = line.split_whitespace().collect();
+        if let [_, _, size, kind, binding, visibility, section, name] = columns[..]
             && section != "UND"
             && matches!(kind, "FUNC" | "OBJECT")
         {
@@ -58,16 +58,16 @@ fn symbols(library: &Path) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn the_shared_libraries_export_the_originals_names_and_nothing_unlisted() {
+fn shared_libraries_export_only_apache_symbols_and_extensions() {
     for threading in Threading::BOTH {
-        let (original, ours) = (
+        let (original, oxkeeper_result) = (
             symbols(&Implementation::Original.library(threading)),
             symbols(&Implementation::Ours.library(threading)),
         );
         for (name, kind) in &original {
-            assert_eq!(ours.get(name), Some(kind), "{threading:?}: {name}");
+            assert_eq!(oxkeeper_result.get(name), Some(kind), "{threading:?}: {name}");
         }
-        for name in ours.keys().filter(|name| !original.contains_key(*name)) {
+        for name in oxkeeper_result.keys().filter(|name| !original.contains_key(*name)) {
             assert!(
                 is_extension(name, threading),
                 "{threading:?}: {name} is exported without need"
@@ -107,7 +107,7 @@ fn the_shared_libraries_export_the_originals_names_and_nothing_unlisted() {
 }
 
 #[test]
-fn the_archives_export_the_c_api_and_nothing_else() {
+fn static_libraries_export_only_the_c_api() {
     let header = std::fs::read_to_string(workspace().join("include/zookeeper/zookeeper.jute.h"))
         .expect("our header");
     let declared = functions_of_header(&header);
@@ -123,7 +123,7 @@ fn the_archives_export_the_c_api_and_nothing_else() {
             .lines()
             .filter_map(|line| Some(line.split_whitespace().nth(2)?.to_owned()))
             .collect();
-        let of_archives = [
+        let archive_only = [
             "create_buffer_oarchive",
             "close_buffer_oarchive",
             "create_buffer_iarchive",
@@ -133,7 +133,7 @@ fn the_archives_export_the_c_api_and_nothing_else() {
         ];
         let shared = symbols(&Implementation::Ours.library(threading)).into_keys();
         let expected: BTreeSet<String> =
-            shared.chain(declared.clone()).chain(of_archives.map(String::from)).collect();
+            shared.chain(declared.clone()).chain(archive_only.map(String::from)).collect();
         let differing: Vec<_> = defined.symmetric_difference(&expected).collect();
         assert!(differing.is_empty(), "{threading:?}: {differing:?}");
     }
@@ -165,8 +165,8 @@ fn prototypes(implementation: Implementation, threading: Threading) -> BTreeMap<
     output(command.arg(&source));
     let headers = implementation.headers(threading).display().to_string();
     let text = std::fs::read_to_string(&list).expect("a list");
-    let of_headers = text.lines().filter(|line| line.starts_with(&format!("/* {headers}")));
-    of_headers
+    let header_lines = text.lines().filter(|line| line.starts_with(&format!("/* {headers}")));
+    header_lines
         .filter_map(|line| {
             let prototype = line.split_once("*/ ")?.1.trim();
             let name = prototype.split(" (").next()?.split([' ', '*']).next_back()?;
@@ -176,15 +176,15 @@ fn prototypes(implementation: Implementation, threading: Threading) -> BTreeMap<
 }
 
 #[test]
-fn every_function_is_declared_as_the_original_declares_it() {
+fn function_prototypes_match_the_apache_headers() {
     for threading in Threading::BOTH {
-        let (original, ours) = (
+        let (original, oxkeeper_result) = (
             prototypes(Implementation::Original, threading),
             prototypes(Implementation::Ours, threading),
         );
         assert!(original.len() > 300, "{}", original.len());
         for (name, prototype) in &original {
-            assert_eq!(ours.get(name), Some(prototype), "{threading:?}");
+            assert_eq!(oxkeeper_result.get(name), Some(prototype), "{threading:?}");
         }
     }
 }
@@ -319,14 +319,14 @@ fn layout_program() -> String {
 }
 
 #[test]
-fn sizes_offsets_and_values_are_the_same_in_c_and_in_cpp() {
+fn struct_layouts_and_constants_match_the_apache_headers() {
     let program = layout_program();
     for threading in Threading::BOTH {
-        let mut printed = Vec::new();
+        let mut outputs = Vec::new();
         for implementation in [Implementation::Original, Implementation::Ours] {
             for (compiler, extension) in [("gcc", "c"), ("g++", "cpp")] {
                 let directory = TemporaryDirectory::new();
-                let (source, built) = (
+                let (source, executable) = (
                     directory.path.join(format!("layout.{extension}")),
                     directory.path.join("layout"),
                 );
@@ -343,30 +343,30 @@ fn sizes_offsets_and_values_are_the_same_in_c_and_in_cpp() {
                     .arg(implementation.headers(threading))
                     .arg(&source)
                     .arg("-o")
-                    .arg(&built)
+                    .arg(&executable)
                     .arg(implementation.library(threading));
                 output(&mut command);
-                printed.push((
+                outputs.push((
                     (implementation, compiler),
-                    output(&mut on(&built, threading, implementation)),
+                    output(&mut on(&executable, threading, implementation)),
                 ));
                 // Compiled with the original, run with ours: the program's copies of data come from
                 // our library.
-                printed.push((
+                outputs.push((
                     (implementation, "on ours"),
-                    output(&mut on(&built, threading, Implementation::Ours)),
+                    output(&mut on(&executable, threading, Implementation::Ours)),
                 ));
             }
         }
-        assert!(printed[0].1.lines().count() > 400, "{}", printed[0].1);
-        for (which, text) in &printed[1..] {
-            assert_eq!(&printed[0].1, text, "{threading:?} {which:?}");
+        assert!(outputs[0].1.lines().count() > 400, "{}", outputs[0].1);
+        for (which, text) in &outputs[1..] {
+            assert_eq!(&outputs[0].1, text, "{threading:?} {which:?}");
         }
     }
 }
 
 #[test]
-fn headers_compile_without_warnings_in_old_and_new_languages() {
+fn headers_compile_without_warnings_as_c_and_cpp() {
     /// A switch over the original's values stays complete, and ours have the same type.
     const WATCHER_TYPES: &str = "ZooWatcherType f(ZooWatcherType type) {
         switch (type) { case ZWATCHTYPE_CHILD: case ZWATCHTYPE_DATA: case ZWATCHTYPE_ANY: break; }
@@ -414,19 +414,19 @@ fn headers_compile_without_warnings_in_old_and_new_languages() {
 }
 
 #[test]
-fn every_function_has_the_same_transcript_four_ways() {
+fn c_api_behaves_the_same_with_both_libraries_and_both_servers() {
     let options = Options::usual();
     let servers =
         [Server::start(Subject::Java39, &options), Server::start(Subject::Oxkeeper, &options)];
     for threading in Threading::BOTH {
-        let linked_with_original = compile("api.c", threading, Implementation::Original, &[]);
-        let linked_with_ours = compile("api.c", threading, Implementation::Ours, &[]);
+        let linked_with_apache = compile("api.c", threading, Implementation::Original, &[]);
+        let linked_with_oxkeeper = compile("api.c", threading, Implementation::Ours, &[]);
         let mut transcripts = Vec::new();
         for server in &servers {
             for (program, implementation) in [
-                (&linked_with_original, Implementation::Original),
-                (&linked_with_original, Implementation::Ours),
-                (&linked_with_ours, Implementation::Ours),
+                (&linked_with_apache, Implementation::Original),
+                (&linked_with_apache, Implementation::Ours),
+                (&linked_with_oxkeeper, Implementation::Ours),
             ] {
                 let mut command = on(&program.path, threading, implementation);
                 command
@@ -470,7 +470,7 @@ fn masked(text: &str) -> Vec<String> {
             "Watcher SESSION_EVENT",
         ]
         .iter()
-        .any(|word| line.contains(word))
+        .any(|label| line.contains(label))
     };
     // One thread prints an event and the end of its line apart, and another can print this between.
     let text = text.replace("_STATECreating [", "_STATE\nCreating [");
@@ -480,7 +480,7 @@ fn masked(text: &str) -> Vec<String> {
 /// Runs Debian's shell and load generator with our library, without recompiling them, and our
 /// versions of both.
 #[test]
-fn programs_of_the_package_run_on_ours() {
+fn debian_cli_and_load_gen_run_on_the_oxkeeper_library() {
     let server = Server::start(Subject::Oxkeeper, &Options::usual());
     let address = server.address().to_string();
     let debian = Path::new("/usr/lib/zookeeper/bin");
@@ -536,7 +536,7 @@ fn programs_of_the_package_run_on_ours() {
 /// of the configuration, containers in multis, local removal, fork, IPv6 in brackets, the log's
 /// format, `zookeeper_ext.h`.
 #[test]
-fn ours_is_right_where_the_original_is_not() {
+fn extensions_and_fixes_of_apache_library_bugs_work() {
     let options = Options::usual().property("zookeeper.extendedTypesEnabled", "true");
     let servers =
         [Subject::Java39, Subject::Oxkeeper].map(|subject| Server::start(subject, &options));
@@ -563,7 +563,7 @@ fn ours_is_right_where_the_original_is_not() {
 
 /// Python's ctypes and Go's cgo, which need only the C names.
 #[test]
-fn foreign_function_interfaces_see_no_difference() {
+fn ctypes_and_cgo_behave_the_same_with_both_libraries() {
     let sources = workspace().join("compat-tests/c");
     let directory = TemporaryDirectory::new();
     let go = directory.path.join("go-program");

@@ -39,17 +39,17 @@ fn transcript(command: &mut Command, server: &Server) -> String {
 fn node_headers() -> PathBuf {
     let node = PathBuf::from(output(Command::new("node").args(["-p", "process.execPath"])).trim());
     let beside = node.parent().and_then(Path::parent).map(|prefix| prefix.join("include/node"));
-    let places = beside.into_iter().chain([PathBuf::from("/usr/include/node")]);
-    places
+    let candidates = beside.into_iter().chain([PathBuf::from("/usr/include/node")]);
+    candidates
         .into_iter()
-        .find(|place| place.join("node.h").exists())
+        .find(|path| path.join("node.h").exists())
         .expect("node.h: run `cargo xtask prerequisites`")
 }
 
 /// Builds the addon as its own build does, but with our client: once from the archive, and once
 /// with the shared library, which Debian's can replace.
 #[test]
-fn the_node_addon_sees_no_difference() {
+fn node_addon_behaves_the_same_with_both_libraries() {
     let modules = prepared("capi-node").join("node_modules");
     let directory = TemporaryDirectory::new();
     let object = directory.path.join("addon.o");
@@ -72,17 +72,17 @@ fn the_node_addon_sees_no_difference() {
     for (name, library) in
         [("shared", Implementation::Ours.library(Threading::Single)), ("archive", archive)]
     {
-        let place = directory.path.join(name).join("build/Release");
-        std::fs::create_dir_all(&place).expect("a directory");
+        let path = directory.path.join(name).join("build/Release");
+        std::fs::create_dir_all(&path).expect("a directory");
         let mut link = Command::new("g++");
-        link.arg("-shared").arg(&object).arg(library).arg("-o").arg(place.join("zookeeper.node"));
+        link.arg("-shared").arg(&object).arg(library).arg("-o").arg(path.join("zookeeper.node"));
         output(link.args(["-lpthread", "-ldl", "-lm", "-lgcc_s"]));
-        let makers: &[Implementation] = if name == "shared" {
+        let implementations: &[Implementation] = if name == "shared" {
             &[Implementation::Original, Implementation::Ours]
         } else {
             &[Implementation::Ours]
         };
-        for (implementation, subject) in makers.iter().flat_map(|implementation| {
+        for (implementation, subject) in implementations.iter().flat_map(|implementation| {
             servers().iter().map(move |subject| (implementation, subject))
         }) {
             let server = Server::start(*subject, &Options::usual());
@@ -101,7 +101,7 @@ fn the_node_addon_sees_no_difference() {
 
 /// zkpython uses int for lengths of strings, as before Python 3.10: the text to replace, its
 /// replacement, and the number of occurrences.
-const LENGTHS: &[(&str, &str, usize)] = &[
+const LENGTH_PATCHES: &[(&str, &str, usize)] = &[
     ("int valuelen;", "Py_ssize_t valuelen;", 2),
     ("int buflen;", "Py_ssize_t buflen;", 3),
     ("int certLen;", "Py_ssize_t certLen;", 1),
@@ -110,11 +110,11 @@ const LENGTHS: &[(&str, &str, usize)] = &[
 ];
 
 #[test]
-fn the_python_module_sees_no_difference() {
+fn zkpython_behaves_the_same_with_both_libraries() {
     let package = prepared("capi-python").join("zkpython");
     let mut source =
         std::fs::read_to_string(package.join("zookeeper.c")).expect("zkpython's source");
-    for (old, new, count) in LENGTHS {
+    for (old, new, count) in LENGTH_PATCHES {
         assert_eq!(source.matches(old).count(), *count, "{old}");
         source = source.replace(old, new);
     }

@@ -1,4 +1,4 @@
-//! Runs the programs that `generated.cc` draws on Debian's C library and on ours, and compares
+//! Runs the random programs of `generated.cc` on Debian's C library and on Oxkeeper's, and compares
 //! their traces. `OXKEEPER_PROGRAMS` sets their number.
 
 use std::process::Command;
@@ -13,7 +13,7 @@ use oxkeeper_compat_tests::c_library::{
 const BATCH: usize = 100;
 
 /// How many of a batch also run under the checkers of memory and threads.
-const CHECKED: usize = 25;
+const SANITIZED_PER_BATCH: usize = 25;
 
 /// Returns the trace of each program, which begins with its seed.
 fn traces(mut command: Command, first_seed: u64, count: usize) -> Vec<String> {
@@ -31,7 +31,8 @@ fn compare(threading: Threading, reentry: &str) {
         std::env::var("OXKEEPER_PROGRAMS").map_or(BATCH, |text| text.parse().expect("a number"));
     let build = |flags| compile("generated.cc", threading, Implementation::Original, flags);
     let program = build(&[]);
-    let for_races = (threading == Threading::Multi).then(|| build(&["-fsanitize=thread"]));
+    let race_detector_program =
+        (threading == Threading::Multi).then(|| build(&["-fsanitize=thread"]));
     for first_seed in (oxkeeper_testkit::seed()..).take(count).step_by(BATCH) {
         let reference = |seed, count| {
             traces(on(&program.path, threading, Implementation::Original), seed, count)
@@ -42,19 +43,23 @@ fn compare(threading: Threading, reentry: &str) {
         }
         let mut runs = vec![
             (on(&program.path, threading, Implementation::Ours), BATCH),
-            (under_valgrind(&program.path, threading), CHECKED),
+            (under_valgrind(&program.path, threading), SANITIZED_PER_BATCH),
         ];
         runs.extend(
-            for_races.iter().map(|it| (run_with_race_detector_as_installed(&it.path), CHECKED)),
+            race_detector_program
+                .iter()
+                .map(|it| (run_with_race_detector_as_installed(&it.path), SANITIZED_PER_BATCH)),
         );
         for (command, count) in runs {
             let actual = traces(command, first_seed, count);
-            for (seed, (ours, original)) in (first_seed..).zip(actual.iter().zip(&expected)) {
+            for (seed, (oxkeeper_result, original)) in
+                (first_seed..).zip(actual.iter().zip(&expected))
+            {
                 // On a busy machine the original can lose completions in `zookeeper_close`, so it
                 // gets a second run. Our library does not.
                 assert!(
-                    ours == original || *ours == reference(seed, 1)[0],
-                    "original, seed {original}\nours, seed {ours}"
+                    oxkeeper_result == original || *oxkeeper_result == reference(seed, 1)[0],
+                    "original, seed {original}\nours, seed {oxkeeper_result}"
                 );
             }
         }
@@ -62,11 +67,11 @@ fn compare(threading: Threading, reentry: &str) {
 }
 
 #[test]
-fn threaded_programs_have_the_originals_trace() {
+fn random_multi_threaded_programs_match_the_apache_library() {
     compare(Threading::Multi, "synchronous");
 }
 
 #[test]
-fn single_threaded_programs_have_the_originals_trace() {
+fn random_single_threaded_programs_match_the_apache_library() {
     compare(Threading::Single, "    completion");
 }

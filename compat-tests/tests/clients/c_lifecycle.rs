@@ -19,13 +19,13 @@ fn run(mut command: Command) {
 }
 
 #[test]
-fn with_threads_under_valgrind() {
+fn handle_lifecycle_is_clean_under_valgrind() {
     let program = compile("lifecycle.cc", Threading::Multi, Implementation::Ours, &[]);
     run(under_valgrind(&program.path, Threading::Multi));
 }
 
 #[test]
-fn with_threads_under_thread_sanitizer() {
+fn handle_lifecycle_is_clean_under_thread_sanitizer() {
     let program =
         compile("lifecycle.cc", Threading::Multi, Implementation::Ours, &["-fsanitize=thread"]);
     run(run_with_race_detector_as_installed(&program.path));
@@ -33,7 +33,7 @@ fn with_threads_under_thread_sanitizer() {
 
 /// Exceptions need the unwinding support of Rust, of which the program then has two copies.
 #[test]
-fn without_threads_and_linked_statically_beside_another_rust_library() {
+fn static_library_works_beside_another_rust_library() {
     let directory = TemporaryDirectory::new();
     let (source, other) = (directory.path.join("other.rs"), directory.path.join("libother.a"));
     std::fs::write(&source, r#"#[no_mangle] pub extern "C" fn other() { println!(); }"#)

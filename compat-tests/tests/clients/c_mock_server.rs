@@ -24,15 +24,15 @@ const PING: i32 = 11;
 const CLOSE: i32 = -11;
 
 /// The server's side of a connection.
-struct Peer {
+struct MockConnection {
     stream: TcpStream,
     /// Number of bytes in each write.
-    piece: usize,
+    chunk_size: usize,
 }
 
-impl Peer {
+impl MockConnection {
     /// Receives the client's next frame; `None` when it has disconnected.
-    fn frame(&mut self) -> Option<Vec<u8>> {
+    fn read_frame(&mut self) -> Option<Vec<u8>> {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length).ok()?;
         let mut body = vec![0; u32::from_be_bytes(length) as usize];
@@ -40,9 +40,9 @@ impl Peer {
         Some(body)
     }
 
-    fn raw(&mut self, bytes: &[u8]) {
-        for piece in bytes.chunks(self.piece) {
-            if self.stream.write_all(piece).is_err() {
+    fn write_raw(&mut self, bytes: &[u8]) {
+        for chunk in bytes.chunks(self.chunk_size) {
+            if self.stream.write_all(chunk).is_err() {
                 return;
             }
         }
@@ -51,12 +51,12 @@ impl Peer {
     fn send(&mut self, body: &[u8]) {
         let mut frame = (body.len() as u32).to_be_bytes().to_vec();
         frame.extend_from_slice(body);
-        self.raw(&frame);
+        self.write_raw(&frame);
     }
 
     /// Completes the handshake with the requested timeout.
-    fn welcome(&mut self, session: i64, with_read_only_byte: Option<bool>) -> Option<()> {
-        let request = self.frame()?;
+    fn accept_handshake(&mut self, session: i64, with_read_only_byte: Option<bool>) -> Option<()> {
+        let request = self.read_frame()?;
         let timeout = &request[12..16];
         let mut body = vec![0, 0, 0, 0];
         body.extend_from_slice(timeout);
@@ -76,9 +76,9 @@ impl Peer {
         self.send(&frame);
     }
 
-    /// Answers pings and closeSession, and passes other requests to `answer`.
-    fn serve(&mut self, mut answer: impl FnMut(&mut Peer, i32, i32)) {
-        while let Some(request) = self.frame() {
+    /// Answers pings and closeSession, and passes other requests to `handle_request`.
+    fn serve(&mut self, mut handle_request: impl FnMut(&mut MockConnection, i32, i32)) {
+        while let Some(request) = self.read_frame() {
             let xid = i32::from_be_bytes(request[..4].try_into().expect("four"));
             let op = i32::from_be_bytes(request[4..8].try_into().expect("four"));
             match op {
@@ -87,36 +87,38 @@ impl Peer {
                     self.reply(xid, 0, &[]);
                     return;
                 }
-                _ => answer(self, xid, op),
+                _ => handle_request(self, xid, op),
             }
         }
     }
 
     /// Reads without answering until the client disconnects.
-    fn be_silent(&mut self) {
-        while self.frame().is_some() {}
+    fn ignore_requests(&mut self) {
+        while self.read_frame().is_some() {}
     }
 }
 
 /// A reply with one byte of data and a Stat.
-fn good_data() -> Vec<u8> {
+fn valid_data_reply() -> Vec<u8> {
     let mut body = vec![0, 0, 0, 1, b'x'];
     body.extend_from_slice(&[0; 68]);
     body
 }
 
-/// Starts a simulated server and returns its address. `part` handles each connection, numbered from
-/// 0, on a thread.
-fn play(part: impl Fn(usize, &mut Peer) + Send + Sync + 'static) -> String {
+/// Starts a simulated server and returns its address. `handler` handles each connection, numbered
+/// from 0, on a thread.
+fn start_mock_server(
+    handler: impl Fn(usize, &mut MockConnection) + Send + Sync + 'static,
+) -> String {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
     let address = listener.local_addr().expect("bound").to_string();
-    let part = Arc::new(part);
+    let handler = Arc::new(handler);
     thread::spawn(move || {
         for (number, stream) in listener.incoming().flatten().enumerate() {
-            let part = part.clone();
+            let handler = handler.clone();
             thread::spawn(move || {
                 let _ = stream.set_nodelay(true);
-                part(number, &mut Peer { stream, piece: usize::MAX });
+                handler(number, &mut MockConnection { stream, chunk_size: usize::MAX });
             });
         }
     });
@@ -126,29 +128,29 @@ fn play(part: impl Fn(usize, &mut Peer) + Send + Sync + 'static) -> String {
 /// Libraries that must produce the expected output. `docs/reference/c-library.md` lists where the
 /// original does not.
 const BOTH: &[Implementation] = &[Implementation::Original, Implementation::Ours];
-const OURS: &[Implementation] = &[Implementation::Ours];
+const OXKEEPER_ONLY: &[Implementation] = &[Implementation::Ours];
 
 /// Runs the program with both libraries of each implementation against a simulated server, and
 /// compares its output line by line.
-fn case(
+fn assert_output(
     name: &str,
     implementations: &[Implementation],
-    part: fn(usize, &mut Peer),
+    handler: fn(usize, &mut MockConnection),
     (timeout_ms, flags): (u32, u32),
     actions: &[&str],
     expected: &[&str],
 ) {
     for threading in Threading::BOTH {
         for implementation in implementations {
-            for (way, mut command) in ways(threading, *implementation, timeout_ms) {
-                let address = play(part);
+            for (mode, mut command) in run_modes(threading, *implementation, timeout_ms) {
+                let address = start_mock_server(handler);
                 command.args([&address, &timeout_ms.to_string(), &flags.to_string()]).args(actions);
                 let (code, text) = output_within(&mut command, TIMEOUT);
-                assert_eq!(code, 0, "{name} {threading:?} {implementation:?} {way}:\n{text}");
+                assert_eq!(code, 0, "{name} {threading:?} {implementation:?} {mode}:\n{text}");
                 assert_eq!(
                     text.lines().collect::<Vec<_>>(),
                     expected,
-                    "{name} {threading:?} {implementation:?} {way}"
+                    "{name} {threading:?} {implementation:?} {mode}"
                 );
             }
         }
@@ -158,28 +160,28 @@ fn case(
 /// Returns the ways to run the program: directly and, in the soak, with our library
 /// also under each checker of memory and threads. valgrind is thirty times slower, so cases with
 /// timeouts below two seconds omit it.
-fn ways(
+fn run_modes(
     threading: Threading,
     implementation: Implementation,
     timeout_ms: u32,
 ) -> Vec<(&'static str, Command)> {
-    let mut ways = vec![("as it is", on(&program(threading), threading, implementation))];
+    let mut run_modes = vec![("as it is", on(&program(threading), threading, implementation))];
     if implementation == Implementation::Ours && is_soak() {
-        ways.push((
+        run_modes.push((
             "with AddressSanitizer",
-            on(&watched_program(Sanitizer::Address, threading), threading, implementation),
+            on(&sanitized_program(Sanitizer::Address, threading), threading, implementation),
         ));
         if timeout_ms >= 2_000 {
-            ways.push(("under valgrind", under_valgrind(&program(threading), threading)));
+            run_modes.push(("under valgrind", under_valgrind(&program(threading), threading)));
         }
         if threading == Threading::Multi {
-            ways.push((
+            run_modes.push((
                 "with ThreadSanitizer",
-                run_with_race_detector(&watched_program(Sanitizer::Races, threading)),
+                run_with_race_detector(&sanitized_program(Sanitizer::Thread, threading)),
             ));
         }
     }
-    ways
+    run_modes
 }
 
 /// A sanitizer in the program.
@@ -187,16 +189,16 @@ fn ways(
 enum Sanitizer {
     None,
     Address,
-    Races,
+    Thread,
 }
 
 /// Returns the program, compiled once for each library.
 fn program(threading: Threading) -> PathBuf {
-    watched_program(Sanitizer::None, threading)
+    sanitized_program(Sanitizer::None, threading)
 }
 
 /// Returns the program with a sanitizer.
-fn watched_program(sanitizer: Sanitizer, threading: Threading) -> PathBuf {
+fn sanitized_program(sanitizer: Sanitizer, threading: Threading) -> PathBuf {
     static COMPILED: Mutex<Vec<((Sanitizer, Threading), PathBuf)>> = Mutex::new(Vec::new());
     let mut compiled = COMPILED.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     if let Some((_, path)) = compiled.iter().find(|(of, _)| *of == (sanitizer, threading)) {
@@ -210,7 +212,7 @@ fn watched_program(sanitizer: Sanitizer, threading: Threading) -> PathBuf {
             Implementation::Ours,
             &["-fsanitize=address,undefined", "-fno-omit-frame-pointer"],
         ),
-        Sanitizer::Races => compile_for_races("cases.c"),
+        Sanitizer::Thread => compile_for_races("cases.c"),
     };
     // A static is never dropped, so it would leak the temporary directory.
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR"))
@@ -221,24 +223,24 @@ fn watched_program(sanitizer: Sanitizer, threading: Threading) -> PathBuf {
 }
 
 #[test]
-fn replies_in_pieces_of_any_size() {
-    case(
+fn fragmented_and_coalesced_replies_are_parsed() {
+    assert_output(
         "one byte at a time",
         BOTH,
         |_, peer| {
-            peer.piece = 1;
-            peer.welcome(5, Some(false));
-            peer.serve(|peer, xid, _| peer.reply(xid, 0, &good_data()));
+            peer.chunk_size = 1;
+            peer.accept_handshake(5, Some(false));
+            peer.serve(|peer, xid, _| peer.reply(xid, 0, &valid_data_reply()));
         },
         (10_000, 0),
         &["event", "get:20", "all", "state", "close"],
         &["session 3", "rc 0 x 20", "state 3", "closed: 0, completions 20 of 20"],
     );
-    case(
+    assert_output(
         "all in one piece, behind the handshake",
         BOTH,
         |_, peer| {
-            peer.welcome(5, Some(false));
+            peer.accept_handshake(5, Some(false));
             let mut waiting = Vec::new();
             peer.serve(|peer, xid, _| {
                 waiting.push(xid);
@@ -247,11 +249,11 @@ fn replies_in_pieces_of_any_size() {
                     for xid in waiting.drain(..) {
                         let mut frame = xid.to_be_bytes().to_vec();
                         frame.extend_from_slice(&[0; 12]);
-                        frame.extend_from_slice(&good_data());
+                        frame.extend_from_slice(&valid_data_reply());
                         all.extend_from_slice(&(frame.len() as u32).to_be_bytes());
                         all.extend_from_slice(&frame);
                     }
-                    peer.raw(&all);
+                    peer.write_raw(&all);
                 }
             });
         },
@@ -262,12 +264,12 @@ fn replies_in_pieces_of_any_size() {
 }
 
 #[test]
-fn a_handshake_of_an_old_server_lacks_a_byte() {
-    case(
+fn connect_response_without_read_only_flag_is_accepted() {
+    assert_output(
         "40 bytes",
         BOTH,
         |_, peer| {
-            peer.welcome(5, None);
+            peer.accept_handshake(5, None);
             peer.serve(|peer, xid, _| peer.reply(xid, -101, &[]));
         },
         (10_000, 0),
@@ -277,12 +279,12 @@ fn a_handshake_of_an_old_server_lacks_a_byte() {
 }
 
 #[test]
-fn read_only_servers_are_known_by_their_handshake() {
-    case(
+fn read_only_flag_in_connect_response_sets_the_state() {
+    assert_output(
         "read-only",
         BOTH,
         |_, peer| {
-            if peer.welcome(5, Some(true)).is_some() {
+            if peer.accept_handshake(5, Some(true)).is_some() {
                 peer.serve(|peer, xid, _| peer.reply(xid, -119, &[]));
             }
         },
@@ -294,18 +296,18 @@ fn read_only_servers_are_known_by_their_handshake() {
 
 #[test]
 fn unexpected_pings_and_events_are_tolerated() {
-    case(
+    assert_output(
         "unasked",
         BOTH,
         |_, peer| {
-            peer.welcome(5, Some(false));
+            peer.accept_handshake(5, Some(false));
             peer.serve(|peer, xid, _| {
                 for _ in 0..10 {
                     peer.reply(-2, 0, &[]);
                 }
                 // An event for a path without a watch.
                 peer.reply(-1, 0, &[0, 0, 0, 1, 0, 0, 0, 3, 0, 0, 0, 2, b'/', b'q']);
-                peer.reply(xid, 0, &good_data());
+                peer.reply(xid, 0, &valid_data_reply());
             });
         },
         (10_000, 0),
@@ -315,12 +317,12 @@ fn unexpected_pings_and_events_are_tolerated() {
 }
 
 #[test]
-fn a_reply_out_of_order_ends_the_connection() {
-    case(
+fn out_of_order_reply_closes_the_connection() {
+    assert_output(
         "wrong xid",
         BOTH,
         |number, peer| {
-            if peer.welcome(5, Some(false)).is_none() {
+            if peer.accept_handshake(5, Some(false)).is_none() {
                 return;
             }
             // Waits until all three requests are in flight.
@@ -329,7 +331,7 @@ fn a_reply_out_of_order_ends_the_connection() {
                 waiting += 1;
                 // Replies to the third request first.
                 if number > 0 || waiting == 3 {
-                    peer.reply(xid, 0, &good_data());
+                    peer.reply(xid, 0, &valid_data_reply());
                 }
             });
         },
@@ -340,7 +342,7 @@ fn a_reply_out_of_order_ends_the_connection() {
 }
 
 #[test]
-fn invalid_frames_end_the_connection() {
+fn invalid_frames_close_the_connection() {
     const FRAMES: [&[u8]; 5] = [
         &[0xff, 0xff, 0xff, 0xff, 0, 0],
         &[0x80, 0, 0, 0],
@@ -350,21 +352,21 @@ fn invalid_frames_end_the_connection() {
     ];
     static NEXT: AtomicUsize = AtomicUsize::new(0);
     for _ in FRAMES {
-        case(
+        assert_output(
             "not a frame",
-            OURS,
+            OXKEEPER_ONLY,
             |number, peer| {
                 let bytes = FRAMES[NEXT.load(Ordering::Relaxed)];
-                if peer.welcome(5, Some(false)).is_none() {
+                if peer.accept_handshake(5, Some(false)).is_none() {
                     return;
                 }
                 let mut waiting = 0;
                 peer.serve(|peer, xid, _| {
                     waiting += 1;
                     if number > 0 {
-                        peer.reply(xid, 0, &good_data());
+                        peer.reply(xid, 0, &valid_data_reply());
                     } else if waiting == 2 {
-                        peer.raw(bytes);
+                        peer.write_raw(bytes);
                     }
                 });
             },
@@ -420,14 +422,14 @@ fn invalid_replies_fail_one_request_each() {
         static BODIES: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
         *BODIES.lock().expect("ours") = bodies.iter().map(|body| body.to_vec()).collect();
         let count = bodies.len();
-        case(
+        assert_output(
             what,
-            OURS,
+            OXKEEPER_ONLY,
             |_, peer| {
-                peer.welcome(5, Some(false));
+                peer.accept_handshake(5, Some(false));
                 let mut bodies = BODIES.lock().expect("ours").clone().into_iter();
                 peer.serve(|peer, xid, _| {
-                    peer.reply(xid, 0, &bodies.next().unwrap_or_else(good_data))
+                    peer.reply(xid, 0, &bodies.next().unwrap_or_else(valid_data_reply))
                 });
             },
             (10_000, 0),
@@ -438,16 +440,16 @@ fn invalid_replies_fail_one_request_each() {
 }
 
 #[test]
-fn silence_is_a_timeout() {
-    case(
+fn requests_to_an_unresponsive_server_time_out() {
+    assert_output(
         "silence",
         BOTH,
         |number, peer| {
-            peer.welcome(5, Some(false));
+            peer.accept_handshake(5, Some(false));
             if number == 0 {
-                peer.be_silent()
+                peer.ignore_requests()
             } else {
-                peer.serve(|peer, xid, _| peer.reply(xid, 0, &good_data()))
+                peer.serve(|peer, xid, _| peer.reply(xid, 0, &valid_data_reply()))
             }
         },
         (900, 0),
@@ -457,20 +459,20 @@ fn silence_is_a_timeout() {
 }
 
 #[test]
-fn a_silent_handshake_times_out() {
-    case(
+fn unanswered_handshake_times_out() {
+    assert_output(
         "no handshake",
         BOTH,
         |number, peer| {
             if number == 0 {
-                peer.be_silent();
+                peer.ignore_requests();
             } else if number == 1 {
-                peer.frame();
-                peer.raw(&[0, 0, 0, 3, 1, 2, 3]);
-                peer.be_silent();
+                peer.read_frame();
+                peer.write_raw(&[0, 0, 0, 3, 1, 2, 3]);
+                peer.ignore_requests();
             } else {
-                peer.welcome(5, Some(false));
-                peer.serve(|peer, xid, _| peer.reply(xid, 0, &good_data()));
+                peer.accept_handshake(5, Some(false));
+                peer.serve(|peer, xid, _| peer.reply(xid, 0, &valid_data_reply()));
             }
         },
         (900, 0),
@@ -480,18 +482,18 @@ fn a_silent_handshake_times_out() {
 }
 
 #[test]
-fn an_expired_session_ends_the_handle() {
-    case(
+fn session_expiry_invalidates_the_handle() {
+    assert_output(
         "expired",
         BOTH,
         |number, peer| {
             if number == 0 {
-                peer.welcome(5, Some(false));
-                peer.frame();
-                peer.frame();
+                peer.accept_handshake(5, Some(false));
+                peer.read_frame();
+                peer.read_frame();
             } else {
-                peer.welcome(0, Some(false));
-                peer.be_silent();
+                peer.accept_handshake(0, Some(false));
+                peer.ignore_requests();
             }
         },
         (3_000, 0),
@@ -510,12 +512,12 @@ fn an_expired_session_ends_the_handle() {
 }
 
 #[test]
-fn refused_credentials_end_the_handle() {
-    case(
+fn auth_failure_invalidates_the_handle() {
+    assert_output(
         "auth failed",
         BOTH,
         |_, peer| {
-            peer.welcome(5, Some(false));
+            peer.accept_handshake(5, Some(false));
             // Waits for both requests, since the client would refuse the second without sending it.
             let mut credentials = 0;
             peer.serve(|peer, _, op| {
@@ -539,24 +541,24 @@ fn refused_credentials_end_the_handle() {
 }
 
 #[test]
-fn closing_completes_what_is_outstanding() {
+fn close_completes_all_pending_requests() {
     // The original sometimes drops completions.
-    case(
+    assert_output(
         "close with requests under way",
-        OURS,
+        OXKEEPER_ONLY,
         |_, peer| {
-            peer.welcome(5, Some(false));
+            peer.accept_handshake(5, Some(false));
             // closeSession is not answered either.
-            peer.be_silent();
+            peer.ignore_requests();
         },
         (30_000, 0),
         &["event", "get:500", "close"],
         &["session 3", "rc -116 x 500", "closed: 0, completions 500 of 500"],
     );
-    case(
+    assert_output(
         "close before the connection",
-        OURS,
-        |_, peer| peer.be_silent(),
+        OXKEEPER_ONLY,
+        |_, peer| peer.ignore_requests(),
         (30_000, 0),
         &["get:10", "auth", "close"],
         &["rc -116 x 11", "closed: 0, completions 11 of 11"],
@@ -564,20 +566,20 @@ fn closing_completes_what_is_outstanding() {
 }
 
 #[test]
-fn closing_within_a_completion() {
+fn handle_can_be_closed_from_a_completion_callback() {
     for (threading, implementation) in Threading::BOTH
         .into_iter()
         .flat_map(|threading| BOTH.iter().map(move |implementation| (threading, *implementation)))
     {
-        let address = play(|_, peer| {
-            peer.welcome(5, Some(false));
+        let address = start_mock_server(|_, peer| {
+            peer.accept_handshake(5, Some(false));
             // The first is answered when all are under way: the program does not use a handle that
             // it has closed.
             let mut waiting = Vec::new();
             peer.serve(|peer, xid, _| {
                 waiting.push(xid);
                 if waiting.len() == 100 {
-                    peer.reply(waiting[0], 0, &good_data());
+                    peer.reply(waiting[0], 0, &valid_data_reply());
                 }
             });
         });
@@ -594,7 +596,7 @@ fn closing_within_a_completion() {
         ];
         for line in expected {
             assert!(
-                text.lines().any(|printed| printed == line),
+                text.lines().any(|output| output == line),
                 "{threading:?} {implementation:?}: no {line:?} in\n{text}"
             );
         }
@@ -610,11 +612,11 @@ fn a_flood_of_events_does_not_starve_the_pings() {
         .flat_map(|threading| BOTH.iter().map(move |implementation| (threading, *implementation)))
     {
         let before = PINGS.load(Ordering::Relaxed);
-        let address = play(|_, peer| {
-            peer.welcome(5, Some(false));
-            let mut writer = Peer {
+        let address = start_mock_server(|_, peer| {
+            peer.accept_handshake(5, Some(false));
+            let mut writer = MockConnection {
                 stream: peer.stream.try_clone().expect("a second handle"),
-                piece: usize::MAX,
+                chunk_size: usize::MAX,
             };
             let flood = thread::spawn(move || {
                 let mut event = (-1_i32).to_be_bytes().to_vec();
@@ -625,7 +627,7 @@ fn a_flood_of_events_does_not_starve_the_pings() {
                 let many = frame.repeat(1000);
                 while writer.stream.write_all(&many).is_ok() {}
             });
-            while let Some(request) = peer.frame() {
+            while let Some(request) = peer.read_frame() {
                 if request[4..8] == PING.to_be_bytes() {
                     PINGS.fetch_add(1, Ordering::Relaxed);
                 }
@@ -652,12 +654,12 @@ fn a_flood_of_events_does_not_starve_the_pings() {
 }
 
 #[test]
-fn all_servers_of_a_list_are_tried_and_none_in_a_hot_loop() {
+fn reconnect_tries_every_server_with_backoff() {
     for threading in Threading::BOTH {
         let attempts: Arc<[AtomicUsize; 2]> = Arc::new([AtomicUsize::new(0), AtomicUsize::new(0)]);
         let refuse = |which: usize| {
             let attempts = attempts.clone();
-            play(move |_, _| {
+            start_mock_server(move |_, _| {
                 attempts[which].fetch_add(1, Ordering::Relaxed);
             })
         };
@@ -704,7 +706,7 @@ fn clients_spread_evenly_when_servers_come_and_go() {
         // Allows six standard deviations.
         let slack = 6.0 * expected.sqrt();
         // The original is slow with many handles, so only the soak runs it, on two cases.
-        let implementations = if is_soak() && before == (1, 9) { BOTH } else { OURS };
+        let implementations = if is_soak() && before == (1, 9) { BOTH } else { OXKEEPER_ONLY };
         for implementation in implementations {
             let text = spread(*implementation);
             let counts: Vec<(usize, f64)> = text
@@ -732,33 +734,33 @@ fn clients_spread_evenly_when_servers_come_and_go() {
 /// Sends random bytes, or valid replies with changed bytes. The program must end, with one
 /// completion for each request. `OXKEEPER_HOSTILE_ROUNDS` sets the number of rounds.
 #[test]
-fn a_hostile_server_does_no_harm() {
+fn corrupt_replies_cause_no_crash_or_lost_completion() {
     let rounds: u64 =
         std::env::var("OXKEEPER_HOSTILE_ROUNDS").map_or(20, |text| text.parse().expect("a number"));
-    let mut ways: Vec<(Sanitizer, Threading)> =
+    let mut run_modes: Vec<(Sanitizer, Threading)> =
         Threading::BOTH.map(|threading| (Sanitizer::Address, threading)).to_vec();
     if is_soak() {
-        ways.push((Sanitizer::Races, Threading::Multi));
+        run_modes.push((Sanitizer::Thread, Threading::Multi));
     }
-    for (sanitizer, threading) in ways {
-        let program = watched_program(sanitizer, threading);
+    for (sanitizer, threading) in run_modes {
+        let program = sanitized_program(sanitizer, threading);
         for seed in 0..rounds {
-            let address = play(move |number, peer| {
+            let address = start_mock_server(move |number, peer| {
                 let mut random = Rng::with_seed(seed * 1000 + number as u64 + 1);
                 if seed % 4 == 0 {
                     let bytes: Vec<u8> = (0..random.u64(..5000)).map(|_| random.u8(..)).collect();
-                    let _ = peer.frame();
-                    peer.raw(&bytes);
+                    let _ = peer.read_frame();
+                    peer.write_raw(&bytes);
                     return;
                 }
-                peer.piece = 1 + random.usize(..200);
-                if peer.welcome(5, Some(false)).is_none() {
+                peer.chunk_size = 1 + random.usize(..200);
+                if peer.accept_handshake(5, Some(false)).is_none() {
                     return;
                 }
                 peer.serve(|peer, xid, op| {
                     let mut frame = xid.to_be_bytes().to_vec();
                     frame.extend_from_slice(&[0; 12]);
-                    frame.extend_from_slice(&body_of(op));
+                    frame.extend_from_slice(&valid_reply_body(op));
                     let mut frame = [&(frame.len() as u32).to_be_bytes()[..], &frame].concat();
                     if random.u64(..4) == 0 {
                         for _ in 0..=random.u64(..4) {
@@ -766,10 +768,10 @@ fn a_hostile_server_does_no_harm() {
                             frame[at] = random.u8(..);
                         }
                     }
-                    peer.raw(&frame);
+                    peer.write_raw(&frame);
                 });
             });
-            let mut command = if sanitizer == Sanitizer::Races {
+            let mut command = if sanitizer == Sanitizer::Thread {
                 run_with_race_detector(&program)
             } else {
                 on(&program, threading, Implementation::Ours)
@@ -800,7 +802,7 @@ fn a_hostile_server_does_no_harm() {
 }
 
 /// The body of a valid reply.
-fn body_of(op: i32) -> Vec<u8> {
+fn valid_reply_body(op: i32) -> Vec<u8> {
     let stat = [0; 68];
     let name = [0, 0, 0, 2, b'/', b'x'];
     match op {
@@ -817,6 +819,6 @@ fn body_of(op: i32) -> Vec<u8> {
         .concat(),
         3 => stat.to_vec(),
         100 => Vec::new(),
-        _ => good_data(),
+        _ => valid_data_reply(),
     }
 }

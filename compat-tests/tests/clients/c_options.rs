@@ -92,7 +92,7 @@ fn client_hello(program: &Program, host: &str) -> String {
 }
 
 #[test]
-fn servers_are_verified_and_bad_options_are_named() {
+fn tls_verifies_the_server_and_invalid_options_are_reported() {
     let program = build(Threading::Single);
     let secure = SecureServer::start(Subject::Oxkeeper, |options| options);
     for (options, part) in CASES {
@@ -124,7 +124,7 @@ fn kerberos_uses_the_host_name_without_reverse_lookups() {
 }
 
 #[test]
-fn the_programs_static_cyrus_and_openssl_are_used() {
+fn statically_linked_cyrus_sasl_and_openssl_are_used() {
     let secure = SecureServer::start(Subject::Oxkeeper, |options| options);
     let [headers, libraries] = cyrus_flags();
     let flags = [

@@ -11,12 +11,12 @@ use oxkeeper_compat_tests::c_library::{
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
 use oxkeeper_testkit::{ChildGuard, rng};
 
-fn number(variable: &str, otherwise: u64) -> u64 {
-    std::env::var(variable).ok().map_or(otherwise, |text| text.parse().expect("a number"))
+fn number(variable: &str, default: u64) -> u64 {
+    std::env::var(variable).ok().map_or(default, |text| text.parse().expect("a number"))
 }
 
 #[test]
-fn clients_survive_kills_of_servers() {
+fn c_clients_survive_server_kills() {
     let program = compile(
         "fire.c",
         Threading::Multi,
@@ -30,24 +30,26 @@ fn clients_survive_kills_of_servers() {
 }
 
 #[test]
-fn kills_of_servers_cause_no_races() {
+fn server_kills_cause_no_data_races_in_the_c_library() {
     let program = compile_for_races("fire.c");
     run_during_kills(run_with_race_detector(&program.path), number("OXKEEPER_FIRE_SECONDS", 5));
 }
 
-fn run_during_kills(mut fire: Command, seconds: u64) {
+fn run_during_kills(mut command: Command, seconds: u64) {
     let handles = number("OXKEEPER_FIRE_HANDLES", 20);
     let options = Options::usual().line("maxClientCnxns", "0");
     let mut server = Server::start(Subject::Oxkeeper, &options);
     let mut random = rng();
     // An unused port, so that the list always contains another server.
-    fire.arg(format!("{},127.0.0.1:1", server.address()))
+    command
+        .arg(format!("{},127.0.0.1:1", server.address()))
         .args([handles.to_string(), seconds.to_string()]);
-    let child =
-        ChildGuard::spawn(fire.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()));
-    let over = Instant::now() + Duration::from_secs(seconds);
+    let child = ChildGuard::spawn(
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()),
+    );
+    let deadline = Instant::now() + Duration::from_secs(seconds);
     let mut kills = 0;
-    while Instant::now() < over {
+    while Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(200 + random.u64(..1500)));
         server.kill();
         std::thread::sleep(Duration::from_millis(random.u64(..500)));

@@ -70,16 +70,16 @@ impl Transcript {
 
 /// Runs every operation, with valid and invalid arguments.
 fn all_operations(zookeeper: &ZooKeeper) -> Vec<String> {
-    let mut t = Transcript(Vec::new());
-    node_operations(zookeeper, &mut t);
-    access_operations(zookeeper, &mut t);
-    multi_operations(zookeeper, &mut t);
+    let mut transcript = Transcript(Vec::new());
+    node_operations(zookeeper, &mut transcript);
+    access_operations(zookeeper, &mut transcript);
+    multi_operations(zookeeper, &mut transcript);
     let unit = |()| "done".to_string();
-    t.add("delete version", zookeeper.delete("/a/mine", 5), unit);
-    t.add("delete", zookeeper.delete("/a/mine", -1), unit);
-    t.add("delete missing", zookeeper.delete("/a/mine", -1), unit);
-    t.add("delete full", zookeeper.delete("/a", -1), unit);
-    t.add(
+    transcript.add("delete version", zookeeper.delete("/a/mine", 5), unit);
+    transcript.add("delete", zookeeper.delete("/a/mine", -1), unit);
+    transcript.add("delete missing", zookeeper.delete("/a/mine", -1), unit);
+    transcript.add("delete full", zookeeper.delete("/a", -1), unit);
+    transcript.add(
         "remove unknown watches",
         zookeeper.remove_watches("/a", WatchesToRemove::Any, false),
         |tables| format!("{tables:?}"),
@@ -100,11 +100,13 @@ fn all_operations(zookeeper: &ZooKeeper) -> Vec<String> {
                 .version
         })
         .collect();
-    t.0.push(format!("pipelined: {}", versions.windows(2).all(|pair| pair[0] + 1 == pair[1])));
-    t.0
+    transcript
+        .0
+        .push(format!("pipelined: {}", versions.windows(2).all(|pair| pair[0] + 1 == pair[1])));
+    transcript.0
 }
 
-fn node_operations(zookeeper: &ZooKeeper, t: &mut Transcript) {
+fn node_operations(zookeeper: &ZooKeeper, transcript: &mut Transcript) {
     let open = Acl::open();
     let data_text =
         |(data, stat): (Option<Vec<u8>>, Stat)| format!("{data:?} {}", stat_text(&stat));
@@ -123,85 +125,89 @@ fn node_operations(zookeeper: &ZooKeeper, t: &mut Transcript) {
         ("/a/bad-ttl", CreateMode::PERSISTENT_WITH_TTL, 0),
         ("/a/unknown-mode", CreateMode(77), -1),
     ] {
-        t.add(
+        transcript.add(
             &format!("create {path} {mode:?}"),
             zookeeper.create(path, Some(b"data"), &open, mode, ttl_ms),
             |path| path,
         );
     }
     let created2 = |(path, stat): (String, Stat)| format!("{path} {}", stat_text(&stat));
-    t.add(
+    transcript.add(
         "create2",
         zookeeper.create2("/a/two", None, &open, CreateMode::PERSISTENT, -1),
         created2,
     );
-    t.add(
+    transcript.add(
         "create2 container",
         zookeeper.create2("/a/two-c", Some(b""), &open, CreateMode::CONTAINER, -1),
         created2,
     );
-    t.add(
+    transcript.add(
         "create without acl",
         zookeeper.create("/a/no-acl", None, &[], CreateMode::PERSISTENT, -1),
         |path| path,
     );
-    t.add("exists", zookeeper.exists("/a", false), |stat| {
+    transcript.add("exists", zookeeper.exists("/a", false), |stat| {
         format!("{:?}", stat.as_ref().map(stat_text))
     });
-    t.add("exists not", zookeeper.exists("/b", false), |stat| format!("{stat:?}"));
-    t.add("get", zookeeper.get("/a", false), data_text);
-    t.add("get null", zookeeper.get("/a/two", false), data_text);
-    t.add("get empty", zookeeper.get("/a/two-c", false), data_text);
-    t.add("get missing", zookeeper.get("/b", false), data_text);
-    t.add("set", zookeeper.set("/a", Some(b"new"), 0), |stat| stat_text(&stat));
-    t.add("set again", zookeeper.set("/a", Some(b"new"), 0), |stat| stat_text(&stat));
-    t.add("set null", zookeeper.set("/a", None, -1), |stat| stat_text(&stat));
+    transcript.add("exists not", zookeeper.exists("/b", false), |stat| format!("{stat:?}"));
+    transcript.add("get", zookeeper.get("/a", false), data_text);
+    transcript.add("get null", zookeeper.get("/a/two", false), data_text);
+    transcript.add("get empty", zookeeper.get("/a/two-c", false), data_text);
+    transcript.add("get missing", zookeeper.get("/b", false), data_text);
+    transcript.add("set", zookeeper.set("/a", Some(b"new"), 0), |stat| stat_text(&stat));
+    transcript.add("set again", zookeeper.set("/a", Some(b"new"), 0), |stat| stat_text(&stat));
+    transcript.add("set null", zookeeper.set("/a", None, -1), |stat| stat_text(&stat));
     let large = vec![b'x'; 900_000];
-    t.add("set large", zookeeper.set("/a", Some(&large), -1), |stat| stat_text(&stat));
-    t.add("get large", zookeeper.get("/a", false), |(data, _)| {
+    transcript.add("set large", zookeeper.set("/a", Some(&large), -1), |stat| stat_text(&stat));
+    transcript.add("get large", zookeeper.get("/a", false), |(data, _)| {
         format!("{}", data == Some(large.clone()))
     });
     let children = |(mut names, stat): (Vec<String>, Stat)| {
         names.sort();
         format!("{names:?} {}", stat_text(&stat))
     };
-    t.add("children", zookeeper.children("/a", false), children);
-    t.add("children missing", zookeeper.children("/b", false), children);
-    t.add("children number", zookeeper.all_children_number("/a"), |number| number.to_string());
+    transcript.add("children", zookeeper.children("/a", false), children);
+    transcript.add("children missing", zookeeper.children("/b", false), children);
+    transcript
+        .add("children number", zookeeper.all_children_number("/a"), |number| number.to_string());
 }
 
-fn access_operations(zookeeper: &ZooKeeper, t: &mut Transcript) {
+fn access_operations(zookeeper: &ZooKeeper, transcript: &mut Transcript) {
     let unit = |()| "done".to_string();
     let acl_text = |(acl, stat): (Vec<Acl>, Stat)| format!("{acl:?} {}", stat_text(&stat));
-    t.add("get acl", zookeeper.get_acl("/a"), acl_text);
+    transcript.add("get acl", zookeeper.get_acl("/a"), acl_text);
     let read_only = [Acl { perms: 1, scheme: "world".to_string(), id: "anyone".to_string() }];
-    t.add("set acl", zookeeper.set_acl("/a/two", &read_only, 0), |stat| stat_text(&stat));
-    t.add("set acl again", zookeeper.set_acl("/a/two", &read_only, 0), |stat| stat_text(&stat));
-    t.add("get acl again", zookeeper.get_acl("/a/two"), acl_text);
-    t.add("set refused", zookeeper.set("/a/two", None, -1), |stat| stat_text(&stat));
-    t.add("sync", zookeeper.sync("/a"), |path| path);
-    t.add("ephemerals", zookeeper.ephemerals("/a"), |mut paths| {
+    transcript.add("set acl", zookeeper.set_acl("/a/two", &read_only, 0), |stat| stat_text(&stat));
+    transcript
+        .add("set acl again", zookeeper.set_acl("/a/two", &read_only, 0), |stat| stat_text(&stat));
+    transcript.add("get acl again", zookeeper.get_acl("/a/two"), acl_text);
+    transcript.add("set refused", zookeeper.set("/a/two", None, -1), |stat| stat_text(&stat));
+    transcript.add("sync", zookeeper.sync("/a"), |path| path);
+    transcript.add("ephemerals", zookeeper.ephemerals("/a"), |mut paths| {
         paths.sort();
         format!("{paths:?}")
     });
-    t.add("who am i", zookeeper.who_am_i(), |identities| format!("{identities:?}"));
-    t.add("add auth", zookeeper.add_auth("digest", b"user:password"), unit);
-    t.add("who am i now", zookeeper.who_am_i(), |identities| format!("{identities:?}"));
+    transcript.add("who am i", zookeeper.who_am_i(), |identities| format!("{identities:?}"));
+    transcript.add("add auth", zookeeper.add_auth("digest", b"user:password"), unit);
+    transcript.add("who am i now", zookeeper.who_am_i(), |identities| format!("{identities:?}"));
     let creator = [Acl { perms: 31, scheme: "auth".to_string(), id: String::new() }];
-    t.add(
+    transcript.add(
         "create for the creator",
         zookeeper.create("/a/mine", None, &creator, CreateMode::PERSISTENT, -1),
         |path| path,
     );
-    t.add("its acl", zookeeper.get_acl("/a/mine"), acl_text);
+    transcript.add("its acl", zookeeper.get_acl("/a/mine"), acl_text);
     // The node depends on the server's configuration, and is empty on a standalone server.
-    t.add("config", zookeeper.get_config(false), |(data, _)| format!("{data:?}"));
-    t.add("reconfig", zookeeper.reconfig(Some("server.9=h:1:2;3"), None, None, -1), |(data, _)| {
-        format!("{data:?}")
-    });
+    transcript.add("config", zookeeper.get_config(false), |(data, _)| format!("{data:?}"));
+    transcript.add(
+        "reconfig",
+        zookeeper.reconfig(Some("server.9=h:1:2;3"), None, None, -1),
+        |(data, _)| format!("{data:?}"),
+    );
 }
 
-fn multi_operations(zookeeper: &ZooKeeper, t: &mut Transcript) {
+fn multi_operations(zookeeper: &ZooKeeper, transcript: &mut Transcript) {
     let outcomes = |outcomes: Vec<MultiOutcome>| {
         let texts = outcomes.into_iter().map(|outcome| match outcome {
             MultiOutcome::Created(path, stat) => {
@@ -232,24 +238,24 @@ fn multi_operations(zookeeper: &ZooKeeper, t: &mut Transcript) {
         MultiOp::Check { path: b"/m", version: 1 },
         MultiOp::Delete { path: b"/m/two", version: 0 },
     ];
-    t.add("multi", zookeeper.multi(&Operation::Multi(&good)), outcomes);
+    transcript.add("multi", zookeeper.multi(&Operation::Multi(&good)), outcomes);
     let bad = [
         MultiOp::Check { path: b"/m", version: 1 },
         MultiOp::Delete { path: b"/nothing", version: 0 },
         MultiOp::SetData { path: b"/m", data: None, version: -1 },
     ];
-    t.add("multi bad", zookeeper.multi(&Operation::Multi(&bad)), outcomes);
-    t.add("multi of nothing", zookeeper.multi(&Operation::Multi(&[])), outcomes);
+    transcript.add("multi bad", zookeeper.multi(&Operation::Multi(&bad)), outcomes);
+    transcript.add("multi of nothing", zookeeper.multi(&Operation::Multi(&[])), outcomes);
     let reads = [
         ReadOp::GetData { path: b"/m" },
         ReadOp::GetData { path: b"/nothing" },
         ReadOp::GetChildren { path: b"/m/c" },
     ];
-    t.add("multi read", zookeeper.multi(&Operation::MultiRead(&reads)), outcomes);
+    transcript.add("multi read", zookeeper.multi(&Operation::MultiRead(&reads)), outcomes);
 }
 
 #[test]
-fn every_operation_looks_the_same_on_both_with_and_without_a_chroot() {
+fn operations_behave_the_same_on_both_servers_and_under_a_chroot() {
     let mut transcripts = Vec::new();
     for subject in SUBJECTS {
         for chroot in ["", "/x/y"] {
@@ -289,24 +295,24 @@ fn every_operation_looks_the_same_on_both_with_and_without_a_chroot() {
 }
 
 /// Forwards bytes between client and server until it is cut.
-struct Wire {
+struct Proxy {
     address: SocketAddr,
-    is_cut: Arc<AtomicBool>,
+    is_partitioned: Arc<AtomicBool>,
     open: Arc<Mutex<Vec<TcpStream>>>,
 }
 
-impl Wire {
-    fn to(server: SocketAddr) -> Wire {
+impl Proxy {
+    fn to(server: SocketAddr) -> Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let wire = Wire {
+        let proxy = Proxy {
             address: listener.local_addr().expect("bound"),
-            is_cut: Arc::default(),
+            is_partitioned: Arc::default(),
             open: Arc::default(),
         };
-        let (is_cut, open) = (Arc::clone(&wire.is_cut), Arc::clone(&wire.open));
+        let (is_partitioned, open) = (Arc::clone(&proxy.is_partitioned), Arc::clone(&proxy.open));
         std::thread::spawn(move || {
             for client in listener.incoming().map_while(Result::ok) {
-                if is_cut.load(Ordering::SeqCst) {
+                if is_partitioned.load(Ordering::SeqCst) {
                     continue;
                 }
                 let Ok(server) = TcpStream::connect(server) else { continue };
@@ -319,26 +325,26 @@ impl Wire {
                     client.try_clone().expect("a descriptor"),
                 );
                 for (from, to) in [(client, server), back] {
-                    std::thread::spawn(move || pass(from, to));
+                    std::thread::spawn(move || forward(from, to));
                 }
             }
         });
-        wire
+        proxy
     }
 
-    fn cut(&self) {
-        self.is_cut.store(true, Ordering::SeqCst);
+    fn partition(&self) {
+        self.is_partitioned.store(true, Ordering::SeqCst);
         for stream in self.open.lock().expect("no panic").drain(..) {
             drop(stream.shutdown(Shutdown::Both));
         }
     }
 
-    fn mend(&self) {
-        self.is_cut.store(false, Ordering::SeqCst);
+    fn heal(&self) {
+        self.is_partitioned.store(false, Ordering::SeqCst);
     }
 }
 
-fn pass(mut from: TcpStream, mut to: TcpStream) {
+fn forward(mut from: TcpStream, mut to: TcpStream) {
     let mut buffer = [0; 16 * 1024];
     while let Ok(count @ 1..) = from.read(&mut buffer) {
         if to.write_all(&buffer[..count]).is_err() {
@@ -371,9 +377,9 @@ fn watches(server: &Server, chroot: &str) -> Vec<String> {
         create(&zookeeper, chroot, CreateMode::PERSISTENT);
         zookeeper.close();
     }
-    let wire = Wire::to(server.address());
+    let proxy = Proxy::to(server.address());
     let (other, _other_events) = connect(&format!("{}{chroot}", server.address()));
-    let (zookeeper, events) = connect(&format!("{}{chroot}", wire.address));
+    let (zookeeper, events) = connect(&format!("{}{chroot}", proxy.address));
     let mut reported = Vec::new();
     for path in ["/data", "/child", "/persistent", "/recursive", "/gone"] {
         create(&other, path, CreateMode::PERSISTENT);
@@ -414,10 +420,10 @@ fn watches(server: &Server, chroot: &str) -> Vec<String> {
     // persistent ones are lost, as in Java.
     arm();
     let session = zookeeper.handle().session();
-    wire.cut();
+    proxy.partition();
     reported.push(event_text(&next(&events)));
     change();
-    wire.mend();
+    proxy.heal();
     reported.push(event_text(&next(&events)));
     assert_eq!(zookeeper.handle().session(), session);
     let mut missed: Vec<_> = (0..4).map(|_| event_text(&next(&events))).collect();
@@ -452,7 +458,7 @@ fn watches(server: &Server, chroot: &str) -> Vec<String> {
 }
 
 #[test]
-fn watches_behave_the_same_on_both_with_and_without_a_connection() {
+fn watches_fire_before_and_after_a_reconnect_on_both_servers() {
     let mut transcripts = Vec::new();
     for subject in SUBJECTS {
         let server = Server::start(subject, &options());
@@ -547,16 +553,16 @@ fn run_during_kills(address: &str, number: usize, is_over: &AtomicBool) -> [usiz
         .on_event(move |event| drop(sender.send(event)));
     let zookeeper = builder.start().expect("a thread");
     let path = format!("/fire-{number}");
-    let mut ended = [0; 3];
+    let mut counts = [0; 3];
     let is_lost = |error: &Error| {
         [ErrorCode::CONNECTION_LOSS, ErrorCode::OPERATION_TIMEOUT].contains(&error.code())
     };
     let mut until_done = |call: &dyn Fn() -> Result<(), Error>| {
         loop {
             match call() {
-                Ok(()) => return ended[0] += 1,
+                Ok(()) => return counts[0] += 1,
                 Err(Error::Code(ErrorCode::NODE_EXISTS)) => return,
-                Err(error) if is_lost(&error) => ended[1] += 1,
+                Err(error) if is_lost(&error) => counts[1] += 1,
                 Err(error) => panic!("{error}"),
             }
         }
@@ -587,11 +593,11 @@ fn run_during_kills(address: &str, number: usize, is_over: &AtomicBool) -> [usiz
     }
     assert_eq!(zookeeper.handle().pending_count(), 0);
     zookeeper.close();
-    [ended[0] + pipelined[0], ended[1] + pipelined[1], reported]
+    [counts[0] + pipelined[0], counts[1] + pipelined[1], reported]
 }
 
 #[test]
-fn kills_lose_neither_completions_nor_watches() {
+fn server_kills_lose_no_completion_or_watch() {
     const CLIENTS: usize = 20;
     const KILLS: usize = 15;
     let mut server = Server::start(Subject::Oxkeeper, &options());
@@ -615,8 +621,8 @@ fn kills_lose_neither_completions_nor_watches() {
     is_over.store(true, Ordering::SeqCst);
     let mut sums = [0; 3];
     for _ in 0..CLIENTS {
-        let ended = results.recv_timeout(TIMEOUT).expect("every client comes to its end");
-        sums.iter_mut().zip(ended).for_each(|(sum, count)| *sum += count);
+        let counts = results.recv_timeout(TIMEOUT).expect("every client comes to its end");
+        sums.iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
     }
     println!(
         "{KILLS} kills: {} requests succeeded, {} ended with the connection, {} events",

@@ -23,7 +23,7 @@ const ROLES: [(&str, &str); 2] = [
 ];
 
 /// Settings that every process of HBase needs. `host` is the name of this machine for HBase.
-fn common(cluster: &Cluster, process: &str, host: &str) -> Settings {
+fn common_settings(cluster: &Cluster, process: &str, host: &str) -> Settings {
     let temporary = cluster.path(&format!("tmp-{process}")).display().to_string();
     settings([
         ("hbase.cluster.distributed", "true"),
@@ -51,7 +51,7 @@ fn start_cluster(members: &[SocketAddr]) -> (Cluster, Vec<String>) {
             ("hbase.unsafe.stream.capability.enforce", "false"),
             ("hbase.zookeeper.quorum", &quorum.join(",")),
         ]);
-        [common(cluster, process, "127.0.0.1"), own].concat()
+        [common_settings(cluster, process, "127.0.0.1"), own].concat()
     };
     for (role, class) in ROLES {
         for _ in 0..2 {
@@ -72,8 +72,8 @@ fn start_cluster(members: &[SocketAddr]) -> (Cluster, Vec<String>) {
 fn regions_and_the_master_role_move_when_servers_are_killed() {
     let zookeeper = Server::start(ours(), &Options::default());
     let (mut cluster, _) = start_cluster(&[zookeeper.address()]);
-    cluster.converse("Load", &[], |cluster, wish| {
-        cluster.kill(wish.split(' ').nth(1).expect("a port"))
+    cluster.run_client("Load", &[], |cluster, action| {
+        cluster.kill(action.split(' ').nth(1).expect("a port"))
     });
 }
 
@@ -100,8 +100,8 @@ fn regions_are_served_without_a_disconnect_while_members_are_reloaded() {
             reloads
         });
         let stop = stop;
-        cluster.converse("Load", &[], |cluster, wish| {
-            cluster.kill(wish.split(' ').nth(1).expect("a port"))
+        cluster.run_client("Load", &[], |cluster, action| {
+            cluster.kill(action.split(' ').nth(1).expect("a port"))
         });
         drop(stop);
         reloader.join().expect("no reload has failed")

@@ -68,8 +68,8 @@ impl Kafka {
     }
 
     fn spawn(&mut self, id: usize, port: u16) {
-        let place = &self.directory.path;
-        let properties = place.join(format!("broker{id}.properties"));
+        let directory = &self.directory.path;
+        let properties = directory.join(format!("broker{id}.properties"));
         let lines = [
             format!(
                 "broker.id={id}\nlisteners=PLAINTEXT://127.0.0.1:{port}\nzookeeper.connect={}",
@@ -77,7 +77,7 @@ impl Kafka {
             ),
             format!(
                 "log.dirs={}\nzookeeper.session.timeout.ms={SESSION_TIMEOUT_MS}",
-                place.join(format!("data{id}")).display()
+                directory.join(format!("data{id}")).display()
             ),
             "offsets.topic.replication.factor=2\noffsets.topic.num.partitions=2\ndefault.\
              replication.factor=2\n"
@@ -87,9 +87,9 @@ impl Kafka {
         let log = File::options()
             .create(true)
             .append(true)
-            .open(place.join(format!("broker{id}.log")))
+            .open(directory.join(format!("broker{id}.log")))
             .expect("writable");
-        let mut command = java(place, "-Xmx384m", "kafka.Kafka");
+        let mut command = java(directory, "-Xmx384m", "kafka.Kafka");
         command
             .arg(properties)
             .stdin(Stdio::null())
@@ -115,12 +115,12 @@ impl Kafka {
 /// Topics and messages.
 impl Kafka {
     /// Creates a topic with a replica on each running broker.
-    fn make_topic(&self, name: &str) {
+    fn create_topic(&self, name: &str) {
         let replicas = self.brokers.len().to_string();
-        let words =
+        let arguments =
             ["--create", "--topic", name, "--partitions", "4", "--replication-factor", &replicas];
-        let printed = self.tool("org.apache.kafka.tools.TopicCommand", &words, "");
-        assert!(printed.contains(&format!("Created topic {name}.")), "{printed}");
+        let output = self.tool("org.apache.kafka.tools.TopicCommand", &arguments, "");
+        assert!(output.contains(&format!("Created topic {name}.")), "{output}");
     }
 
     /// Appends the next numbers to the topic `numbers`, acknowledged by all replicas.
@@ -138,7 +138,7 @@ impl Kafka {
     /// Returns all messages of the topic `numbers`, sorted.
     fn read(&self) -> Vec<u32> {
         let count = self.written.to_string();
-        let words = [
+        let arguments = [
             "--topic",
             "numbers",
             "--from-beginning",
@@ -147,8 +147,8 @@ impl Kafka {
             "--max-messages",
             &count,
         ];
-        let printed = self.tool("org.apache.kafka.tools.consumer.ConsoleConsumer", &words, "");
-        let mut numbers: Vec<u32> = printed
+        let output = self.tool("org.apache.kafka.tools.consumer.ConsoleConsumer", &arguments, "");
+        let mut numbers: Vec<u32> = output
             .lines()
             .map(|line| line.parse().unwrap_or_else(|_| panic!("{line:?}")))
             .collect();
@@ -158,21 +158,21 @@ impl Kafka {
 }
 
 /// Returns the znode that registers a broker, with its Stat and owner.
-fn presence(address: SocketAddr, id: usize) -> Option<Vec<u8>> {
+fn registration(address: SocketAddr, id: usize) -> Option<Vec<u8>> {
     tree_of(address).remove(&format!("/kafka/brokers/ids/{id}"))
 }
 
 #[test]
-#[ignore = "waits for cargo xtask soak: two brokers, and a JVM for each command"]
+#[ignore = "soak: two brokers, and a JVM for each command"]
 fn brokers_survive_the_replacement_of_their_ensemble() {
     let mut ensemble = Ensemble::new("under Kafka", &Plan::new(&[Subject::Java38; 3], &[]));
     ensemble.start_all();
     let mut kafka = Kafka::start(&ensemble.addresses());
     POLL.until("the registration of both brokers", || {
-        (1..=2).all(|id| presence(ensemble.address(0), id).is_some())
+        (1..=2).all(|id| registration(ensemble.address(0), id).is_some())
     });
-    let brokers = [1, 2].map(|id| presence(ensemble.address(0), id));
-    kafka.make_topic("numbers");
+    let brokers = [1, 2].map(|id| registration(ensemble.address(0), id));
+    kafka.create_topic("numbers");
     kafka.write(1000);
 
     let leader = ensemble.wait_for_leader();
@@ -188,16 +188,16 @@ fn brokers_survive_the_replacement_of_their_ensemble() {
         ensemble.replace_program(index, ours());
         ensemble.start(index);
         ensemble.wait_for_leader();
-        kafka.make_topic(&format!("with-server-{}-of-ours", index + 1));
+        kafka.create_topic(&format!("with-server-{}-of-ours", index + 1));
         println!("  server {} is ours, {} messages", index + 1, kafka.written);
     }
     let leader = ensemble.wait_for_leader();
     ensemble.kill(leader);
-    kafka.make_topic("without-its-leader");
+    kafka.create_topic("without-its-leader");
     kafka.write(1000);
     ensemble.start(leader);
     assert_eq!(
-        [1, 2].map(|id| presence(ensemble.address(0), id)),
+        [1, 2].map(|id| registration(ensemble.address(0), id)),
         brokers,
         "the brokers' first sessions are open"
     );
@@ -206,18 +206,19 @@ fn brokers_survive_the_replacement_of_their_ensemble() {
     let tree = tree_of(ensemble.address(0));
     let controller = String::from_utf8_lossy(&tree["/kafka/controller"]).into_owned();
     let id = if controller.contains("\"brokerid\":1") { 1 } else { 2 };
-    let gone = kafka.brokers.iter().position(|broker| broker.id == id).expect("it runs");
-    let port = kafka.brokers.remove(gone).port;
+    let controller_index =
+        kafka.brokers.iter().position(|broker| broker.id == id).expect("it runs");
+    let port = kafka.brokers.remove(controller_index).port;
     POLL.until("the end of the controller's session", || {
-        presence(ensemble.address(1), id).is_none()
+        registration(ensemble.address(1), id).is_none()
     });
     kafka.write(1000);
-    kafka.make_topic("with-one-broker");
+    kafka.create_topic("with-one-broker");
     kafka.spawn(id, port);
     POLL.until("the new registration of the broker", || {
-        presence(ensemble.address(2), id).is_some()
+        registration(ensemble.address(2), id).is_some()
     });
-    kafka.make_topic("with-both-brokers");
+    kafka.create_topic("with-both-brokers");
     kafka.write(1000);
     assert_eq!(kafka.read(), (0..kafka.written).collect::<Vec<_>>(), "each message once");
     ensemble.assert_same_everywhere();

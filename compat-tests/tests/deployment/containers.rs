@@ -1,6 +1,6 @@
 //! The manifests of `packaging/kubernetes` and `packaging/compose`, run as far as that goes without
 //! a container engine: the same processes with the same variables and host names, in a network
-//! namespace that has loopback only. Wants root.
+//! namespace that has loopback only. Needs root.
 //!
 //! All members share that loopback, so each listens on an address of its own where a container
 //! would use all of its addresses.
@@ -91,12 +91,12 @@ impl Members {
         let namespace =
             format!("ox{}c{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
         let directory = TemporaryDirectory::new();
-        let programs = directory.path.join("bin");
-        fs::create_dir(&programs).expect("writable");
+        let bin_directory = directory.path.join("bin");
+        fs::create_dir(&bin_directory).expect("writable");
         // The server's user may not reach the one that was built.
-        must(Command::new("cp").arg(oxkeeper_program()).arg(programs.join("oxkeeper")));
+        run_ok(Command::new("cp").arg(oxkeeper_program()).arg(bin_directory.join("oxkeeper")));
         for name in ["docker-entrypoint.sh", "zkServer.sh"] {
-            symlink("oxkeeper", programs.join(name)).expect("writable");
+            symlink("oxkeeper", bin_directory.join(name)).expect("writable");
         }
         let mut variables = variables(manifest);
         let lines: Vec<String> = variables["ZOO_SERVERS"].split(' ').map(str::to_owned).collect();
@@ -117,8 +117,8 @@ impl Members {
         variables.insert("ZOO_SERVERS".to_owned(), bound.collect::<Vec<_>>().join(" "));
         let members = Members { namespace, variables, members, directory };
         fs::write(members.names(), "127.0.0.1 localhost\n").expect("writable");
-        must(Command::new("ip").args(["netns", "add", &members.namespace]));
-        must(Command::new("ip").args(["-n", &members.namespace, "link", "set", "lo", "up"]));
+        run_ok(Command::new("ip").args(["netns", "add", &members.namespace]));
+        run_ok(Command::new("ip").args(["-n", &members.namespace, "link", "set", "lo", "up"]));
         members
     }
 
@@ -129,7 +129,7 @@ impl Members {
 
     /// Gives all host names their present addresses, as the DNS of a cluster does some time after a
     /// start.
-    fn publish_names(&self) {
+    fn publish_dns(&self) {
         let lines =
             self.members.iter().map(|member| format!("{} {}\n", member.address, member.host));
         fs::write(self.names(), format!("127.0.0.1 localhost\n{}", lines.collect::<String>()))
@@ -137,7 +137,7 @@ impl Members {
     }
 
     /// A command in a member's container, as the image's user.
-    fn command(&self, index: usize, words: &[&str]) -> Command {
+    fn command(&self, index: usize, arguments: &[&str]) -> Command {
         let member = &self.members[index];
         let mut command = Command::new("ip");
         command
@@ -157,7 +157,7 @@ impl Members {
                 &format!("--regid={USER}"),
                 "--clear-groups",
             ])
-            .args(words);
+            .args(arguments);
         command.env_clear().env(
             "PATH",
             format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", self.directory.path.join("bin").display()),
@@ -200,7 +200,7 @@ impl Members {
     /// Ends a member as its engine does.
     fn stop(&mut self, index: usize) {
         let mut child = self.members[index].child.take().expect("started");
-        must(Command::new("kill").args(["-TERM", &child.id().to_string()]));
+        run_ok(Command::new("kill").args(["-TERM", &child.id().to_string()]));
         assert!(child.wait_for_exit().success(), "{}", self.log(index));
     }
 
@@ -229,12 +229,12 @@ impl Members {
             .filter(|index| self.members[*index].child.is_some())
             .collect::<Vec<_>>()
         {
-            let answers = Wait::DEFAULT.every(Duration::from_millis(100)).holds(|| {
+            let is_ready = Wait::DEFAULT.every(Duration::from_millis(100)).holds(|| {
                 let is_running = self.members[index].child.as_mut().expect("started").is_running();
                 assert!(is_running, "it has ended before {path}: {}", self.log(index));
-                self.get(index, 8080, path).is_some_and(|answer| answer.status == 200)
+                self.get(index, 8080, path).is_some_and(|response| response.status == 200)
             });
-            assert!(answers, "{path}: {}", self.log(index));
+            assert!(is_ready, "{path}: {}", self.log(index));
         }
     }
 
@@ -275,7 +275,7 @@ impl Drop for Members {
     }
 }
 
-fn must(command: &mut Command) -> Output {
+fn run_ok(command: &mut Command) -> Output {
     let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     assert!(
         output.status.success(),
@@ -286,7 +286,7 @@ fn must(command: &mut Command) -> Output {
 }
 
 #[test]
-fn pods_find_their_numbers_and_each_other() {
+fn pods_derive_their_server_ids_and_form_an_ensemble() {
     let manifest = manifest("kubernetes/oxkeeper.yaml");
     let probes = manifest
         .lines()
@@ -297,7 +297,7 @@ fn pods_find_their_numbers_and_each_other() {
     (0..3).for_each(|index| members.start(index));
     members.wait_for("/livez", 0);
     // Nobody has found its own name yet, and all go on trying.
-    members.publish_names();
+    members.publish_dns();
     members.wait_for("/readyz", 0);
     members.check(&probes);
     // A pod comes back with its volume, and with another address.
@@ -306,7 +306,7 @@ fn pods_find_their_numbers_and_each_other() {
     members.members[1].address = "127.0.1.12".to_owned();
     let servers = members.variables["ZOO_SERVERS"].replace(&format!(";{old}:"), ";127.0.1.12:");
     members.variables.insert("ZOO_SERVERS".to_owned(), servers);
-    members.publish_names();
+    members.publish_dns();
     members.start(1);
     members.wait_for("/readyz", 0);
     members.check(&probes);
@@ -317,7 +317,7 @@ fn pods_find_their_numbers_and_each_other() {
 #[test]
 fn an_ensemble_grows_by_one_pod_at_a_time() {
     let mut members = Members::new(&manifest("kubernetes/oxkeeper.yaml"));
-    members.publish_names();
+    members.publish_dns();
     let servers: Vec<String> =
         members.variables["ZOO_SERVERS"].split(' ').map(str::to_owned).collect();
     for size in 1..=servers.len() {
@@ -334,28 +334,29 @@ fn an_ensemble_grows_by_one_pod_at_a_time() {
 }
 
 #[test]
-fn the_services_of_compose_form_an_ensemble() {
+fn compose_services_form_an_ensemble() {
     let mut members = Members::new(&manifest("compose/compose.yaml"));
-    members.publish_names();
+    members.publish_dns();
     (0..3).for_each(|index| members.start(index));
     members.wait_for("/readyz", 0);
     members.check(&BTreeSet::new());
 }
 
-/// One container with the variables of Bitnami's image for TLS and logins, on ports of its own.
-struct Protected {
+/// One container with the variables of Bitnami's image for TLS and authentication, on ports of its
+/// own.
+struct SecuredContainer {
     directory: TemporaryDirectory,
     plain: u16,
     secured: u16,
 }
 
-impl Protected {
-    fn new() -> Protected {
+impl SecuredContainer {
+    fn new() -> SecuredContainer {
         let directory = TemporaryDirectory::new();
         let at = |name: &str| directory.path.join(name);
         // The server's user may not reach the originals. A file that this process writes stays open
         // in the children of other tests for a moment, and cannot be run then.
-        must(Command::new("cp").arg(oxkeeper_program()).arg(at("oxkeeper")));
+        run_ok(Command::new("cp").arg(oxkeeper_program()).arg(at("oxkeeper")));
         for name in ["docker-entrypoint.sh", "zkServer.sh", "zkCli.sh"] {
             symlink("oxkeeper", at(name)).expect("writable");
         }
@@ -364,17 +365,17 @@ impl Protected {
                 .expect("a store");
         }
         fs::write(at("passwords"), "won\"der;secret\n").expect("writable");
-        Protected { directory, plain: free_port(), secured: free_port() }
+        SecuredContainer { directory, plain: free_port(), secured: free_port() }
     }
 
     fn path(&self, name: &str) -> String {
         self.directory.path.join(name).display().to_string()
     }
 
-    fn command(&self, words: &[&str]) -> Command {
-        let mut command = Command::new(self.path(words[0]));
+    fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new(self.path(arguments[0]));
         command
-            .args(&words[1..])
+            .args(&arguments[1..])
             .env_clear()
             .env("PATH", &self.directory.path)
             .stdin(Stdio::null());
@@ -402,13 +403,13 @@ impl Protected {
         command
     }
 
-    fn text(&self, words: &[&str]) -> String {
-        let output = self.command(words).output().expect("it runs");
+    fn text(&self, arguments: &[&str]) -> String {
+        let output = self.command(arguments).output().expect("it runs");
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
     }
 
     /// Runs the container until `with` returns.
-    fn serving(&self, with: impl FnOnce(&str)) {
+    fn while_serving(&self, with: impl FnOnce(&str)) {
         let mut command = self.command(&["docker-entrypoint.sh"]);
         let mut child = ChildGuard::spawn(command.stdout(Stdio::null()).stderr(Stdio::null()));
         let status = Wait::DEFAULT.every(Duration::from_millis(100)).for_ok("a mode", || {
@@ -417,14 +418,14 @@ impl Protected {
             if status.contains("Mode: standalone") { Ok(status) } else { Err(status) }
         });
         with(&status);
-        must(Command::new("kill").args(["-TERM", &child.id().to_string()]));
+        run_ok(Command::new("kill").args(["-TERM", &child.id().to_string()]));
         assert!(child.wait_for_exit().success());
     }
 }
 
 #[test]
-fn logins_are_demanded_beside_an_existing_configuration() {
-    let container = Protected::new();
+fn auth_variables_apply_with_an_existing_zoo_cfg() {
+    let container = SecuredContainer::new();
     fs::create_dir_all(container.path("conf")).expect("a directory");
     let lines = format!(
         "dataDir={}\nclientPort={}\nadmin.enableServer=false\n",
@@ -433,7 +434,7 @@ fn logins_are_demanded_beside_an_existing_configuration() {
     );
     fs::write(container.path("conf/zoo.cfg"), lines).expect("writable");
     let address = format!("localhost:{}", container.plain);
-    container.serving(|_| {
+    container.while_serving(|_| {
         assert!(
             container
                 .text(&["zkCli.sh", "-server", &address, "create", "/a"])
@@ -452,11 +453,11 @@ fn logins_are_demanded_beside_an_existing_configuration() {
 }
 
 #[test]
-fn a_mounted_configuration_is_read_as_the_server_reads_it() {
-    let container = Protected::new();
+fn entrypoint_parses_a_mounted_zoo_cfg_like_the_server() {
+    let container = SecuredContainer::new();
     for directory in ["conf", "elsewhere"] {
         fs::create_dir_all(container.path(directory)).expect("a directory");
-        must(Command::new("chmod").args(["777", &container.path(directory)]));
+        run_ok(Command::new("chmod").args(["777", &container.path(directory)]));
     }
     let member =
         format!("server.7=127.0.0.1:{}:{};{}\n", free_port(), free_port(), container.plain);
@@ -480,11 +481,11 @@ fn a_mounted_configuration_is_read_as_the_server_reads_it() {
 }
 
 #[test]
-fn variables_protect_a_container() {
-    let container = Protected::new();
+fn environment_variables_enable_tls_and_sasl() {
+    let container = SecuredContainer::new();
     let (plain, secured) =
         (format!("localhost:{}", container.plain), format!("localhost:{}", container.secured));
-    container.serving(|status| {
+    container.while_serving(|status| {
         assert!(status.contains("Client SSL: false"), "{status}");
         for cli in [&["zkCli.sh"][..], &["oxkeeper", "cli"]] {
             let text = container.text(&[cli, &["-server", &plain, "whoami"]].concat());
@@ -518,13 +519,13 @@ fn variables_protect_a_container() {
         .map(|line| format!("{line}\n"))
         .collect();
     fs::write(&file, secure).expect("writable");
-    container.serving(|status| {
+    container.while_serving(|status| {
         assert!(status.contains(&format!("Client port found: {}. ", container.secured)), "{status}")
     });
 }
 
 #[test]
-fn manifests_name_this_version() {
+fn manifests_reference_the_current_version() {
     let image = format!("oxkeeper:{}", env!("CARGO_PKG_VERSION"));
     for name in ["kubernetes/oxkeeper.yaml", "compose/compose.yaml"] {
         let manifest = manifest(name);
@@ -541,7 +542,7 @@ fn manifests_name_this_version() {
 
 /// The API server of Kubernetes with its database, until this is dropped.
 struct ApiServer {
-    programs: PathBuf,
+    bin_directory: PathBuf,
     directory: TemporaryDirectory,
     port: u16,
     children: Vec<ChildGuard>,
@@ -558,11 +559,15 @@ impl ApiServer {
             assert!(status.expect("micromamba is installed").success(), "{install:?}");
         }
         let (directory, port) = (TemporaryDirectory::new(), free_port());
-        let mut server =
-            ApiServer { programs: installed.join("bin"), directory, port, children: Vec::new() };
+        let mut server = ApiServer {
+            bin_directory: installed.join("bin"),
+            directory,
+            port,
+            children: Vec::new(),
+        };
         let file = |name: &str| server.directory.path.join(name).display().to_string();
-        must(Command::new("openssl").args(["genrsa", "-out", &file("key"), "2048"]));
-        must(Command::new("openssl").args([
+        run_ok(Command::new("openssl").args(["genrsa", "-out", &file("key"), "2048"]));
+        run_ok(Command::new("openssl").args([
             "rsa",
             "-in",
             &file("key"),
@@ -592,9 +597,9 @@ impl ApiServer {
             format!("--token-auth-file={}", file("tokens")),
             format!("--cert-dir={}", file("certificates")),
         ];
-        for (program, options) in [("etcd", &etcd[..]), ("kube-apiserver", &api_server)] {
-            let log = File::create(file(&format!("{program}.log"))).expect("writable");
-            let mut command = Command::new(server.programs.join(program));
+        for (binary, options) in [("etcd", &etcd[..]), ("kube-apiserver", &api_server)] {
+            let log = File::create(file(&format!("{binary}.log"))).expect("writable");
+            let mut command = Command::new(server.bin_directory.join(binary));
             let command = command
                 .args(options)
                 .stdin(Stdio::null())
@@ -611,14 +616,14 @@ impl ApiServer {
         server
     }
 
-    fn kubectl(&self, words: &[&str]) -> Output {
-        let mut command = Command::new(self.programs.join("kubectl"));
+    fn kubectl(&self, arguments: &[&str]) -> Output {
+        let mut command = Command::new(self.bin_directory.join("kubectl"));
         command.args([
             &format!("--server=https://127.0.0.1:{}", self.port),
             "--insecure-skip-tls-verify",
             "--token=token",
         ]);
-        command.args(words).env("HOME", &self.directory.path).output().expect("kubectl runs")
+        command.args(arguments).env("HOME", &self.directory.path).output().expect("kubectl runs")
     }
 }
 
@@ -630,7 +635,7 @@ impl Drop for ApiServer {
 }
 
 #[test]
-#[ignore = "waits for cargo xtask soak: installs 600 MB"]
+#[ignore = "soak: installs 600 MB"]
 fn kubernetes_accepts_the_manifests() {
     let server = ApiServer::start();
     let apply = |file: PathBuf, outcomes: &[&str]| {
@@ -644,6 +649,6 @@ fn kubernetes_accepts_the_manifests() {
         let kinds = fs::read_to_string(file).expect("a manifest").matches("\nkind: ").count();
         assert_eq!(objects, kinds, "{applied:?}");
     };
-    apply(helm::first_chart().join("manifests.yaml"), &[" created"]);
+    apply(helm::chart_0_1_0_directory().join("manifests.yaml"), &[" created"]);
     apply(workspace().join("packaging/kubernetes/oxkeeper.yaml"), &[" configured", " unchanged"]);
 }

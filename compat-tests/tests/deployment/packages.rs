@@ -29,15 +29,15 @@ use oxkeeper_compat_tests::tools::{Outcome, run};
 use oxkeeper_compat_tests::wire::request;
 use oxkeeper_testkit::{ChildGuard, Wait, is_soak};
 
-use root::{Network, Root};
+use root::{DebianRoot, Network};
 
-/// Texts in the notices of the C library and of the program.
+/// Texts in the notices of the C library and of the binary.
 const LIBRARY_NOTICES: &[&str] = &["The Rust Project Developers", "Unicode, Inc", "\nlibc v"];
-const PROGRAM_NOTICES: &[&str] = &["The Rust Project Developers", "aws-lc/LICENSE", "\nsnap v"];
+const BINARY_NOTICES: &[&str] = &["The Rust Project Developers", "aws-lc/LICENSE", "\nsnap v"];
 
 /// Runs `cargo xtask dist`.
 fn build_into(directory: &Path, arguments: &[&str]) {
-    must("cargo", &[&["xtask", "dist", "--quick", "--out", text(directory)], arguments].concat());
+    run_ok("cargo", &[&["xtask", "dist", "--quick", "--out", text(directory)], arguments].concat());
 }
 
 /// Packages the binary and the C library under test.
@@ -75,7 +75,7 @@ fn link_c_libraries() -> TemporaryDirectory {
     directory
 }
 
-fn built(ending: &str) -> Vec<PathBuf> {
+fn built_packages(ending: &str) -> Vec<PathBuf> {
     entries(dist(), ending)
 }
 
@@ -88,28 +88,28 @@ fn entries(directory: &Path, ending: &str) -> Vec<PathBuf> {
     found
 }
 
-fn assert_notices(directory: &Path, wanted: &[&str]) {
+fn assert_notices(directory: &Path, expected: &[&str]) {
     let file = directory.join("NOTICES");
     let notices = fs::read_to_string(&file).unwrap_or_default();
-    for text in wanted {
+    for text in expected {
         assert!(notices.contains(text), "{} lacks {text:?}", file.display());
     }
 }
 
-fn assert_lintian_is_content(files: &[PathBuf]) {
+fn assert_lintian_passes(files: &[PathBuf]) {
     let mut arguments = vec!["--allow-root", "--fail-on", "error,warning"];
     arguments.extend(files.iter().map(|path| text(path)));
-    must("lintian", &arguments);
+    run_ok("lintian", &arguments);
 }
 
-fn program(name: &str, arguments: &[&str]) -> Outcome {
+fn run_command(name: &str, arguments: &[&str]) -> Outcome {
     let mut command = Command::new(name);
     command.args(arguments);
     run(command, &workspace(), "")
 }
 
-fn must(name: &str, arguments: &[&str]) -> String {
-    let outcome = program(name, arguments);
+fn run_ok(name: &str, arguments: &[&str]) -> String {
+    let outcome = run_command(name, arguments);
     assert_eq!(outcome.code, Some(0), "{name} {arguments:?}: {}{}", outcome.output, outcome.errors);
     outcome.output
 }
@@ -125,60 +125,60 @@ fn wait_until_serving(port: u16, log: impl Fn() -> String) {
 
 #[test]
 fn debian_packages_pass_lintian() {
-    let packages = built(".deb");
+    let packages = built_packages(".deb");
     // lintian checks each of the thousand objects in the development packages' archives, which
     // takes too long for CI. The two libraries are packaged alike.
     let mut checked = packages.clone();
     checked
         .retain(|path| is_soak() || !["-dev_", "-st2_"].iter().any(|it| text(path).contains(it)));
-    assert_lintian_is_content(&checked);
+    assert_lintian_passes(&checked);
     let server = packages
         .iter()
         .find(|path| text(path).contains("/oxkeeper_"))
         .expect("the server's package");
-    let fields = must("dpkg-deb", &["-f", text(server), "Provides", "Conflicts", "Replaces"]);
-    for wanted in [
+    let fields = run_ok("dpkg-deb", &["-f", text(server), "Provides", "Conflicts", "Replaces"]);
+    for expected in [
         "Provides: zookeeper (= 3.9.6), zookeeperd",
         "Conflicts: zookeeper, zookeeperd",
         "Replaces: zookeeper, zookeeperd",
     ] {
-        assert!(fields.contains(wanted), "{wanted}: {fields}");
+        assert!(fields.contains(expected), "{expected}: {fields}");
     }
-    let content = must("dpkg-deb", &["-c", text(server)]);
-    for wanted in [
+    let content = run_ok("dpkg-deb", &["-c", text(server)]);
+    for expected in [
         "./usr/share/zookeeper/bin/zkServer.sh",
         "./lib/systemd/system/oxkeeper.service",
         "./usr/lib/sysusers.d/oxkeeper.conf",
     ] {
         assert!(
-            content.lines().any(|line| line.ends_with(wanted) && line.contains("root/root")),
-            "{wanted}: {content}"
+            content.lines().any(|line| line.ends_with(expected) && line.contains("root/root")),
+            "{expected}: {content}"
         );
     }
-    let of_program = packages
+    let binary_package = packages
         .iter()
         .find(|path| text(path).contains("/oxkeeper-bin_"))
         .expect("the program's package");
-    let content = must("dpkg-deb", &["-c", text(of_program)]);
-    for wanted in [
+    let content = run_ok("dpkg-deb", &["-c", text(binary_package)]);
+    for expected in [
         "./usr/bin/oxkeeper",
         "man1/oxkeeper.1.gz",
         "man1/oxkeeper-backup.1.gz",
         "doc/oxkeeper-bin/NOTICES",
         "completions/oxkeeper",
     ] {
-        assert!(content.lines().any(|line| line.ends_with(wanted)), "{wanted}: {content}");
+        assert!(content.lines().any(|line| line.ends_with(expected)), "{expected}: {content}");
     }
 }
 
 /// The C library's packages: replaced packages, content, and a program that is built with header
 /// and library.
 #[test]
-fn the_c_library_is_packaged_for_programs_and_for_builds() {
-    let packages = built(".deb");
+fn c_library_packages_work_with_pkg_config_and_cmake() {
+    let packages = built_packages(".deb");
     let directory = TemporaryDirectory::new();
     for kind in ["mt", "st"] {
-        for (name, stands_for) in
+        for (name, replaced_suffix) in
             [(format!("liboxkeeper-{kind}2_"), "2"), (format!("liboxkeeper-{kind}-dev_"), "-dev")]
         {
             let package = packages
@@ -186,11 +186,11 @@ fn the_c_library_is_packaged_for_programs_and_for_builds() {
                 .find(|path| text(path).contains(&name))
                 .unwrap_or_else(|| panic!("no {name}"));
             for field in ["Provides", "Conflicts", "Replaces"] {
-                let value = must("dpkg-deb", &["-f", text(package), field]);
-                let wanted = format!("libzookeeper-{kind}{stands_for}");
-                assert!(value.split([' ', ',', '\n']).any(|it| it == wanted), "{field}: {value}");
+                let value = run_ok("dpkg-deb", &["-f", text(package), field]);
+                let expected = format!("libzookeeper-{kind}{replaced_suffix}");
+                assert!(value.split([' ', ',', '\n']).any(|it| it == expected), "{field}: {value}");
             }
-            must("dpkg-deb", &["-x", text(package), text(&directory.path)]);
+            run_ok("dpkg-deb", &["-x", text(package), text(&directory.path)]);
         }
     }
     for documents in entries(&directory.path.join("usr/share/doc"), "") {
@@ -210,7 +210,7 @@ fn the_c_library_is_packaged_for_programs_and_for_builds() {
          s/-lzookeeper_mt/-l:libzookeeper_mt.a/)",
         "rm version; cmake . >&2; make >&2",
     ] {
-        let shell = examples::shell_with(&directory.path, &format!("{build}; ./version"));
+        let shell = examples::shell_in_sysroot(&directory.path, &format!("{build}; ./version"));
         let outcome = run(shell, &directory.path, "");
         assert!(
             outcome.code == Some(0) && outcome.output.starts_with("3."),
@@ -220,7 +220,7 @@ fn the_c_library_is_packaged_for_programs_and_for_builds() {
 }
 
 #[test]
-fn two_builds_are_the_same() {
+fn package_builds_are_reproducible() {
     let again = TemporaryDirectory::new();
     let all = ["tarball", "image", "debug-image", "deb"];
     package_into(&again.path, if is_soak() { &all } else { &all[..2] });
@@ -232,7 +232,7 @@ fn two_builds_are_the_same() {
 }
 
 #[test]
-fn the_unit_is_sound_and_hardened() {
+fn systemd_unit_is_valid_and_hardened() {
     let directory = TemporaryDirectory::new();
     let unit = directory.path.join("oxkeeper.service");
     // The program is not installed on this machine.
@@ -244,10 +244,10 @@ fn the_unit_is_sound_and_hardened() {
         .replace("/usr/bin/oxkeeper", "/bin/true")
         .replace("Documentation=man:oxkeeper(1)\n", "");
     fs::write(&unit, source).expect("writable");
-    let verdict = program("systemd-analyze", &["verify", "--man=no", text(&unit)]);
+    let verdict = run_command("systemd-analyze", &["verify", "--man=no", text(&unit)]);
     assert!(verdict.code == Some(0) && !verdict.errors.contains("oxkeeper.service"), "{verdict:?}");
     // The scale is from 0 (secure) to 100; 30 is within systemd's level "OK".
-    must("systemd-analyze", &["security", "--offline=true", "--threshold=30", text(&unit)]);
+    run_ok("systemd-analyze", &["security", "--offline=true", "--threshold=30", text(&unit)]);
 }
 
 #[test]
@@ -261,15 +261,15 @@ fn scripts_pass_shellcheck() {
     files.extend(
         ["postinst", "prerm", "postrm"].map(|name| packaging.join("deb/oxkeeper").join(name)),
     );
-    let of_systemd = entries(&packaging.join("systemd"), "").into_iter();
-    files.extend(of_systemd.filter(|file| file.extension().is_none()));
+    let systemd_files = entries(&packaging.join("systemd"), "").into_iter();
+    files.extend(systemd_files.filter(|file| file.extension().is_none()));
     files.extend(["deb/zkEnv.sh", "deb/purge-zookeeper"].map(|name| packaging.join(name)));
     files.push(workspace().join("compat-tests/qemu/oxkeeper"));
     for file in files {
         // Excludes warnings about sourced files, intended word splitting, and variables of sourced
         // files.
         let shell = if text(&file).ends_with(".sh") { "--shell=bash" } else { "--shell=sh" };
-        must(
+        run_ok(
             "shellcheck",
             &[shell, "--exclude=SC1090,SC1091,SC2034,SC2048,SC2086,SC2154,SC2206", text(&file)],
         );
@@ -277,7 +277,7 @@ fn scripts_pass_shellcheck() {
 }
 
 /// Changes a package's scripts to use another root directory.
-fn package_below(root: &Path) {
+fn install_scripts_under(root: &Path) {
     let bin = root.join("usr/share/zookeeper/bin");
     for directory in [
         &bin,
@@ -312,10 +312,10 @@ fn package_below(root: &Path) {
 
 /// Starts the service with typical files: the variables of Debian's package, edited by hand.
 #[test]
-fn the_service_reads_the_files_of_variables_as_a_shell_does() {
+fn service_reads_environment_files_with_shell_syntax() {
     let directory = TemporaryDirectory::new();
     let root = &directory.path;
-    package_below(root);
+    install_scripts_under(root);
     let (port, conf, logs) = (free_port(), root.join("etc/zookeeper/conf"), root.join("logs"));
     std::os::unix::fs::symlink("conf_mine", &conf).expect("a link");
     let elsewhere = root.join("mine.cfg");
@@ -359,14 +359,14 @@ fn the_service_reads_the_files_of_variables_as_a_shell_does() {
     let line = fs::read_to_string(format!("/proc/{}/cmdline", running.id()))
         .expect("it runs")
         .replace('\0', " ");
-    for wanted in [
+    for expected in [
         "-Djute.maxbuffer=4000000",
         "-Dzookeeper.snapCount=777",
         "-Dzookeeper.maxCnxns=99",
         "QuorumPeerMain",
         "/mine.cfg",
     ] {
-        assert!(line.contains(wanted), "{wanted}: {line}");
+        assert!(line.contains(expected), "{expected}: {line}");
     }
     // Tools that read the log file continue to work, and the journal has the same lines.
     for log in [logs.join("zookeeper.log"), printed] {
@@ -389,7 +389,7 @@ fn postinst_opens_no_port_and_keeps_settings(
 ) {
     let directory = TemporaryDirectory::new();
     let root = &directory.path;
-    package_below(root);
+    install_scripts_under(root);
     let (conf, stubs) = (root.join("etc/zookeeper/conf"), root.join("stubs"));
     fs::create_dir_all(root.join("etc/zookeeper").join(configuration)).expect("writable");
     std::os::unix::fs::symlink(root.join("etc/zookeeper").join(configuration), &conf)
@@ -399,7 +399,7 @@ fn postinst_opens_no_port_and_keeps_settings(
     fs::write(conf.join("zoo.cfg"), format!("dataDir={}\nclientPort=2181\n", data.display()))
         .expect("writable");
     fs::write(conf.join("environment"), "JAVA_OPTS=-Da=b\n").expect("writable");
-    must("chmod", &["600", text(&conf.join("environment"))]);
+    run_ok("chmod", &["600", text(&conf.join("environment"))]);
     // Replaces the commands that would change users and services of this machine.
     fs::create_dir(&stubs).expect("writable");
     for name in [
@@ -413,7 +413,7 @@ fn postinst_opens_no_port_and_keeps_settings(
         "systemctl",
     ] {
         fs::write(stubs.join(name), "#!/bin/sh\nexit 0\n").expect("writable");
-        must("chmod", &["755", text(&stubs.join(name))]);
+        run_ok("chmod", &["755", text(&stubs.join(name))]);
     }
     fs::create_dir(root.join("usr/share/oxkeeper")).expect("writable");
     fs::copy(stubs.join("getent"), root.join("usr/share/oxkeeper/find-zookeeper")).expect("copy");
@@ -425,7 +425,7 @@ fn postinst_opens_no_port_and_keeps_settings(
     let settings = root.join("etc/default/oxkeeper");
     assert_eq!(settings.exists(), is_closed, "{configuration} {arguments:?}: {outcome:?}");
     assert_eq!(
-        must("stat", &["-c", "%a", text(&conf.join("environment"))]).trim(),
+        run_ok("stat", &["-c", "%a", text(&conf.join("environment"))]).trim(),
         "640",
         "{outcome:?}"
     );
@@ -452,7 +452,7 @@ cases!(postinst_opens_no_port_and_keeps_settings, postinst_opens_no_port_and_kee
 
 /// Files on the machine, the configuration to start with, and what speaks against it.
 #[test]
-fn the_packages_find_an_existing_server() {
+fn installer_detects_an_existing_zookeeper() {
     let (member, standalone) = ("server.1 = a:2888:3888\n", "#server.1=a:2888:3888\n");
     let (sample, epoch) = ("etc/conf_example/zoo.cfg", "var/lib/zookeeper/version-2/currentEpoch");
     let tarball = "opt/zookeeper-3.4/conf/zoo.cfg";
@@ -485,7 +485,7 @@ fn the_packages_find_an_existing_server() {
             script.replace(&format!("{before}/"), &format!("{before}{}/", text(root)))
         });
         let below = below.replace(&format!("{}//", text(root)), "//");
-        let found = must("sh", &["-c", &below, "sh", text(&root.join("etc/conf_example"))]);
+        let found = run_ok("sh", &["-c", &below, "sh", text(&root.join("etc/conf_example"))]);
         assert!(
             found.contains(reason) && found.is_empty() == reason.is_empty(),
             "{files:?}: {found}"
@@ -494,17 +494,17 @@ fn the_packages_find_an_existing_server() {
 }
 
 #[test]
-fn the_tarball_runs_as_apaches_does() {
+fn tarball_works_like_the_apache_distribution() {
     let directory = TemporaryDirectory::new();
-    let archive = &built("-bin.tar.gz")[0];
-    must("tar", &["xzf", text(archive), "-C", text(&directory.path)]);
+    let archive = &built_packages("-bin.tar.gz")[0];
+    run_ok("tar", &["xzf", text(archive), "-C", text(&directory.path)]);
     let home = fs::read_dir(&directory.path)
         .expect("unpacked")
         .flatten()
         .next()
         .expect("one directory")
         .path();
-    for wanted in [
+    for expected in [
         "bin/oxkeeper",
         "bin/zkCli.sh",
         "conf/zoo_sample.cfg",
@@ -515,18 +515,19 @@ fn the_tarball_runs_as_apaches_does() {
         "share/man/man5/zoo.cfg.5.gz",
         "LICENSE.txt",
     ] {
-        assert!(home.join(wanted).exists(), "{wanted} is missing");
+        assert!(home.join(expected).exists(), "{expected} is missing");
     }
-    assert_notices(&home, PROGRAM_NOTICES);
+    assert_notices(&home, BINARY_NOTICES);
     // As in tutorials: two configurations, `myid` in each data directory, ids 0 and 1.
     let port = free_port();
     let data = directory.path.join("data");
     fs::create_dir(&data).expect("writable");
     let sample = fs::read_to_string(home.join("conf/zoo_sample.cfg")).expect("there");
-    let text_of = sample
+    let configuration = sample
         .replace("dataDir=/tmp/zookeeper", &format!("dataDir={}", data.display()))
         .replace("2181", &port.to_string());
-    fs::write(home.join("conf/zoo.cfg"), text_of + "admin.enableServer=false\n").expect("writable");
+    fs::write(home.join("conf/zoo.cfg"), configuration + "admin.enableServer=false\n")
+        .expect("writable");
     let script = |arguments: &[&str]| {
         let mut command = Command::new(home.join("bin/zkServer.sh"));
         command.args(arguments).env_remove("OXKEEPER");
@@ -543,27 +544,27 @@ fn the_tarball_runs_as_apaches_does() {
 
 /// Returns whether this process is root, which chroot needs.
 fn is_root() -> bool {
-    must("id", &["-u"]).trim() == "0"
+    run_ok("id", &["-u"]).trim() == "0"
 }
 
 #[test]
 fn the_images_run_in_a_chroot() {
     assert!(is_root(), "this test needs root for its chroot");
-    let images = built("-image.tar");
+    let images = built_packages("-image.tar");
     assert_eq!(images.len(), 2, "{images:?}");
-    images.iter().for_each(|image| runs_in_a_chroot(image));
+    images.iter().for_each(|image| assert_runs_in_chroot(image));
 }
 
-fn runs_in_a_chroot(image: &Path) {
+fn assert_runs_in_chroot(image: &Path) {
     let directory = TemporaryDirectory::new();
-    is_read_by_engines(image, &directory.path);
+    assert_skopeo_reads(image, &directory.path);
     let layout = directory.path.join("image");
     fs::create_dir(&layout).expect("writable");
-    must("tar", &["xf", text(image), "-C", text(&layout)]);
+    run_ok("tar", &["xf", text(image), "-C", text(&layout)]);
     let blob = |digest: &str| layout.join("blobs/sha256").join(digest);
     // Each blob has the digest in its name.
     for entry in fs::read_dir(layout.join("blobs/sha256")).expect("there").flatten() {
-        let sum = must("sha256sum", &[text(&entry.path())]);
+        let sum = run_ok("sha256sum", &[text(&entry.path())]);
         assert!(sum.starts_with(&*entry.file_name().to_string_lossy()), "{sum}");
     }
     let digest_after = |json: &str, key: &str| {
@@ -583,19 +584,19 @@ fn runs_in_a_chroot(image: &Path) {
             && docker.contains("\"oxkeeper:"),
         "{docker}"
     );
-    for wanted in [
+    for expected in [
         "\"ZOO_DATA_DIR=/data\"",
         "\"/docker-entrypoint.sh\"",
         "\"2181/tcp\"",
         "\"7000/tcp\"",
         "\"/datalog\"",
     ] {
-        assert!(config.contains(wanted), "{wanted}: {config}");
+        assert!(config.contains(expected), "{expected}: {config}");
     }
     let root = directory.path.join("root");
     fs::create_dir(&root).expect("writable");
-    must("tar", &["xzf", text(&blob(&digest_after(&manifest, "layers"))), "-C", text(&root)]);
-    let sum = must(
+    run_ok("tar", &["xzf", text(&blob(&digest_after(&manifest, "layers"))), "-C", text(&root)]);
+    let sum = run_ok(
         "sh",
         &[
             "-c",
@@ -603,7 +604,7 @@ fn runs_in_a_chroot(image: &Path) {
         ],
     );
     assert_eq!(sum[..64], digest_after(&config, "diff_ids"), "the layer's digest");
-    assert_notices(&root.join("usr/share/doc/oxkeeper"), PROGRAM_NOTICES);
+    assert_notices(&root.join("usr/share/doc/oxkeeper"), BINARY_NOTICES);
     // CI's program is linked dynamically, so the image has this machine's glibc.
     assert!(root.join("usr/share/doc/libc6/copyright").exists());
     let port = free_port();
@@ -634,15 +635,15 @@ fn runs_in_a_chroot(image: &Path) {
     let status = run(enter(&["/usr/bin/zkServer.sh", "status"]), &workspace(), "");
     assert!(status.code == Some(0) && status.output.contains("Mode: standalone"), "{status:?}");
     // The server does not run as root.
-    let owner = must("stat", &["-c", "%u", text(&root.join("data/version-2/snapshot.0"))]);
+    let owner = run_ok("stat", &["-c", "%u", text(&root.join("data/version-2/snapshot.0"))]);
     assert_eq!(owner.trim(), "1000");
     if text(image).contains("debug") {
-        let asked = run(
+        let srvr = run(
             enter(&["sh", "-c", &format!("echo srvr | nc 127.0.0.1 {port}")]),
             &workspace(),
             "",
         );
-        assert!(asked.output.contains("Mode: standalone"), "{asked:?}");
+        assert!(srvr.output.contains("Mode: standalone"), "{srvr:?}");
         let ordinal = run(
             enter(&["bash", "-c", "HOSTNAME=zk-4; echo $((${HOSTNAME##*-}+1))"]),
             &workspace(),
@@ -653,7 +654,7 @@ fn runs_in_a_chroot(image: &Path) {
         assert!(!root.join("bin/sh").exists(), "the plain image has no shell");
     }
     let id = running.id();
-    must("kill", &["-TERM", &id.to_string()]);
+    run_ok("kill", &["-TERM", &id.to_string()]);
     drop(running);
     // An existing configuration is kept.
     fs::write(root.join("conf/zoo.cfg"), configured.replace("777", "778")).expect("writable");
@@ -665,29 +666,29 @@ fn runs_in_a_chroot(image: &Path) {
 
 /// The library of Podman, Buildah and others takes the archive for one of Docker's and for one of
 /// OCI.
-fn is_read_by_engines(image: &Path, directory: &Path) {
+fn assert_skopeo_reads(image: &Path, directory: &Path) {
     for kind in ["docker-archive", "oci-archive"] {
         let (from, to) =
             (format!("{kind}:{}", text(image)), format!("oci:{}:tag", text(&directory.join(kind))));
-        must("skopeo", &["copy", "--insecure-policy", &from, &to]);
-        let read = must("skopeo", &["inspect", "--config", &to]);
+        run_ok("skopeo", &["copy", "--insecure-policy", &from, &to]);
+        let read = run_ok("skopeo", &["inspect", "--config", &to]);
         assert!(read.contains("\"/docker-entrypoint.sh\""), "{kind}: {read}");
     }
 }
 
 /// The static program serves and resolves names in a directory with only itself and `/etc/hosts`.
 #[test]
-#[ignore = "waits for cargo xtask soak: the whole program is built once more"]
-fn the_static_program_runs_in_an_empty_root() {
+#[ignore = "soak: the binary is built once more"]
+fn static_binary_runs_in_an_empty_chroot() {
     assert!(is_root(), "this test needs root for its chroot");
     let directory = TemporaryDirectory::new();
-    let ordinary = oxkeeper_program();
+    let dynamic_binary = oxkeeper_program();
     let out = directory.path.join("out");
-    build_into(&out, &["static", "--build-static", "--debug", "--program", text(&ordinary)]);
+    build_into(&out, &["static", "--build-static", "--debug", "--program", text(&dynamic_binary)]);
     let unpacked = directory.path.join("unpacked");
     fs::create_dir(&unpacked).expect("writable");
-    must("tar", &["xzf", text(&entries(&out, ".tar.gz")[0]), "-C", text(&unpacked)]);
-    let found = must("find", &[text(&unpacked), "-path", "*/bin/oxkeeper", "-type", "f"]);
+    run_ok("tar", &["xzf", text(&entries(&out, ".tar.gz")[0]), "-C", text(&unpacked)]);
+    let found = run_ok("find", &[text(&unpacked), "-path", "*/bin/oxkeeper", "-type", "f"]);
     assert_notices(entries(&unpacked, "")[0].as_path(), &["aws-lc/LICENSE", "\nmusl: MIT\n"]);
     let root = directory.path.join("root");
     fs::create_dir_all(root.join("etc")).expect("writable");
@@ -726,8 +727,8 @@ fn the_static_program_runs_in_an_empty_root() {
 }
 
 #[test]
-fn the_rpms_install_into_a_root() {
-    assert_rpms_install(&built(".rpm"));
+fn rpms_install_verify_and_uninstall() {
+    assert_rpms_install(&built_packages(".rpm"));
 }
 
 fn assert_rpms_install(packages: &[PathBuf]) {
@@ -735,45 +736,45 @@ fn assert_rpms_install(packages: &[PathBuf]) {
     let root = directory.path.join("root");
     fs::create_dir(&root).expect("writable");
     let [package, devel, libs] = packages else { panic!("three are built: {packages:?}") };
-    let licences = must("rpm", &["-qp", "--qf", "%{LICENSE}", text(package)]);
+    let licences = run_ok("rpm", &["-qp", "--qf", "%{LICENSE}", text(package)]);
     assert!(licences.contains("AND BSD-3-Clause AND ISC AND MIT"), "{licences}");
-    let provided = must("rpm", &["-qp", "--provides", text(libs), text(devel)]);
-    for wanted in ["libzookeeper_mt.so.2()", "pkgconfig(libzookeeper_st) = 3.9.6"] {
-        assert!(provided.contains(wanted), "{wanted}: {provided}");
+    let provided = run_ok("rpm", &["-qp", "--provides", text(libs), text(devel)]);
+    for expected in ["libzookeeper_mt.so.2()", "pkgconfig(libzookeeper_st) = 3.9.6"] {
+        assert!(provided.contains(expected), "{expected}: {provided}");
     }
-    let provided = must("rpm", &["-qp", "--provides", text(package)]);
+    let provided = run_ok("rpm", &["-qp", "--provides", text(package)]);
     assert!(provided.contains("zookeeper-server = 3.9.6"), "{provided}");
     // rpm's scripts would create this user.
     fs::create_dir(root.join("etc")).expect("writable");
     fs::write(root.join("etc/passwd"), "zookeeper:x:990:990::/:\n").expect("writable");
     fs::write(root.join("etc/group"), "zookeeper:x:990:\n").expect("writable");
     let owners = "[%{FILENAMES} %{FILEMODES:perms} %{FILEUSERNAME}:%{FILEGROUPNAME}\n]";
-    let owners = must("rpm", &["-qp", "--qf", owners, text(package)]);
-    for wanted in [
+    let owners = run_ok("rpm", &["-qp", "--qf", owners, text(package)]);
+    for expected in [
         "/etc/zookeeper/conf_oxkeeper drwxrwxr-t root:zookeeper",
         "/var/lib/zookeeper drwxr-x--- zookeeper:zookeeper",
     ] {
-        assert!(owners.contains(wanted), "{wanted}: {owners}");
+        assert!(owners.contains(expected), "{expected}: {owners}");
     }
     // The root directory has neither a shell for scripts nor the required packages.
     for package in [package, libs, devel] {
-        must("rpm", &["--root", text(&root), "--nodeps", "--noscripts", "-i", text(package)]);
+        run_ok("rpm", &["--root", text(&root), "--nodeps", "--noscripts", "-i", text(package)]);
     }
     let licences = root.join("usr/share/licenses");
-    assert_notices(&licences.join("oxkeeper"), PROGRAM_NOTICES);
+    assert_notices(&licences.join("oxkeeper"), BINARY_NOTICES);
     assert_notices(&licences.join("oxkeeper-libs"), LIBRARY_NOTICES);
     assert_notices(&licences.join("oxkeeper-devel"), LIBRARY_NOTICES);
-    let version = program(text(&root.join("usr/bin/oxkeeper")), &["--version"]);
+    let version = run_command(text(&root.join("usr/bin/oxkeeper")), &["--version"]);
     assert!(version.output.contains("Apache ZooKeeper 3.9.6"), "{version:?}");
-    for wanted in [
+    for expected in [
         "etc/zookeeper/conf_oxkeeper/zoo.cfg",
         "usr/lib/systemd/system/oxkeeper.service",
         "usr/lib64/cmake/zookeeper/zookeeper-config.cmake",
     ] {
-        assert!(root.join(wanted).exists(), "{wanted}");
+        assert!(root.join(expected).exists(), "{expected}");
     }
-    must("rpm", &["--root", text(&root), "--noscripts", "-V", "--nodeps", "oxkeeper"]);
-    must("rpm", &["--root", text(&root), "--noscripts", "-e", "oxkeeper"]);
+    run_ok("rpm", &["--root", text(&root), "--noscripts", "-V", "--nodeps", "oxkeeper"]);
+    run_ok("rpm", &["--root", text(&root), "--noscripts", "-e", "oxkeeper"]);
     assert!(!root.join("usr/bin/oxkeeper").exists());
 }
 
@@ -818,15 +819,15 @@ fn systemd_is_notified_of_start_health_and_stop() {
             "ready, but does not serve"
         );
         let next: Vec<String> = (0..4).map(|_| receive()).collect();
-        let (health, pulse): (Vec<&String>, Vec<&String>) =
+        let (health, heartbeats): (Vec<&String>, Vec<&String>) =
             next.iter().partition(|text| text.starts_with("STATUS="));
         assert!(
             health.iter().all(|text| *text == "STATUS=ok, standalone")
-                && pulse.iter().all(|text| *text == "WATCHDOG=1"),
+                && heartbeats.iter().all(|text| *text == "WATCHDOG=1"),
             "{next:?}"
         );
-        assert!(pulse.len() > 1, "{next:?}");
-        must("kill", &["-TERM", &running.id().to_string()]);
+        assert!(heartbeats.len() > 1, "{next:?}");
+        run_ok("kill", &["-TERM", &running.id().to_string()]);
         while receive() != "STOPPING=1" {}
         drop(running);
     }
@@ -834,71 +835,79 @@ fn systemd_is_notified_of_start_health_and_stop() {
 
 /// Tests the unit under systemd: it is ready when the server serves, runs as its user, is restarted
 /// after a hang, a kill, or a corrected configuration, and stops cleanly.
-fn serves_as_a_service(root: &Root, port: u16) {
+fn check_systemd_service(root: &DebianRoot, port: u16) {
     let serves = || {
         four_letter((Ipv4Addr::LOCALHOST, port).into(), b"srvr")
             .is_ok_and(|text| text.contains("Mode:"))
     };
-    assert_eq!(root.property("ActiveState"), "active");
+    assert_eq!(root.service_property("ActiveState"), "active");
     assert!(serves(), "Type=notify: active is ready");
-    let pid = root.property("MainPID");
-    assert_eq!(root.must(&format!("stat -c %U /proc/{pid}")).trim(), "zookeeper");
-    assert_eq!(root.must("systemctl is-enabled oxkeeper zookeeper").trim(), "enabled\nalias");
-    root.must(
+    let pid = root.service_property("MainPID");
+    assert_eq!(root.run_ok(&format!("stat -c %U /proc/{pid}")).trim(), "zookeeper");
+    assert_eq!(root.run_ok("systemctl is-enabled oxkeeper zookeeper").trim(), "enabled\nalias");
+    root.run_ok(
         "mkdir -p /run/systemd/system/oxkeeper.service.d; printf '[Service]\\nWatchdogSec=2\\n' > \
          /run/systemd/system/oxkeeper.service.d/test.conf; systemctl daemon-reload; systemctl \
          restart oxkeeper",
     );
-    let pid = root.property("MainPID");
-    let last_sign = || {
-        let micros = root.property("WatchdogTimestampMonotonic").parse();
+    let pid = root.service_property("MainPID");
+    let last_heartbeat = || {
+        let micros = root.service_property("WatchdogTimestampMonotonic").parse();
         Duration::from_micros(micros.expect("a time"))
     };
-    let first_sign = last_sign();
-    root.until("signs of life come for more than twice the watchdog's time", || {
-        last_sign() > first_sign + Duration::from_secs(5)
+    let first_heartbeat = last_heartbeat();
+    root.wait_until("watchdog pings come for more than twice the watchdog's time", || {
+        last_heartbeat() > first_heartbeat + Duration::from_secs(5)
     });
     assert_eq!(
-        (root.property("MainPID"), root.property("NRestarts").as_str()),
+        (root.service_property("MainPID"), root.service_property("NRestarts").as_str()),
         (pid.clone(), "0"),
         "the watchdog is satisfied"
     );
-    root.must(&format!("kill -STOP {pid}"));
-    root.until("who hangs is started again", || {
-        root.property("NRestarts") == "1" && root.property("ActiveState") == "active" && serves()
+    root.run_ok(&format!("kill -STOP {pid}"));
+    root.wait_until("who hangs is started again", || {
+        root.service_property("NRestarts") == "1"
+            && root.service_property("ActiveState") == "active"
+            && serves()
     });
-    assert_ne!(root.property("MainPID"), pid);
-    root.must(&format!("kill -9 {}", root.property("MainPID")));
-    root.until("who was killed is started again", || {
-        root.property("NRestarts") == "2" && root.property("ActiveState") == "active" && serves()
+    assert_ne!(root.service_property("MainPID"), pid);
+    root.run_ok(&format!("kill -9 {}", root.service_property("MainPID")));
+    root.wait_until("who was killed is started again", || {
+        root.service_property("NRestarts") == "2"
+            && root.service_property("ActiveState") == "active"
+            && serves()
     });
-    root.must("systemctl stop oxkeeper");
+    root.run_ok("systemctl stop oxkeeper");
     assert_eq!(
-        (root.property("Result").as_str(), root.property("ExecMainStatus").as_str(), serves()),
+        (
+            root.service_property("Result").as_str(),
+            root.service_property("ExecMainStatus").as_str(),
+            serves()
+        ),
         ("success", "0", false)
     );
-    root.must(
+    root.run_ok(
         "cp /etc/zookeeper/conf/zoo.cfg /root/right; echo tickTime=abc >> \
          /etc/zookeeper/conf/zoo.cfg",
     );
     assert_ne!(root.run("systemctl start oxkeeper").code, Some(0));
     // More often than systemd's default limit of 5 starts in 10 seconds.
-    root.until("it is tried again", || {
-        root.property("NRestarts").parse::<u32>().is_ok_and(|count| count > 5)
+    root.wait_until("it is tried again", || {
+        root.service_property("NRestarts").parse::<u32>().is_ok_and(|count| count > 5)
     });
-    root.must("cat /root/right > /etc/zookeeper/conf/zoo.cfg");
-    root.until("it serves as soon as it can", || {
-        root.property("ActiveState") == "active" && serves()
+    root.run_ok("cat /root/right > /etc/zookeeper/conf/zoo.cfg");
+    root.wait_until("it serves as soon as it can", || {
+        root.service_property("ActiveState") == "active" && serves()
     });
 }
 
 /// Replaces Debian's packages and their data by ours in a running system, and back, in a new root
 /// directory.
 #[test]
-#[ignore = "waits for cargo xtask soak: a debootstrap and a JRE are fetched"]
-fn debians_packages_are_replaced_and_restored() {
-    let mut root = Root::make();
-    root.must(
+#[ignore = "soak: a debootstrap and a JRE are fetched"]
+fn debian_zookeeper_packages_are_replaced_and_restored() {
+    let mut root = DebianRoot::create();
+    root.run_ok(
         "apt-get -qq update; apt-get -qq -y --no-install-recommends install zookeeper zookeeperd \
          zookeeper-bin",
     );
@@ -915,36 +924,36 @@ fn debians_packages_are_replaced_and_restored() {
         "JAVA_OPTS=\"-Dzookeeper.DigestAuthenticationProvider.superDigest={SUPER_DIGEST}\"\n"
     );
     fs::write(root.path.join("etc/zookeeper/conf_mine/environment"), super_user).expect("writable");
-    root.must(
+    root.run_ok(
         "update-alternatives --install /etc/zookeeper/conf zookeeper-conf \
          /etc/zookeeper/conf_mine 50",
     );
-    let made = Server::start(Subject::Java38, &Options::usual());
-    let mut client = Conversation::begin(made.address());
+    let java_server = Server::start(Subject::Java38, &Options::usual());
+    let mut client = Conversation::begin(java_server.address());
     client.connect("a");
     client.ask("a", &request::create("/kept", "from Debian's"));
     client.disconnect("a");
-    let expected: Vec<String> = dump(made.address());
-    must(
+    let expected: Vec<String> = dump(java_server.address());
+    run_ok(
         "cp",
         &[
             "-r",
-            text(&made.data_directory().join("version-2")),
+            text(&java_server.data_directory().join("version-2")),
             text(&root.path.join("var/lib/zookeeper/")),
         ],
     );
-    drop(made);
-    root.must("chown -R zookeeper:zookeeper /var/lib/zookeeper");
-    root.bring(&built(".deb"));
-    root.boot(Network::Shared);
-    let installed = root.must(
+    drop(java_server);
+    root.run_ok("chown -R zookeeper:zookeeper /var/lib/zookeeper");
+    root.copy_in(&built_packages(".deb"));
+    root.boot(Network::Host);
+    let installed = root.run_ok(
         "apt-get -y --no-install-recommends install /root/oxkeeper_*.deb /root/oxkeeper-bin_*.deb",
     );
     assert!(
         installed.contains("using the existing configuration in /etc/zookeeper/conf_mine"),
         "{installed}"
     );
-    let states = root.must(
+    let states = root.run_ok(
         "dpkg-query -W -f '${Package} ${db:Status-Status}\\n' | grep -E \
          '^(zookeeper|zookeeperd|oxkeeper)'",
     );
@@ -955,63 +964,63 @@ fn debians_packages_are_replaced_and_restored() {
     // The package has started the service on the old data.
     wait_until_serving(port, || root.run("journalctl --no-pager -u oxkeeper").output);
     let kept: Vec<String> = dump((Ipv4Addr::LOCALHOST, port).into());
-    let of_kept = |lines: &[String]| {
+    let kept_lines = |lines: &[String]| {
         lines.iter().filter(|line| line.starts_with("/kept")).cloned().collect::<Vec<_>>()
     };
-    assert_eq!(of_kept(&kept), of_kept(&expected));
-    let status = root.must("/usr/share/zookeeper/bin/zkServer.sh status");
+    assert_eq!(kept_lines(&kept), kept_lines(&expected));
+    let status = root.run_ok("/usr/share/zookeeper/bin/zkServer.sh status");
     assert!(status.contains("Mode: standalone"), "{status}");
-    let read = root.must(&format!(
+    let read = root.run_ok(&format!(
         "/usr/share/zookeeper/bin/zkCli.sh -server 127.0.0.1:{port} get /kept 2>&1"
     ));
     assert!(read.contains("from Debian's"), "{read}");
     // Debian's C program, linked with Debian's library, runs with ours.
-    root.must(
+    root.run_ok(
         "apt-get -qq -y --no-install-recommends install /root/liboxkeeper-mt2_*.deb \
          /root/liboxkeeper-st2_*.deb",
     );
     // Debian's package requires its exact revision, which ours provides too.
-    root.must(
+    root.run_ok(
         "test -x /usr/lib/zookeeper/bin/cli_mt; ldd /usr/lib/zookeeper/bin/cli_mt | grep -q \
          'libzookeeper_mt.so.2 => /'",
     );
-    let library = root.must("dpkg-query -S libzookeeper_mt.so.2");
+    let library = root.run_ok("dpkg-query -S libzookeeper_mt.so.2");
     assert!(library.starts_with("liboxkeeper-mt2"), "{library}");
-    let read =
-        root.must(&format!("/usr/lib/zookeeper/bin/cli_mt 127.0.0.1:{port} 'cmd:get /kept' 2>&1"));
+    let read = root
+        .run_ok(&format!("/usr/lib/zookeeper/bin/cli_mt 127.0.0.1:{port} 'cmd:get /kept' 2>&1"));
     assert!(read.contains("from Debian's"), "{read}");
     for dev in ["mt", "st"] {
-        root.must(&format!(
+        root.run_ok(&format!(
             "dpkg -i /root/liboxkeeper-{dev}-dev_*.deb; test -e \
              /usr/include/zookeeper/zookeeper.h; dpkg --purge liboxkeeper-{dev}-dev"
         ));
     }
-    root.must(
+    root.run_ok(
         "apt-get -qq -y --no-install-recommends install libzookeeper-mt2; apt-get -qq -y purge \
          liboxkeeper-st2 zookeeper-bin",
     );
-    reloads::reloads_as_a_service(&root, port);
-    serves_as_a_service(&root, port);
-    root.must("systemctl stop oxkeeper");
-    root.deny_services();
+    reloads::check_service_reloads(&root, port);
+    check_systemd_service(&root, port);
+    root.run_ok("systemctl stop oxkeeper");
+    root.forbid_service_starts();
     // Replaces our packages by Debian's, with the same data. `migration` also starts its server.
-    root.must("apt-get -qq -y --no-install-recommends install zookeeper");
-    let states = root.must(
+    root.run_ok("apt-get -qq -y --no-install-recommends install zookeeper");
+    let states = root.run_ok(
         "dpkg-query -W -f '${Package} ${db:Status-Status}\\n' | grep -E '^(zookeeper|oxkeeper) '",
     );
     assert!(states.contains("zookeeper installed"), "{states}");
-    root.must(
+    root.run_ok(
         "dpkg --purge oxkeeper; test -d /var/lib/zookeeper/version-2; test -e \
          /etc/zookeeper/conf/zoo.cfg; getent passwd zookeeper",
     );
     // Purging our packages on a system without Debian's leaves nothing behind.
-    root.must("apt-get -qq -y purge zookeeper zookeeperd; rm -rf /etc/zookeeper");
-    root.must("apt-get -qq -y --no-install-recommends install /root/oxkeeper_*.deb");
-    root.must(
+    root.run_ok("apt-get -qq -y purge zookeeper zookeeperd; rm -rf /etc/zookeeper");
+    root.run_ok("apt-get -qq -y --no-install-recommends install /root/oxkeeper_*.deb");
+    root.run_ok(
         "test -e /etc/zookeeper/conf/zoo.cfg; test -d /var/lib/zookeeper; getent passwd zookeeper",
     );
-    root.must("apt-get -qq -y purge oxkeeper oxkeeper-bin");
-    let left = root.must(
+    root.run_ok("apt-get -qq -y purge oxkeeper oxkeeper-bin");
+    let left = root.run_ok(
         "find / -xdev \\( -name '*oxkeeper*' -o -path '*/etc/zookeeper*' -o -path \
          /var/lib/zookeeper -o -path /var/log/zookeeper \\) -not -path '/root/*' -not -path \
          '/proc/*' -not -path '/var/log/*' -not -path '/var/cache/*'",

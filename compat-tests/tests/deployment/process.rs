@@ -1,4 +1,4 @@
-//! The server as a process: start, end, and exit codes of failed starts.
+//! The server as a process: startup, signals, shutdown and exit codes.
 
 use std::fs;
 use std::net::TcpListener;
@@ -18,20 +18,20 @@ use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_testkit::{ChildGuard, Wait};
 
 /// A start that must fail.
-struct Failure {
+struct StartupFailure {
     name: &'static str,
     options: fn() -> Options,
     /// Changes the directory or the text of zoo.cfg.
     prepare: fn(&Server),
     /// Our exit code if it differs from Java's, with the reason.
-    ours: Option<(i32, &'static str)>,
+    oxkeeper_exit_code: Option<(i32, &'static str)>,
 }
 
-const fn configured(name: &'static str, options: fn() -> Options) -> Failure {
-    Failure { name, options, prepare: |_| {}, ours: None }
+const fn configured(name: &'static str, options: fn() -> Options) -> StartupFailure {
+    StartupFailure { name, options, prepare: |_| {}, oxkeeper_exit_code: None }
 }
 
-const FAILURES: &[Failure] = &[
+const FAILURES: &[StartupFailure] = &[
     configured("tickTime is no number", || Options::default().line("tickTime", "abc")),
     configured("clientPort is no number", || Options::default().line("clientPort", "abc")),
     configured("clientPort out of range", || Options::default().line("clientPort", "70000")),
@@ -48,51 +48,51 @@ const FAILURES: &[Failure] = &[
     configured("standaloneEnabled is no boolean", || {
         Options::default().line("standaloneEnabled", "x")
     }),
-    Failure {
+    StartupFailure {
         name: "no zoo.cfg",
         options: Options::default,
         prepare: |server| fs::remove_file(server.configuration()).expect("removable"),
-        ours: None,
+        oxkeeper_exit_code: None,
     },
-    Failure {
+    StartupFailure {
         name: "zoo.cfg without dataDir",
         options: Options::default,
         prepare: |server| {
             fs::write(server.configuration(), "clientPort=1\ntickTime=500\n").expect("writable")
         },
-        ours: None,
+        oxkeeper_exit_code: None,
     },
-    Failure {
+    StartupFailure {
         name: "zoo.cfg is a directory",
         options: Options::default,
         prepare: |server| {
             fs::remove_file(server.configuration()).expect("removable");
             fs::create_dir(server.configuration()).expect("writable");
         },
-        ours: None,
+        oxkeeper_exit_code: None,
     },
-    Failure {
+    StartupFailure {
         name: "the data directory is a file",
         options: Options::default,
         prepare: |server| fs::write(server.data_directory(), "x").expect("writable"),
-        ours: None,
+        oxkeeper_exit_code: None,
     },
-    Failure {
+    StartupFailure {
         name: "version-2 is a file",
         options: Options::default,
         prepare: |server| {
             fs::create_dir(server.data_directory()).expect("writable");
             fs::write(server.data_directory().join("version-2"), "x").expect("writable");
         },
-        ours: Some((3, "3 stands for an unusable data directory")),
+        oxkeeper_exit_code: Some((3, "3 stands for an unusable data directory")),
     },
-    Failure {
+    StartupFailure {
         name: "no directory, and none to be made",
         options: || Options::default().property("zookeeper.datadir.autocreate", "false"),
         prepare: |_| {},
-        ours: None,
+        oxkeeper_exit_code: None,
     },
-    Failure {
+    StartupFailure {
         name: "a snapshot that is none, and nothing else",
         options: Options::default,
         prepare: |server| {
@@ -100,11 +100,11 @@ const FAILURES: &[Failure] = &[
             fs::create_dir_all(&directory).expect("writable");
             fs::write(directory.join("snapshot.0"), "nonsense").expect("writable");
         },
-        ours: None,
+        oxkeeper_exit_code: None,
     },
 ];
 
-fn fail(subject: Subject, failure: &Failure) -> (Option<i32>, String) {
+fn fail(subject: Subject, failure: &StartupFailure) -> (Option<i32>, String) {
     let directory = TemporaryDirectory::new();
     let mut server = Server::prepare(subject, &(failure.options)(), &directory.path);
     (failure.prepare)(&server);
@@ -116,19 +116,19 @@ fn fail(subject: Subject, failure: &Failure) -> (Option<i32>, String) {
 fn compare_failures(subject: Subject) {
     let mut report = String::new();
     for failure in FAILURES {
-        let (expected, _) = fail(Subject::Java39, failure);
-        let (ended, log) = fail(subject, failure);
-        let wanted = match failure.ours {
+        let (java_code, _) = fail(Subject::Java39, failure);
+        let (exit_code, log) = fail(subject, failure);
+        let expected = match failure.oxkeeper_exit_code {
             Some((code, _)) if subject == Subject::Oxkeeper => Some(code),
-            _ => expected,
+            _ => java_code,
         };
-        if ended != wanted {
+        if exit_code != expected {
             report += &format!(
-                "== {}: exit code {ended:?}, wanted {wanted:?} (Java {expected:?})\n{log}\n",
+                "== {}: exit code {exit_code:?}, wanted {expected:?} (Java {java_code:?})\n{log}\n",
                 failure.name
             );
         }
-        if subject == Subject::Oxkeeper && ended.is_some() && log.trim().is_empty() {
+        if subject == Subject::Oxkeeper && exit_code.is_some() && log.trim().is_empty() {
             report += &format!("== {}: ended without a message\n", failure.name);
         }
     }
@@ -136,21 +136,21 @@ fn compare_failures(subject: Subject) {
 }
 
 #[test]
-#[ignore = "waits for cargo xtask soak: Java against itself"]
-fn java_39_fails_like_itself() {
+#[ignore = "soak: Java against itself"]
+fn java_39_startup_exit_codes_are_reproducible() {
     compare_failures(Subject::Java39);
 }
 
 #[test]
-fn oxkeeper_fails_like_java_39() {
+fn startup_failures_have_the_exit_codes_of_java_39() {
     compare_failures(Subject::Oxkeeper);
 }
 
 #[test]
-fn taken_port_ends_with_the_code_of_java() {
+fn occupied_client_port_gives_the_exit_code_of_java() {
     let codes = [Subject::Java39, Subject::Oxkeeper].map(|subject| {
-        let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let port = taken.local_addr().expect("bound").port();
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let port = listener.local_addr().expect("bound").port();
         let directory = TemporaryDirectory::new();
         let options = Options::default().line("clientPort", &port.to_string());
         let mut server = Server::spawn_in(subject, &options, &directory.path);
@@ -166,7 +166,7 @@ fn taken_port_ends_with_the_code_of_java() {
 }
 
 #[test]
-fn oxkeeper_ends_with_0_on_sigterm_and_keeps_everything() {
+fn sigterm_exits_with_0_and_keeps_all_data() {
     let mut server = Server::start(Subject::Oxkeeper, &Options::usual());
     let mut client = Conversation::begin(server.address());
     client.connect("a");
@@ -201,7 +201,7 @@ fn launch(mut command: Command, server: &Server) -> (ChildGuard, impl Fn() -> St
 
 /// As in Java: with `nohup` the server survives its terminal.
 #[test]
-fn a_signal_that_was_ignored_at_the_start_does_not_end_oxkeeper() {
+fn signals_ignored_at_startup_stay_ignored() {
     let directory = TemporaryDirectory::new();
     let server = Server::prepare(Subject::Oxkeeper, &Options::usual(), &directory.path);
     let mut command = Command::new("sh");
@@ -235,14 +235,14 @@ fn sigquit_prints_a_thread_dump_and_oxkeeper_continues() {
     assert!(serves(server.address()), "{}{}", dumps(), server.log_tail());
     send_signal(child.id(), "-TERM");
     assert_eq!(child.wait_for_exit().code(), Some(0), "{}", server.log_tail());
-    for wanted in [
+    for expected in [
         "Full thread dump",
         "\"main\" tid=",
         "\"SyncThread:0\" tid=",
         "\"NIOWorkerThread",
         "Server: Leading",
     ] {
-        assert!(dumps().contains(wanted), "{wanted}: {}", dumps());
+        assert!(dumps().contains(expected), "{expected}: {}", dumps());
     }
 }
 
@@ -267,16 +267,16 @@ fn an_exceeded_quota_causes_a_warning(_case: &str, subject: Subject) {
         }
     }
     let log = fs::read_to_string(server.log_path()).expect("a log");
-    for wanted in
+    for expected in
         ["/soft [current count=3, softCountLimit=2]", "/hard [current bytes=4, hardByteLimit=3]"]
     {
         let is_warning = |line: &str| {
-            line.contains("WARN") && line.contains(&format!("Quota exceeded: {wanted}"))
+            line.contains("WARN") && line.contains(&format!("Quota exceeded: {expected}"))
         };
         assert_eq!(
             log.lines().filter(|line| is_warning(line)).count(),
             1,
-            "{subject}, {wanted}: {log}"
+            "{subject}, {expected}: {log}"
         );
     }
 }
@@ -358,7 +358,7 @@ fn a_member_without_a_client_port_opens_none() {
 }
 
 #[test]
-fn oxkeeper_keeps_everything_over_kill_9() {
+fn sigkill_loses_no_acknowledged_write() {
     let options = Options::usual().line("forceSync", "yes");
     let mut server = Server::start(Subject::Oxkeeper, &options);
     for round in 0..5 {
@@ -483,7 +483,7 @@ cases!(server_accepts_port_and_data_directory_as_arguments, server_accepts_port_
 });
 
 #[test]
-fn an_unreadable_data_directory_ends_the_start() {
+fn unreadable_data_directory_fails_startup() {
     // Needs another user, since root can read any directory.
     let directory = TemporaryDirectory::new();
     let server = Server::prepare(Subject::Oxkeeper, &Options::usual(), &directory.path);

@@ -1,5 +1,5 @@
 //! Compares the AdminServers of Java 3.9.6 and ours after the same requests: every command under
-//! every name, methods, invalid requests, logins, snapshots. Also tests our own features:
+//! every name, methods, invalid requests, authentication, snapshots. Also tests our own features:
 //! deadlines, limits, probes, security.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,7 +58,7 @@ fn start(subject: Subject, options: Options) -> (Server, u16) {
     (Server::start(subject, &options), port)
 }
 
-fn history(client: &mut Conversation) {
+fn send_sample_requests(client: &mut Conversation) {
     client.connect("a");
     client.connect("b");
     client.ask("a", &request::create("/words", "data"));
@@ -77,7 +77,7 @@ fn history(client: &mut Conversation) {
 /// Masks values that differ between servers or runs.
 fn masked(key: &str, value: &Value) -> Value {
     /// Texts that differ between servers.
-    const OWN: &[&str] = &[
+    const VARYING_STRINGS: &[&str] = &[
         "version",
         "data_dir",
         "data_log_dir",
@@ -88,7 +88,7 @@ fn masked(key: &str, value: &Value) -> Value {
         "last_zxid",
     ];
     /// Numbers that depend on timing or the layout of files.
-    const VARYING: &[&str] = &[
+    const VARYING_NUMBERS: &[&str] = &[
         "client_port",
         "session_id",
         "established",
@@ -116,15 +116,16 @@ fn masked(key: &str, value: &Value) -> Value {
             for (name, member) in members.iter().filter(|(_, member)| {
                 !is_expiry || member.as_array().is_some_and(|list| !list.is_empty())
             }) {
-                let shown = if name.parse::<i64>().is_ok() { "#".to_owned() } else { name.clone() };
+                let masked_value =
+                    if name.parse::<i64>().is_ok() { "#".to_owned() } else { name.clone() };
                 let member = masked(name, member);
-                match (out.get_mut(&shown), &member) {
+                match (out.get_mut(&masked_value), &member) {
                     (Some(Value::Array(list)), Value::Array(more)) => {
                         list.extend(more.iter().cloned());
                         list.sort_by_key(Value::to_string);
                     }
                     _ => {
-                        out.insert(shown, member);
+                        out.insert(masked_value, member);
                     }
                 }
             }
@@ -135,7 +136,7 @@ fn masked(key: &str, value: &Value) -> Value {
             list.sort_by_key(Value::to_string);
             Value::Array(list)
         }
-        _ if OWN.contains(&key) || VARYING.contains(&key) => {
+        _ if VARYING_STRINGS.contains(&key) || VARYING_NUMBERS.contains(&key) => {
             Value::String(format!("({key}, {})", kind(value)))
         }
         // Session ids in lists.
@@ -161,19 +162,20 @@ fn keys(value: &Value) -> Value {
     members.iter().map(|(key, member)| Value::String(format!("{key} {}", kind(member)))).collect()
 }
 
-fn json(answer: &Answer) -> Value {
-    serde_json::from_slice(&answer.body)
-        .unwrap_or_else(|error| panic!("{error}: {}", answer.text()))
+fn json(response: &Answer) -> Value {
+    serde_json::from_slice(&response.body)
+        .unwrap_or_else(|error| panic!("{error}: {}", response.text()))
 }
 
-type Seen = BTreeMap<String, Value>;
+type Responses = BTreeMap<String, Value>;
 
-fn note(seen: &mut Seen, name: String, answer: &Answer, body: Value) {
-    let kind = answer.field("content-type").unwrap_or("none");
-    seen.insert(name, serde_json::json!({ "status": answer.status, "type": kind, "body": body }));
+fn record(responses: &mut Responses, name: String, response: &Answer, body: Value) {
+    let kind = response.field("content-type").unwrap_or("none");
+    responses
+        .insert(name, serde_json::json!({ "status": response.status, "type": kind, "body": body }));
 }
 
-const LOGIN: (&str, &str) = ("Authorization", "digest super:secret");
+const SUPERUSER_AUTH: (&str, &str) = ("Authorization", "digest super:secret");
 
 /// Method, target and header fields of further requests.
 type Request = (&'static str, &'static str, &'static [(&'static str, &'static str)]);
@@ -210,41 +212,41 @@ const REQUESTS: &[Request] = &[
     ("POST", "/commands/snapshot", &[]),
     ("POST", "/commands/restore", &[]),
     ("POST", "/commands/restore", &[("Authorization", "digest")]),
-    ("GET", "/commands/snap?streaming=false", &[LOGIN]),
+    ("GET", "/commands/snap?streaming=false", &[SUPERUSER_AUTH]),
     ("GET", "/commands/snapshot?streaming=false", &[("Authorization", "ip")]),
 ];
 
 /// Drops the keys that only our servers have.
-fn without_own(mut body: Value) -> Value {
+fn without_added_metrics(mut body: Value) -> Value {
     if let Some(members) = body.as_object_mut() {
         members.retain(|key, _| !is_added_metric(key));
     }
     body
 }
 
-fn observe(subject: Subject) -> Seen {
+fn observe(subject: Subject) -> Responses {
     let options = Options::usual().line("admin.rateLimiterIntervalInMS", "3600000");
     let (server, port) = start(subject, options);
     let mut client = Conversation::begin(server.address());
-    history(&mut client);
+    send_sample_requests(&mut client);
     assert!(!client.is_lost());
-    let mut seen = Seen::new();
+    let mut responses = Responses::new();
     let get = |target: &str| {
         http::get(port, target).unwrap_or_else(|error| panic!("{subject} {target}: {error}"))
     };
     for target in ["/commands", "/commands/"] {
-        let answer = get(target);
+        let response = get(target);
         // Java sends no content type here.
         let added = "<a href=\"/commands/shed_connections\">shed_connections</a>\n<br/>\n";
-        assert_eq!(answer.text().contains(added), subject == Subject::Oxkeeper);
-        seen.insert(target.to_owned(), Value::String(answer.text().replace(added, "")));
+        assert_eq!(response.text().contains(added), subject == Subject::Oxkeeper);
+        responses.insert(target.to_owned(), Value::String(response.text().replace(added, "")));
     }
     for names in COMMANDS {
         for name in *names {
-            let answer = get(&format!("/commands/{name}"));
-            let body = json(&answer);
-            let shown = match names[0] {
-                "monitor" | "environment" => keys(&without_own(body)),
+            let response = get(&format!("/commands/{name}"));
+            let body = json(&response);
+            let masked_value = match names[0] {
+                "monitor" | "environment" => keys(&without_added_metrics(body)),
                 "system_properties" => Value::Bool(body.as_object().is_some_and(|members| {
                     [
                         "zookeeper.4lw.commands.whitelist",
@@ -259,7 +261,7 @@ fn observe(subject: Subject) -> Seen {
                 "server_stats" | "stats" if *name != names[0] => keys(&body["server_stats"]),
                 _ => masked("", &body),
             };
-            note(&mut seen, (*name).to_owned(), &answer, shown);
+            record(&mut responses, (*name).to_owned(), &response, masked_value);
             if matches!(
                 names[0],
                 "leader"
@@ -271,46 +273,47 @@ fn observe(subject: Subject) -> Seen {
                     | "voting_view"
                     | "set_trace_mask"
             ) {
-                seen.insert(format!("{name}, to the byte"), Value::String(answer.text()));
+                responses.insert(format!("{name}, to the byte"), Value::String(response.text()));
             }
         }
     }
     for (method, target, fields) in REQUESTS {
-        let answer = http::ask(port, method, target, fields, &[])
+        let response = http::ask(port, method, target, fields, &[])
             .unwrap_or_else(|error| panic!("{subject} {method} {target}: {error}"));
         let name = format!("{method} {target} {fields:?}");
-        if answer.field("content-type") == Some("application/json") {
-            let mut shown = vec![Value::String(answer.text())];
-            shown.extend(
+        if response.field("content-type") == Some("application/json") {
+            let mut masked_value = vec![Value::String(response.text())];
+            masked_value.extend(
                 ["last_zxid", "snapshot_size"]
                     .iter()
-                    .map(|field| Value::Bool(answer.field(field).is_some())),
+                    .map(|field| Value::Bool(response.field(field).is_some())),
             );
-            note(&mut seen, name, &answer, Value::Array(shown));
+            record(&mut responses, name, &response, Value::Array(masked_value));
         } else {
             // Jetty's error pages are not compared.
-            seen.insert(name, serde_json::json!({ "status": answer.status }));
+            responses.insert(name, serde_json::json!({ "status": response.status }));
         }
     }
     client.finish();
-    seen
+    responses
 }
 
 /// Known and intended differences.
-const KNOWN: &[&str] = &[];
+const KNOWN_DIFFERENCES: &[&str] = &[];
 
 fn compare(other: Subject) {
-    let (reference, seen) = (observe(Subject::Java39), observe(other));
-    assert_eq!(reference.keys().collect::<Vec<_>>(), seen.keys().collect::<Vec<_>>());
+    let (reference, responses) = (observe(Subject::Java39), observe(other));
+    assert_eq!(reference.keys().collect::<Vec<_>>(), responses.keys().collect::<Vec<_>>());
     let mut report = String::new();
-    for (name, theirs) in &reference {
-        let mine = &seen[name];
+    for (name, java_result) in &reference {
+        let oxkeeper_result = &responses[name];
         assert!(
-            !KNOWN.contains(&name.as_str()) || theirs != mine,
+            !KNOWN_DIFFERENCES.contains(&name.as_str()) || java_result != oxkeeper_result,
             "{name} no longer differs: remove it from the list"
         );
-        if theirs != mine && !KNOWN.contains(&name.as_str()) {
-            report += &format!("== {name}\n  reference {theirs}\n  subject   {mine}\n");
+        if java_result != oxkeeper_result && !KNOWN_DIFFERENCES.contains(&name.as_str()) {
+            report +=
+                &format!("== {name}\n  reference {java_result}\n  subject   {oxkeeper_result}\n");
         }
     }
     println!("{} answers compared between {} and {other}", reference.len(), Subject::Java39);
@@ -318,13 +321,13 @@ fn compare(other: Subject) {
 }
 
 #[test]
-fn oxkeeper_is_like_java_39() {
+fn admin_responses_match_java_39() {
     compare(Subject::Oxkeeper);
 }
 
 #[test]
-#[ignore = "waits for cargo xtask soak: Java against itself"]
-fn java_39_is_like_itself() {
+#[ignore = "soak: Java against itself"]
+fn masked_admin_responses_of_java_39_are_reproducible() {
     compare(Subject::Java39);
 }
 
@@ -336,13 +339,13 @@ fn server_starts_from_a_streamed_snapshot(_case: &str, from: Subject, to: Subjec
     for number in 0..200 {
         client.ask("a", &request::create(&format!("/n{number}"), &"x".repeat(number * 10)));
     }
-    let answer =
+    let response =
         http::ask(port, "GET", "/commands/snapshot", &[("Authorization", "digest any:body")], &[])
             .expect("an answer");
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    assert_eq!(answer.field("content-type"), Some("application/octet-stream"));
-    assert_eq!(answer.field("snapshot_size"), Some(answer.body.len().to_string().as_str()));
-    let zxid = answer
+    assert_eq!(response.status, 200, "{}", response.text());
+    assert_eq!(response.field("content-type"), Some("application/octet-stream"));
+    assert_eq!(response.field("snapshot_size"), Some(response.body.len().to_string().as_str()));
+    let zxid = response
         .field("last_zxid")
         .expect("a zxid")
         .strip_prefix("0x")
@@ -351,7 +354,8 @@ fn server_starts_from_a_streamed_snapshot(_case: &str, from: Subject, to: Subjec
     let restarted = Server::start_prepared(to, &Options::usual(), |directory| {
         let version_2 = directory.join("data/version-2");
         std::fs::create_dir_all(&version_2).expect("directory");
-        std::fs::write(version_2.join(format!("snapshot.{zxid}")), &answer.body).expect("snapshot");
+        std::fs::write(version_2.join(format!("snapshot.{zxid}")), &response.body)
+            .expect("snapshot");
     });
     let mut client = Conversation::begin(restarted.address());
     client.connect("a");
@@ -388,22 +392,22 @@ fn root_acl_controls_access_to_snapshots(_case: &str, subject: Subject) {
             -1,
         ),
     );
-    for (login, status) in [
+    for (auth, status) in [
         ("digest user:password", 200),
         ("digest user:wrong", 403),
         ("ip", 403),
         ("digest super:secret", 200),
         ("x", 401),
     ] {
-        let answer = http::ask(
+        let response = http::ask(
             port,
             "GET",
             "/commands/snapshot?streaming=false",
-            &[("Authorization", login)],
+            &[("Authorization", auth)],
             &[],
         )
         .expect("an answer");
-        assert_eq!(answer.status, status, "{subject} {login}: {}", answer.text());
+        assert_eq!(response.status, status, "{subject} {auth}: {}", response.text());
         // Java's rate limiter needs an interval of at least a millisecond.
         std::thread::sleep(Duration::from_millis(20));
     }
@@ -414,10 +418,10 @@ cases!(root_acl_controls_access_to_snapshots, root_acl_controls_access_to_snapsh
     oxkeeper(Subject::Oxkeeper),
 });
 
-/// A port in use ends the start with the same code and words.
+/// A port in use fails the start with the same exit code and message.
 fn occupied_admin_port_fails_startup(_case: &str, subject: Subject) {
-    let taken = std::net::TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).expect("a port");
-    let port = taken.local_addr().expect("bound").port().to_string();
+    let listener = std::net::TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).expect("a port");
+    let port = listener.local_addr().expect("bound").port().to_string();
     let directory = TemporaryDirectory::new();
     let options =
         Options::usual().line("admin.enableServer", "true").line("admin.serverPort", &port);
@@ -437,7 +441,7 @@ cases!(occupied_admin_port_fails_startup, occupied_admin_port_fails_startup, {
 
 /// Slow clients cannot block others, and requests that are too long or invalid are refused.
 #[test]
-fn slow_and_invalid_clients_do_no_harm() {
+fn slow_clients_block_nobody_and_invalid_requests_are_rejected() {
     let (_server, port) =
         start(Subject::Oxkeeper, Options::usual().line("admin.idleTimeout", "1500"));
     // More incomplete requests than allowed connections: newer ones replace older ones.
@@ -448,10 +452,10 @@ fn slow_and_invalid_clients_do_no_harm() {
             Some(stream)
         })
         .collect();
-    let begun = Instant::now();
-    let answer = http::get(port, "/commands/ruok").expect("a response despite slow clients");
-    assert_eq!(answer.status, 200);
-    assert!(begun.elapsed() < Duration::from_secs(30));
+    let start_time = Instant::now();
+    let response = http::get(port, "/commands/ruok").expect("a response despite slow clients");
+    assert_eq!(response.status, 200);
+    assert!(start_time.elapsed() < Duration::from_secs(30));
     // The server closes them at their deadline at the latest.
     let mut last = slow.pop().expect("one");
     last.set_read_timeout(Some(Duration::from_secs(30))).expect("set");
@@ -495,12 +499,13 @@ fn slow_and_invalid_clients_do_no_harm() {
             501,
         ),
     ] {
-        let answer = http::exchange(port, request.as_bytes()).and_then(|bytes| http::parse(&bytes));
-        let shown = &request[..request.len().min(60)];
+        let response =
+            http::exchange(port, request.as_bytes()).and_then(|bytes| http::parse(&bytes));
+        let masked_value = &request[..request.len().min(60)];
         assert_eq!(
-            answer.unwrap_or_else(|error| panic!("{shown:?}: {error}")).status,
+            response.unwrap_or_else(|error| panic!("{masked_value:?}: {error}")).status,
             status,
-            "{shown:?}"
+            "{masked_value:?}"
         );
     }
     // Two requests on one connection, the second in HTTP/1.0.
@@ -517,14 +522,14 @@ fn slow_and_invalid_clients_do_no_harm() {
 
 /// Security headers, requests of other sites, and secrets that are never shown.
 #[test]
-fn responses_are_secure() {
+fn responses_have_security_headers_and_hide_secrets() {
     let options = Options::usual()
         .line("metricsProvider.ssl.keyStore.password", "hunter2")
         .line("IPAuthenticationProvider.usexforwardedfor", "true");
     let (server, port) = start(Subject::Oxkeeper, options);
     for target in ["/", "/commands", "/commands/ruok", "/livez", "/nothing", "/api/node?path=/"] {
-        let answer = http::get(port, target).expect("an answer");
-        let policy = answer.field("content-security-policy").unwrap_or_default();
+        let response = http::get(port, target).expect("an answer");
+        let policy = response.field("content-security-policy").unwrap_or_default();
         assert!(
             policy.starts_with("default-src 'none'")
                 && policy.contains("frame-ancestors 'none'")
@@ -536,9 +541,9 @@ fn responses_are_secure() {
             ("x-frame-options", "DENY"),
             ("cache-control", "no-store"),
         ] {
-            assert_eq!(answer.field(field), Some(value), "{target}");
+            assert_eq!(response.field(field), Some(value), "{target}");
         }
-        assert!(answer.field("content-type").is_some(), "{target}");
+        assert!(response.field("content-type").is_some(), "{target}");
     }
     for names in COMMANDS {
         let text = http::get(port, &format!("/commands/{}", names[0])).expect("an answer").text();
@@ -571,7 +576,7 @@ fn responses_are_secure() {
 
 /// Probes, before and while the server serves.
 #[test]
-fn probes_answer() {
+fn health_probes_report_ok_on_a_healthy_server() {
     let directory = TemporaryDirectory::new();
     let _disk = crate::mount_empty_disk(&directory.path);
     let options = Options::usual().line("dataDir", &directory.path.display().to_string());
@@ -579,19 +584,19 @@ fn probes_answer() {
     for (target, text) in
         [("/livez", "ok\n"), ("/readyz", "ok, standalone\n"), ("/quorumz", "ok, standalone\n")]
     {
-        let answer = http::get(port, target).expect("an answer");
-        assert_eq!((answer.status, answer.text().as_str()), (200, text), "{target}");
+        let response = http::get(port, target).expect("an answer");
+        assert_eq!((response.status, response.text().as_str()), (200, text), "{target}");
     }
 }
 
-/// Changes through the console are off by default, and limited by the ACL for the login or address.
+/// Changes through the console are off by default, and limited by the ACL for the user or address.
 #[test]
-fn the_console_changes_what_it_may() {
-    let login = ("Authorization", "digest user:password");
+fn console_edits_are_off_by_default_and_obey_acls() {
+    let auth = ("Authorization", "digest user:password");
     let (_closed, port) = start(Subject::Oxkeeper, Options::usual());
-    let answer = http::ask(port, "POST", "/api/node?do=create&path=/x", &[login], b"data")
+    let response = http::ask(port, "POST", "/api/node?do=create&path=/x", &[auth], b"data")
         .expect("an answer");
-    assert_eq!(answer.status, 403, "{}", answer.text());
+    assert_eq!(response.status, 403, "{}", response.text());
 
     let (server, port) =
         start(Subject::Oxkeeper, Options::usual().line("oxkeeper.console.edit", "true"));
@@ -603,11 +608,11 @@ fn the_console_changes_what_it_may() {
     client.ask("a", &request::create_acl("/users", &[user]));
     client.ask("a", &request::create_acl("/others", &[other]));
     let post = |target: &str, fields: &[(&str, &str)], body: &[u8]| {
-        let answer = http::ask(port, "POST", &format!("/api/node?{target}"), fields, body)
+        let response = http::ask(port, "POST", &format!("/api/node?{target}"), fields, body)
             .expect("an answer");
-        (answer.status, answer.text())
+        (response.status, response.text())
     };
-    for (target, with_login, status) in [
+    for (target, with_auth, status) in [
         ("do=create&path=/x", false, 401),
         ("do=create&path=/x", true, 200),
         ("do=create&path=/x", true, 409),
@@ -625,13 +630,13 @@ fn the_console_changes_what_it_may() {
         ("do=nothing&path=/x", true, 400),
         ("do=set&path=/x&version=z", true, 400),
     ] {
-        let fields: &[(&str, &str)] = if with_login { &[login] } else { &[] };
+        let fields: &[(&str, &str)] = if with_auth { &[auth] } else { &[] };
         let (got, text) = post(target, fields, b"data");
         assert_eq!(got, status, "{target}: {text}");
     }
-    assert_eq!(post("do=set&path=/x", &[login], &vec![b'x'; 70_000]).0, 413);
+    assert_eq!(post("do=set&path=/x", &[auth], &vec![b'x'; 70_000]).0, 413);
     let node =
-        json(&http::ask(port, "GET", "/api/node?path=/users", &[login], &[]).expect("an answer"));
+        json(&http::ask(port, "GET", "/api/node?path=/users", &[auth], &[]).expect("an answer"));
     assert_eq!(node["data"], Value::String("data".to_owned()));
     let node = json(&http::get(port, "/api/node?path=/users").expect("an answer"));
     assert_eq!((&node["data"], &node["children"]), (&Value::Null, &Value::Array(Vec::new())));
@@ -639,7 +644,7 @@ fn the_console_changes_what_it_may() {
 
 /// The list of commands contains nothing that this file does not test.
 #[test]
-fn the_list_is_complete() {
+fn every_listed_admin_command_is_tested() {
     let (_server, port) = start(Subject::Oxkeeper, Options::usual());
     let text = http::get(port, "/commands").expect("an answer").text();
     let listed: BTreeSet<&str> =
@@ -651,7 +656,7 @@ fn the_list_is_complete() {
 
 /// Three members of ours report the same ensemble, and an isolated one reports its state.
 #[test]
-fn members_know_their_ensemble() {
+fn admin_commands_report_roles_membership_and_quorum_loss() {
     let directory = TemporaryDirectory::new();
     let ports: Vec<[u16; 4]> = (0..3).map(|_| std::array::from_fn(|_| free_port())).collect();
     let mut servers: Vec<Server> = (0..3)
@@ -678,7 +683,7 @@ fn members_know_their_ensemble() {
         .collect();
     servers.iter_mut().for_each(Server::wait_until_serving);
     let get = |index: usize, target: &str| http::get(ports[index][3], target).expect("an answer");
-    let until = |what: &str, is_so: &dyn Fn() -> bool| POLL.until(what, is_so);
+    let until = |what: &str, condition: &dyn Fn() -> bool| POLL.until(what, condition);
     until("all serve", &|| (0..3).all(|index| get(index, "/quorumz").status == 200));
     let leaders: Vec<Value> = (0..3).map(|index| json(&get(index, "/commands/leader"))).collect();
     assert_eq!(
@@ -726,11 +731,11 @@ fn members_know_their_ensemble() {
         b"x",
     )
     .expect("an answer");
-    let why = json(&refused)["error"].to_string();
+    let error = json(&refused)["error"].to_string();
     assert!(
         refused.status == 500
-            && why.contains("Stop all members")
-            && why.contains("restore --from BACKUP --config"),
+            && error.contains("Stop all members")
+            && error.contains("restore --from BACKUP --config"),
         "{refused:?}"
     );
     servers.drain(1..).for_each(drop);
@@ -740,7 +745,7 @@ fn members_know_their_ensemble() {
     assert_eq!(get(0, "/livez").status, 200);
     let refusal = json(&get(0, "/commands/ruok"));
     assert_eq!(refusal["error"], "This ZooKeeper instance is not currently serving requests");
-    // As in Java: it has no metrics, and reports this before it checks the login.
+    // As in Java: it has no metrics, and reports this before it checks the credentials.
     assert_eq!(get(0, "/commands/monitor").status, 500);
     let snapshot = get(0, "/commands/snapshot");
     assert_eq!((snapshot.status, &json(&snapshot)["error"]), (200, &refusal["error"]));
@@ -762,14 +767,14 @@ fn the_log_level_can_be_changed() {
         .line("oxkeeper.log.format", "json");
     let (server, port) = start(Subject::Oxkeeper, options);
     let level = |method: &str, query: &str, fields: &[(&str, &str)]| {
-        let answer = http::ask(port, method, &format!("/api/log_level{query}"), fields, &[])
+        let response = http::ask(port, method, &format!("/api/log_level{query}"), fields, &[])
             .expect("an answer");
-        (answer.status, json(&answer)["level"].as_str().unwrap_or_default().to_owned())
+        (response.status, json(&response)["level"].as_str().unwrap_or_default().to_owned())
     };
-    let login = &[("Authorization", "digest super:secret")];
+    let auth = &[("Authorization", "digest super:secret")];
     assert_eq!(level("GET", "", &[]), (200, "info".to_owned()));
     assert_eq!(level("POST", "?level=debug", &[]).0, 401);
-    assert_eq!(level("POST", "?level=loud", login).0, 400);
+    assert_eq!(level("POST", "?level=loud", auth).0, 400);
     let read = || {
         std::fs::read_to_string(server.directory.join("logs/zookeeper.log")).expect("the log file")
     };
@@ -779,12 +784,12 @@ fn the_log_level_can_be_changed() {
     };
     disconnect();
     assert!(!read().contains("\"level\":\"DEBUG\""));
-    assert_eq!(level("POST", "?level=debug", login), (200, "debug".to_owned()));
+    assert_eq!(level("POST", "?level=debug", auth), (200, "debug".to_owned()));
     server.wait_until("a line at level DEBUG", || {
         disconnect();
         read().contains("\"level\":\"DEBUG\"")
     });
-    assert_eq!(level("POST", "", login), (200, "info".to_owned()));
+    assert_eq!(level("POST", "", auth), (200, "info".to_owned()));
     for line in read().lines() {
         let entry: Value =
             serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}"));
@@ -802,9 +807,9 @@ fn the_log_level_can_be_changed() {
 /// Each server restores the other's snapshot: the state equals the snapshot, later writes are kept,
 /// and a restart shows the same. An invalid snapshot changes nothing.
 fn snapshots_are_restored(_case: &str, from: Subject, to: Subject) {
-    let login = &[("Authorization", "digest super:secret")];
+    let auth = &[("Authorization", "digest super:secret")];
     let post = |port: u16, bytes: &[u8]| {
-        http::ask(port, "POST", "/commands/restore", login, bytes).expect("an answer")
+        http::ask(port, "POST", "/commands/restore", auth, bytes).expect("an answer")
     };
     let (source, source_port) = start(from, Options::usual());
     let mut client = Conversation::begin(source.address());
@@ -812,7 +817,7 @@ fn snapshots_are_restored(_case: &str, from: Subject, to: Subject) {
     client.ask("a", &request::create("/kept", "from the snapshot"));
     client.ask("a", &request::create_flags("/kept/e", 1));
     let snapshot =
-        http::ask(source_port, "GET", "/commands/snapshot", login, &[]).expect("an answer");
+        http::ask(source_port, "GET", "/commands/snapshot", auth, &[]).expect("an answer");
     let zxid = u64::from_str_radix(
         snapshot.field("last_zxid").expect("a zxid").trim_start_matches("0x"),
         16,
@@ -825,28 +830,28 @@ fn snapshots_are_restored(_case: &str, from: Subject, to: Subject) {
     for number in 0..50 {
         client.ask("a", &request::create(&format!("/lost{number}"), ""));
     }
-    let mut damaged = snapshot.body.clone();
-    let middle = damaged.len() / 2;
-    damaged[middle] ^= 1;
-    for wrong in [&b""[..], b"nonsense", &snapshot.body[..snapshot.body.len() / 2], &damaged] {
-        // Java accepts some damaged snapshots; ours must not.
+    let mut corrupt = snapshot.body.clone();
+    let middle = corrupt.len() / 2;
+    corrupt[middle] ^= 1;
+    for wrong in [&b""[..], b"nonsense", &snapshot.body[..snapshot.body.len() / 2], &corrupt] {
+        // Java accepts some corrupt snapshots; ours must not.
         if to == Subject::Oxkeeper || wrong.len() < 10 {
-            let answer = post(port, wrong);
-            assert_eq!(answer.status, 500, "{to}: {}", answer.text());
+            let response = post(port, wrong);
+            assert_eq!(response.status, 500, "{to}: {}", response.text());
             std::thread::sleep(Duration::from_millis(10));
         }
     }
     let reply = client.ask("a", &request::read(op::DATA, "/lost7", false)).expect("a reply");
     assert_eq!(reply.header.error, 0, "{to} has lost data through a refused restore");
 
-    let answer = post(port, &snapshot.body);
+    let response = post(port, &snapshot.body);
     assert_eq!(
-        (answer.status, json(&answer)["last_zxid"].as_u64()),
+        (response.status, json(&response)["last_zxid"].as_u64()),
         (200, Some(zxid)),
         "{from} to {to}: {}",
-        answer.text()
+        response.text()
     );
-    let look = |server: &Server, expect_last: bool| {
+    let check_restored = |server: &Server, expect_last: bool| {
         let mut client = Conversation::begin(server.address());
         client.connect("b");
         let kept = client.ask("b", &request::read(op::DATA, "/kept", false)).expect("a reply");
@@ -860,7 +865,7 @@ fn snapshots_are_restored(_case: &str, from: Subject, to: Subject) {
         assert_eq!(after.header.error, if expect_last { 0 } else { -101 }, "{from} to {to}");
         client.ask("b", &request::create("/after", ""))
     };
-    let created = look(&server, false).expect("a reply");
+    let created = check_restored(&server, false).expect("a reply");
     // Zxids must not go back, since clients would refuse to connect.
     assert!(created.header.error == 0 && created.header.zxid > reply.header.zxid, "{from} to {to}");
     let status = json(&http::get(port, "/commands/srvr").expect("an answer"));
@@ -868,14 +873,14 @@ fn snapshots_are_restored(_case: &str, from: Subject, to: Subject) {
     if to == Subject::Oxkeeper {
         server.kill();
         server.restart();
-        look(&server, true);
+        check_restored(&server, true);
         let _ = server.terminate();
         // A Java server starts on the resulting files.
         let data = server.data_directory();
         let copy = |directory: &std::path::Path| {
             oxkeeper_compat_tests::subject::copy_directory(&data, &directory.join("data"))
         };
-        look(&Server::start_prepared(Subject::Java39, &Options::usual(), copy), true);
+        check_restored(&Server::start_prepared(Subject::Java39, &Options::usual(), copy), true);
     }
 }
 
@@ -899,12 +904,12 @@ fn shedding_closes_connections_and_keeps_their_sessions() {
     assert_eq!(shed(port, &[], all).status, 401);
     assert_eq!(shed(port, &[("Authorization", "ip")], all).status, 403);
     for wrong in ["", "{", "{}", "[]", r#"{"percentage": 101}"#, r#"{"percentage": -1}"#] {
-        assert_eq!(shed(port, &[LOGIN], wrong).status, 400, "{wrong}");
+        assert_eq!(shed(port, &[SUPERUSER_AUTH], wrong).status, 400, "{wrong}");
     }
-    assert_eq!(json(&shed(port, &[LOGIN], r#"{"percentage": 0}"#))["connections_shed"], 0);
+    assert_eq!(json(&shed(port, &[SUPERUSER_AUTH], r#"{"percentage": 0}"#))["connections_shed"], 0);
     assert!(client.ask("b", &request::ping()).is_some());
 
-    assert_eq!(json(&shed(port, &[LOGIN], all))["connections_shed"], 2);
+    assert_eq!(json(&shed(port, &[SUPERUSER_AUTH], all))["connections_shed"], 2);
     client.expect_close("b");
     assert!(!client.transcript.iter().any(|line| line.contains("STILL OPEN")));
     client.connect("c");
@@ -913,5 +918,5 @@ fn shedding_closes_connections_and_keeps_their_sessions() {
 
     let off = Options::usual().line("oxkeeper.admin.shedConnections.enabled", "false");
     let (_server, port) = start(Subject::Oxkeeper, off);
-    assert_eq!(shed(port, &[LOGIN], all).status, 403);
+    assert_eq!(shed(port, &[SUPERUSER_AUTH], all).status, 403);
 }

@@ -60,8 +60,8 @@ impl Prometheus {
     /// Returns the names of the firing alerts, except the one that extrapolates the first
     /// seconds of disk usage. `alerts.test.yml` covers that one.
     fn firing(&self) -> Option<BTreeSet<String>> {
-        let answer = http::get(self.port, "/api/v1/alerts").ok()?;
-        let reported: serde_json::Value = serde_json::from_slice(&answer.body).ok()?;
+        let response = http::get(self.port, "/api/v1/alerts").ok()?;
+        let reported: serde_json::Value = serde_json::from_slice(&response.body).ok()?;
         let alerts = reported["data"]["alerts"]
             .as_array()?
             .iter()
@@ -78,15 +78,15 @@ impl Prometheus {
     fn up(&self) -> usize {
         let reported = http::get(self.port, "/api/v1/query?query=up")
             .ok()
-            .and_then(|answer| serde_json::from_slice::<serde_json::Value>(&answer.body).ok());
+            .and_then(|response| serde_json::from_slice::<serde_json::Value>(&response.body).ok());
         let results = reported.as_ref().and_then(|reported| reported["data"]["result"].as_array());
         results
             .map_or(0, |results| results.iter().filter(|result| result["value"][1] == "1").count())
     }
 
-    fn until(&self, what: &str, is_so: impl Fn(&Prometheus) -> bool) {
+    fn until(&self, what: &str, condition: impl Fn(&Prometheus) -> bool) {
         let wait = Wait::DEFAULT.every(Duration::from_millis(300));
-        assert!(wait.holds(|| is_so(self)), "{what}: {:?}", self.firing());
+        assert!(wait.holds(|| condition(self)), "{what}: {:?}", self.firing());
     }
 }
 
@@ -98,9 +98,9 @@ fn promtool(arguments: &[&str]) {
         .current_dir(directory)
         .output()
         .expect("promtool is there: run `cargo xtask prerequisites`");
-    let printed = String::from_utf8_lossy(&output.stdout).into_owned()
+    let text = String::from_utf8_lossy(&output.stdout).into_owned()
         + &String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{arguments:?}: {printed}");
+    assert!(output.status.success(), "{arguments:?}: {text}");
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn each_alert_fires() {
 
 /// A new kind of finding must not stay without an alert or a row in the manual.
 #[test]
-fn each_finding_has_an_alert_and_advice() {
+fn each_health_check_has_an_alert_and_is_documented() {
     /// They are notes, or another metric has the alert.
     const WITHOUT_OWN_ALERT: [Kind; 9] = [
         Kind::Stopping,

@@ -28,7 +28,7 @@ enum Kind {
 }
 
 /// Metrics that the receiver of OpenTelemetry knows and a server alone has.
-const OF_RECEIVER: &[&str] = &[
+const OPENTELEMETRY_METRICS: &[&str] = &[
     "avg_latency",
     "max_latency",
     "min_latency",
@@ -67,7 +67,7 @@ fn fields(server: &Server) -> BTreeMap<String, Kind> {
     mntr.lines().map(take).collect()
 }
 
-fn under_use(subject: Subject, options: &Options) -> Server {
+fn start_and_use(subject: Subject, options: &Options) -> Server {
     let server = Server::start(subject, options);
     let mut client = Conversation::begin(server.address());
     client.connect("a");
@@ -78,7 +78,7 @@ fn under_use(subject: Subject, options: &Options) -> Server {
 }
 
 #[test]
-fn lines_are_taken_apart_as_the_programs_do() {
+fn mntr_lines_are_parsed_as_collectors_parse_them() {
     for (line, expected) in [
         ("zk_version\t3.9.6-abc, built on x", Some(("version", "3.9.6-abc"))),
         ("zk_avg_latency\t0.5", Some(("avg_latency", "0.5"))),
@@ -91,25 +91,29 @@ fn lines_are_taken_apart_as_the_programs_do() {
 }
 
 #[test]
-fn collectors_read_ours_as_they_read_javas() {
-    let (theirs, ours) = (
-        fields(&under_use(Subject::Java39, &Options::usual())),
-        fields(&under_use(Subject::Oxkeeper, &Options::usual())),
+fn mntr_field_names_and_types_match_java() {
+    let (java_result, oxkeeper_result) = (
+        fields(&start_and_use(Subject::Java39, &Options::usual())),
+        fields(&start_and_use(Subject::Oxkeeper, &Options::usual())),
     );
-    for (name, kind) in &theirs {
+    for (name, kind) in &java_result {
         // A mean is an integer now and then.
         if !name.starts_with("avg_") {
-            assert_eq!(ours.get(name), Some(kind), "{name}");
+            assert_eq!(oxkeeper_result.get(name), Some(kind), "{name}");
         }
     }
-    let more: BTreeSet<&String> = ours.keys().filter(|name| !theirs.contains_key(*name)).collect();
+    let more: BTreeSet<&String> =
+        oxkeeper_result.keys().filter(|name| !java_result.contains_key(*name)).collect();
     assert!(more.iter().all(|name| is_added_metric(name)), "{more:?}");
-    assert!(OF_RECEIVER.iter().all(|name| ours.contains_key(*name)), "{ours:?}");
+    assert!(
+        OPENTELEMETRY_METRICS.iter().all(|name| oxkeeper_result.contains_key(*name)),
+        "{oxkeeper_result:?}"
+    );
 }
 
 /// Java's `mntr` then has `zk_znode_count 5.0` and quantiles in braces, at which telegraf gives up.
 #[test]
-fn collectors_read_on_beside_the_prometheus_provider() {
+fn mntr_stays_parseable_with_the_prometheus_provider() {
     let options = Options::usual()
         .line(
             "metricsProvider.className",
@@ -117,16 +121,20 @@ fn collectors_read_on_beside_the_prometheus_provider() {
         )
         .line("metricsProvider.httpHost", "127.0.0.1")
         .line("metricsProvider.httpPort", &free_port().to_string());
-    let (plain, beside) =
-        (under_use(Subject::Oxkeeper, &Options::usual()), under_use(Subject::Oxkeeper, &options));
-    let (plain, beside) = (fields(&plain), fields(&beside));
-    assert!(plain.keys().all(|key| beside.contains_key(key)), "{beside:?}");
-    assert!(beside.contains_key("fsynctime_count") && !plain.contains_key("fsynctime_count"));
-    assert_eq!(beside["znode_count"], Kind::Integer);
+    let (plain, with_provider) = (
+        start_and_use(Subject::Oxkeeper, &Options::usual()),
+        start_and_use(Subject::Oxkeeper, &options),
+    );
+    let (plain, with_provider) = (fields(&plain), fields(&with_provider));
+    assert!(plain.keys().all(|key| with_provider.contains_key(key)), "{with_provider:?}");
+    assert!(
+        with_provider.contains_key("fsynctime_count") && !plain.contains_key("fsynctime_count")
+    );
+    assert_eq!(with_provider["znode_count"], Kind::Integer);
 }
 
 /// Builds the program of `clients` that asks as a collector does.
-fn program(collector: &str) -> PathBuf {
+fn build_collector(collector: &str) -> PathBuf {
     let program = target_directory().join("clients").join(collector);
     let mut build = Command::new("go");
     build
@@ -160,8 +168,8 @@ fn metrics(program: &Path, server: &Server) -> BTreeSet<String> {
 }
 
 #[test]
-#[ignore = "waits for cargo xtask soak: downloads and builds the collectors' packages, for minutes"]
-fn the_collectors_themselves_read_ours_as_they_read_javas() {
+#[ignore = "soak: downloads and builds the collectors' packages, for minutes"]
+fn telegraf_and_opentelemetry_get_the_same_metrics_as_from_java() {
     let options = Options::usual().line("4lw.commands.whitelist", "*");
     let port = free_port();
     let prometheus = options
@@ -172,17 +180,18 @@ fn the_collectors_themselves_read_ours_as_they_read_javas() {
         )
         .line("metricsProvider.httpHost", "127.0.0.1")
         .line("metricsProvider.httpPort", &port.to_string());
-    let theirs = under_use(Subject::Java39, &options);
-    let [plain, beside] = [&options, &prometheus].map(|it| under_use(Subject::Oxkeeper, it));
+    let java_result = start_and_use(Subject::Java39, &options);
+    let [plain, with_provider] =
+        [&options, &prometheus].map(|it| start_and_use(Subject::Oxkeeper, it));
     for collector in ["telegraf", "opentelemetry"] {
-        let program = program(collector);
-        let expected = metrics(&program, &theirs);
+        let program = build_collector(collector);
+        let expected = metrics(&program, &java_result);
         assert!(expected.len() > 10, "{expected:?}");
         let mut found = metrics(&program, &plain);
         found.retain(|line| !is_added_metric(line.trim_start_matches("zookeeper.")));
         assert_eq!(found, expected, "{collector}");
         // Beside the provider, `mntr` has that provider's keys, too.
-        let found = metrics(&program, &beside);
+        let found = metrics(&program, &with_provider);
         let missing: Vec<&String> = expected.difference(&found).collect();
         assert!(missing.is_empty(), "{collector}: {missing:?}");
         let page = oxkeeper_compat_tests::http::get_at(([127, 0, 0, 1], port).into(), "/metrics");
@@ -245,19 +254,19 @@ impl Probe {
     }
 
     /// Reads the attributes as soon as there is a bean whose name ends so.
-    fn read(&mut self, port: u16, ending: &str) -> Attributes {
-        Wait::DEFAULT.every(Duration::from_millis(200)).for_ok(ending, || {
+    fn read(&mut self, port: u16, suffix: &str) -> Attributes {
+        Wait::DEFAULT.every(Duration::from_millis(200)).for_ok(suffix, || {
             let found = self.ask(&format!("read {port}"))?;
-            let is_there = found.keys().any(|(bean, _)| bean.ends_with(ending));
+            let is_there = found.keys().any(|(bean, _)| bean.ends_with(suffix));
             if is_there { Ok(found) } else { Err(format!("{found:?}")) }
         })
     }
 }
 
 /// Texts in the bean of a Java follower that the bridge lacks.
-const LEFT_OUT: &[&str] = &["LastQueuedZxid", "QuorumAddress"];
+const OMITTED_ATTRIBUTES: &[&str] = &["LastQueuedZxid", "QuorumAddress"];
 /// Parts of the names of attributes whose values are measured, or differ between two servers.
-const OWN_VALUES: &[&str] = &[
+const VARYING_ATTRIBUTES: &[&str] = &[
     "Address",
     "ClientPort",
     "DirSize",
@@ -275,22 +284,22 @@ const OWN_VALUES: &[&str] = &[
     "Zxid",
 ];
 
-fn assert_same_beans(theirs: &Attributes, ours: &Attributes) {
+fn assert_same_beans(java_result: &Attributes, oxkeeper_result: &Attributes) {
     let mut differences = Vec::new();
-    for (key @ (bean, name), (kind, value)) in theirs {
-        let has_own_value = OWN_VALUES.iter().any(|part| name.contains(part))
+    for (key @ (bean, name), (kind, value)) in java_result {
+        let has_own_value = VARYING_ATTRIBUTES.iter().any(|part| name.contains(part))
             || ["Tick", "Version"].contains(&name.as_str());
         // Until its first election has ended, a Java member takes its own vote for the leader.
-        let is_own_vote =
-            name == "Leader" && theirs.keys().any(|(bean, _)| bean.ends_with("=LeaderElection"));
-        match ours.get(key) {
-            None if bean.contains("name2=") && LEFT_OUT.contains(&name.as_str()) => {}
+        let is_own_vote = name == "Leader"
+            && java_result.keys().any(|(bean, _)| bean.ends_with("=LeaderElection"));
+        match oxkeeper_result.get(key) {
+            None if bean.contains("name2=") && OMITTED_ATTRIBUTES.contains(&name.as_str()) => {}
             Some(found) if is_own_vote && found.1 == "false" => {}
             Some(found) if found.0 == *kind && (has_own_value || found.1 == *value) => {}
             found => differences.push(format!("{key:?}: Java has {kind} {value}, we {found:?}")),
         }
     }
-    let more = ours.keys().filter(|key| !theirs.contains_key(*key));
+    let more = oxkeeper_result.keys().filter(|key| !java_result.contains_key(*key));
     differences.extend(more.map(|key| format!("{key:?}: Java does not have it")));
     assert!(differences.is_empty(), "{differences:#?}");
 }
@@ -309,7 +318,7 @@ fn with_jmx_port(options: Options, port: u16) -> Options {
 #[test]
 fn the_jmx_bridge_has_the_beans_of_a_java_member() {
     let mut probe = Probe::start();
-    let [theirs, ours] = [Subject::Java39, Subject::Oxkeeper].map(|subject| {
+    let [java_result, oxkeeper_result] = [Subject::Java39, Subject::Oxkeeper].map(|subject| {
         let mut plan = Plan::new(&[Subject::Oxkeeper, subject, Subject::Oxkeeper], &[]);
         let java_port = free_port();
         plan.options = with_jmx_port(plan.options, java_port);
@@ -319,20 +328,23 @@ fn the_jmx_bridge_has_the_beans_of_a_java_member() {
             .then(|| bridge(SocketAddr::new(ensemble.address(1).ip(), 8080)));
         let port = bridge.as_ref().map_or(java_port, |(_, port)| *port);
         ensemble.spawn(1);
-        let alone = probe.read(port, "name2=LeaderElection");
+        let leaderless = probe.read(port, "name2=LeaderElection");
         ensemble.start(0);
         let leading = probe.read(port, "name2=Leader,name3=InMemoryDataTree");
         ensemble.start(2);
         ensemble.kill(1);
         ensemble.wait_for_leader_among(&[0, 2]);
         ensemble.start(1);
-        [alone, leading, probe.read(port, "name2=Follower,name3=InMemoryDataTree")]
+        [leaderless, leading, probe.read(port, "name2=Follower,name3=InMemoryDataTree")]
     });
-    theirs.iter().zip(&ours).for_each(|(theirs, ours)| assert_same_beans(theirs, ours));
+    java_result
+        .iter()
+        .zip(&oxkeeper_result)
+        .for_each(|(java_result, oxkeeper_result)| assert_same_beans(java_result, oxkeeper_result));
 }
 
 #[test]
-fn the_jmx_bridge_serves_whom_the_client_port_would_serve() {
+fn jmx_bridge_matches_standalone_java_and_enforces_client_auth() {
     let mut probe = Probe::start();
     let (java_port, admin_port) = (free_port(), free_port());
     let (_bridge, port) = bridge((Ipv4Addr::LOCALHOST, admin_port).into());
@@ -343,7 +355,7 @@ fn the_jmx_bridge_serves_whom_the_client_port_would_serve() {
         .line("admin.enableServer", "true")
         .line("admin.serverPort", &admin_port.to_string());
     let mut read = |subject, options: &Options, port| {
-        let server = under_use(subject, options);
+        let server = start_and_use(subject, options);
         let beans = probe.read(port, "name1=InMemoryDataTree").into_iter();
         let without_port = |((bean, name), field): ((String, String), _)| {
             ((bean.replace(&server.port.to_string(), ""), name), field)
@@ -352,15 +364,16 @@ fn the_jmx_bridge_serves_whom_the_client_port_would_serve() {
         let beans = beans.filter(|((_, name), _)| name != "WatchCount");
         (beans.map(without_port).collect::<Attributes>(), server)
     };
-    let (theirs, _) = read(Subject::Java39, &with_jmx_port(Options::usual(), java_port), java_port);
-    let (ours, server) = read(Subject::Oxkeeper, &options, port);
-    assert_same_beans(&theirs, &ours);
+    let (java_result, _) =
+        read(Subject::Java39, &with_jmx_port(Options::usual(), java_port), java_port);
+    let (oxkeeper_result, server) = read(Subject::Oxkeeper, &options, port);
+    assert_same_beans(&java_result, &oxkeeper_result);
 
     let received = |beans: &Attributes| {
         let found = beans.iter().find(|((_, name), _)| name == "PacketsReceived");
         found.map(|(_, (_, value))| value.clone()).expect("an attribute")
     };
-    assert_ne!(received(&ours), "0");
+    assert_ne!(received(&oxkeeper_result), "0");
     probe.ask(&format!("reset {port}")).expect("an operation");
     assert_eq!(received(&probe.read(port, "")), "0");
     for (action, refusal) in [("create", "is not allowed"), ("rebind", "REJECTED")] {

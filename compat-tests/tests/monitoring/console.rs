@@ -1,6 +1,6 @@
 //! Tests the console page in Chromium with `clients/console/console.js`: on a server under load
 //! whose nodes have names and data that are dangerous if interpreted as HTML, and on servers that
-//! are not well. The pictures stay in `target/console-pictures`.
+//! are unhealthy. The screenshots stay in `target/console-pictures`.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -22,22 +22,22 @@ fn target() -> PathBuf {
 }
 
 /// Looks at the console of a server, and fails with what the browser says.
-fn look(what: &str, address: &str) {
+fn check_in_browser(scenario: &str, address: &str) {
     let modules = target().join("clients/console/node_modules");
     assert!(modules.exists(), "{} is missing: run `cargo xtask prerequisites`", modules.display());
-    let pictures = target().join("console-pictures");
-    std::fs::create_dir_all(&pictures).expect("a directory");
+    let screenshots = target().join("console-pictures");
+    std::fs::create_dir_all(&screenshots).expect("a directory");
     let script = workspace().join("compat-tests/clients/console/console.js");
     let output = Command::new("node")
         .env("NODE_PATH", &modules)
         .arg(script)
-        .args([what, address])
-        .arg(&pictures)
+        .args([scenario, address])
+        .arg(&screenshots)
         .output()
         .expect("node runs");
-    let printed = String::from_utf8_lossy(&output.stdout).into_owned()
+    let text = String::from_utf8_lossy(&output.stdout).into_owned()
         + &String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && printed.contains("the console works"), "{printed}");
+    assert!(output.status.success() && text.contains("the console works"), "{text}");
 }
 
 fn with_console(port: u16) -> Options {
@@ -112,12 +112,12 @@ fn the_console_works_in_a_browser() {
                 std::thread::sleep(Duration::from_millis(5));
             }
         });
-        look("alone", &format!("http://127.0.0.1:{port}"));
+        check_in_browser("alone", &format!("http://127.0.0.1:{port}"));
     });
 }
 
 #[test]
-fn the_console_says_what_an_ensemble_lacks() {
+fn console_shows_a_missing_member_and_quorum_loss() {
     let mut ensemble = Ensemble::new(
         "console",
         &Plan::new(&[Subject::Oxkeeper; 3], &[])
@@ -134,13 +134,13 @@ fn the_console_says_what_an_ensemble_lacks() {
     client.ask("a", &request::auth("digest", b"elsewhere:password"));
     client.ask("a", &request::create_flags("/held", 1));
     ensemble.kill(others[0]);
-    look("missing", &address);
+    check_in_browser("missing", &address);
     ensemble.kill(others[1]);
-    look("without", &address);
+    check_in_browser("without", &address);
 }
 
 #[test]
-fn the_console_says_that_the_disk_is_full() {
+fn console_shows_a_full_disk() {
     let directory = TemporaryDirectory::new();
     let disk = SmallDisk::mount(directory.path.join("small"));
     let port = free_port();
@@ -155,5 +155,5 @@ fn the_console_says_that_the_disk_is_full() {
     for number in 0..20 {
         client.ask("a", &request::create(&format!("/n{number}"), &"x".repeat(10_000)));
     }
-    look("full", &format!("http://127.0.0.1:{port}"));
+    check_in_browser("full", &format!("http://127.0.0.1:{port}"));
 }

@@ -1,5 +1,5 @@
-//! Each metric in `packaging/grafana` and `packaging/prometheus` is in `/metrics` of an ensemble
-//! under load, and what the dashboard draws is really fed.
+//! Checks that an ensemble under load exports every metric that `packaging/grafana` and
+//! `packaging/prometheus` use, and that those of the dashboard are not zero.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Stdio};
@@ -12,7 +12,7 @@ use oxkeeper_compat_tests::subject::{
 use oxkeeper_testkit::ChildGuard;
 
 /// What Prometheus itself and its exporters make.
-const OF_PROMETHEUS: &[&str] = &["up", "ALERTS", "kube_job_failed", "node_systemd_unit_state"];
+const EXTERNAL_METRICS: &[&str] = &["up", "ALERTS", "kube_job_failed", "node_systemd_unit_state"];
 const OPERATORS: &[&str] = &["and", "or", "unless", "bool"];
 /// What a list of labels follows.
 const GROUPINGS: &[&str] = &["by", "without", "on", "ignoring", "group_left", "group_right"];
@@ -37,28 +37,28 @@ fn metrics(expression: &str) -> BTreeSet<String> {
         let length = rest
             .find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_' && letter != ':')
             .unwrap_or(rest.len());
-        let (word, behind) = rest.split_at(length.max(first.len_utf8()));
-        rest = behind;
-        if GROUPINGS.contains(&word) {
-            rest = behind
+        let (token, after) = rest.split_at(length.max(first.len_utf8()));
+        rest = after;
+        if GROUPINGS.contains(&token) {
+            rest = after
                 .trim_start()
                 .strip_prefix('(')
                 .and_then(|labels| labels.split_once(')'))
-                .map_or(behind, |(_, behind)| behind);
+                .map_or(after, |(_, after)| after);
             continue;
         }
         // Functions are followed by their arguments, or by how they group them.
         let is_function =
-            ["(", "by ", "by(", "without"].iter().any(|next| behind.trim_start().starts_with(next));
-        if first.is_ascii_alphabetic() && !is_function && !OPERATORS.contains(&word) {
-            found.insert(word.to_owned());
+            ["(", "by ", "by(", "without"].iter().any(|next| after.trim_start().starts_with(next));
+        if first.is_ascii_alphabetic() && !is_function && !OPERATORS.contains(&token) {
+            found.insert(token.to_owned());
         }
     }
-    found.retain(|name| !OF_PROMETHEUS.contains(&name.as_str()));
+    found.retain(|name| !EXTERNAL_METRICS.contains(&name.as_str()));
     found
 }
 
-fn of_dashboard() -> BTreeSet<String> {
+fn dashboard_metrics() -> BTreeSet<String> {
     let dashboard: serde_json::Value =
         serde_json::from_str(&packaged("grafana/oxkeeper.json")).expect("JSON");
     let panels = dashboard["panels"].as_array().expect("panels");
@@ -66,7 +66,7 @@ fn of_dashboard() -> BTreeSet<String> {
     targets.flat_map(|target| metrics(target["expr"].as_str().expect("an expression"))).collect()
 }
 
-fn of_alerts() -> BTreeSet<String> {
+fn alert_metrics() -> BTreeSet<String> {
     let rules = packaged("prometheus/zookeeper.rules.yml");
     rules.lines().filter_map(|line| line.trim().strip_prefix("expr: ")).flat_map(metrics).collect()
 }
@@ -111,18 +111,18 @@ fn values(text: &str) -> BTreeMap<String, f64> {
 }
 
 #[test]
-fn expressions_are_taken_apart() {
+fn metric_names_are_extracted_from_promql() {
     let expression = "max by (le, kind) (rate(a_bucket{job=\"x\", le=\"1\"}[5m])) / 1e3 or \
                       on(instance) (b:c >= bool 0) and up == 0";
     assert_eq!(metrics(expression), BTreeSet::from(["a_bucket", "b:c"].map(str::to_owned)));
 }
 
 #[test]
-fn metrics_of_the_dashboard_and_the_alerts_are_fed() {
-    let (drawn, watched) = (of_dashboard(), of_alerts());
+fn dashboard_and_alert_metrics_are_exported_under_load() {
+    let (in_dashboard, in_alerts) = (dashboard_metrics(), alert_metrics());
     assert!(
-        drawn.contains("leader_uptime") && watched.contains("digest_mismatches_count"),
-        "{drawn:?} {watched:?}"
+        in_dashboard.contains("leader_uptime") && in_alerts.contains("digest_mismatches_count"),
+        "{in_dashboard:?} {in_alerts:?}"
     );
     let directory = TemporaryDirectory::new();
     let (servers, ports) = ensemble(&directory);
@@ -142,27 +142,27 @@ fn metrics_of_the_dashboard_and_the_alerts_are_fed() {
         .stdout(Stdio::null());
     let load = ChildGuard::spawn(&mut command);
     let mut present = BTreeSet::new();
-    let mut fed = BTreeSet::new();
+    let mut nonzero = BTreeSet::new();
     // The assertions below name what is missing.
     let _ = POLL.holds(|| {
         for port in &ports {
             for (name, value) in values(&http::get(*port, "/metrics").expect("an answer").text()) {
                 if value > 0.0 {
-                    fed.insert(name.clone());
+                    nonzero.insert(name.clone());
                 }
                 present.insert(name);
             }
         }
-        fed.is_superset(&drawn)
+        nonzero.is_superset(&in_dashboard)
     });
     drop(load);
     assert_eq!(
-        watched.difference(&present).collect::<Vec<_>>(),
+        in_alerts.difference(&present).collect::<Vec<_>>(),
         Vec::<&String>::new(),
         "the alerts ask for what is not there"
     );
     assert_eq!(
-        drawn.difference(&fed).collect::<Vec<_>>(),
+        in_dashboard.difference(&nonzero).collect::<Vec<_>>(),
         Vec::<&String>::new(),
         "the dashboard draws what is never fed"
     );

@@ -1,4 +1,4 @@
-//! Compares the four-letter words of Java 3.9.6 and another server after the same requests.
+//! Compares the four-letter commands of Java 3.9.6 and another server after the same requests.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use oxkeeper_compat_tests::wire::{acl, op, request};
 use oxkeeper_testkit::TIMEOUT;
 
 /// Creates sessions, watches, ephemerals, and more than 128 transactions to report.
-fn history(client: &mut Conversation) {
+fn send_sample_requests(client: &mut Conversation) {
     client.connect("a");
     client.connect("b");
     client.ask("a", &request::create("/words", "data"));
@@ -32,30 +32,30 @@ fn ask(server: &Server, bytes: &[u8]) -> String {
     four_letter(server.address(), bytes).unwrap_or_else(|error| format!("{:?}", error.kind()))
 }
 
-/// Returns the replies to all words, before and after some requests.
-fn answers(subject: Subject) -> BTreeMap<String, Vec<String>> {
+/// Returns the replies to all commands, before and after some requests.
+fn responses(subject: Subject) -> BTreeMap<String, Vec<String>> {
     let server = Server::start(subject, &Options::usual());
-    let mut answers = BTreeMap::new();
-    for (word, shape) in WORDS {
-        answers.insert(
-            format!("{word}, nothing has happened"),
-            normalized(*shape, &ask(&server, &bytes(word))),
+    let mut responses = BTreeMap::new();
+    for (command, shape) in WORDS {
+        responses.insert(
+            format!("{command}, nothing has happened"),
+            normalized(*shape, &ask(&server, &bytes(command))),
         );
     }
     let mut client = Conversation::begin(server.address());
-    history(&mut client);
+    send_sample_requests(&mut client);
     assert!(!client.is_lost());
-    for (word, shape) in WORDS {
-        answers.insert(
-            format!("{word}, with a history"),
-            normalized(*shape, &ask(&server, &bytes(word))),
+    for (command, shape) in WORDS {
+        responses.insert(
+            format!("{command}, with a history"),
+            normalized(*shape, &ask(&server, &bytes(command))),
         );
     }
     for line in ["Mode: ", "Node count: ", "Zxid: ", "Outstanding: "] {
         let text = ask(&server, b"srvr");
         let found: Vec<String> =
             text.lines().filter(|found| found.starts_with(line)).map(str::to_owned).collect();
-        answers.insert(format!("srvr, the line {line}"), found);
+        responses.insert(format!("srvr, the line {line}"), found);
     }
     // A connection whose watches have fired still counts. One that has removed them does not.
     for (name, last) in [
@@ -65,9 +65,9 @@ fn answers(subject: Subject) -> BTreeMap<String, Vec<String>> {
         client.connect(name);
         client.ask(name, &request::read(op::DATA, "/words", true));
         client.ask(name, &last);
-        for (word, shape) in WORDS.iter().filter(|(word, _)| word.starts_with("wch")) {
-            let text = ask(&server, &bytes(word));
-            answers.insert(format!("{word}, {name}"), normalized(*shape, &text));
+        for (command, shape) in WORDS.iter().filter(|(command, _)| command.starts_with("wch")) {
+            let text = ask(&server, &bytes(command));
+            responses.insert(format!("{command}, {name}"), normalized(*shape, &text));
         }
     }
     client.drain("b");
@@ -79,31 +79,31 @@ fn answers(subject: Subject) -> BTreeMap<String, Vec<String>> {
         ("stmk", b"stmk\0\0\0\0\0\0\x01\x32"),
         ("gtmk after stmk", b"gtmk"),
     ] {
-        answers.insert(name.to_owned(), normalized(Shape::Exact, &ask(&server, sent)));
+        responses.insert(name.to_owned(), normalized(Shape::Exact, &ask(&server, sent)));
     }
-    // A word that arrives in two parts.
+    // A command that arrives in two parts.
     let mut connection = Connection::open(server.address()).expect("open");
     connection.send(b"ru");
     std::thread::sleep(std::time::Duration::from_millis(100));
     connection.send(b"ok");
     let _ = connection.receive(TIMEOUT);
-    answers.insert(
+    responses.insert(
         "a word in two pieces".to_owned(),
         vec![connection.leftover().escape_ascii().to_string()],
     );
-    // On a connection with a session, a word is the length of a frame.
+    // On a connection with a session, a command is the length of a frame.
     client.send("b", b"ruok", "ruok");
     client.expect_close("b");
-    answers.insert(
+    responses.insert(
         "a word within a session".to_owned(),
         client.transcript.split_off(client.transcript.len() - 1),
     );
-    answers
+    responses
 }
 
-/// Returns the reply to each word under each whitelist.
-fn refusals(subject: Subject) -> BTreeMap<String, Vec<String>> {
-    let mut answers = BTreeMap::new();
+/// Returns the reply to each command under each whitelist.
+fn whitelist_responses(subject: Subject) -> BTreeMap<String, Vec<String>> {
+    let mut responses = BTreeMap::new();
     for list in [
         None,
         Some(""),
@@ -118,27 +118,27 @@ fn refusals(subject: Subject) -> BTreeMap<String, Vec<String>> {
             Some(list) => Options::default().line("4lw.commands.whitelist", list),
         };
         let server = Server::start(subject, &options);
-        for (word, shape) in WORDS {
-            let text = ask(&server, &bytes(word));
+        for (command, shape) in WORDS {
+            let text = ask(&server, &bytes(command));
             let is_refused = text.contains("not executed");
             let shape = if is_refused { Shape::Exact } else { *shape };
-            answers.insert(format!("{word} under {list:?}"), normalized(shape, &text));
+            responses.insert(format!("{command} under {list:?}"), normalized(shape, &text));
         }
         // An allowed `stmk` waits for the mask.
         if list != Some("*") {
-            answers
+            responses
                 .insert(format!("stmk without a mask under {list:?}"), vec![ask(&server, b"stmk")]);
         }
     }
     let options = Options::default().property("readonlymode.enabled", "true");
     let server = Server::start(subject, &options);
-    answers.insert("isro in read-only mode".to_owned(), vec![ask(&server, b"isro")]);
-    answers
+    responses.insert("isro in read-only mode".to_owned(), vec![ask(&server, b"isro")]);
+    responses
 }
 
 fn compare(subject: Subject, known: &[&str]) {
-    let both = |answers: fn(Subject) -> BTreeMap<String, Vec<String>>| {
-        let (mut reference, mut other) = (answers(Subject::Java39), answers(subject));
+    let both = |responses: fn(Subject) -> BTreeMap<String, Vec<String>>| {
+        let (mut reference, mut other) = (responses(Subject::Java39), responses(subject));
         for key in known {
             let pair = (reference.remove(*key), other.remove(*key));
             assert!(
@@ -150,17 +150,17 @@ fn compare(subject: Subject, known: &[&str]) {
     };
     let mut report = String::new();
     let mut compared = 0;
-    for (reference, other) in [both(answers), both(refusals)] {
+    for (reference, other) in [both(responses), both(whitelist_responses)] {
         assert_eq!(reference.len(), other.len());
         compared += reference.len();
-        for (key, theirs) in &reference {
-            let mine = &other[key];
-            if theirs != mine {
+        for (key, java_result) in &reference {
+            let oxkeeper_result = &other[key];
+            if java_result != oxkeeper_result {
                 report += &format!("== {key}\n");
-                for line in theirs.iter().filter(|line| !mine.contains(line)) {
+                for line in java_result.iter().filter(|line| !oxkeeper_result.contains(line)) {
                     report += &format!("  reference {line}\n");
                 }
-                for line in mine.iter().filter(|line| !theirs.contains(line)) {
+                for line in oxkeeper_result.iter().filter(|line| !java_result.contains(line)) {
                     report += &format!("  subject   {line}\n");
                 }
             }
@@ -171,24 +171,24 @@ fn compare(subject: Subject, known: &[&str]) {
 }
 
 /// Known differences of our server.
-const KNOWN: &[&str] = &[];
+const KNOWN_DIFFERENCES: &[&str] = &[];
 
 /// Checks the masks.
 #[test]
-#[ignore = "waits for cargo xtask soak: Java against itself"]
-fn java_39_is_like_itself() {
+#[ignore = "soak: Java against itself"]
+fn masked_four_letter_responses_of_java_39_are_reproducible() {
     compare(Subject::Java39, &[]);
 }
 
 #[test]
-fn oxkeeper_is_like_java_39() {
-    compare(Subject::Oxkeeper, KNOWN);
+fn four_letter_responses_match_java_39() {
+    compare(Subject::Oxkeeper, KNOWN_DIFFERENCES);
 }
 
 /// The lists are longer than the slices in which the server reads them, and each client has a
 /// reactor of its own.
 #[test]
-fn long_reports_are_complete_and_name_the_heavy_client() {
+fn large_watch_and_ephemeral_listings_are_complete() {
     let options = Options::usual().line("oxkeeper.reactors", "3");
     let server = Server::start(Subject::Oxkeeper, &options);
     let mut client = Conversation::begin(server.address());
@@ -213,12 +213,12 @@ fn long_reports_are_complete_and_name_the_heavy_client() {
     assert_eq!((count(&dump, "\t0x"), count(&dump, "\t/e")), (3, 2500));
 
     let clients = || {
-        let told: serde_json::Value = serde_json::from_str(&ask(&server, b"clts")).expect("JSON");
+        let report: serde_json::Value = serde_json::from_str(&ask(&server, b"clts")).expect("JSON");
         let row = |c: &serde_json::Value| {
             format!("{} {} {}", c["watches"], c["ephemerals"], c["identities"])
         };
         let mut rows: Vec<String> =
-            told["clients"].as_array().expect("a list").iter().map(row).collect();
+            report["clients"].as_array().expect("a list").iter().map(row).collect();
         rows.sort();
         rows
     };

@@ -1,8 +1,7 @@
-//! Makes a server sick in each way that operators know, and reads at every door what it says: the
-//! words, the probes, the metrics, the tools, the console, the log and the status of the service.
-//! Each table is one sickness. Partitions, full disks and slow syncs need root.
+//! Injects faults and checks that every monitoring interface reports them: four-letter commands,
+//! probes, metrics, tools, the console, the log and the systemd status. Needs root.
 
-mod calm;
+mod false_alarms;
 mod limits;
 mod waiting;
 
@@ -25,14 +24,14 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Where people and programs look.
+/// A monitoring interface.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Door {
-    /// The word `srvr`, which `zkServer.sh status` reads.
+enum Interface {
+    /// The command `srvr`, which `zkServer.sh status` reads.
     Srvr,
-    /// The word `mntr`, which collectors read.
+    /// The command `mntr`, which collectors read.
     Mntr,
-    /// The word `hlth` as `VERDICT SERVING KIND:MEMBER...`.
+    /// The command `hlth` as `VERDICT SERVING KIND:MEMBER...`.
     Hlth,
     /// `/readyz` of the AdminServer: its status and all lines.
     Readyz,
@@ -44,7 +43,7 @@ enum Door {
     Monitor,
     /// `/metrics`.
     Metrics,
-    /// The log since the beginning of the sickness.
+    /// The log since the beginning of the fault.
     Log,
     /// The status line that the server gives to systemd.
     Service,
@@ -55,54 +54,54 @@ enum Door {
     /// The events of the console's last hour.
     Console,
 }
-use Door::{
+use Interface::{
     Console, Hlth, Livez, Log, Metrics, Mntr, Monitor, Quorumz, Readyz, Service, Srvr, Status, Top,
 };
 
-const DOORS: [Door; 13] = [
+const INTERFACES: [Interface; 13] = [
     Srvr, Mntr, Hlth, Readyz, Quorumz, Livez, Monitor, Metrics, Log, Service, Status, Top, Console,
 ];
 
-/// What a door says: the text contains this.
-type Table = &'static [(Door, &'static str)];
+/// Interfaces, each with a text that its output must contain.
+type Expectations = &'static [(Interface, &'static str)];
 
-/// What the clients of a sick server get.
+/// What clients can do during a fault.
 #[derive(Clone, Copy)]
-enum Clients {
-    Served,
-    Reading,
+enum ClientAccess {
+    ReadWrite,
+    ReadOnly,
     Refused,
 }
 
 /// The last status that the server has given to its service manager.
 type ServiceStatus = Arc<Mutex<String>>;
 
-/// A server that is asked at all doors.
-struct Patient {
+/// A server that can be queried on every interface.
+struct MonitoredServer {
     name: String,
     address: SocketAddr,
     admin: SocketAddr,
     log: PathBuf,
-    /// Length of the log when the sickness began.
-    healthy_bytes: usize,
+    /// Length of the log when the fault began.
+    log_offset: usize,
     status: ServiceStatus,
     /// The file system of a standalone server's data directory.
     _disk: Option<SmallDisk>,
 }
 
-impl Patient {
-    fn says(&self, door: Door) -> String {
-        let word = |word: &str| {
-            four_letter(self.address, word.as_bytes())
+impl MonitoredServer {
+    fn query(&self, interface: Interface) -> String {
+        let command = |name: &str| {
+            four_letter(self.address, name.as_bytes())
                 .unwrap_or_else(|error| format!("{:?}", error.kind()))
         };
         let page = |path: &str| match http::get_at(self.admin, path) {
-            Ok(answer) => format!("{} {}", answer.status, answer.text()),
+            Ok(response) => format!("{} {}", response.status, response.text()),
             Err(error) => format!("{:?}", error.kind()),
         };
-        let tool = |words: &[&str]| {
+        let tool = |arguments: &[&str]| {
             let output = Command::new(oxkeeper_program())
-                .args(words)
+                .args(arguments)
                 .stdin(Stdio::null())
                 .output()
                 .expect("the program runs");
@@ -110,13 +109,13 @@ impl Patient {
             format!("{} {}", output.status.code().unwrap_or(-1), String::from_utf8_lossy(&text))
         };
         let address = self.address.to_string();
-        match door {
+        match interface {
             Status => tool(&["status", &address]),
             Top => tool(&["cli", "-server", &address, "top", "-b"]),
             Console => page("/api/history"),
-            Srvr => word("srvr"),
-            Mntr => word("mntr"),
-            Hlth => brief(&word("hlth")),
+            Srvr => command("srvr"),
+            Mntr => command("mntr"),
+            Hlth => summarize_health(&command("hlth")),
             Readyz => page("/readyz"),
             Quorumz => page("/quorumz"),
             Livez => page("/livez"),
@@ -124,55 +123,71 @@ impl Patient {
             Metrics => page("/metrics"),
             Log => {
                 let text = std::fs::read(&self.log).expect("a log");
-                String::from_utf8_lossy(text.get(self.healthy_bytes..).unwrap_or_default())
+                String::from_utf8_lossy(text.get(self.log_offset..).unwrap_or_default())
                     .into_owned()
             }
             Service => self.status.lock().expect("no panic").clone(),
         }
     }
 
-    /// As [`Self::expect`], for a sickness of which every door has to tell.
-    fn expect_everywhere(&self, what: &str, table: &[(Door, &str)], meanwhile: impl FnMut()) {
-        let silent: Vec<Door> =
-            DOORS.into_iter().filter(|door| table.iter().all(|(named, _)| named != door)).collect();
-        assert!(silent.is_empty(), "{what}: the table lacks {silent:?}");
-        self.expect(what, table, meanwhile);
+    /// As [`Self::expect`], for a fault that every interface must report.
+    fn expect_on_all_interfaces(
+        &self,
+        what: &str,
+        expectations: &[(Interface, &str)],
+        between_polls: impl FnMut(),
+    ) {
+        let missing: Vec<Interface> = INTERFACES
+            .into_iter()
+            .filter(|interface| expectations.iter().all(|(named, _)| named != interface))
+            .collect();
+        assert!(missing.is_empty(), "{what}: the table lacks {missing:?}");
+        self.expect(what, expectations, between_polls);
     }
 
-    /// Waits until every door says what the table demands.
-    fn expect(&self, what: &str, table: &[(Door, &str)], mut meanwhile: impl FnMut()) {
-        for (door, text) in table {
+    /// Waits until every interface shows the expected text.
+    fn expect(
+        &self,
+        what: &str,
+        expectations: &[(Interface, &str)],
+        mut between_polls: impl FnMut(),
+    ) {
+        for (interface, text) in expectations {
             let outcome = Wait::DEFAULT.every(Duration::from_millis(100)).poll(|| {
-                let said = self.says(*door);
-                if said.contains(text) {
+                let response = self.query(*interface);
+                if response.contains(text) {
                     return Ok(());
                 }
-                meanwhile();
-                Err(said)
+                between_polls();
+                Err(response)
             });
-            if let Err(said) = outcome {
-                let (name, health) = (&self.name, self.says(Hlth));
-                panic!("{name}: {what}: {door:?} does not say {text:?} but:\n{said}\n{health}");
+            if let Err(response) = outcome {
+                let (name, health) = (&self.name, self.query(Hlth));
+                panic!(
+                    "{name}: {what}: {interface:?} does not say {text:?} but:\n{response}\n{health}"
+                );
             }
         }
     }
 
-    /// Waits until every door tells of a finding whose text begins with `text`, and shows what
+    /// Waits until every interface reports a finding whose text begins with `text`, and shows what
     /// clients get meanwhile. `kind` may end with `:MEMBER`.
-    fn reports(&self, kind: &str, text: &str, clients: Clients) {
+    fn expect_finding(&self, kind: &str, text: &str, clients: ClientAccess) {
         const NOT_SERVING: &str = "not currently serving";
         let name = kind.split(':').next().expect("a name");
         let metric = format!("oxkeeper_findings{{kind=\"{name}\"}} 1.0");
         let [srvr, mntr, monitor, quorumz, service, status] = match clients {
-            Clients::Served => {
+            ClientAccess::ReadWrite => {
                 ["Mode: ", "zk_oxkeeper_serving\t1", "serving\" : 1", "200 ", ", but ", "0 "]
             }
-            Clients::Reading => {
+            ClientAccess::ReadOnly => {
                 ["Mode: ", "zk_oxkeeper_serving\t0", "serving\" : 0", "503 ", "reads only: ", "1 "]
             }
-            Clients::Refused => [NOT_SERVING, NOT_SERVING, "500 ", "503 ", "not serving: ", "1 "],
+            ClientAccess::Refused => {
+                [NOT_SERVING, NOT_SERVING, "500 ", "503 ", "not serving: ", "1 "]
+            }
         };
-        let table = [
+        let expectations = [
             (Hlth, kind),
             (Srvr, srvr),
             (Mntr, mntr),
@@ -185,30 +200,30 @@ impl Patient {
             (Service, service),
             (Status, text),
             // Of a server that does not serve, `top` shows the worst finding only.
-            (Top, if matches!(clients, Clients::Refused) { service } else { text }),
+            (Top, if matches!(clients, ClientAccess::Refused) { service } else { text }),
             (Console, text),
         ];
-        self.expect_everywhere(kind, &table, || {});
-        let said = self.says(Status);
-        assert!(said.starts_with(status), "{kind}: {said}");
+        self.expect_on_all_interfaces(kind, &expectations, || {});
+        let response = self.query(Status);
+        assert!(response.starts_with(status), "{kind}: {response}");
     }
 
-    fn becomes_well(&self) {
+    fn wait_until_healthy(&self) {
         self.expect("the advice was followed", &[(Hlth, "well all."), (Quorumz, "200 ")], || {});
     }
 
-    fn falls_sick(&mut self) {
-        self.healthy_bytes = std::fs::metadata(&self.log).expect("a log").len() as usize;
+    fn mark_log_position(&mut self) {
+        self.log_offset = std::fs::metadata(&self.log).expect("a log").len() as usize;
     }
 }
 
 /// Returns the value as `VERDICT SERVING KIND:MEMBER...`, with all findings but notes.
-fn brief(json: &str) -> String {
+fn summarize_health(json: &str) -> String {
     let Ok(health) = serde_json::from_str::<serde_json::Value>(json) else {
         return json.to_owned();
     };
-    let word = |value: &serde_json::Value| value.as_str().unwrap_or("?").to_owned();
-    let mut words = vec![word(&health["verdict"]), word(&health["serving"])];
+    let string = |value: &serde_json::Value| value.as_str().unwrap_or("?").to_owned();
+    let mut parts = vec![string(&health["verdict"]), string(&health["serving"])];
     for finding in health["findings"]
         .as_array()
         .expect("findings")
@@ -219,52 +234,55 @@ fn brief(json: &str) -> String {
             finding["since_ms"].as_i64() <= health["now_ms"].as_i64() && finding["remedy"] != "",
             "{finding}"
         );
-        words.push(match finding["member"].as_i64() {
-            Some(member) => format!("{}:{member}", word(&finding["kind"])),
-            None => word(&finding["kind"]),
+        parts.push(match finding["member"].as_i64() {
+            Some(member) => format!("{}:{member}", string(&finding["kind"])),
+            None => string(&finding["kind"]),
         });
     }
-    words.join(" ") + "."
+    parts.join(" ") + "."
 }
 
 /// Three members with AdminServers and service managers of their own. Server 3 leads.
-struct Ward {
+struct MonitoredEnsemble {
     /// Declared first, so that they are unmounted before the ensemble deletes its directory.
     _disks: Vec<SmallDisk>,
     ensemble: Ensemble,
-    patients: Vec<Patient>,
+    servers: Vec<MonitoredServer>,
     /// Holds the sockets.
     _directory: TemporaryDirectory,
 }
 
-impl Ward {
-    fn open(name: &str, prepare: impl FnOnce(&mut Ensemble)) -> Ward {
-        Ward::of(Ensemble::new(name, &plan()), prepare)
+impl MonitoredEnsemble {
+    fn launch(name: &str, prepare: impl FnOnce(&mut Ensemble)) -> MonitoredEnsemble {
+        MonitoredEnsemble::start_with(Ensemble::new(name, &plan()), prepare)
     }
 
-    fn of(ensemble: Ensemble, prepare: impl FnOnce(&mut Ensemble)) -> Ward {
-        let mut ward = Ward::unstarted(ensemble);
-        prepare(&mut ward.ensemble);
-        ward.ensemble.start_led_by(2);
-        ward.is_well();
-        ward
+    fn start_with(ensemble: Ensemble, prepare: impl FnOnce(&mut Ensemble)) -> MonitoredEnsemble {
+        let mut cluster = MonitoredEnsemble::unstarted(ensemble);
+        prepare(&mut cluster.ensemble);
+        cluster.ensemble.start_led_by(2);
+        cluster.expect_healthy_roles();
+        cluster
     }
 
-    fn unstarted(mut ensemble: Ensemble) -> Ward {
+    fn unstarted(mut ensemble: Ensemble) -> MonitoredEnsemble {
         let directory = TemporaryDirectory::new();
-        let patient = |index: usize, ensemble: &mut Ensemble| {
+        let monitored = |index: usize, ensemble: &mut Ensemble| {
             let (path, service) = service_manager(&directory, index);
             let server = &mut ensemble.members[index].server;
             server.options.environment.push(("NOTIFY_SOCKET".to_owned(), path));
-            patient(
+            monitor(
                 &format!("server {}", index + 1),
                 server,
                 SocketAddr::new(server.address().ip(), 8080),
                 service,
             )
         };
-        let patients =
-            ensemble.all_members().into_iter().map(|index| patient(index, &mut ensemble)).collect();
+        let servers = ensemble
+            .all_members()
+            .into_iter()
+            .map(|index| monitored(index, &mut ensemble))
+            .collect();
         let mut disks = Vec::new();
         for member in &ensemble.members {
             let data = member.server.data_directory();
@@ -272,21 +290,23 @@ impl Ward {
             disks.push(mount_empty_disk(&data));
             std::fs::write(data.join("myid"), myid).expect("myid");
         }
-        Ward { _disks: disks, ensemble, patients, _directory: directory }
+        MonitoredEnsemble { _disks: disks, ensemble, servers, _directory: directory }
     }
 
-    fn is_well(&self) {
-        for (index, table) in [FOLLOWER_WELL, FOLLOWER_WELL, LEADER_WELL].into_iter().enumerate() {
-            self.patients[index].expect("all is well", table, || {});
+    fn expect_healthy_roles(&self) {
+        for (index, expectations) in
+            [HEALTHY_FOLLOWER, HEALTHY_FOLLOWER, HEALTHY_LEADER].into_iter().enumerate()
+        {
+            self.servers[index].expect("all is well", expectations, || {});
         }
     }
 
     /// Waits until all members serve and say so, whoever leads.
-    fn recovers(&self) {
+    fn wait_for_recovery(&self) {
         self.ensemble.wait_for_leader();
-        self.patients
+        self.servers
             .iter()
-            .for_each(|patient| patient.expect("all is well again", RECOVERED, || {}));
+            .for_each(|monitored| monitored.expect("all is well again", RECOVERED, || {}));
     }
 }
 
@@ -301,10 +321,10 @@ fn service_manager(directory: &TemporaryDirectory, number: usize) -> (String, Se
     let socket = UnixDatagram::bind(&path).expect("a socket");
     socket.set_read_timeout(Some(Duration::from_secs(1))).expect("a socket");
     let status = ServiceStatus::default();
-    let wanted = Arc::downgrade(&status);
+    let weak_status = Arc::downgrade(&status);
     std::thread::spawn(move || {
         let mut datagram = [0; 4096];
-        while let Some(status) = wanted.upgrade() {
+        while let Some(status) = weak_status.upgrade() {
             let length = socket.recv(&mut datagram).unwrap_or(0);
             let text = String::from_utf8_lossy(&datagram[..length]);
             if let Some(line) = text.lines().find_map(|line| line.strip_prefix("STATUS=")) {
@@ -315,12 +335,25 @@ fn service_manager(directory: &TemporaryDirectory, number: usize) -> (String, Se
     (path.display().to_string(), status)
 }
 
-fn patient(name: &str, server: &Server, admin: SocketAddr, status: ServiceStatus) -> Patient {
+fn monitor(
+    name: &str,
+    server: &Server,
+    admin: SocketAddr,
+    status: ServiceStatus,
+) -> MonitoredServer {
     let (address, log) = (server.address(), server.log_path());
-    Patient { name: name.to_owned(), address, admin, log, healthy_bytes: 0, status, _disk: None }
+    MonitoredServer {
+        name: name.to_owned(),
+        address,
+        admin,
+        log,
+        log_offset: 0,
+        status,
+        _disk: None,
+    }
 }
 
-const LEADER_WELL: Table = &[
+const HEALTHY_LEADER: Expectations = &[
     (Hlth, "well all."),
     (Srvr, "Mode: leader"),
     (Mntr, "zk_oxkeeper_serving\t1\nzk_oxkeeper_disk_full\t0\nzk_oxkeeper_missing_members\t0\n"),
@@ -330,14 +363,14 @@ const LEADER_WELL: Table = &[
     (Metrics, "\noxkeeper_serving 1.0\n"),
     (Service, "ok, leader"),
 ];
-const FOLLOWER_WELL: Table = &[
+const HEALTHY_FOLLOWER: Expectations = &[
     (Hlth, "well all."),
     (Srvr, "Mode: follower"),
     (Readyz, "200 ok, follower"),
     (Quorumz, "200 ok, follower"),
     (Service, "ok, follower"),
 ];
-const RECOVERED: Table = &[
+const RECOVERED: Expectations = &[
     (Hlth, " all"),
     (Hlth, "well all."),
     (Readyz, "200 ok, "),
@@ -347,11 +380,11 @@ const RECOVERED: Table = &[
 ];
 
 #[test]
-fn a_member_is_killed() {
-    let mut ward = Ward::open("health: killed", |_| {});
-    ward.patients.iter_mut().for_each(Patient::falls_sick);
-    ward.ensemble.kill(0);
-    const AT_THE_LEADER: Table = &[
+fn killed_member_is_reported_as_missing() {
+    let mut cluster = MonitoredEnsemble::launch("health: killed", |_| {});
+    cluster.servers.iter_mut().for_each(MonitoredServer::mark_log_position);
+    cluster.ensemble.kill(0);
+    const AT_THE_LEADER: Expectations = &[
         (Hlth, "warning all member-missing:1."),
         (Srvr, "Mode: leader"),
         (Mntr, "zk_oxkeeper_missing_members\t1"),
@@ -370,24 +403,24 @@ fn a_member_is_killed() {
         (Top, "server 1 is missing, for "),
         (Console, "server 1 is missing"),
     ];
-    ward.patients[2].expect_everywhere("a follower is killed", AT_THE_LEADER, || {});
-    const AT_THE_OTHER: Table = &[
+    cluster.servers[2].expect_on_all_interfaces("a follower is killed", AT_THE_LEADER, || {});
+    const AT_THE_OTHER: Expectations = &[
         (Hlth, "warning all member-missing:1."),
         (Readyz, "200 ok, follower"),
         (Log, "Health: server 1 is missing since "),
     ];
-    ward.patients[1].expect("the other follower is killed", AT_THE_OTHER, || {});
-    ward.ensemble.start(0);
-    ward.patients.remove(0);
-    ward.recovers();
+    cluster.servers[1].expect("the other follower is killed", AT_THE_OTHER, || {});
+    cluster.ensemble.start(0);
+    cluster.servers.remove(0);
+    cluster.wait_for_recovery();
 }
 
 #[test]
-fn a_member_stands_still() {
-    let mut ward = Ward::open("health: paused", |_| {});
-    ward.patients.iter_mut().for_each(Patient::falls_sick);
-    ward.ensemble.pause(0);
-    const PAUSED: Table = &[
+fn paused_member_is_reported_as_missing() {
+    let mut cluster = MonitoredEnsemble::launch("health: paused", |_| {});
+    cluster.servers.iter_mut().for_each(MonitoredServer::mark_log_position);
+    cluster.ensemble.pause(0);
+    const PAUSED: Expectations = &[
         (Hlth, "warning all member-missing:1."),
         (Srvr, "Mode: leader"),
         (Mntr, "zk_oxkeeper_missing_members\t1"),
@@ -402,15 +435,15 @@ fn a_member_stands_still() {
         (Log, "Health: server 1 is missing since "),
         (Service, "leader, but server 1 is missing (since "),
     ];
-    ward.patients[2].expect_everywhere("a follower stands still", PAUSED, || {});
-    ward.ensemble.resume(0);
-    ward.patients.swap_remove(0);
-    ward.patients.truncate(1);
-    ward.recovers();
+    cluster.servers[2].expect_on_all_interfaces("a follower stands still", PAUSED, || {});
+    cluster.ensemble.resume(0);
+    cluster.servers.swap_remove(0);
+    cluster.servers.truncate(1);
+    cluster.wait_for_recovery();
 }
 
 /// What a member says that has lost all others.
-const NO_QUORUM: Table = &[
+const NO_QUORUM: Expectations = &[
     (Hlth, "critical none no-quorum."),
     (Srvr, "This ZooKeeper instance is not currently serving requests"),
     (Mntr, "This ZooKeeper instance is not currently serving requests"),
@@ -429,43 +462,46 @@ const NO_QUORUM: Table = &[
 ];
 
 #[test]
-fn the_quorum_is_lost() {
-    let mut ward = Ward::open("health: no quorum", |_| {});
-    ward.patients.iter_mut().for_each(Patient::falls_sick);
-    ward.ensemble.kill(1);
-    ward.ensemble.kill(2);
-    ward.patients[0].expect_everywhere("the others are killed", NO_QUORUM, || {});
+fn quorum_loss_is_reported() {
+    let mut cluster = MonitoredEnsemble::launch("health: no quorum", |_| {});
+    cluster.servers.iter_mut().for_each(MonitoredServer::mark_log_position);
+    cluster.ensemble.kill(1);
+    cluster.ensemble.kill(2);
+    cluster.servers[0].expect_on_all_interfaces("the others are killed", NO_QUORUM, || {});
     assert!(
-        ward.patients[0].says(Readyz).contains("no quorum: servers 2 and 3 are missing (since "),
+        cluster.servers[0].query(Readyz).contains("no quorum: servers 2 and 3 are missing (since "),
         "{}",
-        ward.patients[0].says(Readyz)
+        cluster.servers[0].query(Readyz)
     );
-    ward.ensemble.start_all();
-    ward.patients.truncate(1);
-    ward.recovers();
+    cluster.ensemble.start_all();
+    cluster.servers.truncate(1);
+    cluster.wait_for_recovery();
 }
 
 #[test]
-fn a_member_is_cut_off() {
+fn partitioned_member_is_reported_on_both_sides() {
     let mut network = Network::new(3);
-    let mut ward = Ward::of(Ensemble::at("health: partition", &plan(), network.site()), |_| {});
-    ward.patients.iter_mut().for_each(Patient::falls_sick);
+    let mut cluster = MonitoredEnsemble::start_with(
+        Ensemble::at("health: partition", &plan(), network.site()),
+        |_| {},
+    );
+    cluster.servers.iter_mut().for_each(MonitoredServer::mark_log_position);
     network.cut_only(
         &Network::links(3).into_iter().filter(|(from, to)| *from == 0 || *to == 0).collect(),
     );
-    const AT_THE_LEADER: Table = &[
+    const AT_THE_LEADER: Expectations = &[
         (Hlth, "warning all member-missing:1."),
         (Readyz, "200 ok, leader"),
         (Log, "Health: server 1 is missing since "),
     ];
-    ward.patients[2].expect("a follower is cut off", AT_THE_LEADER, || {});
-    ward.patients[0].expect_everywhere("it is cut off", NO_QUORUM, || {});
+    cluster.servers[2].expect("a follower is cut off", AT_THE_LEADER, || {});
+    cluster.servers[0].expect_on_all_interfaces("it is cut off", NO_QUORUM, || {});
     network.heal();
-    ward.patients.swap_remove(1);
-    ward.recovers();
+    cluster.servers.swap_remove(1);
+    cluster.wait_for_recovery();
 }
 
-/// Returns what monitors get from a member whose ensemble never had a quorum: all words, and the
+/// Returns what monitors get from a member whose ensemble never had a quorum: all commands, and the
 /// status and error of the commands.
 fn without_quorum(subject: Subject) -> BTreeMap<String, Vec<String>> {
     let mut ensemble = Ensemble::new(
@@ -485,10 +521,10 @@ fn without_quorum(subject: Subject) -> BTreeMap<String, Vec<String>> {
     );
     let mut answers: BTreeMap<String, Vec<String>> = WORDS
         .iter()
-        .map(|(word, shape)| {
+        .map(|(command, shape)| {
             (
-                (*word).to_owned(),
-                normalized(*shape, &four_letter(address, &bytes(word)).unwrap_or_default()),
+                (*command).to_owned(),
+                normalized(*shape, &four_letter(address, &bytes(command)).unwrap_or_default()),
             )
         })
         .collect();
@@ -504,22 +540,22 @@ fn without_quorum(subject: Subject) -> BTreeMap<String, Vec<String>> {
         "watches",
         "voting_view",
     ] {
-        let answer = http::get_at(admin, &format!("/commands/{command}")).expect("an answer");
+        let response = http::get_at(admin, &format!("/commands/{command}")).expect("an answer");
         // With its 500 Java sends a page with the trace of an exception.
-        let json: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-        let error = if answer.status == 200 { json["error"].to_string() } else { String::new() };
-        answers.insert(format!("/commands/{command}"), vec![answer.status.to_string(), error]);
+        let json: serde_json::Value = serde_json::from_slice(&response.body).unwrap_or_default();
+        let error = if response.status == 200 { json["error"].to_string() } else { String::new() };
+        answers.insert(format!("/commands/{command}"), vec![response.status.to_string(), error]);
     }
     answers
 }
 
 #[test]
-fn monitors_get_what_java_gives_them_without_a_quorum() {
+fn monitoring_responses_without_a_quorum_match_java() {
     assert_eq!(without_quorum(Subject::Oxkeeper), without_quorum(Subject::Java39));
 }
 
 /// A standalone server with an AdminServer and a service manager, and with more lines.
-fn alone(directory: &TemporaryDirectory, options: Options) -> (Server, Patient) {
+fn start_standalone(directory: &TemporaryDirectory, options: Options) -> (Server, MonitoredServer) {
     let (path, service) = service_manager(directory, 0);
     let admin = free_port();
     let mut options = options
@@ -530,27 +566,27 @@ fn alone(directory: &TemporaryDirectory, options: Options) -> (Server, Patient) 
     let disk = mount_empty_disk(&directory.path.join("data"));
     let server = Server::start_in(Subject::Oxkeeper, &options, &directory.path);
     let admin = SocketAddr::new(server.address().ip(), admin);
-    let mut patient =
-        Patient { _disk: Some(disk), ..patient("the server", &server, admin, service) };
-    patient.expect(
+    let mut monitored =
+        MonitoredServer { _disk: Some(disk), ..monitor("the server", &server, admin, service) };
+    monitored.expect(
         "all is well",
         &[(Hlth, "well all."), (Readyz, "200 ok, standalone"), (Service, "ok, standalone")],
         || {},
     );
-    patient.falls_sick();
-    (server, patient)
+    monitored.mark_log_position();
+    (server, monitored)
 }
 
 #[test]
-fn the_disk_is_full() {
+fn full_disk_is_reported() {
     let directory = TemporaryDirectory::new();
     let disk = SmallDisk::mount(directory.path.join("small"));
     let options = Options::usual()
         .line("preAllocSize", "64")
         .line("dataDir", &disk.path.join("data").display().to_string());
-    let (server, patient) = alone(&directory, options);
+    let (server, monitored) = start_standalone(&directory, options);
     disk.fill();
-    const FULL: Table = &[
+    const FULL: Expectations = &[
         (Hlth, "critical reads disk-full."),
         (Srvr, "Mode: standalone"),
         (Mntr, "zk_oxkeeper_serving\t0\nzk_oxkeeper_disk_full\t1"),
@@ -567,11 +603,11 @@ fn the_disk_is_full() {
         (Console, "the disk is full"),
     ];
     // Each new session is a write.
-    patient.expect_everywhere("the disk is full", FULL, || {
+    monitored.expect_on_all_interfaces("the disk is full", FULL, || {
         drop(Client::try_connect_with(server.address(), None, 1000))
     });
     disk.make_room();
-    patient.expect(
+    monitored.expect(
         "there is room",
         &[
             (Hlth, "well all."),
@@ -613,13 +649,14 @@ impl Drop for Strace {
 }
 
 #[test]
-fn the_disk_is_slow() {
+fn slow_fsync_is_reported() {
     let directory = TemporaryDirectory::new();
     // An fsync of more than 1.5 ticks also counts as stalled writes. Each poll below writes again,
     // so with a short tick that finding could hide the slow disk in every sample.
-    let (server, patient) = alone(&directory, Options::usual().line("tickTime", "60000"));
+    let (server, monitored) =
+        start_standalone(&directory, Options::usual().line("tickTime", "60000"));
     let slow = Strace::delay_syncs(server.process_id(), Duration::from_millis(2500));
-    const SLOW: Table = &[
+    const SLOW: Expectations = &[
         (Hlth, "warning all slow-syncs."),
         (Srvr, "Mode: standalone"),
         (Mntr, "zk_oxkeeper_findings\t1"),
@@ -635,14 +672,14 @@ fn the_disk_is_slow() {
         (Log, "of the transaction log "),
         (Service, "standalone, but "),
     ];
-    patient.expect_everywhere("the disk is slow", SLOW, || {
+    monitored.expect_on_all_interfaces("the disk is slow", SLOW, || {
         drop(Client::try_connect_with(server.address(), None, 10_000))
     });
     drop(slow);
 }
 
 /// Makes a library that sets the clock of a process forward by an hour.
-fn clock_ahead(directory: &Path) -> String {
+fn build_clock_skew_library(directory: &Path) -> String {
     const SOURCE: &str = r#"
         #define _GNU_SOURCE
         #include <dlfcn.h>
@@ -667,14 +704,14 @@ fn clock_ahead(directory: &Path) -> String {
 }
 
 #[test]
-fn a_clock_is_wrong() {
+fn clock_skew_from_the_leader_is_reported() {
     let directory = TemporaryDirectory::new();
-    let library = clock_ahead(&directory.path);
-    let ward = Ward::open("health: clock", |ensemble| {
+    let library = build_clock_skew_library(&directory.path);
+    let cluster = MonitoredEnsemble::launch("health: clock", |ensemble| {
         ensemble.members[0].server.options.environment.push(("LD_PRELOAD".to_owned(), library));
     });
-    let leader = ward.ensemble.address(2);
-    const AHEAD: Table = &[
+    let leader = cluster.ensemble.address(2);
+    const AHEAD: Expectations = &[
         (Hlth, "warning all clock."),
         (Srvr, "Mode: follower"),
         (Mntr, "zk_oxkeeper_findings\t1"),
@@ -690,14 +727,14 @@ fn a_clock_is_wrong() {
         (Service, "follower, but the clock is 3"),
     ];
     // The time in a transaction is the leader's.
-    ward.patients[0].expect_everywhere("the clock is an hour ahead", AHEAD, || {
+    cluster.servers[0].expect_on_all_interfaces("the clock is an hour ahead", AHEAD, || {
         drop(Client::try_connect_with(leader, None, 1000))
     });
-    ward.patients[2].expect("the leader's is right", &[(Hlth, "well all.")], || {});
+    cluster.servers[2].expect("the leader's is right", &[(Hlth, "well all.")], || {});
 }
 
-/// Makes a certificate for a year of which so many days are left, with its key, and puts it in place
-/// in one step.
+/// Makes a certificate for a year of which so many days are left, with its key, and puts it in
+/// place in one step.
 fn certificate(file: &Path, days: u32) {
     let day = Duration::from_secs(86_400);
     let now = std::time::UNIX_EPOCH.elapsed().expect("a clock after 1970");
@@ -713,7 +750,7 @@ fn certificate(file: &Path, days: u32) {
 }
 
 #[test]
-fn a_certificate_ends_soon() {
+fn expiring_certificate_is_reported_until_renewed() {
     let directory = TemporaryDirectory::new();
     let file = directory.path.join("server.pem");
     certificate(&file, 365);
@@ -722,10 +759,10 @@ fn a_certificate_ends_soon() {
         .line("secureClientPort", &free_port().to_string())
         .line("ssl.keyStore.location", &store)
         .line("ssl.clientAuth", "none");
-    let (_server, patient) = alone(&directory, options);
+    let (_server, monitored) = start_standalone(&directory, options);
     certificate(&file, 10);
     const NEAR: &str = " for the client port expires soon, on 20";
-    const ENDING: Table = &[
+    const EXPIRES_SOON: Expectations = &[
         (Hlth, "warning all certificate."),
         (Srvr, "Mode: standalone"),
         (Mntr, "zk_oxkeeper_findings\t1"),
@@ -743,16 +780,16 @@ fn a_certificate_ends_soon() {
         (Service, "standalone, but the certificate \"CN=localhost\""),
         (Service, NEAR),
     ];
-    patient.expect_everywhere("a certificate ends soon", ENDING, || {});
+    monitored.expect_on_all_interfaces("a certificate ends soon", EXPIRES_SOON, || {});
     certificate(&file, 1);
-    const ENDS: Table = &[
+    const EXPIRES_TODAY: Expectations = &[
         (Hlth, "critical all certificate."),
         (Readyz, "200 ok, standalone\ncritical: the certificate \"CN=localhost\""),
         (Service, NEAR),
     ];
-    patient.expect("a certificate ends today", ENDS, || {});
+    monitored.expect("a certificate ends today", EXPIRES_TODAY, || {});
     certificate(&file, 365);
-    patient.expect(
+    monitored.expect(
         "it is renewed",
         &[
             (Hlth, "well all."),

@@ -23,17 +23,17 @@ use oxkeeper_testkit::{ChildGuard, SetOnDrop};
 
 const PROVIDER: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 
-struct Started {
+struct MetricsServer {
     server: Server,
     metrics: u16,
     admin: u16,
 }
 
-fn start(subject: Subject) -> Started {
+fn start(subject: Subject) -> MetricsServer {
     start_with(subject, Options::usual())
 }
 
-fn start_with(subject: Subject, options: Options) -> Started {
+fn start_with(subject: Subject, options: Options) -> MetricsServer {
     let (metrics, admin) = (free_port(), free_port());
     let options = options
         .line("metricsProvider.className", PROVIDER)
@@ -41,10 +41,10 @@ fn start_with(subject: Subject, options: Options) -> Started {
         .line("metricsProvider.httpPort", &metrics.to_string())
         .line("admin.enableServer", "true")
         .line("admin.serverPort", &admin.to_string());
-    Started { server: Server::start(subject, &options), metrics, admin }
+    MetricsServer { server: Server::start(subject, &options), metrics, admin }
 }
 
-fn history(client: &mut Conversation) {
+fn send_sample_requests(client: &mut Conversation) {
     client.connect("a");
     client.ask("a", &request::create("/words", "data"));
     client.ask("a", &request::create("/odd \"<script>&\\é", "x"));
@@ -65,31 +65,31 @@ struct Family {
     samples: BTreeMap<String, f64>,
 }
 
-/// Returns the page once it counts all requests of `history`, since both servers count shortly
-/// after they reply.
-fn settled(port: u16) -> BTreeMap<String, Family> {
+/// Returns the page once it counts all requests of `send_sample_requests`, since both servers count
+/// shortly after they reply.
+fn wait_for_request_counts(port: u16) -> BTreeMap<String, Family> {
     POLL.for_ok("the counts of all requests", || {
-        let seen = families(&page(port));
+        let metrics = families(&page(port));
         let is_counted = |name: &str, key: &str, count: f64| {
-            seen[name].samples.get(key).is_some_and(|counted| *counted >= count)
+            metrics[name].samples.get(key).is_some_and(|counted| *counted >= count)
         };
         if is_counted("read_per_namespace", "read_per_namespace_count{key=\"words\"}", 20.0)
             && is_counted("write_per_namespace", "write_per_namespace_count{key=\"words\"}", 101.0)
             && is_counted("readlatency", "readlatency_count", 20.0)
         {
-            return Ok(seen);
+            return Ok(metrics);
         }
-        Err(format!("{seen:#?}"))
+        Err(format!("{metrics:#?}"))
     })
 }
 
 fn page(port: u16) -> String {
-    let answer = http::get(port, "/metrics").expect("an answer");
+    let response = http::get(port, "/metrics").expect("an answer");
     assert_eq!(
-        (answer.status, answer.field("content-type")),
+        (response.status, response.field("content-type")),
         (200, Some("text/plain; version=0.0.4; charset=utf-8"))
     );
-    answer.text()
+    response.text()
 }
 
 /// Parses the text format, and accepts Java's comma after the last label.
@@ -124,35 +124,35 @@ fn families(text: &str) -> BTreeMap<String, Family> {
 }
 
 /// Prefixes of Java's families that describe the JVM.
-const JVM: &[&str] =
+const JVM_PREFIXES: &[&str] =
     &["jvm_threads", "jvm_memory", "jvm_gc", "jvm_classes", "jvm_buffer", "jvm_info"];
 
-/// Returns the metrics page of a new server after the requests of `history`.
+/// Returns the metrics page of a new server after the requests of `send_sample_requests`.
 fn page_after_requests(subject: Subject) -> String {
-    let started = start(subject);
-    history(&mut Conversation::begin(started.server.address()));
-    settled(started.metrics);
-    page(started.metrics)
+    let instance = start(subject);
+    send_sample_requests(&mut Conversation::begin(instance.server.address()));
+    wait_for_request_counts(instance.metrics);
+    page(instance.metrics)
 }
 
 static JAVA_PAGE: LazyLock<String> = LazyLock::new(|| page_after_requests(Subject::Java39));
 
 #[test]
-fn names_types_and_labels_are_those_of_java() {
+fn metric_names_types_and_labels_match_java() {
     let reference = families(&JAVA_PAGE);
-    let mine = families(&page_after_requests(Subject::Oxkeeper));
-    for (name, theirs) in reference
+    let oxkeeper_result = families(&page_after_requests(Subject::Oxkeeper));
+    for (name, java_family) in reference
         .iter()
-        .filter(|(name, _)| !JVM.iter().any(|beginning| name.starts_with(beginning)))
+        .filter(|(name, _)| !JVM_PREFIXES.iter().any(|prefix| name.starts_with(prefix)))
     {
-        let ours = mine.get(name).unwrap_or_else(|| panic!("{name} is missing"));
-        assert_eq!(ours.kind, theirs.kind, "{name}");
+        let family = oxkeeper_result.get(name).unwrap_or_else(|| panic!("{name} is missing"));
+        assert_eq!(family.kind, java_family.kind, "{name}");
         // Compares the samples' labels.
-        assert_eq!(ours.labels, theirs.labels, "{name}");
+        assert_eq!(family.labels, java_family.labels, "{name}");
         let keys = |family: &Family| family.samples.keys().cloned().collect::<BTreeSet<_>>();
-        assert_eq!(keys(ours), keys(theirs), "{name}");
+        assert_eq!(keys(family), keys(java_family), "{name}");
     }
-    for name in mine.keys() {
+    for name in oxkeeper_result.keys() {
         assert!(
             reference.contains_key(name) || is_added_metric(name),
             "{name} is not a Java metric and lacks our prefix"
@@ -167,27 +167,27 @@ fn names_types_and_labels_are_those_of_java() {
         "write_per_namespace",
         "read_per_namespace",
     ] {
-        assert_eq!(mine[name].samples, reference[name].samples, "{name}");
+        assert_eq!(oxkeeper_result[name].samples, reference[name].samples, "{name}");
     }
     assert_eq!(
-        mine["readlatency"].samples["readlatency_count"],
+        oxkeeper_result["readlatency"].samples["readlatency_count"],
         reference["readlatency"].samples["readlatency_count"]
     );
 }
 
 /// Every metric of the captured roles is in our table with the same type, or belongs to the JVM.
 #[test]
-fn the_table_has_what_the_roles_show() {
-    let started = start(Subject::Oxkeeper);
-    let mine = families(&page(started.metrics));
+fn java_metrics_of_every_role_are_implemented() {
+    let instance = start(Subject::Oxkeeper);
+    let oxkeeper_result = families(&page(instance.metrics));
     let mut compared = 0;
     for role in ["standalone", "leader", "follower", "observer"] {
         let path = workspace().join(format!("compat-tests/vectors/metrics/3.9.5-{role}.txt"));
         for line in std::fs::read_to_string(path).expect("captured").lines() {
-            let mut words = line.split(' ');
-            let (kind, name) = (words.next().expect("a type"), words.next().expect("a name"));
+            let mut fields = line.split(' ');
+            let (kind, name) = (fields.next().expect("a type"), fields.next().expect("a name"));
             let by_role = oxkeeper_role_gauges();
-            match mine.get(name) {
+            match oxkeeper_result.get(name) {
                 Some(family) => assert_eq!(family.kind, kind, "{name}"),
                 None => assert!(
                     role != "standalone" && kind == "gauge" && by_role.contains(&name),
@@ -212,7 +212,7 @@ fn oxkeeper_role_gauges() -> BTreeSet<&'static str> {
 
 /// promtool reports no problem that it does not report for Java's page.
 #[test]
-fn promtool_reads_it() {
+fn promtool_finds_no_more_problems_than_in_java_metrics() {
     let violations = |subject, text: &str| {
         let mut promtool = Command::new("promtool")
             .args(["check", "metrics"])
@@ -223,20 +223,21 @@ fn promtool_reads_it() {
             .expect("promtool is there: run `cargo xtask prerequisites`");
         promtool.stdin.take().expect("piped").write_all(text.as_bytes()).expect("taken");
         let output = promtool.wait_with_output().expect("it ends");
-        let printed = String::from_utf8_lossy(&output.stderr).into_owned()
+        let report = String::from_utf8_lossy(&output.stderr).into_owned()
             + &String::from_utf8_lossy(&output.stdout);
         // Exit code 3 stands for problems of style, others for an invalid page.
-        assert!(matches!(output.status.code(), Some(0 | 3)), "{subject}: {printed}");
-        printed.lines().map(str::to_owned).collect::<BTreeSet<_>>()
+        assert!(matches!(output.status.code(), Some(0 | 3)), "{subject}: {report}");
+        report.lines().map(str::to_owned).collect::<BTreeSet<_>>()
     };
     let reference = violations(Subject::Java39, &JAVA_PAGE);
-    let mine = violations(Subject::Oxkeeper, &page_after_requests(Subject::Oxkeeper));
+    let oxkeeper_result = violations(Subject::Oxkeeper, &page_after_requests(Subject::Oxkeeper));
     // The counters of ZooKeeper 3.10 have names in the style of its older ones.
     let is_of_3_10 = |line: &str| {
         (line.starts_with("op_count_") || line.starts_with("ttl_node_"))
             && line.ends_with(" suffix")
     };
-    let new: Vec<&String> = mine.difference(&reference).filter(|line| !is_of_3_10(line)).collect();
+    let new: Vec<&String> =
+        oxkeeper_result.difference(&reference).filter(|line| !is_of_3_10(line)).collect();
     assert!(new.is_empty(), "{new:#?}");
 }
 
@@ -244,38 +245,38 @@ fn promtool_reads_it() {
 fn keys_of_mntr(server: &Server) -> BTreeSet<String> {
     let mntr = four_letter(server.address(), b"mntr").expect("an answer");
     let keys = mntr.lines().map(|line| line.split('\t').next().unwrap_or_default().to_owned());
-    let keys: Vec<String> = keys.filter(|key| is_known(key)).collect();
+    let keys: Vec<String> = keys.filter(|key| is_shared_metric(key)).collect();
     let distinct: BTreeSet<String> = keys.iter().cloned().collect();
     assert_eq!(distinct.len(), keys.len(), "a key is printed twice:\n{mntr}");
     distinct
 }
 
-fn is_known(key: &str) -> bool {
+fn is_shared_metric(key: &str) -> bool {
     let key = key.trim_start_matches("zk_");
-    !is_added_metric(key) && !JVM.iter().any(|beginning| key.starts_with(beginning))
+    !is_added_metric(key) && !JVM_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
 }
 
 /// With this provider the AdminServer's `monitor` uses its names of metrics. `mntr` has the keys
 /// that Java prints without it, which collectors parse, and those of the provider without braces.
 #[test]
-fn monitor_spells_as_the_provider_does_and_mntr_has_both_spellings() {
+fn monitor_uses_prometheus_names_and_mntr_adds_the_classic_names() {
     let mut expected = BTreeSet::new();
     let monitors: Vec<BTreeSet<String>> = [Subject::Java39, Subject::Oxkeeper]
         .into_iter()
         .map(|subject| {
-            let started = start(subject);
-            history(&mut Conversation::begin(started.server.address()));
+            let instance = start(subject);
+            send_sample_requests(&mut Conversation::begin(instance.server.address()));
             if subject == Subject::Oxkeeper {
                 let reference = Server::start(Subject::Java39, &Options::usual());
-                history(&mut Conversation::begin(reference.address()));
+                send_sample_requests(&mut Conversation::begin(reference.address()));
                 expected.extend(keys_of_mntr(&reference));
-                assert_eq!(keys_of_mntr(&started.server), expected);
+                assert_eq!(keys_of_mntr(&instance.server), expected);
             } else {
-                expected = keys_of_mntr(&started.server);
+                expected = keys_of_mntr(&instance.server);
                 expected.retain(|key| !key.contains('{'));
             }
             let monitor: serde_json::Value = serde_json::from_slice(
-                &http::get(started.admin, "/commands/monitor").expect("an answer").body,
+                &http::get(instance.admin, "/commands/monitor").expect("an answer").body,
             )
             .expect("JSON");
             let kind = |value: &serde_json::Value| if value.is_f64() { "decimal" } else { "other" };
@@ -296,7 +297,7 @@ fn monitor_spells_as_the_provider_does_and_mntr_has_both_spellings() {
                     key
                 }
             });
-            monitor.filter(|key| is_known(key)).collect()
+            monitor.filter(|key| is_shared_metric(key)).collect()
         })
         .collect();
     let (missing, more): (Vec<_>, Vec<_>) = (
@@ -309,7 +310,7 @@ fn monitor_spells_as_the_provider_does_and_mntr_has_both_spellings() {
 
 /// The AdminServer serves the same page without any provider.
 #[test]
-fn the_page_needs_no_provider() {
+fn admin_server_serves_metrics_without_a_provider() {
     let admin = free_port();
     let options = Options::usual()
         .line("admin.enableServer", "true")
@@ -317,18 +318,18 @@ fn the_page_needs_no_provider() {
     let server = Server::start(Subject::Oxkeeper, &options);
     // The first question switches the buckets of all distributions on.
     page(admin);
-    history(&mut Conversation::begin(server.address()));
-    let (mine, theirs) = (settled(admin), start(Subject::Oxkeeper));
+    send_sample_requests(&mut Conversation::begin(server.address()));
+    let (oxkeeper_result, java_family) = (wait_for_request_counts(admin), start(Subject::Oxkeeper));
     let names = |page: &BTreeMap<String, Family>| page.keys().cloned().collect::<Vec<_>>();
-    assert_eq!(names(&mine), names(&families(&page(theirs.metrics))));
-    assert_eq!(mine["oxkeeper_serving"].samples["oxkeeper_serving"], 1.0);
+    assert_eq!(names(&oxkeeper_result), names(&families(&page(java_family.metrics))));
+    assert_eq!(oxkeeper_result["oxkeeper_serving"].samples["oxkeeper_serving"], 1.0);
 }
 
 /// The HTTP server: other paths and methods, names alone, an occupied port, and no provider.
 fn metrics_http_server_behaves_as_in_java(_case: &str, subject: Subject) {
-    let taken = std::net::TcpListener::bind(("0.0.0.0", 0)).expect("a port");
-    let port = taken.local_addr().expect("bound").port().to_string();
-    let started = start(subject);
+    let listener = std::net::TcpListener::bind(("0.0.0.0", 0)).expect("a port");
+    let port = listener.local_addr().expect("bound").port().to_string();
+    let instance = start(subject);
     for (method, target, status) in [
         ("GET", "/", 404),
         ("GET", "/metrics/", 404),
@@ -338,16 +339,16 @@ fn metrics_http_server_behaves_as_in_java(_case: &str, subject: Subject) {
         ("TRACE", "/metrics", 403),
         ("PUT", "/metrics", 405),
     ] {
-        let answer = http::ask(started.metrics, method, target, &[], &[]).expect("an answer");
-        assert_eq!(answer.status, status, "{subject} {method} {target}");
+        let response = http::ask(instance.metrics, method, target, &[], &[]).expect("an answer");
+        assert_eq!(response.status, status, "{subject} {method} {target}");
     }
     let named =
-        http::get(started.metrics, "/metrics?name[]=znode_count&name%5B%5D=readlatency_count")
+        http::get(instance.metrics, "/metrics?name[]=znode_count&name%5B%5D=readlatency_count")
             .expect("an answer")
             .text();
     let lines: BTreeSet<&str> = named.lines().filter(|line| !line.starts_with('#')).collect();
-    let wanted: BTreeSet<&str> = ["znode_count 5.0", "readlatency_count 0.0"].into();
-    assert_eq!(lines, wanted, "{subject}");
+    let expected: BTreeSet<&str> = ["znode_count 5.0", "readlatency_count 0.0"].into();
+    assert_eq!(lines, expected, "{subject}");
 
     let directory = TemporaryDirectory::new();
     let options = Options::usual()
@@ -375,7 +376,7 @@ fn operations_and_ttl_nodes_are_counted() {
     let options = Options::usual().property("zookeeper.extendedTypesEnabled", "true");
     let server = Server::start(Subject::Oxkeeper, &options);
     let mut client = Conversation::begin(server.address());
-    history(&mut client);
+    send_sample_requests(&mut client);
     for path in ["/stays", "/goes"] {
         client.ask("a", &request::create_ttl(path, &wire::open(), 5, 3_600_000));
     }
@@ -410,11 +411,11 @@ fn operations_and_ttl_nodes_are_counted() {
 
 /// Our additional histograms count all requests.
 #[test]
-fn histograms_add_up() {
-    let started = start(Subject::Oxkeeper);
-    history(&mut Conversation::begin(started.server.address()));
-    let mine = settled(started.metrics);
-    let requests = &mine["oxkeeper_request_duration_seconds"];
+fn histograms_count_every_request() {
+    let instance = start(Subject::Oxkeeper);
+    send_sample_requests(&mut Conversation::begin(instance.server.address()));
+    let oxkeeper_result = wait_for_request_counts(instance.metrics);
+    let requests = &oxkeeper_result["oxkeeper_request_duration_seconds"];
     assert_eq!(requests.kind, "histogram");
     let value = |key: &str| requests.samples[&format!("oxkeeper_request_duration_seconds{key}")];
     assert_eq!(value("_count{kind=\"read\"}"), 20.0);
@@ -427,8 +428,8 @@ fn histograms_add_up() {
         assert!(now >= before, "{bound}");
         before = now;
     }
-    let syncs = mine["oxkeeper_stage_duration_seconds"].samples["oxkeeper_stage_duration_seconds_count{stage=\"log_sync\"}"];
-    assert_eq!(syncs, mine["fsynctime"].samples["fsynctime_count"]);
+    let syncs = oxkeeper_result["oxkeeper_stage_duration_seconds"].samples["oxkeeper_stage_duration_seconds_count{stage=\"log_sync\"}"];
+    assert_eq!(syncs, oxkeeper_result["fsynctime"].samples["fsynctime_count"]);
     assert!(syncs > 0.0);
 }
 
@@ -476,8 +477,8 @@ fn slow_requests_are_logged() {
 /// Reports need the tree, the sessions and the connections of each reactor, all of which are in
 /// use. They must not deadlock with reads and writes.
 fn monitoring_under_load_does_not_block_requests(_case: &str, subject: Subject) {
-    let started = start_with(subject, Options::usual().line("admin.rateLimiterIntervalInMS", "0"));
-    let address = started.server.address();
+    let instance = start_with(subject, Options::usual().line("admin.rateLimiterIntervalInMS", "0"));
+    let address = instance.server.address();
     let mut load = Load::new(4, 16, 7);
     // Java's reports take longest.
     let rounds = if subject == Subject::Oxkeeper { 150 } else { 15 };
@@ -500,14 +501,14 @@ fn monitoring_under_load_does_not_block_requests(_case: &str, subject: Subject) 
                     }
                 });
             }
-            let askers = [
+            let pollers = [
                 scope.spawn(|| {
-                    for word in ["mntr", "srvr", "stat", "cons", "dump", "wchs", "wchp", "dirs"]
+                    for name in ["mntr", "srvr", "stat", "cons", "dump", "wchs", "wchp", "dirs"]
                         .repeat(rounds)
                     {
-                        let text = four_letter(address, word.as_bytes())
-                            .unwrap_or_else(|error| panic!("{word}: {error}"));
-                        assert!(!text.is_empty(), "{word}");
+                        let text = four_letter(address, name.as_bytes())
+                            .unwrap_or_else(|error| panic!("{name}: {error}"));
+                        assert!(!text.is_empty(), "{name}");
                     }
                 }),
                 scope.spawn(|| {
@@ -515,9 +516,9 @@ fn monitoring_under_load_does_not_block_requests(_case: &str, subject: Subject) 
                         ["monitor", "stats", "connections", "sessions", "watch_summary", "hash"]
                             .repeat(rounds)
                     {
-                        let answer = http::get(started.admin, &format!("/commands/{command}"));
+                        let response = http::get(instance.admin, &format!("/commands/{command}"));
                         assert_eq!(
-                            answer.unwrap_or_else(|error| panic!("{command}: {error}")).status,
+                            response.unwrap_or_else(|error| panic!("{command}: {error}")).status,
                             200,
                             "{command}"
                         );
@@ -525,13 +526,13 @@ fn monitoring_under_load_does_not_block_requests(_case: &str, subject: Subject) 
                 }),
                 scope.spawn(|| {
                     for _ in 0..rounds {
-                        page(started.metrics);
+                        page(instance.metrics);
                     }
                 }),
             ];
-            let ends: Vec<_> = askers.into_iter().map(|asker| asker.join()).collect();
+            let results: Vec<_> = pollers.into_iter().map(|poller| poller.join()).collect();
             is_over.store(true, Ordering::Relaxed);
-            assert!(ends.iter().all(Result::is_ok), "a report of {subject} is missing");
+            assert!(results.iter().all(Result::is_ok), "a report of {subject} is missing");
         });
         assert!(progress.load(Ordering::Relaxed) > 0, "no write was answered during the reports");
     });
@@ -543,8 +544,8 @@ cases!(monitoring_under_load_does_not_block_requests, monitoring_under_load_does
     oxkeeper(Subject::Oxkeeper),
 });
 
-/// The metrics of mntr that count who comes without protection, and who means another ensemble.
-const UNPROTECTED: [&str; 6] = [
+/// The metrics of mntr that count insecure connections and ensemble authentication.
+const SECURITY_COUNTERS: [&str; 6] = [
     "non_mtls_local_conn_count",
     "non_mtls_remote_conn_count",
     "insecure_admin_count",
@@ -553,9 +554,9 @@ const UNPROTECTED: [&str; 6] = [
     "ensemble_auth_skip",
 ];
 
-fn unprotected(server: &Server) -> [i64; 6] {
+fn security_counters(server: &Server) -> [i64; 6] {
     let mntr = four_letter(server.address(), b"mntr").expect("an answer");
-    UNPROTECTED.map(|key| {
+    SECURITY_COUNTERS.map(|key| {
         let value = mntr
             .lines()
             .find_map(|line| line.strip_prefix("zk_")?.strip_prefix(key)?.strip_prefix('\t'));
@@ -564,7 +565,7 @@ fn unprotected(server: &Server) -> [i64; 6] {
 }
 
 #[test]
-fn clients_without_protection_are_counted() {
+fn insecure_connections_and_ensemble_auth_are_counted() {
     let store = |name: &str| {
         workspace().join("crates/keystore/tests/stores").join(name).display().to_string()
     };
@@ -587,7 +588,7 @@ fn clients_without_protection_are_counted() {
             .line("ssl.quorum.keyStore.location", &store("server.pem"))
             .line("ssl.quorum.trustStore.location", &store("ca.pem"));
         let server = Server::start(subject, &options);
-        let before = unprotected(&server);
+        let before = security_counters(&server);
         for _ in 0..2 {
             assert_eq!(http::get(admin, "/commands/ruok").expect("an answer").status, 200);
         }
@@ -597,9 +598,9 @@ fn clients_without_protection_are_counted() {
             client.connect(name);
             client.ask(name, &request::auth("ensemble", ensemble));
         }
-        let after = unprotected(&server);
+        let after = security_counters(&server);
         std::array::from_fn::<i64, 6, _>(|at| after[at] - before[at])
     });
-    assert_eq!(counted[0], counted[1], "{UNPROTECTED:?}");
+    assert_eq!(counted[0], counted[1], "{SECURITY_COUNTERS:?}");
     assert!(counted[0][0] >= 5 && counted[0][1..] == [0, 2, 2, 1, 1], "{counted:?}");
 }

@@ -1,4 +1,4 @@
-//! The number of reactors, and what the server says when one of them takes no turns.
+//! The number of reactors, and the detection of a stalled reactor.
 
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::http;
@@ -38,7 +38,7 @@ cases!(reactor_count_is_configurable, reactor_count_is_configurable, {
 /// Nobody reads the log here, so the reactor blocks in one of its lines while it holds neither the
 /// core nor the tree.
 #[test]
-fn a_reactor_that_takes_no_turns_fails_the_probes_and_the_watchdog() {
+fn stalled_reactor_fails_the_probes_and_the_watchdog() {
     let (directory, admin) = (TemporaryDirectory::new(), free_port());
     let options = Options::usual()
         .line("admin.enableServer", "true")
@@ -48,14 +48,14 @@ fn a_reactor_that_takes_no_turns_fails_the_probes_and_the_watchdog() {
     let socket = directory.path.join("notify");
     let manager = UnixDatagram::bind(&socket).expect("a socket");
     manager.set_nonblocking(true).expect("a socket");
-    let signs_of_life = || {
+    let watchdog_pings = || {
         let mut datagram = [0; 4096];
-        let is_sign =
+        let is_ping =
             || manager.recv(&mut datagram).ok().map(|length| datagram[..length] == *b"WATCHDOG=1");
-        iter::from_fn(is_sign).filter(|is_sign| *is_sign).count()
+        iter::from_fn(is_ping).filter(|is_ping| *is_ping).count()
     };
-    let status = |path| http::get(admin, path).map_or(0, |answer| answer.status);
-    let is_found =
+    let status = |path| http::get(admin, path).map_or(0, |response| response.status);
+    let is_stall_reported =
         || http::get(admin, "/api/health").expect("an answer").text().contains("reactor-stalled");
     let mut command = server.command();
     command
@@ -72,26 +72,29 @@ fn a_reactor_that_takes_no_turns_fails_the_probes_and_the_watchdog() {
             holds()
         });
     };
-    until("signs of life of an idle server", &|| {
-        signs_of_life() > 0 && status("/livez") == 200 && !is_found()
+    until("watchdog pings of an idle server", &|| {
+        watchdog_pings() > 0 && status("/livez") == 200 && !is_stall_reported()
     });
 
     until("a finding about the reactor", &|| {
         for _ in 0..5 {
-            // Each word is a line in the log. The port's backlog is full in the end.
+            // Each command is a line in the log. The port's backlog is full in the end.
             let _ = TcpStream::connect_timeout(&server.address(), Duration::from_millis(20))
                 .and_then(|mut to| to.write_all(b"ruok"));
         }
-        signs_of_life();
-        is_found()
+        watchdog_pings();
+        is_stall_reported()
     });
-    signs_of_life();
+    watchdog_pings();
     until("a failure of /livez", &|| status("/livez") == 503);
-    assert_eq!((signs_of_life(), status("/readyz")), (0, 503));
+    assert_eq!((watchdog_pings(), status("/readyz")), (0, 503));
 
     let reader = thread::spawn(move || io::copy(&mut log, &mut io::sink()));
     until("the recovery", &|| {
-        signs_of_life() > 0 && status("/livez") == 200 && status("/readyz") == 200 && !is_found()
+        watchdog_pings() > 0
+            && status("/livez") == 200
+            && status("/readyz") == 200
+            && !is_stall_reported()
     });
     drop(running);
     reader.join().expect("no panic").expect("readable");

@@ -8,7 +8,7 @@ use oxkeeper_testkit::TemporaryDirectory;
 const SEQUENTIAL: i32 = 2;
 const EPHEMERAL_SEQUENTIAL: i32 = 3;
 
-fn history(client: &mut Conversation) {
+fn send_sample_requests(client: &mut Conversation) {
     client.connect("a");
     client.connect("b");
     client.ask("b", &request::auth("digest", b"user:password"));
@@ -78,7 +78,7 @@ fn lines(subject: Subject) -> Vec<String> {
     // The tests' configuration of the logger shows only WARN, so this test has its own.
     let mut server = Server::start(subject, &options(subject));
     let mut client = Conversation::begin(server.address());
-    history(&mut client);
+    send_sample_requests(&mut client);
     // Closes the sessions, since waiting for their expiry would take long.
     client.ask("b", &request::bare(op::CLOSE_SESSION));
     let _ = server.terminate();
@@ -120,8 +120,8 @@ fn options(subject: Subject) -> Options {
 }
 
 #[test]
-fn oxkeeper_is_like_java_39() {
-    let (reference, mine) = (lines(Subject::Java39), lines(Subject::Oxkeeper));
+fn audit_log_matches_java_39() {
+    let (reference, oxkeeper_result) = (lines(Subject::Java39), lines(Subject::Oxkeeper));
     // Java deletes ephemerals in the order of a hash set.
     let sorted = |lines: &[String]| {
         let mut lines: Vec<String> = lines.to_vec();
@@ -132,17 +132,17 @@ fn oxkeeper_is_like_java_39() {
         at.into_iter().zip(gone).for_each(|(at, line)| lines[at] = line);
         lines
     };
-    let (reference, mine) = (sorted(&reference), sorted(&mine));
+    let (reference, oxkeeper_result) = (sorted(&reference), sorted(&oxkeeper_result));
     assert!(reference.len() > 50, "{reference:#?}");
-    for (theirs, ours) in reference.iter().zip(&mine) {
-        assert_eq!(ours, theirs);
+    for (java_line, line) in reference.iter().zip(&oxkeeper_result) {
+        assert_eq!(line, java_line);
     }
-    assert_eq!(mine.len(), reference.len(), "{mine:#?}");
+    assert_eq!(oxkeeper_result.len(), reference.len(), "{oxkeeper_result:#?}");
 }
 
 /// Checks the audit file in the layout of ZooKeeper's logback.xml, and a start that fails.
 #[test]
-fn the_file_has_its_own_layout() {
+fn audit_file_has_the_logback_layout_and_failed_startup_is_audited() {
     let server = Server::start(
         Subject::Oxkeeper,
         &Options::usual()

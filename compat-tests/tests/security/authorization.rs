@@ -34,7 +34,7 @@ fn create_private(client: &mut Conversation, path: &str) {
 }
 
 /// Stops the server, and returns the lines of its log that have this text.
-fn logged(server: &mut Server, text: &str) -> Vec<String> {
+fn stop_and_grep_log(server: &mut Server, text: &str) -> Vec<String> {
     server.terminate();
     fs::read_to_string(server.log_path())
         .expect("a log")
@@ -44,9 +44,10 @@ fn logged(server: &mut Server, text: &str) -> Vec<String> {
         .collect()
 }
 
-/// Runs the program, and returns all that it prints.
-fn run(words: &[&str]) -> String {
-    let output = Command::new(oxkeeper_program()).args(words).output().expect("the program runs");
+/// Runs `oxkeeper`, and returns all that it prints.
+fn run(arguments: &[&str]) -> String {
+    let output =
+        Command::new(oxkeeper_program()).args(arguments).output().expect("the program runs");
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
@@ -55,7 +56,7 @@ fn store(name: &str) -> String {
 }
 
 #[test]
-fn missed_events_obey_acls() {
+fn watch_events_replayed_by_set_watches_obey_acls() {
     let (_server, mut client) = start(&Options::usual());
     create_private(&mut client, "/vault");
     create_private(&mut client, "/vault/a");
@@ -71,7 +72,7 @@ fn missed_events_obey_acls() {
 }
 
 #[test]
-fn text_of_clients_forges_no_field_and_no_line() {
+fn control_characters_from_clients_are_escaped_in_logs_and_reports() {
     let (mut server, mut client) = start(&Options::usual().line("audit.enable", "true"));
     client.ask_as("stranger", -4, &request::auth("digest", b"eve\tip=192.0.2.7:x"));
     client.ask(
@@ -79,22 +80,22 @@ fn text_of_clients_forges_no_field_and_no_line() {
         &request::set_acl("/b\tresult=success", &[acl(31, "digest", "u\tznode=/other:h")], -1),
     );
     client.ask("stranger", &request::read(op::EXISTS, "/w\n\t0x1\u{1b}[2J", true));
-    for word in [b"wchp", b"wchc"] {
-        let answer = four_letter(server.address(), word).expect("an answer");
-        assert!(answer.contains("/w\\n\\t0x1\\u{1b}[2J\n"), "{answer:?}");
+    for command in [b"wchp", b"wchc"] {
+        let response = four_letter(server.address(), command).expect("an answer");
+        assert!(response.contains("/w\\n\\t0x1\\u{1b}[2J\n"), "{response:?}");
     }
     client.ask("stranger", &request::create("/data", "\u{9b}2J"));
     let address = server.address().to_string();
-    for words in [&["--json", "get", "/data"][..], &["export", "/data"]] {
-        let printed = run(&[&["cli", "-server", &address], words].concat());
-        assert!(printed.contains("\\u009b2J"), "{printed:?}");
+    for arguments in [&["--json", "get", "/data"][..], &["export", "/data"]] {
+        let output = run(&[&["cli", "-server", &address], arguments].concat());
+        assert!(output.contains("\\u009b2J"), "{output:?}");
     }
-    let lines = logged(&mut server, "operation=setAcl");
+    let lines = stop_and_grep_log(&mut server, "operation=setAcl");
     assert_eq!(lines[0].split('\t').count(), 7, "{lines:?}");
 }
 
 #[test]
-fn a_multi_repeats_only_the_beginning_of_long_user_names() {
+fn audit_log_truncates_long_user_names_repeated_in_a_multi() {
     let (mut server, mut client) = start(&Options::usual().line("audit.enable", "true"));
     client.ask_as(
         "owner",
@@ -102,7 +103,7 @@ fn a_multi_repeats_only_the_beginning_of_long_user_names() {
         &request::auth("digest", format!("{}:x", "é".repeat(10_000)).as_bytes()),
     );
     client.ask("owner", &request::multi(op::MULTI, &vec![request::set_data("/", None, -1); 3]));
-    let lines = logged(&mut server, "operation=setData");
+    let lines = stop_and_grep_log(&mut server, "operation=setData");
     assert_eq!(
         lines.iter().map(|line| line.len() > 1000).collect::<Vec<_>>(),
         [true, false, false]
@@ -110,7 +111,7 @@ fn a_multi_repeats_only_the_beginning_of_long_user_names() {
 }
 
 #[test]
-fn a_certificate_of_another_host_is_named() {
+fn certificate_hostname_mismatch_is_reported() {
     let directory = TemporaryDirectory::new();
     let member = |host: &str| format!("{host}:{}:{}", free_port(), free_port());
     let options = Options::usual()
@@ -127,7 +128,7 @@ fn a_certificate_of_another_host_is_named() {
     let text = "of the server at 127.0.0.1 does not match that hostname";
     let health = four_letter(server.address(), b"hlth").expect("an answer");
     assert!(health.contains("certificate-host") && health.contains(text), "{health}");
-    assert!(!logged(&mut server, text).is_empty());
+    assert!(!stop_and_grep_log(&mut server, text).is_empty());
     assert!(
         run(&["preflight", "--offline", &server.configuration().display().to_string()])
             .contains(text)
@@ -156,13 +157,13 @@ fn status(port: u16, method: &str, target: &str, fields: &[(&str, &str)]) -> u16
 }
 
 #[test]
-fn the_console_demands_what_the_client_port_demands() {
+fn console_enforces_the_same_auth_as_the_client_port() {
     let (options, port) = with_admin();
     let enforced = |schemes| {
         options.clone().line("enforce.auth.enabled", "true").line("enforce.auth.schemes", schemes)
     };
     let x509 = "org.apache.zookeeper.server.auth.X509AuthenticationProvider";
-    for (options, of_stranger, of_alice) in [
+    for (options, anonymous_status, alice_status) in [
         (enforced("digest"), 401, 200),
         (enforced("x509").line("authProvider.x509", x509), 403, 403),
     ] {
@@ -181,10 +182,10 @@ fn the_console_demands_what_the_client_port_demands() {
         ] {
             let found = [&[][..], &[ALICE]]
                 .map(|fields| status(port, "GET", &format!("/api/{route}"), fields));
-            assert_eq!(found, [of_stranger, of_alice], "{route}");
+            assert_eq!(found, [anonymous_status, alice_status], "{route}");
         }
         for route in ["/api/log_level", "/api/node?do=create&path=/a"] {
-            assert_eq!(status(port, "POST", route, &[ALICE]), of_alice, "{route}");
+            assert_eq!(status(port, "POST", route, &[ALICE]), alice_status, "{route}");
         }
         assert_eq!(
             status(port, "POST", "/api/log_level", &[("Authorization", "digest super:secret")]),
@@ -199,12 +200,12 @@ fn the_console_demands_what_the_client_port_demands() {
             )),
             [200; 3]
         );
-        assert_eq!(logged(&mut server, "bypasses the authentication").len(), 2);
+        assert_eq!(stop_and_grep_log(&mut server, "bypasses the authentication").len(), 2);
     }
 }
 
 #[test]
-fn a_certificate_is_the_login_of_the_console() {
+fn console_authenticates_with_a_client_certificate() {
     let (options, port) = with_admin();
     let mut options =
         options.line("admin.portUnification", "true").line("admin.needClientAuth", "true");
@@ -221,7 +222,7 @@ fn a_certificate_is_the_login_of_the_console() {
         &options.line("enforce.auth.enabled", "true").line("enforce.auth.schemes", "x509"),
     );
     assert_eq!(status(port, "GET", "/api/node?path=/", &[]), 403);
-    for (query, words, expected) in [
+    for (query, arguments, expected) in [
         ("path=/", &[][..], "zookeeper"),
         ("do=create&path=/a", &["-d", "", "-H", "Authorization: x509"], "done"),
     ] {
@@ -235,18 +236,18 @@ fn a_certificate_is_the_login_of_the_console() {
             "--cert",
             &store("client.pem"),
         ])
-        .args(words);
+        .args(arguments);
         let output = curl
             .arg(format!("https://localhost:{port}/api/node?{query}"))
             .output()
             .expect("curl runs");
         assert!(String::from_utf8_lossy(&output.stdout).contains(expected), "{output:?}");
     }
-    assert!(logged(&mut server, "znode=/a")[0].contains("CN="));
+    assert!(stop_and_grep_log(&mut server, "znode=/a")[0].contains("CN="));
 }
 
 #[test]
-fn the_console_hides_what_acls_hide_and_edits_as_its_user() {
+fn console_reads_and_edits_obey_acls() {
     let (options, port) = with_admin();
     let (mut server, mut client) = start(&options);
     create_private(&mut client, "/vault");
@@ -271,13 +272,14 @@ fn the_console_hides_what_acls_hide_and_edits_as_its_user() {
             .error,
         -102
     );
-    assert!(logged(&mut server, "znode=/vault/key")[0].contains("alice"));
+    assert!(stop_and_grep_log(&mut server, "znode=/vault/key")[0].contains("alice"));
 }
 
 /// Returns the status and the JSON of an answer.
 fn api(port: u16, method: &str, route: &str, fields: &[(&str, &str)]) -> (u16, Value) {
-    let answer = http::ask(port, method, &format!("/api/{route}"), fields, &[]).expect("an answer");
-    (answer.status, serde_json::from_slice(&answer.body).expect("JSON"))
+    let response =
+        http::ask(port, method, &format!("/api/{route}"), fields, &[]).expect("an answer");
+    (response.status, serde_json::from_slice(&response.body).expect("JSON"))
 }
 
 /// Runs lines in the shell, and returns all that it prints.
@@ -288,10 +290,10 @@ fn shell(server: &Server, lines: &str) -> String {
     outcome.output + &outcome.errors
 }
 
-const LOGIN: &str = "addauth digest 'alice:wonder land'\n";
+const ADD_AUTH: &str = "addauth digest 'alice:wonder land'\n";
 
 #[test]
-fn addresses_and_identities_of_others_need_admin() {
+fn listing_client_addresses_and_identities_needs_admin() {
     let (options, port) = with_admin();
     let (server, mut client) = start(&options);
     let (readable, private) =
@@ -311,12 +313,12 @@ fn addresses_and_identities_of_others_need_admin() {
     assert!(second["role"] == "waiter" && second["session"].is_string(), "{hidden}");
     // The recursive watch is on `/`, so ADMIN on a znode below it is not enough.
     for path in ["/lock", "/open"] {
-        let printed = shell(&server, &format!("who {path}\n"));
-        assert!(printed.contains("not listed: 1.") && printed.contains("ADMIN"), "{printed}");
-        assert!(!printed.contains("alice") && printed.matches("127.0.0.1:").count() == 1);
+        let output = shell(&server, &format!("who {path}\n"));
+        assert!(output.contains("not listed: 1.") && output.contains("ADMIN"), "{output}");
+        assert!(!output.contains("alice") && output.matches("127.0.0.1:").count() == 1);
     }
-    let printed = shell(&server, &format!("{LOGIN}who /lock\n"));
-    assert_eq!(printed.matches("digest:alice  ").count(), 3, "{printed}");
+    let output = shell(&server, &format!("{ADD_AUTH}who /lock\n"));
+    assert_eq!(output.matches("digest:alice  ").count(), 3, "{output}");
     for (path, message) in [("/vault", "Insufficient permission"), ("/none", "does not exist")] {
         assert!(shell(&server, &format!("who {path}\n")).contains(message), "{path}");
     }
@@ -334,24 +336,24 @@ fn addresses_and_identities_of_others_need_admin() {
 }
 
 #[test]
-fn a_bad_inquiry_is_answered_and_the_connection_goes_on() {
+fn malformed_admin_request_keeps_the_connection_open() {
     let (_server, mut client) = start(&Options::usual());
-    let inquiry =
+    let admin_request =
         |text: &[u8]| Request::raw(107, "inquiry", Writer::new().raw(b"oxkeeper?").raw(text));
     let exists = request::read(op::EXISTS, "/", false);
     for (text, error) in [(&b"\xff{"[..], 0), (&[b'['; 16_000], 0), (&[b' '; 20_000], -8)] {
         // Neither overtakes the other, also behind a write.
-        let requests = [inquiry(text), exists.clone(), request::set_data("/", None, -1)];
+        let requests = [admin_request(text), exists.clone(), request::set_data("/", None, -1)];
         let replies = client.pipeline("stranger", &requests[..2]);
         let errors: Vec<i32> = replies.iter().flatten().map(|reply| reply.header.error).collect();
         assert_eq!(errors, [error, 0]);
-        let replies = client.pipeline("stranger", &[requests[2].clone(), inquiry(text)]);
+        let replies = client.pipeline("stranger", &[requests[2].clone(), admin_request(text)]);
         assert_eq!(replies.iter().flatten().count(), 2);
     }
 }
 
 #[test]
-fn old_data_needs_the_acl_of_its_time_and_todays() {
+fn history_requires_both_the_past_and_the_current_acl() {
     let (options, port) = with_admin();
     let (_server, mut client) = start(&options);
     // History names no identity for a write in the millisecond of its authentication.
@@ -369,28 +371,28 @@ fn old_data_needs_the_acl_of_its_time_and_todays() {
     ] {
         assert_eq!(client.ask("owner", &request).expect("a reply").header.error, 0);
     }
-    let (_, seen) = api(port, "GET", "changes?path=/a", &[]);
-    let changes = seen["changes"].as_array().expect("changes");
+    let (_, body) = api(port, "GET", "changes?path=/a", &[]);
+    let changes = body["changes"].as_array().expect("changes");
     assert_eq!(changes[0]["difference"], json!(["-one", "+two"]));
-    assert!(changes.len() == 4 && !seen.to_string().contains("secret"), "{seen}");
+    assert!(changes.len() == 4 && !body.to_string().contains("secret"), "{body}");
     for change in &changes[1..] {
         assert!(change["is_hidden"] == true && change["session"].is_null(), "{change}");
         assert!(change["address"].is_null() && change["size"].is_null(), "{change}");
     }
     // The notes on sessions are written in the background.
-    let seen = oxkeeper_testkit::Wait::DEFAULT.for_ok("the author", || {
-        let (_, seen) = api(port, "GET", "changes?path=/a", &[ALICE]);
-        if seen["changes"][3]["identities"] == json!(["digest:alice"]) {
-            Ok(seen)
+    let body = oxkeeper_testkit::Wait::DEFAULT.for_ok("the author", || {
+        let (_, body) = api(port, "GET", "changes?path=/a", &[ALICE]);
+        if body["changes"][3]["identities"] == json!(["digest:alice"]) {
+            Ok(body)
         } else {
-            Err(seen)
+            Err(body)
         }
     });
-    assert_eq!(seen["changes"][3]["after"]["data"], "old secret");
-    assert_eq!(seen["changes"][1]["acl_before"], json!(["digest:alice:x:cdrwa"]));
+    assert_eq!(body["changes"][3]["after"]["data"], "old secret");
+    assert_eq!(body["changes"][1]["acl_before"], json!(["digest:alice:x:cdrwa"]));
     let older =
-        format!("changes?path=/a&until={}", seen["changes"][2]["zxid"].as_str().expect("a zxid"));
-    assert_eq!(api(port, "GET", &older, &[ALICE]).1["changes"][0], seen["changes"][2]);
+        format!("changes?path=/a&until={}", body["changes"][2]["zxid"].as_str().expect("a zxid"));
+    assert_eq!(api(port, "GET", &older, &[ALICE]).1["changes"][0], body["changes"][2]);
     for route in ["changes?path=/b", "changes?path=/b/gone"] {
         assert_eq!(api(port, "GET", route, &[]).0, 403);
         assert!(api(port, "GET", route, &[ALICE]).1.to_string().contains("once open"));
@@ -404,16 +406,16 @@ fn old_data_needs_the_acl_of_its_time_and_todays() {
 fn deleting_a_znode_reveals_nothing_of_its_history() {
     let (options, port) = with_admin();
     let (_server, mut client) = start(&options);
-    let mut must = |request: &_| {
+    let mut call_ok = |request: &_| {
         assert_eq!(client.ask("owner", request).expect("a reply").header.error, 0);
     };
     let private = [acl(31, "auth", "")];
-    must(&request::create("/app", ""));
-    must(&request::create("/app/db", "secret"));
+    call_ok(&request::create("/app", ""));
+    call_ok(&request::create("/app/db", "secret"));
     // More than a page of changes, all made under the open ACL.
-    (0..60).for_each(|_| must(&request::set_data("/app/db", Some(b"secret"), -1)));
-    must(&request::set_acl("/app/db", &private, -1));
-    must(&request::set_acl("/app", &private, -1));
+    (0..60).for_each(|_| call_ok(&request::set_data("/app/db", Some(b"secret"), -1)));
+    call_ok(&request::set_acl("/app/db", &private, -1));
+    call_ok(&request::set_acl("/app", &private, -1));
     let page = |until: &Value, fields: &[_]| {
         let route = format!("changes?path=/app/db&until={}", until.as_str().unwrap_or_default());
         api(port, "GET", &route, fields).1
@@ -426,10 +428,10 @@ fn deleting_a_znode_reveals_nothing_of_its_history() {
         (request::delete("/app/db", -1), Some(3)),
         (request::delete("/app", -1), Some(3)),
     ] {
-        must(&step);
-        let seen = page(&Value::Null, &[]);
-        assert_eq!(seen["changes"].as_array().map(Vec::len), expected, "{seen}");
-        assert!(!seen.to_string().contains("secret") && seen["older"].is_null(), "{seen}");
+        call_ok(&step);
+        let body = page(&Value::Null, &[]);
+        assert_eq!(body["changes"].as_array().map(Vec::len), expected, "{body}");
+        assert!(!body.to_string().contains("secret") && body["older"].is_null(), "{body}");
     }
     // A page that ends before the deletion, and one that continues the owner's page.
     for until in [cursor, page(&Value::Null, &[ALICE])["older"].clone()] {
@@ -439,10 +441,10 @@ fn deleting_a_znode_reveals_nothing_of_its_history() {
 }
 
 #[test]
-fn history_ends_at_the_last_deletion_that_an_acl_hides() {
+fn history_stops_at_the_deletion_of_an_unreadable_znode() {
     let (options, port) = with_admin();
     let (_server, mut client) = start(&options.line("snapCount", "40"));
-    let mut must = |requests: &[Request]| {
+    let mut call_ok = |requests: &[Request]| {
         for request in requests {
             assert_eq!(client.ask("owner", request).expect("a reply").header.error, 0);
         }
@@ -468,17 +470,17 @@ fn history_ends_at_the_last_deletion_that_an_acl_hides() {
         changes
     };
     // A later znode at the path, or an ancestor, was protected.
-    must(&[open("/a"), multi(&[delete("/a"), closed("/a")]), delete("/a")]);
-    must(&[open("/b"), open("/b/x"), delete("/b/x"), secure("/b"), delete("/b")]);
-    must(&[closed("/c"), closed("/c/x"), multi(&[delete("/c/x"), delete("/c")]), open("/c")]);
-    must(&[open("/d"), open("/d/x"), delete("/d/x"), secure("/d"), request::create("/d/x", "")]);
-    must(&[closed("/e")]);
-    must(&updates("/e"));
-    must(&[multi(&[delete("/e"), request::create("/e", "")])]);
+    call_ok(&[open("/a"), multi(&[delete("/a"), closed("/a")]), delete("/a")]);
+    call_ok(&[open("/b"), open("/b/x"), delete("/b/x"), secure("/b"), delete("/b")]);
+    call_ok(&[closed("/c"), closed("/c/x"), multi(&[delete("/c/x"), delete("/c")]), open("/c")]);
+    call_ok(&[open("/d"), open("/d/x"), delete("/d/x"), secure("/d"), request::create("/d/x", "")]);
+    call_ok(&[closed("/e")]);
+    call_ok(&updates("/e"));
+    call_ok(&[multi(&[delete("/e"), request::create("/e", "")])]);
     // An open subtree, whose history spans several logs and pages.
-    must(&[open("/app"), open("/app/x")]);
-    must(&updates("/app/x"));
-    must(&[multi(&[delete("/app/x"), delete("/app")])]);
+    call_ok(&[open("/app"), open("/app/x")]);
+    call_ok(&updates("/app/x"));
+    call_ok(&[multi(&[delete("/app/x"), delete("/app")])]);
     for (path, expected, all) in [
         ("/a", &["delete"][..], 4),
         ("/b/x", &[], 2),
@@ -487,23 +489,23 @@ fn history_ends_at_the_last_deletion_that_an_acl_hides() {
         ("/e", &["create", "delete"], 123),
     ] {
         assert_eq!(all_pages(path, &[ALICE]).len(), all, "{path}");
-        let seen = all_pages(path, &[]);
-        assert_eq!(seen.iter().map(|change| &change["operation"]).collect::<Vec<_>>(), expected);
-        assert!(!json!(seen).to_string().contains("secret"), "{seen:?}");
+        let body = all_pages(path, &[]);
+        assert_eq!(body.iter().map(|change| &change["operation"]).collect::<Vec<_>>(), expected);
+        assert!(!json!(body).to_string().contains("secret"), "{body:?}");
     }
-    let seen = all_pages("/app/x", &[]);
-    assert!(seen.len() == 122 && seen.iter().all(|change| change["session"].is_string()));
+    let body = all_pages("/app/x", &[]);
+    assert!(body.len() == 122 && body.iter().all(|change| change["session"].is_string()));
     // Deletions after a search count too: one without ADMIN, then one without READ.
     let readable = [acl(31, "auth", ""), acl(1, "world", "anyone")];
-    must(&[request::create_acl("/app", &readable), delete("/app")]);
-    let seen = all_pages("/app/x", &[]);
-    assert!(seen.len() == 122 && seen.iter().all(|change| change["session"].is_null()));
-    must(&[closed("/app"), delete("/app")]);
+    call_ok(&[request::create_acl("/app", &readable), delete("/app")]);
+    let body = all_pages("/app/x", &[]);
+    assert!(body.len() == 122 && body.iter().all(|change| change["session"].is_null()));
+    call_ok(&[closed("/app"), delete("/app")]);
     assert_eq!(all_pages("/app/x", &[]).len(), 0);
 }
 
 #[test]
-fn lists_do_not_name_what_a_deleted_parent_hid() {
+fn console_lists_hide_children_of_a_deleted_private_znode() {
     let (options, port) = with_admin();
     let (_server, mut client) = start(&options);
     create_private(&mut client, "/vault");
@@ -515,8 +517,8 @@ fn lists_do_not_name_what_a_deleted_parent_hid() {
     let text = |route, fields: &[_]| api(port, "GET", route, fields).1.to_string();
     oxkeeper_testkit::Wait::DEFAULT.for_ok("a busy path", || {
         client.ask("owner", &request::read(op::DATA, "/vault/customer", false));
-        let seen = text("overview", &[ALICE]);
-        if seen.contains("customer") { Ok(()) } else { Err(seen) }
+        let body = text("overview", &[ALICE]);
+        if body.contains("customer") { Ok(()) } else { Err(body) }
     });
     assert!(text("largest", &[]).contains("/big"));
     for path in ["/vault/customer", "/vault", "/big"] {
@@ -532,7 +534,7 @@ fn lists_do_not_name_what_a_deleted_parent_hid() {
 }
 
 #[test]
-fn a_persistent_child_contends_only_with_evidence() {
+fn who_command_lists_persistent_children_only_for_lock_recipes() {
     let (options, port) = with_admin();
     let (_server, mut client) = start(&options);
     for (path, children, listed, ephemerals) in [
@@ -552,17 +554,17 @@ fn a_persistent_child_contends_only_with_evidence() {
 }
 
 #[test]
-fn the_history_of_a_large_znode_shows_its_beginning() {
+fn history_truncates_large_znode_data() {
     let (options, port) = with_admin();
     let (_server, mut client) = start(&options.property("jute.maxbuffer", "6000000"));
     client.ask("owner", &request::create("/big", &"a".repeat(5_000_000)));
     client.ask("owner", &request::set_data("/big", Some(b"b"), -1));
-    let (status, seen) = api(port, "GET", "changes?path=/big", &[]);
-    assert_eq!((status, &seen["changes"][0]["before"]["is_cut_off"]), (200, &json!(true)));
+    let (status, body) = api(port, "GET", "changes?path=/big", &[]);
+    assert_eq!((status, &body["changes"][0]["before"]["is_cut_off"]), (200, &json!(true)));
 }
 
 #[test]
-fn stopping_a_client_is_off_by_default_needs_admin_and_is_audited() {
+fn endsession_and_disconnect_are_opt_in_need_admin_and_are_audited() {
     let (options, port) = with_admin();
     let (server, _) = start(&options);
     assert!(shell(&server, "disconnect 127.0.0.1\n").contains("oxkeeper.endSession.enabled=true"));
@@ -587,8 +589,8 @@ fn stopping_a_client_is_off_by_default_needs_admin_and_is_audited() {
     ] {
         assert_eq!(api(port, method, &route, fields).0, expected, "{fields:?}");
     }
-    let printed = shell(&server, &format!("addauth digest bob:builder\nendsession -f {victim}\n"));
-    assert!(printed.contains("as a user with ADMIN on /"), "{printed}");
+    let output = shell(&server, &format!("addauth digest bob:builder\nendsession -f {victim}\n"));
+    assert!(output.contains("as a user with ADMIN on /"), "{output}");
     for (line, message) in [
         (format!("endsession -f {victim}"), "is closed."),
         (format!("endsession {victim}"), "not found: it was closed"),
@@ -601,10 +603,10 @@ fn stopping_a_client_is_off_by_default_needs_admin_and_is_audited() {
         // The caller's own connection stays, or it would get no answer.
         ("disconnect 127.0.0.1".to_owned(), "digest:alice"),
     ] {
-        let printed = shell(&server, &format!("{LOGIN}{line}\n"));
-        assert!(printed.contains(message), "{line}: {printed}");
+        let output = shell(&server, &format!("{ADD_AUTH}{line}\n"));
+        assert!(output.contains(message), "{line}: {output}");
     }
-    let log = logged(&mut server, "target=").join("\n");
+    let log = stop_and_grep_log(&mut server, "target=").join("\n");
     for text in [
         format!("bob\tip=127.0.0.1\toperation=endSession\ttarget={victim}\tresult=failure"),
         format!("\tip=127.0.0.1\toperation=endSession\ttarget={victim}\tresult=success"),
@@ -616,7 +618,7 @@ fn stopping_a_client_is_off_by_default_needs_admin_and_is_audited() {
 }
 
 #[test]
-fn pages_of_other_sites_are_refused() {
+fn cross_site_requests_are_rejected() {
     let (options, port) = with_admin();
     let _server =
         Server::start(Subject::Oxkeeper, &options.line("oxkeeper.admin.hostNames", "proxy.test"));
@@ -639,12 +641,12 @@ fn pages_of_other_sites_are_refused() {
         ("wiki.test", "/livez", 200),
         ("zk.test", "/commands/stat_reset", 200),
     ] {
-        let answer = http::exchange(
+        let response = http::exchange(
             port,
             format!("GET {route} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").as_bytes(),
         );
         assert_eq!(
-            http::parse(&answer.expect("an answer")).expect("HTTP").status,
+            http::parse(&response.expect("an answer")).expect("HTTP").status,
             expected,
             "{host} {route}"
         );
@@ -652,7 +654,7 @@ fn pages_of_other_sites_are_refused() {
 }
 
 #[test]
-fn operations_are_guarded_limited_and_audited() {
+fn admin_operations_are_authorized_rate_limited_and_audited() {
     let (options, port) = with_admin();
     let (mut server, mut client) =
         start(&options.line("oxkeeper.admin.moveLeader.enabled", "false"));
@@ -665,7 +667,7 @@ fn operations_are_guarded_limited_and_audited() {
     assert_eq!(status(port, "POST", off, &address), 200);
     assert!((0..100).any(|_| status(port, "POST", off, &address) == 429));
     client.ask("owner", &request::create("/meanwhile", ""));
-    let log = logged(&mut server, "").join("\n");
+    let log = stop_and_grep_log(&mut server, "").join("\n");
     for text in [
         "znode=/meanwhile",
         "Log level set to OFF",
@@ -677,7 +679,7 @@ fn operations_are_guarded_limited_and_audited() {
 }
 
 #[test]
-fn protection_that_is_not_in_force_is_a_finding() {
+fn ineffective_security_setting_is_reported_by_health_check() {
     let variable = |name: &str, value: &str| Options {
         environment: vec![(name.to_owned(), value.to_owned())],
         ..Options::usual()
@@ -730,12 +732,12 @@ fn protection_that_is_not_in_force_is_a_finding() {
 }
 
 #[test]
-fn preflight_takes_the_properties_of_the_server() {
+fn preflight_validates_system_properties() {
     let server = Server::start(Subject::Oxkeeper, &Options::usual());
-    let printed = run(&[
+    let output = run(&[
         "preflight",
         "-Dzookeeper.audit.enable=yes",
         &server.configuration().display().to_string(),
     ]);
-    assert!(printed.contains("audit.enable=yes is invalid"), "{printed}");
+    assert!(output.contains("audit.enable=yes is invalid"), "{output}");
 }

@@ -1,19 +1,19 @@
-//! Which certificates are accepted, beside ZooKeeper's trust manager on the JDK: in real
-//! handshakes, as the server and when dialling. `openssl` makes the certificates.
+//! Compares certificate validation with ZooKeeper's trust manager in real handshakes, as server and
+//! as client. `openssl` issues the certificates.
 //!
 //! The version of TLS matters only for the key that signs the handshake, and the role only for the
-//! peer's own certificate. The other set-ups try both only in the soak.
+//! peer's own certificate. The other cases try both only in the soak.
 
+mod chain_cases;
 mod crl_scopes;
 mod issuing;
-mod set_ups;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{ChildStdout, Command, Stdio};
 use std::time::Duration;
 
-use issuing::{AUTHORITY, ENDED, Files, LEAF};
+use issuing::{CA_EXTENSIONS, CertificateFactory, EXPIRED, LEAF_EXTENSIONS};
 use oxkeeper_compat_tests::c_library::output_within;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, class_path, four_letter, free_port, oxkeeper_program, workspace,
@@ -24,7 +24,7 @@ use oxkeeper_testkit::{ChildGuard, is_soak, wait_for};
 const TIMEOUT: Duration = Duration::from_secs(60);
 const VERSIONS: [&str; 2] = ["TLSv1.3", "TLSv1.2"];
 
-/// The set-ups that are judged otherwise than by Java, whether we accept them, and in which
+/// The cases that are judged otherwise than by Java, whether we accept them, and in which
 /// versions. `docs/reference/compatibility.md` gives the reasons.
 const DIFFERENCES: &[(&str, bool, &[&str])] = &[
     ("key ED448", false, &VERSIONS),
@@ -57,8 +57,8 @@ impl Java {
         Self { answers: BufReader::new(process.stdout.take().unwrap()), process }
     }
 
-    fn tell(&mut self, words: &[&str]) {
-        writeln!(self.process.stdin.as_mut().unwrap(), "{}", words.join("\t")).unwrap();
+    fn send(&mut self, arguments: &[&str]) {
+        writeln!(self.process.stdin.as_mut().unwrap(), "{}", arguments.join("\t")).unwrap();
     }
 
     fn verdict(&mut self) -> Result<(), String> {
@@ -68,20 +68,31 @@ impl Java {
     }
 
     /// Java is at both ends.
-    fn alone(&mut self, version: &str, server: Stores, client: Stores) -> Result<(), String> {
-        self.tell(&[version, "both", server[0], server[1], client[0], client[1]]);
+    fn handshake_with_itself(
+        &mut self,
+        version: &str,
+        server: Stores,
+        client: Stores,
+    ) -> Result<(), String> {
+        self.send(&[version, "both", server[0], server[1], client[0], client[1]]);
         self.verdict()
     }
 
     /// We are at one end.
-    fn meet(&mut self, version: &str, side: Side, own: Stores, its: Stores) -> Result<(), String> {
+    fn handshake_with_oxkeeper(
+        &mut self,
+        version: &str,
+        side: Side,
+        own: Stores,
+        peer: Stores,
+    ) -> Result<(), String> {
         let context = context(version, side, own)?;
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port().to_string();
         let role = if side == Side::Server { "dial" } else { "accept" };
-        self.tell(&[version, &port, role, its[0], its[1]]);
-        let ours = exchange(&context, listener.accept().unwrap().0);
-        ours.and(self.verdict())
+        self.send(&[version, &port, role, peer[0], peer[1]]);
+        let oxkeeper_result = exchange(&context, listener.accept().unwrap().0);
+        oxkeeper_result.and(self.verdict())
     }
 }
 
@@ -126,52 +137,61 @@ fn exchange(context: &Context, mut stream: TcpStream) -> Result<(), String> {
 }
 
 #[test]
-fn chains_are_judged_as_by_java() {
-    let (files, mut java) = (Files::new(), Java::start());
-    let usual = files.request("/CN=judge", None, LEAF).make();
-    let (usual_keys, usual_trust) = (files.key_store(&[&usual]), files.trust_store(&[&usual]));
-    let (set_ups, mut faults, mut counts) = (set_ups::all(&files), Vec::new(), [0, 0]);
-    for set_ups::SetUp { name, trust_store, key_store } in &set_ups {
-        let (judge, peer) = ([&*usual_keys, trust_store], [&**key_store, &usual_trust]);
-        let is_of_key = name.starts_with("key ");
-        for version in &VERSIONS[..if is_of_key || is_soak() { 2 } else { 1 }] {
+fn certificate_chains_are_validated_as_in_java() {
+    let (files, mut java) = (CertificateFactory::new(), Java::start());
+    let default = files.request("/CN=judge", None, LEAF_EXTENSIONS).issue();
+    let (default_keys, default_trust) =
+        (files.key_store(&[&default]), files.trust_store(&[&default]));
+    let (chain_cases, mut failures, mut counts) = (chain_cases::all(&files), Vec::new(), [0, 0]);
+    for chain_cases::ChainCase { name, trust_store, key_store } in &chain_cases {
+        let (verifier, peer) = ([&*default_keys, trust_store], [&**key_store, &default_trust]);
+        let is_key_case = name.starts_with("key ");
+        for version in &VERSIONS[..if is_key_case || is_soak() { 2 } else { 1 }] {
             let different = DIFFERENCES.iter().find(|it| it.0 == name && it.2.contains(version));
             let roles = [(Side::Server, Side::Client), (Side::Client, Side::Server)];
-            let is_of_leaf = is_of_key || name.starts_with("leaf ") || name.starts_with("pinned ");
-            for &(side, other) in &roles[..if is_of_leaf || is_soak() { 2 } else { 1 }] {
-                let theirs = match side {
-                    Side::Server => java.alone(version, judge, peer),
-                    _ => java.alone(version, peer, judge),
+            let is_leaf_case =
+                is_key_case || name.starts_with("leaf ") || name.starts_with("pinned ");
+            for &(side, other) in &roles[..if is_leaf_case || is_soak() { 2 } else { 1 }] {
+                let java_result = match side {
+                    Side::Server => java.handshake_with_itself(version, verifier, peer),
+                    _ => java.handshake_with_itself(version, peer, verifier),
                 };
-                counts[usize::from(theirs.is_ok())] += 1;
-                let expected = different.map_or(theirs.is_ok(), |it| it.1);
-                let mut ours = vec![java.meet(version, side, judge, peer)];
-                if is_of_key {
-                    ours.push(java.meet(version, other, peer, judge));
+                counts[usize::from(java_result.is_ok())] += 1;
+                let expected = different.map_or(java_result.is_ok(), |it| it.1);
+                let mut oxkeeper_result =
+                    vec![java.handshake_with_oxkeeper(version, side, verifier, peer)];
+                if is_key_case {
+                    oxkeeper_result
+                        .push(java.handshake_with_oxkeeper(version, other, peer, verifier));
                 }
                 // A difference that has gone must go from the list, too.
                 let is_stale =
-                    side == Side::Server && different.is_some() && expected == theirs.is_ok();
-                if is_stale || ours.iter().any(|ours| ours.is_ok() != expected) {
-                    faults
-                        .push(format!("{name}, {version}, {side:?}: Java {theirs:?}, we {ours:?}"));
+                    side == Side::Server && different.is_some() && expected == java_result.is_ok();
+                if is_stale
+                    || oxkeeper_result
+                        .iter()
+                        .any(|oxkeeper_result| oxkeeper_result.is_ok() != expected)
+                {
+                    failures.push(format!(
+                        "{name}, {version}, {side:?}: Java {java_result:?}, we {oxkeeper_result:?}"
+                    ));
                 }
             }
         }
     }
-    println!("{} set-ups; Java has refused and served {counts:?} handshakes", set_ups.len());
-    assert!(faults.is_empty(), "{}", faults.join("\n"));
+    println!("{} set-ups; Java has refused and served {counts:?} handshakes", chain_cases.len());
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
     assert!(counts[0] > 50 && counts[1] > 100, "{counts:?}");
 }
 
 /// The JDK cannot limit the curves of one connection, so the peer is OpenSSL.
 #[test]
-fn keys_are_exchanged_on_every_curve() {
-    let files = Files::new();
+fn key_exchange_works_on_every_curve() {
+    let files = CertificateFactory::new();
     for curve in ["X25519", "P-256", "P-384", "P-521"] {
         // In TLS 1.2 the curve of a certificate must be among those of the exchange.
         let key = if curve == "X25519" { "ED25519" } else { curve };
-        let own = files.request("/CN=localhost", None, LEAF).key(key).make();
+        let own = files.request("/CN=localhost", None, LEAF_EXTENSIONS).key(key).issue();
         let store = files.key_store(&[&own]);
         for (version, flag) in VERSIONS.into_iter().zip(["-tls1_3", "-tls1_2"]) {
             for side in [Side::Server, Side::Client] {
@@ -199,21 +219,21 @@ fn keys_are_exchanged_on_every_curve() {
 }
 
 #[test]
-fn a_running_server_follows_its_certificate_and_its_revocation_list() {
-    let files = Files::new();
-    let root = files.request("/CN=root", None, AUTHORITY).make();
+fn running_server_reloads_its_certificate_and_crl() {
+    let files = CertificateFactory::new();
+    let root = files.request("/CN=root", None, CA_EXTENSIONS).issue();
     let issue = |subject| files.request(subject, Some(&root), "subjectAltName=DNS:localhost");
     let (app, other, own) =
-        (issue("/CN=app").make(), issue("/CN=other").make(), issue("/CN=zk").make());
-    let ended = issue("/CN=zk").key(&own.key).days(ENDED).make();
-    let (lists, port) = (files.revoke(&root, &other), free_port());
-    let options = Options::usual()
+        (issue("/CN=app").issue(), issue("/CN=other").issue(), issue("/CN=zk").issue());
+    let expired = issue("/CN=zk").key(&own.key).validity(EXPIRED).issue();
+    let (crls, port) = (files.crl_revoking(&root, &other), free_port());
+    let options = Options::default()
         .line("secureClientPort", &port.to_string())
         .line("secureClientPortAddress", "127.0.0.1")
-        .line("ssl.keyStore.location", &ended.certificate)
+        .line("ssl.keyStore.location", &expired.certificate)
         .line("ssl.keyStore.keyLocation", &own.key)
         .line("ssl.trustStore.location", &root.certificate)
-        .line("ssl.revocationList.location", &lists);
+        .line("ssl.revocationList.location", &crls);
     let server = Server::start(Subject::Oxkeeper, &options);
     let health = || four_letter(server.address(), b"hlth").unwrap();
     let ask = |more: &[String]| {
@@ -231,17 +251,17 @@ fn a_running_server_follows_its_certificate_and_its_revocation_list() {
     assert!(health().contains("expired on 2021-01-01 00:00:00 UTC"), "{}", health());
     assert!(ask(&[]).contains("expired on 2021-01-01"), "{}", ask(&[]));
 
-    std::fs::rename(&own.certificate, &ended.certificate).unwrap();
+    std::fs::rename(&own.certificate, &expired.certificate).unwrap();
     server.wait_until("the new certificate", || !health().contains("\"certificate\""));
     assert!(ask(&[]).contains("Mode: standalone"), "{}", ask(&[]));
-    let against_server = files.revoke(&root, &ended);
+    let against_server = files.crl_revoking(&root, &expired);
     let text = ask(&[format!("-Dzookeeper.ssl.revocationList.location={against_server}")]);
     assert!(text.contains("has been revoked"), "{text}");
 
-    std::fs::write(&lists, "not yet").unwrap();
+    std::fs::write(&crls, "not yet").unwrap();
     server.wait_until("the finding", || health().contains("the file contains no CRL"));
     assert!(ask(&[]).contains("Mode: standalone"), "{}", ask(&[]));
-    std::fs::rename(files.revoke(&root, &app), &lists).unwrap();
+    std::fs::rename(files.crl_revoking(&root, &app), &crls).unwrap();
     server.wait_until("the new list", || !health().contains("\"certificate\""));
     assert!(!ask(&[]).contains("Mode:"));
     server.wait_for_log("has been revoked");

@@ -16,10 +16,10 @@ use oxkeeper_testkit::{TIMEOUT, Wait, wait_until};
 
 const NO_AUTH: i32 = -102;
 /// The digest id of `u` with the password `p`.
-const HASHED: &str = "u:Jq7wMyA/w2Vd5WIDAKdu4OIIFEQ=";
+const DIGEST_ID: &str = "u:Jq7wMyA/w2Vd5WIDAKdu4OIIFEQ=";
 
 /// Runs a script on both servers, checks each transcript, and compares them.
-fn on_both(
+fn compare_on_both_servers(
     options: &Options,
     script: impl Fn(&mut Conversation),
     check: impl Fn(Subject, &[String]),
@@ -32,8 +32,8 @@ fn on_both(
         check(subject, &client.transcript);
         client.transcript
     };
-    let (reference, ours) = (run(Subject::Java39), run(Subject::Oxkeeper));
-    let found = differences(&reference, &ours);
+    let (reference, oxkeeper_result) = (run(Subject::Java39), run(Subject::Oxkeeper));
+    let found = differences(&reference, &oxkeeper_result);
     assert!(found.is_empty(), "{}", found.concat());
 }
 
@@ -45,11 +45,11 @@ fn error(client: &mut Conversation, name: &str, request: &Request) -> i32 {
 
 fn cve_2017_5637_expensive_commands_are_off_by_default(_case: &str, subject: Subject) {
     let server = Server::start(subject, &Options::default());
-    for word in ["wchp", "wchc", "wchs", "dump", "cons", "stat", "mntr", "ruok"] {
-        let answer = four_letter(server.address(), word.as_bytes()).expect("an answer");
+    for command in ["wchp", "wchc", "wchs", "dump", "cons", "stat", "mntr", "ruok"] {
+        let response = four_letter(server.address(), command.as_bytes()).expect("an answer");
         assert_eq!(
-            answer.trim_end(),
-            format!("{word} is not executed because it is not in the whitelist."),
+            response.trim_end(),
+            format!("{command} is not executed because it is not in the whitelist."),
             "{subject}"
         );
     }
@@ -75,20 +75,20 @@ fn cve_2019_0201_get_acl_hides_hashes() {
                 "owner",
                 &request::create_acl(
                     &path,
-                    &[acl(31, "digest", HASHED), acl(mask, "world", "anyone")],
+                    &[acl(31, "digest", DIGEST_ID), acl(mask, "world", "anyone")],
                 ),
             );
             let reply = client.ask("stranger", &request::path(op::ACL, &path)).expect("a reply");
             // The list is visible with READ (1) or ADMIN (16), its hashes only with ADMIN.
             let shows_hash =
-                reply.frame.windows(HASHED.len()).any(|part| part == HASHED.as_bytes());
+                reply.frame.windows(DIGEST_ID.len()).any(|part| part == DIGEST_ID.as_bytes());
             assert_eq!(reply.header.error, if mask & 17 == 0 { NO_AUTH } else { 0 }, "mask {mask}");
             assert_eq!(shows_hash, mask & 16 != 0, "mask {mask}");
             let reply = client.ask("owner", &request::path(op::ACL, &path)).expect("a reply");
-            assert!(reply.frame.windows(HASHED.len()).any(|part| part == HASHED.as_bytes()));
+            assert!(reply.frame.windows(DIGEST_ID.len()).any(|part| part == DIGEST_ID.as_bytes()));
         }
     };
-    on_both(&Options::usual(), script, |_, _| {});
+    compare_on_both_servers(&Options::usual(), script, |_, _| {});
 }
 
 /// All combinations of Java's own test: a persistent or recursive watch on a node, its child or
@@ -100,16 +100,16 @@ fn cve_2024_23944_persistent_watches_show_no_hidden_paths() {
         client.become_super("writer");
         for mode in [0, 1] {
             for target in ["/a", "/a/b", "/a/b/c"] {
-                for shown in 0..8 {
+                for readable in 0..8 {
                     let list = |bit: i32| {
-                        if shown & bit != 0 {
+                        if readable & bit != 0 {
                             open()
                         } else {
                             vec![acl(31 & !1, "world", "anyone")]
                         }
                     };
                     let mark = client.transcript.len();
-                    client.note(format!("mode {mode} on {target}, readable {shown:03b}"));
+                    client.note(format!("mode {mode} on {target}, readable {readable:03b}"));
                     client.ask("writer", &request::create_acl("/a", &list(1)));
                     client.connect("watcher");
                     client.ask("watcher", &request::add_watch(target, mode));
@@ -135,14 +135,14 @@ fn cve_2024_23944_persistent_watches_show_no_hidden_paths() {
                     for (bit, path) in [(1, "/a"), (2, "/a/b"), (4, "/a/b/c")] {
                         let reported = events.iter().any(|line| ends_with_path(line, path));
                         assert!(
-                            !reported || shown & bit != 0,
-                            "{path} is hidden (mode {mode}, {target}, {shown:03b}): {events:?}"
+                            !reported || readable & bit != 0,
+                            "{path} is hidden (mode {mode}, {target}, {readable:03b}): {events:?}"
                         );
                         if path == target {
                             assert_eq!(
                                 reported,
-                                shown & bit != 0,
-                                "{path} (mode {mode}, {target}, {shown:03b}): {events:?}"
+                                readable & bit != 0,
+                                "{path} (mode {mode}, {target}, {readable:03b}): {events:?}"
                             );
                         }
                     }
@@ -150,7 +150,7 @@ fn cve_2024_23944_persistent_watches_show_no_hidden_paths() {
             }
         }
     };
-    on_both(&Options::usual(), script, |_, _| {});
+    compare_on_both_servers(&Options::usual(), script, |_, _| {});
 }
 
 /// Returns whether a line of a transcript ends with this path.
@@ -189,7 +189,7 @@ fn cve_2025_58457_each_permission_allows_only_its_operations() {
             client.remove_tree("owner", "/p");
         }
     };
-    on_both(&Options::usual(), script, |_, _| {});
+    compare_on_both_servers(&Options::usual(), script, |_, _| {});
 }
 
 /// Passwords from zoo.cfg and the command line never appear in logs or replies, at any level,
@@ -198,21 +198,21 @@ fn cve_2025_58457_each_permission_allows_only_its_operations() {
 fn cve_2026_24308_secrets_are_not_logged() {
     const SECRET: &str = "pLanTed-S3cret";
     let hash = format!("super:{SECRET}+hash=");
-    let starts = Options::usual()
+    let valid_options = Options::usual()
         .property("zookeeper.DigestAuthenticationProvider.superDigest", &hash)
         .property("zookeeper.SASLAuthenticationProvider.superPassword", SECRET)
         .line("DigestAuthenticationProvider.superDigest", &hash)
         .line("metricsProvider.ssl.keyStore.password", SECRET)
         .line("my.own.password", SECRET);
-    let server = start_with_trace_log(&starts);
+    let server = start_with_trace_log(&valid_options);
     let mut client = Conversation::begin(server.address());
     client.connect("a");
     client.ask_as("a", -4, &request::auth("digest", format!("u:{SECRET}").as_bytes()));
     client.ask_as("a", -4, &request::auth("digest", SECRET.as_bytes()));
     client.finish();
-    for word in ["conf", "envi", "mntr", "stat", "cons", "dump"] {
-        let answer = four_letter(server.address(), word.as_bytes()).expect("an answer");
-        assert!(!answer.contains(SECRET), "{word}: {answer}");
+    for command in ["conf", "envi", "mntr", "stat", "cons", "dump"] {
+        let response = four_letter(server.address(), command.as_bytes()).expect("an answer");
+        assert!(!response.contains(SECRET), "{command}: {response}");
     }
     let log = fs::read_to_string(server.log_path()).expect("a log");
     assert!(
@@ -264,10 +264,10 @@ fn session_resumes_only_with_the_derived_password(_case: &str, subject: Subject)
             .session;
         assert_eq!(got, 0, "{subject}: {wrong:?}");
     }
-    let mut heir = Connection::open(server.address()).expect("a socket");
-    heir.send(&Connect { session, password: Some(good.to_vec()), ..Connect::default() }.frame());
+    let mut owner = Connection::open(server.address()).expect("a socket");
+    owner.send(&Connect { session, password: Some(good.to_vec()), ..Connect::default() }.frame());
     assert_eq!(
-        Connected::parse(&heir.receive(TIMEOUT).expect("a response")).expect("readable").session,
+        Connected::parse(&owner.receive(TIMEOUT).expect("a response")).expect("readable").session,
         session,
         "{subject}"
     );
@@ -281,25 +281,25 @@ cases!(session_resumes_only_with_the_derived_password, session_resumes_only_with
 /// ZOOKEEPER-4306: closeSession lists all ephemerals of a session in one transaction. An unreadable
 /// one would prevent every later start.
 #[test]
-fn zookeeper_4306_a_session_ends_in_a_transaction_that_can_be_read() {
+fn zookeeper_4306_close_session_transaction_stays_readable() {
     let directory = TemporaryDirectory::new();
     let options = Options::usual().property("jute.maxbuffer", "8192");
     let mut server = Server::start_in(Subject::Oxkeeper, &options, &directory.path);
     let mut client = Conversation::begin(server.address());
     client.connect("owner");
     client.ask("owner", &request::create("/e", ""));
-    let mut made = 0;
+    let mut created = 0;
     let refused = loop {
-        let path = format!("/e/{made:04}{}", "x".repeat(500));
+        let path = format!("/e/{created:04}{}", "x".repeat(500));
         match error(&mut client, "owner", &request::create_flags(&path, 1)) {
-            0 => made += 1,
+            0 => created += 1,
             code => break code,
         }
-        assert!(made < 1000, "the server does not limit the list");
+        assert!(created < 1000, "the server does not limit the list");
     };
     assert!(
-        made >= 14,
-        "the server refuses more than {made} ephemerals, although longer lists are readable"
+        created >= 14,
+        "the server refuses more than {created} ephemerals, although longer lists are readable"
     );
     assert!(refused < 0);
     assert_eq!(error(&mut client, "owner", &request::create("/still-works", "")), 0);
@@ -336,24 +336,24 @@ fn ttl_node_updated_before_deletion(_case: &str, subject: Subject) {
     assert!(multi_errors(&reply.frame).iter().all(|error| *error == 0), "{subject}");
     let mut succeeds = |request: Request| error(&mut client, "a", &request) == 0;
     let exists = |path: &str| request::read(op::EXISTS, path, false);
-    let mut living = paths;
+    let mut remaining = paths;
     POLL.until(format!("the first expiry on {subject}"), || {
-        living.retain(|path| succeeds(exists(path)));
-        living.len() < creates.len()
+        remaining.retain(|path| succeeds(exists(path)));
+        remaining.len() < creates.len()
     });
-    let before = living.len();
+    let before = remaining.len();
     // This node outlives the others' time to live. Its deletion proves that the server has
     // finished with the nodes that it had selected, and has checked again.
     assert!(succeeds(request::create_ttl("/witness", &open(), 5, 4000)), "{subject}");
     POLL.until(format!("a later expiry on {subject}"), || {
         let is_over = !succeeds(exists("/witness"));
-        living.retain(|path| succeeds(request::set_data(path, Some(b"again"), -1)));
-        is_over || living.len() < before
+        remaining.retain(|path| succeeds(request::set_data(path, Some(b"again"), -1)));
+        is_over || remaining.len() < before
     });
     match subject {
-        Subject::Oxkeeper => assert_eq!(living.len(), before, "{subject}: {living:?}"),
+        Subject::Oxkeeper => assert_eq!(remaining.len(), before, "{subject}: {remaining:?}"),
         _ => assert!(
-            living.len() < before,
+            remaining.len() < before,
             "{subject} keeps such nodes: remove the row in docs/reference/compatibility.md"
         ),
     }
@@ -366,7 +366,7 @@ cases!(ttl_node_updated_before_deletion, ttl_node_updated_before_deletion, {
 
 /// Control characters from clients must not create log lines.
 #[test]
-fn a_client_cannot_write_log_lines() {
+fn client_cannot_inject_log_lines() {
     const FORGED: &str = "\n2026-01-01 00:00:00,000 [myid:] - FORGED\r\u{1b}[31m\u{85}\u{2028}";
     let server = start_with_trace_log(&Options::usual());
     let mut client = Conversation::begin(server.address());
@@ -396,9 +396,9 @@ fn a_client_cannot_write_log_lines() {
 }
 
 /// Java should treat `check` outside a multi as an unknown operation. It must neither succeed nor
-/// do damage.
+/// do harm.
 #[test]
-fn a_check_outside_a_multi_does_no_harm() {
+fn server_survives_a_check_request_outside_a_multi() {
     let script = |client: &mut Conversation| {
         client.connect("a");
         client.ask("a", &request::check("/", -1));
@@ -506,7 +506,7 @@ fn large_requests_are_limited_as_in_java() {
         client.connect("b");
         client.ask("b", &request::read(op::EXISTS, "/large", false));
     };
-    on_both(&options, script, |subject, transcript| {
+    compare_on_both_servers(&options, script, |subject, transcript| {
         assert_eq!(
             transcript.iter().filter(|line| line.ends_with("Closed")).count(),
             1,

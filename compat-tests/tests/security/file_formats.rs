@@ -1,14 +1,14 @@
-//! Our readers of files beside those of the JDK and of ZooKeeper 3.9.6, on generated inputs.
+//! Compares Oxkeeper's parsers with those of the JDK and ZooKeeper 3.9.6 on generated inputs.
 //!
 //! Whatever Java reads must mean the same here. Files as editors save them, which Java refuses,
 //! must mean what their plain form means to Java. The soak draws twenty times as many
 //! inputs.
 
+mod end_to_end;
 mod java;
-mod programs;
 mod stores;
 
-use java::ask;
+use java::call_java;
 use oxkeeper_compat_tests::subject::TemporaryDirectory;
 use oxkeeper_driver::Properties;
 use oxkeeper_java_text::pattern::{Pattern, PatternError};
@@ -17,8 +17,8 @@ use oxkeeper_kerberos::Profile;
 use oxkeeper_sasl::{JaasFile, Login, PrincipalRules, Unmapped};
 use oxkeeper_testkit::{Rng, is_soak, rng};
 
-fn rounds(usual: usize) -> usize {
-    if is_soak() { usual * 20 } else { usual }
+fn rounds(default: usize) -> usize {
+    if is_soak() { default * 20 } else { default }
 }
 
 fn pick<'a>(random: &mut Rng, choices: &[&'a str]) -> &'a str {
@@ -26,14 +26,14 @@ fn pick<'a>(random: &mut Rng, choices: &[&'a str]) -> &'a str {
 }
 
 /// Writes a file, and returns its path.
-fn put(directory: &TemporaryDirectory, name: &str, content: impl AsRef<[u8]>) -> String {
+fn write_file(directory: &TemporaryDirectory, name: &str, content: impl AsRef<[u8]>) -> String {
     let path = directory.path.join(name);
     std::fs::write(&path, content).expect("a file");
     path.display().to_string()
 }
 
 /// Returns a text with each line end and with blank lines, in each encoding.
-fn as_saved(text: &str) -> Vec<Vec<u8>> {
+fn encoding_variants(text: &str) -> Vec<Vec<u8>> {
     let encodings = |end| {
         let (plain, marked) =
             (text.replace('\n', end), format!("\u{feff}{}", text.replace('\n', end)));
@@ -60,16 +60,16 @@ fn expression(random: &mut Rng, depth: u8) -> String {
     const ODD: &str = r"
         ^ $ \A \z \Z \b \B (?i) (?-i) (?iu) (?s) (?m) (?d) (?x) (?U) | (?=a) (?!a) (?<=a)
         (?<!\.) (?<=a|bb) (a|b)\1 (?<n>.)\k<n> * ) [ \y { [b-a]";
-    let words = |text: &'static str| text.split_whitespace().collect::<Vec<_>>();
+    let tokens = |text: &'static str| text.split_whitespace().collect::<Vec<_>>();
     let mut piece = |_| match random.usize(..10) {
-        0 | 1 => pick(random, &words(ODD)).to_owned(),
+        0 | 1 => pick(random, &tokens(ODD)).to_owned(),
         2 if depth > 0 => {
             let kind = pick(random, &["", "?:", "?i:", "?>"]);
             format!("({kind}{})", expression(random, depth - 1))
         }
         _ => {
             let times = ["", "", "", "*", "+", "?", "*?", "+?", "*+", "{2}", "{0,2}", "{1,}+"];
-            [pick(random, &words(ATOMS)), pick(random, &times)].concat()
+            [pick(random, &tokens(ATOMS)), pick(random, &times)].concat()
         }
     };
     let pieces: Vec<String> = (0..3).map(&mut piece).collect();
@@ -81,7 +81,7 @@ fn expression(random: &mut Rng, depth: u8) -> String {
 }
 
 #[test]
-fn expressions_match_and_replace_as_in_java() {
+fn regular_expressions_match_and_replace_as_in_java() {
     let (mut random, mut compared, mut changed, mut differences) = (rng(), 0, 0, Vec::new());
     for _ in 0..rounds(1500) {
         let source = expression(&mut random, 2);
@@ -96,7 +96,7 @@ fn expressions_match_and_replace_as_in_java() {
             let text: String =
                 (0..random.usize(..5)).map(|_| pick(&mut random, &letters)).collect();
             let to = pick(&mut random, &["<$0>", "<$0>", "", "$1", r"\$$01", "${n}"]);
-            let ours = pattern.as_ref().ok().and_then(|pattern| {
+            let oxkeeper_result = pattern.as_ref().ok().and_then(|pattern| {
                 let replaced = |is_repeated| pattern.replace(&text, to, is_repeated).ok();
                 Some(vec![
                     pattern.matches(&text).ok()?.to_string(),
@@ -104,11 +104,12 @@ fn expressions_match_and_replace_as_in_java() {
                     replaced(true)?,
                 ])
             });
-            let theirs = ask(&["pattern", &source, &text, to]);
-            changed += usize::from(theirs.as_ref().is_ok_and(|answer| answer[2] != text));
-            if ours.as_ref() != theirs.as_ref().ok() {
-                differences
-                    .push(format!("{source} on {text:?} to {to}: {ours:?}, Java {theirs:?}"));
+            let java_result = call_java(&["pattern", &source, &text, to]);
+            changed += usize::from(java_result.as_ref().is_ok_and(|response| response[2] != text));
+            if oxkeeper_result.as_ref() != java_result.as_ref().ok() {
+                differences.push(format!(
+                    "{source} on {text:?} to {to}: {oxkeeper_result:?}, Java {java_result:?}"
+                ));
             }
         }
     }
@@ -118,7 +119,7 @@ fn expressions_match_and_replace_as_in_java() {
 }
 
 #[test]
-fn rules_give_the_names_that_java_gives() {
+fn auth_to_local_rules_map_principals_as_in_java() {
     let (mut random, mut mapped) = (rng(), 0);
     for _ in 0..rounds(300) {
         let mut rule = || {
@@ -156,11 +157,11 @@ fn rules_give_the_names_that_java_gives() {
         let mut rules = PrincipalRules::parse(&text, "TEST.LOCAL", Unmapped::Refused).ok();
         rules.iter_mut().for_each(|rules| (rules.removes_host, rules.removes_realm) = (true, true));
         for name in ["alice@A.ORG", "Alice@AxORG", "zk/h.a@A.ORG", "pc$@TEST.LOCAL"] {
-            let ours = rules.as_ref().and_then(|rules| rules.id(name).ok());
-            mapped += usize::from(ours.is_some());
+            let oxkeeper_result = rules.as_ref().and_then(|rules| rules.id(name).ok());
+            mapped += usize::from(oxkeeper_result.is_some());
             assert_eq!(
-                ours.map(|id| vec![id]),
-                ask(&["rules", &text, name]).ok(),
+                oxkeeper_result.map(|id| vec![id]),
+                call_java(&["rules", &text, name]).ok(),
                 "{text:?} {name}"
             );
         }
@@ -169,14 +170,14 @@ fn rules_give_the_names_that_java_gives() {
 }
 
 #[test]
-fn jaas_files_have_the_modules_that_java_finds() {
+fn jaas_files_are_parsed_as_in_java() {
     let (mut random, directory, mut read) = (rng(), TemporaryDirectory::new(), 0);
     let property = |name: &str| match name {
         "known" => Some("yes".to_owned()),
         "empty" => Some(String::new()),
         _ => system::property(name),
     };
-    let ours = |bytes: &[u8]| {
+    let parse_modules = |bytes: &[u8]| {
         let shown = |module: &oxkeeper_sasl::LoginModule| {
             let options: Vec<_> =
                 module.options.iter().map(|(name, value)| format!("{name}={value}")).collect();
@@ -198,26 +199,33 @@ fn jaas_files_have_the_modules_that_java_finds() {
         .split_whitespace()
         .collect();
     for _ in 0..rounds(400) {
-        let mut words = vec![pick(&mut random, &["Server", "\"Server\"", "Other {}; Server"]), "{"];
+        let mut tokens =
+            vec![pick(&mut random, &["Server", "\"Server\"", "Other {}; Server"]), "{"];
         for _ in 0..random.usize(1..3) {
-            words.extend(["a.B$C", pick(&mut random, &["required", "Optional", "\"SUFFICIENT\""])]);
+            tokens
+                .extend(["a.B$C", pick(&mut random, &["required", "Optional", "\"SUFFICIENT\""])]);
             for _ in 0..random.usize(..3) {
                 let name = pick(&mut random, &["user_a", "\"user_b@c\"", "user_ä", "keyTab"]);
-                words.extend([name, "=", pick(&mut random, &values)]);
+                tokens.extend([name, "=", pick(&mut random, &values)]);
             }
-            words.push(";");
+            tokens.push(";");
         }
-        words.extend(["}", ";"]);
+        tokens.extend(["}", ";"]);
         if random.usize(..8) == 0 {
-            words.remove(random.usize(..words.len()));
+            tokens.remove(random.usize(..tokens.len()));
         }
         let gaps = [" ", " ", "\n", "\t", " // a\n", " /* a\n**/ ", " / a\n"];
         let text: String =
-            words.iter().flat_map(|word| [*word, pick(&mut random, &gaps)]).collect();
-        let theirs = ask(&["jaas", &put(&directory, "jaas", &text)]).ok();
-        read += usize::from(theirs.is_some());
-        for saved in as_saved(&text) {
-            assert_eq!(ours(&saved), theirs, "{:?}", String::from_utf8_lossy(&saved));
+            tokens.iter().flat_map(|token| [*token, pick(&mut random, &gaps)]).collect();
+        let java_result = call_java(&["jaas", &write_file(&directory, "jaas", &text)]).ok();
+        read += usize::from(java_result.is_some());
+        for variant in encoding_variants(&text) {
+            assert_eq!(
+                parse_modules(&variant),
+                java_result,
+                "{:?}",
+                String::from_utf8_lossy(&variant)
+            );
         }
     }
     assert!(read > rounds(100), "{read}");
@@ -225,7 +233,7 @@ fn jaas_files_have_the_modules_that_java_finds() {
 
 /// Sequences of up to three modules. Those that succeed need no KDC, since they do not initiate.
 #[test]
-fn flags_choose_the_module_that_java_chooses() {
+fn jaas_control_flags_select_the_same_module_as_java() {
     const KERBEROS: &str = "com.sun.security.auth.module.Krb5LoginModule";
     let directory = TemporaryDirectory::new();
     let keytab =
@@ -245,11 +253,11 @@ fn flags_choose_the_module_that_java_chooses() {
     let mut random = rng();
     for _ in 0..rounds(300) {
         let count = random.usize(1..=3);
-        let drawn = (0..count)
+        let chosen = (0..count)
             .map(|at| modules[random.usize(..modules.len())].replace('#', &at.to_string()));
-        let text = format!("Server {{\n{}\n}};", drawn.collect::<Vec<_>>().join("\n"));
+        let text = format!("Server {{\n{}\n}};", chosen.collect::<Vec<_>>().join("\n"));
         let section = JaasFile::parse(&text, &|_| None).expect("a file").logins("Server");
-        let ours = section.ok().and_then(|mut section| {
+        let oxkeeper_result = section.ok().and_then(|mut section| {
             let name = section.open(|login, _| match login {
                 Login::Digest(users) => Ok(users.own().expect("a user").0.to_owned()),
                 Login::Kerberos(login) => login.principal.clone().ok_or("no principal"),
@@ -257,17 +265,17 @@ fn flags_choose_the_module_that_java_chooses() {
             name.ok()
         });
         // A section that fails in Java because of a module behind the one that decides works here.
-        match ask(&["login", &put(&directory, "jaas", &text)]) {
-            Ok(theirs) => assert_eq!(ours.as_ref(), theirs.first(), "{text}"),
+        match call_java(&["login", &write_file(&directory, "jaas", &text)]) {
+            Ok(java_result) => assert_eq!(oxkeeper_result.as_ref(), java_result.first(), "{text}"),
             Err(refusal) => {
-                assert!(ours.is_none_or(|name| name.contains('@')), "{text}\n{refusal}")
+                assert!(oxkeeper_result.is_none_or(|name| name.contains('@')), "{text}\n{refusal}")
             }
         }
     }
 }
 
 #[test]
-fn krb5_conf_names_the_realm_and_the_kdcs_that_java_finds() {
+fn krb5_conf_is_parsed_as_in_java() {
     let (mut random, directory) = (rng(), TemporaryDirectory::new());
     for _ in 0..rounds(100) {
         let lines: [&[&str]; 9] = [
@@ -286,16 +294,17 @@ fn krb5_conf_names_the_realm_and_the_kdcs_that_java_finds() {
                 [pick(&mut random, &["", "  ", "\t"]), pick(&mut random, line), "\n"].concat()
             })
             .concat();
-        let theirs = ask(&["krb5", &put(&directory, "krb5.conf", &text)]).expect(&text);
-        for saved in as_saved(&text) {
-            let profile = Profile::parse(&saved);
+        let java_result =
+            call_java(&["krb5", &write_file(&directory, "krb5.conf", &text)]).expect(&text);
+        for variant in encoding_variants(&text) {
+            let profile = Profile::parse(&variant);
             let given = profile.rewritten().unwrap_or_else(|| text.clone());
             let hosts = given.lines().filter_map(|line| line.trim().strip_prefix("kdc"));
             let hosts: Vec<_> = hosts.map(|rest| rest.trim_start_matches([' ', '='])).collect();
             assert!(hosts.iter().all(|host| !host.contains(' ')), "{given}");
             assert_eq!(
                 [profile.library_default("default_realm").expect(&text), &hosts.join(" ")],
-                theirs[..],
+                java_result[..],
                 "{text}"
             );
         }
@@ -303,7 +312,7 @@ fn krb5_conf_names_the_realm_and_the_kdcs_that_java_finds() {
 }
 
 #[test]
-fn client_files_have_the_values_that_java_finds() {
+fn client_property_files_are_parsed_as_in_java() {
     const NAME: &str = "zookeeper.ssl.keyStore.password";
     let (mut random, directory) = (rng(), TemporaryDirectory::new());
     for _ in 0..rounds(40) {
@@ -315,11 +324,12 @@ fn client_files_have_the_values_that_java_finds() {
             &["", "\n", " \n", "\nlast=2\n"],
         ];
         let text = parts.map(|choices| pick(&mut random, choices)).concat();
-        let theirs = ask(&["client", &put(&directory, "client", &text), NAME]).expect(&text);
-        for saved in as_saved(&text) {
+        let java_result =
+            call_java(&["client", &write_file(&directory, "client", &text), NAME]).expect(&text);
+        for variant in encoding_variants(&text) {
             let mut properties = Properties::default();
-            properties.load_file(put(&directory, "client", &saved)).expect(&text);
-            assert_eq!(properties.get(NAME), Some(&*theirs[0]), "{saved:?}");
+            properties.load_file(write_file(&directory, "client", &variant)).expect(&text);
+            assert_eq!(properties.get(NAME), Some(&*java_result[0]), "{variant:?}");
         }
     }
 }

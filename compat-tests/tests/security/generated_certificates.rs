@@ -23,7 +23,7 @@ fn certs(directory: &Path, arguments: &[&str]) {
 }
 
 #[test]
-fn members_and_clients_of_both_kinds_work_with_the_files() {
+fn generated_certificates_work_for_java_and_oxkeeper() {
     let (directory, site) = (TemporaryDirectory::new(), Site::loopback(2));
     let mut plan = Plan::new(&[Subject::Java39, Subject::Oxkeeper], &[]);
     let mut servers = Vec::new();
@@ -53,7 +53,7 @@ fn members_and_clients_of_both_kinds_work_with_the_files() {
     );
     assert!(status.contains(&ports), "{status}");
 
-    let shell = |is_java: bool, server: &str, words: &[&str]| {
+    let shell = |is_java: bool, server: &str, arguments: &[&str]| {
         let mut command = if is_java {
             short_lived_java(Subject::Java39)
         } else {
@@ -64,7 +64,7 @@ fn members_and_clients_of_both_kinds_work_with_the_files() {
         }
         command.arg(if is_java { "org.apache.zookeeper.ZooKeeperMain" } else { "cli" });
         command.arg("-client-configuration").arg(directory.path.join("client-app.properties"));
-        output(command.args(["-server", server, "-waitforconnection"]).args(words))
+        output(command.args(["-server", server, "-waitforconnection"]).args(arguments))
     };
     shell(false, &servers[0], &["create", "/mine", "secret", "auth::cdrwa"]);
     shell(false, &servers[1], &["sync", "/mine"]);

@@ -20,13 +20,13 @@ const SERVICE: &str = "zookeeper/localhost";
 const AUTH_FAILED: i32 = -115;
 
 /// A KDC, and the binary under test with its environment.
-struct Site {
+struct KerberosFixture {
     kdc: Kdc,
     program: PathBuf,
     library_path: Option<String>,
 }
 
-impl Site {
+impl KerberosFixture {
     fn new() -> Self {
         Self { kdc: Kdc::start(), program: oxkeeper_program(), library_path: None }
     }
@@ -94,7 +94,7 @@ impl Site {
     }
 
     /// Sets the key version number of all entries in a keytab. The KDC has 2.
-    fn renumber(&self, keytab: &str, version: u32) {
+    fn set_key_version(&self, keytab: &str, version: u32) {
         let mut bytes = fs::read(self.kdc.file(keytab)).unwrap();
         let mut end = 2;
         while let Some(length) = bytes[end..].first_chunk() {
@@ -139,38 +139,38 @@ fn submit(server: &Server, request: &[u8]) -> i32 {
     reply_header(&connection.receive(TIMEOUT).unwrap()).unwrap().error
 }
 
-fn key_versions(site: &Site) {
-    let server = site.standalone();
+fn check_key_versions(fixture: &KerberosFixture) {
+    let server = fixture.standalone();
     // The running server reads its keytab for each client.
     for version in [2, 1, 3, 70_000] {
-        site.renumber("zookeeper.keytab", version);
-        site.renumber("alice.keytab", version);
-        assert_is_alice(&site.whoami(&server, &site.alice()), &server);
+        fixture.set_key_version("zookeeper.keytab", version);
+        fixture.set_key_version("alice.keytab", version);
+        assert_is_alice(&fixture.whoami(&server, &fixture.alice()), &server);
     }
     // The KDC gets a new key, which the server's keytab lacks.
-    site.kdc.add_principal(SERVICE, "new.keytab");
-    let outcome = site.whoami(&server, &site.alice());
+    fixture.kdc.add_principal(SERVICE, "new.keytab");
+    let outcome = fixture.whoami(&server, &fixture.alice());
     assert!(outcome.output.contains("state:AuthFailed"), "{outcome:?}");
     server.wait_for_log("with the newest key in the keytab: ");
     server.wait_for_log("the keytab lacks the key that the KDC has used");
     // It is appended under the number of the old one, with the key of another service.
-    site.kdc.add_principal("other/localhost", "new.keytab");
-    let [old, new] = ["zookeeper.keytab", "new.keytab"].map(|it| fs::read(site.kdc.file(it)));
-    fs::write(site.kdc.file("zookeeper.keytab"), [&old.unwrap(), &new.unwrap()[2..]].concat())
+    fixture.kdc.add_principal("other/localhost", "new.keytab");
+    let [old, new] = ["zookeeper.keytab", "new.keytab"].map(|it| fs::read(fixture.kdc.file(it)));
+    fs::write(fixture.kdc.file("zookeeper.keytab"), [&old.unwrap(), &new.unwrap()[2..]].concat())
         .unwrap();
     for version in [3, 1] {
-        site.renumber("zookeeper.keytab", version);
-        assert_is_alice(&site.whoami(&server, &site.alice()), &server);
+        fixture.set_key_version("zookeeper.keytab", version);
+        assert_is_alice(&fixture.whoami(&server, &fixture.alice()), &server);
     }
-    let mut for_other = site.cli(server.port, &site.alice());
+    let mut for_other = fixture.cli(server.port, &fixture.alice());
     for_other.env("CLIENT_JVMFLAGS", "-Dzookeeper.sasl.client.username=other");
     let outcome = run(for_other, &server.directory, "");
     assert!(outcome.output.contains("state:AuthFailed"), "{outcome:?}");
     server.wait_for_log("other/localhost");
 }
 
-fn quorum(site: &Site) {
-    site.renumber("zookeeper.keytab", 1);
+fn check_quorum(fixture: &KerberosFixture) {
+    fixture.set_key_version("zookeeper.keytab", 1);
     let mut options = Options::default()
         .line("initLimit", "20")
         .line("syncLimit", "20")
@@ -181,14 +181,14 @@ fn quorum(site: &Site) {
     for key in ["server.1", "server.2"] {
         options = options.line(key, &format!("localhost:{}:{}", free_port(), free_port()));
     }
-    let mut servers = ["1", "2"].map(|id| site.spawn(id, options.clone()));
+    let mut servers = ["1", "2"].map(|id| fixture.spawn(id, options.clone()));
     servers.iter_mut().for_each(Server::wait_until_serving);
-    assert_is_alice(&site.whoami(&servers[0], &site.alice()), &servers[0]);
+    assert_is_alice(&fixture.whoami(&servers[0], &fixture.alice()), &servers[0]);
 }
 
-fn replays(site: &Site) {
-    site.renumber("zookeeper.keytab", 1);
-    let (server, request) = (site.standalone(), site.fresh_request());
+fn check_replays(fixture: &KerberosFixture) {
+    fixture.set_key_version("zookeeper.keytab", 1);
+    let (server, request) = (fixture.standalone(), fixture.fresh_request());
     assert_eq!(submit(&server, &request), 0, "{}", server.log_tail());
     // The ticket's key version number, `[1] INTEGER 2` before `[2]`, is not encrypted.
     let field = request.windows(6).position(|bytes| bytes == [0xa1, 3, 2, 1, 2, 0xa2]).unwrap();
@@ -196,34 +196,41 @@ fn replays(site: &Site) {
     renumbered[field + 4] = 1;
     for _ in 0..2 {
         assert_eq!([submit(&server, &request), submit(&server, &renumbered)], [AUTH_FAILED; 2]);
-        site.reload(&server);
+        fixture.reload(&server);
     }
     assert_eq!(submit(&server, &request), AUTH_FAILED);
     server.wait_for_log("Request is a replay");
-    assert_eq!(submit(&server, &site.fresh_request()), 0, "{}", server.log_tail());
+    assert_eq!(submit(&server, &fixture.fresh_request()), 0, "{}", server.log_tail());
 }
 
-fn ticket_cache(site: &Site) {
-    let (server, jaas) = (site.standalone(), site.kdc.file("cache.jaas"));
+fn check_ticket_cache(fixture: &KerberosFixture) {
+    let (server, jaas) = (fixture.standalone(), fixture.kdc.file("cache.jaas"));
     let module = "com.sun.security.auth.module.Krb5LoginModule required useTicketCache=true";
     fs::write(&jaas, format!("Client {{ {module}; }};")).unwrap();
-    let succeeds = |words: &[&str]| {
-        let mut tool = Command::new(words[0]);
-        tool.env("KRB5_CONFIG", site.path("krb5.conf")).env("KRB5CCNAME", site.path("cache"));
-        tool.args(&words[1..]).status().unwrap().success()
+    let succeeds = |arguments: &[&str]| {
+        let mut tool = Command::new(arguments[0]);
+        tool.env("KRB5_CONFIG", fixture.path("krb5.conf")).env("KRB5CCNAME", fixture.path("cache"));
+        tool.args(&arguments[1..]).status().unwrap().success()
     };
     let kinit = |lifetime| {
-        assert!(succeeds(&["kinit", "-l", lifetime, "-kt", &site.path("alice.keytab"), "alice"]));
+        assert!(succeeds(&[
+            "kinit",
+            "-l",
+            lifetime,
+            "-kt",
+            &fixture.path("alice.keytab"),
+            "alice"
+        ]));
     };
     let assert_is_anonymous = || {
-        let outcome = site.whoami(&server, &jaas);
+        let outcome = fixture.whoami(&server, &jaas);
         let has_warned = outcome.errors.contains("continuing without SASL");
         assert!(outcome.code == Some(0) && has_warned, "{outcome:?}");
         assert!(outcome.output.contains("ip: ") && !outcome.output.contains("sasl"), "{outcome:?}");
     };
     assert_is_anonymous();
     kinit("1h");
-    let outcome = site.whoami(&server, &jaas);
+    let outcome = fixture.whoami(&server, &jaas);
     assert_is_alice(&outcome, &server);
     assert_eq!(outcome.errors, "");
     kinit("1s");
@@ -232,21 +239,21 @@ fn ticket_cache(site: &Site) {
 }
 
 #[test]
-fn keytabs_may_have_another_key_version() {
-    key_versions(&Site::new());
+fn keytab_with_a_mismatched_key_version_is_accepted() {
+    check_key_versions(&KerberosFixture::new());
 }
 
 #[test]
-fn servers_form_a_quorum_with_another_key_version() {
-    quorum(&Site::new());
+fn quorum_forms_despite_a_mismatched_key_version() {
+    check_quorum(&KerberosFixture::new());
 }
 
 #[test]
-fn replays_are_rejected_before_and_after_a_reload() {
-    replays(&Site::new());
+fn replayed_tickets_are_rejected_before_and_after_a_reload() {
+    check_replays(&KerberosFixture::new());
 }
 
 #[test]
 fn the_cli_continues_without_a_valid_ticket() {
-    ticket_cache(&Site::new());
+    check_ticket_cache(&KerberosFixture::new());
 }

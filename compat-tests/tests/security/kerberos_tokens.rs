@@ -1,4 +1,4 @@
-//! Logins against a KDC on loopback that the test starts, between ours and with Java.
+//! GSSAPI authentication with a local KDC, between Oxkeeper's client and server and with Java.
 
 use oxkeeper_compat_tests::kdc::{Kdc, REALM};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
@@ -48,20 +48,20 @@ fn start_java(kdc: &Kdc, listener: &TcpListener) -> Child {
         .unwrap()
 }
 
-/// A whole login between ours. Returns who the server has found, and the client's first token.
-fn talk(server: &mut GssAcceptor, initiator: &Initiator) -> (Authenticated, Vec<u8>) {
+/// Authenticates in memory. Returns the identity, and the client's first token.
+fn authenticate(server: &mut GssAcceptor, initiator: &Initiator) -> (Authenticated, Vec<u8>) {
     let mut client = GssInitiator::new(initiator.context("zookeeper", "localhost").unwrap());
     let (mut token, mut first) = (Vec::new(), None);
     loop {
-        let (InitiatorStep::Send(answer) | InitiatorStep::SendLast(answer)) =
+        let (InitiatorStep::Send(response) | InitiatorStep::SendLast(response)) =
             client.step(&token).unwrap()
         else {
             panic!("no answer")
         };
-        first.get_or_insert_with(|| answer.clone());
-        match server.step(&answer).unwrap() {
+        first.get_or_insert_with(|| response.clone());
+        match server.step(&response).unwrap() {
             Verdict::Continue(next) => token = next,
-            Verdict::Done(who) => return (who, first.unwrap()),
+            Verdict::Done(identity) => return (identity, first.unwrap()),
         }
     }
 }
@@ -115,11 +115,14 @@ fn token_is_accepted_once_and_corrupt_copies_never() {
         assert_eq!(kerberos.default_realm().unwrap(), REALM);
         let accept = acceptor_factory(kdc, kerberos);
         let alice = kerberos.initiator(&login(kdc, "alice", "alice.keytab")).unwrap();
-        let (who, ticket) = talk(&mut accept(), &alice);
-        assert_eq!((who.name.as_str(), who.acts_as, who.token), ("alice@TEST.LOCAL", None, None));
+        let (identity, ticket) = authenticate(&mut accept(), &alice);
+        assert_eq!(
+            (identity.name.as_str(), identity.acts_as, identity.token),
+            ("alice@TEST.LOCAL", None, None)
+        );
         let error = accept().step(&ticket).unwrap_err().to_string();
         assert!(error.contains("a ticket was used a second time"), "{error}");
-        damaged_tokens_are_refused(&ticket, accept);
+        assert_corrupt_tokens_are_rejected(&ticket, accept);
     });
 }
 
@@ -130,8 +133,8 @@ fn gssapi_interoperates_with_java_as_client_and_server() {
         let alice = kerberos.initiator(&login(kdc, "alice", "alice.keytab")).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut java = start_java(kdc, &listener);
-        java_logs_in(&mut listener.accept().unwrap().0, &mut accept());
-        we_log_in_to_java(&mut listener.accept().unwrap().0, &alice);
+        accept_java_client(&mut listener.accept().unwrap().0, &mut accept());
+        authenticate_to_java(&mut listener.accept().unwrap().0, &alice);
         assert!(java.wait().unwrap().success());
     });
 }
@@ -153,24 +156,24 @@ fn rust_client_fails_without_a_ticket() {
     });
 }
 
-fn java_logs_in(stream: &mut TcpStream, server: &mut GssAcceptor) {
-    let who = loop {
+fn accept_java_client(stream: &mut TcpStream, server: &mut GssAcceptor) {
+    let identity = loop {
         match server.step(&receive(stream)).unwrap() {
             Verdict::Continue(token) => send(stream, &token),
-            Verdict::Done(who) => break who,
+            Verdict::Done(identity) => break identity,
         }
     };
-    assert_eq!(who.name, "alice@TEST.LOCAL");
+    assert_eq!(identity.name, "alice@TEST.LOCAL");
 }
 
-fn we_log_in_to_java(stream: &mut TcpStream, alice: &Initiator) {
+fn authenticate_to_java(stream: &mut TcpStream, alice: &Initiator) {
     let mut client = GssInitiator::new(alice.context("zookeeper", "localhost").unwrap());
     let mut token = Vec::new();
     loop {
         match client.step(&token).unwrap() {
-            InitiatorStep::Send(answer) => send(stream, &answer),
-            InitiatorStep::SendLast(answer) => {
-                send(stream, &answer);
+            InitiatorStep::Send(response) => send(stream, &response),
+            InitiatorStep::SendLast(response) => {
+                send(stream, &response);
                 break;
             }
             InitiatorStep::Done => panic!("the client has the last word"),
@@ -182,7 +185,7 @@ fn we_log_in_to_java(stream: &mut TcpStream, alice: &Initiator) {
 }
 
 /// What a stranger sends reaches the library as it came.
-fn damaged_tokens_are_refused(ticket: &[u8], accept: impl Fn() -> GssAcceptor) {
+fn assert_corrupt_tokens_are_rejected(ticket: &[u8], accept: impl Fn() -> GssAcceptor) {
     let mut state = 15_u64;
     let mut below = |bound: usize| {
         state =
@@ -254,7 +257,7 @@ fn either_ticket_cache_or_keytab_suffices() {
             ("alice.keytab", "other.cache"),
         ] {
             assert_eq!(
-                talk(&mut accept(), &with(keytab, cache)).0.name,
+                authenticate(&mut accept(), &with(keytab, cache)).0.name,
                 "alice@TEST.LOCAL",
                 "{keytab} {cache}"
             );
@@ -289,7 +292,7 @@ fn kerberos_logins_leak_no_threads_or_descriptors() {
                 kerberos.acceptor(&login(kdc, "zookeeper/localhost", "zookeeper.keytab")).unwrap();
             let alice = kerberos.initiator(&login(kdc, "alice", "alice.keytab")).unwrap();
             assert_eq!(
-                talk(&mut GssAcceptor::new(acceptor.context()), &alice).0.name,
+                authenticate(&mut GssAcceptor::new(acceptor.context()), &alice).0.name,
                 "alice@TEST.LOCAL"
             );
         };

@@ -1,6 +1,6 @@
 //! Clients over TLS and SASL, as their users configure them, on Java 3.9.6 and ours.
 
-mod programs;
+mod client_libraries;
 
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
@@ -24,28 +24,28 @@ use oxkeeper_testkit::{TIMEOUT, wait_for_ok};
 
 const BOTH: [Subject; 2] = [Subject::Java39, Subject::Oxkeeper];
 
-/// The answer to a four-letter word. A Java server takes its time for the first TLS handshake.
-fn word(address: SocketAddr, word: &str) -> String {
-    String::from_utf8_lossy(&answer_to(address, word.as_bytes(), TIMEOUT)).into_owned()
+/// The answer to a four-letter command. A Java server takes its time for the first TLS handshake.
+fn send_command(address: SocketAddr, command: &str) -> String {
+    String::from_utf8_lossy(&answer_to(address, command.as_bytes(), TIMEOUT)).into_owned()
 }
 
 /// Compares what a script sees on both servers.
-fn same_on_both(run: impl Fn(Subject) -> Vec<String>) -> Vec<String> {
-    let [reference, ours] = BOTH.map(run);
-    let found = differences(&reference, &ours);
+fn compare_on_both_servers(run: impl Fn(Subject) -> Vec<String>) -> Vec<String> {
+    let [reference, oxkeeper_result] = BOTH.map(run);
+    let found = differences(&reference, &oxkeeper_result);
     assert!(found.is_empty(), "{}", found.concat());
-    ours
+    oxkeeper_result
 }
 
 #[test]
-fn a_certificate_is_an_identity_and_acls_know_it() {
-    let transcript = same_on_both(|subject| {
+fn client_certificate_gives_an_x509_identity_for_acls() {
+    let transcript = compare_on_both_servers(|subject| {
         let secure = SecureServer::start(subject, |options| {
             options
                 .property("zookeeper.X509AuthenticationProvider.superUser", "CN=node,O=Acme,C=DE")
         });
         let tunnel = Tunnel::with_certificate(secure.tls_port);
-        assert_eq!(word(tunnel.address, "ruok"), "imok", "{subject}");
+        assert_eq!(send_command(tunnel.address, "ruok"), "imok", "{subject}");
         let mut client = Conversation::begin(tunnel.address);
         client.connect("known");
         client.ask("known", &request::bare(op::WHO_AM_I));
@@ -84,8 +84,8 @@ fn four_letter_commands_work_over_tls_1_2_and_1_3(_case: &str, subject: Subject)
             secure.tls_port,
             &["-cert", &store("client.crt"), "-key", &store("client.key"), version],
         );
-        assert_eq!(word(tunnel.address, "ruok"), "imok", "{subject} {version}");
-        let conf = word(tunnel.address, "conf");
+        assert_eq!(send_command(tunnel.address, "ruok"), "imok", "{subject} {version}");
+        let conf = send_command(tunnel.address, "conf");
         assert!(
             conf.contains(&format!("secureClientPort={}\n", secure.tls_port)),
             "{subject}: {conf}"
@@ -102,20 +102,20 @@ fn client_auth_setting_is_enforced(
     _case: &str,
     subject: Subject,
     client_auth: &str,
-    nameless_is_served: bool,
+    serves_anonymous: bool,
 ) {
     let secure =
         SecureServer::start(subject, |options| options.line("ssl.clientAuth", client_auth));
-    let nameless = Tunnel::to(secure.tls_port, &[]);
-    let answer = answer_to(nameless.address, b"ruok", TIMEOUT);
-    assert_eq!(answer == b"imok", nameless_is_served, "{subject} {client_auth}: {answer:?}");
-    // Its certificate is of no authority that the server knows.
+    let anonymous = Tunnel::to(secure.tls_port, &[]);
+    let response = answer_to(anonymous.address, b"ruok", TIMEOUT);
+    assert_eq!(response == b"imok", serves_anonymous, "{subject} {client_auth}: {response:?}");
+    // Its certificate is of no CA that the server knows.
     let stranger = Tunnel::to(
         secure.tls_port,
         &["-cert", &store("first-version.pem"), "-key", &store("client.key")],
     );
-    let answer = answer_to(stranger.address, b"ruok", TIMEOUT);
-    assert_eq!(answer == b"imok", client_auth == "none", "{subject} {client_auth}: {answer:?}");
+    let response = answer_to(stranger.address, b"ruok", TIMEOUT);
+    assert_eq!(response == b"imok", client_auth == "none", "{subject} {client_auth}: {response:?}");
     assert!(
         answer_to(([127, 0, 0, 1], secure.tls_port).into(), &Connect::default().frame(), TIMEOUT)
             .is_empty()
@@ -126,7 +126,7 @@ fn client_auth_setting_is_enforced(
             .contains("Mode: standalone")
     );
     if client_auth == "need" {
-        // Tools look for these words.
+        // Tools look for this message.
         secure.server.wait_for_log("Unsuccessful handshake with session 0x0");
     }
 }
@@ -145,7 +145,7 @@ fn unified_port_accepts_plaintext_and_tls(_case: &str, subject: Subject) {
         SecureServer::start(subject, |options| options.line("client.portUnification", "true"));
     let port = secure.server.port;
     let tunnel = Tunnel::with_certificate(port);
-    assert_eq!(word(tunnel.address, "ruok"), "imok", "{subject}");
+    assert_eq!(send_command(tunnel.address, "ruok"), "imok", "{subject}");
     for address in [secure.server.address(), tunnel.address] {
         let mut client = Conversation::begin(address);
         client.connect("a");
@@ -162,20 +162,20 @@ cases!(unified_port_accepts_plaintext_and_tls, unified_port_accepts_plaintext_an
 });
 
 #[test]
-fn java_and_python_log_in_with_passwords_over_tls() {
-    let transcript = same_on_both(|subject| {
+fn zkcli_and_kazoo_authenticate_with_digest_md5_over_tls() {
+    let transcript = compare_on_both_servers(|subject| {
         let secure = SecureServer::start(subject, |options| {
             options
                 .property("zookeeper.superUser", "super")
                 .line("enforce.auth.enabled", "true")
                 .line("enforce.auth.schemes", "sasl,x509")
         });
-        let mut seen = Vec::new();
+        let mut observations = Vec::new();
         let mut note = |text: String, parts: &[&str]| {
             let found: Vec<&str> =
                 parts.iter().copied().filter(|part| text.contains(part)).collect();
             assert!(!found.is_empty(), "{subject}: {text}\n{}", secure.server.log_tail());
-            seen.push(format!("{found:?}"));
+            observations.push(format!("{found:?}"));
         };
         let [bob, wrong, admin] =
             [("bob", "bobsecret"), ("bob", "guess"), ("super", "adminsecret")];
@@ -189,7 +189,7 @@ fn java_and_python_log_in_with_passwords_over_tls() {
         note(secure.zkcli(Some(wrong), &["get", "/bob"]), &["SASL authentication failed"]);
         let tls = [("ca", "ca.pem"), ("cert", "client.crt"), ("key", "client.key")]
             .map(|(name, file)| format!("{name}={}", store(file)));
-        let login = |password: &str| {
+        let auth_options = |password: &str| {
             [
                 "mechanism=DIGEST-MD5".to_owned(),
                 "username=bob".to_owned(),
@@ -197,22 +197,22 @@ fn java_and_python_log_in_with_passwords_over_tls() {
             ]
         };
         for (port, node, options) in [
-            (secure.tls_port, "/python-both", [&tls[..], &login("bobsecret")].concat()),
+            (secure.tls_port, "/python-both", [&tls[..], &auth_options("bobsecret")].concat()),
             (secure.tls_port, "/python-tls", tls.to_vec()),
-            (secure.server.port, "/python-sasl", login("bobsecret").to_vec()),
-            (secure.server.port, "/python-wrong", login("guess").to_vec()),
+            (secure.server.port, "/python-sasl", auth_options("bobsecret").to_vec()),
+            (secure.server.port, "/python-wrong", auth_options("guess").to_vec()),
         ] {
-            let said = secure.kazoo(port, node, &options);
-            // Two threads of kazoo report a refused login, in any order.
+            let kazoo_output = secure.kazoo(port, node, &options);
+            // Two threads of kazoo report an authentication failure, in any order.
             let is_refused = ["SessionClosedRequireSaslError", "authentication failed"]
                 .iter()
-                .any(|text| said.contains(text));
-            seen.push(format!(
+                .any(|text| kazoo_output.contains(text));
+            observations.push(format!(
                 "{node} {}",
-                if is_refused { "authentication failed" } else { &said }
+                if is_refused { "authentication failed" } else { &kazoo_output }
             ));
         }
-        seen
+        observations
     });
     let expected = [
         "/python-both read 100000 0",
@@ -231,22 +231,22 @@ fn java_and_python_log_in_with_passwords_over_tls() {
 /// Identities belong to a connection: a session that moves to another one leaves them behind.
 /// `whoAmI` and the audit log show them by the same ids.
 #[test]
-fn a_session_that_moves_leaves_its_identities_behind() {
-    let seen = same_on_both(|subject| {
+fn resumed_session_does_not_inherit_connection_identities() {
+    let observations = compare_on_both_servers(|subject| {
         let logback = workspace().join("compat-tests/java/logback-audit.xml").display().to_string();
         let mut secure = SecureServer::start(subject, |options| {
             options.line("audit.enable", "true").property("logback.configurationFile", &logback)
         });
         let tunnel = Tunnel::with_certificate(secure.tls_port);
         let mut first = Client::connect(tunnel.address);
-        let mut seen = vec![identities(&mut first.connection)];
+        let mut observations = vec![identities(&mut first.connection)];
         log_in(&mut first.connection, "bob", "bobsecret");
-        seen.push(identities(&mut first.connection));
+        observations.push(identities(&mut first.connection));
         first.call_ok(&request::create_acl("/bob", &[acl(31, "sasl", "bob")]));
         let mut second = Client::resume(secure.server.address(), &first.session);
         assert_eq!(second.session.id, first.session.id, "{subject}");
-        seen.push(identities(&mut second.connection));
-        seen.push(second.call(&request::read(op::DATA, "/bob", false)).error.to_string());
+        observations.push(identities(&mut second.connection));
+        observations.push(second.call(&request::read(op::DATA, "/bob", false)).error.to_string());
         drop((first, second));
         let _ = secure.server.terminate();
         let log = fs::read_to_string(secure.server.log_path()).expect("a log");
@@ -254,30 +254,31 @@ fn a_session_that_moves_leaves_its_identities_behind() {
             .lines()
             .find(|line| line.contains("Slf4jAuditLogger") && line.contains("/bob"))
             .expect("an audit line");
-        seen.push(
+        observations.push(
             line.split('\t').find(|field| field.starts_with("user=")).unwrap_or(line).to_owned(),
         );
-        seen
+        observations
     });
     assert!(
-        seen[0].contains("x509:CN=client,O=Acme,C=DE") && !seen[0].contains("sasl"),
-        "{seen:?}"
+        observations[0].contains("x509:CN=client,O=Acme,C=DE") && !observations[0].contains("sasl"),
+        "{observations:?}"
     );
     assert!(
-        seen[1].contains("x509:CN=client,O=Acme,C=DE") && seen[1].contains("sasl:bob"),
-        "{seen:?}"
+        observations[1].contains("x509:CN=client,O=Acme,C=DE")
+            && observations[1].contains("sasl:bob"),
+        "{observations:?}"
     );
-    assert_eq!(seen[2], "ip:127.0.0.1");
-    assert_eq!(seen[3], "-102", "others may not read it");
-    assert!(seen[4].contains("bob"), "{seen:?}");
+    assert_eq!(observations[2], "ip:127.0.0.1");
+    assert_eq!(observations[3], "-102", "others may not read it");
+    assert!(observations[4].contains("bob"), "{observations:?}");
 }
 
 /// What a reply says: its error, and the length of its token. A token may be null, and must not be
 /// left out.
-type Answer = (i32, Result<Option<usize>, Short>);
+type SaslReply = (i32, Result<Option<usize>, Short>);
 
 /// Sends requests on one connection. Returns the replies; `None` where the server has closed.
-fn ask_all(server: &Server, requests: &[Request]) -> Vec<Option<Answer>> {
+fn call_each(server: &Server, requests: &[Request]) -> Vec<Option<SaslReply>> {
     let mut client = Client::connect(server.address());
     let call = |request| {
         let reply = client.try_call(request).ok()?;
@@ -298,7 +299,7 @@ fn failed_sasl_auth_is_handled_as_in_java(_case: &str, lines: &[(&str, &str)]) {
         token(Some(digest("bob").as_bytes())),
         request::read(op::DATA, "/zookeeper", false),
     );
-    let [reference, ours] = BOTH.map(|subject| {
+    let [reference, oxkeeper_result] = BOTH.map(|subject| {
         let files = TemporaryDirectory::new();
         let jaas = files.path.join("server.jaas");
         fs::write(&jaas, JAAS).expect("a JAAS file");
@@ -309,19 +310,22 @@ fn failed_sasl_auth_is_handled_as_in_java(_case: &str, lines: &[(&str, &str)]) {
             });
         let server = Server::start(subject, &options);
         [
-            ask_all(&server, &[empty.clone(), bad.clone(), read.clone()]),
-            ask_all(&server, &[empty.clone(), read.clone(), bad.clone(), empty.clone()]),
-            ask_all(&server, &[read.clone(), read.clone()]),
+            call_each(&server, &[empty.clone(), bad.clone(), read.clone()]),
+            call_each(&server, &[empty.clone(), read.clone(), bad.clone(), empty.clone()]),
+            call_each(&server, &[read.clone(), read.clone()]),
         ]
     });
-    assert_eq!(reference, ours);
-    let refusals = ours
+    assert_eq!(reference, oxkeeper_result);
+    let refusals = oxkeeper_result
         .iter()
         .flatten()
         .flatten()
         .filter(|(error, token)| *error == -115 && *token == Ok(None))
         .count();
-    assert!(refusals > 0 || !lines.is_empty(), "a refused login gets a null token: {ours:?}");
+    assert!(
+        refusals > 0 || !lines.is_empty(),
+        "a refused login gets a null token: {oxkeeper_result:?}"
+    );
 }
 
 cases!(failed_sasl_auth_is_handled_as_in_java, failed_sasl_auth_is_handled_as_in_java, {
@@ -387,8 +391,8 @@ fn connections_over_tls_are_counted_after_their_handshakes(_case: &str, subject:
     assert_eq!(served.len(), MAX, "{subject}: {}", secure.server.log_tail());
     assert!(connect(tunnel.address).is_none(), "{subject} serves more than {MAX}");
     let _plain = connect(secure.server.address()).expect("the other port has a limit of its own");
-    let answer = get(admin, "/commands/connections").expect("an answer");
-    let lists: serde_json::Value = serde_json::from_slice(&answer.body).expect("JSON");
+    let response = get(admin, "/commands/connections").expect("an answer");
+    let lists: serde_json::Value = serde_json::from_slice(&response.body).expect("JSON");
     let sessions = |key: &str| {
         let list = lists[key].as_array().expect("a list");
         list.iter().filter(|connection| connection["session_id"].as_i64() != Some(0)).count()
@@ -407,7 +411,7 @@ cases!(connections_over_tls_are_counted_after_their_handshakes, connections_over
 });
 
 #[test]
-fn silent_and_slow_clients_hold_nobody_up() {
+fn stalled_tls_handshakes_do_not_block_other_clients() {
     let secure = SecureServer::start(Subject::Oxkeeper, |options| {
         options.line("maxClientCnxns", "0").line("nio.sessionlessCnxnTimeout", "3000")
     });
@@ -423,11 +427,11 @@ fn silent_and_slow_clients_hold_nobody_up() {
         })
         .collect();
     let tunnel = Tunnel::with_certificate(secure.tls_port);
-    assert_eq!(word(tunnel.address, "ruok"), "imok");
+    assert_eq!(send_command(tunnel.address, "ruok"), "imok");
     for mut stream in silent.into_iter().chain(slow) {
         stream.set_read_timeout(Some(TIMEOUT)).expect("a time limit");
-        let ended = std::io::Read::read_to_end(&mut stream, &mut Vec::new());
-        assert!(ended.is_ok_and(|_| true), "the server closes it in the end");
+        let result = std::io::Read::read_to_end(&mut stream, &mut Vec::new());
+        assert!(result.is_ok_and(|_| true), "the server closes it in the end");
     }
     // The server counts each a moment after it has closed the connection.
     wait_for_ok("the count of all handshakes", || {
@@ -439,7 +443,7 @@ fn silent_and_slow_clients_hold_nobody_up() {
 }
 
 #[test]
-fn certificates_are_read_again_and_bad_ones_are_not_used() {
+fn certificates_are_reloaded_unless_invalid() {
     let files = TemporaryDirectory::new();
     let (current, old, new) =
         (files.path.join("current"), files.path.join("1"), files.path.join("2"));
@@ -476,11 +480,11 @@ fn certificates_are_read_again_and_bad_ones_are_not_used() {
 }
 
 #[test]
-fn a_start_that_fails_names_the_cause_and_no_secret() {
+fn startup_errors_state_the_cause_without_secrets() {
     let files = TemporaryDirectory::new();
     let jaas = files.path.join("server.jaas");
     let location = jaas.display().to_string();
-    let login = ("java.security.auth.login.config", location.as_str());
+    let auth_options = ("java.security.auth.login.config", location.as_str());
     let no_realms = ("java.security.krb5.conf", "/nonexistent/krb5.conf");
     let kerberos = "Server { com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true \
                     keyTab=\"/nonexistent/a.keytab\" \
@@ -514,26 +518,26 @@ fn a_start_that_fails_names_the_cause_and_no_secret() {
         ([tls[0], tls[1], ("ssl.crl", "true")], &[], "", "CRLs are not fetched"),
         (
             [("sasl.serverconfig", "Other"), ("tickTime", "500"), ("maxCnxns", "0")],
-            &[login],
+            &[auth_options],
             JAAS,
             "'Other' was found in",
         ),
         (
             [("tickTime", "500"); 3],
-            &[login],
+            &[auth_options],
             "Server { a required x='swordfish'; };",
             "'Server' was found in",
         ),
         (
             [("tickTime", "500"); 3],
-            &[login],
+            &[auth_options],
             "Server { my.Module required; };",
             "my.Module is not supported",
         ),
-        ([("tickTime", "500"); 3], &[login], kerberos, "/nonexistent/a.keytab"),
+        ([("tickTime", "500"); 3], &[auth_options], kerberos, "/nonexistent/a.keytab"),
         (
             [("tickTime", "500"); 3],
-            &[login, no_realms],
+            &[auth_options, no_realms],
             kerberos,
             "/nonexistent/krb5.conf: there is no such file",
         ),

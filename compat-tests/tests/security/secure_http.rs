@@ -29,7 +29,7 @@ fn admin(port: u16) -> Options {
 }
 
 /// The certificate in `keytool17.p12`, which signs itself, as a file for curl.
-fn authority(files: &TemporaryDirectory) -> String {
+fn export_ca(files: &TemporaryDirectory) -> String {
     let path = files.path.join("node.pem").display().to_string();
     let mut command = Command::new("openssl");
     command.args([
@@ -47,11 +47,11 @@ fn authority(files: &TemporaryDirectory) -> String {
 }
 
 /// Asks with curl. Returns its exit code, and the head and body of the answer.
-fn curl(words: &[&str], url: &str) -> (i32, String) {
+fn curl(arguments: &[&str], url: &str) -> (i32, String) {
     output_within(
         Command::new("curl")
             .args(["-s", "-S", "-i", "--noproxy", "*", "--max-time", "20"])
-            .args(words)
+            .args(arguments)
             .arg(url),
         TIMEOUT,
     )
@@ -59,8 +59,8 @@ fn curl(words: &[&str], url: &str) -> (i32, String) {
 
 fn admin_server_serves_https(_case: &str, subject: Subject, option: &str) {
     let files = TemporaryDirectory::new();
-    let authority = authority(&files);
-    let trusted = ["--cacert", authority.as_str()];
+    let ca = export_ca(&files);
+    let trusted = ["--cacert", ca.as_str()];
     let port = free_port();
     let _server = Server::start(subject, &admin(port).line(option, "true"));
     let url = format!("localhost:{port}/commands/ruok");
@@ -86,10 +86,10 @@ cases!(admin_server_serves_https, admin_server_serves_https, {
     oxkeeper_unified_port(Subject::Oxkeeper, "admin.portUnification"),
 });
 
-/// Without the words, all figures come from there.
+/// Without four-letter commands, `top` gets all figures from the AdminServer.
 fn top_queries_an_https_only_admin_server(_case: &str, subject: Subject) {
     let files = TemporaryDirectory::new();
-    let trusted = format!("-Dzookeeper.ssl.trustStore.location={}", authority(&files));
+    let trusted = format!("-Dzookeeper.ssl.trustStore.location={}", export_ca(&files));
     let port = free_port();
     let server = Server::start(
         subject,
@@ -126,9 +126,9 @@ cases!(top_queries_an_https_only_admin_server, top_queries_an_https_only_admin_s
 });
 
 #[test]
-fn the_admin_server_asks_for_certificates_and_takes_them_as_logins() {
+fn admin_server_authenticates_with_client_certificates() {
     let files = TemporaryDirectory::new();
-    let authority = authority(&files);
+    let ca = export_ca(&files);
     let port = free_port();
     let options = admin(port)
         .line("admin.forceHttps", "true")
@@ -139,14 +139,15 @@ fn the_admin_server_asks_for_certificates_and_takes_them_as_logins() {
     let _server = Server::start(Subject::Oxkeeper, &options);
     let url = |command: &str| format!("https://localhost:{port}/commands/{command}");
     let (certificate, key) = (store("client.crt"), store("client.key"));
-    let trusted = ["--cacert", &authority];
-    let known = [&trusted[..], &["--cert", &certificate, "--key", &key]].concat();
+    let trusted = ["--cacert", &ca];
+    let with_certificate = [&trusted[..], &["--cert", &certificate, "--key", &key]].concat();
     assert_ne!(curl(&trusted, &url("ruok")).0, 0);
-    assert!(curl(&known, &url("ruok")).1.starts_with("HTTP/1.1 200"));
+    assert!(curl(&with_certificate, &url("ruok")).1.starts_with("HTTP/1.1 200"));
     let snapshot = url("snapshot?streaming=false");
-    let (_, text) = curl(&known, &snapshot);
+    let (_, text) = curl(&with_certificate, &snapshot);
     assert!(text.starts_with("HTTP/1.1 401"), "{text}");
-    let (_, text) = curl(&[&known[..], &["-H", "Authorization: x509"]].concat(), &snapshot);
+    let (_, text) =
+        curl(&[&with_certificate[..], &["-H", "Authorization: x509"]].concat(), &snapshot);
     assert!(text.starts_with("HTTP/1.1 200") && text.contains("last_zxid"), "{text}");
 }
 
@@ -162,16 +163,19 @@ fn metrics_are_served_over_tls() {
         .line("metricsProvider.httpsPort", &secured.to_string())
         .line("metricsProvider.ssl.keyStore.location", &store("server.pem"))
         .line("metricsProvider.ssl.trustStore.location", &store("ca.pem"));
-    let (authority, certificate, key) = (store("ca.pem"), store("client.crt"), store("client.key"));
-    let known = ["--cacert", &authority, "--cert", &certificate, "--key", &key];
+    let (ca, certificate, key) = (store("ca.pem"), store("client.crt"), store("client.key"));
+    let with_certificate = ["--cacert", &ca, "--cert", &certificate, "--key", &key];
     for (options, has_plain) in [
         (options.clone(), false),
         (options.line("metricsProvider.httpPort", &plain.to_string()), true),
     ] {
         let _server = Server::start(Subject::Oxkeeper, &options);
-        let (code, text) = curl(&known, &format!("https://localhost:{secured}/metrics"));
+        let (code, text) = curl(&with_certificate, &format!("https://localhost:{secured}/metrics"));
         assert!(code == 0 && text.contains("\nznode_count "), "{text}");
-        assert_ne!(curl(&known[..2], &format!("https://localhost:{secured}/metrics")).0, 0);
+        assert_ne!(
+            curl(&with_certificate[..2], &format!("https://localhost:{secured}/metrics")).0,
+            0
+        );
         assert_eq!(curl(&[], &format!("http://localhost:{plain}/metrics")).0 == 0, has_plain);
     }
 }

@@ -1,5 +1,4 @@
-//! Our tools and C library on a server whose only port for clients is secured, as operators call
-//! them. The server is Java's 3.9.6.
+//! Oxkeeper's tools and C library against ZooKeeper 3.9.6 with TLS or SASL.
 
 use std::fs;
 use std::path::PathBuf;
@@ -13,7 +12,7 @@ use oxkeeper_compat_tests::subject::{
 };
 use oxkeeper_testkit::TIMEOUT;
 
-const SERVER_LOGIN: &str = "Server { org.apache.zookeeper.server.auth.DigestLoginModule required \
+const SERVER_JAAS: &str = "Server { org.apache.zookeeper.server.auth.DigestLoginModule required \
                             user_bob=\"bobsecret\"; };";
 
 /// Returns a file of the test stores.
@@ -22,16 +21,16 @@ fn store(name: &str) -> String {
 }
 
 /// A server that clients reach over TLS only.
-struct Secured {
+struct TlsOnlyServer {
     server: Server,
     port: u16,
     files: TemporaryDirectory,
 }
 
-impl Secured {
-    fn start() -> Secured {
+impl TlsOnlyServer {
+    fn start() -> TlsOnlyServer {
         let (files, port) = (TemporaryDirectory::new(), free_port());
-        fs::write(files.path.join("server.conf"), SERVER_LOGIN).expect("a JAAS file");
+        fs::write(files.path.join("server.conf"), SERVER_JAAS).expect("a JAAS file");
         let options = Options::default()
             .property(
                 "java.security.auth.login.config",
@@ -58,7 +57,7 @@ impl Secured {
             .collect();
         fs::write(server.configuration(), secured).expect("zoo.cfg");
         server.spawn();
-        let secured = Secured { server, port, files };
+        let secured = TlsOnlyServer { server, port, files };
         let serves = || secured.tool(&["4lw", "srvr"], &secured.tls()).1.contains("Mode:");
         assert!(POLL.holds(serves), "{}", secured.server.log_tail());
         secured
@@ -78,7 +77,7 @@ impl Secured {
     }
 
     /// The property that names a JAAS file with this password.
-    fn login(&self, password: &str) -> String {
+    fn jaas_property(&self, password: &str) -> String {
         let path = self.files.path.join(format!("{password}.conf"));
         let module = "org.apache.zookeeper.server.auth.DigestLoginModule";
         fs::write(
@@ -89,18 +88,18 @@ impl Secured {
         format!("-Djava.security.auth.login.config={}", path.display())
     }
 
-    /// Runs `oxkeeper` with properties and this server's address as the last word.
-    fn tool(&self, words: &[&str], properties: &[String]) -> (i32, String) {
-        run(Command::new(oxkeeper_program()).args(words).args(properties).arg(self.address()))
+    /// Runs `oxkeeper` with properties and this server's address as the last argument.
+    fn tool(&self, arguments: &[&str], properties: &[String]) -> (i32, String) {
+        run(Command::new(oxkeeper_program()).args(arguments).args(properties).arg(self.address()))
     }
 
-    fn cli(&self, properties: &[String], words: &[&str]) -> (i32, String) {
+    fn cli(&self, properties: &[String], arguments: &[&str]) -> (i32, String) {
         let mut command = Command::new(oxkeeper_program());
         run(command
             .arg("cli")
             .args(["-server", &self.address(), "-waitforconnection", "-timeout", "8000"])
             .args(properties)
-            .args(words))
+            .args(arguments))
     }
 }
 
@@ -109,8 +108,8 @@ fn run(command: &mut Command) -> (i32, String) {
 }
 
 #[test]
-fn the_command_line_client_is_known_by_certificate_and_login() {
-    let server = Secured::start();
+fn cli_authenticates_with_x509_and_sasl() {
+    let server = TlsOnlyServer::start();
     let (code, text) = server.cli(&server.tls(), &["whoami"]);
     assert!(
         code == 0 && text.contains("x509: CN=client,O=Acme,C=DE") && !text.contains("sasl"),
@@ -118,10 +117,14 @@ fn the_command_line_client_is_known_by_certificate_and_login() {
     );
 
     let file = server.files.path.join("client.cfg");
-    let properties: String = server.tls().iter().map(|word| format!("{}\n", &word[2..])).collect();
+    let properties: String =
+        server.tls().iter().map(|property| format!("{}\n", &property[2..])).collect();
     fs::write(&file, properties).expect("a file");
-    let configured =
-        ["-client-configuration".to_owned(), file.display().to_string(), server.login("bobsecret")];
+    let configured = [
+        "-client-configuration".to_owned(),
+        file.display().to_string(),
+        server.jaas_property("bobsecret"),
+    ];
     let (code, text) = server.cli(&configured, &["whoami"]);
     assert!(
         code == 0 && text.contains("x509: CN=client,O=Acme,C=DE") && text.contains("sasl: bob"),
@@ -138,8 +141,8 @@ fn the_command_line_client_is_known_by_certificate_and_login() {
 }
 
 #[test]
-fn words_and_status_are_asked_over_tls() {
-    let server = Secured::start();
+fn four_letter_and_status_tools_work_over_tls() {
+    let server = TlsOnlyServer::start();
     let (code, text) = server.tool(&["status"], &server.tls());
     assert!(code == 0 && text.contains("standalone"), "{text}");
     let (code, text) = server.tool(&["4lw", "ruok"], &server.tls());
@@ -165,8 +168,8 @@ fn words_and_status_are_asked_over_tls() {
 }
 
 #[test]
-fn what_is_wrong_is_said_on_one_line_without_secrets() {
-    let server = Secured::start();
+fn cli_reports_tls_and_sasl_errors_on_one_line_without_secrets() {
+    let server = TlsOnlyServer::start();
     let tls = server.tls();
     let with = |more: &str| tls.iter().cloned().chain([more.to_owned()]).collect::<Vec<_>>();
     let old = format!("-Dzookeeper.ssl.keyStore.location={}", store("expired.p12"));
@@ -184,7 +187,7 @@ fn what_is_wrong_is_said_on_one_line_without_secrets() {
             with("-Djava.security.auth.login.config=/nonexistent/jaas.conf"),
             "/nonexistent/jaas.conf: No such file or directory",
         ),
-        (with(&server.login("guessed")), "the server rejected the credentials"),
+        (with(&server.jaas_property("guessed")), "the server rejected the credentials"),
         (tls[..2].to_vec(), "the server rejected the client certificate"),
         (tls[..1].to_vec(), "not signed by a CA in the trust store"),
     ] {
@@ -196,7 +199,7 @@ fn what_is_wrong_is_said_on_one_line_without_secrets() {
 }
 
 #[test]
-fn the_command_line_client_logs_in_with_a_ticket() {
+fn cli_authenticates_with_kerberos() {
     let kdc = Kdc::start();
     let options = Options::default()
         .property("java.security.krb5.conf", &kdc.file("krb5.conf").display().to_string())
@@ -206,7 +209,7 @@ fn the_command_line_client_logs_in_with_a_ticket() {
         )
         .line("authProvider.sasl", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider");
     let server = Server::start(Subject::Java39, &options);
-    let cli = |words: &[&str], login: PathBuf| {
+    let cli = |arguments: &[&str], jaas: PathBuf| {
         let mut command = Command::new(oxkeeper_program());
         command.args([
             "cli",
@@ -216,11 +219,11 @@ fn the_command_line_client_logs_in_with_a_ticket() {
             "-timeout",
             "20000",
         ]);
-        command.arg(format!("-Djava.security.auth.login.config={}", login.display()));
+        command.arg(format!("-Djava.security.auth.login.config={}", jaas.display()));
         // As in Java, the variable does not count beside the property.
         command
             .arg(format!("-Djava.security.krb5.conf={}", kdc.file("krb5.conf").display()))
-            .args(words);
+            .args(arguments);
         run(command.env("KRB5_CONFIG", "/nonexistent/krb5.conf"))
     };
     for more in [&[][..], &["-Dzookeeper.sasl.client.canonicalize.hostname=false"]] {
@@ -237,7 +240,7 @@ fn the_command_line_client_logs_in_with_a_ticket() {
 /// SASL.
 fn compile(threading: Threading) -> Program {
     let [include, _] = c_library::cyrus_flags();
-    let library = library_of_sasl();
+    let library = sasl_library();
     c_library::compile(
         "secured.c",
         threading,
@@ -252,7 +255,7 @@ fn compile(threading: Threading) -> Program {
     )
 }
 
-fn library_of_sasl() -> PathBuf {
+fn sasl_library() -> PathBuf {
     let directories =
         fs::read_dir("/usr/lib").expect("readable").flatten().map(|entry| entry.path());
     let found = directories.map(|path| path.join("libsasl2.so.2")).find(|path| path.exists());
@@ -260,8 +263,8 @@ fn library_of_sasl() -> PathBuf {
 }
 
 #[test]
-fn programs_for_the_c_client_log_in_over_tls_and_with_sasl() {
-    let server = Secured::start();
+fn c_library_authenticates_with_x509_and_sasl() {
+    let server = TlsOnlyServer::start();
     let plain = Server::start(
         Subject::Java39,
         &Options::default()
@@ -282,23 +285,24 @@ fn programs_for_the_c_client_log_in_over_tls_and_with_sasl() {
     };
     for threading in Threading::BOTH {
         let program = compile(threading);
-        let started = |words: &[&str]| {
-            run(c_library::on(&program.path, threading, Implementation::Ours).args(words))
+        let run_client = |arguments: &[&str]| {
+            run(c_library::on(&program.path, threading, Implementation::Ours).args(arguments))
         };
         let files = [store("ca.pem"), store("client.crt"), store("client.key")].join(",");
-        let (code, text) = started(&["ssl", &server.address(), &files]);
+        let (code, text) = run_client(&["ssl", &server.address(), &files]);
         assert!(code == 0 && text.contains("x509:CN=client,O=Acme,C=DE"), "{threading:?}: {text}");
         let address = format!("127.0.0.1:{}", plain.port);
         let (code, text) =
-            started(&["sasl", &address, "bob", "zk-sasl-md5", &password("bobsecret")]);
+            run_client(&["sasl", &address, "bob", "zk-sasl-md5", &password("bobsecret")]);
         assert!(code == 0 && text.contains("sasl:bob"), "{threading:?}: {text}");
-        let (code, text) = started(&["sasl", &address, "bob", "zk-sasl-md5", &password("guessed")]);
+        let (code, text) =
+            run_client(&["sasl", &address, "bob", "zk-sasl-md5", &password("guessed")]);
         assert!(
             code == 2 && text.contains("state -113") && text.contains("SASL authentication failed"),
             "{threading:?}: {text}"
         );
         let missing = files.replace("client.key", "missing.key");
-        let (code, text) = started(&["ssl", &server.address(), &missing]);
+        let (code, text) = run_client(&["ssl", &server.address(), &missing]);
         assert!(
             code != 0 && text.contains("Failed to load client private key from "),
             "{threading:?}: {text}"

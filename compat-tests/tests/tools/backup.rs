@@ -63,29 +63,29 @@ fn count(server: &Server, names: &[&str]) -> Vec<usize> {
 }
 
 #[test]
-fn the_manual_restores_a_standalone_server() {
+fn documented_procedure_restores_a_standalone_server() {
     let directory = TemporaryDirectory::new();
     let backup = directory.path.join("backup");
     let logs = directory.path.join("logs");
     let options = Options::usual().line("dataLogDir", &logs.display().to_string());
     let mut server = Server::start_in(Subject::Oxkeeper, &options, &directory.path.join("server"));
-    let ship = commands("Back up")[0].clone();
-    let point = write(&server, "kept", 20);
+    let backup_command = commands("Back up")[0].clone();
+    let restore_zxid = write(&server, "kept", 20);
     write(&server, "lost", 30);
-    run_command(&ship, &server.configuration(), &backup, 0);
+    run_command(&backup_command, &server.configuration(), &backup, 0);
     for command in commands("Restore a standalone server") {
         match command.as_str() {
             "systemctl stop oxkeeper" => drop(server.terminate()),
             "systemctl start oxkeeper" => server.restart(),
             _ if command.starts_with("chown ") => {}
-            _ => drop(run_command(&command, &server.configuration(), &backup, point)),
+            _ => drop(run_command(&command, &server.configuration(), &backup, restore_zxid)),
         }
     }
     assert_eq!(count(&server, &["kept", "lost"]), [20, 0]);
     write(&server, "after", 10);
     // The backup continues, and both histories can be restored.
-    let printed = run_command(&ship, &server.configuration(), &backup, 0);
-    assert!(printed.contains("earlier-1"), "{printed}");
+    let output = run_command(&backup_command, &server.configuration(), &backup, 0);
+    assert!(output.contains("earlier-1"), "{output}");
     server.terminate();
     for (from, expected) in [(backup.clone(), [20, 0, 10]), (backup.join("earlier-1"), [20, 30, 0])]
     {
@@ -129,10 +129,10 @@ fn the_admin_server_restores_its_snapshot_and_keeps_old_files() {
         .line("admin.rateLimiterIntervalInMS", "0");
     let mut server = Server::start(Subject::Oxkeeper, &options);
     let ask = |method, command, body: &[u8]| {
-        let answer =
+        let response =
             http::ask(port, method, command, &[("Authorization", SUPER)], body).expect("an answer");
-        assert_eq!(answer.status, 200, "{command}: {}", answer.text());
-        answer.body
+        assert_eq!(response.status, 200, "{command}: {}", response.text());
+        response.body
     };
     let mut snapshots = Vec::new();
     for name in ["a", "b", "c"] {
@@ -162,12 +162,12 @@ fn the_admin_server_restores_its_snapshot_and_keeps_old_files() {
     );
     let stalled = stall(port, &snapshots[0]);
     // The upload has begun when its file exists.
-    let is_taken_in = || {
+    let has_upload_file = || {
         let mut names =
             fs::read_dir(server.data_directory().join("version-2")).expect("readable").flatten();
         names.any(|entry| entry.file_name().to_string_lossy().starts_with("oxkeeper.tmp.restore."))
     };
-    server.wait_until("the file of the upload", is_taken_in);
+    server.wait_until("the file of the upload", has_upload_file);
     server.terminate();
     drop(stalled);
     assert!(
@@ -178,16 +178,16 @@ fn the_admin_server_restores_its_snapshot_and_keeps_old_files() {
 }
 
 #[test]
-fn the_manual_restores_an_ensemble() {
+fn documented_procedure_restores_an_ensemble() {
     let mut ensemble = Ensemble::new("restored", &Plan::new(&[Subject::Oxkeeper; 3], &[]));
     ensemble.start_all();
     let directory = TemporaryDirectory::new();
     let backup = directory.path.join("backup");
-    let point = write(&ensemble.members[0].server, "kept", 20);
+    let restore_zxid = write(&ensemble.members[0].server, "kept", 20);
     write(&ensemble.members[0].server, "lost", 20);
     for is_new in [false, true] {
-        let ship = commands("Back up")[0].clone();
-        run_command(&ship, &ensemble.members[1].server.configuration(), &backup, 0);
+        let backup_command = commands("Back up")[0].clone();
+        run_command(&backup_command, &ensemble.members[1].server.configuration(), &backup, 0);
         for command in commands("Restore an ensemble") {
             match command.as_str() {
                 "systemctl stop oxkeeper" => {
@@ -201,20 +201,20 @@ fn the_manual_restores_an_ensemble() {
                 "systemctl start oxkeeper" => ensemble.start_all(),
                 _ if command.starts_with("chown ") => {}
                 _ => {
-                    let printed = ensemble.all_members().into_iter().map(|index| {
-                        let printed = run_command(
+                    let output = ensemble.all_members().into_iter().map(|index| {
+                        let output = run_command(
                             &command,
                             &ensemble.members[index].server.configuration(),
                             &backup,
-                            point,
+                            restore_zxid,
                         );
-                        printed.lines().next().unwrap_or_default().to_owned()
+                        output.lines().next().unwrap_or_default().to_owned()
                     });
-                    let printed: Vec<String> = printed.collect();
+                    let output: Vec<String> = output.collect();
                     assert!(
-                        printed[0].starts_with("zxid")
-                            && printed.iter().all(|line| *line == printed[0]),
-                        "{printed:?}"
+                        output[0].starts_with("zxid")
+                            && output.iter().all(|line| *line == output[0]),
+                        "{output:?}"
                     );
                 }
             }

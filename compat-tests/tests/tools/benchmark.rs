@@ -25,7 +25,7 @@ fn rows<'a>(tables: &'a str, column: &str) -> Vec<&'a str> {
 }
 
 #[test]
-fn one_server_answers_every_shape() {
+fn every_benchmark_workload_runs_on_a_standalone_server() {
     let tables = tables("1", &[]);
     let (programs, neighbours) = (rows(&tables, "program"), rows(&tables, "neighbour"));
     assert_eq!((programs.len(), neighbours.len()), (6, 18), "{tables}");
@@ -35,7 +35,7 @@ fn one_server_answers_every_shape() {
 }
 
 #[test]
-fn clients_of_three_servers_stay_in_step() {
+fn lock_clickhouse_and_herd_workloads_run_on_an_ensemble() {
     let tables = tables("3", &["lock", "clickhouse", "herd"]);
     let (programs, neighbours) = (rows(&tables, "program"), rows(&tables, "neighbour"));
     assert_eq!((programs.len(), neighbours.len()), (2, 1), "{tables}");

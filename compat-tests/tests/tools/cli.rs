@@ -26,21 +26,21 @@ use oxkeeper_compat_tests::tools::short_lived_java;
 use oxkeeper_testkit::{ChildGuard, wait_for_ok};
 
 /// Time limit of a program.
-const DEADLINE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Which command line to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Cli {
     /// Java's, the reference.
     Java,
-    Ours,
+    Oxkeeper,
 }
 
 impl Cli {
     fn command(self) -> Command {
         match self {
             Cli::Java => java("WholeLines"),
-            Cli::Ours => {
+            Cli::Oxkeeper => {
                 let mut command = Command::new(oxkeeper_program());
                 command.arg("cli");
                 command
@@ -122,21 +122,21 @@ fn is_noise(line: &str) -> bool {
 
 /// The output of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Printed {
+struct CliOutput {
     out: Vec<String>,
     err: Vec<String>,
     events: Vec<String>,
     code: Option<i32>,
 }
 
-impl Printed {
-    fn new(out: &str, err: &str, code: Option<i32>, server: &str) -> Printed {
+impl CliOutput {
+    fn new(out: &str, err: &str, code: Option<i32>, server: &str) -> CliOutput {
         let lines = |text: &str| -> Vec<String> {
             text.lines().map(|line| masked(line, server)).filter(|line| !is_noise(line)).collect()
         };
         let (events, out) =
             lines(out).into_iter().partition(|line| line.starts_with("WatchedEvent "));
-        Printed { out, err: lines(err), events, code }
+        CliOutput { out, err: lines(err), events, code }
     }
 }
 
@@ -156,7 +156,7 @@ fn lines_of(stream: impl Read + Send + 'static) -> Receiver<String> {
 
 /// Sends a script to a program's input. `@until TEXT` waits for a line of output that begins with
 /// the text.
-fn run_script(mut command: Command, script: &str, server: &str) -> Printed {
+fn run_script(mut command: Command, script: &str, server: &str) -> CliOutput {
     let mut child = ChildGuard::spawn(
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()),
     );
@@ -165,8 +165,8 @@ fn run_script(mut command: Command, script: &str, server: &str) -> Printed {
         lines_of(child.stdout.take().expect("output")),
         lines_of(child.stderr.take().expect("errors")),
     );
-    let end = Instant::now() + DEADLINE;
-    let mut printed = Vec::new();
+    let end = Instant::now() + TIMEOUT;
+    let mut captured = Vec::new();
     for line in script.lines() {
         let Some(awaited) = line.strip_prefix("@until ") else {
             // Fails if the program has ended, which the exit code shows.
@@ -177,11 +177,11 @@ fn run_script(mut command: Command, script: &str, server: &str) -> Printed {
             let Ok(line) = out.recv_timeout(end.saturating_duration_since(Instant::now())) else {
                 panic!(
                     "{command:?} does not print {awaited:?}; it printed last:\n{}",
-                    printed[printed.len().saturating_sub(25)..].join("\n")
+                    captured[captured.len().saturating_sub(25)..].join("\n")
                 );
             };
             let is_found = line.starts_with(awaited);
-            printed.push(line);
+            captured.push(line);
             if is_found {
                 break;
             }
@@ -190,47 +190,51 @@ fn run_script(mut command: Command, script: &str, server: &str) -> Printed {
     drop(input);
     loop {
         match out.recv_timeout(end.saturating_duration_since(Instant::now())) {
-            Ok(line) => printed.push(line),
+            Ok(line) => captured.push(line),
             Err(mpsc::RecvTimeoutError::Disconnected) => break,
             Err(mpsc::RecvTimeoutError::Timeout) => {
                 panic!(
                     "{command:?} does not end; it printed last:\n{}",
-                    printed[printed.len().saturating_sub(25)..].join("\n")
+                    captured[captured.len().saturating_sub(25)..].join("\n")
                 )
             }
         }
     }
     let err: Vec<String> = err.iter().collect();
     let code = child.wait_for_exit().code();
-    Printed::new(&printed.join("\n"), &err.join("\n"), code, server)
+    CliOutput::new(&captured.join("\n"), &err.join("\n"), code, server)
 }
 
 /// Splits a line of a script at blanks, except within quotes that begin a word.
-fn words(line: &str) -> Vec<String> {
-    let mut words = Vec::new();
+fn split_arguments(line: &str) -> Vec<String> {
+    let mut arguments = Vec::new();
     let mut rest = line.trim_start();
     while let Some(first) = rest.chars().next() {
-        let (word, after) = match first {
+        let (argument, after) = match first {
             '"' | '\'' => rest[1..].split_once(first).expect("a closing quote"),
             _ => rest.split_once(' ').unwrap_or((rest, "")),
         };
-        words.push(word.to_owned());
+        arguments.push(argument.to_owned());
         rest = after.trim_start();
     }
-    words
+    arguments
 }
 
 /// Runs zkCli once for each line and returns the output of each run.
-fn one_shots(cli: Cli, server: &Server, lines: &[&str]) -> Vec<Printed> {
+fn one_shots(cli: Cli, server: &Server, lines: &[&str]) -> Vec<CliOutput> {
     let address = host_port(server);
     // Waits for the connection: otherwise a command without a request may end before the session is
     // open.
     let with_options = |line: &str| {
         let options = ["-server", &address, "-timeout", "60000", "-waitforconnection"];
-        options.iter().map(|word| (*word).to_owned()).chain(words(line)).collect::<Vec<String>>()
+        options
+            .iter()
+            .map(|argument| (*argument).to_owned())
+            .chain(split_arguments(line))
+            .collect::<Vec<String>>()
     };
     match cli {
-        Cli::Ours => {
+        Cli::Oxkeeper => {
             let run = |line: &&str| {
                 let output = cli
                     .command()
@@ -239,7 +243,7 @@ fn one_shots(cli: Cli, server: &Server, lines: &[&str]) -> Vec<Printed> {
                     .output()
                     .expect("run oxkeeper cli");
                 let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-                Printed::new(
+                CliOutput::new(
                     &text(&output.stdout),
                     &text(&output.stderr),
                     output.status.code(),
@@ -262,7 +266,7 @@ fn one_shots(cli: Cli, server: &Server, lines: &[&str]) -> Vec<Printed> {
             );
             stdin.write_all(input.as_bytes()).expect("lines for java");
             drop(stdin);
-            let end = Instant::now() + DEADLINE;
+            let end = Instant::now() + TIMEOUT;
             let part = |stream: &Receiver<String>, number: usize| {
                 let mut text = String::new();
                 loop {
@@ -278,7 +282,7 @@ fn one_shots(cli: Cli, server: &Server, lines: &[&str]) -> Vec<Printed> {
             };
             let run = |number| {
                 let ((out, code), (err, _)) = (part(&out, number), part(&err, number));
-                Printed::new(&out, &err, Some(code), &address)
+                CliOutput::new(&out, &err, Some(code), &address)
             };
             (0..lines.len()).map(run).collect()
         }
@@ -286,17 +290,17 @@ fn one_shots(cli: Cli, server: &Server, lines: &[&str]) -> Vec<Printed> {
 }
 
 /// Replaces the zxids of Stats by their rank, since expiring sessions use zxids too.
-fn rank_zxids(printed: &mut [Printed]) {
+fn rank_zxids(captured: &mut [CliOutput]) {
     let zxid = |line: &str| -> Option<(String, u64)> {
         let (label, zxid) = line.split_once("Zxid = 0x")?;
         Some((label.to_owned(), u64::from_str_radix(zxid, 16).ok()?))
     };
-    let shown: BTreeSet<u64> = printed
+    let shown: BTreeSet<u64> = captured
         .iter()
-        .flat_map(|printed| &printed.out)
+        .flat_map(|captured| &captured.out)
         .filter_map(|line| Some(zxid(line)?.1))
         .collect();
-    for line in printed.iter_mut().flat_map(|printed| &mut printed.out) {
+    for line in captured.iter_mut().flat_map(|captured| &mut captured.out) {
         if let Some((label, zxid)) = zxid(line) {
             *line =
                 format!("{label}Zxid is number {} of those shown", shown.range(..=zxid).count());
@@ -304,9 +308,9 @@ fn rank_zxids(printed: &mut [Printed]) {
     }
 }
 
-fn assert_equal(what: &str, reference: &[String], ours: &[String]) {
-    let Some(at) =
-        (0..reference.len().max(ours.len())).find(|&at| reference.get(at) != ours.get(at))
+fn assert_equal(what: &str, reference: &[String], oxkeeper_result: &[String]) {
+    let Some(at) = (0..reference.len().max(oxkeeper_result.len()))
+        .find(|&at| reference.get(at) != oxkeeper_result.get(at))
     else {
         return;
     };
@@ -317,7 +321,7 @@ fn assert_equal(what: &str, reference: &[String], ours: &[String]) {
         "{what} differs at line {}\n- Java:\n{}\n+ ours:\n{}",
         at + 1,
         around(reference),
-        around(ours)
+        around(oxkeeper_result)
     );
 }
 
@@ -326,26 +330,26 @@ fn commands(script: &str) -> Vec<&str> {
 }
 
 #[test]
-fn every_command_alone() {
+fn one_shot_commands_match_zkcli() {
     let (everything, uncaught) = (script("everything.txt"), script("uncaught.txt"));
     let lines: Vec<&str> = commands(&everything).into_iter().chain(commands(&uncaught)).collect();
-    let [reference, ours] = [Cli::Java, Cli::Ours].map(|cli| {
-        let mut printed = one_shots(cli, &server(Subject::Oxkeeper), &lines);
-        rank_zxids(&mut printed);
-        for printed in &mut printed {
+    let [reference, oxkeeper_result] = [Cli::Java, Cli::Oxkeeper].map(|cli| {
+        let mut captured = one_shots(cli, &server(Subject::Oxkeeper), &lines);
+        rank_zxids(&mut captured);
+        for captured in &mut captured {
             // Java's runs share one JVM and see changes of later runs.
-            printed.events.clear();
+            captured.events.clear();
         }
-        printed
+        captured
     });
     let mut differences = String::new();
-    for ((line, reference), ours) in lines.iter().zip(&reference).zip(&ours) {
-        if reference != ours {
-            differences += &format!("$ {line}\n- {reference:?}\n+ {ours:?}\n");
+    for ((line, reference), oxkeeper_result) in lines.iter().zip(&reference).zip(&oxkeeper_result) {
+        if reference != oxkeeper_result {
+            differences += &format!("$ {line}\n- {reference:?}\n+ {oxkeeper_result:?}\n");
         }
     }
     assert!(differences.is_empty(), "{differences}");
-    let failed = reference.iter().filter(|printed| printed.code != Some(0)).count();
+    let failed = reference.iter().filter(|captured| captured.code != Some(0)).count();
     assert!(
         lines.len() > 250 && failed > 100,
         "{} commands, {failed} refused: the script has become too short",
@@ -354,53 +358,53 @@ fn every_command_alone() {
 }
 
 /// Runs one script in both shells, on a server of each kind.
-fn same_shell(name: &str, exit_code: i32) {
+fn compare_shell_script(name: &str, exit_code: i32) {
     let script = script(name);
     let mut all = Vec::new();
     for subject in [Subject::Oxkeeper, Subject::Java39] {
-        let [reference, ours] = [Cli::Java, Cli::Ours].map(|cli| {
+        let [reference, oxkeeper_result] = [Cli::Java, Cli::Oxkeeper].map(|cli| {
             let server = server(subject);
             let mut command = cli.command();
             command.arg("-server").arg(host_port(&server));
             run_script(command, &script, &host_port(&server))
         });
         let on = |stream: &str| format!("{name} on {subject}: {stream}");
-        assert_equal(&on("standard output"), &reference.out, &ours.out);
-        assert_equal(&on("standard error"), &reference.err, &ours.err);
-        assert_equal(&on("events"), &reference.events, &ours.events);
+        assert_equal(&on("standard output"), &reference.out, &oxkeeper_result.out);
+        assert_equal(&on("standard error"), &reference.err, &oxkeeper_result.err);
+        assert_equal(&on("events"), &reference.events, &oxkeeper_result.events);
         assert_eq!(
-            (reference.code, ours.code),
+            (reference.code, oxkeeper_result.code),
             (Some(exit_code), Some(exit_code)),
             "{name} on {subject}"
         );
         all.push(reference);
     }
     assert!(
-        all.iter().all(|printed| printed.out.len() > 50 && printed.err.len() > 5),
+        all.iter().all(|captured| captured.out.len() > 50 && captured.err.len() > 5),
         "{name}: too little output"
     );
 }
 
 #[test]
-fn every_command_in_the_shell() {
-    same_shell("everything.txt", 0);
+fn interactive_commands_match_zkcli() {
+    compare_shell_script("everything.txt", 0);
 }
 
 #[test]
-fn the_shell_itself_watches_and_sessions() {
-    same_shell("shell.txt", 1);
+fn shell_builtins_watches_and_sessions_match_zkcli() {
+    compare_shell_script("shell.txt", 1);
 }
 
 #[test]
-fn an_exception_ends_a_shell_without_a_terminal() {
+fn non_interactive_shell_exits_on_an_exception() {
     let server = server(Subject::Oxkeeper);
     let script = "@until WatchedEvent state:SyncConnected\ncreate /x\ndelete -v x /x\ndelete /x\n";
-    for cli in [Cli::Java, Cli::Ours] {
+    for cli in [Cli::Java, Cli::Oxkeeper] {
         let mut command = cli.command();
         command.arg("-server").arg(host_port(&server));
-        let printed = run_script(command, script, &host_port(&server));
-        assert_eq!(printed.code, Some(1), "{cli:?}");
-        let last = printed.err.last().map(String::as_str);
+        let captured = run_script(command, script, &host_port(&server));
+        assert_eq!(captured.code, Some(1), "{cli:?}");
+        let last = captured.err.last().map(String::as_str);
         assert_eq!(
             last,
             Some(
@@ -416,12 +420,16 @@ fn an_exception_ends_a_shell_without_a_terminal() {
 }
 
 #[test]
-fn connection_and_input_errors_take_one_line() {
-    let alone = |cli: Cli, words: &[&str]| {
-        let output =
-            cli.command().args(words).stdin(Stdio::null()).output().expect("run a command line");
+fn connection_and_argument_errors_match_zkcli() {
+    let run_once = |cli: Cli, arguments: &[&str]| {
+        let output = cli
+            .command()
+            .args(arguments)
+            .stdin(Stdio::null())
+            .output()
+            .expect("run a command line");
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        Printed::new(
+        CliOutput::new(
             &text(&output.stdout),
             &text(&output.stderr),
             output.status.code(),
@@ -440,36 +448,45 @@ fn connection_and_input_errors_take_one_line() {
         (&["-timeout", "soon", "ls", "/"], false),
         (&["-server"], false),
     ];
-    for (words, is_unreachable) in cases {
-        let (reference, mut ours) = (alone(Cli::Java, words), alone(Cli::Ours, words));
-        let reasons = ours.err.iter().filter(|line| line.starts_with("oxkeeper cli: ")).count();
-        assert!(!is_unreachable || reasons > 0, "{words:?} gives no reason: {ours:?}");
-        ours.err.retain(|line| !line.starts_with("oxkeeper cli: "));
-        assert_eq!(reference, ours, "{words:?}");
+    for (arguments, is_unreachable) in cases {
+        let (reference, mut oxkeeper_result) =
+            (run_once(Cli::Java, arguments), run_once(Cli::Oxkeeper, arguments));
+        let reasons =
+            oxkeeper_result.err.iter().filter(|line| line.starts_with("oxkeeper cli: ")).count();
+        assert!(
+            !is_unreachable || reasons > 0,
+            "{arguments:?} gives no reason: {oxkeeper_result:?}"
+        );
+        oxkeeper_result.err.retain(|line| !line.starts_with("oxkeeper cli: "));
+        assert_eq!(reference, oxkeeper_result, "{arguments:?}");
     }
-    let words = &["-client-configuration", "/no/such/file", "ls", "/"];
-    let (reference, ours) = (alone(Cli::Java, words), alone(Cli::Ours, words));
-    assert_eq!((reference.code, ours.code), (Some(2), Some(2)));
-    assert_eq!(ours.err, ["Error while processing /no/such/file: No such file or directory"]);
+    let arguments = &["-client-configuration", "/no/such/file", "ls", "/"];
+    let (reference, oxkeeper_result) =
+        (run_once(Cli::Java, arguments), run_once(Cli::Oxkeeper, arguments));
+    assert_eq!((reference.code, oxkeeper_result.code), (Some(2), Some(2)));
+    assert_eq!(
+        oxkeeper_result.err,
+        ["Error while processing /no/such/file: No such file or directory"]
+    );
 }
 
-fn run(server: &Server, words: &[&str]) -> Printed {
+fn run(server: &Server, arguments: &[&str]) -> CliOutput {
     let address = host_port(server);
-    let output = Cli::Ours
+    let output = Cli::Oxkeeper
         .command()
         .args(["-server", &address])
-        .args(words)
+        .args(arguments)
         .stdin(Stdio::null())
         .output()
         .expect("run oxkeeper cli");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    Printed::new(&text(&output.stdout), &text(&output.stderr), output.status.code(), &address)
+    CliOutput::new(&text(&output.stdout), &text(&output.stderr), output.status.code(), &address)
 }
 
 #[test]
-fn json_in_place_of_text() {
+fn json_flag_prints_results_and_errors_as_json() {
     let server = server(Subject::Java39);
-    for (words, line) in [
+    for (arguments, line) in [
         (&["create", "/j", "data"][..], r#"{"created":"/j"}"#),
         (&["create", "/j/ü", "grüße \"x\""], r#"{"created":"/j/ü"}"#),
         (&["set", "-b", "/j", "/w=="], ""),
@@ -486,15 +503,15 @@ fn json_in_place_of_text() {
         (&["whoami"], r#"[{"scheme":"ip","user":"127.0.0.1"}]"#),
         (&["deleteall", "/j"], r#"{"complete":true,"count":2,"deleted":"/j"}"#),
     ] {
-        let printed = run(&server, &[&["--json"], words].concat());
+        let captured = run(&server, &[&["--json"], arguments].concat());
         assert_eq!(
-            (printed.code, printed.err.as_slice()),
+            (captured.code, captured.err.as_slice()),
             (Some(0), &[] as &[String]),
-            "{words:?}"
+            "{arguments:?}"
         );
-        assert_eq!(printed.out.len(), 1, "{words:?}: {printed:?}");
-        let value = &printed.out[0];
-        assert!(line.is_empty() || value == line, "{words:?}: {value}");
+        assert_eq!(captured.out.len(), 1, "{arguments:?}: {captured:?}");
+        let value = &captured.out[0];
+        assert!(line.is_empty() || value == line, "{arguments:?}: {value}");
     }
     let failed = run(&server, &["--json", "get", "/none"]);
     assert_eq!(failed.code, Some(1));
@@ -505,15 +522,15 @@ fn json_in_place_of_text() {
 }
 
 #[test]
-fn a_value_is_printed_alone() {
+fn get_value_prints_only_the_raw_data() {
     let server = server(Subject::Oxkeeper);
     assert_eq!(run(&server, &["create", "/v"]).code, Some(0));
     assert_eq!(run(&server, &["set", "-b", "/v", "AP+ACg=="]).code, Some(0));
-    let get = |words: &[&str]| {
-        let mut command = Cli::Ours.command();
+    let get = |arguments: &[&str]| {
+        let mut command = Cli::Oxkeeper.command();
         command
             .arg(format!("--server={}", host_port(&server)))
-            .args(words)
+            .args(arguments)
             .stdin(Stdio::null())
             .output()
             .expect("run oxkeeper cli")
@@ -529,7 +546,7 @@ fn a_value_is_printed_alone() {
 }
 
 #[test]
-fn the_reason_for_a_missing_session_is_named() {
+fn connection_failure_states_its_cause() {
     // Answers everything as a web server does.
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let web = listener.local_addr().expect("bound").to_string();
@@ -541,10 +558,10 @@ fn the_reason_for_a_missing_session_is_named() {
     });
     let mut ensemble = Ensemble::new("reasons", &Plan::new(&[Subject::Oxkeeper; 3], &[]));
     ensemble.spawn(0);
-    let lonely = ensemble.address(0).to_string();
-    wait_for_ok("the port of the member", || TcpStream::connect(&lonely));
-    for (address, reason) in [(web, "does not speak ZooKeeper"), (lonely, "is up, ")] {
-        let output = Cli::Ours
+    let leaderless = ensemble.address(0).to_string();
+    wait_for_ok("the port of the member", || TcpStream::connect(&leaderless));
+    for (address, reason) in [(web, "does not speak ZooKeeper"), (leaderless, "is up, ")] {
+        let output = Cli::Oxkeeper
             .command()
             .args(["-server", &address, "get", "/a"])
             .stdin(Stdio::null())
@@ -560,7 +577,7 @@ fn a_subtree_is_shown_exported_and_imported() {
     let (from, to) = (server(Subject::Oxkeeper), server(Subject::Java39));
     let directory = TemporaryDirectory::new();
     let file = |name: &str| directory.path.join(name).display().to_string();
-    for words in [
+    for arguments in [
         &["create", "/s", "root"][..],
         &["create", "/s/null"],
         &["create", "/s/empty", ""],
@@ -572,9 +589,9 @@ fn a_subtree_is_shown_exported_and_imported() {
         &["create", "-e", "/s/eph"],
         &["create", "/s/ümlaut", "grüße"],
     ] {
-        assert_eq!(run(&from, words).code, Some(0), "{words:?}");
+        assert_eq!(run(&from, arguments).code, Some(0), "{arguments:?}");
     }
-    let drawn = run(&from, &["tree", "/s"]);
+    let tree_output = run(&from, &["tree", "/s"]);
     let tree = [
         "/s",
         "├── box",
@@ -587,7 +604,7 @@ fn a_subtree_is_shown_exported_and_imported() {
         "└── ümlaut",
         "9 znodes",
     ];
-    assert_eq!(drawn.out[1..], tree);
+    assert_eq!(tree_output.out[1..], tree);
     assert_eq!(run(&from, &["tree", "-d", "1", "/s"]).out.len(), tree.len());
 
     let exported = run(&from, &["export", "/s", &file("a")]);
@@ -631,16 +648,16 @@ fn a_subtree_is_shown_exported_and_imported() {
     let whole = fs::read_to_string(file("a")).expect("an export");
     let (cut, _) = whole.trim_end().rsplit_once('\n').expect("lines");
     fs::write(directory.path.join("cut-off"), cut).expect("a file");
-    for (words, reason) in [
+    for (arguments, reason) in [
         (["import", &file("missing"), "/x"], "No such file or directory"),
         (["import", &file("no-export"), "/x"], "line 1: not a version 1 export"),
         (["import", &file("cut-off"), "/x"], "is truncated after 8 znodes"),
         (["export", "/s", "/no/such/directory/file"], "No such file or directory"),
     ] {
-        let printed = run(&to, &words);
+        let captured = run(&to, &arguments);
         assert!(
-            printed.code == Some(1) && printed.err.len() == 1 && printed.err[0].contains(reason),
-            "{words:?}: {printed:?}"
+            captured.code == Some(1) && captured.err.len() == 1 && captured.err[0].contains(reason),
+            "{arguments:?}: {captured:?}"
         );
     }
     // Nothing has been changed.
@@ -648,26 +665,26 @@ fn a_subtree_is_shown_exported_and_imported() {
 }
 
 #[test]
-fn a_persistent_watch() {
+fn watch_command_prints_events_of_a_subtree() {
     let server = server(Subject::Oxkeeper);
     assert_eq!(run(&server, &["create", "/w"]).code, Some(0));
-    let mut command = Cli::Ours.command();
+    let mut command = Cli::Oxkeeper.command();
     command.args(["-server", &host_port(&server), "--json", "watch", "-d", "-n", "4", "/w"]);
     let mut child = ChildGuard::spawn(command.stdin(Stdio::null()).stdout(Stdio::piped()));
     let lines = lines_of(child.stdout.take().expect("output"));
 
     server.wait_until("the watch", || four_letters(&server, "wchs").contains("Total watches:1"));
-    for words in [
+    for arguments in [
         &["set", "/w", "one"][..],
         &["create", "/w/a", "two"],
         &["create", "/other"],
         &["set", "/w/a", "three"],
         &["delete", "/w/a"],
     ] {
-        assert_eq!(run(&server, words).code, Some(0), "{words:?}");
+        assert_eq!(run(&server, arguments).code, Some(0), "{arguments:?}");
     }
-    let mut seen = Vec::new();
-    while let Ok(line) = lines.recv_timeout(DEADLINE) {
+    let mut events = Vec::new();
+    while let Ok(line) = lines.recv_timeout(TIMEOUT) {
         let parts = ["event", "path"].map(|key| {
             line.split(&format!("\"{key}\":"))
                 .nth(1)
@@ -678,11 +695,11 @@ fn a_persistent_watch() {
                 .to_owned()
         });
         if parts[0] != "\"None\"" {
-            seen.push(parts.join(" "));
+            events.push(parts.join(" "));
         }
     }
     assert_eq!(
-        seen,
+        events,
         [
             "\"NodeDataChanged\" \"/w\"",
             "\"NodeCreated\" \"/w/a\"",
@@ -693,8 +710,8 @@ fn a_persistent_watch() {
     assert_eq!(child.wait_for_exit().code(), Some(0));
 }
 
-fn four_letters(server: &Server, word: &str) -> String {
-    oxkeeper_compat_tests::subject::four_letter(server.address(), word.as_bytes())
+fn four_letters(server: &Server, argument: &str) -> String {
+    oxkeeper_compat_tests::subject::four_letter(server.address(), argument.as_bytes())
         .expect("a four-letter word")
 }
 
@@ -702,8 +719,8 @@ fn four_letters(server: &Server, word: &str) -> String {
 fn top_shows_two_servers() {
     let servers = [server(Subject::Oxkeeper), server(Subject::Java39)];
     let list = servers.each_ref().map(host_port).join(",");
-    let picture = |list: &str| {
-        let output = Cli::Ours
+    let run_top = |list: &str| {
+        let output = Cli::Oxkeeper
             .command()
             .args(["-server", list, "top", "-b", "-n", "2", "-i", "0.2"])
             .output()
@@ -715,12 +732,12 @@ fn top_shows_two_servers() {
         )
     };
     // A client to be shown.
-    let mut shell = Cli::Ours.command();
+    let mut shell = Cli::Oxkeeper.command();
     shell.args(["-server", &host_port(&servers[0])]).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut shell = ChildGuard::spawn(&mut shell);
     let lines = lines_of(shell.stdout.take().expect("output"));
     while !lines
-        .recv_timeout(DEADLINE)
+        .recv_timeout(TIMEOUT)
         .expect("the shell connects")
         .starts_with("WatchedEvent state:SyncConnected")
     {}
@@ -732,7 +749,7 @@ fn top_shows_two_servers() {
         )
         .expect("a pipe");
     let (code, text) = wait_for_ok("the change on the screen", || {
-        let (code, text, _) = picture(&list);
+        let (code, text, _) = run_top(&list);
         let rates: Vec<f64> =
             text.lines().rfind(|line| line.starts_with("/somewhere ")).map_or(Vec::new(), |line| {
                 line.split_whitespace().skip(1).filter_map(|rate| rate.parse().ok()).collect()
@@ -756,14 +773,14 @@ fn top_shows_two_servers() {
         text.lines().any(|line| line.contains("0x1") && line.contains("127.0.0.1:")),
         "no client is shown:\n{text}"
     );
-    let (code, _, reason) = picture("127.0.0.1:1");
+    let (code, _, reason) = run_top("127.0.0.1:1");
     assert_eq!(code, Some(1));
     assert_eq!(reason, "top: no server is responding (127.0.0.1:1: Connection refused)\n");
 }
 
-/// With the words that are allowed by default, and with the decimals of the Prometheus provider.
+/// With the commands that are allowed by default, and with the decimals of the Prometheus provider.
 #[test]
-fn top_asks_the_admin_server() {
+fn top_falls_back_to_the_admin_server() {
     let [admin_port, metrics_port] = [free_port(), free_port()];
     let options = Options::usual()
         .line("4lw.commands.whitelist", "srvr")
@@ -777,7 +794,7 @@ fn top_asks_the_admin_server() {
     let server = Server::start(Subject::Oxkeeper, &options);
     assert_eq!(run(&server, &["create", "/data", &"x".repeat(3000)]).code, Some(0));
     let list = host_port(&server);
-    let output = Cli::Ours
+    let output = Cli::Oxkeeper
         .command()
         .args(["-server", &list, "top", "-b", "-a", &admin_port.to_string()])
         .output()
@@ -804,13 +821,13 @@ fn top_asks_the_admin_server() {
 /// On a terminal, which util-linux's `script` provides: a prompt, and completion of commands and
 /// existing paths.
 #[test]
-fn lines_are_edited_on_a_terminal() {
+fn terminal_has_a_prompt_and_tab_completion() {
     let server = server(Subject::Oxkeeper);
     assert_eq!(run(&server, &["create", "/completed", "found it"]).code, Some(0));
-    let program = format!("{} cli -server {}", oxkeeper_program().display(), host_port(&server));
+    let binary = format!("{} cli -server {}", oxkeeper_program().display(), host_port(&server));
     let mut command = Command::new("script");
     command
-        .args(["--quiet", "--return", "--echo", "always", "--command", &program, "/dev/null"])
+        .args(["--quiet", "--return", "--echo", "always", "--command", &binary, "/dev/null"])
         .env("TERM", "xterm");
     let mut child = ChildGuard::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
     let mut input = child.stdin.take().expect("input");
@@ -824,7 +841,7 @@ fn lines_are_edited_on_a_terminal() {
             }
         }
     });
-    let end = Instant::now() + DEADLINE;
+    let end = Instant::now() + TIMEOUT;
     let (mut shown, mut from) = (String::new(), 0);
     let mut until = |text: &str| {
         while !shown[from..].contains(text) {
@@ -852,7 +869,7 @@ fn lines_are_edited_on_a_terminal() {
 }
 
 #[test]
-fn one_command_tries_every_server() {
+fn one_shot_command_tries_every_server() {
     let server = server(Subject::Oxkeeper);
     // Accepts connections and closes them, as a member without a leader does.
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -860,14 +877,15 @@ fn one_command_tries_every_server() {
     thread::spawn(move || listener.incoming().for_each(drop));
     let dead = [free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));
     let failing = format!("{},{closing},{}", dead[0], dead[1]);
-    let ask = |list: &str, words: &[&str]| {
-        let output = Cli::Ours.command().args(["-server", list]).args(words).output().expect("cli");
+    let ask = |list: &str, arguments: &[&str]| {
+        let output =
+            Cli::Oxkeeper.command().args(["-server", list]).args(arguments).output().expect("cli");
         (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
     };
     // The order is random: a client that gives up at the first failure passes once in a million.
-    for words in [&["ls", "/"][..], &["export", "/"]].repeat(5) {
+    for arguments in [&["ls", "/"][..], &["export", "/"]].repeat(5) {
         let list = format!("{failing},{}", host_port(&server));
-        assert_eq!(ask(&list, words), (Some(0), String::new()), "{words:?}");
+        assert_eq!(ask(&list, arguments), (Some(0), String::new()), "{arguments:?}");
     }
     let (code, errors) = ask(&failing, &["ls", "/"]);
     assert_eq!(code, Some(1));
@@ -877,14 +895,14 @@ fn one_command_tries_every_server() {
     assert!(errors.ends_with("KeeperErrorCode = ConnectionLoss for /\n"), "{errors}");
 }
 
-fn shell(server: &Server, script: &str) -> Printed {
-    let mut command = Cli::Ours.command();
+fn shell(server: &Server, script: &str) -> CliOutput {
+    let mut command = Cli::Oxkeeper.command();
     command.args(["-server", &host_port(server)]);
     run_script(command, script, &host_port(server))
 }
 
 #[test]
-fn exit_ends_the_shell_and_its_session() {
+fn exit_command_quits_and_closes_the_session() {
     let server = server(Subject::Oxkeeper);
     assert_eq!(shell(&server, "create -e /before\nexit\ncreate /after\n").code, Some(0));
     assert_eq!(run(&server, &["ls", "/"]).out.last().map(String::as_str), Some("[zookeeper]"));
@@ -894,14 +912,14 @@ fn masked_acl_hashes_are_neither_exported_nor_imported(_case: &str, subject: Sub
     let server = server(subject);
     let directory = TemporaryDirectory::new();
     let file = directory.path.join("export").display().to_string();
-    let login = "addauth digest alice:wonder";
-    let made = shell(&server, &format!("{login}\ncreate /a v auth::cdrwa,world:anyone:r\n"));
-    assert_eq!(made.code, Some(0), "{made:?}");
-    let refuses = |words: &[&str]| {
-        let printed = run(&server, words);
+    let add_auth = "addauth digest alice:wonder";
+    let creation = shell(&server, &format!("{add_auth}\ncreate /a v auth::cdrwa,world:anyone:r\n"));
+    assert_eq!(creation.code, Some(0), "{creation:?}");
+    let refuses = |arguments: &[&str]| {
+        let captured = run(&server, arguments);
         assert!(
-            printed.code == Some(1) && printed.err[0].contains("digest:alice:x"),
-            "{printed:?}"
+            captured.code == Some(1) && captured.err[0].contains("digest:alice:x"),
+            "{captured:?}"
         );
     };
     refuses(&["export", "/a", &file]);
@@ -911,9 +929,9 @@ fn masked_acl_hashes_are_neither_exported_nor_imported(_case: &str, subject: Sub
     assert_eq!(run(&server, &["stat", "/copy"]).code, Some(1));
     assert_eq!(run(&server, &["import", "-n", &file, "/open"]).code, Some(0));
     assert_eq!(run(&server, &["import", "-m", &file, "/locked"]).code, Some(0));
-    let whole = format!("{login}\nexport /a {file}\nimport {file} /copy\nset /copy w\n");
-    let printed = shell(&server, &whole);
-    assert!(printed.code == Some(0) && printed.err.is_empty(), "{subject}: {printed:?}");
+    let whole = format!("{add_auth}\nexport /a {file}\nimport {file} /copy\nset /copy w\n");
+    let captured = shell(&server, &whole);
+    assert!(captured.code == Some(0) && captured.err.is_empty(), "{subject}: {captured:?}");
 }
 
 cases!(masked_acl_hashes_are_neither_exported_nor_imported, masked_acl_hashes_are_neither_exported_nor_imported, {
@@ -932,13 +950,13 @@ fn an_import_names_the_znode_that_is_too_long() {
         "x".repeat(1 << 20)
     );
     fs::write(&file, text).expect("a file");
-    let printed = run(&server, &["import", &file.display().to_string(), "/i"]);
-    assert_eq!(printed.code, Some(1));
-    assert!(printed.err[0].contains("for /i/large. This znode has 1048576 bytes"), "{printed:?}");
+    let captured = run(&server, &["import", &file.display().to_string(), "/i"]);
+    assert_eq!(captured.code, Some(1));
+    assert!(captured.err[0].contains("for /i/large. This znode has 1048576 bytes"), "{captured:?}");
 }
 
 #[test]
-fn escape_sequences_of_clients_reach_pipes_and_no_terminal() {
+fn escape_sequences_in_data_are_escaped_on_terminals() {
     let server = server(Subject::Oxkeeper);
     let sequences = "\x1b]0;title\x07\u{9b}2J";
     let acl = format!("world:anyone:cdrwa,digest:{}:hash:r", sequences.replace(';', ""));
@@ -971,8 +989,8 @@ fn progress_appears_on_a_terminal_only() {
     let server = server(Subject::Oxkeeper);
     let directory = TemporaryDirectory::new();
     let (file, screen) = (directory.path.join("export"), directory.path.join("screen"));
-    let (program, address) = (oxkeeper_program(), host_port(&server));
-    let line = format!("{} cli -server {address} export / {}", program.display(), file.display());
+    let (binary, address) = (oxkeeper_program(), host_port(&server));
+    let line = format!("{} cli -server {address} export / {}", binary.display(), file.display());
     let start = |line: &str, screen: &Path| {
         let mut command = Command::new("script");
         command.args(["--quiet", "--flush", "--command", line]).arg(screen).env("TERM", "xterm");
@@ -992,13 +1010,13 @@ fn progress_appears_on_a_terminal_only() {
 }
 
 #[test]
-fn a_refused_word_fails_and_top_leaves_no_line_in_the_log() {
+fn non_whitelisted_command_fails_and_top_causes_no_log_lines() {
     let server =
         Server::start(Subject::Oxkeeper, &Options::usual().line("4lw.commands.whitelist", "srvr"));
     let address = host_port(&server);
-    let ours = |words: &[&str]| {
+    let run_oxkeeper = |arguments: &[&str]| {
         let output = Command::new(oxkeeper_program())
-            .args(words)
+            .args(arguments)
             .env("COLUMNS", "80")
             .output()
             .expect("it runs");
@@ -1006,16 +1024,16 @@ fn a_refused_word_fails_and_top_leaves_no_line_in_the_log() {
         (output.status.code(), String::from_utf8_lossy(&text).into_owned())
     };
     let (code, text) =
-        ours(&["cli", "-server", &address, "top", "-b", "-a", &free_port().to_string()]);
+        run_oxkeeper(&["cli", "-server", &address, "top", "-b", "-a", &free_port().to_string()]);
     assert!(code == Some(0) && text.contains("VERSION"), "{text}");
     assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
     assert!(!server.log().contains("command from"), "{}", server.log());
-    for (word, expected, part) in [
+    for (argument, expected, part) in [
         ("srvr", 0, "Mode: standalone"),
         ("cons", 1, "add it to 4lw.commands.whitelist"),
         ("what", 1, "does not know the command what"),
     ] {
-        let (code, text) = ours(&["4lw", word, &address]);
-        assert!(code == Some(expected) && text.contains(part), "{word}: {code:?} {text}");
+        let (code, text) = run_oxkeeper(&["4lw", argument, &address]);
+        assert!(code == Some(expected) && text.contains(part), "{argument}: {code:?} {text}");
     }
 }

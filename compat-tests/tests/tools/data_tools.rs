@@ -47,33 +47,35 @@ impl Report {
         mask: fn(&str) -> String,
     ) -> Outcome {
         let java = self.java.get_or_insert_with(|| JavaTools::start(directories[0]));
-        let theirs = java.run(class, arguments, directories[0], input);
-        let ours = run_class(Subject::Oxkeeper, class, arguments, directories[1], input);
+        let java_result = java.run(class, arguments, directories[0], input);
+        let oxkeeper_result = run_class(Subject::Oxkeeper, class, arguments, directories[1], input);
         self.compared += 1;
         let what = format!("== {class} {arguments:?}");
-        if theirs.code != ours.code {
+        if java_result.code != oxkeeper_result.code {
             self.text += &format!(
                 "{what}: exit code {:?}, ours {:?}\n{}{}\n",
-                theirs.code, ours.code, theirs.errors, ours.errors
+                java_result.code, oxkeeper_result.code, java_result.errors, oxkeeper_result.errors
             );
         }
-        if let Some(difference) = first_difference(&mask(&theirs.output), &mask(&ours.output)) {
+        if let Some(difference) =
+            first_difference(&mask(&java_result.output), &mask(&oxkeeper_result.output))
+        {
             self.text += &format!("{what}: {difference}\n");
         }
-        if theirs.code != Some(0)
-            && theirs.errors.contains("Exception in thread")
-            && ours.errors.trim_end().lines().count() != 1
+        if java_result.code != Some(0)
+            && java_result.errors.contains("Exception in thread")
+            && oxkeeper_result.errors.trim_end().lines().count() != 1
         {
-            self.text += &format!("{what}: not one line: {:?}\n", ours.errors);
+            self.text += &format!("{what}: not one line: {:?}\n", oxkeeper_result.errors);
         }
-        theirs
+        java_result
     }
 
-    fn same(&mut self, class: &str, arguments: &[&str], directory: &Path) -> Outcome {
+    fn compare_in(&mut self, class: &str, arguments: &[&str], directory: &Path) -> Outcome {
         self.compare(class, arguments, [directory, directory], "", str::to_owned)
     }
 
-    fn end(self) {
+    fn assert_no_difference(self) {
         println!("{} runs compared", self.compared);
         assert!(self.text.is_empty(), "\n{}", self.text);
     }
@@ -104,25 +106,26 @@ fn compare_file_dumps(_case: &str, implementation: Subject, state_name: &str) {
     let logs = files(at, "log.");
     for (index, log) in logs.iter().enumerate() {
         if index < 2 || index + 2 >= logs.len() {
-            report.same(TXN_LOG, &[text(log)], at);
+            report.compare_in(TXN_LOG, &[text(log)], at);
         }
     }
     let mut snapshots = files(at, "snapshot.");
-    let mut is_cut = false;
+    let mut is_truncated = false;
     for (index, snapshot) in snapshots.iter().rev().take(2).enumerate() {
-        let shown = report.same(FORMATTER, &[text(snapshot)], at);
+        let listing = report.compare_in(FORMATTER, &[text(snapshot)], at);
         // A Java server writes its snapshots in place, and was killed, maybe while it wrote the
         // last one.
-        is_cut |= index == 0 && implementation != Subject::Oxkeeper && shown.code != Some(0);
+        is_truncated |=
+            index == 0 && implementation != Subject::Oxkeeper && listing.code != Some(0);
         if index == 0 {
-            report.same(FORMATTER, &["-d", text(snapshot)], at);
+            report.compare_in(FORMATTER, &["-d", text(snapshot)], at);
             report.compare(FORMATTER, &["-json", text(snapshot)], [at, at], "", without_timestamp);
             for (start, depth) in [("/", "0"), ("/", "1"), ("/zookeeper", "2")] {
-                report.same(SUMMARY, &[text(snapshot), start, depth], at);
+                report.compare_in(SUMMARY, &[text(snapshot), start, depth], at);
             }
         }
     }
-    if is_cut {
+    if is_truncated {
         let outcome = run_ours(
             &["snapshot", "--verify", text(&snapshots.pop().expect("the one that is cut"))],
             at,
@@ -136,7 +139,7 @@ fn compare_file_dumps(_case: &str, implementation: Subject, state_name: &str) {
         let outcome = run_ours(&[kind, "--verify", text(&file)], at);
         assert_eq!(outcome.code, Some(0), "{}: {} {}", state.name, outcome.output, outcome.errors);
     }
-    report.end();
+    report.assert_no_difference();
 }
 
 cases!(dumps_of_java_files_match_java_tools, compare_file_dumps, {
@@ -156,14 +159,14 @@ cases!(dumps_of_oxkeeper_files_match_java_tools, compare_file_dumps, {
 });
 
 /// Creates a directory with several snapshots and logs, with our server since it starts faster.
-fn many(directory: &Path) {
+fn create_snapshots_and_logs(directory: &Path) {
     let state =
         STATES.iter().find(|state| state.name == "many snapshots and logs").expect("there is one");
     (state.make)(Subject::Oxkeeper, directory);
 }
 
 #[test]
-fn snapshots_are_compared_the_same() {
+fn snapshot_comparer_matches_java() {
     fn seconds(output: &str) -> String {
         output
             .lines()
@@ -178,7 +181,7 @@ fn snapshots_are_compared_the_same() {
     }
     let directory = TemporaryDirectory::new();
     let at = &directory.path;
-    many(at);
+    create_snapshots_and_logs(at);
     let snapshots = files(at, "snapshot.");
     let (first, last) = (text(&snapshots[0]), text(snapshots.last().expect("some")));
     let mut report = Report::default();
@@ -198,16 +201,16 @@ fn snapshots_are_compared_the_same() {
         (&["-l", first, "-r", last], ""),
         (&["-l", first, "-q"], ""),
     ] {
-        let theirs = report.compare(COMPARER, arguments, [at, at], input, |output| {
+        let java_result = report.compare(COMPARER, arguments, [at, at], input, |output| {
             // Our usage text differs.
             seconds(output.split("usage: ").next().unwrap_or_default())
         });
         assert!(
-            theirs.code != Some(0) || theirs.output.contains("All layers compared."),
-            "{theirs:?}"
+            java_result.code != Some(0) || java_result.output.contains("All layers compared."),
+            "{java_result:?}"
         );
     }
-    report.end();
+    report.assert_no_difference();
 }
 
 /// Returns the offsets of a log's records, from their lengths.
@@ -226,7 +229,7 @@ fn record_offsets(bytes: &[u8]) -> Vec<usize> {
     offsets
 }
 
-/// Arguments of the log tool on a damaged log, and the answers to its questions.
+/// Arguments of the log tool on a corrupt log, and the answers to its questions.
 const REPAIRS: &[(&[&str], &str)] = &[
     (&["log.1"], ""),
     (&["-d", "log.1"], ""),
@@ -242,9 +245,9 @@ const REPAIRS: &[(&[&str], &str)] = &[
 ];
 
 #[test]
-fn damaged_logs_are_repaired_and_cut_the_same() {
+fn txn_log_toolkit_repairs_and_chops_logs_as_java_does() {
     let directory = TemporaryDirectory::new();
-    many(&directory.path);
+    create_snapshots_and_logs(&directory.path);
     let log = files(&directory.path, "log.")
         .into_iter()
         .max_by_key(|path| fs::metadata(path).expect("there").len())
@@ -258,42 +261,43 @@ fn damaged_logs_are_repaired_and_cut_the_same() {
         )
     };
     let mut report = Report::default();
-    let places = ["java", "ours"].map(|name| directory.path.join(name));
-    let both = || [places[0].as_path(), places[1].as_path()];
+    let copies = ["java", "ours"].map(|name| directory.path.join(name));
+    let both = || [copies[0].as_path(), copies[1].as_path()];
     let prepare = |bytes: &[u8]| {
-        for place in &places {
-            fs::create_dir_all(place).expect("writable");
-            for entry in fs::read_dir(place).expect("readable").flatten() {
+        for copy in &copies {
+            fs::create_dir_all(copy).expect("writable");
+            for entry in fs::read_dir(copy).expect("readable").flatten() {
                 fs::remove_file(entry.path()).expect("a file");
             }
-            fs::write(place.join("log.1"), bytes).expect("writable");
+            fs::write(copy.join("log.1"), bytes).expect("writable");
         }
     };
-    let written = |name: &str, report: &mut Report| {
-        let [theirs, ours] = [0, 1].map(|side| fs::read(places[side].join(name)).ok());
-        if theirs != ours {
+    let compare_file = |name: &str, report: &mut Report| {
+        let [java_result, oxkeeper_result] =
+            [0, 1].map(|side| fs::read(copies[side].join(name)).ok());
+        if java_result != oxkeeper_result {
             let size = |bytes: &Option<Vec<u8>>| bytes.as_ref().map(Vec::len);
             report.text += &format!(
                 "== {name}: {:?} bytes, ours {:?}, or other ones\n",
-                size(&theirs),
-                size(&ours)
+                size(&java_result),
+                size(&oxkeeper_result)
             );
         }
     };
-    let mut damaged = whole.clone();
-    // Damages times, since records stay readable with any time.
+    let mut corrupt = whole.clone();
+    // Corrupts times, since records stay readable with any time.
     for index in [2, 5] {
-        damaged[offsets[index] + 12 + 27] ^= 0x40;
+        corrupt[offsets[index] + 12 + 27] ^= 0x40;
     }
     for (arguments, input) in REPAIRS {
-        prepare(&damaged);
+        prepare(&corrupt);
         report.compare(TXN_LOG, arguments, both(), input, str::to_owned);
-        written("log.1.fixed", &mut report);
+        compare_file("log.1.fixed", &mut report);
     }
     // Runs again while the repaired file exists.
-    prepare(&damaged);
-    for place in &places {
-        fs::write(place.join("log.1.fixed"), "x").expect("writable");
+    prepare(&corrupt);
+    for copy in &copies {
+        fs::write(copy.join("log.1.fixed"), "x").expect("writable");
     }
     report.compare(TXN_LOG, &["-r", "-y", "log.1"], both(), "", str::to_owned);
     for (bytes, name) in [
@@ -317,7 +321,7 @@ fn damaged_logs_are_repaired_and_cut_the_same() {
         (&whole, format!("{:#x}", zxid(3))),
         (&whole, "0".to_owned()),
         (&whole, (zxid(offsets.len() - 1) + 5).to_string()),
-        (&damaged, zxid(7).to_string()),
+        (&corrupt, zxid(7).to_string()),
         (&whole, "x".to_owned()),
     ] {
         prepare(bytes);
@@ -327,19 +331,19 @@ fn damaged_logs_are_repaired_and_cut_the_same() {
             if at.starts_with("0x") { 16 } else { 10 },
         );
         if let Ok(decimal) = decimal {
-            written(&format!("log.1.chopped{decimal}"), &mut report);
+            compare_file(&format!("log.1.chopped{decimal}"), &mut report);
         }
     }
-    // Our tool reports the offset of the damage.
-    prepare(&damaged);
+    // Our tool reports the offset of the corruption.
+    prepare(&corrupt);
     let verdict = run_ours(&["txnlog", "--verify", "log.1"], both()[1]);
     assert_eq!(verdict.code, Some(1), "{verdict:?}");
     assert!(verdict.output.contains(&format!("offset {}", offsets[2])), "{verdict:?}");
-    report.end();
+    report.assert_no_difference();
 }
 
 #[test]
-fn invalid_invocations_end_the_same() {
+fn invalid_tool_arguments_fail_as_in_java() {
     // Our usage texts differ, but the line before them and its stream do not.
     fn before_usage(output: &str) -> String {
         output
@@ -391,23 +395,29 @@ fn invalid_invocations_end_the_same() {
         ("client.FourLetterWordMain", &[]),
         ("client.FourLetterWordMain", &["localhost", "1", "srvr"]),
     ] {
-        let theirs = java.run(class, arguments, at, "");
-        let ours = run_class(Subject::Oxkeeper, class, arguments, at, "");
+        let java_result = java.run(class, arguments, at, "");
+        let oxkeeper_result = run_class(Subject::Oxkeeper, class, arguments, at, "");
         report.compared += 1;
-        if theirs.code != ours.code || before_usage(&theirs.output) != before_usage(&ours.output) {
-            report.text += &format!("== {class} {arguments:?}:\n  {theirs:?}\n  {ours:?}\n");
+        if java_result.code != oxkeeper_result.code
+            || before_usage(&java_result.output) != before_usage(&oxkeeper_result.output)
+        {
+            report.text +=
+                &format!("== {class} {arguments:?}:\n  {java_result:?}\n  {oxkeeper_result:?}\n");
         }
         // The output of the class without its logger.
-        let printed = before_usage(&theirs.errors);
-        let printed: Vec<&str> = printed
+        let java_errors = before_usage(&java_result.errors);
+        let java_errors: Vec<&str> = java_errors
             .lines()
             .filter(|line| !line.contains("Exiting JVM") && !line.trim().is_empty())
             .collect();
-        let is_trace = theirs.errors.contains("Exception in thread");
-        let mine = before_usage(&ours.errors);
-        let mine: Vec<&str> = mine.lines().filter(|line| !line.trim().is_empty()).collect();
-        if is_trace && mine.len() != 1 || !is_trace && printed != mine {
-            report.text += &format!("== {class} {arguments:?} says\n  {printed:?}\n  {mine:?}\n");
+        let is_trace = java_result.errors.contains("Exception in thread");
+        let oxkeeper_errors = before_usage(&oxkeeper_result.errors);
+        let oxkeeper_errors: Vec<&str> =
+            oxkeeper_errors.lines().filter(|line| !line.trim().is_empty()).collect();
+        if is_trace && oxkeeper_errors.len() != 1 || !is_trace && java_errors != oxkeeper_errors {
+            report.text += &format!(
+                "== {class} {arguments:?} says\n  {java_errors:?}\n  {oxkeeper_errors:?}\n"
+            );
         }
         let has_usage = |outcome: &Outcome| {
             (
@@ -415,26 +425,26 @@ fn invalid_invocations_end_the_same() {
                 outcome.errors.to_lowercase().contains("usage:"),
             )
         };
-        if has_usage(&theirs) != has_usage(&ours) {
+        if has_usage(&java_result) != has_usage(&oxkeeper_result) {
             report.text +=
                 &format!("== {class} {arguments:?}: a usage is missing, or goes elsewhere\n");
         }
     }
-    report.end();
+    report.assert_no_difference();
 }
 
 #[test]
-fn old_files_are_deleted_the_same() {
+fn purge_deletes_the_same_files_as_java() {
     let directory = TemporaryDirectory::new();
-    let made = directory.path.join("made");
-    fs::create_dir(&made).expect("writable");
-    many(&made);
+    let original = directory.path.join("made");
+    fs::create_dir(&original).expect("writable");
+    create_snapshots_and_logs(&original);
     let mut report = Report::default();
     for count in ["3", "4", "100"] {
-        let places = ["java", "ours"].map(|name| directory.path.join(name));
-        for place in &places {
-            let _ = fs::remove_dir_all(place.join("version-2"));
-            copy_directory(&made.join("data"), place);
+        let copies = ["java", "ours"].map(|name| directory.path.join(name));
+        for copy in &copies {
+            let _ = fs::remove_dir_all(copy.join("version-2"));
+            copy_directory(&original.join("data"), copy);
         }
         fn sorted(output: &str) -> String {
             // Java lists a directory in no particular order, and times depend on the run.
@@ -448,23 +458,23 @@ fn old_files_are_deleted_the_same() {
             lines.sort();
             lines.join("\n")
         }
-        report.compare(PURGE, &[".", "-n", count], [&places[0], &places[1]], "", sorted);
-        let left = |place: &Path| {
-            let entries = fs::read_dir(place.join("version-2")).expect("readable").flatten();
+        report.compare(PURGE, &[".", "-n", count], [&copies[0], &copies[1]], "", sorted);
+        let left = |copy: &Path| {
+            let entries = fs::read_dir(copy.join("version-2")).expect("readable").flatten();
             let mut names: Vec<String> =
                 entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
             names.sort();
             names
         };
-        if left(&places[0]) != left(&places[1]) {
+        if left(&copies[0]) != left(&copies[1]) {
             report.text += &format!(
                 "== -n {count} leaves {:?}\n  ours {:?}\n",
-                left(&places[0]),
-                left(&places[1])
+                left(&copies[0]),
+                left(&copies[1])
             );
         }
     }
-    report.end();
+    report.assert_no_difference();
 }
 
 /// The expected tree after each zxid.
@@ -519,10 +529,10 @@ fn write_some(client: &mut Conversation, model: &mut Model, random: &mut Rng, wr
 /// Returns the nodes below `/m` in a snapshot, as our tool shows them. The tests above compare it
 /// with Java's.
 fn nodes_in(snapshot: &Path) -> BTreeMap<String, Vec<u8>> {
-    let shown = run_ours(&["snapshot", "--data", text(snapshot)], Path::new("/"));
-    assert_eq!(shown.code, Some(0), "{}", shown.errors);
+    let listing = run_ours(&["snapshot", "--data", text(snapshot)], Path::new("/"));
+    assert_eq!(listing.code, Some(0), "{}", listing.errors);
     let mut nodes = BTreeMap::new();
-    for node in shown.output.split("----\n") {
+    for node in listing.output.split("----\n") {
         let path = node.lines().next().unwrap_or_default();
         if let (true, Some(data)) =
             (path.starts_with("/m/"), node.lines().find_map(|line| line.strip_prefix("  data = ")))
@@ -559,7 +569,7 @@ fn wall_clock_ms() -> i64 {
 }
 
 /// Starts `oxkeeper backup` from the server's directory below `at` to `at/backup`.
-fn ship(at: &Path) -> ChildGuard {
+fn start_backup(at: &Path) -> ChildGuard {
     let mut command = Command::new(oxkeeper_program());
     command.args([
         "backup",
@@ -573,7 +583,7 @@ fn ship(at: &Path) -> ChildGuard {
     ChildGuard::spawn(command.stdout(Stdio::piped()).stderr(Stdio::inherit()))
 }
 
-fn wait_until_shipped(running: &mut ChildGuard, last: i64) {
+fn wait_for_backup(running: &mut ChildGuard, last: i64) {
     let lines = BufReader::new(running.stdout.take().expect("piped")).lines();
     let through = |line: &str| {
         i64::from_str_radix(line.strip_prefix("through zxid 0x")?.split(':').next()?, 16).ok()
@@ -605,10 +615,10 @@ fn assert_served(
     let server = Server::start_in(reader, options, home);
     let lines = dump(server.address());
     for (path, data) in expected {
-        let shown = format!("{path}: ");
+        let listing = format!("{path}: ");
         let line = lines
             .iter()
-            .find(|line| line.starts_with(&shown))
+            .find(|line| line.starts_with(&listing))
             .unwrap_or_else(|| panic!("{reader} lacks {path}"));
         let value = std::str::from_utf8(data).expect("hex");
         assert!(line.contains(value), "{reader}: {line} instead of {value}");
@@ -619,7 +629,7 @@ fn assert_served(
 
 /// Backs up a server's files while it is under load and killed, then restores several states and
 /// compares them with the model.
-fn backed_up_under_load(subject: Subject) {
+fn check_backup_under_load(subject: Subject) {
     let directory = TemporaryDirectory::new();
     let at = &directory.path;
     let options = Options::usual()
@@ -627,7 +637,7 @@ fn backed_up_under_load(subject: Subject) {
         .property("zookeeper.preAllocSize", "64");
     let mut server = Server::start_in(subject, &options, &at.join("server"));
     let backup = at.join("backup");
-    let mut running = ship(at);
+    let mut running = start_backup(at);
     let mut model = Model::default();
     let mut random = Rng::with_seed(17);
     let mut marks = Vec::new();
@@ -653,13 +663,13 @@ fn backed_up_under_load(subject: Subject) {
             // Restarts the backup at an arbitrary point.
             2 => {
                 drop(running);
-                running = ship(at);
+                running = start_backup(at);
             }
             _ => {}
         }
     }
     let last = *model.writes.keys().last().expect("written");
-    wait_until_shipped(&mut running, last);
+    wait_for_backup(&mut running, last);
     drop(running);
     server.terminate();
     assert!(files(&at.join("server"), "log.").len() > 2, "too few logs");
@@ -699,7 +709,7 @@ fn backed_up_under_load(subject: Subject) {
         }
     }
     // Impossible requests.
-    for (name, extra, wanted) in [
+    for (name, extra, expected) in [
         ("z0", &["--to-zxid", "1"][..], "already contains data"),
         ("never", &["--to-zxid", "0x7fffffff00000001"], "not found: the closest"),
         ("never", &["--to-time", "never"], "invalid time"),
@@ -708,8 +718,8 @@ fn backed_up_under_load(subject: Subject) {
     ] {
         let (_, outcome) = restore(at, name, extra);
         assert!(
-            outcome.code.is_some_and(|code| code > 0) && outcome.errors.contains(wanted),
-            "{wanted}: {outcome:?}"
+            outcome.code.is_some_and(|code| code > 0) && outcome.errors.contains(expected),
+            "{expected}: {outcome:?}"
         );
     }
     println!(
@@ -729,20 +739,20 @@ fn files_in(data: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn oxkeeper_is_backed_up_under_load_and_restored() {
-    backed_up_under_load(Subject::Oxkeeper);
+    check_backup_under_load(Subject::Oxkeeper);
 }
 
 #[test]
 fn java_is_backed_up_under_load_and_restored() {
-    backed_up_under_load(Subject::Java39);
+    check_backup_under_load(Subject::Java39);
 }
 
-/// A backup follows a source whose log is truncated, and detects damage.
+/// A backup follows a source whose log is truncated, and detects corruption.
 #[test]
-fn a_backup_follows_a_source_that_is_cut() {
+fn backup_handles_a_truncated_source_log() {
     let directory = TemporaryDirectory::new();
     let at = &directory.path;
-    many(at);
+    create_snapshots_and_logs(at);
     let (data, backup) = (at.join("data"), at.join("backup"));
     let once = || run_ours(&["backup", "--once", "--from", text(&data), "--to", text(&backup)], at);
     let outcome = once();
@@ -750,25 +760,25 @@ fn a_backup_follows_a_source_that_is_cut() {
     let log = files(at, "log.").pop().expect("some");
     let bytes = fs::read(&log).expect("readable");
     let offsets = record_offsets(&bytes);
-    let shipped = backup.join("version-2").join(log.file_name().expect("a name"));
+    let backup_log = backup.join("version-2").join(log.file_name().expect("a name"));
     let end = offsets.last().map(|last| {
         last + 13
             + u32::from_be_bytes(bytes[last + 8..last + 12].try_into().expect("four")) as usize
     });
     assert_eq!(
-        fs::read(&shipped).expect("shipped"),
+        fs::read(&backup_log).expect("shipped"),
         bytes[..end.expect("records")],
         "the backup equals the log"
     );
     // The backup repairs its own torn tail.
-    fs::write(&shipped, &bytes[..offsets[offsets.len() - 1] + 9]).expect("writable");
+    fs::write(&backup_log, &bytes[..offsets[offsets.len() - 1] + 9]).expect("writable");
     assert_eq!(once().code, Some(0));
-    assert_eq!(fs::read(&shipped).expect("shipped"), bytes[..end.expect("records")]);
+    assert_eq!(fs::read(&backup_log).expect("shipped"), bytes[..end.expect("records")]);
     // The source was truncated, as by a new leader: the removed records are kept in a separate
     // backup.
     fs::write(&log, &bytes[..offsets[offsets.len() - 1]]).expect("writable");
     assert_eq!(once().code, Some(0));
-    assert_eq!(fs::read(&shipped).expect("shipped"), bytes[..offsets[offsets.len() - 1]]);
+    assert_eq!(fs::read(&backup_log).expect("shipped"), bytes[..offsets[offsets.len() - 1]]);
     let earlier = backup.join("earlier-1/version-2").join(log.file_name().expect("a name"));
     assert_eq!(fs::read(earlier).expect("kept"), bytes[..end.expect("records")]);
     // Without changes, nothing is written. A source cannot be its own target, and a file is no
@@ -790,11 +800,11 @@ fn a_backup_follows_a_source_that_is_cut() {
 }
 
 #[test]
-fn a_measurement_leaves_nothing_behind() {
+fn bench_prints_results_and_deletes_its_znodes() {
     let server = Server::start(Subject::Oxkeeper, &Options::usual());
     let directory = TemporaryDirectory::new();
     let address = server.address().to_string();
-    let words = [
+    let arguments = [
         "bench",
         "--seconds",
         "1",
@@ -806,7 +816,7 @@ fn a_measurement_leaves_nothing_behind() {
         "20",
         &address,
     ];
-    let outcome = run_ours(&words, &directory.path);
+    let outcome = run_ours(&arguments, &directory.path);
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
     for row in ["read", "write", "4 reads, 1 write", "create, delete"] {
         let line = outcome

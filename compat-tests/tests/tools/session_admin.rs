@@ -19,12 +19,12 @@ use serde_json::{Value, json};
 
 const EPHEMERAL_SEQUENTIAL: i32 = 3;
 
-fn cli(server: impl ToString, words: &[&str]) -> Outcome {
-    run_ours(&[&["cli", "-server", &server.to_string()], words].concat(), Path::new("/"))
+fn cli(server: impl ToString, arguments: &[&str]) -> Outcome {
+    run_ours(&[&["cli", "-server", &server.to_string()], arguments].concat(), Path::new("/"))
 }
 
-fn ask(server: impl ToString, words: &[&str]) -> Value {
-    let outcome = cli(server, &[&["--json"], words].concat());
+fn cli_json(server: impl ToString, arguments: &[&str]) -> Value {
+    let outcome = cli(server, &[&["--json"], arguments].concat());
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
     serde_json::from_str(&outcome.output).expect("JSON")
 }
@@ -46,11 +46,11 @@ fn is_closed(connection: &mut Connection) -> bool {
 }
 
 #[test]
-fn the_holders_of_real_locks_are_named_and_told_before_they_lose_them() {
+fn lock_holders_are_listed_and_disconnected_before_their_session_closes() {
     let plan = Plan::new(&[Subject::Oxkeeper; 3], &[Subject::Oxkeeper])
         .with_admin()
         .line("oxkeeper.endSession.enabled", "true");
-    let mut ensemble = Ensemble::new("on-call", &plan);
+    let mut ensemble = Ensemble::new("session-admin", &plan);
     ensemble.start_all();
     let members = ensemble.addresses();
     let mut curator = BackgroundClient::curator_mutexes(&[2, 0, 3, 1, 0].map(|at| members[at]));
@@ -60,7 +60,7 @@ fn the_holders_of_real_locks_are_named_and_told_before_they_lose_them() {
     for member in &members {
         // Each waiter watches the znode before its own, a moment after it has made that.
         let lock = ensemble.wait_for("four watchers", || {
-            Some(ask(member, &["who", "/mutex"])).filter(|lock| lock["watch_count"] == 4)
+            Some(cli_json(member, &["who", "/mutex"])).filter(|lock| lock["watch_count"] == 4)
         });
         let rows = &lock["ephemerals"];
         assert_eq!(column(rows, "session"), json!(sessions));
@@ -75,13 +75,13 @@ fn the_holders_of_real_locks_are_named_and_told_before_they_lose_them() {
     }
 
     let mut kazoo = BackgroundClient::kazoo_locks(4000, &members[1..2], &members[2..3]);
-    let lock = ask(format!("{}/kazoo", members[0]), &["who", "/0"]);
+    let lock = cli_json(format!("{}/kazoo", members[0]), &["who", "/0"]);
     assert_eq!(column(&lock["ephemerals"], "role"), json!(["holder", "waiter"]));
     assert_eq!(column(&lock["ephemerals"], "member"), json!([2, 3]));
     assert!(lock["ephemerals"][0]["path"].as_str().is_some_and(|path| path.starts_with("/0/")));
     let holder = lock["ephemerals"][0]["session"].as_str().expect("a session");
-    let ended = ask(members[0], &["endsession", holder]);
-    assert_eq!((&ended["has_ended"], &ended["closed"][0]["member"]), (&json!(true), &json!(2)));
+    let result = cli_json(members[0], &["endsession", holder]);
+    assert_eq!((&result["has_ended"], &result["closed"][0]["member"]), (&json!(true), &json!(2)));
     let lines = kazoo.wait_until("a new holder", |lines| {
         lines.iter().any(|line| line.ends_with("contender acquired"))
     });
@@ -93,13 +93,13 @@ fn the_holders_of_real_locks_are_named_and_told_before_they_lose_them() {
     // So many watchers and contenders need several questions, and answers in several parts.
     let mut crowd = Conversation::begin(members[1]);
     crowd.connect("a");
-    crowd.ask("a", &request::create("/crowd", ""));
+    crowd.cli_json("a", &request::create("/crowd", ""));
     let name = |number: usize| format!("/crowd/{:040}-{number:010}", 999 - number);
     let creates: Vec<_> = (0..500).map(|number| request::create_flags(&name(number), 1)).collect();
-    crowd.ask("a", &request::multi(op::MULTI, &creates));
+    crowd.cli_json("a", &request::multi(op::MULTI, &creates));
     let reads: Vec<_> = (0..500).map(|at| request::read(op::DATA, &name(at), true)).collect();
     crowd.pipeline("a", &reads);
-    let lock = ask(members[3], &["who", "/crowd"]);
+    let lock = cli_json(members[3], &["who", "/crowd"]);
     for rows in [&lock["ephemerals"], &lock["watchers"]] {
         assert_eq!(column(rows, "path"), (0..500).map(name).collect::<Value>());
         assert_eq!(column(rows, "member"), json!(vec![2; 500]));
@@ -111,10 +111,10 @@ fn the_holders_of_real_locks_are_named_and_told_before_they_lose_them() {
 }
 
 #[test]
-fn a_member_that_is_down_or_runs_java_leaves_a_partial_answer() {
+fn who_command_gives_partial_results_with_stopped_or_java_members() {
     let subjects = [Subject::Oxkeeper, Subject::Oxkeeper, Subject::Java39];
     let plan = Plan::new(&subjects, &[]).line("oxkeeper.endSession.enabled", "true");
-    let mut ensemble = Ensemble::new("on-call-mixed", &plan);
+    let mut ensemble = Ensemble::new("session-admin-mixed", &plan);
     ensemble.start_led_by(2);
     let (members, positions) = (ensemble.addresses(), ensemble.log_positions());
     let mut at_java = contend(members[2]);
@@ -122,44 +122,44 @@ fn a_member_that_is_down_or_runs_java_leaves_a_partial_answer() {
     let sessions = [at_java.session.id, at_oxkeeper.session.id].map(|id| format!("{id:#x}"));
     ensemble.kill(1);
 
-    let lock = ask(members[0], &["who", "/lock"]);
+    let lock = cli_json(members[0], &["who", "/lock"]);
     assert_eq!(column(&lock["ephemerals"], "session"), json!(sessions));
     assert_eq!(column(&lock["ephemerals"], "is_connected"), json!([null, true]));
     assert_eq!(column(&lock["ephemerals"], "opened_on"), json!([3, 1]));
-    let printed = cli(members[0], &["who", "/lock"]).output;
+    let output = cli(members[0], &["who", "/lock"]).output;
     for cause in
         ["2 is not responding, so its clients are not listed: it is down", "runs ZooKeeper"]
     {
-        assert!(printed.contains(cause), "{printed}");
+        assert!(output.contains(cause), "{output}");
     }
 
-    let lock = ask(members[2], &["who", "/lock"]);
+    let lock = cli_json(members[2], &["who", "/lock"]);
     assert_eq!(column(&lock["ephemerals"], "session"), json!(sessions));
     assert_eq!(column(&lock["ephemerals"], "role"), json!(["holder", "waiter"]));
     let refused = cli(members[2], &["endsession", &sessions[0]]);
     assert!(refused.code == Some(1) && refused.errors.contains("runs ZooKeeper"), "{refused:?}");
 
-    assert_eq!(ask(members[0], &["endsession", "-f", &sessions[0]])["is_told_first"], false);
+    assert_eq!(cli_json(members[0], &["endsession", "-f", &sessions[0]])["is_told_first"], false);
     assert!(is_closed(&mut at_java.connection));
     assert_eq!(
-        column(&ask(members[0], &["who", "/lock"])["ephemerals"], "session")[0],
+        column(&cli_json(members[0], &["who", "/lock"])["ephemerals"], "session")[0],
         sessions[1]
     );
     let log = ensemble.log_since(2, &positions);
-    for harm in ["LOOKING", "malformed", "unknown type", "Len error"] {
-        assert!(!log.contains(harm), "{harm}: {log}");
+    for symptom in ["LOOKING", "malformed", "unknown type", "Len error"] {
+        assert!(!log.contains(symptom), "{symptom}: {log}");
     }
 }
 
 #[test]
-fn a_leader_without_clients_ends_local_and_global_sessions() {
+fn leader_that_serves_no_clients_closes_local_and_global_sessions() {
     let plan = Plan::new(&[Subject::Oxkeeper; 3], &[])
         .with_admin()
         .line("leaderServes", "no")
         .line("localSessionsEnabled", "true")
         .line("localSessionsUpgradingEnabled", "true")
         .line("oxkeeper.endSession.enabled", "true");
-    let mut ensemble = Ensemble::new("on-call-local", &plan);
+    let mut ensemble = Ensemble::new("session-admin-local", &plan);
     ensemble.all_members().into_iter().for_each(|index| ensemble.spawn(index));
     let has_role = |index: usize, role: &str| ensemble.admin(index, "stats").contains(role);
     let (leader, followers) = ensemble.wait_for("a leader and two followers", || {
@@ -176,22 +176,22 @@ fn a_leader_without_clients_ends_local_and_global_sessions() {
             session.id
         );
         let admin = SocketAddr::new(ensemble.address(leader).ip(), 8080);
-        let answer = http::exchange_at(admin, request.as_bytes()).expect("an answer");
-        let answer = http::parse(&answer).expect("HTTP");
-        assert_eq!(answer.status, 200, "{}", answer.text());
+        let response = http::exchange_at(admin, request.as_bytes()).expect("an answer");
+        let response = http::parse(&response).expect("HTTP");
+        assert_eq!(response.status, 200, "{}", response.text());
     };
 
     let Client { mut connection, session: local, .. } = Client::with_session_timeout(home, 30_000);
-    assert_eq!(ask(other, &["disconnect", &format!("{:#x}", local.id)])["closed_count"], 1);
+    assert_eq!(cli_json(other, &["disconnect", &format!("{:#x}", local.id)])["closed_count"], 1);
     assert!(is_closed(&mut connection));
     let resume = || Client::try_connect_with(home, Some(&local), 30_000);
     let mut connection = resume().expect("the session is still open").connection;
     end(&local, "");
     assert!(is_closed(&mut connection) && resume().is_none());
 
-    // A barred client gets no answer at any member, and keeps its lock meanwhile.
+    // A banned client gets no answer at any member, and keeps its lock meanwhile.
     let Client { mut connection, session: global, .. } = contend(home);
-    ensemble.wait_until("the lock", || ask(other, &["who", "/lock"])["ephemeral_count"] == 1);
+    ensemble.wait_until("the lock", || cli_json(other, &["who", "/lock"])["ephemeral_count"] == 1);
     end(&global, "");
     assert!(is_closed(&mut connection));
     for address in [home, other] {
@@ -200,7 +200,7 @@ fn a_leader_without_clients_ends_local_and_global_sessions() {
         again.send(&Connect { session: global.id, password, ..Connect::default() }.frame());
         assert!(is_closed(&mut again));
     }
-    assert_eq!(ask(other, &["who", "/lock"])["ephemerals"][0]["is_connected"], false);
+    assert_eq!(cli_json(other, &["who", "/lock"])["ephemerals"][0]["is_connected"], false);
     end(&global, "&now=true");
-    assert_eq!(ask(other, &["who", "/lock"])["ephemeral_count"], 0);
+    assert_eq!(cli_json(other, &["who", "/lock"])["ephemeral_count"], 0);
 }

@@ -20,7 +20,7 @@ use oxkeeper_compat_tests::tools::{Outcome, first_difference, run, run_ours};
 use oxkeeper_testkit::{ChildGuard, Wait, is_soak, wait_until};
 
 /// Returns the directories of the original scripts, the newest last.
-fn originals() -> Vec<PathBuf> {
+fn apache_scripts() -> Vec<PathBuf> {
     let later = target_directory().join("compat-scripts/3.9");
     assert!(
         later.join("zkServer.sh").exists(),
@@ -30,43 +30,43 @@ fn originals() -> Vec<PathBuf> {
     vec![PathBuf::from("/usr/share/zookeeper/bin"), later]
 }
 
-fn newest_original() -> PathBuf {
-    originals().pop().expect("there is one")
+fn newest_apache_scripts() -> PathBuf {
+    apache_scripts().pop().expect("there is one")
 }
 
 /// Returns the scripts to compare with: the newest, or all in the soak.
 fn references() -> Vec<PathBuf> {
-    if is_soak() { originals() } else { vec![newest_original()] }
+    if is_soak() { apache_scripts() } else { vec![newest_apache_scripts()] }
 }
 
 /// An installation in its own directory: `bin`, `conf`, `data`, `logs`.
-struct Place {
+struct Installation {
     subject: Subject,
     home: PathBuf,
     port: u16,
 }
 
-impl Place {
-    fn new(subject: Subject, home: PathBuf) -> Place {
-        Place::with(subject, &newest_original(), home)
+impl Installation {
+    fn new(subject: Subject, home: PathBuf) -> Installation {
+        Installation::with(subject, &newest_apache_scripts(), home)
     }
 
-    /// As [`Place::new`], with the scripts of this directory unless they are ours.
-    fn with(subject: Subject, originals: &Path, home: PathBuf) -> Place {
+    /// As [`Installation::new`], with the scripts of this directory unless they are ours.
+    fn with(subject: Subject, apache_scripts: &Path, home: PathBuf) -> Installation {
         for name in ["bin", "conf", "data"] {
             fs::create_dir_all(home.join(name)).expect("writable");
         }
-        let place = Place { subject, home, port: free_port() };
+        let installation = Installation { subject, home, port: free_port() };
         if subject == Subject::Oxkeeper {
             for entry in
                 fs::read_dir(workspace().join("packaging/bin")).expect("our scripts").flatten()
             {
-                fs::copy(entry.path(), place.home.join("bin").join(entry.file_name()))
+                fs::copy(entry.path(), installation.home.join("bin").join(entry.file_name()))
                     .expect("copy");
             }
         } else {
             for name in ["zkServer.sh", "zkCleanup.sh"] {
-                fs::copy(originals.join(name), place.home.join("bin").join(name))
+                fs::copy(apache_scripts.join(name), installation.home.join("bin").join(name))
                     .expect("the original's scripts");
             }
             let environment = format!(
@@ -79,10 +79,10 @@ impl Place {
                  $SERVER_JVMFLAGS\"\n",
                 class_path(subject)
             );
-            fs::write(place.home.join("bin/zkEnv.sh"), environment).expect("writable");
+            fs::write(installation.home.join("bin/zkEnv.sh"), environment).expect("writable");
         }
-        place.configure("zoo.cfg", "");
-        place
+        installation.configure("zoo.cfg", "");
+        installation
     }
 
     fn configure(&self, name: &str, more: &str) {
@@ -136,8 +136,8 @@ impl Place {
     }
 
     fn wait_until_gone(&self, id: u32) {
-        let program = PathBuf::from(format!("/proc/{id}/exe"));
-        wait_until(format!("the end of process {id}"), || !program.exists());
+        let binary = PathBuf::from(format!("/proc/{id}/exe"));
+        wait_until(format!("the end of process {id}"), || !binary.exists());
     }
 
     fn output_file(&self) -> String {
@@ -146,7 +146,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Installation {
     fn drop(&mut self) {
         if let Some(id) = self.process_id() {
             let _ = Command::new("kill").args(["-9", &id.to_string()]).output();
@@ -154,9 +154,9 @@ impl Drop for Place {
     }
 }
 
-fn places(directory: &Path, originals: &Path) -> [Place; 2] {
+fn installations(directory: &Path, apache_scripts: &Path) -> [Installation; 2] {
     [(Subject::Java39, "java"), (Subject::Oxkeeper, "ours")]
-        .map(|(subject, name)| Place::with(subject, originals, directory.join(name)))
+        .map(|(subject, name)| Installation::with(subject, apache_scripts, directory.join(name)))
 }
 
 struct Report(String);
@@ -164,14 +164,14 @@ struct Report(String);
 impl Report {
     /// Runs a script in both installations and compares exit code, standard output and standard
     /// error.
-    fn same(
+    fn compare(
         &mut self,
-        places: &[Place; 2],
+        installations: &[Installation; 2],
         name: &str,
         arguments: &[&str],
         variables: &[(&str, &str)],
     ) -> [Outcome; 2] {
-        let outcomes = [0, 1].map(|side| places[side].script(name, arguments, variables));
+        let outcomes = [0, 1].map(|side| installations[side].script(name, arguments, variables));
         let what = format!("== {name} {arguments:?} {variables:?}");
         if outcomes[0].code != outcomes[1].code {
             self.0 += &format!(
@@ -181,24 +181,25 @@ impl Report {
         }
         for part in [
             |outcome: &Outcome| outcome.output.clone(),
-            |outcome: &Outcome| without_shell(&outcome.errors),
+            |outcome: &Outcome| without_shell_errors(&outcome.errors),
         ] {
-            let [theirs, ours] = [0, 1].map(|side| places[side].masked(&part(&outcomes[side])));
-            if let Some(difference) = first_difference(&theirs, &ours) {
+            let [java_result, oxkeeper_result] =
+                [0, 1].map(|side| installations[side].masked(&part(&outcomes[side])));
+            if let Some(difference) = first_difference(&java_result, &oxkeeper_result) {
                 self.0 += &format!("{what}: {difference}\n");
             }
         }
         outcomes
     }
 
-    fn end(self) {
+    fn assert_no_difference(self) {
         assert!(self.0.is_empty(), "\n{}", self.0);
     }
 }
 
 /// Removes bash's own messages, and those about a missing zoo.cfg: the original has one for each
-/// `grep` and `mkdir`, and ours has one of the program.
-fn without_shell(text: &str) -> String {
+/// `grep` and `mkdir`, and ours has one of the binary.
+fn without_shell_errors(text: &str) -> String {
     let is_of_missing_file = |line: &str| {
         let is_of_reader = line.starts_with("grep: ")
             || line.starts_with("mkdir: ")
@@ -210,64 +211,68 @@ fn without_shell(text: &str) -> String {
 }
 
 #[test]
-fn start_status_and_stop_are_the_same() {
+fn start_status_and_stop_match_the_apache_script() {
     let directory = TemporaryDirectory::new();
-    let places = places(&directory.path, &newest_original());
+    let installations = installations(&directory.path, &newest_apache_scripts());
     let mut report = Report(String::new());
-    report.same(&places, "zkServer.sh", &["status"], &[]);
-    report.same(&places, "zkServer.sh", &["stop"], &[]);
-    let started = report.same(&places, "zkServer.sh", &["start"], &[]);
+    report.compare(&installations, "zkServer.sh", &["status"], &[]);
+    report.compare(&installations, "zkServer.sh", &["stop"], &[]);
+    let started = report.compare(&installations, "zkServer.sh", &["start"], &[]);
     assert!(started[0].output.contains("STARTED"), "{started:?}");
-    places.iter().for_each(Place::wait_until_serving);
-    let status = report.same(&places, "zkServer.sh", &["status"], &[]);
+    installations.iter().for_each(Installation::wait_until_serving);
+    let status = report.compare(&installations, "zkServer.sh", &["status"], &[]);
     assert!(status[1].output.contains("Mode: standalone"), "{status:?}");
-    let again = report.same(&places, "zkServer.sh", &["start"], &[]);
+    let again = report.compare(&installations, "zkServer.sh", &["start"], &[]);
     assert_eq!(again[1].code, Some(1));
-    for place in &places {
-        let text = fs::read_to_string(place.process_id_file()).expect("written");
+    for installation in &installations {
+        let text = fs::read_to_string(installation.process_id_file()).expect("written");
         assert!(text.bytes().all(|byte| byte.is_ascii_digit()), "no newline: {text:?}");
     }
-    let before = [0, 1].map(|side| places[side].process_id().expect("running"));
-    report.same(&places, "zkServer.sh", &["restart"], &[]);
-    places.iter().zip(before).for_each(|(place, id)| place.wait_until_gone(id));
-    places.iter().for_each(Place::wait_until_serving);
-    let running = [0, 1].map(|side| places[side].process_id().expect("running"));
-    report.same(&places, "zkServer.sh", &["stop"], &[]);
-    places.iter().zip(running).for_each(|(place, id)| place.wait_until_gone(id));
-    assert!(places.iter().all(|place| !place.process_id_file().exists()));
+    let before = [0, 1].map(|side| installations[side].process_id().expect("running"));
+    report.compare(&installations, "zkServer.sh", &["restart"], &[]);
+    installations
+        .iter()
+        .zip(before)
+        .for_each(|(installation, id)| installation.wait_until_gone(id));
+    installations.iter().for_each(Installation::wait_until_serving);
+    let running = [0, 1].map(|side| installations[side].process_id().expect("running"));
+    report.compare(&installations, "zkServer.sh", &["stop"], &[]);
+    installations
+        .iter()
+        .zip(running)
+        .for_each(|(installation, id)| installation.wait_until_gone(id));
+    assert!(installations.iter().all(|installation| !installation.process_id_file().exists()));
+    assert!(installations.iter().all(|installation| {
+        installation.home.join("logs/zookeeper-tester-server-host.out").exists()
+    }));
     assert!(
-        places
-            .iter()
-            .all(|place| place.home.join("logs/zookeeper-tester-server-host.out").exists())
-    );
-    assert!(
-        places[1].output_file().contains("binding to port"),
+        installations[1].output_file().contains("binding to port"),
         "the log is written to the usual file"
     );
-    report.end();
+    report.assert_no_difference();
 }
 
 /// Starts a server that answers every connection with one text.
-fn answering(port: u16, text: &'static str) {
+fn start_mock_server(port: u16, text: &'static str) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).expect("free");
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             let mut stream = stream;
-            let mut word = [0; 4];
-            let _ = stream.read_exact(&mut word);
+            let mut command = [0; 4];
+            let _ = stream.read_exact(&mut command);
             let _ = stream.write_all(text.as_bytes());
         }
     });
 }
 
 #[test]
-fn roles_are_reported_the_same() {
-    originals().iter().for_each(|originals| compare_roles(originals));
+fn status_reports_roles_like_the_apache_script() {
+    apache_scripts().iter().for_each(|apache_scripts| compare_roles(apache_scripts));
 }
 
-fn compare_roles(originals: &Path) {
+fn compare_roles(apache_scripts: &Path) {
     let directory = TemporaryDirectory::new();
-    let mut places = places(&directory.path, originals);
+    let mut installations = installations(&directory.path, apache_scripts);
     let mut report = Report(String::new());
     for (text, code) in [
         ("Zookeeper version: 3.9.6\nMode: leader\nNode count: 5\n", 0),
@@ -278,54 +283,57 @@ fn compare_roles(originals: &Path) {
         ("srvr is not executed because it is not in the whitelist.\n", 1),
         ("", 1),
     ] {
-        for place in &mut places {
-            place.port = free_port();
-            place.configure("zoo.cfg", "");
-            answering(place.port, text);
+        for installation in &mut installations {
+            installation.port = free_port();
+            installation.configure("zoo.cfg", "");
+            start_mock_server(installation.port, text);
         }
-        let status = report.same(&places, "zkServer.sh", &["status"], &[]);
+        let status = report.compare(&installations, "zkServer.sh", &["status"], &[]);
         assert_eq!(status[1].code, Some(code), "{text:?}: {status:?}");
     }
-    report.end();
+    report.assert_no_difference();
 }
 
 #[test]
-fn arguments_configurations_and_variables_work_the_same() {
-    references().iter().for_each(|originals| compare_arguments(originals));
+fn arguments_and_variables_work_as_in_the_apache_script() {
+    references().iter().for_each(|apache_scripts| compare_arguments(apache_scripts));
 }
 
-fn compare_arguments(originals: &Path) {
+fn compare_arguments(apache_scripts: &Path) {
     let directory = TemporaryDirectory::new();
-    let places = places(&directory.path, originals);
+    let installations = installations(&directory.path, apache_scripts);
     let mut report = Report(String::new());
-    for place in &places {
-        place.configure("other.cfg", "");
-        fs::create_dir(place.home.join("elsewhere")).expect("writable");
-        fs::copy(place.home.join("conf/zoo.cfg"), place.home.join("elsewhere/zoo.cfg"))
-            .expect("copy");
+    for installation in &installations {
+        installation.configure("other.cfg", "");
+        fs::create_dir(installation.home.join("elsewhere")).expect("writable");
+        fs::copy(
+            installation.home.join("conf/zoo.cfg"),
+            installation.home.join("elsewhere/zoo.cfg"),
+        )
+        .expect("copy");
         let member = |name: &str, text: &str| {
-            let text = format!("dataDir={}\n{text}", place.home.join("member").display());
-            fs::write(place.home.join("conf").join(name), text).expect("writable");
+            let text = format!("dataDir={}\n{text}", installation.home.join("member").display());
+            fs::write(installation.home.join("conf").join(name), text).expect("writable");
         };
-        fs::create_dir_all(place.home.join("member")).expect("writable");
-        fs::write(place.home.join("member/myid"), "2").expect("writable");
-        let port = place.port;
+        fs::create_dir_all(installation.home.join("member")).expect("writable");
+        fs::write(installation.home.join("member/myid"), "2").expect("writable");
+        let port = installation.port;
         member(
             "static.cfg",
             &format!("server.1=h:1:2;9\nserver.2=127.0.0.1:1:2;127.0.0.1:{port}\n"),
         );
         member("bare.cfg", &format!("server.2=127.0.0.1:1:2;{port}\n"));
         member("six.cfg", &format!("server.2=127.0.0.1:1:2;[::1]:{port}\n"));
-        let dynamic = place.home.join("conf/dynamic");
+        let dynamic = installation.home.join("conf/dynamic");
         fs::write(&dynamic, format!("server.2=127.0.0.1:1:2:participant;127.0.0.1:{port}\n"))
             .expect("writable");
         member("dynamic.cfg", &format!("dynamicConfigFile={}\n", dynamic.display()));
         member("nothing.cfg", "server.2=127.0.0.1:1:2\n");
         member("blank.cfg", &format!("clientPort = {port}\nserver.2=127.0.0.1:1:2;{port}\n"));
     }
-    type Words = &'static [&'static str];
+    type Arguments = &'static [&'static str];
     type Variables = &'static [(&'static str, &'static str)];
-    let cases: &[(Words, Variables)] = &[
+    let cases: &[(Arguments, Variables)] = &[
         (&[], &[]),
         (&["nonsense"], &[]),
         (&["--config", "elsewhere"], &[]),
@@ -348,26 +356,27 @@ fn compare_arguments(originals: &Path) {
         (&["start-foreground"], &[("ZOO_DATADIR_AUTOCREATE_DISABLE", "1")]),
     ];
     for (arguments, variables) in cases {
-        report.same(&places, "zkServer.sh", arguments, variables);
+        report.compare(&installations, "zkServer.sh", arguments, variables);
     }
-    let missing = places[1].script("zkServer.sh", &["status", "missing.cfg"], &[]);
+    let missing = installations[1].script("zkServer.sh", &["status", "missing.cfg"], &[]);
     assert_eq!(missing.errors.matches("missing.cfg cannot be read").count(), 1, "{missing:?}");
     // The original announces JMX; our script adds a line that there is none.
     let port = [("JMXPORT", "9999"), ("JMXHOSTNAME", "h")];
-    let [theirs, ours] = [0, 1].map(|side| places[side].script("zkServer.sh", &["stop"], &port));
-    let missing: Vec<&str> = theirs
+    let [java_result, oxkeeper_result] =
+        [0, 1].map(|side| installations[side].script("zkServer.sh", &["stop"], &port));
+    let missing: Vec<&str> = java_result
         .errors
         .lines()
-        .filter(|line| line.starts_with("ZooKeeper") && !ours.errors.contains(line))
+        .filter(|line| line.starts_with("ZooKeeper") && !oxkeeper_result.errors.contains(line))
         .collect();
     assert!(missing.is_empty(), "{missing:?}");
     // The version is 3.9.6, with another build.
-    let versions = [0, 1].map(|side| places[side].script("zkServer.sh", &["version"], &[]));
+    let versions = [0, 1].map(|side| installations[side].script("zkServer.sh", &["version"], &[]));
     for version in &versions {
         assert!(version.output.contains("Apache ZooKeeper, version 3.9.6 20"), "{version:?}");
     }
     // The command is ours: it accepts -D options and contains the configuration and the log.
-    let printed = places[1].script(
+    let output = installations[1].script(
         "zkServer.sh",
         &["print-cmd"],
         &[
@@ -376,7 +385,7 @@ fn compare_arguments(originals: &Path) {
             ("ZOO_LOG4J_PROP", "INFO,ROLLINGFILE"),
         ],
     );
-    for wanted in [
+    for expected in [
         "-Da=b",
         "-Dc=d",
         "QuorumPeerMain",
@@ -385,40 +394,41 @@ fn compare_arguments(originals: &Path) {
         "-Dzookeeper.root.logger=INFO,ROLLINGFILE ",
         "zookeeper-tester-server-host.out\" 2>&1 < /dev/null",
     ] {
-        assert!(printed.output.contains(wanted), "{wanted}: {printed:?}");
+        assert!(output.output.contains(expected), "{expected}: {output:?}");
     }
-    report.end();
+    report.assert_no_difference();
 }
 
 #[test]
-fn a_server_in_the_foreground_accepts_properties_and_ignores_jvm_flags() {
+fn start_passes_properties_and_ignores_jvm_flags() {
     let directory = TemporaryDirectory::new();
-    let place = Place::new(Subject::Oxkeeper, directory.path.join("ours"));
+    let installation = Installation::new(Subject::Oxkeeper, directory.path.join("ours"));
     let variables = [
         ("SERVER_JVMFLAGS", "-Xmx1g -XX:+UseG1GC -Dzookeeper.maxCnxns=7"),
         ("JVMFLAGS", "-Dzookeeper.4lw.commands.whitelist=*"),
     ];
-    let started = place.script("zkServer.sh", &["start"], &variables);
+    let started = installation.script("zkServer.sh", &["start"], &variables);
     assert!(started.output.contains("STARTED"), "{started:?}");
-    place.wait_until_serving();
-    let answer = four_letter((Ipv4Addr::LOCALHOST, place.port).into(), b"ruok").expect("an answer");
-    assert_eq!(answer, "imok");
-    let output = place.output_file();
+    installation.wait_until_serving();
+    let response =
+        four_letter((Ipv4Addr::LOCALHOST, installation.port).into(), b"ruok").expect("an answer");
+    assert_eq!(response, "imok");
+    let output = installation.output_file();
     assert!(output.contains("Ignoring JVM flag -Xmx1g"), "{output}");
     assert_eq!(output.matches("-Xmx1g").count(), 1, "once: {output}");
     // The server replaces the shell's process, so the file contains the server's id.
-    let id = place.process_id().expect("written");
-    let program = fs::read_link(format!("/proc/{id}/exe")).expect("running");
-    assert_eq!(program, fs::canonicalize(oxkeeper_program()).expect("there"));
+    let id = installation.process_id().expect("written");
+    let binary = fs::read_link(format!("/proc/{id}/exe")).expect("running");
+    assert_eq!(binary, fs::canonicalize(oxkeeper_program()).expect("there"));
 }
 
 #[test]
 fn preflight_start_and_tools_take_the_same_jvm_flags() {
     let directory = TemporaryDirectory::new();
-    let place = Place::new(Subject::Oxkeeper, directory.path.join("ours"));
+    let installation = Installation::new(Subject::Oxkeeper, directory.path.join("ours"));
     let flags = [("JVMFLAGS", "-verbose:gc --add-opens java.base/java.lang=ALL-UNNAMED @flags")];
-    let script = |name: &str, arguments: &[&str]| place.script(name, arguments, &flags);
-    let write = |text: &str| fs::write(place.home.join("flags"), text).expect("writable");
+    let script = |name: &str, arguments: &[&str]| installation.script(name, arguments, &flags);
+    let write = |text: &str| fs::write(installation.home.join("flags"), text).expect("writable");
     let assert_refused = |code: i32, reason: &str| {
         let check = script("zkServer.sh", &["preflight"]);
         assert!(check.code == Some(code) && check.output.contains(reason), "{check:?}");
@@ -432,20 +442,21 @@ fn preflight_start_and_tools_take_the_same_jvm_flags() {
     write("# Monitoring\n-Dzookeeper.4lw.commands.whitelist=\"srvr, ruok\"\n");
     assert_eq!(script("zkServer.sh", &["preflight"]).code, Some(0));
     assert!(script("zkServer.sh", &["start"]).output.contains("STARTED"));
-    place.wait_until_serving();
-    let answer = four_letter((Ipv4Addr::LOCALHOST, place.port).into(), b"ruok");
-    assert_eq!(answer.expect("an answer"), "imok");
+    installation.wait_until_serving();
+    let response = four_letter((Ipv4Addr::LOCALHOST, installation.port).into(), b"ruok");
+    assert_eq!(response.expect("an answer"), "imok");
     assert!(script("zkServer.sh", &["status"]).output.contains("Mode: standalone"));
     assert_eq!(script("zkCleanup.sh", &["-n", "3"]).code, Some(0));
     write("-Dzookeeper.client.secure=true -Dzookeeper.ssl.trustStore.location=missing.pem");
-    let client = script("zkCli.sh", &["-server", &format!("127.0.0.1:{}", place.port), "ls", "/"]);
+    let client =
+        script("zkCli.sh", &["-server", &format!("127.0.0.1:{}", installation.port), "ls", "/"]);
     assert!(client.code != Some(0) && client.errors.contains("missing.pem"), "{client:?}");
 }
 
 #[test]
 fn a_rolling_log_leaves_the_out_file_empty() {
     let directory = TemporaryDirectory::new();
-    let place = Place::new(Subject::Oxkeeper, directory.path.join("ours"));
+    let installation = Installation::new(Subject::Oxkeeper, directory.path.join("ours"));
     let rolling = "<appender-ref ref=\"ROLLINGFILE\" />";
     for (name, content, is_rolling) in [
         ("logback.xml", format!("<!-- a --><root>\n<!-- b -->{rolling}\n</root><!-- c -->"), true),
@@ -453,17 +464,17 @@ fn a_rolling_log_leaves_the_out_file_empty() {
         ("log4j.properties", "log4j.rootLogger=INFO, ROLLINGFILE\n".to_owned(), true),
         ("log4j.properties", "#log4j.rootLogger=INFO, ROLLINGFILE\n".to_owned(), false),
     ] {
-        let file = place.home.join("conf").join(name);
+        let file = installation.home.join("conf").join(name);
         fs::write(&file, &content).expect("writable");
-        let command = place.script("zkServer.sh", &["print-cmd"], &[]).output;
+        let command = installation.script("zkServer.sh", &["print-cmd"], &[]).output;
         assert_eq!(command.contains("ROLLINGFILE"), is_rolling, "{content}: {command}");
         fs::remove_file(file).expect("written");
     }
-    place.script("zkServer.sh", &["start"], &[("ZOO_LOG4J_PROP", "INFO,ROLLINGFILE")]);
-    place.wait_until_serving();
-    let log = fs::read_to_string(place.home.join("logs/zookeeper-tester-server-host.log"));
+    installation.script("zkServer.sh", &["start"], &[("ZOO_LOG4J_PROP", "INFO,ROLLINGFILE")]);
+    installation.wait_until_serving();
+    let log = fs::read_to_string(installation.home.join("logs/zookeeper-tester-server-host.log"));
     assert!(log.expect("written").contains("binding to port"));
-    assert_eq!(place.output_file(), "");
+    assert_eq!(installation.output_file(), "");
 }
 
 /// Two servers on one machine, as in tutorials: ids 0 and 1, a configuration each, and comments
@@ -471,13 +482,13 @@ fn a_rolling_log_leaves_the_out_file_empty() {
 #[test]
 fn two_servers_on_one_machine_elect_and_report_their_roles() {
     let directory = TemporaryDirectory::new();
-    let place = Place::new(Subject::Oxkeeper, directory.path.join("ours"));
+    let installation = Installation::new(Subject::Oxkeeper, directory.path.join("ours"));
     let clients = [free_port(), free_port()];
     let members: String = (0..2)
         .map(|id| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port()))
         .collect();
     for (id, port) in clients.iter().enumerate() {
-        let data = place.home.join(format!("data_{id}"));
+        let data = installation.home.join(format!("data_{id}"));
         fs::create_dir(&data).expect("writable");
         // `echo 0 > myid`
         fs::write(data.join("myid"), format!("{id}\n")).expect("writable");
@@ -486,7 +497,7 @@ fn two_servers_on_one_machine_elect_and_report_their_roles() {
              clientPort={port} # 注意端口\nadmin.enableServer=false\nforceSync=no\n{members}",
             data.display()
         );
-        fs::write(place.home.join(format!("conf/zoo_{id}.cfg")), text).expect("writable");
+        fs::write(installation.home.join(format!("conf/zoo_{id}.cfg")), text).expect("writable");
     }
     /// Kills the remaining processes.
     struct Members<'a>(&'a Path);
@@ -501,9 +512,9 @@ fn two_servers_on_one_machine_elect_and_report_their_roles() {
             }
         }
     }
-    let _members = Members(&place.home);
-    let script = |word: &str, id: usize| {
-        place.script("zkServer.sh", &[word, &format!("./conf/zoo_{id}.cfg")], &[])
+    let _members = Members(&installation.home);
+    let script = |command: &str, id: usize| {
+        installation.script("zkServer.sh", &[command, &format!("./conf/zoo_{id}.cfg")], &[])
     };
     for id in 0..2 {
         let started = script("start", id);
@@ -520,11 +531,11 @@ fn two_servers_on_one_machine_elect_and_report_their_roles() {
         }
         Err(format!("{roles:?}"))
     });
-    let log = place.output_file();
+    let log = installation.output_file();
     for port in clients {
         assert!(log.contains(&format!("clientPort={port} # 注意端口: inline comments")), "{log}");
     }
-    let names = fs::read_dir(&place.home).expect("a directory").flatten();
+    let names = fs::read_dir(&installation.home).expect("a directory").flatten();
     let names: Vec<_> = names.map(|entry| entry.file_name()).collect();
     assert!(names.iter().all(|name| !name.to_string_lossy().contains('#')), "{names:?}");
     // One of two servers is no quorum and reports that it does not serve.
@@ -536,26 +547,27 @@ fn two_servers_on_one_machine_elect_and_report_their_roles() {
 /// ZooKeeper's script, and that of Oxkeeper 0.1.0, keep the process id in a directory that has
 /// the comment in its name.
 #[test]
-fn a_server_of_an_earlier_script_is_found_and_its_data_are_served() {
+fn restart_finds_a_pid_file_written_by_an_older_script() {
     let directory = TemporaryDirectory::new();
-    let place = Place::new(Subject::Oxkeeper, directory.path.join("it's ours"));
-    let other = place.home.join("other");
-    fs::rename(place.home.join("conf"), &other).expect("writable");
+    let installation = Installation::new(Subject::Oxkeeper, directory.path.join("it's ours"));
+    let other = installation.home.join("other");
+    fs::rename(installation.home.join("conf"), &other).expect("writable");
     let text = fs::read_to_string(other.join("zoo.cfg")).expect("written");
     let text = text.replace("/data\n", "/data # the data\n");
     fs::write(other.join("zoo.cfg"), text).expect("writable");
     let mut command = Command::new(oxkeeper_program());
     let mut earlier = ChildGuard::spawn(command.arg(other.join("zoo.cfg")).stderr(Stdio::null()));
-    place.wait_until_serving();
-    let address = format!("127.0.0.1:{}", place.port);
-    let cli = |command| run_ours(&["cli", "-server", &address, command, "/precious"], &place.home);
+    installation.wait_until_serving();
+    let address = format!("127.0.0.1:{}", installation.port);
+    let cli =
+        |command| run_ours(&["cli", "-server", &address, command, "/precious"], &installation.home);
     assert_eq!(cli("create").code, Some(0));
-    let former = place.home.join("data # the data");
+    let former = installation.home.join("data # the data");
     fs::create_dir(&former).expect("writable");
     fs::write(former.join("zookeeper_server.pid"), earlier.id().to_string()).expect("writable");
 
-    let script = |name: &str, words: &[&str]| {
-        place.script(name, &[&["--config", "other"], words].concat(), &[])
+    let script = |name: &str, arguments: &[&str]| {
+        installation.script(name, &[&["--config", "other"], arguments].concat(), &[])
     };
     let second = script("zkServer.sh", &["start"]);
     assert!(second.output.contains("already running"), "{second:?}");
@@ -565,8 +577,8 @@ fn a_server_of_an_earlier_script_is_found_and_its_data_are_served() {
         "{restarted:?}"
     );
     earlier.wait_for_exit();
-    place.wait_until_serving();
-    assert!(place.process_id().is_some());
+    installation.wait_until_serving();
+    assert!(installation.process_id().is_some());
     assert_eq!(cli("stat").code, Some(0));
     let cleaned = script("zkCleanup.sh", &["-n", "3"]);
     assert_eq!((cleaned.code, cleaned.errors.as_str()), (Some(0), ""), "{cleaned:?}");
@@ -576,9 +588,9 @@ fn a_server_of_an_earlier_script_is_found_and_its_data_are_served() {
 #[test]
 fn a_failed_start_is_reported() {
     let directory = TemporaryDirectory::new();
-    let place = Place::new(Subject::Oxkeeper, directory.path.join("ours"));
-    let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, place.port)).expect("free");
-    let failed = place.script("zkServer.sh", &["start"], &[]);
+    let installation = Installation::new(Subject::Oxkeeper, directory.path.join("ours"));
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, installation.port)).expect("free");
+    let failed = installation.script("zkServer.sh", &["start"], &[]);
     assert_eq!(failed.code, Some(1), "{failed:?}");
     assert!(
         failed.output.contains("FAILED TO START") && failed.errors.contains("cannot bind"),
@@ -586,26 +598,28 @@ fn a_failed_start_is_reported() {
     );
     // The same listener now stands for a silent server. Closing it and binding the port again can
     // fail, since a child that another test has just forked still holds the socket.
-    let status = place.script("zkServer.sh", &["status"], &[]);
+    let status = installation.script("zkServer.sh", &["status"], &[]);
     assert!(
         status.code == Some(1)
             && status.output.contains("Error contacting service. It is probably not running."),
         "{status:?}"
     );
-    drop(taken);
-    let no_program = place.script("zkServer.sh", &["status"], &[("OXKEEPER", "/nowhere/oxkeeper")]);
+    drop(listener);
+    let no_binary =
+        installation.script("zkServer.sh", &["status"], &[("OXKEEPER", "/nowhere/oxkeeper")]);
     assert!(
-        no_program.code == Some(1) && no_program.errors.contains("set OXKEEPER"),
-        "{no_program:?}"
+        no_binary.code == Some(1) && no_binary.errors.contains("set OXKEEPER"),
+        "{no_binary:?}"
     );
 }
 
 #[test]
 fn data_directories_are_initialised_and_cleaned() {
     let directory = TemporaryDirectory::new();
-    let place = Place::new(Subject::Oxkeeper, directory.path.join("ours"));
-    let data = place.home.join("data");
-    let initialize = |arguments: &[&str]| place.script("zkServer-initialize.sh", arguments, &[]);
+    let installation = Installation::new(Subject::Oxkeeper, directory.path.join("ours"));
+    let data = installation.home.join("data");
+    let initialize =
+        |arguments: &[&str]| installation.script("zkServer-initialize.sh", arguments, &[]);
     for (arguments, code, output) in [
         (&["--myid=7"][..], 0, "Using myid of 7\n".to_owned()),
         (
@@ -656,18 +670,18 @@ fn data_directories_are_initialised_and_cleaned() {
         );
     }
     // The script refuses to delete a running server's directory.
-    let started = place.script("zkServer.sh", &["start"], &[]);
+    let started = installation.script("zkServer.sh", &["start"], &[]);
     assert!(started.output.contains("STARTED"), "{started:?}");
-    place.wait_until_serving();
+    installation.wait_until_serving();
     let refused = initialize(&["--force"]);
     assert!(
         refused.code == Some(1) && refused.output.contains("in use by a running server"),
         "{refused:?}"
     );
     // Cleaning another directory works.
-    let cleaned = place.script("zkCleanup.sh", &["-n", "3"], &[]);
+    let cleaned = installation.script("zkCleanup.sh", &["-n", "3"], &[]);
     assert_eq!((cleaned.code, cleaned.output.as_str()), (Some(0), ""), "{cleaned:?}");
-    let wrong = place.script("zkCleanup.sh", &["-n", "1"], &[]);
+    let wrong = installation.script("zkCleanup.sh", &["-n", "1"], &[]);
     assert!(
         wrong.code == Some(1)
             && wrong.errors.contains("count should be greater than or equal to 3"),
@@ -676,31 +690,32 @@ fn data_directories_are_initialised_and_cleaned() {
 }
 
 #[test]
-fn unusable_directories_are_reported_before_a_start() {
+fn preflight_reports_unusable_data_directories() {
     let directory = TemporaryDirectory::new();
-    let place = Place::new(Subject::Oxkeeper, directory.path.join("ours"));
+    let installation = Installation::new(Subject::Oxkeeper, directory.path.join("ours"));
     let check = || {
         let mut command = Command::new(oxkeeper_program());
-        command.arg("preflight").arg(place.home.join("conf/zoo.cfg"));
-        run(command, &place.home, "")
+        command.arg("preflight").arg(installation.home.join("conf/zoo.cfg"));
+        run(command, &installation.home, "")
     };
     let empty = check();
     assert!(
         empty.code == Some(0) && empty.output.contains("does not exist: the server will create it"),
         "{empty:?}"
     );
-    let started = place.script("zkServer.sh", &["start"], &[]);
+    let started = installation.script("zkServer.sh", &["start"], &[]);
     assert!(started.output.contains("STARTED"), "{started:?}");
-    place.wait_until_serving();
-    let beside = check();
+    installation.wait_until_serving();
+    let while_running = check();
     assert!(
-        beside.code == Some(0) && beside.output.contains("is in use by a running server"),
-        "{beside:?}"
+        while_running.code == Some(0)
+            && while_running.output.contains("is in use by a running server"),
+        "{while_running:?}"
     );
-    let id = place.process_id().expect("running");
-    place.script("zkServer.sh", &["stop"], &[]);
-    place.wait_until_gone(id);
-    let snapshot = place.home.join("data/version-2/snapshot.0");
+    let id = installation.process_id().expect("running");
+    installation.script("zkServer.sh", &["stop"], &[]);
+    installation.wait_until_gone(id);
+    let snapshot = installation.home.join("data/version-2/snapshot.0");
     let healthy = check();
     assert!(
         healthy.code == Some(0) && healthy.output.contains("snapshot.0: 4 nodes"),
@@ -709,18 +724,18 @@ fn unusable_directories_are_reported_before_a_start() {
     let mut bytes = fs::read(&snapshot).expect("there");
     bytes[60] ^= 1;
     fs::write(&snapshot, bytes).expect("writable");
-    let damaged = check();
+    let corrupt = check();
     assert!(
-        damaged.code == Some(1) && damaged.output.contains("PROBLEM  no valid snapshot"),
-        "{damaged:?}"
+        corrupt.code == Some(1) && corrupt.output.contains("PROBLEM  no valid snapshot"),
+        "{corrupt:?}"
     );
-    place.configure("zoo.cfg", "tickTime=abc\n");
+    installation.configure("zoo.cfg", "tickTime=abc\n");
     assert_eq!(check().code, Some(2));
-    let missing = run_without(&place.home.join("conf/none.cfg"));
+    let missing = run_preflight(&installation.home.join("conf/none.cfg"));
     assert_eq!(missing.code, Some(2), "{missing:?}");
 }
 
-fn run_without(config: &Path) -> Outcome {
+fn run_preflight(config: &Path) -> Outcome {
     let mut command = Command::new(oxkeeper_program());
     command.arg("preflight").arg(config);
     run(command, Path::new("/"), "")
@@ -728,8 +743,12 @@ fn run_without(config: &Path) -> Outcome {
 
 /// Runs the unit's command with the packages' zkEnv.sh, after `text` was written to one of its
 /// files of variables. Returns the server's arguments and its variables.
-fn started_by_the_service(place: &Place, file: &str, text: &str) -> (Vec<String>, Vec<String>) {
-    let home = &place.home;
+fn service_invocation(
+    installation: &Installation,
+    file: &str,
+    text: &str,
+) -> (Vec<String>, Vec<String>) {
+    let home = &installation.home;
     let script = fs::read_to_string(workspace().join("packaging/deb/zkEnv.sh")).expect("there");
     let script = script.replace("/etc/default/", &format!("{}/", home.display()));
     fs::write(home.join("bin/zkEnv.sh"), script).expect("writable");
@@ -745,8 +764,8 @@ fn started_by_the_service(place: &Place, file: &str, text: &str) -> (Vec<String>
     fs::remove_file(home.join(file)).expect("written");
     let (arguments, variables) =
         outcome.output.split_once("\0\0").unwrap_or_else(|| panic!("{text:?}: {outcome:?}"));
-    let words = |text: &str| text.split('\0').map(str::to_owned).collect();
-    (words(arguments), words(variables))
+    let split_at_nul = |text: &str| text.split('\0').map(str::to_owned).collect();
+    (split_at_nul(arguments), split_at_nul(variables))
 }
 
 /// Statements, and the value that each gives `V`. Those for systemd were compared with its parser.
@@ -808,14 +827,15 @@ const ASSIGNMENTS: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn every_variable_of_the_service_reaches_the_server_in_both_syntaxes() {
+fn environment_files_accept_systemd_and_shell_syntax() {
     let directory = TemporaryDirectory::new();
-    let place = Place::new(Subject::Oxkeeper, directory.path.join("ours"));
+    let installation = Installation::new(Subject::Oxkeeper, directory.path.join("ours"));
     let mut wrong = Vec::new();
     for (number, (statement, value)) in ASSIGNMENTS.iter().enumerate() {
         let file = ["zookeeper", "conf/environment", "oxkeeper"][number % 3];
         // No statement may swallow what follows it.
-        let (_, variables) = started_by_the_service(&place, file, &format!("{statement}\nLAST=z"));
+        let (_, variables) =
+            service_invocation(&installation, file, &format!("{statement}\nLAST=z"));
         let mut found: Vec<&String> =
             variables.iter().filter(|one| one.starts_with("V=") || *one == "LAST=z").collect();
         found.sort();
@@ -824,13 +844,13 @@ fn every_variable_of_the_service_reaches_the_server_in_both_syntaxes() {
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
-    assert!(!place.home.join("b").exists(), "a value was taken for a redirection");
+    assert!(!installation.home.join("b").exists(), "a value was taken for a redirection");
 }
 
 #[test]
-fn flags_of_the_service_are_split_as_in_a_unit() {
+fn jvm_flags_are_split_with_systemd_quoting() {
     let directory = TemporaryDirectory::new();
-    let place = Place::new(Subject::Oxkeeper, directory.path.join("ours"));
+    let installation = Installation::new(Subject::Oxkeeper, directory.path.join("ours"));
     let cases: &[(&str, &[&str])] = &[
         ("JAVA_OPTS=-Da=b -Dc=*", &["-Da=b", "-Dc=*"]),
         ("JAVA_OPTS=-Da=\"b, c\"", &["-Da=b, c"]),
@@ -845,7 +865,7 @@ fn flags_of_the_service_are_split_as_in_a_unit() {
         ),
     ];
     for (text, flags) in cases {
-        let (arguments, variables) = started_by_the_service(&place, "zookeeper", text);
+        let (arguments, variables) = service_invocation(&installation, "zookeeper", text);
         // Two options for the log come first, and the class and the file last.
         assert_eq!(&arguments[2..arguments.len() - 2], *flags, "{text:?}");
         assert!(!variables.iter().any(|variable| variable.contains("JVMFLAGS=")), "{text:?}");
@@ -853,36 +873,36 @@ fn flags_of_the_service_are_split_as_in_a_unit() {
 }
 
 #[test]
-fn a_reload_keeps_the_process_and_its_clients_or_says_why_not() {
+fn reload_keeps_clients_connected_or_reports_its_failure() {
     let directory = TemporaryDirectory::new();
-    let place = Place::new(Subject::Oxkeeper, directory.path.join("ours"));
-    let address = (Ipv4Addr::LOCALHOST, place.port).into();
+    let installation = Installation::new(Subject::Oxkeeper, directory.path.join("ours"));
+    let address = (Ipv4Addr::LOCALHOST, installation.port).into();
     let reload = |variables: &[(&str, &str)], code: i32, text: &str| {
-        let outcome = place.script("zkServer.sh", &["reload"], variables);
-        let is_said = outcome.output.contains(text) || outcome.errors.contains(text);
-        assert!(outcome.code == Some(code) && is_said, "{code}, {text}: {outcome:?}");
+        let outcome = installation.script("zkServer.sh", &["reload"], variables);
+        let has_text = outcome.output.contains(text) || outcome.errors.contains(text);
+        assert!(outcome.code == Some(code) && has_text, "{code}, {text}: {outcome:?}");
     };
     reload(&[], 4, "no zookeeper to reload");
-    place.configure("zoo.cfg", "maxSessionTimeout=60000\n");
-    assert!(place.script("zkServer.sh", &["start"], &[]).output.contains("STARTED"));
-    place.wait_until_serving();
+    installation.configure("zoo.cfg", "maxSessionTimeout=60000\n");
+    assert!(installation.script("zkServer.sh", &["start"], &[]).output.contains("STARTED"));
+    installation.wait_until_serving();
     let mut client = Client::connect(address);
-    place.configure("zoo.cfg", "maxSessionTimeout=60000\n4lw.commands.whitelist=ruok\n");
+    installation.configure("zoo.cfg", "maxSessionTimeout=60000\n4lw.commands.whitelist=ruok\n");
     reload(&[], 0, "... RELOADED\nReloaded after a pause of");
     assert_eq!(four_letter(address, b"ruok").expect("an answer"), "imok");
-    assert_eq!(place.script("zkServer.sh", &["preflight"], &[]).code, Some(0));
+    assert_eq!(installation.script("zkServer.sh", &["preflight"], &[]).code, Some(0));
 
     // Without dataDir the script does not find the file with the id, as for a service.
-    fs::write(place.home.join("conf/zoo.cfg"), "tickTime=abc\n").expect("writable");
+    fs::write(installation.home.join("conf/zoo.cfg"), "tickTime=abc\n").expect("writable");
     reload(&[], 1, "tickTime");
-    assert_eq!(place.script("zkServer.sh", &["preflight"], &[]).code, Some(2));
-    place.configure("zoo.cfg", "");
+    assert_eq!(installation.script("zkServer.sh", &["preflight"], &[]).code, Some(2));
+    installation.configure("zoo.cfg", "");
     reload(&[("OXKEEPER", "/bin/true")], 1, "FAILED TO RELOAD");
     assert!(client.exists("/zookeeper"));
 
     // Like an earlier version, this process would end on the signal.
     let mut other = ChildGuard::spawn(Command::new("cat").stdin(Stdio::piped()));
-    fs::write(place.home.join("other.pid"), other.id().to_string()).expect("writable");
+    fs::write(installation.home.join("other.pid"), other.id().to_string()).expect("writable");
     reload(&[("ZOOPIDFILE", "other.pid")], 3, "cannot be reloaded");
     drop(other.stdin.take());
     assert!(other.wait_for_exit().success(), "it has got a signal");

@@ -13,7 +13,7 @@ use oxkeeper_compat_tests::subject::{
 use oxkeeper_testkit::ChildGuard;
 
 /// Packages that Hadoop accesses by reflection, which Java 17 must be told to allow.
-const OPENED: &[&str] = &[
+const OPENED_PACKAGES: &[&str] = &[
     "java.base/java.lang",
     "java.base/java.lang.reflect",
     "java.base/java.io",
@@ -119,7 +119,7 @@ impl Cluster {
             "-XX:-UsePerfData",
         ]);
         command.arg("-Djava.net.preferIPv4Stack=true").args((self.options)(self, process));
-        for package in OPENED {
+        for package in OPENED_PACKAGES {
             command.arg("--add-opens").arg(format!("{package}=ALL-UNNAMED"));
         }
         let (configuration, classes) =
@@ -147,7 +147,7 @@ impl Cluster {
     }
 
     /// Starts a server again if it has ended by itself, as a service manager does.
-    pub fn keep(&mut self, process: &str, class: &str) {
+    pub fn restart_if_exited(&mut self, process: &str, class: &str) {
         let child =
             self.processes.get_mut(process).unwrap_or_else(|| panic!("{process} was not started"));
         if child.try_wait().expect("waitable").is_some() {
@@ -171,12 +171,12 @@ impl Cluster {
     }
 
     /// Compiles the client programs, and runs one. Each of its lines that begins with `@` asks for
-    /// something that `fulfil` does.
-    pub fn converse(
+    /// something that `execute` does.
+    pub fn run_client(
         &mut self,
         program: &str,
         arguments: &[&str],
-        mut fulfil: impl FnMut(&mut Cluster, &str),
+        mut execute: impl FnMut(&mut Cluster, &str),
     ) {
         let sources = workspace().join("compat-tests/clients/hbase/src");
         let mut compile = Command::new("javac");
@@ -192,16 +192,16 @@ impl Cluster {
         );
         let mut command = self.java("client", program, arguments);
         let mut client = ChildGuard::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
-        let mut answers = client.stdin.take().expect("input of the client");
+        let mut client_input = client.stdin.take().expect("input of the client");
         let output = BufReader::new(client.stdout.take().expect("output of the client"));
         // Killed with the others if something fails.
         self.processes.insert("client".to_owned(), client);
         for line in output.lines() {
             let line = line.expect("output of the client");
             println!("  {line}");
-            if let Some(wish) = line.strip_prefix('@') {
-                fulfil(self, wish);
-                writeln!(answers, "done").expect("answer to the client");
+            if let Some(action) = line.strip_prefix('@') {
+                execute(self, action);
+                writeln!(client_input, "done").expect("answer to the client");
             }
         }
         let status = self.processes.remove("client").expect("the client").wait_for_exit();

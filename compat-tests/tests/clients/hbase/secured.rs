@@ -14,23 +14,23 @@ use oxkeeper_compat_tests::subject::{OldRelease, Subject, copy_directory, four_l
 use oxkeeper_testkit::Wait;
 
 use super::cluster::{Cluster, Settings, settings};
-use super::{ROLES, common};
+use super::{ROLES, common_settings};
 
 use oxkeeper_compat_tests::quorum_security::{KEYTAB, Protection, Secrets, names_of};
 
 const REALM: &str = "TEST.LOCAL";
 const SECURE_PORT: u16 = 2281;
-/// A third of it is left for connecting to a member. Java's client may stop for good when its first
-/// TLS handshake takes longer.
+/// A third of it is left for connecting to a member. Java's client may stop permanently when its
+/// first TLS handshake takes longer.
 const SESSION_TIMEOUT_MS: &str = "40000";
 /// Time limit for the election of a name node. Generous, because the machine may be busy.
-const START_LIMIT: Duration = Duration::from_secs(300);
+const START_TIMEOUT: Duration = Duration::from_secs(300);
 const NAME_NODES: [&str; 2] = ["nn1", "nn2"];
 /// The znodes of the name nodes' election.
 const ELECTION: &str = "/hadoop-ha";
 
-/// Configures three members that take clients over TLS and Kerberos, and write all of each principal's
-/// name but the first part in ACLs, as guides for HBase say.
+/// Configures three members that take clients over TLS and Kerberos, and write all of each
+/// principal's name but the first part in ACLs, as guides for HBase say.
 fn prepare_ensemble(subject: Subject) -> (Ensemble, Secrets) {
     let plan = Plan::new(&[subject; 3], &[])
         .tick_ms(2000)
@@ -64,7 +64,7 @@ fn prepare_ensemble(subject: Subject) -> (Ensemble, Secrets) {
         }
         let jaas = secrets.path(&format!("jaas{}.conf", index + 1));
         let text = fs::read_to_string(&jaas).expect("a JAAS file")
-            + &login(&secrets, "Server", "zookeeper");
+            + &jaas_section(&secrets, "Server", "zookeeper");
         fs::write(&jaas, text).expect("a JAAS file");
     }
     (ensemble, secrets)
@@ -79,7 +79,7 @@ fn renew_certificate(ensemble: &Ensemble, secrets: &Secrets, index: usize) {
 }
 
 /// A section of a JAAS file.
-fn login(secrets: &Secrets, section: &str, service: &str) -> String {
+fn jaas_section(secrets: &Secrets, section: &str, service: &str) -> String {
     format!(
         "{section} {{\n  com.sun.security.auth.module.Krb5LoginModule required\n  useKeyTab=true \
          storeKey=true useTicketCache=false\n  keyTab=\"{}\" \
@@ -90,7 +90,7 @@ fn login(secrets: &Secrets, section: &str, service: &str) -> String {
 
 /// Options of a JVM: how its ZooKeeper client speaks TLS and logs in.
 fn java_options(cluster: &Cluster, process: &str) -> Vec<String> {
-    let service = if is_of_hbase(process) { "hbase" } else { "hdfs" };
+    let service = if is_hbase_process(process) { "hbase" } else { "hdfs" };
     let secret = |name: &str| cluster.path("secrets").join(name).display().to_string();
     vec![
         format!("-Djava.security.krb5.conf={}", cluster.path("krb5.conf").display()),
@@ -106,7 +106,7 @@ fn java_options(cluster: &Cluster, process: &str) -> Vec<String> {
     ]
 }
 
-fn is_of_hbase(process: &str) -> bool {
+fn is_hbase_process(process: &str) -> bool {
     ["master", "regionserver", "client"].contains(&process)
 }
 
@@ -208,8 +208,11 @@ fn start_cluster(ensemble: &Ensemble, secrets: &Secrets) -> Cluster {
     std::os::unix::fs::symlink(secrets.kdc_path("krb5.conf"), cluster.path("krb5.conf"))
         .expect("a link");
     for service in ["hdfs", "hbase"] {
-        fs::write(cluster.path(&format!("{service}.jaas")), login(secrets, "Client", service))
-            .expect("a JAAS file");
+        fs::write(
+            cluster.path(&format!("{service}.jaas")),
+            jaas_section(secrets, "Client", service),
+        )
+        .expect("a JAAS file");
     }
     let hosts: Vec<String> =
         ensemble.addresses().iter().map(|address| address.ip().to_string()).collect();
@@ -228,7 +231,7 @@ fn start_cluster(ensemble: &Ensemble, secrets: &Secrets) -> Cluster {
         cluster.configure(
             process,
             "hbase-site.xml",
-            &[common(&cluster, process, "localhost"), shared.clone()].concat(),
+            &[common_settings(&cluster, process, "localhost"), shared.clone()].concat(),
         );
     }
 
@@ -248,9 +251,9 @@ fn start_cluster(ensemble: &Ensemble, secrets: &Secrets) -> Cluster {
         cluster.start(controller, CONTROLLER, &[]);
     }
     // A controller that reaches no member in time ends.
-    let wait = Wait::DEFAULT.within(START_LIMIT).every(Duration::from_millis(200));
+    let wait = Wait::DEFAULT.within(START_TIMEOUT).every(Duration::from_millis(200));
     wait.until("the roles of the name nodes", || {
-        controllers.iter().for_each(|controller| cluster.keep(controller, CONTROLLER));
+        controllers.iter().for_each(|controller| cluster.restart_if_exited(controller, CONTROLLER));
         NAME_NODES.iter().all(|name| role_of(&cluster, name).is_some())
     });
     cluster.start("datanode", "org.apache.hadoop.hdfs.server.datanode.DataNode", &[]);
@@ -290,8 +293,8 @@ fn secure_hbase_survives_new_certificates_and_lost_servers() {
     ensemble.start_all();
     let mut cluster = start_cluster(&ensemble, &secrets);
     let mut killed = None;
-    let wishes = ["renew-certificates", "kill-leader", "kill-name-node"];
-    cluster.converse("SecureLoad", &wishes, |cluster, wish| match wish {
+    let actions = ["renew-certificates", "kill-leader", "kill-name-node"];
+    cluster.run_client("SecureLoad", &actions, |cluster, action| match action {
         "renew-certificates" => renew_certificates(&ensemble, &secrets),
         "kill-leader" => {
             let leader = ensemble.wait_for_leader();
@@ -340,14 +343,14 @@ fn secure_hbase_keeps_rows_and_sessions_through_migration_and_rollback() {
     let site = Site::start(&ensemble);
     let mut cluster = start_cluster(&ensemble, &secrets);
     let mut before = BTreeSet::new();
-    cluster.converse("MigrationLoad", &["migrate", "roll-back"], |_, wish| {
+    cluster.run_client("MigrationLoad", &["migrate", "roll-back"], |_, action| {
         if before.is_empty() {
             before = ephemerals(ensemble.address(0));
             for owned in ["/hbase/master", "/hbase/rs/", "/hadoop-ha/"] {
                 assert!(before.iter().any(|(path, _)| path.starts_with(owned)), "{before:?}");
             }
         }
-        let (section, version) = match wish {
+        let (section, version) = match action {
             "migrate" => (MIGRATE, "oxkeeper"),
             "roll-back" => (ROLL_BACK, "3.5.10"),
             other => panic!("the client asks for {other:?}"),
@@ -355,7 +358,7 @@ fn secure_hbase_keeps_rows_and_sessions_through_migration_and_rollback() {
         site.on_each_member(section, || {});
         site.assert_versions(version);
         for address in ensemble.addresses() {
-            assert_eq!(ephemerals(address), before, "on {address} after {wish}");
+            assert_eq!(ephemerals(address), before, "on {address} after {action}");
         }
     });
     // The standby's controller has a session without an ephemeral znode.

@@ -11,17 +11,17 @@ use serde_json::Value;
 /// The name of each release, as in `packaging/kubernetes`.
 pub const RELEASE: &str = "oxkeeper";
 
-pub fn chart() -> PathBuf {
+pub fn chart_directory() -> PathBuf {
     workspace().join("packaging/helm/oxkeeper")
 }
 
 /// The directory with the defaults of the chart 0.1.0, and the manifests that it made of them.
-pub fn first_chart() -> PathBuf {
+pub fn chart_0_1_0_directory() -> PathBuf {
     workspace().join("compat-tests/vectors/chart-0.1.0")
 }
 
-/// Returns what `helm template` prints, or its complaint.
-pub fn template(chart: &Path, arguments: &[&str]) -> Result<String, String> {
+/// Returns what `helm template` prints, or its error.
+pub fn helm_template(chart: &Path, arguments: &[&str]) -> Result<String, String> {
     let installed = target_directory().join("clients/helm/bin/helm");
     let mut command = Command::new(if installed.exists() { installed } else { "helm".into() });
     let output = command.args(["template", RELEASE]).arg(chart).args(arguments).output();
@@ -31,7 +31,7 @@ pub fn template(chart: &Path, arguments: &[&str]) -> Result<String, String> {
 }
 
 /// Writes a file and the directories above it. Returns its path.
-pub fn put(directory: &Path, name: &str, text: &str) -> String {
+pub fn write_file(directory: &Path, name: &str, text: &str) -> String {
     let file = directory.join(name);
     fs::create_dir_all(file.parent().expect("a directory")).expect("writable");
     fs::write(&file, text).expect("writable");
@@ -41,7 +41,7 @@ pub fn put(directory: &Path, name: &str, text: &str) -> String {
 /// Makes a chart that has no templates yet.
 pub fn empty_chart() -> TemporaryDirectory {
     let directory = TemporaryDirectory::new();
-    put(&directory.path, "Chart.yaml", "apiVersion: v2\nname: test\nversion: 1.0.0\n");
+    write_file(&directory.path, "Chart.yaml", "apiVersion: v2\nname: test\nversion: 1.0.0\n");
     directory
 }
 
@@ -53,14 +53,16 @@ impl Manifests {
     /// Renders the chart with a values file of this text, and with further arguments.
     pub fn render(values: &str, arguments: &[&str]) -> Self {
         let directory = TemporaryDirectory::new();
-        let values = put(&directory.path, "values.yaml", values);
-        let rendered = template(&chart(), &[&["-f", &values], arguments].concat());
-        Self::parse(&rendered.unwrap_or_else(|complaint| panic!("{complaint}")))
+        let values = write_file(&directory.path, "values.yaml", values);
+        let rendered = helm_template(&chart_directory(), &[&["-f", &values], arguments].concat());
+        Self::parse(&rendered.unwrap_or_else(|error| panic!("{error}")))
     }
 
     /// Returns the objects that the chart 0.1.0 made of its defaults.
-    pub fn of_first_chart() -> Self {
-        Self::parse(&fs::read_to_string(first_chart().join("manifests.yaml")).expect("a file"))
+    pub fn from_chart_0_1_0() -> Self {
+        Self::parse(
+            &fs::read_to_string(chart_0_1_0_directory().join("manifests.yaml")).expect("a file"),
+        )
     }
 
     /// Lets helm translate the YAML, so that it is read as Kubernetes reads it.
@@ -68,9 +70,9 @@ impl Manifests {
         const TRANSLATION: &str = "{{ range .Files.Get \"text\" | splitList \"\\n---\\n\" }}\n\
                                    # {{ fromYaml . | toJson }}\n{{ end }}\nkind: Translation\n";
         let translator = empty_chart();
-        put(&translator.path, "text", text);
-        put(&translator.path, "templates/json.yaml", TRANSLATION);
-        let lines = template(&translator.path, &[]).expect("a chart");
+        write_file(&translator.path, "text", text);
+        write_file(&translator.path, "templates/json.yaml", TRANSLATION);
+        let lines = helm_template(&translator.path, &[]).expect("a chart");
         let objects = lines.lines().filter_map(|line| line.strip_prefix("# {"));
         Self(
             objects.map(|rest| serde_json::from_str(&format!("{{{rest}")).expect("JSON")).collect(),
@@ -83,12 +85,12 @@ impl Manifests {
     }
 
     /// Returns the `spec` of the StatefulSet.
-    pub fn set(&self) -> &Value {
+    pub fn stateful_set_spec(&self) -> &Value {
         &self.object("StatefulSet")["spec"]
     }
 
     pub fn pod(&self) -> &Value {
-        &self.set()["template"]["spec"]
+        &self.stateful_set_spec()["template"]["spec"]
     }
 
     pub fn container(&self) -> &Value {
@@ -97,7 +99,7 @@ impl Manifests {
 
     /// Returns the container's variables, each of which it must have only once.
     pub fn variables(&self) -> BTreeMap<&str, &str> {
-        let all = items(&self.container()["env"]);
+        let all = array_items(&self.container()["env"]);
         let variables: BTreeMap<_, _> =
             all.iter().map(|one| (text(&one["name"]), text(&one["value"]))).collect();
         assert_eq!(variables.len(), all.len(), "{all:?}");
@@ -106,7 +108,7 @@ impl Manifests {
 }
 
 /// Returns the items of a list, which may be missing.
-pub fn items(list: &Value) -> &[Value] {
+pub fn array_items(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
 }
 

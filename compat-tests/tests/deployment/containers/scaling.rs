@@ -27,25 +27,28 @@ enum Step {
     /// The same with one more value.
     MembersWith(usize, &'static str),
     /// The same from or to fewer than three members, which need each other for a quorum.
-    Few(usize),
+    BelowThree(usize),
     /// The same with the manifests of the chart 0.1.0.
-    FirstChart(usize),
+    OldChart(usize),
     /// Makes this pod the leader.
     Lead(usize),
     /// The node of this pod fails.
     Kill(usize),
     /// Deletes the volume of a pod that does not run.
-    Empty(usize),
+    WipeVolume(usize),
 }
-use Step::{Empty, Few, FirstChart, Kill, Lead, Members, MembersWith};
+use Step::{BelowThree, Kill, Lead, Members, MembersWith, OldChart, WipeVolume};
 
 /// All six changes.
-const ROUND: [usize; 6] = [4, 5, 3, 5, 4, 3];
+const RESIZE_SEQUENCE: [usize; 6] = [4, 5, 3, 5, 4, 3];
 
-/// Returns the steps of [`ROUND`], with those of `before_each(from, to)` before each change.
+/// Returns the steps of [`RESIZE_SEQUENCE`], with those of `before_each(from, to)` before each
+/// change.
 fn all_resizes(before_each: impl Fn(usize, usize) -> Vec<Step>) -> Vec<Step> {
-    let before = [3].into_iter().chain(ROUND);
-    let steps = before.zip(ROUND).flat_map(|(from, to)| [before_each(from, to), vec![Members(to)]]);
+    let before = [3].into_iter().chain(RESIZE_SEQUENCE);
+    let steps = before
+        .zip(RESIZE_SEQUENCE)
+        .flat_map(|(from, to)| [before_each(from, to), vec![Members(to)]]);
     [Members(3)].into_iter().chain(steps.flatten()).collect()
 }
 
@@ -59,7 +62,7 @@ cases!(helm_scaling_loses_no_write_soak, run, {
     onto_old_volumes_with_the_last_pod_leading(&all_resizes(|from, _| vec![Lead(from - 1)])),
     #[ignore = "soak; needs helm"]
     onto_empty_volumes_with_the_leader_replaced_first(&all_resizes(|from, to| {
-        (from..to).map(Empty).chain([Lead(from.min(to) - 1)]).collect()
+        (from..to).map(WipeVolume).chain([Lead(from.min(to) - 1)]).collect()
     })),
     #[ignore = "soak; needs helm"]
     with_a_failed_surplus_pod(
@@ -67,15 +70,15 @@ cases!(helm_scaling_loses_no_write_soak, run, {
     ),
     #[ignore = "soak; needs helm"]
     when_two_of_five_lose_their_disks(
-        &[Members(3), Members(5), Kill(0), Kill(1), Empty(0), Empty(1), Members(5)],
+        &[Members(3), Members(5), Kill(0), Kill(1), WipeVolume(0), WipeVolume(1), Members(5)],
     ),
     #[ignore = "soak; needs helm"]
-    down_to_one_member_and_back(&[Members(3), Few(2), Few(1), Few(2), Members(3)]),
+    down_to_one_member_and_back(&[Members(3), BelowThree(2), BelowThree(1), BelowThree(2), Members(3)]),
     #[ignore = "soak; needs helm"]
-    after_upgrading_five_members(&[FirstChart(5), Lead(3), Members(5), Members(3)]),
+    after_upgrading_five_members(&[OldChart(5), Lead(3), Members(5), Members(3)]),
     #[ignore = "soak; needs helm"]
     after_upgrade_rollback_and_upgrade(
-        &[FirstChart(3), Members(3), FirstChart(3), Members(3), Members(5)],
+        &[OldChart(3), Members(3), OldChart(3), Members(3), Members(5)],
     ),
     #[ignore = "soak; needs helm"]
     with_fully_qualified_names(
@@ -89,8 +92,8 @@ fn render(members: usize, more: &str) -> Manifests {
 }
 
 /// Returns the manifests of the chart 0.1.0, with a list of this length.
-fn of_first_chart(members: usize) -> Manifests {
-    let mut manifests = Manifests::of_first_chart();
+fn from_chart_0_1_0(members: usize) -> Manifests {
+    let mut manifests = Manifests::from_chart_0_1_0();
     let set = manifests.0.iter_mut().find(|object| object["kind"] == "StatefulSet");
     let set = &mut set.expect("a StatefulSet")["spec"];
     set["replicas"] = members.into();
@@ -133,7 +136,7 @@ fn assert_present(cluster: &Cluster, acknowledged: &BTreeSet<String>) {
 }
 
 fn run(_case: &str, steps: &[Step]) {
-    let (mut cluster, begun) = (Cluster::new(), Instant::now());
+    let (mut cluster, start_time) = (Cluster::new(), Instant::now());
     let (acknowledged, is_over) = (Mutex::new(BTreeSet::new()), AtomicBool::new(false));
     let count = || acknowledged.lock().expect("no panic").len();
     let await_writes = |cluster: &Cluster| {
@@ -142,32 +145,32 @@ fn run(_case: &str, steps: &[Step]) {
         assert!(POLL.holds(|| count() >= enough), "writes have stopped: {}", cluster.logs());
     };
     thread::scope(|scope| {
-        let _ends_writers = SetOnDrop(&is_over);
+        let _stop_writers = SetOnDrop(&is_over);
         for ordinal in 0..MAX_PODS {
             let (address, acknowledged, is_over) =
                 (cluster.address(ordinal, 2181).to_string(), &acknowledged, &is_over);
             scope.spawn(move || write(&address, acknowledged, is_over));
         }
         for step in steps {
-            println!("{step:?}, after {} writes and {:.1?}", count(), begun.elapsed());
+            println!("{step:?}, after {} writes and {:.1?}", count(), start_time.elapsed());
             match *step {
                 Members(members) => cluster.apply(&render(members, ""), await_writes),
                 MembersWith(members, value) => cluster.apply(&render(members, value), await_writes),
-                Few(members) => cluster.apply(&render(members, ""), |_| ()),
+                BelowThree(members) => cluster.apply(&render(members, ""), |_| ()),
                 // A leader of that chart refuses members that have reconfigured, so a rollback may
                 // pause writes.
-                FirstChart(members) => cluster.apply(&of_first_chart(members), |_| ()),
+                OldChart(members) => cluster.apply(&from_chart_0_1_0(members), |_| ()),
                 Lead(ordinal) => POLL.until(format!("pod {ordinal} leads"), || {
-                    let ask = |word| four_letter(cluster.address(ordinal, 2181), word);
+                    let ask = |command| four_letter(cluster.address(ordinal, 2181), command);
                     let _ = ask(b"rqld");
-                    ask(b"srvr").is_ok_and(|answer| answer.contains("Mode: leader"))
+                    ask(b"srvr").is_ok_and(|response| response.contains("Mode: leader"))
                 }),
                 Kill(ordinal) => cluster.kill(ordinal),
-                Empty(ordinal) => drop(fs::remove_dir_all(cluster.volume("data", ordinal))),
+                WipeVolume(ordinal) => drop(fs::remove_dir_all(cluster.volume("data", ordinal))),
             }
             await_writes(&cluster);
-            if !matches!(step, Lead(_) | Kill(_) | Empty(_)) {
-                cluster.await_voters();
+            if !matches!(step, Lead(_) | Kill(_) | WipeVolume(_)) {
+                cluster.wait_for_voters();
                 let so_far = acknowledged.lock().expect("no panic").clone();
                 assert_present(&cluster, &so_far);
             }

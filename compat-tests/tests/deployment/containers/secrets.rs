@@ -1,4 +1,4 @@
-//! TLS and logins from Secrets, in running pods. Wants openssl.
+//! TLS and authentication from Secrets, in running pods. Needs openssl.
 
 use std::fs;
 use std::net::TcpStream;
@@ -8,7 +8,7 @@ use oxkeeper_compat_tests::subject::TemporaryDirectory;
 
 use crate::containers::cluster::{Cluster, POLL};
 use crate::containers::helm::Manifests;
-use crate::containers::must;
+use crate::containers::run_ok;
 
 /// The encodings that cert-manager gives a key: openssl's command for one, and its PEM label.
 const KEYS: [(&str, &str); 3] = [
@@ -17,7 +17,7 @@ const KEYS: [(&str, &str); 3] = [
     ("genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out tls.key", "PRIVATE KEY"),
 ];
 
-const PROTECTED: &str = "
+const SECURED_VALUES: &str = "
 tls:
   client: {enabled: true, existingSecret: certificate}
   quorum: {enabled: true, existingSecret: certificate}
@@ -27,19 +27,19 @@ auth:
 options: {ssl.quorum.hostnameVerification: true}
 ";
 
-/// Writes the Secret `certificate` with a new authority, a key of [`KEYS`], and the subject
+/// Writes the Secret `certificate` with a new CA, a key of [`KEYS`], and the subject
 /// `CN=key-N`.
 fn issue(cluster: &mut Cluster, key: usize) {
     let directory = TemporaryDirectory::new();
-    let authority = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout ca.key \
+    let ca_command = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout ca.key \
                      -subj /CN=authority -out ca.crt";
     let certificate = format!(
         "req -x509 -key tls.key -CA ca.crt -CAkey ca.key -subj /CN=key-{key} -out tls.crt \
          -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=serverAuth,clientAuth \
          -addext subjectAltName=DNS:oxkeeper,DNS:*.oxkeeper-members"
     );
-    for words in [authority, KEYS[key].0, &certificate] {
-        must(Command::new("openssl").args(words.split(' ')).current_dir(&directory.path));
+    for arguments in [ca_command, KEYS[key].0, &certificate] {
+        run_ok(Command::new("openssl").args(arguments.split(' ')).current_dir(&directory.path));
     }
     let [ca, crt, pem] = ["ca.crt", "tls.crt", "tls.key"]
         .map(|name| fs::read_to_string(directory.path.join(name)).expect("written"));
@@ -77,11 +77,11 @@ fn await_certificates(cluster: &Cluster, key: usize) {
 }
 
 /// Asks who the client in the first pod is, over TLS with the Secret's own files.
-fn who_over_tls(cluster: &Cluster) -> String {
+fn whoami_over_tls(cluster: &Cluster) -> String {
     cluster.exec(0, &["zkCli.sh", "-server", "oxkeeper-1.oxkeeper-members:3181", "whoami"])
 }
 
-fn who_without_login(cluster: &Cluster) -> String {
+fn list_root_without_auth(cluster: &Cluster) -> String {
     cluster.exec(0, &["oxkeeper", "cli", "-Dzookeeper.sasl.client=false", "ls", "/"])
 }
 
@@ -91,26 +91,26 @@ fn helm_pods_reload_renewed_certificates_under_an_arbitrary_user() {
     let mut cluster = cluster_with_secrets();
     let more = ["--set", "members=4,storage.log.enabled=true,storage.subPath=data"];
     let on_openshift = [&more[..], &["--api-versions", "security.openshift.io/v1"]].concat();
-    let manifests = Manifests::render(PROTECTED, &on_openshift);
+    let manifests = Manifests::render(SECURED_VALUES, &on_openshift);
     assert!(manifests.pod()["securityContext"]["runAsUser"].is_null());
     cluster.apply(&manifests, |_| ());
-    let refusal = who_without_login(&cluster);
+    let refusal = list_root_without_auth(&cluster);
     assert!(refusal.contains("client failed to authenticate"), "{refusal}");
     for key in 0..KEYS.len() {
         if key > 0 {
             issue(&mut cluster, key);
         }
         await_certificates(&cluster, key);
-        let who = who_over_tls(&cluster);
+        let who = whoami_over_tls(&cluster);
         assert!(who.contains("sasl: bob") && who.contains(&format!("x509: CN=key-{key}")), "{who}");
     }
-    // A member leaves and joins although logins are demanded. It knows only the last authority.
+    // A member leaves and joins although authentication is required. It knows only the last CA.
     cluster.delete(&[3]);
-    cluster.await_voters();
+    cluster.wait_for_voters();
     cluster.apply(&manifests, |_| ());
-    cluster.await_voters();
+    cluster.wait_for_voters();
     for probe in ["startupProbe", "livenessProbe"] {
-        cluster.await_probe(0, probe);
+        cluster.wait_for_probe(0, probe);
     }
     let health = cluster.get(0, "admin", "/api/health").expect("an answer");
     let health: serde_json::Value = serde_json::from_str(&health).expect("JSON");
@@ -136,18 +136,18 @@ fn helm_enables_tls_and_sasl_on_a_running_release_soak() {
     let mut cluster = cluster_with_secrets();
     let await_leader = |cluster: &Cluster| {
         let has_leader = |ordinal| cluster.get(ordinal, "admin", "/quorumz").is_some();
-        let is_so = POLL.holds(|| cluster.ordinals().into_iter().all(has_leader));
-        assert!(is_so, "{}", cluster.logs());
+        let is_reached = POLL.holds(|| cluster.ordinals().into_iter().all(has_leader));
+        assert!(is_reached, "{}", cluster.logs());
     };
     cluster.apply(&Manifests::render("members: 4", &[]), |_| ());
     for (number, step) in steps.iter().enumerate() {
-        let manifests = Manifests::render(PROTECTED, &["--set", "members=4", "--set", step]);
+        let manifests = Manifests::render(SECURED_VALUES, &["--set", "members=4", "--set", step]);
         cluster.apply(&manifests, await_leader);
-        cluster.await_voters();
-        let listed = who_without_login(&cluster);
+        cluster.wait_for_voters();
+        let listed = list_root_without_auth(&cluster);
         assert_eq!(listed.contains("[zookeeper]"), number == 0, "{step}: {listed}");
     }
-    let who = who_over_tls(&cluster);
+    let who = whoami_over_tls(&cluster);
     assert!(who.contains("sasl: bob") && !who.contains("x509"), "{who}");
     for ordinal in cluster.ordinals() {
         assert!(TcpStream::connect(cluster.address(ordinal, 2181)).is_err(), "pod {ordinal}");
@@ -160,7 +160,7 @@ fn helm_enables_tls_and_sasl_on_a_running_release_soak() {
 fn helm_backs_up_and_restores_a_secured_release_soak() {
     let values = "tls.client.only=true,storage.log.enabled=true,backup.enabled=true,\
                   backup.existingClaim=backups,backup.existingSecret=passwords";
-    let render = |more| Manifests::render(PROTECTED, &["--set", values, "--set", more]);
+    let render = |more| Manifests::render(SECURED_VALUES, &["--set", values, "--set", more]);
     let (three, restoring) = (render("members=3"), render("members=1,restore.snapshot=latest"));
     let expect = |cluster: &Cluster, ordinal, line: &str, part: &str| {
         let output = cluster.exec(ordinal, &line.split(' ').collect::<Vec<_>>());

@@ -4,7 +4,7 @@ use std::fs;
 
 use crate::kubernetes::manual;
 use crate::kubernetes::release::{Namespace, Release, client_security};
-use crate::kubernetes::shell::WAIT;
+use crate::kubernetes::shell::CLUSTER_WAIT;
 
 const JAAS: &str = r#"Client {
     org.apache.zookeeper.server.auth.DigestLoginModule required username="bob" password="two";
@@ -21,13 +21,13 @@ const CREATE_SECRETS: &str = "
 
 #[test]
 #[ignore = "needs `cargo xtask real kubernetes`"]
-fn plain() {
+fn backup_is_restored_without_authentication() {
     back_up_and_restore(Release::install("backup", 3));
 }
 
 #[test]
 #[ignore = "needs `cargo xtask real kubernetes`"]
-fn authenticated() {
+fn backup_is_restored_with_tls_and_sasl() {
     let namespace = Namespace::new("backup-auth");
     namespace.0.run(CREATE_SECRETS);
     fs::write("secure.yaml", include_str!("config/secure-values.yaml")).expect("the values");
@@ -44,22 +44,22 @@ fn authenticated() {
 fn back_up_and_restore(release: Release) -> Release {
     let shell = release.shell;
     shell.run(&format!("kubectl create -f - <<< '{}'", include_str!("config/backup-claim.yaml")));
-    let mut set_up = manual::blocks("Back up");
+    let mut set_up = manual::command_blocks("Back up");
     let back_up = set_up.pop().expect("a block");
-    release.step("enable backups", || set_up.iter().for_each(|block| block.run(shell)));
+    release.run_and_check("enable backups", || set_up.iter().for_each(|block| block.run(shell)));
     let saved = release.load.acknowledged();
-    release.step("back up", || back_up.run(shell));
+    release.run_and_check("back up", || back_up.run(shell));
 
     // A write that no backup has shows that the data does not come from a surviving volume.
     shell.run(
         "kubectl delete cronjob zk-backup --cascade=foreground
          kubectl exec zk-0 -- oxkeeper cli create /after-the-backup",
     );
-    let mut restore = manual::blocks("Restore");
+    let mut restore = manual::command_blocks("Restore");
     let grow = restore.pop().expect("a block");
     let release = release.reinstall(|| restore.iter().for_each(|block| block.run(shell)));
-    release.step("grow after the restore", || grow.run(shell));
-    release.check(3, 3);
+    release.run_and_check("grow after the restore", || grow.run(shell));
+    release.check_ensemble(3, 3);
     release.assert_present(&saved);
     assert!(!shell.run("kubectl exec zk-0 -- oxkeeper cli ls /").contains("after-the-backup"));
     release
@@ -71,7 +71,8 @@ fn assert_refuses_wrong_password(release: &Release) {
          kubectl create job wrong --from cronjob/zk-backup --dry-run=client -o yaml |
              sed 's/secretName: zk-backup$/secretName: wrong/' | kubectl create -f -",
     );
-    let log = WAIT.for_ok("the job's log", || release.shell.try_run("kubectl logs -f job/wrong"));
+    let log =
+        CLUSTER_WAIT.for_ok("the job's log", || release.shell.try_run("kubectl logs -f job/wrong"));
     let is_refused = log.contains("HTTP 401") || log.contains("HTTP 403");
     assert!(is_refused && !log.contains("Saved"), "{log}");
 }

@@ -8,11 +8,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::kubernetes::node::{self, ADDRESS, SERVICE_RANGE};
-use crate::kubernetes::shell::{NODE, WAIT};
+use crate::kubernetes::shell::{CLUSTER_WAIT, NODE_SHELL};
 use crate::kubernetes::volumes;
 
 /// xtask saves this directory after the run.
-pub const LOGS: &str = "/var/log/kept";
+pub const LOG_DIRECTORY: &str = "/var/log/kept";
 
 const FILES: [(&str, &str); 6] = [
     (".kube/config", include_str!("config/kubeconfig.yaml")),
@@ -28,9 +28,9 @@ pub fn ensure_running() {
     static START: Once = Once::new();
     node::assert_sandboxed();
     START.call_once(|| {
-        let begun = Instant::now();
+        let start_time = Instant::now();
         node::prepare();
-        NODE.run("mkdir .kube config; openssl genrsa -out config/accounts.key");
+        NODE_SHELL.run("mkdir .kube config; openssl genrsa -out config/accounts.key");
         for (name, text) in FILES {
             fs::write(name, text).expect(name);
         }
@@ -40,23 +40,23 @@ pub fn ensure_running() {
         });
         start_node();
         thread::spawn(keep_pod_logs);
-        println!("the cluster is ready after {} s", begun.elapsed().as_secs());
+        println!("the cluster is ready after {} s", start_time.elapsed().as_secs());
     });
 }
 
 fn start_runtime() {
-    daemon("containerd --config config/containerd.toml");
-    WAIT.for_ok("containerd", || NODE.try_run("ctr version"));
-    NODE.run("for image in images/*; do ctr --namespace k8s.io images import $image; done");
+    start_daemon("containerd --config config/containerd.toml");
+    CLUSTER_WAIT.for_ok("containerd", || NODE_SHELL.try_run("ctr version"));
+    NODE_SHELL.run("for image in images/*; do ctr --namespace k8s.io images import $image; done");
 }
 
 fn start_control_plane() {
-    daemon(
+    start_daemon(
         "etcd --data-dir /run/etcd --listen-peer-urls http://127.0.0.1:2380
          --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379",
     );
     // The disabled feature needs a newer etcd than 3.4.16, and would log an error every second.
-    daemon(&format!(
+    start_daemon(&format!(
         "kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-address {ADDRESS}
          --kubelet-preferred-address-types InternalIP
          --feature-gates SizeBasedListCostEstimate=false
@@ -66,37 +66,38 @@ fn start_control_plane() {
          --service-account-key-file config/accounts.key
          --service-account-signing-key-file config/accounts.key"
     ));
-    WAIT.for_ok("the API server", || NODE.try_run("kubectl get --raw /readyz"));
+    CLUSTER_WAIT.for_ok("the API server", || NODE_SHELL.try_run("kubectl get --raw /readyz"));
     let common = "--kubeconfig .kube/config --leader-elect=false --secure-port 0";
-    daemon(&format!("kube-scheduler {common}"));
+    start_daemon(&format!("kube-scheduler {common}"));
     // On a busy host, a late heartbeat must not make all pods unready.
-    daemon(&format!(
+    start_daemon(&format!(
         "kube-controller-manager {common} --node-monitor-grace-period 10m
          --pvclaimbinder-sync-period 5s"
     ));
 }
 
 fn start_node() {
-    daemon(&format!(
+    start_daemon(&format!(
         "kubelet --kubeconfig .kube/config --config config/kubelet.yaml --node-ip {ADDRESS}"
     ));
-    daemon("coredns -conf config/Corefile");
+    start_daemon("coredns -conf config/Corefile");
     volumes::create();
-    WAIT.for_ok("the node", || NODE.try_run("kubectl wait node/node --for condition=Ready"));
+    CLUSTER_WAIT
+        .for_ok("the node", || NODE_SHELL.try_run("kubectl wait node/node --for condition=Ready"));
     // With 0, kube-proxy leaves the conntrack sysctls alone.
-    daemon(
+    start_daemon(
         "kube-proxy --kubeconfig .kube/config --proxy-mode nftables --conntrack-max-per-core 0
          --conntrack-tcp-timeout-established 0 --conntrack-tcp-timeout-close-wait 0",
     );
 }
 
 /// Starts a component. If it exits, the run fails at once, instead of each scenario timing out.
-fn daemon(line: &str) {
-    let mut words = line.split_whitespace();
-    let name = words.next().expect("a binary").to_owned();
-    let log = File::create(format!("{LOGS}/{name}.log")).expect("a log file");
+fn start_daemon(line: &str) {
+    let mut arguments = line.split_whitespace();
+    let name = arguments.next().expect("a binary").to_owned();
+    let log = File::create(format!("{LOG_DIRECTORY}/{name}.log")).expect("a log file");
     let mut command = Command::new(&name);
-    command.args(words).stdout(log.try_clone().expect("a descriptor")).stderr(log);
+    command.args(arguments).stdout(log.try_clone().expect("a descriptor")).stderr(log);
     thread::spawn(move || {
         let reason = command.status().map_or_else(|error| error.to_string(), |it| it.to_string());
         eprintln!("{name} exited ({reason}); see {name}.log");
@@ -112,7 +113,7 @@ fn keep_pod_logs() {
     loop {
         for log in entries(root.into()).flat_map(entries).flat_map(entries) {
             let name = log.strip_prefix(root).expect("below the root").to_string_lossy();
-            let _ = fs::hard_link(&log, Path::new(LOGS).join(name.replace('/', "_")));
+            let _ = fs::hard_link(&log, Path::new(LOG_DIRECTORY).join(name.replace('/', "_")));
         }
         thread::sleep(Duration::from_millis(500));
     }

@@ -19,7 +19,7 @@ const SECTIONS: [(&str, &str); 4] = [
 
 #[test]
 #[ignore = "needs `cargo xtask real kubernetes`"]
-fn clients_and_quorum() {
+fn clients_and_quorum_authenticate_with_kerberos() {
     let namespace = Namespace::new("kerberos");
     let kdc = Kdc::start();
     expose_kdc(namespace.0);
@@ -38,7 +38,7 @@ fn clients_and_quorum() {
     let release = Release::install_with(namespace, &arguments, security);
     release.assert_refuses_anonymous_clients();
     release.check_tools("operator");
-    release.roll();
+    release.rolling_restart();
 }
 
 /// Gives the KDC, which listens on the node's loopback, the DNS name `kdc`. The pods find it only

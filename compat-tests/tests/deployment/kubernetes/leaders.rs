@@ -12,12 +12,13 @@ use crate::kubernetes::pods::{Pod, Pods};
 pub struct Leaders(pub BTreeMap<String, String>);
 
 impl Leaders {
-    pub fn of(pods: &Pods) -> Self {
+    pub fn query(pods: &Pods) -> Self {
         let claim = |pod: Pod| {
             let timeout = Duration::from_secs(1);
-            let answer = ask(&Security::default(), &pod.name, pod.address, "srvr", timeout).ok()?;
-            let zxid = answer.lines().find_map(|line| line.strip_prefix("Zxid: "))?;
-            answer.contains("Mode: leader").then(|| (pod.name, zxid.to_owned()))
+            let response =
+                ask(&Security::default(), &pod.name, pod.address, "srvr", timeout).ok()?;
+            let zxid = response.lines().find_map(|line| line.strip_prefix("Zxid: "))?;
+            response.contains("Mode: leader").then(|| (pod.name, zxid.to_owned()))
         };
         Self(pods.all().into_iter().filter_map(claim).collect())
     }
@@ -26,7 +27,7 @@ impl Leaders {
     ///
     /// Two claims alone prove nothing: the pods are asked one after another, and ZAB lets a deposed
     /// leader believe that it leads. But that leader cannot commit.
-    pub fn is_split_since(&self, earlier: &Self) -> bool {
+    pub fn is_split_brain_since(&self, earlier: &Self) -> bool {
         let advanced =
             |(pod, zxid): &(&String, &String)| earlier.0.get(*pod).is_some_and(|old| old != *zxid);
         self.0.iter().filter(advanced).count() > 1

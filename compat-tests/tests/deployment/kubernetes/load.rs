@@ -13,10 +13,10 @@ use oxkeeper_driver::{Acl, Builder, ErrorCode, Security, ZooKeeper};
 
 use crate::kubernetes::leaders::Leaders;
 use crate::kubernetes::pods::Pods;
-use crate::kubernetes::shell::WAIT;
+use crate::kubernetes::shell::CLUSTER_WAIT;
 
 /// The parent of all written znodes.
-pub const PARENT: &str = "/load";
+pub const PARENT_ZNODE: &str = "/load";
 
 /// The load is light, because dozens of servers share the host with the control plane. But after
 /// `MAX_SILENCE` without a reply, all clients write, so that a pause is not one client's reconnect.
@@ -74,7 +74,7 @@ impl Load {
 
     pub fn wait_for_write(&self) {
         let now = Instant::now();
-        WAIT.until("a write through the Service", || {
+        CLUSTER_WAIT.until("a write through the Service", || {
             !self.times(now, &[Route::Service]).is_empty()
         });
     }
@@ -146,13 +146,13 @@ impl Shared {
         let znode = format!("w{}", NEXT.fetch_add(1, Relaxed));
         let create =
             |path: &str| client.create(path, None, &Acl::open(), CreateMode::PERSISTENT, -1);
-        match create(&format!("{PARENT}/{znode}")) {
+        match create(&format!("{PARENT_ZNODE}/{znode}")) {
             Ok(_) => {
                 let mut writes = self.acknowledged.lock().unwrap();
                 writes.push(Write { znode, time: Instant::now(), route });
             }
             // Any client does this, so that a second, empty ensemble would get writes too.
-            Err(error) if error.code() == ErrorCode::NO_NODE => drop(create(PARENT)),
+            Err(error) if error.code() == ErrorCode::NO_NODE => drop(create(PARENT_ZNODE)),
             Err(_) => {}
         }
     }
@@ -160,8 +160,8 @@ impl Shared {
     fn watch_leaders(&self, pods: &Pods) {
         let mut earlier = Leaders::default();
         while self.tick() {
-            let leaders = Leaders::of(pods);
-            if leaders.is_split_since(&earlier) {
+            let leaders = Leaders::query(pods);
+            if leaders.is_split_brain_since(&earlier) {
                 *self.split_brain.lock().unwrap() = Some(leaders);
                 return;
             }

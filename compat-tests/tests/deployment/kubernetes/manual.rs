@@ -7,20 +7,20 @@ use crate::kubernetes::shell::Shell;
 const PAGE: &str = "docs/operate/kubernetes.md";
 
 /// An `sh` block, with the `text` block that follows it, if any.
-pub struct Block {
+pub struct CommandBlock {
     script: String,
     expected: String,
 }
 
-pub fn blocks(heading: &str) -> Vec<Block> {
+pub fn command_blocks(heading: &str) -> Vec<CommandBlock> {
     let page = fs::read_to_string(PAGE).expect(PAGE);
     let (_, rest) = page.split_once(&format!("\n## {heading}\n")).expect(heading);
     let section = rest.split("\n## ").next().unwrap_or_default();
-    let mut blocks: Vec<Block> = Vec::new();
+    let mut blocks: Vec<CommandBlock> = Vec::new();
     for fenced in section.split("```").skip(1).step_by(2) {
         match (fenced.split_once('\n'), blocks.last_mut()) {
             (Some(("sh", script)), _) => {
-                blocks.push(Block { script: script.into(), expected: String::new() })
+                blocks.push(CommandBlock { script: script.into(), expected: String::new() })
             }
             (Some(("text", expected)), Some(block)) => block.expected = expected.into(),
             _ => {}
@@ -30,7 +30,7 @@ pub fn blocks(heading: &str) -> Vec<Block> {
     blocks
 }
 
-impl Block {
+impl CommandBlock {
     /// Runs the commands in the scenario's own directory, and checks their output.
     pub fn run(&self, shell: Shell) {
         let script = self.script.replace("packaging/helm/oxkeeper", "~/chart");

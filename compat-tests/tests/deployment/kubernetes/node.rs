@@ -2,15 +2,15 @@
 
 use std::fs;
 
-use crate::kubernetes::shell::NODE;
+use crate::kubernetes::shell::NODE_SHELL;
 
 /// The node's address on the pods' bridge. The files in `config` have it too.
 pub const ADDRESS: &str = "10.244.0.1";
 pub const SERVICE_RANGE: &str = "10.96.0.0/16";
 
 pub fn prepare() {
-    assert_eq!(NODE.run("ip -o link show up"), "", "the sandbox must have no network");
-    NODE.run(
+    assert_eq!(NODE_SHELL.run("ip -o link show up"), "", "the sandbox must have no network");
+    NODE_SHELL.run(
         "hostname node
          mount -t tmpfs -o mode=755 tmpfs /run
          mkdir lib /run/cluster
@@ -22,7 +22,7 @@ pub fn prepare() {
          mount --make-rshared /",
     );
     // Without a fixed MAC address, the bridge takes that of a pod and loses it with the pod.
-    NODE.run(&format!(
+    NODE_SHELL.run(&format!(
         "ip link set lo up
          ip link add cni0 address 02:00:00:00:00:01 type bridge
          ip address add {ADDRESS}/16 dev cni0

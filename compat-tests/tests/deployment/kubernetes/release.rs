@@ -7,11 +7,11 @@ use std::time::Instant;
 
 use oxkeeper_driver::{ErrorCode, Properties, Security};
 
-use crate::kubernetes::cluster::{self, LOGS};
+use crate::kubernetes::cluster::{self, LOG_DIRECTORY};
 use crate::kubernetes::leaders::Leaders;
 use crate::kubernetes::load::{self, Load, Route};
 use crate::kubernetes::pods::{Pod, Pods};
-use crate::kubernetes::shell::{Shell, WAIT};
+use crate::kubernetes::shell::{CLUSTER_WAIT, Shell};
 
 /// A Kubernetes namespace at the Pod Security level `restricted`. Dropping the value deletes it.
 pub struct Namespace(pub Shell);
@@ -32,7 +32,7 @@ impl Drop for Namespace {
     fn drop(&mut self) {
         let name = self.0.namespace;
         let _ = self.0.try_run(&format!(
-            "kubectl get pods,jobs,pvc,events -o wide > {LOGS}/{name}.txt
+            "kubectl get pods,jobs,pvc,events -o wide > {LOG_DIRECTORY}/{name}.txt
              kubectl delete namespace {name} --wait=false"
         ));
     }
@@ -67,7 +67,7 @@ impl Release {
         shell.run(&format!("helm install zk {arguments} --set resources.requests.cpu=10m"));
         let load = Load::start(service_address(shell), &pods, &security);
         let release = Self { shell, load, pods, security, _namespace: namespace };
-        release.step("install", || ());
+        release.run_and_check("install", || ());
         release
     }
 
@@ -81,28 +81,28 @@ impl Release {
     }
 
     /// Runs an operation, waits until it is complete, checks the ensemble and prints the pauses.
-    pub fn step(&self, name: &str, operation: impl FnOnce()) {
-        let begun = Instant::now();
+    pub fn run_and_check(&self, name: &str, operation: impl FnOnce()) {
+        let start_time = Instant::now();
         operation();
         self.shell.run("kubectl rollout status statefulset/zk --timeout 10m");
         let members = self.shell.run("kubectl get statefulset zk -o jsonpath={.spec.replicas}");
         let members = members.parse().expect("a number");
-        self.check(members, members);
-        let pause = |routes| self.load.longest_pause(begun, routes).as_secs_f64();
+        self.check_ensemble(members, members);
+        let pause = |routes| self.load.longest_pause(start_time, routes).as_secs_f64();
         println!(
             "{}: {name}: took {} s; longest write pause {:.1} s, for the Service's client {:.1} s; \
              {} writes checked",
             self.shell.namespace,
-            begun.elapsed().as_secs(),
+            start_time.elapsed().as_secs(),
             pause(&[Route::Pod, Route::Service]),
             pause(&[Route::Service]),
             self.load.acknowledged().len(),
         );
     }
 
-    /// A [`Self::step`] that consists of a script.
+    /// A [`Self::run_and_check`] that consists of a script.
     pub fn run(&self, name: &str, script: &str) {
-        self.step(name, || drop(self.shell.run(script)));
+        self.run_and_check(name, || drop(self.shell.run(script)));
     }
 
     pub fn scale(&self, members: usize) {
@@ -111,13 +111,13 @@ impl Release {
         self.run(&name, &format!("helm upgrade zk ./chart {flags}"));
     }
 
-    pub fn roll(&self) {
+    pub fn rolling_restart(&self) {
         self.run("rolling restart", "kubectl rollout restart statefulset/zk");
     }
 
     /// Waits for `running` ready pods, and checks that each has every acknowledged write.
-    pub fn check(&self, running: usize, voters: usize) {
-        let pods = WAIT.for_ok(format!("{running} ready pods"), || {
+    pub fn check_ensemble(&self, running: usize, voters: usize) {
+        let pods = CLUSTER_WAIT.for_ok(format!("{running} ready pods"), || {
             self.load.assert_no_split_brain();
             let pods = self.pods.all();
             assert!(pods.iter().all(|pod| pod.restarts == 0), "a server crashed: {pods:?}");
@@ -127,7 +127,7 @@ impl Release {
         self.load.wait_for_write();
         self.assert_present(&self.load.acknowledged());
         for pod in &pods {
-            WAIT.for_ok(format!("{voters} voters on {}", pod.name), || {
+            CLUSTER_WAIT.for_ok(format!("{voters} voters on {}", pod.name), || {
                 let config = load::connect(pod.address, &self.security).get_config(false);
                 let config = config.map_err(|error| error.to_string())?.0.unwrap_or_default();
                 let config = String::from_utf8_lossy(&config).into_owned();
@@ -146,7 +146,7 @@ impl Release {
     }
 
     pub fn leader(&self) -> String {
-        WAIT.for_some("a leader", || Leaders::of(&self.pods).0.into_keys().next())
+        CLUSTER_WAIT.for_some("a leader", || Leaders::query(&self.pods).0.into_keys().next())
     }
 
     /// Checks that `preflight` and `cli` work in a pod without any flag.
@@ -167,9 +167,9 @@ impl Release {
     }
 
     fn znodes(&self, pod: &Pod) -> BTreeSet<String> {
-        let (children, _) = WAIT.for_ok(format!("the znodes of {}", pod.name), || {
+        let (children, _) = CLUSTER_WAIT.for_ok(format!("the znodes of {}", pod.name), || {
             let client = load::connect(pod.address, &self.security);
-            client.sync("/").and_then(|_| client.children(load::PARENT, false))
+            client.sync("/").and_then(|_| client.children(load::PARENT_ZNODE, false))
         });
         children.into_iter().collect()
     }

@@ -5,10 +5,10 @@ use crate::kubernetes::volumes;
 
 #[test]
 #[ignore = "needs `cargo xtask real kubernetes`"]
-fn pods_and_a_volume() {
+fn pod_restarts_and_a_lost_volume_lose_no_write() {
     let release = Release::install("restart", 3);
     release.check_tools("ip");
-    release.roll();
+    release.rolling_restart();
     release.run("delete the leader", &format!("kubectl delete pod {}", release.leader()));
     release.run("delete all pods", "kubectl delete pods --all");
 
@@ -20,14 +20,14 @@ fn pods_and_a_volume() {
 
 #[test]
 #[ignore = "needs `cargo xtask real kubernetes`"]
-fn minority_missing() {
+fn full_restart_forms_a_quorum_with_a_minority_missing() {
     let release = Release::install("minority", 5);
     // If the last two left the voters when they stopped, the remaining pods would have no quorum.
     let missing = ["zk-0", "zk-1"];
-    release.step("restart all pods, two of five late", || {
+    release.run_and_check("restart all pods, two of five late", || {
         missing.iter().for_each(|pod| volumes::take_offline(release.shell, pod));
         release.shell.run("kubectl delete pods --all");
-        release.check(3, 5);
+        release.check_ensemble(3, 5);
         missing.iter().for_each(|pod| volumes::bring_online(release.shell, pod));
     });
 }

@@ -2,11 +2,11 @@
 
 use crate::kubernetes::manual;
 use crate::kubernetes::release::Release;
-use crate::kubernetes::shell::WAIT;
+use crate::kubernetes::shell::CLUSTER_WAIT;
 
 #[test]
 #[ignore = "needs `cargo xtask real kubernetes`"]
-fn under_a_full_quota() {
+fn rollback_blocked_by_a_pod_quota_succeeds_without_hooks() {
     let release = Release::install("rollback-quota", 3);
     let shell = release.shell;
     shell.run(
@@ -14,13 +14,13 @@ fn under_a_full_quota() {
          kubectl wait quota/full --for jsonpath={.status.used.pods}=3
          helm upgrade zk ./chart --reuse-values --set members=5",
     );
-    WAIT.for_ok("the fourth pod", || shell.try_run("kubectl get pod zk-3"));
+    CLUSTER_WAIT.for_ok("the fourth pod", || shell.try_run("kubectl get pod zk-3"));
     shell.try_run("helm rollback zk 1 --timeout 10s").expect_err("the quota rejects the hook");
-    release.step("roll back without hooks", || {
-        for block in manual::blocks("Unblock a rollback") {
+    release.run_and_check("roll back without hooks", || {
+        for block in manual::command_blocks("Unblock a rollback") {
             block.run(shell);
         }
     });
-    release.check(3, 3);
+    release.check_ensemble(3, 3);
     release.run("upgrade again", "helm upgrade zk ./chart --reuse-values");
 }

@@ -4,7 +4,7 @@ use crate::kubernetes::release::Release;
 
 #[test]
 #[ignore = "needs `cargo xtask real kubernetes`"]
-fn three_five_three() {
+fn scales_from_three_to_five_and_back() {
     let release = Release::install("scale-five", 3);
     release.scale(5);
     release.scale(3);
@@ -12,7 +12,7 @@ fn three_five_three() {
 
 #[test]
 #[ignore = "needs `cargo xtask real kubernetes`"]
-fn three_one_three() {
+fn scales_from_three_to_one_and_back() {
     let release = Release::install("scale-one", 3);
     release.scale(1);
     release.scale(3);
@@ -21,7 +21,7 @@ fn three_one_three() {
 /// In both steps up, the new and empty servers are a majority of the new size.
 #[test]
 #[ignore = "needs `cargo xtask real kubernetes`"]
-fn one_three_seven_one() {
+fn scales_from_one_to_seven_and_back() {
     let release = Release::install("scale-seven", 1);
     release.scale(3);
     release.scale(7);

@@ -7,7 +7,7 @@ use oxkeeper_compat_tests::tools;
 use oxkeeper_testkit::Wait;
 
 /// For anything that Kubernetes does. A rollout waits for the DNS cache once for each pod.
-pub const WAIT: Wait =
+pub const CLUSTER_WAIT: Wait =
     Wait::DEFAULT.within(Duration::from_secs(600)).every(Duration::from_millis(500));
 
 /// A shell in which kubectl and helm default to one Kubernetes namespace.
@@ -17,7 +17,7 @@ pub struct Shell {
 }
 
 /// For commands that concern the node or the whole cluster.
-pub const NODE: Shell = Shell { namespace: "default" };
+pub const NODE_SHELL: Shell = Shell { namespace: "default" };
 
 impl Shell {
     pub fn command(self, script: &str) -> Command {

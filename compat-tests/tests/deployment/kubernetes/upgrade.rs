@@ -8,7 +8,7 @@ const MEMBERS: usize = 5;
 
 #[test]
 #[ignore = "needs `cargo xtask real kubernetes`"]
-fn from_the_previous_release() {
+fn previous_release_is_upgraded_and_rolled_back() {
     // Beyond three members, servers of 0.2.0 leave the voters when they stop.
     let arguments = format!("./previous-chart --set members={MEMBERS}");
     let release = Release::install_with(Namespace::new("upgrade"), &arguments, Security::default());

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::json;
 
-use crate::kubernetes::shell::{NODE, Shell};
+use crate::kubernetes::shell::{NODE_SHELL, Shell};
 
 /// Enough for all scenarios.
 const COUNT: usize = 80;
@@ -29,7 +29,7 @@ pub fn create() {
         .to_string()
     };
     fs::write("volumes.json", (0..COUNT).map(volume).collect::<String>()).expect("volumes.json");
-    NODE.run("kubectl create --validate=false -f volumes.json");
+    NODE_SHELL.run("kubectl create --validate=false -f volumes.json");
 }
 
 /// Keeps the pod pending after its next restart, as if the node with its volume were down.

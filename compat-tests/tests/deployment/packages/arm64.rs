@@ -12,7 +12,7 @@ use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirector
 use oxkeeper_testkit::ChildGuard;
 
 use super::{
-    PROGRAM_NOTICES, assert_notices, build_into, entries, must, package_into, text,
+    BINARY_NOTICES, assert_notices, build_into, entries, package_into, run_ok, text,
     wait_until_serving,
 };
 
@@ -22,7 +22,7 @@ const PAGE_BYTES: u64 = 65536;
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 fn is_static(program: &Path) -> bool {
-    !must("readelf", &["-lW", text(program)]).contains("INTERP")
+    !run_ok("readelf", &["-lW", text(program)]).contains("INTERP")
 }
 
 /// Returns the command that runs a program. A static one is told that pages are large. The dynamic
@@ -39,11 +39,11 @@ fn emulated(program: &Path) -> Command {
 
 /// The kernel cannot load a file whose segments are aligned to less than its pages.
 fn assert_fits_large_pages(file: &Path) {
-    let headers = must("readelf", &["-hlW", text(file)]);
+    let headers = run_ok("readelf", &["-hlW", text(file)]);
     let segments = headers.lines().filter(|line| line.trim_start().starts_with("LOAD"));
     let alignment = |line: &str| u64::from_str_radix(line.rsplit_once("0x")?.1, 16).ok();
-    let least = segments.map(alignment).min().flatten();
-    assert!(headers.contains("AArch64") && least >= Some(PAGE_BYTES), "{headers}");
+    let min_alignment = segments.map(alignment).min().flatten();
+    assert!(headers.contains("AArch64") && min_alignment >= Some(PAGE_BYTES), "{headers}");
 }
 
 /// Starts a program as a server.
@@ -61,7 +61,7 @@ fn serve(program: &Path, directory: &Path) -> (Server, ChildGuard) {
 }
 
 #[test]
-#[ignore = "waits for cargo xtask soak: the whole program is built twice more"]
+#[ignore = "soak: the binary is built twice more"]
 fn packages_image_and_c_library_work() {
     let directory = TemporaryDirectory::new();
     let (out, unpacked) = (directory.path.join("out"), directory.path.join("unpacked"));
@@ -72,8 +72,8 @@ fn packages_image_and_c_library_work() {
     let packages = entries(&out, "_arm64.deb");
     assert_eq!((packages.len(), entries(&out, ".aarch64.rpm").len()), (5, 3));
     for package in &packages {
-        must("dpkg-deb", &["-x", text(package), text(&unpacked)]);
-        let needs = must("dpkg-deb", &["-f", text(package), "Depends"]);
+        run_ok("dpkg-deb", &["-x", text(package), text(&unpacked)]);
+        let needs = run_ok("dpkg-deb", &["-f", text(package), "Depends"]);
         assert!(text(package).contains("-dev_") || needs.contains("libc6 (>="), "{needs}");
     }
     let (server, _running) = serve(&unpacked.join("usr/bin/oxkeeper"), &directory.path.join("deb"));
@@ -85,21 +85,21 @@ fn packages_image_and_c_library_work() {
     let both = format!("oci-archive:{}", text(&entries(&out, "-image.tar")[0]));
     let docker = format!("docker-archive:{}", text(&entries(&out, "-image-aarch64.tar")[0]));
     for (image, processor) in [(&both, "amd64"), (&both, "arm64"), (&docker, "arm64")] {
-        let asked =
+        let arguments =
             ["--override-arch", processor, "inspect", "--format", "{{.Architecture}}", image];
-        assert_eq!(must("skopeo", &asked).trim(), processor, "{image}");
+        assert_eq!(run_ok("skopeo", &arguments).trim(), processor, "{image}");
     }
     let (blobs, files) = (directory.path.join("blobs"), directory.path.join("image"));
     let to = format!("dir:{}", text(&blobs));
-    must("skopeo", &["--override-arch", "arm64", "copy", "--insecure-policy", &both, &to]);
+    run_ok("skopeo", &["--override-arch", "arm64", "copy", "--insecure-policy", &both, &to]);
     let size = |path: &&std::path::PathBuf| fs::metadata(path).expect("there").len();
     let blobs = entries(&blobs, "");
     fs::create_dir(&files).expect("writable");
-    must(
+    run_ok(
         "tar",
         &["xzf", text(blobs.iter().max_by_key(size).expect("a layer")), "-C", text(&files)],
     );
-    assert_notices(&files.join("usr/share/doc/oxkeeper"), PROGRAM_NOTICES);
+    assert_notices(&files.join("usr/share/doc/oxkeeper"), BINARY_NOTICES);
     let program = files.join("usr/bin/oxkeeper");
     assert!(is_static(&program));
     serve(&program, &directory.path.join("static"));
@@ -111,13 +111,13 @@ fn c_library_works(unpacked: &Path, threading: Threading, server: &Server) {
     let libraries = unpacked.join("usr/lib/aarch64-linux-gnu");
     let library = libraries.join(format!("lib{}.so", threading.library()));
     assert_fits_large_pages(&library);
-    let printed_by = |mut command: Command, arguments: &[&str]| {
+    let output_of = |mut command: Command, arguments: &[&str]| {
         command.arg(server.address().to_string()).args(arguments);
-        let (code, printed) = output_within(&mut command, TIMEOUT);
-        assert_eq!(code, 0, "{command:?}: {printed}");
-        printed
+        let (code, transcript) = output_within(&mut command, TIMEOUT);
+        assert_eq!(code, 0, "{command:?}: {transcript}");
+        transcript
     };
-    let foreign = |source: &str| {
+    let arm64_command = |source: &str| {
         let program = unpacked.join(source).with_extension("");
         let mut gcc = Command::new("aarch64-linux-gnu-gcc");
         gcc.args((threading == Threading::Multi).then_some("-DTHREADED"));
@@ -128,9 +128,9 @@ fn c_library_works(unpacked: &Path, threading: Threading, server: &Server) {
         command
     };
     let native = compile("api.c", threading, Implementation::Ours, &[]);
-    let expected = printed_by(on(&native.path, threading, Implementation::Ours), &["exact"]);
+    let expected = output_of(on(&native.path, threading, Implementation::Ours), &["exact"]);
     assert!(expected.lines().count() > 300, "{expected}");
-    assert_eq!(printed_by(foreign("api.c"), &["exact"]), expected, "{threading:?}");
-    let checks = printed_by(foreign("beyond.c"), &[]);
+    assert_eq!(output_of(arm64_command("api.c"), &["exact"]), expected, "{threading:?}");
+    let checks = output_of(arm64_command("beyond.c"), &[]);
     assert!(checks.trim_end().ends_with(" checks, 0 failures"), "{threading:?}: {checks}");
 }

@@ -8,23 +8,23 @@ use oxkeeper_compat_tests::c_library::{output, prepared};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
 use oxkeeper_testkit::{ChildGuard, Wait};
 
-use super::{built, entries, must, text};
+use super::{built, entries, run_ok, text};
 
 /// The server and the lock in the manual's commands.
-pub const SERVER: &str = "localhost:2181";
+pub const SERVER_ADDRESS: &str = "localhost:2181";
 const LOCK: &str = "/my-lock";
 
 /// Returns the blocks of commands in the manual that begin with a text.
-pub fn printed(beginning: &str) -> Vec<String> {
+pub fn documented_commands(beginning: &str) -> Vec<String> {
     let page = oxkeeper_testkit::manual::Page::read("docs/reference/c-library.md");
-    let wanted = page.examples("sh").filter(|block| block.text.starts_with(beginning));
-    let found: Vec<String> = wanted.map(|block| block.text.trim_end().to_owned()).collect();
+    let expected = page.examples("sh").filter(|block| block.text.starts_with(beginning));
+    let found: Vec<String> = expected.map(|block| block.text.trim_end().to_owned()).collect();
     assert!(!found.is_empty(), "no block begins with {beginning}");
     found
 }
 
 /// Returns the command that runs a script on the packages that were unpacked in a directory.
-pub fn shell_with(unpacked: &Path, script: &str) -> Command {
+pub fn shell_in_sysroot(unpacked: &Path, script: &str) -> Command {
     let libraries = &entries(&unpacked.join("usr/lib"), "-linux-gnu")[0];
     let mut shell = Command::new("sh");
     shell.args(["-ec", script]).current_dir(unpacked);
@@ -50,33 +50,37 @@ impl Contender {
         Self { process: ChildGuard::spawn(&mut command), log, _directory: directory }
     }
 
-    fn printed(&self) -> String {
+    fn log_text(&self) -> String {
         fs::read_to_string(&self.log).expect("there")
     }
 
     fn wait_for(&self, line: &str) {
-        let has_line = || self.printed().lines().any(|printed| printed == line);
-        assert!(Wait::DEFAULT.holds(has_line), "{line:?} is not in {:?}", self.printed());
+        let has_line = || self.log_text().lines().any(|output| output == line);
+        assert!(Wait::DEFAULT.holds(has_line), "{line:?} is not in {:?}", self.log_text());
     }
 
     /// Ends its input, upon which it releases the lock.
     fn release(&mut self) {
         drop(self.process.stdin.take());
-        assert!(self.process.wait_for_exit().success(), "{}", self.printed());
+        assert!(self.process.wait_for_exit().success(), "{}", self.log_text());
     }
 }
 
 /// Builds the examples and lets them contend for one lock. `shell` runs a script in a directory
 /// that contains `examples`, and `stop` ends the server.
-pub fn build_and_contend(shell: impl Fn(&str) -> Command, server: &str, stop: impl FnOnce()) {
-    let blocks = printed("cd examples/");
+pub fn build_and_run_lock_examples(
+    shell: impl Fn(&str) -> Command,
+    server: &str,
+    stop: impl FnOnce(),
+) {
+    let blocks = documented_commands("cd examples/");
     assert_eq!(blocks.len(), 4, "C with pkg-config and with CMake, Python, and Go");
     let mut starts = Vec::new();
     for block in &blocks {
         let (build, start) = block.rsplit_once('\n').expect("the last line runs the program");
         output(&mut shell(build));
         let enter = build.lines().next().expect("a line");
-        starts.push(format!("{enter}; exec {}", start.replace(SERVER, server)));
+        starts.push(format!("{enter}; exec {}", start.replace(SERVER_ADDRESS, server)));
     }
     let znode = |lock: &str, number: usize| format!("{lock}/lock-{number:010}");
 
@@ -93,7 +97,7 @@ pub fn build_and_contend(shell: impl Fn(&str) -> Command, server: &str, stop: im
     for number in 0..queue.len() {
         queue[number].wait_for(&format!("holding {}", znode(LOCK, number)));
         for waiting in &queue[number + 1..] {
-            assert!(!waiting.printed().contains("holding"), "two hold it: {}", waiting.printed());
+            assert!(!waiting.log_text().contains("holding"), "two hold it: {}", waiting.log_text());
         }
         queue[number].release();
     }
@@ -109,18 +113,20 @@ pub fn build_and_contend(shell: impl Fn(&str) -> Command, server: &str, stop: im
     stop();
     for mut holder in holders {
         holder.wait_for("the connection is lost");
-        assert_eq!(holder.process.wait_for_exit().code(), Some(1), "{}", holder.printed());
+        assert_eq!(holder.process.wait_for_exit().code(), Some(1), "{}", holder.log_text());
     }
 }
 
 #[test]
-fn they_pass_their_linters_and_take_the_lock_in_turn() {
+fn lock_examples_pass_linters_and_acquire_the_lock_in_order() {
     let directory = TemporaryDirectory::new();
-    for package in built(".deb").iter().filter(|path| text(path).contains("/liboxkeeper-mt")) {
-        must("dpkg-deb", &["-x", text(package), text(&directory.path)]);
+    for package in
+        built_packages(".deb").iter().filter(|path| text(path).contains("/liboxkeeper-mt"))
+    {
+        run_ok("dpkg-deb", &["-x", text(package), text(&directory.path)]);
     }
-    let shell = |script: &str| shell_with(&directory.path, script);
-    output(&mut shell(&printed("cp -r /usr/")[0].replace(" /usr/", " usr/")));
+    let shell = |script: &str| shell_in_sysroot(&directory.path, script);
+    output(&mut shell(&documented_commands("cp -r /usr/")[0].replace(" /usr/", " usr/")));
     let ruff = prepared("ruff").join("bin/ruff");
     for lint in [
         "cd examples/c; cc -fsyntax-only -Wall -Wextra -Werror lock.c $(pkg-config --cflags \
@@ -131,5 +137,5 @@ fn they_pass_their_linters_and_take_the_lock_in_turn() {
         output(shell(lint).env("RUFF", &ruff));
     }
     let mut server = Server::start(Subject::Oxkeeper, &Options::usual());
-    build_and_contend(shell, &server.address().to_string(), || server.kill());
+    build_and_run_lock_examples(shell, &server.address().to_string(), || server.kill());
 }

@@ -6,7 +6,7 @@ use std::cell::Cell;
 
 use oxkeeper_compat_tests::subject::{TemporaryDirectory, oxkeeper_program};
 
-use super::root::{Network, Root};
+use super::root::{DebianRoot, Network};
 use super::{build_into, entries, text};
 
 const ENSEMBLE: &str = "tickTime=2000\ninitLimit=30\nsyncLimit=15\nadmin.enableServer=false\n\
@@ -18,14 +18,14 @@ const PREFLIGHT: &str = "/usr/share/zookeeper/bin/zkServer.sh preflight";
 const INSTALL_DEB: &str = "apt-get install ./oxkeeper_*.deb ./oxkeeper-bin_*.deb 2>&1";
 
 /// The commands of a package manager.
-struct Manager {
+struct PackageManager {
     install: &'static str,
     select: &'static str,
     upgrade: &'static str,
     purge: &'static str,
 }
 
-const APT: Manager = Manager {
+const APT: PackageManager = PackageManager {
     install: INSTALL_DEB,
     select: "update-alternatives --install /etc/zookeeper/conf zookeeper-conf \
              /opt/zookeeper/conf 50; update-alternatives --set zookeeper-conf /opt/zookeeper/conf",
@@ -34,7 +34,7 @@ const APT: Manager = Manager {
 };
 
 /// Debian's rpm knows none of the installed packages, but runs the scriptlets.
-const RPM: Manager = Manager {
+const RPM: PackageManager = PackageManager {
     install: "rpm -i --nodeps oxkeeper-[0-9]*.rpm 2>&1",
     select: "ln -sfnT /opt/zookeeper/conf /etc/zookeeper/conf",
     upgrade: "rpm -U --replacepkgs --nodeps oxkeeper-[0-9]*.rpm 2>&1",
@@ -49,7 +49,7 @@ enum Server {
 
 /// The machine of member 1, on which the other members run as well.
 struct Machine {
-    root: Root,
+    root: DebianRoot,
     writes: Cell<usize>,
 }
 
@@ -57,20 +57,20 @@ impl Machine {
     fn boot() -> Self {
         let out = TemporaryDirectory::new();
         build_into(&out.path, &["deb", "rpm", "--program", text(&oxkeeper_program())]);
-        let mut root = Root::make();
-        root.bring(&[entries(&out.path, ".deb"), entries(&out.path, ".rpm")].concat());
-        root.must(
+        let mut root = DebianRoot::create();
+        root.copy_in(&[entries(&out.path, ".deb"), entries(&out.path, ".rpm")].concat());
+        root.run_ok(
             "apt-get -qq update; apt-get -qq install default-jre libzookeeper-java rpm
             apt-get -qq --download-only install zookeeper zookeeperd
             dpkg-deb -x oxkeeper-bin_*.deb client; useradd --system hadoop",
         );
-        root.boot(Network::Own);
+        root.boot(Network::Private);
         Self { root, writes: Cell::new(0) }
     }
 
     fn start_other_members(&self) {
         for id in [2, 3] {
-            self.root.must(&format!(
+            self.root.run_ok(&format!(
                 "mkdir /var/tmp/{id}; cd /var/tmp/{id}; echo {id} >myid
                 printf '{ENSEMBLE}\ndataDir=/var/tmp/{id}\nclientPort=218{id}\n' >zoo.cfg
                 systemd-run --unit=member{id} {JAVA} /var/tmp/{id}/zoo.cfg"
@@ -80,7 +80,7 @@ impl Machine {
 
     #[track_caller]
     fn expect(&self, script: &str, text: &str) {
-        let output = self.root.must(script);
+        let output = self.root.run_ok(script);
         assert!(output.contains(text), "{script} lacks {text:?}: {output}");
     }
 
@@ -92,27 +92,27 @@ impl Machine {
     #[track_caller]
     fn assert_member(&self, server: Server) {
         let root = &self.root;
-        root.until("member 1 has a role", || self.state().contains("Mode: "));
+        root.wait_until("member 1 has a role", || self.state().contains("Mode: "));
         let state = self.state();
         assert!(state.contains("Mode: follower") || state.contains("Mode: leader"), "{state}");
         assert_eq!(state.contains("version: 3.8."), server == Server::ZooKeeper, "{state}");
         let count = self.writes.get() + 1;
         self.writes.set(count);
         let client = "client/usr/bin/oxkeeper cli -server 127.0.0.1";
-        root.must(&format!("{client}:2181 create -s /write"));
+        root.run_ok(&format!("{client}:2181 create -s /write"));
         for port in [2181, 2182] {
-            let children = root.must(&format!("{client}:{port} sync /; {client}:{port} ls /"));
+            let children = root.run_ok(&format!("{client}:{port} sync /; {client}:{port} ls /"));
             assert_eq!(children.matches("write0").count(), count, "{children}");
         }
     }
 
     fn assert_not_started(&self) {
-        assert_eq!(self.root.property("ActiveState"), "inactive");
-        assert_eq!(self.root.property("UnitFileState"), "disabled");
+        assert_eq!(self.root.service_property("ActiveState"), "inactive");
+        assert_eq!(self.root.service_property("UnitFileState"), "disabled");
     }
 
     fn set_unit(&self, settings: &str) {
-        self.root.must(&format!(
+        self.root.run_ok(&format!(
             "mkdir -p /etc/systemd/system/oxkeeper.service.d; cd /etc/systemd/system/oxkeeper.service.d
             printf '[Service]\nUser=hadoop\nGroup=hadoop\n{settings}\n' >override.conf
             systemctl daemon-reload"
@@ -120,9 +120,9 @@ impl Machine {
     }
 
     /// A member from Apache's tarball, with its own user and unit.
-    fn migrate_from_a_tarball(&self, manager: &Manager, data: &str) {
+    fn migrate_from_a_tarball(&self, manager: &PackageManager, data: &str) {
         let root = &self.root;
-        root.must(&format!(
+        root.run_ok(&format!(
             "mkdir -p /opt/zookeeper/conf {data}; echo 1 >{data}/myid; chown -R hadoop: {data}
             printf '{ENSEMBLE}\ndataDir={data}\nclientPort=2181\n' >/opt/zookeeper/conf/zoo.cfg
             echo 'JVMFLAGS=\"-verbose:gc --add-opens a/b=c\"' >/opt/zookeeper/conf/java.env
@@ -133,30 +133,30 @@ impl Machine {
         ));
         self.assert_member(Server::ZooKeeper);
         let owners = format!("stat -c '%n %U %G %a' {data} /opt/zookeeper/conf/*");
-        let before = root.must(&owners);
+        let before = root.run_ok(&owners);
         self.expect(manager.install, "Move from a tarball");
-        root.must(manager.upgrade);
-        root.must("systemd-tmpfiles --create || true; test ! -e /etc/zookeeper/conf");
+        root.run_ok(manager.upgrade);
+        root.run_ok("systemd-tmpfiles --create || true; test ! -e /etc/zookeeper/conf");
         self.assert_not_started();
-        assert_eq!(root.must(&owners), before);
+        assert_eq!(root.run_ok(&owners), before);
         self.assert_member(Server::ZooKeeper);
 
-        root.must(manager.select);
+        root.run_ok(manager.select);
         self.preflight_sees_the_unit(data);
-        root.must("systemctl disable --now zookeeper; systemctl enable --now oxkeeper");
+        root.run_ok("systemctl disable --now zookeeper; systemctl enable --now oxkeeper");
         self.assert_member(Server::Oxkeeper);
         self.expect(manager.upgrade, "Reloaded");
         self.assert_member(Server::Oxkeeper);
 
-        root.must("systemctl disable --now oxkeeper; systemctl enable --now zookeeper");
+        root.run_ok("systemctl disable --now oxkeeper; systemctl enable --now zookeeper");
         self.assert_member(Server::ZooKeeper);
-        root.must(manager.upgrade);
+        root.run_ok(manager.upgrade);
         self.assert_not_started();
-        root.must(manager.purge);
-        assert_eq!(root.must(&owners), before);
-        root.must(&format!("test -d {data}/version-2; systemctl restart zookeeper"));
+        root.run_ok(manager.purge);
+        assert_eq!(root.run_ok(&owners), before);
+        root.run_ok(&format!("test -d {data}/version-2; systemctl restart zookeeper"));
         self.assert_member(Server::ZooKeeper);
-        root.must(&format!(
+        root.run_ok(&format!(
             "systemctl disable --now zookeeper; update-alternatives --remove-all zookeeper-conf || :
             rm -rf /etc/systemd/system/zookeeper.service /etc/systemd/system/oxkeeper.service.d
             rm -rf /opt/zookeeper /etc/zookeeper /var/lib/zookeeper /var/log/alternatives.log {data}
@@ -177,13 +177,13 @@ impl Machine {
         self.set_unit("");
         self.expect(&format!("{PREFLIGHT} --members || true"), "server.1 (this server)");
         self.expect(PREFLIGHT, "zoo.cfg can be read");
-        assert_eq!(self.root.must("find /run -name 'oxkeeper-preflight*'"), "");
+        assert_eq!(self.root.run_ok("find /run -name 'oxkeeper-preflight*'"), "");
     }
 
     /// A member from Debian's packages, whose configuration is in this directory.
     fn migrate_from_debian(&self, directory: &str) {
         let root = &self.root;
-        root.must(&format!(
+        root.run_ok(&format!(
             "apt-get install zookeeper zookeeperd; systemctl stop zookeeper; cd /etc/zookeeper
             if [ ! -e {directory} ]; then
                 cp -a conf_example {directory}
@@ -198,10 +198,10 @@ impl Machine {
         let configuration = "readlink -f /etc/zookeeper/conf; getent passwd zookeeper
             sha256sum /etc/zookeeper/conf/* /etc/default/zookeeper /var/lib/zookeeper/myid |
                 grep -v dpkg-dist";
-        let before = root.must(configuration);
+        let before = root.run_ok(configuration);
         let roll_back = |options: &str| {
-            root.must(&format!("apt-get {options} install zookeeper zookeeperd"));
-            assert_eq!(root.must(configuration), before);
+            root.run_ok(&format!("apt-get {options} install zookeeper zookeeperd"));
+            assert_eq!(root.run_ok(configuration), before);
             self.assert_member(Server::ZooKeeper);
         };
 
@@ -209,41 +209,41 @@ impl Machine {
         self.assert_member(Server::Oxkeeper);
         roll_back("");
 
-        root.must(INSTALL_DEB);
-        root.must("systemctl disable oxkeeper; systemctl enable zookeeper");
-        assert_eq!(root.property("UnitFileState"), "enabled");
-        root.must("/usr/share/oxkeeper/purge-zookeeper");
-        assert_eq!(root.must("dpkg -l | grep -E '^.. +zookeeperd? ' || true"), "");
-        assert_eq!(root.must(configuration), before);
-        root.must("test -d /var/lib/zookeeper/version-2; systemctl restart zookeeper");
+        root.run_ok(INSTALL_DEB);
+        root.run_ok("systemctl disable oxkeeper; systemctl enable zookeeper");
+        assert_eq!(root.service_property("UnitFileState"), "enabled");
+        root.run_ok("/usr/share/oxkeeper/purge-zookeeper");
+        assert_eq!(root.run_ok("dpkg -l | grep -E '^.. +zookeeperd? ' || true"), "");
+        assert_eq!(root.run_ok(configuration), before);
+        root.run_ok("test -d /var/lib/zookeeper/version-2; systemctl restart zookeeper");
         self.assert_member(Server::Oxkeeper);
         roll_back("-o Dpkg::Options::=--force-confold");
 
-        root.must(&format!("{}; systemctl restart zookeeper", APT.purge));
-        assert_eq!(root.must(configuration), before);
+        root.run_ok(&format!("{}; systemctl restart zookeeper", APT.purge));
+        assert_eq!(root.run_ok(configuration), before);
         self.assert_member(Server::ZooKeeper);
     }
 
     /// dpkg removes a link to a data disk, and Debian's package replaces a link made by hand.
     fn keep_links(&self) {
         let root = &self.root;
-        root.must(
+        root.run_ok(
             "systemctl stop zookeeper; mv /var/lib/zookeeper /srv/data
             ln -s /srv/data /var/lib/zookeeper; systemctl start zookeeper",
         );
         self.assert_member(Server::ZooKeeper);
         self.expect(INSTALL_DEB, "If it was a link, restore it");
-        assert_eq!(root.property("ActiveState"), "inactive");
-        root.must(
+        assert_eq!(root.service_property("ActiveState"), "inactive");
+        root.run_ok(
             "ln -sT /srv/data /var/lib/zookeeper; dpkg-reconfigure oxkeeper
             /usr/share/oxkeeper/purge-zookeeper; test -L /var/lib/zookeeper
             update-alternatives --remove-all zookeeper-conf; ln -s conf_prod /etc/zookeeper/conf
             systemctl enable oxkeeper; systemctl restart oxkeeper",
         );
         self.assert_member(Server::Oxkeeper);
-        root.must("apt-get -o Dpkg::Options::=--force-confold install zookeeper zookeeperd");
+        root.run_ok("apt-get -o Dpkg::Options::=--force-confold install zookeeper zookeeperd");
         self.assert_member(Server::ZooKeeper);
-        root.must(
+        root.run_ok(
             "systemctl stop zookeeper; rm /var/lib/zookeeper; mv /srv/data /var/lib/zookeeper
             systemctl start zookeeper",
         );
@@ -252,26 +252,26 @@ impl Machine {
 
     /// A routine cleanup deletes Debian's configuration files, but neither the data nor the user.
     fn purge_with_apt(&self) {
-        self.root.must(&format!("{INSTALL_DEB}; apt-get purge '~c'"));
-        self.root.must("test -d /var/lib/zookeeper/version-2; systemctl restart oxkeeper");
+        self.root.run_ok(&format!("{INSTALL_DEB}; apt-get purge '~c'"));
+        self.root.run_ok("test -d /var/lib/zookeeper/version-2; systemctl restart oxkeeper");
         self.assert_member(Server::Oxkeeper);
-        self.root.must(&format!("{}; test -d /var/lib/zookeeper/version-2", APT.purge));
-        self.root.must("grep server.1 /etc/zookeeper/conf/zoo.cfg; getent passwd zookeeper");
+        self.root.run_ok(&format!("{}; test -d /var/lib/zookeeper/version-2", APT.purge));
+        self.root.run_ok("grep server.1 /etc/zookeeper/conf/zoo.cfg; getent passwd zookeeper");
     }
 
     /// On an empty machine, the service starts with the sample, and its files survive a purge.
-    fn install_without_zookeeper(&self, manager: &Manager, start: &str) {
+    fn install_without_zookeeper(&self, manager: &PackageManager, start: &str) {
         let root = &self.root;
-        root.must(&format!("{}; {start}", manager.install));
+        root.run_ok(&format!("{}; {start}", manager.install));
         assert!(self.state().contains("Mode: standalone"));
         self.expect(manager.upgrade, "Reloaded");
         self.expect(
             "cd /etc/zookeeper/conf; stat -c '%U:%G %a' . zoo.cfg /var/lib/zookeeper",
             "root:zookeeper 1775\nzookeeper:zookeeper 644\nzookeeper:zookeeper 750\n",
         );
-        root.must(&format!("{}; test -d /var/lib/zookeeper/version-2", manager.purge));
-        assert_eq!(root.must("find /etc/systemd /lib/systemd -name '*keeper.service'"), "");
-        root.must(
+        root.run_ok(&format!("{}; test -d /var/lib/zookeeper/version-2", manager.purge));
+        assert_eq!(root.run_ok("find /etc/systemd /lib/systemd -name '*keeper.service'"), "");
+        root.run_ok(
             "update-alternatives --remove-all zookeeper-conf || :
             rm -rf /etc/zookeeper /var/lib/zookeeper /var/log/alternatives.log",
         );
@@ -279,7 +279,7 @@ impl Machine {
 }
 
 #[test]
-#[ignore = "waits for cargo xtask soak: a debootstrap and a JRE are fetched"]
+#[ignore = "soak: a debootstrap and a JRE are fetched"]
 fn a_member_is_migrated_and_rolled_back() {
     let machine = Machine::boot();
     machine.install_without_zookeeper(&APT, "true");

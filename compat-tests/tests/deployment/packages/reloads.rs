@@ -8,7 +8,7 @@ use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::subject::{four_letter, serves};
 use oxkeeper_compat_tests::wire::{op, request};
 
-use super::Root;
+use super::DebianRoot;
 
 const UPGRADE: &str = "dpkg -i /root/oxkeeper-bin_*.deb /root/oxkeeper_*.deb 2>&1";
 const BREAK: &str = "cp /etc/zookeeper/conf/zoo.cfg /root/right; echo tickTime=abc >> \
@@ -27,7 +27,7 @@ enum Effect {
 }
 
 struct Service<'a> {
-    root: &'a Root,
+    root: &'a DebianRoot,
     address: SocketAddr,
 }
 
@@ -37,19 +37,19 @@ impl Service<'_> {
     fn expect(&self, script: &str, expected: Effect, text: &str) -> Option<i32> {
         let root = self.root;
         let mut client = Client::connect(self.address);
-        // The counters of `srvr` begin anew with each program.
+        // The counters of `srvr` restart with each reload.
         let ping = request::read(op::EXISTS, "/", false);
         client.call_all(&vec![ping.clone(); 1000]);
-        let process = root.property("MainPID");
+        let process = root.service_property("MainPID");
         let outcome = root.run(script);
-        root.until("the service", || {
-            root.property("ActiveState") == "active" && serves(self.address)
+        root.wait_until("the service", || {
+            root.service_property("ActiveState") == "active" && serves(self.address)
         });
         let state = four_letter(self.address, b"srvr").expect("an answer");
         let received = state.lines().find_map(|line| line.strip_prefix("Received: "));
         let is_new = received.expect("a counter").parse::<u64>().expect("a number") < 1000;
         let is_kept = client.try_call_all(&[ping, request::bare(op::CLOSE_SESSION)]).is_ok();
-        let effect = match (root.property("MainPID") == process, is_kept, is_new) {
+        let effect = match (root.service_property("MainPID") == process, is_kept, is_new) {
             (true, true, false) => Effect::None,
             (true, true, true) => Effect::Reload,
             (false, false, _) => Effect::Restart,
@@ -61,55 +61,55 @@ impl Service<'_> {
 
     /// As [`Service::expect`], for a script that must succeed.
     #[track_caller]
-    fn must(&self, script: &str, expected: Effect, text: &str) {
+    fn run_ok(&self, script: &str, expected: Effect, text: &str) {
         assert_eq!(self.expect(script, expected, text), Some(0), "{script}");
     }
 
-    fn runs_the_installed_program(&self) -> bool {
-        let process = self.root.property("MainPID");
+    fn runs_installed_binary(&self) -> bool {
+        let process = self.root.service_property("MainPID");
         self.root.run(&format!("test /proc/{process}/exe -ef /usr/bin/oxkeeper")).code == Some(0)
     }
 }
 
 /// The service must be running, and its two packages must lie in `/root`.
-pub fn reloads_as_a_service(root: &Root, port: u16) {
+pub fn check_service_reloads(root: &DebianRoot, port: u16) {
     let service = Service { root, address: (Ipv4Addr::LOCALHOST, port).into() };
-    root.must(
+    root.run_ok(
         "cp /etc/zookeeper/conf/zoo.cfg /root/first; echo maxSessionTimeout=60000 >> \
          /etc/zookeeper/conf/zoo.cfg; systemctl restart oxkeeper",
     );
     reloads(&service);
     upgrades(&service);
-    takes_new_settings(&service);
-    root.must("cat /root/first > /etc/zookeeper/conf/zoo.cfg; systemctl restart oxkeeper");
+    check_new_settings(&service);
+    root.run_ok("cat /root/first > /etc/zookeeper/conf/zoo.cfg; systemctl restart oxkeeper");
 }
 
 fn reloads(service: &Service) {
     let root = service.root;
-    root.must("echo 4lw.commands.whitelist=srvr,ruok >> /etc/zookeeper/conf/zoo.cfg");
-    service.must("systemctl reload oxkeeper", Effect::Reload, "");
+    root.run_ok("echo 4lw.commands.whitelist=srvr,ruok >> /etc/zookeeper/conf/zoo.cfg");
+    service.run_ok("systemctl reload oxkeeper", Effect::Reload, "");
     assert_eq!(four_letter(service.address, b"ruok").expect("an answer"), "imok");
-    service.must("/usr/share/zookeeper/bin/zkServer.sh reload", Effect::Reload, "RELOADED");
-    root.must(BREAK);
+    service.run_ok("/usr/share/zookeeper/bin/zkServer.sh reload", Effect::Reload, "RELOADED");
+    root.run_ok(BREAK);
     assert_ne!(service.expect("systemctl reload oxkeeper", Effect::None, ""), Some(0));
-    root.must(REPAIR);
+    root.run_ok(REPAIR);
 }
 
 fn upgrades(service: &Service) {
     let root = service.root;
     for packages in [UPGRADE, "dpkg -i /root/oxkeeper-bin_*.deb 2>&1"] {
-        service.must(packages, Effect::Reload, "oxkeeper: Reloaded");
-        assert!(service.runs_the_installed_program());
+        service.run_ok(packages, Effect::Reload, "oxkeeper: Reloaded");
+        assert!(service.runs_installed_binary());
     }
-    root.must(BREAK);
-    service.must(UPGRADE, Effect::None, "tickTime");
-    root.must(REPAIR);
+    root.run_ok(BREAK);
+    service.run_ok(UPGRADE, Effect::None, "tickTime");
+    root.run_ok(REPAIR);
     for program in ["/bin/true", "/bin/false", "/etc/passwd"] {
         let script = format!(
             "install -m 755 {program} /usr/bin/new; mv /usr/bin/new /usr/bin/oxkeeper; \
              dpkg-reconfigure oxkeeper 2>&1"
         );
-        service.must(&script, Effect::None, "the earlier version is still running");
+        service.run_ok(&script, Effect::None, "the earlier version is still running");
     }
     let policy = |denied: &str| {
         format!(
@@ -117,59 +117,61 @@ fn upgrades(service: &Service) {
              chmod 755 /usr/sbin/policy-rc.d; {UPGRADE}; rm /usr/sbin/policy-rc.d"
         )
     };
-    service.must(&policy("*"), Effect::None, "forbids a restart");
-    service.must(&policy("reload"), Effect::Restart, "forbids a reload");
+    service.run_ok(&policy("*"), Effect::None, "forbids a restart");
+    service.run_ok(&policy("reload"), Effect::Restart, "forbids a reload");
 
     // Only the running server still has what this log has lost.
-    root.must(&format!(
+    root.run_ok(&format!(
         "oxkeeper cli -server {} ls / && log=$(ls -t /var/lib/zookeeper/version-2/log.* | head -n \
          1) && printf broken | dd of=$log bs=1 seek=30 conv=notrunc",
         service.address
     ));
-    service.must(&policy("reload"), Effect::None, "a restart would lose data");
-    service.must(UPGRADE, Effect::Reload, "were repaired");
+    service.run_ok(&policy("reload"), Effect::None, "a restart would lose data");
+    service.run_ok(UPGRADE, Effect::Reload, "were repaired");
 
     // The units of earlier versions leave no note. They are not restarted into a wrong zoo.cfg.
-    root.must(&format!("rm -r /run/oxkeeper; {BREAK}"));
-    service.must(UPGRADE, Effect::None, "tickTime");
-    root.must(REPAIR);
-    service.must(UPGRADE, Effect::Restart, "cannot reload");
+    root.run_ok(&format!("rm -r /run/oxkeeper; {BREAK}"));
+    service.run_ok(UPGRADE, Effect::None, "tickTime");
+    root.run_ok(REPAIR);
+    service.run_ok(UPGRADE, Effect::Restart, "cannot reload");
 
     // The server itself asks for a restart.
-    root.must(
+    root.run_ok(
         "cp /etc/zookeeper/conf/zoo.cfg /root/right; echo dataDir=/var/lib/zookeeper/other >> \
          /etc/zookeeper/conf/zoo.cfg",
     );
-    service.must(UPGRADE, Effect::Restart, "dataDir");
-    root.must(&format!("{REPAIR}; systemctl stop oxkeeper; rm -r /var/lib/zookeeper/other"));
-    root.must("/usr/share/oxkeeper/after-upgrade");
-    assert_eq!(root.property("ActiveState"), "inactive");
-    root.must("systemctl start oxkeeper");
+    service.run_ok(UPGRADE, Effect::Restart, "dataDir");
+    root.run_ok(&format!("{REPAIR}; systemctl stop oxkeeper; rm -r /var/lib/zookeeper/other"));
+    root.run_ok("/usr/share/oxkeeper/after-upgrade");
+    assert_eq!(root.service_property("ActiveState"), "inactive");
+    root.run_ok("systemctl start oxkeeper");
 }
 
-fn takes_new_settings(service: &Service) {
+fn check_new_settings(service: &Service) {
     let root = service.root;
     let unit = "/run/systemd/system/oxkeeper.service.d";
-    root.must(&format!(
+    root.run_ok(&format!(
         "mkdir -p {unit}; printf '[Service]\\n# Nothing.\\nNice=1\\n' > {unit}/nice.conf"
     ));
-    service.must(UPGRADE, Effect::Restart, "its unit or its environment has changed");
-    root.must(&format!("echo '# A comment.' >> {unit}/nice.conf"));
-    service.must(UPGRADE, Effect::Reload, "");
-    root.must(&format!("rm {unit}/nice.conf; systemctl daemon-reload; systemctl restart oxkeeper"));
+    service.run_ok(UPGRADE, Effect::Restart, "its unit or its environment has changed");
+    root.run_ok(&format!("echo '# A comment.' >> {unit}/nice.conf"));
+    service.run_ok(UPGRADE, Effect::Reload, "");
+    root.run_ok(&format!(
+        "rm {unit}/nice.conf; systemctl daemon-reload; systemctl restart oxkeeper"
+    ));
 
     let file = root.path.join("etc/default/zookeeper");
     let earlier = fs::read(&file).ok();
     fs::write(&file, "; For systemd.\nJVMFLAGS=-Da=b -Dc=\"d e\"\nTZ = Asia/Tokyo\n")
         .expect("writable");
-    service.must(UPGRADE, Effect::Restart, "its unit or its environment has changed");
-    root.must("chown root:root /etc/default/zookeeper; chmod 600 /etc/default/zookeeper");
+    service.run_ok(UPGRADE, Effect::Restart, "its unit or its environment has changed");
+    root.run_ok("chown root:root /etc/default/zookeeper; chmod 600 /etc/default/zookeeper");
     for command in ["restart", "reload"] {
-        root.must(&format!("systemctl {command} oxkeeper"));
-        let process = root.property("MainPID");
-        let given = root.must(&format!("cat /proc/{process}/cmdline /proc/{process}/environ"));
-        for wanted in ["\0-Da=b\0-Dc=d e\0", "\0TZ=Asia/Tokyo\0"] {
-            assert!(given.contains(wanted), "{command}: {wanted:?} in {given:?}");
+        root.run_ok(&format!("systemctl {command} oxkeeper"));
+        let process = root.service_property("MainPID");
+        let given = root.run_ok(&format!("cat /proc/{process}/cmdline /proc/{process}/environ"));
+        for expected in ["\0-Da=b\0-Dc=d e\0", "\0TZ=Asia/Tokyo\0"] {
+            assert!(given.contains(expected), "{command}: {expected:?} in {given:?}");
         }
     }
     match earlier {

@@ -11,15 +11,15 @@ use oxkeeper_compat_tests::subject::{TemporaryDirectory, target_directory};
 use oxkeeper_compat_tests::tools::{Outcome, run};
 use oxkeeper_testkit::Wait;
 
-use super::{is_root, must, program, text};
+use super::{is_root, program, run_ok, text};
 
 /// The network of a booted root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Network {
     /// This machine's: apt works, and services must use free ports.
-    Shared,
-    /// Only a loopback of its own, on which services can have their usual ports.
-    Own,
+    Host,
+    /// Only a loopback of its own, on which services can have their default ports.
+    Private,
 }
 
 /// Returns what debootstrap has made. It stays in the target directory for later runs.
@@ -30,7 +30,7 @@ fn bare_debian() -> &'static Path {
         if !bare.exists() {
             let unfinished = bare.with_extension(std::process::id().to_string());
             let more = "--include=adduser,init-system-helpers,ca-certificates,systemd,systemd-sysv";
-            must("debootstrap", &["--variant=minbase", more, "bookworm", text(&unfinished)]);
+            run_ok("debootstrap", &["--variant=minbase", more, "bookworm", text(&unfinished)]);
             fs::rename(unfinished, &bare).expect("writable");
         }
         bare
@@ -43,7 +43,7 @@ struct Mounted(PathBuf);
 impl Mounted {
     fn proc(root: &Path) -> Mounted {
         let at = root.join("proc");
-        must("mount", &["-t", "proc", "proc", text(&at)]);
+        run_ok("mount", &["-t", "proc", "proc", text(&at)]);
         Mounted(at)
     }
 }
@@ -55,9 +55,9 @@ impl Drop for Mounted {
     }
 }
 
-/// A root directory with a distribution. After [`Root::boot`], systemd runs in it as process 1 of
-/// its own namespaces.
-pub struct Root {
+/// A root directory with a distribution. After [`DebianRoot::boot`], systemd runs in it as process
+/// 1 of its own namespaces.
+pub struct DebianRoot {
     pub path: PathBuf,
     directory: TemporaryDirectory,
     _proc: Mounted,
@@ -88,8 +88,8 @@ exec env -i container=oci PATH=/usr/sbin:/usr/bin:/sbin:/bin /lib/systemd/system
 
 /// A running systemd; dropping it ends all its processes.
 struct Booted {
-    outside: Child,
-    first: String,
+    unshare: Child,
+    init_pid: String,
     group: PathBuf,
 }
 
@@ -108,7 +108,7 @@ impl Booted {
             "echo $$ > {}/cgroup.procs; exec unshare --mount --pid --ipc --uts --cgroup {} \
              --fork sh -c \"$1\" sh \"$2\"",
             text(&group),
-            if network == Network::Own { "--net" } else { "" }
+            if network == Network::Private { "--net" } else { "" }
         );
         let log = fs::File::create(root.join("root/systemd.log")).expect("writable");
         let mut command = Command::new("sh");
@@ -117,8 +117,11 @@ impl Booted {
             .arg(root)
             .stdout(log.try_clone().expect("a file"))
             .stderr(log);
-        let mut booted =
-            Booted { outside: command.spawn().expect("unshare runs"), first: String::new(), group };
+        let mut booted = Booted {
+            unshare: command.spawn().expect("unshare runs"),
+            init_pid: String::new(),
+            group,
+        };
         assert!(
             Wait::DEFAULT.every(Duration::from_millis(200)).holds(|| booted.is_up()),
             "systemd does not come up: {}",
@@ -128,14 +131,14 @@ impl Booted {
     }
 
     fn is_up(&mut self) -> bool {
-        self.first =
-            program("pgrep", &["-P", &self.outside.id().to_string()]).output.trim().to_owned();
+        self.init_pid =
+            run_command("pgrep", &["-P", &self.unshare.id().to_string()]).output.trim().to_owned();
         // Before that, the process is still the shell in this machine's root.
-        let is_systemd = fs::read_to_string(format!("/proc/{}/comm", self.first))
+        let is_systemd = fs::read_to_string(format!("/proc/{}/comm", self.init_pid))
             .is_ok_and(|name| name.trim() == "systemd");
         let enter = [
             "-t",
-            &self.first,
+            &self.init_pid,
             "-m",
             "-p",
             "-u",
@@ -146,20 +149,20 @@ impl Booted {
             "systemctl",
             "is-system-running",
         ];
-        is_systemd && program("nsenter", &enter).output.trim() == "running"
+        is_systemd && run_command("nsenter", &enter).output.trim() == "running"
     }
 }
 
 impl Drop for Booted {
     fn drop(&mut self) {
-        if !self.first.is_empty() {
-            let _ = Command::new("kill").args(["-9", &self.first]).status();
+        if !self.init_pid.is_empty() {
+            let _ = Command::new("kill").args(["-9", &self.init_pid]).status();
         }
-        let _ = self.outside.kill();
-        let _ = self.outside.wait();
+        let _ = self.unshare.kill();
+        let _ = self.unshare.wait();
         // The group also lists processes that the kernel is still removing.
         let _ = POLL.within(Duration::from_secs(10)).holds(|| {
-            let below = program(
+            let below = run_command(
                 "find",
                 &[
                     text(&self.group),
@@ -179,29 +182,29 @@ impl Drop for Booted {
     }
 }
 
-impl Root {
+impl DebianRoot {
     /// Makes a bare Debian 12 with systemd, in which apt asks no questions.
-    pub fn make() -> Root {
+    pub fn create() -> DebianRoot {
         assert!(is_root(), "this test needs root for its chroot");
         let directory = TemporaryDirectory::new();
         let path = directory.path.join("root");
-        must("cp", &["-a", text(bare_debian()), text(&path)]);
+        run_ok("cp", &["-a", text(bare_debian()), text(&path)]);
         let settings = "APT::Get::Assume-Yes true;\nAPT::Install-Recommends false;\n";
         fs::write(path.join("etc/apt/apt.conf.d/90tests"), settings).expect("writable");
         // Debian's installer writes this file, and debootstrap does not.
         fs::write(path.join("etc/hosts"), "127.0.0.1 localhost\n").expect("writable");
         // Java's package needs `/proc`.
         let mounted = Mounted::proc(&path);
-        let root = Root { path, directory, _proc: mounted, booted: None };
-        root.deny_services();
+        let root = DebianRoot { path, directory, _proc: mounted, booted: None };
+        root.forbid_service_starts();
         root
     }
 
     /// Prevents packages from starting services, whose ports may be in use on this machine.
-    pub fn deny_services(&self) {
+    pub fn forbid_service_starts(&self) {
         let policy = self.path.join("usr/sbin/policy-rc.d");
         fs::write(&policy, "#!/bin/sh\nexit 101\n").expect("writable");
-        must("chmod", &["755", text(&policy)]);
+        run_ok("chmod", &["755", text(&policy)]);
     }
 
     /// Starts systemd; from now on packages start their services.
@@ -211,7 +214,7 @@ impl Root {
     }
 
     /// Copies files to `/root`.
-    pub fn bring(&self, files: &[PathBuf]) {
+    pub fn copy_in(&self, files: &[PathBuf]) {
         for file in files {
             let name = file.file_name().expect("a name");
             fs::copy(file, self.path.join("root").join(name)).expect("copy");
@@ -228,7 +231,18 @@ impl Root {
             }
             Some(booted) => {
                 let mut command = Command::new("nsenter");
-                command.args(["-t", &booted.first, "-m", "-n", "-p", "-u", "-i", "-C", "-r", "-w"]);
+                command.args([
+                    "-t",
+                    &booted.init_pid,
+                    "-m",
+                    "-n",
+                    "-p",
+                    "-u",
+                    "-i",
+                    "-C",
+                    "-r",
+                    "-w",
+                ]);
                 command
             }
         };
@@ -243,21 +257,21 @@ impl Root {
         run(self.shell(script), &self.directory.path, "")
     }
 
-    pub fn must(&self, script: &str) -> String {
+    pub fn run_ok(&self, script: &str) -> String {
         let outcome = self.run(script);
         assert_eq!(outcome.code, Some(0), "{script}: {}{}", outcome.output, outcome.errors);
         outcome.output
     }
 
     /// Returns a property of the service.
-    pub fn property(&self, name: &str) -> String {
-        self.must(&format!("systemctl show -P {name} oxkeeper")).trim().to_owned()
+    pub fn service_property(&self, name: &str) -> String {
+        self.run_ok(&format!("systemctl show -P {name} oxkeeper")).trim().to_owned()
     }
 
-    pub fn until(&self, what: &str, is_so: impl Fn() -> bool) {
+    pub fn wait_until(&self, what: &str, condition: impl Fn() -> bool) {
         let report =
             "systemctl status --no-pager oxkeeper; journalctl --no-pager -n 40 -u oxkeeper";
         let wait = Wait::DEFAULT.every(Duration::from_millis(100));
-        assert!(wait.holds(is_so), "{what}: {}", self.run(report).output);
+        assert!(wait.holds(condition), "{what}: {}", self.run(report).output);
     }
 }

@@ -8,9 +8,9 @@ use std::process::Command;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, workspace};
 use oxkeeper_testkit::ChildGuard;
 
-use super::root::{Network, Root};
+use super::root::{DebianRoot, Network};
 use super::{
-    assert_lintian_is_content, assert_rpms_install, build_into, entries, examples, must, text,
+    assert_lintian_passes, assert_rpms_install, build_into, entries, examples, run_ok, text,
     wait_until_serving,
 };
 
@@ -35,14 +35,14 @@ unshare --net rpmbuild -tb --nodeps oxkeeper-*.tar.xz --define '_builddir /root'
 /// Builds the packages from the source tarball, in a Debian that has only their build dependencies
 /// and no network. Another bare Debian then installs them and follows the manual.
 #[test]
-#[ignore = "waits for cargo xtask soak: Debian's Rust is fetched, and builds the whole program"]
+#[ignore = "soak: Debian's Rust is fetched, and builds the binary"]
 fn packages_are_built_without_a_network_and_run_the_examples() {
     let out = TemporaryDirectory::new();
     build_into(&out.path, &["source"]);
-    let builder = Root::make();
-    builder.bring(&entries(&out.path, ".tar.xz"));
+    let builder = DebianRoot::create();
+    builder.copy_in(&entries(&out.path, ".tar.xz"));
     // Only the security archive has a Rust that is new enough.
-    builder.must(&format!(
+    builder.run_ok(&format!(
         "sed 's| bookworm |-security bookworm-security |' /etc/apt/sources.list \
              >/etc/apt/sources.list.d/security.list
         apt-get -qq update; apt-get -qq install build-essential pkgconf rpm
@@ -50,36 +50,45 @@ fn packages_are_built_without_a_network_and_run_the_examples() {
         ln oxkeeper-{VERSION}.tar.xz oxkeeper_{VERSION}.orig.tar.xz
         apt-get -qq build-dep ./oxkeeper-{VERSION}"
     ));
-    builder.must(&format!("{SETTINGS} unshare --net dpkg-buildpackage -us -uc"));
-    builder.must(&format!("{SETTINGS} {RPMBUILD}"));
+    builder.run_ok(&format!("{SETTINGS} unshare --net dpkg-buildpackage -us -uc"));
+    builder.run_ok(&format!("{SETTINGS} {RPMBUILD}"));
     assert_built_packages_work(&builder.path.join("root"));
 }
 
 fn assert_built_packages_work(home: &Path) {
     assert_rpms_install(&entries(&entries(&home.join("rpmbuild/RPMS"), "")[0], ".rpm"));
 
-    let mut user = Root::make();
-    user.bring(&entries(home, ".deb"));
-    user.must("apt-get -qq update");
-    examples::printed("apt-get install").iter().for_each(|block| _ = user.must(block));
-    user.must(&examples::printed("cp -r /usr/")[0]);
-    user.boot(Network::Own);
-    user.must("apt-get install ./oxkeeper_*_all.deb ./oxkeeper-bin_*.deb");
-    assert_eq!(user.property("ActiveState"), "active");
-    let stop = || _ = user.must("systemctl stop oxkeeper");
-    examples::build_and_contend(|script| user.shell(script), examples::SERVER, stop);
+    let mut user = DebianRoot::create();
+    user.copy_in(&entries(home, ".deb"));
+    user.run_ok("apt-get -qq update");
+    examples::documented_commands("apt-get install")
+        .iter()
+        .for_each(|block| _ = user.run_ok(block));
+    user.run_ok(&examples::documented_commands("cp -r /usr/")[0]);
+    user.boot(Network::Private);
+    user.run_ok("apt-get install ./oxkeeper_*_all.deb ./oxkeeper-bin_*.deb");
+    assert_eq!(user.service_property("ActiveState"), "active");
+    let stop = || _ = user.run_ok("systemctl stop oxkeeper");
+    examples::build_and_run_lock_examples(
+        |script| user.shell(script),
+        examples::SERVER_ADDRESS,
+        stop,
+    );
 
     // The source package and all binary ones.
-    assert_lintian_is_content(&entries(home, ".changes"));
+    assert_lintian_passes(&entries(home, ".changes"));
 }
 
 /// Cargo takes what has been committed.
 #[test]
-#[ignore = "waits for cargo xtask soak: the whole program is built once more"]
-fn cargo_install_from_git_gives_a_program_that_serves() {
+#[ignore = "soak: the binary is built once more"]
+fn cargo_install_from_git_builds_a_working_server() {
     let directory = TemporaryDirectory::new();
     let (url, prefix) = (format!("file://{}", text(&workspace())), text(&directory.path));
-    must("cargo", &["install", "--locked", "--git", &url, "oxkeeper", "--debug", "--root", prefix]);
+    run_ok(
+        "cargo",
+        &["install", "--locked", "--git", &url, "oxkeeper", "--debug", "--root", prefix],
+    );
     let server = Server::prepare(Subject::Oxkeeper, &Options::default(), &directory.path);
     let log = File::create(server.log_path()).expect("writable");
     let mut command = Command::new(directory.path.join("bin/oxkeeper"));

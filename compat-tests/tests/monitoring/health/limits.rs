@@ -1,4 +1,4 @@
-//! The warnings before a limit is hit. Each ends when its advice is followed.
+//! Warnings about resource limits. Each must clear when its advice is followed.
 
 use super::*;
 use oxkeeper_compat_tests::wire::{Request, Writer, acl, op, open, request};
@@ -10,11 +10,11 @@ fn run(command: &mut Command) {
     assert!(command.status().expect("the tool runs").success(), "{command:?}");
 }
 
-impl Patient {
-    fn warns(&self, kind: &str, text: &str) {
-        self.reports(kind, text, Clients::Served);
+impl MonitoredServer {
+    fn expect_limit_warning(&self, kind: &str, text: &str) {
+        self.expect_finding(kind, text, ClientAccess::ReadWrite);
         let ratio = format!("oxkeeper_limit_used_ratio{{kind=\"{kind}\"}} 0.");
-        let metrics = self.says(Metrics);
+        let metrics = self.query(Metrics);
         let digit = metrics.split_once(&ratio).and_then(|(_, rest)| rest.chars().next());
         assert!(matches!(digit, Some('8' | '9')), "{kind}: {digit:?}");
     }
@@ -27,27 +27,29 @@ fn low_disk_space_and_inodes_cause_warnings() {
     disk.limit_inodes(100);
     let data = disk.path.join("data").display().to_string();
     let options = Options::usual().line("preAllocSize", "64").line("dataDir", &data);
-    let (server, patient) = alone(&directory, options);
+    let (server, monitored) = start_standalone(&directory, options);
     // The first session makes the server reserve the room for its log.
     drop(Client::connect(server.address()));
-    patient.expect("the disk was looked at", &[(Metrics, "oxkeeper_disk_free_bytes{")], || {});
+    monitored.expect("the disk was looked at", &[(Metrics, "oxkeeper_disk_free_bytes{")], || {});
     let junk = disk.path.join("junk");
     fs::create_dir(&junk).expect("a directory");
     fs::write(junk.join("gap"), vec![1; 2 << 20]).expect("a file");
     disk.fill();
     fs::remove_file(junk.join("gap")).expect("a file");
-    patient.warns("disk-low", "the disk of /");
-    let told = [(Readyz, &*format!("the disk of {data} is 8")), (Readyz, "at the current rate")];
-    patient.expect("the path and the time", &told, || {});
+    monitored.expect_limit_warning("disk-low", "the disk of /");
+    let expected =
+        [(Readyz, &*format!("the disk of {data} is 8")), (Readyz, "at the current rate")];
+    monitored.expect("the path and the time", &expected, || {});
     let mut preflight = Command::new(oxkeeper_compat_tests::subject::oxkeeper_program());
-    let said = preflight.arg("preflight").arg(server.configuration()).output().expect("it runs");
+    let response =
+        preflight.arg("preflight").arg(server.configuration()).output().expect("it runs");
     let warning = format!("the disk of {data} is 8");
-    assert!(String::from_utf8_lossy(&said.stdout).contains(&warning), "{said:?}");
+    assert!(String::from_utf8_lossy(&response.stdout).contains(&warning), "{response:?}");
     disk.make_room();
     (0..80).for_each(|number| fs::write(junk.join(number.to_string()), "").expect("a file"));
-    patient.warns("inodes-low", "the disk of /");
+    monitored.expect_limit_warning("inodes-low", "the disk of /");
     fs::remove_dir_all(junk).expect("a directory");
-    patient.becomes_well();
+    monitored.wait_until_healthy();
 }
 
 #[test]
@@ -56,7 +58,7 @@ fn nearing_the_descriptor_limit_causes_a_warning() {
     let options = Options::usual()
         .line("maxClientCnxns", "0")
         .property("zookeeper.nio.sessionlessCnxnTimeout", "600000");
-    let (server, patient) = alone(&directory, options);
+    let (server, monitored) = start_standalone(&directory, options);
     let id = server.process_id().to_string();
     let limit = |files: u32| {
         run(Command::new("prlimit").args(["--pid", &id, &format!("--nofile={files}:")]))
@@ -65,17 +67,17 @@ fn nearing_the_descriptor_limit_causes_a_warning() {
     let open = fs::read_dir(format!("/proc/{id}/fd")).expect("the process runs").count();
     let _clients: Vec<TcpStream> =
         (open..168).map(|_| TcpStream::connect(server.address()).expect("a connection")).collect();
-    patient.warns("descriptors", "1");
-    patient.expect("the numbers", &[(Readyz, " of 200 file descriptors are in use")], || {});
+    monitored.expect_limit_warning("descriptors", "1");
+    monitored.expect("the numbers", &[(Readyz, " of 200 file descriptors are in use")], || {});
     limit(400);
-    patient.becomes_well();
+    monitored.wait_until_healthy();
 }
 
 /// The server gets a directory of ours in place of the kernel's files for control groups.
 #[test]
 fn nearing_the_cgroup_memory_limit_causes_a_warning() {
     let directory = TemporaryDirectory::new();
-    let (mut server, patient) = alone(&directory, Options::usual());
+    let (mut server, monitored) = start_standalone(&directory, Options::usual());
     server.terminate();
     let groups = directory.path.join("groups");
     fs::create_dir_all(groups.join("memory")).expect("a directory");
@@ -94,15 +96,15 @@ fn nearing_the_cgroup_memory_limit_causes_a_warning() {
             .envs(server.options.environment.iter().cloned())
             .stderr(fs::File::options().append(true).open(server.log_path()).expect("a log")),
     );
-    patient.warns("memory", "the container uses 85 %");
+    monitored.expect_limit_warning("memory", "the container uses 85 %");
     write(limit, 200);
-    patient.becomes_well();
+    monitored.wait_until_healthy();
 }
 
 #[test]
 fn long_child_list_causes_a_warning() {
     let directory = TemporaryDirectory::new();
-    let (server, patient) = alone(&directory, Options::usual());
+    let (server, monitored) = start_standalone(&directory, Options::usual());
     let mut session = Client::connect(server.address());
     let path = |number: usize| format!("/many/{number:09996}");
     let creates = |numbers: std::ops::Range<usize>| -> Vec<Request> {
@@ -110,41 +112,42 @@ fn long_child_list_causes_a_warning() {
     };
     session.call_all_ok(&[request::create("/many", "")]);
     session.call_all_ok(&creates(0..83));
-    assert_eq!(patient.says(Hlth), "well all.");
+    assert_eq!(monitored.query(Hlth), "well all.");
     session.call_all_ok(&creates(83..84));
-    patient.warns("child-list", "the child list of");
+    monitored.expect_limit_warning("child-list", "the child list of");
     session.call_all_ok(&[request::read(op::CHILDREN, "/many", false)]);
-    patient.warns("reply-size", "the reply to getChildren");
+    monitored.expect_limit_warning("reply-size", "the reply to getChildren");
     let named = [(Readyz, "of znode /many is 820.4 KiB, 80 %"), (Readyz, "/many from 127.0.0.1")];
-    patient.expect("path and client", &named, || {});
+    monitored.expect("path and client", &named, || {});
     session.call_all_ok(&creates(84..105));
-    patient.expect("it cannot be listed", &[(Hlth, "critical all child-list")], || {});
+    monitored.expect("it cannot be listed", &[(Hlth, "critical all child-list")], || {});
     let deletes: Vec<Request> = (0..30).map(|number| request::delete(&path(number), -1)).collect();
     session.call_all_ok(&deletes);
-    patient.becomes_well();
+    monitored.wait_until_healthy();
 }
 
 #[test]
 fn large_znodes_and_requests_cause_warnings() {
     let directory = TemporaryDirectory::new();
-    let (server, patient) = alone(&directory, Options::usual().property("jute.maxbuffer", "10000"));
+    let (server, monitored) =
+        start_standalone(&directory, Options::usual().property("jute.maxbuffer", "10000"));
     let mut session = Client::connect(server.address());
     let set = |bytes: usize| request::set_data("/secret", Some(&vec![0; bytes]), -1);
     session.call_all_ok(&[request::create("/secret", ""), set(8000)]);
-    patient.warns("data-size", "znode /secret holds 7.8 KiB");
+    monitored.expect_limit_warning("data-size", "znode /secret holds 7.8 KiB");
     session.add_superuser_auth();
     session.call_all_ok(&[request::set_acl("/secret", &[acl(31, "ip", "10.1.2.3")], -1)]);
     let address = server.address();
-    for said in [patient.says(Readyz), four_letter(address, b"hlth").expect("an answer")] {
+    for response in [monitored.query(Readyz), four_letter(address, b"hlth").expect("an answer")] {
         assert!(
-            said.contains("(name hidden; see the server log)") && !said.contains("secret"),
-            "{said}"
+            response.contains("(name hidden; see the server log)") && !response.contains("secret"),
+            "{response}"
         );
     }
     session.call_all_ok(&[set(7999)]);
-    patient.becomes_well();
+    monitored.wait_until_healthy();
     session.call_all_ok(&[request::multi(op::MULTI, &[set(4500), set(4500)])]);
-    patient.warns("request-size", "the request multi from");
+    monitored.expect_limit_warning("request-size", "the request multi from");
 }
 
 #[test]
@@ -155,19 +158,19 @@ fn nearing_the_ephemeral_limit_causes_a_warning() {
     let options = Options::usual()
         .property("jute.maxbuffer", "10000")
         .property("zookeeper.jute.maxbuffer.extrasize", "10000");
-    let (server, patient) = alone(&directory, options);
+    let (server, monitored) = start_standalone(&directory, options);
     let mut session = Client::connect(server.address());
     let creates: Vec<Request> = (0..20)
         .map(|number| request::create_flags(&format!("/{number:0995}"), EPHEMERAL))
         .collect();
     session.call_all_ok(&creates[..15]);
-    assert_eq!(patient.says(Hlth), "well all.");
+    assert_eq!(monitored.query(Hlth), "well all.");
     session.call_all_ok(&creates[15..16]);
-    patient.warns("ephemerals", "the ephemeral znode paths");
+    monitored.expect_limit_warning("ephemerals", "the ephemeral znode paths");
     // The warning is about the limit that is really enforced.
     assert_eq!(session.call_all(&creates[16..]).last().expect("replies").error, QUOTA_EXCEEDED);
     session.call_all_ok(&[request::bare(op::CLOSE_SESSION)]);
-    patient.becomes_well();
+    monitored.wait_until_healthy();
 }
 
 /// Returns a transaction log with these operations and records.
@@ -194,7 +197,7 @@ fn log_of(txns: Vec<(i32, Writer)>) -> Vec<u8> {
 fn sequence_and_version_counters_warn_before_overflow() {
     const HIGH: i32 = 2_000_000_000;
     let directory = TemporaryDirectory::new();
-    let (mut server, patient) = alone(&directory, Options::usual());
+    let (mut server, monitored) = start_standalone(&directory, Options::usual());
     server.terminate();
     let create = |path: &str, cversion: i32| {
         let record = Writer::new().string(path).buffer(None).acls(&open()).boolean(false);
@@ -208,10 +211,10 @@ fn sequence_and_version_counters_warn_before_overflow() {
     ]);
     fs::write(server.data_directory().join("version-2/log.1"), log).expect("a file");
     server.restart();
-    patient.warns("sequence-counter", "the sequence counter of");
-    patient.warns("version-counter", "the version of znode /count");
+    monitored.expect_limit_warning("sequence-counter", "the sequence counter of");
+    monitored.expect_limit_warning("version-counter", "the version of znode /count");
     let mut session = Client::connect(server.address());
     session.call_all_ok(&["/lock/a", "/lock", "/count"].map(|path| request::delete(path, -1)));
     session.call_all_ok(&["/lock", "/count"].map(|path| request::create(path, "")));
-    patient.becomes_well();
+    monitored.wait_until_healthy();
 }

@@ -1,5 +1,5 @@
-//! Each state in which a member waits or stays outside, or in which writes do not complete. Every
-//! sickness ends by doing what the finding advises.
+//! States in which a member cannot join the ensemble, or writes stall. Each test resolves the
+//! problem by following the advice of the health check.
 
 use super::*;
 use oxkeeper_compat_tests::cases;
@@ -10,19 +10,19 @@ use std::fs;
 
 const VOTE_WAITS: &str = "this server's vote does not count";
 
-/// A leader that waits for votes begins anew after `initLimit`, which is short here.
+/// A leader that waits for votes starts again after `initLimit`, which is short here.
 fn plan_with(observers: usize) -> Plan {
     let plan = Plan::new(&[Subject::Oxkeeper; 3], &vec![Subject::Oxkeeper; observers]);
     Plan { init_limit: 8, ..plan.with_admin() }
 }
 
-fn ward(name: &str, plan: &Plan) -> Ward {
-    Ward::unstarted(Ensemble::new(&format!("health: {name}"), plan))
+fn new_cluster(name: &str, plan: &Plan) -> MonitoredEnsemble {
+    MonitoredEnsemble::unstarted(Ensemble::new(&format!("health: {name}"), plan))
 }
 
-impl Ward {
+impl MonitoredEnsemble {
     /// Lets the three voters commit some writes, and stops them. Returns the paths.
-    fn with_past(&mut self) -> Vec<String> {
+    fn write_and_stop(&mut self) -> Vec<String> {
         self.ensemble.start_led_by(2);
         let mut writer = SequentialWriter::open(&self.ensemble, 2, "past");
         writer.write(3);
@@ -63,64 +63,68 @@ impl Ward {
         self.ensemble.address(index).ip().to_string()
     }
 
-    /// Follows the advice for a voter that is gone for good.
+    /// Follows the advice for a voter that is gone permanently.
     fn initialize(&mut self, index: usize) {
-        self.patients[index].expect("the advice", &[(Readyz, "`initialize`")], || {});
+        self.servers[index].expect("the advice", &[(Readyz, "`initialize`")], || {});
         self.stop(&[index]);
         fs::write(self.file(index, "initialize"), "").expect("a file");
         self.start(&[index]);
     }
 
-    fn becomes_well(&self) {
-        self.patients.iter().for_each(Patient::becomes_well);
+    fn wait_until_healthy(&self) {
+        self.servers.iter().for_each(MonitoredServer::wait_until_healthy);
     }
 }
 
 /// Server 1 is empty and server 3 is down, so server 2 is elected in vain.
 #[test]
 fn wiped_member_reports_that_its_vote_does_not_count() {
-    let mut ward = ward("emptied", &plan_with(0));
-    let paths = ward.with_past();
-    ward.ensemble.remove_data(0);
-    ward.spawn(&[0, 1]);
-    ward.patients[0].reports("vote-waits", VOTE_WAITS, Clients::Refused);
-    ward.patients[1].reports("vote-uncounted:1", "the vote of server 1 does", Clients::Refused);
+    let mut cluster = new_cluster("emptied", &plan_with(0));
+    let paths = cluster.write_and_stop();
+    cluster.ensemble.remove_data(0);
+    cluster.spawn(&[0, 1]);
+    cluster.servers[0].expect_finding("vote-waits", VOTE_WAITS, ClientAccess::Refused);
+    cluster.servers[1].expect_finding(
+        "vote-uncounted:1",
+        "the vote of server 1 does",
+        ClientAccess::Refused,
+    );
     let only = [(Hlth, "critical none vote-uncounted:1 member-missing:3.")];
-    ward.patients[1].expect("server 1 is not missing", &only, || {});
-    ward.initialize(0);
-    assert_present(&ward.ensemble, &paths);
+    cluster.servers[1].expect("server 1 is not missing", &only, || {});
+    cluster.initialize(0);
+    assert_present(&cluster.ensemble, &paths);
 }
 
 /// Server 2 has a copy of the files of server 1, and is elected for its higher number.
 #[test]
 fn member_with_copied_data_reports_that_its_vote_does_not_count() {
-    let mut ward = ward("copied", &plan_with(0));
-    ward.with_past();
-    ward.ensemble.remove_data(1);
-    copy_directory(&ward.file(0, "version-2"), &ward.file(1, "version-2"));
-    ward.spawn(&[0, 1]);
-    ward.patients[1].reports("vote-waits", VOTE_WAITS, Clients::Refused);
-    let told = [(Hlth, "vote-uncounted:2"), (Log, "`initialize`")];
-    ward.patients[0].expect("its leader is new", &told, || {});
-    ward.spawn(&[2]);
-    ward.becomes_well();
+    let mut cluster = new_cluster("copied", &plan_with(0));
+    cluster.write_and_stop();
+    cluster.ensemble.remove_data(1);
+    copy_directory(&cluster.file(0, "version-2"), &cluster.file(1, "version-2"));
+    cluster.spawn(&[0, 1]);
+    cluster.servers[1].expect_finding("vote-waits", VOTE_WAITS, ClientAccess::Refused);
+    let expected = [(Hlth, "vote-uncounted:2"), (Log, "`initialize`")];
+    cluster.servers[0].expect("its leader is new", &expected, || {});
+    cluster.spawn(&[2]);
+    cluster.wait_until_healthy();
 }
 
 #[test]
 fn member_without_its_logs_reports_a_history_gap() {
-    let mut ward = ward("lost logs", &plan_with(0));
-    let paths = ward.with_past();
-    for entry in fs::read_dir(ward.file(0, "version-2")).expect("a directory").flatten() {
+    let mut cluster = new_cluster("lost logs", &plan_with(0));
+    let paths = cluster.write_and_stop();
+    for entry in fs::read_dir(cluster.file(0, "version-2")).expect("a directory").flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
         if name.starts_with("log.") || name.starts_with("snapshot.") {
             fs::remove_file(entry.path()).expect("a file");
         }
     }
-    ward.spawn(&[0, 1]);
-    ward.patients[0].reports("history-gap", "this server has lost", Clients::Refused);
-    ward.patients[1].expect("the other has no vote", &[(Hlth, "vote-uncounted:1")], || {});
-    ward.initialize(0);
-    assert_present(&ward.ensemble, &paths);
+    cluster.spawn(&[0, 1]);
+    cluster.servers[0].expect_finding("history-gap", "this server has lost", ClientAccess::Refused);
+    cluster.servers[1].expect("the other has no vote", &[(Hlth, "vote-uncounted:1")], || {});
+    cluster.initialize(0);
+    assert_present(&cluster.ensemble, &paths);
 }
 
 cases!(diverged_history_is_reported_and_resolved, resolve_diverged_history, {
@@ -130,150 +134,166 @@ cases!(diverged_history_is_reported_and_resolved, resolve_diverged_history, {
 
 /// Servers 2 and 3 start empty while server 1 has the old data.
 fn resolve_diverged_history(case: &str, is_server_right: bool) {
-    let mut ward = ward(case, &plan_with(0));
-    let mut paths = ward.with_past();
-    [1, 2].iter().for_each(|index| ward.ensemble.remove_data(*index));
-    ward.start(&[1, 2]);
-    let mut writer = SequentialWriter::open(&ward.ensemble, 2, "anew");
+    let mut cluster = new_cluster(case, &plan_with(0));
+    let mut paths = cluster.write_and_stop();
+    [1, 2].iter().for_each(|index| cluster.ensemble.remove_data(*index));
+    cluster.start(&[1, 2]);
+    let mut writer = SequentialWriter::open(&cluster.ensemble, 2, "anew");
     writer.write(3);
-    ward.spawn(&[0]);
-    ward.patients[0].reports(
+    cluster.spawn(&[0]);
+    cluster.servers[0].expect_finding(
         "history-differs:3",
         "this server cannot join: it has",
-        Clients::Refused,
+        ClientAccess::Refused,
     );
     if is_server_right {
         // If this server ran on, the last of the others could elect it while stopping. It would
         // then wait for followers, and the emptied members would elect one of themselves.
-        ward.stop(&[0, 1, 2]);
-        [1, 2].iter().for_each(|index| ward.move_aside(*index));
-        ward.spawn(&[0]);
-        ward.patients[0].expect("it is started", &[(Hlth, "no-quorum")], || {});
-        ward.spawn(&[1, 2]);
+        cluster.stop(&[0, 1, 2]);
+        [1, 2].iter().for_each(|index| cluster.move_aside(*index));
+        cluster.spawn(&[0]);
+        cluster.servers[0].expect("it is started", &[(Hlth, "no-quorum")], || {});
+        cluster.spawn(&[1, 2]);
     } else {
-        ward.patients[2].reports("member-outside:1", "server 1 is running but", Clients::Served);
-        ward.stop(&[0]);
-        ward.move_aside(0);
-        ward.spawn(&[0]);
+        cluster.servers[2].expect_finding(
+            "member-outside:1",
+            "server 1 is running but",
+            ClientAccess::ReadWrite,
+        );
+        cluster.stop(&[0]);
+        cluster.move_aside(0);
+        cluster.spawn(&[0]);
         paths = writer.acknowledged;
     }
-    ward.becomes_well();
-    assert_present(&ward.ensemble, &paths);
+    cluster.wait_until_healthy();
+    assert_present(&cluster.ensemble, &paths);
 }
 
 #[test]
 fn accepted_epoch_above_the_leaders_is_reported() {
-    let mut ward = ward("later epoch", &plan_with(0));
-    ward.with_past();
+    let mut cluster = new_cluster("later epoch", &plan_with(0));
+    cluster.write_and_stop();
     // No leader resigns for an epoch in the upper half of the range.
-    fs::write(ward.file(0, "version-2/acceptedEpoch"), "2000000000").expect("a file");
-    ward.start(&[1, 2]);
-    ward.spawn(&[0]);
-    ward.patients[0].reports(
+    fs::write(cluster.file(0, "version-2/acceptedEpoch"), "2000000000").expect("a file");
+    cluster.start(&[1, 2]);
+    cluster.spawn(&[0]);
+    cluster.servers[0].expect_finding(
         "epoch-promised:3",
         "this server cannot join: leader 3's epoch, ",
-        Clients::Refused,
+        ClientAccess::Refused,
     );
-    ward.stop(&[0]);
-    ward.move_aside(0);
-    ward.spawn(&[0]);
-    ward.becomes_well();
+    cluster.stop(&[0]);
+    cluster.move_aside(0);
+    cluster.spawn(&[0]);
+    cluster.wait_until_healthy();
 }
 
 #[test]
 fn unreachable_quorum_port_is_reported() {
-    let mut ward = ward("closed quorum port", &plan_with(0));
-    let leader = ward.host(2);
-    ward.edit_configuration(0, |text| {
+    let mut cluster = new_cluster("closed quorum port", &plan_with(0));
+    let leader = cluster.host(2);
+    cluster.edit_configuration(0, |text| {
         text.replace(&format!("{leader}:2888"), &format!("{leader}:2889"))
     });
-    ward.start(&[1, 2]);
-    ward.spawn(&[0]);
-    ward.patients[0].reports("leader-unreachable:3", "server 3 won the election", Clients::Refused);
-    ward.stop(&[0]);
-    ward.ensemble.write_configuration(0);
-    ward.spawn(&[0]);
-    ward.becomes_well();
+    cluster.start(&[1, 2]);
+    cluster.spawn(&[0]);
+    cluster.servers[0].expect_finding(
+        "leader-unreachable:3",
+        "server 3 won the election",
+        ClientAccess::Refused,
+    );
+    cluster.stop(&[0]);
+    cluster.ensemble.write_configuration(0);
+    cluster.spawn(&[0]);
+    cluster.wait_until_healthy();
 }
 
 /// The machine of the observer is set up as a second server 3.
 #[test]
 fn duplicate_server_id_is_reported() {
-    let mut ward = ward("same number", &plan_with(1));
-    ward.start(&[0, 1]);
-    ward.start(&[2]);
-    let (third, fourth) = (ward.host(2), ward.host(3));
-    ward.edit_configuration(3, |text| {
+    let mut cluster = new_cluster("same number", &plan_with(1));
+    cluster.start(&[0, 1]);
+    cluster.start(&[2]);
+    let (third, fourth) = (cluster.host(2), cluster.host(3));
+    cluster.edit_configuration(3, |text| {
         let lines = text.lines().filter(|line| !line.contains("observer"));
         lines.map(|line| line.replace(&third, &fourth) + "\n").collect()
     });
-    fs::write(ward.file(3, "myid"), "3").expect("a file");
-    ward.spawn(&[3]);
-    ward.patients[3].reports("link-refused:2", "server 2 closes every quorum", Clients::Refused);
-    ward.patients[1].expect("the leader says why", &[(Log, "correct the myid file")], || {});
-    ward.stop(&[3]);
-    ward.ensemble.write_configuration(3);
-    fs::write(ward.file(3, "myid"), "4").expect("a file");
-    ward.spawn(&[3]);
-    ward.patients[3].becomes_well();
+    fs::write(cluster.file(3, "myid"), "3").expect("a file");
+    cluster.spawn(&[3]);
+    cluster.servers[3].expect_finding(
+        "link-refused:2",
+        "server 2 closes every quorum",
+        ClientAccess::Refused,
+    );
+    cluster.servers[1].expect("the leader says why", &[(Log, "correct the myid file")], || {});
+    cluster.stop(&[3]);
+    cluster.ensemble.write_configuration(3);
+    fs::write(cluster.file(3, "myid"), "4").expect("a file");
+    cluster.spawn(&[3]);
+    cluster.servers[3].wait_until_healthy();
 }
 
 /// Server 3 comes back empty with other ports, which the dynamic files of the others do not know.
 #[test]
 fn changed_member_address_is_reported() {
-    let mut ward = ward("moved", &plan_with(0).line("reconfigEnabled", "true"));
-    ward.with_past();
-    ward.ensemble.remove_data(2);
-    ward.ensemble.write_configuration(2);
-    let host = ward.host(2);
+    let mut cluster = new_cluster("moved", &plan_with(0).line("reconfigEnabled", "true"));
+    cluster.write_and_stop();
+    cluster.ensemble.remove_data(2);
+    cluster.ensemble.write_configuration(2);
+    let host = cluster.host(2);
     let (old, new) = (format!("{host}:2888:3888"), format!("{host}:2889:3889"));
-    ward.edit_configuration(2, |text| text.replace(&old, &new));
-    ward.spawn(&[1, 2]);
-    ward.patients[2].reports("address-differs:2", "server 2 has a newer", Clients::Refused);
-    ward.start(&[0]);
-    ward.ensemble.wait_until_serving(2);
-    let mut session = Client::connect(ward.ensemble.address(0));
+    cluster.edit_configuration(2, |text| text.replace(&old, &new));
+    cluster.spawn(&[1, 2]);
+    cluster.servers[2].expect_finding(
+        "address-differs:2",
+        "server 2 has a newer",
+        ClientAccess::Refused,
+    );
+    cluster.start(&[0]);
+    cluster.ensemble.wait_until_serving(2);
+    let mut session = Client::connect(cluster.ensemble.address(0));
     session.add_superuser_auth();
     let line = format!("server.3={new}:participant;{host}:2181");
     session.call_ok(&request::reconfig(Some(&line), None, None, -1));
-    ward.patients[2].becomes_well();
+    cluster.servers[2].wait_until_healthy();
 }
 
 /// Starts three voters and an observer, of which one has its log on a disk that is then filled.
-fn with_full_disk(name: &str, index: usize, disk: &SmallDisk) -> Ward {
+fn with_full_disk(name: &str, index: usize, disk: &SmallDisk) -> MonitoredEnsemble {
     let plan = plan_with(1).line("preAllocSize", "64").own_line(
         index,
         "dataLogDir",
         &disk.path.join("log").display().to_string(),
     );
-    let mut ward = ward(name, &plan);
-    ward.ensemble.start_led_by(2);
-    let mut session = Client::connect(ward.ensemble.address(2));
+    let mut cluster = new_cluster(name, &plan);
+    cluster.ensemble.start_led_by(2);
+    let mut session = Client::connect(cluster.ensemble.address(2));
     session.call(&request::create("/a", ""));
     disk.fill();
-    ward.patients[index].expect("its disk is full", &[(Hlth, "disk-full")], || {
+    cluster.servers[index].expect("its disk is full", &[(Hlth, "disk-full")], || {
         session.call(&request::set_data("/a", Some(&[0; 200_000]), -1));
     });
-    ward
+    cluster
 }
 
-/// Nobody tries to write after the follower is killed, so the others know only the leader's word.
+/// Nobody tries to write after the follower is killed, so the others know only the leader's report.
 #[test]
 fn full_leader_disk_and_dead_follower_are_reported_as_stalled_writes() {
     let directory = TemporaryDirectory::new();
     let disk = SmallDisk::mount(directory.path.join("small"));
-    let mut ward = with_full_disk("full leader", 2, &disk);
-    ward.patients[1].expect("two followers are a quorum", &[(Quorumz, "200 ")], || {});
-    ward.ensemble.kill(0);
-    for patient in &ward.patients[1..] {
-        patient.reports("writes-stalled", "writes are stalled", Clients::Reading);
+    let mut cluster = with_full_disk("full leader", 2, &disk);
+    cluster.servers[1].expect("two followers are a quorum", &[(Quorumz, "200 ")], || {});
+    cluster.ensemble.kill(0);
+    for monitored in &cluster.servers[1..] {
+        monitored.expect_finding("writes-stalled", "writes are stalled", ClientAccess::ReadOnly);
     }
-    ward.spawn(&[0]);
+    cluster.spawn(&[0]);
     for index in [1, 3] {
-        ward.patients[index].becomes_well();
+        cluster.servers[index].wait_until_healthy();
     }
     disk.make_room();
-    ward.becomes_well();
+    cluster.wait_until_healthy();
 }
 
 /// The leader drops a follower that acknowledges nothing, which then cannot even vote.
@@ -281,19 +301,23 @@ fn full_leader_disk_and_dead_follower_are_reported_as_stalled_writes() {
 fn follower_with_a_full_disk_reports_that_it_cannot_vote() {
     let directory = TemporaryDirectory::new();
     let disk = SmallDisk::mount(directory.path.join("small"));
-    let ward = with_full_disk("full follower", 0, &disk);
-    ward.patients[0].reports("awaiting-disk", "this server cannot vote", Clients::Refused);
+    let cluster = with_full_disk("full follower", 0, &disk);
+    cluster.servers[0].expect_finding(
+        "awaiting-disk",
+        "this server cannot vote",
+        ClientAccess::Refused,
+    );
     let only = [(Hlth, "critical none disk-full awaiting-disk.")];
-    ward.patients[0].expect("nobody else is blamed", &only, || {});
-    ward.patients[1].expect("the others go on", &[(Quorumz, "200 ")], || {});
+    cluster.servers[0].expect("nobody else is blamed", &only, || {});
+    cluster.servers[1].expect("the others go on", &[(Quorumz, "200 ")], || {});
     disk.make_room();
-    ward.becomes_well();
+    cluster.wait_until_healthy();
 }
 
 #[test]
 fn hanging_fsync_is_reported_as_stalled_writes() {
     let directory = TemporaryDirectory::new();
-    let (server, patient) = alone(&directory, Options::usual());
+    let (server, monitored) = start_standalone(&directory, Options::usual());
     let mut session = Client::connect(server.address());
     let hang = Strace::delay_syncs(server.process_id(), Duration::from_secs(600));
     std::thread::scope(|scope| {
@@ -303,8 +327,8 @@ fn hanging_fsync_is_reported_as_stalled_writes() {
                 session.call(&request::set_data("/", None, -1));
             }
         });
-        patient.reports("writes-stalled", "writes are stalled", Clients::Reading);
+        monitored.expect_finding("writes-stalled", "writes are stalled", ClientAccess::ReadOnly);
         drop(hang);
     });
-    patient.expect("the sync has ended", &[(Quorumz, "200 ")], || {});
+    monitored.expect("the sync has ended", &[(Quorumz, "200 ")], || {});
 }

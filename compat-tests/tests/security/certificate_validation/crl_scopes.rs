@@ -5,16 +5,16 @@ use std::net::{TcpListener, TcpStream};
 use oxkeeper_server::tls::{self, Context, Family, Side};
 
 use super::exchange;
-use super::issuing::{AUTHORITY, Files, LEAF};
+use super::issuing::{CA_EXTENSIONS, CertificateFactory, LEAF_EXTENSIONS};
 
 const OUTSIDE: Option<&str> = Some("outside the scope");
 const REVOKED: Option<&str> = Some("has been revoked");
 
-fn open(side: Side, keys: &str, trust: &str, lists: Option<&str>) -> Context {
+fn open(side: Side, keys: &str, trust: &str, crls: Option<&str>) -> Context {
     let lookup = |name: &str| match name {
         "ssl.keyStore.location" => Some(keys.to_owned()),
         "ssl.trustStore.location" => Some(trust.to_owned()),
-        "ssl.revocationList.location" => lists.map(str::to_owned),
+        "ssl.revocationList.location" => crls.map(str::to_owned),
         "ssl.hostnameVerification" => Some("false".to_owned()),
         _ => None,
     };
@@ -23,8 +23,8 @@ fn open(side: Side, keys: &str, trust: &str, lists: Option<&str>) -> Context {
 
 /// Checks the verdict of a server with these CRLs on a peer with this key store.
 #[track_caller]
-fn assert_verdict(keys: &str, trust: &str, lists: &str, expected: Option<&str>, case: &str) {
-    let server = open(Side::Server, keys, trust, Some(lists));
+fn assert_verdict(keys: &str, trust: &str, crls: &str, expected: Option<&str>, case: &str) {
+    let server = open(Side::Server, keys, trust, Some(crls));
     let client = open(Side::Client, keys, trust, None);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
@@ -40,15 +40,15 @@ fn assert_verdict(keys: &str, trust: &str, lists: &str, expected: Option<&str>, 
 }
 
 #[test]
-fn crls_must_cover_the_peer() {
+fn crl_scope_must_cover_the_peer_certificate() {
     const ONE: &str = "crlDistributionPoints=URI:file:///one";
     const SOME: &str = "onlysomereasons=keyCompromise,CACompromise";
     const OTHERS: &str = "onlysomereasons=affiliationChanged,superseded,cessationOfOperation,\
                           certificateHold,privilegeWithdrawn,AACompromise";
     const RELATIVE: &str = "relativename=rdn\n[rdn]\nCN=one";
     let point = |fields: &str| format!("crlDistributionPoints=point\n[point]\n{fields}");
-    let files = Files::new();
-    let root = files.request("/CN=root", None, AUTHORITY).make();
+    let files = CertificateFactory::new();
+    let root = files.request("/CN=root", None, CA_EXTENSIONS).issue();
     // The peer's extensions, the scope of each CRL with whether it lists the peer, and the verdict.
     for (extensions, scopes, expected) in [
         ("", &[("onlyuser=TRUE", false)][..], None),
@@ -75,22 +75,24 @@ fn crls_must_cover_the_peer() {
             OUTSIDE,
         ),
     ] {
-        let peer = files.request("/CN=peer", Some(&root), &format!("{LEAF}\n{extensions}")).make();
+        let peer = files
+            .request("/CN=peer", Some(&root), &format!("{LEAF_EXTENSIONS}\n{extensions}"))
+            .issue();
         let list = |&(scope, is_listed): &(&str, bool)| {
             files.scoped_crl(&root, scope, Some(&peer).filter(|_| is_listed))
         };
-        let lists = files.join(scopes.iter().map(list).collect::<Vec<_>>().iter());
+        let crls = files.concatenate(scopes.iter().map(list).collect::<Vec<_>>().iter());
         let case = format!("{extensions:?} with {scopes:?}");
-        assert_verdict(&files.key_store(&[&peer]), &root.certificate, &lists, expected, &case);
+        assert_verdict(&files.key_store(&[&peer]), &root.certificate, &crls, expected, &case);
     }
 }
 
 #[test]
 fn an_intermediate_ca_is_revoked_unless_a_crl_in_scope_says_otherwise() {
-    let files = Files::new();
-    let root = files.request("/CN=root", None, AUTHORITY).make();
-    let middle = files.request("/CN=middle", Some(&root), AUTHORITY).make();
-    let peer = files.request("/CN=peer", Some(&middle), LEAF).make();
+    let files = CertificateFactory::new();
+    let root = files.request("/CN=root", None, CA_EXTENSIONS).issue();
+    let middle = files.request("/CN=middle", Some(&root), CA_EXTENSIONS).issue();
+    let peer = files.request("/CN=peer", Some(&middle), LEAF_EXTENSIONS).issue();
     let keys = files.key_store(&[&peer, &middle]);
     for (scopes, expected) in [
         (&[("onlyuser=TRUE", false)][..], None),
@@ -98,22 +100,22 @@ fn an_intermediate_ca_is_revoked_unless_a_crl_in_scope_says_otherwise() {
         (&[("onlyuser=TRUE", true)], REVOKED),
         (&[("onlyuser=TRUE", true), ("onlyCA=TRUE", false)], None),
     ] {
-        let mut lists = vec![files.scoped_crl(&middle, "onlyuser=TRUE", None)];
-        lists.extend(scopes.iter().map(|&(scope, is_listed)| {
+        let mut crls = vec![files.scoped_crl(&middle, "onlyuser=TRUE", None)];
+        crls.extend(scopes.iter().map(|&(scope, is_listed)| {
             files.scoped_crl(&root, scope, Some(&middle).filter(|_| is_listed))
         }));
-        let lists = files.join(lists.iter());
-        assert_verdict(&keys, &root.certificate, &lists, expected, &format!("{scopes:?}"));
+        let crls = files.concatenate(crls.iter());
+        assert_verdict(&keys, &root.certificate, &crls, expected, &format!("{scopes:?}"));
     }
 }
 
 /// Otherwise a current CRL would hide an outdated one of another scope from health.
 #[test]
-fn each_scope_has_its_own_expiry() {
-    let files = Files::new();
-    let root = files.request("/CN=root", None, AUTHORITY).make();
+fn crl_expiry_is_tracked_per_scope() {
+    let files = CertificateFactory::new();
+    let root = files.request("/CN=root", None, CA_EXTENSIONS).issue();
     let scopes = ["onlyCA=TRUE", "onlyuser=TRUE", "onlyuser=TRUE"];
-    let lists = files.join(scopes.map(|scope| files.scoped_crl(&root, scope, None)).iter());
-    let server = open(Side::Server, &files.key_store(&[&root]), &root.certificate, Some(&lists));
-    assert_eq!(server.lifetimes().iter().filter(|it| it.name == lists).count(), 2);
+    let crls = files.concatenate(scopes.map(|scope| files.scoped_crl(&root, scope, None)).iter());
+    let server = open(Side::Server, &files.key_store(&[&root]), &root.certificate, Some(&crls));
+    assert_eq!(server.lifetimes().iter().filter(|it| it.name == crls).count(), 2);
 }

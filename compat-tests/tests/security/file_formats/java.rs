@@ -21,7 +21,7 @@ pub fn hex(bytes: &[u8]) -> String {
 }
 
 /// Returns Java's answer, or its exception.
-pub fn ask(request: &[&str]) -> Result<Vec<String>, String> {
+pub fn call_java(request: &[&str]) -> Result<Vec<String>, String> {
     let mut java = JAVA.lock().expect("a JVM that answers");
     let fields: Vec<String> = request.iter().map(|field| hex(field.as_bytes())).collect();
     writeln!(java.stdin.as_mut().expect("piped"), "{}", fields.join(",")).expect("a request");
@@ -33,6 +33,6 @@ pub fn ask(request: &[&str]) -> Result<Vec<String>, String> {
         let byte = |at| u8::from_str_radix(&field[at..at + 2], 16).expect("hexadecimal");
         String::from_utf8((0..field.len()).step_by(2).map(byte).collect()).expect("UTF-8")
     };
-    let mut answer: Vec<String> = line[1..].split(',').map(text).collect();
-    if answer[0] == "refused" { Err(answer.remove(1)) } else { Ok(answer) }
+    let mut response: Vec<String> = line[1..].split(',').map(text).collect();
+    if response[0] == "refused" { Err(response.remove(1)) } else { Ok(response) }
 }

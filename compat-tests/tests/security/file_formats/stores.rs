@@ -1,20 +1,21 @@
 //! Key and trust stores that Java and OpenSSL write during the test.
 
-use crate::file_formats::java::{ask, hex};
-use crate::file_formats::{as_saved, pick, put, rounds};
+use crate::file_formats::java::{call_java, hex};
+use crate::file_formats::{encoding_variants, pick, rounds, write_file};
 use oxkeeper_compat_tests::subject::TemporaryDirectory;
 use oxkeeper_keystore::{StoreError, read, read_trusted, with_password_file};
 use oxkeeper_testkit::rng;
 use std::process::Command;
 
-pub const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/keystore/tests/stores");
+pub const STORE_DIRECTORY: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/keystore/tests/stores");
 
-/// Runs `openssl` in a directory. The words are separated by blanks.
-pub fn openssl(directory: &TemporaryDirectory, words: &str) {
+/// Runs `openssl` in a directory. The arguments are separated by blanks.
+pub fn openssl(directory: &TemporaryDirectory, arguments: &str) {
     let mut command = Command::new("openssl");
-    let output = command.args(words.split_whitespace()).current_dir(&directory.path).output();
+    let output = command.args(arguments.split_whitespace()).current_dir(&directory.path).output();
     let output = output.expect("openssl");
-    assert!(output.status.success(), "{words}: {}", String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success(), "{arguments}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// The keys with their chains, and the trusted certificates, in the form of Java's answers.
@@ -32,27 +33,28 @@ fn contents(bytes: &[u8], password: &str) -> [Vec<String>; 2] {
 
 /// Compares a store that Java can use, and returns what it holds.
 fn compare(file: &str, password: &str, kind: &str, what: &str) -> [Vec<String>; 2] {
-    let answers = ["keys", "trusted"].map(|part| ask(&[part, file, password, kind]));
+    let answers = ["keys", "trusted"].map(|part| call_java(&[part, file, password, kind]));
     assert!(answers.iter().any(Result::is_ok), "{what}: {answers:?}");
-    let mut theirs = answers.map(Result::unwrap_or_default);
-    theirs[0].retain(|key| !key.is_empty());
-    theirs[1].dedup();
-    let ours = contents(&std::fs::read(file).expect("a store"), password);
-    assert!(ours == theirs, "{what}: {ours:?}\nJava: {theirs:?}");
-    ours
+    let mut java_result = answers.map(Result::unwrap_or_default);
+    java_result[0].retain(|key| !key.is_empty());
+    java_result[1].dedup();
+    let oxkeeper_result = contents(&std::fs::read(file).expect("a store"), password);
+    assert!(oxkeeper_result == java_result, "{what}: {oxkeeper_result:?}\nJava: {java_result:?}");
+    oxkeeper_result
 }
 
 #[test]
-fn stores_that_java_writes_are_read_as_java_reads_them() {
+fn key_stores_written_by_java_are_read_as_in_java() {
     let (mut random, directory) = (rng(), TemporaryDirectory::new());
-    let file = &put(&directory, "store", "");
+    let file = &write_file(&directory, "store", "");
     let ciphers: Vec<_> = "NONE PBEWithMD5AndDES PBEWithSHA1AndDESede PBEWithSHA1AndRC2_40
         PBEWithSHA1AndRC2_128 PBEWithSHA1AndRC4_40 PBEWithSHA1AndRC4_128 PBEWithHmacSHA1AndAES_128
         PBEWithHmacSHA224AndAES_256 PBEWithHmacSHA384AndAES_128 PBEWithHmacSHA512AndAES_256"
         .split_whitespace()
         .collect();
     let macs = ["NONE", "HmacPBESHA1", "HmacPBESHA384", "HmacPBESHA512/224", "HmacPBESHA512/256"];
-    let sources = ["server.pem", "client.pem", "ca.pem"].map(|name| format!("{STORES}/{name}"));
+    let sources =
+        ["server.pem", "client.pem", "ca.pem"].map(|name| format!("{STORE_DIRECTORY}/{name}"));
     for round in 0..rounds(66) {
         let kind = if round % 3 == 0 { "JKS" } else { "PKCS12" };
         let password =
@@ -71,9 +73,9 @@ fn stores_that_java_writes_are_read_as_java_reads_them() {
             let own = if at > 0 && random.usize(..5) == 0 { "another" } else { password };
             request.extend([alias, &sources[random.usize(..3)], own]);
         }
-        ask(&request).unwrap_or_else(|refusal| panic!("{request:?}: {refusal}"));
+        call_java(&request).unwrap_or_else(|refusal| panic!("{request:?}: {refusal}"));
         if random.bool() {
-            put(
+            write_file(
                 &directory,
                 "store",
                 [std::fs::read(file).expect("a store"), b"\n".to_vec()].concat(),
@@ -89,24 +91,25 @@ fn stores_that_java_writes_are_read_as_java_reads_them() {
         ("go-trust.p12", ""),
         ("bc.p12", "changeit"),
     ] {
-        compare(&format!("{STORES}/{name}"), password, "", name);
+        compare(&format!("{STORE_DIRECTORY}/{name}"), password, "", name);
     }
 }
 
 #[test]
-fn a_key_with_its_own_password_is_named() {
+fn separate_key_password_error_names_the_alias() {
     let directory = TemporaryDirectory::new();
-    let (file, key) = (put(&directory, "store", ""), format!("{STORES}/client.pem"));
+    let (file, key) =
+        (write_file(&directory, "store", ""), format!("{STORE_DIRECTORY}/client.pem"));
     for kind in ["JKS", "JCEKS", "PKCS12"] {
-        ask(&["write", &file, kind, "store", "", "", "own", &key, "key"]).expect("a store");
+        call_java(&["write", &file, kind, "store", "", "", "own", &key, "key"]).expect("a store");
         let result = read(&std::fs::read(&file).expect("a store"), "store", None);
         assert_eq!(result, Err(StoreError::KeyPassword("own".to_owned())), "{kind}");
     }
 }
 
-/// The authority has had another key before, and the leaf spells its name in other letters.
+/// The CA has had another key before, and the leaf spells its name in other letters.
 #[test]
-fn chains_in_stores_of_openssl_are_linked_as_in_java() {
+fn chains_in_openssl_pkcs12_stores_are_built_as_in_java() {
     let directory = TemporaryDirectory::new();
     let new = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
     for (name, more) in [
@@ -130,7 +133,7 @@ fn chains_in_stores_of_openssl_are_linked_as_in_java() {
         (["root", "old", "middle"], "-certpbe NONE -nomac"),
         (["old", "middle", "root"], "-nomaciter -noiter -keyex -CSP Microsoft -LMK"),
     ] {
-        put(&directory, "others.pem", order.map(text).concat());
+        write_file(&directory, "others.pem", order.map(text).concat());
         let export =
             "pkcs12 -export -in leaf.crt -inkey leaf.key -certfile others.pem -passout pass:pw";
         openssl(&directory, &format!("{export} -out store.p12 {more}"));
@@ -143,11 +146,11 @@ fn chains_in_stores_of_openssl_are_linked_as_in_java() {
 }
 
 #[test]
-fn pem_files_have_the_blocks_that_java_finds() {
+fn pem_files_are_parsed_as_in_java() {
     let directory = TemporaryDirectory::new();
-    let text = std::fs::read_to_string(format!("{STORES}/server.pem")).expect("a store");
-    let authority =
-        std::fs::read_to_string(format!("{STORES}/chains/sha1-ca.pem")).expect("a store");
+    let text = std::fs::read_to_string(format!("{STORE_DIRECTORY}/server.pem")).expect("a store");
+    let ca =
+        std::fs::read_to_string(format!("{STORE_DIRECTORY}/chains/sha1-ca.pem")).expect("a store");
     for edited in [
         text.clone(),
         text.replace("-----", "-"),
@@ -157,28 +160,30 @@ fn pem_files_have_the_blocks_that_java_finds() {
         text.replace("PRIVATE KEY", "EC PRIVATE KEY"),
         text.replace('=', ""),
         format!("0\n-----BEGIN EC PARAMETERS-----\n?\n-----END EC PARAMETERS-----\n{text}"),
-        format!("{text}{}", &authority[..200]),
-        format!("{text}#{}", authority.replace('\n', "\n#")),
+        format!("{text}{}", &ca[..200]),
+        format!("{text}#{}", ca.replace('\n', "\n#")),
     ] {
-        let expected = compare(&put(&directory, "store.pem", &edited), "", "", &edited);
+        let expected = compare(&write_file(&directory, "store.pem", &edited), "", "", &edited);
         assert_eq!((expected[0].len(), expected[1].len()), (1, 2), "{edited}");
-        for saved in as_saved(&edited) {
-            assert!(contents(&saved, "") == expected, "{:?}", String::from_utf8_lossy(&saved));
+        for variant in encoding_variants(&edited) {
+            assert!(contents(&variant, "") == expected, "{:?}", String::from_utf8_lossy(&variant));
         }
     }
 }
 
 /// A store may have a password with a line end in it, if Java has read the same file to make it.
 #[test]
-fn the_password_that_java_reads_from_a_file_opens_the_store() {
+fn password_files_are_read_as_in_java() {
     let directory = TemporaryDirectory::new();
-    let (file, authority) = (put(&directory, "store", ""), format!("{STORES}/ca.pem"));
-    for saved in ["pä", "pä\n", " p\n"].into_iter().flat_map(as_saved).chain([b"p\xe4\n".to_vec()])
+    let (file, ca) = (write_file(&directory, "store", ""), format!("{STORE_DIRECTORY}/ca.pem"));
+    for variant in
+        ["pä", "pä\n", " p\n"].into_iter().flat_map(encoding_variants).chain([b"p\xe4\n".to_vec()])
     {
-        let password = ask(&["secret", &put(&directory, "password", &saved)]).expect("a password");
-        ask(&["write", &file, "JKS", &password[0], "", "", "ca", &authority, ""]).expect("a store");
+        let password = call_java(&["secret", &write_file(&directory, "password", &variant)])
+            .expect("a password");
+        call_java(&["write", &file, "JKS", &password[0], "", "", "ca", &ca, ""]).expect("a store");
         let store = std::fs::read(&file).expect("a store");
-        let opened = with_password_file(&saved, |password| read_trusted(&store, password, None));
-        assert!(opened.is_ok(), "{saved:?}");
+        let opened = with_password_file(&variant, |password| read_trusted(&store, password, None));
+        assert!(opened.is_ok(), "{variant:?}");
     }
 }

@@ -8,7 +8,7 @@ use oxkeeper_compat_tests::kdc::Kdc;
 use oxkeeper_compat_tests::subject::{Server, TemporaryDirectory, target_directory, workspace};
 use oxkeeper_compat_tests::tools::run;
 
-use super::Site;
+use super::KerberosFixture;
 
 const ARCH: &str = std::env::consts::ARCH;
 
@@ -16,7 +16,7 @@ const ARCH: &str = std::env::consts::ARCH;
 /// the releases around them.
 const KERBEROS_VERSIONS: [&str; 3] = ["1.14", "1.17", "1.19"];
 
-fn must(command: &mut Command) -> String {
+fn run_ok(command: &mut Command) -> String {
     let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8_lossy(&output.stdout).into_owned()
@@ -29,7 +29,7 @@ fn environment(name: &str, packages: &[&str]) -> PathBuf {
         let _ = fs::remove_dir_all(&prefix);
         let mut create = Command::new("micromamba");
         create.args(["create", "-y", "-q", "--override-channels", "-c", "conda-forge", "-p"]);
-        must(create.arg(&prefix).args(packages));
+        run_ok(create.arg(&prefix).args(packages));
         fs::write(prefix.join("installed"), "").unwrap();
     }
     prefix
@@ -56,7 +56,9 @@ impl OldSystem {
     /// Makes the kernel start a binary with the old loader, also in a reload.
     fn set_loader(&self, binary: &Path) {
         let mut patchelf = Command::new(self.tools.join("bin/patchelf"));
-        must(patchelf.arg("--set-interpreter").arg(self.libraries.join("ld-2.17.so")).arg(binary));
+        run_ok(
+            patchelf.arg("--set-interpreter").arg(self.libraries.join("ld-2.17.so")).arg(binary),
+        );
     }
 
     fn library_path(&self, more: &Path) -> String {
@@ -78,7 +80,7 @@ impl OldSystem {
                 .arg(&lock)
                 .arg(workspace().join("examples/c/lock.c"));
             compile.arg("-I").arg(unpacked.join("usr/include/zookeeper")).arg("-L").arg(&libraries);
-            must(compile.args(flags).arg("-lpthread"));
+            run_ok(compile.args(flags).arg("-lpthread"));
             self.set_loader(&lock);
             let mut command = Command::new(&lock);
             command.args([&server.address().to_string(), "/lock"]);
@@ -106,36 +108,44 @@ fn releases_run_on_the_oldest_glibc() {
     let (out, unpacked) = (directory.path.join("out"), directory.path.join("unpacked"));
     let mut dist = Command::new("cargo");
     dist.args(["xtask", "dist", "deb", "rpm", "--debug", "--quick", "--out"]).arg(&out);
-    must(dist.current_dir(workspace()));
-    let (mut of_debs, mut of_rpms) = (String::new(), String::new());
+    run_ok(dist.current_dir(workspace()));
+    let (mut deb_dependencies, mut rpm_dependencies) = (String::new(), String::new());
     for package in fs::read_dir(&out).unwrap().map(|entry| entry.unwrap().path()) {
         match package.extension().and_then(|extension| extension.to_str()) {
             Some("deb") => {
-                must(Command::new("dpkg-deb").arg("-x").arg(&package).arg(&unpacked));
-                of_debs += &must(Command::new("dpkg-deb").arg("-f").arg(&package).arg("Depends"));
+                run_ok(Command::new("dpkg-deb").arg("-x").arg(&package).arg(&unpacked));
+                deb_dependencies +=
+                    &run_ok(Command::new("dpkg-deb").arg("-f").arg(&package).arg("Depends"));
             }
-            Some("rpm") => of_rpms += &must(Command::new("rpm").arg("-qpR").arg(&package)),
+            Some("rpm") => {
+                rpm_dependencies += &run_ok(Command::new("rpm").arg("-qpR").arg(&package))
+            }
             _ => {}
         }
     }
-    assert_old_glibc_suffices(&of_debs, "libc6 (>= 2.");
-    assert_old_glibc_suffices(&of_rpms, "(GLIBC_2.");
+    assert_old_glibc_suffices(&deb_dependencies, "libc6 (>= 2.");
+    assert_old_glibc_suffices(&rpm_dependencies, "(GLIBC_2.");
 
     let (system, program) = (OldSystem::new(), unpacked.join("usr/bin/oxkeeper"));
     system.set_loader(&program);
     for version in KERBEROS_VERSIONS {
         println!("MIT Kerberos {version}");
         let kerberos = environment(&format!("krb5-{version}"), &[&format!("krb5={version}")]);
-        let site = || Site {
+        let fixture = || KerberosFixture {
             kdc: Kdc::start(),
             program: program.clone(),
             library_path: Some(system.library_path(&kerberos.join("lib"))),
         };
-        for scenario in [super::key_versions, super::quorum, super::replays, super::ticket_cache] {
-            scenario(&site());
+        for scenario in [
+            super::check_key_versions,
+            super::check_quorum,
+            super::check_replays,
+            super::check_ticket_cache,
+        ] {
+            scenario(&fixture());
         }
-        let site = site();
-        let server = site.standalone();
+        let fixture = fixture();
+        let server = fixture.standalone();
         let maps = fs::read_to_string(format!("/proc/{}/maps", server.process_id())).unwrap();
         for file in ["/libc-2.17.so".to_owned(), format!("/krb5-{version}/lib/libgssapi_krb5")] {
             assert!(maps.contains(&file), "{file} is not loaded:\n{maps}");

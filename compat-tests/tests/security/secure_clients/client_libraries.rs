@@ -1,5 +1,4 @@
-//! Programs of other clients over TLS, with a login, and with both. Each prints who the server
-//! takes it for.
+//! Client libraries with TLS, SASL and both. Each test program prints its authenticated identities.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -59,9 +58,14 @@ fn compile(files: &TemporaryDirectory) -> Vec<String> {
 }
 
 /// Runs `WhoAmI`, with the options that users give to the JVM.
-fn run_java(class_path: &str, address: &str, has_tls: bool, login: &[String]) -> Vec<String> {
+fn run_java(
+    class_path: &str,
+    address: &str,
+    has_tls: bool,
+    auth_options: &[String],
+) -> Vec<String> {
     let mut java = Command::new("java");
-    java.args(["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]).args(login);
+    java.args(["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]).args(auth_options);
     java.arg(format!(
         "-Dlogback.configurationFile={}",
         workspace().join("compat-tests/clients/java/logback.xml").display()
@@ -78,13 +82,19 @@ fn run_java(class_path: &str, address: &str, has_tls: bool, login: &[String]) ->
 }
 
 /// Runs each Java client with and without TLS.
-fn check_java(secure: &SecureServer, class_paths: &[String], login: &[String], id: Option<&str>) {
+fn check_java(
+    secure: &SecureServer,
+    class_paths: &[String],
+    auth_options: &[String],
+    id: Option<&str>,
+) {
     for class_path in class_paths {
         for (port, has_tls) in [(secure.server.port, false), (secure.tls_port, true)] {
             let expected: Vec<&str> =
                 id.into_iter().chain(has_tls.then_some(CERTIFICATE)).collect();
             if !expected.is_empty() {
-                let found = run_java(class_path, &format!("localhost:{port}"), has_tls, login);
+                let found =
+                    run_java(class_path, &format!("localhost:{port}"), has_tls, auth_options);
                 assert_eq!(
                     found,
                     expected,
@@ -98,10 +108,11 @@ fn check_java(secure: &SecureServer, class_paths: &[String], login: &[String], i
 }
 
 #[test]
-fn java_clients_and_curator_are_known_by_certificate_password_and_ticket() {
+fn java_and_curator_authenticate_with_x509_digest_and_kerberos() {
     let (files, kdc) = (TemporaryDirectory::new(), Kdc::start());
     let class_paths = compile(&files);
-    let login_file = |path: &Path| format!("-Djava.security.auth.login.config={}", path.display());
+    let jaas_property =
+        |path: &Path| format!("-Djava.security.auth.login.config={}", path.display());
     let password = files.path.join("client.jaas");
     let module = "org.apache.zookeeper.server.auth.DigestLoginModule";
     fs::write(
@@ -121,7 +132,7 @@ fn java_clients_and_curator_are_known_by_certificate_password_and_ticket() {
         check_java(
             &secure,
             class_paths,
-            &[login_file(&password), "-Dzookeeper.fips-mode=false".to_owned()],
+            &[jaas_property(&password), "-Dzookeeper.fips-mode=false".to_owned()],
             Some("sasl:bob"),
         );
         let secure = SecureServer::start(subject, |options| {
@@ -132,7 +143,7 @@ fn java_clients_and_curator_are_known_by_certificate_password_and_ticket() {
                 .property("java.security.krb5.conf", &krb5)
         });
         let ticket = [
-            login_file(&kdc.jaas("Client", "alice", "alice.keytab")),
+            jaas_property(&kdc.jaas("Client", "alice", "alice.keytab")),
             format!("-Djava.security.krb5.conf={krb5}"),
         ];
         check_java(&secure, class_paths, &ticket, Some(&format!("sasl:alice@{REALM}")));
@@ -140,7 +151,7 @@ fn java_clients_and_curator_are_known_by_certificate_password_and_ticket() {
 }
 
 #[test]
-fn go_zookeeper_is_known_by_its_certificate_and_resumes() {
+fn go_client_authenticates_with_x509_and_resumes_tls_sessions() {
     let files = TemporaryDirectory::new();
     let program = files.path.join("whoami");
     let mut compile = Command::new("go");
@@ -185,15 +196,15 @@ fn compile_c(files: &TemporaryDirectory) -> PathBuf {
 }
 
 #[test]
-fn the_original_c_client_speaks_tls_and_logs_in() {
+fn apache_c_client_authenticates_with_x509_and_sasl() {
     let (files, original) = (TemporaryDirectory::new(), prepared("capi-secure"));
     let program = compile_c(&files);
     let password = files.path.join("password");
     fs::write(&password, "bobsecret\n").expect("a file");
     for subject in BOTH {
         let secure = SecureServer::start(subject, |options| options);
-        let run = |words: &[&str]| {
-            ids(Command::new(&program).args(words).env("LD_LIBRARY_PATH", &original))
+        let run = |arguments: &[&str]| {
+            ids(Command::new(&program).args(arguments).env("LD_LIBRARY_PATH", &original))
         };
         let certificates = ["ca.pem", "client.crt", "client.key"].map(store).join(",");
         assert_eq!(
@@ -281,10 +292,14 @@ fn c_shells_support_tls_and_sasl(_case: &str, subject: Subject) {
     for (program, threading) in
         [("bin/cli_mt", Threading::Multi), ("bin/cli_st", Threading::Single)]
     {
-        for (words, is_served) in cases {
+        for (arguments, is_served) in cases {
             let mut shell = on(&installed().join(program), threading, Implementation::Ours);
-            let text = output(shell.args(words).args(["--cmd", "ls /zookeeper"]));
-            assert_eq!(text.contains("quota"), is_served, "{subject}: {program} {words:?}: {text}");
+            let text = output(shell.args(arguments).args(["--cmd", "ls /zookeeper"]));
+            assert_eq!(
+                text.contains("quota"),
+                is_served,
+                "{subject}: {program} {arguments:?}: {text}"
+            );
         }
     }
 }
@@ -295,7 +310,7 @@ cases!(c_shells_support_tls_and_sasl, c_shells_support_tls_and_sasl, {
 });
 
 #[test]
-fn python_and_c_clients_are_known_by_tickets() {
+fn kazoo_and_c_clients_authenticate_with_kerberos() {
     let (files, kdc) = (TemporaryDirectory::new(), Kdc::start());
     let program = compile_c(&files);
     let krb5 = kdc.file("krb5.conf").display().to_string();

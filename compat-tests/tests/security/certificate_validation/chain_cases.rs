@@ -1,6 +1,8 @@
 //! Trust stores, and chains that are presented to them.
 
-use crate::certificate_validation::issuing::{AUTHORITY, ENDED, FUTURE, Files, Issued, LEAF};
+use crate::certificate_validation::issuing::{
+    CA_EXTENSIONS, CertificateFactory, EXPIRED, IssuedCertificate, LEAF_EXTENSIONS, NOT_YET_VALID,
+};
 
 const APP: &str = "/O=Acme/CN=app";
 const ROOT: &str = "/CN=root";
@@ -9,64 +11,75 @@ const NO_IDS: &str = "subjectKeyIdentifier=none\nauthorityKeyIdentifier=none";
 const ONLY_IDS: &str = "subjectKeyIdentifier=hash";
 const UNKNOWN: &str = "1.3.6.1.4.1.32473.9=critical,DER:0500";
 
-pub struct SetUp {
+pub struct ChainCase {
     pub name: String,
     pub trust_store: String,
     pub key_store: String,
 }
 
-struct SetUps<'a> {
-    files: &'a Files,
-    root: Issued,
-    leaf: Issued,
-    all: Vec<SetUp>,
+struct ChainCases<'a> {
+    files: &'a CertificateFactory,
+    root: IssuedCertificate,
+    leaf: IssuedCertificate,
+    all: Vec<ChainCase>,
 }
 
 /// Those whose names begin with `key` differ in the key that signs the handshake.
-pub fn all(files: &Files) -> Vec<SetUp> {
-    let root = files.request(ROOT, None, AUTHORITY).make();
-    let leaf = files.request(APP, Some(&root), LEAF).make();
-    let mut set_ups = SetUps { files, root, leaf, all: Vec::new() };
-    set_ups.extensions();
-    set_ups.pinned();
-    set_ups.algorithms();
-    set_ups.shapes();
-    set_ups.namesakes();
-    set_ups.constraints();
-    set_ups.all
+pub fn all(files: &CertificateFactory) -> Vec<ChainCase> {
+    let root = files.request(ROOT, None, CA_EXTENSIONS).issue();
+    let leaf = files.request(APP, Some(&root), LEAF_EXTENSIONS).issue();
+    let mut chain_cases = ChainCases { files, root, leaf, all: Vec::new() };
+    chain_cases.extensions();
+    chain_cases.pinned();
+    chain_cases.algorithms();
+    chain_cases.chain_structures();
+    chain_cases.same_subjects();
+    chain_cases.constraints();
+    chain_cases.all
 }
 
-impl SetUps<'_> {
-    fn add(&mut self, name: &str, trusted: &[&Issued], chain: &[&Issued]) {
+impl ChainCases<'_> {
+    fn add(&mut self, name: &str, trusted: &[&IssuedCertificate], chain: &[&IssuedCertificate]) {
         let (trust_store, key_store) =
             (self.files.trust_store(trusted), self.files.key_store(chain));
-        self.all.push(SetUp { name: name.to_owned(), trust_store, key_store });
+        self.all.push(ChainCase { name: name.to_owned(), trust_store, key_store });
     }
 
-    /// A leaf with the usual key, which saves making one.
-    fn leaf(&self, subject: &str, issuer: &Issued, extensions: &str) -> Issued {
-        self.files.request(subject, Some(issuer), extensions).key(&self.leaf.key).make()
+    /// A leaf with the default key, which saves making one.
+    fn leaf(
+        &self,
+        subject: &str,
+        issuer: &IssuedCertificate,
+        extensions: &str,
+    ) -> IssuedCertificate {
+        self.files.request(subject, Some(issuer), extensions).key(&self.leaf.key).issue()
     }
 
-    fn under(&mut self, name: &str, anchor: &Issued, extensions: &str) {
+    fn add_under_anchor(&mut self, name: &str, anchor: &IssuedCertificate, extensions: &str) {
         let leaf = self.leaf(APP, anchor, extensions);
         self.add(name, &[anchor], &[&leaf]);
     }
 
-    fn through(&mut self, name: &str, issuer: &Issued, subject: &str, extensions: &str) {
+    fn add_via_intermediate(
+        &mut self,
+        name: &str,
+        issuer: &IssuedCertificate,
+        subject: &str,
+        extensions: &str,
+    ) {
         let (root, leaf) = (self.root.clone(), self.leaf(subject, issuer, extensions));
         self.add(name, &[&root], &[&leaf, issuer]);
     }
 
-    /// An intermediate authority with further extensions.
-    fn issuer(&self, more: &str) -> Issued {
-        self.files.request(ISSUER, Some(&self.root), &format!("{AUTHORITY}\n{more}")).make()
+    /// An intermediate CA with further extensions.
+    fn issuer(&self, more: &str) -> IssuedCertificate {
+        self.files.request(ISSUER, Some(&self.root), &format!("{CA_EXTENSIONS}\n{more}")).issue()
     }
 
     fn extensions(&mut self) {
         let (files, root) = (self.files, self.root.clone());
         for (name, extensions) in [
-            ("usual", LEAF),
+            ("usual", LEAF_EXTENSIONS),
             ("of version 1", ""),
             ("with CA:TRUE", "basicConstraints=CA:TRUE"),
             ("with a path length", "basicConstraints=CA:FALSE,pathlen:0"),
@@ -82,7 +95,7 @@ impl SetUps<'_> {
             ("for Netscape's servers", "nsCertType=server"),
             ("that may not sign", "keyUsage=critical,keyEncipherment"),
         ] {
-            self.under(&format!("leaf {name}"), &root, extensions);
+            self.add_under_anchor(&format!("leaf {name}"), &root, extensions);
         }
         let nameless =
             self.leaf("/", &root, "subjectAltName=critical,URI:spiffe://example.org/app");
@@ -90,32 +103,34 @@ impl SetUps<'_> {
         for (name, extensions) in [
             ("of version 1", ""),
             ("as keytool makes it", ONLY_IDS),
-            ("with CA:FALSE", LEAF),
+            ("with CA:FALSE", LEAF_EXTENSIONS),
             ("without keyUsage", "basicConstraints=CA:TRUE"),
             ("without keyCertSign", "basicConstraints=CA:TRUE\nkeyUsage=digitalSignature"),
             ("with keyCertSign alone", "keyUsage=keyCertSign"),
             ("for mail", "basicConstraints=CA:TRUE\nextendedKeyUsage=emailProtection"),
-            ("with an unknown critical extension", &format!("{AUTHORITY}\n{UNKNOWN}")),
+            ("with an unknown critical extension", &format!("{CA_EXTENSIONS}\n{UNKNOWN}")),
         ] {
-            self.under(
+            self.add_under_anchor(
                 &format!("root {name}"),
-                &files.request(ROOT, None, extensions).make(),
-                LEAF,
+                &files.request(ROOT, None, extensions).issue(),
+                LEAF_EXTENSIONS,
             );
-            let issuer = files.request(ISSUER, Some(&root), extensions).make();
-            self.through(&format!("issuer {name}"), &issuer, APP, LEAF);
-            self.under(&format!("trusted issuer {name}"), &issuer, LEAF);
+            let issuer = files.request(ISSUER, Some(&root), extensions).issue();
+            self.add_via_intermediate(&format!("issuer {name}"), &issuer, APP, LEAF_EXTENSIONS);
+            self.add_under_anchor(&format!("trusted issuer {name}"), &issuer, LEAF_EXTENSIONS);
         }
-        let old = files.request(ROOT, None, "").key("RSA:2048").make();
-        self.under("root and leaf of version 1", &old, "");
-        for (name, days) in [("that has ended", ENDED), ("that has not begun", FUTURE)] {
-            let leaf = files.request(APP, Some(&root), LEAF).days(days).make();
+        let old = files.request(ROOT, None, "").key("RSA:2048").issue();
+        self.add_under_anchor("root and leaf of version 1", &old, "");
+        for (name, validity) in [("that has ended", EXPIRED), ("that has not begun", NOT_YET_VALID)]
+        {
+            let leaf = files.request(APP, Some(&root), LEAF_EXTENSIONS).validity(validity).issue();
             self.add(&format!("leaf {name}"), &[&root], &[&leaf]);
             self.add(&format!("pinned leaf {name}"), &[&leaf], &[&leaf]);
-            let issuer = files.request(ISSUER, Some(&root), AUTHORITY).days(days).make();
-            self.through(&format!("issuer {name}"), &issuer, APP, LEAF);
-            let anchor = files.request(ROOT, None, AUTHORITY).days(days).make();
-            self.under(&format!("root {name}"), &anchor, LEAF);
+            let issuer =
+                files.request(ISSUER, Some(&root), CA_EXTENSIONS).validity(validity).issue();
+            self.add_via_intermediate(&format!("issuer {name}"), &issuer, APP, LEAF_EXTENSIONS);
+            let anchor = files.request(ROOT, None, CA_EXTENSIONS).validity(validity).issue();
+            self.add_under_anchor(&format!("root {name}"), &anchor, LEAF_EXTENSIONS);
         }
     }
 
@@ -127,18 +142,18 @@ impl SetUps<'_> {
             ("as req -x509 makes it", "basicConstraints=critical,CA:TRUE"),
             ("for mail", "extendedKeyUsage=emailProtection"),
         ] {
-            let own = files.request(APP, None, extensions).make();
+            let own = files.request(APP, None, extensions).issue();
             self.add(&format!("pinned {name}"), &[&own], &[&own]);
         }
         self.add("pinned without its issuer", &[&leaf], &[&leaf]);
-        let own = files.request(APP, None, LEAF).days(ENDED).make();
+        let own = files.request(APP, None, LEAF_EXTENSIONS).validity(EXPIRED).issue();
         for (name, subject, key, extensions) in [
-            ("renewed", APP, &*own.key, LEAF),
-            ("renewed with another key", APP, "P-256", LEAF),
-            ("renewed with another subject", "/CN=admin", &own.key, LEAF),
+            ("renewed", APP, &*own.key, LEAF_EXTENSIONS),
+            ("renewed with another key", APP, "P-256", LEAF_EXTENSIONS),
+            ("renewed with another subject", "/CN=admin", &own.key, LEAF_EXTENSIONS),
             ("renewed with other names", APP, &own.key, "subjectAltName=DNS:zk1"),
         ] {
-            let new = files.request(subject, None, extensions).key(key).make();
+            let new = files.request(subject, None, extensions).key(key).issue();
             self.add(&format!("pinned and {name}"), &[&own], &[&new]);
         }
     }
@@ -157,12 +172,12 @@ impl SetUps<'_> {
             "RSA:3072",
             "RSA-PSS:2048",
         ] {
-            let leaf = files.request(APP, Some(&root), LEAF).key(key).make();
+            let leaf = files.request(APP, Some(&root), LEAF_EXTENSIONS).key(key).issue();
             self.add(&format!("key {key}"), &[&root], &[&leaf]);
         }
         let first = self.leaf(APP, &root, "");
         self.add("key in a certificate of version 1", &[&root], &[&first]);
-        for (key, signing) in [
+        for (key, signing_options) in [
             ("RSA:768", ""),
             ("RSA:1024", ""),
             ("RSA:2048", "-md md5"),
@@ -183,30 +198,50 @@ impl SetUps<'_> {
             ("ED25519", ""),
             ("ED448", ""),
         ] {
-            let anchor = files.request(ROOT, None, AUTHORITY).key(key).signing(signing).make();
-            let leaf = files.request(APP, Some(&anchor), LEAF).key(&self.leaf.key);
-            let leaf = leaf.signing(signing).make();
-            self.add(format!("signed with {key} {signing}").trim(), &[&anchor], &[&leaf]);
+            let anchor = files
+                .request(ROOT, None, CA_EXTENSIONS)
+                .key(key)
+                .signing_options(signing_options)
+                .issue();
+            let leaf = files.request(APP, Some(&anchor), LEAF_EXTENSIONS).key(&self.leaf.key);
+            let leaf = leaf.signing_options(signing_options).issue();
+            self.add(format!("signed with {key} {signing_options}").trim(), &[&anchor], &[&leaf]);
         }
         for hash in ["-md md5", "-md sha1"] {
-            let anchor = files.request(ROOT, None, AUTHORITY).key("RSA:2048").signing(hash).make();
-            self.under(&format!("root itself signed with {hash}"), &anchor, LEAF);
+            let anchor = files
+                .request(ROOT, None, CA_EXTENSIONS)
+                .key("RSA:2048")
+                .signing_options(hash)
+                .issue();
+            self.add_under_anchor(
+                &format!("root itself signed with {hash}"),
+                &anchor,
+                LEAF_EXTENSIONS,
+            );
         }
     }
 
-    fn shapes(&mut self) {
+    fn chain_structures(&mut self) {
         let (files, root, upper) = (self.files, self.root.clone(), self.issuer(""));
-        let lower = files.request("/CN=lower", Some(&upper), AUTHORITY).make();
-        let (leaf, deep) = (self.leaf(APP, &upper, LEAF), self.leaf(APP, &lower, LEAF));
-        let other = files.request("/CN=other", None, AUTHORITY).make();
-        let crossed = |subject, like: &Issued, days| {
-            files.request(subject, Some(&other), AUTHORITY).key(&like.key).days(days).make()
+        let lower = files.request("/CN=lower", Some(&upper), CA_EXTENSIONS).issue();
+        let (leaf, deep) =
+            (self.leaf(APP, &upper, LEAF_EXTENSIONS), self.leaf(APP, &lower, LEAF_EXTENSIONS));
+        let other = files.request("/CN=other", None, CA_EXTENSIONS).issue();
+        let crossed = |subject, like: &IssuedCertificate, validity| {
+            files
+                .request(subject, Some(&other), CA_EXTENSIONS)
+                .key(&like.key)
+                .validity(validity)
+                .issue()
         };
         let long = ["20200101", "21000101"];
-        let (cross, old_cross) = (crossed(ROOT, &root, long), crossed(ROOT, &root, ENDED));
+        let (cross, old_cross) = (crossed(ROOT, &root, long), crossed(ROOT, &root, EXPIRED));
         let foreign = crossed(ISSUER, &upper, long);
-        let ended =
-            files.request(ISSUER, Some(&root), AUTHORITY).key(&upper.key).days(ENDED).make();
+        let expired = files
+            .request(ISSUER, Some(&root), CA_EXTENSIONS)
+            .key(&upper.key)
+            .validity(EXPIRED)
+            .issue();
         self.add("chain with its root", &[&root], &[&leaf, &upper, &root]);
         self.add("chain of two issuers", &[&root], &[&deep, &lower, &upper]);
         self.add("chain out of order", &[&root], &[&deep, &upper, &lower]);
@@ -218,34 +253,35 @@ impl SetUps<'_> {
         self.add("chain through a cross-signed root", &[&other], &[&leaf, &upper, &cross]);
         self.add("chain with an ended cross-signature", &[&root], &[&leaf, &upper, &old_cross]);
         self.add("chain with two ways, the second trusted", &[&root], &[&leaf, &foreign, &upper]);
-        self.add("chain with an issuer and its renewal", &[&root], &[&leaf, &ended, &upper]);
+        self.add("chain with an issuer and its renewal", &[&root], &[&leaf, &expired, &upper]);
         let last = "basicConstraints=critical,CA:TRUE,pathlen:0";
         for (name, parent) in [("an issuer", Some(&root)), ("the root", None)] {
-            let short = files.request("/CN=short", parent, last).make();
-            let below = files.request(ISSUER, Some(&short), AUTHORITY).make();
-            let (leaf, anchor) = (self.leaf(APP, &below, LEAF), parent.unwrap_or(&short));
+            let short = files.request("/CN=short", parent, last).issue();
+            let below = files.request(ISSUER, Some(&short), CA_EXTENSIONS).issue();
+            let (leaf, anchor) =
+                (self.leaf(APP, &below, LEAF_EXTENSIONS), parent.unwrap_or(&short));
             self.add(&format!("chain too long for {name}"), &[anchor], &[&leaf, &below, &short]);
         }
     }
 
-    /// Authorities that are renewed, and certificates that have their issuer's name.
-    fn namesakes(&mut self) {
+    /// CAs that are renewed, and certificates that have their issuer's name.
+    fn same_subjects(&mut self) {
         let (files, root, leaf) = (self.files, self.root.clone(), self.leaf.clone());
-        let same_key = files.request(ROOT, None, AUTHORITY).key(&root.key).make();
-        let new_key = files.request(ROOT, None, AUTHORITY).make();
+        let same_key = files.request(ROOT, None, CA_EXTENSIONS).key(&root.key).issue();
+        let new_key = files.request(ROOT, None, CA_EXTENSIONS).issue();
         let serial = "authorityKeyIdentifier=keyid,issuer:always";
         self.add("root renewed with its key", &[&same_key], &[&leaf, &root]);
         self.add("root renewed with a new key", &[&new_key], &[&leaf]);
         let bound = self.leaf(APP, &root, serial);
         self.add("root renewed, named by its serial number", &[&same_key], &[&bound]);
         let issuer = self.issuer("");
-        let again = files.request(ISSUER, Some(&root), AUTHORITY).key(&issuer.key).make();
+        let again = files.request(ISSUER, Some(&root), CA_EXTENSIONS).key(&issuer.key).issue();
         let bound = self.leaf(APP, &issuer, serial);
         self.add("issuer renewed, named by its serial number", &[&root], &[&bound, &again]);
-        let link = files.request(ROOT, Some(&root), AUTHORITY).key(&new_key.key).make();
+        let link = files.request(ROOT, Some(&root), CA_EXTENSIONS).key(&new_key.key).issue();
         for (name, extensions) in [
-            ("with ids", LEAF),
-            ("without ids", &format!("{LEAF}\n{NO_IDS}")),
+            ("with ids", LEAF_EXTENSIONS),
+            ("without ids", &format!("{LEAF_EXTENSIONS}\n{NO_IDS}")),
             ("of version 1", ""),
         ] {
             let leaf = self.leaf(APP, &new_key, extensions);
@@ -254,7 +290,12 @@ impl SetUps<'_> {
             let twin = self.leaf(ROOT, &root, extensions);
             self.add(&format!("the root's name, leaf {name}"), &[&root], &[&twin]);
             self.add(&format!("the name of another root, leaf {name}"), &[&new_key], &[&twin]);
-            self.through(&format!("the issuer's name, leaf {name}"), &issuer, ISSUER, extensions);
+            self.add_via_intermediate(
+                &format!("the issuer's name, leaf {name}"),
+                &issuer,
+                ISSUER,
+                extensions,
+            );
         }
     }
 
@@ -271,22 +312,45 @@ impl SetUps<'_> {
                 let issuer = self.issuer(&format!("nameConstraints=critical,{kind};{limit}"));
                 for name in [inside, outside] {
                     let names = format!("subjectAltName={name}");
-                    self.through(&format!("{kind} {limit}, {name}"), &issuer, host, &names);
+                    self.add_via_intermediate(
+                        &format!("{kind} {limit}, {name}"),
+                        &issuer,
+                        host,
+                        &names,
+                    );
                 }
             }
         }
         let issuer = self.issuer("nameConstraints=critical,permitted;dirName:unit\n[unit]\nO=Acme");
         for subject in [APP, "/O=Other/CN=app"] {
-            self.through(&format!("permitted O=Acme, {subject}"), &issuer, subject, LEAF);
+            self.add_via_intermediate(
+                &format!("permitted O=Acme, {subject}"),
+                &issuer,
+                subject,
+                LEAF_EXTENSIONS,
+            );
         }
         let domain = "nameConstraints=critical,permitted;DNS:example.org";
         let issuer = self.issuer(domain);
         for subject in [host, "/CN=app.example.net", "/CN=alice", "/CN=Alice Smith"] {
-            self.through(&format!("permitted domain, only {subject}"), &issuer, subject, LEAF);
+            self.add_via_intermediate(
+                &format!("permitted domain, only {subject}"),
+                &issuer,
+                subject,
+                LEAF_EXTENSIONS,
+            );
         }
-        let limited = self.files.request(ROOT, None, &format!("{AUTHORITY}\n{domain}")).make();
-        self.under("limit of the root kept", &limited, "subjectAltName=DNS:app.example.org");
-        self.under("limit of the root broken", &limited, "subjectAltName=DNS:app.example.net");
+        let limited = self.files.request(ROOT, None, &format!("{CA_EXTENSIONS}\n{domain}")).issue();
+        self.add_under_anchor(
+            "limit of the root kept",
+            &limited,
+            "subjectAltName=DNS:app.example.org",
+        );
+        self.add_under_anchor(
+            "limit of the root broken",
+            &limited,
+            "subjectAltName=DNS:app.example.net",
+        );
         let policy = |number: u32| format!("certificatePolicies=1.3.6.1.4.1.32473.{number}");
         let required = "policyConstraints=critical,requireExplicitPolicy:0";
         let mapping = "policyMappings=critical,1.3.6.1.4.1.32473.1:1.3.6.1.4.1.32473.2";
@@ -296,9 +360,10 @@ impl SetUps<'_> {
             ("without anyPolicy", "inhibitAnyPolicy=critical,0".to_owned()),
         ] {
             let issuer = self.issuer(&more);
-            for (of_leaf, extensions) in [("1", policy(1)), ("2", policy(2)), ("none", LEAF.into())]
+            for (of_leaf, extensions) in
+                [("1", policy(1)), ("2", policy(2)), ("none", LEAF_EXTENSIONS.into())]
             {
-                self.through(
+                self.add_via_intermediate(
                     &format!("policy {name}, leaf has {of_leaf}"),
                     &issuer,
                     APP,

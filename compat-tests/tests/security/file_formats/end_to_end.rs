@@ -1,7 +1,7 @@
-//! The readers at work in the server and the shell.
+//! JAAS files, `krb5.conf` and key stores in a running server and in the CLI.
 
-use crate::file_formats::stores::{STORES, openssl};
-use crate::file_formats::{as_saved, put};
+use crate::file_formats::stores::{STORE_DIRECTORY, openssl};
+use crate::file_formats::{encoding_variants, write_file};
 use oxkeeper_compat_tests::kdc::{Kdc, REALM};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port};
 use oxkeeper_compat_tests::tools::{run, run_ours};
@@ -11,16 +11,19 @@ const JAAS_FILE: &str = "java.security.auth.login.config";
 
 /// Returns all that the shell prints for a command.
 fn shell(port: u16, properties: &[(&str, &str)], command: &str) -> String {
-    let mut words = vec!["cli".to_owned()];
-    words.extend(properties.iter().map(|(name, value)| format!("-D{name}={value}")));
-    words.extend(["-server".to_owned(), format!("localhost:{port}")]);
-    words.extend(command.split(' ').map(str::to_owned));
-    let outcome = run_ours(&words.iter().map(String::as_str).collect::<Vec<_>>(), STORES.as_ref());
+    let mut arguments = vec!["cli".to_owned()];
+    arguments.extend(properties.iter().map(|(name, value)| format!("-D{name}={value}")));
+    arguments.extend(["-server".to_owned(), format!("localhost:{port}")]);
+    arguments.extend(command.split(' ').map(str::to_owned));
+    let outcome = run_ours(
+        &arguments.iter().map(String::as_str).collect::<Vec<_>>(),
+        STORE_DIRECTORY.as_ref(),
+    );
     outcome.output + &outcome.errors
 }
 
 #[test]
-fn kerberos_is_set_up_as_in_java() {
+fn java_kerberos_properties_and_files_are_honoured() {
     const MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule";
     let (kdc, files) = (Kdc::start(), TemporaryDirectory::new());
     let plain = std::fs::read_to_string(kdc.file("krb5.conf")).expect("krb5.conf");
@@ -39,21 +42,22 @@ fn kerberos_is_set_up_as_in_java() {
          Client {{ {MODULE} sufficient useTicketCache=true ticketCache=\"/nonexistent\";\n\
          {MODULE} required useKeyTab=true keyTab=\"${{keys}}\" principal=nobody; }};\n"
     );
-    let jaas = put(&files, "jaas", as_saved(&jaas).remove(7));
-    let included = put(&files, "included", odd.replace('\n', "\r"));
-    let forms = [as_saved(&odd).remove(2), format!("include {included}\n").into_bytes()];
-    let [saved, including] = [0, 1].map(|at| put(&files, &format!("krb5:{at}"), &forms[at]));
-    let options = Options::usual().property(JAAS_FILE, &jaas).property("keys", "unused");
+    let jaas = write_file(&files, "jaas", encoding_variants(&jaas).remove(7));
+    let included = write_file(&files, "included", odd.replace('\n', "\r"));
+    let forms = [encoding_variants(&odd).remove(2), format!("include {included}\n").into_bytes()];
+    let [variant, including] =
+        [0, 1].map(|at| write_file(&files, &format!("krb5:{at}"), &forms[at]));
+    let options = Options::default().property(JAAS_FILE, &jaas).property("keys", "unused");
     let server =
         Server::start(Subject::Oxkeeper, &options.property("java.security.krb5.conf", &including));
-    let elsewhere = put(
+    let elsewhere = write_file(
         &files,
         "elsewhere",
         plain.replace("default_realm=", "default_realm=X").replace(address, "127.0.0.1:1"),
     );
     let alice = keytab("alice");
     for settings in [
-        &[("java.security.krb5.conf", saved.as_str())][..],
+        &[("java.security.krb5.conf", variant.as_str())][..],
         &[
             ("java.security.krb5.conf", &elsewhere),
             ("java.security.krb5.realm", REALM),
@@ -65,8 +69,8 @@ fn kerberos_is_set_up_as_in_java() {
             ("keys", &alice),
             ("sun.security.krb5.principal", "alice"),
         ];
-        let said = shell(server.address().port(), &[&own[..], settings].concat(), "whoami");
-        assert!(said.contains(&format!("sasl: alice@{REALM}")), "{settings:?}: {said}");
+        let response = shell(server.address().port(), &[&own[..], settings].concat(), "whoami");
+        assert!(response.contains(&format!("sasl: alice@{REALM}")), "{settings:?}: {response}");
     }
 }
 
@@ -78,18 +82,19 @@ fn the_default_jaas_file_is_read_and_digest_users_keep_their_realms() {
         "Server {{ {MODULE} \"user_bob@example.org\"=b\nserviceName=zk; }};\n\
          Client {{ {MODULE} username=\"bob@example.org\" password=b; }};"
     );
-    put(&files, ".java.login.config", text);
+    write_file(&files, ".java.login.config", text);
     let home = files.path.display().to_string();
-    let server = Server::start(Subject::Oxkeeper, &Options::usual().property("user.home", &home));
-    let said = shell(server.address().port(), &[("user.home", &home)], "whoami");
-    assert!(said.contains("sasl: bob@example.org"), "{said}");
+    let server = Server::start(Subject::Oxkeeper, &Options::default().property("user.home", &home));
+    let response = shell(server.address().port(), &[("user.home", &home)], "whoami");
+    assert!(response.contains("sasl: bob@example.org"), "{response}");
     server.wait_for_log("has no option \"serviceName\"");
 }
 
 #[test]
-fn an_alternative_name_is_the_identity_on_every_port() {
+fn subject_alternative_name_is_the_identity_on_client_and_admin_ports() {
     let files = TemporaryDirectory::new();
-    let (authority, server_key) = (format!("{STORES}/ca.pem"), format!("{STORES}/server.pem"));
+    let (ca, server_key) =
+        (format!("{STORE_DIRECTORY}/ca.pem"), format!("{STORE_DIRECTORY}/server.pem"));
     let [app, stranger, twice] = [
         ("app", "URI:spiffe://acme/ns/app,DNS:app"),
         ("stranger", "URI:spiffe://other/ns/app"),
@@ -99,19 +104,19 @@ fn an_alternative_name_is_the_identity_on_every_port() {
         openssl(
             &files,
             &format!(
-                "req -x509 -key {STORES}/client.key -subj /CN=same -CA {authority} \
-             -CAkey {STORES}/ca.key -addext basicConstraints=CA:FALSE \
+                "req -x509 -key {STORE_DIRECTORY}/client.key -subj /CN=same -CA {ca} \
+             -CAkey {STORE_DIRECTORY}/ca.key -addext basicConstraints=CA:FALSE \
              -addext subjectAltName={names} -out {name}"
             ),
         );
-        let parts = [files.path.join(name), format!("{STORES}/client.key").into()];
-        put(&files, name, parts.map(|part| std::fs::read(part).expect("a file")).concat())
+        let parts = [files.path.join(name), format!("{STORE_DIRECTORY}/client.key").into()];
+        write_file(&files, name, parts.map(|part| std::fs::read(part).expect("a file")).concat())
     });
     let (secure, admin) = (free_port(), free_port());
-    let password = put(&files, "password", as_saved("changeit\n").remove(7));
+    let password = write_file(&files, "password", encoding_variants("changeit\n").remove(7));
     // The content decides, whatever the type says.
-    let trust = format!("{STORES}/go.jks");
-    let mut options = Options::usual();
+    let trust = format!("{STORE_DIRECTORY}/go.jks");
+    let mut options = Options::default();
     for (key, value) in [
         ("secureClientPort", secure.to_string().as_str()),
         ("ssl.keyStore.location", &server_key),
@@ -137,14 +142,14 @@ fn an_alternative_name_is_the_identity_on_every_port() {
     let client = |key: &str, command| {
         let properties = [
             ("zookeeper.client.secure", "true"),
-            ("zookeeper.ssl.trustStore.location", &authority),
+            ("zookeeper.ssl.trustStore.location", &ca),
             ("zookeeper.ssl.keyStore.location", key),
         ];
         shell(secure, &properties, command)
     };
     let by_http = |key: &str| {
         let mut curl = Command::new("curl");
-        curl.args(["-sS", "--noproxy", "*", "--cacert", &authority, "--cert", key]);
+        curl.args(["-sS", "--noproxy", "*", "--cacert", &ca, "--cert", key]);
         curl.arg(format!("https://localhost:{admin}/api/node?path=/own"));
         run(curl, &files.path, "").output
     };
@@ -153,10 +158,10 @@ fn an_alternative_name_is_the_identity_on_every_port() {
     assert!(client(&app, "get /own").contains("treasure"));
     assert!(by_http(&app).contains("treasure"), "{}", by_http(&app));
     for key in [&stranger, &twice] {
-        let said = client(key, "whoami");
+        let response = client(key, "whoami");
         assert!(
-            said.contains("ip: ") && !said.contains("x509:") && !said.contains("super"),
-            "{said}"
+            response.contains("ip: ") && !response.contains("x509:") && !response.contains("super"),
+            "{response}"
         );
         assert!(client(key, "get /own").contains("Insufficient permission"));
         let answer = by_http(key);
