@@ -390,7 +390,7 @@ fn oxkeeper_expires_no_session_after_its_own_pause() {
 }
 
 /// A peer that does not read its replies has stopped or disappeared.
-fn unread_connection_is_closed_when_its_session_expires(_case: &str, subject: Subject) {
+fn leave_replies_unread(_case: &str, subject: Subject) {
     let directory = TemporaryDirectory::new();
     let server = Server::start_in(subject, &Options::usual(), &directory.path);
     let mut client = Client::with_session_timeout(server.address(), 4_000);
@@ -406,7 +406,7 @@ fn unread_connection_is_closed_when_its_session_expires(_case: &str, subject: Su
     drop(client);
 }
 
-cases!(unread_connection_is_closed_when_its_session_expires, unread_connection_is_closed_when_its_session_expires, {
+cases!(unread_connection_is_closed_when_its_session_expires, leave_replies_unread, {
     java39(Subject::Java39),
     oxkeeper(Subject::Oxkeeper),
 });
@@ -473,7 +473,7 @@ fn server_accepts_port_and_data_directory_as_arguments(
     assert!(data.join("version-2").exists());
 }
 
-cases!(server_accepts_port_and_data_directory_as_arguments, server_accepts_port_and_data_directory_as_arguments, {
+cases!(server_accepts_port_and_data_directory_as_arguments, start_with_arguments, {
     java39(Subject::Java39, &[]),
     java39_with_tick_time(Subject::Java39, &["700"]),
     java39_with_connection_limit(Subject::Java39, &["700", "5"]),

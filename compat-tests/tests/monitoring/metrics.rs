@@ -140,19 +140,19 @@ static JAVA_PAGE: LazyLock<String> = LazyLock::new(|| page_after_requests(Subjec
 #[test]
 fn metric_names_types_and_labels_match_java() {
     let reference = families(&JAVA_PAGE);
-    let oxkeeper_result = families(&page_after_requests(Subject::Oxkeeper));
+    let exported = families(&page_after_requests(Subject::Oxkeeper));
     for (name, java_family) in reference
         .iter()
         .filter(|(name, _)| !JVM_PREFIXES.iter().any(|prefix| name.starts_with(prefix)))
     {
-        let family = oxkeeper_result.get(name).unwrap_or_else(|| panic!("{name} is missing"));
+        let family = exported.get(name).unwrap_or_else(|| panic!("{name} is missing"));
         assert_eq!(family.kind, java_family.kind, "{name}");
         // Compares the samples' labels.
         assert_eq!(family.labels, java_family.labels, "{name}");
         let keys = |family: &Family| family.samples.keys().cloned().collect::<BTreeSet<_>>();
         assert_eq!(keys(family), keys(java_family), "{name}");
     }
-    for name in oxkeeper_result.keys() {
+    for name in exported.keys() {
         assert!(
             reference.contains_key(name) || is_added_metric(name),
             "{name} is not a Java metric and lacks our prefix"
@@ -167,10 +167,10 @@ fn metric_names_types_and_labels_match_java() {
         "write_per_namespace",
         "read_per_namespace",
     ] {
-        assert_eq!(oxkeeper_result[name].samples, reference[name].samples, "{name}");
+        assert_eq!(exported[name].samples, reference[name].samples, "{name}");
     }
     assert_eq!(
-        oxkeeper_result["readlatency"].samples["readlatency_count"],
+        exported["readlatency"].samples["readlatency_count"],
         reference["readlatency"].samples["readlatency_count"]
     );
 }
@@ -179,7 +179,7 @@ fn metric_names_types_and_labels_match_java() {
 #[test]
 fn java_metrics_of_every_role_are_implemented() {
     let instance = start(Subject::Oxkeeper);
-    let oxkeeper_result = families(&page(instance.metrics));
+    let exported = families(&page(instance.metrics));
     let mut compared = 0;
     for role in ["standalone", "leader", "follower", "observer"] {
         let path = workspace().join(format!("compat-tests/vectors/metrics/3.9.5-{role}.txt"));
@@ -187,7 +187,7 @@ fn java_metrics_of_every_role_are_implemented() {
             let mut fields = line.split(' ');
             let (kind, name) = (fields.next().expect("a type"), fields.next().expect("a name"));
             let by_role = oxkeeper_role_gauges();
-            match oxkeeper_result.get(name) {
+            match exported.get(name) {
                 Some(family) => assert_eq!(family.kind, kind, "{name}"),
                 None => assert!(
                     role != "standalone" && kind == "gauge" && by_role.contains(&name),
@@ -230,14 +230,14 @@ fn promtool_finds_no_more_problems_than_in_java_metrics() {
         report.lines().map(str::to_owned).collect::<BTreeSet<_>>()
     };
     let reference = violations(Subject::Java39, &JAVA_PAGE);
-    let oxkeeper_result = violations(Subject::Oxkeeper, &page_after_requests(Subject::Oxkeeper));
+    let exported = violations(Subject::Oxkeeper, &page_after_requests(Subject::Oxkeeper));
     // The counters of ZooKeeper 3.10 have names in the style of its older ones.
     let is_of_3_10 = |line: &str| {
         (line.starts_with("op_count_") || line.starts_with("ttl_node_"))
             && line.ends_with(" suffix")
     };
     let new: Vec<&String> =
-        oxkeeper_result.difference(&reference).filter(|line| !is_of_3_10(line)).collect();
+        exported.difference(&reference).filter(|line| !is_of_3_10(line)).collect();
     assert!(new.is_empty(), "{new:#?}");
 }
 
@@ -319,10 +319,10 @@ fn admin_server_serves_metrics_without_a_provider() {
     // The first question switches the buckets of all distributions on.
     page(admin);
     send_sample_requests(&mut Conversation::begin(server.address()));
-    let (oxkeeper_result, java_family) = (wait_for_request_counts(admin), start(Subject::Oxkeeper));
+    let (exported, with_provider) = (wait_for_request_counts(admin), start(Subject::Oxkeeper));
     let names = |page: &BTreeMap<String, Family>| page.keys().cloned().collect::<Vec<_>>();
-    assert_eq!(names(&oxkeeper_result), names(&families(&page(java_family.metrics))));
-    assert_eq!(oxkeeper_result["oxkeeper_serving"].samples["oxkeeper_serving"], 1.0);
+    assert_eq!(names(&exported), names(&families(&page(with_provider.metrics))));
+    assert_eq!(exported["oxkeeper_serving"].samples["oxkeeper_serving"], 1.0);
 }
 
 /// The HTTP server: other paths and methods, names alone, an occupied port, and no provider.
@@ -414,8 +414,8 @@ fn operations_and_ttl_nodes_are_counted() {
 fn histograms_count_every_request() {
     let instance = start(Subject::Oxkeeper);
     send_sample_requests(&mut Conversation::begin(instance.server.address()));
-    let oxkeeper_result = wait_for_request_counts(instance.metrics);
-    let requests = &oxkeeper_result["oxkeeper_request_duration_seconds"];
+    let exported = wait_for_request_counts(instance.metrics);
+    let requests = &exported["oxkeeper_request_duration_seconds"];
     assert_eq!(requests.kind, "histogram");
     let value = |key: &str| requests.samples[&format!("oxkeeper_request_duration_seconds{key}")];
     assert_eq!(value("_count{kind=\"read\"}"), 20.0);
@@ -428,8 +428,9 @@ fn histograms_count_every_request() {
         assert!(now >= before, "{bound}");
         before = now;
     }
-    let syncs = oxkeeper_result["oxkeeper_stage_duration_seconds"].samples["oxkeeper_stage_duration_seconds_count{stage=\"log_sync\"}"];
-    assert_eq!(syncs, oxkeeper_result["fsynctime"].samples["fsynctime_count"]);
+    let stages = &exported["oxkeeper_stage_duration_seconds"];
+    let syncs = stages.samples["oxkeeper_stage_duration_seconds_count{stage=\"log_sync\"}"];
+    assert_eq!(syncs, exported["fsynctime"].samples["fsynctime_count"]);
     assert!(syncs > 0.0);
 }
 
@@ -476,7 +477,7 @@ fn slow_requests_are_logged() {
 
 /// Reports need the tree, the sessions and the connections of each reactor, all of which are in
 /// use. They must not deadlock with reads and writes.
-fn monitoring_under_load_does_not_block_requests(_case: &str, subject: Subject) {
+fn poll_under_load(_case: &str, subject: Subject) {
     let instance = start_with(subject, Options::usual().line("admin.rateLimiterIntervalInMS", "0"));
     let address = instance.server.address();
     let mut load = Load::new(4, 16, 7);
@@ -539,7 +540,7 @@ fn monitoring_under_load_does_not_block_requests(_case: &str, subject: Subject) 
     load.verify(address);
 }
 
-cases!(monitoring_under_load_does_not_block_requests, monitoring_under_load_does_not_block_requests, {
+cases!(monitoring_under_load_does_not_block_requests, poll_under_load, {
     java39(Subject::Java39),
     oxkeeper(Subject::Oxkeeper),
 });

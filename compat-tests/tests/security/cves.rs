@@ -43,7 +43,7 @@ fn error(client: &mut Conversation, name: &str, request: &Request) -> i32 {
     reply.unwrap_or_else(|| panic!("no reply:\n{}", client.transcript.join("\n"))).header.error
 }
 
-fn cve_2017_5637_expensive_commands_are_off_by_default(_case: &str, subject: Subject) {
+fn check_default_whitelist(_case: &str, subject: Subject) {
     let server = Server::start(subject, &Options::default());
     for command in ["wchp", "wchc", "wchs", "dump", "cons", "stat", "mntr", "ruok"] {
         let response = four_letter(server.address(), command.as_bytes()).expect("an answer");
@@ -58,7 +58,7 @@ fn cve_2017_5637_expensive_commands_are_off_by_default(_case: &str, subject: Sub
     );
 }
 
-cases!(cve_2017_5637_expensive_commands_are_off_by_default, cve_2017_5637_expensive_commands_are_off_by_default, {
+cases!(cve_2017_5637_expensive_commands_are_off_by_default, check_default_whitelist, {
     java39(Subject::Java39),
     oxkeeper(Subject::Oxkeeper),
 });
@@ -245,7 +245,7 @@ fn start_with_trace_log(options: &Options) -> Server {
 /// Without a CVE number: a session's password is derived from its id by a public rule, so that
 /// sessions can move between servers. Ours must accept what Java accepts and nothing else
 /// (docs/security.md).
-fn session_resumes_only_with_the_derived_password(_case: &str, subject: Subject) {
+fn resume_with_passwords(_case: &str, subject: Subject) {
     let server = Server::start(subject, &Options::usual());
     let mut victim = Connection::open(server.address()).expect("a socket");
     victim.send(&Connect::default().frame());
@@ -273,7 +273,7 @@ fn session_resumes_only_with_the_derived_password(_case: &str, subject: Subject)
     );
 }
 
-cases!(session_resumes_only_with_the_derived_password, session_resumes_only_with_the_derived_password, {
+cases!(session_resumes_only_with_the_derived_password, resume_with_passwords, {
     java39(Subject::Java39),
     oxkeeper(Subject::Oxkeeper),
 });

@@ -75,7 +75,7 @@ fn client_certificate_gives_an_x509_identity_for_acls() {
     );
 }
 
-fn four_letter_commands_work_over_tls_1_2_and_1_3(_case: &str, subject: Subject) {
+fn send_commands_over_tls(_case: &str, subject: Subject) {
     let secure = SecureServer::start(subject, |options| {
         options.line("ssl.enabledProtocols", "TLSv1.3,TLSv1.2")
     });
@@ -93,7 +93,7 @@ fn four_letter_commands_work_over_tls_1_2_and_1_3(_case: &str, subject: Subject)
     }
 }
 
-cases!(four_letter_commands_work_over_tls_1_2_and_1_3, four_letter_commands_work_over_tls_1_2_and_1_3, {
+cases!(four_letter_commands_work_over_tls_1_2_and_1_3, send_commands_over_tls, {
     java39(Subject::Java39),
     oxkeeper(Subject::Oxkeeper),
 });
@@ -372,7 +372,7 @@ cases!(java_client_authenticates_with_kerberos, java_client_authenticates_with_k
 
 /// A client counts from the end of its handshake on, so that silent ones lock out nobody. The
 /// AdminServer lists clients by their ports.
-fn connections_over_tls_are_counted_after_their_handshakes(_case: &str, subject: Subject) {
+fn check_tls_connection_limit(_case: &str, subject: Subject) {
     const MAX: usize = 3;
     let admin = free_port();
     let secure = SecureServer::start(subject, |options| {
@@ -405,7 +405,7 @@ fn connections_over_tls_are_counted_after_their_handshakes(_case: &str, subject:
     drop(silent);
 }
 
-cases!(connections_over_tls_are_counted_after_their_handshakes, connections_over_tls_are_counted_after_their_handshakes, {
+cases!(connections_over_tls_are_counted_after_their_handshakes, check_tls_connection_limit, {
     java39(Subject::Java39),
     oxkeeper(Subject::Oxkeeper),
 });

@@ -908,7 +908,7 @@ fn exit_command_quits_and_closes_the_session() {
     assert_eq!(run(&server, &["ls", "/"]).out.last().map(String::as_str), Some("[zookeeper]"));
 }
 
-fn masked_acl_hashes_are_neither_exported_nor_imported(_case: &str, subject: Subject) {
+fn export_and_import_masked_acl(_case: &str, subject: Subject) {
     let server = server(subject);
     let directory = TemporaryDirectory::new();
     let file = directory.path.join("export").display().to_string();
@@ -934,7 +934,7 @@ fn masked_acl_hashes_are_neither_exported_nor_imported(_case: &str, subject: Sub
     assert!(captured.code == Some(0) && captured.err.is_empty(), "{subject}: {captured:?}");
 }
 
-cases!(masked_acl_hashes_are_neither_exported_nor_imported, masked_acl_hashes_are_neither_exported_nor_imported, {
+cases!(masked_acl_hashes_are_neither_exported_nor_imported, export_and_import_masked_acl, {
     oxkeeper(Subject::Oxkeeper),
     java39(Subject::Java39),
 });

@@ -93,10 +93,10 @@ fn lock_holders_are_listed_and_disconnected_before_their_session_closes() {
     // So many watchers and contenders need several questions, and answers in several parts.
     let mut crowd = Conversation::begin(members[1]);
     crowd.connect("a");
-    crowd.cli_json("a", &request::create("/crowd", ""));
+    crowd.ask("a", &request::create("/crowd", ""));
     let name = |number: usize| format!("/crowd/{:040}-{number:010}", 999 - number);
     let creates: Vec<_> = (0..500).map(|number| request::create_flags(&name(number), 1)).collect();
-    crowd.cli_json("a", &request::multi(op::MULTI, &creates));
+    crowd.ask("a", &request::multi(op::MULTI, &creates));
     let reads: Vec<_> = (0..500).map(|at| request::read(op::DATA, &name(at), true)).collect();
     crowd.pipeline("a", &reads);
     let lock = cli_json(members[3], &["who", "/crowd"]);

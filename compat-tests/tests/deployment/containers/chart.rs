@@ -7,7 +7,8 @@ use oxkeeper_compat_tests::subject::TemporaryDirectory;
 use serde_json::{Value, json};
 
 use crate::containers::helm::{
-    Manifests, array_items, chart, chart_0_1_0_directory, empty_chart, template, text, write_file,
+    Manifests, array_items, chart_0_1_0_directory, chart_directory, empty_chart, helm_template,
+    text, write_file,
 };
 use crate::containers::{manifest, run_ok};
 

@@ -73,7 +73,9 @@ cases!(helm_scaling_loses_no_write_soak, run, {
         &[Members(3), Members(5), Kill(0), Kill(1), WipeVolume(0), WipeVolume(1), Members(5)],
     ),
     #[ignore = "soak; needs helm"]
-    down_to_one_member_and_back(&[Members(3), BelowThree(2), BelowThree(1), BelowThree(2), Members(3)]),
+    down_to_one_member_and_back(
+        &[Members(3), BelowThree(2), BelowThree(1), BelowThree(2), Members(3)],
+    ),
     #[ignore = "soak; needs helm"]
     after_upgrading_five_members(&[OldChart(5), Lead(3), Members(5), Members(3)]),
     #[ignore = "soak; needs helm"]

@@ -8,7 +8,7 @@ use oxkeeper_compat_tests::c_library::{output, prepared};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
 use oxkeeper_testkit::{ChildGuard, Wait};
 
-use super::{built, entries, run_ok, text};
+use super::{built_packages, entries, run_ok, text};
 
 /// The server and the lock in the manual's commands.
 pub const SERVER_ADDRESS: &str = "localhost:2181";

@@ -11,7 +11,7 @@ use oxkeeper_compat_tests::subject::{TemporaryDirectory, target_directory};
 use oxkeeper_compat_tests::tools::{Outcome, run};
 use oxkeeper_testkit::Wait;
 
-use super::{is_root, program, run_ok, text};
+use super::{is_root, run_command, run_ok, text};
 
 /// The network of a booted root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
