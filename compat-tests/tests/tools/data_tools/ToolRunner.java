@@ -28,6 +28,10 @@ public class ToolRunner {
         ServiceUtils.setSystemExitProcedure(code -> {
             throw new Exit(code);
         });
+        Runtime.getRuntime().addShutdownHook(new Thread(() -> {
+            System.out.flush();
+            System.err.flush();
+        }));
         Path streams = Path.of(args[0]);
         BufferedReader requests = new BufferedReader(new InputStreamReader(System.in));
         PrintStream exitCodes = System.out;

@@ -58,7 +58,9 @@ impl JavaTools {
         let lines = BufReader::new(self.process.stdout.as_mut().expect("piped")).lines();
         let code =
             lines.map_while(Result::ok).find_map(|line| line.strip_prefix("exit ")?.parse().ok());
-        assert!(code.is_some(), "the JVM exited during {request}");
+        // SnapshotRecursiveSummary calls `System.exit` directly.
+        let has_exited = code.is_none();
+        let code = code.or_else(|| self.process.wait_for_exit().code());
 
         let [output, errors] = ["stdout", "stderr"].map(|name| {
             let bytes = fs::read(self.streams.path.join(name)).expect(name);
@@ -66,6 +68,9 @@ impl JavaTools {
         });
         let is_logged = |line: &str| line.get(23..).is_some_and(|rest| rest.starts_with(" [myid:"));
         let output = output.split_inclusive('\n').filter(|line| !is_logged(line)).collect();
+        if has_exited {
+            *self = Self::start(directory);
+        }
         Outcome { code, output, errors }
     }
 }
