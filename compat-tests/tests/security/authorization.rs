@@ -443,7 +443,7 @@ fn deleting_a_znode_reveals_nothing_of_its_history() {
 #[test]
 fn history_stops_at_the_deletion_of_an_unreadable_znode() {
     let (options, port) = with_admin();
-    let (_server, mut client) = start(&options.line("snapCount", "40"));
+    let (_server, mut client) = start(&options.line("snapCount", "40").line("preAllocSize", "64"));
     let mut call_ok = |requests: &[Request]| {
         for request in requests {
             assert_eq!(client.ask("owner", request).expect("a reply").header.error, 0);
