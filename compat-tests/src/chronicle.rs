@@ -15,10 +15,10 @@ use std::time::{Duration, Instant};
 
 use oxkeeper_testkit::{Rng, Wait};
 
+use crate::client::{Client, Session};
 use crate::connection::{Connect, Connected, Connection};
 use crate::ensemble::{POLL, Tree};
-use crate::load::{Session, header};
-use crate::wire::{Reader, Request, Short, hex, op, open, request};
+use crate::wire::{Reader, ReplyHeader, Request, Short, hex, op, open, reply_header, request};
 
 pub(crate) const NO_NODE: i32 = -101;
 pub(crate) const BAD_VERSION: i32 = -103;
@@ -201,7 +201,7 @@ impl RecordedLoad {
         });
         let thread = |index: usize| {
             let shared = Arc::clone(&shared);
-            std::thread::spawn(move || Client::new(index, shared).run())
+            std::thread::spawn(move || Worker::new(index, shared).run())
         };
         RecordedLoad { threads: (0..shape.clients).map(thread).collect(), shared }
     }
@@ -256,21 +256,19 @@ fn make_registers(addresses: &[SocketAddr], shape: &Shape) {
     let mut next = 0;
     POLL.for_some("the creation of the registers", || {
         next += 1;
-        let (mut connection, _) =
-            crate::load::connect(addresses[next % addresses.len()], None, 10_000)?;
-        for (xid, path) in (1..).zip(&paths) {
-            connection.send(&request::create(path, "0").frame(xid));
-            let reply = connection.receive(shape.timeout).ok()?;
-            let error = header(&reply).2;
+        let mut client = Client::try_connect_with(addresses[next % addresses.len()], None, 10_000)?;
+        client.reply_timeout = shape.timeout;
+        for path in &paths {
+            let error = client.try_call(&request::create(path, "0")).ok()?.error;
             assert!(error == 0 || error == NODE_EXISTS, "{path}: {error}");
         }
-        connection.send(&request::bare(op::CLOSE_SESSION).frame(paths.len() as i32 + 1));
-        let _ = connection.receive(shape.timeout);
+        let _ = client.try_call(&request::bare(op::CLOSE_SESSION));
         Some(())
     });
 }
 
-struct Client {
+/// One session of the load. It fails over by itself, and records violations instead of panicking.
+struct Worker {
     index: usize,
     shared: Arc<Shared>,
     random: Rng,
@@ -290,8 +288,8 @@ struct Client {
 /// The connection ended, or the reply timed out.
 struct Lost;
 
-impl Client {
-    fn new(index: usize, shared: Arc<Shared>) -> Client {
+impl Worker {
+    fn new(index: usize, shared: Arc<Shared>) -> Worker {
         let summary = ClientSummary {
             client: index,
             session: 0,
@@ -300,7 +298,7 @@ impl Client {
             reconnections: 0,
             violations: Vec::new(),
         };
-        Client {
+        Worker {
             index,
             random: Rng::with_seed(shared.shape.seed.wrapping_mul(1000).wrapping_add(index as u64)),
             shared,
@@ -416,7 +414,7 @@ impl Client {
         let mut violations = Vec::new();
         for (expected, request) in (first..).zip(requests) {
             let payload = connection.receive(timeout).map_err(|_| Lost)?;
-            let (xid, zxid, error) = header(&payload);
+            let ReplyHeader { xid, zxid, error } = reply_header(&payload).expect("a reply header");
             if xid != expected {
                 violations.push(format!("answer {xid} to request {expected} ({request:?})"));
             }
@@ -429,7 +427,9 @@ impl Client {
             self.last_zxid = self.last_zxid.max(zxid);
             answers.push((zxid, error, payload[16..].to_vec()));
         }
-        violations.into_iter().for_each(|text| self.report(text));
+        for text in violations {
+            self.report(text);
+        }
         Ok(answers)
     }
 

@@ -495,7 +495,9 @@ pub fn differences(reference: &[String], subject: &[String]) -> Vec<String> {
                     if !text.contains(step) {
                         text += &format!("  {step}\n");
                     }
-                    lines.iter().for_each(|line| text += &format!("    {who} {line}\n"));
+                    for line in lines.iter() {
+                        text += &format!("    {who} {line}\n");
+                    }
                     if lines.is_empty() {
                         text += &format!("    {who} (no answer)\n");
                     }

@@ -5,6 +5,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use crate::client::Client;
 use crate::conversation::Conversation;
 use crate::mask::Names;
 use crate::scripts::edges;
@@ -316,7 +317,9 @@ fn zxid_of(path: &Path) -> i64 {
 
 fn remove(files: &[PathBuf]) {
     assert!(!files.is_empty(), "nothing to remove");
-    files.iter().for_each(|file| fs::remove_file(file).expect("removable"));
+    for file in files.iter() {
+        fs::remove_file(file).expect("removable");
+    }
 }
 
 fn new_log(at: &Path, bytes: &[u8]) {
@@ -519,52 +522,42 @@ fn undecodable(client: &mut Conversation) {
 
 /// Reads the whole tree as the super user: data, Stat and ACL of every node, unmasked.
 pub fn dump(address: SocketAddr) -> Vec<String> {
-    let mut client = Conversation::begin(address);
-    client.names = Names::identity();
-    client.connect("d");
-    client.become_super("d");
-    client.transcript.clear();
-    let mut lines = Vec::new();
+    let mut client = Client::connect(address);
+    client.add_superuser_auth();
     // A new session that owns ephemerals would have the id of an earlier one.
-    let owned = client
-        .ask("d", &request::path(op::EPHEMERALS, "/"))
-        .map(|reply| reply.frame[16..].to_vec());
-    assert_eq!(owned, Some(vec![0; 4]), "a new session owns ephemerals");
-    dump_below(&mut client, "/", &mut lines);
-    client.ask("d", &request::bare(op::CLOSE_SESSION));
+    let ephemerals = client.call_ok(&request::path(op::EPHEMERALS, "/"));
+    assert_eq!(ephemerals.body(), [0; 4], "a new session owns ephemerals");
+    let mut lines = Vec::new();
+    dump_subtrees(&mut client, &["/".to_owned()], &mut lines);
+    let _ = client.try_call(&request::bare(op::CLOSE_SESSION));
     lines
 }
 
-fn dump_below(client: &mut Conversation, path: &str, lines: &mut Vec<String>) {
-    let mut children = Vec::new();
-    for request in [
-        request::read(op::DATA, path, false),
-        request::path(op::ACL, path),
-        request::read(op::CHILDREN2, path, false),
-    ] {
-        let Some(reply) = client.ask("d", &request) else {
-            lines.push(format!("{path}: no answer"));
-            return;
-        };
-        // Without xid and zxid, which depend on the session.
-        let mut frame = reply.frame.clone();
-        frame[..12].fill(0);
-        lines.push(format!("{path}: {}", render_reply(request.op, &frame, &client.names)));
-        if request.op == op::CHILDREN2 && reply.header.error == 0 {
-            let names =
-                Reader::new(&reply.frame[16..]).strings().ok().flatten().unwrap_or_default();
-            children = names
-                .into_iter()
-                .flatten()
-                .map(|name| String::from_utf8_lossy(name).into_owned())
-                .collect();
+fn dump_subtrees(client: &mut Client, paths: &[String], lines: &mut Vec<String>) {
+    const PATHS_IN_FLIGHT: usize = 100;
+    let reads = |path: &String| {
+        [
+            request::read(op::DATA, path, false),
+            request::path(op::ACL, path),
+            request::read(op::CHILDREN2, path, false),
+        ]
+    };
+    for batch in paths.chunks(PATHS_IN_FLIGHT) {
+        let requests: Vec<Request> = batch.iter().flat_map(reads).collect();
+        for (index, mut reply) in client.call_all(&requests).into_iter().enumerate() {
+            let path = &batch[index / 3];
+            // Clears the xid and the zxid, which depend on the session.
+            reply.payload[..12].fill(0);
+            let text = render_reply(reply.op, &reply.payload, &Names::identity());
+            lines.push(format!("{path}: {text}"));
+            if reply.op == op::CHILDREN2 && reply.is_ok() {
+                let parent = path.trim_end_matches('/');
+                let mut children: Vec<String> =
+                    reply.children().iter().map(|name| format!("{parent}/{name}")).collect();
+                children.sort();
+                dump_subtrees(client, &children, lines);
+            }
         }
-    }
-    client.transcript.clear();
-    children.sort();
-    for child in children {
-        let below = if path == "/" { format!("/{child}") } else { format!("{path}/{child}") };
-        dump_below(client, &below, lines);
     }
 }
 

@@ -59,7 +59,9 @@ pub fn normalized(shape: Shape, text: &str) -> Vec<String> {
         }
         Shape::Keys | Shape::KeysSorted => {
             lines.retain(|line| !line.strip_prefix("zk_").is_some_and(is_added_metric));
-            lines.iter_mut().for_each(|line| *line = key(line));
+            for line in lines.iter_mut() {
+                *line = key(line);
+            }
         }
     }
     if matches!(shape, Shape::NumbersSorted | Shape::KeysSorted) {

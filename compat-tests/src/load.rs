@@ -12,9 +12,10 @@ use std::time::Duration;
 
 use oxkeeper_testkit::{Rng, SetOnDrop, TIMEOUT, Wait};
 
+use crate::client::Client;
 pub use crate::client::Session;
 use crate::connection::{Connect, Connected, Connection, ReceiveError};
-use crate::wire::{Reader, Request, Writer, frame, multi_errors, op, open, request};
+use crate::wire::{Reader, ReplyHeader, Request, multi_errors, op, open, reply_header, request};
 
 /// ZooKeeper's SystemError, the reply of a server whose log has no space.
 pub const SYSTEM_ERROR: i32 = -1;
@@ -195,8 +196,8 @@ pub fn header(payload: &[u8]) -> (i32, i64, i32) {
     header.expect("a reply header")
 }
 
-/// One client of the load.
-struct Client {
+/// One session of the load, with its writes in flight and its model.
+struct Worker {
     name: String,
     random: Rng,
     session: Option<Session>,
@@ -215,7 +216,7 @@ struct Client {
     can_close: bool,
 }
 
-impl Client {
+impl Worker {
     fn path(&self, name: &str) -> String {
         if name.is_empty() { self.name.clone() } else { format!("{}/{name}", self.name) }
     }
@@ -285,7 +286,8 @@ impl Client {
         self.projected = self.model.clone();
         while !stop.load(Ordering::Relaxed) {
             let known = self.session.clone();
-            let Some((mut connection, session)) = connect(address, known.as_ref(), LONG_TIMEOUT_MS)
+            let Some(Client { mut connection, session, .. }) =
+                Client::try_connect_with(address, known.as_ref(), LONG_TIMEOUT_MS)
             else {
                 return self.note_lost_session(address, known.as_ref());
             };
@@ -305,7 +307,7 @@ impl Client {
     /// Panics if the server is running but does not know the session.
     fn note_lost_session(&self, address: SocketAddr, known: Option<&Session>) {
         if let Some(known) = known
-            && connect(address, None, LONG_TIMEOUT_MS).is_some()
+            && Client::try_connect(address).is_some()
         {
             panic!("{}: session {:#x} cannot be resumed", self.name, known.id);
         }
@@ -354,7 +356,7 @@ impl Client {
 
     /// Checks the reply to the oldest write in flight. Returns whether it closed the session.
     fn reply(&mut self, payload: &[u8]) -> bool {
-        let (xid, zxid, error) = header(payload);
+        let ReplyHeader { xid, zxid, error } = reply_header(payload).expect("a reply header");
         let (expected, op) = self.unanswered.pop_front().expect("no reply without a request");
         assert_eq!(xid, expected, "{}: replies come in order", self.name);
         if error == SYSTEM_ERROR {
@@ -390,8 +392,9 @@ impl Client {
     }
 
     /// Reads the client's subtree and finds out how many of the writes without a reply took effect.
-    fn verify(&mut self, reader: &mut ReadSession) {
-        let found = reader.part(&self.name, self.session.as_ref().map(|session| session.id));
+    fn verify(&mut self, reader: &mut Client) {
+        let found =
+            read_subtree(reader, &self.name, self.session.as_ref().map(|session| session.id));
         let unanswered = self.unanswered.len();
         let acknowledged = self.model.clone();
         let mut sessions_end = false;
@@ -567,48 +570,45 @@ impl ReadSession {
     pub fn exists(&mut self, path: &str) -> bool {
         self.ask(&[request::read(op::EXISTS, path, false)])[0].0 == 0
     }
+}
 
-    fn part(&mut self, base: &str, session: Option<i64>) -> Found {
-        let replies = self
-            .ask(&[request::read(op::DATA, base, false), request::read(op::CHILDREN, base, false)]);
-        if replies[0].0 == NO_NODE {
-            return Found::default();
-        }
-        let mut body = Reader::new(&replies[0].1);
-        let mut found = Found {
-            exists: true,
-            data: body.buffer().expect("data").unwrap_or_default().to_vec(),
-            ..Found::default()
-        };
-        let base_stat = stat(&mut body);
-        (found.version, found.cversion) = (base_stat.version, base_stat.cversion);
-        found.zxids.insert(String::new(), base_stat.mzxid);
-        let names = Reader::new(&replies[1].1).strings().expect("children").unwrap_or_default();
-        let names: Vec<String> = names
-            .into_iter()
-            .map(|name| String::from_utf8(name.expect("a name").to_vec()).expect("ASCII"))
-            .collect();
-        let requests: Vec<Request> = names
-            .iter()
-            .map(|name| request::read(op::DATA, &format!("{base}/{name}"), false))
-            .collect();
-        for (name, (error, body)) in names.into_iter().zip(self.ask(&requests)) {
-            assert_eq!(error, 0, "{base}/{name}");
-            let mut body = Reader::new(&body);
-            let data = body.buffer().expect("data").unwrap_or_default().to_vec();
-            let stat = stat(&mut body);
-            assert!(
-                stat.owner == 0 || Some(stat.owner) == session,
-                "{base}/{name} belongs to {:#x}, not {session:x?}",
-                stat.owner
-            );
-            found.zxids.insert(name.clone(), stat.mzxid);
-            found
-                .children
-                .insert(name, Node { data, version: stat.version, is_ephemeral: stat.owner != 0 });
-        }
-        found
+fn read_subtree(client: &mut Client, base: &str, session: Option<i64>) -> Found {
+    let replies = client.call_all(&[
+        request::read(op::DATA, base, false),
+        request::read(op::CHILDREN, base, false),
+    ]);
+    if replies[0].error == NO_NODE {
+        return Found::default();
     }
+    let mut body = Reader::new(replies[0].body());
+    let mut found = Found {
+        exists: true,
+        data: body.buffer().expect("data").unwrap_or_default().to_vec(),
+        ..Found::default()
+    };
+    let base_stat = stat(&mut body);
+    (found.version, found.cversion) = (base_stat.version, base_stat.cversion);
+    found.zxids.insert(String::new(), base_stat.mzxid);
+    let names = replies[1].children();
+    let requests: Vec<Request> = names
+        .iter()
+        .map(|name| request::read(op::DATA, &format!("{base}/{name}"), false))
+        .collect();
+    for (name, reply) in names.into_iter().zip(client.call_all_ok(&requests)) {
+        let mut body = Reader::new(reply.body());
+        let data = body.buffer().expect("data").unwrap_or_default().to_vec();
+        let stat = stat(&mut body);
+        assert!(
+            stat.owner == 0 || Some(stat.owner) == session,
+            "{base}/{name} belongs to {:#x}, not {session:x?}",
+            stat.owner
+        );
+        found.zxids.insert(name.clone(), stat.mzxid);
+        found
+            .children
+            .insert(name, Node { data, version: stat.version, is_ephemeral: stat.owner != 0 });
+    }
+    found
 }
 
 /// Waits until a running [`Load`] has this number of replies.
@@ -628,7 +628,7 @@ struct AbandonedSession {
 
 /// The clients of a load with their expected state.
 pub struct Load {
-    clients: Vec<Client>,
+    clients: Vec<Worker>,
     abandoned: Vec<AbandonedSession>,
     /// Highest zxid in any reply.
     highest: i64,
@@ -639,7 +639,7 @@ pub struct Load {
 impl Load {
     /// Creates a load of `clients` sessions with up to `depth` writes in flight each.
     pub fn new(clients: usize, depth: usize, seed: u64) -> Load {
-        let client = |index: usize| Client {
+        let client = |index: usize| Worker {
             name: format!("/client{index}"),
             random: Rng::with_seed(seed.wrapping_mul(1000).wrapping_add(index as u64)),
             session: None,
@@ -711,10 +711,8 @@ impl Load {
     /// Abandons a session with an ephemeral node. The server must be running.
     pub fn abandon_session(&mut self, address: SocketAddr) {
         let path = format!("/abandoned{}", self.abandoned.len());
-        let (mut connection, _) = connect(address, None, SHORT_TIMEOUT_MS).expect("a session");
-        connection.send(&request::create_as(op::CREATE, &path, Some(b"d"), &open(), 1).frame(1));
-        let (_, zxid, error) = header(&connection.receive(TIMEOUT).expect("a reply"));
-        assert_eq!(error, 0, "{path}");
+        let mut client = Client::with_session_timeout(address, SHORT_TIMEOUT_MS);
+        let zxid = client.call_ok(&request::create_flags(&path, 1)).zxid;
         self.highest = self.highest.max(zxid);
         self.abandoned.push(AbandonedSession { path, has_expired: false });
     }
@@ -724,23 +722,21 @@ impl Load {
     /// # Panics
     /// At the first difference.
     pub fn verify(&mut self, address: SocketAddr) {
-        let mut session = ReadSession::open(address);
-        self.verify_with(&mut session);
-        session
-            .connection
-            .send(&frame(&Writer::new().int(session.xid + 1).int(op::CLOSE_SESSION).bytes));
+        let mut reader = Client::connect(address);
+        self.verify_with(&mut reader);
+        reader.send(&request::bare(op::CLOSE_SESSION));
     }
 
     /// As [`Load::verify`], with an open session.
     ///
     /// # Panics
     /// At the first difference.
-    pub fn verify_with(&mut self, session: &mut ReadSession) {
+    pub fn verify_with(&mut self, reader: &mut Client) {
         for client in &mut self.clients {
-            client.verify(session);
+            client.verify(reader);
         }
         for abandoned in &mut self.abandoned {
-            let there = session.exists(&abandoned.path);
+            let there = reader.exists(&abandoned.path);
             assert!(
                 !(there && abandoned.has_expired),
                 "{} was deleted and exists again",
@@ -749,12 +745,12 @@ impl Load {
             abandoned.has_expired = !there;
         }
         assert!(
-            session.zxid >= self.highest,
+            reader.last_zxid >= self.highest,
             "the server is at {:#x}, but a reply had {:#x}",
-            session.zxid,
+            reader.last_zxid,
             self.highest
         );
-        self.highest = session.zxid;
+        self.highest = reader.last_zxid;
     }
 
     /// Returns whether any abandoned session still had its node at the last [`Load::verify`].

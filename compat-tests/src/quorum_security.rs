@@ -117,7 +117,9 @@ impl Secrets {
     /// Makes the protection mandatory for all members.
     pub fn protect(&self, ensemble: &mut Ensemble, protection: Protection) {
         for index in ensemble.all_members() {
-            protection.lines().into_iter().for_each(|line| self.set(ensemble, index, line));
+            for line in protection.lines() {
+                self.set(ensemble, index, line);
+            }
         }
     }
 

@@ -770,7 +770,9 @@ pub fn compare_masked(
         replay_phase(&mut replay, &phase, number == 0)
             .map_err(|reason| format!("seed {seed}, phase {number}, replaying: {reason}"))?;
         let mut theirs = replay.take_streams();
-        phase.streams.iter_mut().chain(&mut theirs).flatten().for_each(|line| mask(&mut line.text));
+        for line in phase.streams.iter_mut().chain(&mut theirs).flatten() {
+            mask(&mut line.text);
+        }
         for (at, (ours, theirs)) in phase.streams.iter().zip(&theirs).enumerate() {
             if let Some(difference) = first_difference(ours, theirs) {
                 return Err(format!(
@@ -905,7 +907,9 @@ fn free_phase(
     // refuses to delete their parents. So it gets its closes after all other requests.
     let mut closes = vec![Vec::new(); CONNECTIONS];
     if side.is_java {
-        plan.closing.iter().for_each(|&at| closes[at].extend(plan.requests[at].pop()));
+        for &at in plan.closing.iter() {
+            closes[at].extend(plan.requests[at].pop());
+        }
     }
     let mut order = run_freely(side, &plan.requests, reached)?;
     order.extend(run_freely(side, &closes, reached)?);

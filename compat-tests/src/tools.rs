@@ -4,7 +4,9 @@
 use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
+use std::sync::{Mutex, PoisonError};
 
+use crate::released::must;
 use crate::shared_classes;
 use crate::subject::{Subject, class_path, oxkeeper_program};
 
@@ -97,4 +99,17 @@ pub fn first_difference(theirs: &str, ours: &str) -> Option<String> {
         }
     }
     None
+}
+
+/// Raises this process's soft limit on open files. It never lowers it, since other tests share it.
+pub fn raise_open_file_limit(min: usize) {
+    static LOCK: Mutex<()> = Mutex::new(());
+    let _guard = LOCK.lock().unwrap_or_else(PoisonError::into_inner);
+    let prlimit = |arguments: &[&str]| {
+        must(Command::new("prlimit").arg(format!("--pid={}", std::process::id())).args(arguments))
+    };
+    let limit = prlimit(&["--nofile", "--output=SOFT", "--noheadings"]);
+    if limit.trim().parse::<usize>().expect("a number") < min {
+        prlimit(&[&format!("--nofile={min}:")]);
+    }
 }

@@ -469,7 +469,9 @@ fn render_body(code: i32, reader: &mut Reader, names: &Names) -> Result<String, 
         op::EPHEMERALS => {
             // Java returns them in the order of a hash set (`mask`, rule 5).
             let mut paths = reader.strings()?;
-            paths.iter_mut().for_each(|paths| paths.sort());
+            for paths in paths.iter_mut() {
+                paths.sort();
+            }
             format!(" {}", render_names(paths))
         }
         op::CHILDREN2 => {
@@ -533,7 +535,9 @@ pub fn multi_errors(frame: &[u8]) -> Vec<i32> {
 /// (`docs/reference/compatibility.md`).
 fn render_children(reader: &mut Reader) -> Result<String, Short> {
     let mut names = reader.strings()?;
-    names.iter_mut().filter(|names| names.len() > 1024).for_each(|names| names.sort());
+    for names in names.iter_mut().filter(|names| names.len() > 1024) {
+        names.sort();
+    }
     Ok(render_names(names))
 }
 

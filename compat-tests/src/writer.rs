@@ -143,7 +143,9 @@ pub fn depose_with_a_tail(ensemble: &mut Ensemble) -> Deposed {
     ensemble.pause(1);
     let lost = writer.send(5);
     ensemble.wait_until_logged(2, lost[4].as_bytes());
-    [2, 0, 1].into_iter().for_each(|index| ensemble.kill(index));
+    for index in [2, 0, 1] {
+        ensemble.kill(index);
+    }
     let marker = lost[4].as_bytes();
     assert!(
         !ensemble.has_logged(0, marker) && !ensemble.has_logged(1, marker),

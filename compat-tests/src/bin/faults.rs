@@ -66,7 +66,7 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options, String>
 
 fn execute(options: &Options) -> Result<(), String> {
     if options.is_list {
-        options.scenarios.iter().for_each(|scenario| println!("{}", scenario.name));
+        for scenario in options.scenarios.iter() { println!("{}", scenario.name); }
         return Ok(());
     }
     let zookeeper = Results::zookeeper();

@@ -384,7 +384,9 @@ fn events(client: &mut Conversation) {
         client.ask(name, &request::read(op::CHILDREN, "/ev", true));
     }
     client.ask("writer", &request::create_acl("/ev/n", &private));
-    everybody.iter().for_each(|name| client.drain(name));
+    for name in everybody.iter() {
+        client.drain(name);
+    }
     client.note("the watch without permission is used up");
     for name in everybody {
         client.ask(name, &request::watches(op::CHECK_WATCHES, "/ev/n", 3));
@@ -415,20 +417,28 @@ fn events(client: &mut Conversation) {
         request::delete("/ev/n", -1),
     ] {
         client.ask("writer", &one);
-        everybody.iter().for_each(|name| client.drain(name));
+        for name in everybody.iter() {
+            client.drain(name);
+        }
     }
     client.note("an identity added later applies to later events");
     client.ask("writer", &request::create_acl("/ev/l", &private));
     client.ask_as("stranger", -4, &request::auth("digest", b"u:p"));
     client.ask("writer", &request::set_data("/ev/l", None, -1));
-    everybody.iter().for_each(|name| client.drain(name));
+    for name in everybody.iter() {
+        client.drain(name);
+    }
     client.note("WRITE alone does not show an event");
     client.ask(
         "writer",
         &request::create_acl("/ev/w", &[acl(2, "world", "anyone"), acl(31, "digest", "z:z")]),
     );
-    everybody.iter().for_each(|name| client.drain(name));
+    for name in everybody.iter() {
+        client.drain(name);
+    }
     client.become_super("writer");
     client.remove_tree("writer", "/ev");
-    everybody.iter().for_each(|name| client.drain(name));
+    for name in everybody.iter() {
+        client.drain(name);
+    }
 }

@@ -2,7 +2,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `client` | a client of raw frames, which shares no code with the server |
+//! | `dialect` | its requests and replies, which share no code with the server |
 //! | `operations` | each operation, with ACLs, quotas, watches, audit log and limits |
 //! | `plain` | what other clients notice, beside Java; handshakes |
 //! | `operator` | `ftfl`, and a tree that was copied from Keeper |
@@ -12,7 +12,7 @@
 //! CI runs a selection of the cases of `plain`, `ensembles` and `real`. `OXKEEPER_CASES=all` with
 //! `--include-ignored` runs all of them.
 
-mod client;
+mod dialect;
 mod ensembles;
 mod operations;
 mod operator;

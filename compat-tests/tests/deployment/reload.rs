@@ -5,20 +5,20 @@
 //!
 //! `OXKEEPER_CASES`: see `mixed`.
 
-mod client;
 mod crowd;
 mod files;
 mod members;
 mod pause;
 mod refusals;
 mod rights;
+mod sessions;
 
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use client::{CHANGED, CHILDREN, CREATED, Client, DELETED, NO_AUTH, PERSISTENT, RECURSIVE};
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::client_security;
 use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
 use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan, run_fixed_cases};
@@ -30,6 +30,10 @@ use oxkeeper_compat_tests::subject::{
 use oxkeeper_compat_tests::wire::{Reader, Request, acl, op, request};
 use oxkeeper_testkit::{TIMEOUT, wait_until};
 use pause::Pause;
+use sessions::{
+    CHANGED, CHILDREN, CREATED, DELETED, NO_AUTH, PERSISTENT, RECURSIVE, connect,
+    connect_with_digest, connect_with_sasl, events_after_sync, receive_unless_closed,
+};
 
 const OURS: Subject = Subject::Oxkeeper;
 
@@ -39,7 +43,7 @@ fn options(directory: &Path) -> Options {
     let jaas = directory.join("server.jaas");
     fs::write(&jaas, client_security::JAAS).expect("writable");
     client_security::with_users(OURS, Options::usual(), &jaas)
-        .line("maxSessionTimeout", &client::TIMEOUT_MS.to_string())
+        .line("maxSessionTimeout", &sessions::TIMEOUT_MS.to_string())
         .line("maxClientCnxns", "0")
 }
 
@@ -100,12 +104,12 @@ impl Clients {
 
     fn prepare(address: SocketAddr, top: &str) -> Clients {
         let path = |name: &str| format!("{top}{name}");
-        let mut digest = Client::with_digest(address, "alice:alicesecret");
-        let mut sasl = Client::with_sasl(address, "bob", "bobsecret");
+        let mut digest = connect_with_digest(address, "alice:alicesecret");
+        let mut sasl = connect_with_sasl(address, "bob", "bobsecret");
         for name in ["", "/data", "/parent", "/persistent", "/tree", "/quiet", "/half", "/queue"] {
-            digest.must(&request::create(&path(name), ""));
+            digest.call_ok(&request::create(&path(name), ""));
         }
-        digest.must(&request::create_as(
+        digest.call_ok(&request::create_as(
             op::CREATE,
             &path("/large"),
             Some(&Clients::large()),
@@ -114,30 +118,31 @@ impl Clients {
         ));
         for (client, name) in [(&mut digest, "/alice"), (&mut sasl, "/bob")] {
             let only_mine = [acl(31, "auth", "")];
-            client.must(&request::create_as(op::CREATE, &path(name), None, &only_mine, 1));
+            client.call_ok(&request::create_as(op::CREATE, &path(name), None, &only_mine, 1));
         }
 
-        let mut watcher = Client::open(address);
-        watcher.must(&request::read(op::DATA, &path("/data"), true));
-        watcher.must(&request::read(op::DATA, &path("/quiet"), true));
-        watcher.must(&request::read(op::CHILDREN, &path("/parent"), true));
-        watcher.ask(&request::read(op::EXISTS, &path("/brief"), true));
-        watcher.must(&request::add_watch(&path("/persistent"), PERSISTENT));
-        watcher.must(&request::add_watch(&path("/tree"), RECURSIVE));
+        let mut watcher = connect(address);
+        watcher.call_ok(&request::read(op::DATA, &path("/data"), true));
+        watcher.call_ok(&request::read(op::DATA, &path("/quiet"), true));
+        watcher.call_ok(&request::read(op::CHILDREN, &path("/parent"), true));
+        watcher.call(&request::read(op::EXISTS, &path("/brief"), true));
+        watcher.call_ok(&request::add_watch(&path("/persistent"), PERSISTENT));
+        watcher.call_ok(&request::add_watch(&path("/tree"), RECURSIVE));
 
-        let mut halfway = Client::open(address);
-        let mut frame = halfway.frame(&request::set_data(&path("/half"), Some(&[7; 70_000]), 0));
+        let mut halfway = connect(address);
+        let mut frame = halfway.encode(&request::set_data(&path("/half"), Some(&[7; 70_000]), 0));
         let second_half = frame.split_off(frame.len() / 2);
         halfway.connection.send(&frame);
 
-        let mut slow = Client::open(address);
+        let mut slow = connect(address);
         for _ in 0..Clients::LARGE_REPLIES {
             slow.send(&request::read(op::DATA, &path("/large"), false));
         }
-        let pipelining = Client::open(address);
+        let pipelining = connect(address);
 
         let mut arriving = Connection::open(address).expect("an open port");
-        let mut connect = Connect { timeout_ms: client::TIMEOUT_MS, ..Connect::default() }.frame();
+        let mut connect =
+            Connect { timeout_ms: sessions::TIMEOUT_MS, ..Connect::default() }.frame();
         let rest = connect.split_off(2);
         arriving.send(&connect);
 
@@ -190,52 +195,51 @@ impl Clients {
     }
 
     fn check_frames(&mut self) {
-        assert_eq!(self.halfway.0.reply().0, 0, "the request that was half read");
-        let (_, body) = self.halfway.0.ask(&request::read(op::DATA, &self.path("/half"), false));
-        assert!(Reader::new(&body).buffer() == Ok(Some(&[7; 70_000][..])), "its data");
+        assert_eq!(self.halfway.0.receive().error, 0, "the request that was half read");
+        let reply = self.halfway.0.call(&request::read(op::DATA, &self.path("/half"), false));
+        assert!(reply.data() == [7; 70_000], "its data");
         let response = self.arriving.0.receive(TIMEOUT).expect("a connect response");
         assert_ne!(Connected::parse(&response).expect("readable").session, 0);
         let large = Clients::large();
         for number in 0..Clients::LARGE_REPLIES {
-            let (_, body) = self.slow.reply();
-            assert!(Reader::new(&body).buffer() == Ok(Some(&large[..])), "large reply {number}");
+            let reply = self.slow.receive();
+            assert!(reply.data() == large, "large reply {number}");
         }
         for number in 0..2 * Clients::PIPELINED {
-            let (created, counted) = (self.pipelining.reply().1, self.pipelining.reply().1);
             let expected = self.path(&format!("/queue/n{number:010}"));
-            assert_eq!(Reader::new(&created).buffer(), Ok(Some(expected.as_bytes())));
-            assert_eq!(Reader::new(&counted).int(), Ok(number as i32 + 1));
+            assert_eq!(self.pipelining.receive().data(), expected.as_bytes());
+            assert_eq!(Reader::new(self.pipelining.receive().body()).int(), Ok(number as i32 + 1));
         }
         // Would meet a reply that was sent twice.
         for client in [&mut self.halfway.0, &mut self.slow, &mut self.pipelining] {
-            assert_eq!(client.sync(), []);
+            assert_eq!(events_after_sync(client), []);
         }
     }
 
     fn check_watches(&mut self) {
         let expected: Vec<_> = self.changes().into_iter().filter_map(|(_, event)| event).collect();
-        assert_eq!(self.watcher.sync(), expected, "the changes during the pause");
+        assert_eq!(events_after_sync(&mut self.watcher), expected, "the changes during the pause");
         for name in ["/data", "/quiet", "/persistent", "/tree"] {
-            self.digest.must(&request::set_data(&self.path(name), None, -1));
+            self.digest.call_ok(&request::set_data(&self.path(name), None, -1));
         }
         let still_set = ["/quiet", "/persistent", "/tree"].map(|name| (CHANGED, self.path(name)));
-        assert_eq!(self.watcher.sync(), still_set, "the changes after it");
+        assert_eq!(events_after_sync(&mut self.watcher), still_set, "the changes after it");
     }
 
     fn check_sessions_and_identities(&mut self) {
         let [alice, bob] =
             ["/alice", "/bob"].map(|name| request::read(op::DATA, &self.path(name), false));
         let errors = [&mut self.digest, &mut self.sasl, &mut self.watcher]
-            .map(|client| [client.ask(&alice).0, client.ask(&bob).0]);
+            .map(|client| [client.call(&alice).error, client.call(&bob).error]);
         assert_eq!(errors, [[0, NO_AUTH], [NO_AUTH, 0], [NO_AUTH, NO_AUTH]]);
         // The znode is ephemeral, and still belongs to its session.
-        self.watcher.must(&request::add_watch(&self.path("/bob"), PERSISTENT));
-        self.sasl.must(&request::bare(op::CLOSE_SESSION));
+        self.watcher.call_ok(&request::add_watch(&self.path("/bob"), PERSISTENT));
+        self.sasl.call_ok(&request::bare(op::CLOSE_SESSION));
         self.watcher.sync();
-        let gone = self.watcher.ask(&request::read(op::EXISTS, &self.path("/bob"), false)).0;
-        assert_eq!(gone, client::NO_NODE);
+        let gone = self.watcher.call(&request::read(op::EXISTS, &self.path("/bob"), false)).error;
+        assert_eq!(gone, sessions::NO_NODE);
         // Makes a local session global, which takes a session that the server knows.
-        self.watcher.must(&request::create_flags(&self.path("/upgraded"), 1));
+        self.watcher.call_ok(&request::create_flags(&self.path("/upgraded"), 1));
     }
 }
 
@@ -248,7 +252,7 @@ fn nobody_notices(
     top: &str,
 ) {
     let address = server.address();
-    let mut changer = Client::open(elsewhere.unwrap_or(address));
+    let mut changer = connect(elsewhere.unwrap_or(address));
     let mut clients = Clients::prepare(address, top);
     clients.pipeline();
 
@@ -256,14 +260,17 @@ fn nobody_notices(
     clients.pipeline();
     clients.finish_frames();
     let changes = clients.changes();
-    changes.iter().for_each(|(change, _)| changer.send(change));
-    let mut wait_for_changes =
-        || changes.iter().for_each(|(change, _)| assert_eq!(changer.reply().0, 0, "{change:?}"));
+    for (change, _) in changes.iter() {
+        changer.send(change);
+    }
+    let mut wait_for_changes = || {
+        changes.iter().for_each(|(change, _)| assert_eq!(changer.receive().error, 0, "{change:?}"))
+    };
     if elsewhere.is_some() {
         wait_for_changes();
     }
     let mut newcomer = Connection::open(address).expect("the backlog takes a connection");
-    newcomer.send(&Connect { timeout_ms: client::TIMEOUT_MS, ..Connect::default() }.frame());
+    newcomer.send(&Connect { timeout_ms: sessions::TIMEOUT_MS, ..Connect::default() }.frame());
     let outcome = pause.end();
     assert!(outcome.code == Some(0) && outcome.output.contains(" 0 closed"), "{outcome:?}");
     if elsewhere.is_none() {
@@ -329,7 +336,9 @@ fn version_0_2_0_reloads_into_this_one_with_its_clients() {
     let files = TemporaryDirectory::new();
     let mut ensemble = Ensemble::new("reload 0.2.0", &plan(&files.path, &[OURS; 3], &[]));
     let installations = [0, 1, 2].map(|at| Installation::of(&mut ensemble.members[at].server));
-    installations.iter().for_each(|installation| installation.link(&old));
+    for installation in installations.iter() {
+        installation.link(&old);
+    }
     ensemble.start_led_by(2);
     for index in [0, 2, 1] {
         let (server, other) = (&ensemble.members[index].server, ensemble.address((index + 1) % 3));
@@ -366,17 +375,20 @@ fn under_a_java_leader_clients_read_on_and_a_stale_write_is_not_executed() {
         ensemble.start_led_by(2);
         for (index, installation) in &reloaded {
             let (server, path) = (&ensemble.members[*index].server, format!("/{index}"));
-            let [mut watcher, mut stale] = [0, 1].map(|_| Client::open(server.address()));
-            assert_eq!(watcher.ask(&request::read(op::EXISTS, &path, true)).0, client::NO_NODE);
+            let [mut watcher, mut stale] = [0, 1].map(|_| connect(server.address()));
+            assert_eq!(
+                watcher.call(&request::read(op::EXISTS, &path, true)).error,
+                sessions::NO_NODE
+            );
 
             let pause = Pause::begin(server, installation);
             stale.send(&request::create(&path, ""));
-            let mut moved = Client::with_session(ensemble.address(1), Some(&stale.session));
+            let mut moved = Client::resume(ensemble.address(1), &stale.session);
             assert_eq!(pause.end().code, Some(0));
 
-            assert_eq!(stale.try_reply(), None);
-            moved.must(&request::create(&path, ""));
-            assert_eq!(watcher.sync(), [(CREATED, path)]);
+            assert_eq!(receive_unless_closed(&mut stale), None);
+            moved.call_ok(&request::create(&path, ""));
+            assert_eq!(events_after_sync(&mut watcher), [(CREATED, path)]);
         }
     });
 }
@@ -386,7 +398,7 @@ fn under_a_java_leader_clients_read_on_and_a_stale_write_is_not_executed() {
 fn the_process_takes_the_new_program_and_the_new_options() {
     let Standalone { server, installation, .. } = &mut Standalone::start(|options| options);
     let (process, address) = (server.process_id(), server.address());
-    let mut client = Client::open(address);
+    let mut client = connect(address);
     let proc = |name: &str| format!("/proc/{process}/{name}");
     let names = || ["cmdline", "comm"].map(|name| fs::read(proc(name)).expect("it runs"));
     let before = names();
@@ -403,7 +415,7 @@ fn the_process_takes_the_new_program_and_the_new_options() {
         });
         let inode = |path: &Path| fs::metadata(path).expect("a program").ino();
         assert_eq!(inode(Path::new(&proc("exe"))), inode(&installation.path));
-        client.must(&request::create(&format!("/{tick_ms}"), ""));
+        client.call_ok(&request::create(&format!("/{tick_ms}"), ""));
     }
     assert_eq!((server.ended(), names()), (None, before));
     assert_eq!(server.terminate().code(), Some(0), "{}", server.log_tail());
@@ -412,8 +424,8 @@ fn the_process_takes_the_new_program_and_the_new_options() {
 #[test]
 fn many_reloads_leave_nothing_behind() {
     let Standalone { server, .. } = &Standalone::start(|options| options);
-    let mut client = Client::with_sasl(server.address(), "bob", "bobsecret");
-    client.must(&request::add_watch("/", RECURSIVE));
+    let mut client = connect_with_sasl(server.address(), "bob", "bobsecret");
+    client.call_ok(&request::add_watch("/", RECURSIVE));
     let process = Path::new("/proc").join(server.process_id().to_string());
     let held = || {
         let count = |name: &str| fs::read_dir(process.join(name)).expect("it runs").count();
@@ -428,8 +440,8 @@ fn many_reloads_leave_nothing_behind() {
     let mut first = None;
     for round in 0..rounds {
         reload(server);
-        client.must(&request::create(&format!("/{round}"), ""));
-        assert_eq!(client.sync(), [(CREATED, format!("/{round}"))]);
+        client.call_ok(&request::create(&format!("/{round}"), ""));
+        assert_eq!(events_after_sync(&mut client), [(CREATED, format!("/{round}"))]);
         first.get_or_insert_with(held);
     }
     // A start opens some files, and starts some threads, a moment after it serves.
@@ -444,5 +456,5 @@ fn many_reloads_leave_nothing_behind() {
         let outcome = asker.join().expect("no panic");
         assert_eq!(outcome.code, Some(0), "{outcome:?}");
     }
-    assert!(client.identities().contains("sasl:bob"));
+    assert!(client_security::identities(&mut client.connection).contains("sasl:bob"));
 }

@@ -1,10 +1,10 @@
 //! Large batches of writes on a standalone server, which a reactor commits while the log syncs the
 //! next one.
 
-use oxkeeper_compat_tests::load::{Load, connect, header};
+use oxkeeper_compat_tests::client::Client;
+use oxkeeper_compat_tests::load::Load;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
 use oxkeeper_compat_tests::wire::request;
-use oxkeeper_testkit::TIMEOUT;
 use std::collections::BTreeSet;
 use std::fs;
 
@@ -28,23 +28,15 @@ fn zxids(server: &Server, prefix: &str) -> BTreeSet<u64> {
 /// replies.
 #[test]
 fn a_burst_is_answered_without_further_requests() {
-    const BURST: i32 = 40;
     for reactors in ["1", "4"] {
         let server = start(reactors, Options::usual());
-        let mut connections: Vec<_> =
-            (0..4).map(|_| connect(server.address(), None, 60_000).expect("a session").0).collect();
-        let set = request::set_data("/", Some(&[7; 1000]), -1);
-        let burst: Vec<u8> = (1..=BURST).flat_map(|xid| set.frame(xid)).collect();
+        let mut clients = [(); 4].map(|()| Client::connect(server.address()));
+        let burst = vec![request::set_data("/", Some(&[7; 1000]), -1); 40];
         let mut last_zxid = 4;
         for round in 0..400 {
-            let connection = &mut connections[round % 4];
-            connection.send(&burst);
-            for xid in 1..=BURST {
+            for reply in clients[round % 4].call_all_ok(&burst) {
                 last_zxid += 1;
-                let reply = connection.receive(TIMEOUT).unwrap_or_else(|error| {
-                    panic!("{reactors} reactors, round {round}: {error:?}")
-                });
-                assert_eq!(header(&reply), (xid, last_zxid, 0));
+                assert_eq!(reply.zxid, last_zxid, "round {round}");
             }
         }
     }

@@ -301,7 +301,9 @@ fn send_hazard(client: &mut Conversation, hazard: &Hazard) -> String {
 /// next snapshot.
 fn java_reads(at: &Path, options: &Options) {
     let copies = ["ours", "java"].map(|name| at.join(name));
-    copies.iter().for_each(|copy| copy_directory(&at.join("left"), copy));
+    for copy in copies.iter() {
+        copy_directory(&at.join("left"), copy);
+    }
     let trees =
         [Subject::Oxkeeper, Subject::Java39].into_iter().zip(&copies).map(|(subject, copy)| {
             let (made, log) = read(subject, options, copy);

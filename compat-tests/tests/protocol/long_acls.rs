@@ -1,31 +1,13 @@
 //! Long ACLs and many identities: what fits into a transaction is served with linear work, and the
 //! rest is refused before it is built.
 
-use oxkeeper_compat_tests::load::{connect, header};
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
-use oxkeeper_compat_tests::wire::{Request, acl, multi_errors, op, request};
-use oxkeeper_testkit::TIMEOUT;
+use oxkeeper_compat_tests::wire::{Request, acl, op, request};
 use std::fs;
 
 const BAD_ARGUMENTS: i32 = -8;
 const AUTH_FAILED: i32 = -115;
-const EVENT_XID: i32 = -1;
-
-/// Returns a function that sends a request on a new connection, and returns the error and the whole
-/// reply.
-fn client(server: &Server) -> impl FnMut(Request) -> (i32, Vec<u8>) + use<> {
-    let mut connection = connect(server.address(), None, 60_000).expect("a session").0;
-    move |request| {
-        connection.send(&request.frame(1));
-        loop {
-            let reply = connection.receive(TIMEOUT).expect("a reply");
-            let (xid, _, error) = header(&reply);
-            if xid != EVENT_XID {
-                return (error, reply);
-            }
-        }
-    }
-}
 
 fn login(number: usize) -> Request {
     request::auth("digest", format!("user{number}:password").as_bytes())
@@ -43,12 +25,12 @@ fn peak_memory_mib(server: &Server) -> u64 {
 #[test]
 fn an_expansion_that_outgrows_a_transaction_is_refused_before_it_is_built() {
     let server = Server::start(Subject::Oxkeeper, &Options::usual());
-    let mut ask = client(&server);
-    assert!((0..500).all(|number| ask(login(number)).0 == 0));
+    let mut client = Client::connect(server.address());
+    assert!((0..500).all(|number| client.call(&login(number)).error == 0));
     let auth = |count: usize| {
         (0..count).map(|number| acl(31, "auth", &number.to_string())).collect::<Vec<_>>()
     };
-    assert_eq!(ask(request::create_acl("/fits", &auth(50))).0, 0);
+    assert_eq!(client.call(&request::create_acl("/fits", &auth(50))).error, 0);
     let creates: Vec<Request> =
         (0..100).map(|number| request::create_acl(&format!("/n{number}"), &auth(50))).collect();
     for request in [
@@ -56,9 +38,13 @@ fn an_expansion_that_outgrows_a_transaction_is_refused_before_it_is_built() {
         request::set_acl("/fits", &auth(5000), -1),
         request::multi(op::MULTI, &creates),
     ] {
-        assert_eq!(ask(request).0, BAD_ARGUMENTS);
+        assert_eq!(client.call(&request).error, BAD_ARGUMENTS);
     }
-    assert_eq!(ask(request::create("/n0", "")).0, 0, "the multi has left nothing behind");
+    assert_eq!(
+        client.call(&request::create("/n0", "")).error,
+        0,
+        "the multi has left nothing behind"
+    );
     assert!(peak_memory_mib(&server) < 150, "{} MiB", peak_memory_mib(&server));
     assert_eq!(
         fs::read_to_string(server.log_path())
@@ -72,12 +58,14 @@ fn an_expansion_that_outgrows_a_transaction_is_refused_before_it_is_built() {
 #[test]
 fn one_identity_too_many_ends_its_connection_only() {
     let server = Server::start(Subject::Oxkeeper, &Options::usual());
-    let (mut ask, mut other) = (client(&server), client(&server));
-    let refusal =
-        (0..10_000).map(|number| (number, ask(login(number)).0)).find(|(_, error)| *error != 0);
+    let mut client = Client::connect(server.address());
+    let mut other = Client::connect(server.address());
+    let refusal = (0..10_000)
+        .map(|number| (number, client.call(&login(number)).error))
+        .find(|(_, error)| *error != 0);
     assert_eq!(refusal, Some((8191, AUTH_FAILED)));
     assert!(server.log_tail().contains("8192 identities per connection"));
-    assert_eq!(other(request::create("/n", "")).0, 0);
+    assert_eq!(other.call(&request::create("/n", "")).error, 0);
 }
 
 /// With work in proportion to entries times operations, each of the multis here would block the
@@ -86,18 +74,22 @@ fn one_identity_too_many_ends_its_connection_only() {
 fn a_long_acl_serves_multis_of_many_operations() {
     const OPERATIONS: usize = 30_000;
     let server = Server::start(Subject::Oxkeeper, &Options::usual());
-    let mut ask = client(&server);
+    let mut client = Client::connect(server.address());
     let strangers =
         (0..38_000).map(|number| acl(31, "ip", &format!("10.0.{}.{}", number >> 8, number & 255)));
     let entries: Vec<_> = strangers.chain([acl(31, "ip", "127.0.0.0/8")]).collect();
-    assert_eq!(ask(request::create_acl("/n", &entries)).0, 0);
-    assert_eq!(ask(request::add_watch("/n", 0)).0, 0);
+    assert_eq!(client.call(&request::create_acl("/n", &entries)).error, 0);
+    assert_eq!(client.call(&request::add_watch("/n", 0)).error, 0);
     let many = |one: fn() -> Request| (0..OPERATIONS).map(|_| one()).collect::<Vec<_>>();
     assert_eq!(
-        ask(request::multi(op::MULTI_READ, &many(|| request::read(op::DATA, "/n", false)))).0,
+        client
+            .call(&request::multi(op::MULTI_READ, &many(|| request::read(op::DATA, "/n", false))))
+            .error,
         0
     );
-    let (error, reply) =
-        ask(request::multi(op::MULTI, &many(|| request::set_data("/n", None, -1))));
-    assert!(error == 0 && multi_errors(&reply).iter().all(|error| *error == 0));
+    assert!(
+        client
+            .call(&request::multi(op::MULTI, &many(|| request::set_data("/n", None, -1))))
+            .is_ok()
+    );
 }

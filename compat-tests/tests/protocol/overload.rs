@@ -1,15 +1,14 @@
 //! Floods, large requests and slow readers: their cost for our server is limited, and a normal
-//! client is served meanwhile. The tests measure memory, not time. Use `--test-threads=1`, since
-//! they need ten thousand sockets.
+//! client is served meanwhile. The tests measure memory, not time.
 
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpStream};
-use std::process::Command;
 use std::time::Duration;
 
-use oxkeeper_compat_tests::connection::{Connect, Connection};
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, four_letter};
+use oxkeeper_compat_tests::tools::raise_open_file_limit;
 use oxkeeper_compat_tests::wire::{Writer, op, reply_header, request};
 use oxkeeper_testkit::{TIMEOUT, Wait, wait_until};
 use socket2::{Domain, Socket, Type};
@@ -31,56 +30,20 @@ fn assert_grown_by_at_most(server: &Server, before: u64, most: u64, what: &str) 
     assert!(grown <= most, "{what}: {} MB, {} MB are allowed", grown / MEGABYTE, most / MEGABYTE);
 }
 
-/// Raises this process's limit on open files, since it needs as many as the server.
-fn raise_own_file_limit(wanted: usize) {
-    let raised = Command::new("prlimit")
-        .args(["--pid", &std::process::id().to_string(), &format!("--nofile={wanted}:")])
-        .status();
-    assert!(
-        raised.expect("prlimit of util-linux runs").success(),
-        "{wanted} open files exceed the hard limit: raise it"
-    );
-}
-
-/// A normal client.
-struct Client {
-    connection: Connection,
-    xid: i32,
-}
-
-impl Client {
-    fn new(server: &Server) -> Client {
-        let mut connection = Connection::open(server.address()).expect("a socket");
-        connection.send(&Connect::default().frame());
-        connection.receive(TIMEOUT).expect("a session");
-        Client { connection, xid: 0 }
-    }
-
-    fn ask(&mut self, request: &oxkeeper_compat_tests::wire::Request) -> Vec<u8> {
-        self.xid += 1;
-        self.connection.send(&request.frame(self.xid));
-        let frame = self.connection.receive(TIMEOUT).expect("a reply");
-        let header = reply_header(&frame).expect("a header");
-        assert_eq!((header.xid, header.error), (self.xid, 0), "{}", request.label);
-        frame
-    }
-
-    /// Writes a value and reads it back.
-    fn is_served(&mut self) {
-        let text = format!("value {}", self.xid);
-        self.ask(&request::set_data("/served", Some(text.as_bytes()), -1));
-        let frame = self.ask(&request::read(op::DATA, "/served", false));
-        assert!(frame.windows(text.len()).any(|part| part == text.as_bytes()));
-    }
+/// Writes a new value and reads it back.
+fn assert_served(client: &mut Client) {
+    let value = client.last_zxid.to_be_bytes();
+    client.call_ok(&request::set_data("/served", Some(&value), -1));
+    assert_eq!(client.get_data("/served"), value);
 }
 
 fn start(options: &Options) -> (Server, Client) {
     let server = Server::start(Subject::Oxkeeper, options);
-    let mut client = Client::new(&server);
-    client.ask(&request::create("/served", ""));
+    let mut client = Client::connect(server.address());
+    client.call_ok(&request::create("/served", ""));
     // Sends a first request, whose memory is not a cost of the flood.
     for _ in 0..200 {
-        client.is_served();
+        assert_served(&mut client);
     }
     (server, client)
 }
@@ -104,7 +67,7 @@ fn mntr(server: &Server, key: &str) -> u64 {
 
 #[test]
 fn ten_thousand_sockets_that_announce_a_megabyte() {
-    raise_own_file_limit(12_000);
+    raise_open_file_limit(12_000);
     // Long enough for all sockets to be open at the same time.
     let options = Options::usual().property("zookeeper.nio.sessionlessCnxnTimeout", "600000");
     let (server, mut client) = start(&options);
@@ -122,7 +85,7 @@ fn ten_thousand_sockets_that_announce_a_megabyte() {
             let _ = socket.write_all(beginning);
             storm.push(socket);
         }
-        client.is_served();
+        assert_served(&mut client);
     }
     let connections = || mntr(&server, "zk_num_alive_connections");
     assert!(
@@ -130,26 +93,26 @@ fn ten_thousand_sockets_that_announce_a_megabyte() {
         "the server does not accept all sockets: {}",
         connections()
     );
-    client.is_served();
+    assert_served(&mut client);
     assert_grown_by_at_most(&server, before, 200 * MEGABYTE, "10,000 sockets that announce 1 MiB");
     drop(storm);
     wait_until("the release of closed sockets", || connections() <= 10);
-    client.is_served();
+    assert_served(&mut client);
 }
 
 #[test]
 fn a_flood_of_watches() {
     let (server, mut client) = start(&Options::usual());
     let before = resident(&server);
-    let mut flooder = Client::new(&server);
+    let mut flooder = Client::connect(server.address());
     let count = 200_000;
     for chunk in 0..count / 1000 {
         let paths: Vec<String> =
             (0..1000).map(|at| format!("/no/such/node/{chunk}/{at}")).collect();
         let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
         let frame = request::set_watches(i64::MAX, &[&[], &paths, &[]]);
-        flooder.ask(&frame);
-        client.is_served();
+        flooder.call_ok(&frame);
+        assert_served(&mut client);
     }
     assert_eq!(mntr(&server, "zk_watch_count"), count);
     assert_grown_by_at_most(&server, before, count * 400, "200,000 watches of one connection");
@@ -181,20 +144,20 @@ fn stuff(stream: &mut TcpStream, bytes: &[u8]) -> usize {
 #[test]
 fn a_reader_of_huge_replies_that_does_not_read() {
     let (server, mut client) = start(&Options::usual());
-    client.ask(&request::create("/large", &"x".repeat(LARGE)));
-    client.is_served();
+    client.call_ok(&request::create("/large", &"x".repeat(LARGE)));
+    assert_served(&mut client);
     let before = resident(&server);
     let mut readers = Vec::new();
     let requests = 2000;
     for _ in 0..5 {
-        let reader = Client::new(&server);
+        let reader = Client::connect(server.address());
         let mut stream = reader.connection.writer().expect("a handle");
         let bytes: Vec<u8> = (1..=requests)
             .flat_map(|xid| request::read(op::DATA, "/large", false).frame(xid))
             .collect();
         let sent = stuff(&mut stream, &bytes);
         readers.push((reader, stream, bytes, sent));
-        client.is_served();
+        assert_served(&mut client);
     }
     assert_grown_by_at_most(
         &server,
@@ -213,7 +176,7 @@ fn a_reader_of_huge_replies_that_does_not_read() {
         assert!(frame.len() > LARGE);
     }
     sender.join().expect("the sender").expect("all is sent");
-    client.is_served();
+    assert_served(&mut client);
     assert_grown_by_at_most(
         &server,
         before,
@@ -226,11 +189,11 @@ fn a_reader_of_huge_replies_that_does_not_read() {
 #[test]
 fn huge_replies_behind_writes() {
     let (server, mut client) = start(&Options::usual());
-    client.ask(&request::create("/large", &"x".repeat(LARGE)));
-    client.ask(&request::create("/small", ""));
-    client.is_served();
+    client.call_ok(&request::create("/large", &"x".repeat(LARGE)));
+    client.call_ok(&request::create("/small", ""));
+    assert_served(&mut client);
     let before = resident(&server);
-    let mut reader = Client::new(&server);
+    let mut reader = Client::connect(server.address());
     let mut stream = reader.connection.writer().expect("a handle");
     let mut bytes = Vec::new();
     let mut expected = Vec::new();
@@ -247,7 +210,7 @@ fn huge_replies_behind_writes() {
         expected.push(xid);
     }
     let sent = stuff(&mut stream, &bytes);
-    client.is_served();
+    assert_served(&mut client);
     // Up to 128 reads may wait for a write.
     assert_grown_by_at_most(
         &server,
@@ -262,53 +225,51 @@ fn huge_replies_behind_writes() {
         assert_eq!(reply_header(&frame).expect("a header").xid, xid);
     }
     sender.join().expect("the sender").expect("all is sent");
-    client.is_served();
+    assert_served(&mut client);
 }
 
 /// A request of one megabyte asks for a reply that is longer than a frame can be.
 #[test]
 fn a_multi_read_of_tens_of_gigabytes() {
     let (server, mut client) = start(&Options::usual());
-    client.ask(&request::create("/large", &"x".repeat(LARGE)));
-    let mut attacker = Client::new(&server);
+    client.call_ok(&request::create("/large", &"x".repeat(LARGE)));
+    let mut attacker = Client::connect(server.address());
     let parts: Vec<_> = (0..3000).map(|_| request::read(op::DATA, "/large", false)).collect();
     let multi = request::multi(op::MULTI_READ, &parts);
-    attacker.connection.send(&multi.frame(1));
-    let frame = attacker.connection.receive(TIMEOUT).expect("a reply");
+    let frame = attacker.call(&multi).payload;
     assert!(frame.len() > 50 * LARGE && frame.len() < 80 * LARGE, "{} bytes", frame.len());
     // The last operation failed.
     let end = &frame[frame.len() - 9 - 13..];
     assert_eq!(end[..13], Writer::new().int(-1).byte(0).int(-127).int(-127).bytes[..]);
-    client.is_served();
+    assert_served(&mut client);
 }
 
 #[test]
 fn large_writes_of_many_connections() {
     let (server, mut client) = start(&Options::usual());
-    client.ask(&request::create("/large", ""));
+    client.call_ok(&request::create("/large", ""));
     let before = resident(&server);
     let mut writers = Vec::new();
     let data = vec![b'x'; LARGE];
     for _ in 0..20 {
-        let writer = Client::new(&server);
+        let writer = Client::connect(server.address());
         let mut stream = writer.connection.writer().expect("a handle");
         let bytes: Vec<u8> = (1..=8)
             .flat_map(|xid| request::set_data("/large", Some(&data), -1).frame(xid))
             .collect();
         writers.push((writer, std::thread::spawn(move || stream.write_all(&bytes))));
     }
-    for (writer, sender) in &mut writers {
+    for (writer, _) in &mut writers {
         for xid in 1..=8 {
             let frame = writer.connection.receive(TIMEOUT).expect("a reply");
             let header = reply_header(&frame).expect("a header");
             assert_eq!((header.xid, header.error), (xid, 0));
         }
-        assert!(sender.is_finished() || sender.thread().id() != std::thread::current().id());
     }
     for (_, sender) in writers {
         sender.join().expect("the sender").expect("all is sent");
     }
-    client.is_served();
+    assert_served(&mut client);
     assert_grown_by_at_most(
         &server,
         before,
@@ -324,17 +285,17 @@ fn a_flood_of_words_with_slow_readers() {
         .line("maxClientCnxns", "0")
         .property("zookeeper.nio.sessionlessCnxnTimeout", "3000");
     let (server, mut client) = start(&options);
-    let mut watcher = Client::new(&server);
+    let mut watcher = Client::connect(server.address());
     for chunk in 0..100 {
         let paths: Vec<String> = (0..1000)
             .map(|at| format!("/a/rather/long/path/that/is/printed/again/and/again/{chunk}/{at}"))
             .collect();
         let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
-        watcher.ask(&request::set_watches(i64::MAX, &[&[], &paths, &[]]));
+        watcher.call_ok(&request::set_watches(i64::MAX, &[&[], &paths, &[]]));
     }
     let answer = four_letter(server.address(), b"wchp").expect("an answer");
     assert!(answer.len() > 5_000_000, "{}", answer.len());
-    client.is_served();
+    assert_served(&mut client);
     let before = resident(&server);
     let askers: Vec<TcpStream> = (0..200)
         .map(|_| {
@@ -347,7 +308,7 @@ fn a_flood_of_words_with_slow_readers() {
     // Short words and requests are answered until the deadline closes the slow readers.
     // No pause, so that no peak of memory is missed.
     Wait::DEFAULT.every(Duration::ZERO).until("the close of slow readers", || {
-        client.is_served();
+        assert_served(&mut client);
         assert!(four_letter(server.address(), b"srvr").expect("an answer").contains("Mode:"));
         most = most.max(resident(&server).saturating_sub(before));
         mntr(&server, "zk_num_alive_connections") <= 4
@@ -358,5 +319,5 @@ fn a_flood_of_words_with_slow_readers() {
         asker.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         let _ = asker.read_to_end(&mut Vec::new());
     }
-    watcher.ask(&request::read(op::EXISTS, "/served", false));
+    watcher.call_ok(&request::read(op::EXISTS, "/served", false));
 }

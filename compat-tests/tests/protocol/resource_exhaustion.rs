@@ -2,52 +2,25 @@
 //! recovers by itself. Limits are set on the test's own servers; mounts and other users need root.
 
 use std::fs::{self, File};
-use std::io::{ErrorKind, Read, Write};
+use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
-use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan};
 use oxkeeper_compat_tests::http;
+use oxkeeper_compat_tests::small_disk::{FileSystem, SmallDisk};
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program,
     workspace,
 };
-use oxkeeper_compat_tests::wire::{Request, op, reply_header, request};
-use oxkeeper_testkit::{ChildGuard, TIMEOUT};
+use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_testkit::ChildGuard;
 
 const SYSTEM_ERROR: i32 = -1;
 /// A user without other processes, since the limit counts all processes of a user.
 const STRANGER: &str = "61733";
-
-/// A session with one request at a time.
-struct Client {
-    connection: Connection,
-    xid: i32,
-}
-
-impl Client {
-    fn open(address: SocketAddr) -> Option<Client> {
-        let mut connection = Connection::open(address).ok()?;
-        connection.send(&Connect { timeout_ms: 40_000, ..Connect::default() }.frame());
-        let connected = Connected::parse(&connection.receive(Duration::from_secs(5)).ok()?).ok()?;
-        (connected.session != 0).then_some(Client { connection, xid: 0 })
-    }
-
-    /// Returns the error of the reply, or `None` without one.
-    fn ask(&mut self, request: &Request) -> Option<i32> {
-        self.xid += 1;
-        self.connection.send(&request.frame(self.xid));
-        loop {
-            let header = reply_header(&self.connection.receive(TIMEOUT).ok()?).ok()?;
-            if header.xid == self.xid {
-                return Some(header.error);
-            }
-        }
-    }
-}
 
 /// Repeats a query until it returns something.
 fn wait_for<T>(what: &str, log: &Path, mut ask: impl FnMut() -> Option<T>) -> T {
@@ -89,7 +62,7 @@ fn without_descriptors_those_who_are_in_are_served() {
     let admin = free_port();
     let server = Server::start(Subject::Oxkeeper, &with_admin(admin));
     let (address, log, process) = (server.address(), server.log_path(), server.process_id());
-    let mut first = Client::open(address).expect("a session");
+    let mut first = Client::connect(address);
     let open = fs::read_dir(format!("/proc/{process}/fd")).expect("its descriptors").count();
     run("prlimit", &["--pid", &process.to_string(), &format!("--nofile={0}:{0}", open + 10)])
         .expect("a limit");
@@ -98,11 +71,12 @@ fn without_descriptors_those_who_are_in_are_served() {
     wait_for("the server does not report the missing descriptors", &log, || {
         says(&log, "Too many open files")
     });
-    assert_eq!(first.ask(&request::create("/full", "")), Some(0));
-    assert_eq!(first.ask(&request::read(op::DATA, "/full", false)), Some(0));
+    first.call_ok(&request::create("/full", ""));
+    first.call_ok(&request::read(op::DATA, "/full", false));
     drop(connections);
-    let mut later = wait_for("the server accepts no new session", &log, || Client::open(address));
-    assert_eq!(later.ask(&request::create("/later", "")), Some(0));
+    let mut later =
+        wait_for("the server accepts no new session", &log, || Client::try_connect(address));
+    later.call_ok(&request::create("/later", ""));
     wait_for("the AdminServer is silent", &log, || is_ruok(admin));
 }
 
@@ -120,7 +94,7 @@ fn leaked_connections_leave_descriptors_to_files_members_and_probes() {
     ensemble.start_led_by(2);
     let (address, log) = (ensemble.address(2), ensemble.members[2].server.log_path());
     let at = |port| SocketAddr::new(address.ip(), port);
-    let mut first = Client::open(address).expect("a session");
+    let mut first = Client::connect(address);
     let process = ensemble.members[2].server.process_id().to_string();
     run("prlimit", &["--pid", &process, &format!("--nofile={LIMIT}:{LIMIT}")]).expect("a limit");
     let _leaked: Vec<TcpStream> =
@@ -140,7 +114,7 @@ fn leaked_connections_leave_descriptors_to_files_members_and_probes() {
     ensemble.start(0);
     ensemble.kill(1);
     for number in 0..40 {
-        assert_eq!(first.ask(&request::create(&format!("/{number}"), "")), Some(0));
+        first.call_ok(&request::create(&format!("/{number}"), ""));
     }
     assert_eq!(http::get_at(at(8080), "/livez").expect("an answer").status, 200);
     // A collector that never closes its connections.
@@ -216,10 +190,7 @@ fn without_threads_probes_are_answered() {
     let mut slow = TcpStream::connect(("127.0.0.1", admin)).expect("a connection");
     slow.write_all(b"GET /comm").expect("the beginning of a request");
     assert_eq!(is_ruok(admin), Some(()));
-    assert_eq!(
-        Client::open(address).expect("a session").ask(&request::create("/thread", "")),
-        Some(0)
-    );
+    Client::connect(address).call_ok(&request::create("/thread", ""));
     let reported =
         fs::read_to_string(&log).expect("log").matches("Cannot start an HTTP thread").count();
     assert_eq!(reported, 1, "one log line for all connections");
@@ -227,122 +198,61 @@ fn without_threads_probes_are_answered() {
     assert_eq!(is_ruok(admin), Some(()));
 }
 
-/// A small file system of a given kind, unmounted when dropped.
-struct SmallDisk {
-    /// Mount points, the newest first.
-    mounts: Vec<PathBuf>,
-}
-
-impl SmallDisk {
-    fn mount(kind: &str, place: &Path) -> Result<SmallDisk, String> {
-        let path = |name: &str| place.join(name).display().to_string();
-        let (top, below, image) = (path("top"), path("below"), path("image"));
-        fs::create_dir_all(&top).expect("mount point");
-        let mut disk = SmallDisk { mounts: Vec::new() };
-        let mut mount = |arguments: &[&str], at: &str| {
-            run("mount", &[arguments, &[at]].concat())?;
-            disk.mounts.insert(0, PathBuf::from(at));
-            Ok::<(), String>(())
-        };
-        match kind {
-            "tmpfs" => mount(&["-t", "tmpfs", "-o", "size=16m", "tmpfs"], &top)?,
-            "overlay" => {
-                fs::create_dir_all(&below).expect("mount point");
-                mount(&["-t", "tmpfs", "-o", "size=16m", "tmpfs"], &below)?;
-                ["lower", "upper", "work"].into_iter().for_each(|name| {
-                    fs::create_dir(place.join("below").join(name)).expect("a layer")
-                });
-                let layers =
-                    format!("lowerdir={below}/lower,upperdir={below}/upper,workdir={below}/work");
-                mount(&["-t", "overlay", "-o", &layers, "overlay"], &top)?;
-            }
-            _ => {
-                // The minimum of mkfs.xfs, in a sparse file.
-                let bytes = if kind == "xfs" { 320 << 20 } else { 32 << 20 };
-                File::create(&image).and_then(|file| file.set_len(bytes)).expect("an image");
-                run(&format!("mkfs.{kind}"), &["-q", &image])?;
-                mount(&["-t", kind, "-o", "loop", &image], &top)?;
-            }
-        }
-        Ok(disk)
-    }
-
-    fn path(&self) -> &Path {
-        &self.mounts[0]
-    }
-
-    /// Fills the disk completely.
-    fn fill(&self) {
-        let mut file = File::create(self.path().join("ballast")).expect("ballast");
-        for size in [1 << 20, 1 << 12, 1] {
-            let block = vec![1; size];
-            while match file.write(&block) {
-                Ok(_) => true,
-                Err(error) if error.kind() == ErrorKind::StorageFull => false,
-                Err(error) => panic!("{error}"),
-            } {}
-        }
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        for mount in &self.mounts {
-            let _ = Command::new("umount").arg("-l").arg(mount).status();
-        }
-    }
-}
-
 #[test]
 fn a_data_directory_on_tmpfs_may_be_full_for_a_while() {
-    fill_and_make_room("tmpfs");
+    fill_and_make_room(FileSystem::Tmpfs);
 }
 
 #[test]
 fn a_data_directory_on_overlay_may_be_full_for_a_while() {
-    fill_and_make_room("overlay");
+    fill_and_make_room(FileSystem::Overlay);
 }
 
 #[test]
 fn a_data_directory_on_ext4_may_be_full_for_a_while() {
-    fill_and_make_room("ext4");
+    fill_and_make_room(FileSystem::Ext4);
 }
 
 #[test]
 #[ignore = "needs mkfs.xfs"]
 fn a_data_directory_on_xfs_may_be_full_for_a_while() {
-    fill_and_make_room("xfs");
+    fill_and_make_room(FileSystem::Xfs);
 }
 
-fn fill_and_make_room(kind: &str) {
+fn fill_and_make_room(file_system: FileSystem) {
     let directory = TemporaryDirectory::new();
-    let disk = SmallDisk::mount(kind, &directory.path)
-        .unwrap_or_else(|reason| panic!("this test needs root and a mountable {kind}: {reason}"));
-    let data = disk.path().join("data").display().to_string();
+    let disk = SmallDisk::with_file_system(directory.path.join("disk"), file_system);
+    let data = disk.path.join("data").display().to_string();
     let options =
         Options::usual().line("dataDir", &data).line("preAllocSize", "64").line("forceSync", "yes");
     let mut server = Server::start_in(Subject::Oxkeeper, &options, &directory.path);
     let (address, log) = (server.address(), server.log_path());
-    let mut client = Client::open(address).expect("a session");
-    assert_eq!(client.ask(&request::create("/before", "")), Some(0));
+    let mut client = Client::connect(address);
+    client.call_ok(&request::create("/before", ""));
     disk.fill();
     let large = "x".repeat(100_000);
     let refused = wait_for("writes are not refused", &log, || {
         client
-            .ask(&request::set_data("/before", Some(large.as_bytes()), -1))
+            .try_call(&request::set_data("/before", Some(large.as_bytes()), -1))
+            .ok()
+            .map(|reply| reply.error)
             .filter(|error| *error != 0)
     });
     assert_eq!(refused, SYSTEM_ERROR);
-    assert_eq!(client.ask(&request::read(op::DATA, "/before", false)), Some(0));
-    fs::remove_file(disk.path().join("ballast")).expect("ballast");
+    client.call_ok(&request::read(op::DATA, "/before", false));
+    disk.make_room();
     wait_for("writes do not succeed again", &log, || {
-        client.ask(&request::create("/after", "")).filter(|error| *error == 0)
+        client
+            .try_call(&request::create("/after", ""))
+            .ok()
+            .map(|reply| reply.error)
+            .filter(|error| *error == 0)
     });
     server.kill();
     server.restart();
-    let mut client = Client::open(address).expect("a session");
+    let mut client = Client::connect(address);
     for path in ["/before", "/after"] {
-        assert_eq!(client.ask(&request::read(op::EXISTS, path, false)), Some(0), "{path}");
+        client.call_ok(&request::read(op::EXISTS, path, false));
     }
 }
 
@@ -371,11 +281,11 @@ fn slow_and_failing_syncs_lose_nothing() {
         ("DISK_FAULTS".to_owned(), faults.display().to_string()),
     ];
     let mut server = Server::start(Subject::Oxkeeper, &options);
-    let mut client = Client::open(server.address()).expect("a session");
+    let mut client = Client::connect(server.address());
     let mut acknowledged = Vec::new();
     let mut create = |client: &mut Client| {
         let path = format!("/n{}", acknowledged.len());
-        let answer = client.ask(&request::create(&path, ""));
+        let answer = client.try_call(&request::create(&path, "")).ok().map(|reply| reply.error);
         acknowledged.extend(answer.filter(|error| *error == 0).map(|_| path));
         answer
     };
@@ -392,8 +302,8 @@ fn slow_and_failing_syncs_lose_nothing() {
     fs::write(&faults, "").expect("writable");
     server.spawn();
     server.wait_until_serving();
-    let mut client = Client::open(server.address()).expect("a session");
+    let mut client = Client::connect(server.address());
     for path in &acknowledged {
-        assert_eq!(client.ask(&request::read(op::DATA, path, false)), Some(0), "{path}");
+        client.call_ok(&request::read(op::DATA, path, false));
     }
 }

@@ -3,11 +3,10 @@
 //! Each server runs under a cap on its memory and its processor time, which end it if it needs
 //! more. With `--nocapture` the test prints the page's table of growth.
 
-use oxkeeper_compat_tests::connection::{Connection, ReceiveError};
-use oxkeeper_compat_tests::load::{connect, header};
+use oxkeeper_compat_tests::client::Client;
+use oxkeeper_compat_tests::connection::ReceiveError;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
 use oxkeeper_compat_tests::wire::{Request, Writer, acl, multi_errors, op, request};
-use oxkeeper_testkit::TIMEOUT;
 use std::fs;
 use std::process::Command;
 
@@ -21,14 +20,14 @@ const CAP_SECONDS: u64 = 60;
 
 struct Capped {
     server: Server,
-    connection: Connection,
+    client: Client,
 }
 
 impl Capped {
     fn start(options: &Options) -> Self {
         let server = Server::start(Subject::Oxkeeper, options);
-        let connection = connect(server.address(), None, 60_000).expect("a session").0;
-        let capped = Self { server, connection };
+        let client = Client::connect(server.address());
+        let capped = Self { server, client };
         let data = format!("--data={}", (capped.kib("VmData:") + CAP_KIB) << 10);
         let process = capped.server.process_id().to_string();
         let limits = ["--pid", &process, &data, &format!("--cpu={CAP_SECONDS}")];
@@ -52,25 +51,11 @@ impl Capped {
         ns.sum::<u64>() as f64 / 1e6
     }
 
-    fn ask(&mut self, request: &Request) -> Result<Vec<u8>, ReceiveError> {
-        self.connection.send(&request.frame(1));
-        self.connection.receive(TIMEOUT)
-    }
-
-    fn error(&mut self, request: &Request) -> i32 {
-        header(&self.ask(request).expect("a reply")).2
-    }
-
-    fn must(&mut self, request: &Request) {
-        assert_eq!(self.error(request), 0);
-    }
-
     /// Returns the first error of a multi, or 0.
     fn multi(&mut self, parts: impl Iterator<Item = Request>) -> i32 {
-        let reply =
-            self.ask(&request::multi(op::MULTI, &parts.collect::<Vec<_>>())).expect("a reply");
-        match header(&reply).2 {
-            0 => multi_errors(&reply).into_iter().find(|error| *error != 0).unwrap_or(0),
+        let reply = self.client.call(&request::multi(op::MULTI, &parts.collect::<Vec<_>>()));
+        match reply.error {
+            0 => multi_errors(&reply.payload).into_iter().find(|error| *error != 0).unwrap_or(0),
             error => error,
         }
     }
@@ -94,24 +79,25 @@ fn input_beyond_a_limit_is_refused() {
         (op::SET_WATCHES, Writer::new().long(0).int(i32::MAX)),
     ];
     for (op, body) in huge {
-        assert_eq!(capped.error(&Request::raw(op, "huge", body)), MARSHALLING_ERROR);
+        assert_eq!(capped.client.call(&Request::raw(op, "huge", body)).error, MARSHALLING_ERROR);
     }
     let long = |number| format!("/{number}{}", "n".repeat(900_000));
-    let errors = [0, 1, 2, 3].map(|n| capped.error(&request::create_flags(&long(n), EPHEMERAL)));
+    let errors =
+        [0, 1, 2, 3].map(|n| capped.client.call(&request::create_flags(&long(n), EPHEMERAL)).error);
     assert_eq!(errors, [0, 0, QUOTA_EXCEEDED, QUOTA_EXCEEDED]);
     assert_eq!(
-        capped.error(&request::create("/zookeeper/quota/zookeeper_limits", "")),
+        capped.client.call(&request::create("/zookeeper/quota/zookeeper_limits", "")).error,
         BAD_ARGUMENTS
     );
     let log = capped.server.log();
     assert_eq!(log.matches("set closeSessionTxn.enabled=false").count(), 1, "{log}");
     assert_eq!(log.matches("Set quotas on znodes below the root").count(), 1, "{log}");
-    capped.must(&request::bare(op::CLOSE_SESSION));
+    capped.client.call_ok(&request::bare(op::CLOSE_SESSION));
 
-    capped.connection = connect(capped.server.address(), None, 60_000).expect("a session").0;
-    capped.connection.send(&i32::MAX.to_be_bytes());
-    assert!(matches!(capped.connection.receive(TIMEOUT), Err(ReceiveError::Closed)));
-    assert!(connect(capped.server.address(), None, 60_000).is_some());
+    let mut client = Client::connect(capped.server.address());
+    client.connection.send(&i32::MAX.to_be_bytes());
+    assert_eq!(client.try_receive(), Err(ReceiveError::Closed));
+    Client::connect(capped.server.address());
 }
 
 #[test]
@@ -120,33 +106,37 @@ fn memory_grows_linearly() {
     let loads: [(&str, usize, Load); 7] = [
         ("children of one znode, created and listed", 5000, |capped, count| {
             capped.fill(count, 0);
-            capped.must(&request::read(op::CHILDREN, "/", false));
+            capped.client.call_ok(&request::read(op::CHILDREN, "/", false));
         }),
         ("ephemerals of one session, created and closed", 5000, |capped, count| {
             capped.fill(count, EPHEMERAL);
-            capped.must(&request::bare(op::CLOSE_SESSION));
+            capped.client.call_ok(&request::bare(op::CLOSE_SESSION));
         }),
         ("operations of one multi", 1500, |capped, count| {
             assert_eq!(capped.multi((0..count).map(|n| request::create(&format!("/{n}"), ""))), 0);
         }),
         ("bytes of data, set 20 times", 100_000, |capped, bytes| {
             let set = request::set_data("/", Some(&vec![7; bytes]), -1);
-            (0..20).for_each(|_| capped.must(&set));
+            for _ in 0..20 {
+                capped.client.call_ok(&set);
+            }
         }),
         ("levels of a path, set 200 times", 50, |capped, levels| {
             assert_eq!(capped.multi((1..=levels).map(|n| request::create(&"/a".repeat(n), ""))), 0);
             let set = |n| request::set_data(&"/a".repeat(levels), Some(&vec![7; n]), -1);
-            (0..200).for_each(|n| capped.must(&set(n)));
+            for n in 0..200 {
+                capped.client.call_ok(&set(n));
+            }
         }),
         ("entries of an ACL", 2000, |capped, count| {
             let entries: Vec<_> =
                 (0..count).map(|n| acl(31, "digest", &format!("{n}:x"))).collect();
-            capped.must(&request::create_acl("/a", &entries));
+            capped.client.call_ok(&request::create_acl("/a", &entries));
         }),
         ("watches of one connection", 5000, |capped, count| {
             let paths: Vec<String> = (0..count).map(|n| format!("/absent/{n}")).collect();
             let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
-            capped.must(&request::set_watches(0, &[&[], &paths, &[]]));
+            capped.client.call_ok(&request::set_watches(0, &[&[], &paths, &[]]));
         }),
     ];
     for (name, usual, load) in loads {

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use oxkeeper_compat_tests::load::ReadSession;
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, copy_directory,
 };
-use oxkeeper_compat_tests::wire::{Reader, op, request};
+use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_testkit::rng;
 
 /// Nodes created by each of the server's two runs.
@@ -34,22 +34,17 @@ fn data(number: usize) -> String {
 fn fill(server: &Server, from: usize) {
     let requests: Vec<_> =
         (from..from + NODES).map(|number| request::create(&path(number), &data(number))).collect();
-    for (error, _) in ReadSession::open(server.address()).ask(&requests) {
-        assert_eq!(error, 0);
-    }
+    Client::connect(server.address()).call_all_ok(&requests);
 }
 
 /// The numbered nodes and their data.
 fn tree(server: &Server) -> BTreeMap<usize, String> {
     let requests: Vec<_> =
         (0..3 * NODES).map(|number| request::read(op::DATA, &path(number), false)).collect();
-    let replies = ReadSession::open(server.address()).ask(&requests);
-    let there = replies.iter().enumerate().filter(|(_, (error, _))| *error == 0);
-    there
-        .map(|(number, (_, body))| {
-            let data = Reader::new(body).buffer().expect("data").unwrap_or_default();
-            (number, String::from_utf8_lossy(data).into_owned())
-        })
+    let replies = Client::connect(server.address()).call_all(&requests);
+    let existing = replies.iter().enumerate().filter(|(_, reply)| reply.is_ok());
+    existing
+        .map(|(number, reply)| (number, String::from_utf8_lossy(reply.data()).into_owned()))
         .collect()
 }
 

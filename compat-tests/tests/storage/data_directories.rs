@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use oxkeeper_compat_tests::conversation::Conversation;
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::directory::{
     EPOCH_STATES, MAY_START_WHERE_JAVA_REFUSES, STATES, StartOutcome, State, files, read,
 };
@@ -34,7 +34,9 @@ fn compare<'a>(
         fs::create_dir_all(&made).expect("writable");
         (state.make)(maker, &made);
         // zoo.cfg contains the directory's path, so each reader writes its own.
-        copies.iter().for_each(|copy| copy_directory(&made, copy));
+        for copy in copies.iter() {
+            copy_directory(&made, copy);
+        }
         let options = (state.read)();
         let [expected, ours] = [(reference, &copies[0]), (subject, &copies[1])]
             .map(|(who, at)| read(who, &options, at));
@@ -149,10 +151,7 @@ fn a_log_directory_may_move_between_swaps_but_not_go_missing() {
             fs::rename(at.join(before), at.join(logs)).expect("movable");
         }
         let mut server = Server::start_in(subject, &options(logs), at);
-        let mut client = Conversation::begin(server.address());
-        client.connect("a");
-        let reply = client.ask("a", &request::create(&format!("/{logs}"), ""));
-        assert_eq!(reply.map(|reply| reply.header.error), Some(0), "{subject} in {logs}");
+        Client::connect(server.address()).call_ok(&request::create(&format!("/{logs}"), ""));
         server.kill();
     }
 

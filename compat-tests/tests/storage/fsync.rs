@@ -14,8 +14,9 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::directory::files;
-use oxkeeper_compat_tests::load::{Load, connect, wait_for_replies};
+use oxkeeper_compat_tests::load::{Load, wait_for_replies};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, serves};
 use oxkeeper_testkit::{Wait, wait_for, wait_until};
 
@@ -431,7 +432,7 @@ fn a_failing_sync_ends_the_process_and_nothing_is_acknowledged_after_it() {
         // With `when=1` the start itself fails.
         let has_ended = Wait::DEFAULT.holds(|| {
             let mut has_ended = || traced.strace.try_wait().expect("waitable").is_some();
-            if !has_ended() && connect(address, None, 1000).is_some() {
+            if !has_ended() && Client::try_connect_with(address, None, 1000).is_some() {
                 load.run(address, |_| wait_until("the end after a failed sync", &mut has_ended));
             }
             has_ended()

@@ -4,14 +4,13 @@
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
-use std::process::Command;
 use std::sync::atomic::Ordering;
 
-use oxkeeper_compat_tests::load::{Load, ReadSession, connect, header, wait_for_replies};
+use oxkeeper_compat_tests::client::Client;
+use oxkeeper_compat_tests::load::{Load, wait_for_replies};
 use oxkeeper_compat_tests::small_disk::SmallDisk;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
 use oxkeeper_compat_tests::wire::request;
-use oxkeeper_testkit::TIMEOUT;
 
 /// No session expires during the test: its end would be a write at an arbitrary moment, and the
 /// test counts the refusals in the log.
@@ -25,10 +24,12 @@ fn count(server: &Server, text: &str) -> usize {
 /// Makes every snapshot larger than the space that a restart gains when it cuts the log's prepared
 /// end off.
 fn create_large_node(address: SocketAddr) {
-    let (mut connection, _) = connect(address, None, SESSION_TIMEOUT_MS).expect("a session");
-    connection.send(&request::create("/large", &"l".repeat(512 << 10)).frame(1));
-    let (_, _, error) = header(&connection.receive(TIMEOUT).expect("a reply"));
-    assert_eq!(error, 0);
+    let mut client = try_connect(address).expect("a session");
+    client.call_ok(&request::create("/large", &"l".repeat(512 << 10)));
+}
+
+fn try_connect(address: SocketAddr) -> Option<Client> {
+    Client::try_connect_with(address, None, SESSION_TIMEOUT_MS)
 }
 
 /// Fills the disk while no snapshot is being written. That one would fail and give its space back.
@@ -61,10 +62,10 @@ fn a_full_disk_stops_only_writes() {
     let mut server = Server::start_in(Subject::Oxkeeper, &options, &directory.path);
     let address = server.address();
     create_large_node(address);
-    let mut session = ReadSession::open(address);
+    let mut reader = Client::connect(address);
     let mut load = Load::new(4, 16, 31);
     load.run(address, |progress| wait_for_replies(progress, 1000));
-    load.verify_with(&mut session);
+    load.verify_with(&mut reader);
 
     for round in 1..=3 {
         let refused = load.refused();
@@ -75,26 +76,23 @@ fn a_full_disk_stops_only_writes() {
         });
         assert!(load.refused() > refused, "round {round}: no write was refused");
         // Reads continue and return exactly the acknowledged writes.
-        load.verify_with(&mut session);
-        assert!(
-            connect(address, None, SESSION_TIMEOUT_MS).is_none(),
-            "opening a session needs a write"
-        );
+        load.verify_with(&mut reader);
+        assert!(try_connect(address).is_none(), "opening a session needs a write");
         if round == 2 {
             server.kill();
             server.restart();
-            session.reopen(address);
-            load.verify_with(&mut session);
+            reader = Client::resume(address, &reader.session);
+            load.verify_with(&mut reader);
             // The snapshot at the start fails, but the server runs.
             server.wait_for_log("Failed to write snapshot");
         }
         assert_eq!(count(&server, NO_SPACE), round, "one log line for all writes");
         disk.make_room();
-        server.wait_until("the recovery", || connect(address, None, SESSION_TIMEOUT_MS).is_some());
+        server.wait_until("the recovery", || try_connect(address).is_some());
         let acknowledged = load.acknowledged();
         load.run(address, |progress| wait_for_replies(progress, 1000));
         assert!(load.acknowledged() > acknowledged + 500, "writes succeed again");
-        load.verify_with(&mut session);
+        load.verify_with(&mut reader);
     }
     server.kill();
     server.restart();
@@ -107,8 +105,7 @@ fn a_full_disk_stops_only_writes() {
 fn writes_return_when_inodes_do() {
     let directory = TemporaryDirectory::new();
     let disk = SmallDisk::mount(directory.path.join("small"));
-    let limit = Command::new("mount").args(["-o", "remount,nr_inodes=64"]).arg(&disk.path).status();
-    assert!(limit.expect("mount runs").success());
+    disk.limit_inodes(64);
     let options = Options::usual()
         .line("preAllocSize", "64")
         .line("dataDir", &disk.path.join("data").display().to_string());
@@ -120,9 +117,9 @@ fn writes_return_when_inodes_do() {
     assert!((0..64).take_while(is_made).count() < 64, "the inodes have no limit");
 
     // The first transaction needs a new log.
-    assert!(connect(address, None, SESSION_TIMEOUT_MS).is_none(), "a session needs a write");
+    assert!(try_connect(address).is_none(), "a session needs a write");
     server.wait_for_log(NO_SPACE);
     fs::remove_dir_all(&others).expect("removable");
-    server.wait_until("the recovery", || connect(address, None, SESSION_TIMEOUT_MS).is_some());
+    server.wait_until("the recovery", || try_connect(address).is_some());
     assert_eq!(server.terminate().code(), Some(0));
 }

@@ -6,11 +6,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use oxkeeper_compat_tests::connection::{Connect, Connection};
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan};
 use oxkeeper_compat_tests::subject::{Subject, four_letter};
-use oxkeeper_compat_tests::wire::{Request, reply_header, request};
-use oxkeeper_testkit::TIMEOUT;
+use oxkeeper_compat_tests::wire::request;
 
 const MEGABYTE: u64 = 1 << 20;
 /// Limit of a member's peak memory.
@@ -161,24 +160,6 @@ impl Drop for Limited {
     }
 }
 
-/// Sends the requests, with some in flight.
-fn write(connection: &mut Connection, requests: impl Iterator<Item = Request>) {
-    let take = |connection: &mut Connection| {
-        let frame = connection.receive(TIMEOUT).expect("a reply");
-        assert_eq!(reply_header(&frame).expect("a header").error, 0);
-    };
-    let mut in_flight = 0;
-    for (xid, request) in (1..).zip(requests) {
-        connection.send(&request.frame(xid));
-        in_flight += 1;
-        if in_flight == 32 {
-            take(connection);
-            in_flight -= 1;
-        }
-    }
-    (0..in_flight).for_each(|_| take(connection));
-}
-
 #[test]
 fn a_start_a_leader_and_a_learner_hold_a_window_of_a_long_log() {
     let mut ensemble = Ensemble::new("memory", &Plan::new(&[Subject::Oxkeeper; 3], &[]));
@@ -193,29 +174,30 @@ fn a_start_a_leader_and_a_learner_hold_a_window_of_a_long_log() {
         "limited by {}",
         if matches!(limit, MemoryLimit::Data { .. }) { "RLIMIT_DATA" } else { "control groups" }
     );
-    ensemble
-        .all_members()
-        .into_iter()
-        .for_each(|index| assert_eq!(ensemble.terminate(index).code(), Some(0)));
+    for index in ensemble.all_members() {
+        assert_eq!(ensemble.terminate(index).code(), Some(0));
+    }
     let mut members = Limited { ensemble, limit };
     // One member is no quorum; it serves with the second one.
     let Limited { ensemble, limit } = &mut members;
     for index in 0..3 {
         limit.around(&index.to_string(), || ensemble.spawn(index));
     }
-    (0..3).for_each(|index| ensemble.wait_until_serving(index));
+    for index in 0..3 {
+        ensemble.wait_until_serving(index);
+    }
     let leader = ensemble.wait_for_leader();
     let (learner, other) = ((leader + 1) % 3, (leader + 2) % 3);
 
-    let mut connection = Connection::open(members.ensemble.address(leader)).expect("a socket");
-    connection.send(&Connect::default().frame());
-    connection.receive(TIMEOUT).expect("a session");
-    write(&mut connection, std::iter::once(request::create("/a", "")));
+    let mut client = Client::connect(members.ensemble.address(leader));
+    client.call_ok(&request::create("/a", ""));
     members.wait_until_equal(learner, leader);
     assert_eq!(members.ensemble.terminate(learner).code(), Some(0));
-    let data = vec![b'x'; DATA_BYTES];
-    write(&mut connection, (0..WRITES).map(|_| request::set_data("/a", Some(&data), -1)));
-    drop(connection);
+    let batch = vec![request::set_data("/a", Some(&[b'x'; DATA_BYTES]), -1); 32];
+    for _ in 0..WRITES.div_ceil(batch.len()) {
+        client.call_all_ok(&batch);
+    }
+    drop(client);
 
     members.start(learner);
     members.wait_until_equal(learner, leader);

@@ -13,8 +13,12 @@ fn three(name: &str, subject: Subject) -> Ensemble {
 
 /// Starts these members at the same time, since a single one does not serve.
 fn start(ensemble: &mut Ensemble, members: &[usize]) {
-    members.iter().for_each(|index| ensemble.spawn(*index));
-    members.iter().for_each(|index| ensemble.wait_until_serving(*index));
+    for index in members.iter() {
+        ensemble.spawn(*index);
+    }
+    for index in members.iter() {
+        ensemble.wait_until_serving(*index);
+    }
 }
 
 fn stop(ensemble: &mut Ensemble, members: &[usize]) {
@@ -69,7 +73,9 @@ fn a_server_keeps_its_data_when_the_others_start_without_it() {
     ensemble.spawn(0);
     wait_for_log(&ensemble, 0, &["Its data is unchanged"]);
     stop(&mut ensemble, &[0, 1, 2]);
-    [1, 2].iter().for_each(|index| ensemble.remove_data(*index));
+    for index in [1, 2] {
+        ensemble.remove_data(index);
+    }
     start(&mut ensemble, &[0, 1]);
     ensemble.start(2);
     assert_present(&ensemble, &writer.acknowledged);
@@ -85,7 +91,9 @@ fn a_member_of_an_earlier_ensemble_cannot_join() {
             SequentialWriter::open(&ensemble, 2, prefix).write(5);
             stop(&mut ensemble, &[0, 1, 2]);
         }
-        [0, 1].iter().for_each(|index| ensemble.remove_data(*index));
+        for index in [0, 1] {
+            ensemble.remove_data(index);
+        }
         start(&mut ensemble, &[0, 1]);
         let mut writer = SequentialWriter::open(&ensemble, 0, "anew");
         writer.write(20);
@@ -116,11 +124,15 @@ fn an_emptied_member_waits_for_members_that_may_have_more() {
     writer.write(5);
     stop(&mut ensemble, &[0, 2]);
     ensemble.remove_data(2);
-    [1, 2].iter().for_each(|index| ensemble.spawn(*index));
+    for index in [1, 2] {
+        ensemble.spawn(index);
+    }
     wait_for_log(&ensemble, 2, &["this server's vote does not count yet"]);
     assert_eq!([1, 2].map(|index| ensemble.mode(index)), [None, None]);
     start(&mut ensemble, &[0]);
-    [1, 2].iter().for_each(|index| ensemble.wait_until_serving(*index));
+    for index in [1, 2] {
+        ensemble.wait_until_serving(index);
+    }
     assert_present(&ensemble, &writer.acknowledged);
     ensemble.assert_same_everywhere();
 }
@@ -150,7 +162,9 @@ fn files_removed_from_running_members_are_written_again() {
         let mut writer = SequentialWriter::open(&ensemble, 0, "before");
         writer.write(20);
         ensemble.assert_same_everywhere();
-        (0..3).for_each(|index| remove_history(&ensemble, index));
+        for index in 0..3 {
+            remove_history(&ensemble, index);
+        }
         for index in 0..3 {
             stop(&mut ensemble, &[index]);
             ensemble.start(index);
@@ -173,10 +187,14 @@ fn a_member_without_its_history_wins_no_election() {
     writer.write(10);
     stop(&mut ensemble, &[0, 2]);
     remove_history(&ensemble, 2);
-    [1, 2].iter().for_each(|index| ensemble.spawn(*index));
+    for index in [1, 2] {
+        ensemble.spawn(index);
+    }
     wait_for_log(&ensemble, 2, &["but had reached"]);
     start(&mut ensemble, &[0]);
-    [1, 2].iter().for_each(|index| ensemble.wait_until_serving(*index));
+    for index in [1, 2] {
+        ensemble.wait_until_serving(index);
+    }
     assert_present(&ensemble, &writer.acknowledged);
     ensemble.assert_same_everywhere();
 }

@@ -10,49 +10,17 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use oxkeeper_compat_tests::connection::Connection;
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
-use oxkeeper_compat_tests::load::{connect, header};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, oxkeeper_program};
 use oxkeeper_compat_tests::tools::{Outcome, run};
-use oxkeeper_compat_tests::wire::{self, Request, multi_errors, op, request};
+use oxkeeper_compat_tests::wire::{self, Request, op, request};
 use oxkeeper_history::{Budget, Data, Error, History, Kind, Node, Point, Source, Value};
 use oxkeeper_proto::{AclEntry, SessionId, Zxid};
-use oxkeeper_testkit::{Rng, TIMEOUT, rng, wait_until};
+use oxkeeper_testkit::{Rng, rng, wait_until};
 
 fn is_long() -> bool {
     std::env::var("OXKEEPER_CASES").is_ok_and(|cases| cases == "all")
-}
-
-/// A session with one request in flight.
-struct Client {
-    connection: Connection,
-    session: SessionId,
-    xid: i32,
-}
-
-impl Client {
-    fn open(address: SocketAddr, timeout_ms: i32) -> Self {
-        let (connection, session) = connect(address, None, timeout_ms).expect("a session");
-        Self { connection, session: SessionId(session.id), xid: 0 }
-    }
-
-    /// Returns the zxid of the reply, and whether the request has succeeded.
-    fn ask(&mut self, request: &Request) -> (Zxid, bool) {
-        self.xid += 1;
-        self.connection.send(&request.frame(if request.op == op::AUTH { -4 } else { self.xid }));
-        let reply = self.connection.receive(TIMEOUT).expect("a reply");
-        let (_, zxid, error) = header(&reply);
-        let has_failed_part =
-            request.op == op::MULTI && multi_errors(&reply).iter().any(|e| *e != 0);
-        (Zxid(zxid), error == 0 && !has_failed_part)
-    }
-
-    fn write(&mut self, request: &Request) -> Zxid {
-        let (zxid, is_done) = self.ask(request);
-        assert!(is_done, "{request:?}");
-        zxid
-    }
 }
 
 type State = BTreeMap<String, Node>;
@@ -67,20 +35,20 @@ impl Model {
     /// Sends random writes in a few sessions, and closes them.
     fn write(&mut self, address: SocketAddr) {
         for _ in 0..2 {
-            let mut client = Client::open(address, 60_000);
+            let mut client = Client::connect(address);
             let mut state = self.states.values().next_back().cloned().unwrap_or_default();
             for _ in 0..25 {
                 let mut after = state.clone();
                 let is_multi = self.random.usize(..5) == 0;
-                let mut part = || self.request(&mut after, client.session, is_multi);
+                let mut part = || self.request(&mut after, SessionId(client.session.id), is_multi);
                 let sent =
                     if is_multi { request::multi(op::MULTI, &[part(), part()]) } else { part() };
-                let (zxid, is_done) = client.ask(&sent);
-                state = if is_done { after } else { state };
-                self.states.insert(zxid, state.clone());
+                let reply = client.call(&sent);
+                state = if reply.is_ok() { after } else { state };
+                self.states.insert(Zxid(reply.zxid), state.clone());
             }
-            state.retain(|_, node| node.kind != Kind::Ephemeral(client.session));
-            self.states.insert(client.write(&request::bare(op::CLOSE_SESSION)), state);
+            state.retain(|_, node| node.kind != Kind::Ephemeral(SessionId(client.session.id)));
+            self.states.insert(Zxid(client.close().zxid), state);
         }
     }
 
@@ -323,12 +291,12 @@ fn a_deleteall_is_found_and_undone() {
 #[test]
 fn an_import_checks_first_accounts_for_a_failure_and_continues() {
     let server = Server::start(Subject::Oxkeeper, &options());
-    let mut client = Client::open(server.address(), 60_000);
+    let mut client = Client::connect(server.address());
     let children = (0..600).map(|number| format!("/app/t{number:03}"));
     for path in ["/app", "/app/a", "/app/a/b"].map(String::from).into_iter().chain(children) {
-        client.write(&request::create(&path, "old"));
+        client.call_ok(&request::create(&path, "old"));
     }
-    let changed = client.write(&request::set_data("/app", Some(b"bad"), -1));
+    let changed = Zxid(client.call_ok(&request::set_data("/app", Some(b"bad"), -1)).zxid);
     let export = |options: &str| {
         output(&server, &format!("history --from DATA --export {options}--before {changed} /app"))
     };
@@ -340,7 +308,7 @@ fn an_import_checks_first_accounts_for_a_failure_and_continues() {
     let count = || read("getAllChildrenNumber /app").lines().last().map(str::to_owned);
 
     output(&server, "cli -server SERVER deleteall /app");
-    client.write(&request::create("/app", "new"));
+    client.call_ok(&request::create("/app", "new"));
     let conflict = import("import", &all);
     assert_eq!((conflict.code, &*conflict.errors), (Some(1), "Node already exists: /app\n"));
     assert!(conflict.output.contains("exists   /app  (different data)\nNothing was imported"));
@@ -350,7 +318,7 @@ fn an_import_checks_first_accounts_for_a_failure_and_continues() {
     assert_eq!(read("get --value /app"), "new");
 
     // The third znode cannot be created, which shows only when further ones are in flight.
-    client.write(&request::create_acl("/app/a", &[wire::acl(17, "world", "anyone")]));
+    client.call_ok(&request::create_acl("/app/a", &[wire::acl(17, "world", "anyone")]));
     let stopped = import("--json import --skip-existing", &all);
     let report: serde_json::Value = serde_json::from_str(&stopped.output).expect("JSON");
     let number = |key: &str| report[key].as_u64().expect(key);
@@ -358,14 +326,14 @@ fn an_import_checks_first_accounts_for_a_failure_and_continues() {
     assert_eq!((number("kept"), number("created") + number("notAttempted")), (2, 600));
     assert_eq!(count(), Some((1 + number("created")).to_string()));
 
-    client.write(&request::set_acl("/app/a", &wire::open(), -1));
+    client.call_ok(&request::set_acl("/app/a", &wire::open(), -1));
     assert_eq!(import("import --skip-existing", &all).code, Some(0));
     assert_eq!((count(), read("get --value /app")), (Some("602".to_owned()), "new".to_owned()));
 
     assert_eq!(import("import -f", &one).code, Some(0));
     assert_eq!([read("get --value /app"), read("get --value /app/a")], ["old", "d"]);
-    client.write(&request::delete("/app/a/b", -1));
-    client.write(&request::set_data("/app/a", Some(b"old"), -1));
+    client.call_ok(&request::delete("/app/a/b", -1));
+    client.call_ok(&request::set_data("/app/a", Some(b"old"), -1));
     let again = import("import", &all).output;
     assert!(again.contains("Imported 1 znodes") && again.contains("kept 602 existing"), "{again}");
 }
@@ -390,7 +358,7 @@ const OPEN: &str = "world anyone cdrwa";
 #[test]
 fn an_import_tells_the_truth_about_znodes_that_exist() {
     let server = Server::start(Subject::Oxkeeper, &options());
-    let mut client = Client::open(server.address(), 60_000);
+    let mut client = Client::connect(server.address());
     let expect = |words: &str, nodes: &[(&str, &str, u32)], code: i32, part: &str| {
         let script = format!("addauth digest alice:wonder\nimport {words}\n");
         fs::write(home(&server).join("f"), export_of(nodes)).expect("a file");
@@ -405,12 +373,12 @@ fn an_import_tells_the_truth_about_znodes_that_exist() {
     let world = |perms| [wire::acl(perms, "world", "anyone")];
 
     // An unreadable parent stops no other counter, and needs its own only if it gets children.
-    client.write(&request::create("/c", "old"));
-    client.write(&request::create_acl("/c/secret", &world(4)));
+    client.call_ok(&request::create("/c", "old"));
+    client.call_ok(&request::create_acl("/c/secret", &world(4)));
     let nodes = [("", OPEN, 0), ("/secret", OPEN, 5), ("/q", OPEN, 3)];
     expect("--dry-run --skip-existing f /c", &nodes, 0, "raise 1 sequence counters");
     expect("--skip-existing f /c", &nodes, 0, "Imported 1 znodes");
-    client.write(&request::create_flags("/c/q/n", 2));
+    client.call_ok(&request::create_flags("/c/q/n", 2));
     assert!(read("ls /c/q").contains("[n0000000003]"));
     let nodes = [("", OPEN, 0), ("/secret", OPEN, 5), ("/secret/k", OPEN, 0)];
     expect("--skip-existing f /c", &nodes, 3, "/c/secret: next sequence number is unknown");
@@ -421,14 +389,14 @@ fn an_import_tells_the_truth_about_znodes_that_exist() {
     expect("as-alice -f f /masked", &masked, 0, "replaced 1");
 
     let one = [("", OPEN, 0)];
-    client.write(&request::create_acl("/tight", &world(3)));
+    client.call_ok(&request::create_acl("/tight", &world(3)));
     expect("-f f /tight", &one, 1, "0 of 1 znodes were created and 1 replaced");
-    client.write(&request::create_acl("/later", &world(19)));
+    client.call_ok(&request::create_acl("/later", &world(19)));
     expect("-f --keep-acls f /later", &one, 0, "replaced 1");
     assert!(read("getAcl /later").contains(": rwa") && read("get --value /later") == "old");
     expect("-f --keep-acls --dry-run f /later", &one, 0, "will report 1 replaced");
 
-    client.write(&request::create_flags("/c/e", 1));
+    client.call_ok(&request::create_flags("/c/e", 1));
     let nodes = [("", OPEN, 0), ("/first", OPEN, 0), ("/e", OPEN, 0), ("/e/k", OPEN, 0)];
     expect("--dry-run --skip-existing f /c", &nodes, 1, "would fail: /c/e is ephemeral");
     expect("--skip-existing f /c", &nodes, 1, "Nothing was imported: /c/e is ephemeral");
@@ -446,8 +414,8 @@ fn an_interrupted_import_reports_what_it_has_done() {
     command.args(["cli", "-server", &server.address().to_string(), "import", "-s"]);
     let child = command.arg(&file).arg("/i").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
     let child = child.expect("a process");
-    let mut client = Client::open(server.address(), 60_000);
-    wait_until("the znode", || client.ask(&request::read(op::EXISTS, "/i", false)).1);
+    let mut client = Client::connect(server.address());
+    wait_until("the znode", || client.exists("/i"));
     let kill = Command::new("sh").args(["-c", &format!("kill -TERM {}", child.id())]).status();
     assert!(kill.expect("a shell").success());
     let outcome = child.wait_with_output().expect("its output");
@@ -462,9 +430,8 @@ fn an_interrupted_import_reports_what_it_has_done() {
 fn a_killed_member_does_not_claim_later_changes_and_one_address_finds_all() {
     let mut ensemble = Ensemble::new("past", &Plan::new(&[Subject::Oxkeeper; 3], &[]));
     ensemble.start_led_by(2);
-    let (connection, session) = connect(ensemble.address(0), None, 60_000).expect("a session");
-    let mut first = Client { connection, session: SessionId(session.id), xid: 0 };
-    first.write(&request::create("/moved", "1"));
+    let mut first = Client::connect(ensemble.address(0));
+    first.call_ok(&request::create("/moved", "1"));
     let clients = |ensemble: &Ensemble| -> Vec<bool> {
         let changes = objects(&ensemble.members[0].server, "--from DATA /moved", "change");
         changes.iter().map(|change| !change["client"].is_null()).collect()
@@ -476,8 +443,11 @@ fn a_killed_member_does_not_claim_later_changes_and_one_address_finds_all() {
     ensemble.kill(0);
     // The end of the connection is known to a tick of the kernel's clock.
     std::thread::sleep(std::time::Duration::from_millis(20));
-    let (connection, _) = connect(ensemble.address(1), Some(&session), 60_000).expect("resumed");
-    Client { connection, ..first }.write(&request::set_data("/moved", Some(b"2"), -1));
+    Client::resume(ensemble.address(1), &first.session).call_ok(&request::set_data(
+        "/moved",
+        Some(b"2"),
+        -1,
+    ));
     let down = ensemble.members[0].server.data_directory().display().to_string();
     let arguments = format!("--from DATA --clients-from {down} /moved");
     wait_until("no client beyond the logs of the killed member", || {
@@ -492,16 +462,18 @@ fn a_killed_member_does_not_claim_later_changes_and_one_address_finds_all() {
 fn sessions_have_their_clients_and_ends_and_bad_input_its_cause() {
     for subject in [Subject::Oxkeeper, Subject::Java39] {
         let mut server = Server::start(subject, &options().line("dataLogDir", "logs"));
-        let (mut silent, mut polite) =
-            (Client::open(server.address(), 1000), Client::open(server.address(), 60_000));
-        silent.write(&request::create_flags("/lock", 1));
-        polite.write(&request::auth("digest", b"al\nice:password"));
+        let (mut silent, mut polite) = (
+            Client::with_session_timeout(server.address(), 1000),
+            Client::connect(server.address()),
+        );
+        silent.call_ok(&request::create_flags("/lock", 1));
+        polite.call_ok(&request::auth("digest", b"al\nice:password"));
         // An identity counts only for transactions of a later millisecond.
         std::thread::sleep(std::time::Duration::from_millis(20));
-        polite.write(&request::create_acl("/own", &[wire::acl(31, "auth", "")]));
-        polite.write(&request::bare(op::CLOSE_SESSION));
+        polite.call_ok(&request::create_acl("/own", &[wire::acl(31, "auth", "")]));
+        polite.call_ok(&request::bare(op::CLOSE_SESSION));
         let story = |client: &Client, from: &str| {
-            output(&server, &format!("history {from} --session {}", client.session))
+            output(&server, &format!("history {from} --session {}", SessionId(client.session.id)))
         };
         let from = "--config zoo.cfg";
         server.wait_until("the expiry", || story(&silent, from).contains("(expired: "));

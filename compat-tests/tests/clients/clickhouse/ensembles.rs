@@ -1,7 +1,7 @@
 //! The dialect in ensembles: Java's members apply its writes, it is withdrawn under a leader that
 //! lacks it, and an election repeats none of its writes. A reload keeps it.
 
-use crate::clickhouse::client::*;
+use crate::clickhouse::dialect::*;
 use crate::clickhouse::operations::fill;
 use crate::clickhouse::operator::offered;
 use crate::clickhouse::{OPTION, plan, start};
@@ -15,7 +15,7 @@ use oxkeeper_compat_tests::wire::{Request, op, request};
 
 /// Makes each kind of transaction that the dialect logs, and leaves three znodes.
 fn write_everything(ensemble: &Ensemble, member: usize, root: &str) {
-    let mut client = Client::clickhouse(ensemble.address(member));
+    let mut client = connect_as_clickhouse(ensemble.address(member));
     let at = |path: &str| format!("{root}/{path}");
     client.expect(ensure(root, "first"), root);
     client.expect(ensure(root, "second"), root);
@@ -33,7 +33,7 @@ fn write_everything(ensemble: &Ensemble, member: usize, root: &str) {
         ensure(&at("a/b"), ""),
         ensure_as(&at("e"), "", 1),
     ];
-    assert!(client.ask(&multi(&parts)).starts_with("502 "));
+    assert!(client.call_text(&multi(&parts)).starts_with("502 "));
     // Nearly the largest removal, which must fit into the buffer of Java's learner.
     fill(&mut client, &at("large"), 500);
     client.expect(remove(&at("large"), 10_000), "ok");
@@ -51,12 +51,12 @@ fn a_java_follower_applies_the_writes() {
         let mut ensemble = Ensemble::new(&format!("clickhouse {name}"), &plan);
         ensemble.start_led_by(LEADER);
         let empty = ensemble.assert_same_everywhere();
-        let mut watcher = Client::plain(ensemble.address(JAVA));
+        let mut watcher = connect_plain(ensemble.address(JAVA));
         watcher.expect(request::read(op::EXISTS, "/follower/a/b", true), "-101");
         write_everything(&ensemble, 0, "/follower");
         write_everything(&ensemble, LEADER, "/leader");
         write_everything(&ensemble, 3, "/observer");
-        assert_eq!(watcher.events(), ["created /follower/a/b"]);
+        assert_eq!(watcher.events_after_sync(), ["created /follower/a/b"]);
         assert_eq!(ensemble.assert_same_everywhere(), empty + 9);
 
         // It replays its own log, or begins anew, and gets what it has missed.
@@ -103,10 +103,10 @@ fn the_writes_are_withdrawn_under_a_leader_without_the_dialect() {
         let mut ensemble = Ensemble::new(&format!("clickhouse leader {name}"), &plan);
         ensemble.start_led_by(2);
         let member = ensemble.address(0);
-        let (mut marked, mut plain) = (Client::clickhouse(member), Client::plain(member));
+        let (mut marked, mut plain) = (connect_as_clickhouse(member), connect_plain(member));
         marked.expect(ensure("/a", ""), "/a");
         // A member with the option off offers nothing, whoever leads.
-        Client::offered(ensemble.address(1), "-101").events();
+        connect_expecting_flags(ensemble.address(1), "-101").events_after_sync();
 
         let_lead(&mut ensemble, 1);
         marked.expect_close();
@@ -114,18 +114,18 @@ fn the_writes_are_withdrawn_under_a_leader_without_the_dialect() {
             plain.expect(set("/a", "its connection has outlasted the election"), "v1");
         }
         assert_eq!(offered(member), "filtered_list multi_read multi_watches");
-        let mut reader = Client::offered(member, READ_FLAGS);
+        let mut reader = connect_expecting_flags(member, READ_FLAGS);
         reader.expect(reads(&[exists("/none"), list("/a", ALL, false)]), "3 -101, 500 [] of 0");
         reader.expect(multi(&[request::create("/a/b", "")]), "1 /a/b");
         reader.expect(multi(&[remove("/a", 2)]), "-5");
         for write in [absent("/b", -1), ensure("/b", ""), remove("/a", 2)] {
-            Client::offered(member, READ_FLAGS).expect(write, "-6");
+            connect_expecting_flags(member, READ_FLAGS).expect(write, "-6");
         }
 
         ensemble.start(2);
-        Client::offered(ensemble.address(2), READ_FLAGS).create(&["/a/c"]);
+        connect_expecting_flags(ensemble.address(2), READ_FLAGS).create(&["/a/c"]);
         let_lead(&mut ensemble, 2);
-        Client::clickhouse(member).expect(remove("/a", 3), "ok");
+        connect_as_clickhouse(member).expect(remove("/a", 3), "ok");
         ensemble.assert_same_everywhere();
     });
 }
@@ -158,10 +158,12 @@ fn write_through_an_election(ensemble: &mut Ensemble, root: &str) -> bool {
     const WRITES: usize = 400;
     let leader = ensemble.wait_for_leader();
     let member = ensemble.address((leader + 1) % 3);
-    let mut client = Client::clickhouse(member);
+    let mut client = connect_as_clickhouse(member);
     client.create(&[root, &format!("{root}/log")]);
-    (0..IN_FLIGHT).for_each(|number| client.send(&series(root, number).0));
-    let (mut answered, first_epoch) = (0, client.zxid >> 32);
+    for number in 0..IN_FLIGHT {
+        client.send(&series(root, number).0);
+    }
+    let (mut answered, first_epoch) = (0, client.last_zxid >> 32);
     while answered < WRITES {
         if answered + IN_FLIGHT < WRITES {
             client.send(&series(root, answered + IN_FLIGHT).0);
@@ -169,23 +171,26 @@ fn write_through_an_election(ensemble: &mut Ensemble, root: &str) -> bool {
         if answered == KILLED_AT {
             ensemble.kill(leader);
         }
-        let (request, expected) = series(root, answered);
-        let Some(reply) = client.receive(request.op) else { break };
+        let (_, expected) = series(root, answered);
+        let Some(reply) = client.receive_text() else { break };
         assert_eq!(reply, expected, "write {answered}");
         answered += 1;
     }
     ensemble.wait_for_leader();
     ensemble.start(leader);
     ensemble.assert_same_everywhere();
-    let entries =
-        Client::plain(member).ask(&request::read(op::CHILDREN, &format!("{root}/log"), false));
+    let entries = connect_plain(member).call_text(&request::read(
+        op::CHILDREN,
+        &format!("{root}/log"),
+        false,
+    ));
     let count = entries.split(' ').count();
     let mut expected: Vec<String> =
         (0..count).map(|round| format!("{round}-{round:010}")).collect();
     expected.sort();
     assert_eq!(entries, format!("[{}]", expected.join(" ")));
     assert!(count >= answered / 4, "{count} entries after {answered} writes");
-    answered == WRITES && client.zxid >> 32 > first_epoch
+    answered == WRITES && client.last_zxid >> 32 > first_epoch
 }
 
 #[test]
@@ -207,7 +212,7 @@ fn writes_are_carried_out_once_across_an_election() {
 fn a_reload_keeps_the_flags_of_a_connection_or_closes_it() {
     let mut server = start(Options::usual());
     let (mut marked, mut plain) =
-        (Client::clickhouse(server.address()), Client::plain(server.address()));
+        (connect_as_clickhouse(server.address()), connect_plain(server.address()));
     marked.expect(ensure("/a", ""), "/a");
     reload(&server);
     marked.expect(reads(&[exists("/none"), list("/a", ALL, false)]), "3 -101, 500 [] of 0");

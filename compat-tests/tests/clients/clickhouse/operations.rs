@@ -1,8 +1,9 @@
 //! The operations of flags 0 to 5 on one server. The expected replies are those of ClickHouse
 //! Keeper, with ZooKeeper's rules for ACLs and quotas.
 
-use crate::clickhouse::client::*;
+use crate::clickhouse::dialect::*;
 use crate::clickhouse::start;
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::{difference, tree_of};
 use oxkeeper_compat_tests::subject::{Options, TemporaryDirectory};
 use oxkeeper_compat_tests::wire::{Request, acl, op, open, request};
@@ -18,7 +19,7 @@ fn without(path: &str, permission: i32) -> Request {
 #[test]
 fn lists_are_filtered() {
     let server = start(Options::usual().line("extendedTypesEnabled", "true"));
-    let mut client = Client::clickhouse(server.address());
+    let mut client = connect_as_clickhouse(server.address());
     client.create(&["/a", "/a/p"]);
     client.expect(request::create_flags("/a/e", 1), "/a/e");
     // Both have a mark in their ephemeralOwner, and belong to no session.
@@ -41,8 +42,9 @@ fn a_long_request_is_refused_by_its_header_with_its_limit() {
         (2 << 20, op::SET_DATA, "greater than jute.maxbuffer=1048575"),
         (33 << 20, op::MULTI_READ, "greater than 33554432, the limit for a ClickHouse multi-read"),
     ] {
-        let mut client = Client::clickhouse(server.address());
-        client.announce(length, code);
+        let mut client = connect_as_clickhouse(server.address());
+        // The length and the header, without a body.
+        client.connection.send([length, 2, code].map(i32::to_be_bytes).as_flattened());
         client.expect_close();
         server.wait_for_log(limit);
     }
@@ -51,7 +53,7 @@ fn a_long_request_is_refused_by_its_header_with_its_limit() {
 #[test]
 fn each_part_of_a_multi_read_answers_for_itself() {
     let server = start(Options::usual());
-    let mut client = Client::clickhouse(server.address());
+    let mut client = connect_as_clickhouse(server.address());
     client.create(&["/a", "/a/b"]);
     let of = |path: &str| {
         let children = |code| request::read(code, path, false);
@@ -67,14 +69,14 @@ fn each_part_of_a_multi_read_answers_for_itself() {
 
     // The same request of another client has ZooKeeper's form.
     let both = || reads(&[get("/none"), get("/a")]);
-    Client::plain(server.address()).expect(both(), "error -101, 4 'd' v0");
+    connect_plain(server.address()).expect(both(), "error -101, 4 'd' v0");
     client.expect(both(), "4 -101, 4 'd' v0");
 }
 
 #[test]
 fn a_znode_is_checked_to_be_absent() {
     let server = start(Options::usual());
-    let mut client = Client::clickhouse(server.address());
+    let mut client = connect_as_clickhouse(server.address());
     client.create(&["/a"]);
     client.expect(set("/a", "1"), "v1");
     let before = tree_of(server.address());
@@ -96,7 +98,7 @@ fn a_znode_is_checked_to_be_absent() {
 #[test]
 fn a_znode_is_created_unless_it_exists() {
     let server = start(Options::usual());
-    let mut client = Client::clickhouse(server.address());
+    let mut client = connect_as_clickhouse(server.address());
     client.expect(ensure("/a", "first"), "/a");
     client.expect(ensure_as("/a/e", "", 1), "/a/e");
     let before = tree_of(server.address());
@@ -117,14 +119,14 @@ fn a_znode_is_created_unless_it_exists() {
     assert_eq!(difference(&before, &tree_of(server.address())), None);
     client.expect(get("/a"), "'first' v0");
     client.expect(request::bare(op::CLOSE_SESSION), "ok");
-    Client::plain(server.address()).expect(exists("/a/e"), "-101");
+    connect_plain(server.address()).expect(exists("/a/e"), "-101");
 }
 
 #[test]
 fn a_subtree_is_removed_whole_or_not_at_all() {
     let server = start(Options::usual());
-    let mut client = Client::clickhouse(server.address());
-    let mut other = Client::plain(server.address());
+    let mut client = connect_as_clickhouse(server.address());
+    let mut other = connect_plain(server.address());
     client.create(&["/a", "/a/b", "/a/b/c", "/ab"]);
     other.expect(request::create_flags("/a/e", 1), "/a/e");
     let before = tree_of(server.address());
@@ -156,7 +158,7 @@ fn a_subtree_is_removed_whole_or_not_at_all() {
 #[test]
 fn the_parts_of_a_multi_see_earlier_ones_and_fail_together() {
     let server = start(Options::usual());
-    let mut client = Client::clickhouse(server.address());
+    let mut client = connect_as_clickhouse(server.address());
     client.create(&["/a", "/a/old", "/a/old/leaf"]);
     let parts = [
         ensure("/a", "ignored"),
@@ -192,7 +194,7 @@ fn the_parts_of_a_multi_see_earlier_ones_and_fail_together() {
 #[test]
 fn requests_see_writes_that_are_not_committed_yet() {
     let server = start(Options::usual().line("forceSync", "yes"));
-    let mut client = Client::clickhouse(server.address());
+    let mut client = connect_as_clickhouse(server.address());
     let round = [
         (ensure("/a", ""), "/a"),
         (request::create("/a/b", ""), "/a/b"),
@@ -204,9 +206,11 @@ fn requests_see_writes_that_are_not_committed_yet() {
         (ensure("/a/b", ""), "-101"),
     ];
     let rounds = || round.iter().cycle().take(20 * round.len());
-    rounds().for_each(|(request, _)| client.send(request));
+    for (request, _) in rounds() {
+        client.send(request);
+    }
     for (request, expected) in rounds() {
-        assert_eq!(client.receive(request.op).as_deref(), Some(*expected), "{request:?}");
+        assert_eq!(client.receive_text().as_deref(), Some(*expected), "{request:?}");
     }
 }
 
@@ -214,7 +218,7 @@ fn requests_see_writes_that_are_not_committed_yet() {
 fn acls_apply() {
     for eager in ["false", "true"] {
         let server = start(Options::usual().property("zookeeper.enableEagerACLCheck", eager));
-        let mut client = Client::clickhouse(server.address());
+        let mut client = connect_as_clickhouse(server.address());
         client.create(&["/a", "/b", "/closed", "/closed/there"]);
         client.expect(without("/a/secret", READ), "/a/secret");
         client.expect(without("/b/keeps", DELETE), "/b/keeps");
@@ -226,7 +230,9 @@ fn acls_apply() {
         client.expect(reads(&[get("/a/secret"), get("/a")]), "4 -102, 4 'd' v0");
         let lists = [list("/a/secret", ALL, false), list("/a", EPHEMERAL, false)];
         client.expect(reads(&lists), "500 -102, 500 -102");
-        lists.into_iter().for_each(|list| client.expect(list, "-102"));
+        for list in lists {
+            client.expect(list, "-102");
+        }
         let before = tree_of(server.address());
         client.expect(ensure("/closed/there", ""), "/closed/there");
         client.expect(multi(&[ensure("/closed/there", "")]), "502 /closed/there");
@@ -251,7 +257,7 @@ fn acls_apply() {
         client.expect(ensure_own.clone(), "-114");
         client.expect(request::auth("digest", b"super:secret"), "ok");
         client.expect(ensure_own, "/own");
-        Client::clickhouse(server.address()).expect(reads(&[get("/own")]), "4 -102");
+        connect_as_clickhouse(server.address()).expect(reads(&[get("/own")]), "4 -102");
         client.expect(multi(&refused), "501 ok, 502 /closed/new, 503 ok, 503 ok");
     }
 }
@@ -259,7 +265,7 @@ fn acls_apply() {
 #[test]
 fn quotas_apply() {
     let server = start(Options::usual().line("enforceQuota", "true"));
-    let mut client = Client::clickhouse(server.address());
+    let mut client = connect_as_clickhouse(server.address());
     let (limits, usage) =
         ("/zookeeper/quota/q/zookeeper_limits", "/zookeeper/quota/q/zookeeper_stats");
     client.create(&["/q", "/zookeeper/quota/q"]);
@@ -280,10 +286,10 @@ fn quotas_apply() {
 #[test]
 fn reads_set_watches_and_writes_fire_them() {
     let server = start(Options::usual());
-    let [mut writer, mut watcher] = [0; 2].map(|_| Client::clickhouse(server.address()));
+    let [mut writer, mut watcher] = [0; 2].map(|_| connect_as_clickhouse(server.address()));
     writer.create(&["/a", "/b", "/c", "/d", "/e", "/f", "/unwatched"]);
     let watch = |code, path| request::read(code, path, true);
-    watcher.ask(&reads(&[
+    watcher.call_text(&reads(&[
         watch(op::EXISTS, "/a"),
         watch(op::DATA, "/b"),
         watch(op::CHILDREN, "/c"),
@@ -298,7 +304,7 @@ fn reads_set_watches_and_writes_fire_them() {
     watcher.expect(list("/f", PERSISTENT, true), "[] of 0");
     let idle = [ensure("/a", ""), absent("/awaited", -1), absent("/c/x", -1), remove("/d/x", 1)];
     writer.expect(multi(&idle), "502 /a, 501 ok, 501 ok, 503 ok");
-    assert_eq!(watcher.events(), [""; 0]);
+    assert_eq!(watcher.events_after_sync(), [""; 0]);
     for expected in [
         "changed /a, changed /b, children /c, children /d, children /e, children /f, \
          created /awaited",
@@ -306,23 +312,26 @@ fn reads_set_watches_and_writes_fire_them() {
     ] {
         let sets = ["/a", "/b", "/unwatched"].map(|path| set(path, ""));
         let created = ["/c/x", "/d/x", "/e/x", "/f/x", "/awaited", "/none", "/none/x"];
-        writer.ask(&multi(&[&sets[..], &created.map(|path| ensure(path, ""))].concat()));
-        assert_eq!(watcher.events().join(", "), expected);
+        writer.call_text(&multi(&[&sets[..], &created.map(|path| ensure(path, ""))].concat()));
+        assert_eq!(watcher.events_after_sync().join(", "), expected);
     }
 
     // A plain client sees a removal as deletes, children first.
-    let mut plain = Client::plain(server.address());
+    let mut plain = connect_plain(server.address());
     writer.create(&["/c/x/y"]);
     plain.expect(request::add_watch("/c", 1), "0");
-    plain.ask(&watch(op::CHILDREN, "/"));
+    plain.call_text(&watch(op::CHILDREN, "/"));
     writer.expect(remove("/c", 3), "ok");
-    assert_eq!(plain.events(), ["deleted /c/x/y", "deleted /c/x", "deleted /c", "children /"]);
+    assert_eq!(
+        plain.events_after_sync(),
+        ["deleted /c/x/y", "deleted /c/x", "deleted /c", "children /"]
+    );
 }
 
 #[test]
 fn the_audit_log_has_what_was_done() {
     let mut server = start(Options::usual().line("audit.enable", "true"));
-    let mut client = Client::clickhouse(server.address());
+    let mut client = connect_as_clickhouse(server.address());
     for request in [
         ensure("/a", ""),
         ensure("/a", ""),
@@ -334,7 +343,7 @@ fn the_audit_log_has_what_was_done() {
         multi(&[ensure("/c", ""), absent("/a", -1)]),
         remove("/a", 2),
     ] {
-        client.ask(&request);
+        client.call_text(&request);
     }
     server.terminate();
     let log = server.log();
@@ -362,13 +371,15 @@ pub fn fill(client: &mut Client, parent: &str, count: usize) {
     client.create(&[parent]);
     let creates: Vec<Request> =
         (0..count).map(|n| ensure(&format!("{parent}/{n:01000}"), "")).collect();
-    creates.chunks(100).for_each(|chunk| assert!(client.ask(&multi(chunk)).starts_with("502 ")));
+    for chunk in creates.chunks(100) {
+        assert!(client.call_text(&multi(chunk)).starts_with("502 "));
+    }
 }
 
 #[test]
 fn transactions_and_replies_are_bounded() {
     let server = start(Options::usual());
-    let mut client = Client::clickhouse(server.address());
+    let mut client = connect_as_clickhouse(server.address());
     // Each of these removals fits into a transaction, and both together do not.
     fill(&mut client, "/a", 400);
     fill(&mut client, "/b", 400);
@@ -384,7 +395,7 @@ fn transactions_and_replies_are_bounded() {
     {
         let path = format!("/{bytes}");
         client.expect(request::create(&path, &"x".repeat(bytes)), &path);
-        let reply = client.ask(&reads(&vec![get(&path); count]));
+        let reply = client.call_text(&reads(&vec![get(&path); count]));
         let mut parts: Vec<&str> = reply.split(", ").collect();
         assert_eq!(parts.len(), count);
         parts.dedup();
@@ -399,11 +410,12 @@ fn only_multi_reads_of_the_dialect_may_exceed_the_buffer() {
     let server = start(Options::usual());
     let path = format!("/{}", "x".repeat(1000));
     let long = reads(&vec![get(&path); 10_000]);
-    Client::clickhouse(server.address()).expect(long.clone(), &vec!["4 -101"; 10_000].join(", "));
-    Client::plain(server.address()).expect(long, "closed");
-    Client::clickhouse(server.address()).expect(reads(&vec![get(&path); 34_000]), "closed");
-    Client::clickhouse(server.address()).expect(ensure("/a", &"x".repeat(1 << 20)), "closed");
-    Client::plain(server.address()).expect(exists("/a"), "-101");
+    connect_as_clickhouse(server.address())
+        .expect(long.clone(), &vec!["4 -101"; 10_000].join(", "));
+    connect_plain(server.address()).expect(long, "closed");
+    connect_as_clickhouse(server.address()).expect(reads(&vec![get(&path); 34_000]), "closed");
+    connect_as_clickhouse(server.address()).expect(ensure("/a", &"x".repeat(1 << 20)), "closed");
+    connect_plain(server.address()).expect(exists("/a"), "-101");
 }
 
 #[test]
@@ -415,15 +427,15 @@ fn rate_limits_count_each_part_and_each_removed_znode() {
     std::fs::write(&file, rules.concat()).expect("writable");
     let mut server =
         start(Options::usual().line("oxkeeper.rateLimitsFile", &file.display().to_string()));
-    let mut client = Client::clickhouse(server.address());
+    let mut client = connect_as_clickhouse(server.address());
     client.create(&["/removals"]);
     let children: Vec<Request> = (0..500).map(|n| ensure(&format!("/removals/{n}"), "")).collect();
-    client.ask(&multi(&children));
+    client.call_text(&multi(&children));
     // The creates must not count against the rule for the removal.
     server.terminate();
     std::fs::remove_file(server.log_path()).expect("a log");
     server.restart();
-    let mut client = Client::clickhouse(server.address());
+    let mut client = connect_as_clickhouse(server.address());
     for (path, request) in paths.into_iter().zip([
         reads(&vec![list("/lists", ALL, false); 500]),
         reads(&vec![exists("/reads"); 500]),
@@ -432,8 +444,8 @@ fn rate_limits_count_each_part_and_each_removed_znode() {
         remove("/removals", 1000),
     ]) {
         // The second request finds the rate used up.
-        client.ask(&request);
-        client.ask(&request);
+        client.call_text(&request);
+        client.call_text(&request);
         server.wait_for_log(&format!("Rate limit exceeded for path {path}:"));
     }
 }
@@ -441,7 +453,7 @@ fn rate_limits_count_each_part_and_each_removed_znode() {
 #[test]
 fn a_request_that_is_cut_short_changes_nothing() {
     let server = start(Options::usual());
-    Client::plain(server.address()).create(&["/a"]);
+    connect_plain(server.address()).create(&["/a"]);
     let before = tree_of(server.address());
     for whole in [
         list("/a", ALL, false),
@@ -453,12 +465,12 @@ fn a_request_that_is_cut_short_changes_nothing() {
     ] {
         for length in 0..whole.body.len() {
             let cut = Request { body: whole.body[..length].to_vec(), ..whole.clone() };
-            Client::clickhouse(server.address()).expect(cut, "-5");
+            connect_as_clickhouse(server.address()).expect(cut, "-5");
         }
     }
     // Neither kind of multi takes the parts of the other.
-    Client::clickhouse(server.address()).expect(reads(&[remove("/a", 1)]), "-5");
-    Client::clickhouse(server.address())
+    connect_as_clickhouse(server.address()).expect(reads(&[remove("/a", 1)]), "-5");
+    connect_as_clickhouse(server.address())
         .expect(multi(&[remove("/a", 1), list("/a", ALL, false)]), "-5");
     assert_eq!(difference(&before, &tree_of(server.address())), None);
 }
@@ -467,7 +479,7 @@ fn a_request_that_is_cut_short_changes_nothing() {
 fn the_operations_of_other_flags_are_unknown() {
     let server = start(Options::usual());
     for code in (497..=499).chain(504..=508).chain([997]) {
-        let mut client = Client::clickhouse(server.address());
+        let mut client = connect_as_clickhouse(server.address());
         client.expect(Request { op: code, ..request::delete("/a", -1) }, "-6");
         client.expect_close();
     }

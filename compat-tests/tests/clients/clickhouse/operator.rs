@@ -1,7 +1,7 @@
 //! What an operator sees: the word `ftfl`, and the warnings about a tree that was copied from
 //! ClickHouse Keeper.
 
-use crate::clickhouse::client::*;
+use crate::clickhouse::dialect::*;
 use crate::clickhouse::{OPTION, start};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, four_letter};
 use oxkeeper_compat_tests::tools::{Outcome, run_ours};
@@ -55,7 +55,7 @@ fn real_znodes_of_keeper_are_named_whether_the_option_is_on_or_not() {
         let is_named = |text: &str, path| {
             text.lines().any(|line| line.contains(path) && line.contains(REMEDY))
         };
-        let mut client = Client::plain(server.address());
+        let mut client = connect_plain(server.address());
         client.create(&["/keeper", "/keeper/own"]);
         assert!(!health(&server).contains("keeper-znodes"));
         assert!(!run(&server, "preflight zoo.cfg").output.contains(REMEDY));
@@ -72,7 +72,7 @@ fn real_znodes_of_keeper_are_named_whether_the_option_is_on_or_not() {
         server.wait_until("the remedy in the new log", || is_named(&server.log(), FLAGS_PATH));
 
         // ClickHouse reads the other znode if the first one is missing.
-        Client::plain(server.address()).expect(request::delete(FLAGS_PATH, -1), "ok");
+        connect_plain(server.address()).expect(request::delete(FLAGS_PATH, -1), "ok");
         for text in ["status SERVER", "preflight zoo.cfg"].map(|it| run(&server, it).output) {
             assert!(is_named(&text, "contains /keeper/api_version"), "{text}");
         }
@@ -86,21 +86,21 @@ fn real_znodes_of_keeper_are_named_whether_the_option_is_on_or_not() {
 fn the_dialect_is_off_while_the_real_flags_exist() {
     let server = start(Options::usual());
     let (mut marked, mut plain) =
-        (Client::clickhouse(server.address()), Client::plain(server.address()));
+        (connect_as_clickhouse(server.address()), connect_plain(server.address()));
     plain.create(&["/keeper", FLAGS_PATH]);
     marked.expect_close();
     assert_eq!(offered(server.address()), "");
-    let mut misled = Client::offered(server.address(), "'d' v0");
+    let mut misled = connect_expecting_flags(server.address(), "'d' v0");
     misled.expect(reads(&[get("/none")]), "error -101");
     misled.expect(ensure("/a", ""), "-6");
     plain.expect(request::delete(FLAGS_PATH, -1), "ok");
-    Client::clickhouse(server.address()).expect(ensure("/a", ""), "/a");
+    connect_as_clickhouse(server.address()).expect(ensure("/a", ""), "/a");
 }
 
 #[test]
 fn import_warns_of_them_and_can_skip_them() {
     let server = start(Options::usual());
-    let mut client = Client::plain(server.address());
+    let mut client = connect_plain(server.address());
     client.create(&["/old", "/old/keeper", "/old/keeper/feature_flags", "/old/keeper/api_version"]);
     client.create(&["/old/keepers", "/old/tables", "/old/tables/keeper"]);
     run(&server, "cli -server SERVER export /old all.json");

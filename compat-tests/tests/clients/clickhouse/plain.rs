@@ -1,6 +1,6 @@
 //! What clients other than ClickHouse notice: nothing, whether the option is off or on.
 
-use crate::clickhouse::client::*;
+use crate::clickhouse::dialect::*;
 use crate::clickhouse::{OPTION, start};
 use oxkeeper_compat_tests::connection::{Connect, Connected, Connection, ReceiveError};
 use oxkeeper_compat_tests::conversation::{Conversation, differences};

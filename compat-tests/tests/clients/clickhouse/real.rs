@@ -2,7 +2,7 @@
 //! ensembles must give the same results.
 
 use crate::clickhouse::OPTION;
-use crate::clickhouse::client::{Client, exists};
+use crate::clickhouse::dialect::{TextReplies as _, connect_plain, exists};
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, run_cases, run_fixed_cases};
 use oxkeeper_compat_tests::subject::Subject::{self, Java39, Oxkeeper};
 use oxkeeper_compat_tests::subject::{
@@ -107,7 +107,7 @@ fn received(server: &Server) -> u64 {
 /// Starts a server on which ClickHouse may create znodes only below `/clickhouse`.
 fn start_shared(subject: Subject, is_on: bool) -> Server {
     let server = Server::start(subject, &Options::usual().line(OPTION, &is_on.to_string()));
-    let mut client = Client::plain(server.address());
+    let mut client = connect_plain(server.address());
     client.create(&["/clickhouse"]);
     client.expect(request::set_acl("/", &[acl(1, "world", "anyone")], -1), "v0");
     server
@@ -119,7 +119,7 @@ fn large_tables() {
     for is_on in [false, true] {
         let server = start_shared(Oxkeeper, is_on);
         run_script(&[server.address()], is_on, Some("large"), &LARGE_RESULTS, |moment, _| {
-            let mut client = Client::plain(server.address());
+            let mut client = connect_plain(server.address());
             match moment {
                 // More metadata than one recursive removal takes.
                 "halfway" => {

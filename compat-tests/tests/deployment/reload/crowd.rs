@@ -1,19 +1,23 @@
 //! All three members are reloaded under load: with a thousand connections, with real clients, and
 //! with a large tree.
 
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::background::BackgroundClient;
 use oxkeeper_compat_tests::c_library::Implementation;
+use oxkeeper_compat_tests::client::Client;
+use oxkeeper_compat_tests::client_security::identities;
 use oxkeeper_compat_tests::ensemble::{Ensemble, tree_of};
 use oxkeeper_compat_tests::reload::reload;
 use oxkeeper_compat_tests::subject::{TemporaryDirectory, serves};
+use oxkeeper_compat_tests::tools::raise_open_file_limit;
 use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_testkit::{SetOnDrop, Wait, wait_until};
 
-use crate::reload::client::{CHANGED, Client, PERSISTENT, RECURSIVE};
+use crate::reload::sessions::{
+    CHANGED, PERSISTENT, RECURSIVE, connect, connect_with_sasl, events_after_sync,
+};
 use crate::reload::{OURS, plan};
 
 /// The leader comes in the middle, so that its successor is reloaded, too, or follows a member that
@@ -39,31 +43,29 @@ impl Crowd {
     const THREADS: usize = 10;
 
     fn gather(ensemble: &Ensemble, count: usize) -> Crowd {
-        let limit = format!("--nofile={}:", count + 2000);
-        let raised = Command::new("prlimit")
-            .args(["--pid", &std::process::id().to_string(), &limit])
-            .status();
-        assert!(raised.expect("prlimit runs").success(), "raise the hard limit of open files");
+        raise_open_file_limit(count + 2000);
         let client = |number: usize| {
             let address = ensemble.address(number % 3);
             match number % 2 {
-                0 => Client::open(address),
-                _ => Client::with_sasl(address, "bob", "bobsecret"),
+                0 => connect(address),
+                _ => connect_with_sasl(address, "bob", "bobsecret"),
             }
         };
         let mut clients: Vec<Client> = (0..count).map(client).collect();
         for (number, client) in clients.iter_mut().enumerate() {
             client.send(&request::create(&format!("/{number}"), ""));
         }
-        clients.iter_mut().for_each(|client| assert_eq!(client.reply().0, 0));
+        for client in clients.iter_mut() {
+            assert_eq!(client.receive().error, 0);
+        }
         for (number, client) in clients.iter_mut().enumerate() {
             let mode = if number % 4 < 2 { PERSISTENT } else { RECURSIVE };
             client.send(&request::path(op::SYNC, "/"));
             client.send(&request::add_watch(&format!("/{}", (number + 1) % count), mode));
         }
-        clients
-            .iter_mut()
-            .for_each(|client| assert_eq!((client.reply().0, client.reply().0), (0, 0)));
+        for client in clients.iter_mut() {
+            assert_eq!((client.receive().error, client.receive().error), (0, 0));
+        }
         Crowd { clients, writes: vec![0; count] }
     }
 
@@ -113,9 +115,13 @@ impl Crowd {
             let neighbour = (number + 1) % count;
             let expected =
                 vec![(CHANGED, format!("/{neighbour}")); self.writes[neighbour] as usize];
-            let events = client.sync();
+            let events = events_after_sync(client);
             assert!(events == expected, "{number}: {} events of {}", events.len(), expected.len());
-            assert_eq!(client.identities().contains("sasl:bob"), number % 2 == 1, "{number}");
+            assert_eq!(
+                identities(&mut client.connection).contains("sasl:bob"),
+                number % 2 == 1,
+                "{number}"
+            );
         }
         let writes: i32 = self.writes.iter().sum();
         println!("{count} clients, none disconnected; {writes} writes and events, each once");
@@ -129,7 +135,7 @@ fn write_once(clients: &mut [Client], writes: &mut [i32], first: usize) -> Durat
         client.send(&request::set_data(&format!("/{number}"), None, *version));
     }
     for (client, version) in clients.iter_mut().zip(writes) {
-        assert_eq!(client.reply().0, 0, "write {version}");
+        assert_eq!(client.receive().error, 0, "write {version}");
         *version += 1;
     }
     begun.elapsed()
@@ -170,7 +176,9 @@ fn real_clients_see_no_event_of_their_connection() {
         clients.push(BackgroundClient::java("java-3.8", &on(0)));
     }
     for index in TURNS.repeat(if all { 20 } else { 1 }) {
-        clients.iter_mut().for_each(|client| client.wait_for(10, "before a reload"));
+        for client in clients.iter_mut() {
+            client.wait_for(10, "before a reload");
+        }
         reload(&ensemble.members[index].server);
     }
     for mut client in clients {
@@ -192,17 +200,20 @@ fn the_longest_wait_with_a_million_znodes() {
         std::env::var("OXKEEPER_ZNODES").map_or(1_000_000, |text| text.parse().expect("a number"));
     let files = TemporaryDirectory::new();
     let mut ensemble = start("reload a million", &files);
-    let mut filler = Client::open(ensemble.address(2));
+    let mut filler = connect(ensemble.address(2));
     let data = "d".repeat(100);
     for parent in (0..znodes / 1000).map(|number| format!("/parent{number}")) {
         filler.send(&request::create(&parent, &data));
-        (1..1000)
-            .for_each(|child| filler.send(&request::create(&format!("{parent}/{child}"), &data)));
-        (0..1000).for_each(|_| assert_eq!(filler.reply().0, 0));
+        for child in 1..1000 {
+            filler.send(&request::create(&format!("{parent}/{child}"), &data));
+        }
+        for _ in 0..1000 {
+            assert_eq!(filler.receive().error, 0);
+        }
     }
     let mut starts = Vec::new();
     for index in [0, 1] {
-        Client::open(ensemble.address(index)).sync();
+        connect(ensemble.address(index)).sync();
         ensemble.terminate(index);
         let begun = Instant::now();
         ensemble.spawn(index);

@@ -10,7 +10,7 @@ use oxkeeper_compat_tests::small_disk::SmallDisk;
 use oxkeeper_compat_tests::subject::{Server, TemporaryDirectory, four_letter};
 use oxkeeper_compat_tests::wire::{op, request};
 
-use crate::reload::client::Client;
+use crate::reload::sessions::{connect, receive_unless_closed};
 use crate::reload::{OURS, Standalone, plan};
 
 fn health(server: &Server) -> String {
@@ -18,8 +18,10 @@ fn health(server: &Server) -> String {
 }
 
 fn assert_has(server: &Server, paths: &[&str]) {
-    let mut client = Client::open(server.address());
-    paths.iter().for_each(|path| client.must(&request::read(op::EXISTS, path, false)));
+    let mut client = connect(server.address());
+    for path in paths.iter() {
+        client.call_ok(&request::read(op::EXISTS, path, false));
+    }
 }
 
 #[test]
@@ -30,14 +32,14 @@ fn a_reload_repairs_the_files_first() {
     ];
     for change in changes {
         let Standalone { server, .. } = &mut Standalone::start(|options| options);
-        let mut client = Client::open(server.address());
-        client.must(&request::create("/before", ""));
+        let mut client = connect(server.address());
+        client.call_ok(&request::create("/before", ""));
         server.pause();
         change(&server.data_directory().join("version-2")).expect("our files");
         server.resume();
         assert!(reload(server).contains("repaired") && health(server).contains("repaired"));
         assert!(!reload(server).contains("repaired") && health(server).contains("repaired"));
-        client.must(&request::create("/after", ""));
+        client.call_ok(&request::create("/after", ""));
         server.kill();
         server.restart();
         assert_has(server, &["/before", "/after"]);
@@ -47,9 +49,9 @@ fn a_reload_repairs_the_files_first() {
 #[test]
 fn a_stop_saves_what_went_into_a_removed_log() {
     let Standalone { server, .. } = &mut Standalone::start(|options| options);
-    let mut client = Client::open(server.address());
+    let mut client = connect(server.address());
     fs::remove_file(server.data_directory().join("version-2/log.1")).expect("the open log");
-    client.must(&request::create("/after", ""));
+    client.call_ok(&request::create("/after", ""));
     server.terminate();
     server.restart();
     assert_has(server, &["/after"]);
@@ -58,8 +60,8 @@ fn a_stop_saves_what_went_into_a_removed_log() {
 #[test]
 fn without_a_repair_there_is_no_reload_and_no_write() {
     let Standalone { server, .. } = &Standalone::start(|options| options);
-    let [mut reader, mut writer] = [0, 1].map(|_| Client::open(server.address()));
-    writer.must(&request::create("/before", ""));
+    let [mut reader, mut writer] = [0, 1].map(|_| connect(server.address()));
+    writer.call_ok(&request::create("/before", ""));
     let files = server.data_directory().join("version-2");
     fs::write(files.join("snapshot.ffff"), "foreign").expect("writable");
     fs::remove_file(files.join("log.1")).expect("the open log");
@@ -68,14 +70,14 @@ fn without_a_repair_there_is_no_reload_and_no_write() {
     assert!(outcome.code == Some(BROKEN) && outcome.errors.contains("ffff"), "{outcome:?}");
     assert!(health(server).contains("a restart would lose data"));
     writer.send(&request::create("/refused", ""));
-    assert!(writer.try_reply().is_none_or(|(error, _)| error != 0));
-    reader.must(&request::read(op::EXISTS, "/before", false));
+    assert!(receive_unless_closed(&mut writer).is_none_or(|reply| !reply.is_ok()));
+    reader.call_ok(&request::read(op::EXISTS, "/before", false));
 
     assert!(!server.log().contains("No space left"));
 
     fs::remove_file(files.join("snapshot.ffff")).expect("written");
     reload(server);
-    reader.must(&request::create("/refused", ""));
+    reader.call_ok(&request::create("/refused", ""));
     assert_has(server, &["/before"]);
 }
 
@@ -85,18 +87,22 @@ fn members_keep_their_clients_and_votes_when_all_lose_their_files() {
     let mut ensemble = Ensemble::new("reload repairs", &plan(&files.path, &[OURS; 3], &[]));
     ensemble.start_led_by(2);
     for (index, member) in ensemble.members.iter().enumerate() {
-        let mut client = Client::open(member.server.address());
+        let mut client = connect(member.server.address());
         let data = member.server.data_directory();
         member.server.pause();
         fs::remove_dir_all(data.join("version-2")).expect("our files");
         fs::remove_file(data.join("myid")).expect("our file");
         member.server.resume();
         reload(&member.server);
-        client.must(&request::create(&format!("/{index}"), ""));
+        client.call_ok(&request::create(&format!("/{index}"), ""));
     }
-    (0..3).for_each(|index| ensemble.kill(index));
+    for index in 0..3 {
+        ensemble.kill(index);
+    }
     // Two members elect a leader only if neither counts as new.
-    (0..2).for_each(|index| ensemble.spawn(index));
+    for index in 0..2 {
+        ensemble.spawn(index);
+    }
     let leader = ensemble.wait_for_leader_among(&[0, 1]);
     assert_has(&ensemble.members[leader].server, &["/0", "/1", "/2"]);
 }
@@ -106,7 +112,7 @@ fn members_wait_in_an_election_until_a_replacement_directory_is_removed() {
     let files = TemporaryDirectory::new();
     let mut ensemble = Ensemble::new("replaced directory", &plan(&files.path, &[OURS; 3], &[]));
     ensemble.start_led_by(2);
-    Client::open(ensemble.address(0)).must(&request::create("/before", ""));
+    connect(ensemble.address(0)).call_ok(&request::create("/before", ""));
     ensemble.wait_until_logged(1, b"/before");
     let directory = ensemble.members[1].server.data_directory().join("version-2");
     ensemble.pause(1);
@@ -130,16 +136,16 @@ fn a_stop_keeps_both_the_tree_and_a_backup_that_was_moved_in() {
     let Standalone { server, .. } = &mut Standalone::start(|options| options);
     let [files, backup, old] =
         ["version-2", "backup", "old"].map(|name| server.data_directory().join(name));
-    let mut client = Client::open(server.address());
-    client.must(&request::create("/before", ""));
+    let mut client = connect(server.address());
+    client.call_ok(&request::create("/before", ""));
     fs::create_dir(&backup).expect("writable");
     for name in ["snapshot.0", "log.1"] {
         fs::copy(files.join(name), backup.join(name)).expect("our files");
     }
-    client.must(&request::create("/undone", ""));
+    client.call_ok(&request::create("/undone", ""));
     server.terminate();
     server.restart();
-    Client::open(server.address()).must(&request::create("/later", ""));
+    connect(server.address()).call_ok(&request::create("/later", ""));
     server.pause();
     fs::rename(&files, &old).and_then(|()| fs::rename(&backup, &files)).expect("our files");
     server.resume();
@@ -151,12 +157,12 @@ fn a_stop_keeps_both_the_tree_and_a_backup_that_was_moved_in() {
         "{outcome:?}"
     );
     assert!(health(server).contains("was moved"));
-    Client::open(server.address()).must(&request::create("/moved", ""));
+    connect(server.address()).call_ok(&request::create("/moved", ""));
 
     assert!(server.terminate().success());
     server.restart();
     assert_has(server, &["/before"]);
-    Client::open(server.address()).must(&request::create("/undone", ""));
+    connect(server.address()).call_ok(&request::create("/undone", ""));
 
     server.terminate();
     fs::rename(&files, backup).and_then(|()| fs::rename(old, &files)).expect("our files");
@@ -170,17 +176,27 @@ fn members_repair_their_logs_in_an_election() {
     let mut ensemble = Ensemble::new("election repairs", &plan(&files.path, &[OURS; 3], &[]));
     ensemble.start_led_by(2);
     let [first, second] = [0, 1].map(|index| &ensemble.members[index].server);
-    let mut client = Client::open(second.address());
-    client.must(&request::create("/before", ""));
+    let mut client = connect(second.address());
+    client.call_ok(&request::create("/before", ""));
     for server in [first, second] {
         server.wait_for_log("Creating new log file");
     }
-    files_named(first, "log.").iter().for_each(|log| fs::remove_file(log).expect("a log"));
-    files_named(second, "log.").iter().for_each(|log| fs::write(log, "").expect("a log"));
+    for log in files_named(first, "log.").iter() {
+        fs::remove_file(log).expect("a log");
+    }
+    for log in files_named(second, "log.").iter() {
+        fs::write(log, "").expect("a log");
+    }
     ensemble.kill(2);
-    (0..2).for_each(|index| ensemble.members[index].server.wait_for_log("intact again"));
-    (0..2).for_each(|index| ensemble.kill(index));
-    (0..2).for_each(|index| ensemble.spawn(index));
+    for index in 0..2 {
+        ensemble.members[index].server.wait_for_log("intact again");
+    }
+    for index in 0..2 {
+        ensemble.kill(index);
+    }
+    for index in 0..2 {
+        ensemble.spawn(index);
+    }
     let leader = ensemble.wait_for_leader_among(&[0, 1]);
     let server = &ensemble.members[leader].server;
     assert_has(server, &["/before"]);
@@ -199,12 +215,12 @@ fn removing_the_logs_of_a_full_disk_makes_room_for_the_repair() {
     let data = disk.path.join("data");
     let Standalone { server, .. } =
         &mut Standalone::start(|options| options.line("dataDir", &data.display().to_string()));
-    let mut client = Client::open(server.address());
+    let mut client = connect(server.address());
     // The tree outgrows the reserve, so the snapshot also needs the space of the log.
     let (mut created, value) = (0, "x".repeat(500_000));
     loop {
         client.send(&request::create(&format!("/{created}"), &value));
-        if client.try_reply().is_none_or(|(error, _)| error != 0) {
+        if receive_unless_closed(&mut client).is_none_or(|reply| !reply.is_ok()) {
             break;
         }
         created += 1;
@@ -221,16 +237,20 @@ fn a_leader_that_cannot_log_gives_up_the_leadership() {
     let mut ensemble = Ensemble::new("blocked leader", &plan(&files.path, &[OURS; 3], &[]));
     ensemble.start_led_by(2);
     let leader = &ensemble.members[2].server;
-    let mut client = Client::open(ensemble.members[0].server.address());
-    client.must(&request::create("/large", ""));
+    let mut client = connect(ensemble.members[0].server.address());
+    client.call_ok(&request::create("/large", ""));
     leader.wait_for_log("Creating new log file");
     let foreign = leader.data_directory().join("version-2/snapshot.ff00000000");
     fs::write(foreign, "foreign").expect("writable");
-    files_named(leader, "log.").iter().for_each(|log| fs::remove_file(log).expect("a log"));
+    for log in files_named(leader, "log.").iter() {
+        fs::remove_file(log).expect("a log");
+    }
     assert_eq!(try_reload(leader.process_id()).code, Some(BROKEN));
 
     let value = "x".repeat(1_000_000);
-    (0..34).for_each(|n| client.must(&request::create(&format!("/large/{n}"), &value)));
+    for n in 0..34 {
+        client.call_ok(&request::create(&format!("/large/{n}"), &value));
+    }
     leader.wait_for_log("MiB of transactions are waiting");
     let successor = ensemble.wait_for_leader_among(&[0, 1]);
     assert_has(&ensemble.members[successor].server, &["/large/33"]);

@@ -7,8 +7,8 @@ use oxkeeper_compat_tests::reload::{BROKEN, Installation, NO_RESULT, reload, try
 use oxkeeper_compat_tests::subject::{TemporaryDirectory, free_port, oxkeeper_program};
 use oxkeeper_compat_tests::wire::{op, request};
 
-use crate::reload::client::{CHANGED, Client};
 use crate::reload::pause::Pause;
+use crate::reload::sessions::{CHANGED, connect, events_after_sync};
 use crate::reload::{OURS, plan};
 
 /// Sets the host (0), the quorum port (1) or the election port (2) of these servers.
@@ -30,7 +30,7 @@ fn wrong_server_lines_are_refused_and_right_ones_are_announced() {
     let mut ensemble = Ensemble::new("reload members", &plan(&files.path, &[OURS; 3], &[]));
     ensemble.start_led_by(2);
     let server = &ensemble.members[2].server;
-    let mut watcher = Client::open(server.address());
+    let mut watcher = connect(server.address());
     let right = fs::read_to_string(server.configuration()).expect("written");
     let port = || free_port().to_string();
     for (wrong, reason) in [
@@ -44,7 +44,7 @@ fn wrong_server_lines_are_refused_and_right_ones_are_announced() {
         assert!(outcome.code == Some(BROKEN) && outcome.errors.contains(reason), "{outcome:?}");
     }
 
-    watcher.must(&request::read(op::DATA, CONFIG, true));
+    watcher.call_ok(&request::read(op::DATA, CONFIG, true));
     let larger = format!("{right}\nserver.4=127.0.0.1:{}:{}:observer\n", port(), port());
     let binary = oxkeeper_program().canonicalize().expect("built");
     let running = format!("{} from {}\n", env!("CARGO_PKG_VERSION"), binary.display());
@@ -52,7 +52,7 @@ fn wrong_server_lines_are_refused_and_right_ones_are_announced() {
         fs::write(server.configuration(), config).expect("writable");
         let result = reload(server);
         assert!(result.ends_with(&running), "{result}");
-        assert_eq!(watcher.sync(), events);
+        assert_eq!(events_after_sync(&mut watcher), events);
     }
 }
 
@@ -63,9 +63,11 @@ fn a_member_that_does_not_rejoin_reports_a_failure() {
     let mut ensemble = Ensemble::new("reload outside", &plan(&files.path, &[OURS; 3], &[]));
     let installation = Installation::of(&mut ensemble.members[0].server);
     ensemble.start_led_by(2);
-    let _client = Client::open(ensemble.address(0));
+    let _client = connect(ensemble.address(0));
     let pause = Pause::begin(&ensemble.members[0].server, &installation);
-    (1..3).for_each(|other| ensemble.kill(other));
+    for other in 1..3 {
+        ensemble.kill(other);
+    }
     let outcome = pause.end();
     assert_eq!(outcome.code, Some(NO_RESULT), "{outcome:?}");
     assert!(outcome.errors.contains("0 connections kept, 1 closed"), "{outcome:?}");

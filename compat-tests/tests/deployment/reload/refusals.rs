@@ -5,9 +5,10 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
 
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::connection::ReceiveError;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Mode};
-use oxkeeper_compat_tests::load::{Load, connect, wait_for_replies};
+use oxkeeper_compat_tests::load::{Load, wait_for_replies};
 use oxkeeper_compat_tests::reload::{
     BROKEN, Installation, NO_RESULT, RESTART_INSTEAD, reload, try_reload,
 };
@@ -15,8 +16,8 @@ use oxkeeper_compat_tests::subject::{Server, TemporaryDirectory, oxkeeper_progra
 use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_testkit::{TIMEOUT, seed};
 
-use crate::reload::client::{CHANGED, Client, PERSISTENT};
 use crate::reload::pause::Pause;
+use crate::reload::sessions::{CHANGED, PERSISTENT, connect, connect_with_sasl, events_after_sync};
 use crate::reload::{OURS, Standalone, configure, plan};
 
 /// A client that shows that its server still writes and fires watches.
@@ -24,15 +25,15 @@ struct Witness(Client);
 
 impl Witness {
     fn of(server: &Server) -> Witness {
-        let mut client = Client::with_sasl(server.address(), "bob", "bobsecret");
-        client.must(&request::add_watch("/", PERSISTENT));
+        let mut client = connect_with_sasl(server.address(), "bob", "bobsecret");
+        client.call_ok(&request::add_watch("/", PERSISTENT));
         Witness(client)
     }
 
     #[track_caller]
     fn is_served(&mut self) {
-        self.0.must(&request::set_data("/", None, -1));
-        assert_eq!(self.0.sync(), [(CHANGED, "/".to_owned())]);
+        self.0.call_ok(&request::set_data("/", None, -1));
+        assert_eq!(events_after_sync(&mut self.0), [(CHANGED, "/".to_owned())]);
     }
 
     /// Asks for a reload that the server must refuse, with a reason that has this text.
@@ -136,10 +137,9 @@ fn a_session_that_is_too_short_for_the_pause_forbids_it() {
     // Sessions expire at ticks, so this one outlives its timeout by far, unless a tick falls just
     // here. Only that set-up is tried again.
     server.wait_until("a refusal while the session lives", || {
-        let (mut short, _) = connect(server.address(), None, 3).expect("a session");
+        let mut short = Client::with_session_timeout(server.address(), 3);
         let outcome = try_reload(server.process_id());
-        short.send(&request::bare(op::CLOSE_SESSION).frame(1));
-        let has_lived = short.receive(TIMEOUT).is_ok();
+        let has_lived = short.try_call(&request::bare(op::CLOSE_SESSION)).is_ok();
         let is_refused = outcome.code == Some(RESTART_INSTEAD)
             && ["pause", "session timeout"].iter().all(|word| outcome.errors.contains(word));
         assert!(is_refused || !has_lived, "{outcome:?}");
@@ -159,7 +159,7 @@ fn a_kill_in_the_middle_loses_no_write_and_no_session() {
     let all = std::env::var("OXKEEPER_CASES").as_deref() == Ok("all");
     let moments = [None, Some("Reload: checking"), Some("Reload: handing"), Some("Reloaded after")];
     for moment in moments.into_iter().cycle().take(if all { 100 } else { moments.len() }) {
-        let mut client = Client::open(address);
+        let mut client = connect(address);
         load.run(address, |progress| {
             wait_for_replies(progress, 50);
             match moment {
@@ -170,7 +170,7 @@ fn a_kill_in_the_middle_loses_no_write_and_no_session() {
         assert_eq!(client.connection.receive(TIMEOUT), Err(ReceiveError::Closed));
         server.restart();
         load.verify(address);
-        Client::with_session(address, Some(&client.session));
+        Client::resume(address, &client.session);
     }
 }
 

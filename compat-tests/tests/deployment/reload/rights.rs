@@ -5,15 +5,18 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::connection::Connection;
 use oxkeeper_compat_tests::reload::reload;
 use oxkeeper_compat_tests::subject::{Server, free_port};
 use oxkeeper_compat_tests::wire::{Reader, op, request};
 
-use crate::reload::client::Client;
 use crate::reload::pause::Pause;
+use crate::reload::sessions::{
+    connect, connect_with_digest, connect_with_sasl, is_connected, receive_unless_closed,
+};
 use crate::reload::{Standalone, configure};
-use oxkeeper_compat_tests::client_security::{JAAS, Tunnel, with_tls};
+use oxkeeper_compat_tests::client_security::{JAAS, Tunnel, identities, with_tls};
 
 const USERS: [&str; 5] = ["anonymous", "alice", "bob", "digest super", "sasl super"];
 
@@ -24,11 +27,11 @@ fn log_in(address: SocketAddr) -> [Client; 5] {
         client
     };
     [
-        aged(Client::open(address)),
-        aged(Client::with_digest(address, "alice:alicesecret")),
-        aged(Client::with_sasl(address, "bob", "bobsecret")),
-        aged(Client::with_digest(address, "super:secret")),
-        aged(Client::with_sasl(address, "super", "adminsecret")),
+        aged(connect(address)),
+        aged(connect_with_digest(address, "alice:alicesecret")),
+        aged(connect_with_sasl(address, "bob", "bobsecret")),
+        aged(connect_with_digest(address, "super:secret")),
+        aged(connect_with_sasl(address, "super", "adminsecret")),
     ]
 }
 
@@ -94,7 +97,7 @@ fn connections_that_would_not_be_admitted_are_closed() {
         let mut clients = log_in(server.address());
         change(server);
         let result = reload(server);
-        let kept = clients.each_mut().map(Client::is_kept);
+        let kept = clients.each_mut().map(is_connected);
         let closed: Vec<&str> = USERS
             .into_iter()
             .zip(kept)
@@ -110,15 +113,15 @@ fn connections_that_would_not_be_admitted_are_closed() {
 fn a_port_that_has_moved_is_closed_and_its_sessions_stay() {
     let Standalone { server, .. } = &mut Standalone::start(|options| options);
     let earlier = server.address();
-    let mut client = Client::open(earlier);
-    client.must(&request::create_flags("/ephemeral", 1));
+    let mut client = connect(earlier);
+    client.call_ok(&request::create_flags("/ephemeral", 1));
     server.port = free_port();
     server.write_configuration();
     reload(server);
-    assert!(!client.is_kept());
+    assert!(!is_connected(&mut client));
     assert!(Connection::open(earlier).is_err(), "the earlier port is still open");
-    let mut client = Client::with_session(server.address(), Some(&client.session));
-    client.must(&request::read(op::EXISTS, "/ephemeral", false));
+    let mut client = Client::resume(server.address(), &client.session);
+    client.call_ok(&request::read(op::EXISTS, "/ephemeral", false));
 }
 
 /// A client must know of each of its writes whether it was carried out.
@@ -128,16 +131,18 @@ fn tls_connections_are_closed_with_nothing_in_flight() {
     let port = free_port();
     let Standalone { server, .. } = &Standalone::start(|options| with_tls(options, port));
     let tunnel = Tunnel::with_certificate(port);
-    let (mut plain, mut secure) = (Client::open(server.address()), Client::open(tunnel.address));
-    secure.must(&request::create("/queue", ""));
-    secure.must(&request::create_flags("/ephemeral", 1));
+    let (mut plain, mut secure) = (connect(server.address()), connect(tunnel.address));
+    secure.call_ok(&request::create("/queue", ""));
+    secure.call_ok(&request::create_flags("/ephemeral", 1));
     let (acknowledged, result) = std::thread::scope(|scope| {
         let create = request::create_flags("/queue/n", 2);
-        (0..IN_FLIGHT).for_each(|_| secure.send(&create));
+        for _ in 0..IN_FLIGHT {
+            secure.send(&create);
+        }
         let reloading = scope.spawn(|| reload(server));
         let (mut acknowledged, mut late) = (0, 0);
-        while let Some((error, _)) = secure.try_reply() {
-            assert_eq!(error, 0);
+        while let Some(reply) = receive_unless_closed(&mut secure) {
+            assert_eq!(reply.error, 0);
             acknowledged += 1;
             secure.send(&create);
             // Only the replies that were on their way may arrive after the reload.
@@ -147,10 +152,10 @@ fn tls_connections_are_closed_with_nothing_in_flight() {
         (acknowledged, reloading.join().expect("a reload"))
     });
     assert!(result.contains(" 1 closed"), "{result}");
-    let (_, counted) = plain.ask(&request::path(op::ALL_CHILDREN_NUMBER, "/queue"));
-    assert_eq!(Reader::new(&counted).int(), Ok(acknowledged), "writes that were carried out");
-    let mut again = Client::with_session(tunnel.address, Some(&secure.session));
-    again.must(&request::read(op::EXISTS, "/ephemeral", false));
+    let reply = plain.call(&request::path(op::ALL_CHILDREN_NUMBER, "/queue"));
+    assert_eq!(Reader::new(reply.body()).int(), Ok(acknowledged), "writes that were carried out");
+    let mut again = Client::resume(tunnel.address, &secure.session);
+    again.call_ok(&request::read(op::EXISTS, "/ephemeral", false));
 }
 
 fn files_below(directory: &Path) -> Vec<PathBuf> {
@@ -169,13 +174,13 @@ fn the_state_is_handed_over_in_memory() {
     const SECRET: &[u8] = b"carol:the password in half a request";
     let Standalone { server, installation, .. } =
         &Standalone::start(|options| options.line("preAllocSize", "64"));
-    let mut client = Client::open(server.address());
+    let mut client = connect(server.address());
     // One write, so that the reply shows that the server has read the beginning of the login.
     let login = request::auth("digest", SECRET).frame(-4);
-    let mut bytes = client.frame(&request::read(op::EXISTS, "/", false));
+    let mut bytes = client.encode(&request::read(op::EXISTS, "/", false));
     bytes.extend(&login[..login.len() - 1]);
     client.connection.send(&bytes);
-    client.reply();
+    client.receive();
 
     let pause = Pause::begin(server, installation);
     let process = Path::new("/proc").join(server.process_id().to_string());
@@ -195,5 +200,5 @@ fn the_state_is_handed_over_in_memory() {
 
     client.connection.send(&login[login.len() - 1..]);
     client.connection.receive(oxkeeper_testkit::TIMEOUT).expect("a reply to the login");
-    assert!(client.identities().contains("digest:carol"));
+    assert!(identities(&mut client.connection).contains("digest:carol"));
 }

@@ -13,7 +13,7 @@ use crate::drills::cluster::Cluster;
 use crate::drills::oracle::Loss;
 use crate::drills::plan::{Action, Method, Operation, Plan, Volumes};
 use crate::drills::runbook;
-use crate::drills::workload::Client;
+use crate::drills::workload;
 
 /// How long the clients write between two actions. No check depends on this.
 const ACTION_INTERVAL: Duration = Duration::from_millis(400);
@@ -163,13 +163,13 @@ impl Drill {
     /// Fills disks, and sends a write that does not fit. The small writes after it may still fit.
     fn fill(&mut self, index: usize, volumes: Volumes) {
         let machine = &mut self.cluster.machines[index];
-        let client = Client::connect(machine.server.address());
+        let client = workload::try_connect(machine.server.address());
         for volume in machine.select(volumes) {
             volume.disk.fill();
         }
         let Some(mut client) = client else { return };
         for _ in 0..MAX_LARGE_WRITES {
-            if client.write_large().is_none() || machine.reports(&["disk-full"]) {
+            if !workload::grow_log(&mut client) || machine.reports(&["disk-full"]) {
                 break;
             }
         }
@@ -226,7 +226,7 @@ impl Drill {
         let read = |index: usize| {
             let address = cluster.machines[index].server.address();
             let what = format!("a response from server {}", index + 1);
-            (index, POLL.for_some(what, || Client::connect(address)?.read()))
+            (index, POLL.for_some(what, || workload::list_writes(address)))
         };
         // The first server is read again, to find writes that only the others have.
         let reads: Vec<_> = cluster.indices().chain([0]).map(read).collect();

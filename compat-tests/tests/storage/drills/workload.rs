@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use oxkeeper_compat_tests::connection::{Connect, Connection};
-use oxkeeper_compat_tests::load::header;
-use oxkeeper_compat_tests::wire::{Reader, Request, op, request};
+use oxkeeper_compat_tests::client::{Client, Reply};
+use oxkeeper_compat_tests::connection::Connect;
+use oxkeeper_compat_tests::wire::{Request, op, request};
 
 use crate::drills::oracle::Writes;
 
@@ -69,13 +69,13 @@ impl Shared {
         let mut connected = None;
         while !self.is_stopping.load(SeqCst) {
             thread::sleep(WRITE_INTERVAL);
-            let Some(mut client) = connected.take().or_else(|| Client::connect(address)) else {
+            let Some(mut client) = connected.take().or_else(|| try_connect(address)) else {
                 thread::sleep(4 * WRITE_INTERVAL);
                 continue;
             };
             // Numbered after connecting, so that a write never reaches a later server process.
             let write = self.next_write.fetch_add(1, SeqCst);
-            if client.call(&request::create(&format!("/w{write}"), "")).is_some() {
+            if try_call_ok(&mut client, &request::create(&format!("/w{write}"), "")).is_some() {
                 self.acknowledged.lock().unwrap().push((write, index));
                 connected = Some(client);
             }
@@ -83,44 +83,28 @@ impl Shared {
     }
 }
 
-/// A session. Its methods return `None` after an error or a timeout.
-pub struct Client {
-    connection: Connection,
-    xid: i32,
+/// Opens a session whose requests time out soon.
+pub fn try_connect(address: SocketAddr) -> Option<Client> {
+    let client = Client::try_handshake(address, &Connect::default(), RESPONSE_TIMEOUT)?;
+    client.connection.writer().ok()?.set_write_timeout(Some(RESPONSE_TIMEOUT)).ok()?;
+    Some(client)
 }
 
-impl Client {
-    pub fn connect(address: SocketAddr) -> Option<Client> {
-        let mut connection = Connection::open(address).ok()?;
-        connection.writer().ok()?.set_write_timeout(Some(RESPONSE_TIMEOUT)).ok()?;
-        connection.send(&Connect::default().frame());
-        connection.receive(RESPONSE_TIMEOUT).ok()?;
-        Some(Client { connection, xid: 0 })
-    }
+/// Returns the writes that the server has after a `sync`.
+pub fn list_writes(address: SocketAddr) -> Option<Writes> {
+    let mut client = try_connect(address)?;
+    try_call_ok(&mut client, &request::path(op::SYNC, "/"))?;
+    let names = try_call_ok(&mut client, &request::read(op::CHILDREN, "/", false))?.children();
+    Some(names.iter().filter_map(|name| name.strip_prefix('w')?.parse().ok()).collect())
+}
 
-    /// Returns the writes that the server has after a `sync`.
-    pub fn read(&mut self) -> Option<Writes> {
-        self.call(&request::path(op::SYNC, "/"))?;
-        let body = self.call(&request::read(op::CHILDREN, "/", false))?;
-        let names = Reader::new(&body).strings().ok().flatten().expect("a list of children");
-        let number = |name| str::from_utf8(name).ok()?.strip_prefix('w')?.parse().ok();
-        Some(names.into_iter().flatten().filter_map(number).collect())
-    }
+/// Makes the log grow by 700 kB, but not the snapshots. Returns whether that succeeded.
+pub fn grow_log(client: &mut Client) -> bool {
+    let parts = [request::create("/large", &"x".repeat(700_000)), request::delete("/large", -1)];
+    try_call_ok(client, &request::multi(op::MULTI, &parts)).is_some()
+}
 
-    /// Makes the log grow by 700 kB, but not the snapshots.
-    pub fn write_large(&mut self) -> Option<()> {
-        let parts =
-            [request::create("/large", &"x".repeat(700_000)), request::delete("/large", -1)];
-        self.call(&request::multi(op::MULTI, &parts)).map(drop)
-    }
-
-    fn call(&mut self, request: &Request) -> Option<Vec<u8>> {
-        const HEADER_BYTES: usize = 16;
-        self.xid += 1;
-        self.connection.send(&request.frame(self.xid));
-        let mut response = self.connection.receive(RESPONSE_TIMEOUT).ok()?;
-        let (xid, _, error) = header(&response);
-        assert_eq!(xid, self.xid);
-        (error == 0).then(|| response.split_off(HEADER_BYTES))
-    }
+/// Returns `None` after an error or a timeout.
+fn try_call_ok(client: &mut Client, request: &Request) -> Option<Reply> {
+    client.try_call(request).ok().filter(Reply::is_ok)
 }

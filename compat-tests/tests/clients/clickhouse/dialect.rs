@@ -1,4 +1,4 @@
-//! A client that sends the frames of ClickHouse, and turns each reply into a short text.
+//! ClickHouse's requests, and a short text form of each reply.
 //!
 //! | reply | text |
 //! |---|---|
@@ -8,7 +8,8 @@
 //! | a multi | the type and the text of each part: `502 /a, 4 -101` |
 //! | a failed part in ZooKeeper's form: type -1, and the error again as the body | `error -101` |
 
-use oxkeeper_compat_tests::connection::{Connect, Connected, Connection, ReceiveError};
+use oxkeeper_compat_tests::client::Client;
+use oxkeeper_compat_tests::connection::{Connect, ReceiveError};
 use oxkeeper_compat_tests::wire::{Reader, Request, Short, Writer, op, open, request};
 use oxkeeper_testkit::TIMEOUT;
 use std::net::SocketAddr;
@@ -70,104 +71,78 @@ pub fn reads(parts: &[Request]) -> Request {
     request::multi(op::MULTI_READ, parts)
 }
 
-pub struct Client {
-    connection: Connection,
-    sent: i32,
-    answered: i32,
-    events: Vec<String>,
-    /// The zxid of the last reply.
-    pub zxid: i64,
+/// Opens a session as ZooKeeper's clients do.
+pub fn connect_plain(address: SocketAddr) -> Client {
+    let request = Connect { read_only: Some(1), ..Connect::default() };
+    Client::try_handshake(address, &request, TIMEOUT).expect("a session")
 }
 
-impl Client {
-    /// Opens a session as ZooKeeper's clients do.
-    pub fn plain(address: SocketAddr) -> Self {
-        let mut connection = Connection::open(address).expect("a socket");
-        connection.send(&Connect { read_only: Some(1), ..Connect::default() }.frame());
-        let answer = connection.receive(TIMEOUT).expect("a connect response");
-        assert_ne!(Connected::parse(&answer).expect("readable").session, 0);
-        Self { connection, sent: 0, answered: 0, events: Vec::new(), zxid: 0 }
-    }
+/// Opens a session and reads the feature flags, which enables the dialect on the connection.
+#[track_caller]
+pub fn connect_expecting_flags(address: SocketAddr, flags: &str) -> Client {
+    let mut client = connect_plain(address);
+    client.expect(get(FLAGS_PATH), flags);
+    client
+}
 
-    /// Opens a session as ClickHouse does, and expects these flags.
-    #[track_caller]
-    pub fn offered(address: SocketAddr, flags: &str) -> Self {
-        let mut client = Self::plain(address);
-        client.expect(get(FLAGS_PATH), flags);
-        client
-    }
+#[track_caller]
+pub fn connect_as_clickhouse(address: SocketAddr) -> Client {
+    connect_expecting_flags(address, ALL_FLAGS)
+}
 
-    #[track_caller]
-    pub fn clickhouse(address: SocketAddr) -> Self {
-        Self::offered(address, ALL_FLAGS)
-    }
+/// Lets a [`Client`] return and check replies in their text form.
+pub trait TextReplies {
+    /// Returns the next reply, or `None` if the server has closed the connection.
+    fn receive_text(&mut self) -> Option<String>;
 
-    pub fn send(&mut self, request: &Request) {
-        self.sent += 1;
-        self.connection.send(&request.frame(self.sent));
-    }
+    fn call_text(&mut self, request: &Request) -> String;
 
-    /// Sends the length and the header of a request, and none of its body.
-    pub fn announce(&mut self, length: i32, code: i32) {
-        self.connection.send([length, self.sent + 1, code].map(i32::to_be_bytes).as_flattened());
-    }
+    /// Syncs, and returns the watch events since the last call.
+    fn events_after_sync(&mut self) -> Vec<String>;
 
-    /// Returns the next reply, which is to this operation, or `None` if the server has closed the
-    /// connection.
-    pub fn receive(&mut self, code: i32) -> Option<String> {
-        loop {
-            let frame = match self.connection.receive(TIMEOUT) {
-                Err(ReceiveError::Closed) => return None,
-                frame => frame.expect("a frame in time"),
-            };
-            let mut reader = Reader::new(&frame);
-            let text = self.read(code, &mut reader).expect("a whole reply");
-            assert_eq!(reader.rest, b"", "bytes behind {text:?}");
-            if text.is_some() {
-                return text;
-            }
-        }
-    }
-
-    /// Returns the text of a reply, or notes an event.
-    fn read(&mut self, code: i32, reader: &mut Reader) -> Result<Option<String>, Short> {
-        let (xid, zxid, error) = (reader.int()?, reader.long()?, reader.int()?);
-        if xid == -1 {
-            let (kind, _state) = (reader.int()?, reader.int()?);
-            let kind = ["created", "deleted", "changed", "children"][kind as usize - 1];
-            self.events.push(format!("{kind} {}", string(reader)?));
-            return Ok(None);
-        }
-        (self.answered, self.zxid) = (self.answered + 1, zxid);
-        assert_eq!(xid, self.answered, "replies come in order");
-        body(code, error, reader).map(Some)
-    }
-
-    pub fn ask(&mut self, request: &Request) -> String {
-        self.send(request);
-        self.receive(request.op).unwrap_or_else(|| "closed".to_owned())
-    }
+    /// Waits until the server closes the connection.
+    fn expect_close(&mut self);
 
     #[track_caller]
-    pub fn expect(&mut self, request: Request, expected: &str) {
-        assert_eq!(self.ask(&request), expected, "{request:?}");
+    fn expect(&mut self, request: Request, expected: &str) {
+        assert_eq!(self.call_text(&request), expected, "{request:?}");
     }
 
     /// Creates persistent znodes with ZooKeeper's operation.
     #[track_caller]
-    pub fn create(&mut self, paths: &[&str]) {
-        paths.iter().for_each(|path| self.expect(request::create(path, "d"), path));
+    fn create(&mut self, paths: &[&str]) {
+        for path in paths {
+            self.expect(request::create(path, "d"), path);
+        }
+    }
+}
+
+impl TextReplies for Client {
+    fn receive_text(&mut self) -> Option<String> {
+        let reply = match self.try_receive() {
+            Err(ReceiveError::Closed) => return None,
+            reply => reply.expect("a reply"),
+        };
+        let mut reader = Reader::new(reply.body());
+        let text = body(reply.op, reply.error, &mut reader).expect("a complete reply");
+        assert_eq!(reader.rest, b"", "trailing bytes after {text:?}");
+        Some(text)
     }
 
-    /// Waits until the server has all committed writes, and takes the events so far.
-    pub fn events(&mut self) -> Vec<String> {
-        self.expect(request::path(op::SYNC, "/"), "/");
-        std::mem::take(&mut self.events)
+    fn call_text(&mut self, request: &Request) -> String {
+        self.send(request);
+        self.receive_text().unwrap_or_else(|| "closed".to_owned())
     }
 
-    /// Waits until the server closes the connection by itself.
+    fn events_after_sync(&mut self) -> Vec<String> {
+        const KINDS: [&str; 4] = ["created", "deleted", "changed", "children"];
+        self.sync();
+        let events = self.take_events().into_iter();
+        events.map(|event| format!("{} {}", KINDS[event.kind as usize - 1], event.path)).collect()
+    }
+
     #[track_caller]
-    pub fn expect_close(&mut self) {
+    fn expect_close(&mut self) {
         assert_eq!(self.connection.receive(TIMEOUT), Err(ReceiveError::Closed));
     }
 }

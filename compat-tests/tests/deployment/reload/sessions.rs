@@ -1,0 +1,58 @@
+//! Sessions that outlive a test without pings, and checks on their connections.
+
+use std::net::SocketAddr;
+
+use oxkeeper_compat_tests::client::{Client, Reply};
+use oxkeeper_compat_tests::client_security;
+use oxkeeper_compat_tests::connection::ReceiveError;
+use oxkeeper_compat_tests::wire::{op, request};
+
+pub const TIMEOUT_MS: i32 = 600_000;
+pub const NO_NODE: i32 = -101;
+pub const NO_AUTH: i32 = -102;
+// The modes of addWatch.
+pub const PERSISTENT: i32 = 0;
+pub const RECURSIVE: i32 = 1;
+// The types of events.
+pub const CREATED: i32 = 1;
+pub const DELETED: i32 = 2;
+pub const CHANGED: i32 = 3;
+pub const CHILDREN: i32 = 4;
+
+#[track_caller]
+pub fn connect(address: SocketAddr) -> Client {
+    Client::with_session_timeout(address, TIMEOUT_MS)
+}
+
+pub fn connect_with_digest(address: SocketAddr, credentials: &str) -> Client {
+    let mut client = connect(address);
+    client.add_digest_auth(credentials);
+    client
+}
+
+pub fn connect_with_sasl(address: SocketAddr, user: &str, password: &str) -> Client {
+    let mut client = connect(address);
+    client_security::log_in(&mut client.connection, user, password);
+    client
+}
+
+/// Syncs, and returns the type and the path of each watch event since the last call.
+#[track_caller]
+pub fn events_after_sync(client: &mut Client) -> Vec<(i32, String)> {
+    client.sync();
+    client.take_events().into_iter().map(|event| (event.kind, event.path)).collect()
+}
+
+/// Returns the next reply, or `None` if the server has closed the connection.
+#[track_caller]
+pub fn receive_unless_closed(client: &mut Client) -> Option<Reply> {
+    match client.try_receive() {
+        Err(ReceiveError::Closed) => None,
+        reply => Some(reply.expect("a reply")),
+    }
+}
+
+pub fn is_connected(client: &mut Client) -> bool {
+    client.send(&request::read(op::EXISTS, "/", false));
+    receive_unless_closed(client).is_some()
+}
