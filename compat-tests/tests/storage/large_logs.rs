@@ -8,7 +8,8 @@ use std::process::Command;
 
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan};
-use oxkeeper_compat_tests::subject::{Subject, four_letter};
+use oxkeeper_compat_tests::reload::Installation;
+use oxkeeper_compat_tests::subject::{Subject, four_letter, oxkeeper_program};
 use oxkeeper_compat_tests::wire::request;
 
 const MEGABYTE: u64 = 1 << 20;
@@ -30,9 +31,8 @@ fn memory(process: u32, line: &str) -> u64 {
 
 /// Limits the memory of processes.
 enum MemoryLimit {
-    /// Control groups below this directory, one for each process, and the file that moves this
-    /// process back.
-    Groups { parent: PathBuf, home: PathBuf, limit: &'static str },
+    /// Control groups below this directory, one for each process.
+    Groups { parent: PathBuf, limit: &'static str },
     /// RLIMIT_DATA, which counts the writable memory of one process, used or not.
     Data { bytes: u64 },
 }
@@ -65,12 +65,14 @@ impl MemoryLimit {
             } else {
                 home.parent().expect("below the mount").to_owned()
             };
-            let limit = MemoryLimit::Groups { parent, home: home.join("cgroup.procs"), limit };
-            if limit.enter("probe").is_ok_and(|()| limit.leave().is_ok()) {
-                limit.remove("probe");
+            let limit = MemoryLimit::Groups { parent, limit };
+            let is_usable = limit.prepare("probe").is_ok_and(|command| {
+                Command::new("sh").args(["-c", &command]).status().expect("sh runs").success()
+            });
+            limit.remove("probe");
+            if is_usable {
                 return limit;
             }
-            limit.remove("probe");
         }
         MemoryLimit::Data { bytes: idle_data_bytes + MAX_BYTES }
     }
@@ -79,7 +81,9 @@ impl MemoryLimit {
         parent.join(format!("oxkeeper-memory-{}-{name}", std::process::id()))
     }
 
-    fn enter(&self, name: &str) -> std::io::Result<()> {
+    /// Returns a command with which a shell limits itself. This process must stay unlimited, since
+    /// the servers of other tests would inherit its limit.
+    fn prepare(&self, name: &str) -> std::io::Result<String> {
         match self {
             MemoryLimit::Groups { parent, limit, .. } => {
                 let group = Self::group(parent, name);
@@ -87,31 +91,10 @@ impl MemoryLimit {
                     fs::create_dir(&group)?;
                 }
                 fs::write(group.join(limit), GROUP_BYTES.to_string())?;
-                fs::write(group.join("cgroup.procs"), std::process::id().to_string())
+                Ok(format!("echo $$ > {:?}", group.join("cgroup.procs")))
             }
-            MemoryLimit::Data { bytes } => Self::limit_own_data(&bytes.to_string()),
+            MemoryLimit::Data { bytes } => Ok(format!("ulimit -S -d {}", bytes / 1024)),
         }
-    }
-
-    fn leave(&self) -> std::io::Result<()> {
-        match self {
-            MemoryLimit::Groups { home, .. } => fs::write(home, std::process::id().to_string()),
-            MemoryLimit::Data { .. } => Self::limit_own_data("unlimited"),
-        }
-    }
-
-    fn limit_own_data(soft: &str) -> std::io::Result<()> {
-        let status = Command::new("prlimit")
-            .args(["--pid", &std::process::id().to_string(), &format!("--data={soft}:")])
-            .status()?;
-        if status.success() { Ok(()) } else { Err(std::io::Error::other("prlimit --data")) }
-    }
-
-    /// Runs `start` so that its child processes inherit the limit.
-    fn around(&self, name: &str, start: impl FnOnce()) {
-        self.enter(name).expect("a limit that could be set before");
-        start();
-        self.leave().expect("the old group");
     }
 
     fn remove(&self, name: &str) {
@@ -128,12 +111,6 @@ struct Limited {
 }
 
 impl Limited {
-    fn start(&mut self, index: usize) {
-        let Self { ensemble, limit } = self;
-        limit.around(&index.to_string(), || ensemble.spawn(index));
-        ensemble.wait_until_serving(index);
-    }
-
     fn assert_small(&self, index: usize, what: &str) {
         let peak = memory(self.ensemble.members[index].server.process_id(), "VmHWM:");
         println!("{what}: {:.1} MB", peak as f64 / MEGABYTE as f64);
@@ -181,7 +158,10 @@ fn a_start_a_leader_and_a_learner_hold_a_window_of_a_long_log() {
     // One member is no quorum; it serves with the second one.
     let Limited { ensemble, limit } = &mut members;
     for index in 0..3 {
-        limit.around(&index.to_string(), || ensemble.spawn(index));
+        let command = limit.prepare(&index.to_string()).expect("a memory limit");
+        let wrapper = format!("#!/bin/sh -e\n{command}\nexec {:?} \"$@\"\n", oxkeeper_program());
+        Installation::of(&mut ensemble.members[index].server).write(wrapper.as_bytes(), 0o755);
+        ensemble.spawn(index);
     }
     for index in 0..3 {
         ensemble.wait_until_serving(index);
@@ -199,7 +179,7 @@ fn a_start_a_leader_and_a_learner_hold_a_window_of_a_long_log() {
     }
     drop(client);
 
-    members.start(learner);
+    members.ensemble.start(learner);
     members.wait_until_equal(learner, leader);
     members.assert_small(learner, "the learner");
     members.assert_small(leader, "the leader");
@@ -210,6 +190,6 @@ fn a_start_a_leader_and_a_learner_hold_a_window_of_a_long_log() {
     let logs = logs.flatten().filter(|file| file.file_name().to_string_lossy().starts_with("log."));
     let log_bytes: u64 = logs.map(|file| file.metadata().expect("it is there").len()).sum();
     assert!(log_bytes > (WRITES * DATA_BYTES) as u64, "{log_bytes} bytes of log");
-    members.start(other);
+    members.ensemble.start(other);
     members.assert_small(other, "a start");
 }
