@@ -277,7 +277,7 @@ fn java(jars: &str, source: &str) -> Command {
         fs::create_dir_all(&classes).expect("directory of classes");
         let mut compile = Command::new("javac");
         compile
-            .arg("-nowarn")
+            .args(["-J-XX:+UseSerialGC", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-nowarn"])
             .arg("-d")
             .arg(&classes)
             .arg("-cp")

@@ -495,7 +495,7 @@ pub fn differences(reference: &[String], subject: &[String]) -> Vec<String> {
                     if !text.contains(step) {
                         text += &format!("  {step}\n");
                     }
-                    for line in lines.iter() {
+                    for line in *lines {
                         text += &format!("    {who} {line}\n");
                     }
                     if lines.is_empty() {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use crate::client::Client;
 use crate::conversation::Conversation;
 use crate::mask::Names;
+use crate::once_map::OnceMap;
 use crate::scripts::edges;
 use crate::subject::{Options, Server, Subject, free_port};
 use crate::wire::{Reader, Request, acl, op, open, render_reply, request};
@@ -21,12 +22,17 @@ pub struct State {
     pub read: fn() -> Options,
 }
 
-fn usual() -> Options {
+fn with_ttl_nodes() -> Options {
     Options::usual().property("zookeeper.extendedTypesEnabled", "true")
 }
 
+/// Logs of the default 64 MiB would be slow to copy.
+fn usual() -> Options {
+    with_ttl_nodes().property("zookeeper.preAllocSize", "1024")
+}
+
 fn small_snapshots() -> Options {
-    usual().property("zookeeper.snapCount", "40").property("zookeeper.preAllocSize", "64")
+    with_ttl_nodes().property("zookeeper.snapCount", "40").property("zookeeper.preAllocSize", "64")
 }
 
 fn trusting() -> Options {
@@ -64,13 +70,13 @@ pub const STATES: &[State] = &[
     },
     State {
         name: "snapshot and log, killed",
-        make: |subject, at| live(subject, at, &usual(), populate),
+        make: |subject, at| populate_and_kill(subject, at, &usual()),
         read: usual,
     },
     State {
         name: "log alone",
         make: |subject, at| {
-            live(subject, at, &usual(), populate);
+            populate_and_kill(subject, at, &usual());
             remove(&files(at, "snapshot."));
         },
         read: usual,
@@ -78,7 +84,7 @@ pub const STATES: &[State] = &[
     State {
         name: "log alone, trusted",
         make: |subject, at| {
-            live(subject, at, &usual(), populate);
+            populate_and_kill(subject, at, &usual());
             remove(&files(at, "snapshot."));
         },
         read: trusting,
@@ -86,7 +92,7 @@ pub const STATES: &[State] = &[
     State {
         name: "snapshot alone",
         make: |subject, at| {
-            live(subject, at, &usual(), populate);
+            populate_and_kill(subject, at, &usual());
             // Every start writes a snapshot.
             live(subject, at, &usual(), |_| {});
             remove(&files(at, "log."));
@@ -95,12 +101,16 @@ pub const STATES: &[State] = &[
     },
     State {
         name: "many snapshots and logs",
-        make: |subject, at| live(subject, at, &small_snapshots(), populate),
+        make: |subject, at| populate_and_kill(subject, at, &small_snapshots()),
         read: usual,
     },
     State {
         name: "several runs, each killed",
-        make: |subject, at| (0..4).for_each(|_| live(subject, at, &small_snapshots(), populate)),
+        make: |subject, at| {
+            for _ in 0..4 {
+                populate_and_kill(subject, at, &small_snapshots());
+            }
+        },
         read: usual,
     },
     State {
@@ -152,7 +162,7 @@ pub const STATES: &[State] = &[
     State {
         name: "newest snapshot cut short",
         make: |subject, at| {
-            live(subject, at, &small_snapshots(), populate);
+            populate_and_kill(subject, at, &small_snapshots());
             let newest = files(at, "snapshot.").pop().expect("a snapshot");
             let bytes = fs::read(&newest).expect("readable");
             fs::write(newest, &bytes[..bytes.len() / 2]).expect("writable");
@@ -162,49 +172,49 @@ pub const STATES: &[State] = &[
     State {
         name: "newest snapshot empty",
         make: |subject, at| {
-            live(subject, at, &small_snapshots(), populate);
+            populate_and_kill(subject, at, &small_snapshots());
             fs::write(files(at, "snapshot.").pop().expect("a snapshot"), b"").expect("writable");
         },
         read: usual,
     },
     State {
         name: "gz snapshots",
-        make: |subject, at| live(subject, at, &gzip(), populate),
+        make: |subject, at| populate_and_kill(subject, at, &gzip()),
         read: gzip,
     },
     State {
         name: "gz snapshots, read without the setting",
-        make: |subject, at| live(subject, at, &gzip(), populate),
+        make: |subject, at| populate_and_kill(subject, at, &gzip()),
         read: usual,
     },
     State {
         name: "snappy snapshots",
-        make: |subject, at| live(subject, at, &snappy(), populate),
+        make: |subject, at| populate_and_kill(subject, at, &snappy()),
         read: usual,
     },
     State {
         name: "without digests",
-        make: |subject, at| live(subject, at, &no_digest(), populate),
+        make: |subject, at| populate_and_kill(subject, at, &no_digest()),
         read: no_digest,
     },
     State {
         name: WITHOUT_THEN_WITH_DIGESTS,
-        make: |subject, at| live(subject, at, &no_digest(), populate),
+        make: |subject, at| populate_and_kill(subject, at, &no_digest()),
         read: usual,
     },
     State {
         name: WITH_THEN_WITHOUT_DIGESTS,
-        make: |subject, at| live(subject, at, &usual(), populate),
+        make: |subject, at| populate_and_kill(subject, at, &usual()),
         read: no_digest,
     },
     State {
         name: "closeSession without paths",
-        make: |subject, at| live(subject, at, &plain_close(), populate),
+        make: |subject, at| populate_and_kill(subject, at, &plain_close()),
         read: usual,
     },
     State {
         name: "separate log directory",
-        make: |subject, at| live(subject, at, &separate_logs(), populate),
+        make: |subject, at| populate_and_kill(subject, at, &separate_logs()),
         read: separate_logs,
     },
     State { name: "big", make: |subject, at| live(subject, at, &usual(), big), read: usual },
@@ -260,8 +270,31 @@ fn live(subject: Subject, at: &Path, options: &Options, work: fn(&mut Conversati
     server.kill();
 }
 
+/// Many states start with the same run on an empty directory. To save JVM starts, Java does each
+/// such run once, and later callers get a copy of its files.
+fn populate_and_kill(subject: Subject, at: &Path, options: &Options) {
+    static FIRST_RUNS: OnceMap<Vec<(PathBuf, Vec<u8>)>> = OnceMap::empty();
+    if subject == Subject::Oxkeeper || at.join("data").exists() {
+        return live(subject, at, options, populate);
+    }
+    let contents = FIRST_RUNS.get_or_init(format!("{subject} {options:?}"), || {
+        live(subject, at, options, populate);
+        let read_file = |path: PathBuf| {
+            let relative = path.strip_prefix(at).expect("a file of the directory");
+            (relative.to_owned(), fs::read(&path).expect("readable"))
+        };
+        files(at, "").into_iter().map(read_file).collect()
+    });
+    for (relative, bytes) in contents.iter() {
+        let path = at.join(relative);
+        fs::create_dir_all(path.parent().expect("a directory")).expect("writable");
+        fs::write(path, bytes).expect("writable");
+    }
+}
+
+/// This state keeps the default preallocation.
 fn stopped(subject: Subject, at: &Path) {
-    let mut server = Server::start_in(subject, &usual(), at);
+    let mut server = Server::start_in(subject, &with_ttl_nodes(), at);
     populate(&mut Conversation::begin(server.address()));
     server.terminate();
 }
@@ -269,8 +302,8 @@ fn stopped(subject: Subject, at: &Path) {
 /// Starts on a log whose counters are close to their limits, then again on the resulting files.
 fn counters(subject: Subject, at: &Path) {
     edges::write_log(&at.join("data/version-2"));
-    live(subject, at, &trusting(), populate);
-    live(subject, at, &usual(), populate);
+    populate_and_kill(subject, at, &trusting());
+    populate_and_kill(subject, at, &usual());
 }
 
 /// Makes the zxid's lower half overflow. The start is a snapshot of an empty tree that is renamed,
@@ -281,12 +314,12 @@ fn next_epoch(subject: Subject, at: &Path) {
     remove(&files(at, "log."));
     let snapshot = files(at, "snapshot.").pop().expect("a snapshot");
     fs::rename(&snapshot, snapshot.with_file_name("snapshot.ffffffe0")).expect("renamable");
-    live(subject, at, &nameless, populate);
-    live(subject, at, &nameless, populate);
+    populate_and_kill(subject, at, &nameless);
+    populate_and_kill(subject, at, &nameless);
 }
 
 fn after(subject: Subject, at: &Path, change: fn(&Path)) {
-    live(subject, at, &usual(), populate);
+    populate_and_kill(subject, at, &usual());
     change(at);
 }
 
@@ -317,7 +350,7 @@ fn zxid_of(path: &Path) -> i64 {
 
 fn remove(files: &[PathBuf]) {
     assert!(!files.is_empty(), "nothing to remove");
-    for file in files.iter() {
+    for file in files {
         fs::remove_file(file).expect("removable");
     }
 }
@@ -347,7 +380,7 @@ fn last_zxid(at: &Path) -> i64 {
 }
 
 fn cut_tail(subject: Subject, at: &Path, count: usize) {
-    live(subject, at, &usual(), populate);
+    populate_and_kill(subject, at, &usual());
     tear(at, count);
 }
 
@@ -393,7 +426,7 @@ fn epochs(subject: Subject, at: &Path, count: usize) {
         .line("syncLimit", "5")
         .line("server.1", &member);
     for _ in 0..count {
-        live(subject, at, &options, populate);
+        populate_and_kill(subject, at, &options);
         // The server moves `server.1` to a dynamic file; the next start writes it to zoo.cfg again.
     }
 }

@@ -59,7 +59,7 @@ pub fn normalized(shape: Shape, text: &str) -> Vec<String> {
         }
         Shape::Keys | Shape::KeysSorted => {
             lines.retain(|line| !line.strip_prefix("zk_").is_some_and(is_added_metric));
-            for line in lines.iter_mut() {
+            for line in &mut lines {
                 *line = key(line);
             }
         }

@@ -29,6 +29,7 @@ pub mod kdc;
 pub mod load;
 pub mod mask;
 pub mod network;
+pub mod once_map;
 pub mod porcupine;
 pub mod quorum_security;
 pub mod random;

@@ -907,7 +907,7 @@ fn free_phase(
     // refuses to delete their parents. So it gets its closes after all other requests.
     let mut closes = vec![Vec::new(); CONNECTIONS];
     if side.is_java {
-        for &at in plan.closing.iter() {
+        for &at in &plan.closing {
             closes[at].extend(plan.requests[at].pop());
         }
     }

@@ -469,7 +469,7 @@ fn render_body(code: i32, reader: &mut Reader, names: &Names) -> Result<String, 
         op::EPHEMERALS => {
             // Java returns them in the order of a hash set (`mask`, rule 5).
             let mut paths = reader.strings()?;
-            for paths in paths.iter_mut() {
+            if let Some(paths) = &mut paths {
                 paths.sort();
             }
             format!(" {}", render_names(paths))
@@ -535,7 +535,9 @@ pub fn multi_errors(frame: &[u8]) -> Vec<i32> {
 /// (`docs/reference/compatibility.md`).
 fn render_children(reader: &mut Reader) -> Result<String, Short> {
     let mut names = reader.strings()?;
-    for names in names.iter_mut().filter(|names| names.len() > 1024) {
+    if let Some(names) = &mut names
+        && names.len() > 1024
+    {
         names.sort();
     }
     Ok(render_names(names))

@@ -66,7 +66,9 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options, String>
 
 fn execute(options: &Options) -> Result<(), String> {
     if options.is_list {
-        for scenario in options.scenarios.iter() { println!("{}", scenario.name); }
+        for scenario in &options.scenarios {
+            println!("{}", scenario.name);
+        }
         return Ok(());
     }
     let zookeeper = Results::zookeeper();

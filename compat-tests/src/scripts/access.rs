@@ -384,7 +384,7 @@ fn events(client: &mut Conversation) {
         client.ask(name, &request::read(op::CHILDREN, "/ev", true));
     }
     client.ask("writer", &request::create_acl("/ev/n", &private));
-    for name in everybody.iter() {
+    for name in &everybody {
         client.drain(name);
     }
     client.note("the watch without permission is used up");
@@ -417,7 +417,7 @@ fn events(client: &mut Conversation) {
         request::delete("/ev/n", -1),
     ] {
         client.ask("writer", &one);
-        for name in everybody.iter() {
+        for name in &everybody {
             client.drain(name);
         }
     }
@@ -425,7 +425,7 @@ fn events(client: &mut Conversation) {
     client.ask("writer", &request::create_acl("/ev/l", &private));
     client.ask_as("stranger", -4, &request::auth("digest", b"u:p"));
     client.ask("writer", &request::set_data("/ev/l", None, -1));
-    for name in everybody.iter() {
+    for name in &everybody {
         client.drain(name);
     }
     client.note("WRITE alone does not show an event");
@@ -433,12 +433,12 @@ fn events(client: &mut Conversation) {
         "writer",
         &request::create_acl("/ev/w", &[acl(2, "world", "anyone"), acl(31, "digest", "z:z")]),
     );
-    for name in everybody.iter() {
+    for name in &everybody {
         client.drain(name);
     }
     client.become_super("writer");
     client.remove_tree("writer", "/ev");
-    for name in everybody.iter() {
+    for name in &everybody {
         client.drain(name);
     }
 }

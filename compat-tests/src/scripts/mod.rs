@@ -7,17 +7,17 @@ use std::path::Path;
 use crate::conversation::Conversation;
 use crate::subject::Options;
 
-mod access;
-mod connect;
-mod create;
+pub mod access;
+pub mod connect;
+pub mod create;
 pub mod edges;
-mod frames;
-mod lifetimes;
-mod multi;
-mod nodes;
-mod paths;
-mod special;
-mod watches;
+pub mod frames;
+pub mod lifetimes;
+pub mod multi;
+pub mod nodes;
+pub mod paths;
+pub mod special;
+pub mod watches;
 
 /// The configuration of a server that a group of scripts shares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,26 +59,6 @@ pub enum Setup {
 }
 
 impl Setup {
-    pub const ALL: [Setup; 17] = [
-        Setup::Fresh,
-        Setup::Usual,
-        Setup::ExtendedTypes,
-        Setup::Emulate353,
-        Setup::EnforceQuota,
-        Setup::SkipAcl,
-        Setup::Defaults,
-        Setup::Limits,
-        Setup::Reconfig,
-        Setup::EagerAcl,
-        Setup::DigestSha256,
-        Setup::NoDigestScheme,
-        Setup::PlainTransactions,
-        Setup::Reaping,
-        Setup::ReapingUnused,
-        Setup::LargeFrames,
-        Setup::NearOverflow,
-    ];
-
     /// Creates the files that the server starts on.
     pub fn prepare(self, directory: &Path) {
         if self == Setup::NearOverflow {

@@ -8,9 +8,6 @@
 //! | `operator` | `ftfl`, and a tree that was copied from Keeper |
 //! | `ensembles` | Java members, leaders without the dialect, and elections |
 //! | `real` | ClickHouse itself |
-//!
-//! CI runs a selection of the cases of `plain`, `ensembles` and `real`. `OXKEEPER_CASES=all` with
-//! `--include-ignored` runs all of them.
 
 mod dialect;
 mod ensembles;

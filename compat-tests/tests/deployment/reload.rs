@@ -18,17 +18,18 @@ use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::client_security;
 use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan, run_fixed_cases};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan};
 use oxkeeper_compat_tests::released;
 use oxkeeper_compat_tests::reload::{Installation, reload, try_reload};
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, four_letter, oxkeeper_program,
 };
 use oxkeeper_compat_tests::wire::{Reader, Request, acl, op, request};
-use oxkeeper_testkit::{TIMEOUT, wait_until};
+use oxkeeper_testkit::{TIMEOUT, is_soak, wait_until};
 use pause::Pause;
 use sessions::{
     CHANGED, CHILDREN, CREATED, DELETED, NO_AUTH, PERSISTENT, RECURSIVE, connect,
@@ -260,11 +261,13 @@ fn nobody_notices(
     clients.pipeline();
     clients.finish_frames();
     let changes = clients.changes();
-    for (change, _) in changes.iter() {
+    for (change, _) in &changes {
         changer.send(change);
     }
     let mut wait_for_changes = || {
-        changes.iter().for_each(|(change, _)| assert_eq!(changer.receive().error, 0, "{change:?}"))
+        for (change, _) in &changes {
+            assert_eq!(changer.receive().error, 0, "{change:?}");
+        }
     };
     if elsewhere.is_some() {
         wait_for_changes();
@@ -290,42 +293,33 @@ fn clients_of_a_standalone_server_keep_everything() {
     nobody_notices(server, installation, None, "/standalone");
 }
 
-/// Voters and observers, of which the last voter leads, and the members to reload.
-type Layout = (Vec<Subject>, Vec<Subject>, Vec<usize>);
-
-#[test]
-fn clients_of_members_keep_everything() {
-    let java = Subject::Java39;
-    let cases: [(&str, Layout); 3] = [
-        ("follower, observer and leader", (vec![OURS; 3], vec![OURS], vec![0, 3, 2])),
-        ("beside a Java follower", (vec![OURS, java, OURS], vec![], vec![0, 2])),
-        ("among five", (vec![OURS; 5], vec![], vec![4, 0])),
-    ];
-    let usual = [cases[0].0, cases[1].0];
-    let cases = cases.into_iter().map(|(name, layout)| (name.to_owned(), layout)).collect();
-    run_fixed_cases("reload", cases, &usual, |name, (voters, observers, reloaded)| {
-        let files = TemporaryDirectory::new();
-        let plan = plan(&files.path, &voters, &observers)
-            .line("localSessionsEnabled", "true")
-            .line("localSessionsUpgradingEnabled", "true");
-        let mut ensemble = Ensemble::new(&format!("reload {name}"), &plan);
-        let installations: Vec<Installation> = ensemble
-            .members
-            .iter_mut()
-            .map(|member| Installation::of(&mut member.server))
-            .collect();
-        ensemble.start_led_by(voters.len() - 1);
-        for index in reloaded {
-            println!("  server {}: {:?}", index + 1, ensemble.mode(index));
-            // A member of ours, whose clients outlast a change of the leader.
-            let other = (0..voters.len()).find(|other| *other != index && voters[*other] == OURS);
-            let (server, elsewhere) =
-                (&ensemble.members[index].server, ensemble.address(other.expect("two of ours")));
-            nobody_notices(server, &installations[index], Some(elsewhere), &format!("/{index}"));
-            assert_ne!(ensemble.mode(index), Some(Mode::Leader));
-        }
-    });
+/// The last voter leads. `reloaded` has the indexes of the members to reload.
+fn reload_members(name: &str, voters: &[Subject], observers: &[Subject], reloaded: &[usize]) {
+    let files = TemporaryDirectory::new();
+    let plan = plan(&files.path, voters, observers)
+        .line("localSessionsEnabled", "true")
+        .line("localSessionsUpgradingEnabled", "true");
+    let mut ensemble = Ensemble::new(name, &plan);
+    let installations: Vec<Installation> =
+        ensemble.members.iter_mut().map(|member| Installation::of(&mut member.server)).collect();
+    ensemble.start_led_by(voters.len() - 1);
+    for &index in reloaded {
+        println!("  server {}: {:?}", index + 1, ensemble.mode(index));
+        // A member of ours, whose clients outlast a change of the leader.
+        let other = (0..voters.len()).find(|other| *other != index && voters[*other] == OURS);
+        let (server, elsewhere) =
+            (&ensemble.members[index].server, ensemble.address(other.expect("two of ours")));
+        nobody_notices(server, &installations[index], Some(elsewhere), &format!("/{index}"));
+        assert_ne!(ensemble.mode(index), Some(Mode::Leader));
+    }
 }
+
+cases!(reloading_a_member_preserves_client_state, reload_members, {
+    follower_observer_and_leader(&[OURS; 3], &[OURS], &[0, 3, 2]),
+    beside_a_java_follower(&[OURS, Subject::Java39, OURS], &[], &[0, 2]),
+    #[ignore = "soak"]
+    five_voters(&[OURS; 5], &[], &[4, 0]),
+});
 
 /// `OXKEEPER_0_2_0_BIN` names a binary to take in place of building one.
 #[test]
@@ -336,7 +330,7 @@ fn version_0_2_0_reloads_into_this_one_with_its_clients() {
     let files = TemporaryDirectory::new();
     let mut ensemble = Ensemble::new("reload 0.2.0", &plan(&files.path, &[OURS; 3], &[]));
     let installations = [0, 1, 2].map(|at| Installation::of(&mut ensemble.members[at].server));
-    for installation in installations.iter() {
+    for installation in &installations {
         installation.link(&old);
     }
     ensemble.start_led_by(2);
@@ -363,35 +357,33 @@ fn version_0_2_0_reloads_into_this_one_with_its_clients() {
 }
 
 /// A ZooKeeper leader does not tell whether a session has moved during the pause.
-#[test]
-fn under_a_java_leader_clients_read_on_and_a_stale_write_is_not_executed() {
-    let cases = [Subject::Java39, Subject::Java38].map(|java| (format!("under {java}"), java));
-    let usual = cases[0].0.clone();
-    run_fixed_cases("reload", cases.into(), &[&usual], |name, java| {
-        let files = TemporaryDirectory::new();
-        let plan = plan(&files.path, &[OURS, OURS, java], &[OURS]);
-        let mut ensemble = Ensemble::new(&format!("reload {name}"), &plan);
-        let reloaded = [0, 3].map(|at| (at, Installation::of(&mut ensemble.members[at].server)));
-        ensemble.start_led_by(2);
-        for (index, installation) in &reloaded {
-            let (server, path) = (&ensemble.members[*index].server, format!("/{index}"));
-            let [mut watcher, mut stale] = [0, 1].map(|_| connect(server.address()));
-            assert_eq!(
-                watcher.call(&request::read(op::EXISTS, &path, true)).error,
-                sessions::NO_NODE
-            );
+fn reload_learners(name: &str, java: Subject) {
+    let files = TemporaryDirectory::new();
+    let plan = plan(&files.path, &[OURS, OURS, java], &[OURS]);
+    let mut ensemble = Ensemble::new(name, &plan);
+    let reloaded = [0, 3].map(|at| (at, Installation::of(&mut ensemble.members[at].server)));
+    ensemble.start_led_by(2);
+    for (index, installation) in &reloaded {
+        let (server, path) = (&ensemble.members[*index].server, format!("/{index}"));
+        let [mut watcher, mut stale] = [0, 1].map(|_| connect(server.address()));
+        assert_eq!(watcher.call(&request::read(op::EXISTS, &path, true)).error, sessions::NO_NODE);
 
-            let pause = Pause::begin(server, installation);
-            stale.send(&request::create(&path, ""));
-            let mut moved = Client::resume(ensemble.address(1), &stale.session);
-            assert_eq!(pause.end().code, Some(0));
+        let pause = Pause::begin(server, installation);
+        stale.send(&request::create(&path, ""));
+        let mut moved = Client::resume(ensemble.address(1), &stale.session);
+        assert_eq!(pause.end().code, Some(0));
 
-            assert_eq!(receive_unless_closed(&mut stale), None);
-            moved.call_ok(&request::create(&path, ""));
-            assert_eq!(events_after_sync(&mut watcher), [(CREATED, path)]);
-        }
-    });
+        assert_eq!(receive_unless_closed(&mut stale), None);
+        moved.call_ok(&request::create(&path, ""));
+        assert_eq!(events_after_sync(&mut watcher), [(CREATED, path)]);
+    }
 }
+
+cases!(a_reload_under_a_java_leader_keeps_readers_and_drops_stale_writes, reload_learners, {
+    java39(Subject::Java39),
+    #[ignore = "soak"]
+    java38(Subject::Java38),
+});
 
 /// With a plain signal, and with a program in another file.
 #[test]
@@ -436,7 +428,7 @@ fn many_reloads_leave_nothing_behind() {
         let variables = fs::read(process.join("environ")).expect("it runs");
         [count("fd"), count("task"), children.len(), variables.split(|byte| *byte == 0).count()]
     };
-    let rounds = if std::env::var("OXKEEPER_CASES").as_deref() == Ok("all") { 500 } else { 20 };
+    let rounds = if is_soak() { 500 } else { 20 };
     let mut first = None;
     for round in 0..rounds {
         reload(server);

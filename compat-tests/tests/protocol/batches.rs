@@ -1,6 +1,7 @@
 //! Large batches of writes on a standalone server, which a reactor commits while the log syncs the
 //! next one.
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::load::Load;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
@@ -26,21 +27,23 @@ fn zxids(server: &Server, prefix: &str) -> BTreeSet<u64> {
 
 /// No later request or ping wakes a reactor here, so a batch that nobody commits stays without
 /// replies.
-#[test]
-fn a_burst_is_answered_without_further_requests() {
-    for reactors in ["1", "4"] {
-        let server = start(reactors, Options::usual());
-        let mut clients = [(); 4].map(|()| Client::connect(server.address()));
-        let burst = vec![request::set_data("/", Some(&[7; 1000]), -1); 40];
-        let mut last_zxid = 4;
-        for round in 0..400 {
-            for reply in clients[round % 4].call_all_ok(&burst) {
-                last_zxid += 1;
-                assert_eq!(reply.zxid, last_zxid, "round {round}");
-            }
+fn send_bursts(_name: &str, reactors: &str) {
+    let server = start(reactors, Options::usual());
+    let mut clients = [(); 4].map(|()| Client::connect(server.address()));
+    let burst = vec![request::set_data("/", Some(&[7; 1000]), -1); 40];
+    let mut last_zxid = 4;
+    for round in 0..400 {
+        for reply in clients[round % 4].call_all_ok(&burst) {
+            last_zxid += 1;
+            assert_eq!(reply.zxid, last_zxid, "round {round}");
         }
     }
 }
+
+cases!(a_burst_is_answered_without_further_requests, send_bursts, {
+    one_reactor("1"),
+    four_reactors("4"),
+});
 
 #[test]
 fn a_snapshot_ends_where_the_next_log_begins() {

@@ -1,6 +1,7 @@
 //! A running server under heavy clients: the budget for unsent bytes, the sessions of connections
 //! that are not read, and rate limits.
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port};
@@ -25,174 +26,174 @@ fn start(reactors: &str, options: Options) -> (Server, u16) {
     (Server::start(Subject::Oxkeeper, &options), admin)
 }
 
-/// Runs a test with few, usual and many reactors, side by side.
-fn with_any_reactors(test: fn(&str)) {
-    std::thread::scope(|scope| {
-        for reactors in ["1", "8", "64"] {
-            let thread = std::thread::Builder::new().name(format!("{reactors} reactors"));
-            thread.spawn_scoped(scope, move || test(reactors)).expect("a thread");
-        }
-    });
-}
-
 fn metric(admin: u16, name: &str) -> f64 {
     let text = http::get(admin, "/metrics").expect("an answer").text();
     let value = text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
     value.unwrap_or_else(|| panic!("no {name} in {text}"))
 }
 
-#[test]
-fn the_data_of_a_late_herd_counts_once_and_only_after_it_is_replaced() {
-    with_any_reactors(|reactors| {
-        let (server, admin) =
-            start(reactors, Options::usual().line("oxkeeper.maxUnsentBytes", "8000000"));
-        let data: Vec<u8> = (0..900_000_u32).map(|at| (at % 251) as u8).collect();
-        let mut writer = Client::with_session_timeout(server.address(), 40_000);
-        writer.call_ok(&request::create("/state", ""));
+fn read_shared_data_slowly(_name: &str, reactors: &str) {
+    let (server, admin) =
+        start(reactors, Options::usual().line("oxkeeper.maxUnsentBytes", "8000000"));
+    let data: Vec<u8> = (0..900_000_u32).map(|at| (at % 251) as u8).collect();
+    let mut writer = Client::with_session_timeout(server.address(), 40_000);
+    writer.call_ok(&request::create("/state", ""));
+    writer.call_ok(&request::set_data("/state", Some(&data), -1));
+    let mut herd: Vec<Client> =
+        (0..20).map(|_| Client::with_session_timeout(server.address(), 40_000)).collect();
+    let read = request::read(op::DATA, "/state", false);
+    for client in &mut herd {
+        for _ in 0..12 {
+            client.send(&read);
+        }
+    }
+    let used = || metric(admin, "oxkeeper_unsent_bytes ");
+    server.wait_until("unsent replies", || {
+        let text = http::get(admin, "/api/clients").expect("an answer").text().replace(' ', "");
+        text.split("\"unsent_bytes\":").skip(1).filter(|rest| !rest.starts_with('0')).count()
+            >= herd.len()
+    });
+    assert_eq!(used(), 0.0);
+    server.wait_until("replaced data", || {
         writer.call_ok(&request::set_data("/state", Some(&data), -1));
-        let mut herd: Vec<Client> =
-            (0..20).map(|_| Client::with_session_timeout(server.address(), 40_000)).collect();
-        let read = request::read(op::DATA, "/state", false);
-        for client in &mut herd {
-            for _ in 0..12 {
-                client.send(&read);
-            }
-        }
-        let used = || metric(admin, "oxkeeper_unsent_bytes ");
-        server.wait_until("unsent replies", || {
-            let text = http::get(admin, "/api/clients").expect("an answer").text().replace(' ', "");
-            text.split("\"unsent_bytes\":").skip(1).filter(|rest| !rest.starts_with('0')).count()
-                >= herd.len()
-        });
-        assert_eq!(used(), 0.0);
-        server.wait_until("replaced data", || {
-            writer.call_ok(&request::set_data("/state", Some(&data), -1));
-            used() >= 900_000.0
-        });
-        assert!(used() < 1e6, "{}", used());
-        for client in &mut herd {
-            for _ in 0..12 {
-                assert!(client.receive().data() == data);
-            }
-        }
-        server.wait_until("an empty budget", || metric(admin, "oxkeeper_unsent_bytes ") == 0.0);
+        used() >= 900_000.0
     });
+    assert!(used() < 1e6, "{}", used());
+    for client in &mut herd {
+        for _ in 0..12 {
+            assert!(client.receive().data() == data);
+        }
+    }
+    server.wait_until("an empty budget", || metric(admin, "oxkeeper_unsent_bytes ") == 0.0);
 }
 
-#[test]
-fn a_watcher_that_does_not_read_is_closed_and_one_that_does_is_not() {
-    with_any_reactors(|reactors| {
-        let (server, admin) =
-            start(reactors, Options::usual().line("oxkeeper.maxUnsentBytes", "2000000"));
-        let paths: Vec<String> = (0..100).map(|at| format!("/{at:05000}")).collect();
-        let [mut writer, mut healthy, mut stalled] =
-            [0; 3].map(|_| Client::with_session_timeout(server.address(), 40_000));
-        for path in paths.iter() {
-            writer.call_ok(&request::create(path, ""));
+cases!(shared_data_counts_as_unsent_only_after_it_is_replaced, read_shared_data_slowly, {
+    with_1_reactor("1"),
+    with_8_reactors("8"),
+    with_64_reactors("64"),
+});
+
+fn stall_one_watcher(_name: &str, reactors: &str) {
+    let (server, admin) =
+        start(reactors, Options::usual().line("oxkeeper.maxUnsentBytes", "2000000"));
+    let paths: Vec<String> = (0..100).map(|at| format!("/{at:05000}")).collect();
+    let [mut writer, mut healthy, mut stalled] =
+        [0; 3].map(|_| Client::with_session_timeout(server.address(), 40_000));
+    for path in &paths {
+        writer.call_ok(&request::create(path, ""));
+    }
+    healthy.call_ok(&request::add_watch("/", 1));
+    stalled.call_ok(&request::add_watch("/", 1));
+    let changes: Vec<Request> =
+        paths.iter().map(|path| request::set_data(path, None, -1)).collect();
+    let mut change = || {
+        writer.call_ok(&request::multi(op::MULTI, &changes));
+        for _ in 0..100 {
+            healthy.next_event();
         }
-        healthy.call_ok(&request::add_watch("/", 1));
-        stalled.call_ok(&request::add_watch("/", 1));
-        let changes: Vec<Request> =
-            paths.iter().map(|path| request::set_data(path, None, -1)).collect();
-        let mut change = || {
-            writer.call_ok(&request::multi(op::MULTI, &changes));
-            for _ in 0..100 {
-                healthy.next_event();
-            }
-        };
-        let closed = || metric(admin, "oxkeeper_unsent_closed_connections_total ");
-        server.wait_until("a finding", || {
-            if metric(admin, "oxkeeper_unsent_bytes ") < 2.5e6 {
-                change();
-            }
-            http::get(admin, "/api/health").expect("an answer").text().contains("output-backlog")
-        });
-        assert_eq!(closed(), 0.0, "below twice the budget a pause is tolerated");
-        server.wait_until("a closed connection", || {
+    };
+    let closed = || metric(admin, "oxkeeper_unsent_closed_connections_total ");
+    server.wait_until("a finding", || {
+        if metric(admin, "oxkeeper_unsent_bytes ") < 2.5e6 {
             change();
-            closed() > 0.0
-        });
-        server
-            .wait_for_log(&format!("Closing the connection of session {:#x} ", stalled.session.id));
-        assert!(server.log().contains("or raise oxkeeper.maxUnsentBytes"));
-        while stalled.connection.receive(TIMEOUT).is_ok() {}
-        healthy.call_ok(&request::read(op::EXISTS, "/", false));
+        }
+        http::get(admin, "/api/health").expect("an answer").text().contains("output-backlog")
     });
+    assert_eq!(closed(), 0.0, "below twice the budget a pause is tolerated");
+    server.wait_until("a closed connection", || {
+        change();
+        closed() > 0.0
+    });
+    server.wait_for_log(&format!("Closing the connection of session {:#x} ", stalled.session.id));
+    assert!(server.log().contains("or raise oxkeeper.maxUnsentBytes"));
+    while stalled.connection.receive(TIMEOUT).is_ok() {}
+    healthy.call_ok(&request::read(op::EXISTS, "/", false));
 }
 
-#[test]
-fn slow_watchers_share_the_events_of_single_writes() {
-    with_any_reactors(|reactors| {
-        let (server, admin) = start(reactors, Options::usual());
-        let (mut writer, path) =
-            (Client::with_session_timeout(server.address(), 60_000), format!("/{:04000}", 0));
-        writer.call_ok(&request::create(&path, ""));
-        let mut watchers = [0; 8].map(|_| Client::with_session_timeout(server.address(), 60_000));
-        for watcher in watchers.iter_mut() {
-            watcher.call_ok(&request::add_watch("/", 1));
-        }
-        for at in 0..2000 {
-            writer.call_ok(&request::set_data(&path, None, -1));
-            if at % 100 == 0 {
-                for watcher in watchers.iter_mut() {
-                    watcher.send_ping();
-                }
+cases!(only_a_stalled_watcher_is_disconnected, stall_one_watcher, {
+    with_1_reactor("1"),
+    with_8_reactors("8"),
+    with_64_reactors("64"),
+});
+
+fn queue_events_for_slow_watchers(_name: &str, reactors: &str) {
+    let (server, admin) = start(reactors, Options::usual());
+    let (mut writer, path) =
+        (Client::with_session_timeout(server.address(), 60_000), format!("/{:04000}", 0));
+    writer.call_ok(&request::create(&path, ""));
+    let mut watchers = [0; 8].map(|_| Client::with_session_timeout(server.address(), 60_000));
+    for watcher in &mut watchers {
+        watcher.call_ok(&request::add_watch("/", 1));
+    }
+    for at in 0..2000 {
+        writer.call_ok(&request::set_data(&path, None, -1));
+        if at % 100 == 0 {
+            for watcher in &mut watchers {
+                watcher.send_ping();
             }
         }
-        let used = metric(admin, "oxkeeper_unsent_bytes ");
-        assert!((1.0..12e6).contains(&used), "8 MB of events take {used} bytes");
-        for watcher in &mut watchers {
-            let zxids = [0; 2000].map(|_| watcher.next_event().zxid);
-            assert!(zxids.is_sorted_by(|a, b| a + 1 == *b));
-        }
-    });
+    }
+    let used = metric(admin, "oxkeeper_unsent_bytes ");
+    assert!((1.0..12e6).contains(&used), "8 MB of events take {used} bytes");
+    for watcher in &mut watchers {
+        let zxids = [0; 2000].map(|_| watcher.next_event().zxid);
+        assert!(zxids.is_sorted_by(|a, b| a + 1 == *b));
+    }
 }
+
+cases!(slow_watchers_share_event_buffers, queue_events_for_slow_watchers, {
+    with_1_reactor("1"),
+    with_8_reactors("8"),
+    with_64_reactors("64"),
+});
 
 /// The client pings behind 20 MB of delayed requests. Two silent sessions in a row expire
 /// meanwhile, which shows that its own timeout has passed twice.
-#[test]
-fn a_delayed_client_keeps_its_session_and_rules_change_while_the_server_runs() {
-    with_any_reactors(|reactors| {
-        let directory = TemporaryDirectory::new();
-        let file = directory.path.join("rates");
-        fs::write(&file, "path /slow writes=1\n").expect("writable");
-        let (server, admin) = start(
-            reactors,
-            Options::usual()
-                .line("tickTime", "250")
-                .line("oxkeeper.rateLimitsFile", &file.display().to_string()),
-        );
-        let mut delayed = Client::with_session_timeout(server.address(), 1500);
-        delayed.call_ok(&request::create_flags("/slow", 1));
-        let mut socket = delayed.connection.writer().expect("a socket");
-        let (stop, stopped) = mpsc::channel::<()>();
-        let write = request::set_data("/slow", Some(&[0; 100_000]), -1);
-        let frames = [(); 200].map(|()| delayed.encode(&write));
-        let sender = std::thread::spawn(move || {
-            for frame in frames {
-                socket.write_all(&frame).expect("an open connection");
-            }
-            while stopped.recv_timeout(Duration::from_millis(100)) == Err(RecvTimeoutError::Timeout)
-            {
-                socket.write_all(&request::ping().frame(PING_XID)).expect("it stays open");
-            }
-        });
-        for _ in 0..2 {
-            let silent = Client::with_session_timeout(server.address(), 1500);
-            server.wait_for_log(&format!("Expiring session {:#x}", silent.session.id));
+fn exceed_rate_limit(_name: &str, reactors: &str) {
+    let directory = TemporaryDirectory::new();
+    let file = directory.path.join("rates");
+    fs::write(&file, "path /slow writes=1\n").expect("writable");
+    let (server, admin) = start(
+        reactors,
+        Options::usual()
+            .line("tickTime", "250")
+            .line("oxkeeper.rateLimitsFile", &file.display().to_string()),
+    );
+    let mut delayed = Client::with_session_timeout(server.address(), 1500);
+    delayed.call_ok(&request::create_flags("/slow", 1));
+    let mut socket = delayed.connection.writer().expect("a socket");
+    let (stop, stopped) = mpsc::channel::<()>();
+    let write = request::set_data("/slow", Some(&[0; 100_000]), -1);
+    let frames = [(); 200].map(|()| delayed.encode(&write));
+    let sender = std::thread::spawn(move || {
+        for frame in frames {
+            socket.write_all(&frame).expect("an open connection");
         }
-        server.wait_for_log("Rate limit exceeded for path /slow:");
-        let exceeded = r#"oxkeeper_rate_limit_exceeded_total{rule="path /slow",mode="delay"}"#;
-        assert!((1.0..200.0).contains(&metric(admin, exceeded)));
-
-        fs::write(&file, "path /slow writes=fast\n").expect("writable");
-        server.wait_for_log("line 1: invalid rate \"fast\" for writes");
-        assert_eq!(metric(admin, "oxkeeper_rate_limits_outdated "), 1.0);
-        fs::write(&file, "").expect("writable");
-        for _ in 0..200 {
-            assert!(delayed.receive().is_ok());
+        while stopped.recv_timeout(Duration::from_millis(100)) == Err(RecvTimeoutError::Timeout) {
+            socket.write_all(&request::ping().frame(PING_XID)).expect("it stays open");
         }
-        drop(stop);
-        sender.join().expect("no panic");
     });
+    for _ in 0..2 {
+        let silent = Client::with_session_timeout(server.address(), 1500);
+        server.wait_for_log(&format!("Expiring session {:#x}", silent.session.id));
+    }
+    server.wait_for_log("Rate limit exceeded for path /slow:");
+    let exceeded = r#"oxkeeper_rate_limit_exceeded_total{rule="path /slow",mode="delay"}"#;
+    assert!((1.0..200.0).contains(&metric(admin, exceeded)));
+
+    fs::write(&file, "path /slow writes=fast\n").expect("writable");
+    server.wait_for_log("line 1: invalid rate \"fast\" for writes");
+    assert_eq!(metric(admin, "oxkeeper_rate_limits_outdated "), 1.0);
+    fs::write(&file, "").expect("writable");
+    for _ in 0..200 {
+        assert!(delayed.receive().is_ok());
+    }
+    drop(stop);
+    sender.join().expect("no panic");
 }
+
+cases!(a_rate_limited_client_keeps_its_session_while_rules_change, exceed_rate_limit, {
+    with_1_reactor("1"),
+    with_8_reactors("8"),
+    with_64_reactors("64"),
+});

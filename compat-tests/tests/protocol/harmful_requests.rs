@@ -301,7 +301,7 @@ fn send_hazard(client: &mut Conversation, hazard: &Hazard) -> String {
 /// next snapshot.
 fn java_reads(at: &Path, options: &Options) {
     let copies = ["ours", "java"].map(|name| at.join(name));
-    for copy in copies.iter() {
+    for copy in &copies {
         copy_directory(&at.join("left"), copy);
     }
     let trees =

@@ -1,28 +1,42 @@
-//! The scripted conversations: compares every reply and event of Java 3.9.6 and another server.
+//! The protocol scripts: compares every reply and event of Java 3.9.6 and another server.
+//!
+//! Each group of scripts has its own tests. To save JVM starts, all scripts with the same `Setup`
+//! run once, on one server, and the tests share the transcripts. `OXKEEPER_SCRIPT` restricts the run
+//! to the scripts whose names contain its text.
 
-use std::sync::OnceLock;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use oxkeeper_compat_tests::conversation::{Conversation, differences};
+use oxkeeper_compat_tests::once_map::OnceMap;
 use oxkeeper_compat_tests::reload::{reload_if_possible, sort_children};
 use oxkeeper_compat_tests::scripts::{self, Script, Setup};
 use oxkeeper_compat_tests::subject::{Server, Subject};
-use oxkeeper_testkit::{Rng, seed};
+use oxkeeper_testkit::{Rng, is_soak, seed};
 
 /// Whether the server is reloaded in the middle of the scripts.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reloads {
     Never,
     AtRandom,
 }
 
-/// Number of reloads that the server has carried out.
-static RELOADS: AtomicUsize = AtomicUsize::new(0);
+/// The result of all scripts of one `Setup` on one server.
+#[derive(Default)]
+struct Recording {
+    transcripts: BTreeMap<&'static str, Vec<String>>,
+    reload_count: Arc<AtomicUsize>,
+}
 
-/// Returns an interlude that reloads the server after one of a script's first steps, and then ever
-/// more rarely: some scripts have thousands. With `OXKEEPER_CASES=all` it keeps its pace.
-fn reloading(server: &Server, script: &Script) -> Box<dyn FnMut() + Send + Sync> {
-    let growth = if std::env::var("OXKEEPER_CASES").as_deref() == Ok("all") { 1 } else { 6 };
+/// Returns a hook that reloads the server after one of a script's first steps, and then ever more
+/// rarely: some scripts have thousands. In the soak, the rate is constant.
+fn reload_hook(
+    server: &Server,
+    script: &Script,
+    count: Arc<AtomicUsize>,
+) -> Box<dyn FnMut() + Send + Sync> {
+    let growth = if is_soak() { 1 } else { 6 };
     let of_name =
         script.name.bytes().fold(seed(), |sum, byte| sum.rotate_left(5) ^ u64::from(byte));
     let (process, mut random, mut span) = (server.process_id(), Rng::with_seed(of_name), 10_usize);
@@ -30,137 +44,95 @@ fn reloading(server: &Server, script: &Script) -> Box<dyn FnMut() + Send + Sync>
     Box::new(move || {
         steps_left -= 1;
         if steps_left == 0 {
-            RELOADS.fetch_add(usize::from(reload_if_possible(process)), Ordering::Relaxed);
+            count.fetch_add(usize::from(reload_if_possible(process)), Ordering::Relaxed);
             span *= growth;
             steps_left = random.usize(1..span);
         }
     })
 }
 
-/// Runs the scripts of one configuration on one subject, in order, and returns their transcripts.
-fn run(subject: Subject, setup: Setup, chosen: &[Script], reloads: Reloads) -> Vec<Vec<String>> {
+fn is_selected(script: &Script) -> bool {
+    script.name.contains(&std::env::var("OXKEEPER_SCRIPT").unwrap_or_default())
+}
+
+fn record(subject: Subject, setup: Setup, reloads: Reloads) -> Recording {
+    let mut recording = Recording::default();
     let mut server = None;
-    chosen
-        .iter()
-        .map(|script| {
-            if setup == Setup::Fresh {
-                server = None;
-            }
-            let server = server.get_or_insert_with(|| {
-                Server::start_prepared(subject, &setup.options(), |at| setup.prepare(at))
-            });
-            let mut client = Conversation::begin(server.address());
-            // The scripts that wait for the server's checks have timed their steps by them.
-            if reloads == Reloads::AtRandom
-                && !matches!(setup, Setup::Reaping | Setup::ReapingUnused)
-            {
-                client.interlude = reloading(server, script);
-            }
-            let start = std::time::Instant::now();
-            (script.run)(&mut client);
-            client.finish();
-            let seconds = start.elapsed().as_secs_f32();
-            if seconds > 2.0 {
-                println!("{subject}: {} took {seconds:.1} s", script.name);
-            }
-            client.transcript
-        })
-        .collect()
-}
-
-/// Returns the scripts of each configuration; `OXKEEPER_SCRIPT` selects those whose names contain
-/// its text.
-fn chosen_scripts() -> Vec<(Setup, Vec<Script>)> {
-    let filter = std::env::var("OXKEEPER_SCRIPT").unwrap_or_default();
-    let of_setup = |setup| {
-        let chosen: Vec<Script> = scripts::all()
-            .into_iter()
-            .filter(|script| script.setup == setup && script.name.contains(&filter))
-            .collect();
-        (!chosen.is_empty()).then_some((setup, chosen))
-    };
-    let chosen: Vec<_> = Setup::ALL.into_iter().filter_map(of_setup).collect();
-    assert!(!chosen.is_empty(), "no script matches OXKEEPER_SCRIPT");
-    chosen
-}
-
-/// The transcripts of the reference server, created once for all tests of this file.
-fn reference_transcripts() -> &'static Vec<Vec<Vec<String>>> {
-    static JUDGED: OnceLock<Vec<Vec<Vec<String>>>> = OnceLock::new();
-    JUDGED.get_or_init(|| {
-        chosen_scripts()
-            .iter()
-            .map(|(setup, chosen)| run(Subject::Java39, *setup, chosen, Reloads::Never))
-            .collect()
-    })
-}
-
-/// Compares every script on the reference server and on `subject`; `must_differ` selects scripts
-/// that must differ.
-fn compare(subject: Subject, reloads: Reloads, must_differ: impl Fn(&Script) -> bool) {
-    let mut report = String::new();
-    let (mut steps, mut scripts_run) = (0, 0);
-    let others: Vec<_> = chosen_scripts()
-        .iter()
-        .map(|(setup, chosen)| run(subject, *setup, chosen, reloads))
-        .collect();
-    for (((setup, chosen), transcripts), other) in
-        chosen_scripts().iter().zip(reference_transcripts()).zip(&others)
+    for script in
+        scripts::all().iter().filter(|script| script.setup == setup && is_selected(script))
     {
-        for ((script, reference), other) in chosen.iter().zip(transcripts).zip(other) {
-            scripts_run += 1;
-            steps += reference.len();
-            let [reference, other] = [reference, other].map(|lines| {
-                let mut lines = lines.clone();
-                if reloads == Reloads::AtRandom {
-                    lines.iter_mut().for_each(sort_children);
-                }
-                lines
-            });
-            let found = differences(&reference, &other);
-            match (found.is_empty(), must_differ(script)) {
-                (true, true) => report += &format!("== {}: no longer differs\n", script.name),
-                (false, false) => {
-                    report += &format!(
-                        "== {} ({setup:?}): {} of {} differ\n",
-                        script.name,
-                        found.len(),
-                        reference.len()
-                    );
-                    for text in found.iter().take(shown()) {
-                        report += text;
-                    }
-                }
-                _ => {}
+        if setup == Setup::Fresh {
+            server = None;
+        }
+        let server = server.get_or_insert_with(|| {
+            Server::start_prepared(subject, &setup.options(), |directory| setup.prepare(directory))
+        });
+        let mut client = Conversation::begin(server.address());
+        if reloads == Reloads::AtRandom {
+            client.interlude = reload_hook(server, script, recording.reload_count.clone());
+        }
+        let start = std::time::Instant::now();
+        (script.run)(&mut client);
+        client.finish();
+        let seconds = start.elapsed().as_secs_f32();
+        if seconds > 2.0 {
+            println!("{subject}: {} took {seconds:.1} s", script.name);
+        }
+        let previous = recording.transcripts.insert(script.name, client.transcript);
+        assert!(previous.is_none(), "two scripts are named {:?}", script.name);
+    }
+    recording
+}
+
+/// Separate from [`subject_recording`], so that Java can be compared with a second run of itself.
+fn reference_recording(setup: Setup) -> Arc<Recording> {
+    static RECORDINGS: OnceMap<Recording> = OnceMap::empty();
+    RECORDINGS.get_or_init(format!("{setup:?}"), || record(Subject::Java39, setup, Reloads::Never))
+}
+
+fn subject_recording(subject: Subject, setup: Setup, reloads: Reloads) -> Arc<Recording> {
+    static RECORDINGS: OnceMap<Recording> = OnceMap::empty();
+    // These scripts depend on the timing of the container checks, which a reload would shift.
+    let is_timed = matches!(setup, Setup::Reaping | Setup::ReapingUnused);
+    let reloads = if is_timed { Reloads::Never } else { reloads };
+    RECORDINGS
+        .get_or_init(format!("{subject} {setup:?} {reloads:?}"), || record(subject, setup, reloads))
+}
+
+fn compare(group: &[Script], subject: Subject, reloads: Reloads, must_differ: fn(&Script) -> bool) {
+    assert!(scripts::all().iter().any(is_selected), "no script matches OXKEEPER_SCRIPT");
+    let mut report = String::new();
+    let mut has_reloaded = false;
+    for script in group.iter().filter(|script| is_selected(script)) {
+        let Script { name, setup, .. } = *script;
+        let recording = subject_recording(subject, setup, reloads);
+        has_reloaded |= recording.reload_count.load(Ordering::Relaxed) > 0;
+        let mut actual = recording.transcripts[name].clone();
+        let mut expected = reference_recording(setup).transcripts[name].clone();
+        if reloads == Reloads::AtRandom {
+            for line in actual.iter_mut().chain(&mut expected) {
+                sort_children(line);
             }
         }
+        println!("{name}: {} lines compared with {subject}", expected.len());
+        let differences = differences(&expected, &actual);
+        match (differences.len(), must_differ(script)) {
+            (0, true) => report += &format!("== {name}: no longer differs\n"),
+            (count @ 1.., false) => {
+                report += &format!("== {name} ({setup:?}): {count} steps differ\n");
+                report.extend(differences.into_iter().take(max_printed_differences()));
+            }
+            _ => {}
+        }
     }
-    println!(
-        "{scripts_run} scripts, {steps} lines of transcript compared between {} and {subject}",
-        Subject::Java39
-    );
     assert!(report.is_empty(), "\n{report}");
+    if reloads == Reloads::AtRandom && group.iter().all(is_selected) {
+        assert!(has_reloaded, "every reload was refused");
+    }
 }
 
-/// Number of differences to print for each script.
-fn shown() -> usize {
+fn max_printed_differences() -> usize {
     std::env::var("OXKEEPER_SHOWN").ok().and_then(|text| text.parse().ok()).unwrap_or(8)
-}
-
-/// Checks the masks: a server compared with itself must show no difference.
-#[test]
-#[ignore = "waits for cargo xtask soak: Java against itself"]
-fn java_39_is_like_itself() {
-    compare(Subject::Java39, Reloads::Never, |_| false);
-}
-
-/// `UNLIKE_38` lists what 3.8.0 does differently.
-#[test]
-#[ignore = "waits for cargo xtask soak: Java against itself"]
-fn java_38_differs_where_recorded() {
-    compare(Subject::Java38, Reloads::Never, |script| {
-        scripts::UNLIKE_38.iter().any(|(_, names)| names.contains(&script.name))
-    });
 }
 
 /// Scripts with intended differences, and their reasons (docs/reference/compatibility.md).
@@ -177,15 +149,49 @@ fn is_known_to_differ(script: &Script) -> bool {
     KNOWN.iter().any(|(name, _)| *name == script.name)
 }
 
-#[test]
-fn oxkeeper_is_like_java_39() {
-    compare(Subject::Oxkeeper, Reloads::Never, is_known_to_differ);
+fn differs_in_java38(script: &Script) -> bool {
+    scripts::UNLIKE_38.iter().any(|(_, names)| names.contains(&script.name))
 }
 
-#[test]
-fn oxkeeper_with_reloads_is_like_java_39() {
-    compare(Subject::Oxkeeper, Reloads::AtRandom, is_known_to_differ);
-    let reloads = RELOADS.load(Ordering::Relaxed);
-    println!("{reloads} reloads");
-    assert!(reloads > 0, "every reload was refused");
+/// Defines the tests of each module of `scripts`.
+macro_rules! group_tests {
+    ($($group:ident),+) => {
+        $(mod $group {
+            use super::*;
+            use scripts::$group::SCRIPTS;
+
+            #[test]
+            fn oxkeeper_matches_java39() {
+                compare(SCRIPTS, Subject::Oxkeeper, Reloads::Never, is_known_to_differ);
+            }
+
+            #[test]
+            fn oxkeeper_with_reloads_matches_java39() {
+                compare(SCRIPTS, Subject::Oxkeeper, Reloads::AtRandom, is_known_to_differ);
+            }
+
+            /// Checks the masks.
+            #[test]
+            #[ignore = "soak"]
+            fn java39_matches_itself() {
+                compare(SCRIPTS, Subject::Java39, Reloads::Never, |_| false);
+            }
+
+            #[test]
+            #[ignore = "soak"]
+            fn java38_has_only_the_known_differences() {
+                compare(SCRIPTS, Subject::Java38, Reloads::Never, differs_in_java38);
+            }
+        })+
+
+        #[test]
+        fn every_script_group_has_tests() {
+            let counts = [$(scripts::$group::SCRIPTS.len()),+];
+            assert_eq!(counts.iter().sum::<usize>(), scripts::all().len());
+        }
+    };
 }
+
+group_tests!(
+    access, connect, create, edges, frames, lifetimes, multi, nodes, paths, special, watches
+);

@@ -1,7 +1,7 @@
 //! The limits of `docs/reference/limits.md`: input beyond one is refused, and below it memory grows
 //! linearly.
 //! Each server runs under a cap on its memory and its processor time, which end it if it needs
-//! more. With `--nocapture` the test prints the page's table of growth.
+//! more. With `--nocapture` the tests print the page's table of growth.
 
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::connection::ReceiveError;
@@ -100,54 +100,76 @@ fn input_beyond_a_limit_is_refused() {
     Client::connect(capped.server.address());
 }
 
+/// Runs a load at one size and at ten times that size, each on a new server.
+fn assert_linear_growth(label: &str, size: usize, load: fn(&mut Capped, usize)) {
+    let [(ms, kib), (ten_ms, ten_kib)] = [size, 10 * size].map(|size| {
+        let mut capped = Capped::start(&Options::usual());
+        let (ms, kib) = (capped.processor_ms(), capped.kib("VmHWM:"));
+        load(&mut capped, size);
+        (capped.processor_ms() - ms, capped.kib("VmHWM:").saturating_sub(kib))
+    });
+    println!("| {label} | {size} | {ms:.0} ms, {kib} KiB | {ten_ms:.0} ms, {ten_kib} KiB |");
+    // Tables double, and the allocator takes memory in pieces.
+    assert!(ten_kib <= 20 * kib.max(1024), "{label}: {kib} KiB, and then {ten_kib} KiB");
+}
+
 #[test]
-fn memory_grows_linearly() {
-    type Load = fn(&mut Capped, usize);
-    let loads: [(&str, usize, Load); 7] = [
-        ("children of one znode, created and listed", 5000, |capped, count| {
-            capped.fill(count, 0);
-            capped.client.call_ok(&request::read(op::CHILDREN, "/", false));
-        }),
-        ("ephemerals of one session, created and closed", 5000, |capped, count| {
-            capped.fill(count, EPHEMERAL);
-            capped.client.call_ok(&request::bare(op::CLOSE_SESSION));
-        }),
-        ("operations of one multi", 1500, |capped, count| {
-            assert_eq!(capped.multi((0..count).map(|n| request::create(&format!("/{n}"), ""))), 0);
-        }),
-        ("bytes of data, set 20 times", 100_000, |capped, bytes| {
-            let set = request::set_data("/", Some(&vec![7; bytes]), -1);
-            for _ in 0..20 {
-                capped.client.call_ok(&set);
-            }
-        }),
-        ("levels of a path, set 200 times", 50, |capped, levels| {
-            assert_eq!(capped.multi((1..=levels).map(|n| request::create(&"/a".repeat(n), ""))), 0);
-            let set = |n| request::set_data(&"/a".repeat(levels), Some(&vec![7; n]), -1);
-            for n in 0..200 {
-                capped.client.call_ok(&set(n));
-            }
-        }),
-        ("entries of an ACL", 2000, |capped, count| {
-            let entries: Vec<_> =
-                (0..count).map(|n| acl(31, "digest", &format!("{n}:x"))).collect();
-            capped.client.call_ok(&request::create_acl("/a", &entries));
-        }),
-        ("watches of one connection", 5000, |capped, count| {
-            let paths: Vec<String> = (0..count).map(|n| format!("/absent/{n}")).collect();
-            let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
-            capped.client.call_ok(&request::set_watches(0, &[&[], &paths, &[]]));
-        }),
-    ];
-    for (name, usual, load) in loads {
-        let [(ms, kib), (ten_ms, ten_kib)] = [usual, 10 * usual].map(|size| {
-            let mut capped = Capped::start(&Options::usual());
-            let (ms, kib) = (capped.processor_ms(), capped.kib("VmHWM:"));
-            load(&mut capped, size);
-            (capped.processor_ms() - ms, capped.kib("VmHWM:").saturating_sub(kib))
-        });
-        println!("| {name} | {usual} | {ms:.0} ms, {kib} KiB | {ten_ms:.0} ms, {ten_kib} KiB |");
-        // Tables double, and the allocator takes memory in pieces.
-        assert!(ten_kib <= 20 * kib.max(1024), "{name}: {kib} KiB, and then {ten_kib} KiB");
-    }
+fn memory_grows_linearly_with_children() {
+    assert_linear_growth("children of one znode, created and listed", 5000, |capped, count| {
+        capped.fill(count, 0);
+        capped.client.call_ok(&request::read(op::CHILDREN, "/", false));
+    });
+}
+
+#[test]
+fn memory_grows_linearly_with_ephemerals() {
+    assert_linear_growth("ephemerals of one session, created and closed", 5000, |capped, count| {
+        capped.fill(count, EPHEMERAL);
+        capped.client.call_ok(&request::bare(op::CLOSE_SESSION));
+    });
+}
+
+#[test]
+fn memory_grows_linearly_with_multi_operations() {
+    assert_linear_growth("operations of one multi", 1500, |capped, count| {
+        assert_eq!(capped.multi((0..count).map(|n| request::create(&format!("/{n}"), ""))), 0);
+    });
+}
+
+#[test]
+fn memory_grows_linearly_with_data_size() {
+    assert_linear_growth("bytes of data, set 20 times", 100_000, |capped, bytes| {
+        let set = request::set_data("/", Some(&vec![7; bytes]), -1);
+        for _ in 0..20 {
+            capped.client.call_ok(&set);
+        }
+    });
+}
+
+#[test]
+fn memory_grows_linearly_with_path_depth() {
+    assert_linear_growth("levels of a path, set 200 times", 50, |capped, levels| {
+        assert_eq!(capped.multi((1..=levels).map(|n| request::create(&"/a".repeat(n), ""))), 0);
+        let set = |n| request::set_data(&"/a".repeat(levels), Some(&vec![7; n]), -1);
+        for n in 0..200 {
+            capped.client.call_ok(&set(n));
+        }
+    });
+}
+
+#[test]
+fn memory_grows_linearly_with_acl_entries() {
+    assert_linear_growth("entries of an ACL", 2000, |capped, count| {
+        let entries: Vec<_> = (0..count).map(|n| acl(31, "digest", &format!("{n}:x"))).collect();
+        capped.client.call_ok(&request::create_acl("/a", &entries));
+    });
+}
+
+#[test]
+fn memory_grows_linearly_with_watches() {
+    assert_linear_growth("watches of one connection", 5000, |capped, count| {
+        let paths: Vec<String> = (0..count).map(|n| format!("/absent/{n}")).collect();
+        let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
+        capped.client.call_ok(&request::set_watches(0, &[&[], &paths, &[]]));
+    });
 }

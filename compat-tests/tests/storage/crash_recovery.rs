@@ -3,10 +3,9 @@
 //! over the directory from time to time. Also tests SIGTERM and SIGSTOP.
 //!
 //! `OXKEEPER_KILL_CYCLES` sets the number of cycles (CI: 100), `OXKEEPER_SEED` the load. kill -9
-//! does not test syncs: `syncs` and the simulator do.
+//! does not test fsync: `fsync.rs` and the simulator do.
 
 use std::path::Path;
-use std::process::Command;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -25,14 +24,6 @@ fn number(variable: &str, default: u64) -> u64 {
 /// Short logs and many snapshots, so that kills hit all of them.
 fn options() -> Options {
     Options::usual().line("forceSync", "yes").line("preAllocSize", "64").line("snapCount", "500")
-}
-
-fn send_signal(server: &Server, name: &str) {
-    let status = Command::new("kill")
-        .args([name, &server.process_id().to_string()])
-        .status()
-        .expect("kill runs");
-    assert!(status.success(), "kill {name}");
 }
 
 /// Writes zoo.cfg again, since another server may have replaced it.
@@ -132,11 +123,11 @@ fn a_paused_server_resumes() {
     for _ in 0..3 {
         load.run(address, |progress| {
             wait_for_replies(progress, 300);
-            send_signal(&server, "-STOP");
+            server.pause();
             let before = progress.load(Ordering::Relaxed);
             // Longer than the shortest session timeout, shorter than that of the load.
             std::thread::sleep(Duration::from_millis(1500));
-            send_signal(&server, "-CONT");
+            server.resume();
             wait_for_replies(progress, before + 1000);
         });
         load.verify(address);

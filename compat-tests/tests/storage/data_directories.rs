@@ -11,129 +11,156 @@ use oxkeeper_compat_tests::directory::{
 use oxkeeper_compat_tests::ensemble::tree_of;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, class_path, copy_directory, oxkeeper_program,
+    workspace,
 };
 use oxkeeper_compat_tests::tools::{run, short_lived_java};
 use oxkeeper_compat_tests::wire::request;
 
-/// Lets `maker` create each state and compares what `reference` and `subject` read.
-fn compare<'a>(
-    maker: Subject,
-    states: impl Iterator<Item = &'a State>,
-    reference: Subject,
-    subject: Subject,
-) {
-    let filter = std::env::var("OXKEEPER_STATE").unwrap_or_default();
-    let mut report = String::new();
-    let (mut compared, mut nodes) = (0, 0);
-    for state in states.filter(|state| state.name.contains(&filter)) {
-        let directory = TemporaryDirectory::new();
-        let (made, copies) = (
-            directory.path.join("made"),
-            ["reference", "subject"].map(|name| directory.path.join(name)),
-        );
-        fs::create_dir_all(&made).expect("writable");
-        (state.make)(maker, &made);
-        // zoo.cfg contains the directory's path, so each reader writes its own.
-        for copy in copies.iter() {
-            copy_directory(&made, copy);
+fn find_state(name: &str) -> &'static State {
+    STATES.iter().chain(EPOCH_STATES).find(|state| state.name == name).expect("a known state")
+}
+
+/// Lets `writer` create a state. `java` and `other` must read the same tree from it, or both refuse.
+fn compare(name: &str, writer: Subject, java: Subject, other: Subject) {
+    let state = find_state(name);
+    let original = TemporaryDirectory::new();
+    (state.make)(writer, &original.path);
+    let [(expected, java_log), (actual, other_log)] = [java, other].map(|reader| {
+        let copy = TemporaryDirectory::new();
+        copy_directory(&original.path, &copy.path);
+        read(reader, &(state.read)(), &copy.path)
+    });
+    match (expected, actual) {
+        (StartOutcome::Tree(expected), StartOutcome::Tree(actual)) => {
+            for (expected, actual) in expected.iter().zip(&actual) {
+                assert_eq!(expected, actual, "{java} and {other}");
+            }
+            assert_eq!(expected.len(), actual.len(), "{java} and {other}");
         }
-        let options = (state.read)();
-        let [expected, ours] = [(reference, &copies[0]), (subject, &copies[1])]
-            .map(|(who, at)| read(who, &options, at));
-        compared += 1;
-        match (&expected.0, &ours.0) {
-            (StartOutcome::Tree(theirs), StartOutcome::Tree(mine)) => {
-                nodes += theirs.len() / 3;
-                let differing: Vec<usize> = (0..theirs.len().max(mine.len()))
-                    .filter(|&at| theirs.get(at) != mine.get(at))
-                    .collect();
-                if !differing.is_empty() {
-                    report += &format!(
-                        "== {}: {} of {} lines differ\n",
-                        state.name,
-                        differing.len(),
-                        theirs.len()
-                    );
-                }
-                for at in differing.into_iter().take(5) {
-                    report += &format!(
-                        "  {reference} {:?}\n  {subject} {:?}\n",
-                        theirs.get(at),
-                        mine.get(at)
-                    );
-                }
-            }
-            (StartOutcome::Refused(_), StartOutcome::Refused(_)) if expected.0 == ours.0 => {}
-            (StartOutcome::Refused(_), StartOutcome::Tree(_))
-                if MAY_START_WHERE_JAVA_REFUSES.contains(&state.name) => {}
-            // The same with exchanged roles: the test itself has truncated a file.
-            (StartOutcome::Tree(_), StartOutcome::Refused(_))
-                if reference == Subject::Oxkeeper
-                    && MAY_START_WHERE_JAVA_REFUSES.contains(&state.name) => {}
-            (theirs, mine) => {
-                let short = |outcome: &StartOutcome| match outcome {
-                    StartOutcome::Tree(lines) => format!("a tree of {} nodes", lines.len() / 3),
-                    StartOutcome::Refused(code) => format!("refused with {code:?}"),
-                };
-                report += &format!(
-                    "== {}: {reference} {}, {subject} {}\n{}{}\n",
-                    state.name,
-                    short(theirs),
-                    short(mine),
-                    expected.1,
-                    ours.1
-                );
-            }
+        (StartOutcome::Refused(expected), StartOutcome::Refused(actual)) => {
+            assert_eq!(expected, actual, "exit codes\n{java_log}\n{other_log}");
+        }
+        (StartOutcome::Refused(code), StartOutcome::Tree(_)) => {
+            let is_expected = MAY_START_WHERE_JAVA_REFUSES.contains(&name);
+            assert!(is_expected, "only {java} exits, with {code:?}\n{java_log}");
+        }
+        (StartOutcome::Tree(_), StartOutcome::Refused(code)) => {
+            panic!("only {other} exits, with {code:?}\n{other_log}");
         }
     }
-    println!(
-        "{compared} states created by {maker}, {nodes} nodes compared between {reference} and \
-         {subject}"
-    );
-    assert!(compared > 0, "no state matches OXKEEPER_STATE");
-    assert!(report.is_empty(), "\n{report}");
 }
 
-fn all() -> impl Iterator<Item = &'static State> {
-    STATES.iter().chain(EPOCH_STATES)
-}
-
-/// Checks the method, and that every state can be created.
-#[test]
-#[ignore = "waits for cargo xtask soak: Java against itself"]
-fn java_39_reads_what_java_39_left() {
-    compare(Subject::Java39, all(), Subject::Java39, Subject::Java39);
-}
-
-#[test]
-fn oxkeeper_reads_what_java_39_left() {
-    compare(Subject::Java39, all(), Subject::Java39, Subject::Oxkeeper);
-}
-
-#[test]
-#[ignore = "waits for cargo xtask soak: the states of 3.8.0"]
-fn oxkeeper_reads_what_java_38_left() {
-    compare(Subject::Java38, all(), Subject::Java39, Subject::Oxkeeper);
-}
-
-#[test]
-fn java_reads_what_oxkeeper_left() {
-    compare(Subject::Oxkeeper, STATES.iter(), Subject::Oxkeeper, Subject::Java39);
-}
-
-#[test]
-#[ignore = "waits for cargo xtask soak: read by 3.8.0"]
-fn java_38_reads_what_oxkeeper_left() {
-    let is_empty_log = |state: &&State| state.name == "last log empty";
-    let others = STATES.iter().filter(|state| !is_empty_log(state));
-    compare(Subject::Oxkeeper, others, Subject::Oxkeeper, Subject::Java38);
-
+fn read_with_java38(name: &str) {
+    if name != "last log empty" {
+        return compare(name, Subject::Oxkeeper, Subject::Java38, Subject::Oxkeeper);
+    }
     // The test adds the empty file. Unlike 3.9.6, this version refuses it among its own files, too.
-    for maker in [Subject::Oxkeeper, Subject::Java38] {
-        let (state, directory) = (STATES.iter().find(is_empty_log), TemporaryDirectory::new());
-        (state.expect("a state").make)(maker, &directory.path);
+    for writer in [Subject::Oxkeeper, Subject::Java38] {
+        let directory = TemporaryDirectory::new();
+        (find_state(name).make)(writer, &directory.path);
         let (outcome, log) = read(Subject::Java38, &Options::usual(), &directory.path);
-        assert!(outcome == StartOutcome::Refused(Some(1)), "{maker}: {log}");
+        assert!(outcome == StartOutcome::Refused(Some(1)), "{writer}: {log}");
+    }
+}
+
+/// Defines the tests in which Java creates a state.
+macro_rules! java_writer_tests {
+    ($state:literal) => {
+        #[test]
+        fn oxkeeper_reads_java39_files() {
+            compare($state, Subject::Java39, Subject::Java39, Subject::Oxkeeper);
+        }
+
+        #[test]
+        #[ignore = "soak"]
+        fn oxkeeper_reads_java38_files() {
+            compare($state, Subject::Java38, Subject::Java39, Subject::Oxkeeper);
+        }
+
+        /// Checks the comparison itself.
+        #[test]
+        #[ignore = "soak"]
+        fn java39_reads_java39_files() {
+            compare($state, Subject::Java39, Subject::Java39, Subject::Java39);
+        }
+    };
+}
+
+/// Defines a module of tests for each of `STATES` and `EPOCH_STATES`.
+macro_rules! state_tests {
+    (
+        standalone { $($module:ident: $state:literal,)+ }
+        ensemble { $($epoch_module:ident: $epoch_state:literal,)+ }
+    ) => {
+        $(mod $module {
+            use super::*;
+
+            java_writer_tests!($state);
+
+            #[test]
+            fn java39_reads_oxkeeper_files() {
+                compare($state, Subject::Oxkeeper, Subject::Java39, Subject::Oxkeeper);
+            }
+
+            #[test]
+            #[ignore = "soak"]
+            fn java38_reads_oxkeeper_files() {
+                read_with_java38($state);
+            }
+        })+
+
+        $(mod $epoch_module {
+            use super::*;
+
+            java_writer_tests!($epoch_state);
+        })+
+
+        #[test]
+        fn every_directory_state_has_tests() {
+            let names: Vec<_> = STATES.iter().chain(EPOCH_STATES).map(|state| state.name).collect();
+            assert_eq!(names, [$($state,)+ $($epoch_state,)+]);
+        }
+    };
+}
+
+state_tests! {
+    standalone {
+        no_directory: "no directory",
+        empty_tree: "started and stopped",
+        snapshot_and_log: "snapshot and log, killed",
+        log_only: "log alone",
+        log_only_with_trust_empty: "log alone, trusted",
+        snapshot_only: "snapshot alone",
+        many_snapshots_and_logs: "many snapshots and logs",
+        several_kills: "several runs, each killed",
+        log_truncated_in_a_record: "tail cut inside the last record",
+        log_truncated_before_end_mark: "tail cut to the last record's end mark",
+        log_without_padding: "tail cut to the padding",
+        log_truncated_in_a_length: "tail cut inside the length of the last record",
+        empty_last_log: "last log empty",
+        partial_log_header: "last log with half a header",
+        log_header_only: "last log with its header alone",
+        log_header_and_padding: "last log with header and padding",
+        truncated_snapshot: "newest snapshot cut short",
+        empty_snapshot: "newest snapshot empty",
+        gzip_snapshots: "gz snapshots",
+        gzip_snapshots_without_the_option: "gz snapshots, read without the setting",
+        snappy_snapshots: "snappy snapshots",
+        digests_disabled: "without digests",
+        digests_enabled_later: "first without digests, then with",
+        digests_disabled_later: "first with digests, then without",
+        close_session_txn_disabled: "closeSession without paths",
+        separate_log_directory: "separate log directory",
+        large_tree: "big",
+        undecodable_writes: "undecodable writes",
+        clean_shutdown: "stopped politely",
+        counters_near_overflow: "counters at their ends",
+        zxid_rollover: "zxid runs over into the next epoch",
+        unrelated_files: "other files beside",
+    }
+    ensemble {
+        several_epochs: "several epochs",
+        several_epochs_and_torn_tail: "several epochs, torn tail",
     }
 }
 
@@ -167,48 +194,41 @@ fn a_log_directory_may_move_between_swaps_but_not_go_missing() {
     assert!(runs.iter().all(|(_, logs)| tree.contains_key(&format!("/{logs}"))), "{tree:?}");
 }
 
-/// Checks that Java's tools can read every file that `maker` leaves.
-fn tools_read(maker: Subject) {
-    let mut looked_at = 0;
-    for state in STATES
-        .iter()
-        .filter(|state| state.name.contains("many snapshots") || state.name.contains("killed"))
-    {
+/// Checks that `TxnLogToolkit` and `SnapshotFormatter` can read every file that `writer` leaves.
+fn tools_read(writer: Subject) {
+    let states =
+        ["snapshot and log, killed", "many snapshots and logs", "several runs, each killed"];
+    let directories = states.map(|name| {
         let directory = TemporaryDirectory::new();
-        (state.make)(maker, &directory.path);
-        for log in files(&directory.path, "log.") {
-            let text = tool("org.apache.zookeeper.server.persistence.TxnLogToolkit", &log);
-            assert!(text.contains("EOF reached after"), "{}: {text}", log.display());
-            assert!(!text.contains("CRC ERROR"), "{}: {text}", log.display());
-            looked_at += 1;
-        }
-        for snapshot in files(&directory.path, "snapshot.") {
-            let text = tool("org.apache.zookeeper.server.SnapshotFormatter", &snapshot);
-            for wanted in
-                ["ZNode Details (count=", "/zookeeper/quota", "Session Details", "Last zxid: 0x"]
-            {
-                assert!(text.contains(wanted), "{}: {text}", snapshot.display());
-            }
-            looked_at += 1;
+        (find_state(name).make)(writer, &directory.path);
+        directory
+    });
+    let [logs, snapshots] = ["log.", "snapshot."].map(|prefix| {
+        directories.iter().flat_map(|directory| files(&directory.path, prefix)).collect::<Vec<_>>()
+    });
+    assert!(logs.len() + snapshots.len() > 4, "too few files");
+
+    let mut java = short_lived_java(Subject::Java39);
+    java.args(["-cp", &class_path(Subject::Java39), "compat-tests/java/PrintFiles.java"]);
+    java.args(&logs).args(&snapshots);
+    let outcome = run(java, &workspace(), "");
+    assert!(outcome.code == Some(0) && !outcome.errors.contains("CRC ERROR"), "{outcome:?}");
+
+    let output_for =
+        |file: &Path| fs::read_to_string(format!("{}.txt", file.display())).expect("the output");
+    for log in logs {
+        let text = output_for(&log);
+        assert!(text.contains("EOF reached after"), "{}: {text}", log.display());
+        assert!(!text.contains("CRC ERROR"), "{}: {text}", log.display());
+    }
+    for snapshot in snapshots {
+        let text = output_for(&snapshot);
+        for expected in
+            ["ZNode Details (count=", "/zookeeper/quota", "Session Details", "Last zxid: 0x"]
+        {
+            assert!(text.contains(expected), "{}: {text}", snapshot.display());
         }
     }
-    println!("{looked_at} files of {maker} read by Java's tools");
-    assert!(looked_at > 4, "too few files were read");
-}
-
-fn tool(class: &str, file: &Path) -> String {
-    let output = short_lived_java(Subject::Java39)
-        .args(["-cp", &class_path(Subject::Java39), class])
-        .arg(file)
-        .output()
-        .expect("java runs");
-    let text = format!(
-        "{}{}",
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr)
-    );
-    assert!(output.status.success(), "{class} {}: {text}", file.display());
-    text
 }
 
 #[test]

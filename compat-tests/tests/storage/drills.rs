@@ -15,29 +15,26 @@ use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::released::must;
 use oxkeeper_compat_tests::subject::oxkeeper_program;
 use oxkeeper_testkit::{TemporaryDirectory, seed};
 
 use plan::Plan;
 
-/// Drills that fail on 0.3.0: the name, the seed, and the actions that cause the failure.
-const PINNED: &[(&str, u64, &str)] = &[
-    ("stop on full disks", 305_618, "OnAll(Fill(Log)), OnAll(Stop)"),
-    ("move a live directory", 161_037, "On(1, Move(Both)), AwaitFileCheck"),
-    ("restore one member", 226_790, "bump_epoch: true, expire_sessions: false })), OnAll(Kill)"),
-    ("chown live directories", 11_375, "OnAll(Chown(Both, Denied)), AwaitFileCheck"),
-];
-
-#[test]
-fn pinned_drills_pass() {
-    for (name, seed, cause) in PINNED {
-        let plan = format!("{:?}", Plan::generate(*seed));
-        println!("OXKEEPER_SEED={seed}: {name}");
-        assert!(plan.contains(cause), "the generator has changed; pin a seed with {cause}");
-    }
-    run_concurrently(PINNED.iter().map(|(_, seed, _)| *seed), PINNED.len());
+/// Runs a drill that fails on 0.3.0. `cause` has the actions that lead to that failure.
+fn run_pinned(_name: &str, seed: u64, cause: &str) {
+    let plan = format!("{:?}", Plan::generate(seed));
+    assert!(plan.contains(cause), "the generator has changed; pin a seed with {cause}");
+    run_concurrently(std::iter::once(seed), 1);
 }
+
+cases!(pinned_drills_pass, run_pinned, {
+    stop_on_full_disks(305_618, "OnAll(Fill(Log)), OnAll(Stop)"),
+    move_a_live_directory(161_037, "On(1, Move(Both)), AwaitFileCheck"),
+    restore_one_member(226_790, "bump_epoch: true, expire_sessions: false })), OnAll(Kill)"),
+    chown_live_directories(11_375, "OnAll(Chown(Both, Denied)), AwaitFileCheck"),
+});
 
 /// Runs the drill of `OXKEEPER_SEED`, and starts the following ones for `OXKEEPER_DRILL_MINUTES`.
 #[test]

@@ -14,6 +14,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::directory::files;
 use oxkeeper_compat_tests::load::{Load, wait_for_replies};
@@ -417,36 +418,40 @@ fn syncs_again(trace: &str) -> bool {
     failed.is_some() && syncs.any(|line| line.contains("fdatasync("))
 }
 
-#[test]
-fn a_failing_sync_ends_the_process_and_nothing_is_acknowledged_after_it() {
+fn fail_fsync(_name: &str, when: u64) {
     // strace counts per thread: the log's thread syncs hundreds of times, the others rarely.
-    for when in [1, 2, 7, 40] {
-        let directory = TemporaryDirectory::new();
-        let mut load = Load::new(3, 8, 22 + when);
-        let inject = format!("inject=fdatasync:error=EIO:when={when}");
-        // The exit is delayed. Otherwise it could fall between the renaming of a snapshot and the
-        // sync of its directory, which would look like a missing sync.
-        let delay = "inject=exit_group:delay_enter=1s";
-        let mut traced = Traced::start(&directory.path, &["-e", &inject, "-e", delay]);
-        let address = traced.server.address();
-        // With `when=1` the start itself fails.
-        let has_ended = Wait::DEFAULT.holds(|| {
-            let mut has_ended = || traced.strace.try_wait().expect("waitable").is_some();
-            if !has_ended() && Client::try_connect_with(address, None, 1000).is_some() {
-                load.run(address, |_| wait_until("the end after a failed sync", &mut has_ended));
-            }
-            has_ended()
-        });
-        assert!(has_ended, "the server survives a failed sync: {}", traced.log());
-        let status = traced.strace.wait().expect("waited");
-        assert_eq!(status.code(), Some(1), "when={when}: {}", traced.log());
-        let trace = fs::read_to_string(directory.path.join("trace")).expect("a trace");
-        let findings = examine(&parse(&trace));
-        assert_eq!(findings.violations, Vec::<String>::new(), "when={when}");
-        assert!(!syncs_again(&trace), "when={when}: the failed sync was repeated");
-        // Acknowledged writes exist after a start without strace.
-        let mut server = Server::start_in(Subject::Oxkeeper, &options(), &directory.path);
-        load.verify(server.address());
-        server.kill();
-    }
+    let directory = TemporaryDirectory::new();
+    let mut load = Load::new(3, 8, 22 + when);
+    let inject = format!("inject=fdatasync:error=EIO:when={when}");
+    // The exit is delayed. Otherwise it could fall between the renaming of a snapshot and the
+    // sync of its directory, which would look like a missing sync.
+    let delay = "inject=exit_group:delay_enter=1s";
+    let mut traced = Traced::start(&directory.path, &["-e", &inject, "-e", delay]);
+    let address = traced.server.address();
+    // With `when=1` the start itself fails.
+    let has_ended = Wait::DEFAULT.holds(|| {
+        let mut has_ended = || traced.strace.try_wait().expect("waitable").is_some();
+        if !has_ended() && Client::try_connect_with(address, None, 1000).is_some() {
+            load.run(address, |_| wait_until("the end after a failed sync", &mut has_ended));
+        }
+        has_ended()
+    });
+    assert!(has_ended, "the server survives a failed sync: {}", traced.log());
+    let status = traced.strace.wait().expect("waited");
+    assert_eq!(status.code(), Some(1), "when={when}: {}", traced.log());
+    let trace = fs::read_to_string(directory.path.join("trace")).expect("a trace");
+    let findings = examine(&parse(&trace));
+    assert_eq!(findings.violations, Vec::<String>::new(), "when={when}");
+    assert!(!syncs_again(&trace), "when={when}: the failed sync was repeated");
+    // Acknowledged writes exist after a start without strace.
+    let mut server = Server::start_in(Subject::Oxkeeper, &options(), &directory.path);
+    load.verify(server.address());
+    server.kill();
 }
+
+cases!(a_failed_fsync_stops_the_server_before_it_acknowledges, fail_fsync, {
+    first_call(1),
+    second_call(2),
+    seventh_call(7),
+    fortieth_call(40),
+});

@@ -2,6 +2,7 @@
 //! message, or are synchronised, and acknowledged writes stay. `docs/internals/consensus.md` has
 //! the rules.
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, ours};
 use oxkeeper_compat_tests::subject::Subject;
 use oxkeeper_compat_tests::writer::{SequentialWriter, assert_present};
@@ -13,10 +14,10 @@ fn three(name: &str, subject: Subject) -> Ensemble {
 
 /// Starts these members at the same time, since a single one does not serve.
 fn start(ensemble: &mut Ensemble, members: &[usize]) {
-    for index in members.iter() {
+    for index in members {
         ensemble.spawn(*index);
     }
-    for index in members.iter() {
+    for index in members {
         ensemble.wait_until_serving(*index);
     }
 }
@@ -82,36 +83,38 @@ fn a_server_keeps_its_data_when_the_others_start_without_it() {
 }
 
 /// Members 1 and 2 start empty; member 3 returns with its old data and a later epoch.
-#[test]
-fn a_member_of_an_earlier_ensemble_cannot_join() {
-    for subject in [ours(), Subject::Java39] {
-        let mut ensemble = three(&format!("an earlier directory, {subject}"), subject);
-        for prefix in ["first", "second"] {
-            start(&mut ensemble, &[0, 1, 2]);
-            SequentialWriter::open(&ensemble, 2, prefix).write(5);
-            stop(&mut ensemble, &[0, 1, 2]);
-        }
-        for index in [0, 1] {
-            ensemble.remove_data(index);
-        }
-        start(&mut ensemble, &[0, 1]);
-        let mut writer = SequentialWriter::open(&ensemble, 0, "anew");
-        writer.write(20);
-        ensemble.spawn(2);
-        wait_for_log(&ensemble, 2, &["Its data is unchanged", "is less than accepted epoch"]);
-        writer.write(20);
-        if subject == ours() {
-            // Java's member would be elected now, and the others would lose their data.
-            let leader = ensemble.wait_for_leader_among(&[0, 1]);
-            stop(&mut ensemble, &[leader]);
-            ensemble.start(leader);
-            let mut writer = writer.again(&ensemble, leader);
-            writer.write(5);
-            stop(&mut ensemble, &[2]);
-            assert_present(&ensemble, &writer.acknowledged);
-        }
+fn rejoin_with_old_data(name: &str, subject: Subject) {
+    let mut ensemble = three(name, subject);
+    for prefix in ["first", "second"] {
+        start(&mut ensemble, &[0, 1, 2]);
+        SequentialWriter::open(&ensemble, 2, prefix).write(5);
+        stop(&mut ensemble, &[0, 1, 2]);
+    }
+    for index in [0, 1] {
+        ensemble.remove_data(index);
+    }
+    start(&mut ensemble, &[0, 1]);
+    let mut writer = SequentialWriter::open(&ensemble, 0, "anew");
+    writer.write(20);
+    ensemble.spawn(2);
+    wait_for_log(&ensemble, 2, &["Its data is unchanged", "is less than accepted epoch"]);
+    writer.write(20);
+    if subject == ours() {
+        // Java's member would be elected now, and the others would lose their data.
+        let leader = ensemble.wait_for_leader_among(&[0, 1]);
+        stop(&mut ensemble, &[leader]);
+        ensemble.start(leader);
+        let mut writer = writer.again(&ensemble, leader);
+        writer.write(5);
+        stop(&mut ensemble, &[2]);
+        assert_present(&ensemble, &writer.acknowledged);
     }
 }
+
+cases!(a_member_of_an_earlier_ensemble_cannot_join, rejoin_with_old_data, {
+    oxkeeper(ours()),
+    java39(Subject::Java39),
+});
 
 /// Member 2 lacks writes that members 1 and 3 have acknowledged, and member 3 has lost its files.
 #[test]
@@ -154,25 +157,27 @@ fn remove_history(ensemble: &Ensemble, index: usize) {
 }
 
 /// Simulates a cleanup script that deletes old files; then restarts the members one by one.
-#[test]
-fn files_removed_from_running_members_are_written_again() {
-    for subject in [ours(), Subject::Java39] {
-        let mut ensemble = three(&format!("removed files, {subject}"), subject);
-        ensemble.start_led_by(2);
-        let mut writer = SequentialWriter::open(&ensemble, 0, "before");
-        writer.write(20);
-        ensemble.assert_same_everywhere();
-        for index in 0..3 {
-            remove_history(&ensemble, index);
-        }
-        for index in 0..3 {
-            stop(&mut ensemble, &[index]);
-            ensemble.start(index);
-            ensemble.wait_for_leader();
-        }
-        assert_present(&ensemble, &writer.acknowledged);
+fn remove_files_and_restart(name: &str, subject: Subject) {
+    let mut ensemble = three(name, subject);
+    ensemble.start_led_by(2);
+    let mut writer = SequentialWriter::open(&ensemble, 0, "before");
+    writer.write(20);
+    ensemble.assert_same_everywhere();
+    for index in 0..3 {
+        remove_history(&ensemble, index);
     }
+    for index in 0..3 {
+        stop(&mut ensemble, &[index]);
+        ensemble.start(index);
+        ensemble.wait_for_leader();
+    }
+    assert_present(&ensemble, &writer.acknowledged);
 }
+
+cases!(files_removed_from_running_members_are_written_again, remove_files_and_restart, {
+    oxkeeper(ours()),
+    java39(Subject::Java39),
+});
 
 /// A member has lost its logs but not its epoch files, and another one has missed the last epoch.
 #[test]

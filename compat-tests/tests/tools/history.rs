@@ -1,6 +1,5 @@
 //! `oxkeeper history` on the directories of real servers, Java's and ours: the export at every zxid
 //! is a model's tree, a `deleteall` is undone, sessions are explained, and bad input is named.
-//! `OXKEEPER_CASES=all` adds more rounds and an ensemble of Java's servers.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,6 +9,7 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, oxkeeper_program};
@@ -17,11 +17,7 @@ use oxkeeper_compat_tests::tools::{Outcome, run};
 use oxkeeper_compat_tests::wire::{self, Request, op, request};
 use oxkeeper_history::{Budget, Data, Error, History, Kind, Node, Point, Source, Value};
 use oxkeeper_proto::{AclEntry, SessionId, Zxid};
-use oxkeeper_testkit::{Rng, rng, wait_until};
-
-fn is_long() -> bool {
-    std::env::var("OXKEEPER_CASES").is_ok_and(|cases| cases == "all")
-}
+use oxkeeper_testkit::{Rng, is_soak, rng, wait_until};
 
 type State = BTreeMap<String, Node>;
 
@@ -164,66 +160,70 @@ fn refusal(server: &Server, line: &str, code: i32, cause: &str) -> String {
     outcome.output
 }
 
-#[test]
-fn every_export_is_the_models_across_purges_and_restores() {
-    for (subject, compression) in [(Subject::Oxkeeper, "snappy"), (Subject::Java39, "gz")] {
-        let options = options()
-            .property("zookeeper.snapCount", "16")
-            .property("zookeeper.snapshot.compression.method", compression)
-            .property("zookeeper.closeSessionTxn.enabled", "false");
-        let mut server = Server::start(subject, &options);
-        let mut model = Model { states: BTreeMap::new(), random: rng() };
-        let (data, backup) = (server.data_directory(), home(&server).join("backup"));
-        let mut since = Zxid::ZERO;
-        for _ in 0..if is_long() { 12 } else { 1 } {
-            model.write(server.address());
-            model.check(&[&data], since);
-            server.kill();
-            output(&server, "backup --from DATA --to backup --once");
-            output(&server, "cleanup --data-dir DATA");
-            model.check(&[&data, &backup], since);
-
-            // The state after a session's end, so that no session expires in the new history.
-            let is_quiet =
-                |state: &State| state.values().all(|n| !matches!(n.kind, Kind::Ephemeral(_)));
-            let quiet = model.states.iter().rev().skip(20).find(|(_, state)| is_quiet(state));
-            since = *quiet.expect("the end of the first session").0;
-            let restore = "restore --from backup --to DATA --move-aside --to-zxid";
-            output(&server, &format!("{restore} {since}"));
-            model.states.retain(|zxid, _| *zxid <= since);
-            server.restart();
-        }
+fn purge_and_restore(_name: &str, subject: Subject, compression: &str) {
+    let options = options()
+        .property("zookeeper.snapCount", "16")
+        .property("zookeeper.snapshot.compression.method", compression)
+        .property("zookeeper.closeSessionTxn.enabled", "false");
+    let mut server = Server::start(subject, &options);
+    let mut model = Model { states: BTreeMap::new(), random: rng() };
+    let (data, backup) = (server.data_directory(), home(&server).join("backup"));
+    let mut since = Zxid::ZERO;
+    for _ in 0..if is_soak() { 12 } else { 1 } {
         model.write(server.address());
         model.check(&[&data], since);
+        server.kill();
+        output(&server, "backup --from DATA --to backup --once");
+        output(&server, "cleanup --data-dir DATA");
+        model.check(&[&data, &backup], since);
+
+        // The state after a session's end, so that no session expires in the new history.
+        let is_quiet =
+            |state: &State| state.values().all(|n| !matches!(n.kind, Kind::Ephemeral(_)));
+        let quiet = model.states.iter().rev().skip(20).find(|(_, state)| is_quiet(state));
+        since = *quiet.expect("the end of the first session").0;
+        let restore = "restore --from backup --to DATA --move-aside --to-zxid";
+        output(&server, &format!("{restore} {since}"));
+        model.states.retain(|zxid, _| *zxid <= since);
+        server.restart();
+    }
+    model.write(server.address());
+    model.check(&[&data], since);
+}
+
+cases!(exports_match_the_model_across_purges_and_restores, purge_and_restore, {
+    oxkeeper(Subject::Oxkeeper, "snappy"),
+    java39(Subject::Java39, "gz"),
+});
+
+fn change_leaders(name: &str, subject: Subject) {
+    let mut plan = Plan::new(&[subject; 3], &[]);
+    plan.options = (plan.options.property("zookeeper.extendedTypesEnabled", "true"))
+        .property("zookeeper.snapCount", "30")
+        // A member that returns gets a snapshot, which leaves a hole in its logs.
+        .property("zookeeper.commitLogCount", "5")
+        .property("zookeeper.snapshotSizeFactor", "-1");
+    let mut ensemble = Ensemble::new(name, &plan);
+    ensemble.start_all();
+    let mut model = Model { states: BTreeMap::new(), random: rng() };
+    let data: Vec<_> = ensemble.members.iter().map(|m| m.server.data_directory()).collect();
+    let mut since = Zxid::ZERO;
+    for _ in 0..if is_soak() { 8 } else { 2 } {
+        let old = ensemble.wait_for_leader();
+        ensemble.kill(old);
+        model.write(ensemble.address(ensemble.wait_for_leader()));
+        ensemble.start(old);
+        model.write(ensemble.address(old));
+        model.check(&data, since);
+        since = *model.states.keys().next_back().expect("a write");
     }
 }
 
-#[test]
-fn every_export_is_the_models_across_changes_of_leader() {
-    for subject in [Subject::Oxkeeper, Subject::Java39].into_iter().take(1 + usize::from(is_long()))
-    {
-        let mut plan = Plan::new(&[subject; 3], &[]);
-        plan.options = (plan.options.property("zookeeper.extendedTypesEnabled", "true"))
-            .property("zookeeper.snapCount", "30")
-            // A member that returns gets a snapshot, which leaves a hole in its logs.
-            .property("zookeeper.commitLogCount", "5")
-            .property("zookeeper.snapshotSizeFactor", "-1");
-        let mut ensemble = Ensemble::new("past", &plan);
-        ensemble.start_all();
-        let mut model = Model { states: BTreeMap::new(), random: rng() };
-        let data: Vec<_> = ensemble.members.iter().map(|m| m.server.data_directory()).collect();
-        let mut since = Zxid::ZERO;
-        for _ in 0..if is_long() { 8 } else { 2 } {
-            let old = ensemble.wait_for_leader();
-            ensemble.kill(old);
-            model.write(ensemble.address(ensemble.wait_for_leader()));
-            ensemble.start(old);
-            model.write(ensemble.address(old));
-            model.check(&data, since);
-            since = *model.states.keys().next_back().expect("a write");
-        }
-    }
-}
+cases!(exports_match_the_model_across_leader_changes, change_leaders, {
+    oxkeeper(Subject::Oxkeeper),
+    #[ignore = "soak"]
+    java39(Subject::Java39),
+});
 
 /// Returns the objects of `history --json` that have this type.
 fn objects(server: &Server, arguments: &str, kind: &str) -> Vec<serde_json::Value> {
@@ -428,7 +428,8 @@ fn an_interrupted_import_reports_what_it_has_done() {
 
 #[test]
 fn a_killed_member_does_not_claim_later_changes_and_one_address_finds_all() {
-    let mut ensemble = Ensemble::new("past", &Plan::new(&[Subject::Oxkeeper; 3], &[]));
+    let mut ensemble =
+        Ensemble::new("history of a moved session", &Plan::new(&[Subject::Oxkeeper; 3], &[]));
     ensemble.start_led_by(2);
     let mut first = Client::connect(ensemble.address(0));
     first.call_ok(&request::create("/moved", "1"));
@@ -458,82 +459,79 @@ fn a_killed_member_does_not_claim_later_changes_and_one_address_finds_all() {
     wait_until("the end of the connection", || clients(&ensemble) == [true, false]);
 }
 
-#[test]
-fn sessions_have_their_clients_and_ends_and_bad_input_its_cause() {
-    for subject in [Subject::Oxkeeper, Subject::Java39] {
-        let mut server = Server::start(subject, &options().line("dataLogDir", "logs"));
-        let (mut silent, mut polite) = (
-            Client::with_session_timeout(server.address(), 1000),
-            Client::connect(server.address()),
-        );
-        silent.call_ok(&request::create_flags("/lock", 1));
-        polite.call_ok(&request::auth("digest", b"al\nice:password"));
-        // An identity counts only for transactions of a later millisecond.
-        std::thread::sleep(std::time::Duration::from_millis(20));
-        polite.call_ok(&request::create_acl("/own", &[wire::acl(31, "auth", "")]));
-        polite.call_ok(&request::bare(op::CLOSE_SESSION));
-        let story = |client: &Client, from: &str| {
-            output(&server, &format!("history {from} --session {}", SessionId(client.session.id)))
-        };
-        let from = "--config zoo.cfg";
-        server.wait_until("the expiry", || story(&silent, from).contains("(expired: "));
-        assert!(story(&silent, from).contains("/lock  (ephemeral, its session expired)"));
-        assert!(story(&polite, from).contains("(closed by its client"));
-        if subject == Subject::Oxkeeper {
-            server.wait_until("the note of the login", || story(&polite, from).contains("(as "));
-        }
-        let created = &objects(&server, "--config zoo.cfg --data /own", "change")[0];
-        assert_eq!(
-            (&created["data"], &created["acl"][0]["id"]),
-            (&"d".into(), &"al\nice:x".into())
-        );
-        assert_eq!(created["client"].is_null(), subject == Subject::Java39);
-
-        let logs = home(&server).join("logs/version-2");
-        output(&server, "backup --config zoo.cfg --to backup --once");
-        if subject == Subject::Oxkeeper {
-            for from in ["--from DATA", "--from backup"] {
-                assert!(story(&polite, from).contains("/own  (as digest:al\\u000aice)"), "{from}");
-            }
-            let notes = fs::read_to_string(logs.join("oxkeeper.sessions")).expect("the notes");
-            assert!(notes.contains(" digest:al%0aice\n") && !notes.contains('='), "{notes}");
-            let mode = |name| fs::metadata(logs.join(name)).expect("a file").permissions().mode();
-            assert_eq!(mode("oxkeeper.sessions"), mode("log.1"));
-        } else {
-            assert!(output(&server, "history --from DATA /").contains("pass it with --log-dir"));
-        }
-
-        for (arguments, code, cause) in [
-            ("--session 0x1234", 1, "Session 0x1234 not found"),
-            ("--session lock", 2, "Invalid session id"),
-            ("own", 2, "does not begin with /"),
-            ("--export --at 2001-01-01 /", 1, "before the history"),
-            ("--until 2001-01-01 /", 1, "before the history"),
-            ("--export --at 01/02/2026 /", 2, "ambiguous"),
-            ("--since 2026-10-25T02:30 /", 2, "ambiguous"),
-            ("--since 0x5 --until 0x4 /", 2, "later than"),
-            ("--export --at 0x999 /", 1, "the last zxid is"),
-            ("--since 0x999 /", 1, "the last zxid is"),
-            ("--since 2026 /", 2, "outside the history"),
-            ("--aside none /", 2, "Unknown --aside label"),
-            ("--json --export /none", 1, "\"type\":\"error\""),
-        ] {
-            refusal(&server, &format!("history --config zoo.cfg {arguments}"), code, cause);
-        }
-        for since in ["20200101", "2h", "-2h", "yesterday"] {
-            let arguments = format!("--config zoo.cfg --since {since} /own");
-            assert_eq!(objects(&server, &arguments, "change").len(), 1, "{since}");
-        }
-        let restore = "restore --from backup --check --to-time 2026-10-25T02:30";
-        refusal(&server, restore, 2, "the clocks were set back");
-        refusal(&server, "history --from nowhere /", 1, "No such file or directory");
-        refusal(&server, "history --from . /", 1, "no transaction log and no snapshot");
-        server.kill();
-        let log = home(&server).join("backup/version-2/log.1");
-        let mut bytes = fs::read(&log).expect("the log");
-        bytes[100] ^= 1;
-        fs::write(&log, bytes).expect("the log");
-        let listed = refusal(&server, "history --from backup /", 1, "log.1 is corrupt");
-        assert!(listed.contains("--- gap from "), "{listed}");
+fn query_sessions_and_invalid_input(_name: &str, subject: Subject) {
+    let mut server = Server::start(subject, &options().line("dataLogDir", "logs"));
+    let (mut silent, mut polite) =
+        (Client::with_session_timeout(server.address(), 1000), Client::connect(server.address()));
+    silent.call_ok(&request::create_flags("/lock", 1));
+    polite.call_ok(&request::auth("digest", b"al\nice:password"));
+    // An identity counts only for transactions of a later millisecond.
+    std::thread::sleep(std::time::Duration::from_millis(20));
+    polite.call_ok(&request::create_acl("/own", &[wire::acl(31, "auth", "")]));
+    polite.call_ok(&request::bare(op::CLOSE_SESSION));
+    let story = |client: &Client, from: &str| {
+        output(&server, &format!("history {from} --session {}", SessionId(client.session.id)))
+    };
+    let from = "--config zoo.cfg";
+    server.wait_until("the expiry", || story(&silent, from).contains("(expired: "));
+    assert!(story(&silent, from).contains("/lock  (ephemeral, its session expired)"));
+    assert!(story(&polite, from).contains("(closed by its client"));
+    if subject == Subject::Oxkeeper {
+        server.wait_until("the note of the login", || story(&polite, from).contains("(as "));
     }
+    let created = &objects(&server, "--config zoo.cfg --data /own", "change")[0];
+    assert_eq!((&created["data"], &created["acl"][0]["id"]), (&"d".into(), &"al\nice:x".into()));
+    assert_eq!(created["client"].is_null(), subject == Subject::Java39);
+
+    let logs = home(&server).join("logs/version-2");
+    output(&server, "backup --config zoo.cfg --to backup --once");
+    if subject == Subject::Oxkeeper {
+        for from in ["--from DATA", "--from backup"] {
+            assert!(story(&polite, from).contains("/own  (as digest:al\\u000aice)"), "{from}");
+        }
+        let notes = fs::read_to_string(logs.join("oxkeeper.sessions")).expect("the notes");
+        assert!(notes.contains(" digest:al%0aice\n") && !notes.contains('='), "{notes}");
+        let mode = |name| fs::metadata(logs.join(name)).expect("a file").permissions().mode();
+        assert_eq!(mode("oxkeeper.sessions"), mode("log.1"));
+    } else {
+        assert!(output(&server, "history --from DATA /").contains("pass it with --log-dir"));
+    }
+
+    for (arguments, code, cause) in [
+        ("--session 0x1234", 1, "Session 0x1234 not found"),
+        ("--session lock", 2, "Invalid session id"),
+        ("own", 2, "does not begin with /"),
+        ("--export --at 2001-01-01 /", 1, "before the history"),
+        ("--until 2001-01-01 /", 1, "before the history"),
+        ("--export --at 01/02/2026 /", 2, "ambiguous"),
+        ("--since 2026-10-25T02:30 /", 2, "ambiguous"),
+        ("--since 0x5 --until 0x4 /", 2, "later than"),
+        ("--export --at 0x999 /", 1, "the last zxid is"),
+        ("--since 0x999 /", 1, "the last zxid is"),
+        ("--since 2026 /", 2, "outside the history"),
+        ("--aside none /", 2, "Unknown --aside label"),
+        ("--json --export /none", 1, "\"type\":\"error\""),
+    ] {
+        refusal(&server, &format!("history --config zoo.cfg {arguments}"), code, cause);
+    }
+    for since in ["20200101", "2h", "-2h", "yesterday"] {
+        let arguments = format!("--config zoo.cfg --since {since} /own");
+        assert_eq!(objects(&server, &arguments, "change").len(), 1, "{since}");
+    }
+    let restore = "restore --from backup --check --to-time 2026-10-25T02:30";
+    refusal(&server, restore, 2, "the clocks were set back");
+    refusal(&server, "history --from nowhere /", 1, "No such file or directory");
+    refusal(&server, "history --from . /", 1, "no transaction log and no snapshot");
+    server.kill();
+    let log = home(&server).join("backup/version-2/log.1");
+    let mut bytes = fs::read(&log).expect("the log");
+    bytes[100] ^= 1;
+    fs::write(&log, bytes).expect("the log");
+    let listed = refusal(&server, "history --from backup /", 1, "log.1 is corrupt");
+    assert!(listed.contains("--- gap from "), "{listed}");
 }
+
+cases!(history_explains_sessions_and_rejects_invalid_input, query_sessions_and_invalid_input, {
+    oxkeeper(Subject::Oxkeeper),
+    java39(Subject::Java39),
+});

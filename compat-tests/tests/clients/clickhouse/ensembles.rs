@@ -5,9 +5,8 @@ use crate::clickhouse::dialect::*;
 use crate::clickhouse::operations::fill;
 use crate::clickhouse::operator::offered;
 use crate::clickhouse::{OPTION, plan, start};
-use oxkeeper_compat_tests::ensemble::{
-    Ensemble, Synchronisation, difference, run_fixed_cases, tree_of,
-};
+use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::ensemble::{Ensemble, Synchronisation, difference, tree_of};
 use oxkeeper_compat_tests::reload::reload;
 use oxkeeper_compat_tests::subject::Subject::{self, Java39, Oxkeeper};
 use oxkeeper_compat_tests::subject::{Options, applied_zxid};
@@ -41,47 +40,49 @@ fn write_everything(ensemble: &Ensemble, member: usize, root: &str) {
     client.expect(request::bare(op::CLOSE_SESSION), "ok");
 }
 
-#[test]
-fn a_java_follower_applies_the_writes() {
+fn restart_java_follower(name: &str, takes_snapshot: bool) {
     const JAVA: usize = 1;
     const LEADER: usize = 2;
-    let cases = vec![("restart".to_owned(), false), ("snapshot and directory".to_owned(), true)];
-    run_fixed_cases("Java follower", cases, &["restart"], |name, takes_snapshot| {
-        let plan = plan(&[Oxkeeper, Java39, Oxkeeper], &[Oxkeeper]);
-        let mut ensemble = Ensemble::new(&format!("clickhouse {name}"), &plan);
-        ensemble.start_led_by(LEADER);
-        let empty = ensemble.assert_same_everywhere();
-        let mut watcher = connect_plain(ensemble.address(JAVA));
-        watcher.expect(request::read(op::EXISTS, "/follower/a/b", true), "-101");
-        write_everything(&ensemble, 0, "/follower");
-        write_everything(&ensemble, LEADER, "/leader");
-        write_everything(&ensemble, 3, "/observer");
-        assert_eq!(watcher.events_after_sync(), ["created /follower/a/b"]);
-        assert_eq!(ensemble.assert_same_everywhere(), empty + 9);
+    let plan = plan(&[Oxkeeper, Java39, Oxkeeper], &[Oxkeeper]);
+    let mut ensemble = Ensemble::new(name, &plan);
+    ensemble.start_led_by(LEADER);
+    let empty = ensemble.assert_same_everywhere();
+    let mut watcher = connect_plain(ensemble.address(JAVA));
+    watcher.expect(request::read(op::EXISTS, "/follower/a/b", true), "-101");
+    write_everything(&ensemble, 0, "/follower");
+    write_everything(&ensemble, LEADER, "/leader");
+    write_everything(&ensemble, 3, "/observer");
+    assert_eq!(watcher.events_after_sync(), ["created /follower/a/b"]);
+    assert_eq!(ensemble.assert_same_everywhere(), empty + 9);
 
-        // It replays its own log, or begins anew, and gets what it has missed.
-        ensemble.kill(JAVA);
-        write_everything(&ensemble, 0, "/missed");
-        if takes_snapshot {
-            ensemble.remove_data(JAVA);
-        }
-        let mark = ensemble.log_positions();
-        ensemble.start(JAVA);
-        let expected = if takes_snapshot { Synchronisation::Snap } else { Synchronisation::Diff };
-        assert_eq!(ensemble.synchronisation(LEADER, JAVA, &mark), expected);
-        assert_eq!(ensemble.assert_same_everywhere(), empty + 12);
-        if takes_snapshot {
-            // Alone, Java has nothing but the files that our member has written.
-            let tree = tree_of(ensemble.address(0));
-            ensemble.terminate(0);
-            let mut java = ensemble.standalone(0, Java39);
-            java.spawn();
-            java.wait_until_serving();
-            let found = tree_of(java.address());
-            assert_eq!(difference(&tree, &found), None);
-        }
-    });
+    // It replays its own log, or begins anew, and gets what it has missed.
+    ensemble.kill(JAVA);
+    write_everything(&ensemble, 0, "/missed");
+    if takes_snapshot {
+        ensemble.remove_data(JAVA);
+    }
+    let mark = ensemble.log_positions();
+    ensemble.start(JAVA);
+    let expected = if takes_snapshot { Synchronisation::Snap } else { Synchronisation::Diff };
+    assert_eq!(ensemble.synchronisation(LEADER, JAVA, &mark), expected);
+    assert_eq!(ensemble.assert_same_everywhere(), empty + 12);
+    if takes_snapshot {
+        // Alone, Java has nothing but the files that our member has written.
+        let tree = tree_of(ensemble.address(0));
+        ensemble.terminate(0);
+        let mut java = ensemble.standalone(0, Java39);
+        java.spawn();
+        java.wait_until_serving();
+        let found = tree_of(java.address());
+        assert_eq!(difference(&tree, &found), None);
+    }
 }
+
+cases!(a_java_follower_applies_the_writes, restart_java_follower, {
+    diff_sync(false),
+    #[ignore = "soak"]
+    snap_sync_and_data_directory(true),
+});
 
 /// Kills the leader once the members 0 and `next` have the same history, so that `next` wins by its
 /// higher number.
@@ -95,40 +96,42 @@ fn let_lead(ensemble: &mut Ensemble, next: usize) {
     assert_eq!(ensemble.wait_for_leader(), next);
 }
 
-#[test]
-fn the_writes_are_withdrawn_under_a_leader_without_the_dialect() {
-    let cases = vec![("option off".to_owned(), Oxkeeper), ("Java".to_owned(), Java39)];
-    run_fixed_cases("leader", cases, &["option off"], |name, other: Subject| {
-        let plan = plan(&[Oxkeeper, other, Oxkeeper], &[]).own_line(1, OPTION, "false");
-        let mut ensemble = Ensemble::new(&format!("clickhouse leader {name}"), &plan);
-        ensemble.start_led_by(2);
-        let member = ensemble.address(0);
-        let (mut marked, mut plain) = (connect_as_clickhouse(member), connect_plain(member));
-        marked.expect(ensure("/a", ""), "/a");
-        // A member with the option off offers nothing, whoever leads.
-        connect_expecting_flags(ensemble.address(1), "-101").events_after_sync();
+fn elect_plain_leader(name: &str, other: Subject) {
+    let plan = plan(&[Oxkeeper, other, Oxkeeper], &[]).own_line(1, OPTION, "false");
+    let mut ensemble = Ensemble::new(name, &plan);
+    ensemble.start_led_by(2);
+    let member = ensemble.address(0);
+    let (mut marked, mut plain) = (connect_as_clickhouse(member), connect_plain(member));
+    marked.expect(ensure("/a", ""), "/a");
+    // A member with the option off offers nothing, whoever leads.
+    connect_expecting_flags(ensemble.address(1), "-101").events_after_sync();
 
-        let_lead(&mut ensemble, 1);
-        marked.expect_close();
-        if other == Oxkeeper {
-            plain.expect(set("/a", "its connection has outlasted the election"), "v1");
-        }
-        assert_eq!(offered(member), "filtered_list multi_read multi_watches");
-        let mut reader = connect_expecting_flags(member, READ_FLAGS);
-        reader.expect(reads(&[exists("/none"), list("/a", ALL, false)]), "3 -101, 500 [] of 0");
-        reader.expect(multi(&[request::create("/a/b", "")]), "1 /a/b");
-        reader.expect(multi(&[remove("/a", 2)]), "-5");
-        for write in [absent("/b", -1), ensure("/b", ""), remove("/a", 2)] {
-            connect_expecting_flags(member, READ_FLAGS).expect(write, "-6");
-        }
+    let_lead(&mut ensemble, 1);
+    marked.expect_close();
+    if other == Oxkeeper {
+        plain.expect(set("/a", "its connection has outlasted the election"), "v1");
+    }
+    assert_eq!(offered(member), "filtered_list multi_read multi_watches");
+    let mut reader = connect_expecting_flags(member, READ_FLAGS);
+    reader.expect(reads(&[exists("/none"), list("/a", ALL, false)]), "3 -101, 500 [] of 0");
+    reader.expect(multi(&[request::create("/a/b", "")]), "1 /a/b");
+    reader.expect(multi(&[remove("/a", 2)]), "-5");
+    for write in [absent("/b", -1), ensure("/b", ""), remove("/a", 2)] {
+        connect_expecting_flags(member, READ_FLAGS).expect(write, "-6");
+    }
 
-        ensemble.start(2);
-        connect_expecting_flags(ensemble.address(2), READ_FLAGS).create(&["/a/c"]);
-        let_lead(&mut ensemble, 2);
-        connect_as_clickhouse(member).expect(remove("/a", 3), "ok");
-        ensemble.assert_same_everywhere();
-    });
+    ensemble.start(2);
+    connect_expecting_flags(ensemble.address(2), READ_FLAGS).create(&["/a/c"]);
+    let_lead(&mut ensemble, 2);
+    connect_as_clickhouse(member).expect(remove("/a", 3), "ok");
+    ensemble.assert_same_everywhere();
 }
+
+cases!(write_flags_are_disabled_under_a_leader_without_the_dialect, elect_plain_leader, {
+    oxkeeper_with_option_off(Oxkeeper),
+    #[ignore = "soak"]
+    java39(Java39),
+});
 
 /// Returns a write of an endless series, with its reply. A repeated, lost or overtaken write makes
 /// a later one fail, or shows in the sequential children of `root`.
@@ -193,20 +196,22 @@ fn write_through_an_election(ensemble: &mut Ensemble, root: &str) -> bool {
     answered == WRITES && client.last_zxid >> 32 > first_epoch
 }
 
-#[test]
-fn writes_are_carried_out_once_across_an_election() {
-    let cases = vec![("one election".to_owned(), 1), ("ten elections".to_owned(), 10)];
-    run_fixed_cases("exactly once", cases, &["one election"], |name, wanted| {
-        let mut ensemble = Ensemble::new(&format!("clickhouse {name}"), &plan(&[Oxkeeper; 3], &[]));
-        ensemble.start_all();
-        // On a busy machine a member may let its clients go before there is a new leader. Such a
-        // round is checked, too, but proves less and does not count.
-        let kept = (0..wanted + 5)
-            .filter(|round| write_through_an_election(&mut ensemble, &format!("/round{round}")))
-            .take(wanted);
-        assert_eq!(kept.count(), wanted, "elections that a connection has outlasted");
-    });
+fn write_through_elections(name: &str, wanted: usize) {
+    let mut ensemble = Ensemble::new(name, &plan(&[Oxkeeper; 3], &[]));
+    ensemble.start_all();
+    // On a busy machine a member may let its clients go before there is a new leader. Such a
+    // round is checked, too, but proves less and does not count.
+    let kept = (0..wanted + 5)
+        .filter(|round| write_through_an_election(&mut ensemble, &format!("/round{round}")))
+        .take(wanted);
+    assert_eq!(kept.count(), wanted, "elections that a connection has outlasted");
 }
+
+cases!(writes_are_applied_once_across_elections, write_through_elections, {
+    one_election(1),
+    #[ignore = "soak"]
+    ten_elections(10),
+});
 
 #[test]
 fn a_reload_keeps_the_flags_of_a_connection_or_closes_it() {

@@ -3,6 +3,7 @@
 
 use crate::clickhouse::dialect::*;
 use crate::clickhouse::start;
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::{difference, tree_of};
 use oxkeeper_compat_tests::subject::{Options, TemporaryDirectory};
@@ -214,53 +215,55 @@ fn requests_see_writes_that_are_not_committed_yet() {
     }
 }
 
-#[test]
-fn acls_apply() {
-    for eager in ["false", "true"] {
-        let server = start(Options::usual().property("zookeeper.enableEagerACLCheck", eager));
-        let mut client = connect_as_clickhouse(server.address());
-        client.create(&["/a", "/b", "/closed", "/closed/there"]);
-        client.expect(without("/a/secret", READ), "/a/secret");
-        client.expect(without("/b/keeps", DELETE), "/b/keeps");
-        client.create(&["/b/keeps/child", "/b/free"]);
-        let closed = [acl(31 - CREATE - DELETE, "world", "anyone")];
-        client.expect(request::set_acl("/closed", &closed, -1), "v0");
+fn check_acls(_name: &str, eager: &str) {
+    let server = start(Options::usual().property("zookeeper.enableEagerACLCheck", eager));
+    let mut client = connect_as_clickhouse(server.address());
+    client.create(&["/a", "/b", "/closed", "/closed/there"]);
+    client.expect(without("/a/secret", READ), "/a/secret");
+    client.expect(without("/b/keeps", DELETE), "/b/keeps");
+    client.create(&["/b/keeps/child", "/b/free"]);
+    let closed = [acl(31 - CREATE - DELETE, "world", "anyone")];
+    client.expect(request::set_acl("/closed", &closed, -1), "v0");
 
-        client.expect(list("/a", ALL, false), "[secret] of 1");
-        client.expect(reads(&[get("/a/secret"), get("/a")]), "4 -102, 4 'd' v0");
-        let lists = [list("/a/secret", ALL, false), list("/a", EPHEMERAL, false)];
-        client.expect(reads(&lists), "500 -102, 500 -102");
-        for list in lists {
-            client.expect(list, "-102");
-        }
-        let before = tree_of(server.address());
-        client.expect(ensure("/closed/there", ""), "/closed/there");
-        client.expect(multi(&[ensure("/closed/there", "")]), "502 /closed/there");
-        client.expect(absent("/a/secret", -1), "-110");
-        let refused = [
-            absent("/a/secret", 7),
-            ensure("/closed/new", ""),
-            remove("/closed/there", 10),
-            remove("/b", 10),
-        ];
-        for request in refused.clone() {
-            client.expect(request.clone(), "-102");
-            client.expect(multi(&[ensure("/c", ""), request]), "error 0, error -102");
-        }
-        assert_eq!(difference(&before, &tree_of(server.address())), None);
-
-        // As for a delete, only the parent's ACL counts.
-        client.expect(without("/b/leaf", DELETE), "/b/leaf");
-        client.expect(remove("/b/leaf", 1), "ok");
-        let own = [acl(31, "auth", "")];
-        let ensure_own = request::create_as(CREATE_IF_NOT_EXISTS, "/own", None, &own, 0);
-        client.expect(ensure_own.clone(), "-114");
-        client.expect(request::auth("digest", b"super:secret"), "ok");
-        client.expect(ensure_own, "/own");
-        connect_as_clickhouse(server.address()).expect(reads(&[get("/own")]), "4 -102");
-        client.expect(multi(&refused), "501 ok, 502 /closed/new, 503 ok, 503 ok");
+    client.expect(list("/a", ALL, false), "[secret] of 1");
+    client.expect(reads(&[get("/a/secret"), get("/a")]), "4 -102, 4 'd' v0");
+    let lists = [list("/a/secret", ALL, false), list("/a", EPHEMERAL, false)];
+    client.expect(reads(&lists), "500 -102, 500 -102");
+    for list in lists {
+        client.expect(list, "-102");
     }
+    let before = tree_of(server.address());
+    client.expect(ensure("/closed/there", ""), "/closed/there");
+    client.expect(multi(&[ensure("/closed/there", "")]), "502 /closed/there");
+    client.expect(absent("/a/secret", -1), "-110");
+    let refused = [
+        absent("/a/secret", 7),
+        ensure("/closed/new", ""),
+        remove("/closed/there", 10),
+        remove("/b", 10),
+    ];
+    for request in refused.clone() {
+        client.expect(request.clone(), "-102");
+        client.expect(multi(&[ensure("/c", ""), request]), "error 0, error -102");
+    }
+    assert_eq!(difference(&before, &tree_of(server.address())), None);
+
+    // As for a delete, only the parent's ACL counts.
+    client.expect(without("/b/leaf", DELETE), "/b/leaf");
+    client.expect(remove("/b/leaf", 1), "ok");
+    let own = [acl(31, "auth", "")];
+    let ensure_own = request::create_as(CREATE_IF_NOT_EXISTS, "/own", None, &own, 0);
+    client.expect(ensure_own.clone(), "-114");
+    client.expect(request::auth("digest", b"super:secret"), "ok");
+    client.expect(ensure_own, "/own");
+    connect_as_clickhouse(server.address()).expect(reads(&[get("/own")]), "4 -102");
+    client.expect(multi(&refused), "501 ok, 502 /closed/new, 503 ok, 503 ok");
 }
+
+cases!(acls_are_enforced, check_acls, {
+    default_acl_check("false"),
+    eager_acl_check("true"),
+});
 
 #[test]
 fn quotas_apply() {

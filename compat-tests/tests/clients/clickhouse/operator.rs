@@ -3,6 +3,7 @@
 
 use crate::clickhouse::dialect::*;
 use crate::clickhouse::{OPTION, start};
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, four_letter};
 use oxkeeper_compat_tests::tools::{Outcome, run_ours};
 use oxkeeper_compat_tests::wire::request;
@@ -47,40 +48,41 @@ fn the_word_lists_the_flags_if_the_whitelist_allows_it() {
     assert!(outcome.errors.contains(OPTION), "{outcome:?}");
 }
 
-#[test]
-fn real_znodes_of_keeper_are_named_whether_the_option_is_on_or_not() {
-    for value in ["false", "true"] {
-        let options = Options::usual().line("preAllocSize", "64").line(OPTION, value);
-        let mut server = Server::start(Subject::Oxkeeper, &options);
-        let is_named = |text: &str, path| {
-            text.lines().any(|line| line.contains(path) && line.contains(REMEDY))
-        };
-        let mut client = connect_plain(server.address());
-        client.create(&["/keeper", "/keeper/own"]);
-        assert!(!health(&server).contains("keeper-znodes"));
-        assert!(!run(&server, "preflight zoo.cfg").output.contains(REMEDY));
+fn create_keeper_znodes(_name: &str, value: &str) {
+    let options = Options::usual().line("preAllocSize", "64").line(OPTION, value);
+    let mut server = Server::start(Subject::Oxkeeper, &options);
+    let is_named =
+        |text: &str, path| text.lines().any(|line| line.contains(path) && line.contains(REMEDY));
+    let mut client = connect_plain(server.address());
+    client.create(&["/keeper", "/keeper/own"]);
+    assert!(!health(&server).contains("keeper-znodes"));
+    assert!(!run(&server, "preflight zoo.cfg").output.contains(REMEDY));
 
-        client.create(&[FLAGS_PATH, "/keeper/api_version"]);
-        server.wait_until("the remedy in the log", || is_named(&server.log(), FLAGS_PATH));
-        assert!(is_named(&run(&server, "status SERVER").output, FLAGS_PATH));
-        assert!(health(&server).contains("keeper-znodes"));
-        // No snapshot has the znodes yet.
-        server.kill();
-        assert!(is_named(&run(&server, "preflight zoo.cfg").output, FLAGS_PATH));
-        std::fs::remove_file(server.log_path()).expect("a log");
-        server.restart();
-        server.wait_until("the remedy in the new log", || is_named(&server.log(), FLAGS_PATH));
+    client.create(&[FLAGS_PATH, "/keeper/api_version"]);
+    server.wait_until("the remedy in the log", || is_named(&server.log(), FLAGS_PATH));
+    assert!(is_named(&run(&server, "status SERVER").output, FLAGS_PATH));
+    assert!(health(&server).contains("keeper-znodes"));
+    // No snapshot has the znodes yet.
+    server.kill();
+    assert!(is_named(&run(&server, "preflight zoo.cfg").output, FLAGS_PATH));
+    std::fs::remove_file(server.log_path()).expect("a log");
+    server.restart();
+    server.wait_until("the remedy in the new log", || is_named(&server.log(), FLAGS_PATH));
 
-        // ClickHouse reads the other znode if the first one is missing.
-        connect_plain(server.address()).expect(request::delete(FLAGS_PATH, -1), "ok");
-        for text in ["status SERVER", "preflight zoo.cfg"].map(|it| run(&server, it).output) {
-            assert!(is_named(&text, "contains /keeper/api_version"), "{text}");
-        }
-        run(&server, &format!("cli -server SERVER {REMEDY}"));
-        assert!(!health(&server).contains("keeper-znodes"));
-        assert!(!run(&server, "preflight zoo.cfg").output.contains(REMEDY));
+    // ClickHouse reads the other znode if the first one is missing.
+    connect_plain(server.address()).expect(request::delete(FLAGS_PATH, -1), "ok");
+    for text in ["status SERVER", "preflight zoo.cfg"].map(|it| run(&server, it).output) {
+        assert!(is_named(&text, "contains /keeper/api_version"), "{text}");
     }
+    run(&server, &format!("cli -server SERVER {REMEDY}"));
+    assert!(!health(&server).contains("keeper-znodes"));
+    assert!(!run(&server, "preflight zoo.cfg").output.contains(REMEDY));
 }
+
+cases!(copied_keeper_znodes_are_reported, create_keeper_znodes, {
+    option_off("false"),
+    option_on("true"),
+});
 
 #[test]
 fn the_dialect_is_off_while_the_real_flags_exist() {

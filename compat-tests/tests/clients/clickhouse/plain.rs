@@ -2,9 +2,9 @@
 
 use crate::clickhouse::dialect::*;
 use crate::clickhouse::{OPTION, start};
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::connection::{Connect, Connected, Connection, ReceiveError};
 use oxkeeper_compat_tests::conversation::{Conversation, differences};
-use oxkeeper_compat_tests::ensemble::run_fixed_cases;
 use oxkeeper_compat_tests::scripts::{self, Setup};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, four_letter};
 use oxkeeper_compat_tests::wire::{Request, op, request};
@@ -67,56 +67,87 @@ fn the_dialect_is_unknown_as_on_java_unless_it_is_on_and_asked_for() {
     }
 }
 
-/// `scripts.rs` compares the server without the option with Java.
-#[test]
-fn the_scripted_conversations_do_not_change_with_the_option() {
-    let cases = Setup::ALL.map(|setup| (format!("{setup:?}"), setup)).to_vec();
-    run_fixed_cases("scripts", cases, &["EnforceQuota"], |_, setup| {
-        let launch = || {
-            ["false", "true"].map(|value| {
-                let options = setup.options().line(OPTION, value);
-                Server::start_prepared(Subject::Oxkeeper, &options, |at| setup.prepare(at))
-            })
-        };
-        let mut servers = launch();
-        for script in scripts::all().into_iter().filter(|script| script.setup == setup) {
-            let [off, on] = servers.each_ref().map(|server| {
-                let mut client = Conversation::begin(server.address());
-                (script.run)(&mut client);
-                client.finish();
-                client.transcript
-            });
-            assert_eq!(differences(&off, &on), [""; 0], "{}", script.name);
-            if setup == Setup::Fresh {
-                servers = launch();
-            }
-        }
-    });
-}
-
-#[test]
-fn handshakes_of_later_versions_are_named_in_the_log() {
-    for is_on in [false, true] {
-        let options = Options::usual().line(OPTION, &is_on.to_string());
-        let server = Server::start(Subject::Oxkeeper, &options);
-        for (protocol_version, setting) in [
-            (10, "use_compression"),
-            (11, "use_xid_64"),
-            (12, "pass_opentelemetry_tracing_context"),
-        ] {
-            let connect = Connect { protocol_version, read_only: Some(1), ..Connect::default() };
-            let mut connection = Connection::open(server.address()).expect("a socket");
-            // From version 11 on, bytes follow that the length of the frame does not count.
-            connection.send(&[connect.frame(), vec![0; protocol_version as usize - 10]].concat());
-            let answer = connection.receive(TIMEOUT);
-            let version =
-                answer.map(|it| Connected::parse(&it).expect("readable").protocol_version);
-            let is_refused = is_on && protocol_version > 10;
-            assert_eq!(version, if is_refused { Err(ReceiveError::Closed) } else { Ok(0) });
-            let words = format!("requested protocol version {protocol_version},");
-            server.wait_until(format!("a line with {words:?} and {setting}"), || {
-                server.log().lines().any(|line| line.contains(&words) && line.contains(setting))
-            });
+/// `protocol/scripts.rs` compares the server without the option with Java.
+fn compare_scripts(_name: &str, setup: Setup) {
+    let launch = || {
+        ["false", "true"].map(|value| {
+            let options = setup.options().line(OPTION, value);
+            Server::start_prepared(Subject::Oxkeeper, &options, |at| setup.prepare(at))
+        })
+    };
+    let mut servers = launch();
+    for script in scripts::all().into_iter().filter(|script| script.setup == setup) {
+        let [off, on] = servers.each_ref().map(|server| {
+            let mut client = Conversation::begin(server.address());
+            (script.run)(&mut client);
+            client.finish();
+            client.transcript
+        });
+        assert_eq!(differences(&off, &on), [""; 0], "{}", script.name);
+        if setup == Setup::Fresh {
+            servers = launch();
         }
     }
 }
+
+cases!(the_option_changes_no_reply_to_the_protocol_scripts, compare_scripts, {
+    #[ignore = "soak"]
+    empty_tree(Setup::Fresh),
+    #[ignore = "soak"]
+    standard_options(Setup::Usual),
+    #[ignore = "soak"]
+    extended_types(Setup::ExtendedTypes),
+    #[ignore = "soak"]
+    ttl_nodes_of_3_5_3(Setup::Emulate353),
+    enforce_quota(Setup::EnforceQuota),
+    #[ignore = "soak"]
+    skip_acl(Setup::SkipAcl),
+    #[ignore = "soak"]
+    server_defaults(Setup::Defaults),
+    #[ignore = "soak"]
+    small_limits(Setup::Limits),
+    #[ignore = "soak"]
+    reconfig_enabled(Setup::Reconfig),
+    #[ignore = "soak"]
+    eager_acl_check(Setup::EagerAcl),
+    #[ignore = "soak"]
+    digest_sha256(Setup::DigestSha256),
+    #[ignore = "soak"]
+    no_digest_scheme(Setup::NoDigestScheme),
+    #[ignore = "soak"]
+    plain_transactions(Setup::PlainTransactions),
+    #[ignore = "soak"]
+    container_expiry(Setup::Reaping),
+    #[ignore = "soak"]
+    unused_container_expiry(Setup::ReapingUnused),
+    #[ignore = "soak"]
+    large_frames(Setup::LargeFrames),
+    #[ignore = "soak"]
+    counters_near_overflow(Setup::NearOverflow),
+});
+
+fn connect_with_newer_versions(_name: &str, is_on: bool) {
+    let options = Options::usual().line(OPTION, &is_on.to_string());
+    let server = Server::start(Subject::Oxkeeper, &options);
+    for (protocol_version, setting) in
+        [(10, "use_compression"), (11, "use_xid_64"), (12, "pass_opentelemetry_tracing_context")]
+    {
+        let connect = Connect { protocol_version, read_only: Some(1), ..Connect::default() };
+        let mut connection = Connection::open(server.address()).expect("a socket");
+        // From version 11 on, bytes follow that the length of the frame does not count.
+        connection.send(&[connect.frame(), vec![0; protocol_version as usize - 10]].concat());
+        let answer = connection.receive(TIMEOUT);
+        let version = answer.map(|it| Connected::parse(&it).expect("readable").protocol_version);
+        let is_refused = is_on && protocol_version > 10;
+        assert_eq!(version, if is_refused { Err(ReceiveError::Closed) } else { Ok(0) });
+        let words = format!("requested protocol version {protocol_version},");
+        server.wait_until(format!("a line with {words:?} and {setting}"), || {
+            server.log().lines().any(|line| line.contains(&words) && line.contains(setting))
+        });
+    }
+}
+
+cases!(unsupported_protocol_versions_are_logged, connect_with_newer_versions, {
+    option_off(false),
+    option_on(true),
+});

@@ -3,7 +3,8 @@
 
 use crate::clickhouse::OPTION;
 use crate::clickhouse::dialect::{TextReplies as _, connect_plain, exists};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, run_cases, run_fixed_cases};
+use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
 use oxkeeper_compat_tests::subject::Subject::{self, Java39, Oxkeeper};
 use oxkeeper_compat_tests::subject::{
     Options, Server, TemporaryDirectory, four_letter, target_directory, workspace,
@@ -113,75 +114,79 @@ fn start_shared(subject: Subject, is_on: bool) -> Server {
     server
 }
 
-#[test]
-#[ignore = "waits for cargo xtask soak: 300 MB of rows in each mode"]
-fn large_tables() {
-    for is_on in [false, true] {
-        let server = start_shared(Oxkeeper, is_on);
-        run_script(&[server.address()], is_on, Some("large"), &LARGE_RESULTS, |moment, _| {
-            let mut client = connect_plain(server.address());
-            match moment {
-                // More metadata than one recursive removal takes.
-                "halfway" => {
-                    client.create(&["/clickhouse/queues/unordered/more"]);
-                    for number in 0..700 {
-                        client.create(&[&format!(
-                            "/clickhouse/queues/unordered/more/{number:01000}"
-                        )]);
-                    }
+fn run_large_loads(_name: &str, is_on: bool) {
+    let server = start_shared(Oxkeeper, is_on);
+    run_script(&[server.address()], is_on, Some("large"), &LARGE_RESULTS, |moment, _| {
+        let mut client = connect_plain(server.address());
+        match moment {
+            // More metadata than one recursive removal takes.
+            "halfway" => {
+                client.create(&["/clickhouse/queues/unordered/more"]);
+                for number in 0..700 {
+                    client.create(&[&format!("/clickhouse/queues/unordered/more/{number:01000}")]);
                 }
-                "end" => client.expect(exists("/clickhouse/queues/unordered"), "-101"),
-                _ => {}
             }
-        });
-    }
-}
-
-#[test]
-fn one_server() {
-    let cases = [("off", Oxkeeper, false), ("on", Oxkeeper, true), ("Java", Java39, false)];
-    let cases = cases.map(|(name, subject, is_on)| (name.to_owned(), (subject, is_on))).to_vec();
-    run_fixed_cases("ClickHouse on one server", cases, &["off", "on"], |_, (subject, is_on)| {
-        let server = start_shared(subject, is_on);
-        let mut before = 0;
-        run_loads(&[server.address()], is_on, |moment, load| match moment {
-            "begin" => before = received(&server),
-            "end" => {
-                let requests = received(&server) - before - 1;
-                println!("  {load}: {requests} requests");
-                let expected =
-                    if is_on { 0..=MAX_REQUESTS } else { FEWEST_PLAIN_REQUESTS..=u64::MAX };
-                assert!(load != "KeeperMap" || expected.contains(&requests), "{requests} requests");
-            }
+            "end" => client.expect(exists("/clickhouse/queues/unordered"), "-101"),
             _ => {}
-        });
+        }
     });
 }
+
+cases!(large_tables_return_the_expected_rows, run_large_loads, {
+    #[ignore = "soak"]
+    option_off(false),
+    #[ignore = "soak"]
+    option_on(true),
+});
+
+fn run_on_standalone_server(_name: &str, subject: Subject, is_on: bool) {
+    let server = start_shared(subject, is_on);
+    let mut before = 0;
+    run_loads(&[server.address()], is_on, |moment, load| match moment {
+        "begin" => before = received(&server),
+        "end" => {
+            let requests = received(&server) - before - 1;
+            println!("  {load}: {requests} requests");
+            let expected = if is_on { 0..=MAX_REQUESTS } else { FEWEST_PLAIN_REQUESTS..=u64::MAX };
+            assert!(load != "KeeperMap" || expected.contains(&requests), "{requests} requests");
+        }
+        _ => {}
+    });
+}
+
+cases!(queries_succeed_on_a_standalone_server, run_on_standalone_server, {
+    option_off(Oxkeeper, false),
+    option_on(Oxkeeper, true),
+    #[ignore = "soak"]
+    java39(Java39, false),
+});
 
 /// With a Java member and kills, Java leads at times, and ClickHouse has to do with fewer flags.
-#[test]
-#[ignore = "waits for cargo xtask soak: six ensembles"]
-fn three_servers() {
-    let mut cases: Vec<(String, (Subject, bool, bool))> = Vec::new();
-    for (name, second, kills) in [
-        ("leaders killed", Oxkeeper, true),
-        ("Java follower", Java39, false),
-        ("Java member and leaders killed", Java39, true),
-    ] {
-        cases.push((format!("{name}, off"), (second, kills, false)));
-        cases.push((format!("{name}, on"), (second, kills, true)));
-    }
-    run_cases("ClickHouse on three", cases, usize::MAX, |name, (second, kills, is_on)| {
-        let plan = Plan::new(&[Oxkeeper, second, Oxkeeper], &[]).line(OPTION, &is_on.to_string());
-        let mut ensemble = Ensemble::new(&format!("clickhouse {name}"), &plan);
-        ensemble.start_led_by(2);
-        // ClickHouse takes the first that answers: the leader, and after its end a follower.
-        let servers = [2, 0, 1].map(|member| ensemble.address(member));
-        run_loads(&servers, is_on, |moment, _| match moment {
-            "halfway" if kills => ensemble.kill(ensemble.wait_for_leader()),
-            "end" => ensemble.start_all(),
-            _ => {}
-        });
-        ensemble.assert_same_everywhere();
+fn run_on_ensemble(name: &str, second: Subject, kills: bool, is_on: bool) {
+    let plan = Plan::new(&[Oxkeeper, second, Oxkeeper], &[]).line(OPTION, &is_on.to_string());
+    let mut ensemble = Ensemble::new(name, &plan);
+    ensemble.start_led_by(2);
+    // ClickHouse takes the first that answers: the leader, and after its end a follower.
+    let servers = [2, 0, 1].map(|member| ensemble.address(member));
+    run_loads(&servers, is_on, |moment, _| match moment {
+        "halfway" if kills => ensemble.kill(ensemble.wait_for_leader()),
+        "end" => ensemble.start_all(),
+        _ => {}
     });
+    ensemble.assert_same_everywhere();
 }
+
+cases!(queries_succeed_on_an_ensemble, run_on_ensemble, {
+    #[ignore = "soak"]
+    leader_kills_option_off(Oxkeeper, true, false),
+    #[ignore = "soak"]
+    leader_kills_option_on(Oxkeeper, true, true),
+    #[ignore = "soak"]
+    java_follower_option_off(Java39, false, false),
+    #[ignore = "soak"]
+    java_follower_option_on(Java39, false, true),
+    #[ignore = "soak"]
+    java_member_and_leader_kills_option_off(Java39, true, false),
+    #[ignore = "soak"]
+    java_member_and_leader_kills_option_on(Java39, true, true),
+});

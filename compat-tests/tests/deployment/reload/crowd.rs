@@ -13,7 +13,7 @@ use oxkeeper_compat_tests::reload::reload;
 use oxkeeper_compat_tests::subject::{TemporaryDirectory, serves};
 use oxkeeper_compat_tests::tools::raise_open_file_limit;
 use oxkeeper_compat_tests::wire::{op, request};
-use oxkeeper_testkit::{SetOnDrop, Wait, wait_until};
+use oxkeeper_testkit::{SetOnDrop, Wait, is_soak, wait_until};
 
 use crate::reload::sessions::{
     CHANGED, PERSISTENT, RECURSIVE, connect, connect_with_sasl, events_after_sync,
@@ -55,7 +55,7 @@ impl Crowd {
         for (number, client) in clients.iter_mut().enumerate() {
             client.send(&request::create(&format!("/{number}"), ""));
         }
-        for client in clients.iter_mut() {
+        for client in &mut clients {
             assert_eq!(client.receive().error, 0);
         }
         for (number, client) in clients.iter_mut().enumerate() {
@@ -63,7 +63,7 @@ impl Crowd {
             client.send(&request::path(op::SYNC, "/"));
             client.send(&request::add_watch(&format!("/{}", (number + 1) % count), mode));
         }
-        for client in clients.iter_mut() {
+        for client in &mut clients {
             assert_eq!((client.receive().error, client.receive().error), (0, 0));
         }
         Crowd { clients, writes: vec![0; count] }
@@ -145,7 +145,7 @@ fn write_once(clients: &mut [Client], writes: &mut [i32], first: usize) -> Durat
 fn none_of_a_thousand_clients_notices() {
     let files = TemporaryDirectory::new();
     let ensemble = start("reload a thousand", &files);
-    let rounds = if std::env::var("OXKEEPER_CASES").as_deref() == Ok("all") { 30 } else { 1 };
+    let rounds = if is_soak() { 30 } else { 1 };
     let mut crowd = Crowd::gather(&ensemble, 1000);
     crowd.write(|wait_for_writes| {
         wait_for_writes();
@@ -171,12 +171,11 @@ fn real_clients_see_no_event_of_their_connection() {
         BackgroundClient::c(Implementation::Original, &on(2)),
         BackgroundClient::c(Implementation::Ours, &on(1)),
     ];
-    let all = std::env::var("OXKEEPER_CASES").as_deref() == Ok("all");
-    if all {
+    if is_soak() {
         clients.push(BackgroundClient::java("java-3.8", &on(0)));
     }
-    for index in TURNS.repeat(if all { 20 } else { 1 }) {
-        for client in clients.iter_mut() {
+    for index in TURNS.repeat(if is_soak() { 20 } else { 1 }) {
+        for client in &mut clients {
             client.wait_for(10, "before a reload");
         }
         reload(&ensemble.members[index].server);

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::ensemble::Ensemble;
 use oxkeeper_compat_tests::reload::{BROKEN, reload, try_reload};
 use oxkeeper_compat_tests::small_disk::SmallDisk;
@@ -19,32 +20,32 @@ fn health(server: &Server) -> String {
 
 fn assert_has(server: &Server, paths: &[&str]) {
     let mut client = connect(server.address());
-    for path in paths.iter() {
+    for path in paths {
         client.call_ok(&request::read(op::EXISTS, path, false));
     }
 }
 
-#[test]
-fn a_reload_repairs_the_files_first() {
-    let changes: [fn(&Path) -> std::io::Result<()>; 2] = [
-        |files| File::options().write(true).open(files.join("log.1"))?.write_all_at(b"wrong", 120),
-        |files| fs::remove_dir_all(files),
-    ];
-    for change in changes {
-        let Standalone { server, .. } = &mut Standalone::start(|options| options);
-        let mut client = connect(server.address());
-        client.call_ok(&request::create("/before", ""));
-        server.pause();
-        change(&server.data_directory().join("version-2")).expect("our files");
-        server.resume();
-        assert!(reload(server).contains("repaired") && health(server).contains("repaired"));
-        assert!(!reload(server).contains("repaired") && health(server).contains("repaired"));
-        client.call_ok(&request::create("/after", ""));
-        server.kill();
-        server.restart();
-        assert_has(server, &["/before", "/after"]);
-    }
+fn change_files_and_reload(_name: &str, change: fn(&Path) -> std::io::Result<()>) {
+    let Standalone { server, .. } = &mut Standalone::start(|options| options);
+    let mut client = connect(server.address());
+    client.call_ok(&request::create("/before", ""));
+    server.pause();
+    change(&server.data_directory().join("version-2")).expect("our files");
+    server.resume();
+    assert!(reload(server).contains("repaired") && health(server).contains("repaired"));
+    assert!(!reload(server).contains("repaired") && health(server).contains("repaired"));
+    client.call_ok(&request::create("/after", ""));
+    server.kill();
+    server.restart();
+    assert_has(server, &["/before", "/after"]);
 }
+
+cases!(a_reload_repairs_the_files_first, change_files_and_reload, {
+    corrupt_log(|files| {
+        File::options().write(true).open(files.join("log.1"))?.write_all_at(b"wrong", 120)
+    }),
+    deleted_directory(|files| fs::remove_dir_all(files)),
+});
 
 #[test]
 fn a_stop_saves_what_went_into_a_removed_log() {
@@ -181,10 +182,10 @@ fn members_repair_their_logs_in_an_election() {
     for server in [first, second] {
         server.wait_for_log("Creating new log file");
     }
-    for log in files_named(first, "log.").iter() {
+    for log in files_named(first, "log.") {
         fs::remove_file(log).expect("a log");
     }
-    for log in files_named(second, "log.").iter() {
+    for log in files_named(second, "log.") {
         fs::write(log, "").expect("a log");
     }
     ensemble.kill(2);
@@ -242,7 +243,7 @@ fn a_leader_that_cannot_log_gives_up_the_leadership() {
     leader.wait_for_log("Creating new log file");
     let foreign = leader.data_directory().join("version-2/snapshot.ff00000000");
     fs::write(foreign, "foreign").expect("writable");
-    for log in files_named(leader, "log.").iter() {
+    for log in files_named(leader, "log.") {
         fs::remove_file(log).expect("a log");
     }
     assert_eq!(try_reload(leader.process_id()).code, Some(BROKEN));

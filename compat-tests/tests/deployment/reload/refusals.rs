@@ -14,7 +14,7 @@ use oxkeeper_compat_tests::reload::{
 };
 use oxkeeper_compat_tests::subject::{Server, TemporaryDirectory, oxkeeper_program};
 use oxkeeper_compat_tests::wire::{op, request};
-use oxkeeper_testkit::{TIMEOUT, seed};
+use oxkeeper_testkit::{TIMEOUT, is_soak, seed};
 
 use crate::reload::pause::Pause;
 use crate::reload::sessions::{CHANGED, PERSISTENT, connect, connect_with_sasl, events_after_sync};
@@ -100,7 +100,7 @@ fn a_broken_program_leaves_the_old_server_running() {
         (b"#!/bin/sh\nhead -c 1000000 /dev/zero\n", 0o755),
         (b"#!/none\n", 0o755),
     ];
-    if std::env::var("OXKEEPER_CASES").as_deref() == Ok("all") {
+    if is_soak() {
         // The server waits 20 s for it.
         cases.push((b"#!/bin/sh\nexec sleep 100\n", 0o755));
     }
@@ -156,9 +156,8 @@ fn a_kill_in_the_middle_loses_no_write_and_no_session() {
     let Standalone { server, installation, .. } = &mut Standalone::start(|options| options);
     let address = server.address();
     let mut load = Load::new(3, 8, seed());
-    let all = std::env::var("OXKEEPER_CASES").as_deref() == Ok("all");
     let moments = [None, Some("Reload: checking"), Some("Reload: handing"), Some("Reloaded after")];
-    for moment in moments.into_iter().cycle().take(if all { 100 } else { moments.len() }) {
+    for moment in moments.into_iter().cycle().take(if is_soak() { 100 } else { moments.len() }) {
         let mut client = connect(address);
         load.run(address, |progress| {
             wait_for_replies(progress, 50);

@@ -40,73 +40,77 @@ fn write_users(server: &Server, from: &str, to: &str) {
     fs::write(server.directory.join("server.jaas"), JAAS.replace(from, to)).expect("writable");
 }
 
+/// Changes the configuration and reloads. Exactly the `expected` users must be disconnected.
+fn assert_reload_disconnects(expected: &[&str], change: fn(&mut Server)) {
+    let Standalone { server, .. } = &mut Standalone::start(|options| options);
+    let mut clients = log_in(server.address());
+    change(server);
+    let result = reload(server);
+    let kept = clients.each_mut().map(is_connected);
+    let closed: Vec<&str> =
+        USERS.into_iter().zip(kept).filter(|(_, is_kept)| !is_kept).map(|(user, _)| user).collect();
+    assert_eq!(closed, expected, "{}", server.log_tail());
+    assert!(result.contains(&format!(" {} closed", closed.len())), "{result}");
+}
+
 #[test]
-fn connections_that_would_not_be_admitted_are_closed() {
-    type Change = fn(&mut Server);
-    let cases: &[(&str, Change, &[&str])] = &[
-        (
-            "a user is added",
-            |server| write_users(server, "user_bob", "user_eve=\"e\" user_bob"),
-            &[],
-        ),
-        ("a user is removed", |server| write_users(server, "user_bob", "user_eve"), &["bob"]),
-        ("a password is changed", |server| write_users(server, "bobsecret", "new"), &["bob"]),
-        (
-            "the super user has another password",
-            |server| {
-                configure(server, &[("DigestAuthenticationProvider.superDigest", "super:b3RoZXI=")])
-            },
-            &["digest super"],
-        ),
-        (
-            "digest is switched off",
-            |server| configure(server, &[("DigestAuthenticationProvider.enabled", "false")]),
-            &["alice", "digest super"],
-        ),
-        (
-            "SASL is required",
-            |server| configure(server, &[("sessionRequireClientSASLAuth", "true")]),
-            &["anonymous", "alice", "digest super"],
-        ),
-        (
-            "digest is required",
-            |server| {
-                configure(
-                    server,
-                    &[("enforce.auth.enabled", "true"), ("enforce.auth.schemes", "digest")],
-                )
-            },
-            &["anonymous", "bob", "sasl super"],
-        ),
-        (
-            "a host may have fewer connections",
-            |server| configure(server, &[("maxClientCnxns", "3")]),
-            &["digest super", "sasl super"],
-        ),
-        (
-            "the port is for TLS only",
-            |server| {
-                server.options = with_tls(server.options.clone(), server.port);
-                configure(server, &[("clientPort", &free_port().to_string())]);
-            },
-            &USERS,
-        ),
-    ];
-    for (name, change, expected) in cases {
-        let Standalone { server, .. } = &mut Standalone::start(|options| options);
-        let mut clients = log_in(server.address());
-        change(server);
-        let result = reload(server);
-        let kept = clients.each_mut().map(is_connected);
-        let closed: Vec<&str> = USERS
-            .into_iter()
-            .zip(kept)
-            .filter(|(_, is_kept)| !is_kept)
-            .map(|(user, _)| user)
-            .collect();
-        assert_eq!(closed, *expected, "{name}: {}", server.log_tail());
-        assert!(result.contains(&format!(" {} closed", closed.len())), "{name}: {result}");
-    }
+fn adding_a_user_disconnects_no_client() {
+    assert_reload_disconnects(&[], |server| {
+        write_users(server, "user_bob", "user_eve=\"e\" user_bob")
+    });
+}
+
+#[test]
+fn removing_a_user_disconnects_that_user() {
+    assert_reload_disconnects(&["bob"], |server| write_users(server, "user_bob", "user_eve"));
+}
+
+#[test]
+fn changing_a_password_disconnects_that_user() {
+    assert_reload_disconnects(&["bob"], |server| write_users(server, "bobsecret", "new"));
+}
+
+#[test]
+fn changing_the_super_digest_disconnects_the_superuser() {
+    assert_reload_disconnects(&["digest super"], |server| {
+        configure(server, &[("DigestAuthenticationProvider.superDigest", "super:b3RoZXI=")])
+    });
+}
+
+#[test]
+fn disabling_digest_auth_disconnects_digest_users() {
+    assert_reload_disconnects(&["alice", "digest super"], |server| {
+        configure(server, &[("DigestAuthenticationProvider.enabled", "false")])
+    });
+}
+
+#[test]
+fn requiring_sasl_disconnects_other_clients() {
+    assert_reload_disconnects(&["anonymous", "alice", "digest super"], |server| {
+        configure(server, &[("sessionRequireClientSASLAuth", "true")])
+    });
+}
+
+#[test]
+fn requiring_digest_auth_disconnects_other_clients() {
+    assert_reload_disconnects(&["anonymous", "bob", "sasl super"], |server| {
+        configure(server, &[("enforce.auth.enabled", "true"), ("enforce.auth.schemes", "digest")])
+    });
+}
+
+#[test]
+fn lowering_max_client_cnxns_disconnects_the_newest_clients() {
+    assert_reload_disconnects(&["digest super", "sasl super"], |server| {
+        configure(server, &[("maxClientCnxns", "3")])
+    });
+}
+
+#[test]
+fn requiring_tls_disconnects_plaintext_clients() {
+    assert_reload_disconnects(&USERS, |server| {
+        server.options = with_tls(server.options.clone(), server.port);
+        configure(server, &[("clientPort", &free_port().to_string())]);
+    });
 }
 
 #[test]
