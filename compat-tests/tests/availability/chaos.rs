@@ -3,8 +3,7 @@
 //! majority of members that reach each other must commit again.
 //!
 //! The tests print this time in ticks and the documented bound, 2 * initLimit + syncLimit + 5. Only
-//! a missing commit fails a test, not a late one. Namespaces and mounts need root. For
-//! `OXKEEPER_CASES`, `OXKEEPER_SEED` and `OXKEEPER_ENSEMBLE_SUBJECT` see `mixed`.
+//! a missing commit fails a test, not a late one. Namespaces and mounts need root.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -13,9 +12,10 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape, missing_on};
 use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
-use oxkeeper_compat_tests::ensemble::{Ensemble, LogPositions, POLL, Plan, ours, run_cases};
+use oxkeeper_compat_tests::ensemble::{Ensemble, LogPositions, POLL, Plan, ours};
 use oxkeeper_compat_tests::load::{connect, header};
 use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::subject::Subject;
@@ -106,98 +106,236 @@ fn show(cut: &BTreeSet<(usize, usize)>) -> String {
     cut.iter().map(|(from, to)| format!("{}>{}", from + 1, to + 1)).collect::<Vec<_>>().join(" ")
 }
 
-/// Tries every combination of cut links, each on a restored network.
-#[test]
-fn a_connected_majority_commits_whichever_links_are_cut() {
-    let cases: Vec<(String, u64)> =
-        (1..64).map(|mask| (format!("mask {mask} [{}]", show(&cut_of(mask))), mask)).collect();
+/// Drops the packets on these links, each given as the ids of sender and receiver. Server 3 leads.
+fn cut_links(name: &str, links: &[(usize, usize)]) {
     let mut network = Network::new(3);
     let plan = plan();
-    let mut ensemble = Ensemble::at("chaos of lines", &plan, network.site());
-    ensemble.start_all();
+    let mut ensemble = Ensemble::at(name, &plan, network.site());
+    ensemble.start_led_by(2);
     let load = RecordedLoad::begin(&ensemble.addresses(), &shape(1));
-    let (mut slowest, mut late) = (0.0f64, Vec::new());
-    run_cases("lines cut", cases, 12, |name, mask| {
-        let cut = cut_of(mask);
-        network.cut_only(&cut);
-        let members: BTreeSet<usize> = Network::majorities(3, &cut).into_iter().flatten().collect();
-        // Measures at once, and again after all time limits of leader and followers, since packets
-        // already in flight can hide a problem.
-        for when in ["at once", "later"] {
-            if members.is_empty() {
-                println!("  no majority");
-            } else {
-                let ticks = ticks_to_commit(&ensemble, &members, name);
-                println!("  {when} {ticks:.1} ticks, members {members:?}");
-                slowest = slowest.max(ticks);
-                if ticks > f64::from(bound_ticks(&plan)) {
-                    late.push(format!("{name}, {when}: {ticks:.1}"));
-                }
-            }
-            std::thread::sleep(Duration::from_millis(u64::from(
-                plan.tick_ms * (plan.sync_limit + 1),
-            )));
-        }
-        network.heal();
-        let ticks = ticks_to_commit(&ensemble, &(0..3).collect(), "healed");
-        println!("  restored: {ticks:.1} ticks");
-    });
-    println!(
-        "  slowest {slowest:.1} ticks, documented bound {} ticks, exceeded by: {late:?}",
-        bound_ticks(&plan)
-    );
+    load.wait_for(20, "all members serve");
+    let cut = links.iter().map(|(from, to)| (from - 1, to - 1)).collect();
+    network.cut_only(&cut);
+    let majority: BTreeSet<usize> = Network::majorities(3, &cut).into_iter().flatten().collect();
+    let past_sync_limit = Duration::from_millis(u64::from(plan.tick_ms * (plan.sync_limit + 1)));
+    if majority.is_empty() {
+        std::thread::sleep(2 * past_sync_limit);
+    } else {
+        // Packets in flight can hide a problem, so a second write follows after syncLimit.
+        let first = ticks_to_commit(&ensemble, &majority, "right after the cut");
+        std::thread::sleep(past_sync_limit);
+        let second = ticks_to_commit(&ensemble, &majority, "after syncLimit");
+        println!("  {first:.1} and {second:.1} ticks, bound {}", bound_ticks(&plan));
+    }
+    network.heal();
+    let ticks = ticks_to_commit(&ensemble, &(0..3).collect(), "healed");
+    println!("  healed: {ticks:.1} ticks");
     assert_consistent(&mut ensemble, load);
 }
 
+cases!(a_connected_majority_commits_whichever_links_are_cut, cut_links, {
+    cut_1to2(&[(1, 2)]),
+    cut_1to2_2to1(&[(1, 2), (2, 1)]),
+    cut_1to3_2to3(&[(1, 3), (2, 3)]),
+    cut_2to1_2to3(&[(2, 1), (2, 3)]),
+    cut_1to2_1to3_2to1_2to3(&[(1, 2), (1, 3), (2, 1), (2, 3)]),
+    cut_1to3_3to2(&[(1, 3), (3, 2)]),
+    cut_1to2_2to1_3to2(&[(1, 2), (2, 1), (3, 2)]),
+    cut_1to3_2to3_3to2(&[(1, 3), (2, 3), (3, 2)]),
+    cut_3to1_3to2(&[(3, 1), (3, 2)]),
+    cut_1to3_3to1_3to2(&[(1, 3), (3, 1), (3, 2)]),
+    cut_1to2_1to3_3to1_3to2(&[(1, 2), (1, 3), (3, 1), (3, 2)]),
+    cut_1to2_1to3_2to1_3to1_3to2(&[(1, 2), (1, 3), (2, 1), (3, 1), (3, 2)]),
+    #[ignore = "soak"]
+    cut_1to3(&[(1, 3)]),
+    #[ignore = "soak"]
+    cut_1to2_1to3(&[(1, 2), (1, 3)]),
+    #[ignore = "soak"]
+    cut_2to1(&[(2, 1)]),
+    #[ignore = "soak"]
+    cut_1to3_2to1(&[(1, 3), (2, 1)]),
+    #[ignore = "soak"]
+    cut_1to2_1to3_2to1(&[(1, 2), (1, 3), (2, 1)]),
+    #[ignore = "soak"]
+    cut_2to3(&[(2, 3)]),
+    #[ignore = "soak"]
+    cut_1to2_2to3(&[(1, 2), (2, 3)]),
+    #[ignore = "soak"]
+    cut_1to2_1to3_2to3(&[(1, 2), (1, 3), (2, 3)]),
+    #[ignore = "soak"]
+    cut_1to2_2to1_2to3(&[(1, 2), (2, 1), (2, 3)]),
+    #[ignore = "soak"]
+    cut_1to3_2to1_2to3(&[(1, 3), (2, 1), (2, 3)]),
+    #[ignore = "soak"]
+    cut_3to1(&[(3, 1)]),
+    #[ignore = "soak"]
+    cut_1to2_3to1(&[(1, 2), (3, 1)]),
+    #[ignore = "soak"]
+    cut_1to3_3to1(&[(1, 3), (3, 1)]),
+    #[ignore = "soak"]
+    cut_1to2_1to3_3to1(&[(1, 2), (1, 3), (3, 1)]),
+    #[ignore = "soak"]
+    cut_2to1_3to1(&[(2, 1), (3, 1)]),
+    #[ignore = "soak"]
+    cut_1to2_2to1_3to1(&[(1, 2), (2, 1), (3, 1)]),
+    #[ignore = "soak"]
+    cut_1to3_2to1_3to1(&[(1, 3), (2, 1), (3, 1)]),
+    #[ignore = "soak"]
+    cut_1to2_1to3_2to1_3to1(&[(1, 2), (1, 3), (2, 1), (3, 1)]),
+    #[ignore = "soak"]
+    cut_2to3_3to1(&[(2, 3), (3, 1)]),
+    #[ignore = "soak"]
+    cut_1to2_2to3_3to1(&[(1, 2), (2, 3), (3, 1)]),
+    #[ignore = "soak"]
+    cut_1to3_2to3_3to1(&[(1, 3), (2, 3), (3, 1)]),
+    #[ignore = "soak"]
+    cut_1to2_1to3_2to3_3to1(&[(1, 2), (1, 3), (2, 3), (3, 1)]),
+    #[ignore = "soak"]
+    cut_2to1_2to3_3to1(&[(2, 1), (2, 3), (3, 1)]),
+    #[ignore = "soak"]
+    cut_1to2_2to1_2to3_3to1(&[(1, 2), (2, 1), (2, 3), (3, 1)]),
+    #[ignore = "soak"]
+    cut_1to3_2to1_2to3_3to1(&[(1, 3), (2, 1), (2, 3), (3, 1)]),
+    #[ignore = "soak"]
+    cut_1to2_1to3_2to1_2to3_3to1(&[(1, 2), (1, 3), (2, 1), (2, 3), (3, 1)]),
+    #[ignore = "soak"]
+    cut_3to2(&[(3, 2)]),
+    #[ignore = "soak"]
+    cut_1to2_3to2(&[(1, 2), (3, 2)]),
+    #[ignore = "soak"]
+    cut_1to2_1to3_3to2(&[(1, 2), (1, 3), (3, 2)]),
+    #[ignore = "soak"]
+    cut_2to1_3to2(&[(2, 1), (3, 2)]),
+    #[ignore = "soak"]
+    cut_1to3_2to1_3to2(&[(1, 3), (2, 1), (3, 2)]),
+    #[ignore = "soak"]
+    cut_1to2_1to3_2to1_3to2(&[(1, 2), (1, 3), (2, 1), (3, 2)]),
+    #[ignore = "soak"]
+    cut_2to3_3to2(&[(2, 3), (3, 2)]),
+    #[ignore = "soak"]
+    cut_1to2_2to3_3to2(&[(1, 2), (2, 3), (3, 2)]),
+    #[ignore = "soak"]
+    cut_1to2_1to3_2to3_3to2(&[(1, 2), (1, 3), (2, 3), (3, 2)]),
+    #[ignore = "soak"]
+    cut_2to1_2to3_3to2(&[(2, 1), (2, 3), (3, 2)]),
+    #[ignore = "soak"]
+    cut_1to2_2to1_2to3_3to2(&[(1, 2), (2, 1), (2, 3), (3, 2)]),
+    #[ignore = "soak"]
+    cut_1to3_2to1_2to3_3to2(&[(1, 3), (2, 1), (2, 3), (3, 2)]),
+    #[ignore = "soak"]
+    cut_1to2_1to3_2to1_2to3_3to2(&[(1, 2), (1, 3), (2, 1), (2, 3), (3, 2)]),
+    #[ignore = "soak"]
+    cut_1to2_3to1_3to2(&[(1, 2), (3, 1), (3, 2)]),
+    #[ignore = "soak"]
+    cut_2to1_3to1_3to2(&[(2, 1), (3, 1), (3, 2)]),
+    #[ignore = "soak"]
+    cut_1to2_2to1_3to1_3to2(&[(1, 2), (2, 1), (3, 1), (3, 2)]),
+    #[ignore = "soak"]
+    cut_1to3_2to1_3to1_3to2(&[(1, 3), (2, 1), (3, 1), (3, 2)]),
+    #[ignore = "soak"]
+    cut_2to3_3to1_3to2(&[(2, 3), (3, 1), (3, 2)]),
+    #[ignore = "soak"]
+    cut_1to2_2to3_3to1_3to2(&[(1, 2), (2, 3), (3, 1), (3, 2)]),
+    #[ignore = "soak"]
+    cut_1to3_2to3_3to1_3to2(&[(1, 3), (2, 3), (3, 1), (3, 2)]),
+    #[ignore = "soak"]
+    cut_1to2_1to3_2to3_3to1_3to2(&[(1, 2), (1, 3), (2, 3), (3, 1), (3, 2)]),
+    #[ignore = "soak"]
+    cut_2to1_2to3_3to1_3to2(&[(2, 1), (2, 3), (3, 1), (3, 2)]),
+    #[ignore = "soak"]
+    cut_1to2_2to1_2to3_3to1_3to2(&[(1, 2), (2, 1), (2, 3), (3, 1), (3, 2)]),
+    #[ignore = "soak"]
+    cut_1to3_2to1_2to3_3to1_3to2(&[(1, 3), (2, 1), (2, 3), (3, 1), (3, 2)]),
+    #[ignore = "soak"]
+    cut_1to2_1to3_2to1_2to3_3to1_3to2(&[(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)]),
+});
+
 /// Applies random disturbances, some at the same time.
-#[test]
-fn history_is_linearizable_under_random_disturbances() {
-    let cases: Vec<(String, u64)> = (0..20).map(|seed| (format!("walk {seed}"), seed)).collect();
-    run_cases("chaos", cases, 2, |name, seed| {
-        let mut random = Rng::with_seed(seed);
-        let mut network = Network::new(3);
-        let plan = plan();
-        let mut ensemble = Ensemble::at(&format!("chaos {name}"), &plan, network.site());
-        ensemble.start_all();
-        let load = RecordedLoad::begin(&ensemble.addresses(), &shape(seed));
-        let mut paused = BTreeSet::new();
-        for _ in 0..12 {
-            let member = random.usize(..3);
-            let act = match random.u64(..8) {
-                0 | 1 => {
-                    let cut = cut_of(random.u64(..64));
-                    network.cut_only(&cut);
-                    format!("cut [{}]", show(&cut))
-                }
-                2 => format!("slow {} by {}", member + 1, network.slow_down(member)),
-                3 | 4 if ensemble.is_running(member) && paused.insert(member) => {
-                    ensemble.pause(member);
-                    format!("SIGSTOP {}", member + 1)
-                }
-                5 if ensemble.is_running(member) => {
-                    paused.remove(&member);
-                    ensemble.kill(member);
-                    format!("kill -9 {}", member + 1)
-                }
-                6 if !ensemble.is_running(member) => {
-                    ensemble.spawn(member);
-                    format!("start {}", member + 1)
-                }
-                _ => {
-                    network.heal();
-                    paused.iter().for_each(|index| ensemble.resume(*index));
-                    paused.clear();
-                    "heal and resume".to_owned()
-                }
-            };
-            println!("  {act}");
-            std::thread::sleep(Duration::from_millis(200 + random.u64(..2500)));
-        }
-        network.heal();
-        paused.iter().for_each(|index| ensemble.resume(*index));
-        assert_consistent(&mut ensemble, load);
-    });
+fn inject_random_faults(name: &str, seed: u64) {
+    let mut random = Rng::with_seed(seed);
+    let mut network = Network::new(3);
+    let plan = plan();
+    let mut ensemble = Ensemble::at(name, &plan, network.site());
+    ensemble.start_all();
+    let load = RecordedLoad::begin(&ensemble.addresses(), &shape(seed));
+    let mut paused = BTreeSet::new();
+    for _ in 0..12 {
+        let member = random.usize(..3);
+        let act = match random.u64(..8) {
+            0 | 1 => {
+                let cut = cut_of(random.u64(..64));
+                network.cut_only(&cut);
+                format!("cut [{}]", show(&cut))
+            }
+            2 => format!("slow {} by {}", member + 1, network.slow_down(member)),
+            3 | 4 if ensemble.is_running(member) && paused.insert(member) => {
+                ensemble.pause(member);
+                format!("SIGSTOP {}", member + 1)
+            }
+            5 if ensemble.is_running(member) => {
+                paused.remove(&member);
+                ensemble.kill(member);
+                format!("kill -9 {}", member + 1)
+            }
+            6 if !ensemble.is_running(member) => {
+                ensemble.spawn(member);
+                format!("start {}", member + 1)
+            }
+            _ => {
+                network.heal();
+                paused.iter().for_each(|index| ensemble.resume(*index));
+                paused.clear();
+                "heal and resume".to_owned()
+            }
+        };
+        println!("  {act}");
+        std::thread::sleep(Duration::from_millis(200 + random.u64(..2500)));
+    }
+    network.heal();
+    paused.iter().for_each(|index| ensemble.resume(*index));
+    assert_consistent(&mut ensemble, load);
 }
+
+cases!(history_is_linearizable_under_random_faults, inject_random_faults, {
+    seed_10(10),
+    seed_13(13),
+    #[ignore = "soak"]
+    seed_00(0),
+    #[ignore = "soak"]
+    seed_01(1),
+    #[ignore = "soak"]
+    seed_02(2),
+    #[ignore = "soak"]
+    seed_03(3),
+    #[ignore = "soak"]
+    seed_04(4),
+    #[ignore = "soak"]
+    seed_05(5),
+    #[ignore = "soak"]
+    seed_06(6),
+    #[ignore = "soak"]
+    seed_07(7),
+    #[ignore = "soak"]
+    seed_08(8),
+    #[ignore = "soak"]
+    seed_09(9),
+    #[ignore = "soak"]
+    seed_11(11),
+    #[ignore = "soak"]
+    seed_12(12),
+    #[ignore = "soak"]
+    seed_14(14),
+    #[ignore = "soak"]
+    seed_15(15),
+    #[ignore = "soak"]
+    seed_16(16),
+    #[ignore = "soak"]
+    seed_17(17),
+    #[ignore = "soak"]
+    seed_18(18),
+    #[ignore = "soak"]
+    seed_19(19),
+});
 
 /// A leader that resumes after a long pause must not answer from its old state.
 #[test]
@@ -294,52 +432,53 @@ fn write_nodes(ensemble: &Ensemble, members: &BTreeSet<usize>, number: u64) {
     }
 }
 
-/// Fills a follower's disk, then the leader's: the others continue, and the member returns when
-/// there is space again.
-#[test]
-fn a_member_with_a_full_disk_does_not_stop_the_others() {
-    for leads in [false, true] {
-        let mut ensemble = Ensemble::new("chaos of disks", &plan());
-        let victim = if leads { 2 } else { 0 };
-        let disk = SmallDisk::mount(ensemble.members[victim].server.data_directory());
-        fs::write(disk.path.join("myid"), format!("{}\n", victim + 1)).expect("myid");
-        ensemble.start_led_by(2);
-        let load = RecordedLoad::begin(&ensemble.addresses(), &shape(4));
-        load.wait_for(100, "the disk has space");
-        disk.fill();
-        let mark = ensemble.log_positions();
-        let mut numbers = 0..;
-        let others: BTreeSet<usize> =
-            ensemble.all_members().into_iter().filter(|index| *index != victim).collect();
-        // Writes more than the preallocated space of any file.
-        let is_full = Wait::DEFAULT.holds(|| {
-            has_noticed(&mut ensemble, victim, &mark) || {
-                write_nodes(&ensemble, &others, numbers.next().expect("endless"));
-                false
-            }
-        });
-        assert!(is_full, "the member does not report its full disk; {}", ensemble.modes());
-        load.wait_for(100, "one disk is full");
-        ticks_to_commit(&ensemble, &others, "one disk is full");
-        disk.make_room();
-        // Java's server ends at once or at its next write; ours may recover by itself.
-        let mut ended = None;
-        let is_decided = POLL.holds(|| {
-            ended = ensemble.members[victim].server.ended();
-            ended.is_some() || ensemble.mode(victim).is_some()
-        });
-        assert!(is_decided, "the member neither serves nor ends; {}", ensemble.modes());
-        println!(
-            "  the server with the full disk led: {leads}; with space again it is {:?}, ended: \
-             {ended:?}",
-            ensemble.mode(victim)
-        );
-        if ended.is_some() {
-            ensemble.kill(victim);
-            ensemble.start(victim);
+/// Fills a member's disk: the others continue, and the member returns when there is space again.
+fn fill_disk(name: &str, leads: bool) {
+    let mut ensemble = Ensemble::new(name, &plan());
+    let victim = if leads { 2 } else { 0 };
+    let disk = SmallDisk::mount(ensemble.members[victim].server.data_directory());
+    fs::write(disk.path.join("myid"), format!("{}\n", victim + 1)).expect("myid");
+    ensemble.start_led_by(2);
+    let load = RecordedLoad::begin(&ensemble.addresses(), &shape(4));
+    load.wait_for(100, "the disk has space");
+    disk.fill();
+    let mark = ensemble.log_positions();
+    let mut numbers = 0..;
+    let others: BTreeSet<usize> =
+        ensemble.all_members().into_iter().filter(|index| *index != victim).collect();
+    // Writes more than the preallocated space of any file.
+    let is_full = Wait::DEFAULT.holds(|| {
+        has_noticed(&mut ensemble, victim, &mark) || {
+            write_nodes(&ensemble, &others, numbers.next().expect("endless"));
+            false
         }
-        assert_consistent(&mut ensemble, load);
-        drop(ensemble);
-        drop(disk);
+    });
+    assert!(is_full, "the member does not report its full disk; {}", ensemble.modes());
+    load.wait_for(100, "one disk is full");
+    ticks_to_commit(&ensemble, &others, "one disk is full");
+    disk.make_room();
+    // Java's server ends at once or at its next write; ours may recover by itself.
+    let mut ended = None;
+    let is_decided = POLL.holds(|| {
+        ended = ensemble.members[victim].server.ended();
+        ended.is_some() || ensemble.mode(victim).is_some()
+    });
+    assert!(is_decided, "the member neither serves nor ends; {}", ensemble.modes());
+    println!(
+        "  the server with the full disk led: {leads}; with space again it is {:?}, ended: \
+             {ended:?}",
+        ensemble.mode(victim)
+    );
+    if ended.is_some() {
+        ensemble.kill(victim);
+        ensemble.start(victim);
     }
+    assert_consistent(&mut ensemble, load);
+    drop(ensemble);
+    drop(disk);
 }
+
+cases!(a_member_with_a_full_disk_does_not_stop_the_others, fill_disk, {
+    follower(false),
+    leader(true),
+});

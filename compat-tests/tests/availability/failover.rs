@@ -1,8 +1,6 @@
 //! The leader is killed with SIGKILL, and no client of the other members notices: connections,
-//! sessions and watches stay, and each write is carried out once. On ensembles of ours, and on
-//! mixed ones with Java leading before or after. Real clients count every loss of their connection.
-//!
-//! `OXKEEPER_CASES` and `OXKEEPER_SEED`: see `mixed`.
+//! sessions and watches stay, and each write is executed once. On Oxkeeper ensembles, and on mixed
+//! ones with ZooKeeper leading before or after. Real clients count every connection loss.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -13,9 +11,10 @@ use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::background::BackgroundClient;
 use oxkeeper_compat_tests::c_library::Implementation;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, run_cases, tree_of};
+use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, tree_of};
 use oxkeeper_compat_tests::load::{ReadSession, Session, connect, header};
-use oxkeeper_compat_tests::subject::Subject;
+use oxkeeper_compat_tests::subject::Subject::{self, Java38, Java39, Oxkeeper};
 use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_testkit::wait_until;
 
@@ -24,17 +23,6 @@ const SESSION_TIMEOUT_MS: i32 = 300_000;
 const WRITERS: usize = 4;
 /// Writes of one client before the leader is killed, and after.
 const WRITES: usize = 50;
-
-/// Members by number. The last one leads until it is killed.
-fn ensembles() -> Vec<(String, Vec<Subject>)> {
-    let (ox, java, old) = (Subject::Oxkeeper, Subject::Java39, Subject::Java38);
-    let all = [[ox, ox, ox], [ox, ox, java], [ox, ox, old], [ox, java, ox], [ox, old, ox]];
-    all.into_iter()
-        .map(|voters| {
-            (format!("{} {} led by {}", voters[0], voters[1], voters[2]), voters.to_vec())
-        })
-        .collect()
-}
 
 /// What a writer has seen.
 struct Written {
@@ -79,14 +67,11 @@ fn wait_for_writes(count: &AtomicUsize, more: usize, why: &str) {
 }
 
 fn survive(name: &str, voters: &[Subject]) {
-    let mut ensemble = Ensemble::new(
-        &format!("unnoticed {name}"),
-        &Plan::new(voters, &[]).line("maxSessionTimeout", "300000"),
-    );
+    let mut ensemble =
+        Ensemble::new(name, &Plan::new(voters, &[]).line("maxSessionTimeout", "300000"));
     let leader = voters.len() - 1;
     ensemble.start_led_by(leader);
-    let survivors: Vec<usize> =
-        (0..leader).filter(|index| voters[*index] == Subject::Oxkeeper).collect();
+    let survivors: Vec<usize> = (0..leader).filter(|index| voters[*index] == Oxkeeper).collect();
     let mut setup = ReadSession::open(ensemble.address(0));
     let (count, stop) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
     let mut writers = Vec::new();
@@ -146,17 +131,19 @@ fn survive(name: &str, voters: &[Subject]) {
     );
 }
 
-#[test]
-fn clients_of_other_members_do_not_notice_that_the_leader_is_killed() {
-    run_cases("unnoticed", ensembles(), 5, |name, voters| survive(name, &voters));
-}
+cases!(clients_of_followers_stay_connected_when_the_leader_is_killed, survive, {
+    all_oxkeeper(&[Oxkeeper; 3]),
+    oxkeeper_led_by_java39(&[Oxkeeper, Oxkeeper, Java39]),
+    oxkeeper_led_by_java38(&[Oxkeeper, Oxkeeper, Java38]),
+    oxkeeper_java39_led_by_oxkeeper(&[Oxkeeper, Java39, Oxkeeper]),
+    oxkeeper_java38_led_by_oxkeeper(&[Oxkeeper, Java38, Oxkeeper]),
+});
 
 /// All clients know only server 1, whose own end they must notice: otherwise they would count
 /// nothing.
 #[test]
 fn real_clients_see_no_event_of_their_connection() {
-    let mut ensemble =
-        Ensemble::new("unnoticed by real clients", &Plan::new(&[Subject::Oxkeeper; 3], &[]));
+    let mut ensemble = Ensemble::new("unnoticed by real clients", &Plan::new(&[Oxkeeper; 3], &[]));
     ensemble.start_led_by(2);
     let hosts = [ensemble.address(0)];
     let mut clients = vec![

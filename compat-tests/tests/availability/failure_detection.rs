@@ -1,22 +1,20 @@
-//! Leaders that fall silent or leave as planned, among real processes: process stopped, network cut
-//! in one or both directions, one follower cut off, packets lost, SIGTERM and hand-over under load,
-//! also with Java's members.
+//! Leaders that become unresponsive or stop as planned: SIGSTOP, partitions in one or both
+//! directions, a partitioned follower, packet loss, SIGTERM and leadership transfers under load,
+//! also with ZooKeeper members.
 //!
-//! syncLimit is longer than any test, so only the agreement of the members can have replaced a
-//! silent leader. The namespaces need root. For `OXKEEPER_CASES` and `OXKEEPER_SEED` see `mixed`.
+//! syncLimit is longer than any test, so only missing heartbeats can cause the replacement of an
+//! unresponsive leader. The namespaces need root.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
-use oxkeeper_compat_tests::ensemble::{Ensemble, LogPositions, Mode, Plan, run_cases};
+use oxkeeper_compat_tests::ensemble::{Ensemble, LogPositions, Mode, Plan};
 use oxkeeper_compat_tests::network::Network;
+use oxkeeper_compat_tests::subject::Subject::{Java39, Oxkeeper};
 use oxkeeper_compat_tests::subject::{Subject, four_letter};
 use oxkeeper_compat_tests::writer::{SequentialWriter, assert_consistent, assert_consistent_among};
 use oxkeeper_testkit::Wait;
-
-const OURS: Subject = Subject::Oxkeeper;
-const JAVA: Subject = Subject::Java39;
 
 fn plan(voters: &[Subject]) -> Plan {
     Plan { sync_limit: 4000, ..Plan::new(voters, &[]) }
@@ -42,60 +40,53 @@ fn wait_for_cause(ensemble: &Ensemble, index: usize, since: &LogPositions) -> Ve
     })
 }
 
-/// The links of member 2, which leads, by direction.
-fn links_of_leader(from: bool, to: bool) -> BTreeSet<(usize, usize)> {
-    let is_cut = |(a, b): &(usize, usize)| (from && *a == 2) || (to && *b == 2);
-    Network::links(3).into_iter().filter(is_cut).collect()
+/// Cuts these links of member 2, which leads, or pauses it if there are none.
+fn silence_leader(name: &str, cut: Option<&[(usize, usize)]>) {
+    let mut network = Network::new(3);
+    let mut ensemble = Ensemble::at(name, &plan(&[Oxkeeper; 3]), network.site());
+    ensemble.start_led_by(2);
+    let load = RecordedLoad::begin(&ensemble.addresses(), &shape());
+    let mut clients = [(0, "first"), (1, "second")]
+        .map(|(index, prefix)| SequentialWriter::open(&ensemble, index, prefix));
+    load.wait_for(300, "all members serve");
+    clients.iter_mut().for_each(|client| client.write(5));
+    let mark = ensemble.log_positions();
+    match cut {
+        None => ensemble.pause(2),
+        Some(links) => network.cut_only(&links.iter().copied().collect()),
+    }
+    // On the same connections.
+    clients.iter_mut().for_each(|client| client.write(5));
+    let next = ensemble.wait_for_leader_among(&[0, 1]);
+    load.wait_for(300, "another one leads");
+    for index in [0, 1] {
+        let causes = causes(&ensemble, index, &mark);
+        assert_eq!(causes.len(), 1, "server {} has found leaders after {causes:?}", index + 1);
+    }
+    match cut {
+        None => ensemble.resume(2),
+        Some(_) => network.heal(),
+    }
+    wait_for_cause(&ensemble, 2, &mark);
+    load.wait_for(100, "the former leader is back");
+    assert_eq!(ensemble.wait_for_leader(), next, "it deposes nobody");
+    assert_consistent(&ensemble, load);
 }
 
-#[test]
-fn a_silent_leader_is_replaced_by_agreement() {
-    let cases = [
-        ("its process is stopped", None),
-        ("its network is silent", Some((true, true))),
-        ("it receives and does not send", Some((true, false))),
-        ("it sends and does not receive", Some((false, true))),
-    ];
-    let cases = cases.map(|(name, cut)| (name.to_owned(), cut));
-    run_cases("silent leader", cases.to_vec(), 2, |name, cut| {
-        let mut network = Network::new(3);
-        let mut ensemble =
-            Ensemble::at(&format!("silence {name}"), &plan(&[OURS; 3]), network.site());
-        ensemble.start_led_by(2);
-        let load = RecordedLoad::begin(&ensemble.addresses(), &shape());
-        let mut clients = [(0, "first"), (1, "second")]
-            .map(|(index, prefix)| SequentialWriter::open(&ensemble, index, prefix));
-        load.wait_for(300, "all members serve");
-        clients.iter_mut().for_each(|client| client.write(5));
-        let mark = ensemble.log_positions();
-        match cut {
-            None => ensemble.pause(2),
-            Some((from, to)) => network.cut_only(&links_of_leader(from, to)),
-        }
-        // On the same connections.
-        clients.iter_mut().for_each(|client| client.write(5));
-        let next = ensemble.wait_for_leader_among(&[0, 1]);
-        load.wait_for(300, "another one leads");
-        for index in [0, 1] {
-            let causes = causes(&ensemble, index, &mark);
-            assert_eq!(causes.len(), 1, "server {} has found leaders after {causes:?}", index + 1);
-        }
-        match cut {
-            None => ensemble.resume(2),
-            Some(_) => network.heal(),
-        }
-        wait_for_cause(&ensemble, 2, &mark);
-        load.wait_for(100, "the former leader is back");
-        assert_eq!(ensemble.wait_for_leader(), next, "it deposes nobody");
-        assert_consistent(&ensemble, load);
-    });
-}
+cases!(an_unresponsive_leader_is_replaced_before_sync_limit, silence_leader, {
+    all_packets_dropped(Some(&[(2, 0), (2, 1), (0, 2), (1, 2)])),
+    outbound_packets_dropped(Some(&[(2, 0), (2, 1)])),
+    #[ignore = "soak"]
+    process_paused(None),
+    #[ignore = "soak"]
+    inbound_packets_dropped(Some(&[(0, 2), (1, 2)])),
+});
 
 /// The follower asks the other one, which still hears the leader.
 #[test]
 fn one_follower_that_is_cut_off_elects_nobody() {
     let mut network = Network::new(3);
-    let mut ensemble = Ensemble::at("one bad link", &plan(&[OURS; 3]), network.site());
+    let mut ensemble = Ensemble::at("one bad link", &plan(&[Oxkeeper; 3]), network.site());
     ensemble.start_led_by(2);
     let load = RecordedLoad::begin(&ensemble.addresses(), &shape());
     load.wait_for(300, "all members serve");
@@ -124,7 +115,7 @@ fn one_follower_that_is_cut_off_elects_nobody() {
 #[test]
 fn a_fifth_of_all_packets_may_be_lost() {
     let mut network = Network::new(3);
-    let mut ensemble = Ensemble::at("lost packets", &plan(&[OURS; 3]), network.site());
+    let mut ensemble = Ensemble::at("lost packets", &plan(&[Oxkeeper; 3]), network.site());
     ensemble.start_led_by(2);
     let load = RecordedLoad::begin(&ensemble.addresses(), &shape());
     load.wait_for(300, "all members serve");
@@ -144,55 +135,54 @@ fn a_fifth_of_all_packets_may_be_lost() {
     assert_consistent(&ensemble, load);
 }
 
-/// Each row: the voters, the leader being the last one, and whether a follower takes over without
-/// an election.
-#[test]
-fn a_planned_stop_loses_nothing() {
-    let cases = [
-        (vec![OURS; 3], true),
-        (vec![OURS, OURS, JAVA, OURS, OURS], true),
-        (vec![JAVA, OURS, OURS], false),
-        (vec![OURS, OURS, JAVA], false),
-        (vec![JAVA, JAVA, OURS], false),
-    ];
-    let cases = cases.map(|(voters, is_named)| (format!("{voters:?}"), (voters, is_named)));
-    run_cases("planned stop", cases.to_vec(), 2, |name, (voters, is_named)| {
-        let mut ensemble = Ensemble::new(&format!("planned stop {name}"), &plan(&voters));
-        let leader = voters.len() - 1;
-        ensemble.start_led_by(leader);
-        let load = RecordedLoad::begin(&ensemble.addresses(), &shape());
-        load.wait_for(300, "all members serve");
-        let mark = ensemble.log_positions();
-        assert!(
-            ensemble.terminate(leader).success() || voters[leader] == JAVA,
-            "the exit code of a planned stop"
+/// Stops the leader, which is the last voter, with SIGTERM.
+fn stop_leader(name: &str, voters: &[Subject], is_named: bool) {
+    let mut ensemble = Ensemble::new(name, &plan(voters));
+    let leader = voters.len() - 1;
+    ensemble.start_led_by(leader);
+    let load = RecordedLoad::begin(&ensemble.addresses(), &shape());
+    load.wait_for(300, "all members serve");
+    let mark = ensemble.log_positions();
+    assert!(
+        ensemble.terminate(leader).success() || voters[leader] == Java39,
+        "the exit code of a planned stop"
+    );
+    let others: Vec<usize> = (0..leader).collect();
+    let next = ensemble.wait_for_leader_among(&others);
+    load.wait_for(200, "another one leads");
+    let is_without_election = ensemble
+        .log_since(next, &mark)
+        .contains("Skipping the election: leadership was transferred");
+    assert_eq!(is_without_election, is_named, "{name}, led by server {}", next + 1);
+    for index in others.iter().filter(|index| voters[**index] == Oxkeeper) {
+        assert_eq!(
+            causes(&ensemble, *index, &mark).len(),
+            1,
+            "server {} has found a leader once",
+            index + 1
         );
-        let others: Vec<usize> = (0..leader).collect();
-        let next = ensemble.wait_for_leader_among(&others);
-        load.wait_for(200, "another one leads");
-        let is_without_election = ensemble
-            .log_since(next, &mark)
-            .contains("Skipping the election: leadership was transferred");
-        assert_eq!(is_without_election, is_named, "{name}, led by server {}", next + 1);
-        for index in others.iter().filter(|index| voters[**index] == OURS) {
-            assert_eq!(
-                causes(&ensemble, *index, &mark).len(),
-                1,
-                "server {} has found a leader once",
-                index + 1
-            );
-        }
-        ensemble.start(leader);
-        load.wait_for(100, "all are back");
-        assert_consistent(&ensemble, load);
-    });
+    }
+    ensemble.start(leader);
+    load.wait_for(100, "all are back");
+    assert_consistent(&ensemble, load);
 }
+
+cases!(a_planned_stop_of_the_leader_loses_no_write, stop_leader, {
+    transfer_all_oxkeeper(&[Oxkeeper; 3], true),
+    transfer_with_one_java39_among_five_voters(
+        &[Oxkeeper, Oxkeeper, Java39, Oxkeeper, Oxkeeper], true
+    ),
+    election_java39_oxkeeper_led_by_oxkeeper(&[Java39, Oxkeeper, Oxkeeper], false),
+    election_oxkeeper_led_by_java39(&[Oxkeeper, Oxkeeper, Java39], false),
+    #[ignore = "soak"]
+    election_java39_led_by_oxkeeper(&[Java39, Java39, Oxkeeper], false),
+});
 
 #[test]
 fn operators_move_the_leader() {
     let words = "srvr,mntr,hash,rqld,ydld";
     let mut ensemble =
-        Ensemble::new("leader moved", &plan(&[OURS; 3]).line("4lw.commands.whitelist", words));
+        Ensemble::new("leader moved", &plan(&[Oxkeeper; 3]).line("4lw.commands.whitelist", words));
     ensemble.start_led_by(2);
     let load = RecordedLoad::begin(&ensemble.addresses(), &shape());
     let ask = |ensemble: &Ensemble, index: usize, word: &str| {
@@ -231,7 +221,7 @@ fn operators_move_the_leader() {
 /// not say that.
 #[test]
 fn an_observer_never_passes_for_a_follower() {
-    let plan = Plan::new(&[OURS; 3], &[OURS])
+    let plan = Plan::new(&[Oxkeeper; 3], &[Oxkeeper])
         .line("4lw.commands.whitelist", "srvr,ydld")
         .line("observer.election.DelayMs", "0");
     let mut ensemble = Ensemble::new("observer between leaders", &plan);
@@ -262,7 +252,7 @@ fn an_observer_never_passes_for_a_follower() {
 /// A follower on Java's server would stay with a silent leader, so the others do, too.
 #[test]
 fn with_javas_voters_a_silent_leader_stays() {
-    let mut ensemble = Ensemble::new("silence among others", &plan(&[JAVA, OURS, OURS]));
+    let mut ensemble = Ensemble::new("silence among others", &plan(&[Java39, Oxkeeper, Oxkeeper]));
     ensemble.start_led_by(2);
     let load = RecordedLoad::begin(&ensemble.addresses()[..2], &shape());
     load.wait_for(100, "all members serve");

@@ -1,6 +1,7 @@
 //! A few scenarios of the fault matrix, on Oxkeeper alone. Only events are asserted, and only for
 //! session timeouts that are long enough for a busy machine.
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::faults::measures::{Measure, Measures};
 use oxkeeper_compat_tests::faults::run::run;
 use oxkeeper_compat_tests::faults::scenarios::{self, BYSTANDER, FOLLOWER, LEADER};
@@ -8,25 +9,15 @@ use oxkeeper_compat_tests::subject::{TemporaryDirectory, oxkeeper_program};
 
 const MIN_TIMEOUT_MS: u64 = 30_000;
 
-/// Scenarios, with the servers whose clients stay connected.
-const CASES: &[(&str, &[usize])] = &[
-    ("kill-leader-permanent", &[BYSTANDER, FOLLOWER]),
-    ("idle-silence-follower-permanent", &[BYSTANDER, LEADER]),
-    ("silence-all-3s", &[BYSTANDER, FOLLOWER, LEADER]),
-    ("offline-leader-3s", &[BYSTANDER, FOLLOWER, LEADER]),
-];
+cases!(sessions_and_locks_survive_common_faults, run_scenario, {
+    leader_killed("kill-leader-permanent", &[BYSTANDER, FOLLOWER]),
+    idle_follower_partitioned("idle-silence-follower-permanent", &[BYSTANDER, LEADER]),
+    all_members_partitioned_for_3s("silence-all-3s", &[BYSTANDER, FOLLOWER, LEADER]),
+    leader_offline_for_3s("offline-leader-3s", &[BYSTANDER, FOLLOWER, LEADER]),
+});
 
-#[test]
-fn clients_ride_out_everyday_faults() {
-    // The scenarios mostly wait, so they run concurrently.
-    std::thread::scope(|scope| {
-        for (name, connected) in CASES {
-            scope.spawn(|| check(name, connected));
-        }
-    });
-}
-
-fn check(name: &str, connected: &[usize]) {
+/// `connected` lists the servers whose clients must stay connected.
+fn run_scenario(_case: &str, name: &str, connected: &[usize]) {
     let scenario = scenarios::all().into_iter().find(|it| it.name == name).expect(name);
     let events = run(&scenario, Some(&oxkeeper_program()), &TemporaryDirectory::new().path);
     let measures = Measures::parse(&events);

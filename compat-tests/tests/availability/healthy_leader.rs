@@ -1,17 +1,17 @@
-//! A healthy leader is never deposed: large writes on long or slow links, sessions that end
-//! together, long reads and reports cause no election among three members. A leader that is alive
-//! but commits nothing does not stop the ensemble for good.
+//! A healthy leader is never deposed: large writes on high-latency or slow links, many sessions
+//! that close or expire together, expensive reads and reports cause no election among three
+//! members. A leader that is alive but commits nothing does not stop the ensemble permanently.
 //!
-//! The namespaces need root. CI runs the cases of `DEFAULT`; `OXKEEPER_CASES` is `all` or a part of
-//! the names to run. For `OXKEEPER_ENSEMBLE_SUBJECT` see `mixed`.
+//! The namespaces need root.
 
 use std::net::SocketAddr;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::connection::{Connection, ReceiveError};
-use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan, ours, run_fixed_cases};
+use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan, ours};
 use oxkeeper_compat_tests::load::{ReadSession, connect, header};
 use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::subject::{Subject, four_letter};
@@ -33,51 +33,6 @@ const LONG_TIMEOUT_MS: i32 = 600_000;
 /// Znodes or watches in one request, and ephemerals of one session.
 const BATCH: usize = 1000;
 
-const DEFAULT: &[&str] = &[
-    "1 MB to the leader at 400 ms",
-    "1000 sessions close together",
-    "300 long reads",
-    "the links for proposals stall",
-];
-
-#[derive(Clone, Copy)]
-enum Case {
-    LongLinks { member: usize, round_trip_ms: u32 },
-    SlowLinks { member: usize, megabits_per_second: u32 },
-    SessionsEnd { sessions: usize, by_expiry: bool },
-    LongReads { reads: usize },
-    WatchReport { watches: usize },
-    StalledLinks,
-}
-
-fn cases() -> Vec<(String, Case)> {
-    let mut cases = Vec::new();
-    for (whom, member) in [("the leader", LEADER), ("a follower", FOLLOWER)] {
-        for round_trip_ms in [150, 300, 400] {
-            cases.push((
-                format!("1 MB to {whom} at {round_trip_ms} ms"),
-                Case::LongLinks { member, round_trip_ms },
-            ));
-        }
-        cases.push((
-            format!("1 MB to {whom} at 16 Mbit/s"),
-            Case::SlowLinks { member, megabits_per_second: 16 },
-        ));
-    }
-    for (verb, by_expiry) in [("close", false), ("expire", true)] {
-        cases.push((
-            format!("1000 sessions {verb} together"),
-            Case::SessionsEnd { sessions: 1000, by_expiry },
-        ));
-    }
-    cases.extend(
-        [300, 1000].map(|reads| (format!("{reads} long reads"), Case::LongReads { reads })),
-    );
-    cases.push(("wchs with 1500000 watches".to_owned(), Case::WatchReport { watches: 1_500_000 }));
-    cases.push(("the links for proposals stall".to_owned(), Case::StalledLinks));
-    cases
-}
-
 fn plan() -> Plan {
     let mut plan = Plan::new(&[ours(); 3], &[]).with_sample_times();
     plan.options.heap_mib = Some(1024);
@@ -91,11 +46,7 @@ fn plan() -> Plan {
 fn start(name: &str, shape: impl FnOnce(&mut Network)) -> (Network, Ensemble) {
     let mut network = Network::new(3);
     shape(&mut network);
-    let mut ensemble = Ensemble::at(
-        &format!("healthy leader {}", name.replace('/', " per ")),
-        &plan(),
-        network.site(),
-    );
+    let mut ensemble = Ensemble::at(name, &plan(), network.site());
     ensemble.start_led_by(LEADER);
     (network, ensemble)
 }
@@ -195,14 +146,16 @@ fn family(parent: &str, flags: i32) -> Request {
     )
 }
 
-fn large_write(ensemble: &Ensemble, member: usize) {
+fn large_write(name: &str, member: usize, shape: fn(&mut Network)) {
+    let (_network, ensemble) = start(name, shape);
     let mut session = open(ensemble.address(member));
-    assert_unnoticed(ensemble, &ensemble.all_members(), || {
+    assert_unnoticed(&ensemble, &ensemble.all_members(), || {
         succeeds(&mut session, &[request::create("/large", &"x".repeat(1_000_000))])
     });
 }
 
-fn sessions_end(ensemble: &Ensemble, sessions: usize, by_expiry: bool) {
+fn sessions_end(name: &str, sessions: usize, by_expiry: bool) {
+    let (_network, ensemble) = start(name, |_| {});
     let limit = format!("--nofile={}:", sessions + 1000);
     let raised =
         Command::new("prlimit").args(["--pid", &std::process::id().to_string(), &limit]).status();
@@ -235,7 +188,7 @@ fn sessions_end(ensemble: &Ensemble, sessions: usize, by_expiry: bool) {
             .map(|count| count.parse::<usize>().expect("a number"))
     };
     assert_eq!(ephemerals(), Some(sessions * BATCH), "no session has ended early");
-    assert_unnoticed(ensemble, &ensemble.all_members(), || {
+    assert_unnoticed(&ensemble, &ensemble.all_members(), || {
         if !by_expiry {
             send_to_all(&mut owners, request::bare(op::CLOSE_SESSION).frame(2));
         }
@@ -245,19 +198,21 @@ fn sessions_end(ensemble: &Ensemble, sessions: usize, by_expiry: bool) {
     });
 }
 
-fn long_reads(ensemble: &Ensemble, reads: usize) {
+fn long_reads(name: &str, reads: usize) {
+    let (_network, ensemble) = start(name, |_| {});
     let mut session = open(ensemble.address(LEADER));
     assert!(succeeds(&mut session, &[request::create("/wide", "")]));
     assert!(
         (0..100).all(|number| succeeds(&mut session, &[family(&format!("/wide/{number}"), 0)])),
         "the subtree is created"
     );
-    assert_unnoticed(ensemble, &[], || {
+    assert_unnoticed(&ensemble, &[], || {
         succeeds(&mut session, &vec![request::path(op::ALL_CHILDREN_NUMBER, "/wide"); reads])
     });
 }
 
-fn watch_report(ensemble: &Ensemble, watches: usize) {
+fn watch_report(name: &str, watches: usize) {
+    let (_network, ensemble) = start(name, |_| {});
     let mut session = open(ensemble.address(LEADER));
     for first in (0..watches).step_by(BATCH) {
         let paths: Vec<String> =
@@ -268,7 +223,7 @@ fn watch_report(ensemble: &Ensemble, watches: usize) {
             "the watches are set"
         );
     }
-    assert_unnoticed(ensemble, &[], || {
+    assert_unnoticed(&ensemble, &[], || {
         let report = || four_letter(ensemble.address(LEADER), b"wchs");
         (0..3)
             .all(|_| report().is_ok_and(|text| text.contains(&format!("Total watches:{watches}"))))
@@ -278,35 +233,48 @@ fn watch_report(ensemble: &Ensemble, watches: usize) {
 /// The leader runs and answers on its election port, but no proposal reaches a follower. Writes
 /// must go on after `syncLimit`, either under a new leader or, as ZooKeeper sometimes does it, on
 /// new links to the same one.
-fn stalled_links(network: &mut Network, ensemble: &Ensemble) {
-    let epoch = epoch_everywhere(ensemble);
+#[test]
+fn writes_resume_after_the_quorum_connections_stall() {
+    let (mut network, ensemble) = start("stalled quorum connections", |_| {});
+    let epoch = epoch_everywhere(&ensemble);
     assert!(
         network.stall_connections(LEADER, 2888) >= 2,
         "both followers are connected to the quorum port"
     );
-    println!("  elections: {}", epoch_everywhere(ensemble) - epoch);
+    println!("  elections: {}", epoch_everywhere(&ensemble) - epoch);
 }
 
-#[test]
-fn only_a_leader_without_progress_is_deposed() {
-    run_fixed_cases("healthy leader", cases(), DEFAULT, |name, case| {
-        let (mut network, ensemble) = start(name, |network| match case {
-            Case::LongLinks { round_trip_ms, .. } => network.set_round_trip(round_trip_ms),
-            Case::SlowLinks { megabits_per_second, .. } => {
-                network.set_bandwidth(megabits_per_second)
-            }
-            _ => {}
-        });
-        match case {
-            Case::LongLinks { member, .. } | Case::SlowLinks { member, .. } => {
-                large_write(&ensemble, member)
-            }
-            Case::SessionsEnd { sessions, by_expiry } => {
-                sessions_end(&ensemble, sessions, by_expiry)
-            }
-            Case::LongReads { reads } => long_reads(&ensemble, reads),
-            Case::WatchReport { watches } => watch_report(&ensemble, watches),
-            Case::StalledLinks => stalled_links(&mut network, &ensemble),
-        }
-    });
-}
+cases!(a_1_mb_write_causes_no_election, large_write, {
+    to_leader_with_400_ms_round_trip(LEADER, |network| network.set_round_trip(400)),
+    #[ignore = "soak"]
+    to_leader_with_150_ms_round_trip(LEADER, |network| network.set_round_trip(150)),
+    #[ignore = "soak"]
+    to_leader_with_300_ms_round_trip(LEADER, |network| network.set_round_trip(300)),
+    #[ignore = "soak"]
+    to_leader_at_16_mbit_per_second(LEADER, |network| network.set_bandwidth(16)),
+    #[ignore = "soak"]
+    to_follower_with_150_ms_round_trip(FOLLOWER, |network| network.set_round_trip(150)),
+    #[ignore = "soak"]
+    to_follower_with_300_ms_round_trip(FOLLOWER, |network| network.set_round_trip(300)),
+    #[ignore = "soak"]
+    to_follower_with_400_ms_round_trip(FOLLOWER, |network| network.set_round_trip(400)),
+    #[ignore = "soak"]
+    to_follower_at_16_mbit_per_second(FOLLOWER, |network| network.set_bandwidth(16)),
+});
+
+cases!(deleting_a_million_ephemerals_causes_no_election, sessions_end, {
+    sessions_are_closed(1000, false),
+    #[ignore = "soak"]
+    sessions_expire(1000, true),
+});
+
+cases!(expensive_reads_cause_no_election, long_reads, {
+    pipeline_of_300(300),
+    #[ignore = "soak"]
+    pipeline_of_1000(1000),
+});
+
+cases!(wchs_causes_no_election, watch_report, {
+    #[ignore = "soak"]
+    with_1_500_000_watches(1_500_000),
+});

@@ -2,15 +2,15 @@
 //! the members: the history stays linearizable and no session ends. On ensembles of ours, and on
 //! mixed ones in which Java's servers and ours lead in turn.
 //!
-//! `OXKEEPER_SUCCESSION_SECONDS` sets the length of a case. `OXKEEPER_CASES` and `OXKEEPER_SEED`:
-//! see `mixed`.
+//! `OXKEEPER_SUCCESSION_SECONDS` sets the length of a case.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, run_cases};
-use oxkeeper_compat_tests::subject::Subject;
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
+use oxkeeper_compat_tests::subject::Subject::{self, Java38, Java39, Oxkeeper};
 use oxkeeper_compat_tests::writer::assert_consistent;
 
 const KILL_EVERY: Duration = Duration::from_secs(2);
@@ -20,25 +20,9 @@ fn seconds() -> Duration {
     Duration::from_secs(text.parse().expect("OXKEEPER_SUCCESSION_SECONDS: a number"))
 }
 
-/// Members by number. Of equal histories the highest number wins, so the last two lead in turn.
-fn ensembles() -> Vec<(String, Vec<Subject>)> {
-    let (ox, java, old) = (Subject::Oxkeeper, Subject::Java39, Subject::Java38);
-    let all = [
-        [ox, ox, ox],
-        [ox, ox, java],
-        [ox, ox, old],
-        [ox, java, ox],
-        [ox, old, ox],
-        [ox, java, old],
-        [java, ox, ox],
-    ];
-    all.into_iter()
-        .map(|voters| (voters.map(|subject| subject.to_string()).join(" "), voters.to_vec()))
-        .collect()
-}
-
+/// With equal histories the highest id wins, so the last two voters lead in turn.
 fn kill_leaders(name: &str, voters: &[Subject]) {
-    let mut ensemble = Ensemble::new(&format!("successions {name}"), &Plan::new(voters, &[]));
+    let mut ensemble = Ensemble::new(name, &Plan::new(voters, &[]));
     ensemble.start_led_by(voters.len() - 1);
     let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
     load.wait_for(100, "all members serve");
@@ -66,7 +50,16 @@ fn kill_leaders(name: &str, voters: &[Subject]) {
     assert_consistent(&ensemble, load);
 }
 
-#[test]
-fn histories_over_many_elections_are_linearizable() {
-    run_cases("succession", ensembles(), 3, |name, voters| kill_leaders(name, &voters));
-}
+cases!(history_is_linearizable_across_repeated_leader_kills, kill_leaders, {
+    oxkeeper_led_by_java39(&[Oxkeeper, Oxkeeper, Java39]),
+    oxkeeper_java39_led_by_oxkeeper(&[Oxkeeper, Java39, Oxkeeper]),
+    oxkeeper_java38_led_by_oxkeeper(&[Oxkeeper, Java38, Oxkeeper]),
+    #[ignore = "soak"]
+    all_oxkeeper(&[Oxkeeper; 3]),
+    #[ignore = "soak"]
+    oxkeeper_led_by_java38(&[Oxkeeper, Oxkeeper, Java38]),
+    #[ignore = "soak"]
+    oxkeeper_java39_led_by_java38(&[Oxkeeper, Java39, Java38]),
+    #[ignore = "soak"]
+    java39_oxkeeper_led_by_oxkeeper(&[Java39, Oxkeeper, Oxkeeper]),
+});

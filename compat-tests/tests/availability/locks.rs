@@ -1,42 +1,40 @@
 //! A lock never has two holders. A Curator `LeaderLatch` and a kazoo `Lock` are held through each
-//! member, and contenders wait for them on the side that keeps the quorum. Then the members are cut
-//! from each other, while every client still reaches its member. Each holder must be told before
-//! its contender acquires.
+//! member, and contenders wait for them on the side that keeps the quorum. Then the members are
+//! partitioned, while every client still reaches its member. Each holder must be notified before
+//! its contender acquires the lock.
 //!
 //! Only the order of events is asserted; the margin between them is printed. The namespaces need
-//! root. CI runs the cases of `DEFAULT`; `OXKEEPER_CASES` is `all` or a part of the names to run.
+//! root.
+
+mod single_holder_in_every_partition;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use oxkeeper_compat_tests::background::BackgroundClient;
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::connection::{Connect, Connection};
-use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan, run_fixed_cases};
+use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan};
 use oxkeeper_compat_tests::load::{ReadSession, connect};
 use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::subject::Subject;
 use oxkeeper_compat_tests::wire::request;
 
+use Partition::{Isolated, Minority, Uplink};
+use Role::{Follower, Leader, Master, Observer};
+
 /// The shortest timeout that the sample configuration allows.
 const SESSION_TIMEOUT_MS: i32 = 4000;
 
-const DEFAULT: &[&str] = &[
-    "ours, 5 voters: leader+follower cut off singly by silence",
-    "ours, 3 voters: follower cut off by silence",
-    "ours, 3 voters and an observer: leader+observer cut off singly by reset",
-    "ours, 3 voters and an observer with a master: master+observer cut off by silence",
-    "java, 3 voters: leader cut off by silence",
-];
-
-/// The servers of an ensemble. Only `Ours` has leases; the others must be as safe as ZooKeeper.
+/// The servers of an ensemble. Only `AllOxkeeper` has leases; the others must be as safe as ZooKeeper.
 #[derive(Clone, Copy, PartialEq)]
 enum Servers {
-    Ours,
-    Java,
-    OursWithJavaFollower,
-    OursWithJavaLeader,
-    OursWithJavaObserver,
-    OursWithoutLeases,
+    AllOxkeeper,
+    AllJava,
+    OneJavaFollower,
+    OneJavaLeader,
+    OneJavaObserver,
+    LeasesDisabled,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -49,56 +47,77 @@ enum Role {
 }
 
 /// The roles of the members, by index.
-#[derive(Clone)]
-struct Layout(Vec<Role>);
+struct Layout(&'static [Role]);
+
+const THREE_VOTERS: Layout = Layout(&[Follower, Follower, Leader]);
+const THREE_WITH_OBSERVER: Layout = Layout(&[Follower, Follower, Leader, Observer]);
+const THREE_WITH_OBSERVER_MASTER: Layout = Layout(&[Master, Follower, Leader, Observer]);
+const FIVE_VOTERS: Layout = Layout(&[Follower, Follower, Follower, Follower, Leader]);
+const FIVE_WITH_OBSERVER: Layout =
+    Layout(&[Follower, Follower, Follower, Follower, Leader, Observer]);
+const FIVE_WITH_OBSERVER_MASTER: Layout =
+    Layout(&[Master, Follower, Follower, Follower, Leader, Observer]);
 
 impl Layout {
-    /// Three and five voters: alone, with an observer, and with an observer behind an observer
-    /// master.
-    fn all() -> Vec<(String, Layout)> {
-        let mut all = Vec::new();
-        for voters in [3, 5] {
-            let mut roles = vec![Role::Follower; voters - 1];
-            roles.push(Role::Leader);
-            all.push((format!("{voters} voters"), Layout(roles.clone())));
-            roles.push(Role::Observer);
-            all.push((format!("{voters} voters and an observer"), Layout(roles.clone())));
-            roles[0] = Role::Master;
-            all.push((format!("{voters} voters and an observer with a master"), Layout(roles)));
-        }
-        all
-    }
-
     fn find(&self, role: Role) -> Option<usize> {
         self.0.iter().position(|other| *other == role)
     }
 
+    /// Returns a different member for each role, the lowest indexes first.
+    fn select(&self, roles: &[Role]) -> Vec<usize> {
+        let mut members = Vec::new();
+        for role in roles {
+            let is_next = |index: &usize| self.0[*index] == *role && !members.contains(index);
+            let member = (0..self.0.len()).find(is_next).expect("a member with this role");
+            members.push(member);
+        }
+        members
+    }
+
     /// The leader is the last voter.
     fn leader(&self) -> usize {
-        self.find(Role::Leader).expect("a leader")
+        self.find(Leader).expect("a leader")
     }
 
     /// The member that a learner gets its transactions from.
     fn upstream(&self, index: usize) -> Option<usize> {
         match self.0[index] {
-            Role::Leader => None,
-            Role::Observer => self.find(Role::Master).or(Some(self.leader())),
-            Role::Master | Role::Follower => Some(self.leader()),
+            Leader => None,
+            Observer => self.find(Master).or(Some(self.leader())),
+            Master | Follower => Some(self.leader()),
         }
     }
 
     fn name(&self, index: usize) -> &'static str {
         match self.0[index] {
-            Role::Master => "master",
-            Role::Follower => "follower",
-            Role::Leader => "leader",
-            Role::Observer => "observer",
+            Master => "master",
+            Follower => "follower",
+            Leader => "leader",
+            Observer => "observer",
         }
     }
 }
 
-/// A fault of the network.
-#[derive(Clone)]
+/// Which links fail. Followers are interchangeable, so roles identify the members.
+enum Partition {
+    /// These members reach only each other.
+    Minority(&'static [Role]),
+    /// These members reach no other member, so they cannot notify each other that they gave up.
+    Isolated(&'static [Role]),
+    /// This learner loses only the link to its leader or observer master.
+    Uplink(Role),
+}
+
+/// How the links fail. Directions are relative to the partitioned members.
+#[derive(PartialEq)]
+enum Fault {
+    DropAll,
+    DropOutbound,
+    DropInbound,
+    Reset,
+}
+
+/// A partition and a fault, applied to a layout.
 struct Cut {
     /// The links that fail, by direction.
     links: BTreeSet<(usize, usize)>,
@@ -109,75 +128,31 @@ struct Cut {
 }
 
 impl Cut {
-    /// The ways to separate two sets of members.
-    fn between(
-        name: &str,
-        one: &[usize],
-        other: &[usize],
-        isolated: &[usize],
-        has_directions: bool,
-    ) -> Vec<(String, Cut)> {
-        let outbound: BTreeSet<_> = one
-            .iter()
-            .flat_map(|from| other.iter().map(|to| (*from, *to)))
-            .filter(|(from, to)| from != to)
-            .collect();
-        let inbound: BTreeSet<_> = outbound.iter().map(|(from, to)| (*to, *from)).collect();
-        let both = &outbound | &inbound;
-        let mut ways = vec![("silence", both.clone(), false), ("reset", both, true)];
-        if has_directions {
-            ways.extend([
-                ("outbound silence", outbound, false),
-                ("inbound silence", inbound, false),
-            ]);
-        }
-        ways.into_iter()
-            .map(|(way, links, is_reset)| {
-                (format!("{name} by {way}"), Cut { links, is_reset, isolated: isolated.to_vec() })
-            })
-            .collect()
-    }
-
-    /// Cuts off every set of members that leaves a quorum behind, and every link to a learner.
-    /// Followers are interchangeable, so one cut stands for all that have the same name.
-    fn all(layout: &Layout) -> Vec<(String, Cut)> {
-        let (members, leader, observer) =
-            (0..layout.0.len(), layout.leader(), layout.find(Role::Observer));
-        let mut cuts = Vec::new();
-        for bits in 1..1u32 << members.len() {
-            let (mut apart, rest): (Vec<usize>, Vec<usize>) =
-                members.clone().partition(|index| bits & (1 << index) != 0);
-            if apart.iter().filter(|index| **index <= leader).count() <= leader / 2 {
-                apart.sort_by_key(|index| *index != leader);
-                let names: Vec<&str> = apart.iter().map(|index| layout.name(*index)).collect();
-                let name = format!("{} cut off", names.join("+"));
-                cuts.extend(Cut::between(&name, &apart, &rest, &apart, observer.is_none()));
-                // Members that are also cut from each other cannot tell each other that they have
-                // given up.
-                if apart.len() > 1 {
-                    cuts.extend(Cut::between(
-                        &format!("{name} singly"),
-                        &apart,
-                        &Vec::from_iter(members.clone()),
-                        &apart,
-                        false,
-                    ));
+    fn new(layout: &Layout, partition: Partition, fault: Fault) -> Cut {
+        let members = match partition {
+            Minority(roles) | Isolated(roles) => layout.select(roles),
+            Uplink(role) => layout.select(&[role]),
+        };
+        let is_unreachable = |from: usize, to: usize| match partition {
+            Minority(_) => !members.contains(&to),
+            Isolated(_) => true,
+            Uplink(_) => layout.upstream(from) == Some(to),
+        };
+        let mut links = BTreeSet::new();
+        for (from, to) in Network::links(layout.0.len()) {
+            if members.contains(&from) && is_unreachable(from, to) {
+                if fault != Fault::DropInbound {
+                    links.insert((from, to));
+                }
+                if fault != Fault::DropOutbound {
+                    links.insert((to, from));
                 }
             }
         }
-        // An observer changes nothing about the link of a follower that does not feed it.
-        for learner in
-            members.filter(|index| observer.is_none() || layout.0[*index] != Role::Follower)
-        {
-            let Some(upstream) = layout.upstream(learner) else { continue };
-            let name = format!("{} cut from its {}", layout.name(learner), layout.name(upstream));
-            // An observer that loses only its master may find another way to the leader.
-            let isolated = if upstream == leader { vec![learner] } else { Vec::new() };
-            cuts.extend(Cut::between(&name, &[learner], &[upstream], &isolated, true));
-        }
-        let mut seen = BTreeSet::new();
-        cuts.retain(|(name, _)| seen.insert(name.clone()));
-        cuts
+        // An observer that loses only its master may find another way to the leader.
+        let may_reconnect = matches!(partition, Uplink(Observer)) && layout.find(Master).is_some();
+        let isolated = if may_reconnect { Vec::new() } else { members };
+        Cut { links, is_reset: fault == Fault::Reset, isolated }
     }
 
     /// Whether a link on the way from this member to the leader fails.
@@ -198,60 +173,24 @@ impl Cut {
     }
 }
 
-fn cases() -> Vec<(String, (Servers, Layout, Cut))> {
-    let few = [
-        "3 voters: leader cut off",
-        "3 voters: follower cut off",
-        "5 voters: leader+follower cut off singly",
-    ];
-    let with_observer = ["3 voters and an observer: leader+observer cut off singly"];
-    let mut cases = Vec::new();
-    for (label, servers) in [
-        ("ours", Servers::Ours),
-        ("java", Servers::Java),
-        ("one Java follower", Servers::OursWithJavaFollower),
-        ("one Java leader", Servers::OursWithJavaLeader),
-        ("one Java observer", Servers::OursWithJavaObserver),
-        ("leaderSilenceMs=0", Servers::OursWithoutLeases),
-    ] {
-        for (members, layout) in Layout::all() {
-            for (fault, cut) in Cut::all(&layout) {
-                let name = format!("{members}: {fault}");
-                let few = if servers == Servers::OursWithJavaObserver {
-                    &with_observer[..]
-                } else {
-                    &few
-                };
-                let is_among_few = name
-                    .split_once(" by ")
-                    .is_some_and(|(what, way)| few.contains(&what) && !way.contains("bound"));
-                if matches!(servers, Servers::Ours | Servers::Java) || is_among_few {
-                    cases.push((format!("{label}, {name}"), (servers, layout.clone(), cut)));
-                }
-            }
-        }
-    }
-    cases
-}
-
 fn plan(servers: Servers, layout: &Layout) -> Plan {
     let leader = layout.leader();
     let mut subjects = vec![Subject::Oxkeeper; layout.0.len()];
     match servers {
-        Servers::Java => subjects.fill(Subject::Java39),
+        Servers::AllJava => subjects.fill(Subject::Java39),
         // Cuts take the first followers, so the last one stays with the quorum.
-        Servers::OursWithJavaFollower => subjects[leader - 1] = Subject::Java39,
-        Servers::OursWithJavaLeader => subjects[leader] = Subject::Java39,
-        Servers::OursWithJavaObserver => subjects[leader + 1] = Subject::Java39,
-        Servers::Ours | Servers::OursWithoutLeases => {}
+        Servers::OneJavaFollower => subjects[leader - 1] = Subject::Java39,
+        Servers::OneJavaLeader => subjects[leader] = Subject::Java39,
+        Servers::OneJavaObserver => subjects[leader + 1] = Subject::Java39,
+        Servers::AllOxkeeper | Servers::LeasesDisabled => {}
     }
     let mut plan = Plan::new(&subjects[..=leader], &subjects[leader + 1..])
         .with_sample_times()
         .line("forceSync", "no");
-    if servers == Servers::OursWithoutLeases {
+    if servers == Servers::LeasesDisabled {
         plan = plan.line("oxkeeper.leaderSilenceMs", "0");
     }
-    if let Some(master) = layout.find(Role::Master) {
+    if let Some(master) = layout.find(Master) {
         plan = plan.own_line(master, "observerMasterPort", "2191").own_line(
             leader + 1,
             "observerMasterPort",
@@ -320,12 +259,18 @@ fn outlast_sessions(address: SocketAddr) {
     POLL.until("the expiry of a silent session", || !reader.exists("/witness"));
 }
 
-fn cut_under_locks(name: &str, (servers, layout, cut): (Servers, Layout, Cut)) {
+fn cut_under_locks(
+    name: &str,
+    servers: Servers,
+    layout: Layout,
+    partition: Partition,
+    fault: Fault,
+) {
+    let cut = Cut::new(&layout, partition, fault);
     let mut network = Network::new(layout.0.len());
-    let mut ensemble =
-        Ensemble::at(&format!("locks {name}"), &plan(servers, &layout), network.site());
+    let mut ensemble = Ensemble::at(name, &plan(servers, &layout), network.site());
     ensemble.start_led_by(layout.leader());
-    if let Some(master) = layout.find(Role::Master) {
+    if let Some(master) = layout.find(Master) {
         assert_eq!(
             ensemble.monitor(master)["synced_observers"],
             "1",
@@ -364,7 +309,7 @@ fn cut_under_locks(name: &str, (servers, layout, cut): (Servers, Layout, Cut)) {
     // wait for.
     let is_stranded =
         |observer: usize| !cut.isolated.contains(&observer) && cut.separates(&layout, observer);
-    if layout.find(Role::Master).and(layout.find(Role::Observer)).is_some_and(is_stranded) {
+    if layout.find(Master).and(layout.find(Observer)).is_some_and(is_stranded) {
         outlast_sessions(ensemble.address(ensemble.wait_for_leader_among(&quorum)));
     }
 
@@ -376,7 +321,8 @@ fn cut_under_locks(name: &str, (servers, layout, cut): (Servers, Layout, Cut)) {
         });
         for &index in &members {
             let lock = Lock::read(&lines, index);
-            let is_excused = servers != Servers::Ours && cut.defeats_zookeeper(&layout, index);
+            let is_excused =
+                servers != Servers::AllOxkeeper && cut.defeats_zookeeper(&layout, index);
             let remark = if lock.had_two_holders && is_excused {
                 ", a known fault of ZooKeeper"
             } else {
@@ -396,7 +342,101 @@ fn cut_under_locks(name: &str, (servers, layout, cut): (Servers, Layout, Cut)) {
     assert!(wrong.is_empty(), "{name}: these locks had two holders: {wrong:#?}");
 }
 
-#[test]
-fn a_holder_is_told_before_another_one_acquires() {
-    run_fixed_cases("locks", cases(), DEFAULT, cut_under_locks);
-}
+cases!(a_lock_never_has_two_holders, cut_under_locks, {
+    leader_and_follower_isolated(
+        Servers::AllOxkeeper, FIVE_VOTERS, Isolated(&[Leader, Follower]), Fault::DropAll
+    ),
+    follower_partitioned(Servers::AllOxkeeper, THREE_VOTERS, Minority(&[Follower]), Fault::DropAll),
+    leader_and_observer_reset(
+        Servers::AllOxkeeper, THREE_WITH_OBSERVER, Isolated(&[Leader, Observer]), Fault::Reset
+    ),
+    observer_and_its_master_partitioned(
+        Servers::AllOxkeeper,
+        THREE_WITH_OBSERVER_MASTER,
+        Minority(&[Master, Observer]),
+        Fault::DropAll
+    ),
+    all_java39_leader_partitioned(
+        Servers::AllJava, THREE_VOTERS, Minority(&[Leader]), Fault::DropAll
+    ),
+    #[ignore = "soak"]
+    leader_partitioned_with_one_java39_follower(
+        Servers::OneJavaFollower, THREE_VOTERS, Minority(&[Leader]), Fault::DropAll
+    ),
+    #[ignore = "soak"]
+    leader_reset_with_one_java39_follower(
+        Servers::OneJavaFollower, THREE_VOTERS, Minority(&[Leader]), Fault::Reset
+    ),
+    #[ignore = "soak"]
+    follower_partitioned_with_one_java39_follower(
+        Servers::OneJavaFollower, THREE_VOTERS, Minority(&[Follower]), Fault::DropAll
+    ),
+    #[ignore = "soak"]
+    follower_reset_with_one_java39_follower(
+        Servers::OneJavaFollower, THREE_VOTERS, Minority(&[Follower]), Fault::Reset
+    ),
+    #[ignore = "soak"]
+    leader_and_follower_isolated_with_one_java39_follower(
+        Servers::OneJavaFollower, FIVE_VOTERS, Isolated(&[Leader, Follower]), Fault::DropAll
+    ),
+    #[ignore = "soak"]
+    leader_and_follower_reset_with_one_java39_follower(
+        Servers::OneJavaFollower, FIVE_VOTERS, Isolated(&[Leader, Follower]), Fault::Reset
+    ),
+    #[ignore = "soak"]
+    leader_partitioned_with_one_java39_leader(
+        Servers::OneJavaLeader, THREE_VOTERS, Minority(&[Leader]), Fault::DropAll
+    ),
+    #[ignore = "soak"]
+    leader_reset_with_one_java39_leader(
+        Servers::OneJavaLeader, THREE_VOTERS, Minority(&[Leader]), Fault::Reset
+    ),
+    #[ignore = "soak"]
+    follower_partitioned_with_one_java39_leader(
+        Servers::OneJavaLeader, THREE_VOTERS, Minority(&[Follower]), Fault::DropAll
+    ),
+    #[ignore = "soak"]
+    follower_reset_with_one_java39_leader(
+        Servers::OneJavaLeader, THREE_VOTERS, Minority(&[Follower]), Fault::Reset
+    ),
+    #[ignore = "soak"]
+    leader_and_follower_isolated_with_one_java39_leader(
+        Servers::OneJavaLeader, FIVE_VOTERS, Isolated(&[Leader, Follower]), Fault::DropAll
+    ),
+    #[ignore = "soak"]
+    leader_and_follower_reset_with_one_java39_leader(
+        Servers::OneJavaLeader, FIVE_VOTERS, Isolated(&[Leader, Follower]), Fault::Reset
+    ),
+    #[ignore = "soak"]
+    leader_partitioned_with_leases_disabled(
+        Servers::LeasesDisabled, THREE_VOTERS, Minority(&[Leader]), Fault::DropAll
+    ),
+    #[ignore = "soak"]
+    leader_reset_with_leases_disabled(
+        Servers::LeasesDisabled, THREE_VOTERS, Minority(&[Leader]), Fault::Reset
+    ),
+    #[ignore = "soak"]
+    follower_partitioned_with_leases_disabled(
+        Servers::LeasesDisabled, THREE_VOTERS, Minority(&[Follower]), Fault::DropAll
+    ),
+    #[ignore = "soak"]
+    follower_reset_with_leases_disabled(
+        Servers::LeasesDisabled, THREE_VOTERS, Minority(&[Follower]), Fault::Reset
+    ),
+    #[ignore = "soak"]
+    leader_and_follower_isolated_with_leases_disabled(
+        Servers::LeasesDisabled, FIVE_VOTERS, Isolated(&[Leader, Follower]), Fault::DropAll
+    ),
+    #[ignore = "soak"]
+    leader_and_follower_reset_with_leases_disabled(
+        Servers::LeasesDisabled, FIVE_VOTERS, Isolated(&[Leader, Follower]), Fault::Reset
+    ),
+    #[ignore = "soak"]
+    leader_and_observer_isolated_with_one_java39_observer(
+        Servers::OneJavaObserver, THREE_WITH_OBSERVER, Isolated(&[Leader, Observer]), Fault::DropAll
+    ),
+    #[ignore = "soak"]
+    leader_and_observer_reset_with_one_java39_observer(
+        Servers::OneJavaObserver, THREE_WITH_OBSERVER, Isolated(&[Leader, Observer]), Fault::Reset
+    ),
+});

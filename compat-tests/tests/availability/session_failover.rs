@@ -1,10 +1,10 @@
-//! Sessions survive a leader's death: thousands of clients with a watch each are spread over three
-//! servers of ours, and the leader is killed. All clients must resume their session at another
-//! server, and each watch must fire. Other tests check which connections and sessions stay open
-//! while nothing can be committed or nothing is sent, and after a session has moved.
+//! Sessions survive a leader failure: thousands of clients with a watch each are spread over three
+//! servers, and the leader is killed. Its clients must resume their sessions at another server, and
+//! each watch must fire. Other tests check which connections and sessions stay open while nothing
+//! can be committed or nothing is sent, and after a session has moved.
 //!
-//! One thread drives all clients as raw connections, so that the servers get the load.
-//! `OXKEEPER_CASES=all` uses 10,000 clients.
+//! One thread drives all clients as raw connections, so that the servers get the load. The soak
+//! uses 10,000 clients.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{ErrorKind, Read, Write};
@@ -12,16 +12,18 @@ use std::net::SocketAddr;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::connection::{Connect, Connected, ReceiveError};
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, ours, tree_of};
 use oxkeeper_compat_tests::load::{Session, connect, header};
 use oxkeeper_compat_tests::network::Network;
+use oxkeeper_compat_tests::subject::Subject::Java39;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
 use oxkeeper_compat_tests::wire::{Reader, Request, op, reply_header, request};
 use oxkeeper_compat_tests::writer::SequentialWriter;
 use oxkeeper_net::mio::net::TcpStream;
 use oxkeeper_net::mio::{Events, Interest, Poll, Token};
-use oxkeeper_testkit::{TIMEOUT, wait_until};
+use oxkeeper_testkit::{TIMEOUT, is_soak, wait_until};
 
 /// Number of nodes that the clients watch, one each.
 const NODES: usize = 100;
@@ -265,11 +267,7 @@ fn path(index: usize) -> String {
 
 #[test]
 fn sessions_and_their_watches_survive_the_leader() {
-    let count = if std::env::var("OXKEEPER_CASES").is_ok_and(|wanted| wanted == "all") {
-        10_000
-    } else {
-        2_000
-    };
+    let count = if is_soak() { 10_000 } else { 2_000 };
     let raised = Command::new("prlimit")
         .args(["--pid", &std::process::id().to_string(), &format!("--nofile={}:", count + 2000)])
         .status();
@@ -320,8 +318,7 @@ fn sessions_and_their_watches_survive_the_leader() {
 #[test]
 fn a_session_lives_while_its_requests_wait_for_a_quorum() {
     // With a follower of Java's, the leader waits for an answer as long as Java's leader does.
-    let mut ensemble =
-        Ensemble::new("waiting", &Plan::new(&[Subject::Java39, ours(), ours()], &[]));
+    let mut ensemble = Ensemble::new("waiting", &Plan::new(&[Java39, ours(), ours()], &[]));
     ensemble.start_led_by(2);
     let (mut connection, session) = connect(ensemble.address(2), None, 1000).expect("a session");
     connection.send(&request::create_flags("/lock", 1).frame(1));
@@ -346,28 +343,29 @@ fn a_session_lives_while_its_requests_wait_for_a_quorum() {
 }
 
 /// Monitoring clients that do not close their sockets must not use up the limit on connections.
-#[test]
-fn an_answered_four_letter_word_frees_its_connection() {
-    for subject in [Subject::Java39, ours()] {
-        let server = Server::start(subject, &Options::usual().line("maxClientCnxns", "5"));
-        let monitors: Vec<std::net::TcpStream> = (0..20)
-            .map(|_| {
-                let mut stream =
-                    std::net::TcpStream::connect(server.address()).expect("it listens");
-                stream.write_all(b"ruok").expect("it reads");
-                let mut answer = String::new();
-                stream.read_to_string(&mut answer).expect("it answers");
-                assert_eq!(answer, "imok", "{subject}");
-                stream
-            })
-            .collect();
-        assert!(
-            connect(server.address(), None, 4000).is_some(),
-            "{subject}: {} monitoring clients keep their sockets open",
-            monitors.len()
-        );
-    }
+fn leave_monitoring_sockets_open(_case: &str, subject: Subject) {
+    let server = Server::start(subject, &Options::usual().line("maxClientCnxns", "5"));
+    let monitors: Vec<std::net::TcpStream> = (0..20)
+        .map(|_| {
+            let mut stream = std::net::TcpStream::connect(server.address()).expect("it listens");
+            stream.write_all(b"ruok").expect("it reads");
+            let mut answer = String::new();
+            stream.read_to_string(&mut answer).expect("it answers");
+            assert_eq!(answer, "imok", "{subject}");
+            stream
+        })
+        .collect();
+    assert!(
+        connect(server.address(), None, 4000).is_some(),
+        "{subject}: {} monitoring clients keep their sockets open",
+        monitors.len()
+    );
 }
+
+cases!(a_finished_four_letter_command_frees_its_connection_slot, leave_monitoring_sockets_open, {
+    java39(Java39),
+    oxkeeper(ours()),
+});
 
 /// The server closes the connection of a silent client, here of one whose session was resumed at
 /// another member.
@@ -391,8 +389,7 @@ fn a_silent_connection_is_closed_after_its_timeout() {
 /// Both connections count their xids, so the new one may have used the same. ZooKeeper then
 /// sometimes answers the old connection with the result of the new one's request, so these moves
 /// are only counted there.
-#[test]
-fn a_write_closes_the_connection_that_its_session_has_left() {
+fn write_after_session_moved(name: &str, subject: Subject) {
     let writes = [
         ("multi", request::multi(op::MULTI, &[request::create("/forbidden", "")])),
         ("create", request::create("/forbidden", "")),
@@ -401,61 +398,64 @@ fn a_write_closes_the_connection_that_its_session_has_left() {
     ];
     // Whether the wrong result arrives depends on a race, so each move is repeated.
     let moves = Network::links(3).repeat(4);
-    for subject in [Subject::Java39, ours()] {
-        let mut ensemble = Ensemble::new(
-            "moved",
-            &Plan::new(&[subject; 3], &[]).line("forceSync", "no").line("maxClientCnxns", "0"),
+    let mut ensemble = Ensemble::new(
+        name,
+        &Plan::new(&[subject; 3], &[]).line("forceSync", "no").line("maxClientCnxns", "0"),
+    );
+    ensemble.start_led_by(2);
+    let allowed = request::multi(op::MULTI, &[request::create_flags("/allowed", 2)]);
+    // On a busy machine Java's half sometimes waits for a session to expire.
+    let timeout_ms = if subject == Subject::Oxkeeper { TIMEOUT_MS } else { 10_000 };
+    let open = |index: usize, session: Option<&Session>, write: &Request, xid: i32| {
+        let (mut connection, session) =
+            connect(ensemble.address(index), session, timeout_ms).expect("a session");
+        connection.send(&write.frame(xid));
+        assert_eq!(
+            header(&connection.receive(TIMEOUT).expect("an answer")).2,
+            0,
+            "{subject}: a write through server {}",
+            index + 1
         );
-        ensemble.start_led_by(2);
-        let allowed = request::multi(op::MULTI, &[request::create_flags("/allowed", 2)]);
-        // On a busy machine Java's half sometimes waits for a session to expire.
-        let timeout_ms = if subject == Subject::Oxkeeper { TIMEOUT_MS } else { 10_000 };
-        let open = |index: usize, session: Option<&Session>, write: &Request, xid: i32| {
-            let (mut connection, session) =
-                connect(ensemble.address(index), session, timeout_ms).expect("a session");
-            connection.send(&write.frame(xid));
-            assert_eq!(
-                header(&connection.receive(TIMEOUT).expect("an answer")).2,
-                0,
-                "{subject}: a write through server {}",
-                index + 1
-            );
-            (connection, session)
-        };
-        open(0, None, &request::create("/kept", ""), 1);
-        let kept = tree_of(ensemble.address(2)).remove("/kept");
-        let mut answered = BTreeMap::new();
-        for ((name, write), is_same_xid) in
-            writes.iter().flat_map(|write| [(write, false), (write, true)])
-        {
-            for &(from, to) in &moves {
-                let (mut old, session) = open(from, None, &allowed, 1);
-                let _new = open(to, Some(&session), &allowed, if is_same_xid { 2 } else { 100 });
-                old.send(&write.frame(2));
-                match old.receive(TIMEOUT) {
-                    Ok(reply) => {
-                        *answered.entry((*name, is_same_xid, header(&reply).2)).or_insert(0) += 1
-                    }
-                    Err(error) => assert_eq!(
-                        error,
-                        ReceiveError::Closed,
-                        "{subject}: {name} at server {}",
-                        from + 1
-                    ),
+        (connection, session)
+    };
+    open(0, None, &request::create("/kept", ""), 1);
+    let kept = tree_of(ensemble.address(2)).remove("/kept");
+    let mut answered = BTreeMap::new();
+    for ((name, write), is_same_xid) in
+        writes.iter().flat_map(|write| [(write, false), (write, true)])
+    {
+        for &(from, to) in &moves {
+            let (mut old, session) = open(from, None, &allowed, 1);
+            let _new = open(to, Some(&session), &allowed, if is_same_xid { 2 } else { 100 });
+            old.send(&write.frame(2));
+            match old.receive(TIMEOUT) {
+                Ok(reply) => {
+                    *answered.entry((*name, is_same_xid, header(&reply).2)).or_insert(0) += 1
                 }
+                Err(error) => assert_eq!(
+                    error,
+                    ReceiveError::Closed,
+                    "{subject}: {name} at server {}",
+                    from + 1
+                ),
             }
         }
-        println!(
-            "  {subject}: replies in {} moves, by request, equality of xids and error: \
-             {answered:?}",
-            moves.len()
-        );
-        answered.retain(|(_, is_same_xid, _), _| subject == Subject::Oxkeeper || !is_same_xid);
-        assert!(answered.is_empty(), "{subject} answers on the old connection: {answered:?}");
-        let mut tree = tree_of(ensemble.address(2));
-        assert!(
-            !tree.contains_key("/forbidden") && tree.remove("/kept") == kept,
-            "{subject}: a write on the old connection took effect"
-        );
     }
+    println!(
+        "  {subject}: replies in {} moves, by request, equality of xids and error: \
+             {answered:?}",
+        moves.len()
+    );
+    answered.retain(|(_, is_same_xid, _), _| subject == Subject::Oxkeeper || !is_same_xid);
+    assert!(answered.is_empty(), "{subject} answers on the old connection: {answered:?}");
+    let mut tree = tree_of(ensemble.address(2));
+    assert!(
+        !tree.contains_key("/forbidden") && tree.remove("/kept") == kept,
+        "{subject}: a write on the old connection took effect"
+    );
 }
+
+cases!(a_write_on_the_old_connection_of_a_moved_session_closes_it, write_after_session_moved, {
+    java39(Java39),
+    oxkeeper(ours()),
+});

@@ -1,12 +1,13 @@
-//! Runs the commands of `docs/start/migrate.md` under a client's load, and checks what `preflight` and
-//! `status` say about first starts, missing settings and split brains. CI migrates from ZooKeeper
-//! 3.4.14; `OXKEEPER_CASES` chooses other releases.
+//! Runs the commands of `docs/start/migrate.md` under a client's load, and checks what `preflight`
+//! and `status` report about first starts, missing settings and split brains. CI migrates from
+//! ZooKeeper 3.4.14; the arguments `--include-ignored v3_5_10` select another release.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use oxkeeper_compat_tests::background::BackgroundClient;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, run_fixed_cases, tree_of};
+use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, tree_of};
 use oxkeeper_compat_tests::guide::{self, Machine, Site};
 use oxkeeper_compat_tests::load::connect;
 use oxkeeper_compat_tests::subject::Subject::{self, Oxkeeper};
@@ -56,11 +57,11 @@ fn check_demands(site: &Site) {
     assert!(output.contains("this server can be stopped"), "{output}");
 }
 
-fn follow_the_guide(subject: Subject) {
+fn follow_the_guide(name: &str, subject: Subject) {
     let mut plan = Plan::new(&[subject; 3], &[]).with_sample_times();
     // The guide must work with each release's default.
     plan.options.lines.retain(|(key, _)| key != "4lw.commands.whitelist");
-    let ensemble = Ensemble::new(&format!("guide from {subject}"), &plan);
+    let ensemble = Ensemble::new(name, &plan);
     let site = Site::start(&ensemble);
     let mut kazoo = BackgroundClient::kazoo(&ensemble.addresses());
     kazoo.wait_for(5, "the start");
@@ -85,12 +86,19 @@ fn follow_the_guide(subject: Subject) {
     }
 }
 
-#[test]
-fn the_guide_migrates_and_rolls_back() {
-    let subjects = OldRelease::ALL.map(Subject::Old).into_iter().chain([Subject::Java39]);
-    let cases = subjects.map(|subject| (subject.to_string(), subject)).collect();
-    run_fixed_cases("guide", cases, &["java-3.4.14"], |_, subject| follow_the_guide(subject));
-}
+cases!(documented_commands_migrate_and_roll_back, follow_the_guide, {
+    v3_4_14(Subject::Old(OldRelease::V3_4_14)),
+    #[ignore = "soak"]
+    v3_4_6(Subject::Old(OldRelease::V3_4_6)),
+    #[ignore = "soak"]
+    v3_5_10(Subject::Old(OldRelease::V3_5_10)),
+    #[ignore = "soak"]
+    v3_6_4(Subject::Old(OldRelease::V3_6_4)),
+    #[ignore = "soak"]
+    v3_7_2(Subject::Old(OldRelease::V3_7_2)),
+    #[ignore = "soak"]
+    v3_9_6(Subject::Java39),
+});
 
 fn preflight(server: &Server) -> Outcome {
     run_ours(&["preflight", "zoo.cfg"], &server.directory)
@@ -188,26 +196,28 @@ fn status_fails_on_a_member_that_runs_standalone() {
 }
 
 /// Server 3 of an ensemble gets a configuration in which it is the only voter.
-#[test]
-fn status_fails_on_members_with_different_leaders() {
-    for subject in [Oxkeeper, Subject::Java39] {
-        let mut plan = Plan::new(&[subject; 3], &[]).line("standaloneEnabled", "false");
-        plan.options.lines.retain(|(key, _)| key != "4lw.commands.whitelist");
-        let mut ensemble = Ensemble::new("two leaders", &plan);
-        let third = &mut ensemble.members[2].server;
-        third.options.lines.retain(|(key, _)| key != "server.1" && key != "server.2");
-        third.write_configuration();
-        // Its other election port keeps the two sides from hearing each other.
-        let text = fs::read_to_string(third.configuration()).unwrap().replace(":3888", ":3889");
-        fs::write(third.configuration(), text).unwrap();
-        ensemble.start_all();
-        let mut unrelated = Ensemble::new("unrelated", &Plan::new(&[Oxkeeper; 2], &[]));
-        unrelated.start_all();
+fn check_split_brain(name: &str, subject: Subject) {
+    let mut plan = Plan::new(&[subject; 3], &[]).line("standaloneEnabled", "false");
+    plan.options.lines.retain(|(key, _)| key != "4lw.commands.whitelist");
+    let mut ensemble = Ensemble::new(name, &plan);
+    let third = &mut ensemble.members[2].server;
+    third.options.lines.retain(|(key, _)| key != "server.1" && key != "server.2");
+    third.write_configuration();
+    // Its other election port keeps the two sides from hearing each other.
+    let text = fs::read_to_string(third.configuration()).unwrap().replace(":3888", ":3889");
+    fs::write(third.configuration(), text).unwrap();
+    ensemble.start_all();
+    let mut unrelated = Ensemble::new("unrelated", &Plan::new(&[Oxkeeper; 2], &[]));
+    unrelated.start_all();
 
-        let outcome = status(&ensemble.addresses());
-        assert_eq!(outcome.output.matches("split brain: ").count(), 1, "{outcome:#?}");
-        assert_outcome(outcome, 1, "they have different leaders, server 2 and server 3");
-        let addresses = [&ensemble.addresses()[..2], &unrelated.addresses()].concat();
-        assert_outcome(status(&addresses), 0, "leader");
-    }
+    let outcome = status(&ensemble.addresses());
+    assert_eq!(outcome.output.matches("split brain: ").count(), 1, "{outcome:#?}");
+    assert_outcome(outcome, 1, "they have different leaders, server 2 and server 3");
+    let addresses = [&ensemble.addresses()[..2], &unrelated.addresses()].concat();
+    assert_outcome(status(&addresses), 0, "leader");
 }
+
+cases!(status_fails_on_members_with_different_leaders, check_split_brain, {
+    oxkeeper(Oxkeeper),
+    v3_9_6(Subject::Java39),
+});

@@ -1,20 +1,21 @@
 //! Ensembles and data directories shared with the real servers of ZooKeeper 3.4 to 3.7.
 //!
-//! CI runs two cases with 3.4.14. `OXKEEPER_CASES=3.5.10` runs all cases of one release, as the
-//! soak does; that needs `cargo xtask prerequisites old-java kdc`.
+//! CI runs two cases with 3.4.14. The arguments `--include-ignored v3_5_10` run all cases of one
+//! release, as the soak does; that needs `cargo xtask prerequisites old-java kdc`.
 
 mod requests;
 
 use std::time::Duration;
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
 use oxkeeper_compat_tests::ensemble::{
-    Ensemble, Mode, Plan, Synchronisation, Tree, difference, received_synchronisations,
-    run_fixed_cases, tree_of,
+    Ensemble, Mode, Plan, Synchronisation, Tree, difference, received_synchronisations, tree_of,
 };
 use oxkeeper_compat_tests::load::ReadSession;
 use oxkeeper_compat_tests::quorum_security::{Protection, Secrets};
 use oxkeeper_compat_tests::reload::reload;
+use oxkeeper_compat_tests::subject::OldRelease::{V3_4_6, V3_4_14, V3_5_10, V3_6_4, V3_7_2};
 use oxkeeper_compat_tests::subject::Subject::{Old, Oxkeeper};
 use oxkeeper_compat_tests::subject::{OldRelease, Options, Server, Subject, TemporaryDirectory};
 use oxkeeper_compat_tests::wire::{op, request};
@@ -26,42 +27,6 @@ use requests::{
 };
 
 const OPTION: &str = "oxkeeper.compatibleWith";
-
-type Case = fn(&str, OldRelease);
-
-#[test]
-fn old_releases_share_ensembles_and_files_with_ours() {
-    use OldRelease::{V3_4_6, V3_4_14, V3_7_2};
-    let (all, only_3_4, with_sasl) = (V3_4_6..=V3_7_2, V3_4_6..=V3_4_14, V3_4_14..=V3_7_2);
-    let table: [(&str, _, Case); 13] = [
-        ("migration", &all, |name, old| migrate(name, old, None)),
-        ("migration with DIGEST-MD5", &with_sasl, |name, old| {
-            migrate(name, old, Some(Protection::Digest));
-        }),
-        ("migration with Kerberos", &with_sasl, |name, old| {
-            migrate(name, old, Some(Protection::Kerberos));
-        }),
-        ("DIFF and SNAP as leader", &all, |name, old| catch_up(name, old, Old(old), Oxkeeper)),
-        ("DIFF and SNAP as learner", &all, |name, old| catch_up(name, old, Oxkeeper, Old(old))),
-        ("TRUNC as leader", &all, |name, old| truncate(name, old, Old(old), Oxkeeper)),
-        ("TRUNC as learner", &all, |name, old| truncate(name, old, Oxkeeper, Old(old))),
-        ("snapshot of an idle leader", &all, rejoin_after_idle_snapshot),
-        ("files from before the option", &all, start_on_earlier_files),
-        ("follower without the option", &only_3_4, report_follower),
-        ("quorum without the option", &only_3_4, recover_quorum),
-        ("leader without the option", &only_3_4, forward_without_option),
-        ("containers from before the option", &only_3_4, withhold_containers),
-    ];
-    let mut cases = Vec::new();
-    for old in OldRelease::ALL {
-        let chosen = table.iter().filter(|(_, releases, _)| releases.contains(&old));
-        cases.extend(
-            chosen.map(|(name, _, run)| (format!("{}: {name}", old.version()), (old, run))),
-        );
-    }
-    let in_ci = ["3.4.14: migration", "3.4.14: follower without the option"];
-    run_fixed_cases("old release", cases, &in_ci, |name, (old, run)| run(name, old));
-}
 
 /// A plan without the option.
 fn plan(voters: &[Subject], observers: &[Subject]) -> Plan {
@@ -158,6 +123,40 @@ fn migrate(name: &str, old: OldRelease, protection: Option<Protection>) {
     assert_consistent(&ensemble, load);
 }
 
+cases!(migration_and_rollback_lose_no_write, migrate, {
+    v3_4_14(V3_4_14, None),
+    #[ignore = "soak"]
+    v3_4_6(V3_4_6, None),
+    #[ignore = "soak"]
+    v3_5_10(V3_5_10, None),
+    #[ignore = "soak"]
+    v3_6_4(V3_6_4, None),
+    #[ignore = "soak"]
+    v3_7_2(V3_7_2, None),
+});
+
+cases!(migration_and_rollback_work_with_digest_md5, migrate, {
+    #[ignore = "soak"]
+    v3_4_14(V3_4_14, Some(Protection::Digest)),
+    #[ignore = "soak"]
+    v3_5_10(V3_5_10, Some(Protection::Digest)),
+    #[ignore = "soak"]
+    v3_6_4(V3_6_4, Some(Protection::Digest)),
+    #[ignore = "soak"]
+    v3_7_2(V3_7_2, Some(Protection::Digest)),
+});
+
+cases!(migration_and_rollback_work_with_kerberos, migrate, {
+    #[ignore = "soak"]
+    v3_4_14(V3_4_14, Some(Protection::Kerberos)),
+    #[ignore = "soak"]
+    v3_5_10(V3_5_10, Some(Protection::Kerberos)),
+    #[ignore = "soak"]
+    v3_6_4(V3_6_4, Some(Protection::Kerberos)),
+    #[ignore = "soak"]
+    v3_7_2(V3_7_2, Some(Protection::Kerberos)),
+});
+
 /// A follower and an observer catch up after a short absence, and with empty directories.
 fn catch_up(name: &str, old: OldRelease, leader: Subject, learner: Subject) {
     let plan = plan(&[learner, leader, leader], &[learner]).line(OPTION, old.line());
@@ -196,6 +195,32 @@ fn catch_up(name: &str, old: OldRelease, leader: Subject, learner: Subject) {
     ensemble.assert_same_everywhere();
 }
 
+cases!(old_leader_sends_diff_and_snap, catch_up, {
+    #[ignore = "soak"]
+    v3_4_6(V3_4_6, Old(V3_4_6), Oxkeeper),
+    #[ignore = "soak"]
+    v3_4_14(V3_4_14, Old(V3_4_14), Oxkeeper),
+    #[ignore = "soak"]
+    v3_5_10(V3_5_10, Old(V3_5_10), Oxkeeper),
+    #[ignore = "soak"]
+    v3_6_4(V3_6_4, Old(V3_6_4), Oxkeeper),
+    #[ignore = "soak"]
+    v3_7_2(V3_7_2, Old(V3_7_2), Oxkeeper),
+});
+
+cases!(old_learner_accepts_diff_and_snap, catch_up, {
+    #[ignore = "soak"]
+    v3_4_6(V3_4_6, Oxkeeper, Old(V3_4_6)),
+    #[ignore = "soak"]
+    v3_4_14(V3_4_14, Oxkeeper, Old(V3_4_14)),
+    #[ignore = "soak"]
+    v3_5_10(V3_5_10, Oxkeeper, Old(V3_5_10)),
+    #[ignore = "soak"]
+    v3_6_4(V3_6_4, Oxkeeper, Old(V3_6_4)),
+    #[ignore = "soak"]
+    v3_7_2(V3_7_2, Oxkeeper, Old(V3_7_2)),
+});
+
 fn truncate(name: &str, old: OldRelease, leader: Subject, learner: Subject) {
     let plan = plan(&[leader, leader, learner], &[]).line(OPTION, old.line()).tick_ms(2000);
     let mut ensemble = Ensemble::new(name, &plan);
@@ -209,6 +234,32 @@ fn truncate(name: &str, old: OldRelease, leader: Subject, learner: Subject) {
     assert!(lost.iter().all(|path| !tree.contains_key(path)), "truncated writes exist");
     ensemble.assert_same_everywhere();
 }
+
+cases!(old_leader_sends_trunc, truncate, {
+    #[ignore = "soak"]
+    v3_4_6(V3_4_6, Old(V3_4_6), Oxkeeper),
+    #[ignore = "soak"]
+    v3_4_14(V3_4_14, Old(V3_4_14), Oxkeeper),
+    #[ignore = "soak"]
+    v3_5_10(V3_5_10, Old(V3_5_10), Oxkeeper),
+    #[ignore = "soak"]
+    v3_6_4(V3_6_4, Old(V3_6_4), Oxkeeper),
+    #[ignore = "soak"]
+    v3_7_2(V3_7_2, Old(V3_7_2), Oxkeeper),
+});
+
+cases!(old_learner_accepts_trunc, truncate, {
+    #[ignore = "soak"]
+    v3_4_6(V3_4_6, Oxkeeper, Old(V3_4_6)),
+    #[ignore = "soak"]
+    v3_4_14(V3_4_14, Oxkeeper, Old(V3_4_14)),
+    #[ignore = "soak"]
+    v3_5_10(V3_5_10, Oxkeeper, Old(V3_5_10)),
+    #[ignore = "soak"]
+    v3_6_4(V3_6_4, Oxkeeper, Old(V3_6_4)),
+    #[ignore = "soak"]
+    v3_7_2(V3_7_2, Oxkeeper, Old(V3_7_2)),
+});
 
 /// A leader without a transaction in its epoch sends a snapshot whose zxid is in no log.
 fn rejoin_after_idle_snapshot(name: &str, old: OldRelease) {
@@ -229,6 +280,19 @@ fn rejoin_after_idle_snapshot(name: &str, old: OldRelease) {
     ensemble.start(0);
     ensemble.assert_same_everywhere();
 }
+
+cases!(follower_rejoins_after_snap_from_an_idle_old_leader, rejoin_after_idle_snapshot, {
+    #[ignore = "soak"]
+    v3_4_6(V3_4_6),
+    #[ignore = "soak"]
+    v3_4_14(V3_4_14),
+    #[ignore = "soak"]
+    v3_5_10(V3_5_10),
+    #[ignore = "soak"]
+    v3_6_4(V3_6_4),
+    #[ignore = "soak"]
+    v3_7_2(V3_7_2),
+});
 
 /// The option is set on a server whose files the old one cannot read, and overrides other options.
 fn start_on_earlier_files(_: &str, old: OldRelease) {
@@ -255,6 +319,19 @@ fn start_on_earlier_files(_: &str, old: OldRelease) {
     assert_eq!(difference(&ours, &tree_of(old.address())), None);
     assert!(!old.log().contains("problem reading snap file"), "{}", old.log_tail());
 }
+
+cases!(setting_compatible_with_makes_existing_data_readable, start_on_earlier_files, {
+    #[ignore = "soak"]
+    v3_4_6(V3_4_6),
+    #[ignore = "soak"]
+    v3_4_14(V3_4_14),
+    #[ignore = "soak"]
+    v3_5_10(V3_5_10),
+    #[ignore = "soak"]
+    v3_6_4(V3_6_4),
+    #[ignore = "soak"]
+    v3_7_2(V3_7_2),
+});
 
 /// A follower that cannot read a transaction is reported, and returns once the option is set.
 fn report_follower(name: &str, old: OldRelease) {
@@ -296,6 +373,12 @@ fn report_follower(name: &str, old: OldRelease) {
     ensemble.assert_same_everywhere();
 }
 
+cases!(incompatible_follower_is_reported, report_follower, {
+    v3_4_14(V3_4_14),
+    #[ignore = "soak"]
+    v3_4_6(V3_4_6),
+});
+
 /// A leader whose followers all fail has no quorum, and names them. The option repairs that.
 fn recover_quorum(name: &str, old: OldRelease) {
     let mut ensemble = Ensemble::new(name, &plan(&[Old(old), Old(old), Oxkeeper], &[]));
@@ -313,6 +396,13 @@ fn recover_quorum(name: &str, old: OldRelease) {
     ensemble.assert_same_everywhere();
 }
 
+cases!(setting_compatible_with_restores_the_quorum, recover_quorum, {
+    #[ignore = "soak"]
+    v3_4_6(V3_4_6),
+    #[ignore = "soak"]
+    v3_4_14(V3_4_14),
+});
+
 /// A follower of ours sends a 3.4 leader nothing that would make it close the link.
 fn forward_without_option(name: &str, old: OldRelease) {
     let mut ensemble = Ensemble::new(name, &plan(&[Oxkeeper, Old(old), Old(old)], &[]));
@@ -322,6 +412,13 @@ fn forward_without_option(name: &str, old: OldRelease) {
     assert_eq!(received_synchronisations(&ensemble.log_since(0, &mark)), [], "it stayed");
     ensemble.assert_same_everywhere();
 }
+
+cases!(follower_forwards_only_requests_that_an_old_leader_knows, forward_without_option, {
+    #[ignore = "soak"]
+    v3_4_6(V3_4_6),
+    #[ignore = "soak"]
+    v3_4_14(V3_4_14),
+});
 
 /// 3.4 gets no snapshot with a container, since it would delete that with its children.
 fn withhold_containers(name: &str, old: OldRelease) {
@@ -355,3 +452,10 @@ fn withhold_containers(name: &str, old: OldRelease) {
     assert!(!health(&ensemble, leader).contains("newer-data"));
     ensemble.assert_same_everywhere();
 }
+
+cases!(old_follower_gets_no_snapshot_with_containers, withhold_containers, {
+    #[ignore = "soak"]
+    v3_4_6(V3_4_6),
+    #[ignore = "soak"]
+    v3_4_14(V3_4_14),
+});

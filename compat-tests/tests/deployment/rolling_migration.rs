@@ -1,18 +1,18 @@
-//! Replaces the members of a running Java ensemble by ours, one by one on their own directories,
-//! and back, while kazoo, Curator and our own clients write. No acknowledged write is lost, no
-//! session expires, and clients see no error except ConnectionLoss. Also moves one directory from a
-//! standalone server to three members and back. `docs/start/migrate.md` describes the same steps.
-//!
-//! `OXKEEPER_ENSEMBLE_SUBJECT`, `OXKEEPER_CASES` and `OXKEEPER_SEED`: see `mixed`.
+//! Migrates a running ZooKeeper ensemble to Oxkeeper one member at a time, and rolls back, while
+//! kazoo, Curator and the recorded load write. No acknowledged write is lost, no session expires,
+//! and clients see no error except ConnectionLoss. Also moves one data directory from a standalone
+//! server to three members and back. `docs/start/migrate.md` describes the same steps.
 
 use std::process::Command;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::background::BackgroundClient;
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape, missing_in};
 use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan, ours, run_cases, tree_of};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan, ours, tree_of};
 use oxkeeper_compat_tests::load::{connect, header};
+use oxkeeper_compat_tests::subject::Subject::{Java38, Java39};
 use oxkeeper_compat_tests::subject::{Server, Subject, TemporaryDirectory, oxkeeper_program};
 use oxkeeper_compat_tests::tools::{Outcome, run};
 use oxkeeper_compat_tests::verdict::{Syncs, find_violations};
@@ -85,9 +85,9 @@ fn check_preflight_without_member(ensemble: &Ensemble, away: usize) {
     );
 }
 
-fn exchange_and_back(java: Subject) {
+fn exchange_and_back(name: &str, java: Subject) {
     let plan = Plan::new(&[java; 3], &[]);
-    let mut ensemble = Ensemble::new(&format!("swap of {java}"), &plan);
+    let mut ensemble = Ensemble::new(name, &plan);
     ensemble.start_all();
     let addresses = ensemble.addresses();
     let mut kazoo = BackgroundClient::kazoo(&addresses);
@@ -171,12 +171,10 @@ fn exchange_and_back(java: Subject) {
     );
 }
 
-#[test]
-fn a_running_ensemble_is_replaced_member_by_member_and_back() {
-    let cases = [Subject::Java39, Subject::Java38]
-        .map(|java| (format!("{java} to {} and back", ours()), java));
-    run_cases("swap", cases.to_vec(), 1, |_, java| exchange_and_back(java));
-}
+cases!(migration_and_rollback_lose_no_write_or_session, exchange_and_back, {
+    java39(Java39),
+    java38(Java38),
+});
 
 /// Writes through a server and returns the paths.
 fn write(server: &Server, prefix: &str) -> Vec<String> {
@@ -256,29 +254,26 @@ fn grow_and_shrink(name: &str, kinds: [Subject; 5]) {
     }
 }
 
-#[test]
-fn from_one_server_to_three_and_back_on_one_directory() {
-    let (ox, newer, older) = (ours(), Subject::Java39, Subject::Java38);
-    let cases = [
-        [ox, ox, ox, ox, ox],
-        [newer, ox, ox, ox, newer],
-        [ox, newer, newer, newer, ox],
-        [older, ox, older, newer, ox],
-        [ox, older, ox, newer, newer],
-        [newer, newer, ox, ox, ox],
-        [older, ox, ox, ox, older],
-    ];
-    let named = cases.iter().map(|kinds| {
-        (format!("{} > {} {} {} > {}", kinds[0], kinds[1], kinds[2], kinds[3], kinds[4]), *kinds)
-    });
-    run_cases("standalone and back", named.collect(), 2, grow_and_shrink);
-}
+cases!(standalone_data_moves_to_an_ensemble_and_back, grow_and_shrink, {
+    java38_to_mixed_ensemble_to_oxkeeper([Java38, ours(), Java38, Java39, ours()]),
+    oxkeeper_to_mixed_ensemble_to_java39([ours(), Java38, ours(), Java39, Java39]),
+    #[ignore = "soak"]
+    all_oxkeeper([ours(); 5]),
+    #[ignore = "soak"]
+    java39_to_oxkeeper_ensemble_to_java39([Java39, ours(), ours(), ours(), Java39]),
+    #[ignore = "soak"]
+    oxkeeper_to_java39_ensemble_to_oxkeeper([ours(), Java39, Java39, Java39, ours()]),
+    #[ignore = "soak"]
+    java39_to_mixed_ensemble_to_oxkeeper([Java39, Java39, ours(), ours(), ours()]),
+    #[ignore = "soak"]
+    java38_to_oxkeeper_ensemble_to_java38([Java38, ours(), ours(), ours(), Java38]),
+});
 
 /// The procedure of `docs/operate/backup.md`: all members are restored from one backup, and clients that
 /// have seen later states can connect.
 #[test]
 fn an_ensemble_goes_back_to_a_backup() {
-    let plan = Plan::new(&[Subject::Java39, ours(), ours()], &[]);
+    let plan = Plan::new(&[Java39, ours(), ours()], &[]);
     let mut ensemble = Ensemble::new("back to a backup", &plan);
     ensemble.start_all();
     let kept = write(&ensemble.members[1].server, "kept");

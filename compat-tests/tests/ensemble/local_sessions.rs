@@ -1,13 +1,12 @@
 //! Local sessions (`localSessionsEnabled`) and their upgrade to global ones
 //! (`localSessionsUpgradingEnabled`): one conversation through follower, leader and observer, each
 //! compared with the same role in a Java ensemble.
-//!
-//! CI runs a selection of cases. For `OXKEEPER_CASES`, `OXKEEPER_SEED` and
-//! `OXKEEPER_ENSEMBLE_SUBJECT` see `mixed`.
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::connection::Connect;
 use oxkeeper_compat_tests::conversation::{Conversation, differences};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, ours, run_fixed_cases};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, ours};
+use oxkeeper_compat_tests::subject::Subject::Java39;
 use oxkeeper_compat_tests::subject::{Subject, applied_zxid, four_letter};
 use oxkeeper_compat_tests::wire::{acl, op, open, request};
 
@@ -236,7 +235,7 @@ fn transcript(ensemble: &Ensemble, seat: usize, upgrading: bool) -> Vec<String> 
 }
 
 fn compare(name: &str, members: Members, upgrading: bool) {
-    let reference = start(&format!("reference of {name}"), [Subject::Java39; 4], upgrading);
+    let reference = start(&format!("reference of {name}"), [Java39; 4], upgrading);
     let subject = start(name, members, upgrading);
     let mut report = String::new();
     for (seat, role) in SEATS {
@@ -256,23 +255,15 @@ fn compare(name: &str, members: Members, upgrading: bool) {
     subject.assert_same_everywhere();
 }
 
-#[test]
-fn local_sessions_behave_as_in_java() {
-    let (ox, java) = (ours(), Subject::Java39);
-    let mixtures: [(&str, Members); 3] = [
-        ("ours alone", [ox; 4]),
-        ("ours under java", [ox, java, java, ox]),
-        ("java under ours", [java, java, ox, java]),
-    ];
-    let mut cases = Vec::new();
-    for (what, members) in mixtures {
-        for upgrading in [true, false] {
-            let how = if upgrading { "upgraded" } else { "not upgraded" };
-            cases.push((format!("{what}, {how}"), (members, upgrading)));
-        }
-    }
-    let usual = ["ours alone, upgraded", "ours under java, not upgraded"];
-    run_fixed_cases("ensemble", cases, &usual, |name, (members, upgrading)| {
-        compare(name, members, upgrading)
-    });
-}
+cases!(local_sessions_match_zookeeper, compare, {
+    all_oxkeeper_with_upgrading([ours(); 4], true),
+    oxkeeper_java39_led_by_java39_without_upgrading([ours(), Java39, Java39, ours()], false),
+    #[ignore = "soak"]
+    all_oxkeeper_without_upgrading([ours(); 4], false),
+    #[ignore = "soak"]
+    oxkeeper_java39_led_by_java39_with_upgrading([ours(), Java39, Java39, ours()], true),
+    #[ignore = "soak"]
+    java39_led_by_oxkeeper_with_upgrading([Java39, Java39, ours(), Java39], true),
+    #[ignore = "soak"]
+    java39_led_by_oxkeeper_without_upgrading([Java39, Java39, ours(), Java39], false),
+});

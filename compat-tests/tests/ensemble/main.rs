@@ -1,4 +1,9 @@
 //! Replication among Oxkeeper and ZooKeeper servers: elections, synchronisation and membership.
+//!
+//! A case such as `oxkeeper_java39_led_by_java39` names the followers in the order of their ids,
+//! then the initial leader. `java38` and `java39` are ZooKeeper 3.8 and 3.9.
+//! `OXKEEPER_ENSEMBLE_SUBJECT=java396` replaces Oxkeeper by ZooKeeper, to check the tests
+//! themselves.
 
 mod elections;
 mod local_sessions;

@@ -1,82 +1,22 @@
-//! Ensembles of Java's servers and ours in every mixture and with each kind of leader, under a
-//! recorded load: kill -9 of leaders and followers, and each way of synchronisation between each
-//! pair of servers. The tests assert who leads and which synchronisation ran.
-//!
-//! CI runs a selection, drawn from a fixed seed. `OXKEEPER_CASES=all` runs all cases,
-//! `OXKEEPER_CASES=<text>` those whose names contain the text, and `OXKEEPER_SEED` selects others.
-//! `OXKEEPER_ENSEMBLE_SUBJECT=java396` replaces our server by a Java one.
+//! Ensembles of ZooKeeper and Oxkeeper servers in every combination: kill -9 of leaders and
+//! followers under a recorded load, and DIFF, TRUNC and SNAP between each pair of implementations.
+//! The tests assert which server leads and which synchronisation ran.
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
 use oxkeeper_compat_tests::ensemble::{
-    Ensemble, Mode, Plan, Synchronisation, ours, run_cases, sent_synchronisations, tree_of,
+    Ensemble, Mode, Plan, Synchronisation, ours, sent_synchronisations, tree_of,
 };
+use oxkeeper_compat_tests::subject::Subject::{Java38, Java39, Oxkeeper};
 use oxkeeper_compat_tests::subject::{Subject, four_letter};
 use oxkeeper_compat_tests::writer::{
     Deposed, SequentialWriter, assert_consistent, assert_present, depose_with_a_tail,
 };
 
-/// The voters, of which the last one leads, and the observers.
-#[derive(Clone, Debug)]
-struct Mixture {
-    voters: Vec<Subject>,
-    observers: Vec<Subject>,
-}
-
-fn mixtures() -> Vec<(String, Mixture)> {
-    let ox = ours();
-    let mut voters = vec![[ox, ox, ox]];
-    for java in [Subject::Java39, Subject::Java38] {
-        voters.extend([
-            [java, java, ox],
-            [ox, java, java],
-            [java, ox, java],
-            [java, ox, ox],
-            [ox, java, ox],
-            [ox, ox, java],
-        ]);
-    }
-    let mut cases = Vec::new();
-    for voters in voters {
-        for observers in [vec![], vec![Subject::Java39], vec![ox]] {
-            let name = format!(
-                "{} {} led by {}, observers {observers:?}",
-                voters[0], voters[1], voters[2]
-            );
-            cases.push((name, Mixture { voters: voters.to_vec(), observers }));
-        }
-    }
-    cases
-}
-
-/// Five and seven voters.
-fn large_mixtures() -> Vec<(String, Mixture)> {
-    let (ox, java, old) = (ours(), Subject::Java39, Subject::Java38);
-    let cases = [
-        (vec![ox; 5], vec![java]),
-        (vec![java, ox, java, ox, ox], vec![]),
-        (vec![ox, ox, java, ox, java], vec![ox]),
-        (vec![old, java, ox, java, ox], vec![]),
-        (vec![ox, java, java, old, old], vec![ox]),
-        (vec![ox; 7], vec![]),
-        (vec![java, ox, java, ox, java, ox, ox], vec![ox]),
-        (vec![ox, java, ox, java, ox, ox, java], vec![]),
-        (vec![java, java, ox, old, java, old, ox], vec![]),
-    ];
-    let named = cases.map(|(voters, observers)| {
-        let names: Vec<String> = voters.iter().map(Subject::to_string).collect();
-        (
-            format!("of {}: {}, observers {observers:?}", voters.len(), names.join(" ")),
-            Mixture { voters, observers },
-        )
-    });
-    named.to_vec()
-}
-
-/// Kills followers, leader and observers in turn, under load.
-fn survive_kills(name: &str, mixture: &Mixture) {
-    let mut ensemble =
-        Ensemble::new(&format!("mixture {name}"), &Plan::new(&mixture.voters, &mixture.observers));
-    let last = mixture.voters.len() - 1;
+/// Kills followers, leader and observers in turn, under load. The last voter leads at first.
+fn survive_kills(name: &str, voters: &[Subject], observers: &[Subject]) {
+    let mut ensemble = Ensemble::new(name, &Plan::new(voters, observers));
+    let last = voters.len() - 1;
     ensemble.start_led_by(last);
     for (index, member) in ensemble.members.iter().enumerate() {
         let wanted = if member.is_observer {
@@ -130,110 +70,140 @@ fn survive_kills(name: &str, mixture: &Mixture) {
     assert_consistent(&ensemble, load);
 }
 
-#[test]
-fn mixtures_lose_no_write() {
-    run_cases("mixture", mixtures(), 3, |name, mixture| survive_kills(name, &mixture));
+cases!(kills_under_load_lose_no_write, survive_kills, {
+    all_oxkeeper_without_observer(&[ours(); 3], &[]),
+    java39_led_by_oxkeeper_without_observer(&[Java39, Java39, ours()], &[]),
+    oxkeeper_java39_led_by_java39_with_oxkeeper_observer(&[ours(), Java39, Java39], &[ours()]),
+    oxkeeper_led_by_java39_with_oxkeeper_observer(&[ours(), ours(), Java39], &[ours()]),
+    oxkeeper_java38_led_by_java38_with_java39_observer(&[ours(), Java38, Java38], &[Java39]),
+    #[ignore = "soak"]
+    all_oxkeeper_with_java39_observer(&[ours(); 3], &[Java39]),
+    #[ignore = "soak"]
+    all_oxkeeper_with_oxkeeper_observer(&[ours(); 3], &[ours()]),
+    #[ignore = "soak"]
+    java39_led_by_oxkeeper_with_java39_observer(&[Java39, Java39, ours()], &[Java39]),
+    #[ignore = "soak"]
+    java39_led_by_oxkeeper_with_oxkeeper_observer(&[Java39, Java39, ours()], &[ours()]),
+    #[ignore = "soak"]
+    oxkeeper_java39_led_by_java39_without_observer(&[ours(), Java39, Java39], &[]),
+    #[ignore = "soak"]
+    oxkeeper_java39_led_by_java39_with_java39_observer(&[ours(), Java39, Java39], &[Java39]),
+    #[ignore = "soak"]
+    java39_oxkeeper_led_by_java39_without_observer(&[Java39, ours(), Java39], &[]),
+    #[ignore = "soak"]
+    java39_oxkeeper_led_by_java39_with_java39_observer(&[Java39, ours(), Java39], &[Java39]),
+    #[ignore = "soak"]
+    java39_oxkeeper_led_by_java39_with_oxkeeper_observer(&[Java39, ours(), Java39], &[ours()]),
+    #[ignore = "soak"]
+    java39_oxkeeper_led_by_oxkeeper_without_observer(&[Java39, ours(), ours()], &[]),
+    #[ignore = "soak"]
+    java39_oxkeeper_led_by_oxkeeper_with_java39_observer(&[Java39, ours(), ours()], &[Java39]),
+    #[ignore = "soak"]
+    java39_oxkeeper_led_by_oxkeeper_with_oxkeeper_observer(&[Java39, ours(), ours()], &[ours()]),
+    #[ignore = "soak"]
+    oxkeeper_java39_led_by_oxkeeper_without_observer(&[ours(), Java39, ours()], &[]),
+    #[ignore = "soak"]
+    oxkeeper_java39_led_by_oxkeeper_with_java39_observer(&[ours(), Java39, ours()], &[Java39]),
+    #[ignore = "soak"]
+    oxkeeper_java39_led_by_oxkeeper_with_oxkeeper_observer(&[ours(), Java39, ours()], &[ours()]),
+    #[ignore = "soak"]
+    oxkeeper_led_by_java39_without_observer(&[ours(), ours(), Java39], &[]),
+    #[ignore = "soak"]
+    oxkeeper_led_by_java39_with_java39_observer(&[ours(), ours(), Java39], &[Java39]),
+    #[ignore = "soak"]
+    java38_led_by_oxkeeper_without_observer(&[Java38, Java38, ours()], &[]),
+    #[ignore = "soak"]
+    java38_led_by_oxkeeper_with_java39_observer(&[Java38, Java38, ours()], &[Java39]),
+    #[ignore = "soak"]
+    java38_led_by_oxkeeper_with_oxkeeper_observer(&[Java38, Java38, ours()], &[ours()]),
+    #[ignore = "soak"]
+    oxkeeper_java38_led_by_java38_without_observer(&[ours(), Java38, Java38], &[]),
+    #[ignore = "soak"]
+    oxkeeper_java38_led_by_java38_with_oxkeeper_observer(&[ours(), Java38, Java38], &[ours()]),
+    #[ignore = "soak"]
+    java38_oxkeeper_led_by_java38_without_observer(&[Java38, ours(), Java38], &[]),
+    #[ignore = "soak"]
+    java38_oxkeeper_led_by_java38_with_java39_observer(&[Java38, ours(), Java38], &[Java39]),
+    #[ignore = "soak"]
+    java38_oxkeeper_led_by_java38_with_oxkeeper_observer(&[Java38, ours(), Java38], &[ours()]),
+    #[ignore = "soak"]
+    java38_oxkeeper_led_by_oxkeeper_without_observer(&[Java38, ours(), ours()], &[]),
+    #[ignore = "soak"]
+    java38_oxkeeper_led_by_oxkeeper_with_java39_observer(&[Java38, ours(), ours()], &[Java39]),
+    #[ignore = "soak"]
+    java38_oxkeeper_led_by_oxkeeper_with_oxkeeper_observer(&[Java38, ours(), ours()], &[ours()]),
+    #[ignore = "soak"]
+    oxkeeper_java38_led_by_oxkeeper_without_observer(&[ours(), Java38, ours()], &[]),
+    #[ignore = "soak"]
+    oxkeeper_java38_led_by_oxkeeper_with_java39_observer(&[ours(), Java38, ours()], &[Java39]),
+    #[ignore = "soak"]
+    oxkeeper_java38_led_by_oxkeeper_with_oxkeeper_observer(&[ours(), Java38, ours()], &[ours()]),
+    #[ignore = "soak"]
+    oxkeeper_led_by_java38_without_observer(&[ours(), ours(), Java38], &[]),
+    #[ignore = "soak"]
+    oxkeeper_led_by_java38_with_java39_observer(&[ours(), ours(), Java38], &[Java39]),
+    #[ignore = "soak"]
+    oxkeeper_led_by_java38_with_oxkeeper_observer(&[ours(), ours(), Java38], &[ours()]),
+});
+
+cases!(kills_in_large_ensembles_lose_no_write, survive_kills, {
+    seven_oxkeeper_voters(&[ours(); 7], &[]),
+    #[ignore = "soak"]
+    five_oxkeeper_voters(&[ours(); 5], &[Java39]),
+    #[ignore = "soak"]
+    five_voters_of_two_versions_led_by_oxkeeper(&[Java39, ours(), Java39, ours(), ours()], &[]),
+    #[ignore = "soak"]
+    five_voters_of_two_versions_led_by_java39(&[ours(), ours(), Java39, ours(), Java39], &[ours()]),
+    #[ignore = "soak"]
+    five_voters_of_three_versions_led_by_oxkeeper(&[Java38, Java39, ours(), Java39, ours()], &[]),
+    #[ignore = "soak"]
+    five_voters_of_three_versions_led_by_java38(
+        &[ours(), Java39, Java39, Java38, Java38], &[ours()]
+    ),
+    #[ignore = "soak"]
+    seven_voters_of_two_versions_led_by_oxkeeper(
+        &[Java39, ours(), Java39, ours(), Java39, ours(), ours()], &[ours()]
+    ),
+    #[ignore = "soak"]
+    seven_voters_of_two_versions_led_by_java39(
+        &[ours(), Java39, ours(), Java39, ours(), ours(), Java39], &[]
+    ),
+    #[ignore = "soak"]
+    seven_voters_of_three_versions_led_by_oxkeeper(
+        &[Java39, Java39, ours(), Java38, Java39, Java38, ours()], &[]
+    ),
+});
+
+/// What happens while a learner is stopped.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outage {
+    /// It misses a few writes.
+    Short,
+    /// It misses many writes and a new epoch.
+    Long,
+    /// Its files are deleted.
+    DataLoss,
 }
 
-#[test]
-fn larger_mixtures_lose_no_write() {
-    run_cases("large mixture", large_mixtures(), 1, |name, mixture| survive_kills(name, &mixture));
-}
-
-/// Why a learner needs a certain synchronisation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Cause {
-    /// It was stopped during a few writes.
-    ShortAbsence,
-    /// It was stopped during many writes and a new epoch.
-    LongAbsence,
-    /// Its files were deleted.
-    EmptyDirectory,
-    /// As leader, it logged writes that no other member has. The others have a new leader, but no
-    /// new writes.
-    UncommittedTail,
-    /// The same, but the others have new writes.
-    UncommittedTailAndNews,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Need {
-    leader: Subject,
-    learner: Subject,
-    is_observer: bool,
-    cause: Cause,
-}
-
-impl Need {
-    /// The synchronisation that the leader must choose.
-    fn wanted(&self) -> Synchronisation {
-        match self.cause {
-            // Java's leader cannot send a DIFF across the end of an epoch in its log.
-            Cause::LongAbsence if self.leader != Subject::Oxkeeper => Synchronisation::Snap,
-            Cause::ShortAbsence | Cause::LongAbsence => Synchronisation::Diff,
-            Cause::EmptyDirectory => Synchronisation::Snap,
-            Cause::UncommittedTail => Synchronisation::Trunc,
-            // Java does not truncate across the beginning of an epoch, so neither do we for Java's
-            // learners.
-            Cause::UncommittedTailAndNews
-                if [self.leader, self.learner] != [Subject::Oxkeeper; 2] =>
-            {
-                Synchronisation::Snap
-            }
-            Cause::UncommittedTailAndNews => Synchronisation::Trunc,
-        }
-    }
-}
-
-fn needs() -> Vec<(String, Need)> {
-    let ox = ours();
-    let mut cases = Vec::new();
-    let pairs = [
-        (Subject::Java39, ox),
-        (ox, Subject::Java39),
-        (Subject::Java38, ox),
-        (ox, Subject::Java38),
-        (ox, ox),
-    ];
-    for (leader, learner) in pairs {
-        for (cause, is_observer) in [
-            (Cause::ShortAbsence, false),
-            (Cause::ShortAbsence, true),
-            (Cause::LongAbsence, false),
-            (Cause::EmptyDirectory, false),
-            (Cause::EmptyDirectory, true),
-            (Cause::UncommittedTail, false),
-            (Cause::UncommittedTailAndNews, false),
-        ] {
-            let role = if is_observer { "observer" } else { "follower" };
-            let need = Need { leader, learner, is_observer, cause };
-            cases.push((
-                format!("{cause:?} of {role} {learner} under {leader}: {:?}", need.wanted()),
-                need,
-            ));
-        }
-    }
-    cases
-}
-
-fn satisfy(name: &str, need: &Need) {
-    match need.cause {
-        Cause::ShortAbsence | Cause::LongAbsence | Cause::EmptyDirectory => {
-            synchronise_after_absence(name, need)
-        }
-        Cause::UncommittedTail | Cause::UncommittedTailAndNews => {
-            synchronise_former_leader(name, need)
-        }
-    }
-}
-
-fn synchronise_after_absence(name: &str, need: &Need) {
-    let (voters, observers) = if need.is_observer {
-        ([need.leader; 3], vec![need.learner])
-    } else {
-        ([need.learner, need.leader, need.leader], vec![])
+fn synchronise_after_outage(
+    name: &str,
+    [leader_subject, learner_subject]: [Subject; 2],
+    role: Mode,
+    outage: Outage,
+) {
+    let expected = match outage {
+        // A ZooKeeper leader cannot send a DIFF across the end of an epoch in its log.
+        Outage::Long if leader_subject != Oxkeeper => Synchronisation::Snap,
+        Outage::Short | Outage::Long => Synchronisation::Diff,
+        Outage::DataLoss => Synchronisation::Snap,
     };
-    let learner = if need.is_observer { 3 } else { 0 };
+    let is_observer = role == Mode::Observer;
+    let (voters, observers) = if is_observer {
+        ([leader_subject; 3], vec![learner_subject])
+    } else {
+        ([learner_subject, leader_subject, leader_subject], vec![])
+    };
+    let learner = if is_observer { 3 } else { 0 };
     // Allows a DIFF from the log, however long.
     let plan = Plan::new(&voters, &observers).line("snapshotSizeFactor", "1000000");
     let mut ensemble = Ensemble::new(name, &plan);
@@ -242,10 +212,10 @@ fn synchronise_after_absence(name: &str, need: &Need) {
     writer.write(20);
     ensemble.terminate_after_logging(learner, writer.acknowledged[19].as_bytes());
     writer.write(20);
-    if need.cause == Cause::EmptyDirectory {
+    if outage == Outage::DataLoss {
         ensemble.remove_data(learner);
     }
-    if need.cause == Cause::LongAbsence {
+    if outage == Outage::Long {
         writer.write(2000);
         ensemble.kill(2);
         ensemble.start(2);
@@ -255,7 +225,7 @@ fn synchronise_after_absence(name: &str, need: &Need) {
     }
     let mark = ensemble.log_positions();
     ensemble.start(learner);
-    assert_eq!(ensemble.synchronisation(2, learner, &mark), need.wanted());
+    assert_eq!(ensemble.synchronisation(2, learner, &mark), expected);
     assert_eq!(ensemble.wait_for_leader(), 2);
     // The learner takes part afterwards, and can start on the synchronised files.
     writer.write(20);
@@ -272,7 +242,7 @@ fn synchronise_after_absence(name: &str, need: &Need) {
     assert_present(&ensemble, &writer.acknowledged);
     ensemble.assert_same_everywhere();
     // It can lead with these files, too.
-    if !need.is_observer {
+    if !is_observer {
         ensemble.kill(2);
         ensemble.wait_for_leader();
         SequentialWriter::open(&ensemble, learner, "after-leader").write(20);
@@ -281,18 +251,28 @@ fn synchronise_after_absence(name: &str, need: &Need) {
     }
 }
 
-fn synchronise_former_leader(name: &str, need: &Need) {
-    let plan = Plan::new(&[need.leader, need.leader, need.learner], &[]).tick_ms(2000);
+/// The learner was the leader, and logged writes that no other member has. It returns after
+/// `new_writes` writes under the next leader.
+fn synchronise_former_leader(
+    name: &str,
+    [leader_subject, learner_subject]: [Subject; 2],
+    new_writes: usize,
+) {
+    // ZooKeeper does not truncate across the start of an epoch, so neither does Oxkeeper for
+    // ZooKeeper's learners.
+    let can_truncate = new_writes == 0 || [leader_subject, learner_subject] == [Oxkeeper; 2];
+    let expected = if can_truncate { Synchronisation::Trunc } else { Synchronisation::Snap };
+    let plan = Plan::new(&[leader_subject, leader_subject, learner_subject], &[]).tick_ms(2000);
     let mut ensemble = Ensemble::new(name, &plan);
     let Deposed { mut acknowledged, lost } = depose_with_a_tail(&mut ensemble);
-    if need.cause == Cause::UncommittedTailAndNews {
-        let mut writer = SequentialWriter::open(&ensemble, 1, "news");
-        writer.write(20);
+    if new_writes > 0 {
+        let mut writer = SequentialWriter::open(&ensemble, 1, "new");
+        writer.write(new_writes);
         acknowledged.extend(writer.acknowledged);
     }
     let mark = ensemble.log_positions();
     ensemble.start(2);
-    assert_eq!(ensemble.synchronisation(1, 2, &mark), need.wanted());
+    assert_eq!(ensemble.synchronisation(1, 2, &mark), expected);
     assert_eq!(ensemble.wait_for_leader(), 1);
     let mut writer = SequentialWriter::open(&ensemble, 2, "through-former-leader");
     writer.write(20);
@@ -311,10 +291,84 @@ fn synchronise_former_leader(name: &str, need: &Need) {
     ensemble.assert_same_everywhere();
 }
 
-#[test]
-fn every_synchronisation_in_every_direction() {
-    run_cases("synchronisation", needs(), 5, |name, need| satisfy(name, &need));
-}
+cases!(follower_gets_diff_after_short_outage, synchronise_after_outage, {
+    java39_to_oxkeeper([Java39, ours()], Mode::Follower, Outage::Short),
+    oxkeeper_to_java39([ours(), Java39], Mode::Follower, Outage::Short),
+    oxkeeper_to_oxkeeper([ours(), ours()], Mode::Follower, Outage::Short),
+    #[ignore = "soak"]
+    java38_to_oxkeeper([Java38, ours()], Mode::Follower, Outage::Short),
+    #[ignore = "soak"]
+    oxkeeper_to_java38([ours(), Java38], Mode::Follower, Outage::Short),
+});
+
+cases!(observer_gets_diff_after_short_outage, synchronise_after_outage, {
+    oxkeeper_to_java38([ours(), Java38], Mode::Observer, Outage::Short),
+    oxkeeper_to_oxkeeper([ours(), ours()], Mode::Observer, Outage::Short),
+    #[ignore = "soak"]
+    java39_to_oxkeeper([Java39, ours()], Mode::Observer, Outage::Short),
+    #[ignore = "soak"]
+    oxkeeper_to_java39([ours(), Java39], Mode::Observer, Outage::Short),
+    #[ignore = "soak"]
+    java38_to_oxkeeper([Java38, ours()], Mode::Observer, Outage::Short),
+});
+
+cases!(follower_catches_up_across_epochs, synchronise_after_outage, {
+    oxkeeper_to_oxkeeper([ours(), ours()], Mode::Follower, Outage::Long),
+    #[ignore = "soak"]
+    java39_to_oxkeeper([Java39, ours()], Mode::Follower, Outage::Long),
+    #[ignore = "soak"]
+    oxkeeper_to_java39([ours(), Java39], Mode::Follower, Outage::Long),
+    #[ignore = "soak"]
+    java38_to_oxkeeper([Java38, ours()], Mode::Follower, Outage::Long),
+    #[ignore = "soak"]
+    oxkeeper_to_java38([ours(), Java38], Mode::Follower, Outage::Long),
+});
+
+cases!(empty_follower_gets_snap, synchronise_after_outage, {
+    oxkeeper_to_oxkeeper([ours(), ours()], Mode::Follower, Outage::DataLoss),
+    #[ignore = "soak"]
+    java39_to_oxkeeper([Java39, ours()], Mode::Follower, Outage::DataLoss),
+    #[ignore = "soak"]
+    oxkeeper_to_java39([ours(), Java39], Mode::Follower, Outage::DataLoss),
+    #[ignore = "soak"]
+    java38_to_oxkeeper([Java38, ours()], Mode::Follower, Outage::DataLoss),
+    #[ignore = "soak"]
+    oxkeeper_to_java38([ours(), Java38], Mode::Follower, Outage::DataLoss),
+});
+
+cases!(empty_observer_gets_snap, synchronise_after_outage, {
+    java38_to_oxkeeper([Java38, ours()], Mode::Observer, Outage::DataLoss),
+    oxkeeper_to_oxkeeper([ours(), ours()], Mode::Observer, Outage::DataLoss),
+    #[ignore = "soak"]
+    java39_to_oxkeeper([Java39, ours()], Mode::Observer, Outage::DataLoss),
+    #[ignore = "soak"]
+    oxkeeper_to_java39([ours(), Java39], Mode::Observer, Outage::DataLoss),
+    #[ignore = "soak"]
+    oxkeeper_to_java38([ours(), Java38], Mode::Observer, Outage::DataLoss),
+});
+
+cases!(former_leader_gets_trunc, synchronise_former_leader, {
+    oxkeeper_to_oxkeeper([ours(), ours()], 0),
+    #[ignore = "soak"]
+    java39_to_oxkeeper([Java39, ours()], 0),
+    #[ignore = "soak"]
+    oxkeeper_to_java39([ours(), Java39], 0),
+    #[ignore = "soak"]
+    java38_to_oxkeeper([Java38, ours()], 0),
+    #[ignore = "soak"]
+    oxkeeper_to_java38([ours(), Java38], 0),
+});
+
+cases!(former_leader_rejoins_after_new_writes, synchronise_former_leader, {
+    oxkeeper_to_java38([ours(), Java38], 20),
+    oxkeeper_to_oxkeeper([ours(), ours()], 20),
+    #[ignore = "soak"]
+    java39_to_oxkeeper([Java39, ours()], 20),
+    #[ignore = "soak"]
+    oxkeeper_to_java39([ours(), Java39], 20),
+    #[ignore = "soak"]
+    java38_to_oxkeeper([Java38, ours()], 20),
+});
 
 /// Returns the digests that a server lists, by zxid.
 fn digests(ensemble: &Ensemble, index: usize) -> Vec<String> {
@@ -327,9 +381,9 @@ fn digests(ensemble: &Ensemble, index: usize) -> Vec<String> {
 
 /// The shadow of `docs/start/migrate.md`: an observer that the members' configuration does not list
 /// follows them and compares digests.
-fn shadow(name: &str, java: Subject) {
+fn run_shadow_observer(name: &str, java: Subject) {
     let plan = Plan { observers_are_shadows: true, ..Plan::new(&[java; 3], &[ours()]) };
-    let mut ensemble = Ensemble::new(&format!("shadow of {name}"), &plan);
+    let mut ensemble = Ensemble::new(name, &plan);
     ensemble.start_led_by(2);
     let load = RecordedLoad::begin(&ensemble.addresses()[..3], &Shape::default());
     load.wait_for(300, "the members serve");
@@ -362,8 +416,8 @@ fn shadow(name: &str, java: Subject) {
     assert_eq!(counts(3), counts(0));
 }
 
-#[test]
-fn a_shadow_follows_members_whose_configuration_omits_it() {
-    let cases = [Subject::Java39, Subject::Java38].map(|java| (java.to_string(), java));
-    run_cases("shadow", cases.to_vec(), 1, shadow);
-}
+cases!(an_unlisted_observer_follows_a_zookeeper_ensemble, run_shadow_observer, {
+    java38(Java38),
+    #[ignore = "soak"]
+    java39(Java39),
+});

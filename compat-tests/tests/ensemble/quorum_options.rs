@@ -1,22 +1,20 @@
-//! Links between members with unusual options, on Java's servers, ours, and both: a leader without
-//! clients, an oracle for two members, observer masters, forced synchronisations, unreachable and
-//! occupied ports, and early ACL checks.
-//!
-//! CI runs a selection of cases. For `OXKEEPER_CASES`, `OXKEEPER_SEED` and
-//! `OXKEEPER_ENSEMBLE_SUBJECT` see `mixed`.
+//! Less common quorum options, on ZooKeeper, Oxkeeper and mixed ensembles: `leaderServes`, the
+//! oracle, observer masters, forced synchronisations, unreachable and occupied ports, zxid
+//! rollover, the message tracker and eager ACL checks.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
+use std::sync::LazyLock;
 use std::time::Duration;
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
 use oxkeeper_compat_tests::connection::{Connect, Connection, ReceiveError};
-use oxkeeper_compat_tests::ensemble::{
-    Ensemble, Mode, POLL, Plan, Site, Synchronisation, ours, run_cases,
-};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, POLL, Plan, Site, Synchronisation, ours};
 use oxkeeper_compat_tests::load::{ReadSession, connect, header};
+use oxkeeper_compat_tests::subject::Subject::Java39;
 use oxkeeper_compat_tests::subject::{
     Subject, TemporaryDirectory, four_letter, free_port, workspace,
 };
@@ -101,8 +99,13 @@ fn start_with_silent_leader(name: &str, voters: [Subject; 3]) -> Ensemble {
     ensemble
 }
 
-fn leave_clients_to_others(name: &str, voters: [Subject; 3], expected: &[String]) {
-    let mut ensemble = start_with_silent_leader(&format!("silent leader {name}"), voters);
+fn leave_clients_to_others(name: &str, voters: [Subject; 3]) {
+    static REFERENCE: LazyLock<Vec<String>> = LazyLock::new(|| {
+        let ensemble = start_with_silent_leader("reference of leaderServes", [Java39; 3]);
+        seen_of_silent_leader(&ensemble, 2)
+    });
+    let expected = REFERENCE.as_slice();
+    let mut ensemble = start_with_silent_leader(name, voters);
     // A new Java leader updates its AdminServer later than its followers do.
     assert_eq!(seen_of_silent_leader(&ensemble, 2), expected, "{name}");
     let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
@@ -120,20 +123,15 @@ fn leave_clients_to_others(name: &str, voters: [Subject; 3], expected: &[String]
     assert_consistent_among(&ensemble, load, &[2, 1 - leader]);
 }
 
-#[test]
-fn a_leader_may_refuse_clients() {
-    let (ox, java) = (ours(), Subject::Java39);
-    let cases = [[ox, ox, ox], [ox, java, java], [java, java, ox], [java, ox, ox]];
-    let cases =
-        cases.map(|voters| (format!("{} {} led by {}", voters[0], voters[1], voters[2]), voters));
-    let reference = start_with_silent_leader("reference of silent leaders", [java; 3]);
-    let expected = seen_of_silent_leader(&reference, 2);
-    expected.iter().for_each(|line| println!("  {line}"));
-    drop(reference);
-    run_cases("silent leader", cases.to_vec(), 1, |name, voters| {
-        leave_clients_to_others(name, voters, &expected)
-    });
-}
+cases!(leader_refuses_clients_if_leader_serves_is_off, leave_clients_to_others, {
+    java39_led_by_oxkeeper([Java39, Java39, ours()]),
+    #[ignore = "soak"]
+    all_oxkeeper([ours(); 3]),
+    #[ignore = "soak"]
+    oxkeeper_java39_led_by_java39([ours(), Java39, Java39]),
+    #[ignore = "soak"]
+    java39_oxkeeper_led_by_oxkeeper([Java39, ours(), ours()]),
+});
 
 // --- The oracle ---
 
@@ -146,7 +144,7 @@ fn live_by_the_oracle(name: &str, voters: [Subject; 2]) {
         say(index, "0");
         plan = plan.own_line(index, "oraclePath", &file(index).display().to_string());
     }
-    let mut ensemble = Ensemble::new(&format!("oracle {name}"), &plan);
+    let mut ensemble = Ensemble::new(name, &plan);
     ensemble.start_all();
     assert_eq!(ensemble.wait_for_leader(), 1);
     let mut writer = SequentialWriter::open(&ensemble, 1, "both");
@@ -189,21 +187,15 @@ fn live_by_the_oracle(name: &str, voters: [Subject; 2]) {
     ensemble.assert_same_everywhere();
 }
 
-#[test]
-fn one_of_two_members_serves_with_the_oracle() {
-    let (ox, java) = (ours(), Subject::Java39);
-    let cases = [[ox, ox], [java, ox], [ox, java]]
-        .map(|voters| (format!("{} and {}", voters[0], voters[1]), voters));
-    run_cases("oracle", cases.to_vec(), 1, live_by_the_oracle);
-}
+cases!(one_of_two_members_serves_with_the_oracle, live_by_the_oracle, {
+    java39_led_by_oxkeeper([Java39, ours()]),
+    #[ignore = "soak"]
+    all_oxkeeper([ours(); 2]),
+    #[ignore = "soak"]
+    oxkeeper_led_by_java39([ours(), Java39]),
+});
 
 // --- Observer masters ---
-
-#[derive(Clone, Debug)]
-struct Fed {
-    voters: [Subject; 3],
-    observers: Vec<Subject>,
-}
 
 /// Returns the observer master of an observer.
 fn master(ensemble: &Ensemble, observer: usize) -> Option<usize> {
@@ -228,10 +220,9 @@ fn wait_until_fed(ensemble: &Ensemble, observer: usize) -> usize {
     follower
 }
 
-fn be_fed(name: &str, fed: &Fed) {
-    let plan =
-        Plan::new(&fed.voters, &fed.observers).with_admin().line("observerMasterPort", "2191");
-    let mut ensemble = Ensemble::new(&format!("fed {name}"), &plan);
+fn be_fed(name: &str, voters: [Subject; 3], observers: &[Subject]) {
+    let plan = Plan::new(&voters, observers).with_admin().line("observerMasterPort", "2191");
+    let mut ensemble = Ensemble::new(name, &plan);
     ensemble.start_led_by(2);
     let observers: Vec<usize> = (3..ensemble.members.len()).collect();
     let masters: Vec<usize> =
@@ -279,23 +270,17 @@ fn be_fed(name: &str, fed: &Fed) {
     assert_consistent(&ensemble, load);
 }
 
-#[test]
-fn observers_follow_observer_masters() {
-    let (ox, java) = (ours(), Subject::Java39);
-    let cases = [
-        ([ox, ox, java], vec![java, ox]),
-        ([java, java, ox], vec![ox, java]),
-        ([ox, ox, ox], vec![ox, java]),
-        ([java, java, java], vec![ox]),
-        ([ox, java, ox], vec![ox, java]),
-    ];
-    let cases = cases.map(|(voters, observers)| {
-        let name =
-            format!("{} {} led by {}, observers {observers:?}", voters[0], voters[1], voters[2]);
-        (name, Fed { voters, observers })
-    });
-    run_cases("fed", cases.to_vec(), 1, |name, fed| be_fed(name, &fed));
-}
+cases!(observers_follow_observer_masters, be_fed, {
+    java39_voters([Java39; 3], &[ours()]),
+    #[ignore = "soak"]
+    oxkeeper_led_by_java39([ours(), ours(), Java39], &[Java39, ours()]),
+    #[ignore = "soak"]
+    java39_led_by_oxkeeper([Java39, Java39, ours()], &[ours(), Java39]),
+    #[ignore = "soak"]
+    oxkeeper_voters([ours(); 3], &[ours(), Java39]),
+    #[ignore = "soak"]
+    oxkeeper_java39_led_by_oxkeeper([ours(), Java39, ours()], &[ours(), Java39]),
+});
 
 // --- Reports about observers ---
 
@@ -349,96 +334,102 @@ fn observer_report(ensemble: &Ensemble, feeder: usize, observer: usize) -> Vec<S
     lines
 }
 
-#[test]
-fn observers_are_reported_as_in_java() {
-    let reported = |voter: Subject, masters: bool| {
-        let mut plan = Plan::new(&[voter; 3], &[Subject::Java39]).with_admin();
-        if masters {
+fn compare_observer_reports(name: &str, has_observer_masters: bool) {
+    let report = |voter: Subject| {
+        let mut plan = Plan::new(&[voter; 3], &[Java39]).with_admin();
+        if has_observer_masters {
             plan = plan.line("observerMasterPort", "2191");
         }
-        let mut ensemble =
-            Ensemble::new(&format!("observers reported by {voter}, {masters}"), &plan);
+        let mut ensemble = Ensemble::new(name, &plan);
         ensemble.start_led_by(2);
-        let feeder = if masters { wait_until_fed(&ensemble, 3) } else { 2 };
+        let feeder = if has_observer_masters { wait_until_fed(&ensemble, 3) } else { 2 };
         observer_report(&ensemble, feeder, 3)
     };
-    let cases = [("by the leader".to_owned(), false), ("by an observer master".to_owned(), true)];
-    run_cases("observers reported", cases.to_vec(), 1, |name, masters| {
-        let expected = reported(Subject::Java39, masters);
-        expected.iter().for_each(|line| println!("  {line}"));
-        assert_eq!(reported(ours(), masters), expected, "{name}");
-    });
+    assert_eq!(report(ours()), report(Java39));
 }
+
+cases!(observers_command_matches_zookeeper, compare_observer_reports, {
+    on_an_observer_master(true),
+    #[ignore = "soak"]
+    on_the_leader(false),
+});
 
 // --- Options of synchronisation ---
 
-#[test]
-fn options_select_the_synchronisation() {
-    let (ox, java) = (ours(), Subject::Java39);
-    let cases = [
-        ("a snapshot is forced", "forceSnapshotSync", "true", 20, Synchronisation::Snap),
-        ("nothing is forced", "forceSnapshotSync", "false", 20, Synchronisation::Diff),
-        (
-            "the log on disk is not to be used",
-            "snapshotSizeFactor",
-            "-1",
-            700,
-            Synchronisation::Snap,
-        ),
-        (
-            "as much of the log as is wanted",
-            "snapshotSizeFactor",
-            "1000000",
-            700,
-            Synchronisation::Diff,
-        ),
-    ];
-    let with_leaders =
-        |case: (&'static str, &'static str, &'static str, usize, Synchronisation)| {
-            [java, ox].map(|leader| (format!("{}, {leader} leads", case.0), (case, leader)))
-        };
-    let cases: Vec<_> = cases.into_iter().flat_map(with_leaders).collect();
-    run_cases("synchronised", cases, 1, |name, ((_, key, value, absent_for, wanted), leader)| {
-        let learner = if leader == ox { java } else { ox };
-        let plan =
-            Plan::new(&[learner, leader, leader], &[]).line(key, value).line("forceSync", "no");
-        let mut ensemble = Ensemble::new(&format!("synchronised {name}"), &plan);
-        ensemble.start_led_by(2);
-        let mut writer = SequentialWriter::open(&ensemble, 2, "present");
-        writer.write(20);
-        ensemble.terminate_after_logging(0, writer.acknowledged[19].as_bytes());
-        writer.write(absent_for);
-        let mark = ensemble.log_positions();
-        ensemble.start(0);
-        assert_eq!(ensemble.synchronisation(2, 0, &mark), wanted, "{name}");
-        assert_present(&ensemble, &writer.acknowledged);
-        ensemble.assert_same_everywhere();
-    });
+fn synchronise_with_option(
+    name: &str,
+    leader: Subject,
+    (key, value): (&str, &str),
+    absent_for: usize,
+    wanted: Synchronisation,
+) {
+    let learner = if leader == ours() { Java39 } else { ours() };
+    let plan = Plan::new(&[learner, leader, leader], &[]).line(key, value).line("forceSync", "no");
+    let mut ensemble = Ensemble::new(name, &plan);
+    ensemble.start_led_by(2);
+    let mut writer = SequentialWriter::open(&ensemble, 2, "present");
+    writer.write(20);
+    ensemble.terminate_after_logging(0, writer.acknowledged[19].as_bytes());
+    writer.write(absent_for);
+    let mark = ensemble.log_positions();
+    ensemble.start(0);
+    assert_eq!(ensemble.synchronisation(2, 0, &mark), wanted, "{name}");
+    assert_present(&ensemble, &writer.acknowledged);
+    ensemble.assert_same_everywhere();
 }
+
+cases!(options_select_diff_or_snap, synchronise_with_option, {
+    negative_size_factor_on_oxkeeper(
+        ours(), ("snapshotSizeFactor", "-1"), 700, Synchronisation::Snap
+    ),
+    #[ignore = "soak"]
+    forced_snapshot_on_java39(Java39, ("forceSnapshotSync", "true"), 20, Synchronisation::Snap),
+    #[ignore = "soak"]
+    forced_snapshot_on_oxkeeper(ours(), ("forceSnapshotSync", "true"), 20, Synchronisation::Snap),
+    #[ignore = "soak"]
+    unforced_snapshot_on_java39(Java39, ("forceSnapshotSync", "false"), 20, Synchronisation::Diff),
+    #[ignore = "soak"]
+    unforced_snapshot_on_oxkeeper(
+        ours(), ("forceSnapshotSync", "false"), 20, Synchronisation::Diff
+    ),
+    #[ignore = "soak"]
+    negative_size_factor_on_java39(
+        Java39, ("snapshotSizeFactor", "-1"), 700, Synchronisation::Snap
+    ),
+    #[ignore = "soak"]
+    large_size_factor_on_java39(
+        Java39, ("snapshotSizeFactor", "1000000"), 700, Synchronisation::Diff
+    ),
+    #[ignore = "soak"]
+    large_size_factor_on_oxkeeper(
+        ours(), ("snapshotSizeFactor", "1000000"), 700, Synchronisation::Diff
+    ),
+});
 
 // --- Several addresses ---
 
-#[test]
-fn a_member_is_reached_at_its_reachable_address() {
-    let (ox, java) = (ours(), Subject::Java39);
-    let cases = [[ox, ox, ox], [java, ox, java], [ox, java, ox]];
-    let cases =
-        cases.map(|voters| (format!("{} {} led by {}", voters[0], voters[1], voters[2]), voters));
-    run_cases("several addresses", cases.to_vec(), 1, |name, voters| {
-        let mut plan = Plan { has_unreachable_addresses: true, ..Plan::new(&voters, &[]) };
-        // Java ignores this option in zoo.cfg when it parses the server lines, so it is a property.
-        plan.options = plan.options.property("zookeeper.multiAddress.enabled", "true");
-        let mut ensemble = Ensemble::new(&format!("several addresses {name}"), &plan);
-        ensemble.start_led_by(2);
-        let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
-        load.wait_for(200, "all members serve");
-        ensemble.kill(2);
-        load.wait_for(100, "the leader is killed");
-        ensemble.start(2);
-        load.wait_for(100, "all are back");
-        assert_consistent(&ensemble, load);
-    });
+fn run_with_unreachable_addresses(name: &str, voters: [Subject; 3]) {
+    let mut plan = Plan { has_unreachable_addresses: true, ..Plan::new(&voters, &[]) };
+    // Java ignores this option in zoo.cfg when it parses the server lines, so it is a property.
+    plan.options = plan.options.property("zookeeper.multiAddress.enabled", "true");
+    let mut ensemble = Ensemble::new(name, &plan);
+    ensemble.start_led_by(2);
+    let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
+    load.wait_for(200, "all members serve");
+    ensemble.kill(2);
+    load.wait_for(100, "the leader is killed");
+    ensemble.start(2);
+    load.wait_for(100, "all are back");
+    assert_consistent(&ensemble, load);
 }
+
+cases!(multi_address_skips_an_unreachable_address, run_with_unreachable_addresses, {
+    java39_oxkeeper_led_by_java39([Java39, ours(), Java39]),
+    #[ignore = "soak"]
+    all_oxkeeper([ours(); 3]),
+    #[ignore = "soak"]
+    oxkeeper_java39_led_by_oxkeeper([ours(), Java39, ours()]),
+});
 
 /// Occupies a port so that it neither accepts nor refuses connections: its queue is full until the
 /// result is dropped.
@@ -454,30 +445,32 @@ fn silent_port(host: Ipv4Addr, port: u16) -> (socket2::Socket, TcpStream) {
 }
 
 /// The leader's first addresses do not answer at all, which takes longer to detect than a refusal.
-#[test]
-fn a_leader_is_reached_behind_a_silent_address() {
-    for voters in [[Subject::Java39; 2], [ours(); 2], [ours(), Subject::Java39]] {
-        let site = Site::loopback(2);
-        let host = site.hosts[1];
-        let _silent = [2889, 3889].map(|port| silent_port(host, port));
-        let lines = format!("{host}:2889:3889|{host}:2888:3888;{host}:2181");
-        let mut plan = Plan::new(&voters, &[]).own_line(0, "server.2", &lines);
-        plan.options = plan.options.property("zookeeper.multiAddress.enabled", "true");
-        if voters[0] != Subject::Oxkeeper {
-            // Java's learner waits for all addresses, by default for initLimit: just as long as its
-            // leader waits for it.
-            plan = plan.line("connectToLearnerMasterLimit", "4");
-        }
-        let mut ensemble =
-            Ensemble::at(&format!("silent address {} {}", voters[0], voters[1]), &plan, site);
-        ensemble.start_all();
-        assert_eq!(ensemble.wait_for_leader(), 1, "the higher number wins");
-        ensemble.wait_until_serving(0);
-        let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
-        load.wait_for(200, "both members serve");
-        assert_consistent(&ensemble, load);
+fn run_with_unresponsive_address(name: &str, voters: [Subject; 2]) {
+    let site = Site::loopback(2);
+    let host = site.hosts[1];
+    let _silent = [2889, 3889].map(|port| silent_port(host, port));
+    let lines = format!("{host}:2889:3889|{host}:2888:3888;{host}:2181");
+    let mut plan = Plan::new(&voters, &[]).own_line(0, "server.2", &lines);
+    plan.options = plan.options.property("zookeeper.multiAddress.enabled", "true");
+    if voters[0] != Subject::Oxkeeper {
+        // Java's learner waits for all addresses, by default for initLimit: just as long as its
+        // leader waits for it.
+        plan = plan.line("connectToLearnerMasterLimit", "4");
     }
+    let mut ensemble = Ensemble::at(name, &plan, site);
+    ensemble.start_all();
+    assert_eq!(ensemble.wait_for_leader(), 1, "the higher number wins");
+    ensemble.wait_until_serving(0);
+    let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
+    load.wait_for(200, "both members serve");
+    assert_consistent(&ensemble, load);
 }
+
+cases!(multi_address_skips_an_unresponsive_address, run_with_unresponsive_address, {
+    all_java39([Java39; 2]),
+    all_oxkeeper([ours(); 2]),
+    oxkeeper_led_by_java39([ours(), Java39]),
+});
 
 /// A member returns with another address, as in Kubernetes. The name server is slow and the old
 /// address silent, so a server that waits for it would not find the next leader. Java's servers may
@@ -515,7 +508,7 @@ fn a_moved_member_is_found_with_a_slow_name_server() {
 
 /// The leader needs this learner for its quorum. Loading takes at least 8 s, and `initLimit` is 3 s.
 #[test]
-#[ignore = "waits for cargo xtask soak: outlasts initLimit"]
+#[ignore = "soak"]
 fn a_catch_up_that_advances_outlasts_init_limit() {
     let directory = TemporaryDirectory::new();
     let mut plan = Plan { init_limit: 6, ..Plan::new(&[Subject::Oxkeeper; 3], &[]) };
@@ -562,7 +555,7 @@ fn roll_over(name: &str, voters: &[Subject]) {
     {
         plan = plan.own_line(index, "testingonly.initialZxid", &(u32::MAX - LEFT).to_string());
     }
-    let mut ensemble = Ensemble::new(&format!("rollover {name}"), &plan);
+    let mut ensemble = Ensemble::new(name, &plan);
     let last = voters.len() - 1;
     ensemble.start_led_by(last);
     let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
@@ -580,13 +573,13 @@ fn roll_over(name: &str, voters: &[Subject]) {
     assert_consistent(&ensemble, load);
 }
 
-#[test]
-fn epochs_end_under_load() {
-    let (ox, java) = (ours(), Subject::Java39);
-    let cases = [vec![java, ox, java, ox, ox], vec![ox; 5], vec![ox; 7]];
-    let cases = cases.map(|voters| (format!("{} voters, {}", voters.len(), voters[0]), voters));
-    run_cases("rollover", cases.to_vec(), 1, |name, voters| roll_over(name, &voters));
-}
+cases!(zxid_rollover_under_load_loses_no_write, roll_over, {
+    five_oxkeeper_voters(&[ours(); 5]),
+    #[ignore = "soak"]
+    five_voters_of_two_versions_led_by_oxkeeper(&[Java39, ours(), Java39, ours(), ours()]),
+    #[ignore = "soak"]
+    seven_oxkeeper_voters(&[ours(); 7]),
+});
 
 // --- Ports ---
 
@@ -620,7 +613,7 @@ fn an_occupied_election_port_is_retried_as_configured() {
     // Runs both at the same time, since they mostly wait.
     std::thread::scope(|scope| {
         let own = scope.spawn(|| attempts(ours(), "Cannot listen on the election address"));
-        let expected = attempts(Subject::Java39, "Exception while listening to address");
+        let expected = attempts(Java39, "Exception while listening to address");
         assert_eq!(expected, (Some(14), 2));
         assert_eq!(own.join().expect("our server behaves as Java's"), expected);
     });
@@ -628,63 +621,60 @@ fn an_occupied_election_port_is_retried_as_configured() {
 
 /// A member that listens on all addresses is reachable at an address outside its configuration;
 /// another one is not.
-#[test]
-fn members_may_listen_on_all_addresses() {
-    let (ox, java) = (ours(), Subject::Java39);
-    for voters in [[java, ox], [ox, java]] {
-        let site = Site::loopback(2);
-        let ports: [[u16; 2]; 2] = std::array::from_fn(|_| std::array::from_fn(|_| free_port()));
-        let mut plan = Plan::new(&voters, &[]).own_line(1, "quorumListenOnAllIPs", "true");
-        for (index, [quorum, election]) in ports.iter().enumerate() {
-            let host = site.hosts[index];
-            plan = plan.line(
-                &format!("server.{}", index + 1),
-                &format!("{host}:{quorum}:{election};{host}:2181"),
-            );
-        }
-        let mut ensemble =
-            Ensemble::at(&format!("all addresses {} {}", voters[0], voters[1]), &plan, site);
-        ensemble.start_all();
-        // It has the higher number, and an empty history as the other.
-        assert_eq!(ensemble.wait_for_leader(), 1);
-        let is_reached = |port: u16| TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok();
-        assert_eq!(ports[1].map(is_reached), [true; 2], "{} has all addresses", voters[1]);
-        assert!(!is_reached(ports[0][1]), "{} has its own address", voters[0]);
+fn check_listening_addresses(name: &str, voters: [Subject; 2]) {
+    let site = Site::loopback(2);
+    let ports: [[u16; 2]; 2] = std::array::from_fn(|_| std::array::from_fn(|_| free_port()));
+    let mut plan = Plan::new(&voters, &[]).own_line(1, "quorumListenOnAllIPs", "true");
+    for (index, [quorum, election]) in ports.iter().enumerate() {
+        let host = site.hosts[index];
+        plan = plan.line(
+            &format!("server.{}", index + 1),
+            &format!("{host}:{quorum}:{election};{host}:2181"),
+        );
     }
+    let mut ensemble = Ensemble::at(name, &plan, site);
+    ensemble.start_all();
+    // It has the higher number, and an empty history as the other.
+    assert_eq!(ensemble.wait_for_leader(), 1);
+    let is_reached = |port: u16| TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok();
+    assert_eq!(ports[1].map(is_reached), [true; 2], "{} has all addresses", voters[1]);
+    assert!(!is_reached(ports[0][1]), "{} has its own address", voters[0]);
 }
+
+cases!(quorum_listen_on_all_ips_binds_the_wildcard, check_listening_addresses, {
+    java39_led_by_oxkeeper([Java39, ours()]),
+    oxkeeper_led_by_java39([ours(), Java39]),
+});
 
 /// A follower stops trying to reach a leader after the configured number of ticks, long before
 /// initLimit. A waiting leader gives up when that follower starts another election.
-#[test]
-fn waiting_for_a_leader_ends_as_configured() {
-    for subject in [Subject::Java39, ours()] {
-        let site = Site::loopback(2);
-        // Connections are not accepted, since the queue's only place is taken.
-        let _silent = silent_port(site.hosts[1], 2889);
-        let mut plan = Plan::new(&[subject; 2], &[])
-            .line("connectToLearnerMasterLimit", "1")
-            .line("leader.maxTimeToWaitForEpoch", "1");
-        plan.init_limit = 1200;
-        let lies = format!("{0}:2889:3888;{0}:2181", site.hosts[1]);
-        let mut ensemble = Ensemble::at(
-            &format!("silent port {subject}"),
-            &plan.own_line(0, "server.2", &lies),
-            site,
-        );
-        [0, 1].into_iter().for_each(|index| ensemble.spawn(index));
-        // Without these limits, the second election would begin after ten minutes.
-        for index in 0..2 {
-            let log = ensemble.members[index].server.log_path();
-            let elections = || {
-                fs::read_to_string(&log)
-                    .map_or(0, |text| text.matches("New election. My id").count())
-            };
-            POLL.for_some(format!("server {} to give up", index + 1), || {
-                (elections() >= 2).then_some(())
-            });
-        }
+fn run_with_unresponsive_quorum_port(name: &str, subject: Subject) {
+    let site = Site::loopback(2);
+    // Connections are not accepted, since the queue's only place is taken.
+    let _silent = silent_port(site.hosts[1], 2889);
+    let mut plan = Plan::new(&[subject; 2], &[])
+        .line("connectToLearnerMasterLimit", "1")
+        .line("leader.maxTimeToWaitForEpoch", "1");
+    plan.init_limit = 1200;
+    let lies = format!("{0}:2889:3888;{0}:2181", site.hosts[1]);
+    let mut ensemble = Ensemble::at(name, &plan.own_line(0, "server.2", &lies), site);
+    [0, 1].into_iter().for_each(|index| ensemble.spawn(index));
+    // Without these limits, the second election would begin after ten minutes.
+    for index in 0..2 {
+        let log = ensemble.members[index].server.log_path();
+        let elections = || {
+            fs::read_to_string(&log).map_or(0, |text| text.matches("New election. My id").count())
+        };
+        POLL.for_some(format!("server {} to give up", index + 1), || {
+            (elections() >= 2).then_some(())
+        });
     }
 }
+
+cases!(connect_and_epoch_timeouts_restart_the_election, run_with_unresponsive_quorum_port, {
+    java39(Java39),
+    oxkeeper(ours()),
+});
 
 // --- The last packets of a link ---
 
@@ -721,63 +711,61 @@ fn logged_packets(log: &str, way: &str, most: usize) -> Vec<Vec<String>> {
 }
 
 /// Both ends of a broken link log its last packets if messageTracker.* requests it.
-#[test]
-fn the_last_packets_of_a_broken_link_are_logged() {
-    for subject in [Subject::Java39, ours()] {
-        let plan = Plan::new(&[subject; 2], &[])
-            .line("messageTracker.Enabled", "true")
-            .line("messageTracker.BufferSize", "3");
-        let mut ensemble = Ensemble::new(&format!("packets {subject}"), &plan);
-        ensemble.start_all();
-        for kills_leader in [false, true] {
-            let leader = ensemble.wait_for_leader();
-            let (killed, other) =
-                if kills_leader { (leader, 1 - leader) } else { (1 - leader, leader) };
-            let log = ensemble.members[other].server.log_path();
-            let before = fs::read_to_string(&log).map_or(0, |text| text.len());
-            ensemble.kill(killed);
-            let reported = POLL.for_some(
-                format!("{subject}: packets in the log of server {}", other + 1),
-                || {
-                    let text = fs::read_to_string(&log).ok()?;
-                    let text = text.get(before..)?;
-                    // The second direction is logged last.
-                    let (head, rest) =
-                        text.rsplit_once(" timestamps for messages sentBuffer to ")?;
-                    let count: usize = head.rsplit_once("- Last ")?.1.parse().ok()?;
-                    let is_whole =
-                        rest.ends_with('\n') && rest.matches("TimeStamp: ").count() == count;
-                    is_whole.then(|| text.to_owned())
-                },
+fn check_message_tracker(name: &str, subject: Subject) {
+    let plan = Plan::new(&[subject; 2], &[])
+        .line("messageTracker.Enabled", "true")
+        .line("messageTracker.BufferSize", "3");
+    let mut ensemble = Ensemble::new(name, &plan);
+    ensemble.start_all();
+    for kills_leader in [false, true] {
+        let leader = ensemble.wait_for_leader();
+        let (killed, other) =
+            if kills_leader { (leader, 1 - leader) } else { (1 - leader, leader) };
+        let log = ensemble.members[other].server.log_path();
+        let before = fs::read_to_string(&log).map_or(0, |text| text.len());
+        ensemble.kill(killed);
+        let reported =
+            POLL.for_some(format!("{subject}: packets in the log of server {}", other + 1), || {
+                let text = fs::read_to_string(&log).ok()?;
+                let text = text.get(before..)?;
+                // The second direction is logged last.
+                let (head, rest) = text.rsplit_once(" timestamps for messages sentBuffer to ")?;
+                let count: usize = head.rsplit_once("- Last ")?.1.parse().ok()?;
+                let is_whole = rest.ends_with('\n') && rest.matches("TimeStamp: ").count() == count;
+                is_whole.then(|| text.to_owned())
+            });
+        // Java's learner always keeps ten.
+        let most = if kills_leader && subject == Java39 { 10 } else { 3 };
+        for way in ["receivedBuffer from", "sentBuffer to"] {
+            let blocks = logged_packets(&reported, way, most);
+            assert_eq!(blocks.len(), 1, "{subject}: {reported}");
+            // After a synchronisation, links carry pings and acknowledgements.
+            let expected = [
+                "PING",
+                "ACK",
+                "ACKEPOCH",
+                "FOLLOWERINFO",
+                "LEADERINFO",
+                "DIFF",
+                "SNAP",
+                "NEWLEADER",
+                "UPTODATE",
+                "PROPOSAL",
+                "COMMIT",
+            ];
+            assert!(
+                blocks[0].iter().all(|kind| expected.contains(&kind.as_str())),
+                "{subject}: {blocks:?}"
             );
-            // Java's learner always keeps ten.
-            let most = if kills_leader && subject == Subject::Java39 { 10 } else { 3 };
-            for way in ["receivedBuffer from", "sentBuffer to"] {
-                let blocks = logged_packets(&reported, way, most);
-                assert_eq!(blocks.len(), 1, "{subject}: {reported}");
-                // After a synchronisation, links carry pings and acknowledgements.
-                let expected = [
-                    "PING",
-                    "ACK",
-                    "ACKEPOCH",
-                    "FOLLOWERINFO",
-                    "LEADERINFO",
-                    "DIFF",
-                    "SNAP",
-                    "NEWLEADER",
-                    "UPTODATE",
-                    "PROPOSAL",
-                    "COMMIT",
-                ];
-                assert!(
-                    blocks[0].iter().all(|kind| expected.contains(&kind.as_str())),
-                    "{subject}: {blocks:?}"
-                );
-            }
-            ensemble.start(killed);
         }
+        ensemble.start(killed);
     }
 }
+
+cases!(message_tracker_logs_the_last_packets_of_a_link, check_message_tracker, {
+    java39(Java39),
+    oxkeeper(ours()),
+});
 
 // --- Early ACL checks ---
 
@@ -813,21 +801,21 @@ fn refusals(ensemble: &Ensemble, index: usize) -> Vec<String> {
     seen
 }
 
-#[test]
-fn members_check_acls_early_if_configured() {
-    let (ox, java) = (ours(), Subject::Java39);
-    let cases =
-        [[ox, java, ox], [java, ox, java]].map(|voters| (format!("led by {}", voters[2]), voters));
-    run_cases("refused before the order", cases.to_vec(), 1, |name, voters| {
-        let plan = Plan::new(&voters, &[]).line("enableEagerACLCheck", "true");
-        let mut ensemble = Ensemble::new(&format!("refused before the order {name}"), &plan);
-        ensemble.start_led_by(2);
-        let seen: Vec<Vec<String>> = (0..3).map(|index| refusals(&ensemble, index)).collect();
-        let is_java = |index: &usize| voters[*index] == java;
-        let expected = &seen[(0..3).find(is_java).expect("one is Java's")];
-        expected.iter().for_each(|line| println!("  {line}"));
-        assert!(expected.iter().any(|line| line.ends_with("no zxid")), "{expected:?}");
-        assert!(seen.iter().all(|member| member == expected), "{name}: {seen:#?}");
-        ensemble.assert_same_everywhere();
-    });
+fn compare_eager_acl_checks(name: &str, voters: [Subject; 3]) {
+    let plan = Plan::new(&voters, &[]).line("enableEagerACLCheck", "true");
+    let mut ensemble = Ensemble::new(name, &plan);
+    ensemble.start_led_by(2);
+    let seen: Vec<Vec<String>> = (0..3).map(|index| refusals(&ensemble, index)).collect();
+    let is_java = |index: &usize| voters[*index] == Java39;
+    let expected = &seen[(0..3).find(is_java).expect("one is Java's")];
+    expected.iter().for_each(|line| println!("  {line}"));
+    assert!(expected.iter().any(|line| line.ends_with("no zxid")), "{expected:?}");
+    assert!(seen.iter().all(|member| member == expected), "{name}: {seen:#?}");
+    ensemble.assert_same_everywhere();
 }
+
+cases!(eager_acl_check_matches_zookeeper, compare_eager_acl_checks, {
+    java39_oxkeeper_led_by_java39([Java39, ours(), Java39]),
+    #[ignore = "soak"]
+    oxkeeper_java39_led_by_oxkeeper([ours(), Java39, ours()]),
+});

@@ -1,20 +1,19 @@
 //! A member without a quorum that serves readers (`readonlymode.enabled`): accepted clients,
 //! replies, monitoring, and the return of the quorum. Each is compared with a Java server in the
 //! same state.
-//!
-//! CI runs a selection of cases. For `OXKEEPER_CASES`, `OXKEEPER_SEED` and
-//! `OXKEEPER_ENSEMBLE_SUBJECT` see `mixed`.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::connection::{Connect, Connection};
 use oxkeeper_compat_tests::conversation::{Conversation, differences};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan, ours, run_cases};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan, ours};
 use oxkeeper_compat_tests::four_letter::{Shape, WORDS, bytes, normalized};
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::mask::{Names, session_password};
+use oxkeeper_compat_tests::subject::Subject::Java39;
 use oxkeeper_compat_tests::subject::{
     Subject, class_path, four_letter, free_port, target_directory, workspace,
 };
@@ -348,9 +347,8 @@ fn observe(name: &str, members: Members, local_sessions: bool) -> Vec<String> {
 
 fn compare(name: &str, members: Members, local_sessions: bool) {
     let (theirs, mine) = std::thread::scope(|scope| {
-        let expected = scope.spawn(|| {
-            observe(&format!("reference of {name}"), [Subject::Java39; 3], local_sessions)
-        });
+        let expected =
+            scope.spawn(|| observe(&format!("reference of {name}"), [Java39; 3], local_sessions));
         let mine = observe(name, members, local_sessions);
         (expected.join().expect("the reference"), mine)
     });
@@ -359,18 +357,15 @@ fn compare(name: &str, members: Members, local_sessions: bool) {
     assert!(found.is_empty(), "{name}\n{}", found.concat());
 }
 
-#[test]
-fn an_isolated_member_serves_readers_as_java_does() {
-    let (ox, java) = (ours(), Subject::Java39);
-    let mut cases = Vec::new();
-    for (what, members) in [("ours alone", [ox; 3]), ("ours among java", [ox, java, java])] {
-        for local_sessions in [true, false] {
-            let how = if local_sessions { "with local sessions" } else { "without local sessions" };
-            cases.push((format!("{what}, {how}"), (members, local_sessions)));
-        }
-    }
-    run_cases("read-only server", cases, 1, |name, (members, local)| compare(name, members, local));
-}
+cases!(read_only_mode_matches_zookeeper, compare, {
+    oxkeeper_java39_led_by_java39_with_local_sessions([ours(), Java39, Java39], true),
+    #[ignore = "soak"]
+    all_oxkeeper_with_local_sessions([ours(); 3], true),
+    #[ignore = "soak"]
+    all_oxkeeper_with_global_sessions([ours(); 3], false),
+    #[ignore = "soak"]
+    oxkeeper_java39_led_by_java39_with_global_sessions([ours(), Java39, Java39], false),
+});
 
 /// Returns the lines of a client's output. They are sorted, since one thread prints events while
 /// another prints the rest.
@@ -395,8 +390,8 @@ fn words_of(command: &mut Command) -> Vec<String> {
 }
 
 fn zk_cli(hosts: &str, words: &[&str]) -> Vec<String> {
-    let mut command = short_lived_java(Subject::Java39);
-    command.args(["-cp", &class_path(Subject::Java39)]);
+    let mut command = short_lived_java(Java39);
+    command.args(["-cp", &class_path(Java39)]);
     command.arg(workspace().join("compat-tests/clients/zkcli/WholeLines.java"));
     words_of(command.args(["-server", hosts, "-r"]).args(words))
 }
@@ -449,7 +444,7 @@ fn clients_see(name: &str, subject: Subject) -> Vec<String> {
 #[test]
 fn real_clients_read_without_a_leader_and_find_one() {
     let (theirs, mine) = std::thread::scope(|scope| {
-        let expected = scope.spawn(|| clients_see("reference of readers", Subject::Java39));
+        let expected = scope.spawn(|| clients_see("reference of readers", Java39));
         let mine = clients_see("readers", ours());
         (expected.join().expect("the reference"), mine)
     });

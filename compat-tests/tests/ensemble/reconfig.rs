@@ -1,10 +1,6 @@
 //! Dynamic reconfiguration: refused changes, servers that join, leave, or change role or ports,
-//! including the leader, and the dynamic files. Each scenario runs on an ensemble of Java's
-//! servers, on one of ours and on mixtures, under a load that must lose no write; replies and files
-//! must be equal.
-//!
-//! CI runs one scenario on a selection of mixtures. For `OXKEEPER_CASES`, `OXKEEPER_SEED` and
-//! `OXKEEPER_ENSEMBLE_SUBJECT` see `mixed`.
+//! including the leader, and the dynamic files. Each scenario runs on ZooKeeper, Oxkeeper and mixed
+//! ensembles, under a load that must lose no write; replies and files must be equal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -15,14 +11,16 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::c_library::{Implementation, Threading, compile, on};
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape, missing_on};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, POLL, Plan, ours, run_cases};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, POLL, Plan, ours};
 use oxkeeper_compat_tests::load::{ReadSession, connect};
+use oxkeeper_compat_tests::subject::Subject::{Java38, Java39};
 use oxkeeper_compat_tests::subject::{Subject, class_path, four_letter, oxkeeper_program, serves};
 use oxkeeper_compat_tests::tools::{run, short_lived_java};
 use oxkeeper_compat_tests::verdict::{Syncs, find_violations};
 use oxkeeper_compat_tests::wire::{Reader, op, request};
-use oxkeeper_testkit::ChildGuard;
+use oxkeeper_testkit::{ChildGuard, is_soak};
 
 /// Three voters, the last of which leads at first, and one that joins later.
 type Members = [Subject; 4];
@@ -263,7 +261,7 @@ impl Scenario {
         for &index in members {
             if let Some(subject) = exchange {
                 let other = if self.ensemble.members[index].server.subject == subject {
-                    Subject::Java39
+                    Java39
                 } else {
                     subject
                 };
@@ -533,16 +531,13 @@ fn command_lines(name: &str, members: Members) -> Vec<String> {
         "quit".to_owned(),
     ];
     let printed = [true, false].map(|is_java| {
-        let mut command = if is_java {
-            short_lived_java(Subject::Java39)
-        } else {
-            Command::new(oxkeeper_program())
-        };
+        let mut command =
+            if is_java { short_lived_java(Java39) } else { Command::new(oxkeeper_program()) };
         match is_java {
             true => command.args([
                 "-Xmx256m",
                 "-cp",
-                &class_path(Subject::Java39),
+                &class_path(Java39),
                 "org.apache.zookeeper.ZooKeeperMain",
             ]),
             false => command.arg("cli"),
@@ -595,8 +590,7 @@ fn c_programs(name: &str, members: Members) -> Vec<String> {
             (&linked_with_ours, Implementation::Ours),
         ];
         // CI compares only the original on Java's servers with ours on the others.
-        let runs = match (std::env::var("OXKEEPER_CASES").is_ok(), members == [Subject::Java39; 4])
-        {
+        let runs = match (is_soak(), members == [Java39; 4]) {
             (true, _) => &all[..],
             (false, true) => &all[..1],
             (false, false) => &all[1..2],
@@ -725,7 +719,7 @@ fn c_program(scenario: &Scenario, mut command: Command) -> Vec<String> {
 /// Kills all members during a change, after different delays. The result is the old or the new
 /// configuration, equal on all members, and the new one if the change was acknowledged.
 fn kills(name: &str, members: Members) {
-    let rounds = if std::env::var("OXKEEPER_CASES").is_ok() { 20 } else { 4 };
+    let rounds = if is_soak() { 20 } else { 4 };
     let mut scenario = Scenario::begin(name, members, false);
     for round in 0..rounds {
         let before = configuration(&read_config(scenario.clients[1]).expect("it serves")).0;
@@ -764,64 +758,47 @@ fn wait_for_leader(scenario: &Scenario, voters: &[usize]) -> usize {
     })
 }
 
-type RunScenario = fn(&str, Members) -> Vec<String>;
-
-/// Returns the observations on a Java ensemble, created once.
-fn reference(
-    run: RunScenario,
-    of: &'static OnceLock<Vec<String>>,
-    name: &str,
-) -> &'static Vec<String> {
-    of.get_or_init(|| run(&format!("reconfig-reference-{name}"), [Subject::Java39; 4]))
+/// A scenario, with its transcript on ZooKeeper, which all cases share.
+struct Comparison {
+    run: fn(&str, Members) -> Vec<String>,
+    reference: OnceLock<Vec<String>>,
 }
 
-fn compare_with_java(
-    what: &'static str,
-    run: RunScenario,
-    of: &'static OnceLock<Vec<String>>,
-    count: usize,
-) {
-    let java = Subject::Java39;
-    let mixed = [
-        [ours(); 4],
-        [java, java, ours(), java],
-        [ours(), ours(), java, ours()],
-        [java, ours(), java, ours()],
-    ];
-    compare_these_with_java(what, run, of, count, &mixed);
+impl Comparison {
+    const fn new(run: fn(&str, Members) -> Vec<String>) -> Comparison {
+        Comparison { run, reference: OnceLock::new() }
+    }
 }
 
-fn compare_these_with_java(
-    what: &'static str,
-    run: RunScenario,
-    of: &'static OnceLock<Vec<String>>,
-    count: usize,
-    cases: &[Members],
-) {
-    let cases = cases
-        .iter()
-        .map(|members| (members.map(|subject| subject.to_string()).join(" "), *members))
-        .collect();
-    run_cases(what, cases, count, |name, members| {
-        let expected = reference(run, of, what);
-        let seen = run(&format!("reconfig-{what}-{}", name.replace(' ', "-")), members);
-        for (at, (seen, expected)) in seen.iter().zip(expected).enumerate() {
-            assert_eq!(seen, expected, "{what}, {name}: step {at}");
-        }
-        assert_eq!(seen.len(), expected.len());
-    });
+static INVALID: Comparison = Comparison::new(refusals);
+static ZK_CLI: Comparison = Comparison::new(command_lines);
+static GROUPS: Comparison = Comparison::new(groups);
+static C_LIBRARY: Comparison = Comparison::new(c_programs);
+static CHANGES: Comparison = Comparison::new(changes);
+
+fn compare_with_java(name: &str, comparison: &Comparison, members: Members) {
+    let Comparison { run, reference } = comparison;
+    let expected = reference.get_or_init(|| run(&format!("reference of {name}"), [Java39; 4]));
+    let actual = run(name, members);
+    for (step, (actual, expected)) in actual.iter().zip(expected).enumerate() {
+        assert_eq!(actual, expected, "step {step}");
+    }
+    assert_eq!(actual.len(), expected.len());
 }
 
-#[test]
-fn the_same_changes_are_refused_as_in_java() {
-    static JUDGE: OnceLock<Vec<String>> = OnceLock::new();
-    compare_with_java("refusals", refusals, &JUDGE, 1);
-}
+cases!(invalid_reconfigs_are_refused_as_in_zookeeper, compare_with_java, {
+    oxkeeper_led_by_java39(&INVALID, [ours(), ours(), Java39, ours()]),
+    #[ignore = "soak"]
+    all_oxkeeper(&INVALID, [ours(); 4]),
+    #[ignore = "soak"]
+    java39_led_by_oxkeeper(&INVALID, [Java39, Java39, ours(), Java39]),
+    #[ignore = "soak"]
+    java39_oxkeeper_led_by_java39(&INVALID, [Java39, ours(), Java39, ours()]),
+});
 
 #[test]
 fn a_kill_during_a_change_leaves_one_configuration() {
-    let ours = ours();
-    kills("reconfig-kills", [ours; 4]);
+    kills("reconfig-kills", [ours(); 4]);
 }
 
 /// The leader is removed and names its successor. The members must not wait for votes that Java's
@@ -840,55 +817,59 @@ fn handover(name: &str, members: Members) {
     scenario.wait_for(LEADER, Mode::Follower);
 }
 
-#[test]
-fn a_removed_leader_is_replaced_at_once() {
-    let (ox, java, old) = (ours(), Subject::Java39, Subject::Java38);
-    let cases = [
-        [java, ox, java],
-        [ox, java, java],
-        [java, ox, ox],
-        [ox, java, ox],
-        [ox, ox, java],
-        [ox, ox, ox],
-        [old, ox, old],
-    ];
-    let cases = cases
-        .map(|[one, two, three]| (format!("{one} {two} led by {three}"), [one, two, three, ox]));
-    run_cases("handover", cases.to_vec(), 2, handover);
-}
+cases!(a_removed_leader_is_replaced_before_init_limit, handover, {
+    oxkeeper_java39_led_by_oxkeeper([ours(), Java39, ours(), ours()]),
+    oxkeeper_led_by_java39([ours(), ours(), Java39, ours()]),
+    #[ignore = "soak"]
+    java39_oxkeeper_led_by_java39([Java39, ours(), Java39, ours()]),
+    #[ignore = "soak"]
+    oxkeeper_java39_led_by_java39([ours(), Java39, Java39, ours()]),
+    #[ignore = "soak"]
+    java39_oxkeeper_led_by_oxkeeper([Java39, ours(), ours(), ours()]),
+    #[ignore = "soak"]
+    all_oxkeeper([ours(); 4]),
+    #[ignore = "soak"]
+    java38_oxkeeper_led_by_java38([Java38, ours(), Java38, ours()]),
+});
 
-#[test]
-fn zk_cli_changes_an_ensemble() {
-    static JUDGE: OnceLock<Vec<String>> = OnceLock::new();
-    compare_with_java("command lines", command_lines, &JUDGE, 1);
-}
+cases!(zk_cli_reconfigures_an_ensemble, compare_with_java, {
+    oxkeeper_led_by_java39(&ZK_CLI, [ours(), ours(), Java39, ours()]),
+    #[ignore = "soak"]
+    all_oxkeeper(&ZK_CLI, [ours(); 4]),
+    #[ignore = "soak"]
+    java39_led_by_oxkeeper(&ZK_CLI, [Java39, Java39, ours(), Java39]),
+    #[ignore = "soak"]
+    java39_oxkeeper_led_by_java39(&ZK_CLI, [Java39, ours(), Java39, ours()]),
+});
 
-#[test]
-#[ignore = "waits for cargo xtask soak: two ensembles for half a minute each"]
-fn groups_and_weights_are_replaced_as_a_whole() {
-    static JUDGE: OnceLock<Vec<String>> = OnceLock::new();
-    compare_with_java("groups", groups, &JUDGE, 1);
-}
+cases!(groups_and_weights_need_a_non_incremental_reconfig, compare_with_java, {
+    #[ignore = "soak"]
+    all_oxkeeper(&GROUPS, [ours(); 4]),
+    #[ignore = "soak"]
+    java39_led_by_oxkeeper(&GROUPS, [Java39, Java39, ours(), Java39]),
+    #[ignore = "soak"]
+    oxkeeper_led_by_java39(&GROUPS, [ours(), ours(), Java39, ours()]),
+    #[ignore = "soak"]
+    java39_oxkeeper_led_by_java39(&GROUPS, [Java39, ours(), Java39, ours()]),
+});
 
-#[test]
-fn the_c_library_changes_an_ensemble() {
-    static JUDGE: OnceLock<Vec<String>> = OnceLock::new();
-    // The library also works with servers of 3.8.
-    let java = Subject::Java38;
-    compare_these_with_java(
-        "C programs",
-        c_programs,
-        &JUDGE,
-        1,
-        &[[ours(); 4], [java, ours(), java, ours()], [java; 4]],
-    );
-}
+cases!(the_c_library_reconfigures_an_ensemble, compare_with_java, {
+    java38_oxkeeper_led_by_java38(&C_LIBRARY, [Java38, ours(), Java38, ours()]),
+    #[ignore = "soak"]
+    all_oxkeeper(&C_LIBRARY, [ours(); 4]),
+    #[ignore = "soak"]
+    all_java38(&C_LIBRARY, [Java38; 4]),
+});
 
-#[test]
-fn an_ensemble_changes_as_in_java_and_loses_no_write() {
-    static JUDGE: OnceLock<Vec<String>> = OnceLock::new();
-    compare_with_java("changes", changes, &JUDGE, 1);
-}
+cases!(reconfigs_match_zookeeper_and_lose_no_write, compare_with_java, {
+    oxkeeper_led_by_java39(&CHANGES, [ours(), ours(), Java39, ours()]),
+    #[ignore = "soak"]
+    all_oxkeeper(&CHANGES, [ours(); 4]),
+    #[ignore = "soak"]
+    java39_led_by_oxkeeper(&CHANGES, [Java39, Java39, ours(), Java39]),
+    #[ignore = "soak"]
+    java39_oxkeeper_led_by_java39(&CHANGES, [Java39, ours(), Java39, ours()]),
+});
 
 #[test]
 fn acknowledgements_are_counted_by_the_present_role() {
@@ -923,8 +904,7 @@ fn acknowledgements_are_counted_by_the_present_role() {
 /// writes of the new ensemble exist.
 #[test]
 fn a_reconfiguration_is_kept_where_zoo_cfg_cannot_be_written() {
-    let ours = ours();
-    let plan = Plan::new(&[ours; 3], &[ours])
+    let plan = Plan::new(&[ours(); 3], &[ours()])
         .line("reconfigEnabled", "true")
         .line("standaloneEnabled", "false");
     let ensemble = Ensemble::new("reconfig-read-only", &plan);

@@ -1,19 +1,20 @@
-//! Compares each member of an ensemble with the member of the same role in a Java ensemble: the
-//! usual scripts and the four-letter words, through leader, follower and observer. In mixtures this
-//! includes Java's members, whose replies depend on a leader that may be ours.
+//! Compares each member of an ensemble with the member of the same role in a ZooKeeper ensemble:
+//! the protocol scripts and the four-letter commands, through leader, follower and observer. In
+//! mixed ensembles this includes ZooKeeper's learners, whose replies depend on an Oxkeeper leader.
 //!
-//! CI runs a selection of roles. For `OXKEEPER_CASES`, `OXKEEPER_SEED` and
-//! `OXKEEPER_ENSEMBLE_SUBJECT` see `mixed`. `OXKEEPER_SCRIPT` selects scripts by a part of their
-//! names, `OXKEEPER_SHOWN` sets the number of printed differences.
+//! `OXKEEPER_SCRIPT` selects scripts by a part of their names, `OXKEEPER_SHOWN` sets the number of
+//! printed differences.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::conversation::{Conversation, differences};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, ours, run_cases};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, ours};
 use oxkeeper_compat_tests::four_letter::{WORDS, bytes, normalized};
 use oxkeeper_compat_tests::scripts::{self, Script, Setup};
+use oxkeeper_compat_tests::subject::Subject::Java39;
 use oxkeeper_compat_tests::subject::{Subject, four_letter};
 use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_compat_tests::writer::SequentialWriter;
@@ -287,7 +288,7 @@ fn mismatches(theirs: &Answers, mine: &Answers, is_ours: bool) -> BTreeMap<&'sta
 /// Java's ensembles do not always answer alike, so after a difference a second reference is asked.
 /// The subject is never asked again: each of its answers must equal that of one of the two.
 fn compare(name: &str, members: Members, seat: usize) {
-    let start_reference = || start(&format!("reference of {name}"), [Subject::Java39; 4]);
+    let start_reference = || start(&format!("reference of {name}"), [Java39; 4]);
     let reference = start_reference();
     let subject = start(&format!("members {name}"), members);
     // Runs both at the same time, since they mostly wait.
@@ -311,97 +312,93 @@ fn compare(name: &str, members: Members, seat: usize) {
     subject.assert_same_everywhere();
 }
 
-#[test]
-fn every_role_behaves_as_in_a_java_ensemble() {
-    let (ox, java) = (ours(), Subject::Java39);
-    let seats = [(FOLLOWER, "follower"), (LEADER, "leader"), (OBSERVER, "observer")];
-    let ensembles: [(&str, Members); 3] = [
-        ("ours under java", [ox, java, java, ox]),
-        ("java under ours", [java, java, ox, java]),
-        ("ours alone", [ox; 4]),
-    ];
-    let mut cases = Vec::new();
-    for (what, members) in ensembles {
-        for (seat, role) in seats {
-            // A leading Java server cannot differ from the reference.
-            if members[LEADER] == ox || seat != LEADER {
-                cases.push((format!("{what}, {role}"), (members, seat)));
-            }
-        }
-    }
-    run_cases("seat", cases, 1, |name, (members, seat)| compare(name, members, seat));
+cases!(replies_match_the_same_role_in_zookeeper, compare, {
+    oxkeeper_follower_of_oxkeeper([ours(); 4], FOLLOWER),
+    #[ignore = "soak"]
+    oxkeeper_follower_of_java39([ours(), Java39, Java39, ours()], FOLLOWER),
+    #[ignore = "soak"]
+    oxkeeper_observer_of_java39([ours(), Java39, Java39, ours()], OBSERVER),
+    #[ignore = "soak"]
+    java39_follower_of_oxkeeper([Java39, Java39, ours(), Java39], FOLLOWER),
+    #[ignore = "soak"]
+    oxkeeper_leader_of_java39([Java39, Java39, ours(), Java39], LEADER),
+    #[ignore = "soak"]
+    java39_observer_of_oxkeeper([Java39, Java39, ours(), Java39], OBSERVER),
+    #[ignore = "soak"]
+    oxkeeper_leader_of_oxkeeper([ours(); 4], LEADER),
+    #[ignore = "soak"]
+    oxkeeper_observer_of_oxkeeper([ours(); 4], OBSERVER),
+});
+
+fn check_statistics_reset(name: &str, subject: Subject) {
+    const WRITES: usize = 2000;
+    let mut ensemble = Ensemble::new(name, &Plan::new(&[subject; 3], &[]));
+    ensemble.start_led_by(LEADER);
+    SequentialWriter::open(&ensemble, FOLLOWER, "first").write(WRITES);
+    let received = |ensemble: &Ensemble| {
+        ensemble.monitor(FOLLOWER)["packets_received"].parse::<usize>().expect("a number")
+    };
+    assert!(received(&ensemble) >= WRITES, "{subject}");
+    ensemble.kill(LEADER);
+    ensemble.wait_for_leader_among(&[0, 1]);
+    ensemble.wait_until_serving(FOLLOWER);
+    let now = received(&ensemble);
+    assert!(now < WRITES, "{subject}: {now} packets without any request");
 }
 
-/// Statistics begin anew in each term of a leader.
-#[test]
-fn statistics_begin_anew_in_each_term() {
-    const WRITES: usize = 2000;
-    for subject in [Subject::Java39, ours()] {
-        let mut ensemble =
-            Ensemble::new(&format!("terms of {subject}"), &Plan::new(&[subject; 3], &[]));
-        ensemble.start_led_by(LEADER);
-        SequentialWriter::open(&ensemble, FOLLOWER, "first").write(WRITES);
-        let received = |ensemble: &Ensemble| {
-            ensemble.monitor(FOLLOWER)["packets_received"].parse::<usize>().expect("a number")
-        };
-        assert!(received(&ensemble) >= WRITES, "{subject}");
-        ensemble.kill(LEADER);
-        ensemble.wait_for_leader_among(&[0, 1]);
-        ensemble.wait_until_serving(FOLLOWER);
-        let now = received(&ensemble);
-        assert!(now < WRITES, "{subject}: {now} packets without any request");
-    }
-}
+cases!(statistics_are_reset_after_an_election, check_statistics_reset, {
+    java39(Java39),
+    oxkeeper(ours()),
+});
 
 /// Reports and writes need the same locks on the tree and the quorum state, and must not deadlock.
-#[test]
-fn reports_under_load_do_not_block_members() {
-    for subject in [Subject::Java39, ours()] {
-        let mut ensemble = Ensemble::new(
-            &format!("reports of {subject}"),
-            &Plan::new(&[subject; 3], &[]).with_admin(),
-        );
-        ensemble.start_all();
-        // Java's reports take longest.
-        let rounds = if subject == Subject::Oxkeeper { 1000 } else { 30 };
-        let reporting = AtomicUsize::new(2 * ensemble.members.len());
-        std::thread::scope(|scope| {
-            let (ensemble, reporting) = (&ensemble, &reporting);
-            for (index, prefix) in ensemble.all_members().into_iter().zip(["a", "b", "c"]) {
+fn monitor_under_load(name: &str, subject: Subject) {
+    let mut ensemble = Ensemble::new(name, &Plan::new(&[subject; 3], &[]).with_admin());
+    ensemble.start_all();
+    // Java's reports take longest.
+    let rounds = if subject == Subject::Oxkeeper { 1000 } else { 30 };
+    let reporting = AtomicUsize::new(2 * ensemble.members.len());
+    std::thread::scope(|scope| {
+        let (ensemble, reporting) = (&ensemble, &reporting);
+        for (index, prefix) in ensemble.all_members().into_iter().zip(["a", "b", "c"]) {
+            scope.spawn(move || {
+                let mut writer = SequentialWriter::open(ensemble, index, prefix);
+                writer.write(1);
+                let path = writer.acknowledged[0].clone();
+                while reporting.load(Ordering::Relaxed) > 0 {
+                    writer.write_over(&path, 100);
+                }
+            });
+            let report = |what: &'static [&'static str],
+                          ask: fn(&Ensemble, usize, &str) -> bool| {
                 scope.spawn(move || {
-                    let mut writer = SequentialWriter::open(ensemble, index, prefix);
-                    writer.write(1);
-                    let path = writer.acknowledged[0].clone();
-                    while reporting.load(Ordering::Relaxed) > 0 {
-                        writer.write_over(&path, 100);
-                    }
-                });
-                let report =
-                    |what: &'static [&'static str], ask: fn(&Ensemble, usize, &str) -> bool| {
-                        scope.spawn(move || {
-                            let silent: Vec<_> = what
-                                .iter()
-                                .cycle()
-                                .take(rounds)
-                                .filter(|what| !ask(ensemble, index, what))
-                                .collect();
-                            reporting.fetch_sub(1, Ordering::Relaxed);
-                            assert!(
-                                silent.is_empty(),
-                                "server {} of {subject} did not answer {silent:?}",
-                                index + 1
-                            );
-                        })
-                    };
-                report(&["mntr", "srvr", "stat", "conf"], |ensemble, index, word| {
-                    four_letter(ensemble.address(index), word.as_bytes())
-                        .is_ok_and(|text| !text.is_empty())
-                });
-                report(&["monitor", "stats", "leader"], |ensemble, index, command| {
-                    !ensemble.admin(index, command).is_empty()
-                });
-            }
-        });
-        ensemble.assert_same_everywhere();
-    }
+                    let silent: Vec<_> = what
+                        .iter()
+                        .cycle()
+                        .take(rounds)
+                        .filter(|what| !ask(ensemble, index, what))
+                        .collect();
+                    reporting.fetch_sub(1, Ordering::Relaxed);
+                    assert!(
+                        silent.is_empty(),
+                        "server {} of {subject} did not answer {silent:?}",
+                        index + 1
+                    );
+                })
+            };
+            report(&["mntr", "srvr", "stat", "conf"], |ensemble, index, word| {
+                four_letter(ensemble.address(index), word.as_bytes())
+                    .is_ok_and(|text| !text.is_empty())
+            });
+            report(&["monitor", "stats", "leader"], |ensemble, index, command| {
+                !ensemble.admin(index, command).is_empty()
+            });
+        }
+    });
+    ensemble.assert_same_everywhere();
 }
+
+cases!(monitoring_commands_do_not_deadlock_with_writes, monitor_under_load, {
+    java39(Java39),
+    oxkeeper(ours()),
+});

@@ -1,19 +1,16 @@
-//! Ensembles of Java's servers and ours whose members protect their links with TLS, DIGEST-MD5 or
-//! Kerberos.
-//!
-//! `OXKEEPER_CASES` and `OXKEEPER_SEED` choose cases as in `mixed.rs`.
+//! Ensembles of ZooKeeper and Oxkeeper servers with quorum TLS, DIGEST-MD5 or Kerberos.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
+use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
 use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
-use oxkeeper_compat_tests::ensemble::{
-    Ensemble, Mode, POLL, Plan, Synchronisation, ours, run_cases,
-};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, POLL, Plan, Synchronisation, ours};
 use oxkeeper_compat_tests::mask::session_password;
 use oxkeeper_compat_tests::quorum_security::{LOGIN, Protection, Secrets, digest_login, names_of};
 use oxkeeper_compat_tests::reload::{BROKEN, reload, try_reload};
+use oxkeeper_compat_tests::subject::Subject::Java39;
 use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory};
 use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_compat_tests::writer::{
@@ -21,51 +18,17 @@ use oxkeeper_compat_tests::writer::{
 };
 use oxkeeper_testkit::TIMEOUT;
 
-const PROTECTIONS: [Protection; 4] =
-    [Protection::Digest, Protection::Tls, Protection::Kerberos, Protection::TlsAndDigest];
-
-/// Three voters, of which the last one leads first, and an observer.
-#[derive(Clone, Debug)]
-struct Mixture {
-    protection: Protection,
-    voters: [Subject; 3],
-    observer: Subject,
-}
-
-fn mixtures() -> Vec<(String, Mixture)> {
-    let (ox, java) = (ours(), Subject::Java39);
-    let voters = [
-        ([java, java, ox], java),
-        ([ox, ox, java], ox),
-        ([ox, java, ox], ox),
-        ([java, ox, java], ox),
-        ([ox, ox, ox], ox),
-    ];
-    let named = PROTECTIONS.into_iter().flat_map(|protection| {
-        voters.into_iter().map(move |(voters, observer)| {
-            let name = format!(
-                "{protection:?}: {} {} led by {}, observer {observer}",
-                voters[0], voters[1], voters[2]
-            );
-            (name, Mixture { protection, voters, observer })
-        })
-    });
-    named.collect()
-}
-
 /// Each kind of synchronisation under each leader, and an observer behind an observer master.
-fn synchronise(name: &str, mixture: &Mixture) {
-    let mut plan =
-        Plan::new(&mixture.voters, &[mixture.observer]).line("snapshotSizeFactor", "1000000");
+fn synchronise(name: &str, protection: Protection, voters: [Subject; 3], observer: Subject) {
+    let mut plan = Plan::new(&voters, &[observer]).line("snapshotSizeFactor", "1000000");
     // With `_HOST` in the principal, a Java observer fails on the missing name of its master: a
     // NullPointerException.
-    let has_master = mixture.observer == ours() || mixture.protection != Protection::Kerberos;
+    let has_master = observer == ours() || protection != Protection::Kerberos;
     if has_master {
         plan = plan.line("observerMasterPort", "2191");
     }
-    let (mut ensemble, secrets) =
-        Secrets::prepare(&format!("protected {name}"), plan, mixture.protection);
-    secrets.protect(&mut ensemble, mixture.protection);
+    let (mut ensemble, secrets) = Secrets::prepare(name, plan, protection);
+    secrets.protect(&mut ensemble, protection);
     ensemble.start_led_by(2);
     let master =
         ensemble.monitor(3).get("observer_master_id").and_then(|id| id.parse::<usize>().ok());
@@ -99,15 +62,60 @@ fn synchronise(name: &str, mixture: &Mixture) {
     assert_consistent(&ensemble, load);
 }
 
-#[test]
-fn protected_members_lead_and_follow_in_every_mixture() {
-    run_cases("protected mixture", mixtures(), 3, |name, mixture| synchronise(name, &mixture));
-}
+cases!(secured_members_synchronise_and_fail_over, synchronise, {
+    digest_all_oxkeeper(Protection::Digest, [ours(); 3], ours()),
+    kerberos_java39_led_by_oxkeeper(Protection::Kerberos, [Java39, Java39, ours()], Java39),
+    kerberos_java39_oxkeeper_led_by_java39(Protection::Kerberos, [Java39, ours(), Java39], ours()),
+    #[ignore = "soak"]
+    digest_java39_led_by_oxkeeper(Protection::Digest, [Java39, Java39, ours()], Java39),
+    #[ignore = "soak"]
+    digest_oxkeeper_led_by_java39(Protection::Digest, [ours(), ours(), Java39], ours()),
+    #[ignore = "soak"]
+    digest_oxkeeper_java39_led_by_oxkeeper(Protection::Digest, [ours(), Java39, ours()], ours()),
+    #[ignore = "soak"]
+    digest_java39_oxkeeper_led_by_java39(Protection::Digest, [Java39, ours(), Java39], ours()),
+    #[ignore = "soak"]
+    tls_java39_led_by_oxkeeper(Protection::Tls, [Java39, Java39, ours()], Java39),
+    #[ignore = "soak"]
+    tls_oxkeeper_led_by_java39(Protection::Tls, [ours(), ours(), Java39], ours()),
+    #[ignore = "soak"]
+    tls_oxkeeper_java39_led_by_oxkeeper(Protection::Tls, [ours(), Java39, ours()], ours()),
+    #[ignore = "soak"]
+    tls_java39_oxkeeper_led_by_java39(Protection::Tls, [Java39, ours(), Java39], ours()),
+    #[ignore = "soak"]
+    tls_all_oxkeeper(Protection::Tls, [ours(); 3], ours()),
+    #[ignore = "soak"]
+    kerberos_oxkeeper_led_by_java39(Protection::Kerberos, [ours(), ours(), Java39], ours()),
+    #[ignore = "soak"]
+    kerberos_oxkeeper_java39_led_by_oxkeeper(
+        Protection::Kerberos, [ours(), Java39, ours()], ours()
+    ),
+    #[ignore = "soak"]
+    kerberos_all_oxkeeper(Protection::Kerberos, [ours(); 3], ours()),
+    #[ignore = "soak"]
+    tls_and_digest_java39_led_by_oxkeeper(
+        Protection::TlsAndDigest, [Java39, Java39, ours()], Java39
+    ),
+    #[ignore = "soak"]
+    tls_and_digest_oxkeeper_led_by_java39(
+        Protection::TlsAndDigest, [ours(), ours(), Java39], ours()
+    ),
+    #[ignore = "soak"]
+    tls_and_digest_oxkeeper_java39_led_by_oxkeeper(
+        Protection::TlsAndDigest, [ours(), Java39, ours()], ours()
+    ),
+    #[ignore = "soak"]
+    tls_and_digest_java39_oxkeeper_led_by_java39(
+        Protection::TlsAndDigest, [Java39, ours(), Java39], ours()
+    ),
+    #[ignore = "soak"]
+    tls_and_digest_all_oxkeeper(Protection::TlsAndDigest, [ours(); 3], ours()),
+});
 
 /// A former leader has writes that nobody else has.
-fn truncate(name: &str, (protection, leader, learner): (Protection, Subject, Subject)) {
+fn truncate(name: &str, protection: Protection, leader: Subject, learner: Subject) {
     let plan = Plan::new(&[leader, leader, learner], &[]).tick_ms(2000);
-    let (mut ensemble, secrets) = Secrets::prepare(&format!("protected {name}"), plan, protection);
+    let (mut ensemble, secrets) = Secrets::prepare(name, plan, protection);
     secrets.protect(&mut ensemble, protection);
     let Deposed { acknowledged, lost } = depose_with_a_tail(&mut ensemble);
     let mark = ensemble.log_positions();
@@ -117,16 +125,23 @@ fn truncate(name: &str, (protection, leader, learner): (Protection, Subject, Sub
     ensemble.assert_same_everywhere();
 }
 
-#[test]
-fn protected_members_truncate_what_no_quorum_has() {
-    let (ox, java) = (ours(), Subject::Java39);
-    let pairs = PROTECTIONS
-        .into_iter()
-        .flat_map(|protection| [(protection, java, ox), (protection, ox, java)]);
-    let cases =
-        pairs.map(|case| (format!("truncation {:?}, {} under {}", case.0, case.2, case.1), case));
-    run_cases("truncation", cases.collect(), 1, truncate);
-}
+cases!(secured_former_leader_gets_trunc, truncate, {
+    kerberos_oxkeeper_to_java39(Protection::Kerberos, ours(), Java39),
+    #[ignore = "soak"]
+    digest_java39_to_oxkeeper(Protection::Digest, Java39, ours()),
+    #[ignore = "soak"]
+    digest_oxkeeper_to_java39(Protection::Digest, ours(), Java39),
+    #[ignore = "soak"]
+    tls_java39_to_oxkeeper(Protection::Tls, Java39, ours()),
+    #[ignore = "soak"]
+    tls_oxkeeper_to_java39(Protection::Tls, ours(), Java39),
+    #[ignore = "soak"]
+    kerberos_java39_to_oxkeeper(Protection::Kerberos, Java39, ours()),
+    #[ignore = "soak"]
+    tls_and_digest_java39_to_oxkeeper(Protection::TlsAndDigest, Java39, ours()),
+    #[ignore = "soak"]
+    tls_and_digest_oxkeeper_to_java39(Protection::TlsAndDigest, ours(), Java39),
+});
 
 /// A change of lines that all members make one after the other.
 type Step = Vec<(&'static str, &'static str)>;
@@ -150,9 +165,8 @@ fn steps(protection: Protection) -> Vec<Step> {
     [on, off].concat()
 }
 
-fn roll(name: &str, (protection, voters): (Protection, [Subject; 3])) {
-    let (mut ensemble, secrets) =
-        Secrets::prepare(&format!("rolled {name}"), Plan::new(&voters, &[]), protection);
+fn roll(name: &str, protection: Protection, voters: [Subject; 3]) {
+    let (mut ensemble, secrets) = Secrets::prepare(name, Plan::new(&voters, &[]), protection);
     if protection == Protection::Kerberos {
         for index in 0..3 {
             secrets.set(
@@ -178,17 +192,25 @@ fn roll(name: &str, (protection, voters): (Protection, [Subject; 3])) {
     assert_consistent(&ensemble, load);
 }
 
-#[test]
-fn protection_is_switched_on_and_off_under_load() {
-    let (ox, java) = (ours(), Subject::Java39);
-    let mixtures = [[java, ox, ox], [ox, java, java], [ox; 3]];
-    let protections = [Protection::Tls, Protection::Digest, Protection::Kerberos];
-    let cases =
-        protections.into_iter().flat_map(|protection| mixtures.map(|voters| (protection, voters)));
-    let cases = cases
-        .map(|case| (format!("{:?}: {} {} {}", case.0, case.1[0], case.1[1], case.1[2]), case));
-    run_cases("protection rolled", cases.collect(), 1, roll);
-}
+cases!(rolling_restarts_enable_and_disable_security, roll, {
+    digest_all_oxkeeper(Protection::Digest, [ours(); 3]),
+    #[ignore = "soak"]
+    tls_java39_oxkeeper_led_by_oxkeeper(Protection::Tls, [Java39, ours(), ours()]),
+    #[ignore = "soak"]
+    tls_oxkeeper_java39_led_by_java39(Protection::Tls, [ours(), Java39, Java39]),
+    #[ignore = "soak"]
+    tls_all_oxkeeper(Protection::Tls, [ours(); 3]),
+    #[ignore = "soak"]
+    digest_java39_oxkeeper_led_by_oxkeeper(Protection::Digest, [Java39, ours(), ours()]),
+    #[ignore = "soak"]
+    digest_oxkeeper_java39_led_by_java39(Protection::Digest, [ours(), Java39, Java39]),
+    #[ignore = "soak"]
+    kerberos_java39_oxkeeper_led_by_oxkeeper(Protection::Kerberos, [Java39, ours(), ours()]),
+    #[ignore = "soak"]
+    kerberos_oxkeeper_java39_led_by_java39(Protection::Kerberos, [ours(), Java39, Java39]),
+    #[ignore = "soak"]
+    kerberos_all_oxkeeper(Protection::Kerberos, [ours(); 3]),
+});
 
 /// With a secret in `oxkeeper.session.secretFile`, a session moves between the members, and its id
 /// is not enough to take it over.
@@ -251,51 +273,52 @@ const BLOCKED: &str = "Blocked insecure connection attempt";
 
 /// Sends a request of HTTP to the election port, closes a connection without a word, and leaves one
 /// silent.
-#[test]
-fn each_connection_without_tls_is_blocked_and_logged() {
-    for subject in [Subject::Java39, ours()] {
-        let plan = Plan::new(&[subject; 2], &[])
-            .line("ssl.quorum.handshakeDetectionTimeoutMillis", "1000");
-        let (mut ensemble, secrets) =
-            Secrets::prepare("insecure connections", plan, Protection::Tls);
-        secrets.protect(&mut ensemble, Protection::Tls);
-        ensemble.spawn(0);
-        let port = SocketAddr::new(ensemble.address(0).ip(), 3888);
-        let mut silent = POLL.for_ok(format!("the port of {subject}"), || TcpStream::connect(port));
-        let mut answer = Vec::new();
-        silent.set_read_timeout(Some(TIMEOUT)).expect("a time limit");
-        silent.read_to_end(&mut answer).expect("the port closes it");
-        let mut plain = TcpStream::connect(port).expect("the port is open");
-        plain.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("the port is open");
-        drop(TcpStream::connect(port).expect("the port is open"));
-        let server = &ensemble.members[0].server;
-        server.wait_until("three refusals", || server.log().matches(BLOCKED).count() >= 3);
-        assert!(answer.is_empty(), "{subject}: {answer:?}");
-    }
+fn connect_without_tls(name: &str, subject: Subject) {
+    let plan =
+        Plan::new(&[subject; 2], &[]).line("ssl.quorum.handshakeDetectionTimeoutMillis", "1000");
+    let (mut ensemble, secrets) = Secrets::prepare(name, plan, Protection::Tls);
+    secrets.protect(&mut ensemble, Protection::Tls);
+    ensemble.spawn(0);
+    let port = SocketAddr::new(ensemble.address(0).ip(), 3888);
+    let mut silent = POLL.for_ok(format!("the port of {subject}"), || TcpStream::connect(port));
+    let mut answer = Vec::new();
+    silent.set_read_timeout(Some(TIMEOUT)).expect("a time limit");
+    silent.read_to_end(&mut answer).expect("the port closes it");
+    let mut plain = TcpStream::connect(port).expect("the port is open");
+    plain.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("the port is open");
+    drop(TcpStream::connect(port).expect("the port is open"));
+    let server = &ensemble.members[0].server;
+    server.wait_until("three refusals", || server.log().matches(BLOCKED).count() >= 3);
+    assert!(answer.is_empty(), "{subject}: {answer:?}");
 }
+
+cases!(connections_without_tls_are_blocked_and_logged, connect_without_tls, {
+    java39(Java39),
+    oxkeeper(ours()),
+});
 
 /// What is wrong about a member.
 #[derive(Clone, Copy, Debug)]
 enum Fault {
-    Password,
+    WrongPassword,
     /// It speaks no TLS.
-    Plain,
+    NoTls,
     /// Its certificate is of an authority that nobody trusts.
-    Authority,
+    UntrustedCa,
     /// Its certificate is for another address.
-    Host,
+    WrongHost,
     /// Its principal is that of no member.
-    Principal,
+    UnknownPrincipal,
 }
 
 fn prepare_for(name: &str, fault: Fault, voters: [Subject; 2]) -> (Ensemble, Secrets) {
     let protection = match fault {
-        Fault::Password => Protection::Digest,
-        Fault::Principal => Protection::Kerberos,
-        Fault::Plain | Fault::Authority | Fault::Host => Protection::Tls,
+        Fault::WrongPassword => Protection::Digest,
+        Fault::UnknownPrincipal => Protection::Kerberos,
+        Fault::NoTls | Fault::UntrustedCa | Fault::WrongHost => Protection::Tls,
     };
     let plan = Plan::new(&[voters[0], voters[1], ours()], &[]);
-    let (mut ensemble, secrets) = Secrets::prepare(&format!("refused {name}"), plan, protection);
+    let (mut ensemble, secrets) = Secrets::prepare(name, plan, protection);
     secrets.protect(&mut ensemble, protection);
     (ensemble, secrets)
 }
@@ -303,18 +326,18 @@ fn prepare_for(name: &str, fault: Fault, voters: [Subject; 2]) -> (Ensemble, Sec
 /// Gives the third member this fault.
 fn inflict(fault: Fault, ensemble: &mut Ensemble, secrets: &Secrets) {
     match fault {
-        Fault::Password => {
+        Fault::WrongPassword => {
             std::fs::write(secrets.path("jaas3.conf"), digest_login("guess")).expect("a JAAS file")
         }
-        Fault::Principal => {
+        Fault::UnknownPrincipal => {
             let path = secrets.path("jaas3.conf");
             secrets.add_principal("zkquorum/stranger");
             let own = format!("zkquorum/{}@", ensemble.address(2).ip());
             let text = std::fs::read_to_string(&path).expect("a JAAS file");
             std::fs::write(&path, text.replace(&own, "zkquorum/stranger@")).expect("a JAAS file");
         }
-        Fault::Plain => secrets.set(ensemble, 2, ("sslQuorum", "false")),
-        Fault::Authority => {
+        Fault::NoTls => secrets.set(ensemble, 2, ("sslQuorum", "false")),
+        Fault::UntrustedCa => {
             secrets.make_authority("other");
             secrets.make_key_store(
                 "other",
@@ -322,12 +345,12 @@ fn inflict(fault: Fault, ensemble: &mut Ensemble, secrets: &Secrets) {
                 &names_of(&ensemble.address(2).ip().to_string()),
             );
         }
-        Fault::Host => secrets.make_key_store("ca", "member3", "IP:127.0.0.99"),
+        Fault::WrongHost => secrets.make_key_store("ca", "member3", "IP:127.0.0.99"),
     }
 }
 
 /// Two members serve, and a third one is refused.
-fn refuse(name: &str, (fault, voters): (Fault, [Subject; 2])) {
+fn refuse(name: &str, fault: Fault, voters: [Subject; 2]) {
     let (mut ensemble, secrets) = prepare_for(name, fault, voters);
     inflict(fault, &mut ensemble, &secrets);
     ensemble.spawn(0);
@@ -340,9 +363,9 @@ fn refuse(name: &str, (fault, voters): (Fault, [Subject; 2])) {
     let mark = ensemble.log_positions();
     ensemble.spawn(2);
     let expected = match fault {
-        Fault::Password | Fault::Principal => "ailed to authenticate",
-        Fault::Plain => BLOCKED,
-        Fault::Authority | Fault::Host => "ertificate",
+        Fault::WrongPassword | Fault::UnknownPrincipal => "ailed to authenticate",
+        Fault::NoTls => BLOCKED,
+        Fault::UntrustedCa | Fault::WrongHost => "ertificate",
     };
     ensemble.members[1].server.wait_until(format!("{expected:?} in a log"), || {
         (0..2).any(|index| ensemble.log_since(index, &mark).contains(expected))
@@ -354,31 +377,48 @@ fn refuse(name: &str, (fault, voters): (Fault, [Subject; 2])) {
     assert_consistent(&ensemble, load);
 }
 
-#[test]
-fn a_member_without_the_right_secret_is_refused() {
-    let (ox, java) = (ours(), Subject::Java39);
-    let faults = [Fault::Password, Fault::Plain, Fault::Authority, Fault::Host, Fault::Principal];
-    let cases =
-        faults.into_iter().flat_map(|fault| [[ox, ox], [java, ox]].map(|voters| (fault, voters)));
-    let cases =
-        cases.map(|case| (format!("{:?} at {} and {}", case.0, case.1[0], case.1[1]), case));
-    run_cases("refusal", cases.collect(), 3, refuse);
+cases!(a_member_with_invalid_credentials_is_refused, refuse, {
+    wrong_password_in_mixed_ensemble(Fault::WrongPassword, [Java39, ours()]),
+    untrusted_ca_in_oxkeeper_ensemble(Fault::UntrustedCa, [ours(); 2]),
+    wrong_host_in_oxkeeper_ensemble(Fault::WrongHost, [ours(); 2]),
+    #[ignore = "soak"]
+    wrong_password_in_oxkeeper_ensemble(Fault::WrongPassword, [ours(); 2]),
+    #[ignore = "soak"]
+    no_tls_in_oxkeeper_ensemble(Fault::NoTls, [ours(); 2]),
+    #[ignore = "soak"]
+    no_tls_in_mixed_ensemble(Fault::NoTls, [Java39, ours()]),
+    #[ignore = "soak"]
+    untrusted_ca_in_mixed_ensemble(Fault::UntrustedCa, [Java39, ours()]),
+    #[ignore = "soak"]
+    wrong_host_in_mixed_ensemble(Fault::WrongHost, [Java39, ours()]),
+    #[ignore = "soak"]
+    unknown_principal_in_oxkeeper_ensemble(Fault::UnknownPrincipal, [ours(); 2]),
+    #[ignore = "soak"]
+    unknown_principal_in_mixed_ensemble(Fault::UnknownPrincipal, [Java39, ours()]),
+});
+
+fn reload_with_fault(name: &str, fault: Fault, leader: Subject) {
+    let (mut ensemble, secrets) = prepare_for(name, fault, [ours(), leader]);
+    ensemble.start_led_by(1);
+    reload(&ensemble.members[2].server);
+    inflict(fault, &mut ensemble, &secrets);
+    let outcome = try_reload(ensemble.members[2].server.process_id());
+    let is_refused = outcome.errors.contains("cannot join the leader");
+    assert!(outcome.code == Some(BROKEN) && is_refused, "{name}: {outcome:?}");
+    assert_eq!(ensemble.mode(2), Some(Mode::Follower));
 }
 
-#[test]
-#[ignore = "six ensembles, with a KDC and Java"]
-fn a_reload_tries_its_credentials_at_the_leader() {
-    for fault in [Fault::Password, Fault::Authority, Fault::Principal] {
-        for leader in [ours(), Subject::Java39] {
-            let name = format!("reload {fault:?} under {leader}");
-            let (mut ensemble, secrets) = prepare_for(&name, fault, [ours(), leader]);
-            ensemble.start_led_by(1);
-            reload(&ensemble.members[2].server);
-            inflict(fault, &mut ensemble, &secrets);
-            let outcome = try_reload(ensemble.members[2].server.process_id());
-            let is_refused = outcome.errors.contains("cannot join the leader");
-            assert!(outcome.code == Some(BROKEN) && is_refused, "{name}: {outcome:?}");
-            assert_eq!(ensemble.mode(2), Some(Mode::Follower));
-        }
-    }
-}
+cases!(a_reload_with_invalid_credentials_is_refused, reload_with_fault, {
+    #[ignore = "soak"]
+    wrong_password_with_oxkeeper_leader(Fault::WrongPassword, ours()),
+    #[ignore = "soak"]
+    wrong_password_with_java39_leader(Fault::WrongPassword, Java39),
+    #[ignore = "soak"]
+    untrusted_ca_with_oxkeeper_leader(Fault::UntrustedCa, ours()),
+    #[ignore = "soak"]
+    untrusted_ca_with_java39_leader(Fault::UntrustedCa, Java39),
+    #[ignore = "soak"]
+    unknown_principal_with_oxkeeper_leader(Fault::UnknownPrincipal, ours()),
+    #[ignore = "soak"]
+    unknown_principal_with_java39_leader(Fault::UnknownPrincipal, Java39),
+});
