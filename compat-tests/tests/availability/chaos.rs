@@ -6,18 +6,16 @@
 //! a missing commit fails a test, not a late one. Namespaces and mounts need root.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io::{ErrorKind, Write};
-use std::path::PathBuf;
-use std::process::Command;
+use std::fs;
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape, missing_on};
-use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
+use oxkeeper_compat_tests::client::{Client, Reply};
+use oxkeeper_compat_tests::connection::Connect;
 use oxkeeper_compat_tests::ensemble::{Ensemble, LogPositions, POLL, Plan, ours};
-use oxkeeper_compat_tests::load::{connect, header};
 use oxkeeper_compat_tests::network::Network;
+use oxkeeper_compat_tests::small_disk::SmallDisk;
 use oxkeeper_compat_tests::subject::Subject;
 use oxkeeper_compat_tests::verdict::{Syncs, find_violations};
 use oxkeeper_compat_tests::wire::request;
@@ -45,18 +43,19 @@ fn syncs() -> Syncs {
     if ours() == Subject::Oxkeeper { Syncs::Linearizable } else { Syncs::AsJava }
 }
 
+/// Connects a client with a short reply timeout, since the member may be unable to commit.
+fn connect_probe(ensemble: &Ensemble, index: usize) -> Option<Client> {
+    let request = Connect { timeout_ms: 4000, ..Connect::default() };
+    Client::try_handshake(ensemble.address(index), &request, Duration::from_secs(2))
+}
+
 /// Writes the same node through these members until it succeeds, and returns how many ticks that
 /// took.
 fn ticks_to_commit(ensemble: &Ensemble, members: &BTreeSet<usize>, why: &str) -> f64 {
     let begun = Instant::now();
-    let timeout = Duration::from_secs(2);
     let attempt = |index: &usize| {
-        let mut connection = Connection::open(ensemble.address(*index)).ok()?;
-        connection.send(&Connect { timeout_ms: 4000, ..Connect::default() }.frame());
-        let connected = Connected::parse(&connection.receive(timeout).ok()?).ok()?;
-        connection.send(&request::set_data("/registers", Some(b"probe"), -1).frame(1));
-        let answer = header(&connection.receive(timeout).ok()?);
-        (connected.session != 0 && answer.2 == 0).then_some(())
+        let write = request::set_data("/registers", Some(b"probe"), -1);
+        connect_probe(ensemble, *index)?.try_call(&write).ok().filter(Reply::is_ok)
     };
     ensemble.wait_for(format!("a committed write: {why}"), || members.iter().find_map(attempt));
     begun.elapsed().as_secs_f64() * 1000.0 / f64::from(ensemble.plan.tick_ms)
@@ -363,51 +362,6 @@ fn a_paused_leader_leads_no_more() {
     assert_consistent(&mut ensemble, load);
 }
 
-/// A file system of 32 MiB for one member, unmounted when dropped.
-struct SmallDisk {
-    path: PathBuf,
-}
-
-impl SmallDisk {
-    fn mount(path: PathBuf) -> SmallDisk {
-        let status = Command::new("mount")
-            .args(["-t", "tmpfs", "-o", "size=32m", "tmpfs"])
-            .arg(&path)
-            .status()
-            .expect("mount runs");
-        assert!(status.success(), "this test mounts a tmpfs and needs root for it");
-        SmallDisk { path }
-    }
-
-    fn fill(&self) {
-        let mut file = File::options()
-            .create(true)
-            .append(true)
-            .open(self.path.join("ballast"))
-            .expect("ballast");
-        for size in [1 << 20, 1 << 12, 1] {
-            let block = vec![1; size];
-            loop {
-                match file.write(&block) {
-                    Ok(_) => {}
-                    Err(error) if error.kind() == ErrorKind::StorageFull => break,
-                    Err(error) => panic!("{error}"),
-                }
-            }
-        }
-    }
-
-    fn make_room(&self) {
-        fs::remove_file(self.path.join("ballast")).expect("ballast");
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        let _ = Command::new("umount").arg("-l").arg(&self.path).status();
-    }
-}
-
 /// Returns whether a member has logged that its disk is full, or has ended.
 fn has_noticed(ensemble: &mut Ensemble, victim: usize, mark: &LogPositions) -> bool {
     let logged = ensemble.log_since(victim, mark).to_lowercase();
@@ -419,14 +373,12 @@ fn has_noticed(ensemble: &mut Ensemble, victim: usize, mark: &LogPositions) -> b
 /// Writes half a megabyte of nodes and ignores failures.
 fn write_nodes(ensemble: &Ensemble, members: &BTreeSet<usize>, number: u64) {
     for index in members {
-        let Some((mut connection, _)) = connect(ensemble.address(*index), None, 4000) else {
-            continue;
-        };
+        let Some(mut client) = connect_probe(ensemble, *index) else { continue };
         let data = "x".repeat(50_000);
-        for xid in 1..=10 {
-            connection.send(&request::create(&format!("/feed{number}-{xid}"), &data).frame(xid));
-        }
-        if (1..=10).all(|_| connection.receive(Duration::from_secs(2)).is_ok()) {
+        let creates: Vec<_> = (0..10)
+            .map(|node| request::create(&format!("/filler{number}-{node}"), &data))
+            .collect();
+        if client.try_call_all(&creates).is_ok() {
             return;
         }
     }
@@ -436,7 +388,7 @@ fn write_nodes(ensemble: &Ensemble, members: &BTreeSet<usize>, number: u64) {
 fn fill_disk(name: &str, leads: bool) {
     let mut ensemble = Ensemble::new(name, &plan());
     let victim = if leads { 2 } else { 0 };
-    let disk = SmallDisk::mount(ensemble.members[victim].server.data_directory());
+    let disk = SmallDisk::with_size(ensemble.members[victim].server.data_directory(), 32);
     fs::write(disk.path.join("myid"), format!("{}\n", victim + 1)).expect("myid");
     ensemble.start_led_by(2);
     let load = RecordedLoad::begin(&ensemble.addresses(), &shape(4));

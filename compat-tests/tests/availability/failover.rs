@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 use oxkeeper_compat_tests::background::BackgroundClient;
 use oxkeeper_compat_tests::c_library::Implementation;
 use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::client::{Client, Session};
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, tree_of};
-use oxkeeper_compat_tests::load::{ReadSession, Session, connect, header};
 use oxkeeper_compat_tests::subject::Subject::{self, Java38, Java39, Oxkeeper};
 use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_testkit::wait_until;
@@ -40,24 +40,23 @@ fn writer(
     stop: Arc<AtomicBool>,
 ) -> JoinHandle<Written> {
     std::thread::spawn(move || {
-        let (connection, session) = connect(address, None, SESSION_TIMEOUT_MS).expect("a session");
-        let mut client = ReadSession::from_connection(connection, session.clone());
+        let mut client = Client::with_session_timeout(address, SESSION_TIMEOUT_MS);
         let (mut paths, mut longest) = (Vec::new(), Duration::ZERO);
         while !stop.load(Ordering::Relaxed) {
             let begun = Instant::now();
             let requests: Vec<_> =
                 (0..3).map(|_| request::create_flags(&format!("{parent}/n-"), 2)).collect();
-            let answers = client.try_ask(&requests).unwrap_or_else(|| {
+            let answers = client.try_call_all(&requests).unwrap_or_else(|_| {
                 panic!("{parent}: the connection was closed after {} writes", paths.len())
             });
-            for (error, body) in answers {
-                assert_eq!(error, 0, "{parent}: after {} writes", paths.len());
-                paths.push(String::from_utf8(body[4..].to_vec()).expect("a path"));
+            for reply in answers {
+                assert_eq!(reply.error, 0, "{parent}: after {} writes", paths.len());
+                paths.push(String::from_utf8(reply.data().to_vec()).expect("a path"));
                 count.fetch_add(1, Ordering::Relaxed);
             }
             longest = longest.max(begun.elapsed());
         }
-        Written { session, paths, longest }
+        Written { session: client.session, paths, longest }
     })
 }
 
@@ -72,14 +71,14 @@ fn survive(name: &str, voters: &[Subject]) {
     let leader = voters.len() - 1;
     ensemble.start_led_by(leader);
     let survivors: Vec<usize> = (0..leader).filter(|index| voters[*index] == Oxkeeper).collect();
-    let mut setup = ReadSession::open(ensemble.address(0));
+    let mut setup = Client::connect(ensemble.address(0));
     let (count, stop) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
     let mut writers = Vec::new();
     let mut idle = Vec::new();
     for &member in &survivors {
         for number in 0..WRITERS {
             let parent = format!("/{member}-{number}");
-            assert_eq!(setup.ask(&[request::create(&parent, "")])[0].0, 0);
+            setup.call_ok(&request::create(&parent, ""));
             writers.push(writer(
                 ensemble.address(member),
                 parent,
@@ -88,11 +87,10 @@ fn survive(name: &str, voters: &[Subject]) {
             ));
         }
         // A client that only watches.
-        let (mut connection, _) =
-            connect(ensemble.address(member), None, SESSION_TIMEOUT_MS).expect("a session");
-        connection.send(&request::read(op::EXISTS, "/the-end", true).frame(1));
-        connection.receive(Duration::from_secs(10)).expect("an answer");
-        idle.push((member, connection));
+        let mut watcher =
+            Client::with_session_timeout(ensemble.address(member), SESSION_TIMEOUT_MS);
+        watcher.call(&request::read(op::EXISTS, "/the-end", true));
+        idle.push(watcher);
     }
     let addresses: Vec<SocketAddr> =
         survivors.iter().map(|index| ensemble.address(*index)).collect();
@@ -105,13 +103,10 @@ fn survive(name: &str, voters: &[Subject]) {
         .map(|writer| writer.join().expect("a writer that saw nothing"))
         .collect();
 
-    let mut last = ReadSession::open(addresses[0]);
-    assert_eq!(last.ask(&[request::create("/the-end", "")])[0].0, 0);
-    for (member, connection) in &mut idle {
-        let event = connection
-            .receive(Duration::from_secs(10))
-            .unwrap_or_else(|error| panic!("server {}: no event, {error:?}", *member + 1));
-        assert_eq!(header(&event).0, -1, "server {}: an event", *member + 1);
+    let mut last = Client::connect(addresses[0]);
+    last.call_ok(&request::create("/the-end", ""));
+    for watcher in &mut idle {
+        assert_eq!(watcher.next_event().path, "/the-end");
     }
     let tree = tree_of(addresses[0]);
     let acknowledged: BTreeSet<&String> =

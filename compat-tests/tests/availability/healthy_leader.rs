@@ -10,13 +10,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::connection::{Connection, ReceiveError};
+use oxkeeper_compat_tests::client::{Client, Reply};
+use oxkeeper_compat_tests::connection::ReceiveError;
 use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan, ours};
-use oxkeeper_compat_tests::load::{ReadSession, connect, header};
 use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::subject::{Subject, four_letter};
 use oxkeeper_compat_tests::wire::{Request, op, request};
-use oxkeeper_testkit::{TIMEOUT, Wait};
+use oxkeeper_testkit::Wait;
 
 const FOLLOWER: usize = 0;
 const LEADER: usize = 2;
@@ -51,12 +51,11 @@ fn start(name: &str, shape: impl FnOnce(&mut Network)) -> (Network, Ensemble) {
     (network, ensemble)
 }
 
-fn try_open(address: SocketAddr) -> Option<ReadSession> {
-    connect(address, None, LONG_TIMEOUT_MS)
-        .map(|(connection, session)| ReadSession::from_connection(connection, session))
+fn try_open(address: SocketAddr) -> Option<Client> {
+    Client::try_connect_with(address, None, LONG_TIMEOUT_MS)
 }
 
-fn open(address: SocketAddr) -> ReadSession {
+fn open(address: SocketAddr) -> Client {
     try_open(address).expect("a session")
 }
 
@@ -67,8 +66,8 @@ fn small_write() -> Request {
 /// Writes through a member as soon as that is possible, and returns the epoch of the write.
 fn epoch_of_write(address: SocketAddr) -> i64 {
     POLL.for_some(format!("a write through {address}"), || {
-        let mut session = try_open(address)?;
-        (session.try_ask(&[small_write()])?[0].0 == 0).then_some(session.zxid >> 32)
+        let mut client = try_open(address)?;
+        client.try_call(&small_write()).ok()?.is_ok().then_some(client.last_zxid >> 32)
     })
 }
 
@@ -80,11 +79,11 @@ fn epoch_everywhere(ensemble: &Ensemble) -> i64 {
 
 /// Behaves like an idle client of ZooKeeper, which pings after a third of its timeout and gives up
 /// after another one. The last ping is sent after the work is done.
-fn stay_connected(mut connection: Connection, is_done: &AtomicBool) -> Result<(), ReceiveError> {
+fn stay_connected(mut client: Client, is_done: &AtomicBool) -> Result<(), ReceiveError> {
+    client.reply_timeout = THIRD;
     loop {
         let is_last = is_done.load(Ordering::Relaxed);
-        connection.send(&request::ping().frame(-2));
-        connection.receive(THIRD)?;
+        client.try_call(&request::ping())?;
         if is_last {
             return Ok(());
         }
@@ -96,17 +95,18 @@ fn stay_connected(mut connection: Connection, is_done: &AtomicBool) -> Result<()
 /// Asserts that it succeeds, that the epoch stays, and that these clients stay connected.
 fn assert_unnoticed(ensemble: &Ensemble, watched: &[usize], work: impl FnOnce() -> bool + Send) {
     let mut writer = open(ensemble.address(LEADER));
-    writer.ask(&[small_write()]);
-    let (epoch, is_done) = (writer.zxid >> 32, &AtomicBool::new(false));
+    writer.call_ok(&small_write());
+    let (epoch, is_done) = (writer.last_zxid >> 32, &AtomicBool::new(false));
     let (outcome, elections, disconnected) = std::thread::scope(|scope| {
         let watch = |&index: &usize| {
-            let (connection, _) = connect(ensemble.address(index), None, BYSTANDER_TIMEOUT_MS)?;
-            Some(scope.spawn(move || stay_connected(connection, is_done)))
+            let client =
+                Client::try_connect_with(ensemble.address(index), None, BYSTANDER_TIMEOUT_MS)?;
+            Some(scope.spawn(move || stay_connected(client, is_done)))
         };
         let bystanders: Vec<_> = watched.iter().map(watch).collect();
         // A write that waits for a long reader makes later readers wait, too.
         scope.spawn(move || {
-            while !is_done.load(Ordering::Relaxed) && writer.try_ask(&[small_write()]).is_some() {
+            while !is_done.load(Ordering::Relaxed) && writer.try_call(&small_write()).is_ok() {
                 std::thread::sleep(Duration::from_millis(20));
             }
         });
@@ -132,8 +132,8 @@ fn assert_unnoticed(ensemble: &Ensemble, watched: &[usize], work: impl FnOnce() 
     );
 }
 
-fn succeeds(session: &mut ReadSession, requests: &[Request]) -> bool {
-    session.try_ask(requests).is_some_and(|replies| replies.iter().all(|(error, _)| *error == 0))
+fn succeeds(client: &mut Client, requests: &[Request]) -> bool {
+    client.try_call_all(requests).is_ok_and(|replies| replies.iter().all(Reply::is_ok))
 }
 
 /// One request that creates a znode with `BATCH` children.
@@ -148,9 +148,9 @@ fn family(parent: &str, flags: i32) -> Request {
 
 fn large_write(name: &str, member: usize, shape: fn(&mut Network)) {
     let (_network, ensemble) = start(name, shape);
-    let mut session = open(ensemble.address(member));
+    let mut client = open(ensemble.address(member));
     assert_unnoticed(&ensemble, &ensemble.all_members(), || {
-        succeeds(&mut session, &[request::create("/large", &"x".repeat(1_000_000))])
+        succeeds(&mut client, &[request::create("/large", &"x".repeat(1_000_000))])
     });
 }
 
@@ -164,23 +164,23 @@ fn sessions_end(name: &str, sessions: usize, by_expiry: bool) {
         "{sessions} open files exceed the hard limit: raise it"
     );
     let timeout_ms = if by_expiry { EXPIRING_TIMEOUT_MS } else { LONG_TIMEOUT_MS };
-    let send_to_all = |owners: &mut [Connection], frame: Vec<u8>| {
-        owners.iter_mut().for_each(|owner| owner.send(&frame))
+    let send_to_all = |owners: &mut [Client], request: Request| {
+        for owner in owners {
+            owner.send(&request);
+        }
     };
     let (mut owners, mut pinged) = (Vec::new(), Instant::now());
     for number in 0..sessions {
-        let (mut owner, _) =
-            connect(ensemble.address(number % 3), None, timeout_ms).expect("a session");
-        owner.send(&family(&format!("/{number}"), 1).frame(1));
-        owner.receive(TIMEOUT).map(|reply| assert_eq!(header(&reply).2, 0)).expect("an answer");
+        let mut owner = Client::with_session_timeout(ensemble.address(number % 3), timeout_ms);
+        owner.call_ok(&family(&format!("/{number}"), 1));
         owners.push(owner);
         if pinged.elapsed() > Duration::from_secs(1) {
-            send_to_all(&mut owners, request::ping().frame(-2));
+            send_to_all(&mut owners, request::ping());
             pinged = Instant::now();
         }
     }
     // The same last sign of life lets all sessions expire in the same tick, or in two.
-    send_to_all(&mut owners, request::ping().frame(-2));
+    send_to_all(&mut owners, request::ping());
     let ephemerals = || {
         ensemble
             .monitor(LEADER)
@@ -190,7 +190,7 @@ fn sessions_end(name: &str, sessions: usize, by_expiry: bool) {
     assert_eq!(ephemerals(), Some(sessions * BATCH), "no session has ended early");
     assert_unnoticed(&ensemble, &ensemble.all_members(), || {
         if !by_expiry {
-            send_to_all(&mut owners, request::bare(op::CLOSE_SESSION).frame(2));
+            send_to_all(&mut owners, request::bare(op::CLOSE_SESSION));
         }
         let wait = Wait::DEFAULT.every(Duration::from_millis(200));
         assert!(wait.holds(|| ephemerals() == Some(0)), "{:?} ephemerals stay", ephemerals());
@@ -200,26 +200,26 @@ fn sessions_end(name: &str, sessions: usize, by_expiry: bool) {
 
 fn long_reads(name: &str, reads: usize) {
     let (_network, ensemble) = start(name, |_| {});
-    let mut session = open(ensemble.address(LEADER));
-    assert!(succeeds(&mut session, &[request::create("/wide", "")]));
+    let mut client = open(ensemble.address(LEADER));
+    assert!(succeeds(&mut client, &[request::create("/wide", "")]));
     assert!(
-        (0..100).all(|number| succeeds(&mut session, &[family(&format!("/wide/{number}"), 0)])),
+        (0..100).all(|number| succeeds(&mut client, &[family(&format!("/wide/{number}"), 0)])),
         "the subtree is created"
     );
     assert_unnoticed(&ensemble, &[], || {
-        succeeds(&mut session, &vec![request::path(op::ALL_CHILDREN_NUMBER, "/wide"); reads])
+        succeeds(&mut client, &vec![request::path(op::ALL_CHILDREN_NUMBER, "/wide"); reads])
     });
 }
 
 fn watch_report(name: &str, watches: usize) {
     let (_network, ensemble) = start(name, |_| {});
-    let mut session = open(ensemble.address(LEADER));
+    let mut client = open(ensemble.address(LEADER));
     for first in (0..watches).step_by(BATCH) {
         let paths: Vec<String> =
             (first..first + BATCH).map(|number| format!("/absent/{number}")).collect();
         let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
         assert!(
-            succeeds(&mut session, &[request::set_watches(0, &[&[], &paths, &[]])]),
+            succeeds(&mut client, &[request::set_watches(0, &[&[], &paths, &[]])]),
             "the watches are set"
         );
     }

@@ -13,9 +13,9 @@ use std::net::SocketAddr;
 
 use oxkeeper_compat_tests::background::BackgroundClient;
 use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::connection::{Connect, Connection};
 use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan};
-use oxkeeper_compat_tests::load::{ReadSession, connect};
 use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::subject::Subject;
 use oxkeeper_compat_tests::wire::request;
@@ -248,14 +248,9 @@ impl Lock {
 /// Waits until the leader has expired a silent session with twice the holders' timeout. By then it
 /// has also expired every holder that it has not heard of since the cut.
 fn outlast_sessions(address: SocketAddr) {
-    let (connection, session) = connect(address, None, 2 * SESSION_TIMEOUT_MS).expect("a session");
-    assert_eq!(
-        ReadSession::from_connection(connection, session)
-            .ask(&[request::create_flags("/witness", 1)])[0]
-            .0,
-        0
-    );
-    let mut reader = ReadSession::open(address);
+    Client::with_session_timeout(address, 2 * SESSION_TIMEOUT_MS)
+        .call_ok(&request::create_flags("/witness", 1));
+    let mut reader = Client::connect(address);
     POLL.until("the expiry of a silent session", || !reader.exists("/witness"));
 }
 

@@ -13,14 +13,13 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::client::{Client, Session};
 use oxkeeper_compat_tests::connection::{Connect, Connected, ReceiveError};
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, ours, tree_of};
-use oxkeeper_compat_tests::load::{Session, connect, header};
 use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::subject::Subject::Java39;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
 use oxkeeper_compat_tests::wire::{Reader, Request, op, reply_header, request};
-use oxkeeper_compat_tests::writer::SequentialWriter;
 use oxkeeper_net::mio::net::TcpStream;
 use oxkeeper_net::mio::{Events, Interest, Poll, Token};
 use oxkeeper_testkit::{TIMEOUT, is_soak, wait_until};
@@ -50,7 +49,7 @@ enum Stage {
     Fired,
 }
 
-struct Client {
+struct Watcher {
     stage: Stage,
     stream: Option<TcpStream>,
     input: Vec<u8>,
@@ -64,16 +63,16 @@ struct Client {
 }
 
 /// All clients.
-struct Clients {
+struct Watchers {
     poll: Poll,
-    clients: Vec<Client>,
+    clients: Vec<Watcher>,
     servers: Vec<SocketAddr>,
 }
 
-impl Clients {
-    fn new(count: usize, servers: &[SocketAddr]) -> Clients {
+impl Watchers {
+    fn new(count: usize, servers: &[SocketAddr]) -> Watchers {
         let now = Instant::now();
-        let client = |index: usize| Client {
+        let client = |index: usize| Watcher {
             stage: Stage::Away(now),
             stream: None,
             input: Vec::new(),
@@ -83,19 +82,19 @@ impl Clients {
             returns: 0,
             pinged: now,
         };
-        Clients {
+        Watchers {
             poll: Poll::new().expect("epoll"),
             clients: (0..count).map(client).collect(),
             servers: servers.to_vec(),
         }
     }
 
-    fn count(&self, is_wanted: impl Fn(&Client) -> bool) -> usize {
+    fn count(&self, is_wanted: impl Fn(&Watcher) -> bool) -> usize {
         self.clients.iter().filter(|client| is_wanted(client)).count()
     }
 
     /// Drives the clients until a condition holds for all of them.
-    fn run_until(&mut self, what: &str, is_done: impl Fn(&Client) -> bool) {
+    fn run_until(&mut self, what: &str, is_done: impl Fn(&Watcher) -> bool) {
         let begun = Instant::now();
         let mut events = Events::with_capacity(1024);
         while self.count(&is_done) < self.clients.len() {
@@ -137,7 +136,7 @@ impl Clients {
         let now = Instant::now();
         let room = CONNECTING
             .saturating_sub(self.count(|client| matches!(client.stage, Stage::Connecting)));
-        let is_due = |client: &Client| matches!(client.stage, Stage::Away(at) if at <= now);
+        let is_due = |client: &Watcher| matches!(client.stage, Stage::Away(at) if at <= now);
         let due: Vec<usize> = (0..self.clients.len())
             .filter(|index| is_due(&self.clients[*index]))
             .take(room)
@@ -211,7 +210,7 @@ impl Clients {
     }
 }
 
-impl Client {
+impl Watcher {
     fn send(&mut self, xid: i32, request: &Request) {
         // The request fits into the socket's buffer; a lost connection is noticed by the next read.
         let _ = self.stream.as_mut().map(|stream| stream.write_all(&request.frame(xid)));
@@ -278,7 +277,7 @@ fn sessions_and_their_watches_survive_the_leader() {
     let plan = Plan::new(&[ours(); 3], &[]).line("maxClientCnxns", "0");
     let mut ensemble = Ensemble::new("sessions", &plan);
     ensemble.start_led_by(2);
-    let mut clients = Clients::new(count, &ensemble.addresses());
+    let mut clients = Watchers::new(count, &ensemble.addresses());
     clients.run_until("with a session and a watch", |client| client.stage == Stage::Waiting);
     for index in ensemble.all_members() {
         let watches: usize = ensemble.monitor(index)["watch_count"].parse().expect("a number");
@@ -288,7 +287,7 @@ fn sessions_and_their_watches_survive_the_leader() {
     let begun = Instant::now();
     ensemble.kill(2);
     // Those of the other members stay connected.
-    let is_spared = |client: &Client| client.next % 3 != 2;
+    let is_spared = |client: &Watcher| client.next % 3 != 2;
     clients.run_until("back with their watches", |client| {
         client.stage == Stage::Waiting && (client.returns > 0 || is_spared(client))
     });
@@ -297,11 +296,10 @@ fn sessions_and_their_watches_survive_the_leader() {
         begun.elapsed().as_secs_f64()
     );
     let leader = ensemble.wait_for_leader();
-    let mut writer = SequentialWriter::open(&ensemble, leader, "watched");
-    for node in 0..NODES as i32 {
-        writer.xid += 1;
-        writer.connection.send(&request::create(&path(node as usize), "").frame(writer.xid));
-        writer.connection.receive(TIMEOUT).expect("an answer");
+    let mut writer =
+        ensemble.wait_for("a session", || Client::try_connect(ensemble.address(leader)));
+    for node in 0..NODES {
+        writer.call_ok(&request::create(&path(node), ""));
     }
     clients.run_until("notified of their node", |client| client.stage == Stage::Fired);
     let monitor = ensemble.monitor(leader);
@@ -320,26 +318,23 @@ fn a_session_lives_while_its_requests_wait_for_a_quorum() {
     // With a follower of Java's, the leader waits for an answer as long as Java's leader does.
     let mut ensemble = Ensemble::new("waiting", &Plan::new(&[Java39, ours(), ours()], &[]));
     ensemble.start_led_by(2);
-    let (mut connection, session) = connect(ensemble.address(2), None, 1000).expect("a session");
-    connection.send(&request::create_flags("/lock", 1).frame(1));
-    connection.receive(TIMEOUT).expect("an answer");
-    [0, 1].into_iter().for_each(|follower| ensemble.pause(follower));
-    connection.send(&request::set_data("/lock", Some(b"held"), -1).frame(2));
-    let reads: Vec<u8> =
-        (3..303).flat_map(|xid| request::read(op::DATA, "/lock", false).frame(xid)).collect();
-    connection.send(&reads);
+    let mut client = Client::with_session_timeout(ensemble.address(2), 1000);
+    client.call_ok(&request::create_flags("/lock", 1));
+    ensemble.pause(0);
+    ensemble.pause(1);
+    client.send(&request::set_data("/lock", Some(b"held"), -1));
+    let reads = vec![request::read(op::DATA, "/lock", false); 300];
+    client.send_all(&reads);
     for _ in 0..15 {
         std::thread::sleep(Duration::from_millis(200));
-        connection.send(&request::ping().frame(-2));
+        client.send(&request::ping());
     }
-    [0, 1].into_iter().for_each(|follower| ensemble.resume(follower));
-    for xid in 2..303 {
-        let answer = connection.receive(TIMEOUT).expect("the session is open");
-        let header = reply_header(&answer).expect("a header");
-        assert_eq!((header.xid, header.error), (xid, 0));
+    ensemble.resume(0);
+    ensemble.resume(1);
+    for _ in 0..=reads.len() {
+        assert_eq!(client.receive().error, 0);
     }
-    // It can also be resumed.
-    assert!(connect(ensemble.address(0), Some(&session), 1000).is_some());
+    Client::resume(ensemble.address(0), &client.session);
 }
 
 /// Monitoring clients that do not close their sockets must not use up the limit on connections.
@@ -356,7 +351,7 @@ fn leave_monitoring_sockets_open(_case: &str, subject: Subject) {
         })
         .collect();
     assert!(
-        connect(server.address(), None, 4000).is_some(),
+        Client::try_connect(server.address()).is_some(),
         "{subject}: {} monitoring clients keep their sockets open",
         monitors.len()
     );
@@ -374,12 +369,12 @@ fn a_silent_connection_is_closed_after_its_timeout() {
     let plan = Plan::new(&[ours(); 3], &[]).line("nio.sessionlessCnxnTimeout", "500");
     let mut ensemble = Ensemble::new("silent", &plan);
     ensemble.start_led_by(2);
-    let (mut left, session) = connect(ensemble.address(0), None, 1000).expect("a session");
-    let (mut kept, _) = connect(ensemble.address(1), Some(&session), 1000).expect("it moves");
+    let mut old = Client::with_session_timeout(ensemble.address(0), 1000);
+    let mut new = Client::try_connect_with(ensemble.address(1), Some(&old.session), 1000)
+        .expect("the session moves");
     wait_until("the close of the old connection", || {
-        kept.send(&request::ping().frame(-2));
-        kept.receive(TIMEOUT).expect("the session is open");
-        left.receive(Duration::from_millis(200)) == Err(ReceiveError::Closed)
+        new.call_ok(&request::ping());
+        old.connection.receive(Duration::from_millis(200)) == Err(ReceiveError::Closed)
     });
 }
 
@@ -406,12 +401,15 @@ fn write_after_session_moved(name: &str, subject: Subject) {
     let allowed = request::multi(op::MULTI, &[request::create_flags("/allowed", 2)]);
     // On a busy machine Java's half sometimes waits for a session to expire.
     let timeout_ms = if subject == Subject::Oxkeeper { TIMEOUT_MS } else { 10_000 };
+    let error_of = |reply: &[u8]| reply_header(reply).expect("a header").error;
     let open = |index: usize, session: Option<&Session>, write: &Request, xid: i32| {
-        let (mut connection, session) =
-            connect(ensemble.address(index), session, timeout_ms).expect("a session");
+        // The test chooses the xids, so it needs the raw connection.
+        let Client { mut connection, session, .. } =
+            Client::try_connect_with(ensemble.address(index), session, timeout_ms)
+                .expect("a session");
         connection.send(&write.frame(xid));
         assert_eq!(
-            header(&connection.receive(TIMEOUT).expect("an answer")).2,
+            error_of(&connection.receive(TIMEOUT).expect("a reply")),
             0,
             "{subject}: a write through server {}",
             index + 1
@@ -430,7 +428,7 @@ fn write_after_session_moved(name: &str, subject: Subject) {
             old.send(&write.frame(2));
             match old.receive(TIMEOUT) {
                 Ok(reply) => {
-                    *answered.entry((*name, is_same_xid, header(&reply).2)).or_insert(0) += 1
+                    *answered.entry((*name, is_same_xid, error_of(&reply))).or_insert(0) += 1
                 }
                 Err(error) => assert_eq!(
                     error,

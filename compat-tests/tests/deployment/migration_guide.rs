@@ -7,9 +7,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use oxkeeper_compat_tests::background::BackgroundClient;
 use oxkeeper_compat_tests::cases;
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, tree_of};
 use oxkeeper_compat_tests::guide::{self, Machine, Site};
-use oxkeeper_compat_tests::load::connect;
 use oxkeeper_compat_tests::subject::Subject::{self, Oxkeeper};
 use oxkeeper_compat_tests::subject::{OldRelease, Options, Server, TemporaryDirectory, workspace};
 use oxkeeper_compat_tests::tools::{Outcome, run_ours};
@@ -144,7 +144,8 @@ fn logs_without_a_snapshot_need_a_setting() {
     let directory = TemporaryDirectory::new();
     let old = Subject::Old(OldRelease::V3_4_14);
     let mut server = Server::start_in(old, &Options::default(), &directory.path);
-    connect(server.address(), None, 10_000).expect("a session, which is a transaction");
+    Client::try_connect_with(server.address(), None, 10_000)
+        .expect("a session, which is a transaction");
     let report = preflight(&server);
     assert_outcome(report.clone(), 1, "PROBLEM  set snapshot.trust.empty=true");
     assert_outcome(report, 1, "warning  set oxkeeper.compatibleWith=3.4");

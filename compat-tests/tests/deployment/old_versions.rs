@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::{
     Ensemble, Mode, Plan, Synchronisation, Tree, difference, received_synchronisations, tree_of,
 };
-use oxkeeper_compat_tests::load::ReadSession;
 use oxkeeper_compat_tests::quorum_security::{Protection, Secrets};
 use oxkeeper_compat_tests::reload::reload;
 use oxkeeper_compat_tests::subject::OldRelease::{V3_4_6, V3_4_14, V3_5_10, V3_6_4, V3_7_2};
@@ -22,9 +22,7 @@ use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_compat_tests::writer::{
     Deposed, SequentialWriter, assert_consistent, assert_present, depose_with_a_tail,
 };
-use requests::{
-    close, close_large_session, container, succeed, write_classic, write_containers, write_create2,
-};
+use requests::{close_large_session, container, write_classic, write_containers, write_create2};
 
 const OPTION: &str = "oxkeeper.compatibleWith";
 
@@ -86,8 +84,8 @@ fn migrate(name: &str, old: OldRelease, protection: Option<Protection>) {
         secrets.protect(&mut ensemble, protection);
     }
     ensemble.start_led_by(2);
-    let mut owner = ReadSession::open(ensemble.address(0));
-    succeed(&mut owner, &[request::create_flags("/step-owned", 1)]);
+    let mut owner = Client::connect(ensemble.address(0));
+    owner.call_ok(&request::create_flags("/step-owned", 1));
     let shape = Shape { clients: 3, pause: Duration::from_millis(30), ..Shape::default() };
     let load = RecordedLoad::begin(&ensemble.addresses(), &shape);
     load.wait_for(30, "ZooKeeper serves");
@@ -97,7 +95,7 @@ fn migrate(name: &str, old: OldRelease, protection: Option<Protection>) {
         order.sort_by_key(|index| *index == leader);
         for index in order {
             replace(&mut ensemble, index, subject);
-            owner.reopen(ensemble.address(index));
+            owner = Client::resume(ensemble.address(index), &owner.session);
             for through in ensemble.voters() {
                 // These reads also keep the session alive: it sends no pings.
                 assert!(owner.exists("/step-owned"));
@@ -119,7 +117,7 @@ fn migrate(name: &str, old: OldRelease, protection: Option<Protection>) {
             assert_eq!(others.map(|other| difference(&first, &other)), [None, None]);
         }
     }
-    close(owner);
+    owner.close();
     assert_consistent(&ensemble, load);
 }
 
@@ -173,12 +171,12 @@ fn catch_up(name: &str, old: OldRelease, leader: Subject, learner: Subject) {
         if kind == Synchronisation::Snap {
             ensemble.remove_data(index);
         }
-        let mut owner = ReadSession::open(ensemble.address(2));
-        succeed(&mut owner, &[request::create_flags(&format!("{root}-owned"), 1)]);
+        let mut owner = Client::connect(ensemble.address(2));
+        owner.call_ok(&request::create_flags(&format!("{root}-owned"), 1));
         write_through(&ensemble, 2, old, &format!("{root}-meanwhile"));
         assert_eq!(start_and_catch_up(&mut ensemble, index), [kind], "{root}");
         ensemble.assert_same_everywhere();
-        close(owner);
+        owner.close();
     }
     let mark = ensemble.log_positions();
     close_large_session(ensemble.address(2), "/large");
@@ -309,7 +307,7 @@ fn start_on_earlier_files(_: &str, old: OldRelease) {
     let before = snapshots();
     write_classic(server.address(), "/classic");
     server.wait_until("a snapshot after a write", || {
-        close(ReadSession::open(server.address()));
+        Client::connect(server.address()).close();
         snapshots() > before
     });
     write_create2(server.address(), "/after");
@@ -346,7 +344,7 @@ fn report_follower(name: &str, old: OldRelease) {
     let mark = ensemble.log_positions();
     // 3.4 would acknowledge this one, and skip it.
     let multi = request::multi(op::MULTI, &[request::create2("/in-multi", "")]);
-    succeed(&mut ReadSession::open(ensemble.address(2)), &[multi]);
+    Client::connect(ensemble.address(2)).call_ok(&multi);
     ensemble.wait_for_log(
         2,
         &mark,
@@ -386,9 +384,9 @@ fn recover_quorum(name: &str, old: OldRelease) {
     let mut writer = SequentialWriter::open(&ensemble, 2, "before");
     writer.write(5);
     let mark = ensemble.log_positions();
-    let mut session = ReadSession::open(ensemble.address(2));
+    let mut client = Client::connect(ensemble.address(2));
     // The followers may elect one of themselves, so there may or may not be a reply.
-    session.try_ask(&[request::create2("/newer", "")]);
+    let _ = client.try_call(&request::create2("/newer", ""));
     ensemble.wait_for_log(2, &mark, "cannot read transaction");
     set_option(&mut ensemble.members[2].server, old);
     replace(&mut ensemble, 2, Oxkeeper);
@@ -427,8 +425,8 @@ fn withhold_containers(name: &str, old: OldRelease) {
     let mut ensemble = Ensemble::new(name, &plan);
     ensemble.spawn(1);
     ensemble.start(2);
-    let mut session = ReadSession::open(ensemble.address(2));
-    succeed(&mut session, &[container("/container"), request::create("/container/child", "")]);
+    let mut client = Client::connect(ensemble.address(2));
+    client.call_all_ok(&[container("/container"), request::create("/container/child", "")]);
     for index in [1, 2] {
         ensemble.terminate(index);
         set_option(&mut ensemble.members[index].server, old);
@@ -445,10 +443,10 @@ fn withhold_containers(name: &str, old: OldRelease) {
         "would delete container and TTL znodes such as \"/container\"",
     );
     assert_eq!(ensemble.mode(0), None);
-    session.reopen(ensemble.address(leader));
-    succeed(&mut session, &[request::delete("/container/child", -1)]);
+    client = Client::resume(ensemble.address(leader), &client.session);
+    client.call_ok(&request::delete("/container/child", -1));
     ensemble.wait_until("the follower", || ensemble.mode(0) == Some(Mode::Follower));
-    assert!(!session.exists("/container") && !ensemble.has_logged(0, b"/container/child"));
+    assert!(!client.exists("/container") && !ensemble.has_logged(0, b"/container/child"));
     assert!(!health(&ensemble, leader).contains("newer-data"));
     ensemble.assert_same_everywhere();
 }

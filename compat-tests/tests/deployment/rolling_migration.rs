@@ -9,14 +9,15 @@ use std::time::Duration;
 use oxkeeper_compat_tests::background::BackgroundClient;
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape, missing_in};
-use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
+use oxkeeper_compat_tests::client::Client;
+use oxkeeper_compat_tests::connection::Connect;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan, ours, tree_of};
-use oxkeeper_compat_tests::load::{connect, header};
 use oxkeeper_compat_tests::subject::Subject::{Java38, Java39};
 use oxkeeper_compat_tests::subject::{Server, Subject, TemporaryDirectory, oxkeeper_program};
 use oxkeeper_compat_tests::tools::{Outcome, run};
 use oxkeeper_compat_tests::verdict::{Syncs, find_violations};
 use oxkeeper_compat_tests::wire::request;
+use oxkeeper_testkit::TIMEOUT;
 
 /// Runs `oxkeeper preflight` for a member, optionally with one changed line of its configuration.
 fn preflight(ensemble: &Ensemble, index: usize, change: Option<(&str, &str)>) -> Outcome {
@@ -178,15 +179,10 @@ cases!(migration_and_rollback_lose_no_write_or_session, exchange_and_back, {
 
 /// Writes through a server and returns the paths.
 fn write(server: &Server, prefix: &str) -> Vec<String> {
-    let (mut connection, _) = connect(server.address(), None, 10_000).expect("a session");
+    let mut client = Client::connect(server.address());
     let paths: Vec<String> = (0..50).map(|at| format!("/{prefix}{at:02}")).collect();
-    for (xid, path) in (1..).zip(&paths) {
-        connection.send(&request::create(path, path).frame(xid));
-        assert_eq!(
-            header(&connection.receive(Duration::from_secs(60)).expect("an answer")).2,
-            0,
-            "{path}"
-        );
+    for path in &paths {
+        client.call_ok(&request::create(path, path));
     }
     paths
 }
@@ -303,9 +299,9 @@ fn an_ensemble_goes_back_to_a_backup() {
     );
     ensemble.wait_until_serving(other);
     let lost = write(&ensemble.members[other].server, "lost");
-    let (mut client, session) = connect(ensemble.address(other), None, 30_000).expect("a session");
-    client.send(&request::create("/seen", "").frame(1));
-    let seen = header(&client.receive(Duration::from_secs(60)).expect("an answer")).1;
+    let mut client = Client::connect(ensemble.address(other));
+    let seen = client.call_ok(&request::create("/seen", "")).zxid;
+    let session = client.session.clone();
     drop(client);
     for index in ensemble.all_members() {
         if ensemble.is_running(index) {
@@ -363,16 +359,12 @@ fn an_ensemble_goes_back_to_a_backup() {
             "server {} has writes from after the backup",
             index + 1
         );
-        let mut connection = Connection::open(ensemble.address(index)).expect("it listens");
-        connection.send(&Connect { last_zxid_seen: seen, ..Connect::default() }.frame());
-        let answer = Connected::parse(
-            &connection.receive(Duration::from_secs(60)).expect("a client that has seen more"),
-        )
-        .expect("an answer");
-        assert_ne!(answer.session, 0);
+        let request = Connect { last_zxid_seen: seen, ..Connect::default() };
+        Client::try_handshake(ensemble.address(index), &request, TIMEOUT)
+            .expect("a session for a client that has seen a later zxid");
     }
     assert!(
-        connect(ensemble.address(1), Some(&session), 30_000).is_none(),
+        Client::try_connect_with(ensemble.address(1), Some(&session), 30_000).is_none(),
         "a session from after the backup"
     );
     write(&ensemble.members[0].server, "after");

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
+use oxkeeper_compat_tests::client::{Client, Reply};
 use oxkeeper_compat_tests::connection::{Connect, Connection, ReceiveError};
 use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, POLL, Plan, Site, Synchronisation, ours};
-use oxkeeper_compat_tests::load::{ReadSession, connect, header};
 use oxkeeper_compat_tests::subject::Subject::Java39;
 use oxkeeper_compat_tests::subject::{
     Subject, TemporaryDirectory, four_letter, free_port, workspace,
@@ -62,7 +62,7 @@ fn seen_of_silent_leader(ensemble: &Ensemble, leader: usize) -> Vec<String> {
     }
     let connected = Connection::open(ensemble.address(leader)).map(|mut connection| {
         connection.send(&Connect::default().frame());
-        connection.receive(Duration::from_secs(20)).map(|_| "a session")
+        connection.receive(TIMEOUT).map(|_| "a session")
     });
     seen.push(match connected {
         Ok(Err(ReceiveError::Closed)) => "connect: closed".to_owned(),
@@ -289,9 +289,7 @@ cases!(observers_follow_observer_masters, be_fed, {
 fn observer_report(ensemble: &Ensemble, feeder: usize, observer: usize) -> Vec<String> {
     let mut writer = SequentialWriter::open(ensemble, observer, "counted");
     writer.write(10);
-    writer.xid += 1;
-    writer.connection.send(&request::path(op::SYNC, "/").frame(writer.xid));
-    writer.connection.receive(TIMEOUT).expect("an answer");
+    writer.client.sync();
     let reported = |asked: u64| {
         POLL.for_some("the count of the requests", || {
             let page = page(ensemble, feeder, "observers");
@@ -517,10 +515,10 @@ fn a_catch_up_that_advances_outlasts_init_limit() {
     let mut ensemble = Ensemble::new("slow load", &plan);
     ensemble.start_led_by(2);
     ensemble.kill(0);
-    let mut session = ReadSession::open(ensemble.address(2));
+    let mut client = Client::connect(ensemble.address(2));
     for number in 0..44 {
         let create = request::create(&format!("/n{number}"), &"x".repeat(500_000));
-        assert_eq!(session.ask(&[create])[0].0, 0);
+        client.call_ok(&create);
     }
     ensemble.kill(2);
     let positions = ensemble.log_positions();
@@ -771,8 +769,7 @@ cases!(message_tracker_logs_the_last_packets_of_a_link, check_message_tracker, {
 
 /// Returns the error of writes that ACLs forbid, and whether each reply has a zxid.
 fn refusals(ensemble: &Ensemble, index: usize) -> Vec<String> {
-    let (mut connection, _) =
-        POLL.for_some("a session", || connect(ensemble.address(index), None, 20_000));
+    let mut client = POLL.for_some("a session", || Client::try_connect(ensemble.address(index)));
     let shut = format!("/shut{index}");
     let own = format!("/own{index}");
     let read_only = [acl(1, "world", "anyone")];
@@ -792,10 +789,8 @@ fn refusals(ensemble: &Ensemble, index: usize) -> Vec<String> {
         request::set_data(&own, Some(b"x"), -1),
     ];
     let mut seen = Vec::new();
-    for (xid, request) in (1..).zip(&requests) {
-        connection.send(&request.frame(xid));
-        let (answered, zxid, error) = header(&connection.receive(TIMEOUT).expect("an answer"));
-        assert_eq!(answered, xid);
+    for request in &requests {
+        let Reply { xid, zxid, error, .. } = client.call(request);
         seen.push(format!("{xid}: {error}{}", if zxid == 0 { ", no zxid" } else { "" }));
     }
     seen

@@ -13,8 +13,8 @@ use std::time::Duration;
 use oxkeeper_compat_tests::c_library::{Implementation, Threading, compile, on};
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape, missing_on};
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, POLL, Plan, ours};
-use oxkeeper_compat_tests::load::{ReadSession, connect};
 use oxkeeper_compat_tests::subject::Subject::{Java38, Java39};
 use oxkeeper_compat_tests::subject::{Subject, class_path, four_letter, oxkeeper_program, serves};
 use oxkeeper_compat_tests::tools::{run, short_lived_java};
@@ -107,13 +107,14 @@ impl Scenario {
     /// Sends a reconfiguration to a member and returns the error.
     fn ask(&mut self, seat: usize, is_super: bool, version: i64, change: Change<'_>) -> i32 {
         let asked = request::reconfig(change.joining, change.leaving, change.members, version);
-        let mut session = ReadSession::open(self.clients[seat]);
+        let mut client = Client::connect(self.clients[seat]);
         if is_super {
-            session.become_super();
+            client.add_superuser_auth();
         }
-        let before = session.zxid;
-        let (error, body) = session.ask(&[asked]).remove(0);
-        let shown = if error == 0 { self.shown(&body, Some(before)) } else { String::new() };
+        let before = client.last_zxid;
+        let reply = client.call(&asked);
+        let error = reply.error;
+        let shown = if error == 0 { self.shown(reply.body(), Some(before)) } else { String::new() };
         let Change { joining, leaving, members } = change;
         let asked = self.masked(&format!("{joining:?} {leaving:?} {members:?}"));
         self.note(format!(
@@ -145,15 +146,12 @@ impl Scenario {
 
     /// As [`Scenario::change`], through a member that may lose its role, and with it the reply.
     fn change_without_reply(&self, seat: usize, change: Change<'_>) {
-        let mut session = ReadSession::open(self.clients[seat]);
-        session.become_super();
-        let answer = session.try_ask(&[request::reconfig(
-            change.joining,
-            change.leaving,
-            change.members,
-            -1,
-        )]);
-        assert!(answer.is_none_or(|replies| replies[0].0 == 0));
+        let mut client = Client::connect(self.clients[seat]);
+        client.add_superuser_auth();
+        let reconfig = request::reconfig(change.joining, change.leaving, change.members, -1);
+        if let Ok(reply) = client.try_call(&reconfig) {
+            assert_eq!(reply.error, 0);
+        }
     }
 
     fn is(&self, index: usize, mode: Mode) -> Result<(), String> {
@@ -285,12 +283,10 @@ fn configuration(body: &[u8]) -> (String, i64, i32) {
 
 /// Reads `/zookeeper/config` from a member; `None` if it does not serve.
 fn read_config(address: SocketAddr) -> Option<Vec<u8>> {
-    let (connection, session) = connect(address, None, 10_000)?;
-    let mut session = ReadSession::from_connection(connection, session);
-    let mut replies = session
-        .try_ask(&[request::path(op::SYNC, CONFIG), request::read(op::DATA, CONFIG, false)])?;
-    let (error, body) = replies.remove(1);
-    (error == 0).then_some(body)
+    let mut client = Client::try_connect_with(address, None, 10_000)?;
+    let requests = [request::path(op::SYNC, CONFIG), request::read(op::DATA, CONFIG, false)];
+    let reply = client.try_call_all(&requests).ok()?.remove(1);
+    reply.is_ok().then(|| reply.body().to_vec())
 }
 
 fn properties(text: &str) -> BTreeMap<String, String> {
@@ -372,11 +368,11 @@ fn refusals(name: &str, members: Members) -> Vec<String> {
         scenario
             .change(seat, Change { members: Some(&whole.replace(',', "\n")), ..Change::default() });
         let version = configuration(&read_config(scenario.clients[seat]).expect("it serves")).1;
-        let mut session = ReadSession::open(scenario.clients[seat]);
-        session.become_super();
+        let mut client = Client::connect(scenario.clients[seat]);
+        client.add_superuser_auth();
         let from = [version - 1, version, version];
         let errors =
-            from.map(|version| session.ask(&[request::reconfig(None, None, None, version)])[0].0);
+            from.map(|version| client.call(&request::reconfig(None, None, None, version)).error);
         scenario
             .note(format!("from the version before, from the last one, and once more: {errors:?}"));
     }
@@ -726,10 +722,10 @@ fn kills(name: &str, members: Members) {
         let role =
             if before.contains(&scenario.line(0, "observer")) { "participant" } else { "observer" };
         let change = request::reconfig(Some(&scenario.line(0, role)), None, None, -1);
-        let mut session = ReadSession::open(scenario.clients[LEADER]);
-        session.become_super();
+        let mut client = Client::connect(scenario.clients[LEADER]);
+        client.add_superuser_auth();
         let asking =
-            std::thread::spawn(move || session.try_ask(&[change]).map(|replies| replies[0].0));
+            std::thread::spawn(move || client.try_call(&change).ok().map(|reply| reply.error));
         std::thread::sleep(Duration::from_millis(round * 11 % 60));
         scenario.restart(&[0, 1, 2], None);
         let answer = asking.join().expect("who asks");
@@ -891,9 +887,9 @@ fn acknowledgements_are_counted_by_the_present_role() {
             .expect("a number")
     };
     let before = [counted(JOINER), counted(0)];
-    let mut session = ReadSession::open(scenario.clients[0]);
+    let mut client = Client::connect(scenario.clients[0]);
     for number in 0..10 {
-        assert_eq!(session.ask(&[request::create(&format!("/{number}"), "x")])[0].0, 0);
+        client.call_ok(&request::create(&format!("/{number}"), "x"));
     }
     assert!(counted(JOINER) >= before[0] + 10, "{} after {}", counted(JOINER), before[0]);
     assert_eq!(counted(0), before[1]);
@@ -922,10 +918,7 @@ fn a_reconfiguration_is_kept_where_zoo_cfg_cannot_be_written() {
     for left in [0, 1] {
         scenario.ensemble.kill(left);
     }
-    assert_eq!(
-        ReadSession::open(scenario.clients[LEADER]).ask(&[request::create("/later", "x")])[0].0,
-        0
-    );
+    Client::connect(scenario.clients[LEADER]).call_ok(&request::create("/later", "x"));
     let after = fs::read_to_string(scenario.ensemble.members[LEADER].server.configuration())
         .expect("there");
     assert!(!after.contains("dynamicConfigFile"), "zoo.cfg was written: {after}");
@@ -951,14 +944,9 @@ fn a_reconfiguration_is_kept_where_zoo_cfg_cannot_be_written() {
     wait_for_leader(&scenario, &[LEADER, JOINER]);
     for index in 0..4 {
         let what = format!("a session at server {}", index + 1);
-        let (connection, session) =
-            scenario.ensemble.wait_for(what, || connect(scenario.clients[index], None, 10_000));
-        let read = [request::path(op::SYNC, "/later"), request::read(op::DATA, "/later", false)];
-        assert_eq!(
-            ReadSession::from_connection(connection, session).ask(&read)[1].0,
-            0,
-            "server {} lacks an acknowledged write",
-            index + 1
-        );
+        let mut client =
+            scenario.ensemble.wait_for(what, || Client::try_connect(scenario.clients[index]));
+        client.sync();
+        assert!(client.exists("/later"), "server {} lacks an acknowledged write", index + 1);
     }
 }

@@ -1,12 +1,12 @@
 //! Members that have a wildcard in their own `server.N` line. Each needs a network namespace, and
 //! so root: on one machine a wildcard would lead to the right server.
 
+use std::fs;
+
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
-use oxkeeper_compat_tests::load::ReadSession;
 use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::subject::{Subject, four_letter};
-use oxkeeper_compat_tests::wire::{op, request};
-use std::fs;
 
 #[test]
 fn the_wildcard_of_the_first_leader_does_not_become_its_address() {
@@ -23,9 +23,7 @@ fn the_wildcard_of_the_first_leader_does_not_become_its_address() {
     };
     ensemble.start_led_by(2);
     assert!(ensemble.log_since(2, &start).contains("server.3 has the wildcard 0.0.0.0"));
-    let (_, config) = ReadSession::open(ensemble.address(0))
-        .ask(&[request::read(op::DATA, "/zookeeper/config", false)])
-        .remove(0);
+    let config = Client::connect(ensemble.address(0)).get_data("/zookeeper/config");
     assert!(
         String::from_utf8_lossy(&config).contains("server.3=0.0.0.0:2888:3888"),
         "clients read what they read on Java"

@@ -7,12 +7,12 @@ use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
 use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
 use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, POLL, Plan, Synchronisation, ours};
+use oxkeeper_compat_tests::load::x;
 use oxkeeper_compat_tests::mask::session_password;
 use oxkeeper_compat_tests::quorum_security::{LOGIN, Protection, Secrets, digest_login, names_of};
-use oxkeeper_compat_tests::reload::{BROKEN, reload, try_reload};
+use oxkeeper_compat_tests::reclient::Client;
 use oxkeeper_compat_tests::subject::Subject::Java39;
 use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory};
-use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_compat_tests::writer::{
     Deposed, assert_consistent, assert_present, depose_with_a_tail,
 };
@@ -223,49 +223,33 @@ fn sessions_with_a_secret_move_and_cannot_be_guessed() {
         .line("oxkeeper.session.secretFile", &secret.display().to_string());
     let mut ensemble = Ensemble::new("sessions with a secret", &plan);
     ensemble.start_all();
-    let connect = |ensemble: &Ensemble, index: usize, session: i64, password: &[u8]| {
-        let mut connection = Connection::open(ensemble.address(index)).expect("the port is open");
-        let request = Connect {
-            session,
-            password: Some(password.to_vec()),
-            timeout_ms: 30_000,
-            ..Connect::default()
-        };
-        connection.send(&request.frame());
-        let connected =
-            Connected::parse(&connection.receive(TIMEOUT).expect("a response")).expect("readable");
-        (connection, connected)
+    let addresses = ensemble.addresses();
+    let mut owner = Client::connect(addresses[0]);
+    let session = owner.session.clone();
+    let guess = session_password(session.id).to_vec();
+    assert_ne!(session.password, guess);
+    let hijack = Connect { session: session.id, password: Some(guess), ..Connect::default() };
+    let assert_guess_is_refused = |address: SocketAddr| {
+        let mut connection = Connection::open(address).expect("the port is open");
+        connection.send(&hijack.frame());
+        let response = Connected::parse(&connection.receive(TIMEOUT).expect("a response"));
+        assert_eq!(response.expect("readable").session, 0, "{address} accepts the guess");
     };
-    let is_served = |connection: &mut Connection| {
-        connection.send(&request::read(op::EXISTS, "/", false).frame(1));
-        connection.receive(TIMEOUT).is_ok_and(|reply| reply.get(12..16) == Some(&[0; 4]))
-    };
-    let (mut owner, Connected { session, password, .. }) = connect(&ensemble, 0, 0, &[0; 16]);
-    let guess = session_password(session);
-    assert_ne!(password, guess);
-    for index in [0, 1, 2] {
-        let (_, refused) = connect(&ensemble, index, session, &guess);
-        assert_eq!(
-            refused.session,
-            0,
-            "server {} takes the password that Java computes",
-            index + 1
-        );
-        assert!(is_served(&mut owner), "the owner keeps its connection");
+    for &address in &addresses {
+        assert_guess_is_refused(address);
+        assert!(owner.exists("/"), "the owner keeps its connection");
     }
-    for index in [1, 2] {
-        let (connection, moved) = connect(&ensemble, index, session, &password);
-        assert_eq!((moved.session, &moved.password), (session, &password), "server {}", index + 1);
-        owner = connection;
-        assert!(is_served(&mut owner));
+    for &address in &addresses[1..] {
+        owner = Client::resume(address, &session);
+        assert_eq!(owner.session, session, "{address}");
+        assert!(owner.exists("/"));
     }
-    // Each start reads the secret anew.
+    // Each start reads the secret again.
     ensemble.kill(0);
     ensemble.start(0);
-    let (mut owner, moved) = connect(&ensemble, 0, session, &password);
-    assert!(moved.session == session && is_served(&mut owner));
-    let (_, refused) = connect(&ensemble, 1, session, &guess);
-    assert_eq!(refused.session, 0);
+    owner = Client::resume(addresses[0], &session);
+    assert!(owner.session == session && owner.exists("/"));
+    assert_guess_is_refused(addresses[1]);
 }
 
 /// What a member logs of a connection without TLS to a port that takes nothing else.

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use oxkeeper_compat_tests::load::ReadSession;
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::wire::{Reader, Request, acl, op, open, request};
 
 const UNIMPLEMENTED: i32 = -6;
@@ -12,18 +12,6 @@ const CONTAINER: i32 = 4;
 const WITH_TTL: i32 = 5;
 const STAT_BYTES: usize = 68;
 
-/// Sends requests that must all succeed. Returns the bodies of the replies.
-#[track_caller]
-pub fn succeed(session: &mut ReadSession, requests: &[Request]) -> Vec<Vec<u8>> {
-    let (errors, bodies): (Vec<i32>, Vec<Vec<u8>>) = session.ask(requests).into_iter().unzip();
-    assert_eq!(errors, vec![0; requests.len()]);
-    bodies
-}
-
-pub fn close(mut session: ReadSession) {
-    succeed(&mut session, &[request::bare(op::CLOSE_SESSION)]);
-}
-
 pub fn container(path: &str) -> Request {
     request::create_as(op::CREATE_CONTAINER, path, Some(b""), &open(), CONTAINER)
 }
@@ -31,7 +19,7 @@ pub fn container(path: &str) -> Request {
 /// Writes what every version knows below `root`: multis, ephemerals and ACLs.
 pub fn write_classic(address: SocketAddr, root: &str) {
     let at = |name: &str| format!("{root}/{name}");
-    let mut session = ReadSession::open(address);
+    let mut client = Client::connect(address);
     let read_and_admin = [acl(17, "world", "anyone"), acl(31, "ip", "192.0.2.1")];
     let multi = [
         request::create(&at("multi"), "1"),
@@ -41,55 +29,50 @@ pub fn write_classic(address: SocketAddr, root: &str) {
         request::delete(&at("deleted"), -1),
     ];
     let failing = [request::create(&at("never"), ""), request::check(root, 99)];
-    succeed(
-        &mut session,
-        &[
-            request::create(root, ""),
-            request::create(&at("deleted"), ""),
-            request::multi(op::MULTI, &multi),
-            request::create_acl(&at("protected"), &read_and_admin),
-            request::set_acl(&at("multi"), &read_and_admin, 0),
-        ],
-    );
-    session.ask(&[request::multi(op::MULTI, &failing)]);
-    assert!(session.exists(&at("ephemeral")) && !session.exists(&at("never")));
-    assert_eq!(session.ask(&[request::set_data(&at("protected"), None, -1)])[0].0, NO_AUTH);
-    close(session);
+    client.call_all_ok(&[
+        request::create(root, ""),
+        request::create(&at("deleted"), ""),
+        request::multi(op::MULTI, &multi),
+        request::create_acl(&at("protected"), &read_and_admin),
+        request::set_acl(&at("multi"), &read_and_admin, 0),
+    ]);
+    client.call(&request::multi(op::MULTI, &failing));
+    assert!(client.exists(&at("ephemeral")) && !client.exists(&at("never")));
+    assert_eq!(client.call(&request::set_data(&at("protected"), None, -1)).error, NO_AUTH);
+    client.close();
 }
 
 /// Sends `create2`, alone and in a multi, to a server of ours. Each reply must have its Stat.
 pub fn write_create2(address: SocketAddr, root: &str) {
-    let mut session = ReadSession::open(address);
+    let mut client = Client::connect(address);
     let (first, second) = (format!("{root}/first"), format!("{root}/second"));
     let multi = [request::create2(&first, "1"), request::create(&second, "2")];
-    let replies = succeed(
-        &mut session,
-        &[
-            request::create2(root, "x"),
-            request::read(op::EXISTS, root, false),
-            request::multi(op::MULTI, &multi),
-            request::read(op::EXISTS, &first, false),
-        ],
-    );
-    let mut single = Reader::new(&replies[0]);
+    let replies = client.call_all_ok(&[
+        request::create2(root, "x"),
+        request::read(op::EXISTS, root, false),
+        request::multi(op::MULTI, &multi),
+        request::read(op::EXISTS, &first, false),
+    ]);
+    let mut single = Reader::new(replies[0].body());
     assert_eq!(single.buffer(), Ok(Some(root.as_bytes())));
-    assert_eq!(single.take(STAT_BYTES), Ok(&replies[1][..]));
-    let mut parts = Reader::new(&replies[2]);
-    for (kind, path, stat) in [(op::CREATE2, &first, &replies[3][..]), (op::CREATE, &second, &[])] {
+    assert_eq!(single.take(STAT_BYTES), Ok(replies[1].body()));
+    let mut parts = Reader::new(replies[2].body());
+    for (kind, path, stat) in [(op::CREATE2, &first, replies[3].body()), (op::CREATE, &second, &[])]
+    {
         assert_eq!((parts.int(), parts.byte(), parts.int()), (Ok(kind), Ok(0), Ok(0)));
         assert_eq!(parts.buffer(), Ok(Some(path.as_bytes())));
         assert_eq!(parts.take(stat.len()), Ok(stat));
     }
-    close(session);
+    client.close();
 }
 
 /// Sends containers and TTL nodes to a server of ours. With 3.4 they must be refused, in their
 /// turn and without closing the connection.
 pub fn write_containers(address: SocketAddr, root: &str, is_3_4: bool) {
     let at = |name: &str| format!("{root}/{name}");
-    let mut session = ReadSession::open(address);
+    let mut client = Client::connect(address);
     let multi = [request::create(&at("beside"), ""), container(&at("in-multi"))];
-    let replies = session.ask(&[
+    let replies = client.call_all(&[
         request::create(root, ""),
         container(&at("container")),
         request::create_ttl(&at("ttl"), &open(), WITH_TTL, 3_600_000),
@@ -97,17 +80,17 @@ pub fn write_containers(address: SocketAddr, root: &str, is_3_4: bool) {
         request::create(&at("after"), ""),
     ]);
     let error = if is_3_4 { UNIMPLEMENTED } else { 0 };
-    let errors: Vec<i32> = replies.iter().map(|(error, _)| *error).collect();
+    let errors: Vec<i32> = replies.iter().map(|reply| reply.error).collect();
     assert_eq!(errors, [0, error, error, error, 0]);
-    assert_eq!(session.exists(&at("beside")), !is_3_4);
-    close(session);
+    assert_eq!(client.exists(&at("beside")), !is_3_4);
+    client.close();
 }
 
 /// Closes a session whose ephemeral paths together exceed the size limit of 3.4 and 3.5.
 pub fn close_large_session(address: SocketAddr, root: &str) {
-    let mut session = ReadSession::open(address);
-    succeed(&mut session, &[request::create(root, "")]);
+    let mut client = Client::connect(address);
+    client.call_ok(&request::create(root, ""));
     let create = |n| request::create_flags(&format!("{root}/{n:010000}"), EPHEMERAL);
-    succeed(&mut session, &(0..120).map(create).collect::<Vec<_>>());
-    close(session);
+    client.call_all_ok(&(0..120).map(create).collect::<Vec<_>>());
+    client.close();
 }
