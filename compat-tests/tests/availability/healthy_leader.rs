@@ -5,7 +5,6 @@
 //! The namespaces need root.
 
 use std::net::SocketAddr;
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -156,13 +155,7 @@ fn large_write(name: &str, member: usize, shape: fn(&mut Network)) {
 
 fn sessions_end(name: &str, sessions: usize, by_expiry: bool) {
     let (_network, ensemble) = start(name, |_| {});
-    let limit = format!("--nofile={}:", sessions + 1000);
-    let raised =
-        Command::new("prlimit").args(["--pid", &std::process::id().to_string(), &limit]).status();
-    assert!(
-        raised.expect("prlimit of util-linux runs").success(),
-        "{sessions} open files exceed the hard limit: raise it"
-    );
+    crate::raise_open_file_limit();
     let timeout_ms = if by_expiry { EXPIRING_TIMEOUT_MS } else { LONG_TIMEOUT_MS };
     let send_to_all = |owners: &mut [Client], request: Request| {
         for owner in owners {

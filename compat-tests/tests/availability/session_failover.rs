@@ -9,7 +9,6 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{ErrorKind, Read, Write};
 use std::net::SocketAddr;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::cases;
@@ -267,13 +266,7 @@ fn path(index: usize) -> String {
 #[test]
 fn sessions_and_their_watches_survive_the_leader() {
     let count = if is_soak() { 10_000 } else { 2_000 };
-    let raised = Command::new("prlimit")
-        .args(["--pid", &std::process::id().to_string(), &format!("--nofile={}:", count + 2000)])
-        .status();
-    assert!(
-        raised.expect("prlimit of util-linux runs").success(),
-        "{count} open files exceed the hard limit: raise it"
-    );
+    crate::raise_open_file_limit();
     let plan = Plan::new(&[ours(); 3], &[]).line("maxClientCnxns", "0");
     let mut ensemble = Ensemble::new("sessions", &plan);
     ensemble.start_led_by(2);
