@@ -60,7 +60,7 @@ fn silence_leader(name: &str, cut: Option<&[(usize, usize)]>) {
     let next = ensemble.wait_for_leader_among(&[0, 1]);
     load.wait_for(300, "another one leads");
     for index in [0, 1] {
-        let causes = causes(&ensemble, index, &mark);
+        let causes = wait_for_cause(&ensemble, index, &mark);
         assert_eq!(causes.len(), 1, "server {} has found leaders after {causes:?}", index + 1);
     }
     match cut {
@@ -156,7 +156,7 @@ fn stop_leader(name: &str, voters: &[Subject], is_named: bool) {
     assert_eq!(is_without_election, is_named, "{name}, led by server {}", next + 1);
     for index in others.iter().filter(|index| voters[**index] == Oxkeeper) {
         assert_eq!(
-            causes(&ensemble, *index, &mark).len(),
+            wait_for_cause(&ensemble, *index, &mark).len(),
             1,
             "server {} has found a leader once",
             index + 1

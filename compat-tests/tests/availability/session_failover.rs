@@ -26,6 +26,8 @@ use oxkeeper_testkit::{TIMEOUT, is_soak, wait_until};
 /// Number of nodes that the clients watch, one each.
 const NODES: usize = 100;
 const TIMEOUT_MS: i32 = 60_000;
+/// The session timeout of the tests that wait for longer than that.
+const SHORT_TIMEOUT_MS: i32 = 3000;
 /// Interval of the clients' pings.
 const PING: Duration = Duration::from_secs(15);
 /// Delay between two connection attempts, as in ZooKeeper's clients.
@@ -309,16 +311,17 @@ fn sessions_and_their_watches_survive_the_leader() {
 #[test]
 fn a_session_lives_while_its_requests_wait_for_a_quorum() {
     // With a follower of Java's, the leader waits for an answer as long as Java's leader does.
-    let mut ensemble = Ensemble::new("waiting", &Plan::new(&[Java39, ours(), ours()], &[]));
+    let plan = Plan { sync_limit: 240, ..Plan::new(&[Java39, ours(), ours()], &[]) };
+    let mut ensemble = Ensemble::new("waiting", &plan);
     ensemble.start_led_by(2);
-    let mut client = Client::with_session_timeout(ensemble.address(2), 1000);
+    let mut client = Client::with_session_timeout(ensemble.address(2), SHORT_TIMEOUT_MS);
     client.call_ok(&request::create_flags("/lock", 1));
     ensemble.pause(0);
     ensemble.pause(1);
     client.send(&request::set_data("/lock", Some(b"held"), -1));
     let reads = vec![request::read(op::DATA, "/lock", false); 300];
     client.send_all(&reads);
-    for _ in 0..15 {
+    for _ in 0..3 * SHORT_TIMEOUT_MS / 200 {
         std::thread::sleep(Duration::from_millis(200));
         client.send(&request::ping());
     }
@@ -362,9 +365,10 @@ fn a_silent_connection_is_closed_after_its_timeout() {
     let plan = Plan::new(&[ours(); 3], &[]).line("nio.sessionlessCnxnTimeout", "500");
     let mut ensemble = Ensemble::new("silent", &plan);
     ensemble.start_led_by(2);
-    let mut old = Client::with_session_timeout(ensemble.address(0), 1000);
-    let mut new = Client::try_connect_with(ensemble.address(1), Some(&old.session), 1000)
-        .expect("the session moves");
+    let mut old = Client::with_session_timeout(ensemble.address(0), SHORT_TIMEOUT_MS);
+    let mut new =
+        Client::try_connect_with(ensemble.address(1), Some(&old.session), SHORT_TIMEOUT_MS)
+            .expect("the session moves");
     wait_until("the close of the old connection", || {
         new.call_ok(&request::ping());
         old.connection.receive(Duration::from_millis(200)) == Err(ReceiveError::Closed)

@@ -11,13 +11,15 @@ use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape, missing_in};
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::connection::Connect;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan, ours, tree_of};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, POLL, Plan, ours, tree_of};
 use oxkeeper_compat_tests::subject::Subject::{Java38, Java39};
 use oxkeeper_compat_tests::subject::{Server, Subject, TemporaryDirectory, oxkeeper_program};
 use oxkeeper_compat_tests::tools::{Outcome, run};
 use oxkeeper_compat_tests::verdict::{Syncs, find_violations};
 use oxkeeper_compat_tests::wire::request;
 use oxkeeper_testkit::TIMEOUT;
+
+const CLIENT_EPHEMERALS: [&str; 2] = ["/kazoo/ephemeral", "/curator/ephemeral"];
 
 /// Runs `oxkeeper preflight` for a member, optionally with one changed line of its configuration.
 fn preflight(ensemble: &Ensemble, index: usize, change: Option<(&str, &str)>) -> Outcome {
@@ -114,6 +116,10 @@ fn exchange_and_back(name: &str, java: Subject) {
             }
             ensemble.replace_program(index, subject);
             ensemble.start(index);
+            // After an election the third member may join late, which preflight would report.
+            for member in ensemble.all_members() {
+                ensemble.wait_until_serving(member);
+            }
             let leader = ensemble.wait_for_leader();
             let kind = if leader == index {
                 None
@@ -140,13 +146,21 @@ fn exchange_and_back(name: &str, java: Subject) {
             "{modes:?}"
         );
     }
-    let (kazoo, curator) = (kazoo.end(), curator.end());
     let history = load.end();
+    let kazoo = kazoo.end();
+    let curator = curator.end();
+    // The sessions of the stopped clients will expire, so the trees are read concurrently, and
+    // before the slow check of the history.
+    let trees = std::thread::scope(|scope| {
+        let readers = [0, 1, 2]
+            .map(|index| addresses[index])
+            .map(|address| scope.spawn(move || tree_of(address)));
+        readers.map(|reader| reader.join().expect("a tree"))
+    });
     let mut wrong = find_violations(&history, Syncs::AsJava);
     wrong.extend(kazoo.violations("kazoo"));
     wrong.extend(curator.violations("Curator"));
-    for address in ensemble.addresses() {
-        let tree = tree_of(address);
+    for (address, tree) in addresses.into_iter().zip(trees) {
         wrong.extend(missing_in(address, &tree, &history));
         let nodes = kazoo.acknowledged.iter().chain(&curator.acknowledged);
         wrong.extend(
@@ -154,13 +168,19 @@ fn exchange_and_back(name: &str, java: Subject) {
                 .filter(|path| !tree.contains_key(*path))
                 .map(|path| format!("{address}: {path} is missing")),
         );
-        for path in ["/kazoo/ephemeral", "/curator/ephemeral"] {
+        for path in CLIENT_EPHEMERALS {
             wrong.extend(
                 (!tree.contains_key(path)).then(|| format!("{address}: {path} is missing")),
             );
         }
     }
     assert!(wrong.is_empty(), "{}\n{}", ensemble.modes(), wrong.join("\n"));
+    // An expiry between the reads of two members would make their trees differ.
+    let mut client = Client::connect(ensemble.address(0));
+    let ephemerals = history.summaries.iter().filter_map(|summary| summary.ephemeral.as_ref());
+    for path in ephemerals.map(|(path, _)| path.as_str()).chain(CLIENT_EPHEMERALS) {
+        client.call(&request::delete(path, -1));
+    }
     let nodes = ensemble.assert_same_everywhere();
     println!(
         "  acknowledged: ours {}, kazoo {} ({:?}), Curator {} ({:?}); {nodes} nodes",
@@ -179,7 +199,7 @@ cases!(migration_and_rollback_lose_no_write_or_session, exchange_and_back, {
 
 /// Writes through a server and returns the paths.
 fn write(server: &Server, prefix: &str) -> Vec<String> {
-    let mut client = Client::connect(server.address());
+    let mut client = POLL.for_some("a session", || Client::try_connect(server.address()));
     let paths: Vec<String> = (0..50).map(|at| format!("/{prefix}{at:02}")).collect();
     for path in &paths {
         client.call_ok(&request::create(path, path));
@@ -227,7 +247,7 @@ fn grow_and_shrink(name: &str, kinds: [Subject; 5]) {
     ensemble.assert_same_everywhere();
     let grown = tree_of(ensemble.address(1));
     for index in 0..3 {
-        ensemble.terminate(index);
+        ensemble.terminate_after_logging(index, paths[paths.len() - 1].as_bytes());
     }
 
     for index in [1, 0] {
@@ -273,6 +293,8 @@ fn an_ensemble_goes_back_to_a_backup() {
     let mut ensemble = Ensemble::new("back to a backup", &plan);
     ensemble.start_all();
     let kept = write(&ensemble.members[1].server, "kept");
+    // The other two members are a quorum, so this log may lag behind the replies.
+    ensemble.wait_until_logged(1, kept[kept.len() - 1].as_bytes());
     let directory = TemporaryDirectory::new();
     let backup = directory.path.join("backup");
     let oxkeeper = |arguments: &[&std::ffi::OsStr]| {

@@ -13,9 +13,19 @@ use oxkeeper_compat_tests::writer::{
     Deposed, SequentialWriter, assert_consistent, assert_present, depose_with_a_tail,
 };
 
+/// Kills a learner once its log has a write of the current epoch. Without one it may need a SNAP.
+fn kill_after_logging(ensemble: &mut Ensemble, index: usize, prefix: &'static str) {
+    let mut writer = SequentialWriter::open(ensemble, index, prefix);
+    writer.write(1);
+    ensemble.wait_until_logged(index, writer.acknowledged[0].as_bytes());
+    ensemble.kill(index);
+}
+
 /// Kills followers, leader and observers in turn, under load. The last voter leads at first.
 fn survive_kills(name: &str, voters: &[Subject], observers: &[Subject]) {
-    let mut ensemble = Ensemble::new(name, &Plan::new(voters, observers));
+    // Allows a DIFF however much the load writes while a member restarts.
+    let plan = Plan::new(voters, observers).line("snapshotSizeFactor", "1000000");
+    let mut ensemble = Ensemble::new(name, &plan);
     let last = voters.len() - 1;
     ensemble.start_led_by(last);
     for (index, member) in ensemble.members.iter().enumerate() {
@@ -31,8 +41,8 @@ fn survive_kills(name: &str, voters: &[Subject], observers: &[Subject]) {
     let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
     load.wait_for(300, "all members serve");
 
+    kill_after_logging(&mut ensemble, 0, "follower");
     let mark = ensemble.log_positions();
-    ensemble.kill(0);
     load.wait_for(100, "a follower is killed");
     ensemble.start(0);
     assert_eq!(ensemble.synchronisation(last, 0, &mark), Synchronisation::Diff, "a short absence");
@@ -56,8 +66,8 @@ fn survive_kills(name: &str, voters: &[Subject], observers: &[Subject]) {
     load.wait_for(100, "all are back");
 
     for index in ensemble.voters().len()..ensemble.members.len() {
+        kill_after_logging(&mut ensemble, index, "observer");
         let mark = ensemble.log_positions();
-        ensemble.kill(index);
         load.wait_for(100, "the observer is killed");
         ensemble.start(index);
         assert_eq!(

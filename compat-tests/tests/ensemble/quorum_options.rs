@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
+use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape, missing_on};
 use oxkeeper_compat_tests::client::{Client, Reply};
 use oxkeeper_compat_tests::connection::{Connect, Connection, ReceiveError};
 use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, POLL, Plan, Site, Synchronisation, ours};
@@ -18,6 +18,7 @@ use oxkeeper_compat_tests::subject::Subject::Java39;
 use oxkeeper_compat_tests::subject::{
     Subject, TemporaryDirectory, four_letter, free_port, workspace,
 };
+use oxkeeper_compat_tests::verdict::{Syncs, find_violations};
 use oxkeeper_compat_tests::wire::{acl, op, open, request};
 use oxkeeper_compat_tests::writer::{
     SequentialWriter, assert_consistent, assert_consistent_among, assert_present,
@@ -114,7 +115,7 @@ fn leave_clients_to_others(name: &str, voters: [Subject; 3]) {
     ensemble.kill(2);
     load.wait_for(1, "the leader is killed");
     let leader = silent_leader(&ensemble);
-    assert_eq!(ensemble.mode(leader), None, "the leader serves clients");
+    ensemble.wait_until("the leader to refuse clients", || ensemble.mode(leader).is_none());
     load.wait_for(200, "another one leads");
     // A leader that becomes a follower opens it.
     ensemble.start(2);
@@ -298,7 +299,8 @@ fn observer_report(ensemble: &Ensemble, feeder: usize, observer: usize) -> Vec<S
                 .iter()
                 .find(|link| link["sid"] == observer + 1)?
                 .clone();
-            (link["requests"] == asked).then_some(link)
+            // A ping may be in the queue at any moment.
+            (link["requests"] == asked && link["queued_packets"] == 0).then_some(link)
         })
     };
     // The session, ten nodes, the sync.
@@ -309,13 +311,11 @@ fn observer_report(ensemble: &Ensemble, feeder: usize, observer: usize) -> Vec<S
         .expect("now")
         .as_millis() as i64;
     let address = link["remote_socket_address"].as_str().expect("text");
-    let mut lines = vec![
+    let lines = vec![
         format!("keys {:?}", link.as_object().expect("an object").keys().collect::<Vec<_>>()),
         format!("a session, ten nodes and a sync: {} requests", number("requests")),
         format!("received as many at least: {}", number("packets_received") >= 12),
         format!("sent as many at least: {}", number("packets_sent") >= 12),
-        // Java's count of queued bytes can become negative.
-        format!("nothing waits: {}", number("queued_packets")),
         format!(
             "established within a few minutes: {}",
             (now_ms - number("established")).abs() < 600_000
@@ -323,12 +323,12 @@ fn observer_report(ensemble: &Ensemble, feeder: usize, observer: usize) -> Vec<S
         format!("the last zxid is of epoch {}", number("last_zxid") >> 32),
         format!("address: {}", address.starts_with("/127.") && address.contains(':')),
     ];
-    ensemble.admin(feeder, "observer_connection_stat_reset");
-    let link = reported(0);
-    lines.push(format!(
-        "after a reset fewer than a dozen: {}",
+    // Pings raise the counters again within seconds, so each probe resets them.
+    POLL.until("reset packet counters", || {
+        ensemble.admin(feeder, "observer_connection_stat_reset");
+        let link = reported(0);
         link["packets_received"].as_i64() < Some(12) && link["packets_sent"].as_i64() < Some(12)
-    ));
+    });
     lines
 }
 
@@ -568,7 +568,20 @@ fn roll_over(name: &str, voters: &[Subject]) {
     wait_for_epochs(&ensemble, 1, "no new epoch with a bare majority");
     killed.iter().for_each(|index| ensemble.start(*index));
     wait_for_epochs(&ensemble, 1, "no new epoch when all are back");
-    assert_consistent(&ensemble, load);
+    let history = load.end();
+    // The sessions of the checks use zxids too, and a rollover could disconnect them.
+    ensemble.wait_for("the first half of an epoch", || {
+        let mut client = Client::try_connect(ensemble.address(last))?;
+        let reply = client.try_call(&request::bare(op::CLOSE_SESSION)).ok()?;
+        ((reply.zxid as u32) < u32::MAX - LEFT / 2).then_some(())
+    });
+    let syncs = if voters.contains(&Java39) { Syncs::AsJava } else { Syncs::Linearizable };
+    let mut wrong = find_violations(&history, syncs);
+    for address in ensemble.addresses() {
+        wrong.extend(missing_on(address, &history));
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    ensemble.assert_same_everywhere();
 }
 
 cases!(zxid_rollover_under_load_loses_no_write, roll_over, {

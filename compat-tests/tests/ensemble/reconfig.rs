@@ -891,7 +891,7 @@ fn acknowledgements_are_counted_by_the_present_role() {
     for number in 0..10 {
         client.call_ok(&request::create(&format!("/{number}"), "x"));
     }
-    assert!(counted(JOINER) >= before[0] + 10, "{} after {}", counted(JOINER), before[0]);
+    scenario.ensemble.wait_until("ten counted ACKs", || counted(JOINER) >= before[0] + 10);
     assert_eq!(counted(0), before[1]);
 }
 

@@ -53,5 +53,5 @@ fn the_wildcard_of_the_first_leader_does_not_become_its_address() {
     let positions = ensemble.log_positions();
     ensemble.spawn(0);
     ensemble.wait_for_log(0, &positions, "server 3 has only the wildcard address");
-    assert!(is_found(&ensemble));
+    ensemble.wait_until("the health finding", || is_found(&ensemble));
 }

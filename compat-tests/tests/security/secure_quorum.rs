@@ -40,6 +40,8 @@ fn synchronise(name: &str, protection: Protection, voters: [Subject; 3], observe
     let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
     load.wait_for(300, "all members serve");
 
+    // A follower with an empty log would get a SNAP.
+    ensemble.wait_until_logged(0, b"/registers");
     let mark = ensemble.log_positions();
     ensemble.kill(0);
     load.wait_for(100, "a follower is killed");
@@ -186,6 +188,10 @@ fn roll(name: &str, protection: Protection, voters: [Subject; 3]) {
             step.iter().for_each(|line| secrets.set(&mut ensemble, index, *line));
             ensemble.start(index);
             ensemble.wait_for_leader();
+            // Otherwise the next restart could break the quorum.
+            for member in ensemble.all_members() {
+                ensemble.wait_until_serving(member);
+            }
             load.wait_for(50, "a member has new options");
         }
     }
