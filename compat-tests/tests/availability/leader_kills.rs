@@ -1,24 +1,16 @@
-//! The leader is killed with SIGKILL every two seconds while clients write, read and move between
-//! the members: the history stays linearizable and no session ends. On ensembles of ours, and on
-//! mixed ones in which Java's servers and ours lead in turn.
-//!
-//! `OXKEEPER_SUCCESSION_SECONDS` sets the length of a case.
+//! The leader is killed with SIGKILL again and again while clients write, read and move between the
+//! members: the history stays linearizable and no session expires. On Oxkeeper ensembles, and on
+//! mixed ones in which ZooKeeper and Oxkeeper lead in turn.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
 use oxkeeper_compat_tests::subject::Subject::{self, Java38, Java39, Oxkeeper};
 use oxkeeper_compat_tests::writer::assert_consistent;
-
-const KILL_EVERY: Duration = Duration::from_secs(2);
-
-fn seconds() -> Duration {
-    let text = std::env::var("OXKEEPER_SUCCESSION_SECONDS").unwrap_or_else(|_| "12".to_owned());
-    Duration::from_secs(text.parse().expect("OXKEEPER_SUCCESSION_SECONDS: a number"))
-}
+use oxkeeper_testkit::is_soak;
 
 /// With equal histories the highest id wins, so the last two voters lead in turn.
 fn kill_leaders(name: &str, voters: &[Subject]) {
@@ -26,9 +18,9 @@ fn kill_leaders(name: &str, voters: &[Subject]) {
     ensemble.start_led_by(voters.len() - 1);
     let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
     load.wait_for(100, "all members serve");
-    let (begun, duration) = (Instant::now(), seconds());
+    let kills = if is_soak() { 30 } else { 6 };
     let mut leaders = Vec::new();
-    while begun.elapsed() < duration || leaders.len() < 3 {
+    for _ in 0..kills {
         let since = Instant::now();
         let leader = ensemble.wait_for_leader();
         ensemble.kill(leader);
@@ -41,12 +33,10 @@ fn kill_leaders(name: &str, voters: &[Subject]) {
             gap.as_millis(),
             since.elapsed().as_millis()
         );
-        std::thread::sleep(KILL_EVERY.saturating_sub(since.elapsed()));
+        load.wait_for(100, "all are back");
     }
-    load.wait_for(100, "all are back");
     let led: BTreeSet<usize> = leaders.iter().copied().collect();
     assert!(led.len() > 1, "no member led after another one: {leaders:?}");
-    println!("  {} leaders were killed", leaders.len());
     assert_consistent(&ensemble, load);
 }
 

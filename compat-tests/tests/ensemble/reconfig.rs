@@ -71,6 +71,16 @@ impl Scenario {
         Scenario { ensemble, clients, hosts, seen: Vec::new() }
     }
 
+    /// Starts a load on the voters. It is light, because it mostly runs while JVMs start.
+    fn start_load(&self) -> RecordedLoad {
+        let shape = Shape {
+            timeout: Duration::from_secs(4),
+            pause: Duration::from_millis(15),
+            ..Shape::default()
+        };
+        RecordedLoad::begin(&self.clients[..JOINER], &shape)
+    }
+
     /// The server line of a member with its default ports.
     fn line(&self, index: usize, role: &str) -> String {
         self.line_at(index, role, (2888, 3888), 2181)
@@ -385,11 +395,7 @@ fn refusals(name: &str, members: Members) -> Vec<String> {
 /// programs.
 fn changes(name: &str, members: Members) -> Vec<String> {
     let mut scenario = Scenario::begin(name, members, false);
-    let addresses: Vec<SocketAddr> = (0..JOINER).map(|index| scenario.clients[index]).collect();
-    let load = RecordedLoad::begin(
-        &addresses,
-        &Shape { session_timeout_ms: 60_000, timeout: Duration::from_secs(4), ..Shape::default() },
-    );
+    let load = scenario.start_load();
     load.wait_for(50, "at first");
 
     let joiner = scenario.line(JOINER, "observer");
@@ -578,12 +584,11 @@ fn c_programs(name: &str, members: Members) -> Vec<String> {
     scenario.change(0, Change::default());
     scenario.seen.clear();
     for threading in Threading::BOTH {
-        let linked_with_original = compile("reconfig.c", threading, Implementation::Original, &[]);
-        let linked_with_ours = compile("reconfig.c", threading, Implementation::Ours, &[]);
+        // The library at link time and at run time.
         let all = [
-            (&linked_with_original, Implementation::Original),
-            (&linked_with_original, Implementation::Ours),
-            (&linked_with_ours, Implementation::Ours),
+            (Implementation::Original, Implementation::Original),
+            (Implementation::Original, Implementation::Ours),
+            (Implementation::Ours, Implementation::Ours),
         ];
         // CI compares only the original on Java's servers with ours on the others.
         let runs = match (is_soak(), members == [Java39; 4]) {
@@ -592,7 +597,8 @@ fn c_programs(name: &str, members: Members) -> Vec<String> {
             (false, false) => &all[1..2],
         };
         let mut first = Vec::new();
-        for (program, implementation) in runs {
+        for (linked_with, implementation) in runs {
+            let program = compile("reconfig.c", threading, *linked_with, &[]);
             let printed = c_program(&scenario, on(&program.path, threading, *implementation));
             if first.is_empty() {
                 first = printed;
@@ -622,11 +628,7 @@ fn c_programs(name: &str, members: Members) -> Vec<String> {
 fn groups(name: &str, members: Members) -> Vec<String> {
     let begun_with = [("group.1", "1"), ("group.2", "2"), ("group.3", "3"), ("weight.3", "2")];
     let mut scenario = Scenario::begin_with(name, members, &begun_with);
-    let addresses: Vec<SocketAddr> = (0..JOINER).map(|index| scenario.clients[index]).collect();
-    let load = RecordedLoad::begin(
-        &addresses,
-        &Shape { session_timeout_ms: 60_000, timeout: Duration::from_secs(4), ..Shape::default() },
-    );
+    let load = scenario.start_load();
     load.wait_for(50, "in three groups");
     let lines = [0, 1, 2].map(|index| scenario.line(index, "participant")).join(",");
     let joiner = scenario.line(JOINER, "observer");

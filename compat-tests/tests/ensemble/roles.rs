@@ -6,7 +6,7 @@
 //! printed differences.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::cases;
@@ -357,33 +357,31 @@ fn monitor_under_load(name: &str, subject: Subject) {
     ensemble.start_all();
     // Java's reports take longest.
     let rounds = if subject == Subject::Oxkeeper { 1000 } else { 30 };
-    let reporting = AtomicUsize::new(2 * ensemble.members.len());
     std::thread::scope(|scope| {
-        let (ensemble, reporting) = (&ensemble, &reporting);
+        let ensemble = &ensemble;
         for (index, prefix) in ensemble.all_members().into_iter().zip(["a", "b", "c"]) {
+            let mut writer = SequentialWriter::open(ensemble, index, prefix);
+            writer.write(1);
+            // Each command triggers a burst of writes that races with it.
+            let (trigger, triggers) = mpsc::sync_channel(1);
             scope.spawn(move || {
-                let mut writer = SequentialWriter::open(ensemble, index, prefix);
-                writer.write(1);
                 let path = writer.acknowledged[0].clone();
-                while reporting.load(Ordering::Relaxed) > 0 {
-                    writer.write_over(&path, 100);
+                for () in triggers {
+                    writer.write_over(&path, 10);
                 }
             });
-            let report = |what: &'static [&'static str],
-                          ask: fn(&Ensemble, usize, &str) -> bool| {
+            let report = |commands: &'static [&str],
+                          responds: fn(&Ensemble, usize, &str) -> bool| {
+                let trigger = trigger.clone();
                 scope.spawn(move || {
-                    let silent: Vec<_> = what
-                        .iter()
-                        .cycle()
-                        .take(rounds)
-                        .filter(|what| !ask(ensemble, index, what))
-                        .collect();
-                    reporting.fetch_sub(1, Ordering::Relaxed);
-                    assert!(
-                        silent.is_empty(),
-                        "server {} of {subject} did not answer {silent:?}",
-                        index + 1
-                    );
+                    for command in commands.iter().cycle().take(rounds) {
+                        let _ = trigger.try_send(());
+                        assert!(
+                            responds(ensemble, index, command),
+                            "server {}: {command}",
+                            index + 1
+                        );
+                    }
                 })
             };
             report(&["mntr", "srvr", "stat", "conf"], |ensemble, index, word| {

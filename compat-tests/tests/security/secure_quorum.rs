@@ -2,6 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
 
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
@@ -17,6 +18,11 @@ use oxkeeper_compat_tests::writer::{
     Deposed, assert_consistent, assert_present, depose_with_a_tail,
 };
 use oxkeeper_testkit::TIMEOUT;
+
+/// A load that leaves the CPU to the JVMs, which these tests restart many times.
+fn light_load() -> Shape {
+    Shape { pause: Duration::from_millis(15), ..Shape::default() }
+}
 
 /// Each kind of synchronisation under each leader, and an observer behind an observer master.
 fn synchronise(name: &str, protection: Protection, voters: [Subject; 3], observer: Subject) {
@@ -37,7 +43,7 @@ fn synchronise(name: &str, protection: Protection, voters: [Subject; 3], observe
         has_master,
         "a follower feeds the observer: {master:?}"
     );
-    let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
+    let load = RecordedLoad::begin(&ensemble.addresses(), &light_load());
     load.wait_for(300, "all members serve");
 
     // A follower with an empty log would get a SNAP.
@@ -179,7 +185,7 @@ fn roll(name: &str, protection: Protection, voters: [Subject; 3]) {
         }
     }
     ensemble.start_led_by(2);
-    let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
+    let load = RecordedLoad::begin(&ensemble.addresses(), &light_load());
     load.wait_for(100, "all members serve");
     for step in steps(protection) {
         println!("  {step:?}");
