@@ -170,7 +170,7 @@ impl BackgroundClient {
     /// Waits until a condition holds for the lines that the program has printed, and returns them.
     ///
     /// # Panics
-    /// If that takes too long or the program ends.
+    /// If that takes too long or the program exits.
     pub fn wait_until(&mut self, what: &str, holds: impl Fn(&[String]) -> bool) -> Vec<String> {
         let wait = Wait::DEFAULT.every(Duration::from_millis(20));
         wait.for_ok(format!("{what:?} in the output of {}", self.name), || {
@@ -212,7 +212,7 @@ impl BackgroundClient {
     /// Waits for `more` acknowledged writes.
     ///
     /// # Panics
-    /// If that takes too long or the program ends.
+    /// If that takes too long or the program exits.
     pub fn wait_for(&mut self, more: usize, why: &str) {
         let wanted = self.count(|line| line.starts_with("acknowledged ")) + more;
         self.wait_until(&format!("{wanted} writes: {why}"), |lines| {
@@ -250,19 +250,19 @@ impl Report {
     /// Describes every error that a client must not see while members are replaced one after the
     /// other.
     pub fn violations(&self, name: &str) -> Vec<String> {
-        let mut wrong: Vec<String> = self
+        let mut violations: Vec<String> = self
             .errors
             .iter()
             .filter(|(kind, _)| *kind != "ConnectionLoss")
             .map(|(kind, count)| format!("{name}: {count} x {kind}"))
             .collect();
         if self.is_lost {
-            wrong.push(format!("{name}: the session was lost"));
+            violations.push(format!("{name}: the session was lost"));
         }
         if self.sessions.len() != 2 || self.sessions[0] != self.sessions[1] {
-            wrong.push(format!("{name}: sessions {:?}", self.sessions));
+            violations.push(format!("{name}: sessions {:?}", self.sessions));
         }
-        wrong
+        violations
     }
 }
 

@@ -45,28 +45,28 @@ fn target() -> PathBuf {
 
 /// The directory of our installed library; `OXKEEPER_CAPI` overrides it.
 pub fn installed() -> PathBuf {
-    let place =
+    let path =
         std::env::var_os("OXKEEPER_CAPI").map_or_else(|| target().join("capi"), PathBuf::from);
     assert!(
-        place.join("lib").exists(),
+        path.join("lib").exists(),
         "{}: run `cargo xtask install-capi --prefix target/capi --debug`",
-        place.display()
+        path.display()
     );
-    place
+    path
 }
 
 /// The source of a language binding, downloaded by `cargo xtask prerequisites`.
 pub fn prepared(binding: &str) -> PathBuf {
-    let place = target().join("clients").join(binding);
-    assert!(place.exists(), "{} is missing: run `cargo xtask prerequisites`", place.display());
-    place
+    let path = target().join("clients").join(binding);
+    assert!(path.exists(), "{} is missing: run `cargo xtask prerequisites`", path.display());
+    path
 }
 
 /// The directory of an unpacked Debian package.
 fn debian(package: &str) -> PathBuf {
-    let place = target().join("capi-debian").join(package);
-    assert!(place.exists(), "{} is missing: run `cargo xtask prerequisites`", place.display());
-    place
+    let path = target().join("capi-debian").join(package);
+    assert!(path.exists(), "{} is missing: run `cargo xtask prerequisites`", path.display());
+    path
 }
 
 impl Implementation {
@@ -116,10 +116,10 @@ pub struct Program {
 pub fn compile(
     source: &str,
     threading: Threading,
-    against: Implementation,
+    implementation: Implementation,
     flags: &[&str],
 ) -> Program {
-    link(source, threading, against, &against.library(threading), flags)
+    link(source, threading, implementation, &implementation.library(threading), flags)
 }
 
 /// Our static archive.
@@ -144,7 +144,7 @@ pub fn cyrus_flags() -> [String; 2] {
 fn link(
     source: &str,
     threading: Threading,
-    against: Implementation,
+    implementation: Implementation,
     library: &Path,
     flags: &[&str],
 ) -> Program {
@@ -157,7 +157,7 @@ fn link(
     }
     command
         .arg("-I")
-        .arg(against.headers(threading))
+        .arg(implementation.headers(threading))
         .arg(workspace().join("compat-tests/c").join(source));
     command.arg("-o").arg(&path).arg(library).args(flags).arg("-lpthread");
     output(&mut command);

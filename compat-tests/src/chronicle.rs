@@ -116,7 +116,7 @@ pub enum Outcome {
 pub struct Event {
     pub client: usize,
     pub register: u32,
-    pub begun: Duration,
+    pub started: Duration,
     /// Time of the reply. Without one, the time at which a later write of the client was
     /// acknowledged, or `Duration::MAX`.
     pub ended: Duration,
@@ -171,7 +171,7 @@ fn child_path(register: u32, sequence: i32) -> String {
 /// State that all clients of a load share.
 struct Shared {
     addresses: Mutex<Vec<SocketAddr>>,
-    begun: Instant,
+    started: Instant,
     stop: AtomicBool,
     acknowledged: AtomicU64,
     next_value: AtomicU64,
@@ -193,7 +193,7 @@ impl RecordedLoad {
         make_registers(addresses, shape);
         let shared = Arc::new(Shared {
             addresses: Mutex::new(addresses.to_vec()),
-            begun: Instant::now(),
+            started: Instant::now(),
             stop: AtomicBool::new(false),
             acknowledged: AtomicU64::new(0),
             next_value: AtomicU64::new(1),
@@ -216,14 +216,15 @@ impl RecordedLoad {
     /// # Panics
     /// If it takes too long; the message contains `why`.
     pub fn wait_for(&self, more: u64, why: &str) -> Duration {
-        let (begun, before) = (Instant::now(), self.acknowledged());
+        let started = Instant::now();
+        let before = self.acknowledged();
         let wait = Wait::DEFAULT.every(Duration::from_millis(5));
         assert!(
             wait.holds(|| self.acknowledged() >= before + more),
             "{} of {more} writes acknowledged: {why}",
             self.acknowledged() - before
         );
-        begun.elapsed()
+        started.elapsed()
     }
 
     /// Stops the load once every client has its reply or has timed out.
@@ -238,7 +239,7 @@ impl RecordedLoad {
             history.events.extend(events);
             history.summaries.push(summary);
         }
-        history.events.sort_by_key(|event| event.begun);
+        history.events.sort_by_key(|event| event.started);
         history
     }
 }
@@ -286,7 +287,7 @@ struct Worker {
 }
 
 /// The connection ended, or the reply timed out.
-struct Lost;
+struct ConnectionLoss;
 
 impl Worker {
     fn new(index: usize, shared: Arc<Shared>) -> Worker {
@@ -335,18 +336,18 @@ impl Worker {
         self.summary.violations.push(format!(
             "client {} at {:?}: {text}",
             self.index,
-            self.shared.begun.elapsed()
+            self.shared.started.elapsed()
         ));
     }
 
     /// Connects to the next member and resumes the session, if there is one.
-    fn connect(&mut self) -> Result<(), Lost> {
+    fn connect(&mut self) -> Result<(), ConnectionLoss> {
         let address = {
             let addresses = self.shared.addresses.lock().expect("no client panics with the lock");
             self.next_member += 1;
             addresses[self.next_member % addresses.len()]
         };
-        let mut connection = Connection::open(address).map_err(|_| Lost)?;
+        let mut connection = Connection::open(address).map_err(|_| ConnectionLoss)?;
         let request = Connect {
             timeout_ms: self.shared.shape.session_timeout_ms,
             session: self.session.as_ref().map_or(0, |session| session.id),
@@ -357,27 +358,30 @@ impl Worker {
             ..Connect::default()
         };
         connection.send(&request.frame());
-        let payload = connection.receive(self.shared.shape.timeout).map_err(|_| Lost)?;
-        let answer = Connected::parse(&payload).map_err(|Short| Lost)?;
-        if answer.session == 0 {
+        let payload = connection.receive(self.shared.shape.timeout).map_err(|_| ConnectionLoss)?;
+        let response = Connected::parse(&payload).map_err(|Short| ConnectionLoss)?;
+        if response.session == 0 {
             // The server reports the session as expired.
             if let Some(session) = self.session.take() {
                 self.summary.expired.push(session.id);
                 self.summary.ephemeral = None;
             }
-            return Err(Lost);
+            return Err(ConnectionLoss);
         }
         if let Some(session) = &self.session
-            && session.id != answer.session
+            && session.id != response.session
         {
-            self.report(format!("asked for session {:#x}, got {:#x}", session.id, answer.session));
+            self.report(format!(
+                "asked for session {:#x}, got {:#x}",
+                session.id, response.session
+            ));
         }
-        self.session = Some(Session { id: answer.session, password: answer.password });
+        self.session = Some(Session { id: response.session, password: response.password });
         self.connection = Some(connection);
         Ok(())
     }
 
-    fn step(&mut self) -> Result<(), Lost> {
+    fn step(&mut self) -> Result<(), ConnectionLoss> {
         if self.summary.ephemeral.is_none() {
             self.make_ephemeral()?;
         }
@@ -402,18 +406,18 @@ impl Worker {
     }
 
     /// Sends requests at once and takes their answers; the header's zxid and error, and the body.
-    fn ask(&mut self, requests: &[Request]) -> Result<Vec<(i64, i32, Vec<u8>)>, Lost> {
+    fn ask(&mut self, requests: &[Request]) -> Result<Vec<(i64, i32, Vec<u8>)>, ConnectionLoss> {
         let first = self.xid + 1;
         self.xid += requests.len() as i32;
         let frames: Vec<u8> =
             (first..).zip(requests).flat_map(|(xid, request)| request.frame(xid)).collect();
         let timeout = self.shared.shape.timeout;
-        let Some(connection) = &mut self.connection else { return Err(Lost) };
+        let Some(connection) = &mut self.connection else { return Err(ConnectionLoss) };
         connection.send(&frames);
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         let mut violations = Vec::new();
         for (expected, request) in (first..).zip(requests) {
-            let payload = connection.receive(timeout).map_err(|_| Lost)?;
+            let payload = connection.receive(timeout).map_err(|_| ConnectionLoss)?;
             let ReplyHeader { xid, zxid, error } = reply_header(&payload).expect("a reply header");
             if xid != expected {
                 violations.push(format!("answer {xid} to request {expected} ({request:?})"));
@@ -425,16 +429,16 @@ impl Worker {
                 ));
             }
             self.last_zxid = self.last_zxid.max(zxid);
-            answers.push((zxid, error, payload[16..].to_vec()));
+            responses.push((zxid, error, payload[16..].to_vec()));
         }
         for text in violations {
             self.report(text);
         }
-        Ok(answers)
+        Ok(responses)
     }
 
-    fn note(&mut self, register: u32, begun: Duration, action: Action, outcome: Outcome) {
-        let mut ended = self.shared.begun.elapsed();
+    fn record(&mut self, register: u32, started: Duration, action: Action, outcome: Outcome) {
+        let mut ended = self.shared.started.elapsed();
         match outcome {
             Outcome::Written { stat, .. } => {
                 self.shared.acknowledged.fetch_add(1, Ordering::Relaxed);
@@ -449,7 +453,7 @@ impl Worker {
             }
             Outcome::Refused { .. } => {}
         }
-        self.events.push(Event { client: self.index, register, begun, ended, action, outcome });
+        self.events.push(Event { client: self.index, register, started, ended, action, outcome });
     }
 
     /// Closes the interval in which the last write, if it got no reply, can take effect.
@@ -458,41 +462,42 @@ impl Worker {
     /// session's writes are applied in order: once a later one is acknowledged, the earlier one has
     /// taken effect or never will. The later write changes no register, so it can be retried
     /// through any outage without adding unknown outcomes.
-    fn fence(&mut self) -> Result<(), Lost> {
+    fn fence(&mut self) -> Result<(), ConnectionLoss> {
         let Some(index) = self.unfenced else { return Ok(()) };
         let error = self.ask(&[request::set_data(REGISTERS, Some(b"fence"), -1)])?[0].1;
         if error != 0 {
             self.report(format!("error {error} for a fence"));
-            return Err(Lost);
+            return Err(ConnectionLoss);
         }
-        self.events[index].ended = self.shared.begun.elapsed();
+        self.events[index].ended = self.shared.started.elapsed();
         self.unfenced = None;
         Ok(())
     }
 
-    fn make_ephemeral(&mut self) -> Result<(), Lost> {
+    fn make_ephemeral(&mut self) -> Result<(), ConnectionLoss> {
         let session = self.session.as_ref().map_or(0, |session| session.id);
         let path = format!("/ephemeral/{}-{session:x}", self.index);
-        let answer = self.ask(&[request::create_as(op::CREATE, &path, Some(b"e"), &open(), 1)])?;
-        match answer[0] {
+        let response =
+            self.ask(&[request::create_as(op::CREATE, &path, Some(b"e"), &open(), 1)])?;
+        match response[0] {
             (zxid, 0, _) => self.summary.ephemeral = Some((path, zxid)),
             // The answer to an earlier try was lost; this one's zxid is later.
             (_, NODE_EXISTS, _) => self.summary.ephemeral = Some((path, 0)),
             (_, error, _) => {
                 self.report(format!("{path}: error {error}"));
-                return Err(Lost);
+                return Err(ConnectionLoss);
             }
         }
         Ok(())
     }
 
-    fn write(&mut self, register: u32, ops: &[Op]) -> Result<(), Lost> {
+    fn write(&mut self, register: u32, ops: &[Op]) -> Result<(), ConnectionLoss> {
         self.fence()?;
         let value = self.shared.next_value.fetch_add(1, Ordering::Relaxed);
         let action = Action::Write { value, ops: ops.to_vec() };
-        let begun = self.shared.begun.elapsed();
-        let outcome = self.ask(&[write_request(register, value, ops)]).ok().and_then(|answers| {
-            let (zxid, error, body) = &answers[0];
+        let started = self.shared.started.elapsed();
+        let outcome = self.ask(&[write_request(register, value, ops)]).ok().and_then(|responses| {
+            let (zxid, error, body) = &responses[0];
             write_outcome(ops, *zxid, *error, body).or_else(|| {
                 self.report(format!(
                     "unexpected reply to {action:?}: zxid {zxid:#x}, error {error}, body {}",
@@ -501,30 +506,30 @@ impl Worker {
                 None
             })
         });
-        self.note(register, begun, action, outcome.clone().unwrap_or(Outcome::Unknown));
-        outcome.map(drop).ok_or(Lost)
+        self.record(register, started, action, outcome.clone().unwrap_or(Outcome::Unknown));
+        outcome.map(drop).ok_or(ConnectionLoss)
     }
 
-    fn read(&mut self, register: u32, is_synced: bool) -> Result<(), Lost> {
-        let begun = self.shared.begun.elapsed();
+    fn read(&mut self, register: u32, is_synced: bool) -> Result<(), ConnectionLoss> {
+        let started = self.shared.started.elapsed();
         let path = register_path(register);
         let mut requests = vec![request::read(op::DATA, &path, false)];
         if is_synced {
             requests.insert(0, request::path(op::SYNC, &path));
         }
-        let answers = self.ask(&requests)?;
+        let responses = self.ask(&requests)?;
         let action = Action::Read { is_synced };
-        for (_, error, body) in &answers {
+        for (_, error, body) in &responses {
             if *error != 0 {
                 self.report(format!("error {error} for {action:?}"));
-                return Err(Lost);
+                return Err(ConnectionLoss);
             }
             if body.is_empty() {
                 self.report(format!("an empty answer to {action:?}"));
-                return Err(Lost);
+                return Err(ConnectionLoss);
             }
         }
-        let mut reader = Reader::new(&answers[answers.len() - 1].2);
+        let mut reader = Reader::new(&responses[responses.len() - 1].2);
         let value = reader
             .buffer()
             .ok()
@@ -532,15 +537,16 @@ impl Worker {
             .and_then(|bytes| std::str::from_utf8(bytes).ok()?.parse().ok());
         let (Some(value), Ok(stat)) = (value, stat_of(&mut reader)) else {
             self.report(format!("unreadable answer to {action:?}"));
-            return Err(Lost);
+            return Err(ConnectionLoss);
         };
-        self.note(register, begun, action, Outcome::Seen { value, stat });
+        self.record(register, started, action, Outcome::Seen { value, stat });
         Ok(())
     }
 }
 
 fn write_request(register: u32, value: u64, ops: &[Op]) -> Request {
-    let (path, text) = (register_path(register), value.to_string());
+    let path = register_path(register);
+    let text = value.to_string();
     let data = Some(text.as_bytes());
     let part = |part: &Op| match *part {
         Op::SetData { version } => request::set_data(&path, data, version.unwrap_or(-1)),
@@ -559,7 +565,8 @@ fn write_request(register: u32, value: u64, ops: &[Op]) -> Request {
 /// a Stat with another zxid.
 fn write_outcome(ops: &[Op], zxid: i64, mut error: i32, body: &[u8]) -> Option<Outcome> {
     let mut reader = Reader::new(body);
-    let (mut stat, mut sequence) = (None, None);
+    let mut stat = None;
+    let mut sequence = None;
     for op in ops {
         if error != 0 {
             break;
@@ -592,7 +599,8 @@ fn stat_of(reader: &mut Reader) -> Result<Stat, Short> {
     reader.long()?; // czxid
     let mzxid = reader.long()?;
     reader.take(16)?; // ctime, mtime
-    let (version, cversion) = (reader.int()?, reader.int()?);
+    let version = reader.int()?;
+    let cversion = reader.int()?;
     reader.take(16)?; // aversion, ephemeralOwner, dataLength
     let num_children = reader.int()?;
     reader.long()?; // pzxid
@@ -610,7 +618,7 @@ pub fn missing_on(address: SocketAddr, history: &History) -> Vec<String> {
 
 /// As [`missing_on`], with a tree that was already read from that member.
 pub fn missing_in(address: SocketAddr, tree: &Tree, history: &History) -> Vec<String> {
-    let mut wrong = wrong_children(address, tree, history);
+    let mut errors = wrong_children(address, tree, history);
     // Of each register: the last acknowledged write, and what else may be there.
     let mut last: BTreeMap<u32, (i64, u64)> = BTreeMap::new();
     let mut unknown: BTreeMap<u32, BTreeSet<u64>> = BTreeMap::new();
@@ -629,7 +637,7 @@ pub fn missing_in(address: SocketAddr, tree: &Tree, history: &History) -> Vec<St
     for register in 0..history.registers {
         let path = register_path(register);
         let Some(bytes) = tree.get(&path) else {
-            wrong.push(format!("{address}: {path} is not there"));
+            errors.push(format!("{address}: {path} is not there"));
             continue;
         };
         let mut reader = Reader::new(bytes);
@@ -646,7 +654,7 @@ pub fn missing_in(address: SocketAddr, tree: &Tree, history: &History) -> Vec<St
                 unknown.get(&register).is_some_and(|set| set.contains(&value))
             });
         if !is_last && !is_unknown {
-            wrong.push(format!(
+            errors.push(format!(
                 "{address}: {path} has {value:?} of {mzxid:#x}; the last acknowledged write was \
                  {last_value} with {last_zxid:#x}"
             ));
@@ -656,11 +664,11 @@ pub fn missing_in(address: SocketAddr, tree: &Tree, history: &History) -> Vec<St
         if let Some((path, zxid)) = &summary.ephemeral {
             let czxid = tree.get(path).map(|bytes| data_and_czxid(bytes).1);
             if czxid.is_none() || (*zxid != 0 && czxid != Some(*zxid)) {
-                wrong.push(format!("{address}: {path} created with {zxid:#x}: {czxid:x?}"));
+                errors.push(format!("{address}: {path} created with {zxid:#x}: {czxid:x?}"));
             }
         }
     }
-    wrong
+    errors
 }
 
 /// Compares the children of the registers with the acknowledged creates and deletes.
@@ -687,14 +695,14 @@ fn wrong_children(address: SocketAddr, tree: &Tree, history: &History) -> Vec<St
             }
         }
     }
-    let mut wrong = Vec::new();
+    let mut errors = Vec::new();
     for (path, child) in expected {
         let found = tree.get(&path).map(|bytes| data_and_czxid(bytes));
         if found != child && (found.is_some() || !maybe_deleted.contains(&path)) {
-            wrong.push(format!("{address}: {path}: expected {child:x?}, found {found:x?}"));
+            errors.push(format!("{address}: {path}: expected {child:x?}, found {found:x?}"));
         }
     }
-    wrong
+    errors
 }
 
 fn data_and_czxid(bytes: &[u8]) -> (Vec<u8>, i64) {

@@ -1,4 +1,4 @@
-//! Servers with certificates and logins, and the clients that use them.
+//! Servers with certificates and SASL, and the clients that use them.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -54,7 +54,7 @@ pub fn with_tls(options: Options, port: u16) -> Options {
         )
 }
 
-/// Options by which clients log in with DIGEST-MD5. The file must be written to the server's
+/// Options by which clients authenticate with DIGEST-MD5. The file must be written to the server's
 /// directory.
 pub fn with_users(subject: Subject, mut options: Options, jaas: &Path) -> Options {
     // Java's server has no DIGEST-MD5 in FIPS mode. Ours must offer it by default.
@@ -66,7 +66,7 @@ pub fn with_users(subject: Subject, mut options: Options, jaas: &Path) -> Option
         .property("java.security.auth.login.config", &jaas.display().to_string())
 }
 
-/// A server with a port for TLS, and logins with DIGEST-MD5.
+/// A server with a port for TLS, and SASL with DIGEST-MD5.
 pub struct SecureServer {
     pub server: Server,
     pub tls_port: u16,
@@ -76,7 +76,8 @@ pub struct SecureServer {
 
 impl SecureServer {
     pub fn start(subject: Subject, change: impl FnOnce(Options) -> Options) -> Self {
-        let (files, tls_port) = (TemporaryDirectory::new(), free_port());
+        let files = TemporaryDirectory::new();
+        let tls_port = free_port();
         let jaas = files.path.join("server.jaas");
         fs::write(&jaas, JAAS).expect("a JAAS file");
         let options = change(with_users(subject, with_tls(Options::usual(), tls_port), &jaas));
@@ -146,14 +147,14 @@ pub fn token(bytes: Option<&[u8]>) -> Request {
     Request::raw(op::SASL, "token", Writer::new().buffer(bytes))
 }
 
-/// Logs in with DIGEST-MD5 on a connection that has a session.
+/// Authenticates with DIGEST-MD5 on a connection that has a session.
 pub fn log_in(connection: &mut Connection, user: &str, password: &str) {
     let mut client = DigestInitiator::new(Service::Clients, user, password, None, [7; 30]);
     let mut received = Vec::new();
-    while let InitiatorStep::Send(answer) =
+    while let InitiatorStep::Send(response) =
         client.step(&received).expect("the server knows the password")
     {
-        connection.send(&token(Some(&answer)).frame(1));
+        connection.send(&token(Some(&response)).frame(1));
         let frame = connection.receive(TIMEOUT).expect("a reply");
         received =
             Reader::new(&frame[16..]).buffer().expect("a token").unwrap_or_default().to_vec();
@@ -192,7 +193,7 @@ pub fn output(command: &mut Command) -> String {
 /// their own frames.
 pub struct Tunnel {
     pub address: SocketAddr,
-    programs: Arc<Mutex<Vec<ChildGuard>>>,
+    processes: Arc<Mutex<Vec<ChildGuard>>>,
 }
 
 impl Tunnel {
@@ -200,8 +201,9 @@ impl Tunnel {
     pub fn to(port: u16, arguments: &[&str]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("an address");
-        let programs = Arc::new(Mutex::new(Vec::new()));
-        let (kept, target) = (programs.clone(), format!("127.0.0.1:{port}"));
+        let processes = Arc::new(Mutex::new(Vec::new()));
+        let children = processes.clone();
+        let target = format!("127.0.0.1:{port}");
         let arguments: Vec<String> =
             arguments.iter().map(|&argument| argument.to_owned()).collect();
         // The thread ends with the test.
@@ -222,11 +224,11 @@ impl Tunnel {
                     .args(&arguments);
                 openssl.stdin(input).stdout(OwnedFd::from(stream)).stderr(Stdio::null());
                 // Holds the lock from the start, so that a drop of the tunnel sees the child.
-                let mut kept = kept.lock().expect("no panic");
-                kept.push(ChildGuard::spawn(&mut openssl));
+                let mut children = children.lock().expect("no panic");
+                children.push(ChildGuard::spawn(&mut openssl));
             }
         });
-        Self { address, programs }
+        Self { address, processes }
     }
 
     /// With the certificate `CN=client,O=Acme,C=DE`.
@@ -237,7 +239,7 @@ impl Tunnel {
 
 impl Drop for Tunnel {
     fn drop(&mut self) {
-        self.programs.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.processes.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 }
 
@@ -247,7 +249,7 @@ pub fn answer_to(address: SocketAddr, bytes: &[u8], timeout: Duration) -> Vec<u8
     stream.set_read_timeout(Some(timeout)).expect("a time limit");
     // The server may have closed the connection already.
     let _ = stream.write_all(bytes);
-    let mut answer = Vec::new();
-    let _ = stream.read_to_end(&mut answer);
-    answer
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response);
+    response
 }

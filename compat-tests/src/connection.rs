@@ -110,7 +110,7 @@ impl Connection {
     }
 
     /// Closes the sending direction.
-    pub fn shut_write(&mut self) {
+    pub fn shutdown_write(&mut self) {
         let _ = self.stream.shutdown(std::net::Shutdown::Write);
     }
 

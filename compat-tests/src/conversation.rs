@@ -15,10 +15,10 @@ use crate::wire::{self, ReplyHeader, Request, hex, op, op_name, render_reply, re
 
 /// Time to wait for a reply before the transcript records its absence.
 pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(8);
-/// Sessions with a shorter timeout may expire during an interlude, milliseconds.
+/// Sessions with a shorter timeout may expire during `after_send`, milliseconds.
 const SHORT_SESSION_MS: i32 = 5000;
 /// Number of missing replies after which the script stops waiting for more.
-const MISSING_LIMIT: u32 = 3;
+const MAX_MISSING_REPLIES: u32 = 3;
 
 /// An open connection of a script, with its session.
 pub struct OpenConnection {
@@ -41,12 +41,12 @@ pub struct Conversation {
     pub connections: BTreeMap<String, OpenConnection>,
     /// Runs whenever bytes have been sent on an open connection, before the replies are read.
     /// It is dropped at the first short session, since the script then races against a timeout.
-    pub interlude: Box<dyn FnMut() + Send + Sync>,
+    pub after_send: Box<dyn FnMut() + Send + Sync>,
     /// Sessions without a connection, by the name that the script gave them.
-    kept: BTreeMap<String, (i64, Vec<u8>)>,
+    saved_sessions: BTreeMap<String, (i64, Vec<u8>)>,
     /// Sessions that are not known to have ended, oldest first.
-    unfinished: Vec<i64>,
-    missing: u32,
+    open_sessions: Vec<i64>,
+    missing_replies: u32,
 }
 
 /// A reply, parsed and raw.
@@ -65,10 +65,10 @@ impl Conversation {
             names: Names::new(0),
             transcript: Vec::new(),
             connections: BTreeMap::new(),
-            interlude: Box::new(|| {}),
-            kept: BTreeMap::new(),
-            unfinished: Vec::new(),
-            missing: 0,
+            after_send: Box::new(|| {}),
+            saved_sessions: BTreeMap::new(),
+            open_sessions: Vec::new(),
+            missing_replies: 0,
         };
         conversation.connect("probe");
         let reply = conversation.ask("probe", &request::bare(op::CLOSE_SESSION));
@@ -86,7 +86,7 @@ impl Conversation {
 
     /// Returns true after too many missing replies: the rest of the transcript has no meaning.
     pub fn is_lost(&self) -> bool {
-        self.missing >= MISSING_LIMIT
+        self.missing_replies >= MAX_MISSING_REPLIES
     }
 
     /// Opens a session with the default timeout of 30 s.
@@ -111,7 +111,7 @@ impl Conversation {
             }
             Err(_) => {
                 self.note(format!("< {name} CONNECTION REFUSED"));
-                self.missing += 1;
+                self.missing_replies += 1;
                 return None;
             }
         };
@@ -125,7 +125,7 @@ impl Conversation {
             Err(failure) => {
                 self.note(format!("< {name} {failure:?} instead of a connect response"));
                 if failure == ReceiveError::Timeout {
-                    self.missing += 1;
+                    self.missing_replies += 1;
                 }
                 None
             }
@@ -136,21 +136,21 @@ impl Conversation {
                 };
                 if connected.session != 0 {
                     if connected.timeout_ms < SHORT_SESSION_MS {
-                        self.interlude = Box::new(|| {});
+                        self.after_send = Box::new(|| {});
                     }
-                    if !self.unfinished.contains(&connected.session) {
-                        self.unfinished.push(connected.session);
+                    if !self.open_sessions.contains(&connected.session) {
+                        self.open_sessions.push(connected.session);
                     }
                     self.names.name_session(connected.session, &format!("session-{name}"));
                 }
-                let good = connected.password == session_password(connected.session)
+                let is_password_valid = connected.password == session_password(connected.session)
                     && connected.session != 0;
                 self.note(format!(
                     "< {name} connected protocol {} timeout {} session {} password {} rest {}",
                     connected.protocol_version,
                     connected.timeout_ms,
                     self.names.session(connected.session),
-                    if good { "good".to_owned() } else { hex(&connected.password) },
+                    if is_password_valid { "good".to_owned() } else { hex(&connected.password) },
                     hex(&connected.rest),
                 ));
                 let open = OpenConnection {
@@ -169,9 +169,10 @@ impl Conversation {
     /// Moves the session of connection `from`, or the one kept under that name, to a new
     /// connection.
     pub fn reconnect(&mut self, name: &str, from: &str) -> Option<Connected> {
-        let (session, password) = match (self.connections.get(from), self.kept.get(from)) {
+        let (session, password) = match (self.connections.get(from), self.saved_sessions.get(from))
+        {
             (Some(open), _) => (open.session, open.password.clone()),
-            (None, Some(kept)) => kept.clone(),
+            (None, Some(saved_as)) => saved_as.clone(),
             (None, None) => (0, vec![0; 16]),
         };
         self.connect_with(
@@ -186,17 +187,17 @@ impl Conversation {
     }
 
     /// Closes the socket and keeps the session for [`Conversation::reconnect`].
-    pub fn disconnect_and_keep(&mut self, name: &str, kept: &str) {
+    pub fn disconnect_and_keep(&mut self, name: &str, saved_as: &str) {
         if let Some(open) = self.connections.remove(name) {
-            self.kept.insert(kept.to_owned(), (open.session, open.password));
+            self.saved_sessions.insert(saved_as.to_owned(), (open.session, open.password));
         }
     }
 
     /// As [`Conversation::disconnect_and_keep`], and waits until the server has closed its side.
-    pub fn hang_up_and_keep(&mut self, name: &str, kept: &str) {
+    pub fn half_close_and_save_session(&mut self, name: &str, saved_as: &str) {
         if let Some(open) = self.connections.get_mut(name) {
-            self.kept.insert(kept.to_owned(), (open.session, open.password.clone()));
-            open.connection.shut_write();
+            self.saved_sessions.insert(saved_as.to_owned(), (open.session, open.password.clone()));
+            open.connection.shutdown_write();
         }
         self.expect_close(name);
     }
@@ -209,9 +210,9 @@ impl Conversation {
         if self.is_lost() {
             self.connections.clear();
         }
-        let missed = std::mem::take(&mut self.missing);
-        for session in std::mem::take(&mut self.unfinished) {
-            if self.missing >= MISSING_LIMIT {
+        let missed = std::mem::take(&mut self.missing_replies);
+        for session in std::mem::take(&mut self.open_sessions) {
+            if self.missing_replies >= MAX_MISSING_REPLIES {
                 break;
             }
             let holder = self
@@ -227,15 +228,15 @@ impl Conversation {
             self.ask(&name, &request::bare(op::CLOSE_SESSION));
             self.connections.remove(&name);
         }
-        self.missing += missed;
+        self.missing_replies += missed;
         self.transcript.truncate(mark);
     }
 
-    /// Runs a part of a script without the [`interlude`](Self::interlude).
-    pub fn undisturbed(&mut self, part: impl FnOnce(&mut Self)) {
-        let interlude = std::mem::replace(&mut self.interlude, Box::new(|| {}));
+    /// Runs a part of a script without the [`after_send`](Self::after_send) hook.
+    pub fn without_after_send_hook(&mut self, part: impl FnOnce(&mut Self)) {
+        let after_send = std::mem::replace(&mut self.after_send, Box::new(|| {}));
         part(self);
-        self.interlude = interlude;
+        self.after_send = after_send;
     }
 
     /// Waits for one event that no request of this connection causes.
@@ -246,7 +247,7 @@ impl Conversation {
         let text = match open.connection.receive(REPLY_TIMEOUT) {
             Ok(frame) => render_reply(op::PING, &frame, &self.names),
             Err(failure) => {
-                self.missing += 1;
+                self.missing_replies += 1;
                 format!("{failure:?} instead of an event")
             }
         };
@@ -261,7 +262,7 @@ impl Conversation {
 
     /// As [`Conversation::ask`], with a chosen xid.
     pub fn ask_as(&mut self, name: &str, xid: i32, request: &Request) -> Option<Reply> {
-        self.pipeline_as(name, &[(xid, request.clone())]).pop().flatten()
+        self.pipeline_with_xids(name, &[(xid, request.clone())]).pop().flatten()
     }
 
     /// Sends several requests in one write and waits for all replies.
@@ -272,11 +273,15 @@ impl Conversation {
             open.next_xid += requests.len() as i32;
         }
         let numbered: Vec<(i32, Request)> = (first..).zip(requests.iter().cloned()).collect();
-        self.pipeline_as(name, &numbered)
+        self.pipeline_with_xids(name, &numbered)
     }
 
     /// As [`Conversation::pipeline`], with chosen xids.
-    pub fn pipeline_as(&mut self, name: &str, requests: &[(i32, Request)]) -> Vec<Option<Reply>> {
+    pub fn pipeline_with_xids(
+        &mut self,
+        name: &str,
+        requests: &[(i32, Request)],
+    ) -> Vec<Option<Reply>> {
         let mut bytes = Vec::new();
         for (xid, request) in requests {
             self.note(format!("> {name} {} {} (xid {xid})", op_name(request.op), request.label));
@@ -287,15 +292,15 @@ impl Conversation {
             return vec![None; requests.len()];
         };
         open.connection.send(&bytes);
-        (self.interlude)();
+        (self.after_send)();
         let replies: Vec<Option<Reply>> =
             requests.iter().map(|(_, request)| self.reply(name, request.op)).collect();
-        let of_lists = requests
+        let acl_changes = requests
             .iter()
             .zip(&replies)
             .filter(|((_, request), _)| matches!(request.op, op::SET_ACL | op::MULTI));
         if let Some(zxid) =
-            of_lists.filter_map(|(_, reply)| Some(reply.as_ref()?.header.zxid)).max()
+            acl_changes.filter_map(|(_, reply)| Some(reply.as_ref()?.header.zxid)).max()
         {
             self.wait_for_leader(zxid);
         }
@@ -317,7 +322,7 @@ impl Conversation {
         self.note(format!("> {name} {label}"));
         if let Some(open) = self.connections.get_mut(name) {
             open.connection.send(bytes);
-            (self.interlude)();
+            (self.after_send)();
         }
     }
 
@@ -328,7 +333,7 @@ impl Conversation {
                 self.note(format!("< {name} NO CONNECTION"));
                 return None;
             };
-            let timeout = if self.missing >= MISSING_LIMIT {
+            let timeout = if self.missing_replies >= MAX_MISSING_REPLIES {
                 Duration::from_millis(200)
             } else {
                 REPLY_TIMEOUT
@@ -338,7 +343,7 @@ impl Conversation {
                     self.flush_events(name);
                     self.note(format!("< {name} {failure:?}"));
                     if failure == ReceiveError::Timeout {
-                        self.missing += 1;
+                        self.missing_replies += 1;
                     } else {
                         self.connections.remove(name);
                     }
@@ -382,7 +387,7 @@ impl Conversation {
 
     /// As [`Conversation::drain`], after the end of a session. Java deletes its ephemerals in the
     /// order of a hash set, so their events are sorted (`mask`, rule 6).
-    pub fn drain_sorted(&mut self, name: &str) {
+    pub fn receive_sorted_events(&mut self, name: &str) {
         let from = self.transcript.len() + 1;
         self.drain(name);
         let to = self.transcript.len().saturating_sub(1);
@@ -393,8 +398,11 @@ impl Conversation {
 
     /// Expects the server to close the connection, and records what it sends before.
     pub fn expect_close(&mut self, name: &str) {
-        let timeout =
-            if self.missing >= MISSING_LIMIT { Duration::from_millis(200) } else { REPLY_TIMEOUT };
+        let timeout = if self.missing_replies >= MAX_MISSING_REPLIES {
+            Duration::from_millis(200)
+        } else {
+            REPLY_TIMEOUT
+        };
         loop {
             let Some(open) = self.connections.get_mut(name) else {
                 self.note(format!("< {name} Closed"));
@@ -403,7 +411,7 @@ impl Conversation {
             match open.connection.receive(timeout) {
                 Ok(frame) => self.note(format!("< {name} unexpected {}", hex(&frame))),
                 Err(ReceiveError::Timeout) => {
-                    self.missing += 1;
+                    self.missing_replies += 1;
                     self.note(format!("< {name} STILL OPEN"));
                     return;
                 }
@@ -424,7 +432,7 @@ impl Conversation {
 
     /// Authenticates as the super user if the server has one. A server without one closes the
     /// connection, which is then reopened.
-    pub fn become_super_if_possible(&mut self, name: &str) {
+    pub fn try_superuser_auth(&mut self, name: &str) {
         self.become_super(name);
         self.drain(name);
         if !self.connections.contains_key(name) {
@@ -461,7 +469,7 @@ impl Conversation {
 /// Splits a transcript into steps, each with the lines that the server answered.
 fn steps(transcript: &[String]) -> Vec<(&str, &[String])> {
     let mut starts: Vec<usize> =
-        (0..transcript.len()).filter(|&at| !transcript[at].starts_with('<')).collect();
+        (0..transcript.len()).filter(|&index| !transcript[index].starts_with('<')).collect();
     if starts.first() != Some(&0) {
         starts.insert(0, 0);
     }
@@ -480,26 +488,28 @@ fn steps(transcript: &[String]) -> Vec<(&str, &[String])> {
 
 /// Lists every step that the two servers answered differently; empty if they agree.
 pub fn differences(reference: &[String], subject: &[String]) -> Vec<String> {
-    let (reference, subject) = (steps(reference), steps(subject));
+    let reference = steps(reference);
+    let subject = steps(subject);
     let mut found = Vec::new();
-    for at in 0..reference.len().max(subject.len()) {
-        let (ours, theirs) = (subject.get(at), reference.get(at));
-        if ours == theirs {
+    for index in 0..reference.len().max(subject.len()) {
+        let actual = subject.get(index);
+        let expected = reference.get(index);
+        if actual == expected {
             continue;
         }
         let mut text = String::new();
-        for (who, side) in [("reference", theirs), ("subject  ", ours)] {
+        for (label, side) in [("reference", expected), ("subject  ", actual)] {
             match side {
-                None => text += &format!("    {who} (nothing)\n"),
+                None => text += &format!("    {label} (nothing)\n"),
                 Some((step, lines)) => {
                     if !text.contains(step) {
                         text += &format!("  {step}\n");
                     }
                     for line in *lines {
-                        text += &format!("    {who} {line}\n");
+                        text += &format!("    {label} {line}\n");
                     }
                     if lines.is_empty() {
-                        text += &format!("    {who} (no answer)\n");
+                        text += &format!("    {label} (no answer)\n");
                     }
                 }
             }

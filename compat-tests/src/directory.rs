@@ -9,7 +9,7 @@ use crate::client::Client;
 use crate::conversation::Conversation;
 use crate::mask::Names;
 use crate::once_map::OnceMap;
-use crate::scripts::edges;
+use crate::scripts::counter_overflow;
 use crate::subject::{Options, Server, Subject, free_port};
 use crate::wire::{Reader, Request, acl, op, open, render_reply, request};
 
@@ -27,7 +27,7 @@ fn with_ttl_nodes() -> Options {
 }
 
 /// Logs of the default 64 MiB would be slow to copy.
-fn usual() -> Options {
+fn default_options() -> Options {
     with_ttl_nodes().property("zookeeper.preAllocSize", "1024")
 }
 
@@ -35,8 +35,8 @@ fn small_snapshots() -> Options {
     with_ttl_nodes().property("zookeeper.snapCount", "40").property("zookeeper.preAllocSize", "64")
 }
 
-fn trusting() -> Options {
-    usual().property("zookeeper.snapshot.trust.empty", "true")
+fn trust_empty_snapshot() -> Options {
+    default_options().property("zookeeper.snapshot.trust.empty", "true")
 }
 
 fn gzip() -> Options {
@@ -48,11 +48,11 @@ fn snappy() -> Options {
 }
 
 fn no_digest() -> Options {
-    usual().property("zookeeper.digest.enabled", "false")
+    default_options().property("zookeeper.digest.enabled", "false")
 }
 
-fn plain_close() -> Options {
-    usual().property("zookeeper.closeSessionTxn.enabled", "false")
+fn no_close_session_txn() -> Options {
+    default_options().property("zookeeper.closeSessionTxn.enabled", "false")
 }
 
 fn separate_logs() -> Options {
@@ -62,174 +62,184 @@ fn separate_logs() -> Options {
 
 /// All states. The given subject's server creates them.
 pub const STATES: &[State] = &[
-    State { name: "no directory", make: |_, _| {}, read: usual },
+    State { name: "no directory", make: |_, _| {}, read: default_options },
     State {
         name: "started and stopped",
-        make: |subject, at| live(subject, at, &usual(), |_| {}),
-        read: usual,
+        make: |subject, root| run_and_kill(subject, root, &default_options(), |_| {}),
+        read: default_options,
     },
     State {
         name: "snapshot and log, killed",
-        make: |subject, at| populate_and_kill(subject, at, &usual()),
-        read: usual,
+        make: |subject, root| populate_and_kill(subject, root, &default_options()),
+        read: default_options,
     },
     State {
         name: "log alone",
-        make: |subject, at| {
-            populate_and_kill(subject, at, &usual());
-            remove(&files(at, "snapshot."));
+        make: |subject, root| {
+            populate_and_kill(subject, root, &default_options());
+            remove(&files(root, "snapshot."));
         },
-        read: usual,
+        read: default_options,
     },
     State {
         name: "log alone, trusted",
-        make: |subject, at| {
-            populate_and_kill(subject, at, &usual());
-            remove(&files(at, "snapshot."));
+        make: |subject, root| {
+            populate_and_kill(subject, root, &default_options());
+            remove(&files(root, "snapshot."));
         },
-        read: trusting,
+        read: trust_empty_snapshot,
     },
     State {
         name: "snapshot alone",
-        make: |subject, at| {
-            populate_and_kill(subject, at, &usual());
+        make: |subject, root| {
+            populate_and_kill(subject, root, &default_options());
             // Every start writes a snapshot.
-            live(subject, at, &usual(), |_| {});
-            remove(&files(at, "log."));
+            run_and_kill(subject, root, &default_options(), |_| {});
+            remove(&files(root, "log."));
         },
-        read: usual,
+        read: default_options,
     },
     State {
         name: "many snapshots and logs",
-        make: |subject, at| populate_and_kill(subject, at, &small_snapshots()),
-        read: usual,
+        make: |subject, root| populate_and_kill(subject, root, &small_snapshots()),
+        read: default_options,
     },
     State {
         name: "several runs, each killed",
-        make: |subject, at| {
+        make: |subject, root| {
             for _ in 0..4 {
-                populate_and_kill(subject, at, &small_snapshots());
+                populate_and_kill(subject, root, &small_snapshots());
             }
         },
-        read: usual,
+        read: default_options,
     },
     State {
         name: "tail cut inside the last record",
-        make: |subject, at| cut_tail(subject, at, 7),
-        read: usual,
+        make: |subject, root| populate_and_truncate(subject, root, 7),
+        read: default_options,
     },
     State {
         name: "tail cut to the last record's end mark",
-        make: |subject, at| cut_tail(subject, at, 1),
-        read: usual,
+        make: |subject, root| populate_and_truncate(subject, root, 1),
+        read: default_options,
     },
     State {
         name: "tail cut to the padding",
-        make: |subject, at| cut_tail(subject, at, 0),
-        read: usual,
+        make: |subject, root| populate_and_truncate(subject, root, 0),
+        read: default_options,
     },
     State {
         name: "tail cut inside the length of the last record",
-        make: |subject, at| cut_tail(subject, at, 1_000_000),
-        read: usual,
+        make: |subject, root| populate_and_truncate(subject, root, 1_000_000),
+        read: default_options,
     },
     State {
         name: "last log empty",
-        make: |subject, at| after(subject, at, |at| new_log(at, b"")),
-        read: usual,
+        make: |subject, root| populate_and_change(subject, root, |root| new_log(root, b"")),
+        read: default_options,
     },
     State {
         name: "last log with half a header",
-        make: |subject, at| after(subject, at, |at| new_log(at, b"ZKLG\0\0")),
-        read: usual,
+        make: |subject, root| populate_and_change(subject, root, |root| new_log(root, b"ZKLG\0\0")),
+        read: default_options,
     },
     State {
         name: "last log with its header alone",
-        make: |subject, at| after(subject, at, |at| new_log(at, b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0")),
-        read: usual,
+        make: |subject, root| {
+            populate_and_change(subject, root, |root| {
+                new_log(root, b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0")
+            })
+        },
+        read: default_options,
     },
     State {
         name: "last log with header and padding",
-        make: |subject, at| {
-            after(subject, at, |at| {
+        make: |subject, root| {
+            populate_and_change(subject, root, |root| {
                 let mut bytes = b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0".to_vec();
                 bytes.resize(65536, 0);
-                new_log(at, &bytes);
+                new_log(root, &bytes);
             });
         },
-        read: usual,
+        read: default_options,
     },
     State {
         name: "newest snapshot cut short",
-        make: |subject, at| {
-            populate_and_kill(subject, at, &small_snapshots());
-            let newest = files(at, "snapshot.").pop().expect("a snapshot");
+        make: |subject, root| {
+            populate_and_kill(subject, root, &small_snapshots());
+            let newest = files(root, "snapshot.").pop().expect("a snapshot");
             let bytes = fs::read(&newest).expect("readable");
             fs::write(newest, &bytes[..bytes.len() / 2]).expect("writable");
         },
-        read: usual,
+        read: default_options,
     },
     State {
         name: "newest snapshot empty",
-        make: |subject, at| {
-            populate_and_kill(subject, at, &small_snapshots());
-            fs::write(files(at, "snapshot.").pop().expect("a snapshot"), b"").expect("writable");
+        make: |subject, root| {
+            populate_and_kill(subject, root, &small_snapshots());
+            fs::write(files(root, "snapshot.").pop().expect("a snapshot"), b"").expect("writable");
         },
-        read: usual,
+        read: default_options,
     },
     State {
         name: "gz snapshots",
-        make: |subject, at| populate_and_kill(subject, at, &gzip()),
+        make: |subject, root| populate_and_kill(subject, root, &gzip()),
         read: gzip,
     },
     State {
         name: "gz snapshots, read without the setting",
-        make: |subject, at| populate_and_kill(subject, at, &gzip()),
-        read: usual,
+        make: |subject, root| populate_and_kill(subject, root, &gzip()),
+        read: default_options,
     },
     State {
         name: "snappy snapshots",
-        make: |subject, at| populate_and_kill(subject, at, &snappy()),
-        read: usual,
+        make: |subject, root| populate_and_kill(subject, root, &snappy()),
+        read: default_options,
     },
     State {
         name: "without digests",
-        make: |subject, at| populate_and_kill(subject, at, &no_digest()),
+        make: |subject, root| populate_and_kill(subject, root, &no_digest()),
         read: no_digest,
     },
     State {
         name: WITHOUT_THEN_WITH_DIGESTS,
-        make: |subject, at| populate_and_kill(subject, at, &no_digest()),
-        read: usual,
+        make: |subject, root| populate_and_kill(subject, root, &no_digest()),
+        read: default_options,
     },
     State {
         name: WITH_THEN_WITHOUT_DIGESTS,
-        make: |subject, at| populate_and_kill(subject, at, &usual()),
+        make: |subject, root| populate_and_kill(subject, root, &default_options()),
         read: no_digest,
     },
     State {
         name: "closeSession without paths",
-        make: |subject, at| populate_and_kill(subject, at, &plain_close()),
-        read: usual,
+        make: |subject, root| populate_and_kill(subject, root, &no_close_session_txn()),
+        read: default_options,
     },
     State {
         name: "separate log directory",
-        make: |subject, at| populate_and_kill(subject, at, &separate_logs()),
+        make: |subject, root| populate_and_kill(subject, root, &separate_logs()),
         read: separate_logs,
     },
-    State { name: "big", make: |subject, at| live(subject, at, &usual(), big), read: usual },
+    State {
+        name: "big",
+        make: |subject, root| run_and_kill(subject, root, &default_options(), create_large_tree),
+        read: default_options,
+    },
     State {
         name: "undecodable writes",
-        make: |subject, at| live(subject, at, &usual(), undecodable),
-        read: usual,
+        make: |subject, root| {
+            run_and_kill(subject, root, &default_options(), send_undecodable_writes)
+        },
+        read: default_options,
     },
-    State { name: "stopped politely", make: stopped, read: usual },
-    State { name: "counters at their ends", make: counters, read: usual },
-    State { name: "zxid runs over into the next epoch", make: next_epoch, read: no_digest },
+    State { name: "stopped politely", make: populate_and_stop, read: default_options },
+    State { name: "counters at their ends", make: run_near_overflow, read: default_options },
+    State { name: "zxid runs over into the next epoch", make: roll_over_zxid, read: no_digest },
     State {
         name: "other files beside",
-        make: |subject, at| after(subject, at, other_files),
-        read: usual,
+        make: |subject, root| populate_and_change(subject, root, other_files),
+        read: default_options,
     },
 ];
 
@@ -250,20 +260,24 @@ pub const MAY_START_WHERE_JAVA_REFUSES: &[&str] = &[
 
 /// States that need an ensemble.
 pub const EPOCH_STATES: &[State] = &[
-    State { name: "several epochs", make: |subject, at| epochs(subject, at, 3), read: usual },
+    State {
+        name: "several epochs",
+        make: |subject, root| run_epochs(subject, root, 3),
+        read: default_options,
+    },
     State {
         name: "several epochs, torn tail",
-        make: |subject, at| {
-            epochs(subject, at, 2);
-            tear(at, 7);
+        make: |subject, root| {
+            run_epochs(subject, root, 2);
+            truncate_last_log(root, 7);
         },
-        read: usual,
+        read: default_options,
     },
 ];
 
 /// Runs a server on the directory, lets `work` use it, and kills it.
-fn live(subject: Subject, at: &Path, options: &Options, work: fn(&mut Conversation)) {
-    let mut server = Server::start_in(subject, options, at);
+fn run_and_kill(subject: Subject, root: &Path, options: &Options, work: fn(&mut Conversation)) {
+    let mut server = Server::start_in(subject, options, root);
     let mut client = Conversation::begin(server.address());
     work(&mut client);
     assert!(!client.is_lost(), "the server stopped answering:\n{}", server.log_tail());
@@ -272,62 +286,63 @@ fn live(subject: Subject, at: &Path, options: &Options, work: fn(&mut Conversati
 
 /// Many states start with the same run on an empty directory. To save JVM starts, Java does each
 /// such run once, and later callers get a copy of its files.
-fn populate_and_kill(subject: Subject, at: &Path, options: &Options) {
+fn populate_and_kill(subject: Subject, root: &Path, options: &Options) {
     static FIRST_RUNS: OnceMap<Vec<(PathBuf, Vec<u8>)>> = OnceMap::empty();
-    if subject == Subject::Oxkeeper || at.join("data").exists() {
-        return live(subject, at, options, populate);
+    if subject == Subject::Oxkeeper || root.join("data").exists() {
+        return run_and_kill(subject, root, options, populate);
     }
     let contents = FIRST_RUNS.get_or_init(format!("{subject} {options:?}"), || {
-        live(subject, at, options, populate);
+        run_and_kill(subject, root, options, populate);
         let read_file = |path: PathBuf| {
-            let relative = path.strip_prefix(at).expect("a file of the directory");
+            let relative = path.strip_prefix(root).expect("a file of the directory");
             (relative.to_owned(), fs::read(&path).expect("readable"))
         };
-        files(at, "").into_iter().map(read_file).collect()
+        files(root, "").into_iter().map(read_file).collect()
     });
     for (relative, bytes) in contents.iter() {
-        let path = at.join(relative);
+        let path = root.join(relative);
         fs::create_dir_all(path.parent().expect("a directory")).expect("writable");
         fs::write(path, bytes).expect("writable");
     }
 }
 
 /// This state keeps the default preallocation.
-fn stopped(subject: Subject, at: &Path) {
-    let mut server = Server::start_in(subject, &with_ttl_nodes(), at);
+fn populate_and_stop(subject: Subject, root: &Path) {
+    let mut server = Server::start_in(subject, &with_ttl_nodes(), root);
     populate(&mut Conversation::begin(server.address()));
     server.terminate();
 }
 
 /// Starts on a log whose counters are close to their limits, then again on the resulting files.
-fn counters(subject: Subject, at: &Path) {
-    edges::write_log(&at.join("data/version-2"));
-    populate_and_kill(subject, at, &trusting());
-    populate_and_kill(subject, at, &usual());
+fn run_near_overflow(subject: Subject, root: &Path) {
+    counter_overflow::write_log(&root.join("data/version-2"));
+    populate_and_kill(subject, root, &trust_empty_snapshot());
+    populate_and_kill(subject, root, &default_options());
 }
 
 /// Makes the zxid's lower half overflow. The start is a snapshot of an empty tree that is renamed,
 /// since only its name contains the zxid.
-fn next_epoch(subject: Subject, at: &Path) {
-    let nameless = no_digest().property("zookeeper.serializeLastProcessedZxid.enabled", "false");
-    live(Subject::Java39, at, &nameless, |_| {});
-    remove(&files(at, "log."));
-    let snapshot = files(at, "snapshot.").pop().expect("a snapshot");
+fn roll_over_zxid(subject: Subject, root: &Path) {
+    let without_last_zxid =
+        no_digest().property("zookeeper.serializeLastProcessedZxid.enabled", "false");
+    run_and_kill(Subject::Java39, root, &without_last_zxid, |_| {});
+    remove(&files(root, "log."));
+    let snapshot = files(root, "snapshot.").pop().expect("a snapshot");
     fs::rename(&snapshot, snapshot.with_file_name("snapshot.ffffffe0")).expect("renamable");
-    populate_and_kill(subject, at, &nameless);
-    populate_and_kill(subject, at, &nameless);
+    populate_and_kill(subject, root, &without_last_zxid);
+    populate_and_kill(subject, root, &without_last_zxid);
 }
 
-fn after(subject: Subject, at: &Path, change: fn(&Path)) {
-    populate_and_kill(subject, at, &usual());
-    change(at);
+fn populate_and_change(subject: Subject, root: &Path, change: fn(&Path)) {
+    populate_and_kill(subject, root, &default_options());
+    change(root);
 }
 
 /// Lists the directory's files with this prefix, in the order of their zxids.
-pub fn files(at: &Path, prefix: &str) -> Vec<PathBuf> {
+pub fn files(root: &Path, prefix: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for directory in ["data/version-2", "logs/version-2"] {
-        if let Ok(entries) = fs::read_dir(at.join(directory)) {
+        if let Ok(entries) = fs::read_dir(root.join(directory)) {
             found.extend(
                 entries
                     .flatten()
@@ -355,47 +370,47 @@ fn remove(files: &[PathBuf]) {
     }
 }
 
-fn new_log(at: &Path, bytes: &[u8]) {
-    let last = last_zxid(at);
-    fs::write(at.join(format!("data/version-2/log.{:x}", last + 1)), bytes).expect("writable");
+fn new_log(root: &Path, bytes: &[u8]) {
+    let last = last_zxid(root);
+    fs::write(root.join(format!("data/version-2/log.{:x}", last + 1)), bytes).expect("writable");
 }
 
 /// Returns the offsets of a log's last record and of its end, and the last zxid.
 fn log_end(bytes: &[u8]) -> (usize, usize, i64) {
-    let (mut previous, mut at, mut zxid) = (16, 16, 0);
-    while let Ok(length) = Reader::new(bytes.get(at + 8..).unwrap_or_default()).int() {
+    let (mut previous, mut offset, mut zxid) = (16, 16, 0);
+    while let Ok(length) = Reader::new(bytes.get(offset + 8..).unwrap_or_default()).int() {
         if length <= 0 {
             break;
         }
-        zxid = Reader::new(&bytes[at + 12 + 12..]).long().unwrap_or(0);
-        previous = at;
-        at += 12 + length as usize + 1;
+        zxid = Reader::new(&bytes[offset + 12 + 12..]).long().unwrap_or(0);
+        previous = offset;
+        offset += 12 + length as usize + 1;
     }
-    (previous, at, zxid)
+    (previous, offset, zxid)
 }
 
-fn last_zxid(at: &Path) -> i64 {
-    let log = files(at, "log.").pop().expect("a log");
+fn last_zxid(root: &Path) -> i64 {
+    let log = files(root, "log.").pop().expect("a log");
     log_end(&fs::read(log).expect("readable")).2
 }
 
-fn cut_tail(subject: Subject, at: &Path, count: usize) {
-    populate_and_kill(subject, at, &usual());
-    tear(at, count);
+fn populate_and_truncate(subject: Subject, root: &Path, count: usize) {
+    populate_and_kill(subject, root, &default_options());
+    truncate_last_log(root, count);
 }
 
 /// Cuts the last log `count` bytes before the end of its last record, but keeps a part of that
 /// record's length field.
-fn tear(at: &Path, count: usize) {
-    let log = files(at, "log.").pop().expect("a log");
+fn truncate_last_log(root: &Path, count: usize) {
+    let log = files(root, "log.").pop().expect("a log");
     let bytes = fs::read(&log).expect("readable");
     let (previous, end, _) = log_end(&bytes);
     let keep = end.saturating_sub(count).max(previous + 10);
     fs::write(log, &bytes[..keep]).expect("writable");
 }
 
-fn other_files(at: &Path) {
-    let directory = at.join("data/version-2");
+fn other_files(root: &Path) {
+    let directory = root.join("data/version-2");
     for (name, bytes) in [
         ("log.nonsense", &b"x"[..]),
         ("snapshot.nonsense", b"x"),
@@ -408,17 +423,17 @@ fn other_files(at: &Path) {
         fs::write(directory.join(name), bytes).expect("writable");
     }
     fs::create_dir(directory.join("lost+found")).expect("writable");
-    fs::write(at.join("data/myid"), b"1\n").expect("writable");
+    fs::write(root.join("data/myid"), b"1\n").expect("writable");
 }
 
 /// Runs an ensemble of one server, which starts a new epoch each time.
-fn epochs(subject: Subject, at: &Path, count: usize) {
-    fs::create_dir_all(at.join("data")).expect("writable");
-    fs::write(at.join("data/myid"), "1\n").expect("writable");
+fn run_epochs(subject: Subject, root: &Path, count: usize) {
+    fs::create_dir_all(root.join("data")).expect("writable");
+    fs::write(root.join("data/myid"), "1\n").expect("writable");
     let client_port = free_port();
     let member =
         format!("127.0.0.1:{}:{}:participant;127.0.0.1:{client_port}", free_port(), free_port());
-    let options = usual()
+    let options = default_options()
         .line("clientPort", &client_port.to_string())
         .line("standaloneEnabled", "false")
         .line("reconfigEnabled", "true")
@@ -426,7 +441,7 @@ fn epochs(subject: Subject, at: &Path, count: usize) {
         .line("syncLimit", "5")
         .line("server.1", &member);
     for _ in 0..count {
-        populate_and_kill(subject, at, &options);
+        populate_and_kill(subject, root, &options);
         // The server moves `server.1` to a dynamic file; the next start writes it to zoo.cfg again.
     }
 }
@@ -447,18 +462,18 @@ pub fn populate(client: &mut Conversation) {
     client.ask("a", &request::create(&root, "root"));
     let path = |name: &str| format!("{root}/{name}");
     let mut requests = Vec::new();
-    for at in 0..30 {
-        requests.push(request::create(&path(&format!("n{at}")), &format!("data {at}")));
+    for index in 0..30 {
+        requests.push(request::create(&path(&format!("n{index}")), &format!("data {index}")));
         requests.push(request::create_flags(&path("s-"), 2));
         requests.push(request::set_data(
-            &path(&format!("n{}", at / 2)),
-            Some(format!("changed {at}").as_bytes()),
+            &path(&format!("n{}", index / 2)),
+            Some(format!("changed {index}").as_bytes()),
             -1,
         ));
     }
-    for at in (0..30).step_by(3) {
-        requests.push(request::delete(&path(&format!("n{at}")), -1));
-        requests.push(request::delete(&path(&format!("n{at}")), -1));
+    for index in (0..30).step_by(3) {
+        requests.push(request::delete(&path(&format!("n{index}")), -1));
+        requests.push(request::delete(&path(&format!("n{index}")), -1));
     }
     requests.extend([
         request::create_as(op::CREATE2, &path("null"), None, &open(), 0),
@@ -513,25 +528,25 @@ pub fn populate(client: &mut Conversation) {
     client.disconnect("a");
 }
 
-fn big(client: &mut Conversation) {
+fn create_large_tree(client: &mut Conversation) {
     client.connect("a");
     let deep: Vec<Request> =
         (1..60).map(|depth| request::create(&"/d".repeat(depth), "deep")).collect();
     client.pipeline("a", &deep);
     client.ask("a", &request::create("/wide", ""));
     for block in 0..20 {
-        let names = (0..500).map(|at| {
-            request::create(&format!("/wide/node-{block}-{at}"), "some data of a usual length")
+        let names = (0..500).map(|index| {
+            request::create(&format!("/wide/node-{block}-{index}"), "some data of a usual length")
         });
         client.pipeline("a", &names.collect::<Vec<_>>());
     }
-    for at in 0..8 {
+    for index in 0..8 {
         client.ask(
             "a",
             &request::create_as(
                 op::CREATE,
-                &format!("/large{at}"),
-                Some(&vec![at; 1_000_000]),
+                &format!("/large{index}"),
+                Some(&vec![index; 1_000_000]),
                 &open(),
                 0,
             ),
@@ -541,7 +556,7 @@ fn big(client: &mut Conversation) {
 }
 
 /// Sends writes with truncated records, which leave unusual entries in a Java log.
-fn undecodable(client: &mut Conversation) {
+fn send_undecodable_writes(client: &mut Conversation) {
     populate(client);
     client.connect("a");
     for code in [op::CREATE, op::DELETE, op::SET_DATA, op::SET_ACL, op::MULTI, op::CREATE_TTL] {
@@ -598,13 +613,13 @@ fn dump_subtrees(client: &mut Client, paths: &[String], lines: &mut Vec<String>)
 #[derive(Debug, PartialEq, Eq)]
 pub enum StartOutcome {
     Tree(Vec<String>),
-    /// The server ended with this exit code.
+    /// The server exited with this exit code.
     Refused(Option<i32>),
 }
 
 /// Starts a server on the directory and reads its tree. The text is the log's end after a refusal.
-pub fn read(subject: Subject, options: &Options, at: &Path) -> (StartOutcome, String) {
-    let mut server = Server::spawn_in(subject, options, at);
+pub fn read(subject: Subject, options: &Options, root: &Path) -> (StartOutcome, String) {
+    let mut server = Server::spawn_in(subject, options, root);
     match server.wait_until_serving_or_ended() {
         Some(status) => (StartOutcome::Refused(status.code()), server.log_tail()),
         None => (StartOutcome::Tree(dump(server.address())), String::new()),

@@ -1,4 +1,4 @@
-//! Normalises the replies of four-letter words, so that only the values that may differ are
+//! Normalises the replies of four-letter commands, so that only the values that may differ are
 //! ignored.
 
 /// What to compare of a reply.
@@ -16,7 +16,7 @@ pub enum Shape {
     KeysSorted,
 }
 
-/// All words, with what is compared.
+/// All commands, with what is compared.
 pub const WORDS: &[(&str, Shape)] = &[
     ("ruok", Shape::Exact),
     ("isro", Shape::Exact),
@@ -44,9 +44,13 @@ pub fn is_added_metric(name: &str) -> bool {
     ["oxkeeper_", "op_count_", "ttl_node_"].iter().any(|prefix| name.starts_with(prefix))
 }
 
-/// The bytes to send for a word.
-pub fn bytes(word: &str) -> Vec<u8> {
-    if word == "telnet close" { vec![0xff, 0xf4, 0xff, 0xfd] } else { word.as_bytes().to_vec() }
+/// The bytes to send for a command.
+pub fn bytes(command: &str) -> Vec<u8> {
+    if command == "telnet close" {
+        vec![0xff, 0xf4, 0xff, 0xfd]
+    } else {
+        command.as_bytes().to_vec()
+    }
 }
 
 /// Returns the lines of a reply that must be equal.

@@ -84,9 +84,9 @@ pub fn exchange_at(address: SocketAddr, bytes: &[u8]) -> io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect_timeout(&address, Duration::from_secs(5))?;
     stream.set_read_timeout(Some(Duration::from_secs(20)))?;
     stream.write_all(bytes)?;
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer)?;
-    Ok(answer)
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response)?;
+    Ok(response)
 }
 
 /// Parses a response and joins its chunks.
@@ -94,7 +94,7 @@ pub fn exchange_at(address: SocketAddr, bytes: &[u8]) -> io::Result<Vec<u8>> {
 /// # Errors
 /// If the bytes are not an HTTP response.
 pub fn parse(bytes: &[u8]) -> io::Result<Answer> {
-    let wrong = || {
+    let invalid = || {
         io::Error::new(
             io::ErrorKind::InvalidData,
             format!(
@@ -103,11 +103,11 @@ pub fn parse(bytes: &[u8]) -> io::Result<Answer> {
             ),
         )
     };
-    let end = bytes.windows(4).position(|four| four == b"\r\n\r\n").ok_or_else(wrong)?;
+    let end = bytes.windows(4).position(|four| four == b"\r\n\r\n").ok_or_else(invalid)?;
     let head = String::from_utf8_lossy(&bytes[..end]).into_owned();
     let mut lines = head.lines();
     let status =
-        lines.next().and_then(|line| line.split(' ').nth(1)?.parse().ok()).ok_or_else(wrong)?;
+        lines.next().and_then(|line| line.split(' ').nth(1)?.parse().ok()).ok_or_else(invalid)?;
     let fields: Vec<(String, String)> = lines
         .filter_map(|line| line.split_once(':'))
         .map(|(name, value)| (name.to_ascii_lowercase(), value.trim().to_owned()))
@@ -116,15 +116,17 @@ pub fn parse(bytes: &[u8]) -> io::Result<Answer> {
     if fields.iter().any(|(name, value)| name == "transfer-encoding" && value == "chunked") {
         let mut rest = std::mem::take(&mut body);
         loop {
-            let line_end = rest.windows(2).position(|two| two == b"\r\n").ok_or_else(wrong)?;
+            let line_end = rest.windows(2).position(|two| two == b"\r\n").ok_or_else(invalid)?;
             let size = std::str::from_utf8(&rest[..line_end])
                 .ok()
                 .and_then(|text| usize::from_str_radix(text, 16).ok())
-                .ok_or_else(wrong)?;
+                .ok_or_else(invalid)?;
             if size == 0 {
                 break;
             }
-            body.extend_from_slice(rest.get(line_end + 2..line_end + 2 + size).ok_or_else(wrong)?);
+            body.extend_from_slice(
+                rest.get(line_end + 2..line_end + 2 + size).ok_or_else(invalid)?,
+            );
             rest = rest[line_end + 4 + size..].to_vec();
         }
     }

@@ -1,4 +1,4 @@
-//! A KDC on loopback, for all tests with Kerberos. It ends when it is dropped.
+//! A KDC on loopback, for all tests with Kerberos. It is killed when it is dropped.
 
 use std::fs;
 use std::net::TcpStream;
@@ -27,7 +27,8 @@ impl Kdc {
             Path::new("/usr/sbin/krb5kdc").exists(),
             "the package krb5-kdc is missing: run `cargo xtask prerequisites`"
         );
-        let (directory, port) = (TemporaryDirectory::new(), free_port());
+        let directory = TemporaryDirectory::new();
+        let port = free_port();
         let place = directory.path.display();
         let client = format!(
             "[libdefaults]\n default_realm={REALM}\n dns_lookup_kdc=false\n rdns=false\n \
@@ -92,18 +93,18 @@ impl Kdc {
 }
 
 /// A program of the KDC, with the configuration in this directory.
-fn command(directory: &Path, program: &str, words: &[&str]) -> Command {
+fn command(directory: &Path, program: &str, arguments: &[&str]) -> Command {
     let mut command = Command::new(Path::new("/usr/sbin").join(program));
-    command.args(words).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    command.args(arguments).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     command
         .env("KRB5_CONFIG", directory.join("krb5.conf"))
         .env("KRB5_KDC_PROFILE", directory.join("kdc.conf"));
     command
 }
 
-fn run(directory: &Path, program: &str, words: &[&str]) {
-    let status = command(directory, program, words)
+fn run(directory: &Path, program: &str, arguments: &[&str]) {
+    let status = command(directory, program, arguments)
         .status()
         .unwrap_or_else(|error| panic!("{program}: {error}"));
-    assert!(status.success(), "{program} {words:?}: {status}");
+    assert!(status.success(), "{program} {arguments:?}: {status}");
 }

@@ -3,9 +3,10 @@
 //! The reference is a running Apache ZooKeeper 3.9.6; no recorded transcript is used. A test sends
 //! both servers the same raw bytes (`wire`, `connection`), renders the replies as a transcript
 //! (`conversation`), masks the values listed in `mask`, and compares. `scripts` has the
-//! hand-written cases, `random` the generated ones, `directory` the data directories.
+//! hand-written cases, `random` the generated ones, `directory` the data directories. Tests that
+//! check single replies use `client`.
 //!
-//! Ensembles mix Java's servers and ours: `ensemble` starts, stops and replaces members,
+//! Ensembles mix ZooKeeper and Oxkeeper: `ensemble` starts, stops and replaces members,
 //! `chronicle` runs a load and records every reply, `verdict` checks the recorded history with
 //! `porcupine`, and `network` cuts links between members.
 

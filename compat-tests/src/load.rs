@@ -184,9 +184,10 @@ pub fn connect(
         ..Connect::default()
     };
     connection.send(&request.frame());
-    let answer = Connected::parse(&connection.receive(TIMEOUT).ok()?).expect("a connect response");
-    (answer.session != 0)
-        .then_some((connection, Session { id: answer.session, password: answer.password }))
+    let response =
+        Connected::parse(&connection.receive(TIMEOUT).ok()?).expect("a connect response");
+    (response.session != 0)
+        .then_some((connection, Session { id: response.session, password: response.password }))
 }
 
 /// Returns xid, zxid and error of a reply.
@@ -246,10 +247,10 @@ impl Worker {
                 Op::Set(format!("multi {number}"), -1),
             ]),
             86..90 if !model.children.is_empty() => {
-                let there = any(&mut self.random, model);
+                let existing = any(&mut self.random, model);
                 Op::Multi(vec![
                     Op::Set(format!("never {number}"), -1),
-                    Op::Create(there, "never".to_owned()),
+                    Op::Create(existing, "never".to_owned()),
                 ])
             }
             90..99 if !model.children.is_empty() => Op::Delete(any(&mut self.random, model)),
@@ -289,7 +290,7 @@ impl Worker {
             let Some(Client { mut connection, session, .. }) =
                 Client::try_connect_with(address, known.as_ref(), LONG_TIMEOUT_MS)
             else {
-                return self.note_lost_session(address, known.as_ref());
+                return self.assert_session_not_lost(address, known.as_ref());
             };
             assert!(
                 known.is_none_or(|known| known == session),
@@ -298,14 +299,14 @@ impl Worker {
             );
             self.session = Some(session);
             self.next_xid = 1;
-            if self.converse(&mut connection, depth, stop, progress).is_err() {
+            if self.run_pipeline(&mut connection, depth, stop, progress).is_err() {
                 return;
             }
         }
     }
 
     /// Panics if the server is running but does not know the session.
-    fn note_lost_session(&self, address: SocketAddr, known: Option<&Session>) {
+    fn assert_session_not_lost(&self, address: SocketAddr, known: Option<&Session>) {
         if let Some(known) = known
             && Client::try_connect(address).is_some()
         {
@@ -315,7 +316,7 @@ impl Worker {
 
     /// Sends writes until the session is closed (`Ok`), or until the connection ends or all replies
     /// have arrived after `stop` (`Err`).
-    fn converse(
+    fn run_pipeline(
         &mut self,
         connection: &mut Connection,
         depth: usize,
@@ -368,11 +369,17 @@ impl Worker {
         self.zxids.push(zxid);
         self.acknowledged += 1;
         let number = self.model.creates;
-        let due = self.model.apply(&op, Some(zxid));
+        let expected_error = self.model.apply(&op, Some(zxid));
         match &op {
             Op::Multi(_) => {
                 let failed = multi_errors(payload).iter().any(|error| *error != 0);
-                assert_eq!(failed, due != 0, "{}: {op:?}: {:?}", self.name, multi_errors(payload));
+                assert_eq!(
+                    failed,
+                    expected_error != 0,
+                    "{}: {op:?}: {:?}",
+                    self.name,
+                    multi_errors(payload)
+                );
             }
             Op::Sequential(name) => {
                 let path = Reader::new(&payload[16..])
@@ -382,7 +389,7 @@ impl Worker {
                     .map(|path| String::from_utf8_lossy(path).into_owned());
                 assert_eq!(path, Some(self.path(&format!("{name}{number:010}"))), "{}", self.name);
             }
-            _ => assert_eq!(error, due, "{}: {op:?}", self.name),
+            _ => assert_eq!(error, expected_error, "{}: {op:?}", self.name),
         }
         if matches!(op, Op::CloseSession) {
             self.session = None;
@@ -393,39 +400,39 @@ impl Worker {
 
     /// Reads the client's subtree and finds out how many of the writes without a reply took effect.
     fn verify(&mut self, reader: &mut Client) {
-        let found =
+        let subtree =
             read_subtree(reader, &self.name, self.session.as_ref().map(|session| session.id));
         let unanswered = self.unanswered.len();
         let acknowledged = self.model.clone();
-        let mut sessions_end = false;
+        let mut has_closed_session = false;
         loop {
-            if Found::of(&self.model) == found.without_zxids() {
+            if Subtree::of(&self.model) == subtree.without_zxids() {
                 break;
             }
             let Some((_, op)) = self.unanswered.pop_front() else {
                 panic!(
                     "{}: the subtree does not equal the acknowledged writes plus some of the \
-                     {unanswered} without a reply.\nfound: {found:?}\nacknowledged: \
+                     {unanswered} without a reply.\nfound: {subtree:?}\nacknowledged: \
                      {acknowledged:?}",
                     self.name
                 );
             };
-            sessions_end |= matches!(op, Op::CloseSession);
+            has_closed_session |= matches!(op, Op::CloseSession);
             self.model.apply(&op, None);
         }
-        if sessions_end || self.may_have_closed(&found) {
+        if has_closed_session || self.may_have_closed(&subtree) {
             self.session = None;
         }
         self.unanswered.clear();
         for (name, zxid) in &self.model.zxids {
             assert_eq!(
-                found.zxids.get(name),
+                subtree.zxids.get(name),
                 Some(zxid),
                 "{}: zxid of the last write of {name:?}",
                 self.name
             );
         }
-        for (name, zxid) in &found.zxids {
+        for (name, zxid) in &subtree.zxids {
             let is_acknowledged = self.model.zxids.contains_key(name);
             assert!(
                 is_acknowledged || *zxid > self.last_zxid,
@@ -433,24 +440,24 @@ impl Worker {
                 self.name
             );
         }
-        self.model.zxids = found.zxids;
+        self.model.zxids = subtree.zxids;
     }
 
     /// Returns whether the writes without a reply end with a close that would have left the subtree
-    /// as it is. Such a session has no ephemerals, so the client can go on with a new one.
-    fn may_have_closed(&self, found: &Found) -> bool {
+    /// as it is. Such a session has no ephemerals, so the client can continue with a new one.
+    fn may_have_closed(&self, subtree: &Subtree) -> bool {
         let mut model = self.model.clone();
         for (_, op) in &self.unanswered {
             model.apply(op, None);
         }
         matches!(self.unanswered.back(), Some((_, Op::CloseSession)))
-            && Found::of(&model) == found.without_zxids()
+            && Subtree::of(&model) == subtree.without_zxids()
     }
 }
 
 /// A client's subtree as a server returns it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Found {
+struct Subtree {
     exists: bool,
     data: Vec<u8>,
     version: i32,
@@ -459,9 +466,9 @@ struct Found {
     zxids: BTreeMap<String, i64>,
 }
 
-impl Found {
-    fn of(model: &Model) -> Found {
-        Found {
+impl Subtree {
+    fn of(model: &Model) -> Subtree {
+        Subtree {
             exists: model.exists,
             data: model.data.clone(),
             version: model.version,
@@ -471,8 +478,8 @@ impl Found {
         }
     }
 
-    fn without_zxids(&self) -> Found {
-        Found { zxids: BTreeMap::new(), ..self.clone() }
+    fn without_zxids(&self) -> Subtree {
+        Subtree { zxids: BTreeMap::new(), ..self.clone() }
     }
 }
 
@@ -488,7 +495,8 @@ fn stat(reader: &mut Reader) -> Stat {
         reader.long()?;
         let mzxid = reader.long()?;
         reader.take(16)?;
-        let (version, cversion) = (reader.int()?, reader.int()?);
+        let version = reader.int()?;
+        let cversion = reader.int()?;
         reader.int()?;
         let owner = reader.long()?;
         reader.take(16)?;
@@ -525,8 +533,8 @@ impl ReadSession {
     /// # Panics
     /// If the server does not know the session.
     pub fn reopen(&mut self, address: SocketAddr) {
-        let found = connect(address, Some(&self.session), LONG_TIMEOUT_MS);
-        (self.connection, self.session) = found.expect("the reading session has not expired");
+        let subtree = connect(address, Some(&self.session), LONG_TIMEOUT_MS);
+        (self.connection, self.session) = subtree.expect("the reading session has not expired");
     }
 
     /// Sends all requests, then receives all replies: error and body of each.
@@ -572,23 +580,23 @@ impl ReadSession {
     }
 }
 
-fn read_subtree(client: &mut Client, base: &str, session: Option<i64>) -> Found {
+fn read_subtree(client: &mut Client, base: &str, session: Option<i64>) -> Subtree {
     let replies = client.call_all(&[
         request::read(op::DATA, base, false),
         request::read(op::CHILDREN, base, false),
     ]);
     if replies[0].error == NO_NODE {
-        return Found::default();
+        return Subtree::default();
     }
     let mut body = Reader::new(replies[0].body());
-    let mut found = Found {
+    let mut subtree = Subtree {
         exists: true,
         data: body.buffer().expect("data").unwrap_or_default().to_vec(),
-        ..Found::default()
+        ..Subtree::default()
     };
     let base_stat = stat(&mut body);
-    (found.version, found.cversion) = (base_stat.version, base_stat.cversion);
-    found.zxids.insert(String::new(), base_stat.mzxid);
+    (subtree.version, subtree.cversion) = (base_stat.version, base_stat.cversion);
+    subtree.zxids.insert(String::new(), base_stat.mzxid);
     let names = replies[1].children();
     let requests: Vec<Request> = names
         .iter()
@@ -603,12 +611,12 @@ fn read_subtree(client: &mut Client, base: &str, session: Option<i64>) -> Found 
             "{base}/{name} belongs to {:#x}, not {session:x?}",
             stat.owner
         );
-        found.zxids.insert(name.clone(), stat.mzxid);
-        found
+        subtree.zxids.insert(name.clone(), stat.mzxid);
+        subtree
             .children
             .insert(name, Node { data, version: stat.version, is_ephemeral: stat.owner != 0 });
     }
-    found
+    subtree
 }
 
 /// Waits until a running [`Load`] has this number of replies.
@@ -631,8 +639,8 @@ pub struct Load {
     clients: Vec<Worker>,
     abandoned: Vec<AbandonedSession>,
     /// Highest zxid in any reply.
-    highest: i64,
-    every_zxid: BTreeSet<i64>,
+    max_zxid: i64,
+    seen_zxids: BTreeSet<i64>,
     depth: usize,
 }
 
@@ -657,8 +665,8 @@ impl Load {
         Load {
             clients: (0..clients).map(client).collect(),
             abandoned: Vec::new(),
-            highest: 0,
-            every_zxid: BTreeSet::new(),
+            max_zxid: 0,
+            seen_zxids: BTreeSet::new(),
             depth,
         }
     }
@@ -678,18 +686,19 @@ impl Load {
         self.abandoned.iter().filter(|abandoned| abandoned.has_expired).count()
     }
 
-    /// Writes on all connections while `meanwhile` runs, which gets the number of replies so far.
+    /// Writes on all connections while `during_load` runs, which gets the number of replies so far.
     /// Clients that are still connected then wait for their remaining replies.
-    pub fn run(&mut self, address: SocketAddr, meanwhile: impl FnOnce(&AtomicU64)) {
-        let (stop, progress) = (AtomicBool::new(false), AtomicU64::new(0));
-        let before = self.highest;
+    pub fn run(&mut self, address: SocketAddr, during_load: impl FnOnce(&AtomicU64)) {
+        let stop = AtomicBool::new(false);
+        let progress = AtomicU64::new(0);
+        let before = self.max_zxid;
         std::thread::scope(|scope| {
             let _stop = SetOnDrop(&stop);
             for client in &mut self.clients {
                 let (stop, progress, depth) = (&stop, &progress, self.depth);
                 scope.spawn(move || client.run(address, depth, stop, progress));
             }
-            meanwhile(&progress);
+            during_load(&progress);
         });
         for client in &mut self.clients {
             for zxid in client.zxids.drain(..) {
@@ -699,11 +708,11 @@ impl Load {
                     client.name
                 );
                 assert!(
-                    self.every_zxid.insert(zxid),
+                    self.seen_zxids.insert(zxid),
                     "{}: zxid {zxid:#x} was assigned to two writes",
                     client.name
                 );
-                self.highest = self.highest.max(zxid);
+                self.max_zxid = self.max_zxid.max(zxid);
             }
         }
     }
@@ -713,7 +722,7 @@ impl Load {
         let path = format!("/abandoned{}", self.abandoned.len());
         let mut client = Client::with_session_timeout(address, SHORT_TIMEOUT_MS);
         let zxid = client.call_ok(&request::create_flags(&path, 1)).zxid;
-        self.highest = self.highest.max(zxid);
+        self.max_zxid = self.max_zxid.max(zxid);
         self.abandoned.push(AbandonedSession { path, has_expired: false });
     }
 
@@ -736,21 +745,21 @@ impl Load {
             client.verify(reader);
         }
         for abandoned in &mut self.abandoned {
-            let there = reader.exists(&abandoned.path);
+            let existing = reader.exists(&abandoned.path);
             assert!(
-                !(there && abandoned.has_expired),
+                !(existing && abandoned.has_expired),
                 "{} was deleted and exists again",
                 abandoned.path
             );
-            abandoned.has_expired = !there;
+            abandoned.has_expired = !existing;
         }
         assert!(
-            reader.last_zxid >= self.highest,
+            reader.last_zxid >= self.max_zxid,
             "the server is at {:#x}, but a reply had {:#x}",
             reader.last_zxid,
-            self.highest
+            self.max_zxid
         );
-        self.highest = reader.last_zxid;
+        self.max_zxid = reader.last_zxid;
     }
 
     /// Returns whether any abandoned session still had its node at the last [`Load::verify`].

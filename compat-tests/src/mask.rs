@@ -11,7 +11,7 @@
 //! 5. Unordered vectors (ephemerals, identities, more than 1,024 children): sorted (`wire`).
 //! 6. Events of one closeSession transaction: sorted among themselves, since Java deletes
 //!    ephemerals in the order of a hash set (`conversation`).
-//! 7. The text of four-letter words: values by `four_letter`.
+//! 7. The text of four-letter commands: values by `four_letter`.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -115,7 +115,7 @@ fn wall_clock_ms() -> i64 {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn password_equals_that_of_a_java_server() {
+    fn session_password_matches_java() {
         let hex = crate::wire::hex(&super::session_password(0x0100_0012_6cb8_0000));
         assert_eq!(hex, "3a5e98303f6c958ba87cf4c1204c9a6d");
     }

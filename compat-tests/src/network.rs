@@ -1,6 +1,6 @@
 //! A network whose links can be cut. Each member runs in a network namespace behind one router,
 //! which drops packets from one member to another, each direction separately. Clients use a link
-//! that only [`Network::unplug`] cuts. Needs root.
+//! that only [`Network::drop_all_packets`] cuts. Needs root.
 //!
 //! The router cuts a link by a policy rule of its routing table. `iptables` drops packets at random
 //! and rejects them with resets. `delay.py` makes links long. Neither needs netem, which not every
@@ -118,7 +118,8 @@ impl Network {
         ip(&format!("-n {router} link set out up"));
         ip(&format!("route add 10.{net}.0.0/16 via 10.{net}.0.2"));
         for index in 0..members {
-            let (space, port) = (network.namespace(index), index + 1);
+            let space = network.namespace(index);
+            let port = index + 1;
             ip(&format!("netns add {space}"));
             ip(&format!("-n {router} link add to{port} type veth peer name eth0 netns {space}"));
             ip(&format!("-n {router} addr add 10.{net}.{port}.1/24 dev to{port}"));
@@ -195,7 +196,7 @@ impl Network {
     }
 
     /// Drops all packets from and to this member, including those of clients.
-    pub fn unplug(&mut self, index: usize) {
+    pub fn drop_all_packets(&mut self, index: usize) {
         self.filter(&format!("-A FORWARD -s {} -j DROP", self.host(index)));
         self.filter(&format!("-A FORWARD -d {} -j DROP", self.host(index)));
     }
@@ -332,7 +333,8 @@ impl Network {
     /// # Panics
     /// If the kernel has neither.
     pub fn slow_down(&mut self, index: usize) -> &'static str {
-        let (router, device) = (self.router(), format!("to{}", index + 1));
+        let router = self.router();
+        let device = format!("to{}", index + 1);
         let begin = ["-n", &router, "qdisc", "replace", "dev", &device, "root"];
         let try_to = |what: &[&str]| {
             Command::new("tc")

@@ -38,7 +38,7 @@ pub fn check(history: &History, syncs: Syncs) -> Vec<String> {
 fn encode(event: &Event) -> Value {
     let nanoseconds = |time: Duration| i64::try_from(time.as_nanos()).unwrap_or(i64::MAX);
     let mut encoded = json!({
-        "call": nanoseconds(event.begun),
+        "call": nanoseconds(event.started),
         "return": nanoseconds(event.ended),
         "text": format!("{event:?}"),
     });

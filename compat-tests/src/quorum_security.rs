@@ -1,4 +1,4 @@
-//! What protects the members of a test: certificates, JAAS files and a KDC, all made for the test.
+//! Quorum TLS and SASL: certificates, JAAS files and a KDC, all made for the test.
 
 use std::fs;
 use std::process::Command;
@@ -40,7 +40,7 @@ impl Protection {
     }
 }
 
-/// The options of logins between servers, in the order in which they are switched on.
+/// The options of SASL between servers, in the order in which they are switched on.
 pub const LOGIN: [&str; 3] =
     ["quorum.auth.enableSasl", "quorum.auth.learnerRequireSasl", "quorum.auth.serverRequireSasl"];
 
@@ -56,7 +56,7 @@ fn run(command: &mut Command) {
 }
 
 impl Secrets {
-    /// Prepares an ensemble whose members have everything that the protection needs. Nothing is
+    /// Prepares an ensemble whose members have everything that the setting needs. Nothing is
     /// switched on.
     pub fn prepare(name: &str, plan: Plan, protection: Protection) -> (Ensemble, Secrets) {
         let secrets = Secrets {
@@ -101,7 +101,7 @@ impl Secrets {
     }
 
     /// Sets a line of one member's zoo.cfg, from its next start on. Its JAAS file is named while
-    /// logins are enabled.
+    /// SASL is enabled.
     pub fn set(&self, ensemble: &mut Ensemble, index: usize, (key, value): (&str, &str)) {
         const FILE: &str = "java.security.auth.login.config";
         let server = &mut ensemble.members[index].server;
@@ -114,7 +114,7 @@ impl Secrets {
         server.write_configuration();
     }
 
-    /// Makes the protection mandatory for all members.
+    /// Makes the setting mandatory for all members.
     pub fn protect(&self, ensemble: &mut Ensemble, protection: Protection) {
         for index in ensemble.all_members() {
             for line in protection.lines() {
@@ -132,10 +132,10 @@ impl Secrets {
         self.kdc.as_ref().expect("a KDC").file(name).display().to_string()
     }
 
-    /// Makes an authority with the file `<name>.pem`.
+    /// Makes a CA with the file `<name>.pem`.
     pub fn make_authority(&self, name: &str) {
-        let (key, certificate) =
-            (self.path(&format!("{name}.key")), self.path(&format!("{name}.pem")));
+        let key = self.path(&format!("{name}.key"));
+        let certificate = self.path(&format!("{name}.pem"));
         run(openssl()
             .args([
                 "req",
@@ -152,8 +152,8 @@ impl Secrets {
     }
 
     /// Makes the key store `<name>.pem`, whose certificate has these alternative names.
-    pub fn make_key_store(&self, authority: &str, name: &str, names: &str) {
-        let path = |ending: &str| self.path(&format!("{name}.{ending}"));
+    pub fn make_key_store(&self, ca_name: &str, name: &str, names: &str) {
+        let path = |extension: &str| self.path(&format!("{name}.{extension}"));
         run(openssl()
             .args(["req", "-new", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"])
             .args([
@@ -165,8 +165,8 @@ impl Secrets {
                 &path("csr"),
             ]));
         fs::write(path("ext"), format!("subjectAltName={names}\n")).expect("extensions");
-        let (ca, ca_key) =
-            (self.path(&format!("{authority}.pem")), self.path(&format!("{authority}.key")));
+        let ca = self.path(&format!("{ca_name}.pem"));
+        let ca_key = self.path(&format!("{ca_name}.key"));
         run(openssl()
             .args([
                 "x509",

@@ -2,7 +2,7 @@
 //! server processes them is unknown.
 //!
 //! The zxids in the replies reveal the order: a write's reply has its own zxid, a read's reply that
-//! of the state it saw. One server (the free one) receives all connections at once, with 16
+//! of the state it saw. One server (the concurrent one) receives all connections at once, with 16
 //! requests in flight on each, and its replies are sorted by zxid. The other server (the replaying
 //! one) receives the same requests one at a time in this order, and every reply and event must be
 //! equal, byte for byte. Zxids that do not describe one order, or a read of a state from the future
@@ -30,7 +30,7 @@ use crate::wire::{
 /// Connections of a run: one anonymous, two with identities, one super user.
 pub const CONNECTIONS: usize = 4;
 /// Requests in flight on each connection.
-pub const WINDOW: usize = 16;
+pub const MAX_IN_FLIGHT: usize = 16;
 /// Requests of a connection in one phase.
 const PHASE: usize = 64;
 
@@ -134,7 +134,8 @@ fn create(random: &mut Rng) -> Request {
             request::create_as(op::CREATE_CONTAINER, &path, data.as_deref(), &access, flags)
         }
         _ => {
-            // A negative TTL with another mode crashes a Java server (`tests/protocol/harmful_requests.rs`).
+            // A negative TTL with another mode crashes a Java server
+            // (`tests/protocol/harmful_requests.rs`).
             let flags = [5, 6, 0, 9][random.weighted(&[8, 4, 1, 1])];
             let ttl_ms = if flags == 5 || flags == 6 {
                 [1_000_000, 1, 0, -1, 1 << 40][random.weighted(&[12, 0, 1, 1, 1])]
@@ -347,15 +348,15 @@ fn takes_zxid(request: &Request) -> bool {
 
 /// A step between two phases, while no request is in flight.
 #[derive(Clone, Debug)]
-enum Quiet {
+enum SerialStep {
     /// Opens a session for a connection without one.
-    Begin { connection: usize, timeout_ms: i32 },
+    OpenSession { connection: usize, timeout_ms: i32 },
     /// Closes the socket and resumes the session on a new one.
-    TakeOver { connection: usize },
+    Resume { connection: usize },
     /// Closes the socket and lets the session expire.
     Expire { connection: usize },
     /// A request whose effect on concurrent requests is undefined in Java.
-    Ask { connection: usize, request: Box<Request> },
+    Call { connection: usize, request: Box<Request> },
     /// Adds an identity to a connection.
     Authenticate { connection: usize, data: &'static str },
     /// Deletes all nodes and creates the initial ones, as the super user.
@@ -371,7 +372,7 @@ struct Line {
 }
 
 /// A server with its connections.
-struct Side {
+struct ServerState {
     address: SocketAddr,
     is_java: bool,
     names: Names,
@@ -391,9 +392,9 @@ type Failure = String;
 /// Everything that a connection received, and the frames of its replies.
 type Received = (Vec<Line>, Vec<Vec<u8>>);
 
-impl Side {
-    fn new(server: &Server) -> Side {
-        Side {
+impl ServerState {
+    fn new(server: &Server) -> ServerState {
+        ServerState {
             address: server.address(),
             is_java: server.subject != Subject::Oxkeeper,
             names: Names::new(0),
@@ -461,10 +462,12 @@ impl Side {
         Ok(zxid)
     }
 
-    fn quiet(&mut self, what: &Quiet) -> Result<Option<Vec<u8>>, Failure> {
+    fn serial(&mut self, what: &SerialStep) -> Result<Option<Vec<u8>>, Failure> {
         match what.clone() {
-            Quiet::Ask { connection, request } => return self.ask(connection, &request).map(Some),
-            Quiet::Begin { connection, timeout_ms } => {
+            SerialStep::Call { connection, request } => {
+                return self.ask(connection, &request).map(Some);
+            }
+            SerialStep::OpenSession { connection, timeout_ms } => {
                 let connected =
                     self.connect(connection, &Connect { timeout_ms, ..Connect::default() })?;
                 self.generation[connection] += 1;
@@ -478,7 +481,7 @@ impl Side {
                     ));
                 }
             }
-            Quiet::TakeOver { connection } => {
+            SerialStep::Resume { connection } => {
                 let session = self.sessions[connection];
                 let password = Some(session_password(session).to_vec());
                 self.connections[connection] = None;
@@ -488,7 +491,7 @@ impl Side {
                     return Err(format!("session {session:x} could not be taken over"));
                 }
             }
-            Quiet::Expire { connection } => {
+            SerialStep::Expire { connection } => {
                 let session = self.sessions[connection];
                 let password = Some(session_password(session).to_vec());
                 let short = Connect { session, password, timeout_ms: 1000, ..Connect::default() };
@@ -517,7 +520,7 @@ impl Side {
                 self.closes.insert(end);
                 self.ping_all()?;
             }
-            Quiet::Authenticate { connection, data } => {
+            SerialStep::Authenticate { connection, data } => {
                 let request = request::auth("digest", data.as_bytes());
                 self.connections[connection]
                     .as_mut()
@@ -525,10 +528,10 @@ impl Side {
                     .send(&request.frame(-4));
                 self.reply(connection, &request)?;
             }
-            Quiet::Clear => {
+            SerialStep::Clear => {
                 self.remove_below("/r")?;
                 self.remove_below("/t")?;
-                let top = CONNECTIONS - 1;
+                let superuser = CONNECTIONS - 1;
                 let everyone_without =
                     |permissions: i32| vec![acl(31 & !permissions, "world", "anyone")];
                 for create in [
@@ -541,17 +544,17 @@ impl Side {
                     request::create_acl("/t/hidden", &everyone_without(17)),
                     request::create_flags("/t/ephemeral", 1),
                 ] {
-                    self.ask(top, &create)?;
+                    self.ask(superuser, &create)?;
                 }
                 for path in ["/r", "/r/a", "/r/b", "/zookeeper/quota/r"] {
-                    self.ask(top, &request::create(path, ""))?;
+                    self.ask(superuser, &request::create(path, ""))?;
                 }
                 self.ask(
-                    top,
+                    superuser,
                     &request::create("/zookeeper/quota/r/zookeeper_limits", "count=50,bytes=5000"),
                 )?;
                 self.ask(
-                    top,
+                    superuser,
                     &request::create("/zookeeper/quota/r/zookeeper_stats", "count=0,bytes=0"),
                 )?;
             }
@@ -560,8 +563,8 @@ impl Side {
     }
 
     fn remove_below(&mut self, path: &str) -> Result<(), Failure> {
-        let top = CONNECTIONS - 1;
-        let frame = self.ask(top, &request::read(op::CHILDREN, path, false))?;
+        let superuser = CONNECTIONS - 1;
+        let frame = self.ask(superuser, &request::read(op::CHILDREN, path, false))?;
         if let Ok(Some(mut children)) =
             wire::Reader::new(frame.get(16..).unwrap_or_default()).strings()
         {
@@ -570,7 +573,7 @@ impl Side {
                 self.remove_below(&format!("{path}/{}", String::from_utf8_lossy(child)))?;
             }
         }
-        self.ask(top, &request::delete(path, -1))?;
+        self.ask(superuser, &request::delete(path, -1))?;
         Ok(())
     }
 
@@ -595,35 +598,35 @@ impl Side {
 }
 
 /// Number of replies for each combination of operation, flag and error.
-pub type Reached = BTreeMap<(String, i32, i32), u64>;
+pub type Coverage = BTreeMap<(String, i32, i32), u64>;
 
-fn count(reached: &mut Reached, request: &Request, frame: &[u8]) {
+fn count(coverage: &mut Coverage, request: &Request, frame: &[u8]) {
     let Ok(header) = wire::reply_header(frame) else {
         return;
     };
-    *reached.entry((op_name(request.op), request.flag, header.error)).or_default() += 1;
+    *coverage.entry((op_name(request.op), request.flag, header.error)).or_default() += 1;
     if header.error == 0 && !request.parts.is_empty() {
         for ((code, flag), error) in request.parts.iter().zip(multi_errors(frame)) {
-            *reached
+            *coverage
                 .entry((format!("{}/{}", op_name(request.op), op_name(*code)), *flag, error))
                 .or_default() += 1;
         }
     }
 }
 
-/// A phase as the free server carried it out, with the requests in zxid order.
+/// A phase as the concurrent server executed it, with the requests in zxid order.
 struct Phase {
-    quiet: Vec<Quiet>,
+    serial: Vec<SerialStep>,
     order: Vec<(usize, Request)>,
     streams: Vec<Vec<Line>>,
 }
 
 /// Sends `requests[at]` on connection `at`, all connections at once, and returns all requests in
 /// zxid order.
-fn run_freely(
-    side: &mut Side,
+fn run_concurrently(
+    side: &mut ServerState,
     requests: &[Vec<Request>],
-    reached: &mut Reached,
+    coverage: &mut Coverage,
 ) -> Result<Vec<(usize, Request)>, Failure> {
     let mut replies: Vec<Vec<Vec<u8>>> = Vec::new();
     let first_xids = side.next_xid.clone();
@@ -666,7 +669,7 @@ fn run_freely(
                 ));
             }
             last = key;
-            count(reached, request, frame);
+            count(coverage, request, frame);
             if request.op == op::CLOSE_SESSION {
                 side.closes.insert(zxid);
             }
@@ -692,10 +695,11 @@ fn run_connection(
         let xid = if requests[at].op == op::PING { -2 } else { first_xid + at as i32 };
         requests[at].frame(xid)
     };
-    let (mut lines, mut frames) = (Vec::new(), Vec::new());
-    let first: Vec<u8> = (0..requests.len().min(WINDOW)).flat_map(frame).collect();
+    let mut lines = Vec::new();
+    let mut frames = Vec::new();
+    let first: Vec<u8> = (0..requests.len().min(MAX_IN_FLIGHT)).flat_map(frame).collect();
     let _ = writer.write_all(&first);
-    let mut sent = requests.len().min(WINDOW);
+    let mut sent = requests.len().min(MAX_IN_FLIGHT);
     while frames.len() < requests.len() {
         let request = &requests[frames.len()];
         let payload = connection.receive(TIMEOUT).map_err(|failure| {
@@ -724,21 +728,21 @@ fn run_connection(
 pub struct Outcome {
     pub operations: usize,
     pub events: usize,
-    pub reached: Reached,
+    pub coverage: Coverage,
 }
 
-/// Runs `operations` requests drawn from `seed`: concurrently on `free`, then in sequence on
+/// Runs `operations` requests drawn from `seed`: concurrently on `concurrent`, then in sequence on
 /// `replay`.
 ///
 /// # Errors
 /// The first difference, with the requests that led to it.
 pub fn compare(
-    free: &Server,
+    concurrent: &Server,
     replay: &Server,
     seed: u64,
     operations: usize,
 ) -> Result<Outcome, String> {
-    compare_masked(free, replay, seed, operations, |_| {})
+    compare_masked(concurrent, replay, seed, operations, |_| {})
 }
 
 /// As [`compare`], after `mask` has changed each reply and event of both servers.
@@ -746,7 +750,7 @@ pub fn compare(
 /// # Errors
 /// As [`compare`].
 pub fn compare_masked(
-    free: &Server,
+    concurrent: &Server,
     replay: &Server,
     seed: u64,
     operations: usize,
@@ -758,13 +762,18 @@ pub fn compare_masked(
         alive: [false; CONNECTIONS],
         phases: 0,
     };
-    let (mut free, mut replay) = (Side::new(free), Side::new(replay));
-    let mut outcome = Outcome { operations: 0, events: 0, reached: Reached::new() };
+    let mut concurrent = ServerState::new(concurrent);
+    let mut replay = ServerState::new(replay);
+    let mut outcome = Outcome { operations: 0, events: 0, coverage: Coverage::new() };
     while outcome.operations < operations {
         let number = generator.phases;
-        let mut phase =
-            free_phase(&mut free, generator.next_phase(), number == 0, &mut outcome.reached)
-                .map_err(|reason| format!("phase {number}, running freely: {reason}"))?;
+        let mut phase = concurrent_phase(
+            &mut concurrent,
+            generator.next_phase(),
+            number == 0,
+            &mut outcome.coverage,
+        )
+        .map_err(|reason| format!("phase {number}, running freely: {reason}"))?;
         outcome.operations += phase.order.len();
         outcome.events += phase.streams.iter().flatten().filter(|line| line.is_event).count();
         replay_phase(&mut replay, &phase, number == 0)
@@ -783,12 +792,12 @@ pub fn compare_masked(
             }
         }
     }
-    end_sessions(&mut free, &generator.alive);
+    end_sessions(&mut concurrent, &generator.alive);
     end_sessions(&mut replay, &generator.alive);
     Ok(outcome)
 }
 
-fn end_sessions(side: &mut Side, alive: &[bool]) {
+fn end_sessions(side: &mut ServerState, alive: &[bool]) {
     for (at, alive) in alive.iter().enumerate() {
         if *alive {
             let _ = side.ask(at, &request::bare(op::CLOSE_SESSION));
@@ -808,7 +817,7 @@ struct Generator {
 
 /// What to do in one phase.
 struct Plan {
-    quiet: Vec<Quiet>,
+    serial: Vec<SerialStep>,
     /// The requests of each connection.
     requests: Vec<Vec<Request>>,
     /// Connections that end with closeSession.
@@ -819,7 +828,7 @@ impl Generator {
     fn next_phase(&mut self) -> Plan {
         let number = self.phases;
         self.phases += 1;
-        let quiet = self.quiet_steps(number);
+        let serial = self.serial_steps(number);
         let random = &mut self.random;
         let mut requests: Vec<Vec<Request>> =
             (0..CONNECTIONS).map(|_| (0..PHASE).map(|_| any(random)).collect()).collect();
@@ -841,25 +850,25 @@ impl Generator {
                 closing.push(connection);
             }
         }
-        Plan { quiet, requests, closing }
+        Plan { serial, requests, closing }
     }
 
-    fn quiet_steps(&mut self, number: usize) -> Vec<Quiet> {
+    fn serial_steps(&mut self, number: usize) -> Vec<SerialStep> {
         let random = &mut self.random;
-        let mut quiet = Vec::new();
+        let mut serial = Vec::new();
         if number > 0 {
             let connection = random.usize(..CONNECTIONS - 1);
             if self.alive[connection] {
                 match random.usize(..24) {
                     0 => {
-                        quiet.push(Quiet::TakeOver { connection });
-                        authenticate(&mut quiet, connection);
+                        serial.push(SerialStep::Resume { connection });
+                        authenticate(&mut serial, connection);
                     }
                     1 if number.is_multiple_of(3) => {
-                        quiet.push(Quiet::Expire { connection });
+                        serial.push(SerialStep::Expire { connection });
                         self.alive[connection] = false;
                     }
-                    2 => quiet.push(Quiet::Authenticate { connection, data: "w:w" }),
+                    2 => serial.push(SerialStep::Authenticate { connection, data: "w:w" }),
                     _ => {}
                 }
             }
@@ -869,35 +878,35 @@ impl Generator {
                 *alive = true;
                 // Long enough that no session expires because the machine is busy.
                 let timeout_ms = 50_000 + connection as i32;
-                quiet.push(Quiet::Begin { connection, timeout_ms });
-                authenticate(&mut quiet, connection);
+                serial.push(SerialStep::OpenSession { connection, timeout_ms });
+                authenticate(&mut serial, connection);
             }
         }
         if number.is_multiple_of(8) {
-            quiet.push(Quiet::Clear);
+            serial.push(SerialStep::Clear);
         }
         for _ in 0..6 {
             let request = request::set_acl(&path(random), &access(random), version(random));
-            quiet.push(Quiet::Ask {
+            serial.push(SerialStep::Call {
                 connection: random.usize(..CONNECTIONS),
                 request: Box::new(request),
             });
         }
-        quiet
+        serial
     }
 }
 
-/// Carries out a phase on the free server.
-fn free_phase(
-    side: &mut Side,
+/// Runs a phase on the concurrent server.
+fn concurrent_phase(
+    side: &mut ServerState,
     mut plan: Plan,
     is_first: bool,
-    reached: &mut Reached,
+    coverage: &mut Coverage,
 ) -> Result<Phase, String> {
-    for what in &plan.quiet {
-        let frame = side.quiet(what).map_err(|reason| format!("{what:?}: {reason}"))?;
-        if let (Quiet::Ask { request, .. }, Some(frame)) = (what, frame) {
-            count(reached, request, &frame);
+    for what in &plan.serial {
+        let frame = side.serial(what).map_err(|reason| format!("{what:?}: {reason}"))?;
+        if let (SerialStep::Call { request, .. }, Some(frame)) = (what, frame) {
+            count(coverage, request, &frame);
         }
     }
     if is_first {
@@ -911,33 +920,33 @@ fn free_phase(
             closes[at].extend(plan.requests[at].pop());
         }
     }
-    let mut order = run_freely(side, &plan.requests, reached)?;
-    order.extend(run_freely(side, &closes, reached)?);
+    let mut order = run_concurrently(side, &plan.requests, coverage)?;
+    order.extend(run_concurrently(side, &closes, coverage)?);
     for connection in plan.closing {
         side.connections[connection] = None;
     }
     side.ping_all()?;
     let streams = side.take_streams();
-    Ok(Phase { quiet: plan.quiet, order, streams })
+    Ok(Phase { serial: plan.serial, order, streams })
 }
 
 /// Counts zxids from the current one and discards everything recorded before.
-fn rebase(side: &mut Side) -> Result<(), String> {
+fn rebase(side: &mut ServerState) -> Result<(), String> {
     let zxid = side.ping_all()?;
     side.names.set_base(zxid);
     side.streams.iter_mut().for_each(Vec::clear);
     Ok(())
 }
 
-fn authenticate(quiet: &mut Vec<Quiet>, connection: usize) {
+fn authenticate(serial: &mut Vec<SerialStep>, connection: usize) {
     if let Some(data) = [None, Some("u:p"), Some("v:q"), Some("super:secret")][connection] {
-        quiet.push(Quiet::Authenticate { connection, data });
+        serial.push(SerialStep::Authenticate { connection, data });
     }
 }
 
-fn replay_phase(side: &mut Side, phase: &Phase, is_first: bool) -> Result<(), String> {
-    for what in &phase.quiet {
-        side.quiet(what).map_err(|reason| format!("{what:?}: {reason}"))?;
+fn replay_phase(side: &mut ServerState, phase: &Phase, is_first: bool) -> Result<(), String> {
+    for what in &phase.serial {
+        side.serial(what).map_err(|reason| format!("{what:?}: {reason}"))?;
     }
     if is_first {
         rebase(side)?;
@@ -953,36 +962,37 @@ fn replay_phase(side: &mut Side, phase: &Phase, is_first: bool) -> Result<(), St
     Ok(())
 }
 
-fn first_difference(free: &[Line], replay: &[Line]) -> Option<String> {
+fn first_difference(concurrent: &[Line], replay: &[Line]) -> Option<String> {
     let text = |lines: &[Line], at: usize| {
         lines.get(at).map_or("(nothing)".to_owned(), |line| line.text.clone())
     };
-    let at = (0..free.len().max(replay.len())).find(|&at| text(free, at) != text(replay, at))?;
+    let at = (0..concurrent.len().max(replay.len()))
+        .find(|&at| text(concurrent, at) != text(replay, at))?;
     let mut description = String::new();
     for before in at.saturating_sub(3)..at {
-        description += &format!("         {}\n", text(free, before));
+        description += &format!("         {}\n", text(concurrent, before));
     }
     for after in at..at + 3 {
         description +=
-            &format!("  free   {}\n  replay {}\n", text(free, after), text(replay, after));
+            &format!("  free   {}\n  replay {}\n", text(concurrent, after), text(replay, after));
     }
     Some(description)
 }
 
 fn describe(phase: &Phase) -> String {
-    let quiet = phase.quiet.iter().map(|what| format!("  {what:?}\n"));
+    let serial = phase.serial.iter().map(|what| format!("  {what:?}\n"));
     let order = phase
         .order
         .iter()
         .map(|(at, request)| format!("  {at}: {} {}\n", op_name(request.op), request.label));
-    quiet.chain(order).collect()
+    serial.chain(order).collect()
 }
 
 /// Renders the reached combinations: one line per operation and flag, with the number of replies
 /// for each error.
-pub fn table(reached: &Reached) -> String {
+pub fn coverage_table(coverage: &Coverage) -> String {
     let mut lines: BTreeMap<(&str, i32), String> = BTreeMap::new();
-    for ((name, flag, error), times) in reached {
+    for ((name, flag, error), times) in coverage {
         *lines.entry((name, *flag)).or_default() += &format!(" {error}:{times}");
     }
     lines

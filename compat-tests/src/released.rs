@@ -38,7 +38,7 @@ pub fn build(version: &str, commit: &str) -> PathBuf {
         "package.\"*\".opt-level=0",
         "debug=false",
         "incremental=false",
-        // As in the program that was released.
+        // As in the binary that was released.
         "debug-assertions=false",
         "overflow-checks=false",
     ] {

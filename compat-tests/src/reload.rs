@@ -1,4 +1,4 @@
-//! Reloads our server as an operator does, and replaces the program that it reloads.
+//! Reloads our server as an operator does, and replaces the binary that it reloads.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use crate::subject::{Server, oxkeeper_program};
 use crate::tools::{Outcome, run_ours};
 
-/// Exit code of `oxkeeper reload` if the configuration or the new program is broken.
+/// Exit code of `oxkeeper reload` if the configuration or the new binary is broken.
 pub const BROKEN: i32 = 1;
 /// Exit code of `oxkeeper reload` if it takes a restart.
-pub const RESTART_INSTEAD: i32 = 3;
-/// Exit code of `oxkeeper reload` if the server has ended meanwhile.
-pub const NO_RESULT: i32 = 5;
+pub const EXIT_RESTART_REQUIRED: i32 = 3;
+/// Exit code of `oxkeeper reload` if the server has exited meanwhile.
+pub const EXIT_NO_RESULT: i32 = 5;
 
 /// Runs `oxkeeper reload`, which waits for the result.
 pub fn try_reload(process: u32) -> Outcome {
@@ -37,7 +37,7 @@ pub fn reload(server: &Server) -> String {
 pub fn reload_if_possible(process: u32) -> bool {
     let outcome = try_reload(process);
     let is_too_short =
-        outcome.code == Some(RESTART_INSTEAD) && outcome.errors.contains("session timeout");
+        outcome.code == Some(EXIT_RESTART_REQUIRED) && outcome.errors.contains("session timeout");
     assert!(outcome.code == Some(0) || is_too_short, "{outcome:?}");
     !is_too_short
 }
@@ -54,13 +54,13 @@ pub fn sort_children(line: &mut String) {
     *line = line.split('{').map(sorted).collect::<Vec<_>>().join("{");
 }
 
-/// The path by which a server is started, and so the place of the program that it reloads.
+/// The path by which a server is started, and so the place of the binary that it reloads.
 pub struct Installation {
     pub path: PathBuf,
 }
 
 impl Installation {
-    /// Gives a server that has not started yet a program of its own, as a link to ours.
+    /// Gives a server that has not started yet a binary of its own, as a link to ours.
     pub fn of(server: &mut Server) -> Installation {
         let directory = server.directory.join("bin");
         fs::create_dir_all(&directory).expect("writable");
@@ -70,12 +70,12 @@ impl Installation {
         installation
     }
 
-    /// Replaces the program by a link to another one.
-    pub fn link(&self, program: &Path) {
-        self.replace(|new| symlink(program, new).expect("writable"));
+    /// Replaces the binary by a link to another one.
+    pub fn link(&self, binary: &Path) {
+        self.replace(|new| symlink(binary, new).expect("writable"));
     }
 
-    /// Replaces the program by a file with this content and mode.
+    /// Replaces the binary by a file with this content and mode.
     pub fn write(&self, content: &[u8], mode: u32) {
         self.replace(|new| {
             let source = new.with_extension("content");

@@ -89,10 +89,11 @@ pub fn mask_numbers(text: &str) -> String {
 }
 
 /// Describes the first line that differs.
-pub fn first_difference(theirs: &str, ours: &str) -> Option<String> {
-    let (mut theirs, mut ours) = (theirs.split('\n'), ours.split('\n'));
+pub fn first_difference(java: &str, ours: &str) -> Option<String> {
+    let mut java = java.split('\n');
+    let mut ours = ours.split('\n');
     for line in 1.. {
-        match (theirs.next(), ours.next()) {
+        match (java.next(), ours.next()) {
             (None, None) => return None,
             (a, b) if a == b => {}
             (a, b) => return Some(format!("line {line}:\n    java {a:?}\n    ours {b:?}")),

@@ -1,8 +1,8 @@
 //! Checks a history by two independent methods.
 //!
-//! `by_zxid` trusts the zxids as the order of all events, and checks this order against real time
-//! and every version and value that was read. `porcupine` ignores zxids: it searches for any order
-//! of each register's requests that agrees with real time and the replies.
+//! `check_zxid_order` trusts the zxids as the order of all events, and checks this order against
+//! real time and every version and value that was read. `porcupine` ignores zxids: it searches for
+//! any order of each register's requests that agrees with real time and the replies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,24 +21,24 @@ pub enum Syncs {
 
 /// Describes every violation, up to 50.
 pub fn find_violations(history: &History, syncs: Syncs) -> Vec<String> {
-    let mut wrong: Vec<String> =
+    let mut violations: Vec<String> =
         history.summaries.iter().flat_map(|summary| summary.violations.clone()).collect();
     for summary in &history.summaries {
-        wrong.extend(
+        violations.extend(
             summary
                 .expired
                 .iter()
                 .map(|session| format!("client {}: session {session:#x} expired", summary.client)),
         );
     }
-    wrong.extend(by_zxid(history, syncs));
-    wrong.extend(porcupine::check(history, syncs));
-    wrong.truncate(50);
-    wrong
+    violations.extend(check_zxid_order(history, syncs));
+    violations.extend(porcupine::check(history, syncs));
+    violations.truncate(50);
+    violations
 }
 
 /// An acknowledged write.
-struct Effect<'a> {
+struct AppliedWrite<'a> {
     zxid: i64,
     version: i32,
     value: u64,
@@ -46,18 +46,18 @@ struct Effect<'a> {
 }
 
 /// Checks that the order of zxids explains all replies.
-pub fn by_zxid(history: &History, syncs: Syncs) -> Vec<String> {
-    let mut wrong = real_time(history);
+pub fn check_zxid_order(history: &History, syncs: Syncs) -> Vec<String> {
+    let mut violations = real_time(history);
     for register in 0..history.registers {
-        wrong.extend(register_by_zxid(history, register, syncs));
+        violations.extend(register_by_zxid(history, register, syncs));
     }
-    wrong
+    violations
 }
 
 /// Checks that no two writes share a zxid, and that a write has a higher zxid than those
 /// acknowledged before it began.
 fn real_time(history: &History) -> Vec<String> {
-    let mut wrong = Vec::new();
+    let mut violations = Vec::new();
     let zxid_of = |event: &Event| match event.outcome {
         Outcome::Written { zxid, .. } | Outcome::Refused { zxid, .. } => Some(zxid),
         _ => None,
@@ -71,7 +71,7 @@ fn real_time(history: &History) -> Vec<String> {
         {
             by_end.push((event.ended, zxid));
             if !seen.insert(zxid) {
-                wrong.push(format!("zxid {zxid:#x} was given to two writes: {event:?}"));
+                violations.push(format!("zxid {zxid:#x} was given to two writes: {event:?}"));
             }
         }
     }
@@ -80,16 +80,17 @@ fn real_time(history: &History) -> Vec<String> {
     let mut ended = by_end.into_iter().peekable();
     // `events` is sorted by start time.
     for event in &history.events {
-        while let Some((_, zxid)) = ended.next_if(|(end, _)| *end < event.begun) {
+        while let Some((_, zxid)) = ended.next_if(|(end, _)| *end < event.started) {
             highest = highest.max(zxid);
         }
         if let Some(zxid) = zxid_of(event)
             && zxid < highest
         {
-            wrong.push(format!("zxid {highest:#x} was acknowledged before this began: {event:?}"));
+            violations
+                .push(format!("zxid {highest:#x} was acknowledged before this began: {event:?}"));
         }
     }
-    wrong
+    violations
 }
 
 /// Collects the acknowledged writes of a register by zxid, and the values whose writes got no
@@ -97,8 +98,8 @@ fn real_time(history: &History) -> Vec<String> {
 fn writes_of<'a>(
     history: &'a History,
     register: u32,
-    wrong: &mut Vec<String>,
-) -> (Vec<Effect<'a>>, BTreeSet<u64>) {
+    violations: &mut Vec<String>,
+) -> (Vec<AppliedWrite<'a>>, BTreeSet<u64>) {
     let mut effects = Vec::new();
     // Writes without a reply: each may have taken effect once.
     let mut unknown = BTreeSet::new();
@@ -107,9 +108,15 @@ fn writes_of<'a>(
             (Action::Write { value, ops }, Outcome::Written { zxid, stat: Some(stat), .. }) => {
                 let allowed = [None, Some(stat.version - 1)].map(|version| Op::SetData { version });
                 if !ops.iter().any(|op| allowed.contains(op)) {
-                    wrong.push(format!("a conditional write returned another version: {event:?}"));
+                    violations
+                        .push(format!("a conditional write returned another version: {event:?}"));
                 }
-                effects.push(Effect { zxid: *zxid, version: stat.version, value: *value, event });
+                effects.push(AppliedWrite {
+                    zxid: *zxid,
+                    version: stat.version,
+                    value: *value,
+                    event,
+                });
             }
             (Action::Write { value, .. }, Outcome::Unknown) => {
                 unknown.insert(*value);
@@ -123,15 +130,16 @@ fn writes_of<'a>(
 
 /// Checks the versions, values and reads of one register.
 fn register_by_zxid(history: &History, register: u32, syncs: Syncs) -> Vec<String> {
-    let mut wrong = Vec::new();
-    let (effects, unknown) = writes_of(history, register, &mut wrong);
+    let mut violations = Vec::new();
+    let (effects, unknown) = writes_of(history, register, &mut violations);
     // Each write increments the version, so a gap stands for writes without a reply.
-    let (mut version, mut unexplained) = (0, unknown.len() as i32);
+    let mut version = 0;
+    let mut unexplained = unknown.len() as i32;
     for effect in &effects {
         let between = effect.version - version - 1;
         unexplained -= between;
         if between < 0 || unexplained < 0 {
-            wrong.push(format!(
+            violations.push(format!(
                 "register {register}: unexplained change from version {version}: {:?}",
                 effect.event
             ));
@@ -143,7 +151,7 @@ fn register_by_zxid(history: &History, register: u32, syncs: Syncs) -> Vec<Strin
         effects.iter().map(|effect| (effect.zxid, (effect.value, effect.version))).collect();
     let mut last_of_client: BTreeMap<usize, i64> = BTreeMap::new();
     // Zxids that clients have seen, by time.
-    let mut shown: Vec<(Duration, i64)> =
+    let mut observed: Vec<(Duration, i64)> =
         effects.iter().map(|effect| (effect.event.ended, effect.zxid)).collect();
     let mut reads = Vec::new();
     for event in history.of(register) {
@@ -152,17 +160,18 @@ fn register_by_zxid(history: &History, register: u32, syncs: Syncs) -> Vec<Strin
                 let Stat { mzxid, version, .. } = stat;
                 if *value == 0 {
                     if *version != 0 {
-                        wrong.push(format!("the initial value has another version: {event:?}"));
+                        violations
+                            .push(format!("the initial value has another version: {event:?}"));
                     }
                 } else {
                     let known = values.entry(*mzxid).or_insert_with(|| {
                         if !unknown.contains(value) {
-                            wrong.push(format!("no write has this value and zxid: {event:?}"));
+                            violations.push(format!("no write has this value and zxid: {event:?}"));
                         }
                         (*value, *version)
                     });
                     if *known != (*value, *version) {
-                        wrong.push(format!(
+                        violations.push(format!(
                             "value and version of {mzxid:#x} were {known:?}: {event:?}"
                         ));
                     }
@@ -170,13 +179,13 @@ fn register_by_zxid(history: &History, register: u32, syncs: Syncs) -> Vec<Strin
                 let mzxid = if *value == 0 { 0 } else { *mzxid };
                 let last = last_of_client.entry(event.client).or_insert(0);
                 if mzxid < *last {
-                    wrong.push(format!(
+                    violations.push(format!(
                         "client {} had seen or written {last:#x}: {event:?}",
                         event.client
                     ));
                 }
                 *last = mzxid.max(*last);
-                shown.push((event.ended, mzxid));
+                observed.push((event.ended, mzxid));
                 if *is_synced && syncs == Syncs::Linearizable {
                     reads.push((event, mzxid));
                 }
@@ -187,15 +196,15 @@ fn register_by_zxid(history: &History, register: u32, syncs: Syncs) -> Vec<Strin
             _ => {}
         }
     }
-    shown.sort();
-    let mut shown = shown.into_iter().peekable();
+    observed.sort();
+    let mut observed = observed.into_iter().peekable();
     let mut highest = 0;
     for (event, mzxid) in reads {
-        while let Some((_, zxid)) = shown.next_if(|(at, _)| *at < event.begun) {
+        while let Some((_, zxid)) = observed.next_if(|(at, _)| *at < event.started) {
             highest = highest.max(zxid);
         }
         if mzxid < highest {
-            wrong.push(format!(
+            violations.push(format!(
                 "{highest:#x} was seen before this read with a sync began: {event:?}"
             ));
         }
@@ -204,13 +213,13 @@ fn register_by_zxid(history: &History, register: u32, syncs: Syncs) -> Vec<Strin
     let mut zxids: BTreeMap<u64, i64> = BTreeMap::new();
     for (zxid, (value, _)) in values {
         if let Some(other) = zxids.insert(value, zxid) {
-            wrong.push(format!(
+            violations.push(format!(
                 "register {register}: value {value} was written with {other:#x} and again with \
                  {zxid:#x}"
             ));
         }
     }
-    wrong
+    violations
 }
 
 #[cfg(test)]

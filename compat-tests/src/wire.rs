@@ -385,12 +385,14 @@ impl<'a> Reader<'a> {
 
     fn vector<T>(
         &mut self,
-        mut one: impl FnMut(&mut Self) -> Result<T, Short>,
+        mut read_item: impl FnMut(&mut Self) -> Result<T, Short>,
     ) -> Result<Option<Vec<T>>, Short> {
         match self.int()? {
             -1 => Ok(None),
             count if count < 0 => Err(Short),
-            count => (0..count).map(|_| one(self)).collect::<Result<Vec<T>, Short>>().map(Some),
+            count => {
+                (0..count).map(|_| read_item(self)).collect::<Result<Vec<T>, Short>>().map(Some)
+            }
         }
     }
 

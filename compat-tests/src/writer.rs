@@ -10,8 +10,8 @@ use crate::wire::request;
 
 /// Reads after a sync must be linearizable if no Java server can lead.
 fn syncs(ensemble: &Ensemble) -> Syncs {
-    let all_ours = ensemble.plan.voters.iter().all(|subject| *subject == Subject::Oxkeeper);
-    if all_ours { Syncs::Linearizable } else { Syncs::AsJava }
+    let is_all_oxkeeper = ensemble.plan.voters.iter().all(|subject| *subject == Subject::Oxkeeper);
+    if is_all_oxkeeper { Syncs::Linearizable } else { Syncs::AsJava }
 }
 
 /// Checks the history of a load and the trees of all running members.
@@ -30,11 +30,11 @@ pub fn assert_consistent(ensemble: &Ensemble, load: RecordedLoad) {
 /// At any violation.
 pub fn assert_consistent_among(ensemble: &Ensemble, load: RecordedLoad, members: &[usize]) {
     let history = load.end();
-    let mut wrong = find_violations(&history, syncs(ensemble));
+    let mut violations = find_violations(&history, syncs(ensemble));
     for index in members {
-        wrong.extend(missing_on(ensemble.address(*index), &history));
+        violations.extend(missing_on(ensemble.address(*index), &history));
     }
-    assert!(wrong.is_empty(), "{}\n{}", ensemble.modes(), wrong.join("\n"));
+    assert!(violations.is_empty(), "{}\n{}", ensemble.modes(), violations.join("\n"));
     let nodes = ensemble.assert_same_among(members);
     let reconnections: u64 = history.summaries.iter().map(|summary| summary.reconnections).sum();
     println!(
@@ -137,7 +137,7 @@ pub fn depose_with_a_tail(ensemble: &mut Ensemble) -> Deposed {
     writer.write(20);
     // Part of its log precedes the point of truncation.
     ensemble.assert_same_everywhere();
-    // A leader of ours resigns as soon as its links are closed, so the followers are only paused
+    // An Oxkeeper leader resigns as soon as its links are closed, so the followers are only paused
     // until it has logged the writes.
     ensemble.pause(0);
     ensemble.pause(1);

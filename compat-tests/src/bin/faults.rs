@@ -95,7 +95,8 @@ fn record(results: &Results, options: &Options) -> Result<(), String> {
             .flat_map(|number| options.scenarios.iter().map(move |scenario| (scenario, number)))
             .filter(|(scenario, number)| results.load(scenario, *number).is_none())
     };
-    let (queue, next) = (missing().collect::<Vec<_>>(), AtomicUsize::new(0));
+    let queue = missing().collect::<Vec<_>>();
+    let next = AtomicUsize::new(0);
     std::thread::scope(|scope| {
         for _ in 0..options.jobs {
             scope.spawn(|| {
@@ -129,14 +130,15 @@ fn compare(
         }
         let previous = previous.map(|results| results.runs(scenario)).unwrap_or_default();
         let comparison =
-            Comparison { scenario, ours: Measures::typical(&runs), zookeeper, previous };
+            Comparison { scenario, ours: Measures::median(&runs), zookeeper, previous };
         *counts.entry(comparison.verdict()).or_insert(0) += 1;
         if comparison.verdict() >= Verdict::Worse {
             failed.push(&scenario.name);
         }
         comparisons.push(comparison);
     }
-    let (summary, file) = (report::summary(&comparisons), ours.directory.join("report.md"));
+    let summary = report::summary(&comparisons);
+    let file = ours.directory.join("report.md");
     std::fs::write(&file, format!("{summary}\n{}", report::details(&comparisons, Verdict::Equal)))
         .map_err(|error| format!("{}: {error}", file.display()))?;
     println!("{}\n{summary}", report::details(&comparisons, Verdict::Worse));

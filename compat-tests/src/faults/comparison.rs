@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::measures::{Cell, Client, Measure, Measures};
+use super::measures::{Cell, ClientId, Measure, Measures};
 use super::scenarios::{Fault, LEADER, ROLES, Scenario, Target};
 
 /// Sessions expire at the next tick.
@@ -43,10 +43,14 @@ impl Comparison<'_> {
     }
 
     pub fn verdict(&self) -> Verdict {
-        self.cells().into_iter().map(|cell| self.judge(cell)).max().unwrap_or(Verdict::Equal)
+        self.cells()
+            .into_iter()
+            .map(|cell| self.verdict_of_cell(cell))
+            .max()
+            .unwrap_or(Verdict::Equal)
     }
 
-    pub fn judge(&self, cell: Cell) -> Verdict {
+    pub fn verdict_of_cell(&self, cell: Cell) -> Verdict {
         let ours = self.ours.get(cell);
         let (best, worst) = self.range(&self.zookeeper, cell).unwrap_or_default();
         let tolerance = self.tolerance(cell, worst);
@@ -68,7 +72,7 @@ impl Comparison<'_> {
     /// leadership hits other servers in each run, so then the clients of all servers count.
     pub fn range(&self, runs: &[Measures], (measure, client): Cell) -> Option<(u64, u64)> {
         let clients = if self.scenario.steps.iter().any(|it| it.target == Target::CurrentLeader) {
-            (0..ROLES.len()).map(|server| client.map(|it| Client { server, ..it })).collect()
+            (0..ROLES.len()).map(|server| client.map(|it| ClientId { server, ..it })).collect()
         } else {
             vec![client]
         };
@@ -114,7 +118,7 @@ mod tests {
     use crate::faults::scenarios;
 
     #[test]
-    fn trades_are_told_from_regressions() {
+    fn accepted_trade_offs_are_not_reported_as_regressions() {
         let overlap = "0 acquired 2/4 1\n5 acquired 2/4 1\n9 told 2/4 1";
         // Events on Oxkeeper, ZooKeeper and the previous release; `|` separates runs.
         let cases = [
@@ -142,7 +146,7 @@ mod tests {
         for (ours, zookeeper, previous, expected) in cases {
             let comparison = Comparison {
                 scenario,
-                ours: Measures::typical(&runs(ours)),
+                ours: Measures::median(&runs(ours)),
                 zookeeper: runs(zookeeper),
                 previous: runs(previous),
             };

@@ -22,14 +22,14 @@ pub enum Measure {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Client {
+pub struct ClientId {
     /// Index of the server that it first connected to.
     pub server: usize,
     pub timeout_ms: u64,
 }
 
 /// A measure of one client or, without a client, of the ensemble.
-pub type Cell = (Measure, Option<Client>);
+pub type Cell = (Measure, Option<ClientId>);
 
 /// The cells of a run that are not zero.
 #[derive(Clone, Debug, Default)]
@@ -40,8 +40,8 @@ impl Measures {
         let mut cells = BTreeMap::new();
         let mut holders = BTreeMap::new();
         for line in events.lines() {
-            let words: Vec<&str> = line.split(' ').collect();
-            let [time, event, name, ref rest @ ..] = words[..] else { continue };
+            let fields: Vec<&str> = line.split(' ').collect();
+            let [time, event, name, ref rest @ ..] = fields[..] else { continue };
             let (measure, ms) = match (event, rest) {
                 ("SUSPENDED", _) => (Measure::Disconnects, None),
                 ("LOST", _) => (Measure::Expiries, None),
@@ -58,7 +58,7 @@ impl Measures {
                 }
                 _ => continue,
             };
-            let value: &mut u64 = cells.entry((measure, Client::parse(name))).or_default();
+            let value: &mut u64 = cells.entry((measure, ClientId::parse(name))).or_default();
             *value = ms.map_or(*value + 1, |ms| (*value).max(ms.parse().expect("milliseconds")));
         }
         Measures(cells)
@@ -69,35 +69,35 @@ impl Measures {
     }
 
     /// The clients for which this measure is not zero, with its values.
-    pub fn of_clients(&self, wanted: Measure) -> impl Iterator<Item = (Client, u64)> {
+    pub fn of_clients(&self, wanted: Measure) -> impl Iterator<Item = (ClientId, u64)> {
         let cells = self.0.iter().filter(move |((measure, _), _)| *measure == wanted);
         cells.filter_map(|((_, client), value)| Some(((*client)?, *value)))
     }
 
     /// The median of each cell; of two middle values, the worse one. One overlap is enough to
     /// break the lock guarantee, so overlaps are those of the worst run.
-    pub fn typical(runs: &[Measures]) -> Measures {
-        let typical = |&cell: &Cell| {
+    pub fn median(runs: &[Measures]) -> Measures {
+        let median = |&cell: &Cell| {
             let mut values: Vec<u64> = runs.iter().map(|run| run.get(cell)).collect();
             values.sort_unstable();
             let rank = if cell.0 == Measure::Overlaps { runs.len() - 1 } else { runs.len() / 2 };
             (values[rank] > 0).then_some((cell, values[rank]))
         };
-        Measures(runs.iter().flat_map(|run| run.0.keys()).filter_map(typical).collect())
+        Measures(runs.iter().flat_map(|run| run.0.keys()).filter_map(median).collect())
     }
 }
 
-impl Client {
-    fn parse(name: &str) -> Option<Client> {
+impl ClientId {
+    fn parse(name: &str) -> Option<ClientId> {
         let (number, timeout_s) = name.split_once('/')?;
-        Some(Client {
+        Some(ClientId {
             server: number.parse::<usize>().ok()? - 1,
             timeout_ms: timeout_s.parse::<u64>().ok()? * 1000,
         })
     }
 }
 
-impl fmt::Display for Client {
+impl fmt::Display for ClientId {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{} T={}", ROLES[self.server], self.timeout_ms / 1000)
     }

@@ -11,9 +11,9 @@ pub fn summary(comparisons: &[Comparison<'_>]) -> String {
         .to_owned();
     for comparison in comparisons {
         table += &format!("| {} | {:?} |", comparison.scenario.name, comparison.verdict());
-        let zookeeper = totals(&Measures::typical(&comparison.zookeeper));
-        for (theirs, ours) in zookeeper.iter().zip(totals(&comparison.ours)) {
-            table += &format!(" {theirs} / {ours} |");
+        let zookeeper = totals(&Measures::median(&comparison.zookeeper));
+        for (java, ours) in zookeeper.iter().zip(totals(&comparison.ours)) {
+            table += &format!(" {java} / {ours} |");
         }
         table.push('\n');
     }
@@ -26,7 +26,9 @@ pub fn details(comparisons: &[Comparison<'_>], min: Verdict) -> String {
         |---|---|---|---|---|---|---|\n"
         .to_owned();
     for comparison in comparisons {
-        for cell in comparison.cells().into_iter().filter(|cell| comparison.judge(*cell) >= min) {
+        for cell in
+            comparison.cells().into_iter().filter(|cell| comparison.verdict_of_cell(*cell) >= min)
+        {
             let spread = |runs| match comparison.range(runs, cell) {
                 None => "-".to_owned(),
                 Some((best, worst)) if best == worst => best.to_string(),
@@ -40,7 +42,7 @@ pub fn details(comparisons: &[Comparison<'_>], min: Verdict) -> String {
                 spread(&comparison.zookeeper),
                 spread(&comparison.previous),
                 comparison.ours.get(cell),
-                comparison.judge(cell)
+                comparison.verdict_of_cell(cell)
             );
         }
     }

@@ -116,14 +116,15 @@ impl Testbed {
         let links = || Network::links(ROLES.len()).into_iter();
         let inbound: BTreeSet<_> = links().filter(|(_, to)| servers.contains(to)).collect();
         let outbound: BTreeSet<_> = links().filter(|(from, _)| servers.contains(from)).collect();
-        let (ensemble, network) = (&mut self.ensemble, &mut self.network);
+        let ensemble = &mut self.ensemble;
+        let network = &mut self.network;
         let each = servers.iter().copied();
         match fault {
             Fault::Silence => network.cut_only(&(&inbound | &outbound)),
             Fault::Inbound => network.cut_only(&inbound),
             Fault::Outbound => network.cut_only(&outbound),
             Fault::Reset => network.reset(&(&inbound | &outbound)),
-            Fault::Offline => each.for_each(|index| network.unplug(index)),
+            Fault::Offline => each.for_each(|index| network.drop_all_packets(index)),
             Fault::QuorumPort => each.for_each(|index| network.block_port(index, QUORUM_PORT)),
             Fault::ElectionPort => each.for_each(|index| network.block_port(index, ELECTION_PORT)),
             Fault::ForgottenElectionLink => each.for_each(|index| {

@@ -19,8 +19,8 @@ pub const SCRIPTS: &[Script] = &[
         Setup::Defaults,
         timeouts,
     ),
-    Script::new("connect: zxid ahead of the server", Setup::Usual, ahead),
-    Script::new("connect: session taken over", Setup::Usual, take_over),
+    Script::new("connect: zxid ahead of the server", Setup::Usual, zxid_ahead_of_server),
+    Script::new("connect: session taken over", Setup::Usual, resume_session),
     Script::new("connect: wrong passwords at a take-over", Setup::Usual, wrong_passwords),
     Script::new("connect: malformed requests", Setup::Usual, malformed),
     Script::new("connect: request byte by byte", Setup::Usual, byte_by_byte),
@@ -95,7 +95,7 @@ fn timeouts(client: &mut Conversation) {
     }
 }
 
-fn ahead(client: &mut Conversation) {
+fn zxid_ahead_of_server(client: &mut Conversation) {
     client.connect("a");
     let zxid = client.ask_as("a", -2, &request::ping()).map_or(0, |reply| reply.header.zxid);
     // The new sessions below use zxids, so the third value is no longer ahead in the last step.
@@ -125,7 +125,7 @@ fn ahead(client: &mut Conversation) {
     }
 }
 
-fn take_over(client: &mut Conversation) {
+fn resume_session(client: &mut Conversation) {
     client.connect("a");
     client.ask("a", &request::create("/take-over", "1"));
     client.ask("a", &request::create_flags("/take-over/e", 1));
@@ -141,14 +141,15 @@ fn take_over(client: &mut Conversation) {
     client.note("after the socket is gone");
     // Java forgets which connection has a session if it notices the end of the old one during a
     // take-over. It would then not close "c" below.
-    client.hang_up_and_keep("b", "kept");
+    client.half_close_and_save_session("b", "kept");
     client.reconnect("c", "kept");
     client.drain("c");
     client.note("another timeout is negotiated anew");
     let Some(line) = client.connections.get("c") else {
         return;
     };
-    let (session, password) = (line.session, line.password.clone());
+    let session = line.session;
+    let password = line.password.clone();
     client.connect_with(
         "d",
         &Connect {
@@ -176,7 +177,8 @@ fn wrong_passwords(client: &mut Conversation) {
     let Some(line) = client.connections.get("d") else {
         return;
     };
-    let (session, password) = (line.session, line.password.clone());
+    let session = line.session;
+    let password = line.password.clone();
     for (what, wrong) in [
         ("wrong", Some(vec![9; 16])),
         ("zero", Some(vec![0; 16])),
@@ -249,7 +251,7 @@ fn raw(client: &mut Conversation, bytes: &[u8]) {
 fn half(client: &mut Conversation, bytes: &[u8]) {
     if let Ok(mut connection) = Connection::open(client.address) {
         connection.send(bytes);
-        connection.shut_write();
+        connection.shutdown_write();
         note_rest(client, connection);
     }
 }
@@ -357,7 +359,7 @@ fn ping(client: &mut Conversation) {
         client.ask_as("a", xid, &request::read(op::EXISTS, "/zookeeper", false));
     }
     client.note("the same xid twice");
-    client.pipeline_as(
+    client.pipeline_with_xids(
         "a",
         &[
             (5, request::ping()),
@@ -390,7 +392,7 @@ fn close(client: &mut Conversation) {
         ],
     );
     client.expect_close("a");
-    client.drain_sorted("watcher");
+    client.receive_sorted_events("watcher");
     client.ask("b", &request::read(op::CHILDREN2, "/close", false));
     client.ask("b", &request::delete("/close/other", -1));
     client.ask("b", &request::bare(op::CLOSE_SESSION));

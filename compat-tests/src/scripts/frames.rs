@@ -9,12 +9,12 @@ pub const SCRIPTS: &[Script] = &[
     Script::new("frames: lengths", Setup::Usual, lengths),
     Script::new("frames: lengths under a small jute.maxbuffer", Setup::Limits, small_limit),
     Script::new("frames: lengths under a large jute.maxbuffer", Setup::LargeFrames, large_limit),
-    Script::new("frames: records cut short", Setup::Usual, cut_short),
+    Script::new("frames: records cut short", Setup::Usual, truncated_records),
     Script::new("frames: bytes behind the record", Setup::Usual, trailing),
     Script::new("frames: null strings and vectors", Setup::Usual, nulls),
     Script::new("frames: lengths inside records", Setup::Usual, inner_lengths),
     Script::new("frames: strings that are no UTF-8", Setup::Usual, strings),
-    Script::new("frames: a character above U+FFFF", Setup::Usual, beyond_the_plane),
+    Script::new("frames: a character above U+FFFF", Setup::Usual, supplementary_character),
 ];
 
 /// Sends each request alone: Java may answer unknown ones before earlier requests.
@@ -152,7 +152,7 @@ fn clean_up(client: &mut Conversation) {
 }
 
 /// Sends a request on a new connection, since some requests close it.
-fn ask_afresh(client: &mut Conversation, request: &Request) {
+fn call_on_new_connection(client: &mut Conversation, request: &Request) {
     if !client.connections.contains_key("x") {
         client.connect("x");
     }
@@ -160,7 +160,7 @@ fn ask_afresh(client: &mut Conversation, request: &Request) {
     client.drain("x");
 }
 
-fn cut_short(client: &mut Conversation) {
+fn truncated_records(client: &mut Conversation) {
     prepare(client);
     for example in examples() {
         let length = example.body.len();
@@ -170,7 +170,7 @@ fn cut_short(client: &mut Conversation) {
             }
             let cut = Request { body: example.body[..keep].to_vec(), ..example.clone() };
             client.note(format!("{} cut to {keep} of {length}", op_name(cut.op)));
-            ask_afresh(client, &cut);
+            call_on_new_connection(client, &cut);
         }
     }
     clean_up(client);
@@ -182,7 +182,7 @@ fn trailing(client: &mut Conversation) {
         let mut longer = example.clone();
         longer.body.extend([1, 2, 3, 4]);
         longer.label += " + 4 bytes";
-        ask_afresh(client, &longer);
+        call_on_new_connection(client, &longer);
     }
     clean_up(client);
 }
@@ -190,20 +190,26 @@ fn trailing(client: &mut Conversation) {
 fn nulls(client: &mut Conversation) {
     prepare(client);
     for code in [op::EXISTS, op::DATA, op::CHILDREN, op::CHILDREN2] {
-        ask_afresh(client, &Request::raw(code, "null path", Writer::new().int(-1).boolean(false)));
-        ask_afresh(
+        call_on_new_connection(
+            client,
+            &Request::raw(code, "null path", Writer::new().int(-1).boolean(false)),
+        );
+        call_on_new_connection(
             client,
             &Request::raw(code, "null path, watch", Writer::new().int(-1).boolean(true)),
         );
     }
     for code in [op::ACL, op::SYNC, op::EPHEMERALS, op::ALL_CHILDREN_NUMBER] {
-        ask_afresh(client, &Request::raw(code, "null path", Writer::new().int(-1)));
+        call_on_new_connection(client, &Request::raw(code, "null path", Writer::new().int(-1)));
     }
     for code in [op::DELETE, op::CHECK_WATCHES, op::REMOVE_WATCHES] {
-        ask_afresh(client, &Request::raw(code, "null path", Writer::new().int(-1).int(3)));
+        call_on_new_connection(
+            client,
+            &Request::raw(code, "null path", Writer::new().int(-1).int(3)),
+        );
     }
     for mode in [0, 1] {
-        ask_afresh(
+        call_on_new_connection(
             client,
             &Request::raw(
                 op::ADD_WATCH,
@@ -214,12 +220,12 @@ fn nulls(client: &mut Conversation) {
     }
     for code in [op::CREATE, op::CREATE2, op::CREATE_CONTAINER] {
         let label = "null path";
-        ask_afresh(
+        call_on_new_connection(
             client,
             &Request::raw(code, label, Writer::new().int(-1).string("d").acls(&open()).int(0)),
         );
         let label = "null data";
-        ask_afresh(
+        call_on_new_connection(
             client,
             &Request::raw(
                 code,
@@ -227,49 +233,49 @@ fn nulls(client: &mut Conversation) {
                 Writer::new().string("/frames/d").int(-1).acls(&open()).int(0),
             ),
         );
-        ask_afresh(client, &request::read(op::DATA, "/frames/d", false));
-        ask_afresh(client, &request::delete("/frames/d", 0));
+        call_on_new_connection(client, &request::read(op::DATA, "/frames/d", false));
+        call_on_new_connection(client, &request::delete("/frames/d", 0));
         let label = "null access list";
-        ask_afresh(
+        call_on_new_connection(
             client,
             &Request::raw(code, label, Writer::new().string("/frames/d").int(-1).int(-1).int(0)),
         );
         let label = "null scheme and id";
         let writer = Writer::new().string("/frames/d").int(-1).int(1).int(31);
-        ask_afresh(client, &Request::raw(code, label, writer.int(-1).int(-1).int(0)));
+        call_on_new_connection(client, &Request::raw(code, label, writer.int(-1).int(-1).int(0)));
         let label = "null id";
         let writer = Writer::new().string("/frames/d").int(-1).int(1).int(31).string("world");
-        ask_afresh(client, &Request::raw(code, label, writer.int(-1).int(0)));
+        call_on_new_connection(client, &Request::raw(code, label, writer.int(-1).int(0)));
         let label = "null id of digest";
         let writer = Writer::new().string("/frames/d").int(-1).int(1).int(31).string("digest");
-        ask_afresh(client, &Request::raw(code, label, writer.int(-1).int(0)));
+        call_on_new_connection(client, &Request::raw(code, label, writer.int(-1).int(0)));
         let label = "null id of ip";
         let writer = Writer::new().string("/frames/d").int(-1).int(1).int(31).string("ip");
-        ask_afresh(client, &Request::raw(code, label, writer.int(-1).int(0)));
-        ask_afresh(client, &request::delete("/frames/d", 0));
+        call_on_new_connection(client, &Request::raw(code, label, writer.int(-1).int(0)));
+        call_on_new_connection(client, &request::delete("/frames/d", 0));
     }
-    ask_afresh(
+    call_on_new_connection(
         client,
         &Request::raw(op::SET_DATA, "null path", Writer::new().int(-1).int(-1).int(-1)),
     );
-    ask_afresh(
+    call_on_new_connection(
         client,
         &Request::raw(op::SET_DATA, "null data", Writer::new().string("/frames/n").int(-1).int(-1)),
     );
-    ask_afresh(client, &request::read(op::DATA, "/frames/n", false));
-    ask_afresh(
+    call_on_new_connection(client, &request::read(op::DATA, "/frames/n", false));
+    call_on_new_connection(
         client,
         &Request::raw(op::SET_ACL, "null path", Writer::new().int(-1).acls(&open()).int(-1)),
     );
-    ask_afresh(
+    call_on_new_connection(
         client,
         &Request::raw(op::SET_ACL, "null list", Writer::new().string("/frames/n").int(-1).int(-1)),
     );
-    ask_afresh(
+    call_on_new_connection(
         client,
         &Request::raw(op::SET_WATCHES, "null lists", Writer::new().long(0).int(-1).int(-1).int(-1)),
     );
-    ask_afresh(
+    call_on_new_connection(
         client,
         &Request::raw(
             op::SET_WATCHES2,
@@ -277,15 +283,15 @@ fn nulls(client: &mut Conversation) {
             Writer::new().long(0).int(-1).int(-1).int(-1).int(-1).int(-1),
         ),
     );
-    ask_afresh(
+    call_on_new_connection(
         client,
         &Request::raw(op::AUTH, "null scheme", Writer::new().int(0).int(-1).string("u:p")),
     );
-    ask_afresh(
+    call_on_new_connection(
         client,
         &Request::raw(op::AUTH, "null data", Writer::new().int(0).string("digest").int(-1)),
     );
-    ask_afresh(
+    call_on_new_connection(
         client,
         &Request::raw(op::AUTH, "null data, ip", Writer::new().int(0).string("ip").int(-1)),
     );
@@ -295,7 +301,7 @@ fn nulls(client: &mut Conversation) {
             _ => Writer::new().int(-1).int(0),
         };
         let part = Request::raw(code, "null path", part);
-        ask_afresh(client, &request::multi(op::MULTI, &[part]));
+        call_on_new_connection(client, &request::multi(op::MULTI, &[part]));
     }
     clean_up(client);
 }
@@ -321,17 +327,20 @@ fn inner_lengths(client: &mut Conversation) {
             (op::AUTH, Writer::new().int(0).int(length).raw(b"digest")),
             (op::AUTH, Writer::new().int(0).string("digest").int(length).raw(b"u:p")),
         ] {
-            ask_afresh(client, &Request::raw(code, format!("inner length {length}"), fields));
+            call_on_new_connection(
+                client,
+                &Request::raw(code, format!("inner length {length}"), fields),
+            );
         }
     }
     client.note("what is left of it");
-    ask_afresh(client, &request::read(op::CHILDREN2, "/frames", false));
+    call_on_new_connection(client, &request::read(op::CHILDREN2, "/frames", false));
     clean_up(client);
 }
 
 /// A character beyond the basic plane: Java has two surrogates in memory, but writes other bytes to
 /// its files.
-fn beyond_the_plane(client: &mut Conversation) {
+fn supplementary_character(client: &mut Conversation) {
     use_strings(client, &["/😀".as_bytes()]);
 }
 
@@ -368,21 +377,24 @@ fn use_strings(client: &mut Conversation, samples: &[&[u8]]) {
     for sample in samples {
         let shown = sample.escape_ascii().to_string();
         let with_path = |code, fields: Writer| Request::raw(code, shown.clone(), fields);
-        ask_afresh(client, &with_path(op::SYNC, Writer::new().buffer(Some(sample))));
-        ask_afresh(
+        call_on_new_connection(client, &with_path(op::SYNC, Writer::new().buffer(Some(sample))));
+        call_on_new_connection(
             client,
             &with_path(op::EXISTS, Writer::new().buffer(Some(sample)).boolean(true)),
         );
         let below = [b"/frames", *sample].concat();
         let create = Writer::new().buffer(Some(&below)).string("d").acls(&open()).int(0);
-        ask_afresh(client, &with_path(op::CREATE, create));
-        ask_afresh(client, &with_path(op::DELETE, Writer::new().buffer(Some(&below)).int(-1)));
+        call_on_new_connection(client, &with_path(op::CREATE, create));
+        call_on_new_connection(
+            client,
+            &with_path(op::DELETE, Writer::new().buffer(Some(&below)).int(-1)),
+        );
         let id = [&sample[1..], b":h"].concat();
         let list =
             Writer::new().string("/frames/n").int(2).int(31).string("world").string("anyone");
         let list = list.int(1).string("digest").buffer(Some(&id)).int(-1);
-        ask_afresh(client, &with_path(op::SET_ACL, list));
-        ask_afresh(client, &request::path(op::ACL, "/frames/n"));
+        call_on_new_connection(client, &with_path(op::SET_ACL, list));
+        call_on_new_connection(client, &request::path(op::ACL, "/frames/n"));
         client.connect("u");
         let auth =
             Writer::new().int(0).string("digest").buffer(Some(&[&sample[1..], b":pw"].concat()));

@@ -7,23 +7,23 @@ use std::path::Path;
 use crate::conversation::Conversation;
 use crate::subject::Options;
 
-pub mod access;
+pub mod acls;
 pub mod connect;
+pub mod counter_overflow;
 pub mod create;
-pub mod edges;
 pub mod frames;
-pub mod lifetimes;
 pub mod multi;
+pub mod node_expiry;
 pub mod nodes;
 pub mod paths;
-pub mod special;
+pub mod quotas_and_admin;
 pub mod watches;
 
 /// The configuration of a server that a group of scripts shares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Setup {
     /// As `Usual`, but each script gets a new server.
-    Fresh,
+    EmptyTree,
     /// `Options::usual`.
     Usual,
     /// With TTL nodes.
@@ -34,7 +34,7 @@ pub enum Setup {
     EnforceQuota,
     /// Without ACL checks.
     SkipAcl,
-    /// The server's defaults: no super user, and `srvr` is the only four-letter word.
+    /// The server's defaults: no super user, and `srvr` is the only four-letter command.
     Defaults,
     /// With small limits for connections and frames.
     Limits,
@@ -49,9 +49,9 @@ pub enum Setup {
     /// With closeSession transactions that list no paths, and without tree digests.
     PlainTransactions,
     /// With several checks for expired containers and TTL nodes a second.
-    Reaping,
-    /// As `Reaping`, and containers that never had a child expire soon.
-    ReapingUnused,
+    ContainerExpiry,
+    /// As `ContainerExpiry`, and containers that never had a child expire soon.
+    UnusedContainerExpiry,
     /// With frames of up to three megabytes.
     LargeFrames,
     /// Starts on a log whose counters are close to their limits.
@@ -62,55 +62,55 @@ impl Setup {
     /// Creates the files that the server starts on.
     pub fn prepare(self, directory: &Path) {
         if self == Setup::NearOverflow {
-            edges::write_log(&directory.join("data/version-2"));
+            counter_overflow::write_log(&directory.join("data/version-2"));
         }
     }
 
     pub fn options(self) -> Options {
-        let usual = Options::usual();
+        let options = Options::usual();
         match self {
-            Setup::Fresh | Setup::Usual => usual,
-            Setup::ExtendedTypes => usual.property("zookeeper.extendedTypesEnabled", "true"),
-            Setup::Emulate353 => usual
+            Setup::EmptyTree | Setup::Usual => options,
+            Setup::ExtendedTypes => options.property("zookeeper.extendedTypesEnabled", "true"),
+            Setup::Emulate353 => options
                 .property("zookeeper.extendedTypesEnabled", "true")
                 .property("zookeeper.emulate353TTLNodes", "true"),
-            Setup::EnforceQuota => usual.line("enforceQuota", "true"),
-            Setup::SkipAcl => usual.line("skipACL", "yes"),
+            Setup::EnforceQuota => options.line("enforceQuota", "true"),
+            Setup::SkipAcl => options.line("skipACL", "yes"),
             Setup::Defaults => Options::default(),
-            Setup::Limits => usual
+            Setup::Limits => options
                 .line("maxClientCnxns", "4")
                 .line("minSessionTimeout", "3000")
                 .line("maxSessionTimeout", "7000")
                 .property("jute.maxbuffer", "4096")
                 .property("zookeeper.nio.sessionlessCnxnTimeout", "700"),
-            Setup::Reconfig => usual.line("reconfigEnabled", "true"),
-            Setup::EagerAcl => usual.property("zookeeper.enableEagerACLCheck", "true"),
+            Setup::Reconfig => options.line("reconfigEnabled", "true"),
+            Setup::EagerAcl => options.property("zookeeper.enableEagerACLCheck", "true"),
             Setup::DigestSha256 => {
-                usual.property("zookeeper.DigestAuthenticationProvider.digestAlg", "SHA-256")
+                options.property("zookeeper.DigestAuthenticationProvider.digestAlg", "SHA-256")
             }
             Setup::NoDigestScheme => {
-                usual.property("zookeeper.DigestAuthenticationProvider.enabled", "false")
+                options.property("zookeeper.DigestAuthenticationProvider.enabled", "false")
             }
-            Setup::PlainTransactions => usual
+            Setup::PlainTransactions => options
                 .property("zookeeper.closeSessionTxn.enabled", "false")
                 .property("zookeeper.digest.enabled", "false"),
-            Setup::Reaping => usual
+            Setup::ContainerExpiry => options
                 .property("zookeeper.extendedTypesEnabled", "true")
-                .property("znode.container.checkIntervalMs", REAPING_INTERVAL_MS),
-            Setup::ReapingUnused => usual
-                .property("znode.container.checkIntervalMs", REAPING_INTERVAL_MS)
+                .property("znode.container.checkIntervalMs", CONTAINER_CHECK_INTERVAL_MS),
+            Setup::UnusedContainerExpiry => options
+                .property("znode.container.checkIntervalMs", CONTAINER_CHECK_INTERVAL_MS)
                 // Leaves the script time to set its watch.
                 .property("znode.container.maxNeverUsedIntervalMs", "1500"),
-            Setup::LargeFrames => usual.property("jute.maxbuffer", "3000000"),
+            Setup::LargeFrames => options.property("jute.maxbuffer", "3000000"),
             // The log has no snapshot before it.
-            Setup::NearOverflow => usual.property("zookeeper.snapshot.trust.empty", "true"),
+            Setup::NearOverflow => options.property("zookeeper.snapshot.trust.empty", "true"),
         }
     }
 }
 
 /// Milliseconds between two checks. A check before the last one's deletion is applied would use
 /// another zxid.
-const REAPING_INTERVAL_MS: &str = "300";
+const CONTAINER_CHECK_INTERVAL_MS: &str = "300";
 
 /// A conversation and the configuration that it needs.
 pub struct Script {
@@ -133,12 +133,12 @@ pub fn all() -> Vec<Script> {
         paths::SCRIPTS,
         create::SCRIPTS,
         nodes::SCRIPTS,
-        access::SCRIPTS,
+        acls::SCRIPTS,
         multi::SCRIPTS,
         watches::SCRIPTS,
-        special::SCRIPTS,
-        lifetimes::SCRIPTS,
-        edges::SCRIPTS,
+        quotas_and_admin::SCRIPTS,
+        node_expiry::SCRIPTS,
+        counter_overflow::SCRIPTS,
     ]
     .into_iter()
     .flatten()
@@ -148,7 +148,7 @@ pub fn all() -> Vec<Script> {
 
 /// Known differences between 3.8.0 and 3.9.6: the reason, and the scripts that show it. Oxkeeper
 /// follows 3.9.6.
-pub const UNLIKE_38: &[(&str, &[&str])] = &[
+pub const DIFFERENCES_IN_3_8: &[(&str, &[&str])] = &[
     (
         "events carry the zxid of the change since 3.9; before, -1",
         &[

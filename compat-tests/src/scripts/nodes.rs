@@ -6,14 +6,14 @@ use crate::conversation::Conversation;
 use crate::wire::{op, open, request};
 
 pub const SCRIPTS: &[Script] = &[
-    Script::new("nodes: a fresh tree", Setup::Fresh, fresh),
-    Script::new("nodes: the golden conversation", Setup::Fresh, golden),
+    Script::new("nodes: a fresh tree", Setup::EmptyTree, fresh),
+    Script::new("nodes: the golden conversation", Setup::EmptyTree, golden),
     Script::new("nodes: delete", Setup::Usual, delete),
     Script::new("nodes: setData", Setup::Usual, set_data),
     Script::new("nodes: reads", Setup::Usual, reads),
     Script::new("nodes: many children", Setup::Usual, many_children),
     Script::new("nodes: getEphemerals", Setup::Usual, ephemerals),
-    Script::new("nodes: getAllChildrenNumber", Setup::Fresh, all_children),
+    Script::new("nodes: getAllChildrenNumber", Setup::EmptyTree, all_children),
     Script::new("nodes: sync", Setup::Usual, sync),
     Script::new("nodes: pipelined", Setup::Usual, pipelined),
 ];

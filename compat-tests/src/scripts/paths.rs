@@ -5,9 +5,9 @@ use crate::conversation::Conversation;
 use crate::wire::{op, open, request};
 
 pub const SCRIPTS: &[Script] = &[
-    Script::new("paths: the rules", Setup::Fresh, rules),
+    Script::new("paths: the rules", Setup::EmptyTree, rules),
     Script::new("paths: every character", Setup::Usual, characters),
-    Script::new("paths: sequence suffixes", Setup::Fresh, suffixes),
+    Script::new("paths: sequence suffixes", Setup::EmptyTree, suffixes),
     Script::new("paths: special nodes", Setup::Usual, special),
 ];
 

@@ -14,8 +14,12 @@ pub const SCRIPTS: &[Script] = &[
     Script::new("watches: setWatches relative to a zxid", Setup::Usual, relative),
     Script::new("watches: addWatch modes", Setup::Usual, add_watch),
     Script::new("watches: recursive at several depths", Setup::Usual, recursive),
-    Script::new("watches: one connection, many kinds on one path", Setup::Usual, stacked),
-    Script::new("watches: container and root", Setup::Fresh, root),
+    Script::new(
+        "watches: one connection, many kinds on one path",
+        Setup::Usual,
+        many_kinds_on_one_path,
+    ),
+    Script::new("watches: container and root", Setup::EmptyTree, root),
     Script::new("watches: many watchers", Setup::Usual, many_watchers),
 ];
 
@@ -352,7 +356,7 @@ fn recursive(client: &mut Conversation) {
 }
 
 /// A connection gets an event once, however many of its watches match.
-fn stacked(client: &mut Conversation) {
+fn many_kinds_on_one_path(client: &mut Conversation) {
     client.connect("a");
     client.ask("a", &request::create("/w", ""));
     client.ask("a", &request::create("/w/n", ""));

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use super::{Syncs, by_zxid, find_violations};
+use super::{Syncs, check_zxid_order, find_violations};
 use crate::chronicle::{
     Action, BAD_VERSION, Event, History, NO_NODE, Op, Outcome, RecordedLoad, Shape, Stat,
     missing_on,
@@ -16,8 +16,9 @@ const DELETE: Op = Op::Delete { sequence: 0 };
 const MULTI: &[Op] = &[Op::Create, SET];
 
 fn event(time: Range<u64>, action: Action, outcome: Outcome) -> Event {
-    let (begun, ended) = (Duration::from_millis(time.start), Duration::from_millis(time.end));
-    Event { client: time.start as usize, register: 0, begun, ended, action, outcome }
+    let started = Duration::from_millis(time.start);
+    let ended = Duration::from_millis(time.end);
+    Event { client: time.start as usize, register: 0, started, ended, action, outcome }
 }
 
 /// In these histories a write's value is also its zxid.
@@ -78,7 +79,7 @@ fn assert_detected(checkers: &[Checker], cases: &[Case]) {
 }
 
 #[test]
-fn both_reject_lost_writes_and_stale_reads() {
+fn both_checkers_reject_lost_writes_and_stale_reads() {
     let one = &[set(0..1, 1, 1)];
     let overlapping = &[set(0..9, 2, 2), set(1..9, 1, 1), read(2..3, 2, 2, 0)];
     let set_if = |version| {
@@ -94,7 +95,7 @@ fn both_reject_lost_writes_and_stale_reads() {
         ("invented value", one, read(2..3, 1, 1, 0), read(2..3, 7, 1, 0)),
         ("reads go backwards", overlapping, read(4..5, 2, 2, 0), read(4..5, 1, 1, 0)),
     ];
-    assert_detected(&[porcupine::check, by_zxid], cases);
+    assert_detected(&[porcupine::check, check_zxid_order], cases);
 }
 
 #[test]
@@ -121,7 +122,7 @@ fn porcupine_rejects_wrong_creates_deletes_and_multis() {
 }
 
 #[test]
-fn an_unknown_write_takes_effect_only_until_its_fence() {
+fn an_unacknowledged_write_cannot_apply_after_a_later_write() {
     for (fence, violations) in [(1, 1), (5, 0), (u64::MAX, 0)] {
         let late = history(&[unknown(0..fence, 2, &[SET]), set(2..3, 1, 1)], read(6..7, 2, 2, 0));
         assert_eq!(find_violations(&late, Syncs::Linearizable).len(), violations, "{fence}");
@@ -137,7 +138,7 @@ fn a_read_may_be_stale_without_a_sync_or_on_java() {
 }
 
 #[test]
-fn some_violations_need_zxids() {
+fn only_the_zxid_checker_detects_wrong_zxids() {
     let one = &[set(0..1, 5, 1)];
     let stale =
         |client| Event { client, action: Action::Read { is_synced: false }, ..read(2..3, 0, 0, 0) };
@@ -146,13 +147,14 @@ fn some_violations_need_zxids() {
         ("repeated zxid", one, create(0..3, 6, 0), create(0..3, 5, 0)),
         ("a client misses its own write", one, stale(1), stale(0)),
     ];
-    assert_detected(&[by_zxid], cases);
+    assert_detected(&[check_zxid_order], cases);
 }
 
 /// To reject the last write, Porcupine must exhaust every order of all that precedes it.
 #[test]
-fn many_unknown_writes_do_not_explode_the_search() {
-    let (mut events, mut version) = (Vec::new(), 0);
+fn porcupine_finishes_despite_many_unacknowledged_writes() {
+    let mut events = Vec::new();
+    let mut version = 0;
     for outage in 0..50 {
         let at = outage * 10;
         let kinds = [&[SET], &[SET], &[SET], &[Op::Create], &[DELETE], MULTI];

@@ -4,17 +4,17 @@
 //! |---|---|
 //! | `dialect` | its requests and replies, which share no code with the server |
 //! | `operations` | each operation, with ACLs, quotas, watches, audit log and limits |
-//! | `plain` | what other clients notice, beside Java; handshakes |
+//! | `other_clients` | what other clients notice, beside Java; handshakes |
 //! | `operator` | `ftfl`, and a tree that was copied from Keeper |
 //! | `ensembles` | Java members, leaders without the dialect, and elections |
-//! | `real` | ClickHouse itself |
+//! | `end_to_end` | ClickHouse itself |
 
 mod dialect;
+mod end_to_end;
 mod ensembles;
 mod operations;
 mod operator;
-mod plain;
-mod real;
+mod other_clients;
 
 use oxkeeper_compat_tests::ensemble::Plan;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};

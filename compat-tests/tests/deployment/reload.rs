@@ -1,17 +1,16 @@
-//! A running server is replaced by the program on the disk, and no client notices. This file has
-//! what clients keep, in each role. `refusals` has the reloads that must not happen, `rights` the
-//! connections that must not stay, and `crowd` whole ensembles under load. `scripts` and `random`
-//! compare a server that is reloaded with Java's, and `packages` reloads it as a service.
+//! Reloads: a running server executes a new binary and keeps its clients.
 //!
-//! `OXKEEPER_CASES`: see `mixed`.
+//! This file checks the client state in each server role. `refusals` covers failed reloads,
+//! `access_changes` the connections that must be closed, and `under_load` rolling reloads. The
+//! protocol tests compare a reloaded server with Java, and `packages` reloads it as a service.
 
-mod crowd;
+mod access_changes;
 mod files;
 mod members;
 mod pause;
 mod refusals;
-mod rights;
 mod sessions;
+mod under_load;
 
 use std::fs;
 use std::net::SocketAddr;
@@ -30,21 +29,22 @@ use oxkeeper_compat_tests::subject::{
 };
 use oxkeeper_compat_tests::wire::{Reader, Request, acl, op, request};
 use oxkeeper_testkit::{TIMEOUT, is_soak, wait_until};
-use pause::Pause;
+use pause::PausedReload;
 use sessions::{
-    CHANGED, CHILDREN, CREATED, DELETED, NO_AUTH, PERSISTENT, RECURSIVE, connect,
-    connect_with_digest, connect_with_sasl, events_after_sync, receive_unless_closed,
+    NO_AUTH, NODE_CHILDREN_CHANGED, NODE_CREATED, NODE_DATA_CHANGED, NODE_DELETED,
+    PERSISTENT_WATCH, RECURSIVE_WATCH, connect, connect_with_digest, connect_with_sasl,
+    events_after_sync, receive_unless_closed,
 };
 
-const OURS: Subject = Subject::Oxkeeper;
+const OXKEEPER: Subject = Subject::Oxkeeper;
 
 /// Options with users for SASL, whose file is written into this directory. The clients of these
 /// tests send no pings, so their sessions must outlive a test.
 fn options(directory: &Path) -> Options {
     let jaas = directory.join("server.jaas");
     fs::write(&jaas, client_security::JAAS).expect("writable");
-    client_security::with_users(OURS, Options::usual(), &jaas)
-        .line("maxSessionTimeout", &sessions::TIMEOUT_MS.to_string())
+    client_security::with_users(OXKEEPER, Options::usual(), &jaas)
+        .line("maxSessionTimeout", &sessions::SESSION_TIMEOUT_MS.to_string())
         .line("maxClientCnxns", "0")
 }
 
@@ -54,7 +54,7 @@ fn plan(directory: &Path, voters: &[Subject], observers: &[Subject]) -> Plan {
     Plan { options, sync_limit: 60, init_limit: 60, ..Plan::new(voters, observers) }
 }
 
-/// A standalone server with a program of its own.
+/// A standalone server with a binary of its own.
 struct Standalone {
     server: Server,
     installation: Installation,
@@ -64,7 +64,8 @@ struct Standalone {
 impl Standalone {
     fn start(change: impl FnOnce(Options) -> Options) -> Standalone {
         let directory = TemporaryDirectory::new();
-        let mut server = Server::prepare(OURS, &change(options(&directory.path)), &directory.path);
+        let mut server =
+            Server::prepare(OXKEEPER, &change(options(&directory.path)), &directory.path);
         let installation = Installation::of(&mut server);
         server.restart();
         Standalone { server, installation, _directory: directory }
@@ -82,15 +83,15 @@ fn configure(server: &mut Server, lines: &[(&str, &str)]) {
 /// Clients of one server, each with something that a reload could lose.
 struct Clients {
     /// The znode below which they work.
-    top: String,
+    root: String,
     digest: Client,
     sasl: Client,
     /// Never writes, so that its session is local where the ensemble has such sessions.
     watcher: Client,
     /// Has sent the first half of a request.
-    halfway: (Client, Vec<u8>),
+    partial_request: (Client, Vec<u8>),
     /// Has sent the first half of its connect request.
-    arriving: (Connection, Vec<u8>),
+    partial_handshake: (Connection, Vec<u8>),
     /// Has asked for more than the sockets hold, and reads nothing.
     slow: Client,
     pipelining: Client,
@@ -103,8 +104,8 @@ impl Clients {
     /// Requests before the reload, and again during the pause.
     const PIPELINED: usize = 100;
 
-    fn prepare(address: SocketAddr, top: &str) -> Clients {
-        let path = |name: &str| format!("{top}{name}");
+    fn prepare(address: SocketAddr, root: &str) -> Clients {
+        let path = |name: &str| format!("{root}{name}");
         let mut digest = connect_with_digest(address, "alice:alicesecret");
         let mut sasl = connect_with_sasl(address, "bob", "bobsecret");
         for name in ["", "/data", "/parent", "/persistent", "/tree", "/quiet", "/half", "/queue"] {
@@ -127,13 +128,14 @@ impl Clients {
         watcher.call_ok(&request::read(op::DATA, &path("/quiet"), true));
         watcher.call_ok(&request::read(op::CHILDREN, &path("/parent"), true));
         watcher.call(&request::read(op::EXISTS, &path("/brief"), true));
-        watcher.call_ok(&request::add_watch(&path("/persistent"), PERSISTENT));
-        watcher.call_ok(&request::add_watch(&path("/tree"), RECURSIVE));
+        watcher.call_ok(&request::add_watch(&path("/persistent"), PERSISTENT_WATCH));
+        watcher.call_ok(&request::add_watch(&path("/tree"), RECURSIVE_WATCH));
 
-        let mut halfway = connect(address);
-        let mut frame = halfway.encode(&request::set_data(&path("/half"), Some(&[7; 70_000]), 0));
+        let mut partial_request = connect(address);
+        let mut frame =
+            partial_request.encode(&request::set_data(&path("/half"), Some(&[7; 70_000]), 0));
         let second_half = frame.split_off(frame.len() / 2);
-        halfway.connection.send(&frame);
+        partial_request.connection.send(&frame);
 
         let mut slow = connect(address);
         for _ in 0..Clients::LARGE_REPLIES {
@@ -141,15 +143,25 @@ impl Clients {
         }
         let pipelining = connect(address);
 
-        let mut arriving = Connection::open(address).expect("an open port");
+        let mut partial_handshake = Connection::open(address).expect("an open port");
         let mut connect =
-            Connect { timeout_ms: sessions::TIMEOUT_MS, ..Connect::default() }.frame();
+            Connect { timeout_ms: sessions::SESSION_TIMEOUT_MS, ..Connect::default() }.frame();
         let rest = connect.split_off(2);
-        arriving.send(&connect);
+        partial_handshake.send(&connect);
 
-        let (halfway, arriving) = ((halfway, second_half), (arriving, rest));
-        let top = top.to_owned();
-        Clients { top, digest, sasl, watcher, halfway, arriving, slow, pipelining }
+        let partial_request = (partial_request, second_half);
+        let partial_handshake = (partial_handshake, rest);
+        let root = root.to_owned();
+        Clients {
+            root,
+            digest,
+            sasl,
+            watcher,
+            partial_request,
+            partial_handshake,
+            slow,
+            pipelining,
+        }
     }
 
     /// Data in which a lost or repeated part shows.
@@ -158,7 +170,7 @@ impl Clients {
     }
 
     fn path(&self, name: &str) -> String {
-        format!("{}{name}", self.top)
+        format!("{}{name}", self.root)
     }
 
     fn pipeline(&mut self) {
@@ -169,8 +181,8 @@ impl Clients {
     }
 
     fn finish_frames(&mut self) {
-        self.halfway.0.connection.send(&self.halfway.1);
-        self.arriving.0.send(&self.arriving.1);
+        self.partial_request.0.connection.send(&self.partial_request.1);
+        self.partial_handshake.0.send(&self.partial_handshake.1);
     }
 
     /// The changes during the pause, each with the event that it causes. A comparison of the trees
@@ -181,25 +193,26 @@ impl Clients {
         let delete = |name: &str| request::delete(&self.path(name), -1);
         let event = |kind: i32, name: &str| Some((kind, self.path(name)));
         vec![
-            (set("/data"), event(CHANGED, "/data")),
+            (set("/data"), event(NODE_DATA_CHANGED, "/data")),
             (set("/data"), None),
-            (create("/brief"), event(CREATED, "/brief")),
+            (create("/brief"), event(NODE_CREATED, "/brief")),
             (delete("/brief"), None),
-            (create("/parent/child"), event(CHILDREN, "/parent")),
-            (set("/persistent"), event(CHANGED, "/persistent")),
-            (set("/persistent"), event(CHANGED, "/persistent")),
-            (create("/persistent/child"), event(CHILDREN, "/persistent")),
-            (create("/tree/leaf"), event(CREATED, "/tree/leaf")),
-            (set("/tree/leaf"), event(CHANGED, "/tree/leaf")),
-            (delete("/tree/leaf"), event(DELETED, "/tree/leaf")),
+            (create("/parent/child"), event(NODE_CHILDREN_CHANGED, "/parent")),
+            (set("/persistent"), event(NODE_DATA_CHANGED, "/persistent")),
+            (set("/persistent"), event(NODE_DATA_CHANGED, "/persistent")),
+            (create("/persistent/child"), event(NODE_CHILDREN_CHANGED, "/persistent")),
+            (create("/tree/leaf"), event(NODE_CREATED, "/tree/leaf")),
+            (set("/tree/leaf"), event(NODE_DATA_CHANGED, "/tree/leaf")),
+            (delete("/tree/leaf"), event(NODE_DELETED, "/tree/leaf")),
         ]
     }
 
     fn check_frames(&mut self) {
-        assert_eq!(self.halfway.0.receive().error, 0, "the request that was half read");
-        let reply = self.halfway.0.call(&request::read(op::DATA, &self.path("/half"), false));
+        assert_eq!(self.partial_request.0.receive().error, 0, "the request that was half read");
+        let reply =
+            self.partial_request.0.call(&request::read(op::DATA, &self.path("/half"), false));
         assert!(reply.data() == [7; 70_000], "its data");
-        let response = self.arriving.0.receive(TIMEOUT).expect("a connect response");
+        let response = self.partial_handshake.0.receive(TIMEOUT).expect("a connect response");
         assert_ne!(Connected::parse(&response).expect("readable").session, 0);
         let large = Clients::large();
         for number in 0..Clients::LARGE_REPLIES {
@@ -212,7 +225,7 @@ impl Clients {
             assert_eq!(Reader::new(self.pipelining.receive().body()).int(), Ok(number as i32 + 1));
         }
         // Would meet a reply that was sent twice.
-        for client in [&mut self.halfway.0, &mut self.slow, &mut self.pipelining] {
+        for client in [&mut self.partial_request.0, &mut self.slow, &mut self.pipelining] {
             assert_eq!(events_after_sync(client), []);
         }
     }
@@ -223,7 +236,8 @@ impl Clients {
         for name in ["/data", "/quiet", "/persistent", "/tree"] {
             self.digest.call_ok(&request::set_data(&self.path(name), None, -1));
         }
-        let still_set = ["/quiet", "/persistent", "/tree"].map(|name| (CHANGED, self.path(name)));
+        let still_set =
+            ["/quiet", "/persistent", "/tree"].map(|name| (NODE_DATA_CHANGED, self.path(name)));
         assert_eq!(events_after_sync(&mut self.watcher), still_set, "the changes after it");
     }
 
@@ -234,7 +248,7 @@ impl Clients {
             .map(|client| [client.call(&alice).error, client.call(&bob).error]);
         assert_eq!(errors, [[0, NO_AUTH], [NO_AUTH, 0], [NO_AUTH, NO_AUTH]]);
         // The znode is ephemeral, and still belongs to its session.
-        self.watcher.call_ok(&request::add_watch(&self.path("/bob"), PERSISTENT));
+        self.watcher.call_ok(&request::add_watch(&self.path("/bob"), PERSISTENT_WATCH));
         self.sasl.call_ok(&request::bare(op::CLOSE_SESSION));
         self.watcher.sync();
         let gone = self.watcher.call(&request::read(op::EXISTS, &self.path("/bob"), false)).error;
@@ -244,37 +258,38 @@ impl Clients {
     }
 }
 
-/// Reloads a server with clients of every kind. `elsewhere` is another member, which goes on
+/// Reloads a server with clients of every kind. `elsewhere` is another member, which continues
 /// during the pause.
-fn nobody_notices(
+fn assert_reload_preserves_state(
     server: &Server,
     installation: &Installation,
     elsewhere: Option<SocketAddr>,
-    top: &str,
+    root: &str,
 ) {
     let address = server.address();
-    let mut changer = connect(elsewhere.unwrap_or(address));
-    let mut clients = Clients::prepare(address, top);
+    let mut writer = connect(elsewhere.unwrap_or(address));
+    let mut clients = Clients::prepare(address, root);
     clients.pipeline();
 
-    let pause = Pause::begin(server, installation);
+    let pause = PausedReload::begin(server, installation);
     clients.pipeline();
     clients.finish_frames();
     let changes = clients.changes();
     for (change, _) in &changes {
-        changer.send(change);
+        writer.send(change);
     }
     let mut wait_for_changes = || {
         for (change, _) in &changes {
-            assert_eq!(changer.receive().error, 0, "{change:?}");
+            assert_eq!(writer.receive().error, 0, "{change:?}");
         }
     };
     if elsewhere.is_some() {
         wait_for_changes();
     }
     let mut newcomer = Connection::open(address).expect("the backlog takes a connection");
-    newcomer.send(&Connect { timeout_ms: sessions::TIMEOUT_MS, ..Connect::default() }.frame());
-    let outcome = pause.end();
+    newcomer
+        .send(&Connect { timeout_ms: sessions::SESSION_TIMEOUT_MS, ..Connect::default() }.frame());
+    let outcome = pause.resume();
     assert!(outcome.code == Some(0) && outcome.output.contains(" 0 closed"), "{outcome:?}");
     if elsewhere.is_none() {
         wait_for_changes();
@@ -288,9 +303,9 @@ fn nobody_notices(
 }
 
 #[test]
-fn clients_of_a_standalone_server_keep_everything() {
+fn reloading_a_standalone_server_preserves_client_state() {
     let Standalone { server, installation, .. } = &Standalone::start(|options| options);
-    nobody_notices(server, installation, None, "/standalone");
+    assert_reload_preserves_state(server, installation, None, "/standalone");
 }
 
 /// The last voter leads. `reloaded` has the indexes of the members to reload.
@@ -305,30 +320,35 @@ fn reload_members(name: &str, voters: &[Subject], observers: &[Subject], reloade
     ensemble.start_led_by(voters.len() - 1);
     for &index in reloaded {
         println!("  server {}: {:?}", index + 1, ensemble.mode(index));
-        // A member of ours, whose clients outlast a change of the leader.
-        let other = (0..voters.len()).find(|other| *other != index && voters[*other] == OURS);
+        // An Oxkeeper member, whose clients outlast a change of the leader.
+        let other = (0..voters.len()).find(|other| *other != index && voters[*other] == OXKEEPER);
         let (server, elsewhere) =
             (&ensemble.members[index].server, ensemble.address(other.expect("two of ours")));
-        nobody_notices(server, &installations[index], Some(elsewhere), &format!("/{index}"));
+        assert_reload_preserves_state(
+            server,
+            &installations[index],
+            Some(elsewhere),
+            &format!("/{index}"),
+        );
         assert_ne!(ensemble.mode(index), Some(Mode::Leader));
     }
 }
 
 cases!(reloading_a_member_preserves_client_state, reload_members, {
-    follower_observer_and_leader(&[OURS; 3], &[OURS], &[0, 3, 2]),
-    beside_a_java_follower(&[OURS, Subject::Java39, OURS], &[], &[0, 2]),
+    follower_observer_and_leader(&[OXKEEPER; 3], &[OXKEEPER], &[0, 3, 2]),
+    beside_a_java_follower(&[OXKEEPER, Subject::Java39, OXKEEPER], &[], &[0, 2]),
     #[ignore = "soak"]
-    five_voters(&[OURS; 5], &[], &[4, 0]),
+    five_voters(&[OXKEEPER; 5], &[], &[4, 0]),
 });
 
 /// `OXKEEPER_0_2_0_BIN` names a binary to take in place of building one.
 #[test]
 #[ignore = "needs the repository's history, and minutes to build that release"]
-fn version_0_2_0_reloads_into_this_one_with_its_clients() {
+fn reloading_from_version_0_2_0_preserves_client_state() {
     let build = || released::build("0.2.0", "bc7a10deecf287176e08f7374783ccb98bc4540f");
     let old = std::env::var_os("OXKEEPER_0_2_0_BIN").map_or_else(build, Into::into);
     let files = TemporaryDirectory::new();
-    let mut ensemble = Ensemble::new("reload 0.2.0", &plan(&files.path, &[OURS; 3], &[]));
+    let mut ensemble = Ensemble::new("reload 0.2.0", &plan(&files.path, &[OXKEEPER; 3], &[]));
     let installations = [0, 1, 2].map(|at| Installation::of(&mut ensemble.members[at].server));
     for installation in &installations {
         installation.link(&old);
@@ -338,7 +358,12 @@ fn version_0_2_0_reloads_into_this_one_with_its_clients() {
         let (server, other) = (&ensemble.members[index].server, ensemble.address((index + 1) % 3));
         let is_old = || four_letter(server.address(), b"srvr").expect("served").contains("-0.2.0");
         assert!(is_old());
-        nobody_notices(server, &installations[index], Some(other), &format!("/{index}"));
+        assert_reload_preserves_state(
+            server,
+            &installations[index],
+            Some(other),
+            &format!("/{index}"),
+        );
         assert!(!is_old());
     }
 
@@ -353,13 +378,13 @@ fn version_0_2_0_reloads_into_this_one_with_its_clients() {
     fs::write(&snapshot, [&intact[..40], &intact[41..]].concat()).expect("writable");
     assert!(try_reload(server.process_id()).errors.contains("failed verification"));
     fs::write(&snapshot, intact).expect("writable");
-    nobody_notices(server, installation, None, "/standalone");
+    assert_reload_preserves_state(server, installation, None, "/standalone");
 }
 
 /// A ZooKeeper leader does not tell whether a session has moved during the pause.
 fn reload_learners(name: &str, java: Subject) {
     let files = TemporaryDirectory::new();
-    let plan = plan(&files.path, &[OURS, OURS, java], &[OURS]);
+    let plan = plan(&files.path, &[OXKEEPER, OXKEEPER, java], &[OXKEEPER]);
     let mut ensemble = Ensemble::new(name, &plan);
     let reloaded = [0, 3].map(|at| (at, Installation::of(&mut ensemble.members[at].server)));
     ensemble.start_led_by(2);
@@ -368,14 +393,14 @@ fn reload_learners(name: &str, java: Subject) {
         let [mut watcher, mut stale] = [0, 1].map(|_| connect(server.address()));
         assert_eq!(watcher.call(&request::read(op::EXISTS, &path, true)).error, sessions::NO_NODE);
 
-        let pause = Pause::begin(server, installation);
+        let pause = PausedReload::begin(server, installation);
         stale.send(&request::create(&path, ""));
         let mut moved = Client::resume(ensemble.address(1), &stale.session);
-        assert_eq!(pause.end().code, Some(0));
+        assert_eq!(pause.resume().code, Some(0));
 
         assert_eq!(receive_unless_closed(&mut stale), None);
         moved.call_ok(&request::create(&path, ""));
-        assert_eq!(events_after_sync(&mut watcher), [(CREATED, path)]);
+        assert_eq!(events_after_sync(&mut watcher), [(NODE_CREATED, path)]);
     }
 }
 
@@ -385,18 +410,19 @@ cases!(a_reload_under_a_java_leader_keeps_readers_and_drops_stale_writes, reload
     java38(Subject::Java38),
 });
 
-/// With a plain signal, and with a program in another file.
+/// With a plain signal, and with a binary in another file.
 #[test]
-fn the_process_takes_the_new_program_and_the_new_options() {
+fn sigusr2_loads_the_new_binary_and_configuration() {
     let Standalone { server, installation, .. } = &mut Standalone::start(|options| options);
-    let (process, address) = (server.process_id(), server.address());
+    let process = server.process_id();
+    let address = server.address();
     let mut client = connect(address);
     let proc = |name: &str| format!("/proc/{process}/{name}");
     let names = || ["cmdline", "comm"].map(|name| fs::read(proc(name)).expect("it runs"));
     let before = names();
-    let program = fs::read(oxkeeper_program()).expect("built");
+    let binary = fs::read(oxkeeper_program()).expect("built");
     for tick_ms in ["600", "700"] {
-        installation.write(&program, 0o755);
+        installation.write(&binary, 0o755);
         configure(server, &[("tickTime", tick_ms)]);
         let sent =
             std::process::Command::new("kill").args(["-USR2", &process.to_string()]).status();
@@ -414,12 +440,12 @@ fn the_process_takes_the_new_program_and_the_new_options() {
 }
 
 #[test]
-fn many_reloads_leave_nothing_behind() {
+fn repeated_reloads_leak_no_descriptors_or_threads() {
     let Standalone { server, .. } = &Standalone::start(|options| options);
     let mut client = connect_with_sasl(server.address(), "bob", "bobsecret");
-    client.call_ok(&request::add_watch("/", RECURSIVE));
+    client.call_ok(&request::add_watch("/", RECURSIVE_WATCH));
     let process = Path::new("/proc").join(server.process_id().to_string());
-    let held = || {
+    let resource_counts = || {
         let count = |name: &str| fs::read_dir(process.join(name)).expect("it runs").count();
         let tasks = fs::read_dir(process.join("task")).expect("it runs").flatten();
         let children: String = tasks
@@ -433,19 +459,19 @@ fn many_reloads_leave_nothing_behind() {
     for round in 0..rounds {
         reload(server);
         client.call_ok(&request::create(&format!("/{round}"), ""));
-        assert_eq!(events_after_sync(&mut client), [(CREATED, format!("/{round}"))]);
-        first.get_or_insert_with(held);
+        assert_eq!(events_after_sync(&mut client), [(NODE_CREATED, format!("/{round}"))]);
+        first.get_or_insert_with(resource_counts);
     }
     // A start opens some files, and starts some threads, a moment after it serves.
-    let most = first.expect("a round").map(|count| count + rounds / 4);
-    wait_until(format!("at most {most:?} descriptors, threads, children and variables"), || {
-        held().iter().zip(most).all(|(now, most)| *now <= most)
+    let max = first.expect("a round").map(|count| count + rounds / 4);
+    wait_until(format!("at most {max:?} descriptors, threads, children and variables"), || {
+        resource_counts().iter().zip(max).all(|(now, max)| *now <= max)
     });
     // Operators who ask at the same time all get their result.
     let id = server.process_id();
-    let askers: Vec<_> = (0..3).map(|_| std::thread::spawn(move || try_reload(id))).collect();
-    for asker in askers {
-        let outcome = asker.join().expect("no panic");
+    let commands: Vec<_> = (0..3).map(|_| std::thread::spawn(move || try_reload(id))).collect();
+    for command in commands {
+        let outcome = command.join().expect("no panic");
         assert_eq!(outcome.code, Some(0), "{outcome:?}");
     }
     assert!(client_security::identities(&mut client.connection).contains("sasl:bob"));

@@ -46,7 +46,7 @@ cases!(a_burst_is_answered_without_further_requests, send_bursts, {
 });
 
 #[test]
-fn a_snapshot_ends_where_the_next_log_begins() {
+fn a_new_log_starts_after_each_snapshot() {
     let mut server = start("4", Options::usual().line("snapCount", "3000"));
     let mut load = Load::new(4, 200, 1);
     load.run(server.address(), |_| {
@@ -54,7 +54,8 @@ fn a_snapshot_ends_where_the_next_log_begins() {
     });
     // Its sessions are transactions, so that the last snapshot has a log behind it.
     load.verify(server.address());
-    let (snapshots, logs) = (zxids(&server, "snapshot."), zxids(&server, "log."));
+    let snapshots = zxids(&server, "snapshot.");
+    let logs = zxids(&server, "log.");
     assert!(
         snapshots.iter().take(12).all(|zxid| logs.contains(&(zxid + 1))),
         "snapshots {snapshots:x?}, logs {logs:x?}"

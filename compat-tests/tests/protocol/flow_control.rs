@@ -39,10 +39,10 @@ fn read_shared_data_slowly(_name: &str, reactors: &str) {
     let mut writer = Client::with_session_timeout(server.address(), 40_000);
     writer.call_ok(&request::create("/state", ""));
     writer.call_ok(&request::set_data("/state", Some(&data), -1));
-    let mut herd: Vec<Client> =
+    let mut readers: Vec<Client> =
         (0..20).map(|_| Client::with_session_timeout(server.address(), 40_000)).collect();
     let read = request::read(op::DATA, "/state", false);
-    for client in &mut herd {
+    for client in &mut readers {
         for _ in 0..12 {
             client.send(&read);
         }
@@ -51,7 +51,7 @@ fn read_shared_data_slowly(_name: &str, reactors: &str) {
     server.wait_until("unsent replies", || {
         let text = http::get(admin, "/api/clients").expect("an answer").text().replace(' ', "");
         text.split("\"unsent_bytes\":").skip(1).filter(|rest| !rest.starts_with('0')).count()
-            >= herd.len()
+            >= readers.len()
     });
     assert_eq!(used(), 0.0);
     server.wait_until("replaced data", || {
@@ -59,7 +59,7 @@ fn read_shared_data_slowly(_name: &str, reactors: &str) {
         used() >= 900_000.0
     });
     assert!(used() < 1e6, "{}", used());
-    for client in &mut herd {
+    for client in &mut readers {
         for _ in 0..12 {
             assert!(client.receive().data() == data);
         }
@@ -118,8 +118,8 @@ cases!(only_a_stalled_watcher_is_disconnected, stall_one_watcher, {
 
 fn queue_events_for_slow_watchers(_name: &str, reactors: &str) {
     let (server, admin) = start(reactors, Options::usual());
-    let (mut writer, path) =
-        (Client::with_session_timeout(server.address(), 60_000), format!("/{:04000}", 0));
+    let mut writer = Client::with_session_timeout(server.address(), 60_000);
+    let path = format!("/{:04000}", 0);
     writer.call_ok(&request::create(&path, ""));
     let mut watchers = [0; 8].map(|_| Client::with_session_timeout(server.address(), 60_000));
     for watcher in &mut watchers {

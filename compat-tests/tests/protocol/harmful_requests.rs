@@ -21,7 +21,7 @@ const QUOTA_EXCEEDED: i32 = -125;
 
 /// The expected reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Answer {
+enum Expected {
     /// This error, on an open connection.
     Error(i32),
     /// This error, then the connection is closed.
@@ -29,31 +29,35 @@ enum Answer {
     /// A multi whose first part fails with this error.
     FirstPart(i32),
     /// Success: the result is valid for Java.
-    Done,
+    Success,
 }
 
-struct Hazard {
+struct HarmfulRequest {
     /// The effect on a Java server.
     name: &'static str,
     requests: fn() -> Vec<Request>,
-    answer: Answer,
+    response: Expected,
 }
 
-const fn hazard(name: &'static str, answer: Answer, requests: fn() -> Vec<Request>) -> Hazard {
-    Hazard { name, requests, answer }
+const fn case(
+    name: &'static str,
+    response: Expected,
+    requests: fn() -> Vec<Request>,
+) -> HarmfulRequest {
+    HarmfulRequest { name, requests, response }
 }
 
-/// All requests of a hazard must get the same reply. `/h` exists and is empty, `/h/full` has a
+/// All requests of a case must get the same reply. `/h` exists and is empty, `/h/full` has a
 /// child.
-const HAZARDS: &[Hazard] = &[
-    hazard(
+const CASES: &[HarmfulRequest] = &[
+    case(
         "createTTL without a TTL mode and with ttl -1 ends the server and poisons the log",
-        Answer::Error(BAD_ARGUMENTS),
+        Expected::Error(BAD_ARGUMENTS),
         || [0, 1, 2, 3, 4].map(|flags| request::create_ttl("/h/x", &open(), flags, -1)).to_vec(),
     ),
-    hazard(
+    case(
         "createTTL with a ttl that its encoding cannot hold",
-        Answer::Error(BAD_ARGUMENTS),
+        Expected::Error(BAD_ARGUMENTS),
         || {
             let ttls = [0, -1, i64::MIN, i64::MAX, 1 << 40];
             ttls.into_iter()
@@ -63,7 +67,7 @@ const HAZARDS: &[Hazard] = &[
                 .collect()
         },
     ),
-    hazard("a TTL mode in an operation without a ttl", Answer::Error(BAD_ARGUMENTS), || {
+    case("a TTL mode in an operation without a ttl", Expected::Error(BAD_ARGUMENTS), || {
         let codes = [op::CREATE, op::CREATE2, op::CREATE_CONTAINER];
         codes
             .into_iter()
@@ -72,9 +76,9 @@ const HAZARDS: &[Hazard] = &[
             })
             .collect()
     }),
-    hazard(
+    case(
         "a container mode in a plain create makes a plain node, with a wrong digest",
-        Answer::Done,
+        Expected::Success,
         || {
             vec![
                 request::create_as(op::CREATE, "/h/plain1", Some(b"p"), &open(), 4),
@@ -84,9 +88,9 @@ const HAZARDS: &[Hazard] = &[
             ]
         },
     ),
-    hazard(
+    case(
         "createContainer with another mode makes a container, with a wrong digest",
-        Answer::Done,
+        Expected::Success,
         || {
             let modes = [0, 1, 2, 3];
             modes
@@ -103,21 +107,21 @@ const HAZARDS: &[Hazard] = &[
                 .collect()
         },
     ),
-    hazard(
+    case(
         "deleteContainer from a client asks neither list nor session",
-        Answer::ErrorThenClose(UNIMPLEMENTED),
+        Expected::ErrorThenClose(UNIMPLEMENTED),
         || {
             ["/h", "/h/full", "/none", "/", "/zookeeper/quota"]
                 .map(|path| request::path(op::DELETE_CONTAINER, path))
                 .to_vec()
         },
     ),
-    hazard("deleteContainer inside a multi", Answer::Error(MARSHALLING_ERROR), || {
+    case("deleteContainer inside a multi", Expected::Error(MARSHALLING_ERROR), || {
         vec![request::multi(op::MULTI, &[request::path(op::DELETE_CONTAINER, "/h")])]
     }),
-    hazard(
+    case(
         "a session that the client itself creates",
-        Answer::ErrorThenClose(UNIMPLEMENTED),
+        Expected::ErrorThenClose(UNIMPLEMENTED),
         || {
             let times = [0, -1, i32::MIN, i32::MAX];
             times
@@ -127,14 +131,14 @@ const HAZARDS: &[Hazard] = &[
                 .to_vec()
         },
     ),
-    hazard("operations that only servers know", Answer::ErrorThenClose(UNIMPLEMENTED), || {
+    case("operations that only servers know", Expected::ErrorThenClose(UNIMPLEMENTED), || {
         [-1, 0, op::CHECK, 10, 23, 99, 108, i32::MIN, i32::MAX]
             .map(|code| Request::raw(code, "", Writer::new().int(-110)))
             .to_vec()
     }),
-    hazard(
+    case(
         "a write that cannot be decoded makes a leader give out a zxid twice",
-        Answer::Error(MARSHALLING_ERROR),
+        Expected::Error(MARSHALLING_ERROR),
         || {
             let codes = [
                 op::CREATE,
@@ -162,9 +166,9 @@ const HAZARDS: &[Hazard] = &[
                 .collect()
         },
     ),
-    hazard(
+    case(
         "statistics of a quota that are none end the server at the next write below it",
-        Answer::Error(BAD_ARGUMENTS),
+        Expected::Error(BAD_ARGUMENTS),
         || {
             let texts = [
                 None,
@@ -180,15 +184,15 @@ const HAZARDS: &[Hazard] = &[
                 .to_vec()
         },
     ),
-    hazard("the same inside a multi", Answer::FirstPart(BAD_ARGUMENTS), || {
+    case("the same inside a multi", Expected::FirstPart(BAD_ARGUMENTS), || {
         vec![request::multi(
             op::MULTI,
             &[request::set_data("/zookeeper/quota/h/zookeeper_stats", Some(b"x"), -1)],
         )]
     }),
-    hazard(
+    case(
         "a quota of the root ends the server and poisons the log",
-        Answer::Error(BAD_ARGUMENTS),
+        Expected::Error(BAD_ARGUMENTS),
         || {
             vec![
                 request::create("/zookeeper/quota/zookeeper_limits", "count=1,bytes=1"),
@@ -202,9 +206,9 @@ const HAZARDS: &[Hazard] = &[
             ]
         },
     ),
-    hazard(
+    case(
         "a transaction that no server can read again: lists that grow by the client's identities",
-        Answer::Error(BAD_ARGUMENTS),
+        Expected::Error(BAD_ARGUMENTS),
         || {
             let all_identities = || vec![acl(31, "auth", "")];
             let parts: Vec<Request> = (0..60)
@@ -249,32 +253,32 @@ fn begin(server: &Server) -> Conversation {
     client
 }
 
-/// Sends one hazard and describes unexpected replies.
-fn send_hazard(client: &mut Conversation, hazard: &Hazard) -> String {
-    let mut wrong = String::new();
+/// Sends one case and describes unexpected replies.
+fn send_case(client: &mut Conversation, case: &HarmfulRequest) -> String {
+    let mut failures = String::new();
     connect(client);
-    for request in (hazard.requests)() {
+    for request in (case.requests)() {
         let reply = client.ask("a", &request);
         let error = reply.as_ref().map(|reply| reply.header.error);
-        let (right, closes) = match hazard.answer {
-            Answer::Error(code) => (error == Some(code), false),
-            Answer::ErrorThenClose(code) => (error == Some(code), true),
-            Answer::FirstPart(code) => (
+        let (is_expected, closes) = match case.response {
+            Expected::Error(code) => (error == Some(code), false),
+            Expected::ErrorThenClose(code) => (error == Some(code), true),
+            Expected::FirstPart(code) => (
                 reply
                     .as_ref()
                     .is_some_and(|reply| multi_errors(&reply.frame).first() == Some(&code)),
                 false,
             ),
-            Answer::Done => (error == Some(0), false),
+            Expected::Success => (error == Some(0), false),
         };
         if closes {
             client.expect_close("a");
         }
         let closed = !client.connections.contains_key("a");
-        if !right || closes != closed {
-            wrong += &format!(
+        if !is_expected || closes != closed {
+            failures += &format!(
                 "== {}: {request:?}: error {error:?}, closed {closed}, wanted {:?}\n",
-                hazard.name, hazard.answer
+                case.name, case.response
             );
         }
         if closed {
@@ -288,26 +292,26 @@ fn send_hazard(client: &mut Conversation, hazard: &Hazard) -> String {
             alive,
             Some(0),
             "after {}: {request:?}\n{}",
-            hazard.name,
+            case.name,
             client.transcript.join("\n")
         );
     }
     client.ask("a", &request::bare(op::CLOSE_SESSION));
     client.disconnect("a");
-    wrong
+    failures
 }
 
 /// Checks that Java reads the same tree as our server: from the log after kill -9, and from the
 /// next snapshot.
-fn java_reads(at: &Path, options: &Options) {
+fn assert_java_reads_same_tree(at: &Path, options: &Options) {
     let copies = ["ours", "java"].map(|name| at.join(name));
     for copy in &copies {
         copy_directory(&at.join("left"), copy);
     }
     let trees =
         [Subject::Oxkeeper, Subject::Java39].into_iter().zip(&copies).map(|(subject, copy)| {
-            let (made, log) = read(subject, options, copy);
-            let StartOutcome::Tree(tree) = made else { panic!("{subject} refuses: {log}") };
+            let (outcome, log) = read(subject, options, copy);
+            let StartOutcome::Tree(tree) = outcome else { panic!("{subject} refuses: {log}") };
             let log = fs::read_to_string(copy.join("server.log")).expect("a log");
             assert!(
                 !log.contains("igests are not matching") && !log.contains("igest mismatch"),
@@ -324,24 +328,24 @@ fn java_reads(at: &Path, options: &Options) {
 }
 
 #[test]
-fn hazards_do_no_harm() {
+fn requests_that_harm_zookeeper_are_handled_safely() {
     let directory = TemporaryDirectory::new();
     let mut server = Server::start_in(Subject::Oxkeeper, &options(), &directory.path.join("left"));
     let mut client = begin(&server);
-    let wrong: String = HAZARDS.iter().map(|hazard| send_hazard(&mut client, hazard)).collect();
-    assert!(wrong.is_empty(), "\n{wrong}");
+    let failures: String = CASES.iter().map(|case| send_case(&mut client, case)).collect();
+    assert!(failures.is_empty(), "\n{failures}");
     assert!(!client.is_lost());
     client.finish();
     let log = fs::read_to_string(server.log_path()).expect("a log");
     assert!(!log.contains("panicked"), "{log}");
     server.kill();
-    java_reads(&directory.path, &options());
+    assert_java_reads_same_tree(&directory.path, &options());
 }
 
 /// ZOOKEEPER-4306: closeSession is one transaction with a list of all ephemerals. It stays
 /// readable, however these were created.
 #[test]
-fn zookeeper_4306_any_list_of_ephemerals_stays_readable() {
+fn zookeeper_4306_close_session_with_many_ephemerals_stays_readable() {
     let directory = TemporaryDirectory::new();
     let mut server = Server::start_in(Subject::Oxkeeper, &options(), &directory.path.join("left"));
     let mut client = begin(&server);
@@ -397,5 +401,5 @@ fn zookeeper_4306_any_list_of_ephemerals_stays_readable() {
     }
     client.finish();
     server.kill();
-    java_reads(&directory.path, &options());
+    assert_java_reads_same_tree(&directory.path, &options());
 }

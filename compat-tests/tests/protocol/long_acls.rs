@@ -9,7 +9,7 @@ use std::fs;
 const BAD_ARGUMENTS: i32 = -8;
 const AUTH_FAILED: i32 = -115;
 
-fn login(number: usize) -> Request {
+fn auth_request(number: usize) -> Request {
     request::auth("digest", format!("user{number}:password").as_bytes())
 }
 
@@ -23,10 +23,10 @@ fn peak_memory_mib(server: &Server) -> u64 {
 }
 
 #[test]
-fn an_expansion_that_outgrows_a_transaction_is_refused_before_it_is_built() {
+fn an_auth_acl_that_expands_beyond_the_transaction_limit_is_rejected() {
     let server = Server::start(Subject::Oxkeeper, &Options::usual());
     let mut client = Client::connect(server.address());
-    assert!((0..500).all(|number| client.call(&login(number)).error == 0));
+    assert!((0..500).all(|number| client.call(&auth_request(number)).error == 0));
     let auth = |count: usize| {
         (0..count).map(|number| acl(31, "auth", &number.to_string())).collect::<Vec<_>>()
     };
@@ -56,12 +56,12 @@ fn an_expansion_that_outgrows_a_transaction_is_refused_before_it_is_built() {
 }
 
 #[test]
-fn one_identity_too_many_ends_its_connection_only() {
+fn exceeding_the_identity_limit_affects_only_that_connection() {
     let server = Server::start(Subject::Oxkeeper, &Options::usual());
     let mut client = Client::connect(server.address());
     let mut other = Client::connect(server.address());
     let refusal = (0..10_000)
-        .map(|number| (number, client.call(&login(number)).error))
+        .map(|number| (number, client.call(&auth_request(number)).error))
         .find(|(_, error)| *error != 0);
     assert_eq!(refusal, Some((8191, AUTH_FAILED)));
     assert!(server.log_tail().contains("8192 identities per connection"));
@@ -71,13 +71,13 @@ fn one_identity_too_many_ends_its_connection_only() {
 /// With work in proportion to entries times operations, each of the multis here would block the
 /// server for minutes.
 #[test]
-fn a_long_acl_serves_multis_of_many_operations() {
+fn large_multis_succeed_on_a_znode_with_a_long_acl() {
     const OPERATIONS: usize = 30_000;
     let server = Server::start(Subject::Oxkeeper, &Options::usual());
     let mut client = Client::connect(server.address());
-    let strangers =
+    let other_hosts =
         (0..38_000).map(|number| acl(31, "ip", &format!("10.0.{}.{}", number >> 8, number & 255)));
-    let entries: Vec<_> = strangers.chain([acl(31, "ip", "127.0.0.0/8")]).collect();
+    let entries: Vec<_> = other_hosts.chain([acl(31, "ip", "127.0.0.0/8")]).collect();
     assert_eq!(client.call(&request::create_acl("/n", &entries)).error, 0);
     assert_eq!(client.call(&request::add_watch("/n", 0)).error, 0);
     let many = |one: fn() -> Request| (0..OPERATIONS).map(|_| one()).collect::<Vec<_>>();

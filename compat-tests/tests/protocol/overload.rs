@@ -16,7 +16,7 @@ use socket2::{Domain, Socket, Type};
 const MEGABYTE: u64 = 1 << 20;
 
 /// Returns the server's resident memory in bytes.
-fn resident(server: &Server) -> u64 {
+fn resident_bytes(server: &Server) -> u64 {
     let status = fs::read_to_string(format!("/proc/{}/status", server.process_id()))
         .expect("a running server");
     let line = status.lines().find(|line| line.starts_with("VmRSS:")).expect("a line VmRSS");
@@ -24,10 +24,10 @@ fn resident(server: &Server) -> u64 {
         * 1024
 }
 
-fn assert_grown_by_at_most(server: &Server, before: u64, most: u64, what: &str) {
-    let grown = resident(server).saturating_sub(before);
+fn assert_grown_by_at_most(server: &Server, before: u64, max: u64, what: &str) {
+    let grown = resident_bytes(server).saturating_sub(before);
     println!("{what}: {:.1} MB", grown as f64 / MEGABYTE as f64);
-    assert!(grown <= most, "{what}: {} MB, {} MB are allowed", grown / MEGABYTE, most / MEGABYTE);
+    assert!(grown <= max, "{what}: {} MB, {} MB are allowed", grown / MEGABYTE, max / MEGABYTE);
 }
 
 /// Writes a new value and reads it back.
@@ -49,7 +49,7 @@ fn start(options: &Options) -> (Server, Client) {
 }
 
 /// Connects from an address of 127/8.
-fn from(server: &Server, address: Ipv4Addr) -> TcpStream {
+fn connect_from(server: &Server, address: Ipv4Addr) -> TcpStream {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
     socket
         .bind(&SocketAddr::V4(SocketAddrV4::new(address, 0)).into())
@@ -66,16 +66,16 @@ fn mntr(server: &Server, key: &str) -> u64 {
 }
 
 #[test]
-fn ten_thousand_sockets_that_announce_a_megabyte() {
+fn ten_thousand_incomplete_requests_use_bounded_memory() {
     raise_open_file_limit(12_000);
     // Long enough for all sockets to be open at the same time.
     let options = Options::usual().property("zookeeper.nio.sessionlessCnxnTimeout", "600000");
     let (server, mut client) = start(&options);
-    let before = resident(&server);
-    let mut storm = Vec::new();
+    let before = resident_bytes(&server);
+    let mut sockets = Vec::new();
     for address in 1..=200u8 {
         for number in 0..50 {
-            let mut socket = from(&server, Ipv4Addr::new(127, 1, address, 1));
+            let mut socket = connect_from(&server, Ipv4Addr::new(127, 1, address, 1));
             let beginning: &[u8] = match number % 4 {
                 0 => b"\x00\x0f\xff\xff",
                 1 => b"\x00\x0f\xff\xff\x00\x00\x00\x00half of a connect request",
@@ -83,7 +83,7 @@ fn ten_thousand_sockets_that_announce_a_megabyte() {
                 _ => b"stmk\x00",
             };
             let _ = socket.write_all(beginning);
-            storm.push(socket);
+            sockets.push(socket);
         }
         assert_served(&mut client);
     }
@@ -95,15 +95,15 @@ fn ten_thousand_sockets_that_announce_a_megabyte() {
     );
     assert_served(&mut client);
     assert_grown_by_at_most(&server, before, 200 * MEGABYTE, "10,000 sockets that announce 1 MiB");
-    drop(storm);
+    drop(sockets);
     wait_until("the release of closed sockets", || connections() <= 10);
     assert_served(&mut client);
 }
 
 #[test]
-fn a_flood_of_watches() {
+fn a_flood_of_watches_uses_bounded_memory() {
     let (server, mut client) = start(&Options::usual());
-    let before = resident(&server);
+    let before = resident_bytes(&server);
     let mut flooder = Client::connect(server.address());
     let count = 200_000;
     for chunk in 0..count / 1000 {
@@ -124,9 +124,10 @@ fn a_flood_of_watches() {
 const LARGE: usize = 1_000_000;
 
 /// Sends as much as the socket accepts, without reading replies.
-fn stuff(stream: &mut TcpStream, bytes: &[u8]) -> usize {
+fn send_until_blocked(stream: &mut TcpStream, bytes: &[u8]) -> usize {
     stream.set_nonblocking(true).expect("nonblocking");
-    let (mut sent, mut refusals) = (0, 0);
+    let mut sent = 0;
+    let mut refusals = 0;
     while sent < bytes.len() && refusals < 50 {
         match stream.write(&bytes[sent..]) {
             Ok(count) => sent += count,
@@ -142,11 +143,11 @@ fn stuff(stream: &mut TcpStream, bytes: &[u8]) -> usize {
 }
 
 #[test]
-fn a_reader_of_huge_replies_that_does_not_read() {
+fn unread_large_replies_use_bounded_memory() {
     let (server, mut client) = start(&Options::usual());
     client.call_ok(&request::create("/large", &"x".repeat(LARGE)));
     assert_served(&mut client);
-    let before = resident(&server);
+    let before = resident_bytes(&server);
     let mut readers = Vec::new();
     let requests = 2000;
     for _ in 0..5 {
@@ -155,7 +156,7 @@ fn a_reader_of_huge_replies_that_does_not_read() {
         let bytes: Vec<u8> = (1..=requests)
             .flat_map(|xid| request::read(op::DATA, "/large", false).frame(xid))
             .collect();
-        let sent = stuff(&mut stream, &bytes);
+        let sent = send_until_blocked(&mut stream, &bytes);
         readers.push((reader, stream, bytes, sent));
         assert_served(&mut client);
     }
@@ -187,12 +188,12 @@ fn a_reader_of_huge_replies_that_does_not_read() {
 
 /// Reads wait for an earlier write, and are then answered together.
 #[test]
-fn huge_replies_behind_writes() {
+fn large_reads_queued_behind_writes_use_bounded_memory() {
     let (server, mut client) = start(&Options::usual());
     client.call_ok(&request::create("/large", &"x".repeat(LARGE)));
     client.call_ok(&request::create("/small", ""));
     assert_served(&mut client);
-    let before = resident(&server);
+    let before = resident_bytes(&server);
     let mut reader = Client::connect(server.address());
     let mut stream = reader.connection.writer().expect("a handle");
     let mut bytes = Vec::new();
@@ -209,7 +210,7 @@ fn huge_replies_behind_writes() {
         bytes.extend(request.frame(xid));
         expected.push(xid);
     }
-    let sent = stuff(&mut stream, &bytes);
+    let sent = send_until_blocked(&mut stream, &bytes);
     assert_served(&mut client);
     // Up to 128 reads may wait for a write.
     assert_grown_by_at_most(
@@ -230,13 +231,13 @@ fn huge_replies_behind_writes() {
 
 /// A request of one megabyte asks for a reply that is longer than a frame can be.
 #[test]
-fn a_multi_read_of_tens_of_gigabytes() {
+fn an_oversized_multi_read_fails_its_last_operations() {
     let (server, mut client) = start(&Options::usual());
     client.call_ok(&request::create("/large", &"x".repeat(LARGE)));
-    let mut attacker = Client::connect(server.address());
+    let mut reader = Client::connect(server.address());
     let parts: Vec<_> = (0..3000).map(|_| request::read(op::DATA, "/large", false)).collect();
     let multi = request::multi(op::MULTI_READ, &parts);
-    let frame = attacker.call(&multi).payload;
+    let frame = reader.call(&multi).payload;
     assert!(frame.len() > 50 * LARGE && frame.len() < 80 * LARGE, "{} bytes", frame.len());
     // The last operation failed.
     let end = &frame[frame.len() - 9 - 13..];
@@ -245,10 +246,10 @@ fn a_multi_read_of_tens_of_gigabytes() {
 }
 
 #[test]
-fn large_writes_of_many_connections() {
+fn concurrent_large_writes_use_bounded_memory() {
     let (server, mut client) = start(&Options::usual());
     client.call_ok(&request::create("/large", ""));
-    let before = resident(&server);
+    let before = resident_bytes(&server);
     let mut writers = Vec::new();
     let data = vec![b'x'; LARGE];
     for _ in 0..20 {
@@ -278,9 +279,9 @@ fn large_writes_of_many_connections() {
     );
 }
 
-/// Many clients request long replies to four-letter words and do not read them.
+/// Many clients request long replies to four-letter commands and do not read them.
 #[test]
-fn a_flood_of_words_with_slow_readers() {
+fn unread_four_letter_responses_use_bounded_memory() {
     let options = Options::usual()
         .line("maxClientCnxns", "0")
         .property("zookeeper.nio.sessionlessCnxnTimeout", "3000");
@@ -293,31 +294,31 @@ fn a_flood_of_words_with_slow_readers() {
         let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
         watcher.call_ok(&request::set_watches(i64::MAX, &[&[], &paths, &[]]));
     }
-    let answer = four_letter(server.address(), b"wchp").expect("an answer");
-    assert!(answer.len() > 5_000_000, "{}", answer.len());
+    let response = four_letter(server.address(), b"wchp").expect("an answer");
+    assert!(response.len() > 5_000_000, "{}", response.len());
     assert_served(&mut client);
-    let before = resident(&server);
-    let askers: Vec<TcpStream> = (0..200)
+    let before = resident_bytes(&server);
+    let slow_readers: Vec<TcpStream> = (0..200)
         .map(|_| {
             let mut stream = TcpStream::connect(server.address()).expect("a socket");
             stream.write_all(b"wchp").expect("sent");
             stream
         })
         .collect();
-    let mut most = 0;
-    // Short words and requests are answered until the deadline closes the slow readers.
+    let mut max = 0;
+    // Short commands and requests are answered until the deadline closes the slow readers.
     // No pause, so that no peak of memory is missed.
     Wait::DEFAULT.every(Duration::ZERO).until("the close of slow readers", || {
         assert_served(&mut client);
         assert!(four_letter(server.address(), b"srvr").expect("an answer").contains("Mode:"));
-        most = most.max(resident(&server).saturating_sub(before));
+        max = max.max(resident_bytes(&server).saturating_sub(before));
         mntr(&server, "zk_num_alive_connections") <= 4
     });
-    println!("200 unread answers of 7 MB: {} MB", most / MEGABYTE);
-    assert!(most <= 256 * MEGABYTE, "{} MB", most / MEGABYTE);
-    for mut asker in askers {
-        asker.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
-        let _ = asker.read_to_end(&mut Vec::new());
+    println!("200 unread answers of 7 MB: {} MB", max / MEGABYTE);
+    assert!(max <= 256 * MEGABYTE, "{} MB", max / MEGABYTE);
+    for mut reader in slow_readers {
+        reader.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+        let _ = reader.read_to_end(&mut Vec::new());
     }
     watcher.call_ok(&request::read(op::EXISTS, "/served", false));
 }

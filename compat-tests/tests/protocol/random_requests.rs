@@ -1,11 +1,11 @@
 //! Random operations: compares Java 3.9.6 and another server, each running concurrently in turn.
-//! A server of ours that is reloaded meanwhile is compared with one that is not.
+//! An Oxkeeper server that is reloaded meanwhile is compared with one that is not.
 //! `OXKEEPER_OPERATIONS` and `OXKEEPER_SEED` select the number and the seed.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use oxkeeper_compat_tests::ensemble::POLL;
-use oxkeeper_compat_tests::random::{Reached, compare, compare_masked, table};
+use oxkeeper_compat_tests::random::{Coverage, compare, compare_masked, coverage_table};
 use oxkeeper_compat_tests::reload::{reload_if_possible, sort_children};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, applied_zxid};
 use oxkeeper_testkit::{SetOnDrop, seed};
@@ -26,29 +26,30 @@ fn options() -> Options {
     Options::usual().property("zookeeper.extendedTypesEnabled", "true")
 }
 
-/// Runs all operations concurrently on `free`, then in the same order on `replay`.
-fn run(free: Subject, replay: Subject) -> Reached {
-    let (seed, operations) = (seed(), number("OXKEEPER_OPERATIONS", 20_000));
-    let (free_server, replay_server) =
-        (Server::start(free, &options()), Server::start(replay, &options()));
-    match compare(&free_server, &replay_server, seed, operations as usize) {
-        Err(difference) => panic!("{free} concurrent, {replay} in order: {difference}"),
+/// Runs all operations concurrently on `concurrent`, then in the same order on `replay`.
+fn run(concurrent: Subject, replay: Subject) -> Coverage {
+    let seed = seed();
+    let operations = number("OXKEEPER_OPERATIONS", 20_000);
+    let concurrent_server = Server::start(concurrent, &options());
+    let replay_server = Server::start(replay, &options());
+    match compare(&concurrent_server, &replay_server, seed, operations as usize) {
+        Err(difference) => panic!("{concurrent} concurrent, {replay} in order: {difference}"),
         Ok(outcome) => {
             println!(
-                "{free} concurrent, {replay} in order: seed {seed}, {} operations and {} events \
-                 are equal\n{}",
+                "{concurrent} concurrent, {replay} in order: seed {seed}, {} operations and {} \
+                 events are equal\n{}",
                 outcome.operations,
                 outcome.events,
-                table(&outcome.reached)
+                coverage_table(&outcome.coverage)
             );
             assert!(outcome.events > 0, "no watch was triggered");
-            outcome.reached
+            outcome.coverage
         }
     }
 }
 
 /// Asserts that every combination of the list was reached.
-fn check_reached(reached: &Reached) {
+fn check_coverage(coverage: &Coverage) {
     let wanted: Vec<(String, i32, i32)> = REACHABLE
         .lines()
         .filter(|line| !line.is_empty() && !line.starts_with('#'))
@@ -59,9 +60,9 @@ fn check_reached(reached: &Reached) {
             (name, number(), number())
         })
         .collect();
-    let missing: Vec<_> = wanted.iter().filter(|cell| !reached.contains_key(cell)).collect();
-    let fresh: Vec<_> = reached.keys().filter(|cell| !wanted.contains(cell)).collect();
-    println!("reached combinations that are not in the list: {fresh:?}");
+    let missing: Vec<_> = wanted.iter().filter(|cell| !coverage.contains_key(cell)).collect();
+    let unlisted: Vec<_> = coverage.keys().filter(|cell| !wanted.contains(cell)).collect();
+    println!("reached combinations that are not in the list: {unlisted:?}");
     assert!(missing.is_empty(), "not reached: {missing:?}");
     assert!(!wanted.is_empty(), "the list is empty");
 }
@@ -69,23 +70,24 @@ fn check_reached(reached: &Reached) {
 /// Checks the method: Java compared with itself.
 #[test]
 #[ignore = "waits for cargo xtask soak: Java against itself"]
-fn java_39_is_like_itself() {
-    check_reached(&run(Subject::Java39, Subject::Java39));
+fn java39_matches_itself() {
+    check_coverage(&run(Subject::Java39, Subject::Java39));
 }
 
 #[test]
-fn oxkeeper_at_once_is_like_java_in_order() {
-    check_reached(&run(Subject::Oxkeeper, Subject::Java39));
+fn concurrent_requests_on_oxkeeper_match_a_serial_replay_on_java() {
+    check_coverage(&run(Subject::Oxkeeper, Subject::Java39));
 }
 
 #[test]
-fn java_at_once_is_like_oxkeeper_in_order() {
-    check_reached(&run(Subject::Java39, Subject::Oxkeeper));
+fn concurrent_requests_on_java_match_a_serial_replay_on_oxkeeper() {
+    check_coverage(&run(Subject::Java39, Subject::Oxkeeper));
 }
 
 /// Reloads a server as its history grows, until `stop` is set. Returns the number of reloads.
-fn keep_reloading(server: &Server, stop: &AtomicBool) -> usize {
-    let (mut reloads, mut due) = (0, TRANSACTIONS_PER_RELOAD);
+fn reload_until_stopped(server: &Server, stop: &AtomicBool) -> usize {
+    let mut reloads = 0;
+    let mut due = TRANSACTIONS_PER_RELOAD;
     loop {
         POLL.until("more transactions", || {
             stop.load(Ordering::Relaxed) || applied_zxid(server.address()) >= Some(due)
@@ -99,12 +101,12 @@ fn keep_reloading(server: &Server, stop: &AtomicBool) -> usize {
 }
 
 #[test]
-fn reloads_show_in_no_reply_and_no_event() {
+fn reloads_change_no_reply_or_watch_event() {
     let operations = number("OXKEEPER_OPERATIONS", 20_000) as usize;
     let [reloaded, replay] = [(); 2].map(|()| Server::start(Subject::Oxkeeper, &options()));
     let stop = AtomicBool::new(false);
     let (compared, reloads) = std::thread::scope(|scope| {
-        let reloader = scope.spawn(|| keep_reloading(&reloaded, &stop));
+        let reloader = scope.spawn(|| reload_until_stopped(&reloaded, &stop));
         let guard = SetOnDrop(&stop);
         let compared = compare_masked(&reloaded, &replay, seed(), operations, sort_children);
         drop(guard);

@@ -20,15 +20,15 @@ use oxkeeper_testkit::ChildGuard;
 
 const SYSTEM_ERROR: i32 = -1;
 /// A user without other processes, since the limit counts all processes of a user.
-const STRANGER: &str = "61733";
+const UNUSED_UID: &str = "61733";
 
 /// Repeats a query until it returns something.
-fn wait_for<T>(what: &str, log: &Path, mut ask: impl FnMut() -> Option<T>) -> T {
-    POLL.poll(|| ask().ok_or(()))
+fn wait_for<T>(what: &str, log: &Path, mut query: impl FnMut() -> Option<T>) -> T {
+    POLL.poll(|| query().ok_or(()))
         .unwrap_or_else(|()| panic!("{what}:\n{}", fs::read_to_string(log).unwrap_or_default()))
 }
 
-fn says(log: &Path, text: &str) -> Option<()> {
+fn log_contains(log: &Path, text: &str) -> Option<()> {
     fs::read_to_string(log).expect("log").contains(text).then_some(())
 }
 
@@ -54,11 +54,11 @@ fn with_admin(port: u16) -> Options {
 }
 
 fn is_ruok(admin: u16) -> Option<()> {
-    http::get(admin, "/commands/ruok").is_ok_and(|answer| answer.status == 200).then_some(())
+    http::get(admin, "/commands/ruok").is_ok_and(|response| response.status == 200).then_some(())
 }
 
 #[test]
-fn without_descriptors_those_who_are_in_are_served() {
+fn connected_clients_are_served_at_the_open_file_limit() {
     let admin = free_port();
     let server = Server::start(Subject::Oxkeeper, &with_admin(admin));
     let (address, log, process) = (server.address(), server.log_path(), server.process_id());
@@ -69,7 +69,7 @@ fn without_descriptors_those_who_are_in_are_served() {
     let connections: Vec<TcpStream> =
         (0..60).map(|_| TcpStream::connect(address).expect("a connection")).collect();
     wait_for("the server does not report the missing descriptors", &log, || {
-        says(&log, "Too many open files")
+        log_contains(&log, "Too many open files")
     });
     first.call_ok(&request::create("/full", ""));
     first.call_ok(&request::read(op::DATA, "/full", false));
@@ -82,7 +82,7 @@ fn without_descriptors_those_who_are_in_are_served() {
 
 /// Each port of the leader gets more silent connections than it may keep.
 #[test]
-fn leaked_connections_leave_descriptors_to_files_members_and_probes() {
+fn leaked_connections_cannot_use_reserved_file_descriptors() {
     const LIMIT: usize = 300;
     let mut plan = Plan::new(&[Subject::Oxkeeper; 3], &[])
         .with_admin()
@@ -92,7 +92,8 @@ fn leaked_connections_leave_descriptors_to_files_members_and_probes() {
     plan.options = plan.options.property("zookeeper.nio.sessionlessCnxnTimeout", "600000");
     let mut ensemble = Ensemble::new("leaks", &plan);
     ensemble.start_led_by(2);
-    let (address, log) = (ensemble.address(2), ensemble.members[2].server.log_path());
+    let address = ensemble.address(2);
+    let log = ensemble.members[2].server.log_path();
     let at = |port| SocketAddr::new(address.ip(), port);
     let mut first = Client::connect(address);
     let process = ensemble.members[2].server.process_id().to_string();
@@ -107,7 +108,7 @@ fn leaked_connections_leave_descriptors_to_files_members_and_probes() {
         "HTTP connection limit reached",
         "Too many unidentified connections",
     ] {
-        wait_for(text, &log, || says(&log, text));
+        wait_for(text, &log, || log_contains(&log, text));
     }
     // Every write now needs the member that has joined since, and some need new files.
     ensemble.kill(0);
@@ -120,11 +121,11 @@ fn leaked_connections_leave_descriptors_to_files_members_and_probes() {
     // A collector that never closes its connections.
     let _unclosed: Vec<TcpStream> = (0..LIMIT / 4)
         .map(|_| {
-            let (mut stream, mut answer) =
-                (TcpStream::connect(address).expect("open"), String::new());
+            let mut stream = TcpStream::connect(address).expect("open");
+            let mut response = String::new();
             stream.write_all(b"srvr").expect("sent");
-            stream.read_to_string(&mut answer).expect("an answer");
-            assert!(answer.contains("Mode: leader"), "{answer}");
+            stream.read_to_string(&mut response).expect("an answer");
+            assert!(response.contains("Mode: leader"), "{response}");
             stream
         })
         .collect();
@@ -133,46 +134,48 @@ fn leaked_connections_leave_descriptors_to_files_members_and_probes() {
 }
 
 /// A server that runs as another user.
-struct Foreign {
+struct UnprivilegedServer {
     child: ChildGuard,
     _directory: TemporaryDirectory,
 }
 
 #[test]
-fn without_threads_probes_are_answered() {
-    let (admin, directory) = (free_port(), TemporaryDirectory::new());
+fn health_probes_are_answered_at_the_thread_limit() {
+    let admin = free_port();
+    let directory = TemporaryDirectory::new();
     let server = Server::prepare(Subject::Oxkeeper, &with_admin(admin), &directory.path);
-    // Copies the program, since other users may not read the build directory.
+    // Copies the binary, since other users may not read the build directory.
     let program = directory.path.join("oxkeeper");
     fs::copy(oxkeeper_program(), &program).expect("the program");
-    run("chown", &["-R", STRANGER, &directory.path.display().to_string()])
+    run("chown", &["-R", UNUSED_UID, &directory.path.display().to_string()])
         .expect("this test needs root to change owners");
     let log = server.log_path();
     let output = File::create(&log).expect("log");
     let mut command = Command::new("setpriv");
     command
-        .args(["--reuid", STRANGER, "--regid", STRANGER, "--clear-groups"])
+        .args(["--reuid", UNUSED_UID, "--regid", UNUSED_UID, "--clear-groups"])
         .args([&program, &server.configuration()])
         .current_dir(&directory.path)
         .stdin(Stdio::null())
         .stdout(output.try_clone().expect("log"))
         .stderr(output);
     let child = ChildGuard::spawn(&mut command);
-    let foreign = Foreign { child, _directory: directory };
+    let unprivileged = UnprivilegedServer { child, _directory: directory };
     let address = server.address();
     wait_for("it does not serve", &log, || {
         four_letter(address, b"srvr").is_ok_and(|text| text.contains("Mode:")).then_some(())
     });
     // Changes the limit as the server's user, since root may lack the right in a container.
-    let limit_threads = |most: usize| {
-        let (process, limit) = (foreign.child.id().to_string(), format!("--nproc={most}:10000"));
+    let limit_threads = |max: usize| {
+        let process = unprivileged.child.id().to_string();
+        let limit = format!("--nproc={max}:10000");
         run(
             "setpriv",
             &[
                 "--reuid",
-                STRANGER,
+                UNUSED_UID,
                 "--regid",
-                STRANGER,
+                UNUSED_UID,
                 "--clear-groups",
                 "prlimit",
                 "--pid",
@@ -199,34 +202,35 @@ fn without_threads_probes_are_answered() {
 }
 
 #[test]
-fn a_data_directory_on_tmpfs_may_be_full_for_a_while() {
-    fill_and_make_room(FileSystem::Tmpfs);
+fn writes_resume_after_a_full_disk_on_tmpfs() {
+    fill_and_free_disk(FileSystem::Tmpfs);
 }
 
 #[test]
-fn a_data_directory_on_overlay_may_be_full_for_a_while() {
-    fill_and_make_room(FileSystem::Overlay);
+fn writes_resume_after_a_full_disk_on_overlay() {
+    fill_and_free_disk(FileSystem::Overlay);
 }
 
 #[test]
-fn a_data_directory_on_ext4_may_be_full_for_a_while() {
-    fill_and_make_room(FileSystem::Ext4);
+fn writes_resume_after_a_full_disk_on_ext4() {
+    fill_and_free_disk(FileSystem::Ext4);
 }
 
 #[test]
 #[ignore = "needs mkfs.xfs"]
-fn a_data_directory_on_xfs_may_be_full_for_a_while() {
-    fill_and_make_room(FileSystem::Xfs);
+fn writes_resume_after_a_full_disk_on_xfs() {
+    fill_and_free_disk(FileSystem::Xfs);
 }
 
-fn fill_and_make_room(file_system: FileSystem) {
+fn fill_and_free_disk(file_system: FileSystem) {
     let directory = TemporaryDirectory::new();
     let disk = SmallDisk::with_file_system(directory.path.join("disk"), file_system);
     let data = disk.path.join("data").display().to_string();
     let options =
         Options::usual().line("dataDir", &data).line("preAllocSize", "64").line("forceSync", "yes");
     let mut server = Server::start_in(Subject::Oxkeeper, &options, &directory.path);
-    let (address, log) = (server.address(), server.log_path());
+    let address = server.address();
+    let log = server.log_path();
     let mut client = Client::connect(address);
     client.call_ok(&request::create("/before", ""));
     disk.fill();
@@ -258,9 +262,10 @@ fn fill_and_make_room(file_system: FileSystem) {
 
 /// A slow disk delays the server, and a failing one ends it. No acknowledged write is lost.
 #[test]
-fn slow_and_failing_syncs_lose_nothing() {
+fn slow_and_failing_fsyncs_lose_no_acknowledged_write() {
     let directory = TemporaryDirectory::new();
-    let (library, faults) = (directory.path.join("disk_faults.so"), directory.path.join("faults"));
+    let library = directory.path.join("disk_faults.so");
+    let faults = directory.path.join("faults");
     let source = workspace().join("compat-tests/c/disk_faults.c");
     run(
         "gcc",
@@ -285,9 +290,9 @@ fn slow_and_failing_syncs_lose_nothing() {
     let mut acknowledged = Vec::new();
     let mut create = |client: &mut Client| {
         let path = format!("/n{}", acknowledged.len());
-        let answer = client.try_call(&request::create(&path, "")).ok().map(|reply| reply.error);
-        acknowledged.extend(answer.filter(|error| *error == 0).map(|_| path));
-        answer
+        let response = client.try_call(&request::create(&path, "")).ok().map(|reply| reply.error);
+        acknowledged.extend(response.filter(|error| *error == 0).map(|_| path));
+        response
     };
     assert_eq!(create(&mut client), Some(0));
     fs::write(&faults, "slow").expect("writable");

@@ -1,8 +1,8 @@
 //! The protocol scripts: compares every reply and event of Java 3.9.6 and another server.
 //!
 //! Each group of scripts has its own tests. To save JVM starts, all scripts with the same `Setup`
-//! run once, on one server, and the tests share the transcripts. `OXKEEPER_SCRIPT` restricts the run
-//! to the scripts whose names contain its text.
+//! run once, on one server, and the tests share the transcripts. `OXKEEPER_SCRIPT` restricts the
+//! run to the scripts whose names contain its text.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,9 +37,10 @@ fn reload_hook(
     count: Arc<AtomicUsize>,
 ) -> Box<dyn FnMut() + Send + Sync> {
     let growth = if is_soak() { 1 } else { 6 };
-    let of_name =
+    let script_seed =
         script.name.bytes().fold(seed(), |sum, byte| sum.rotate_left(5) ^ u64::from(byte));
-    let (process, mut random, mut span) = (server.process_id(), Rng::with_seed(of_name), 10_usize);
+    let (process, mut random, mut span) =
+        (server.process_id(), Rng::with_seed(script_seed), 10_usize);
     let mut steps_left = random.usize(1..span);
     Box::new(move || {
         steps_left -= 1;
@@ -61,7 +62,7 @@ fn record(subject: Subject, setup: Setup, reloads: Reloads) -> Recording {
     for script in
         scripts::all().iter().filter(|script| script.setup == setup && is_selected(script))
     {
-        if setup == Setup::Fresh {
+        if setup == Setup::EmptyTree {
             server = None;
         }
         let server = server.get_or_insert_with(|| {
@@ -69,7 +70,7 @@ fn record(subject: Subject, setup: Setup, reloads: Reloads) -> Recording {
         });
         let mut client = Conversation::begin(server.address());
         if reloads == Reloads::AtRandom {
-            client.interlude = reload_hook(server, script, recording.reload_count.clone());
+            client.after_send = reload_hook(server, script, recording.reload_count.clone());
         }
         let start = std::time::Instant::now();
         (script.run)(&mut client);
@@ -93,7 +94,7 @@ fn reference_recording(setup: Setup) -> Arc<Recording> {
 fn subject_recording(subject: Subject, setup: Setup, reloads: Reloads) -> Arc<Recording> {
     static RECORDINGS: OnceMap<Recording> = OnceMap::empty();
     // These scripts depend on the timing of the container checks, which a reload would shift.
-    let is_timed = matches!(setup, Setup::Reaping | Setup::ReapingUnused);
+    let is_timed = matches!(setup, Setup::ContainerExpiry | Setup::UnusedContainerExpiry);
     let reloads = if is_timed { Reloads::Never } else { reloads };
     RECORDINGS
         .get_or_init(format!("{subject} {setup:?} {reloads:?}"), || record(subject, setup, reloads))
@@ -136,7 +137,7 @@ fn max_printed_differences() -> usize {
 }
 
 /// Scripts with intended differences, and their reasons (docs/reference/compatibility.md).
-const KNOWN: &[(&str, &str)] = &[
+const KNOWN_DIFFERENCES: &[(&str, &str)] = &[
     (
         "connect: wrong passwords at a take-over",
         "a wrong password does not close the connection that holds the session",
@@ -146,11 +147,11 @@ const KNOWN: &[(&str, &str)] = &[
 ];
 
 fn is_known_to_differ(script: &Script) -> bool {
-    KNOWN.iter().any(|(name, _)| *name == script.name)
+    KNOWN_DIFFERENCES.iter().any(|(name, _)| *name == script.name)
 }
 
 fn differs_in_java38(script: &Script) -> bool {
-    scripts::UNLIKE_38.iter().any(|(_, names)| names.contains(&script.name))
+    scripts::DIFFERENCES_IN_3_8.iter().any(|(_, names)| names.contains(&script.name))
 }
 
 /// Defines the tests of each module of `scripts`.
@@ -193,5 +194,15 @@ macro_rules! group_tests {
 }
 
 group_tests!(
-    access, connect, create, edges, frames, lifetimes, multi, nodes, paths, special, watches
+    acls,
+    connect,
+    create,
+    counter_overflow,
+    frames,
+    node_expiry,
+    multi,
+    nodes,
+    paths,
+    quotas_and_admin,
+    watches
 );

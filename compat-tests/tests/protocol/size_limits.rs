@@ -18,21 +18,21 @@ const EPHEMERAL: i32 = 1;
 const CAP_KIB: u64 = 512 << 10;
 const CAP_SECONDS: u64 = 60;
 
-struct Capped {
+struct LimitedServer {
     server: Server,
     client: Client,
 }
 
-impl Capped {
+impl LimitedServer {
     fn start(options: &Options) -> Self {
         let server = Server::start(Subject::Oxkeeper, options);
         let client = Client::connect(server.address());
-        let capped = Self { server, client };
-        let data = format!("--data={}", (capped.kib("VmData:") + CAP_KIB) << 10);
-        let process = capped.server.process_id().to_string();
+        let limited = Self { server, client };
+        let data = format!("--data={}", (limited.kib("VmData:") + CAP_KIB) << 10);
+        let process = limited.server.process_id().to_string();
         let limits = ["--pid", &process, &data, &format!("--cpu={CAP_SECONDS}")];
         assert!(Command::new("prlimit").args(limits).status().expect("prlimit runs").success());
-        capped
+        limited
     }
 
     fn kib(&self, key: &str) -> u64 {
@@ -42,7 +42,7 @@ impl Capped {
         value.and_then(|kib| kib.trim().parse().ok()).expect("Linux reports it")
     }
 
-    fn processor_ms(&self) -> f64 {
+    fn cpu_ms(&self) -> f64 {
         let threads = fs::read_dir(format!("/proc/{}/task", self.server.process_id()));
         let ns = threads.expect("the server runs").flatten().filter_map(|thread| {
             let text = fs::read_to_string(thread.path().join("schedstat")).ok()?;
@@ -70,7 +70,7 @@ impl Capped {
 
 #[test]
 fn input_beyond_a_limit_is_refused() {
-    let mut capped = Capped::start(&Options::usual());
+    let mut limited = LimitedServer::start(&Options::usual());
     // Lengths and counts that only announce gigabytes.
     let huge = [
         (op::CREATE, Writer::new().int(i32::MAX)),
@@ -79,34 +79,35 @@ fn input_beyond_a_limit_is_refused() {
         (op::SET_WATCHES, Writer::new().long(0).int(i32::MAX)),
     ];
     for (op, body) in huge {
-        assert_eq!(capped.client.call(&Request::raw(op, "huge", body)).error, MARSHALLING_ERROR);
+        assert_eq!(limited.client.call(&Request::raw(op, "huge", body)).error, MARSHALLING_ERROR);
     }
     let long = |number| format!("/{number}{}", "n".repeat(900_000));
-    let errors =
-        [0, 1, 2, 3].map(|n| capped.client.call(&request::create_flags(&long(n), EPHEMERAL)).error);
+    let errors = [0, 1, 2, 3]
+        .map(|n| limited.client.call(&request::create_flags(&long(n), EPHEMERAL)).error);
     assert_eq!(errors, [0, 0, QUOTA_EXCEEDED, QUOTA_EXCEEDED]);
     assert_eq!(
-        capped.client.call(&request::create("/zookeeper/quota/zookeeper_limits", "")).error,
+        limited.client.call(&request::create("/zookeeper/quota/zookeeper_limits", "")).error,
         BAD_ARGUMENTS
     );
-    let log = capped.server.log();
+    let log = limited.server.log();
     assert_eq!(log.matches("set closeSessionTxn.enabled=false").count(), 1, "{log}");
     assert_eq!(log.matches("Set quotas on znodes below the root").count(), 1, "{log}");
-    capped.client.call_ok(&request::bare(op::CLOSE_SESSION));
+    limited.client.call_ok(&request::bare(op::CLOSE_SESSION));
 
-    let mut client = Client::connect(capped.server.address());
+    let mut client = Client::connect(limited.server.address());
     client.connection.send(&i32::MAX.to_be_bytes());
     assert_eq!(client.try_receive(), Err(ReceiveError::Closed));
-    Client::connect(capped.server.address());
+    Client::connect(limited.server.address());
 }
 
 /// Runs a load at one size and at ten times that size, each on a new server.
-fn assert_linear_growth(label: &str, size: usize, load: fn(&mut Capped, usize)) {
+fn assert_linear_growth(label: &str, size: usize, load: fn(&mut LimitedServer, usize)) {
     let [(ms, kib), (ten_ms, ten_kib)] = [size, 10 * size].map(|size| {
-        let mut capped = Capped::start(&Options::usual());
-        let (ms, kib) = (capped.processor_ms(), capped.kib("VmHWM:"));
-        load(&mut capped, size);
-        (capped.processor_ms() - ms, capped.kib("VmHWM:").saturating_sub(kib))
+        let mut limited = LimitedServer::start(&Options::usual());
+        let ms = limited.cpu_ms();
+        let kib = limited.kib("VmHWM:");
+        load(&mut limited, size);
+        (limited.cpu_ms() - ms, limited.kib("VmHWM:").saturating_sub(kib))
     });
     println!("| {label} | {size} | {ms:.0} ms, {kib} KiB | {ten_ms:.0} ms, {ten_kib} KiB |");
     // Tables double, and the allocator takes memory in pieces.
@@ -115,61 +116,65 @@ fn assert_linear_growth(label: &str, size: usize, load: fn(&mut Capped, usize)) 
 
 #[test]
 fn memory_grows_linearly_with_children() {
-    assert_linear_growth("children of one znode, created and listed", 5000, |capped, count| {
-        capped.fill(count, 0);
-        capped.client.call_ok(&request::read(op::CHILDREN, "/", false));
+    assert_linear_growth("children of one znode, created and listed", 5000, |limited, count| {
+        limited.fill(count, 0);
+        limited.client.call_ok(&request::read(op::CHILDREN, "/", false));
     });
 }
 
 #[test]
 fn memory_grows_linearly_with_ephemerals() {
-    assert_linear_growth("ephemerals of one session, created and closed", 5000, |capped, count| {
-        capped.fill(count, EPHEMERAL);
-        capped.client.call_ok(&request::bare(op::CLOSE_SESSION));
-    });
+    assert_linear_growth(
+        "ephemerals of one session, created and closed",
+        5000,
+        |limited, count| {
+            limited.fill(count, EPHEMERAL);
+            limited.client.call_ok(&request::bare(op::CLOSE_SESSION));
+        },
+    );
 }
 
 #[test]
 fn memory_grows_linearly_with_multi_operations() {
-    assert_linear_growth("operations of one multi", 1500, |capped, count| {
-        assert_eq!(capped.multi((0..count).map(|n| request::create(&format!("/{n}"), ""))), 0);
+    assert_linear_growth("operations of one multi", 1500, |limited, count| {
+        assert_eq!(limited.multi((0..count).map(|n| request::create(&format!("/{n}"), ""))), 0);
     });
 }
 
 #[test]
 fn memory_grows_linearly_with_data_size() {
-    assert_linear_growth("bytes of data, set 20 times", 100_000, |capped, bytes| {
+    assert_linear_growth("bytes of data, set 20 times", 100_000, |limited, bytes| {
         let set = request::set_data("/", Some(&vec![7; bytes]), -1);
         for _ in 0..20 {
-            capped.client.call_ok(&set);
+            limited.client.call_ok(&set);
         }
     });
 }
 
 #[test]
 fn memory_grows_linearly_with_path_depth() {
-    assert_linear_growth("levels of a path, set 200 times", 50, |capped, levels| {
-        assert_eq!(capped.multi((1..=levels).map(|n| request::create(&"/a".repeat(n), ""))), 0);
+    assert_linear_growth("levels of a path, set 200 times", 50, |limited, levels| {
+        assert_eq!(limited.multi((1..=levels).map(|n| request::create(&"/a".repeat(n), ""))), 0);
         let set = |n| request::set_data(&"/a".repeat(levels), Some(&vec![7; n]), -1);
         for n in 0..200 {
-            capped.client.call_ok(&set(n));
+            limited.client.call_ok(&set(n));
         }
     });
 }
 
 #[test]
 fn memory_grows_linearly_with_acl_entries() {
-    assert_linear_growth("entries of an ACL", 2000, |capped, count| {
+    assert_linear_growth("entries of an ACL", 2000, |limited, count| {
         let entries: Vec<_> = (0..count).map(|n| acl(31, "digest", &format!("{n}:x"))).collect();
-        capped.client.call_ok(&request::create_acl("/a", &entries));
+        limited.client.call_ok(&request::create_acl("/a", &entries));
     });
 }
 
 #[test]
 fn memory_grows_linearly_with_watches() {
-    assert_linear_growth("watches of one connection", 5000, |capped, count| {
+    assert_linear_growth("watches of one connection", 5000, |limited, count| {
         let paths: Vec<String> = (0..count).map(|n| format!("/absent/{n}")).collect();
         let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
-        capped.client.call_ok(&request::set_watches(0, &[&[], &paths, &[]]));
+        limited.client.call_ok(&request::set_watches(0, &[&[], &paths, &[]]));
     });
 }

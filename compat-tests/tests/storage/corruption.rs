@@ -1,7 +1,7 @@
-//! Starts the server on damaged files. It either shows the complete tree, or refuses with a reason,
+//! Starts the server on corrupt files. It either shows the complete tree, or refuses with a reason,
 //! a remedy and an exit code. Only a truncated last log, which equals an interrupted write, may
 //! lead to an earlier tree. The tests of `store` check every byte; this one a sample with the whole
-//! program.
+//! binary.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,8 +16,8 @@ use oxkeeper_testkit::rng;
 
 /// Nodes created by each of the server's two runs.
 const NODES: usize = 40;
-/// Damaged offsets in each file.
-const PLACES: u64 = 12;
+/// Corrupted offsets in each file.
+const OFFSETS_PER_FILE: u64 = 12;
 
 fn options() -> Options {
     Options::usual().line("preAllocSize", "16").line("snapCount", "30")
@@ -62,49 +62,54 @@ fn make(directory: &Path) {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Damage {
+enum Corruption {
     Flip(u8),
     Zero,
     Truncate,
     Remove,
 }
 
-fn damage(file: &Path, at: usize, damage: Damage) {
+fn corrupt(file: &Path, offset: usize, corruption: Corruption) {
     let mut bytes = fs::read(file).expect("file");
-    match damage {
-        Damage::Flip(bit) => bytes[at] ^= 1 << bit,
-        Damage::Zero => bytes[at] = 0,
-        Damage::Truncate => bytes.truncate(at),
-        Damage::Remove => return fs::remove_file(file).expect("removed"),
+    match corruption {
+        Corruption::Flip(bit) => bytes[offset] ^= 1 << bit,
+        Corruption::Zero => bytes[offset] = 0,
+        Corruption::Truncate => bytes.truncate(offset),
+        Corruption::Remove => return fs::remove_file(file).expect("removed"),
     }
     fs::write(file, bytes).expect("written");
 }
 
-/// Starts on a damaged copy. Returns the number of nodes, which are all correct, or `None` after a
+/// Starts on a corrupt copy. Returns the number of nodes, which are all correct, or `None` after a
 /// refusal.
-fn outcome(base: &Path, name: &str, at: usize, kind: Damage) -> Option<usize> {
+fn start_on_corrupt_copy(
+    base: &Path,
+    name: &str,
+    offset: usize,
+    kind: Corruption,
+) -> Option<usize> {
     let copy = TemporaryDirectory::new();
     copy_directory(&base.join("data"), &copy.path.join("data"));
-    damage(&copy.path.join("data/version-2").join(name), at, kind);
+    corrupt(&copy.path.join("data/version-2").join(name), offset, kind);
     let mut server = Server::spawn_in(Subject::Oxkeeper, &options(), &copy.path);
     if let Some(status) = server.wait_until_serving_or_ended() {
         let log = server.log_tail();
-        assert_eq!(status.code(), Some(1), "{name} {at} {kind:?}: {log}");
+        assert_eq!(status.code(), Some(1), "{name} {offset} {kind:?}: {log}");
         assert!(
             log.contains(name) || log.contains("snapshot"),
-            "{name} {at} {kind:?}: no reason: {log}"
+            "{name} {offset} {kind:?}: no reason: {log}"
         );
         assert!(
             ["restore", "Restore", "empty the version-2", "move", "Rename it"]
                 .iter()
-                .any(|word| log.contains(word)),
-            "{name} {at} {kind:?}: no remedy: {log}"
+                .any(|remedy| log.contains(remedy)),
+            "{name} {offset} {kind:?}: no remedy: {log}"
         );
         return None;
     }
     let found = tree(&server);
     for (number, (key, text)) in found.iter().enumerate() {
-        assert_eq!((number, &data(number)), (*key, text), "{name} {at} {kind:?}: a wrong tree");
+        assert_eq!((number, &data(number)), (*key, text), "{name} {offset} {kind:?}: a wrong tree");
     }
     Some(found.len())
 }
@@ -130,7 +135,7 @@ fn files(base: &Path) -> Vec<(String, usize)> {
 }
 
 #[test]
-fn damage_never_leads_to_a_wrong_tree() {
+fn corrupt_files_never_yield_a_wrong_tree() {
     let base = TemporaryDirectory::new();
     make(&base.path);
     let files = files(&base.path);
@@ -144,22 +149,22 @@ fn damage_never_leads_to_a_wrong_tree() {
     let last_log = files.iter().filter_map(|(name, _)| zxid(name)).max().expect("a log");
     let last_log = format!("log.{last_log:x}");
     let mut random = rng();
-    let places =
-        std::env::var("OXKEEPER_PLACES").map_or(PLACES, |places| places.parse().expect("a number"));
+    let offset_count = std::env::var("OXKEEPER_PLACES")
+        .map_or(OFFSETS_PER_FILE, |offset_count| offset_count.parse().expect("a number"));
     let (mut whole, mut refused, mut shorter) = (0, 0, 0);
     for (name, used) in &files {
-        for _ in 0..places {
-            let at = random.usize(..*used);
-            for kind in [Damage::Flip(random.u8(..8)), Damage::Zero, Damage::Truncate] {
-                match outcome(&base.path, name, at, kind) {
+        for _ in 0..offset_count {
+            let offset = random.usize(..*used);
+            for kind in [Corruption::Flip(random.u8(..8)), Corruption::Zero, Corruption::Truncate] {
+                match start_on_corrupt_copy(&base.path, name, offset, kind) {
                     None => refused += 1,
                     Some(count) if count == 2 * NODES => whole += 1,
                     Some(count) => {
                         // Only the end of the history may be missing, and only after the last log
                         // was truncated.
                         assert!(
-                            kind == Damage::Truncate && *name == last_log,
-                            "{name} {at} {kind:?}: {count} of {} nodes",
+                            kind == Corruption::Truncate && *name == last_log,
+                            "{name} {offset} {kind:?}: {count} of {} nodes",
                             2 * NODES
                         );
                         shorter += 1;
@@ -167,7 +172,7 @@ fn damage_never_leads_to_a_wrong_tree() {
                 }
             }
         }
-        if let Some(count) = outcome(&base.path, name, 0, Damage::Remove) {
+        if let Some(count) = start_on_corrupt_copy(&base.path, name, 0, Corruption::Remove) {
             // No other file mentions the last log, so its removal cannot be detected.
             assert!(
                 count == 2 * NODES || *name == last_log,

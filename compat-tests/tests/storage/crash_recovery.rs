@@ -96,7 +96,7 @@ fn kill_9_neither_loses_nor_repeats_acknowledged_writes() {
 }
 
 #[test]
-fn sigterm_under_load_ends_with_0_and_everything_on_disk() {
+fn sigterm_under_load_exits_with_0_and_loses_no_write() {
     let directory = TemporaryDirectory::new();
     let mut load = Load::new(CLIENTS, DEPTH, 7);
     let mut server = Server::start_in(Subject::Oxkeeper, &options(), &directory.path);

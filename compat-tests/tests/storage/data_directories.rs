@@ -20,7 +20,8 @@ fn find_state(name: &str) -> &'static State {
     STATES.iter().chain(EPOCH_STATES).find(|state| state.name == name).expect("a known state")
 }
 
-/// Lets `writer` create a state. `java` and `other` must read the same tree from it, or both refuse.
+/// Lets `writer` create a state. `java` and `other` must read the same tree from it, or both
+/// refuse.
 fn compare(name: &str, writer: Subject, java: Subject, other: Subject) {
     let state = find_state(name);
     let original = TemporaryDirectory::new();
@@ -166,7 +167,7 @@ state_tests! {
 
 /// Java neither minds the record of the log directory nor keeps it up to date.
 #[test]
-fn a_log_directory_may_move_between_swaps_but_not_go_missing() {
+fn a_moved_log_directory_is_accepted_and_a_missing_one_is_refused() {
     let directory = TemporaryDirectory::new();
     let at = &directory.path;
     let options = |logs: &str| Options::usual().line("dataLogDir", logs).line("forceSync", "no");
@@ -233,11 +234,11 @@ fn tools_read(writer: Subject) {
 
 #[test]
 #[ignore = "waits for cargo xtask soak: Java against itself"]
-fn java_tools_read_what_java_left() {
+fn java_tools_read_java_files() {
     tools_read(Subject::Java39);
 }
 
 #[test]
-fn java_tools_read_what_oxkeeper_left() {
+fn java_tools_read_oxkeeper_files() {
     tools_read(Subject::Oxkeeper);
 }

@@ -30,15 +30,15 @@ fn options() -> Options {
 }
 
 /// A server under strace, which writes the file `trace`.
-struct Traced {
+struct TracedServer {
     /// Provides zoo.cfg and addresses; its own process has been killed.
     server: Server,
     strace: Child,
     directory: PathBuf,
 }
 
-impl Traced {
-    fn start(directory: &Path, more: &[&str]) -> Traced {
+impl TracedServer {
+    fn start(directory: &Path, more: &[&str]) -> TracedServer {
         // A first run creates zoo.cfg and an empty database.
         let mut server = Server::start_in(Subject::Oxkeeper, &options(), directory);
         server.kill();
@@ -56,7 +56,7 @@ impl Traced {
             .stderr(log)
             .spawn()
             .expect("strace runs");
-        Traced { server, strace, directory: directory.to_owned() }
+        TracedServer { server, strace, directory: directory.to_owned() }
     }
 
     fn wait_until_serving(&mut self) {
@@ -89,7 +89,7 @@ impl Traced {
     }
 }
 
-impl Drop for Traced {
+impl Drop for TracedServer {
     fn drop(&mut self) {
         if self.strace.try_wait().is_ok_and(|ended| ended.is_none()) {
             let _ = Command::new("kill").args(["-KILL", &self.process_id()]).status();
@@ -100,7 +100,7 @@ impl Drop for Traced {
 
 /// The beginning or the end of a call. Most lines contain both.
 #[derive(Debug)]
-enum Moment {
+enum Event {
     Begins(Call),
     Returns(Call, i64),
 }
@@ -146,9 +146,9 @@ fn parse_call(text: &str) -> Call {
 }
 
 /// Parses a trace.
-fn parse(trace: &str) -> Vec<Moment> {
-    let mut moments = Vec::new();
-    let mut begun: BTreeMap<&str, Call> = BTreeMap::new();
+fn parse(trace: &str) -> Vec<Event> {
+    let mut events = Vec::new();
+    let mut started: BTreeMap<&str, Call> = BTreeMap::new();
     let result = |text: &str| {
         let value = text
             .rsplit_once(" = ")
@@ -163,21 +163,21 @@ fn parse(trace: &str) -> Vec<Moment> {
             continue;
         }
         if let Some(resumed) = text.strip_prefix("<... ") {
-            let call = begun
+            let call = started
                 .remove(thread)
                 .unwrap_or_else(|| panic!("resumed and never begun: {resumed:.100}"));
-            moments.push(Moment::Returns(call, result(resumed)));
+            events.push(Event::Returns(call, result(resumed)));
         } else if let Some(unfinished) = text.strip_suffix("<unfinished ...>") {
             let call = parse_call(unfinished);
-            moments.push(Moment::Begins(call.clone()));
-            begun.insert(thread, call);
+            events.push(Event::Begins(call.clone()));
+            started.insert(thread, call);
         } else {
             let call = parse_call(text);
-            moments.push(Moment::Begins(call.clone()));
-            moments.push(Moment::Returns(call, result(text)));
+            events.push(Event::Begins(call.clone()));
+            events.push(Event::Returns(call, result(text)));
         }
     }
-    moments
+    events
 }
 
 fn number(bytes: &[u8]) -> i64 {
@@ -202,14 +202,14 @@ fn record_zxids(mut bytes: &[u8]) -> Vec<i64> {
 }
 
 /// Returns the zxids of the replies in a write to a socket. The first frame of a session has none.
-fn reply_zxids(bytes: &[u8], greeted: &mut bool) -> Vec<i64> {
+fn reply_zxids(bytes: &[u8], is_connected: &mut bool) -> Vec<i64> {
     let mut zxids = Vec::new();
     let mut rest = bytes;
     while rest.len() >= 4 {
         let length = number(&rest[..4]) as usize;
         assert!(rest.len() >= 4 + length, "a frame is split between two writes: reduce the load");
         let frame = &rest[4..4 + length];
-        if std::mem::replace(greeted, true) && length >= 16 {
+        if std::mem::replace(is_connected, true) && length >= 16 {
             zxids.push(number(&frame[4..12]));
         }
         rest = &rest[4 + length..];
@@ -235,21 +235,21 @@ struct Log {
     written: i64,
     covered: i64,
     durable: i64,
-    is_named: bool,
+    is_name_durable: bool,
 }
 
-fn examine(moments: &[Moment]) -> Findings {
+fn examine(events: &[Event]) -> Findings {
     let mut findings = Findings::default();
     let mut logs: BTreeMap<String, Log> = BTreeMap::new();
-    let mut greeted: BTreeMap<String, bool> = BTreeMap::new();
+    let mut is_connected: BTreeMap<String, bool> = BTreeMap::new();
     // Unsynced bytes of each snapshot, and renamed files whose directory is not yet synced.
     let mut unsynced: BTreeMap<String, bool> = BTreeMap::new();
     let mut unsynced_names: Vec<String> = Vec::new();
     // The log of each zxid.
-    let mut home: BTreeMap<i64, String> = BTreeMap::new();
-    for moment in moments {
-        match moment {
-            Moment::Returns(call, result)
+    let mut log_of_zxid: BTreeMap<i64, String> = BTreeMap::new();
+    for event in events {
+        match event {
+            Event::Returns(call, result)
                 if call.name.starts_with("pwrite") && call.target.contains("/log.") =>
             {
                 let log = logs.entry(call.target.clone()).or_default();
@@ -257,21 +257,21 @@ fn examine(moments: &[Moment]) -> Findings {
                 for zxid in record_zxids(&call.strings[0][..*result as usize]) {
                     findings.records += 1;
                     log.written = log.written.max(zxid);
-                    home.insert(zxid, call.target.clone());
+                    log_of_zxid.insert(zxid, call.target.clone());
                 }
             }
-            Moment::Begins(call) if call.name == "fdatasync" && call.target.contains("/log.") => {
+            Event::Begins(call) if call.name == "fdatasync" && call.target.contains("/log.") => {
                 let log = logs.entry(call.target.clone()).or_default();
                 log.covered = log.written;
             }
-            Moment::Returns(call, 0)
+            Event::Returns(call, 0)
                 if call.name == "fdatasync" && call.target.contains("/log.") =>
             {
                 findings.syncs += 1;
                 let log = logs.entry(call.target.clone()).or_default();
                 log.durable = log.durable.max(log.covered);
             }
-            Moment::Returns(call, result)
+            Event::Returns(call, result)
                 if call.name == "openat"
                     && *result >= 0
                     && call.target.contains("/log.")
@@ -281,31 +281,32 @@ fn examine(moments: &[Moment]) -> Findings {
                 logs.insert(call.target.clone(), Log::default());
             }
             // A log that was prepared under another name.
-            Moment::Returns(call, 0)
+            Event::Returns(call, 0)
                 if call.name.starts_with("rename")
                     && call.strings[1].windows(5).any(|part| part == b"/log.") =>
             {
                 findings.logs += 1;
                 logs.insert(String::from_utf8_lossy(&call.strings[1]).into_owned(), Log::default());
             }
-            Moment::Returns(call, 0) if call.name == "fsync" => {
+            Event::Returns(call, 0) if call.name == "fsync" => {
                 for (path, log) in &mut logs {
-                    log.is_named |= Path::new(path).parent() == Some(Path::new(&call.target));
+                    log.is_name_durable |=
+                        Path::new(path).parent() == Some(Path::new(&call.target));
                 }
                 unsynced_names
                     .retain(|name| Path::new(name).parent() != Some(Path::new(&call.target)));
             }
-            Moment::Returns(call, _)
+            Event::Returns(call, _)
                 if call.name.starts_with("pwrite") && call.target.contains("snapshot.") =>
             {
                 unsynced.insert(call.target.clone(), true);
             }
-            Moment::Returns(call, 0)
+            Event::Returns(call, 0)
                 if call.name == "fdatasync" && call.target.contains("snapshot.") =>
             {
                 unsynced.insert(call.target.clone(), false);
             }
-            Moment::Begins(call) if call.name.starts_with("rename") => {
+            Event::Begins(call) if call.name.starts_with("rename") => {
                 let names: Vec<String> = call
                     .strings
                     .iter()
@@ -321,23 +322,26 @@ fn examine(moments: &[Moment]) -> Findings {
                     unsynced_names.push(names[1].clone());
                 }
             }
-            Moment::Begins(call)
+            Event::Begins(call)
                 if matches!(call.name.as_str(), "sendto" | "write")
                     && call.target.starts_with("socket:") =>
             {
                 let Some(bytes) = call.strings.first() else { continue };
                 if !bytes.starts_with(&[0]) {
-                    // A reply to a four-letter word, or the pipe for signals.
+                    // A reply to a four-letter command, or the pipe for signals.
                     continue;
                 }
-                for zxid in reply_zxids(bytes, greeted.entry(call.target.clone()).or_default()) {
+                for zxid in reply_zxids(bytes, is_connected.entry(call.target.clone()).or_default())
+                {
                     findings.replies += 1;
-                    let Some(log) = home.get(&zxid).map(|path| &logs[path]) else { continue };
+                    let Some(log) = log_of_zxid.get(&zxid).map(|path| &logs[path]) else {
+                        continue;
+                    };
                     if log.durable < zxid {
                         findings.violations.push(format!(
                             "zxid {zxid:#x} is acknowledged before its record is durable"
                         ));
-                    } else if !log.is_named {
+                    } else if !log.is_name_durable {
                         findings.violations.push(format!(
                             "zxid {zxid:#x} is acknowledged before the name of its log is durable"
                         ));
@@ -354,9 +358,9 @@ fn examine(moments: &[Moment]) -> Findings {
 }
 
 #[test]
-fn no_reply_leaves_before_the_sync_that_covers_it() {
+fn no_write_is_acknowledged_before_its_fsync() {
     let directory = TemporaryDirectory::new();
-    let mut traced = Traced::start(&directory.path, &[]);
+    let mut traced = TracedServer::start(&directory.path, &[]);
     traced.wait_until_serving();
     let mut load = Load::new(3, 8, 21);
     let snapshots = || files(&directory.path, "snapshot.").len();
@@ -380,14 +384,15 @@ fn no_reply_leaves_before_the_sync_that_covers_it() {
 
 /// NFS without a lock service, FUSE and sandboxes lack some of these.
 #[test]
-fn the_server_does_without_calls_that_java_does_not_need() {
+fn the_server_runs_without_optional_system_calls() {
     let calls = "flock,fsync,sync_file_range,fadvise64,ftruncate,lseek,statfs,fstatfs";
-    let (trace, inject) = (format!("trace={calls}"), format!("inject={calls}:error=ENOSYS"));
+    let trace = format!("trace={calls}");
+    let inject = format!("inject={calls}:error=ENOSYS");
     let directory = TemporaryDirectory::new();
     let mut load = Load::new(3, 8, 27);
     // The second run reads the files of the first.
     for _ in 0..2 {
-        let mut traced = Traced::start(&directory.path, &["-e", &trace, "-e", &inject]);
+        let mut traced = TracedServer::start(&directory.path, &["-e", &trace, "-e", &inject]);
         traced.wait_until_serving();
         load.run(traced.server.address(), |progress| {
             wait_for_replies(progress, 400);
@@ -426,17 +431,17 @@ fn fail_fsync(_name: &str, when: u64) {
     // The exit is delayed. Otherwise it could fall between the renaming of a snapshot and the
     // sync of its directory, which would look like a missing sync.
     let delay = "inject=exit_group:delay_enter=1s";
-    let mut traced = Traced::start(&directory.path, &["-e", &inject, "-e", delay]);
+    let mut traced = TracedServer::start(&directory.path, &["-e", &inject, "-e", delay]);
     let address = traced.server.address();
     // With `when=1` the start itself fails.
-    let has_ended = Wait::DEFAULT.holds(|| {
-        let mut has_ended = || traced.strace.try_wait().expect("waitable").is_some();
-        if !has_ended() && Client::try_connect_with(address, None, 1000).is_some() {
-            load.run(address, |_| wait_until("the end after a failed sync", &mut has_ended));
+    let has_exited = Wait::DEFAULT.holds(|| {
+        let mut has_exited = || traced.strace.try_wait().expect("waitable").is_some();
+        if !has_exited() && Client::try_connect_with(address, None, 1000).is_some() {
+            load.run(address, |_| wait_until("the end after a failed sync", &mut has_exited));
         }
-        has_ended()
+        has_exited()
     });
-    assert!(has_ended, "the server survives a failed sync: {}", traced.log());
+    assert!(has_exited, "the server survives a failed sync: {}", traced.log());
     let status = traced.strace.wait().expect("waited");
     assert_eq!(status.code(), Some(1), "when={when}: {}", traced.log());
     let trace = fs::read_to_string(directory.path.join("trace")).expect("a trace");

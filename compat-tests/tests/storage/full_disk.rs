@@ -102,7 +102,7 @@ fn a_full_disk_stops_only_writes() {
 
 /// The free bytes are the same before and after the cure.
 #[test]
-fn writes_return_when_inodes_do() {
+fn writes_resume_when_inodes_are_freed() {
     let directory = TemporaryDirectory::new();
     let disk = SmallDisk::mount(directory.path.join("small"));
     disk.limit_inodes(64);

@@ -57,13 +57,13 @@ impl MemoryLimit {
                 }
                 _ => continue,
             };
-            let home = Path::new(mount[1]).join(path.unwrap_or("/").trim_start_matches('/'));
+            let own_group = Path::new(mount[1]).join(path.unwrap_or("/").trim_start_matches('/'));
             // A sibling of our own group, since in version 2 a group with processes has no
             // children.
-            let parent = if home == Path::new(mount[1]) {
-                home.clone()
+            let parent = if own_group == Path::new(mount[1]) {
+                own_group.clone()
             } else {
-                home.parent().expect("below the mount").to_owned()
+                own_group.parent().expect("below the mount").to_owned()
             };
             let limit = MemoryLimit::Groups { parent, limit };
             let is_usable = limit.prepare("probe").is_ok_and(|command| {
@@ -105,12 +105,12 @@ impl MemoryLimit {
 }
 
 /// Three members, each with its own limit.
-struct Limited {
+struct LimitedEnsemble {
     ensemble: Ensemble,
     limit: MemoryLimit,
 }
 
-impl Limited {
+impl LimitedEnsemble {
     fn assert_small(&self, index: usize, what: &str) {
         let peak = memory(self.ensemble.members[index].server.process_id(), "VmHWM:");
         println!("{what}: {:.1} MB", peak as f64 / MEGABYTE as f64);
@@ -128,7 +128,7 @@ impl Limited {
     }
 }
 
-impl Drop for Limited {
+impl Drop for LimitedEnsemble {
     fn drop(&mut self) {
         for index in self.ensemble.all_members() {
             self.ensemble.members[index].server.kill();
@@ -138,7 +138,7 @@ impl Drop for Limited {
 }
 
 #[test]
-fn a_start_a_leader_and_a_learner_hold_a_window_of_a_long_log() {
+fn startup_and_learner_sync_read_a_large_log_in_bounded_memory() {
     let mut ensemble = Ensemble::new("memory", &Plan::new(&[Subject::Oxkeeper; 3], &[]));
     // Measures the idle servers first.
     ensemble.start_all();
@@ -154,9 +154,9 @@ fn a_start_a_leader_and_a_learner_hold_a_window_of_a_long_log() {
     for index in ensemble.all_members() {
         assert_eq!(ensemble.terminate(index).code(), Some(0));
     }
-    let mut members = Limited { ensemble, limit };
+    let mut members = LimitedEnsemble { ensemble, limit };
     // One member is no quorum; it serves with the second one.
-    let Limited { ensemble, limit } = &mut members;
+    let LimitedEnsemble { ensemble, limit } = &mut members;
     for index in 0..3 {
         let command = limit.prepare(&index.to_string()).expect("a memory limit");
         let wrapper = format!("#!/bin/sh -e\n{command}\nexec {:?} \"$@\"\n", oxkeeper_program());
@@ -167,7 +167,8 @@ fn a_start_a_leader_and_a_learner_hold_a_window_of_a_long_log() {
         ensemble.wait_until_serving(index);
     }
     let leader = ensemble.wait_for_leader();
-    let (learner, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let learner = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
 
     let mut client = Client::connect(members.ensemble.address(leader));
     client.call_ok(&request::create("/a", ""));

@@ -8,7 +8,7 @@ use oxkeeper_compat_tests::subject::Subject;
 use oxkeeper_compat_tests::writer::{SequentialWriter, assert_present};
 use std::fs;
 
-fn three(name: &str, subject: Subject) -> Ensemble {
+fn three_members(name: &str, subject: Subject) -> Ensemble {
     Ensemble::new(name, &Plan::new(&[subject; 3], &[]))
 }
 
@@ -29,28 +29,28 @@ fn stop(ensemble: &mut Ensemble, members: &[usize]) {
 }
 
 /// Waits until a member has logged one of these texts.
-fn wait_for_log(ensemble: &Ensemble, index: usize, words: &[&str]) {
-    ensemble.wait_until(format!("{words:?} in the log of server {}", index + 1), || {
+fn wait_for_log(ensemble: &Ensemble, index: usize, messages: &[&str]) {
+    ensemble.wait_until(format!("{messages:?} in the log of server {}", index + 1), || {
         let log = ensemble.members[index].server.log();
-        words.iter().any(|words| log.contains(words))
+        messages.iter().any(|messages| log.contains(messages))
     });
 }
 
 #[test]
-fn one_server_becomes_three() {
-    let mut ensemble = three("one becomes three", ours());
+fn a_standalone_server_grows_into_an_ensemble_with_its_data() {
+    let mut ensemble = three_members("one becomes three", ours());
     // Its files have belonged to an ensemble before.
     start(&mut ensemble, &[0, 1]);
     let mut writer = SequentialWriter::open(&ensemble, 0, "together");
     writer.write(10);
     stop(&mut ensemble, &[0, 1]);
     ensemble.remove_data(1);
-    let mut alone = ensemble.standalone(0, ours());
-    alone.spawn();
-    alone.wait_until_serving();
+    let mut standalone = ensemble.standalone(0, ours());
+    standalone.spawn();
+    standalone.wait_until_serving();
     let mut writer = writer.again(&ensemble, 0);
     writer.write(10);
-    alone.terminate();
+    standalone.terminate();
     ensemble.write_configuration(0);
     start(&mut ensemble, &[0, 1]);
     ensemble.start(2);
@@ -62,13 +62,13 @@ fn one_server_becomes_three() {
 /// loses nothing.
 #[test]
 fn a_server_keeps_its_data_when_the_others_start_without_it() {
-    let mut ensemble = three("began without it", ours());
-    let mut alone = ensemble.standalone(0, ours());
-    alone.spawn();
-    alone.wait_until_serving();
+    let mut ensemble = three_members("began without it", ours());
+    let mut standalone = ensemble.standalone(0, ours());
+    standalone.spawn();
+    standalone.wait_until_serving();
     let mut writer = SequentialWriter::open(&ensemble, 0, "alone");
     writer.write(10);
-    alone.terminate();
+    standalone.terminate();
     ensemble.write_configuration(0);
     start(&mut ensemble, &[1, 2]);
     ensemble.spawn(0);
@@ -84,7 +84,7 @@ fn a_server_keeps_its_data_when_the_others_start_without_it() {
 
 /// Members 1 and 2 start empty; member 3 returns with its old data and a later epoch.
 fn rejoin_with_old_data(name: &str, subject: Subject) {
-    let mut ensemble = three(name, subject);
+    let mut ensemble = three_members(name, subject);
     for prefix in ["first", "second"] {
         start(&mut ensemble, &[0, 1, 2]);
         SequentialWriter::open(&ensemble, 2, prefix).write(5);
@@ -118,8 +118,8 @@ cases!(a_member_of_an_earlier_ensemble_cannot_join, rejoin_with_old_data, {
 
 /// Member 2 lacks writes that members 1 and 3 have acknowledged, and member 3 has lost its files.
 #[test]
-fn an_emptied_member_waits_for_members_that_may_have_more() {
-    let mut ensemble = three("an emptied member", ours());
+fn a_wiped_member_does_not_help_to_elect_a_stale_leader() {
+    let mut ensemble = three_members("an emptied member", ours());
     start(&mut ensemble, &[0, 1, 2]);
     let mut writer = SequentialWriter::open(&ensemble, 0, "all");
     writer.write(5);
@@ -147,7 +147,7 @@ fn remove_history(ensemble: &Ensemble, index: usize) {
     for entry in fs::read_dir(directory).expect("a directory").flatten() {
         if ["log.", "snapshot."]
             .iter()
-            .any(|beginning| entry.file_name().to_string_lossy().starts_with(beginning))
+            .any(|prefix| entry.file_name().to_string_lossy().starts_with(prefix))
         {
             fs::remove_file(entry.path()).expect("removable");
             removed += 1;
@@ -158,7 +158,7 @@ fn remove_history(ensemble: &Ensemble, index: usize) {
 
 /// Simulates a cleanup script that deletes old files; then restarts the members one by one.
 fn remove_files_and_restart(name: &str, subject: Subject) {
-    let mut ensemble = three(name, subject);
+    let mut ensemble = three_members(name, subject);
     ensemble.start_led_by(2);
     let mut writer = SequentialWriter::open(&ensemble, 0, "before");
     writer.write(20);
@@ -181,8 +181,8 @@ cases!(files_removed_from_running_members_are_written_again, remove_files_and_re
 
 /// A member has lost its logs but not its epoch files, and another one has missed the last epoch.
 #[test]
-fn a_member_without_its_history_wins_no_election() {
-    let mut ensemble = three("a lost disk", ours());
+fn a_member_that_lost_its_logs_wins_no_election() {
+    let mut ensemble = three_members("a lost disk", ours());
     start(&mut ensemble, &[0, 1, 2]);
     let mut writer = SequentialWriter::open(&ensemble, 0, "all");
     writer.write(10);
@@ -210,7 +210,8 @@ fn remove_record(ensemble: &Ensemble, index: usize, text: &str) -> std::path::Pa
     let mut files = fs::read_dir(directory).expect("a directory").flatten();
     let log = files.find(|it| it.file_name().to_string_lossy().starts_with("log."));
     let log = log.expect("a log").path();
-    let (mut bytes, mut record) = (fs::read(&log).expect("readable"), 16..16);
+    let mut bytes = fs::read(&log).expect("readable");
+    let mut record = 16..16;
     while !String::from_utf8_lossy(&bytes[record.clone()]).contains(text) {
         let length = u32::from_be_bytes(bytes[record.end + 8..][..4].try_into().expect("four"));
         record = record.end..record.end + 13 + length as usize;
@@ -222,8 +223,8 @@ fn remove_record(ensemble: &Ensemble, index: usize, text: &str) -> std::path::Pa
 
 /// Follows "Gap in the log" in the runbook. The member without a gap lacks acknowledged writes.
 #[test]
-fn two_members_with_a_gap_in_their_logs_return_with_their_writes() {
-    let mut ensemble = three("gaps in two logs", ours());
+fn the_runbook_recovers_two_members_with_a_log_gap() {
+    let mut ensemble = three_members("gaps in two logs", ours());
     ensemble.start_led_by(1);
     let mut writer = SequentialWriter::open(&ensemble, 0, "kept");
     writer.write(5);
@@ -262,7 +263,7 @@ fn two_members_with_a_gap_in_their_logs_return_with_their_writes() {
 /// Extends `zoo.cfg` from three servers to five, machine by machine: the third one first, together
 /// with the new ones.
 #[test]
-fn a_longer_list_of_members_creates_no_second_ensemble() {
+fn adding_members_by_rolling_restart_causes_no_split_brain() {
     let mut ensemble = Ensemble::new("three become five", &Plan::new(&[ours(); 5], &[]));
     for index in 0..3 {
         let file = ensemble.members[index].server.configuration();

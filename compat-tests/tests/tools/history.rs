@@ -1,5 +1,5 @@
-//! `oxkeeper history` on the directories of real servers, Java's and ours: the export at every zxid
-//! is a model's tree, a `deleteall` is undone, sessions are explained, and bad input is named.
+//! `oxkeeper history` on the data directories of ZooKeeper and Oxkeeper: exports at every zxid,
+//! imports, session histories and invalid input.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -69,7 +69,8 @@ impl Model {
             return request::create_as(op::CREATE, "/m", bytes, &acl, 0);
         };
         let node = state.get_mut(&path).expect("it was drawn from there");
-        let (name, ephemeral) = (format!("{path}/n{}", random.u8(..3)), Kind::Ephemeral(session));
+        let name = format!("{path}/n{}", random.u8(..3));
+        let ephemeral = Kind::Ephemeral(session);
         let create = |code, flags| request::create_as(code, &name, bytes, &acl, flags);
         let (sent, kind) = match random.usize(..11) {
             0 | 1 => {
@@ -141,10 +142,10 @@ fn tool(server: &Server, line: &str, input: &str) -> Outcome {
     let line = line.replace("DATA", &server.data_directory().display().to_string());
     let mut command = Command::new(oxkeeper_program());
     command.args(line.replace("SERVER", &server.address().to_string()).split(' '));
-    run(command, &home(server), input)
+    run(command, &server_directory(server), input)
 }
 
-fn home(server: &Server) -> std::path::PathBuf {
+fn server_directory(server: &Server) -> std::path::PathBuf {
     server.configuration().parent().expect("a directory").to_owned()
 }
 
@@ -154,7 +155,7 @@ fn output(server: &Server, line: &str) -> String {
     outcome.output
 }
 
-fn refusal(server: &Server, line: &str, code: i32, cause: &str) -> String {
+fn expect_failure(server: &Server, line: &str, code: i32, cause: &str) -> String {
     let outcome = tool(server, line, "");
     assert!(outcome.code == Some(code) && outcome.errors.contains(cause), "{line}: {outcome:?}");
     outcome.output
@@ -167,7 +168,8 @@ fn purge_and_restore(_name: &str, subject: Subject, compression: &str) {
         .property("zookeeper.closeSessionTxn.enabled", "false");
     let mut server = Server::start(subject, &options);
     let mut model = Model { states: BTreeMap::new(), random: rng() };
-    let (data, backup) = (server.data_directory(), home(&server).join("backup"));
+    let data = server.data_directory();
+    let backup = server_directory(&server).join("backup");
     let mut since = Zxid::ZERO;
     for _ in 0..if is_soak() { 12 } else { 1 } {
         model.write(server.address());
@@ -178,10 +180,11 @@ fn purge_and_restore(_name: &str, subject: Subject, compression: &str) {
         model.check(&[&data, &backup], since);
 
         // The state after a session's end, so that no session expires in the new history.
-        let is_quiet =
+        let has_no_ephemerals =
             |state: &State| state.values().all(|n| !matches!(n.kind, Kind::Ephemeral(_)));
-        let quiet = model.states.iter().rev().skip(20).find(|(_, state)| is_quiet(state));
-        since = *quiet.expect("the end of the first session").0;
+        let restore_point =
+            model.states.iter().rev().skip(20).find(|(_, state)| has_no_ephemerals(state));
+        since = *restore_point.expect("the end of the first session").0;
         let restore = "restore --from backup --to DATA --move-aside --to-zxid";
         output(&server, &format!("{restore} {since}"));
         model.states.retain(|zxid, _| *zxid <= since);
@@ -260,36 +263,46 @@ fn a_deleteall_is_found_and_undone() {
     let deleted = deleteall();
     let (zxid, time) = (deleted["zxid"].as_str().unwrap(), deleted["time"].as_str().unwrap());
     assert!(deleted["client"].as_str().is_some_and(|client| client.starts_with("127.0.0.1:")));
-    refusal(&server, &format!("history --from DATA --export --at {zxid} /app"), 1, "did not exist");
+    expect_failure(
+        &server,
+        &format!("history --from DATA --export --at {zxid} /app"),
+        1,
+        "did not exist",
+    );
     let past = output(&server, &format!("history --from DATA --export --before {zxid} /app"));
     assert_eq!(
         output(&server, &format!("history --from DATA --export --before {time} /app")),
         past
     );
-    fs::write(home(&server).join("app.json"), &past).expect("a file");
+    fs::write(server_directory(&server).join("app.json"), &past).expect("a file");
 
     let plan = output(&server, "cli -server SERVER import --dry-run app.json /app");
     for part in ["create   /app/k  (1 bytes)", "counter  /app/q  (from 1 to 2)", "import 4 znodes"]
     {
         assert!(plan.contains(part), "{plan}");
     }
-    refusal(&server, "cli -server SERVER get /app", 1, "does not exist");
-    refusal(&server, "cli -server SERVER import --dry-run app.json /x/y", 1, "/x does not exist");
+    expect_failure(&server, "cli -server SERVER get /app", 1, "does not exist");
+    expect_failure(
+        &server,
+        "cli -server SERVER import --dry-run app.json /x/y",
+        1,
+        "/x does not exist",
+    );
     assert_eq!(tool(&server, "cli -server SERVER import - /app", &past).code, Some(0));
     assert_eq!(exported(), before);
 
-    fs::write(home(&server).join("value"), b"\xff\0\r\n").expect("a file");
+    fs::write(server_directory(&server).join("value"), b"\xff\0\r\n").expect("a file");
     output(&server, "cli -server SERVER set --file value /app/q");
     assert!(output(&server, "cli -server SERVER get -b /app/q").contains("\n/wANCg==\n"));
-    refusal(&server, "cli -server SERVER set /app x --file value", 1, "not both");
-    refusal(&server, "cli -server SERVER set /app --file=none", 1, "none: No such file");
-    refusal(&server, "cli -server SERVER import --dry-run app.json /app", 1, "`import -f`");
+    expect_failure(&server, "cli -server SERVER set /app x --file value", 1, "not both");
+    expect_failure(&server, "cli -server SERVER set /app --file=none", 1, "none: No such file");
+    expect_failure(&server, "cli -server SERVER import --dry-run app.json /app", 1, "`import -f`");
     let plan = output(&server, "cli -server SERVER import -f --dry-run app.json /app");
     assert!(plan.contains("replace  /app/q  (different data)\nWould import 0"), "{plan}");
 }
 
 #[test]
-fn an_import_checks_first_accounts_for_a_failure_and_continues() {
+fn import_validates_first_reports_failures_and_can_resume() {
     let server = Server::start(Subject::Oxkeeper, &options());
     let mut client = Client::connect(server.address());
     let children = (0..600).map(|number| format!("/app/t{number:03}"));
@@ -300,7 +313,8 @@ fn an_import_checks_first_accounts_for_a_failure_and_continues() {
     let export = |options: &str| {
         output(&server, &format!("history --from DATA --export {options}--before {changed} /app"))
     };
-    let (all, one) = (export(""), export("--only "));
+    let all = export("");
+    let one = export("--only ");
     let import = |options: &str, input: &str| {
         tool(&server, &format!("cli -server SERVER {options} - /app"), input)
     };
@@ -356,18 +370,18 @@ fn export_of(nodes: &[(&str, &str, u32)]) -> String {
 const OPEN: &str = "world anyone cdrwa";
 
 #[test]
-fn an_import_tells_the_truth_about_znodes_that_exist() {
+fn import_reports_existing_znodes_accurately() {
     let server = Server::start(Subject::Oxkeeper, &options());
     let mut client = Client::connect(server.address());
-    let expect = |words: &str, nodes: &[(&str, &str, u32)], code: i32, part: &str| {
-        let script = format!("addauth digest alice:wonder\nimport {words}\n");
-        fs::write(home(&server).join("f"), export_of(nodes)).expect("a file");
-        let outcome = match words.strip_prefix("as-alice ") {
+    let expect = |arguments: &str, nodes: &[(&str, &str, u32)], code: i32, part: &str| {
+        let script = format!("addauth digest alice:wonder\nimport {arguments}\n");
+        fs::write(server_directory(&server).join("f"), export_of(nodes)).expect("a file");
+        let outcome = match arguments.strip_prefix("as-alice ") {
             Some(_) => tool(&server, "cli -server SERVER", &script.replace("as-alice ", "")),
-            None => tool(&server, &format!("cli -server SERVER import {words}"), ""),
+            None => tool(&server, &format!("cli -server SERVER import {arguments}"), ""),
         };
         let printed = outcome.output + &outcome.errors;
-        assert!(outcome.code == Some(code) && printed.contains(part), "{words}: {printed}");
+        assert!(outcome.code == Some(code) && printed.contains(part), "{arguments}: {printed}");
     };
     let read = |command: &str| output(&server, &format!("cli -server SERVER {command}"));
     let world = |perms| [wire::acl(perms, "world", "anyone")];
@@ -405,10 +419,10 @@ fn an_import_tells_the_truth_about_znodes_that_exist() {
 }
 
 #[test]
-fn an_interrupted_import_reports_what_it_has_done() {
+fn an_interrupted_import_reports_its_progress() {
     let server = Server::start(Subject::Oxkeeper, &options());
     // Raising this counter takes hours.
-    let file = home(&server).join("f");
+    let file = server_directory(&server).join("f");
     fs::write(&file, export_of(&[("", OPEN, 2_000_000_000)])).expect("a file");
     let mut command = Command::new(oxkeeper_program());
     command.args(["cli", "-server", &server.address().to_string(), "import", "-s"]);
@@ -427,7 +441,7 @@ fn an_interrupted_import_reports_what_it_has_done() {
 }
 
 #[test]
-fn a_killed_member_does_not_claim_later_changes_and_one_address_finds_all() {
+fn history_omits_the_old_client_address_after_a_session_moves() {
     let mut ensemble =
         Ensemble::new("history of a moved session", &Plan::new(&[Subject::Oxkeeper; 3], &[]));
     ensemble.start_led_by(2);
@@ -461,33 +475,38 @@ fn a_killed_member_does_not_claim_later_changes_and_one_address_finds_all() {
 
 fn query_sessions_and_invalid_input(_name: &str, subject: Subject) {
     let mut server = Server::start(subject, &options().line("dataLogDir", "logs"));
-    let (mut silent, mut polite) =
-        (Client::with_session_timeout(server.address(), 1000), Client::connect(server.address()));
-    silent.call_ok(&request::create_flags("/lock", 1));
-    polite.call_ok(&request::auth("digest", b"al\nice:password"));
+    let mut expiring = Client::with_session_timeout(server.address(), 1000);
+    let mut closing = Client::connect(server.address());
+    expiring.call_ok(&request::create_flags("/lock", 1));
+    closing.call_ok(&request::auth("digest", b"al\nice:password"));
     // An identity counts only for transactions of a later millisecond.
     std::thread::sleep(std::time::Duration::from_millis(20));
-    polite.call_ok(&request::create_acl("/own", &[wire::acl(31, "auth", "")]));
-    polite.call_ok(&request::bare(op::CLOSE_SESSION));
-    let story = |client: &Client, from: &str| {
+    closing.call_ok(&request::create_acl("/own", &[wire::acl(31, "auth", "")]));
+    closing.call_ok(&request::bare(op::CLOSE_SESSION));
+    let session_history = |client: &Client, from: &str| {
         output(&server, &format!("history {from} --session {}", SessionId(client.session.id)))
     };
     let from = "--config zoo.cfg";
-    server.wait_until("the expiry", || story(&silent, from).contains("(expired: "));
-    assert!(story(&silent, from).contains("/lock  (ephemeral, its session expired)"));
-    assert!(story(&polite, from).contains("(closed by its client"));
+    server.wait_until("the expiry", || session_history(&expiring, from).contains("(expired: "));
+    assert!(session_history(&expiring, from).contains("/lock  (ephemeral, its session expired)"));
+    assert!(session_history(&closing, from).contains("(closed by its client"));
     if subject == Subject::Oxkeeper {
-        server.wait_until("the note of the login", || story(&polite, from).contains("(as "));
+        server.wait_until("the note of the login", || {
+            session_history(&closing, from).contains("(as ")
+        });
     }
     let created = &objects(&server, "--config zoo.cfg --data /own", "change")[0];
     assert_eq!((&created["data"], &created["acl"][0]["id"]), (&"d".into(), &"al\nice:x".into()));
     assert_eq!(created["client"].is_null(), subject == Subject::Java39);
 
-    let logs = home(&server).join("logs/version-2");
+    let logs = server_directory(&server).join("logs/version-2");
     output(&server, "backup --config zoo.cfg --to backup --once");
     if subject == Subject::Oxkeeper {
         for from in ["--from DATA", "--from backup"] {
-            assert!(story(&polite, from).contains("/own  (as digest:al\\u000aice)"), "{from}");
+            assert!(
+                session_history(&closing, from).contains("/own  (as digest:al\\u000aice)"),
+                "{from}"
+            );
         }
         let notes = fs::read_to_string(logs.join("oxkeeper.sessions")).expect("the notes");
         assert!(notes.contains(" digest:al%0aice\n") && !notes.contains('='), "{notes}");
@@ -512,22 +531,22 @@ fn query_sessions_and_invalid_input(_name: &str, subject: Subject) {
         ("--aside none /", 2, "Unknown --aside label"),
         ("--json --export /none", 1, "\"type\":\"error\""),
     ] {
-        refusal(&server, &format!("history --config zoo.cfg {arguments}"), code, cause);
+        expect_failure(&server, &format!("history --config zoo.cfg {arguments}"), code, cause);
     }
     for since in ["20200101", "2h", "-2h", "yesterday"] {
         let arguments = format!("--config zoo.cfg --since {since} /own");
         assert_eq!(objects(&server, &arguments, "change").len(), 1, "{since}");
     }
     let restore = "restore --from backup --check --to-time 2026-10-25T02:30";
-    refusal(&server, restore, 2, "the clocks were set back");
-    refusal(&server, "history --from nowhere /", 1, "No such file or directory");
-    refusal(&server, "history --from . /", 1, "no transaction log and no snapshot");
+    expect_failure(&server, restore, 2, "the clocks were set back");
+    expect_failure(&server, "history --from nowhere /", 1, "No such file or directory");
+    expect_failure(&server, "history --from . /", 1, "no transaction log and no snapshot");
     server.kill();
-    let log = home(&server).join("backup/version-2/log.1");
+    let log = server_directory(&server).join("backup/version-2/log.1");
     let mut bytes = fs::read(&log).expect("the log");
     bytes[100] ^= 1;
     fs::write(&log, bytes).expect("the log");
-    let listed = refusal(&server, "history --from backup /", 1, "log.1 is corrupt");
+    let listed = expect_failure(&server, "history --from backup /", 1, "log.1 is corrupt");
     assert!(listed.contains("--- gap from "), "{listed}");
 }
 

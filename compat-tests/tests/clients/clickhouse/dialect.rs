@@ -19,34 +19,34 @@ pub const CHECK_NOT_EXISTS: i32 = 501;
 pub const CREATE_IF_NOT_EXISTS: i32 = 502;
 pub const REMOVE_RECURSIVE: i32 = 503;
 
-pub const FLAGS_PATH: &str = "/keeper/feature_flags";
+pub const FEATURE_FLAGS_PATH: &str = "/keeper/feature_flags";
 /// Flags 0 to 5, and those of them that need no leader.
 pub const ALL_FLAGS: &str = r"'\xfc' v0";
-pub const READ_FLAGS: &str = r"'\xc4' v0";
+pub const READ_ONLY_FLAGS: &str = r"'\xc4' v0";
 
 /// The kinds of a filtered list.
-pub const ALL: u8 = 0;
-pub const PERSISTENT: u8 = 1;
-pub const EPHEMERAL: u8 = 2;
+pub const LIST_ALL: u8 = 0;
+pub const LIST_PERSISTENT: u8 = 1;
+pub const LIST_EPHEMERAL: u8 = 2;
 
-pub fn list(path: &str, kind: u8, watch: bool) -> Request {
+pub fn filtered_list(path: &str, kind: u8, watch: bool) -> Request {
     let body = Writer::new().string(path).boolean(watch).byte(kind);
     Request::raw(FILTERED_LIST, format!("{path} kind {kind}"), body)
 }
 
-pub fn absent(path: &str, version: i32) -> Request {
+pub fn check_not_exists(path: &str, version: i32) -> Request {
     Request { op: CHECK_NOT_EXISTS, ..request::check(path, version) }
 }
 
-pub fn ensure(path: &str, data: &str) -> Request {
-    ensure_as(path, data, 0)
+pub fn create_if_absent(path: &str, data: &str) -> Request {
+    create_if_absent_with_flags(path, data, 0)
 }
 
-pub fn ensure_as(path: &str, data: &str, flags: i32) -> Request {
+pub fn create_if_absent_with_flags(path: &str, data: &str, flags: i32) -> Request {
     request::create_as(CREATE_IF_NOT_EXISTS, path, Some(data.as_bytes()), &open(), flags)
 }
 
-pub fn remove(path: &str, limit: u32) -> Request {
+pub fn remove_recursive(path: &str, limit: u32) -> Request {
     let body = Writer::new().string(path).raw(&limit.to_be_bytes());
     Request::raw(REMOVE_RECURSIVE, format!("{path} limit {limit}"), body)
 }
@@ -67,7 +67,7 @@ pub fn multi(parts: &[Request]) -> Request {
     request::multi(op::MULTI, parts)
 }
 
-pub fn reads(parts: &[Request]) -> Request {
+pub fn multi_read(parts: &[Request]) -> Request {
     request::multi(op::MULTI_READ, parts)
 }
 
@@ -81,7 +81,7 @@ pub fn connect_plain(address: SocketAddr) -> Client {
 #[track_caller]
 pub fn connect_expecting_flags(address: SocketAddr, flags: &str) -> Client {
     let mut client = connect_plain(address);
-    client.expect(get(FLAGS_PATH), flags);
+    client.expect(get(FEATURE_FLAGS_PATH), flags);
     client
 }
 

@@ -2,8 +2,8 @@
 //! lacks it, and an election repeats none of its writes. A reload keeps it.
 
 use crate::clickhouse::dialect::*;
-use crate::clickhouse::operations::fill;
-use crate::clickhouse::operator::offered;
+use crate::clickhouse::operations::create_long_children;
+use crate::clickhouse::operator::enabled_feature_flags;
 use crate::clickhouse::{OPTION, plan, start};
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Synchronisation, difference, tree_of};
@@ -16,27 +16,30 @@ use oxkeeper_compat_tests::wire::{Request, op, request};
 fn write_everything(ensemble: &Ensemble, member: usize, root: &str) {
     let mut client = connect_as_clickhouse(ensemble.address(member));
     let at = |path: &str| format!("{root}/{path}");
-    client.expect(ensure(root, "first"), root);
-    client.expect(ensure(root, "second"), root);
+    client.expect(create_if_absent(root, "first"), root);
+    client.expect(create_if_absent(root, "second"), root);
     // These are logged as checks of znodes that do not exist.
-    client.expect(absent(&at("none/below"), -1), "ok");
-    client.expect(remove(&at("none"), 1), "ok");
-    client.expect(absent(root, -1), "-110");
-    client.expect(multi(&[ensure(&at("lost"), ""), remove(root, 1)]), "error 0, error -111");
+    client.expect(check_not_exists(&at("none/below"), -1), "ok");
+    client.expect(remove_recursive(&at("none"), 1), "ok");
+    client.expect(check_not_exists(root, -1), "-110");
+    client.expect(
+        multi(&[create_if_absent(&at("lost"), ""), remove_recursive(root, 1)]),
+        "error 0, error -111",
+    );
     let parts = [
-        ensure(&at("a"), ""),
-        ensure_as(&at("a/e"), "", 1),
-        remove(&at("a"), 2),
-        absent(&at("a"), -1),
-        ensure(&at("a"), "again"),
-        ensure(&at("a/b"), ""),
-        ensure_as(&at("e"), "", 1),
+        create_if_absent(&at("a"), ""),
+        create_if_absent_with_flags(&at("a/e"), "", 1),
+        remove_recursive(&at("a"), 2),
+        check_not_exists(&at("a"), -1),
+        create_if_absent(&at("a"), "again"),
+        create_if_absent(&at("a/b"), ""),
+        create_if_absent_with_flags(&at("e"), "", 1),
     ];
     assert!(client.call_text(&multi(&parts)).starts_with("502 "));
     // Nearly the largest removal, which must fit into the buffer of Java's learner.
-    fill(&mut client, &at("large"), 500);
-    client.expect(remove(&at("large"), 10_000), "ok");
-    client.expect(list(root, EPHEMERAL, false), "[e] of 2");
+    create_long_children(&mut client, &at("large"), 500);
+    client.expect(remove_recursive(&at("large"), 10_000), "ok");
+    client.expect(filtered_list(root, LIST_EPHEMERAL, false), "[e] of 2");
     client.expect(request::bare(op::CLOSE_SESSION), "ok");
 }
 
@@ -55,7 +58,7 @@ fn restart_java_follower(name: &str, takes_snapshot: bool) {
     assert_eq!(watcher.events_after_sync(), ["created /follower/a/b"]);
     assert_eq!(ensemble.assert_same_everywhere(), empty + 9);
 
-    // It replays its own log, or begins anew, and gets what it has missed.
+    // It replays its own log, or starts empty, and gets what it has missed.
     ensemble.kill(JAVA);
     write_everything(&ensemble, 0, "/missed");
     if takes_snapshot {
@@ -86,7 +89,7 @@ cases!(a_java_follower_applies_the_writes, restart_java_follower, {
 
 /// Kills the leader once the members 0 and `next` have the same history, so that `next` wins by its
 /// higher number.
-fn let_lead(ensemble: &mut Ensemble, next: usize) {
+fn elect(ensemble: &mut Ensemble, next: usize) {
     let leader = ensemble.wait_for_leader();
     ensemble.wait_until("equal histories", || {
         let zxids = [0, next].map(|member| applied_zxid(ensemble.address(member)));
@@ -101,29 +104,34 @@ fn elect_plain_leader(name: &str, other: Subject) {
     let mut ensemble = Ensemble::new(name, &plan);
     ensemble.start_led_by(2);
     let member = ensemble.address(0);
-    let (mut marked, mut plain) = (connect_as_clickhouse(member), connect_plain(member));
-    marked.expect(ensure("/a", ""), "/a");
+    let mut clickhouse_client = connect_as_clickhouse(member);
+    let mut plain = connect_plain(member);
+    clickhouse_client.expect(create_if_absent("/a", ""), "/a");
     // A member with the option off offers nothing, whoever leads.
     connect_expecting_flags(ensemble.address(1), "-101").events_after_sync();
 
-    let_lead(&mut ensemble, 1);
-    marked.expect_close();
+    elect(&mut ensemble, 1);
+    clickhouse_client.expect_close();
     if other == Oxkeeper {
         plain.expect(set("/a", "its connection has outlasted the election"), "v1");
     }
-    assert_eq!(offered(member), "filtered_list multi_read multi_watches");
-    let mut reader = connect_expecting_flags(member, READ_FLAGS);
-    reader.expect(reads(&[exists("/none"), list("/a", ALL, false)]), "3 -101, 500 [] of 0");
+    assert_eq!(enabled_feature_flags(member), "filtered_list multi_read multi_watches");
+    let mut reader = connect_expecting_flags(member, READ_ONLY_FLAGS);
+    reader.expect(
+        multi_read(&[exists("/none"), filtered_list("/a", LIST_ALL, false)]),
+        "3 -101, 500 [] of 0",
+    );
     reader.expect(multi(&[request::create("/a/b", "")]), "1 /a/b");
-    reader.expect(multi(&[remove("/a", 2)]), "-5");
-    for write in [absent("/b", -1), ensure("/b", ""), remove("/a", 2)] {
-        connect_expecting_flags(member, READ_FLAGS).expect(write, "-6");
+    reader.expect(multi(&[remove_recursive("/a", 2)]), "-5");
+    for write in [check_not_exists("/b", -1), create_if_absent("/b", ""), remove_recursive("/a", 2)]
+    {
+        connect_expecting_flags(member, READ_ONLY_FLAGS).expect(write, "-6");
     }
 
     ensemble.start(2);
-    connect_expecting_flags(ensemble.address(2), READ_FLAGS).create(&["/a/c"]);
-    let_lead(&mut ensemble, 2);
-    connect_as_clickhouse(member).expect(remove("/a", 3), "ok");
+    connect_expecting_flags(ensemble.address(2), READ_ONLY_FLAGS).create(&["/a/c"]);
+    elect(&mut ensemble, 2);
+    connect_as_clickhouse(member).expect(remove_recursive("/a", 3), "ok");
     ensemble.assert_same_everywhere();
 }
 
@@ -135,21 +143,22 @@ cases!(write_flags_are_disabled_under_a_leader_without_the_dialect, elect_plain_
 
 /// Returns a write of an endless series, with its reply. A repeated, lost or overtaken write makes
 /// a later one fail, or shows in the sequential children of `root`.
-fn series(root: &str, number: usize) -> (Request, String) {
-    let (round, work) = (number / 4, format!("{root}/work"));
+fn nth_write(root: &str, number: usize) -> (Request, String) {
+    let round = number / 4;
+    let work = format!("{root}/work");
     match number % 4 {
-        0 => (ensure(&work, ""), work),
+        0 => (create_if_absent(&work, ""), work),
         1 => {
             let entry = format!("{root}/log/{round}-");
             let parts = [
-                absent(&format!("{work}/done"), -1),
-                ensure(&format!("{work}/done"), ""),
+                check_not_exists(&format!("{work}/done"), -1),
+                create_if_absent(&format!("{work}/done"), ""),
                 request::create_flags(&entry, 2),
             ];
             (multi(&parts), format!("501 ok, 502 {work}/done, 1 {entry}{round:010}"))
         }
-        2 => (remove(&work, 2), "ok".to_owned()),
-        _ => (absent(&work, -1), "ok".to_owned()),
+        2 => (remove_recursive(&work, 2), "ok".to_owned()),
+        _ => (check_not_exists(&work, -1), "ok".to_owned()),
     }
 }
 
@@ -164,17 +173,18 @@ fn write_through_an_election(ensemble: &mut Ensemble, root: &str) -> bool {
     let mut client = connect_as_clickhouse(member);
     client.create(&[root, &format!("{root}/log")]);
     for number in 0..IN_FLIGHT {
-        client.send(&series(root, number).0);
+        client.send(&nth_write(root, number).0);
     }
-    let (mut answered, first_epoch) = (0, client.last_zxid >> 32);
+    let mut answered = 0;
+    let first_epoch = client.last_zxid >> 32;
     while answered < WRITES {
         if answered + IN_FLIGHT < WRITES {
-            client.send(&series(root, answered + IN_FLIGHT).0);
+            client.send(&nth_write(root, answered + IN_FLIGHT).0);
         }
         if answered == KILLED_AT {
             ensemble.kill(leader);
         }
-        let (_, expected) = series(root, answered);
+        let (_, expected) = nth_write(root, answered);
         let Some(reply) = client.receive_text() else { break };
         assert_eq!(reply, expected, "write {answered}");
         answered += 1;
@@ -214,18 +224,21 @@ cases!(writes_are_applied_once_across_elections, write_through_elections, {
 });
 
 #[test]
-fn a_reload_keeps_the_flags_of_a_connection_or_closes_it() {
+fn a_reload_keeps_clickhouse_connections_unless_the_option_is_disabled() {
     let mut server = start(Options::usual());
-    let (mut marked, mut plain) =
-        (connect_as_clickhouse(server.address()), connect_plain(server.address()));
-    marked.expect(ensure("/a", ""), "/a");
+    let mut clickhouse_client = connect_as_clickhouse(server.address());
+    let mut plain = connect_plain(server.address());
+    clickhouse_client.expect(create_if_absent("/a", ""), "/a");
     reload(&server);
-    marked.expect(reads(&[exists("/none"), list("/a", ALL, false)]), "3 -101, 500 [] of 0");
-    marked.expect(remove("/a", 1), "ok");
+    clickhouse_client.expect(
+        multi_read(&[exists("/none"), filtered_list("/a", LIST_ALL, false)]),
+        "3 -101, 500 [] of 0",
+    );
+    clickhouse_client.expect(remove_recursive("/a", 1), "ok");
 
     server.options = server.options.clone().line(OPTION, "false");
     server.write_configuration();
     reload(&server);
-    marked.expect_close();
+    clickhouse_client.expect_close();
     plain.expect(exists("/a"), "-101");
 }

@@ -13,12 +13,12 @@ const READ: i32 = 1;
 const CREATE: i32 = 4;
 const DELETE: i32 = 8;
 
-fn without(path: &str, permission: i32) -> Request {
+fn create_without_permission(path: &str, permission: i32) -> Request {
     request::create_acl(path, &[acl(31 - permission, "world", "anyone")])
 }
 
 #[test]
-fn lists_are_filtered() {
+fn filtered_list_selects_persistent_or_ephemeral_children() {
     let server = start(Options::usual().line("extendedTypesEnabled", "true"));
     let mut client = connect_as_clickhouse(server.address());
     client.create(&["/a", "/a/p"]);
@@ -27,17 +27,17 @@ fn lists_are_filtered() {
     let container = request::create_as(op::CREATE_CONTAINER, "/a/c", None, &open(), 4);
     client.expect(container, "/a/c v0");
     client.expect(request::create_ttl("/a/t", &open(), 5, 1 << 30), "/a/t v0");
-    client.expect(list("/a", ALL, false), "[c e p t] of 4");
-    client.expect(list("/a", PERSISTENT, false), "[c p t] of 4");
-    client.expect(list("/a", EPHEMERAL, false), "[e] of 4");
-    client.expect(list("/a/p", EPHEMERAL, false), "[] of 0");
-    client.expect(list("/", PERSISTENT, false), "[a zookeeper] of 2");
-    client.expect(list("/none", ALL, false), "-101");
-    client.expect(list("/a", 3, false), "-8");
+    client.expect(filtered_list("/a", LIST_ALL, false), "[c e p t] of 4");
+    client.expect(filtered_list("/a", LIST_PERSISTENT, false), "[c p t] of 4");
+    client.expect(filtered_list("/a", LIST_EPHEMERAL, false), "[e] of 4");
+    client.expect(filtered_list("/a/p", LIST_EPHEMERAL, false), "[] of 0");
+    client.expect(filtered_list("/", LIST_PERSISTENT, false), "[a zookeeper] of 2");
+    client.expect(filtered_list("/none", LIST_ALL, false), "-101");
+    client.expect(filtered_list("/a", 3, false), "-8");
 }
 
 #[test]
-fn a_long_request_is_refused_by_its_header_with_its_limit() {
+fn an_oversized_request_is_rejected_and_its_limit_is_logged() {
     let server = start(Options::usual());
     for (length, code, limit) in [
         (2 << 20, op::SET_DATA, "greater than jute.maxbuffer=1048575"),
@@ -52,30 +52,34 @@ fn a_long_request_is_refused_by_its_header_with_its_limit() {
 }
 
 #[test]
-fn each_part_of_a_multi_read_answers_for_itself() {
+fn each_multi_read_operation_has_its_own_result() {
     let server = start(Options::usual());
     let mut client = connect_as_clickhouse(server.address());
     client.create(&["/a", "/a/b"]);
     let of = |path: &str| {
         let children = |code| request::read(code, path, false);
-        let lists = [children(op::CHILDREN), children(op::CHILDREN2), list(path, EPHEMERAL, false)];
+        let lists = [
+            children(op::CHILDREN),
+            children(op::CHILDREN2),
+            filtered_list(path, LIST_EPHEMERAL, false),
+        ];
         [[exists(path), get(path)].as_slice(), &lists].concat()
     };
     let found = "3 v0, 4 'd' v0, 8 [b], 12 [b] of 1, 500 [] of 1";
     let missing = "3 -101, 4 -101, 8 -101, 12 -101, 500 -101";
-    client.expect(reads(&[of("/none"), of("/a")].concat()), &format!("{missing}, {found}"));
-    client.expect(reads(&[]), "");
+    client.expect(multi_read(&[of("/none"), of("/a")].concat()), &format!("{missing}, {found}"));
+    client.expect(multi_read(&[]), "");
     // ClickHouse's largest batch.
-    client.expect(reads(&vec![exists("/none"); 10_000]), &vec!["3 -101"; 10_000].join(", "));
+    client.expect(multi_read(&vec![exists("/none"); 10_000]), &vec!["3 -101"; 10_000].join(", "));
 
     // The same request of another client has ZooKeeper's form.
-    let both = || reads(&[get("/none"), get("/a")]);
+    let both = || multi_read(&[get("/none"), get("/a")]);
     connect_plain(server.address()).expect(both(), "error -101, 4 'd' v0");
     client.expect(both(), "4 -101, 4 'd' v0");
 }
 
 #[test]
-fn a_znode_is_checked_to_be_absent() {
+fn check_not_exists_fails_only_for_a_matching_znode() {
     let server = start(Options::usual());
     let mut client = connect_as_clickhouse(server.address());
     client.create(&["/a"]);
@@ -89,19 +93,19 @@ fn a_znode_is_checked_to_be_absent() {
         ("/a", 0, "ok"),
         ("/", -1, "-110"),
     ] {
-        client.expect(absent(path, version), expected);
+        client.expect(check_not_exists(path, version), expected);
         let part = if expected == "ok" { "501" } else { "error" };
-        client.expect(multi(&[absent(path, version)]), &format!("{part} {expected}"));
+        client.expect(multi(&[check_not_exists(path, version)]), &format!("{part} {expected}"));
     }
     assert_eq!(difference(&before, &tree_of(server.address())), None);
 }
 
 #[test]
-fn a_znode_is_created_unless_it_exists() {
+fn create_if_not_exists_leaves_an_existing_znode_unchanged() {
     let server = start(Options::usual());
     let mut client = connect_as_clickhouse(server.address());
-    client.expect(ensure("/a", "first"), "/a");
-    client.expect(ensure_as("/a/e", "", 1), "/a/e");
+    client.expect(create_if_absent("/a", "first"), "/a");
+    client.expect(create_if_absent_with_flags("/a/e", "", 1), "/a/e");
     let before = tree_of(server.address());
     for (path, flags, expected) in [
         ("/a", 0, "/a"),
@@ -113,9 +117,12 @@ fn a_znode_is_created_unless_it_exists() {
         ("/a/s", 3, "-8"),
         ("relative", 0, "-8"),
     ] {
-        client.expect(ensure_as(path, "second", flags), expected);
+        client.expect(create_if_absent_with_flags(path, "second", flags), expected);
         let part = if expected == path { "502" } else { "error" };
-        client.expect(multi(&[ensure_as(path, "second", flags)]), &format!("{part} {expected}"));
+        client.expect(
+            multi(&[create_if_absent_with_flags(path, "second", flags)]),
+            &format!("{part} {expected}"),
+        );
     }
     assert_eq!(difference(&before, &tree_of(server.address())), None);
     client.expect(get("/a"), "'first' v0");
@@ -124,7 +131,7 @@ fn a_znode_is_created_unless_it_exists() {
 }
 
 #[test]
-fn a_subtree_is_removed_whole_or_not_at_all() {
+fn remove_recursive_is_atomic() {
     let server = start(Options::usual());
     let mut client = connect_as_clickhouse(server.address());
     let mut other = connect_plain(server.address());
@@ -140,43 +147,43 @@ fn a_subtree_is_removed_whole_or_not_at_all() {
         ("/zookeeper", 100, "-8"),
         ("/zookeeper/quota", 100, "-8"),
     ] {
-        client.expect(remove(path, limit), expected);
+        client.expect(remove_recursive(path, limit), expected);
         let part = if expected == "ok" { "503" } else { "error" };
-        client.expect(multi(&[remove(path, limit)]), &format!("{part} {expected}"));
+        client.expect(multi(&[remove_recursive(path, limit)]), &format!("{part} {expected}"));
     }
     assert_eq!(difference(&before, &tree_of(server.address())), None);
-    client.expect(remove("/a", 4), "ok");
-    client.expect(list("/", ALL, false), "[ab zookeeper] of 2");
+    client.expect(remove_recursive("/a", 4), "ok");
+    client.expect(filtered_list("/", LIST_ALL, false), "[ab zookeeper] of 2");
     // The end of its former owner's session must not take the new znode along.
     client.create(&["/a", "/a/e"]);
     other.expect(request::bare(op::CLOSE_SESSION), "ok");
     client.expect(exists("/a/e"), "v0");
     // The limit has no sign.
-    client.expect(remove("/a", u32::MAX), "ok");
+    client.expect(remove_recursive("/a", u32::MAX), "ok");
     client.expect(exists("/a"), "-101");
 }
 
 #[test]
-fn the_parts_of_a_multi_see_earlier_ones_and_fail_together() {
+fn multi_operations_see_earlier_ones_and_fail_together() {
     let server = start(Options::usual());
     let mut client = connect_as_clickhouse(server.address());
     client.create(&["/a", "/a/old", "/a/old/leaf"]);
     let parts = [
-        ensure("/a", "ignored"),
-        ensure("/a/new", "1"),
-        ensure("/a/new", "2"),
+        create_if_absent("/a", "ignored"),
+        create_if_absent("/a/new", "1"),
+        create_if_absent("/a/new", "2"),
         request::create("/a/new/leaf", ""),
         request::delete("/a/old/leaf", 0),
         request::check("/a", 0),
-        remove("/a", 4),
-        absent("/a", -1),
-        remove("/a", 1),
-        ensure("/a", "again"),
+        remove_recursive("/a", 4),
+        check_not_exists("/a", -1),
+        remove_recursive("/a", 1),
+        create_if_absent("/a", "again"),
         set("/a", "set"),
-        absent("/a", 0),
+        check_not_exists("/a", 0),
     ];
     let before = tree_of(server.address());
-    let failing = [&parts[..], &[absent("/a", 1), ensure("/b", "")]].concat();
+    let failing = [&parts[..], &[check_not_exists("/a", 1), create_if_absent("/b", "")]].concat();
     let errors = format!("{}error -110, error -2", "error 0, ".repeat(parts.len()));
     client.expect(multi(&failing), &errors);
     assert_eq!(difference(&before, &tree_of(server.address())), None);
@@ -185,26 +192,30 @@ fn the_parts_of_a_multi_see_earlier_ones_and_fail_together() {
         "502 /a, 502 /a/new, 502 /a/new, 1 /a/new/leaf, 2 ok, 13 ok, 503 ok, 501 ok, 503 ok, \
          502 /a, 5 v1, 501 ok",
     );
-    client.expect(reads(&[get("/a"), list("/a", ALL, false)]), "4 'set' v1, 500 [] of 0");
+    client.expect(
+        multi_read(&[get("/a"), filtered_list("/a", LIST_ALL, false)]),
+        "4 'set' v1, 500 [] of 0",
+    );
     // A removal ends with its own root, also where plain deletes stand around it.
     client.create(&["/a/x", "/a/x/y", "/a/z"]);
-    let deletes = [request::delete("/a/x/y", -1), remove("/a/x", 1), request::delete("/a/z", -1)];
+    let deletes =
+        [request::delete("/a/x/y", -1), remove_recursive("/a/x", 1), request::delete("/a/z", -1)];
     client.expect(multi(&deletes), "2 ok, 503 ok, 2 ok");
 }
 
 #[test]
-fn requests_see_writes_that_are_not_committed_yet() {
+fn pipelined_requests_see_earlier_uncommitted_writes() {
     let server = start(Options::usual().line("forceSync", "yes"));
     let mut client = connect_as_clickhouse(server.address());
     let round = [
-        (ensure("/a", ""), "/a"),
+        (create_if_absent("/a", ""), "/a"),
         (request::create("/a/b", ""), "/a/b"),
-        (ensure("/a/b/c", ""), "/a/b/c"),
-        (absent("/a/b/c", -1), "-110"),
-        (remove("/a", 2), "-111"),
-        (remove("/a", 3), "ok"),
-        (absent("/a/b", -1), "ok"),
-        (ensure("/a/b", ""), "-101"),
+        (create_if_absent("/a/b/c", ""), "/a/b/c"),
+        (check_not_exists("/a/b/c", -1), "-110"),
+        (remove_recursive("/a", 2), "-111"),
+        (remove_recursive("/a", 3), "ok"),
+        (check_not_exists("/a/b", -1), "ok"),
+        (create_if_absent("/a/b", ""), "-101"),
     ];
     let rounds = || round.iter().cycle().take(20 * round.len());
     for (request, _) in rounds() {
@@ -219,44 +230,45 @@ fn check_acls(_name: &str, eager: &str) {
     let server = start(Options::usual().property("zookeeper.enableEagerACLCheck", eager));
     let mut client = connect_as_clickhouse(server.address());
     client.create(&["/a", "/b", "/closed", "/closed/there"]);
-    client.expect(without("/a/secret", READ), "/a/secret");
-    client.expect(without("/b/keeps", DELETE), "/b/keeps");
+    client.expect(create_without_permission("/a/secret", READ), "/a/secret");
+    client.expect(create_without_permission("/b/keeps", DELETE), "/b/keeps");
     client.create(&["/b/keeps/child", "/b/free"]);
     let closed = [acl(31 - CREATE - DELETE, "world", "anyone")];
     client.expect(request::set_acl("/closed", &closed, -1), "v0");
 
-    client.expect(list("/a", ALL, false), "[secret] of 1");
-    client.expect(reads(&[get("/a/secret"), get("/a")]), "4 -102, 4 'd' v0");
-    let lists = [list("/a/secret", ALL, false), list("/a", EPHEMERAL, false)];
-    client.expect(reads(&lists), "500 -102, 500 -102");
+    client.expect(filtered_list("/a", LIST_ALL, false), "[secret] of 1");
+    client.expect(multi_read(&[get("/a/secret"), get("/a")]), "4 -102, 4 'd' v0");
+    let lists =
+        [filtered_list("/a/secret", LIST_ALL, false), filtered_list("/a", LIST_EPHEMERAL, false)];
+    client.expect(multi_read(&lists), "500 -102, 500 -102");
     for list in lists {
         client.expect(list, "-102");
     }
     let before = tree_of(server.address());
-    client.expect(ensure("/closed/there", ""), "/closed/there");
-    client.expect(multi(&[ensure("/closed/there", "")]), "502 /closed/there");
-    client.expect(absent("/a/secret", -1), "-110");
+    client.expect(create_if_absent("/closed/there", ""), "/closed/there");
+    client.expect(multi(&[create_if_absent("/closed/there", "")]), "502 /closed/there");
+    client.expect(check_not_exists("/a/secret", -1), "-110");
     let refused = [
-        absent("/a/secret", 7),
-        ensure("/closed/new", ""),
-        remove("/closed/there", 10),
-        remove("/b", 10),
+        check_not_exists("/a/secret", 7),
+        create_if_absent("/closed/new", ""),
+        remove_recursive("/closed/there", 10),
+        remove_recursive("/b", 10),
     ];
     for request in refused.clone() {
         client.expect(request.clone(), "-102");
-        client.expect(multi(&[ensure("/c", ""), request]), "error 0, error -102");
+        client.expect(multi(&[create_if_absent("/c", ""), request]), "error 0, error -102");
     }
     assert_eq!(difference(&before, &tree_of(server.address())), None);
 
     // As for a delete, only the parent's ACL counts.
-    client.expect(without("/b/leaf", DELETE), "/b/leaf");
-    client.expect(remove("/b/leaf", 1), "ok");
+    client.expect(create_without_permission("/b/leaf", DELETE), "/b/leaf");
+    client.expect(remove_recursive("/b/leaf", 1), "ok");
     let own = [acl(31, "auth", "")];
     let ensure_own = request::create_as(CREATE_IF_NOT_EXISTS, "/own", None, &own, 0);
     client.expect(ensure_own.clone(), "-114");
     client.expect(request::auth("digest", b"super:secret"), "ok");
     client.expect(ensure_own, "/own");
-    connect_as_clickhouse(server.address()).expect(reads(&[get("/own")]), "4 -102");
+    connect_as_clickhouse(server.address()).expect(multi_read(&[get("/own")]), "4 -102");
     client.expect(multi(&refused), "501 ok, 502 /closed/new, 503 ok, 503 ok");
 }
 
@@ -266,24 +278,27 @@ cases!(acls_are_enforced, check_acls, {
 });
 
 #[test]
-fn quotas_apply() {
+fn quotas_are_enforced() {
     let server = start(Options::usual().line("enforceQuota", "true"));
     let mut client = connect_as_clickhouse(server.address());
-    let (limits, usage) =
-        ("/zookeeper/quota/q/zookeeper_limits", "/zookeeper/quota/q/zookeeper_stats");
+    let limits = "/zookeeper/quota/q/zookeeper_limits";
+    let usage = "/zookeeper/quota/q/zookeeper_stats";
     client.create(&["/q", "/zookeeper/quota/q"]);
     let quota = "count=-1,bytes=-1=;byteHardLimit=10;countHardLimit=3";
     client.expect(request::create(limits, quota), limits);
     client.expect(request::create(usage, "count=0,bytes=0"), usage);
-    client.expect(ensure("/q/a", "more than ten bytes"), "-125");
-    client.expect(multi(&[ensure("/q/a", "12"), ensure("/q/a/b", "345")]), "502 /q/a, 502 /q/a/b");
+    client.expect(create_if_absent("/q/a", "more than ten bytes"), "-125");
+    client.expect(
+        multi(&[create_if_absent("/q/a", "12"), create_if_absent("/q/a/b", "345")]),
+        "502 /q/a, 502 /q/a/b",
+    );
     client.expect(get(usage), "'count=3,bytes=6' v0");
-    client.expect(ensure("/q/c", ""), "-125");
-    client.expect(multi(&[ensure("/q/c", "")]), "error -125");
-    client.expect(ensure("/q/a", "what changes nothing needs no room"), "/q/a");
-    client.expect(remove("/q/a", 2), "ok");
+    client.expect(create_if_absent("/q/c", ""), "-125");
+    client.expect(multi(&[create_if_absent("/q/c", "")]), "error -125");
+    client.expect(create_if_absent("/q/a", "what changes nothing needs no room"), "/q/a");
+    client.expect(remove_recursive("/q/a", 2), "ok");
     client.expect(get(usage), "'count=1,bytes=1' v0");
-    client.expect(ensure("/q/c", ""), "/q/c");
+    client.expect(create_if_absent("/q/c", ""), "/q/c");
 }
 
 #[test]
@@ -292,20 +307,25 @@ fn reads_set_watches_and_writes_fire_them() {
     let [mut writer, mut watcher] = [0; 2].map(|_| connect_as_clickhouse(server.address()));
     writer.create(&["/a", "/b", "/c", "/d", "/e", "/f", "/unwatched"]);
     let watch = |code, path| request::read(code, path, true);
-    watcher.call_text(&reads(&[
+    watcher.call_text(&multi_read(&[
         watch(op::EXISTS, "/a"),
         watch(op::DATA, "/b"),
         watch(op::CHILDREN, "/c"),
         watch(op::CHILDREN2, "/d"),
-        list("/e", EPHEMERAL, true),
+        filtered_list("/e", LIST_EPHEMERAL, true),
         get("/unwatched"),
         watch(op::EXISTS, "/awaited"),
         // As alone, these set no watch on a missing znode.
         watch(op::DATA, "/none"),
-        list("/none", ALL, true),
+        filtered_list("/none", LIST_ALL, true),
     ]));
-    watcher.expect(list("/f", PERSISTENT, true), "[] of 0");
-    let idle = [ensure("/a", ""), absent("/awaited", -1), absent("/c/x", -1), remove("/d/x", 1)];
+    watcher.expect(filtered_list("/f", LIST_PERSISTENT, true), "[] of 0");
+    let idle = [
+        create_if_absent("/a", ""),
+        check_not_exists("/awaited", -1),
+        check_not_exists("/c/x", -1),
+        remove_recursive("/d/x", 1),
+    ];
     writer.expect(multi(&idle), "502 /a, 501 ok, 501 ok, 503 ok");
     assert_eq!(watcher.events_after_sync(), [""; 0]);
     for expected in [
@@ -315,7 +335,9 @@ fn reads_set_watches_and_writes_fire_them() {
     ] {
         let sets = ["/a", "/b", "/unwatched"].map(|path| set(path, ""));
         let created = ["/c/x", "/d/x", "/e/x", "/f/x", "/awaited", "/none", "/none/x"];
-        writer.call_text(&multi(&[&sets[..], &created.map(|path| ensure(path, ""))].concat()));
+        writer.call_text(&multi(
+            &[&sets[..], &created.map(|path| create_if_absent(path, ""))].concat(),
+        ));
         assert_eq!(watcher.events_after_sync().join(", "), expected);
     }
 
@@ -324,7 +346,7 @@ fn reads_set_watches_and_writes_fire_them() {
     writer.create(&["/c/x/y"]);
     plain.expect(request::add_watch("/c", 1), "0");
     plain.call_text(&watch(op::CHILDREN, "/"));
-    writer.expect(remove("/c", 3), "ok");
+    writer.expect(remove_recursive("/c", 3), "ok");
     assert_eq!(
         plain.events_after_sync(),
         ["deleted /c/x/y", "deleted /c/x", "deleted /c", "children /"]
@@ -332,19 +354,24 @@ fn reads_set_watches_and_writes_fire_them() {
 }
 
 #[test]
-fn the_audit_log_has_what_was_done() {
+fn clickhouse_writes_appear_in_the_audit_log() {
     let mut server = start(Options::usual().line("audit.enable", "true"));
     let mut client = connect_as_clickhouse(server.address());
     for request in [
-        ensure("/a", ""),
-        ensure("/a", ""),
-        absent("/b", -1),
-        multi(&[ensure("/a", ""), ensure("/a/b", ""), set("/a", "x"), remove("/none", 1)]),
-        reads(&[get("/a"), list("/a", ALL, false)]),
-        ensure("/none/below", ""),
-        remove("/a", 1),
-        multi(&[ensure("/c", ""), absent("/a", -1)]),
-        remove("/a", 2),
+        create_if_absent("/a", ""),
+        create_if_absent("/a", ""),
+        check_not_exists("/b", -1),
+        multi(&[
+            create_if_absent("/a", ""),
+            create_if_absent("/a/b", ""),
+            set("/a", "x"),
+            remove_recursive("/none", 1),
+        ]),
+        multi_read(&[get("/a"), filtered_list("/a", LIST_ALL, false)]),
+        create_if_absent("/none/below", ""),
+        remove_recursive("/a", 1),
+        multi(&[create_if_absent("/c", ""), check_not_exists("/a", -1)]),
+        remove_recursive("/a", 2),
     ] {
         client.call_text(&request);
     }
@@ -370,10 +397,10 @@ fn the_audit_log_has_what_was_done() {
 }
 
 /// Creates so many children with names of 1,000 bytes.
-pub fn fill(client: &mut Client, parent: &str, count: usize) {
+pub fn create_long_children(client: &mut Client, parent: &str, count: usize) {
     client.create(&[parent]);
     let creates: Vec<Request> =
-        (0..count).map(|n| ensure(&format!("{parent}/{n:01000}"), "")).collect();
+        (0..count).map(|n| create_if_absent(&format!("{parent}/{n:01000}"), "")).collect();
     for chunk in creates.chunks(100) {
         assert!(client.call_text(&multi(chunk)).starts_with("502 "));
     }
@@ -384,12 +411,13 @@ fn transactions_and_replies_are_bounded() {
     let server = start(Options::usual());
     let mut client = connect_as_clickhouse(server.address());
     // Each of these removals fits into a transaction, and both together do not.
-    fill(&mut client, "/a", 400);
-    fill(&mut client, "/b", 400);
-    let (a, b) = (remove("/a", 10_000), remove("/b", 10_000));
+    create_long_children(&mut client, "/a", 400);
+    create_long_children(&mut client, "/b", 400);
+    let a = remove_recursive("/a", 10_000);
+    let b = remove_recursive("/b", 10_000);
     client.expect(multi(&[a.clone(), b]), "error 0, error -111");
-    fill(&mut client, "/b/more", 400);
-    client.expect(remove("/b", 10_000), "-111");
+    create_long_children(&mut client, "/b/more", 400);
+    client.expect(remove_recursive("/b", 10_000), "-111");
     client.expect(a, "ok");
 
     // Only data that are copied count towards the limit of a reply.
@@ -398,31 +426,32 @@ fn transactions_and_replies_are_bounded() {
     {
         let path = format!("/{bytes}");
         client.expect(request::create(&path, &"x".repeat(bytes)), &path);
-        let reply = client.call_text(&reads(&vec![get(&path); count]));
+        let reply = client.call_text(&multi_read(&vec![get(&path); count]));
         let mut parts: Vec<&str> = reply.split(", ").collect();
         assert_eq!(parts.len(), count);
         parts.dedup();
         let whole = format!("4 '{bytes} bytes' v0");
         assert_eq!(parts, [whole.as_str(), "4 -127"][..=usize::from(is_cut)]);
     }
-    client.expect(reads(&vec![get("/1000000"); 2200]), "-5");
+    client.expect(multi_read(&vec![get("/1000000"); 2200]), "-5");
 }
 
 #[test]
-fn only_multi_reads_of_the_dialect_may_exceed_the_buffer() {
+fn only_clickhouse_multi_reads_may_exceed_jute_maxbuffer() {
     let server = start(Options::usual());
     let path = format!("/{}", "x".repeat(1000));
-    let long = reads(&vec![get(&path); 10_000]);
+    let long = multi_read(&vec![get(&path); 10_000]);
     connect_as_clickhouse(server.address())
         .expect(long.clone(), &vec!["4 -101"; 10_000].join(", "));
     connect_plain(server.address()).expect(long, "closed");
-    connect_as_clickhouse(server.address()).expect(reads(&vec![get(&path); 34_000]), "closed");
-    connect_as_clickhouse(server.address()).expect(ensure("/a", &"x".repeat(1 << 20)), "closed");
+    connect_as_clickhouse(server.address()).expect(multi_read(&vec![get(&path); 34_000]), "closed");
+    connect_as_clickhouse(server.address())
+        .expect(create_if_absent("/a", &"x".repeat(1 << 20)), "closed");
     connect_plain(server.address()).expect(exists("/a"), "-101");
 }
 
 #[test]
-fn rate_limits_count_each_part_and_each_removed_znode() {
+fn rate_limits_count_each_multi_operation_and_removed_znode() {
     let directory = TemporaryDirectory::new();
     let file = directory.path.join("rates");
     let paths = ["/lists", "/reads", "/checks", "/creates", "/removals"];
@@ -432,7 +461,8 @@ fn rate_limits_count_each_part_and_each_removed_znode() {
         start(Options::usual().line("oxkeeper.rateLimitsFile", &file.display().to_string()));
     let mut client = connect_as_clickhouse(server.address());
     client.create(&["/removals"]);
-    let children: Vec<Request> = (0..500).map(|n| ensure(&format!("/removals/{n}"), "")).collect();
+    let children: Vec<Request> =
+        (0..500).map(|n| create_if_absent(&format!("/removals/{n}"), "")).collect();
     client.call_text(&multi(&children));
     // The creates must not count against the rule for the removal.
     server.terminate();
@@ -440,11 +470,11 @@ fn rate_limits_count_each_part_and_each_removed_znode() {
     server.restart();
     let mut client = connect_as_clickhouse(server.address());
     for (path, request) in paths.into_iter().zip([
-        reads(&vec![list("/lists", ALL, false); 500]),
-        reads(&vec![exists("/reads"); 500]),
-        multi(&vec![absent("/checks", -1); 500]),
-        multi(&vec![ensure("/creates", ""); 500]),
-        remove("/removals", 1000),
+        multi_read(&vec![filtered_list("/lists", LIST_ALL, false); 500]),
+        multi_read(&vec![exists("/reads"); 500]),
+        multi(&vec![check_not_exists("/checks", -1); 500]),
+        multi(&vec![create_if_absent("/creates", ""); 500]),
+        remove_recursive("/removals", 1000),
     ]) {
         // The second request finds the rate used up.
         client.call_text(&request);
@@ -454,17 +484,17 @@ fn rate_limits_count_each_part_and_each_removed_znode() {
 }
 
 #[test]
-fn a_request_that_is_cut_short_changes_nothing() {
+fn a_truncated_request_changes_nothing() {
     let server = start(Options::usual());
     connect_plain(server.address()).create(&["/a"]);
     let before = tree_of(server.address());
     for whole in [
-        list("/a", ALL, false),
-        absent("/b", -1),
-        ensure("/b", ""),
-        remove("/a", 1),
-        multi(&[ensure("/b", ""), remove("/a", 1)]),
-        reads(&[exists("/a"), list("/a", ALL, false)]),
+        filtered_list("/a", LIST_ALL, false),
+        check_not_exists("/b", -1),
+        create_if_absent("/b", ""),
+        remove_recursive("/a", 1),
+        multi(&[create_if_absent("/b", ""), remove_recursive("/a", 1)]),
+        multi_read(&[exists("/a"), filtered_list("/a", LIST_ALL, false)]),
     ] {
         for length in 0..whole.body.len() {
             let cut = Request { body: whole.body[..length].to_vec(), ..whole.clone() };
@@ -472,14 +502,14 @@ fn a_request_that_is_cut_short_changes_nothing() {
         }
     }
     // Neither kind of multi takes the parts of the other.
-    connect_as_clickhouse(server.address()).expect(reads(&[remove("/a", 1)]), "-5");
+    connect_as_clickhouse(server.address()).expect(multi_read(&[remove_recursive("/a", 1)]), "-5");
     connect_as_clickhouse(server.address())
-        .expect(multi(&[remove("/a", 1), list("/a", ALL, false)]), "-5");
+        .expect(multi(&[remove_recursive("/a", 1), filtered_list("/a", LIST_ALL, false)]), "-5");
     assert_eq!(difference(&before, &tree_of(server.address())), None);
 }
 
 #[test]
-fn the_operations_of_other_flags_are_unknown() {
+fn unsupported_keeper_operations_return_unimplemented() {
     let server = start(Options::usual());
     for code in (497..=499).chain(504..=508).chain([997]) {
         let mut client = connect_as_clickhouse(server.address());

@@ -1,4 +1,4 @@
-//! What an operator sees: the word `ftfl`, and the warnings about a tree that was copied from
+//! What an operator sees: the command `ftfl`, and the warnings about a tree that was copied from
 //! ClickHouse Keeper.
 
 use crate::clickhouse::dialect::*;
@@ -12,10 +12,10 @@ use std::net::SocketAddr;
 const REMEDY: &str = "deleteall /keeper";
 
 /// Returns the names of the flags that `ftfl` shows as offered.
-pub fn offered(address: SocketAddr) -> String {
-    let answer = four_letter(address, b"ftfl").expect("an answer");
-    assert_eq!(answer.lines().count(), 16, "{answer}");
-    answer.lines().filter_map(|line| line.strip_suffix("\t1")).collect::<Vec<_>>().join(" ")
+pub fn enabled_feature_flags(address: SocketAddr) -> String {
+    let response = four_letter(address, b"ftfl").expect("an answer");
+    assert_eq!(response.lines().count(), 16, "{response}");
+    response.lines().filter_map(|line| line.strip_suffix("\t1")).collect::<Vec<_>>().join(" ")
 }
 
 /// Runs a subcommand, in which `SERVER` stands for the server's address.
@@ -32,13 +32,16 @@ fn health(server: &Server) -> String {
 }
 
 #[test]
-fn the_word_lists_the_flags_if_the_whitelist_allows_it() {
+fn ftfl_lists_the_feature_flags_if_whitelisted() {
     let server = start(Options::default().line("4lw.commands.whitelist", "ftfl"));
-    let answer = four_letter(server.address(), b"ftfl").expect("an answer");
+    let response = four_letter(server.address(), b"ftfl").expect("an answer");
     let first = "filtered_list\t1\nmulti_read\t1\ncheck_not_exists\t1\ncreate_if_not_exists\t1\n\
                  remove_recursive\t1\nmulti_watches\t1\ncheck_stat\t0\n";
-    assert!(answer.starts_with(first) && answer.ends_with("list_with_options\t0\n"), "{answer}");
-    assert_eq!(answer.matches("\t1").count(), 6);
+    assert!(
+        response.starts_with(first) && response.ends_with("list_with_options\t0\n"),
+        "{response}"
+    );
+    assert_eq!(response.matches("\t1").count(), 6);
 
     let refusal = four_letter(start(Options::default()).address(), b"ftfl").expect("an answer");
     assert_eq!(refusal, "ftfl is not executed because it is not in the whitelist.\n");
@@ -51,28 +54,29 @@ fn the_word_lists_the_flags_if_the_whitelist_allows_it() {
 fn create_keeper_znodes(_name: &str, value: &str) {
     let options = Options::usual().line("preAllocSize", "64").line(OPTION, value);
     let mut server = Server::start(Subject::Oxkeeper, &options);
-    let is_named =
+    let is_reported =
         |text: &str, path| text.lines().any(|line| line.contains(path) && line.contains(REMEDY));
     let mut client = connect_plain(server.address());
     client.create(&["/keeper", "/keeper/own"]);
     assert!(!health(&server).contains("keeper-znodes"));
     assert!(!run(&server, "preflight zoo.cfg").output.contains(REMEDY));
 
-    client.create(&[FLAGS_PATH, "/keeper/api_version"]);
-    server.wait_until("the remedy in the log", || is_named(&server.log(), FLAGS_PATH));
-    assert!(is_named(&run(&server, "status SERVER").output, FLAGS_PATH));
+    client.create(&[FEATURE_FLAGS_PATH, "/keeper/api_version"]);
+    server.wait_until("the remedy in the log", || is_reported(&server.log(), FEATURE_FLAGS_PATH));
+    assert!(is_reported(&run(&server, "status SERVER").output, FEATURE_FLAGS_PATH));
     assert!(health(&server).contains("keeper-znodes"));
     // No snapshot has the znodes yet.
     server.kill();
-    assert!(is_named(&run(&server, "preflight zoo.cfg").output, FLAGS_PATH));
+    assert!(is_reported(&run(&server, "preflight zoo.cfg").output, FEATURE_FLAGS_PATH));
     std::fs::remove_file(server.log_path()).expect("a log");
     server.restart();
-    server.wait_until("the remedy in the new log", || is_named(&server.log(), FLAGS_PATH));
+    server
+        .wait_until("the remedy in the new log", || is_reported(&server.log(), FEATURE_FLAGS_PATH));
 
     // ClickHouse reads the other znode if the first one is missing.
-    connect_plain(server.address()).expect(request::delete(FLAGS_PATH, -1), "ok");
+    connect_plain(server.address()).expect(request::delete(FEATURE_FLAGS_PATH, -1), "ok");
     for text in ["status SERVER", "preflight zoo.cfg"].map(|it| run(&server, it).output) {
-        assert!(is_named(&text, "contains /keeper/api_version"), "{text}");
+        assert!(is_reported(&text, "contains /keeper/api_version"), "{text}");
     }
     run(&server, &format!("cli -server SERVER {REMEDY}"));
     assert!(!health(&server).contains("keeper-znodes"));
@@ -85,22 +89,22 @@ cases!(copied_keeper_znodes_are_reported, create_keeper_znodes, {
 });
 
 #[test]
-fn the_dialect_is_off_while_the_real_flags_exist() {
+fn a_stored_feature_flags_znode_disables_the_clickhouse_dialect() {
     let server = start(Options::usual());
-    let (mut marked, mut plain) =
-        (connect_as_clickhouse(server.address()), connect_plain(server.address()));
-    plain.create(&["/keeper", FLAGS_PATH]);
-    marked.expect_close();
-    assert_eq!(offered(server.address()), "");
-    let mut misled = connect_expecting_flags(server.address(), "'d' v0");
-    misled.expect(reads(&[get("/none")]), "error -101");
-    misled.expect(ensure("/a", ""), "-6");
-    plain.expect(request::delete(FLAGS_PATH, -1), "ok");
-    connect_as_clickhouse(server.address()).expect(ensure("/a", ""), "/a");
+    let mut clickhouse_client = connect_as_clickhouse(server.address());
+    let mut plain = connect_plain(server.address());
+    plain.create(&["/keeper", FEATURE_FLAGS_PATH]);
+    clickhouse_client.expect_close();
+    assert_eq!(enabled_feature_flags(server.address()), "");
+    let mut client = connect_expecting_flags(server.address(), "'d' v0");
+    client.expect(multi_read(&[get("/none")]), "error -101");
+    client.expect(create_if_absent("/a", ""), "-6");
+    plain.expect(request::delete(FEATURE_FLAGS_PATH, -1), "ok");
+    connect_as_clickhouse(server.address()).expect(create_if_absent("/a", ""), "/a");
 }
 
 #[test]
-fn import_warns_of_them_and_can_skip_them() {
+fn import_warns_about_keeper_znodes_and_can_skip_them() {
     let server = start(Options::usual());
     let mut client = connect_plain(server.address());
     client.create(&["/old", "/old/keeper", "/old/keeper/feature_flags", "/old/keeper/api_version"]);
@@ -126,10 +130,10 @@ fn import_warns_of_them_and_can_skip_them() {
         "{outcome:?}"
     );
     client.expect(exists("/keeper"), "-101");
-    client.expect(reads(&[get("/keepers"), get("/tables/keeper")]), "4 'd' v0, 4 'd' v0");
+    client.expect(multi_read(&[get("/keepers"), get("/tables/keeper")]), "4 'd' v0, 4 'd' v0");
 
     assert_eq!(warnings("SERVER import keeper.json /keeper"), 2);
-    client.expect(get(FLAGS_PATH), "'d' v0");
+    client.expect(get(FEATURE_FLAGS_PATH), "'d' v0");
     assert_eq!(warnings("SERVER/keeper import -f keeper.json /"), 2);
 }
 

@@ -1,4 +1,4 @@
-//! Files are damaged under a running server, which then holds the only good copy.
+//! Files are corrupted under a running server, which then holds the only good copy.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
@@ -12,13 +12,13 @@ use oxkeeper_compat_tests::subject::{Server, TemporaryDirectory, four_letter};
 use oxkeeper_compat_tests::wire::{op, request};
 
 use crate::reload::sessions::{connect, receive_unless_closed};
-use crate::reload::{OURS, Standalone, plan};
+use crate::reload::{OXKEEPER, Standalone, plan};
 
 fn health(server: &Server) -> String {
     four_letter(server.address(), b"hlth").expect("an answer")
 }
 
-fn assert_has(server: &Server, paths: &[&str]) {
+fn assert_znodes_exist(server: &Server, paths: &[&str]) {
     let mut client = connect(server.address());
     for path in paths {
         client.call_ok(&request::read(op::EXISTS, path, false));
@@ -37,7 +37,7 @@ fn change_files_and_reload(_name: &str, change: fn(&Path) -> std::io::Result<()>
     client.call_ok(&request::create("/after", ""));
     server.kill();
     server.restart();
-    assert_has(server, &["/before", "/after"]);
+    assert_znodes_exist(server, &["/before", "/after"]);
 }
 
 cases!(a_reload_repairs_the_files_first, change_files_and_reload, {
@@ -48,18 +48,18 @@ cases!(a_reload_repairs_the_files_first, change_files_and_reload, {
 });
 
 #[test]
-fn a_stop_saves_what_went_into_a_removed_log() {
+fn shutdown_saves_the_writes_of_a_deleted_log() {
     let Standalone { server, .. } = &mut Standalone::start(|options| options);
     let mut client = connect(server.address());
     fs::remove_file(server.data_directory().join("version-2/log.1")).expect("the open log");
     client.call_ok(&request::create("/after", ""));
     server.terminate();
     server.restart();
-    assert_has(server, &["/after"]);
+    assert_znodes_exist(server, &["/after"]);
 }
 
 #[test]
-fn without_a_repair_there_is_no_reload_and_no_write() {
+fn reloads_and_writes_are_refused_while_files_cannot_be_repaired() {
     let Standalone { server, .. } = &Standalone::start(|options| options);
     let [mut reader, mut writer] = [0, 1].map(|_| connect(server.address()));
     writer.call_ok(&request::create("/before", ""));
@@ -79,13 +79,13 @@ fn without_a_repair_there_is_no_reload_and_no_write() {
     fs::remove_file(files.join("snapshot.ffff")).expect("written");
     reload(server);
     reader.call_ok(&request::create("/refused", ""));
-    assert_has(server, &["/before"]);
+    assert_znodes_exist(server, &["/before"]);
 }
 
 #[test]
 fn members_keep_their_clients_and_votes_when_all_lose_their_files() {
     let files = TemporaryDirectory::new();
-    let mut ensemble = Ensemble::new("reload repairs", &plan(&files.path, &[OURS; 3], &[]));
+    let mut ensemble = Ensemble::new("reload repairs", &plan(&files.path, &[OXKEEPER; 3], &[]));
     ensemble.start_led_by(2);
     for (index, member) in ensemble.members.iter().enumerate() {
         let mut client = connect(member.server.address());
@@ -105,13 +105,13 @@ fn members_keep_their_clients_and_votes_when_all_lose_their_files() {
         ensemble.spawn(index);
     }
     let leader = ensemble.wait_for_leader_among(&[0, 1]);
-    assert_has(&ensemble.members[leader].server, &["/0", "/1", "/2"]);
+    assert_znodes_exist(&ensemble.members[leader].server, &["/0", "/1", "/2"]);
 }
 
 #[test]
 fn members_wait_in_an_election_until_a_replacement_directory_is_removed() {
     let files = TemporaryDirectory::new();
-    let mut ensemble = Ensemble::new("replaced directory", &plan(&files.path, &[OURS; 3], &[]));
+    let mut ensemble = Ensemble::new("replaced directory", &plan(&files.path, &[OXKEEPER; 3], &[]));
     ensemble.start_led_by(2);
     connect(ensemble.address(0)).call_ok(&request::create("/before", ""));
     ensemble.wait_until_logged(1, b"/before");
@@ -123,7 +123,7 @@ fn members_wait_in_an_election_until_a_replacement_directory_is_removed() {
     ensemble.members[1].server.wait_for_log("replaced by another directory");
     fs::remove_dir(directory).expect("the server has written nothing there");
     ensemble.wait_for_leader_among(&[0, 1]);
-    assert_has(&ensemble.members[1].server, &["/before"]);
+    assert_znodes_exist(&ensemble.members[1].server, &["/before"]);
 }
 
 fn files_named(server: &Server, prefix: &str) -> Vec<PathBuf> {
@@ -133,7 +133,7 @@ fn files_named(server: &Server, prefix: &str) -> Vec<PathBuf> {
 }
 
 #[test]
-fn a_stop_keeps_both_the_tree_and_a_backup_that_was_moved_in() {
+fn swapping_a_live_data_directory_for_a_backup_preserves_both() {
     let Standalone { server, .. } = &mut Standalone::start(|options| options);
     let [files, backup, old] =
         ["version-2", "backup", "old"].map(|name| server.data_directory().join(name));
@@ -162,19 +162,19 @@ fn a_stop_keeps_both_the_tree_and_a_backup_that_was_moved_in() {
 
     assert!(server.terminate().success());
     server.restart();
-    assert_has(server, &["/before"]);
+    assert_znodes_exist(server, &["/before"]);
     connect(server.address()).call_ok(&request::create("/undone", ""));
 
     server.terminate();
     fs::rename(&files, backup).and_then(|()| fs::rename(old, &files)).expect("our files");
     server.restart();
-    assert_has(server, &["/later", "/moved"]);
+    assert_znodes_exist(server, &["/later", "/moved"]);
 }
 
 #[test]
 fn members_repair_their_logs_in_an_election() {
     let files = TemporaryDirectory::new();
-    let mut ensemble = Ensemble::new("election repairs", &plan(&files.path, &[OURS; 3], &[]));
+    let mut ensemble = Ensemble::new("election repairs", &plan(&files.path, &[OXKEEPER; 3], &[]));
     ensemble.start_led_by(2);
     let [first, second] = [0, 1].map(|index| &ensemble.members[index].server);
     let mut client = connect(second.address());
@@ -200,7 +200,7 @@ fn members_repair_their_logs_in_an_election() {
     }
     let leader = ensemble.wait_for_leader_among(&[0, 1]);
     let server = &ensemble.members[leader].server;
-    assert_has(server, &["/before"]);
+    assert_znodes_exist(server, &["/before"]);
 
     // A snapshot does not help against a foreign epoch.
     let snapshots = files_named(server, "snapshot.").len();
@@ -218,7 +218,8 @@ fn removing_the_logs_of_a_full_disk_makes_room_for_the_repair() {
         &mut Standalone::start(|options| options.line("dataDir", &data.display().to_string()));
     let mut client = connect(server.address());
     // The tree outgrows the reserve, so the snapshot also needs the space of the log.
-    let (mut created, value) = (0, "x".repeat(500_000));
+    let mut created = 0;
+    let value = "x".repeat(500_000);
     loop {
         client.send(&request::create(&format!("/{created}"), &value));
         if receive_unless_closed(&mut client).is_none_or(|reply| !reply.is_ok()) {
@@ -229,13 +230,13 @@ fn removing_the_logs_of_a_full_disk_makes_room_for_the_repair() {
     fs::remove_file(data.join("version-2/log.1")).expect("the open log");
     assert!(server.terminate().success());
     server.restart();
-    assert_has(server, &[&format!("/{}", created - 1)]);
+    assert_znodes_exist(server, &[&format!("/{}", created - 1)]);
 }
 
 #[test]
 fn a_leader_that_cannot_log_gives_up_the_leadership() {
     let files = TemporaryDirectory::new();
-    let mut ensemble = Ensemble::new("blocked leader", &plan(&files.path, &[OURS; 3], &[]));
+    let mut ensemble = Ensemble::new("blocked leader", &plan(&files.path, &[OXKEEPER; 3], &[]));
     ensemble.start_led_by(2);
     let leader = &ensemble.members[2].server;
     let mut client = connect(ensemble.members[0].server.address());
@@ -254,5 +255,5 @@ fn a_leader_that_cannot_log_gives_up_the_leadership() {
     }
     leader.wait_for_log("MiB of transactions are waiting");
     let successor = ensemble.wait_for_leader_among(&[0, 1]);
-    assert_has(&ensemble.members[successor].server, &["/large/33"]);
+    assert_znodes_exist(&ensemble.members[successor].server, &["/large/33"]);
 }

@@ -3,13 +3,13 @@
 use std::fs;
 
 use oxkeeper_compat_tests::ensemble::Ensemble;
-use oxkeeper_compat_tests::reload::{BROKEN, Installation, NO_RESULT, reload, try_reload};
+use oxkeeper_compat_tests::reload::{BROKEN, EXIT_NO_RESULT, Installation, reload, try_reload};
 use oxkeeper_compat_tests::subject::{TemporaryDirectory, free_port, oxkeeper_program};
 use oxkeeper_compat_tests::wire::{op, request};
 
-use crate::reload::pause::Pause;
-use crate::reload::sessions::{CHANGED, connect, events_after_sync};
-use crate::reload::{OURS, plan};
+use crate::reload::pause::PausedReload;
+use crate::reload::sessions::{NODE_DATA_CHANGED, connect, events_after_sync};
+use crate::reload::{OXKEEPER, plan};
 
 /// Sets the host (0), the quorum port (1) or the election port (2) of these servers.
 fn with_field(config: &str, servers: &[u8], field: usize, value: impl Fn() -> String) -> String {
@@ -24,20 +24,20 @@ fn with_field(config: &str, servers: &[u8], field: usize, value: impl Fn() -> St
 }
 
 #[test]
-fn wrong_server_lines_are_refused_and_right_ones_are_announced() {
+fn a_reload_rejects_wrong_server_lines_and_applies_valid_ones() {
     const CONFIG: &str = "/zookeeper/config";
     let files = TemporaryDirectory::new();
-    let mut ensemble = Ensemble::new("reload members", &plan(&files.path, &[OURS; 3], &[]));
+    let mut ensemble = Ensemble::new("reload members", &plan(&files.path, &[OXKEEPER; 3], &[]));
     ensemble.start_led_by(2);
     let server = &ensemble.members[2].server;
     let mut watcher = connect(server.address());
-    let right = fs::read_to_string(server.configuration()).expect("written");
+    let valid = fs::read_to_string(server.configuration()).expect("written");
     let port = || free_port().to_string();
     for (wrong, reason) in [
         // An empty label fails without a name server.
-        (with_field(&right, &[3], 0, || "mistyped..invalid".to_owned()), "cannot resolve"),
-        (with_field(&right, &[1, 2], 1, port), "cannot join the leader"),
-        (with_field(&right, &[1, 2], 2, port), "cannot join the leader"),
+        (with_field(&valid, &[3], 0, || "mistyped..invalid".to_owned()), "cannot resolve"),
+        (with_field(&valid, &[1, 2], 1, port), "cannot join the leader"),
+        (with_field(&valid, &[1, 2], 2, port), "cannot join the leader"),
     ] {
         fs::write(server.configuration(), wrong).expect("writable");
         let outcome = try_reload(server.process_id());
@@ -45,10 +45,12 @@ fn wrong_server_lines_are_refused_and_right_ones_are_announced() {
     }
 
     watcher.call_ok(&request::read(op::DATA, CONFIG, true));
-    let larger = format!("{right}\nserver.4=127.0.0.1:{}:{}:observer\n", port(), port());
+    let larger = format!("{valid}\nserver.4=127.0.0.1:{}:{}:observer\n", port(), port());
     let binary = oxkeeper_program().canonicalize().expect("built");
     let running = format!("{} from {}\n", env!("CARGO_PKG_VERSION"), binary.display());
-    for (config, events) in [(right, vec![]), (larger, vec![(CHANGED, CONFIG.to_owned())])] {
+    for (config, events) in
+        [(valid, vec![]), (larger, vec![(NODE_DATA_CHANGED, CONFIG.to_owned())])]
+    {
         fs::write(server.configuration(), config).expect("writable");
         let result = reload(server);
         assert!(result.ends_with(&running), "{result}");
@@ -60,15 +62,15 @@ fn wrong_server_lines_are_refused_and_right_ones_are_announced() {
 #[ignore = "the result waits for initLimit"]
 fn a_member_that_does_not_rejoin_reports_a_failure() {
     let files = TemporaryDirectory::new();
-    let mut ensemble = Ensemble::new("reload outside", &plan(&files.path, &[OURS; 3], &[]));
+    let mut ensemble = Ensemble::new("reload outside", &plan(&files.path, &[OXKEEPER; 3], &[]));
     let installation = Installation::of(&mut ensemble.members[0].server);
     ensemble.start_led_by(2);
     let _client = connect(ensemble.address(0));
-    let pause = Pause::begin(&ensemble.members[0].server, &installation);
+    let pause = PausedReload::begin(&ensemble.members[0].server, &installation);
     for other in 1..3 {
         ensemble.kill(other);
     }
-    let outcome = pause.end();
-    assert_eq!(outcome.code, Some(NO_RESULT), "{outcome:?}");
+    let outcome = pause.resume();
+    assert_eq!(outcome.code, Some(EXIT_NO_RESULT), "{outcome:?}");
     assert!(outcome.errors.contains("0 connections kept, 1 closed"), "{outcome:?}");
 }

@@ -1,6 +1,6 @@
-//! Holds a reload at the moment when the old program is gone and the new one has not begun.
+//! Holds a reload at the moment when the old binary is gone and the new one has not begun.
 //!
-//! The program on the disk is replaced by a script that runs the real one. Only when it finds
+//! The binary on the disk is replaced by a script that runs the real one. Only when it finds
 //! itself in the server's own process, and not in that of the check, it first waits for a line
 //! from a named pipe.
 
@@ -13,21 +13,21 @@ use oxkeeper_compat_tests::reload::{Installation, try_reload};
 use oxkeeper_compat_tests::subject::{Server, TemporaryDirectory, oxkeeper_program};
 use oxkeeper_compat_tests::tools::Outcome;
 
-pub struct Pause {
-    gate: PathBuf,
+pub struct PausedReload {
+    fifo: PathBuf,
     command: JoinHandle<Outcome>,
     _directory: TemporaryDirectory,
 }
 
-impl Pause {
-    /// Begins a reload, and waits until the old program is gone.
-    pub fn begin(server: &Server, installation: &Installation) -> Pause {
+impl PausedReload {
+    /// Begins a reload, and waits until the old binary is gone.
+    pub fn begin(server: &Server, installation: &Installation) -> PausedReload {
         let directory = TemporaryDirectory::new();
-        let [gate, reached] = ["gate", "reached"].map(|name| directory.path.join(name));
-        assert!(Command::new("mkfifo").arg(&gate).status().expect("mkfifo runs").success());
+        let [fifo, reached] = ["gate", "reached"].map(|name| directory.path.join(name));
+        assert!(Command::new("mkfifo").arg(&fifo).status().expect("mkfifo runs").success());
         let process = server.process_id();
         let script = format!(
-            "#!/bin/bash\nif [ $$ = {process} ]; then : >{reached:?}; read -r _ <{gate:?}; fi\n\
+            "#!/bin/bash\nif [ $$ = {process} ]; then : >{reached:?}; read -r _ <{fifo:?}; fi\n\
              exec -a \"$0\" {:?} \"$@\"\n",
             oxkeeper_program()
         );
@@ -36,12 +36,12 @@ impl Pause {
         server.wait_until("the pause", || reached.exists() || command.is_finished());
         assert!(reached.exists(), "{:?}\n{}", command.join(), server.log_tail());
         installation.link(&oxkeeper_program());
-        Pause { gate, command, _directory: directory }
+        PausedReload { fifo, command, _directory: directory }
     }
 
-    /// Lets the new program begin, and returns the result of the reload.
-    pub fn end(self) -> Outcome {
-        fs::write(&self.gate, "\n").expect("the script reads it");
+    /// Lets the new binary begin, and returns the result of the reload.
+    pub fn resume(self) -> Outcome {
+        fs::write(&self.fifo, "\n").expect("the script reads it");
         self.outcome()
     }
 

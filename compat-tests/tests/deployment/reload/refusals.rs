@@ -1,5 +1,5 @@
-//! It is safe to try: the old server goes on if the new one could not, and a crash in the middle is
-//! no worse than at any other time.
+//! Failed reloads: the old server continues if the new one cannot start, and a crash during a
+//! reload loses nothing.
 
 use std::fs;
 use std::net::TcpListener;
@@ -10,35 +10,37 @@ use oxkeeper_compat_tests::connection::ReceiveError;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Mode};
 use oxkeeper_compat_tests::load::{Load, wait_for_replies};
 use oxkeeper_compat_tests::reload::{
-    BROKEN, Installation, NO_RESULT, RESTART_INSTEAD, reload, try_reload,
+    BROKEN, EXIT_NO_RESULT, EXIT_RESTART_REQUIRED, Installation, reload, try_reload,
 };
 use oxkeeper_compat_tests::subject::{Server, TemporaryDirectory, oxkeeper_program};
 use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_testkit::{TIMEOUT, is_soak, seed};
 
-use crate::reload::pause::Pause;
-use crate::reload::sessions::{CHANGED, PERSISTENT, connect, connect_with_sasl, events_after_sync};
-use crate::reload::{OURS, Standalone, configure, plan};
+use crate::reload::pause::PausedReload;
+use crate::reload::sessions::{
+    NODE_DATA_CHANGED, PERSISTENT_WATCH, connect, connect_with_sasl, events_after_sync,
+};
+use crate::reload::{OXKEEPER, Standalone, configure, plan};
 
 /// A client that shows that its server still writes and fires watches.
-struct Witness(Client);
+struct Probe(Client);
 
-impl Witness {
-    fn of(server: &Server) -> Witness {
+impl Probe {
+    fn of(server: &Server) -> Probe {
         let mut client = connect_with_sasl(server.address(), "bob", "bobsecret");
-        client.call_ok(&request::add_watch("/", PERSISTENT));
-        Witness(client)
+        client.call_ok(&request::add_watch("/", PERSISTENT_WATCH));
+        Probe(client)
     }
 
     #[track_caller]
-    fn is_served(&mut self) {
+    fn assert_served(&mut self) {
         self.0.call_ok(&request::set_data("/", None, -1));
-        assert_eq!(events_after_sync(&mut self.0), [(CHANGED, "/".to_owned())]);
+        assert_eq!(events_after_sync(&mut self.0), [(NODE_DATA_CHANGED, "/".to_owned())]);
     }
 
     /// Asks for a reload that the server must refuse, with a reason that has this text.
     #[track_caller]
-    fn sees_refusal(&mut self, server: &Server, code: i32, reason: &str) {
+    fn assert_reload_refused(&mut self, server: &Server, code: i32, reason: &str) {
         let logged = server.log().len();
         let outcome = try_reload(server.process_id());
         assert!(outcome.code == Some(code) && outcome.errors.contains(reason), "{outcome:?}");
@@ -47,52 +49,52 @@ impl Witness {
                 .split_once("Reload refused")
                 .is_some_and(|(_, rest)| rest.contains(reason))
         });
-        self.is_served();
+        self.assert_served();
     }
 }
 
 #[test]
 fn a_broken_configuration_leaves_the_old_server_running() {
     let Standalone { server, .. } = &mut Standalone::start(|options| options);
-    let mut witness = Witness::of(server);
+    let mut probe = Probe::of(server);
     let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let taken_port = taken.local_addr().expect("bound").port().to_string();
     let elsewhere = server.directory.join("elsewhere").display().to_string();
-    let right = server.options.clone();
+    let valid = server.options.clone();
     type Lines<'a> = &'a [(&'a str, &'a str)];
     let cases: &[(Lines, i32, &str)] = &[
         (&[("tickTime", "abc")], BROKEN, "tickTime"),
         (&[("clientPort", &taken_port)], BROKEN, &taken_port),
         (&[("secureClientPort", "0"), ("ssl.keyStore.location", "/none.pem")], BROKEN, "/none.pem"),
-        (&[("dataDir", &elsewhere)], RESTART_INSTEAD, "dataDir"),
+        (&[("dataDir", &elsewhere)], EXIT_RESTART_REQUIRED, "dataDir"),
         (&[("dataLogDir", &elsewhere)], BROKEN, "move the files"),
     ];
     for (lines, code, reason) in cases {
         configure(server, lines);
-        witness.sees_refusal(server, *code, reason);
-        server.options = right.clone();
+        probe.assert_reload_refused(server, *code, reason);
+        server.options = valid.clone();
     }
     assert!(!Path::new(&elsewhere).exists(), "the check has made a directory");
     fs::remove_file(server.configuration()).expect("written");
-    witness.sees_refusal(server, BROKEN, "zoo.cfg");
+    probe.assert_reload_refused(server, BROKEN, "zoo.cfg");
     server.write_configuration();
     let jaas = server.directory.join("server.jaas");
     fs::write(&jaas, "Server {").expect("writable");
-    witness.sees_refusal(server, BROKEN, "server.jaas");
+    probe.assert_reload_refused(server, BROKEN, "server.jaas");
     fs::write(&jaas, oxkeeper_compat_tests::client_security::JAAS).expect("writable");
     reload(server);
-    witness.is_served();
+    probe.assert_served();
 }
 
 #[test]
-fn a_broken_program_leaves_the_old_server_running() {
+fn a_broken_binary_leaves_the_old_server_running() {
     let Standalone { server, installation, .. } = &Standalone::start(|options| options);
-    let mut witness = Witness::of(server);
-    let program = fs::read(oxkeeper_program()).expect("built");
+    let mut probe = Probe::of(server);
+    let binary = fs::read(oxkeeper_program()).expect("built");
     let mut cases: Vec<(&[u8], u32)> = vec![
         (b"", 0o755),
         (b"\x00\x01garbage", 0o755),
-        (&program[..100_000], 0o755),
+        (&binary[..100_000], 0o755),
         (b"#!/bin/sh\nexit 0\n", 0o644),
         (b"#!/bin/sh\nexit 0\n", 0o755),
         (b"#!/bin/sh\necho 'error while loading shared libraries' >&2; exit 127\n", 0o755),
@@ -107,52 +109,52 @@ fn a_broken_program_leaves_the_old_server_running() {
     for (content, mode) in cases {
         println!("{:o}: {}", mode, content[..content.len().min(80)].escape_ascii());
         installation.write(content, mode);
-        witness.sees_refusal(server, BROKEN, "bin/oxkeeper");
+        probe.assert_reload_refused(server, BROKEN, "bin/oxkeeper");
     }
     fs::remove_file(&installation.path).expect("written");
-    witness.sees_refusal(server, BROKEN, "bin/oxkeeper");
+    probe.assert_reload_refused(server, BROKEN, "bin/oxkeeper");
     installation.link(&oxkeeper_program());
     reload(server);
-    witness.is_served();
+    probe.assert_served();
 }
 
 #[test]
-fn a_leader_that_is_refused_stays_the_leader() {
+fn a_refused_reload_causes_no_leader_change() {
     let files = TemporaryDirectory::new();
-    let mut ensemble = Ensemble::new("reload refused", &plan(&files.path, &[OURS; 3], &[]));
+    let mut ensemble = Ensemble::new("reload refused", &plan(&files.path, &[OXKEEPER; 3], &[]));
     ensemble.start_led_by(2);
     let leader = &mut ensemble.members[2].server;
-    let mut witness = Witness::of(leader);
+    let mut probe = Probe::of(leader);
     configure(leader, &[("syncLimit", "abc")]);
-    witness.sees_refusal(leader, BROKEN, "syncLimit");
+    probe.assert_reload_refused(leader, BROKEN, "syncLimit");
     assert_eq!(ensemble.mode(2), Some(Mode::Leader));
 }
 
 #[test]
-fn a_session_that_is_too_short_for_the_pause_forbids_it() {
+fn a_reload_is_refused_if_a_session_would_time_out() {
     let Standalone { server, .. } = &Standalone::start(|options| {
         options.line("minSessionTimeout", "1").line("tickTime", "60000")
     });
-    let mut witness = Witness::of(server);
+    let mut probe = Probe::of(server);
     // Sessions expire at ticks, so this one outlives its timeout by far, unless a tick falls just
     // here. Only that set-up is tried again.
     server.wait_until("a refusal while the session lives", || {
         let mut short = Client::with_session_timeout(server.address(), 3);
         let outcome = try_reload(server.process_id());
         let has_lived = short.try_call(&request::bare(op::CLOSE_SESSION)).is_ok();
-        let is_refused = outcome.code == Some(RESTART_INSTEAD)
-            && ["pause", "session timeout"].iter().all(|word| outcome.errors.contains(word));
+        let is_refused = outcome.code == Some(EXIT_RESTART_REQUIRED)
+            && ["pause", "session timeout"].iter().all(|text| outcome.errors.contains(text));
         assert!(is_refused || !has_lived, "{outcome:?}");
         is_refused
     });
-    witness.is_served();
+    probe.assert_served();
     reload(server);
-    witness.is_served();
+    probe.assert_served();
 }
 
-/// First exactly between the two programs, then after each line that a reload logs.
+/// First exactly between the two binarys, then after each line that a reload logs.
 #[test]
-fn a_kill_in_the_middle_loses_no_write_and_no_session() {
+fn a_kill_during_a_reload_loses_no_write_or_session() {
     let Standalone { server, installation, .. } = &mut Standalone::start(|options| options);
     let address = server.address();
     let mut load = Load::new(3, 8, seed());
@@ -174,18 +176,19 @@ fn a_kill_in_the_middle_loses_no_write_and_no_session() {
 }
 
 fn kill_in_the_pause(server: &mut Server, installation: &Installation) {
-    let pause = Pause::begin(server, installation);
+    let pause = PausedReload::begin(server, installation);
     server.kill();
     let outcome = pause.outcome();
-    assert_eq!(outcome.code, Some(NO_RESULT), "{outcome:?}");
+    assert_eq!(outcome.code, Some(EXIT_NO_RESULT), "{outcome:?}");
 }
 
 fn kill_after(server: &mut Server, line: &str) {
-    let (logged, process) = (server.log().len(), server.process_id());
+    let logged = server.log().len();
+    let process = server.process_id();
     let command = std::thread::spawn(move || try_reload(process));
     let wait = oxkeeper_testkit::Wait::DEFAULT.every(std::time::Duration::from_millis(1));
     wait.until(line, || server.log()[logged..].contains(line));
     server.kill();
     let outcome = command.join().expect("no panic");
-    assert!(matches!(outcome.code, Some(0 | NO_RESULT)), "{outcome:?}");
+    assert!(matches!(outcome.code, Some(0 | EXIT_NO_RESULT)), "{outcome:?}");
 }

@@ -7,21 +7,21 @@ use oxkeeper_compat_tests::client_security;
 use oxkeeper_compat_tests::connection::ReceiveError;
 use oxkeeper_compat_tests::wire::{op, request};
 
-pub const TIMEOUT_MS: i32 = 600_000;
+pub const SESSION_TIMEOUT_MS: i32 = 600_000;
 pub const NO_NODE: i32 = -101;
 pub const NO_AUTH: i32 = -102;
 // The modes of addWatch.
-pub const PERSISTENT: i32 = 0;
-pub const RECURSIVE: i32 = 1;
+pub const PERSISTENT_WATCH: i32 = 0;
+pub const RECURSIVE_WATCH: i32 = 1;
 // The types of events.
-pub const CREATED: i32 = 1;
-pub const DELETED: i32 = 2;
-pub const CHANGED: i32 = 3;
-pub const CHILDREN: i32 = 4;
+pub const NODE_CREATED: i32 = 1;
+pub const NODE_DELETED: i32 = 2;
+pub const NODE_DATA_CHANGED: i32 = 3;
+pub const NODE_CHILDREN_CHANGED: i32 = 4;
 
 #[track_caller]
 pub fn connect(address: SocketAddr) -> Client {
-    Client::with_session_timeout(address, TIMEOUT_MS)
+    Client::with_session_timeout(address, SESSION_TIMEOUT_MS)
 }
 
 pub fn connect_with_digest(address: SocketAddr, credentials: &str) -> Client {

@@ -6,7 +6,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::ensemble::POLL;
-use oxkeeper_compat_tests::reload::{RESTART_INSTEAD, try_reload};
+use oxkeeper_compat_tests::reload::{EXIT_RESTART_REQUIRED, try_reload};
 use oxkeeper_compat_tests::tools::Outcome;
 
 use crate::drills::cluster::Cluster;
@@ -179,11 +179,11 @@ impl Drill {
         let machine = &self.cluster.machines[index];
         let outcome = try_reload(machine.server.process_id());
         if machine.is_moved || machine.is_wiped || machine.is_locked_out() {
-            let is_refused = !matches!(outcome.code, Some(0 | RESTART_INSTEAD));
+            let is_refused = !matches!(outcome.code, Some(0 | EXIT_RESTART_REQUIRED));
             assert!(is_refused, "expected a refusal without advice to restart: {outcome:?}");
         }
         // On a busy machine, the expected pause may be too long for a reload.
-        self.check_tool(&outcome, is_healthy && outcome.code != Some(RESTART_INSTEAD));
+        self.check_tool(&outcome, is_healthy && outcome.code != Some(EXIT_RESTART_REQUIRED));
     }
 
     fn check_tool(&mut self, outcome: &Outcome, must_succeed: bool) {

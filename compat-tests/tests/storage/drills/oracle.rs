@@ -103,7 +103,8 @@ impl Oracle {
             ];
             for (what, writes) in violations {
                 if let (Some(first), Some(last)) = (writes.first(), writes.last()) {
-                    let (id, count) = (index + 1, writes.len());
+                    let id = index + 1;
+                    let count = writes.len();
                     return Err(format!("server {id} {what}: {count} from /w{first} to /w{last}"));
                 }
             }
@@ -136,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn only_documented_losses_are_accepted() {
+    fn oracle_accepts_only_documented_data_loss() {
         let dispensable = |event| [[1, 2], [0, 2], [0, 1]].map(|found| accepts(event, &[&found]));
         assert_eq!(dispensable(|_| ()), [false; 3]);
         assert_eq!(dispensable(|it| it.record_loss(0, Loss::Replaced, 2)), [false; 3]);

@@ -52,10 +52,10 @@ impl Volume {
         self.restriction = restriction;
         let owner = if restriction.is_some() { 0 } else { USER };
         let mode = if restriction == Some(Access::Denied) { "o=" } else { "o=rX" };
-        complete(
+        run_until_success(
             Command::new("chown").args(["-R", &format!("{owner}:{owner}")]).arg(&self.directory),
         );
-        complete(Command::new("chmod").args(["-R", mode]).arg(&self.directory));
+        run_until_success(Command::new("chmod").args(["-R", mode]).arg(&self.directory));
     }
 
     pub fn wipe(&mut self, wipe: Wipe) {
@@ -65,7 +65,7 @@ impl Volume {
             }
             Wipe::RenameVersion2 => {}
             Wipe::ReplaceDirectories => {
-                complete(Command::new("rm").arg("-rf").arg(&self.directory));
+                run_until_success(Command::new("rm").arg("-rf").arg(&self.directory));
                 self.create_directory();
             }
         }
@@ -74,17 +74,17 @@ impl Volume {
     /// Returns whether there was anything to delete.
     pub fn delete(&self, files: Files) -> bool {
         let paths = self.find(files);
-        complete(Command::new("rm").arg("-rf").args(&paths));
+        run_until_success(Command::new("rm").arg("-rf").args(&paths));
         !paths.is_empty()
     }
 
     pub fn hard_link(&mut self) {
         let target = self.unused_path("linked");
-        complete(Command::new("cp").arg("-alfT").arg(&self.directory).arg(target));
+        run_until_success(Command::new("cp").arg("-alfT").arg(&self.directory).arg(target));
     }
 
     pub fn copy_into(&self, target: &Path) {
-        complete(Command::new("cp").arg("-rT").arg(&self.directory).arg(target));
+        run_until_success(Command::new("cp").arg("-rT").arg(&self.directory).arg(target));
     }
 
     pub fn find(&self, files: Files) -> Vec<PathBuf> {
@@ -117,6 +117,6 @@ impl Volume {
 }
 
 /// Repeats a recursive command, which fails if the server creates or renames a file meanwhile.
-fn complete(command: &mut Command) {
+fn run_until_success(command: &mut Command) {
     wait_until(format!("{command:?}"), || command.output().expect("coreutils").status.success());
 }

@@ -139,7 +139,7 @@ fn lists(client: &mut Conversation) {
         client.ask("a", &request::delete("/lists/o", -1));
         client.ask("a", &request::delete("/lists/n", -1));
     }
-    client.become_super_if_possible("a");
+    client.try_superuser_auth("a");
     client.remove_tree("a", "/lists");
 }
 
@@ -320,10 +320,10 @@ fn masking(client: &mut Conversation) {
     client.connect("plain");
     client.connect("user");
     client.ask_as("user", -4, &request::auth("digest", b"u:p"));
-    for (at, everybody) in [0, 1, 2, 16, 17, 31].into_iter().enumerate() {
+    for (at, client_names) in [0, 1, 2, 16, 17, 31].into_iter().enumerate() {
         let path = format!("/mask{at}");
         let list = [
-            acl(everybody, "world", "anyone"),
+            acl(client_names, "world", "anyone"),
             acl(31, "digest", "u:Jq7wMyA/w2Vd5WIDAKdu4OIIFEQ="),
             acl(1, "digest", ":odd"),
             acl(1, "digest", "other:hash"),
@@ -377,23 +377,23 @@ fn events(client: &mut Conversation) {
     client.ask_as("reader", -4, &request::auth("digest", b"u:p"));
     client.connect("stranger");
     client.ask("writer", &request::create("/ev", ""));
-    let everybody = ["reader", "stranger"];
+    let client_names = ["reader", "stranger"];
     client.note("a missing node, then created with a restrictive ACL");
-    for name in everybody {
+    for name in client_names {
         client.ask(name, &request::read(op::EXISTS, "/ev/n", true));
         client.ask(name, &request::read(op::CHILDREN, "/ev", true));
     }
     client.ask("writer", &request::create_acl("/ev/n", &private));
-    for name in &everybody {
+    for name in &client_names {
         client.drain(name);
     }
     client.note("the watch without permission is used up");
-    for name in everybody {
+    for name in client_names {
         client.ask(name, &request::watches(op::CHECK_WATCHES, "/ev/n", 3));
     }
     client.note("an ACL that is restricted after the watch was set");
     client.ask("writer", &request::create("/ev/m", ""));
-    for name in everybody {
+    for name in client_names {
         client.ask(name, &request::read(op::DATA, "/ev/m", true));
         client.ask(name, &request::read(op::CHILDREN, "/ev/m", true));
         client.ask(name, &request::add_watch("/ev", 1));
@@ -417,7 +417,7 @@ fn events(client: &mut Conversation) {
         request::delete("/ev/n", -1),
     ] {
         client.ask("writer", &one);
-        for name in &everybody {
+        for name in &client_names {
             client.drain(name);
         }
     }
@@ -425,7 +425,7 @@ fn events(client: &mut Conversation) {
     client.ask("writer", &request::create_acl("/ev/l", &private));
     client.ask_as("stranger", -4, &request::auth("digest", b"u:p"));
     client.ask("writer", &request::set_data("/ev/l", None, -1));
-    for name in &everybody {
+    for name in &client_names {
         client.drain(name);
     }
     client.note("WRITE alone does not show an event");
@@ -433,12 +433,12 @@ fn events(client: &mut Conversation) {
         "writer",
         &request::create_acl("/ev/w", &[acl(2, "world", "anyone"), acl(31, "digest", "z:z")]),
     );
-    for name in &everybody {
+    for name in &client_names {
         client.drain(name);
     }
     client.become_super("writer");
     client.remove_tree("writer", "/ev");
-    for name in &everybody {
+    for name in &client_names {
         client.drain(name);
     }
 }

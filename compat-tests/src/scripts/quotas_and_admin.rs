@@ -26,13 +26,13 @@ fn stats(client: &mut Conversation, path: &str) {
 }
 
 fn set_quota(client: &mut Conversation, path: &str, limits: &str) {
-    let mut so_far = "/zookeeper/quota".to_owned();
+    let mut prefix = "/zookeeper/quota".to_owned();
     for part in path.split('/').skip(1) {
-        so_far += &format!("/{part}");
-        client.ask("a", &request::create(&so_far, ""));
+        prefix += &format!("/{part}");
+        client.ask("a", &request::create(&prefix, ""));
     }
-    client.ask("a", &request::create(&format!("{so_far}/zookeeper_limits"), limits));
-    client.ask("a", &request::create(&format!("{so_far}/zookeeper_stats"), "count=0,bytes=0"));
+    client.ask("a", &request::create(&format!("{prefix}/zookeeper_limits"), limits));
+    client.ask("a", &request::create(&format!("{prefix}/zookeeper_stats"), "count=0,bytes=0"));
 }
 
 fn quota(client: &mut Conversation) {
@@ -102,11 +102,11 @@ fn quota(client: &mut Conversation) {
         stats(client, "/q");
         client.remove_tree("a", "/zookeeper/quota/q");
     }
-    client.undisturbed(nested_quotas);
+    client.without_after_send_hook(nested_quotas);
 }
 
 /// The outer quota does not count what is written below the inner one. A reload counts the whole
-/// subtree anew, as a restart of either server does, so none may happen here.
+/// subtree again, as a restart of either server does, so none may happen here.
 fn nested_quotas(client: &mut Conversation) {
     client.note("nested quotas: the longest path applies");
     client.ask("a", &request::create("/q", ""));
@@ -154,8 +154,8 @@ fn quota_texts(client: &mut Conversation) {
             client.ask("a", &request::create(path, "data"));
             stats(client, "/q");
         }
-        // A reload would count the usage anew.
-        client.undisturbed(|client| {
+        // A reload would count the usage again.
+        client.without_after_send_hook(|client| {
             client.note("the stats node as the client left it");
             client.ask(
                 "a",

@@ -10,10 +10,14 @@ use crate::conversation::Conversation;
 use crate::wire::{Request, acl, op, open, request};
 
 pub const SCRIPTS: &[Script] = &[
-    Script::new("reaping: containers", Setup::Reaping, containers),
-    Script::new("reaping: TTL nodes", Setup::Reaping, ttl_nodes),
-    Script::new("reaping: what stays", Setup::Reaping, unexpired),
-    Script::new("reaping: containers that were never used", Setup::ReapingUnused, never_used),
+    Script::new("reaping: containers", Setup::ContainerExpiry, containers),
+    Script::new("reaping: TTL nodes", Setup::ContainerExpiry, ttl_nodes),
+    Script::new("reaping: what stays", Setup::ContainerExpiry, unexpired),
+    Script::new(
+        "reaping: containers that were never used",
+        Setup::UnusedContainerExpiry,
+        never_used,
+    ),
     Script::new("session: ephemerals of the dead", Setup::Usual, ephemerals_of_ended_sessions),
     Script::new(
         "session: expiry, without the list of ephemerals",

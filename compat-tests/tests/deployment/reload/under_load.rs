@@ -16,33 +16,34 @@ use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_testkit::{SetOnDrop, Wait, is_soak, wait_until};
 
 use crate::reload::sessions::{
-    CHANGED, PERSISTENT, RECURSIVE, connect, connect_with_sasl, events_after_sync,
+    NODE_DATA_CHANGED, PERSISTENT_WATCH, RECURSIVE_WATCH, connect, connect_with_sasl,
+    events_after_sync,
 };
-use crate::reload::{OURS, plan};
+use crate::reload::{OXKEEPER, plan};
 
 /// The leader comes in the middle, so that its successor is reloaded, too, or follows a member that
 /// was.
-const TURNS: [usize; 3] = [0, 2, 1];
+const RELOAD_ORDER: [usize; 3] = [0, 2, 1];
 
 fn start(name: &str, files: &TemporaryDirectory) -> Ensemble {
-    let mut ensemble = Ensemble::new(name, &plan(&files.path, &[OURS; 3], &[]));
+    let mut ensemble = Ensemble::new(name, &plan(&files.path, &[OXKEEPER; 3], &[]));
     ensemble.start_led_by(2);
     ensemble
 }
 
 /// Clients that are spread over the members, every second one with SASL. Each writes its own znode
-/// on the condition of its version, which shows a write that was lost or carried out twice, and
+/// on the condition of its version, which shows a write that was lost or executed twice, and
 /// watches that of its neighbour on the next member.
-struct Crowd {
+struct WriteLoad {
     clients: Vec<Client>,
     /// Writes of each client.
     writes: Vec<i32>,
 }
 
-impl Crowd {
+impl WriteLoad {
     const THREADS: usize = 10;
 
-    fn gather(ensemble: &Ensemble, count: usize) -> Crowd {
+    fn connect(ensemble: &Ensemble, count: usize) -> WriteLoad {
         raise_open_file_limit(count + 2000);
         let client = |number: usize| {
             let address = ensemble.address(number % 3);
@@ -59,22 +60,22 @@ impl Crowd {
             assert_eq!(client.receive().error, 0);
         }
         for (number, client) in clients.iter_mut().enumerate() {
-            let mode = if number % 4 < 2 { PERSISTENT } else { RECURSIVE };
+            let mode = if number % 4 < 2 { PERSISTENT_WATCH } else { RECURSIVE_WATCH };
             client.send(&request::path(op::SYNC, "/"));
             client.send(&request::add_watch(&format!("/{}", (number + 1) % count), mode));
         }
         for client in &mut clients {
             assert_eq!((client.receive().error, client.receive().error), (0, 0));
         }
-        Crowd { clients, writes: vec![0; count] }
+        WriteLoad { clients, writes: vec![0; count] }
     }
 
-    /// Writes while `meanwhile` runs, which gets a function that waits until every client has
+    /// Writes while `during_load` runs, which gets a function that waits until every client has
     /// written again. Returns the longest wait of a request.
-    fn write(&mut self, meanwhile: impl FnOnce(&dyn Fn())) -> Duration {
-        let share = self.clients.len().div_ceil(Crowd::THREADS);
+    fn write(&mut self, during_load: impl FnOnce(&dyn Fn())) -> Duration {
+        let share = self.clients.len().div_ceil(WriteLoad::THREADS);
         let (stop, rounds) =
-            (AtomicBool::new(false), [const { AtomicUsize::new(0) }; Crowd::THREADS]);
+            (AtomicBool::new(false), [const { AtomicUsize::new(0) }; WriteLoad::THREADS]);
         std::thread::scope(|scope| {
             let guard = SetOnDrop(&stop);
             let groups = self.clients.chunks_mut(share).zip(self.writes.chunks_mut(share));
@@ -93,7 +94,7 @@ impl Crowd {
                     })
                 })
                 .collect();
-            meanwhile(&|| {
+            during_load(&|| {
                 for (writer, rounds) in writers.iter().zip(&rounds) {
                     let wanted = rounds.load(Ordering::Relaxed) + 2;
                     wait_until("more writes", || {
@@ -114,7 +115,7 @@ impl Crowd {
         for (number, client) in self.clients.iter_mut().enumerate() {
             let neighbour = (number + 1) % count;
             let expected =
-                vec![(CHANGED, format!("/{neighbour}")); self.writes[neighbour] as usize];
+                vec![(NODE_DATA_CHANGED, format!("/{neighbour}")); self.writes[neighbour] as usize];
             let events = events_after_sync(client);
             assert!(events == expected, "{number}: {} events of {}", events.len(), expected.len());
             assert_eq!(
@@ -130,7 +131,7 @@ impl Crowd {
 
 /// Lets these clients write at the same time, and returns how long the last reply took.
 fn write_once(clients: &mut [Client], writes: &mut [i32], first: usize) -> Duration {
-    let begun = Instant::now();
+    let started = Instant::now();
     for (number, (client, version)) in (first..).zip(clients.iter_mut().zip(&*writes)) {
         client.send(&request::set_data(&format!("/{number}"), None, *version));
     }
@@ -138,29 +139,29 @@ fn write_once(clients: &mut [Client], writes: &mut [i32], first: usize) -> Durat
         assert_eq!(client.receive().error, 0, "write {version}");
         *version += 1;
     }
-    begun.elapsed()
+    started.elapsed()
 }
 
 #[test]
-fn none_of_a_thousand_clients_notices() {
+fn a_rolling_reload_keeps_a_thousand_clients_connected() {
     let files = TemporaryDirectory::new();
     let ensemble = start("reload a thousand", &files);
     let rounds = if is_soak() { 30 } else { 1 };
-    let mut crowd = Crowd::gather(&ensemble, 1000);
-    crowd.write(|wait_for_writes| {
+    let mut load = WriteLoad::connect(&ensemble, 1000);
+    load.write(|wait_for_writes| {
         wait_for_writes();
-        for index in TURNS.repeat(rounds) {
+        for index in RELOAD_ORDER.repeat(rounds) {
             print!("server {}: {}", index + 1, reload(&ensemble.members[index].server));
             wait_for_writes();
         }
     });
-    crowd.check();
+    load.check();
     ensemble.assert_same_everywhere();
 }
 
 /// Each client knows one member only, and together they are on all three.
 #[test]
-fn real_clients_see_no_event_of_their_connection() {
+fn client_libraries_stay_connected_during_a_rolling_reload() {
     let files = TemporaryDirectory::new();
     let ensemble = start("reload under real clients", &files);
     let on = |index: usize| [ensemble.address(index)];
@@ -174,7 +175,7 @@ fn real_clients_see_no_event_of_their_connection() {
     if is_soak() {
         clients.push(BackgroundClient::java("java-3.8", &on(0)));
     }
-    for index in TURNS.repeat(if is_soak() { 20 } else { 1 }) {
+    for index in RELOAD_ORDER.repeat(if is_soak() { 20 } else { 1 }) {
         for client in &mut clients {
             client.wait_for(10, "before a reload");
         }
@@ -182,7 +183,8 @@ fn real_clients_see_no_event_of_their_connection() {
     }
     for mut client in clients {
         client.wait_for(10, "after the reloads");
-        let (name, report) = (client.name().to_owned(), client.end());
+        let name = client.name().to_owned();
+        let report = client.end();
         assert_eq!(report.violations(&name), [""; 0], "{report:?}");
         assert!(report.disconnections == 0 && report.errors.is_empty(), "{name}: {report:?}");
         let tree = tree_of(ensemble.address(0));
@@ -194,7 +196,7 @@ fn real_clients_see_no_event_of_their_connection() {
 /// `OXKEEPER_ZNODES` chooses another size.
 #[test]
 #[ignore = "waits for cargo xtask soak: a million znodes"]
-fn the_longest_wait_with_a_million_znodes() {
+fn measure_the_reload_pause_with_a_million_znodes() {
     let znodes: usize =
         std::env::var("OXKEEPER_ZNODES").map_or(1_000_000, |text| text.parse().expect("a number"));
     let files = TemporaryDirectory::new();
@@ -214,20 +216,20 @@ fn the_longest_wait_with_a_million_znodes() {
     for index in [0, 1] {
         connect(ensemble.address(index)).sync();
         ensemble.terminate(index);
-        let begun = Instant::now();
+        let started = Instant::now();
         ensemble.spawn(index);
         Wait::DEFAULT.until("the start", || serves(ensemble.address(index)));
-        starts.push(begun.elapsed());
+        starts.push(started.elapsed());
     }
-    let mut crowd = Crowd::gather(&ensemble, 30);
-    let longest = crowd.write(|wait_for_writes| {
-        for index in TURNS {
+    let mut load = WriteLoad::connect(&ensemble, 30);
+    let longest = load.write(|wait_for_writes| {
+        for index in RELOAD_ORDER {
             wait_for_writes();
             print!("server {}: {}", index + 1, reload(&ensemble.members[index].server));
         }
         wait_for_writes();
     });
-    crowd.check();
+    load.check();
     let start = starts.into_iter().min().expect("two starts");
     println!(
         "{znodes} znodes: a start takes {} ms, the longest wait of a request {} ms: {:.2} times",

@@ -12,24 +12,35 @@ use oxkeeper_testkit::TIMEOUT;
 
 /// Sends the requests of the dialect, each on a connection of its own, with or without reading the
 /// flags first.
-fn attempt(server: &Server, reads_flags: bool) -> Vec<String> {
+fn record_dialect_requests(server: &Server, reads_flags: bool) -> Vec<String> {
     let mut client = Conversation::begin(server.address());
     client.connect("a");
     client.ask("a", &request::create("/a", ""));
-    let alone = [list("/a", ALL, true), absent("/b", -1), ensure("/b", ""), remove("/a", 1)];
+    let alone = [
+        filtered_list("/a", LIST_ALL, true),
+        check_not_exists("/b", -1),
+        create_if_absent("/b", ""),
+        remove_recursive("/a", 1),
+    ];
     let mut requests = alone.to_vec();
-    requests.extend((497..=499).map(|op| Request { op, ..reads(&[get("/a")]) }));
+    requests.extend((497..=499).map(|op| Request { op, ..multi_read(&[get("/a")]) }));
     requests.extend(alone.iter().map(|part| multi(&[set("/a", ""), part.clone()])));
-    requests.extend([exists("/a"), list("/a", ALL, false)].map(|part| reads(&[part])));
-    requests.push(reads(&[get("/none"), request::read(op::DATA, "/a", true), get(FLAGS_PATH)]));
-    requests.extend([exists("/keeper"), exists(FLAGS_PATH), get("/keeper/api_version")]);
+    requests.extend(
+        [exists("/a"), filtered_list("/a", LIST_ALL, false)].map(|part| multi_read(&[part])),
+    );
+    requests.push(multi_read(&[
+        get("/none"),
+        request::read(op::DATA, "/a", true),
+        get(FEATURE_FLAGS_PATH),
+    ]));
+    requests.extend([exists("/keeper"), exists(FEATURE_FLAGS_PATH), get("/keeper/api_version")]);
     requests.push(request::read(op::CHILDREN2, "/", false));
     requests.push(request::path(op::ALL_CHILDREN_NUMBER, "/"));
     for (number, request) in requests.iter().enumerate() {
         let name = format!("c{number}");
         client.connect(&name);
         if reads_flags {
-            client.ask(&name, &get(FLAGS_PATH));
+            client.ask(&name, &get(FEATURE_FLAGS_PATH));
         }
         if client.ask(&name, request).is_some_and(|reply| reply.header.error == -6) {
             client.expect_close(&name);
@@ -39,7 +50,7 @@ fn attempt(server: &Server, reads_flags: bool) -> Vec<String> {
         }
     }
     for request in [
-        request::read(op::DATA, FLAGS_PATH, true),
+        request::read(op::DATA, FEATURE_FLAGS_PATH, true),
         request::create("/keeper", "an application's own"),
         get("/keeper"),
         request::delete("/keeper", -1),
@@ -53,15 +64,18 @@ fn attempt(server: &Server, reads_flags: bool) -> Vec<String> {
 }
 
 #[test]
-fn the_dialect_is_unknown_as_on_java_unless_it_is_on_and_asked_for() {
+fn clickhouse_operations_fail_as_on_java_unless_negotiated() {
     let [java, off] =
         [Subject::Java39, Subject::Oxkeeper].map(|it| Server::start(it, &Options::usual()));
     let on = start(Options::usual());
-    let unasked = attempt(&java, false);
-    assert_eq!(differences(&unasked, &attempt(&on, false)), [""; 0]);
-    assert_eq!(differences(&unasked, &attempt(&off, false)), [""; 0]);
-    assert_eq!(differences(&attempt(&java, true), &attempt(&off, true)), [""; 0]);
-    // Both take the word for the length of a frame. Java may close with a reset.
+    let expected = record_dialect_requests(&java, false);
+    assert_eq!(differences(&expected, &record_dialect_requests(&on, false)), [""; 0]);
+    assert_eq!(differences(&expected, &record_dialect_requests(&off, false)), [""; 0]);
+    assert_eq!(
+        differences(&record_dialect_requests(&java, true), &record_dialect_requests(&off, true)),
+        [""; 0]
+    );
+    // Both take the command for the length of a frame. Java may close with a reset.
     for server in [java, off] {
         assert_eq!(four_letter(server.address(), b"ftfl").unwrap_or_default(), "");
     }
@@ -84,7 +98,7 @@ fn compare_scripts(_name: &str, setup: Setup) {
             client.transcript
         });
         assert_eq!(differences(&off, &on), [""; 0], "{}", script.name);
-        if setup == Setup::Fresh {
+        if setup == Setup::EmptyTree {
             servers = launch();
         }
     }
@@ -92,7 +106,7 @@ fn compare_scripts(_name: &str, setup: Setup) {
 
 cases!(the_option_changes_no_reply_to_the_protocol_scripts, compare_scripts, {
     #[ignore = "soak"]
-    empty_tree(Setup::Fresh),
+    empty_tree(Setup::EmptyTree),
     #[ignore = "soak"]
     standard_options(Setup::Usual),
     #[ignore = "soak"]
@@ -117,9 +131,9 @@ cases!(the_option_changes_no_reply_to_the_protocol_scripts, compare_scripts, {
     #[ignore = "soak"]
     plain_transactions(Setup::PlainTransactions),
     #[ignore = "soak"]
-    container_expiry(Setup::Reaping),
+    container_expiry(Setup::ContainerExpiry),
     #[ignore = "soak"]
-    unused_container_expiry(Setup::ReapingUnused),
+    unused_container_expiry(Setup::UnusedContainerExpiry),
     #[ignore = "soak"]
     large_frames(Setup::LargeFrames),
     #[ignore = "soak"]
@@ -136,13 +150,13 @@ fn connect_with_newer_versions(_name: &str, is_on: bool) {
         let mut connection = Connection::open(server.address()).expect("a socket");
         // From version 11 on, bytes follow that the length of the frame does not count.
         connection.send(&[connect.frame(), vec![0; protocol_version as usize - 10]].concat());
-        let answer = connection.receive(TIMEOUT);
-        let version = answer.map(|it| Connected::parse(&it).expect("readable").protocol_version);
+        let response = connection.receive(TIMEOUT);
+        let version = response.map(|it| Connected::parse(&it).expect("readable").protocol_version);
         let is_refused = is_on && protocol_version > 10;
         assert_eq!(version, if is_refused { Err(ReceiveError::Closed) } else { Ok(0) });
-        let words = format!("requested protocol version {protocol_version},");
-        server.wait_until(format!("a line with {words:?} and {setting}"), || {
-            server.log().lines().any(|line| line.contains(&words) && line.contains(setting))
+        let message = format!("requested protocol version {protocol_version},");
+        server.wait_until(format!("a line with {message:?} and {setting}"), || {
+            server.log().lines().any(|line| line.contains(&message) && line.contains(setting))
         });
     }
 }

@@ -1,5 +1,5 @@
-//! No connection keeps a right that the new configuration denies, TLS connections end in order, and
-//! no secret reaches a disk.
+//! A reload closes TLS connections and those that the new configuration rejects. It writes no
+//! credentials to disk.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -11,7 +11,7 @@ use oxkeeper_compat_tests::reload::reload;
 use oxkeeper_compat_tests::subject::{Server, free_port};
 use oxkeeper_compat_tests::wire::{Reader, op, request};
 
-use crate::reload::pause::Pause;
+use crate::reload::pause::PausedReload;
 use crate::reload::sessions::{
     connect, connect_with_digest, connect_with_sasl, is_connected, receive_unless_closed,
 };
@@ -20,7 +20,7 @@ use oxkeeper_compat_tests::client_security::{JAAS, Tunnel, identities, with_tls}
 
 const USERS: [&str; 5] = ["anonymous", "alice", "bob", "digest super", "sasl super"];
 
-fn log_in(address: SocketAddr) -> [Client; 5] {
+fn connect_users(address: SocketAddr) -> [Client; 5] {
     // The server counts the age of a connection in milliseconds, and no two are to have the same.
     let aged = |client| {
         std::thread::sleep(std::time::Duration::from_millis(2));
@@ -43,7 +43,7 @@ fn write_users(server: &Server, from: &str, to: &str) {
 /// Changes the configuration and reloads. Exactly the `expected` users must be disconnected.
 fn assert_reload_disconnects(expected: &[&str], change: fn(&mut Server)) {
     let Standalone { server, .. } = &mut Standalone::start(|options| options);
-    let mut clients = log_in(server.address());
+    let mut clients = connect_users(server.address());
     change(server);
     let result = reload(server);
     let kept = clients.each_mut().map(is_connected);
@@ -114,7 +114,7 @@ fn requiring_tls_disconnects_plaintext_clients() {
 }
 
 #[test]
-fn a_port_that_has_moved_is_closed_and_its_sessions_stay() {
+fn changing_the_client_port_closes_connections_but_keeps_sessions() {
     let Standalone { server, .. } = &mut Standalone::start(|options| options);
     let earlier = server.address();
     let mut client = connect(earlier);
@@ -128,14 +128,15 @@ fn a_port_that_has_moved_is_closed_and_its_sessions_stay() {
     client.call_ok(&request::read(op::EXISTS, "/ephemeral", false));
 }
 
-/// A client must know of each of its writes whether it was carried out.
+/// A client must know of each of its writes whether it was executed.
 #[test]
-fn tls_connections_are_closed_with_nothing_in_flight() {
+fn a_reload_answers_pending_writes_before_closing_tls_connections() {
     const IN_FLIGHT: i32 = 20;
     let port = free_port();
     let Standalone { server, .. } = &Standalone::start(|options| with_tls(options, port));
     let tunnel = Tunnel::with_certificate(port);
-    let (mut plain, mut secure) = (connect(server.address()), connect(tunnel.address));
+    let mut plain = connect(server.address());
+    let mut secure = connect(tunnel.address);
     secure.call_ok(&request::create("/queue", ""));
     secure.call_ok(&request::create_flags("/ephemeral", 1));
     let (acknowledged, result) = std::thread::scope(|scope| {
@@ -144,7 +145,8 @@ fn tls_connections_are_closed_with_nothing_in_flight() {
             secure.send(&create);
         }
         let reloading = scope.spawn(|| reload(server));
-        let (mut acknowledged, mut late) = (0, 0);
+        let mut acknowledged = 0;
+        let mut late = 0;
         while let Some(reply) = receive_unless_closed(&mut secure) {
             assert_eq!(reply.error, 0);
             acknowledged += 1;
@@ -174,35 +176,36 @@ fn files_below(directory: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn the_state_is_handed_over_in_memory() {
+fn the_reload_state_is_never_written_to_disk() {
     const SECRET: &[u8] = b"carol:the password in half a request";
     let Standalone { server, installation, .. } =
         &Standalone::start(|options| options.line("preAllocSize", "64"));
     let mut client = connect(server.address());
-    // One write, so that the reply shows that the server has read the beginning of the login.
-    let login = request::auth("digest", SECRET).frame(-4);
+    // One write, so that the reply shows that the server has read the beginning of the auth
+    // request.
+    let auth_frame = request::auth("digest", SECRET).frame(-4);
     let mut bytes = client.encode(&request::read(op::EXISTS, "/", false));
-    bytes.extend(&login[..login.len() - 1]);
+    bytes.extend(&auth_frame[..auth_frame.len() - 1]);
     client.connection.send(&bytes);
     client.receive();
 
-    let pause = Pause::begin(server, installation);
+    let pause = PausedReload::begin(server, installation);
     let process = Path::new("/proc").join(server.process_id().to_string());
-    let mut places = files_below(&server.directory);
-    places.extend(["cmdline", "environ"].map(|name| process.join(name)));
+    let mut paths = files_below(&server.directory);
+    paths.extend(["cmdline", "environ"].map(|name| process.join(name)));
     let descriptors = fs::read_dir(process.join("fd")).expect("it runs").flatten();
-    places.extend(descriptors.map(|entry| entry.path()).filter(|path| path.is_file()));
+    paths.extend(descriptors.map(|entry| entry.path()).filter(|path| path.is_file()));
     let part = &SECRET[..SECRET.len() - 1];
-    places.retain(|path| {
+    paths.retain(|path| {
         fs::read(path).unwrap_or_default().windows(part.len()).any(|window| window == part)
     });
     let found: Vec<PathBuf> =
-        places.into_iter().map(|path| fs::read_link(&path).unwrap_or(path)).collect();
+        paths.into_iter().map(|path| fs::read_link(&path).unwrap_or(path)).collect();
     let is_memory = |path: &PathBuf| path.to_string_lossy().starts_with("/memfd:");
     assert!(!found.is_empty() && found.iter().all(is_memory), "{found:?}");
-    assert_eq!(pause.end().code, Some(0));
+    assert_eq!(pause.resume().code, Some(0));
 
-    client.connection.send(&login[login.len() - 1..]);
+    client.connection.send(&auth_frame[auth_frame.len() - 1..]);
     client.connection.receive(oxkeeper_testkit::TIMEOUT).expect("a reply to the login");
     assert!(identities(&mut client.connection).contains("digest:carol"));
 }

@@ -148,7 +148,7 @@ fn children_in_a_multi(client: &mut Conversation) {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn adler32_of_known_texts() {
+    fn adler32_matches_known_values() {
         assert_eq!(super::adler32(b""), 1);
         assert_eq!(super::adler32(b"Wikipedia"), 0x11E6_0398);
     }

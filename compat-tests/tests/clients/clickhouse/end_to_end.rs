@@ -42,7 +42,7 @@ const LARGE_RESULTS: [&str; 6] = [
 
 /// The most requests for the KeeperMap table with the dialect, and the fewest without it.
 const MAX_REQUESTS: u64 = 150;
-const FEWEST_PLAIN_REQUESTS: u64 = 8000;
+const MIN_PLAIN_REQUESTS: u64 = 8000;
 
 /// Runs all loads, and calls `at` with each moment (`begin`, `halfway`, `end`) and its load while
 /// ClickHouse waits.
@@ -70,8 +70,8 @@ fn run_script(
     command.arg(&directory.path).arg(servers.join(",")).args(loads).current_dir(&directory.path);
     command.stderr(File::create(directory.path.join("errors")).expect("writable"));
     let mut child = ChildGuard::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
-    let (mut input, output) =
-        (child.stdin.take().expect("piped"), child.stdout.take().expect("piped"));
+    let mut input = child.stdin.take().expect("piped");
+    let output = child.stdout.take().expect("piped");
     let mut results = Vec::new();
     for line in BufReader::new(output).lines().map(|line| line.expect("text")) {
         match line.strip_prefix('@').and_then(|mark| mark.split_once(' ')) {
@@ -101,8 +101,11 @@ fn run_script(
 
 /// Returns the packets that a server has received, this question included.
 fn received(server: &Server) -> u64 {
-    let answer = four_letter(server.address(), b"srvr").expect("an answer");
-    answer.lines().find_map(|line| line.strip_prefix("Received: ")?.parse().ok()).expect("a number")
+    let response = four_letter(server.address(), b"srvr").expect("an answer");
+    response
+        .lines()
+        .find_map(|line| line.strip_prefix("Received: ")?.parse().ok())
+        .expect("a number")
 }
 
 /// Starts a server on which ClickHouse may create znodes only below `/clickhouse`.
@@ -147,7 +150,7 @@ fn run_on_standalone_server(_name: &str, subject: Subject, is_on: bool) {
         "end" => {
             let requests = received(&server) - before - 1;
             println!("  {load}: {requests} requests");
-            let expected = if is_on { 0..=MAX_REQUESTS } else { FEWEST_PLAIN_REQUESTS..=u64::MAX };
+            let expected = if is_on { 0..=MAX_REQUESTS } else { MIN_PLAIN_REQUESTS..=u64::MAX };
             assert!(load != "KeeperMap" || expected.contains(&requests), "{requests} requests");
         }
         _ => {}
