@@ -1,18 +1,19 @@
-//! Runs one server: Java 3.8.0 (Debian), Java 3.9.6 (the reference), an older release or ours. Each
-//! is started as its users start it, in a temporary directory on a free loopback port, and killed
-//! when the value is dropped.
+//! Runs one server: Java 3.8.0 (Debian), Java 3.9.6 (the reference), an older release or Oxkeeper.
+//! Each is started as its users start it, in a temporary directory on a free loopback port, and
+//! killed when the value is dropped.
 
 use std::fmt;
-use std::fs::{self, File};
-use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::fs;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
-use std::time::Duration;
 
 pub use oxkeeper_testkit::TemporaryDirectory;
-use oxkeeper_testkit::{ChildGuard, Wait};
+use oxkeeper_testkit::Wait;
+use oxkeeper_testkit::launcher::{self, Process, Signal};
+pub use oxkeeper_testkit::launcher::{applied_zxid, four_letter, serves};
 
 use crate::waking_main;
 
@@ -84,7 +85,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// The options of most tests: all four-letter words, short session timeouts, and the super user
+    /// The options of most tests: all four-letter commands, short session timeouts, and the super user
     /// `super:secret`.
     pub fn usual() -> Options {
         Options::default()
@@ -124,7 +125,7 @@ pub fn target_directory() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| workspace().join("target"), PathBuf::from)
 }
 
-/// Our server's program; `OXKEEPER_BIN` overrides it.
+/// The `oxkeeper` binary; `OXKEEPER_BIN` overrides it.
 pub fn oxkeeper_program() -> PathBuf {
     std::env::var_os("OXKEEPER_BIN")
         .map_or_else(|| target_directory().join("release/oxkeeper"), PathBuf::from)
@@ -157,16 +158,7 @@ pub(crate) fn jars(subject: Subject) -> String {
 
 /// Copies a directory recursively.
 pub fn copy_directory(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("create");
-    for entry in fs::read_dir(from).expect("readable directory") {
-        let entry = entry.expect("entry");
-        let target = to.join(entry.file_name());
-        if entry.file_type().expect("type").is_dir() {
-            copy_directory(&entry.path(), &target);
-        } else {
-            fs::copy(entry.path(), target).expect("copy");
-        }
-    }
+    oxkeeper_testkit::copy_directory(from, to).expect("a copy of the directory");
 }
 
 /// Reserves a free loopback port, see [`oxkeeper_testkit::ports`].
@@ -193,8 +185,8 @@ pub struct Server {
     pub program: Option<PathBuf>,
     /// The user and group id of the process, which needs root.
     pub user: Option<u32>,
+    process: Option<Process>,
     owned: Option<TemporaryDirectory>,
-    child: Option<ChildGuard>,
 }
 
 impl Server {
@@ -233,7 +225,6 @@ impl Server {
 
     /// Writes zoo.cfg without starting the server.
     pub fn prepare(subject: Subject, options: &Options, directory: &Path) -> Server {
-        fs::create_dir_all(directory).expect("server directory");
         let set_port = options.lines.iter().rev().find(|(key, _)| key == "clientPort");
         let port = set_port.map_or_else(free_port, |(_, port)| port.parse().unwrap_or(1));
         let server = Server {
@@ -244,7 +235,7 @@ impl Server {
             program: None,
             user: None,
             owned: None,
-            child: None,
+            process: None,
         };
         server.write_configuration();
         server
@@ -252,22 +243,22 @@ impl Server {
 
     /// Writes zoo.cfg from the options.
     pub fn write_configuration(&self) {
-        let mut lines = vec![
-            ("tickTime".to_owned(), "500".to_owned()),
-            ("dataDir".to_owned(), self.data_directory().display().to_string()),
-            ("clientPort".to_owned(), self.port.to_string()),
-            ("clientPortAddress".to_owned(), self.address().ip().to_string()),
-            ("admin.enableServer".to_owned(), "false".to_owned()),
+        let data_directory = self.data_directory().display().to_string();
+        let port = self.port.to_string();
+        let host = self.address().ip().to_string();
+        let defaults = [
+            ("tickTime", "500"),
+            ("dataDir", &data_directory),
+            ("clientPort", &port),
+            ("clientPortAddress", &host),
+            ("admin.enableServer", "false"),
             // Syncs are slow on virtual machines, and most tests do not need durability. Those with
             // kill -9 switch them on again.
-            ("forceSync".to_owned(), "no".to_owned()),
+            ("forceSync", "no"),
         ];
-        for (key, value) in &self.options.lines {
-            lines.retain(|(present, _)| present != key);
-            lines.push((key.clone(), value.clone()));
-        }
-        let text: String = lines.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
-        fs::write(self.configuration(), text).expect("zoo.cfg");
+        let lines = self.options.lines.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+        launcher::write_config(&self.directory, defaults.into_iter().chain(lines))
+            .expect("zoo.cfg");
     }
 
     pub fn configuration(&self) -> PathBuf {
@@ -357,11 +348,8 @@ impl Server {
 
     /// Starts the process with these arguments, without waiting.
     pub fn spawn_with(&mut self, arguments: &[String]) {
-        let log =
-            File::options().create(true).append(true).open(self.log_path()).expect("log file");
-        let mut command = self.command();
-        command.args(arguments).stdout(log.try_clone().expect("log")).stderr(log);
-        self.child = Some(ChildGuard::spawn(&mut command));
+        let process = Process::spawn(self.command().args(arguments), &self.log_path());
+        self.process = Some(self.expect_ok(process));
     }
 
     fn launch(&mut self) {
@@ -372,30 +360,25 @@ impl Server {
     /// Waits until `srvr` shows a mode.
     ///
     /// # Panics
-    /// If the process ends or does not serve in time.
+    /// If the process exits or does not serve in time.
     pub fn wait_until_serving(&mut self) {
-        let ended = self.wait_until_serving_or_ended();
-        assert!(ended.is_none(), "{} ended with {ended:?}:\n{}", self.subject, self.log_tail());
+        if let Some(status) = self.wait_until_serving_or_ended() {
+            panic!("{} exited with {status}:\n{}", self.subject, self.log_tail());
+        }
     }
 
-    /// Waits until `srvr` shows a mode (`None`) or the process has ended.
+    /// Waits until `srvr` shows a mode (`None`) or the process has exited.
     ///
     /// # Panics
     /// If neither happens in time.
     pub fn wait_until_serving_or_ended(&mut self) -> Option<ExitStatus> {
-        let (address, child) = (self.address(), self.child.as_mut().expect("spawned"));
-        let mut ended = None;
-        let is_decided = Wait::DEFAULT.holds(|| {
-            serves(address) || {
-                ended = child.try_wait().expect("waitable");
-                ended.is_some()
-            }
-        });
-        assert!(is_decided, "{} does not serve:\n{}", self.subject, self.log_tail());
-        if ended.is_some() {
-            self.child = None;
+        let address = self.address();
+        let result = self.process.as_mut().expect("spawned").wait_until_serving_or_exited(address);
+        let status = self.expect_ok(result);
+        if status.is_some() {
+            self.process = None;
         }
-        ended
+        status
     }
 
     /// Waits for a condition; a failure shows the end of the log.
@@ -411,9 +394,9 @@ impl Server {
         self.wait_until(format!("{text:?} in the log"), || self.log().contains(text));
     }
 
-    /// Returns the exit status if the process has ended.
+    /// Returns the exit status if the process has exited.
     pub fn ended(&mut self) -> Option<ExitStatus> {
-        self.child.as_mut().and_then(|child| child.try_wait().expect("waitable"))
+        self.process.as_mut().and_then(Process::exit_status)
     }
 
     pub fn log_path(&self) -> PathBuf {
@@ -427,56 +410,55 @@ impl Server {
 
     /// The end of the server's log, for messages. One stack trace can push a line out of it.
     pub fn log_tail(&self) -> String {
-        let text = fs::read(self.log_path()).unwrap_or_default();
-        String::from_utf8_lossy(&text[text.len().saturating_sub(4000)..]).into_owned()
+        launcher::log_tail(&self.log_path())
     }
 
     pub fn process_id(&self) -> u32 {
-        self.child.as_ref().expect("running").id()
+        self.process().id()
     }
 
     /// Kills the process with SIGKILL; the directory stays.
     pub fn kill(&mut self) {
-        self.child = None;
+        self.process = None;
     }
 
-    /// Sends SIGTERM and waits until the process has ended.
+    /// Sends SIGTERM and waits until the process has exited.
     pub fn terminate(&mut self) -> ExitStatus {
-        self.signal("-TERM");
+        self.expect_ok(self.process().signal(Signal::TERM));
         self.wait_for_exit()
     }
 
     /// Pauses the process with SIGSTOP, and waits until that has taken effect.
     pub fn pause(&self) {
-        self.signal("-STOP");
-        let status = format!("/proc/{}/status", self.process_id());
-        let state = || fs::read_to_string(&status).expect("the state of the process");
-        Wait::DEFAULT
-            .every(Duration::from_millis(1))
-            .until(format!("the pause of {}", self.subject), || state().contains("\nState:\tT"));
+        self.expect_ok(self.process().pause());
     }
 
     /// Resumes the paused process with SIGCONT.
     pub fn resume(&self) {
-        self.signal("-CONT");
+        self.expect_ok(self.process().signal(Signal::CONT));
     }
 
-    fn signal(&self, name: &str) {
-        let id = self.process_id().to_string();
-        let status = Command::new("kill").args([name, &id]).status().expect("kill runs");
-        assert!(status.success(), "kill {name} {id}");
+    fn process(&self) -> &Process {
+        self.process.as_ref().expect("running")
     }
 
-    /// Waits until the process ends by itself.
+    #[track_caller]
+    fn expect_ok<T>(&self, result: io::Result<T>) -> T {
+        match result {
+            Ok(value) => value,
+            Err(error) => panic!("{}: {error}", self.subject),
+        }
+    }
+
+    /// Waits until the process exits by itself.
     pub fn wait_for_exit(&mut self) -> ExitStatus {
-        let mut child = self.child.take().expect("running");
-        self.wait_until("the end of the process", || !child.is_running());
-        child.wait_for_exit()
+        let mut process = self.process.take().expect("running");
+        self.expect_ok(process.wait_for_exit(Wait::DEFAULT))
     }
 
     /// Starts the server again on the same directory and port.
     pub fn restart(&mut self) {
-        assert!(self.child.is_none(), "still running");
+        assert!(self.process.is_none(), "still running");
         self.launch();
     }
 }
@@ -502,27 +484,4 @@ pub fn across_a_start<T>(is_java: bool, scenario: impl Fn() -> T) -> T {
             outcome.inspect_err(|_| println!("Java's reference is tried again")).ok()
         })
         .unwrap_or_else(&scenario)
-}
-
-/// Returns whether `srvr` shows a mode.
-pub fn serves(address: SocketAddr) -> bool {
-    four_letter(address, b"srvr").is_ok_and(|text| text.contains("Mode:"))
-}
-
-/// Returns the last zxid that a server has applied, if it serves.
-pub fn applied_zxid(address: SocketAddr) -> Option<i64> {
-    let text = four_letter(address, b"srvr").ok()?;
-    i64::from_str_radix(text.lines().find_map(|line| line.strip_prefix("Zxid: 0x"))?, 16).ok()
-}
-
-/// Sends bytes on a new connection and reads until the server closes it.
-///
-/// Errors of the socket; after five seconds without data, a timeout.
-pub fn four_letter(address: SocketAddr, bytes: &[u8]) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&address, Duration::from_secs(5))?;
-    stream.set_read_timeout(Some(Duration::from_secs(5)))?;
-    stream.write_all(bytes)?;
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer)?;
-    Ok(String::from_utf8_lossy(&answer).into_owned())
 }

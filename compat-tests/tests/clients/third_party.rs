@@ -10,88 +10,31 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Mutex, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use oxkeeper_compat_tests::subject::{across_a_start, free_port};
-use oxkeeper_testkit::{ChildGuard, TemporaryDirectory, Wait};
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, across_a_start, target_directory};
+use oxkeeper_testkit::ChildGuard;
 
 /// Time limit of a client program.
 const CLIENT_DEADLINE: Duration = Duration::from_secs(180);
 
-/// `-D` properties of every server: TTL nodes, frequent checks for expired nodes, and the password
-/// of `super` (`secret`).
-const PROPERTIES: &[&str] = &[
-    "-Dzookeeper.extendedTypesEnabled=true",
-    "-Dznode.container.checkIntervalMs=200",
-    "-Dzookeeper.DigestAuthenticationProvider.superDigest=super:lK75jTNcA+U9vtVEw5vB51mj/w4=",
-];
-
-/// The compared servers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Subject {
-    /// The official server 3.9.6, the reference.
-    Java396,
-    /// Debian's server 3.8.0.
-    Java380,
-    Oxkeeper,
-}
-
-impl Subject {
-    fn parse(name: &str) -> Self {
-        match name {
-            "java396" => Self::Java396,
-            "java380" => Self::Java380,
-            "oxkeeper" => Self::Oxkeeper,
-            other => panic!("OXKEEPER_CLIENT_SUBJECTS: no subject {other:?}"),
-        }
-    }
-
-    /// Returns the reference and the compared server.
-    fn pair() -> [Self; 2] {
-        let names =
-            std::env::var("OXKEEPER_CLIENT_SUBJECTS").unwrap_or_else(|_| "java396,oxkeeper".into());
-        let (reference, subject) =
-            names.split_once(',').expect("OXKEEPER_CLIENT_SUBJECTS: two names and a comma");
-        [Self::parse(reference), Self::parse(subject)]
-    }
-
-    fn command(self, zoo_cfg: &Path) -> Command {
-        let java = |class_path: String| {
-            let mut command = Command::new("java");
-            command.args([
-                "-Xmx256m",
-                "-XX:+UseSerialGC",
-                "-XX:TieredStopAtLevel=1",
-                "-XX:-UsePerfData",
-            ]);
-            command.args(PROPERTIES).arg("-cp").arg(class_path);
-            command.arg("org.apache.zookeeper.server.quorum.QuorumPeerMain");
-            command
-        };
-        let mut command = match self {
-            Self::Java396 => java(format!("{}/*", prepared("java-3.9").display())),
-            Self::Java380 => {
-                java("/etc/zookeeper/conf_example:/usr/share/java/zookeeper.jar".into())
-            }
-            Self::Oxkeeper => {
-                let mut command = Command::new(oxkeeper());
-                command.args(PROPERTIES);
-                command
-            }
-        };
-        command.arg(zoo_cfg);
-        command
-    }
-}
-
-fn target() -> PathBuf {
-    Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("target directory").to_path_buf()
+/// Returns the reference and the compared server.
+fn subjects() -> [Subject; 2] {
+    let names =
+        std::env::var("OXKEEPER_CLIENT_SUBJECTS").unwrap_or_else(|_| "java396,oxkeeper".into());
+    let (reference, subject) =
+        names.split_once(',').expect("OXKEEPER_CLIENT_SUBJECTS: two names and a comma");
+    [reference, subject].map(|name| match name {
+        "java396" => Subject::Java39,
+        "java380" => Subject::Java38,
+        "oxkeeper" => Subject::Oxkeeper,
+        other => panic!("OXKEEPER_CLIENT_SUBJECTS: no subject {other:?}"),
+    })
 }
 
 fn sources() -> PathBuf {
@@ -100,101 +43,40 @@ fn sources() -> PathBuf {
 
 /// Returns a directory that `cargo xtask prerequisites` has filled.
 fn prepared(name: &str) -> PathBuf {
-    let path = target().join("clients").join(name);
+    let path = target_directory().join("clients").join(name);
     assert!(path.exists(), "{} is missing: run `cargo xtask prerequisites`", path.display());
     path
 }
 
-/// Our server's program: `OXKEEPER_BIN`, or the release build.
-fn oxkeeper() -> PathBuf {
-    let path = std::env::var_os("OXKEEPER_BIN")
-        .map_or_else(|| target().join("release/oxkeeper"), PathBuf::from);
-    assert!(path.exists(), "{} is missing: run `cargo build --release`", path.display());
-    path
+/// Starts a server with TTL nodes and frequent checks for expired nodes. Its log is kept.
+fn start_server(subject: Subject, name: &str) -> Server {
+    let options = Options::usual()
+        .line("forceSync", "yes")
+        .line("preAllocSize", "256")
+        .property("zookeeper.extendedTypesEnabled", "true")
+        .property("znode.container.checkIntervalMs", "200");
+    let log = out().join(format!("{name}.{subject:?}.server.log"));
+    File::create(&log).expect("server log");
+    Server::start_prepared(subject, &options, |directory| {
+        std::os::unix::fs::symlink(log, directory.join("server.log")).expect("a link");
+    })
 }
 
-/// Sends SIGTERM and waits until the process has ended.
-fn terminate(mut child: ChildGuard) {
-    let _ = Command::new("kill").args(["-TERM", &child.id().to_string()]).status();
-    child.wait_for_exit();
-}
-
-/// A server on one data directory, which can be restarted.
-struct Server {
-    subject: Subject,
-    port: u16,
-    log: PathBuf,
-    running: Option<ChildGuard>,
-    scratch: TemporaryDirectory,
-}
-
-impl Server {
-    fn new(subject: Subject, name: &str) -> Self {
-        let scratch = TemporaryDirectory::new();
-        let port = free_port();
-        let data = scratch.path.join("data");
-        let config = format!(
-            "dataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\ntickTime=500\n\
-             maxSessionTimeout=60000\nadmin.enableServer=false\n4lw.commands.whitelist=*\n",
-            data.display()
-        );
-        fs::write(scratch.path.join("zoo.cfg"), config).expect("zoo.cfg");
-        let log = out().join(format!("{name}.{subject:?}.server.log"));
-        let _ = fs::remove_file(&log);
-        let mut server = Self { subject, port, log, running: None, scratch };
-        server.start();
-        server
-    }
-
-    fn host_port(&self) -> String {
-        format!("127.0.0.1:{}", self.port)
-    }
-
-    fn start(&mut self) {
-        assert!(self.running.is_none(), "started twice");
-        let log = File::options().create(true).append(true).open(&self.log).expect("server log");
-        let mut command = self.subject.command(&self.scratch.path.join("zoo.cfg"));
-        command.stdin(Stdio::null()).stdout(log.try_clone().expect("server log")).stderr(log);
-        let mut running = ChildGuard::spawn(command.current_dir(&self.scratch.path));
-        let what = format!("an answer of {:?}; see {}", self.subject, self.log.display());
-        Wait::DEFAULT.every(Duration::from_millis(200)).until(what, || {
-            if let Some(status) = running.try_wait().expect("wait for a server") {
-                panic!("{:?} ended with {status}; see {}", self.subject, self.log.display());
-            }
-            four_letters(self.port, "srvr").is_ok_and(|answer| answer.contains("Mode: standalone"))
-        });
-        self.running = Some(running);
-    }
-
-    fn stop(&mut self) {
-        terminate(self.running.take().expect("stopped twice"));
-    }
-
-    fn execute(&mut self, command: &str) {
-        match command {
-            "stop" => self.stop(),
-            "start" => self.start(),
-            "restart" => {
-                self.stop();
-                self.start();
-            }
-            other => panic!("a client asks for {other:?}"),
+fn control_server(server: &mut Server, command: &str) {
+    match command {
+        "stop" => _ = server.terminate(),
+        "start" => server.restart(),
+        "restart" => {
+            server.terminate();
+            server.restart();
         }
+        other => panic!("a client asks for {other:?}"),
     }
-}
-
-fn four_letters(port: u16, word: &str) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
-    stream.set_read_timeout(Some(Duration::from_secs(5)))?;
-    stream.write_all(word.as_bytes())?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    Ok(answer)
 }
 
 /// Directory that keeps transcripts and logs.
 fn out() -> PathBuf {
-    let path = target().join("clients/out");
+    let path = target_directory().join("clients/out");
     fs::create_dir_all(&path).expect("directory of transcripts");
     path
 }
@@ -225,7 +107,7 @@ fn converse(mut command: Command, server: &mut Server, name: &str) -> String {
         match lines.recv_timeout(end.saturating_duration_since(Instant::now())) {
             Ok(line) => match line.strip_prefix('@') {
                 Some(wish) => {
-                    server.execute(wish);
+                    control_server(server, wish);
                     writeln!(answers, "done").expect("answer a client");
                 }
                 None => writeln!(transcript, "{line}").expect("write to a string"),
@@ -286,15 +168,8 @@ fn difference(reference: &str, subject: &str) -> Option<String> {
 /// Runs a client on a new server of each kind and compares the transcripts. Most clients have
 /// the server restarted, so Java's reference may be tried again.
 fn same_on_both(name: &str, run: impl Fn(&mut Server) -> String) {
-    let transcripts = Subject::pair().map(|subject| {
-        across_a_start(subject != Subject::Oxkeeper, || {
-            let mut server = Server::new(subject, name);
-            let transcript = run(&mut server);
-            if server.running.is_some() {
-                server.stop();
-            }
-            transcript
-        })
+    let transcripts = subjects().map(|subject| {
+        across_a_start(subject != Subject::Oxkeeper, || run(&mut start_server(subject, name)))
     });
     // Two short transcripts could be equal by mistake.
     assert!(
@@ -303,7 +178,7 @@ fn same_on_both(name: &str, run: impl Fn(&mut Server) -> String) {
         transcripts[0].lines().count()
     );
     if let Some(difference) = difference(&transcripts[0], &transcripts[1]) {
-        panic!("{name}: {:?} differ at {difference}", Subject::pair());
+        panic!("{name}: {:?} differ at {difference}", subjects());
     }
 }
 
@@ -325,7 +200,7 @@ fn build(mut command: Command) {
 /// runs class `Observe`.
 fn java_program(source: &str, jars: &str) -> Command {
     let jars = prepared(jars);
-    let classes = target()
+    let classes = target_directory()
         .join("clients")
         .join(format!("classes-{}", jars.file_name().expect("name").to_string_lossy()));
     fs::create_dir_all(&classes).expect("directory of classes");
@@ -349,7 +224,7 @@ fn java_program(source: &str, jars: &str) -> Command {
 fn with_argument(program: impl Fn() -> Command) -> impl Fn(&mut Server, &str) -> String {
     move |server, name| {
         let mut command = program();
-        command.arg(server.host_port());
+        command.arg(server.address().to_string());
         converse(command, server, name)
     }
 }
@@ -377,7 +252,7 @@ fn kazoo() {
     let name = "kazoo";
     same_on_both(name, |server| {
         let mut command = Command::new(prepared("venv/bin/python"));
-        command.arg("-B").arg(sources().join("kazoo/observe.py")).arg(server.host_port());
+        command.arg("-B").arg(sources().join("kazoo/observe.py")).arg(server.address().to_string());
         converse(command, server, name)
     });
 }
@@ -385,7 +260,7 @@ fn kazoo() {
 #[test]
 fn go_zookeeper() {
     let name = "go";
-    let program = target().join("clients/go-observe");
+    let program = target_directory().join("clients/go-observe");
     let mut compile = Command::new("go");
     compile.args(["build", "-o"]).arg(&program).arg(".").current_dir(sources().join("go"));
     build(compile);
@@ -398,7 +273,7 @@ fn node_zookeeper_client() {
     same_on_both(name, |server| {
         let mut command = Command::new("node");
         command.env("NODE_PATH", prepared("node/node_modules"));
-        command.arg(sources().join("node/observe.js")).arg(server.host_port());
+        command.arg(sources().join("node/observe.js")).arg(server.address().to_string());
         converse(command, server, name)
     });
 }
@@ -406,7 +281,7 @@ fn node_zookeeper_client() {
 #[test]
 fn rust_zookeeper_client() {
     let name = "rust";
-    let directory = target().join("clients/rust");
+    let directory = target_directory().join("clients/rust");
     let mut compile = Command::new(env!("CARGO"));
     compile.args(["build", "--quiet", "--offline", "--locked", "--target-dir"]).arg(&directory);
     // Removes cargo's variables of this test, which would affect the other workspace's build.
@@ -421,7 +296,7 @@ fn rust_zookeeper_client() {
 
 /// Masks values of a command-line client that differ between runs.
 fn masked(line: &str, server: &Server) -> String {
-    let mut line = line.replace(&server.host_port(), "HOST:PORT");
+    let mut line = line.replace(&server.address().to_string(), "HOST:PORT");
     for label in [
         "ctime = ",
         "mtime = ",
@@ -503,7 +378,7 @@ fn dialogue(
             }
             continue;
         }
-        writeln!(input, "{}", line.replace("@HOSTPORT@", &server.host_port()))
+        writeln!(input, "{}", line.replace("@HOSTPORT@", &server.address().to_string()))
             .expect("command to a client");
         input.flush().expect("command to a client");
         if paced {
@@ -579,7 +454,7 @@ fn zk_cli(server: &Server) -> Command {
         "exec \"$0\" \"$@\" 2>&1",
         "/usr/share/zookeeper/bin/zkCli.sh",
         "-server",
-        &server.host_port(),
+        &server.address().to_string(),
     ]);
     command.env(
         "CLIENT_JVMFLAGS",
@@ -628,7 +503,7 @@ fn cli_mt() {
         command.args([
             "-c",
             "exec stdbuf -oL /usr/lib/zookeeper/bin/cli_mt \"$0\" 2>&1",
-            &server.host_port(),
+            &server.address().to_string(),
         ]);
         // One thread prints the requests, another one the replies.
         let asks = ["Creating [", "Path must start with ", "session Id = "];

@@ -1,15 +1,14 @@
-//! Our election code among two running Java servers, over real sockets: it joins their leader
-//! whatever its own number, and wins with the highest number or the best history. No server of ours
-//! runs.
+//! Runs Oxkeeper's election code, without a server, against two Java servers over real sockets. It
+//! joins their leader whatever its own id, and wins with the highest id or the newest history.
 
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port};
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
 use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_config::{self as config, EnsembleConfig};
 use oxkeeper_net::mio::{Events, Poll};
 use oxkeeper_server::peers::election_links::ElectionLinks;
+use oxkeeper_testkit::launcher::{self, MemberPorts, Mode};
 use oxkeeper_testkit::{TIMEOUT, Wait};
 use oxkeeper_zab::{Candidate, Election, ElectionOutput, PeerState, Sid};
-use std::fs;
 use std::io::Read;
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
@@ -20,43 +19,32 @@ const FOLLOWER_INFO: i32 = 11;
 /// The configuration of all members: three voters and an observer.
 struct Ensemble {
     directory: TemporaryDirectory,
-    lines: Vec<(String, String)>,
-    quorum_ports: Vec<u16>,
+    settings: String,
+    ports: Vec<MemberPorts>,
 }
 
 impl Ensemble {
     fn new() -> Self {
-        let mut lines: Vec<(String, String)> = [("initLimit", "10"), ("syncLimit", "5")]
-            .map(|(key, value)| (key.into(), value.into()))
-            .into();
-        let quorum_ports: Vec<u16> = (0..4).map(|_| free_port()).collect();
-        for (index, port) in quorum_ports.iter().enumerate() {
-            let role = if index == 3 { ":observer" } else { "" };
-            lines.push((
-                format!("server.{}", index + 1),
-                format!("127.0.0.1:{port}:{}{role}", free_port()),
-            ));
-        }
-        Self { directory: TemporaryDirectory::new(), lines, quorum_ports }
+        let ports = MemberPorts::reserve(4).expect("free ports");
+        let lines: Vec<_> = (1..).zip(&ports).map(|(id, ports)| ports.server_line(id)).collect();
+        let settings =
+            format!("tickTime=500\ninitLimit=10\nsyncLimit=5\n{}:observer", lines.join("\n"));
+        Self { directory: TemporaryDirectory::new(), settings, ports }
     }
 
     fn java(&self, subject: Subject, sid: i64) -> Server {
-        let mut options = Options::usual();
-        options.lines.extend(self.lines.iter().cloned());
+        let options = launcher::parse_settings(&self.settings)
+            .fold(Options::usual(), |options, (key, value)| options.line(key, value));
         let directory = self.directory.path.join(format!("java-{sid}"));
-        fs::create_dir_all(directory.join("data")).expect("a directory");
-        fs::write(directory.join("data/myid"), sid.to_string()).expect("myid");
+        launcher::write_myid(&directory.join("data"), sid as usize).expect("myid");
         Server::spawn_in(subject, &options, &directory)
     }
 
     fn ours(&self, sid: i64) -> EnsembleConfig {
-        let directory = self.directory.path.join(format!("ours-{sid}"));
-        fs::create_dir_all(&directory).expect("a directory");
-        fs::write(directory.join("myid"), sid.to_string()).expect("myid");
-        let mut text = format!("dataDir={}\ntickTime=500\nclientPort=0\n", directory.display());
-        self.lines.iter().for_each(|(key, value)| text.push_str(&format!("{key}={value}\n")));
-        let file = directory.join("zoo.cfg");
-        fs::write(&file, text).expect("zoo.cfg");
+        let directory = self.directory.path.join(format!("oxkeeper-{sid}"));
+        let server = launcher::Server::prepare(&directory, &self.settings).expect("zoo.cfg");
+        launcher::write_myid(&server.data_directory(), sid as usize).expect("myid");
+        let file = server.config_path();
         let parsed = args::parse([file.display().to_string()], |_| None).expect("arguments");
         let Invocation::Serve(request) = parsed else { panic!("{parsed:?}") };
         config::load(&request).expect("a configuration").config.ensemble.expect("an ensemble")
@@ -139,12 +127,12 @@ fn joins_the_leader_that_two_have(subject: Subject, sid: i64) {
     let others: Vec<i64> = (1..=3).filter(|other| *other != sid).collect();
     let mut servers: Vec<Server> =
         others.iter().map(|other| ensemble.java(subject, *other)).collect();
-    servers.iter_mut().for_each(Server::wait_until_serving);
+    for server in &mut servers {
+        server.wait_until_serving();
+    }
     // Both histories are empty, so the higher number wins.
     let leader = others[1];
-    let mode = oxkeeper_compat_tests::subject::four_letter(servers[1].address(), b"srvr")
-        .expect("an answer");
-    assert!(mode.contains("Mode: leader"), "{mode}");
+    assert_eq!(launcher::mode(servers[1].address()), Some(Mode::Leader));
     // An established leader with a quorum stays, even if our history is better. Its votes contain
     // its epoch.
     let better = Candidate { zxid: 0x7_0000_0000, epoch: 7, has_gap: false };
@@ -159,7 +147,7 @@ fn joins_the_leader_that_two_have(subject: Subject, sid: i64) {
 /// Two Java servers that are still looking elect our voter and connect to it.
 fn is_elected(subject: Subject, sid: i64, candidate: Candidate) {
     let ensemble = Ensemble::new();
-    let followers = TcpListener::bind(("127.0.0.1", ensemble.quorum_ports[sid as usize - 1]))
+    let followers = TcpListener::bind(("127.0.0.1", ensemble.ports[sid as usize - 1].quorum))
         .expect("our quorum port");
     followers.set_nonblocking(true).expect("nonblocking");
     let mut voter = Voter::new(&ensemble.ours(sid), candidate);

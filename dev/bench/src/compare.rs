@@ -416,7 +416,7 @@ fn prepare_directory(
     if report.errors > 0 {
         return Err(io::Error::other("cannot prepare the directory"));
     }
-    server.kill()
+    Ok(server.kill())
 }
 
 /// Measures the time from the start of the process until the first write is answered. `left` is a
@@ -428,7 +428,10 @@ fn measure_start(
 ) -> io::Result<Sample> {
     let directory = Scratch::new(&settings.directory)?;
     if let Some((left, _)) = left {
-        server::copy_tree(&left.path().join("data"), &directory.path().join("data"))?;
+        oxkeeper_testkit::copy_directory(
+            &left.path().join("data"),
+            &directory.path().join("data"),
+        )?;
         // The copy's dirty pages are not the server's to write.
         std::process::Command::new("sync").status()?;
     }

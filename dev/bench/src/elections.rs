@@ -6,11 +6,12 @@
 //! these members at once and repeats what was open; real clients pause first and wait for longer.
 
 use crate::compare;
-use crate::ensemble::{Ensemble, MEMBERS, Mode, epoch_at, mode_at};
+use crate::ensemble::{Ensemble, MEMBERS, epoch_at};
 use crate::frame::{self, FrameWriter, ReplyScanner};
-use crate::server::{self, BlockingSession, Kind, Scratch};
+use crate::server::{BlockingSession, Kind, Scratch};
 use crate::trio;
 use crate::workload::Metric;
+use oxkeeper_testkit::launcher::{self, Mode};
 use rustix::process::Signal;
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
@@ -200,7 +201,7 @@ fn tree(settings: &Settings) -> io::Result<PathBuf> {
         directory: settings.directory.clone(),
     };
     let made: Scratch = trio::prepare(&of_ensemble, settings.znodes)?;
-    server::copy_tree(&made.path().join("data"), &path)?;
+    oxkeeper_testkit::copy_directory(&made.path().join("data"), &path)?;
     Ok(path)
 }
 
@@ -254,7 +255,7 @@ fn measure(ensemble: &mut Ensemble, event: Event, settings: &Settings) -> io::Re
         std::thread::sleep(BEFORE);
         load.enter(Phase::Event);
         match event {
-            Event::Kill => ensemble.kill(leader)?,
+            Event::Kill => ensemble.kill(leader),
             Event::Silence => ensemble.signal(leader, Signal::STOP)?,
             Event::Stop => ensemble.signal(leader, Signal::TERM)?,
             Event::Pauses => pause_members(ensemble, settings.duration)?,
@@ -285,7 +286,7 @@ fn wait_for_leader(members: &[SocketAddr]) -> io::Result<SocketAddr> {
     let begun = Instant::now();
     loop {
         if let Some(leader) =
-            members.iter().find(|address| mode_at(**address) == Some(Mode::Leader))
+            members.iter().find(|address| launcher::mode(**address) == Some(Mode::Leader))
         {
             return Ok(*leader);
         }
@@ -297,7 +298,7 @@ fn wait_for_leader(members: &[SocketAddr]) -> io::Result<SocketAddr> {
 }
 
 /// Pauses one member after the other, each for a random time.
-fn pause_members(ensemble: &Ensemble, duration: Duration) -> io::Result<()> {
+fn pause_members(ensemble: &mut Ensemble, duration: Duration) -> io::Result<()> {
     let mut random = fastrand::Rng::with_seed(duration.as_secs());
     let begun = Instant::now();
     while begun.elapsed() < duration {

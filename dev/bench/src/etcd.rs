@@ -7,13 +7,14 @@ use crate::command::Options;
 use crate::compare::{NODES, Sample};
 use crate::server::{self, Scratch};
 use crate::workload::{Metric, Requests};
+use oxkeeper_testkit::launcher::Process;
 use oxkeeper_testkit::ports::free_port;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// Requests per second that are assumed before the first run of a load.
@@ -50,7 +51,7 @@ impl Binaries {
 /// Members of an etcd cluster; killed when dropped.
 pub struct Etcd {
     generator: PathBuf,
-    members: Vec<Child>,
+    members: Vec<Process>,
     clients: Vec<SocketAddr>,
     /// The last rate of each load, by the arguments of the tool.
     rates: BTreeMap<String, f64>,
@@ -80,7 +81,6 @@ impl Etcd {
         };
         for index in 0..members {
             let directory = etcd.scratch.path().join(format!("m{index}"));
-            let log = fs::File::create(directory.with_extension("log"))?;
             let mut command = Command::new(&binaries.server);
             command
                 .arg("--name")
@@ -102,8 +102,7 @@ impl Etcd {
                 "--initial-cluster",
                 &cluster.join(","),
             ]);
-            etcd.members
-                .push(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?);
+            etcd.members.push(Process::spawn(&mut command, &directory.with_extension("log"))?);
         }
         let begun = Instant::now();
         while let Err(error) = etcd.put_first() {
@@ -197,15 +196,6 @@ impl Etcd {
                 String::from_utf8_lossy(&output.stderr)
             ))
         })
-    }
-}
-
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        for member in &mut self.members {
-            let _ = member.kill();
-            let _ = member.wait();
-        }
     }
 }
 

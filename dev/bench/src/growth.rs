@@ -302,7 +302,7 @@ impl Growth {
     /// Kills the server, and starts it until it answers a write.
     fn restart(self) -> io::Result<Self> {
         let Self { server, settings, tables, report } = self;
-        let (kind, directory): (Kind, Scratch) = (server.kind.clone(), server.kill()?);
+        let (kind, directory): (Kind, Scratch) = (server.kind.clone(), server.kill());
         let (busy, all) = server::machine_cpu();
         let mut server = Server::spawn(&kind, directory, &settings)?;
         server.first_session(MAX_SNAPSHOT)?.must(frame::set_data(PROBE, b""))?;

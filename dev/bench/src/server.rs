@@ -2,14 +2,14 @@
 
 use crate::frame;
 use crate::histogram::Histogram;
-use oxkeeper_testkit::ports;
-use rustix::process::{Pid, Signal};
+use oxkeeper_testkit::Wait;
+use oxkeeper_testkit::launcher::{self, Signal};
 use std::fs;
 use std::io::{self, Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -103,9 +103,12 @@ impl Kind {
     }
 
     /// Returns the command that starts the server with the directory's zoo.cfg.
-    pub(crate) fn command(&self, directory: &Path, port: u16) -> Command {
-        match self {
+    pub(crate) fn command(&self, server: &launcher::Server) -> io::Result<Command> {
+        let directory = &server.directory;
+        Ok(match self {
             Self::Java { class_path, heap, .. } => {
+                // Configures the logger of Debian's 3.8. 3.9 has no logging backend here.
+                fs::write(directory.join("log4j.properties"), "log4j.rootLogger=OFF\n")?;
                 let mut command = Command::new("java");
                 if let Some(heap) = heap {
                     command.arg(format!("-Xmx{heap}")).arg("-XX:+UseG1GC");
@@ -114,14 +117,14 @@ impl Kind {
                 command.arg("-cp").arg(format!("{}:{class_path}", directory.display()));
                 command
                     .arg("org.apache.zookeeper.server.quorum.QuorumPeerMain")
-                    .arg(directory.join("zoo.cfg"));
+                    .arg(server.config_path());
                 command
             }
             Self::Oxkeeper { program, measures_holds }
             | Self::OtherBuild { program, measures_holds } => {
                 let mut command = Command::new(program);
                 command.envs(measures_holds.then_some(("OXKEEPER_MEASURE_HOLDS", "1")));
-                command.arg("-Dzookeeper.admin.enableServer=false").arg(directory.join("zoo.cfg"));
+                command.arg("-Dzookeeper.admin.enableServer=false").arg(server.config_path());
                 command
             }
             Self::Echo { program } => {
@@ -129,12 +132,12 @@ impl Kind {
                 command
                     .arg("echo")
                     .arg("--port")
-                    .arg(port.to_string())
+                    .arg(server.address.port().to_string())
                     .arg("--directory")
-                    .arg(directory.join("data"));
+                    .arg(server.data_directory());
                 command
             }
-        }
+        })
     }
 }
 
@@ -198,7 +201,8 @@ impl Scratch {
 
 /// A running server; killed when dropped.
 pub struct Server {
-    child: Child,
+    /// First, so that the process is killed before its directory is removed.
+    inner: launcher::Server,
     pub kind: Kind,
     pub address: SocketAddr,
     pub directory: Scratch,
@@ -217,31 +221,12 @@ impl Server {
     /// Starts a server in a directory (its data is in `data`) with additional lines of zoo.cfg,
     /// without waiting.
     pub fn spawn(kind: &Kind, directory: Scratch, settings: &str) -> io::Result<Self> {
-        let port = ports::free_port()?;
-        let path = directory.path();
-        let data = path.join("data");
-        fs::create_dir_all(&data)?;
-        fs::write(
-            path.join("zoo.cfg"),
-            format!(
-                "tickTime=2000\ndataDir={}\nclientPort={port}\n4lw.commands.whitelist=*\n\
-                 {settings}",
-                data.display()
-            ),
-        )?;
-        // Configures the logger of Debian's 3.8. 3.9 has no logging backend here.
-        fs::write(path.join("log4j.properties"), "log4j.rootLogger=OFF\n")?;
-        let log = fs::File::create(path.join("output"))?;
+        let settings = format!("tickTime=2000\n4lw.commands.whitelist=*\n{settings}");
+        let mut inner = launcher::Server::prepare(directory.path(), &settings)?;
+        let mut command = kind.command(&inner)?;
         let begun = Instant::now();
-        let child = kind
-            .command(path, port)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()
-            .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", kind.name())))?;
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        Ok(Self { child, kind: kind.clone(), address, directory, begun })
+        inner.spawn(&mut command)?;
+        Ok(Self { address: inner.address, inner, kind: kind.clone(), directory, begun })
     }
 
     /// Waits until the server opens a session, and closes it.
@@ -260,9 +245,7 @@ impl Server {
             match BlockingSession::open_within(self.address, timeout) {
                 Ok(session) => return Ok(session),
                 Err(error) if begin.elapsed() > within || !self.is_alive() => {
-                    let output = fs::read_to_string(self.directory.path().join("output"))
-                        .unwrap_or_default();
-                    let tail: String = output.lines().rev().take(3).collect::<Vec<_>>().join(" | ");
+                    let tail = launcher::log_tail(&self.inner.log_path());
                     return Err(io::Error::new(
                         error.kind(),
                         format!(
@@ -280,7 +263,7 @@ impl Server {
     }
 
     pub fn pid(&self) -> u32 {
-        self.child.id()
+        self.inner.pid().expect("spawned")
     }
 
     /// CPU time of all threads so far, in steps of 10 ms.
@@ -295,33 +278,21 @@ impl Server {
 
     /// Returns whether the process is running.
     pub fn is_alive(&mut self) -> bool {
-        matches!(self.child.try_wait(), Ok(None))
+        self.inner.process().is_ok_and(|process| process.exit_status().is_none())
     }
 
     /// Kills the server with SIGKILL and returns its directory.
-    pub fn kill(mut self) -> io::Result<Scratch> {
-        self.child.kill()?;
-        self.child.wait()?;
-        Ok(self.directory.clone())
+    pub fn kill(mut self) -> Scratch {
+        self.inner.kill();
+        self.directory
     }
 
     /// Stops the server with SIGTERM, or SIGKILL after 20 s, and returns its directory.
     pub fn stop(mut self) -> io::Result<Scratch> {
-        if let Some(pid) = Pid::from_raw(self.pid() as i32) {
-            let _ = rustix::process::kill_process(pid, Signal::TERM);
-        }
-        let begin = Instant::now();
-        while self.is_alive() && begin.elapsed() < Duration::from_secs(20) {
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        Ok(self.directory.clone())
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        let process = self.inner.process()?;
+        process.signal(Signal::TERM)?;
+        let _ = process.wait_for_exit(Wait::DEFAULT.within(Duration::from_secs(20)));
+        Ok(self.kill())
     }
 }
 
@@ -450,21 +421,6 @@ fn ticks(stat: &str) -> Option<u64> {
     Some(fields.next()?.parse::<u64>().ok()? + fields.next()?.parse::<u64>().ok()?)
 }
 
-/// Copies a directory tree.
-pub fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
-    fs::create_dir_all(to)?;
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        let target = to.join(entry.file_name());
-        if entry.file_type()?.is_dir() {
-            copy_tree(&entry.path(), &target)?;
-        } else {
-            fs::copy(entry.path(), target)?;
-        }
-    }
-    Ok(())
-}
-
 /// Measures the median time of 200 fdatasyncs, each after 4 KiB appended to a file below `parent`.
 pub fn disk_sync_p50(parent: &Path) -> io::Result<Duration> {
     let scratch = Scratch::new(parent)?;
@@ -544,7 +500,7 @@ mod tests {
         fs::create_dir(path.join("inner")).unwrap();
         fs::write(path.join("inner/file"), "x").unwrap();
         let copy = Scratch::new(&std::env::temp_dir()).unwrap();
-        copy_tree(&path, copy.path()).unwrap();
+        oxkeeper_testkit::copy_directory(&path, copy.path()).unwrap();
         assert_eq!(fs::read_to_string(copy.path().join("inner/file")).unwrap(), "x");
         drop(scratch);
         assert!(!path.exists());

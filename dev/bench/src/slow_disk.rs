@@ -94,7 +94,7 @@ impl Run<'_> {
     fn leave_behind(&self, megabytes: usize) -> io::Result<(Ensemble, usize)> {
         let mut ensemble = self.start("")?;
         let absent = (ensemble.leader()? + 1) % MEMBERS;
-        ensemble.kill(absent)?;
+        ensemble.kill(absent);
         fill(&ensemble, megabytes)?;
         self.model.set(self.disk)?;
         Ok((ensemble, absent))
@@ -115,7 +115,7 @@ fn fill(ensemble: &Ensemble, megabytes: usize) -> io::Result<()> {
 fn recover(run: &Run<'_>, megabytes: usize, kills_leader: bool) -> io::Result<Duration> {
     let (mut ensemble, index) = run.leave_behind(megabytes)?;
     if kills_leader {
-        ensemble.kill(ensemble.leader()?)?;
+        ensemble.kill(ensemble.leader()?);
     }
     let begun = Instant::now();
     ensemble.spawn(index)?;

@@ -5,13 +5,14 @@
 //! echo server takes part alone, as a limit for requests that one server answers.
 
 use crate::compare::{self, Outcome, Sample, Settings};
-use crate::ensemble::{Ensemble, MEMBERS, Mode, mode_at};
+use crate::ensemble::{Ensemble, MEMBERS};
 use crate::frame;
 use crate::histogram::Histogram;
 use crate::pool::{Opening, Pace, Pool, Stop};
 use crate::server::{BlockingSession, Kind, Scratch, Server, settle_disk};
 use crate::source::Creates;
 use crate::workload::{Metric, Requests, Seat, Trio, Work, Workload};
+use oxkeeper_testkit::launcher::{self, Mode};
 use std::fs;
 use std::io;
 use std::net::SocketAddr;
@@ -168,7 +169,7 @@ fn failover(ensemble: &mut Ensemble) -> io::Result<Duration> {
         .map(|index| ensemble.address(index))
         .collect();
     let begin = Instant::now();
-    ensemble.kill(leader)?;
+    ensemble.kill(leader);
     let mut turn = 0;
     let took = loop {
         if write_in_new_session(others[turn % others.len()]).is_ok() {
@@ -208,7 +209,7 @@ fn repeated_failover(ensemble: &mut Ensemble, settings: &Settings) -> io::Result
         for kill in 0..kills {
             sleep_until(begin + KILL_EVERY * kill + KILL_EVERY / 2);
             let leader = ensemble.leader()?;
-            ensemble.kill(leader)?;
+            ensemble.kill(leader);
             std::thread::sleep(RESTART_DELAY);
             ensemble.spawn(leader)?;
         }
@@ -295,7 +296,7 @@ fn wait_for_snapshot(is_written: impl Fn() -> bool) -> io::Result<()> {
 fn write_during_join(ensemble: &mut Ensemble) -> io::Result<Sample> {
     let joiner = (ensemble.leader()? + 1) % MEMBERS;
     let address = ensemble.address(joiner);
-    ensemble.kill(joiner)?;
+    ensemble.kill(joiner);
     ensemble.remove_data(joiner)?;
     settle_disk()?;
     ensemble.spawn(joiner)?;
@@ -304,7 +305,7 @@ fn write_during_join(ensemble: &mut Ensemble) -> io::Result<Sample> {
     let (sample, joined) = std::thread::scope(|scope| {
         let watcher = scope.spawn(move || {
             while Instant::now() < end {
-                if mode_at(address) == Some(Mode::Follower) {
+                if launcher::mode(address) == Some(Mode::Follower) {
                     return Some(begin.elapsed());
                 }
                 std::thread::sleep(Duration::from_millis(20));

@@ -1,5 +1,6 @@
 //! Guards that clean up when a test ends, also by a panic.
 
+use std::io;
 use std::ops::{Deref, DerefMut};
 use std::process::{Child, Command, ExitStatus, Output};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,19 +16,27 @@ impl ChildGuard {
     /// If the program cannot be started.
     #[track_caller]
     pub fn spawn(command: &mut Command) -> ChildGuard {
-        match command.spawn() {
-            Ok(child) => ChildGuard(Some(child)),
-            Err(error) => panic!("{}: {error}", command.get_program().display()),
+        match Self::try_spawn(command) {
+            Ok(child) => child,
+            Err(error) => panic!("{error}"),
         }
     }
 
-    /// Returns whether the process has not ended. `/proc/PID` cannot tell: it stays until a dead
+    /// As [`ChildGuard::spawn`], but returns an error that names the program.
+    pub fn try_spawn(command: &mut Command) -> io::Result<ChildGuard> {
+        let child = command.spawn().map_err(|error| {
+            io::Error::new(error.kind(), format!("{}: {error}", command.get_program().display()))
+        })?;
+        Ok(ChildGuard(Some(child)))
+    }
+
+    /// Returns whether the process has not exited. `/proc/PID` cannot tell: it stays until a dead
     /// child is reaped.
     pub fn is_running(&mut self) -> bool {
         self.try_wait().expect("a child of this process").is_none()
     }
 
-    /// Waits until the process ends by itself.
+    /// Waits until the process exits by itself.
     ///
     /// # Panics
     /// After [`TIMEOUT`](crate::TIMEOUT).
@@ -41,7 +50,7 @@ impl ChildGuard {
     ///
     /// # Errors
     /// Those of the pipes.
-    pub fn wait_with_output(mut self) -> std::io::Result<Output> {
+    pub fn wait_with_output(mut self) -> io::Result<Output> {
         self.0.take().expect("present until the guard is consumed").wait_with_output()
     }
 }

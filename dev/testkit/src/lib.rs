@@ -1,10 +1,11 @@
-//! What tests of all crates share: waiting, ports, temporary directories, seeded randomness, the
-//! manual, and guards that let a failing test end without leaving anything behind.
+//! Shared test support: the server launcher, waits, ports, temporary directories, seeded
+//! randomness, the manual, and guards that clean up after a failing test.
 
 #![forbid(unsafe_code)]
 
 mod directory;
 mod guards;
+pub mod launcher;
 mod layers;
 pub mod manual;
 pub mod ports;
@@ -12,7 +13,7 @@ mod random;
 mod soak;
 mod wait;
 
-pub use directory::TemporaryDirectory;
+pub use directory::{TemporaryDirectory, copy_directory};
 pub use guards::{ChildGuard, SetOnDrop};
 pub use layers::assert_layers;
 pub use random::{Rng, rng, seed};

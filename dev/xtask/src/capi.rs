@@ -6,6 +6,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use oxkeeper_testkit::launcher::{LOOPBACK_ONLY, Server};
+
 use crate::clients;
 use crate::install::Request;
 use crate::prerequisites::{self, C_CLIENT, install_packages};
@@ -193,12 +195,15 @@ pub fn bench(root: &Path, arguments: &[String]) -> Result<(), String> {
             .arg("-lpthread"),
     )?;
 
-    let server = BenchServer::start(&directory)?;
+    let _ = fs::remove_dir_all(directory.join("data"));
+    let settings = format!("{LOOPBACK_ONLY}maxClientCnxns=0");
+    let server = Server::start(clients::oxkeeper()?, &directory, &settings)
+        .map_err(|error| error.to_string())?;
     let mut figures: [Vec<(String, Vec<f64>)>; 2] = [Vec::new(), Vec::new()];
     for _ in 0..BENCH_ROUNDS {
         for (library, figures) in [&original, &ours].into_iter().zip(&mut figures) {
             let mut run = Command::new(&program);
-            run.arg(&server.address)
+            run.arg(server.address.to_string())
                 .arg(seconds)
                 .env("LD_LIBRARY_PATH", library.parent().ok_or("a library lies in a directory")?);
             let output = run.output().map_err(|error| format!("{run:?}: {error}"))?;
@@ -249,51 +254,4 @@ fn original_library() -> Result<PathBuf, String> {
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let library = text.lines().find(|line| line.ends_with("/libzookeeper_mt.so.2"));
     library.map(PathBuf::from).ok_or_else(|| "libzookeeper-mt2 is not installed".to_owned())
-}
-
-/// Our server on a free port and an empty directory, killed when the value is dropped.
-struct BenchServer {
-    process: std::process::Child,
-    address: String,
-}
-
-impl BenchServer {
-    fn start(directory: &Path) -> Result<Self, String> {
-        let data = directory.join("data");
-        let _ = fs::remove_dir_all(&data);
-        fs::create_dir_all(&data).map_err(|error| format!("{}: {error}", data.display()))?;
-        let port = oxkeeper_testkit::ports::free_port().map_err(|error| error.to_string())?;
-        let address = std::net::SocketAddr::from(([127, 0, 0, 1], port));
-        let configuration = directory.join("zoo.cfg");
-        let text = format!(
-            "dataDir={}\nclientPort={}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n\
-             maxClientCnxns=0\n",
-            data.display(),
-            address.port()
-        );
-        write(&configuration, &text)?;
-        let log =
-            fs::File::create(directory.join("server.log")).map_err(|error| error.to_string())?;
-        let mut server = Command::new(clients::oxkeeper()?);
-        server
-            .arg(&configuration)
-            .stdout(log.try_clone().map_err(|error| error.to_string())?)
-            .stderr(log);
-        let process = server.spawn().map_err(|error| format!("{server:?}: {error}"))?;
-        let server = Self { process, address: address.to_string() };
-        for _ in 0..200 {
-            if std::net::TcpStream::connect(address).is_ok() {
-                return Ok(server);
-            }
-            std::thread::sleep(std::time::Duration::from_millis(50));
-        }
-        Err(format!("no server listens at {address}"))
-    }
-}
-
-impl Drop for BenchServer {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }

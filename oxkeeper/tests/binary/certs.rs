@@ -1,4 +1,5 @@
-//! What `oxkeeper certs` writes and refuses. `compat-tests/tests/security/generated_certificates.rs` uses its files.
+//! Tests `oxkeeper certs`. `compat-tests/tests/security/generated_certificates.rs` starts servers
+//! with its files.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -2,52 +2,47 @@
 //! covers the orders and faults; this covers the options, the threads and the health check.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::net::{Ipv4Addr, SocketAddr};
-use std::process::{Child, Command};
+use std::fs;
+use std::net::SocketAddr;
+use std::process::Command;
 
 use oxkeeper_driver::client::CreateMode;
-use oxkeeper_driver::{Acl, Security, ZooKeeper, ask};
+use oxkeeper_driver::{Acl, ZooKeeper};
+use oxkeeper_testkit::launcher::{self, MemberPorts, Process};
 use oxkeeper_testkit::ports::free_port;
-use oxkeeper_testkit::{TIMEOUT, wait_until};
+use oxkeeper_testkit::{TIMEOUT, wait_for};
 
 struct Ensemble {
     directory: tempfile::TempDir,
-    /// The client, quorum and election port of each server.
-    ports: [[u16; 3]; 3],
-    running: BTreeMap<usize, Child>,
+    ports: Vec<MemberPorts>,
+    running: BTreeMap<usize, Process>,
 }
 
 impl Ensemble {
     fn new() -> Self {
-        let ports = [[(); 3]; 3].map(|ports| ports.map(|()| free_port().unwrap()));
+        let ports = MemberPorts::reserve(3).unwrap();
         Self { directory: tempfile::tempdir().unwrap(), ports, running: BTreeMap::new() }
     }
 
     fn start(&mut self, id: usize, listed: usize, option: &str) {
         let home = self.directory.path().join(id.to_string());
-        fs::create_dir_all(&home).unwrap();
-        fs::write(home.join("myid"), id.to_string()).unwrap();
+        launcher::write_myid(&home, id).unwrap();
         let mut text = format!(
             "dataDir=.\ntickTime=500\ninitLimit=40\nsyncLimit=20\nadmin.enableServer=false\n\
              standaloneEnabled=false\n4lw.commands.whitelist=*\noxkeeper.autoReconfig=true\n\
              oxkeeper.ensembleSizeFile=../size\n{option}\n"
         );
-        for (id, [client, quorum, election]) in (1..=listed).zip(self.ports) {
-            text += &format!("server.{id}=127.0.0.1:{quorum}:{election};127.0.0.1:{client}\n");
+        for (id, ports) in (1..=listed).zip(&self.ports) {
+            text += &format!("{};{}\n", ports.server_line(id), ports.client_address());
         }
-        fs::write(home.join("zoo.cfg"), text).unwrap();
-        let log = File::create(home.join("log")).unwrap();
+        launcher::write_config(&home, launcher::parse_settings(&text)).unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
-        command.arg("./zoo.cfg").current_dir(home).stdout(log.try_clone().unwrap()).stderr(log);
-        self.running.insert(id, command.spawn().unwrap());
+        command.arg("./zoo.cfg").current_dir(&home);
+        self.running.insert(id, Process::spawn(&mut command, &home.join("log")).unwrap());
     }
 
     fn kill_all(&mut self) {
-        for mut process in std::mem::take(&mut self.running).into_values() {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
+        self.running.clear();
     }
 
     fn restore(&self, arguments: &str) {
@@ -58,19 +53,15 @@ impl Ensemble {
     }
 
     fn address(&self, id: usize) -> SocketAddr {
-        (Ipv4Addr::LOCALHOST, self.ports[id - 1][0]).into()
+        self.ports[id - 1].client_address()
     }
 
     /// Waits until the response to a four-letter command contains a text. Returns what follows it.
     fn expect(&self, id: usize, command: &str, text: &str) -> String {
-        let mut rest = None;
-        wait_until(format!("{command} of server {id} has {text:?}"), || {
-            let response =
-                ask(&Security::default(), "localhost", self.address(id), command, TIMEOUT);
-            rest = response.ok().and_then(|all| Some(all.split_once(text)?.1.to_owned()));
-            rest.is_some()
-        });
-        rest.unwrap()
+        wait_for(format!("{text:?} in {command} of server {id}"), || {
+            let response = launcher::four_letter(self.address(id), command.as_bytes()).ok()?;
+            Some(response.split_once(text)?.1.to_owned())
+        })
     }
 
     fn connect(&self, id: usize) -> ZooKeeper {

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use oxkeeper_datadir::{archive, snapshot};
 use oxkeeper_driver::client::CreateMode;
@@ -13,8 +13,9 @@ use oxkeeper_proto::Zxid;
 use oxkeeper_store::RealDisk;
 use oxkeeper_store::names::Compression;
 use oxkeeper_store::snapshot::{SnapshotEncoder, SnapshotWriter, decode_snapshot_framing};
+use oxkeeper_testkit::TIMEOUT;
+use oxkeeper_testkit::launcher::Server;
 use oxkeeper_testkit::ports::free_port;
-use oxkeeper_testkit::{ChildGuard, TIMEOUT, wait_until};
 use tempfile::TempDir;
 
 struct Sandbox(TempDir);
@@ -43,17 +44,18 @@ impl Sandbox {
     }
 
     /// Starts a server on a dataDir. Returns it with a session and its AdminServer's address.
-    fn start(&self, data: &str, options: &str) -> (ChildGuard, ZooKeeper, String) {
-        let [port, admin] = [(); 2].map(|()| free_port().unwrap());
+    fn start(&self, data: &str, options: &str) -> (Server, ZooKeeper, String) {
+        let admin = free_port().unwrap();
         let text = format!(
-            "dataDir={data}\nclientPortAddress=127.0.0.1\nclientPort={port}\npreAllocSize=64\n\
+            "dataDir={data}\nclientPortAddress=127.0.0.1\npreAllocSize=64\n\
              admin.serverAddress=127.0.0.1\nadmin.serverPort={admin}\n{options}"
         );
-        fs::write(self.path("zoo.cfg"), text).unwrap();
-        let server = ChildGuard::spawn(self.command("zoo.cfg").stderr(Stdio::null()));
-        let mut status = self.command(&format!("status 127.0.0.1:{port}"));
-        wait_until("the server serves", || status.output().unwrap().status.success());
-        let client = ZooKeeper::connect(&format!("127.0.0.1:{port}"), 30_000).unwrap();
+        let server = Server::start(env!("CARGO_BIN_EXE_oxkeeper"), self.0.path(), &text).unwrap();
+        // The AdminServer may start after the client port.
+        oxkeeper_testkit::wait_for_ok("the AdminServer", || {
+            TcpStream::connect(("127.0.0.1", admin))
+        });
+        let client = ZooKeeper::connect(&server.address.to_string(), 30_000).unwrap();
         assert!(client.wait_connected(TIMEOUT).is_connected());
         (server, client, format!("127.0.0.1:{admin}"))
     }

@@ -1,21 +1,15 @@
-//! Runs the real program as a user does: start, write, watch, ask a four-letter word, `kill -9`,
-//! start again, reload. It needs nothing but Rust; `compat-tests` has the thorough tests of the
-//! program.
+//! Runs the binary as a user does: start, write, watch, send a four-letter command, `kill -9`,
+//! restart, reload. It needs only Rust; `compat-tests` has the thorough tests.
 
-use std::fs::{self, File};
-use std::net::{Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::fs;
+use std::path::Path;
 use std::sync::mpsc;
-use std::time::{Duration, Instant};
 
 use oxkeeper_driver::client::{CreateMode, State};
 use oxkeeper_driver::{Acl, Builder, Event, Security, ZooKeeper, ask};
 use oxkeeper_proto::EventType;
-use oxkeeper_testkit::ports::free_port;
-
-/// Time limit of each wait. It is generous, since the machine may be busy.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use oxkeeper_testkit::TIMEOUT;
+use oxkeeper_testkit::launcher::{LOOPBACK_ONLY, Server};
 
 const SESSION_TIMEOUT_MS: i32 = 30_000;
 
@@ -31,89 +25,41 @@ fn install(directory: &Path, program: &Path) {
 /// Runs `oxkeeper reload`. Returns its exit code and all that it prints.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 fn reload(process: u32) -> (Option<i32>, String) {
-    let output = Command::new(PROGRAM).args(["reload", "--pid", &process.to_string()]).output();
+    let output = std::process::Command::new(PROGRAM)
+        .args(["reload", "--pid", &process.to_string()])
+        .output();
     let output = output.expect("the program starts");
     (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into())
 }
 
-/// A running server. Dropping the value ends it with `SIGKILL`.
-struct Server {
-    process: Child,
-    address: SocketAddr,
-    log: PathBuf,
+/// Starts a server on the data in this directory, and waits until it serves.
+fn start(directory: &Path) -> Server {
+    install(directory, Path::new(PROGRAM));
+    Server::start(directory.join("oxkeeper"), directory, LOOPBACK_ONLY).unwrap()
 }
 
-impl Server {
-    /// Starts a server on the data in this directory, and waits until it serves.
-    fn start(directory: &Path) -> Self {
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port().expect("a free port")));
-        let configuration = directory.join("zoo.cfg");
-        let text = format!(
-            "dataDir={}\nclientPortAddress={}\nclientPort={}\nadmin.enableServer=false\n",
-            directory.join("data").display(),
-            address.ip(),
-            address.port()
-        );
-        fs::write(&configuration, text).expect("zoo.cfg");
-        let log = directory.join("server.log");
-        let output = File::create(&log).expect("the server's log");
-        install(directory, Path::new(PROGRAM));
-        let process = Command::new(directory.join("oxkeeper"))
-            .arg(&configuration)
-            .current_dir(directory)
-            .stdin(Stdio::null())
-            .stdout(output.try_clone().expect("a second descriptor"))
-            .stderr(output)
-            .spawn()
-            .expect("the program starts");
-
-        let mut server = Self { process, address, log };
-        let deadline = Instant::now() + TIMEOUT;
-        while !server.srvr().is_ok_and(|answer| answer.contains("Mode: standalone")) {
-            assert_eq!(server.process.try_wait().expect("our child"), None, "the server has ended");
-            assert!(Instant::now() < deadline, "the server does not serve");
-            std::thread::sleep(Duration::from_millis(20));
-        }
-        server
-    }
-
-    fn srvr(&self) -> std::io::Result<String> {
-        ask(&Security::default(), "localhost", self.address, "srvr", TIMEOUT)
-    }
-
-    /// Opens a session. Returns it with the events of its watches.
-    fn connect(&self) -> (ZooKeeper, mpsc::Receiver<Event>) {
-        let (sender, events) = mpsc::channel();
-        let client = Builder::new(&self.address.to_string(), SESSION_TIMEOUT_MS)
-            .expect("a valid address")
-            .on_event(move |event| {
-                if !event.path.is_empty() || event.state != State::Connected {
-                    drop(sender.send(event));
-                }
-            })
-            .start()
-            .expect("a client");
-        assert_eq!(client.wait_connected(TIMEOUT), State::Connected);
-        (client, events)
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-        if std::thread::panicking() {
-            eprintln!("the server's log:\n{}", fs::read_to_string(&self.log).unwrap_or_default());
-        }
-    }
+/// Opens a session. Returns it with the events of its watches.
+fn connect(server: &Server) -> (ZooKeeper, mpsc::Receiver<Event>) {
+    let (sender, events) = mpsc::channel();
+    let client = Builder::new(&server.address.to_string(), SESSION_TIMEOUT_MS)
+        .expect("a valid address")
+        .on_event(move |event| {
+            if !event.path.is_empty() || event.state != State::Connected {
+                drop(sender.send(event));
+            }
+        })
+        .start()
+        .expect("a client");
+    assert_eq!(client.wait_connected(TIMEOUT), State::Connected);
+    (client, events)
 }
 
 #[test]
 fn acknowledged_writes_are_watched_and_survive_kill_9() {
     let directory = tempfile::tempdir().expect("a directory");
-    let server = Server::start(directory.path());
-    let (writer, _) = server.connect();
-    let (watcher, events) = server.connect();
+    let server = start(directory.path());
+    let (writer, _) = connect(&server);
+    let (watcher, events) = connect(&server);
 
     writer.create("/smoke", Some(b"first"), &Acl::open(), CreateMode::PERSISTENT, -1).unwrap();
     assert_eq!(watcher.get("/smoke", true).unwrap().0, Some(b"first".to_vec()));
@@ -121,13 +67,14 @@ fn acknowledged_writes_are_watched_and_survive_kill_9() {
     let event = events.recv_timeout(TIMEOUT).expect("the watch fires");
     assert_eq!((event.kind, event.path.as_str()), (EventType::NodeDataChanged as i32, "/smoke"));
 
-    let answer = server.srvr().unwrap();
+    let answer = ask(&Security::default(), "localhost", server.address, "srvr", TIMEOUT).unwrap();
+    assert!(answer.contains("Mode: standalone"), "{answer}");
     assert!(answer.contains(&format!("Zxid: {:#x}\n", written.mzxid)), "{answer}");
 
     // The sessions are still open, so the write is the last thing that the server has done.
     drop(server);
-    let server = Server::start(directory.path());
-    let (reader, _) = server.connect();
+    let server = start(directory.path());
+    let (reader, _) = connect(&server);
     assert_eq!(reader.get("/smoke", false).unwrap(), (Some(b"second".to_vec()), written));
 }
 
@@ -136,9 +83,9 @@ fn acknowledged_writes_are_watched_and_survive_kill_9() {
 fn clients_notice_neither_a_reload_nor_a_refused_one() {
     let directory = tempfile::tempdir().expect("a directory");
     let (directory, configuration) = (directory.path(), directory.path().join("zoo.cfg"));
-    let server = Server::start(directory);
-    let (process, original) = (server.process.id(), fs::read_to_string(&configuration).unwrap());
-    let (client, events) = server.connect();
+    let server = start(directory);
+    let (process, original) = (server.pid().unwrap(), fs::read_to_string(&configuration).unwrap());
+    let (client, events) = connect(&server);
     client.create("/smoke", None, &Acl::open(), CreateMode::EPHEMERAL, -1).unwrap();
     client.get("/smoke", true).unwrap();
 
@@ -175,7 +122,7 @@ fn clients_notice_neither_a_reload_nor_a_refused_one() {
 
 /// The log is already closed when the exec fails.
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 fn writes_continue_after_a_failed_exec() {
     use std::os::unix::fs::{PermissionsExt as _, symlink};
     let directory = tempfile::tempdir().expect("a directory");
@@ -185,17 +132,17 @@ fn writes_continue_after_a_failed_exec() {
     fs::write(&script, format!("#!{0}\n/bin/rm '{0}'\nexec '{PROGRAM}' \"$@\"\n", shell.display()))
         .unwrap();
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
-    let server = Server::start(directory.path());
-    let (client, _events) = server.connect();
+    let server = start(directory.path());
+    let (client, _events) = connect(&server);
     client.create("/before", None, &Acl::open(), CreateMode::PERSISTENT, -1).unwrap();
 
     install(directory.path(), &script);
-    let (code, text) = reload(server.process.id());
+    let (code, text) = reload(server.pid().unwrap());
     assert!(code != Some(0) && text.contains("No such file"), "{text}");
     assert!(!shell.exists(), "the check has not run: {text}");
     client.create("/after", None, &Acl::open(), CreateMode::PERSISTENT, -1).unwrap();
 
     install(directory.path(), Path::new(PROGRAM));
-    assert_eq!(reload(server.process.id()).0, Some(0));
+    assert_eq!(reload(server.pid().unwrap()).0, Some(0));
     client.get("/before", false).and_then(|_| client.get("/after", false)).unwrap();
 }

@@ -90,7 +90,7 @@ impl Run<'_> {
 }
 
 enum Target {
-    Site(Site),
+    Site(Box<Site>),
     Etcd(Etcd),
 }
 
@@ -126,9 +126,9 @@ fn loads(run: &Run<'_>, recorder: &mut Recorder, members: usize, loads: &[Load])
     for (name, kind) in &run.servers {
         let site = Site::start(kind, members, run.directory)?;
         compare::populate(site.addresses()?[0])?;
-        targets.push((*name, Target::Site(site)));
+        targets.push((*name, Target::Site(site.into())));
     }
-    targets.push((ECHO, Target::Site(Site::start(&run.echo, 1, run.directory)?)));
+    targets.push((ECHO, Target::Site(Site::start(&run.echo, 1, run.directory)?.into())));
     if members > 1 {
         targets.push((ETCD, Target::Etcd(Etcd::start(&run.etcd, run.directory, members)?)));
     }

@@ -2,9 +2,9 @@
 
 use super::request::{self, Request};
 use crate::endpoint::Endpoint;
-use crate::ensemble;
 use crate::frame::NOTIFICATION_XID;
 use crate::pool::{Connection, Opening, Pool};
+use oxkeeper_testkit::launcher::four_letter_within;
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
@@ -136,7 +136,7 @@ impl Clients {
 
     /// Asks the first server a four-letter word.
     pub fn word(&mut self, word: &str) -> io::Result<String> {
-        let answer = ensemble::ask(self.servers[0], word, self.time_left()?)?;
+        let answer = four_letter_within(self.servers[0], word, self.time_left()?)?;
         self.answered += 1;
         Ok(answer)
     }

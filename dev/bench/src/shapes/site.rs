@@ -5,6 +5,7 @@ use crate::compare::DATA;
 use crate::ensemble::{self, Ensemble};
 use crate::frame;
 use crate::server::{self, BlockingSession, Kind, Server};
+use oxkeeper_testkit::launcher::four_letter_within;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
@@ -107,7 +108,7 @@ impl Site {
     /// Lets the peaks of memory and the longest holds begin anew.
     pub fn forget_peaks(&self) -> io::Result<()> {
         for address in self.ours() {
-            ensemble::ask(address, "srst", PATIENCE)?;
+            four_letter_within(address, "srst", PATIENCE)?;
         }
         self.pids().into_iter().try_for_each(server::forget_peak)
     }
@@ -116,7 +117,7 @@ impl Site {
     /// line of the source that began it. Only Oxkeeper reports it.
     pub fn longest_hold(&self) -> Option<(Duration, String)> {
         let holds = self.ours().into_iter().map(|address| {
-            ensemble::ask(address, "mntr", PATIENCE).ok().and_then(|text| longest_hold(&text))
+            four_letter_within(address, "mntr", PATIENCE).ok().and_then(|text| longest_hold(&text))
         });
         holds.collect::<Option<Vec<_>>>()?.into_iter().max()
     }

@@ -6,20 +6,21 @@
 //! as its argument.
 
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use oxkeeper_testkit::launcher::{Ensemble, LOOPBACK_ONLY, Process};
+use oxkeeper_testkit::{ChildGuard, Wait};
 
 mod clickhouse;
 mod flink;
 pub mod kubernetes;
 mod spark;
 
-/// Time limit of whatever must happen.
-const TIMEOUT: Duration = Duration::from_secs(120);
+const WAIT: Wait = Wait::DEFAULT.every(Duration::from_millis(50));
 const MEMBERS: usize = 3;
 /// Time after the leader's end in which a system would react to lost connections.
 const AFTERMATH: Duration = Duration::from_secs(15);
@@ -44,13 +45,13 @@ pub fn run(name: &str) -> Result<(), String> {
     };
     let scratch = std::env::temp_dir().join(format!("oxkeeper-real-{name}-{}", std::process::id()));
     fs::create_dir_all(&scratch).map_err(|error| format!("{}: {error}", scratch.display()))?;
-    let outcome = Ensemble::start(&scratch).and_then(|mut ensemble| {
-        let leader = ensemble.wait_for_leader()?;
+    let outcome = spawn_ensemble(&scratch).and_then(|mut ensemble| {
+        let leader = ensemble.wait_for_leader(WAIT).map_err(|error| error.to_string())?;
         let others: Vec<String> = (0..MEMBERS)
             .filter(|index| *index != leader)
-            .map(|index| ensemble.address(index))
+            .map(|index| ensemble.members[index].address.to_string())
             .collect();
-        system(&scratch, &others.join(","), &mut || ensemble.kill(leader))
+        system(&scratch, &others.join(","), &mut || kill_member(&mut ensemble, leader))
     });
     match outcome {
         Ok(()) => {
@@ -62,111 +63,39 @@ pub fn run(name: &str) -> Result<(), String> {
     }
 }
 
-/// A child process, killed when the value is dropped.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-/// Three members on this machine. A killed one is `None`.
-struct Ensemble {
-    members: Vec<(u16, Option<Running>)>,
-}
-
-impl Ensemble {
-    fn start(scratch: &Path) -> Result<Ensemble, String> {
-        let ports = (0..3 * MEMBERS).map(|_| free_port()).collect::<Result<Vec<u16>, String>>()?;
-        let server = |index: usize| {
-            format!(
-                "server.{}=127.0.0.1:{}:{}\n",
-                index + 1,
-                ports[MEMBERS + index],
-                ports[2 * MEMBERS + index]
-            )
+fn spawn_ensemble(scratch: &Path) -> Result<Ensemble, String> {
+    let settings = format!("tickTime=2000\ninitLimit=10\nsyncLimit=5\n{LOOPBACK_ONLY}");
+    let mut ensemble = Ensemble::prepare(&scratch.join("zookeeper"), MEMBERS, &settings)
+        .map_err(|error| error.to_string())?;
+    for member in &mut ensemble.members {
+        let mut command = match std::env::var("OXKEEPER_REAL_SERVER") {
+            Ok(other) => {
+                let mut command = Command::new("sh");
+                command.arg("-c").arg(format!("exec {other} \"$0\""));
+                command
+            }
+            Err(_) => Command::new(crate::clients::oxkeeper()?),
         };
-        let servers: String = (0..MEMBERS).map(server).collect();
-        let mut members = Vec::new();
-        for (index, port) in ports[..MEMBERS].iter().enumerate() {
-            let directory = scratch.join(format!("zookeeper-{}", index + 1));
-            let text = format!(
-                "tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={}\nclientPort={port}\n\
-                 clientPortAddress=127.0.0.1\nadmin.enableServer=false\n{servers}",
-                directory.display()
-            );
-            write(&directory.join("myid"), &format!("{}\n", index + 1))?;
-            write(&directory.join("zoo.cfg"), &text)?;
-            let mut command = match std::env::var("OXKEEPER_REAL_SERVER") {
-                Ok(other) => {
-                    let mut command = Command::new("sh");
-                    command.arg("-c").arg(format!("exec {other} \"$0\""));
-                    command
-                }
-                Err(_) => Command::new(crate::clients::oxkeeper()?),
-            };
-            command.arg(directory.join("zoo.cfg"));
-            members
-                .push((*port, Some(spawn(command, scratch, &format!("zookeeper-{}", index + 1))?)));
-        }
-        Ok(Ensemble { members })
+        command.arg(member.config_path()).current_dir(scratch);
+        member.spawn(&mut command).map_err(|error| error.to_string())?;
     }
-
-    fn address(&self, index: usize) -> String {
-        format!("127.0.0.1:{}", self.members[index].0)
-    }
-
-    /// Waits until one running member leads and all others follow.
-    fn wait_for_leader(&self) -> Result<usize, String> {
-        let running =
-            || self.members.iter().enumerate().filter(|(_, (_, member))| member.is_some());
-        wait_until("the ensemble has a leader", || {
-            let modes: Vec<(usize, String)> =
-                running().filter_map(|(index, (port, _))| Some((index, mode(*port)?))).collect();
-            let leader = modes.iter().find(|(_, mode)| mode == "leader")?.0;
-            (modes.len() == running().count()).then_some(leader)
-        })
-    }
-
-    /// Kills a member and waits for the others' next leader, and for what their clients make of it.
-    fn kill(&mut self, index: usize) -> Result<(), String> {
-        self.members[index].1 = None;
-        let killed = Instant::now();
-        let leader = self.wait_for_leader()?;
-        println!(
-            "server {} was killed; server {} leads after {} ms",
-            index + 1,
-            leader + 1,
-            killed.elapsed().as_millis()
-        );
-        thread::sleep(AFTERMATH);
-        Ok(())
-    }
+    Ok(ensemble)
 }
 
-fn mode(port: u16) -> Option<String> {
-    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok()?;
-    stream.set_read_timeout(Some(Duration::from_secs(5))).ok()?;
-    stream.write_all(b"srvr").ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).ok()?;
-    answer.lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned)
+/// Kills a member, waits for the next leader, and gives the clients time to react.
+fn kill_member(ensemble: &mut Ensemble, index: usize) -> Result<(), String> {
+    ensemble.members[index].kill();
+    let killed_at = Instant::now();
+    let leader = ensemble.wait_for_leader(WAIT).map_err(|error| error.to_string())?;
+    let elapsed_ms = killed_at.elapsed().as_millis();
+    println!("server {} was killed; server {} leads after {elapsed_ms} ms", index + 1, leader + 1);
+    thread::sleep(AFTERMATH);
+    Ok(())
 }
 
-/// Repeats a question until it has an answer.
-fn wait_until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> Result<T, String> {
-    let begun = Instant::now();
-    loop {
-        if let Some(answer) = ask() {
-            return Ok(answer);
-        }
-        if begun.elapsed() > TIMEOUT {
-            return Err(format!("waited in vain until {what}"));
-        }
-        thread::sleep(Duration::from_millis(50));
-    }
+/// Polls until the probe returns a value.
+fn wait_until<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> Result<T, String> {
+    WAIT.poll(|| probe().ok_or_else(|| format!("timed out waiting until {what}")))
 }
 
 /// Runs a client program. Once it has printed "ready", `meanwhile` runs; then the program gets a
@@ -182,9 +111,9 @@ fn converse(
         .stdout(Stdio::piped())
         .stderr(log(scratch, name)?)
         .current_dir(scratch);
-    let mut client = Running(command.spawn().map_err(|error| format!("{name}: {error}"))?);
-    let mut input = client.0.stdin.take().expect("input of the client");
-    let mut lines = BufReader::new(client.0.stdout.take().expect("output of the client"))
+    let mut client = ChildGuard::try_spawn(&mut command).map_err(|error| error.to_string())?;
+    let mut input = client.stdin.take().expect("input of the client");
+    let mut lines = BufReader::new(client.stdout.take().expect("output of the client"))
         .lines()
         .map_while(Result::ok);
     if !lines.by_ref().inspect(|line| println!("{name}: {line}")).any(|line| line == "ready") {
@@ -192,8 +121,10 @@ fn converse(
     }
     meanwhile()?;
     writeln!(input, "end").map_err(|error| format!("{name}: {error}"))?;
-    lines.for_each(|line| println!("{name}: {line}"));
-    match client.0.wait() {
+    for line in lines {
+        println!("{name}: {line}");
+    }
+    match client.wait() {
         Ok(status) if status.success() => Ok(()),
         status => Err(format!("{name} ended with {status:?}")),
     }
@@ -254,13 +185,9 @@ fn log(scratch: &Path, name: &str) -> Result<File, String> {
     File::create(log_path(scratch, name)).map_err(|error| format!("{name}.log: {error}"))
 }
 
-fn spawn(mut command: Command, scratch: &Path, name: &str) -> Result<Running, String> {
-    let log = log(scratch, name)?;
-    command
-        .stdin(Stdio::null())
-        .stdout(log.try_clone().map_err(|error| error.to_string())?)
-        .stderr(log);
-    command.current_dir(scratch).spawn().map(Running).map_err(|error| format!("{name}: {error}"))
+fn spawn(mut command: Command, scratch: &Path, name: &str) -> Result<Process, String> {
+    Process::spawn(command.current_dir(scratch), &log_path(scratch, name))
+        .map_err(|error| format!("{name}: {error}"))
 }
 
 fn free_port() -> Result<u16, String> {

@@ -92,8 +92,8 @@ pub(super) fn run(
     if let Some(name) = names.iter().find(|name| logged(name, REVOKED)) {
         return Err(format!("{name}: {REVOKED}"));
     }
-    match masters[leader].0.try_wait() {
-        Ok(None) if !logged(names[1 - leader], ELECTED) => Ok(()),
+    match masters[leader].exit_status() {
+        None if !logged(names[1 - leader], ELECTED) => Ok(()),
         ended => Err(format!("{} leads no longer: {ended:?}", names[leader])),
     }
 }

@@ -8,8 +8,9 @@ use std::process::Command;
 use std::time::Instant;
 
 use oxkeeper_monitor::metrics::{Exporter, Gauge, GaugeValues, Metrics, prometheus};
+use oxkeeper_testkit::launcher::Ensemble;
 use oxkeeper_testkit::ports::free_port;
-use oxkeeper_testkit::{ChildGuard, TIMEOUT, manual, wait_for};
+use oxkeeper_testkit::{TIMEOUT, manual, wait_for};
 
 const BINARY: &str = env!("CARGO_BIN_EXE_oxkeeper");
 const BLESS: &str = "OXKEEPER_BLESS=1 cargo test -p oxkeeper --test binary manual";
@@ -144,20 +145,15 @@ fn metrics_of_all_roles() -> String {
 /// Returns `/metrics` of a one-server ensemble with every feature that adds metrics.
 fn scrape_a_leader() -> String {
     let directory = tempfile::tempdir().expect("a directory");
-    let [quorum, election, client, admin] = [(); 4].map(|()| free_port().expect("a port"));
-    let configuration = format!(
-        "dataDir=.\ninitLimit=10\nsyncLimit=5\nstandaloneEnabled=false\n\
-         server.1=127.0.0.1:{quorum}:{election};127.0.0.1:{client}\n\
+    let admin = free_port().expect("a port");
+    let settings = format!(
+        "initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\nclientPortAddress=127.0.0.1\n\
          admin.serverAddress=127.0.0.1\nadmin.serverPort={admin}\noxkeeper.rateLimitsFile=rates\n"
     );
-    for (name, text) in
-        [("zoo.cfg", &*configuration), ("myid", "1"), ("rates", "path /a reads=1\n")]
-    {
-        fs::write(directory.path().join(name), text).expect(name);
-    }
+    let mut server = Ensemble::prepare(directory.path(), 1, &settings).unwrap().members.remove(0);
+    fs::write(server.directory.join("rates"), "path /a reads=1\n").unwrap();
     let mut command = Command::new(BINARY);
-    command.arg("zoo.cfg").current_dir(&directory).env_clear().env("RUST_LOG", "error");
-    let mut server = ChildGuard::spawn(&mut command);
+    server.spawn(command.arg("zoo.cfg").current_dir(&server.directory).env_clear()).unwrap();
     let scrape = || {
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, admin))?;
         stream.set_read_timeout(Some(TIMEOUT))?;
@@ -165,7 +161,7 @@ fn scrape_a_leader() -> String {
         io::read_to_string(stream)
     };
     wait_for("the metrics of a leader", || {
-        assert!(server.is_running(), "the server has exited");
+        server.process().unwrap().check_running().unwrap();
         scrape().ok().filter(|text| text.contains("\nleader_uptime "))
     })
 }

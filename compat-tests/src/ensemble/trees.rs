@@ -1,0 +1,187 @@
+//! Reads the members' trees and compares them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use oxkeeper_testkit::TIMEOUT;
+
+use super::{Ensemble, POLL};
+use crate::connection::Connection;
+use crate::load::header;
+use crate::subject::{OldRelease, Subject, four_letter};
+use crate::wire::{Reader, Request, op, request};
+
+impl Ensemble {
+    /// Compares the trees of all running members node by node, and the digests that they recorded
+    /// for each other. Returns the number of nodes.
+    ///
+    /// # Panics
+    /// At the first difference.
+    pub fn assert_same_everywhere(&self) -> usize {
+        let running: Vec<usize> =
+            self.all_members().into_iter().filter(|index| self.is_running(*index)).collect();
+        self.assert_same_among(&running)
+    }
+
+    /// As [`Ensemble::assert_same_everywhere`], for these members only: a leader may refuse
+    /// clients.
+    ///
+    /// # Panics
+    /// At the first difference.
+    pub fn assert_same_among(&self, running: &[usize]) -> usize {
+        let mut trees: Vec<Tree> =
+            running.iter().map(|index| tree_of(self.address(*index))).collect();
+        if self.plan.has_3_4() {
+            // It has the child `config` on 3.4 only after a snapshot from a later version.
+            for tree in &mut trees {
+                tree.remove("/zookeeper");
+            }
+        }
+        for (index, tree) in running.iter().zip(&trees).skip(1) {
+            if let Some(difference) = difference(&trees[0], tree) {
+                panic!(
+                    "servers {} and {} differ: {difference}; {}",
+                    running[0] + 1,
+                    index + 1,
+                    self.modes()
+                );
+            }
+        }
+        let mut digests: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        let mut mismatches = BTreeSet::new();
+        let has_java = self.plan.voters.iter().any(|subject| *subject != Subject::Oxkeeper);
+        for &index in running {
+            // A snapshot from a Java server contains changes after the zxid in its name, so a Java
+            // learner finds the digests of the transactions in between wrong.
+            if !has_java || self.members[index].server.subject == Subject::Oxkeeper {
+                mismatches.extend(self.monitor(index).get("digest_mismatches_count").cloned());
+            }
+            // Each server keeps the digests of recent zxids that are a multiple of 128.
+            let has_digests = !matches!(
+                self.members[index].server.subject,
+                Subject::Old(release) if release < OldRelease::V3_6_4
+            );
+            let hashes = has_digests.then(|| four_letter(self.address(index), b"hash").ok());
+            for line in hashes.flatten().unwrap_or_default().lines() {
+                let (zxid, digest) =
+                    line.split_once(": ").unwrap_or_else(|| panic!("hash: {line:?}"));
+                digests.entry(zxid.to_owned()).or_default().insert(digest.to_owned());
+            }
+        }
+        // Java's leader announces wrong digests for some rare transactions. All of our servers that
+        // ran at the time count them alike.
+        if has_java {
+            mismatches.insert("0".to_owned());
+        }
+        let is_alike = mismatches.contains("0") && mismatches.len() <= 1 + usize::from(has_java);
+        assert!(
+            is_alike,
+            "members count different digest mismatches: {mismatches:?}; {}",
+            self.modes()
+        );
+        for (zxid, found) in &digests {
+            assert_eq!(found.len(), 1, "digests at zxid {zxid}: {found:?}");
+        }
+        trees[0].len()
+    }
+}
+
+/// A member's tree: for each path the bytes of data, Stat and ACL, and the names of the children.
+pub type Tree = BTreeMap<String, Vec<u8>>;
+
+/// Reads a member's whole tree through its client port, after a sync.
+///
+/// # Panics
+/// If the member does not reply.
+pub fn tree_of(address: SocketAddr) -> Tree {
+    let mut reader = TreeReader::open(address);
+    reader.ask(&[request::path(op::SYNC, "/")]);
+    let mut tree = Tree::new();
+    let mut level = vec!["/".to_owned()];
+    while !level.is_empty() {
+        let mut next = Vec::new();
+        for paths in level.chunks(100) {
+            let requests: Vec<Request> = paths
+                .iter()
+                .flat_map(|path| {
+                    [
+                        request::read(op::DATA, path, false),
+                        request::path(op::ACL, path),
+                        request::read(op::CHILDREN, path, false),
+                    ]
+                })
+                .collect();
+            let replies = reader.ask(&requests);
+            for (path, replies) in paths.iter().zip(replies.chunks(3)) {
+                let names = Reader::new(&replies[2]).strings().ok().flatten().unwrap_or_default();
+                let mut names: Vec<String> = names
+                    .into_iter()
+                    .flatten()
+                    .map(|name| String::from_utf8_lossy(name).into_owned())
+                    .collect();
+                names.sort();
+                let mut bytes = replies[..2].concat();
+                bytes.extend(names.join("/").into_bytes());
+                // Its client addresses depend on the file that each member has read.
+                if path != "/zookeeper/config" {
+                    tree.insert(path.clone(), bytes);
+                }
+                let parent = if path == "/" { "" } else { path };
+                next.extend(names.into_iter().map(|name| format!("{parent}/{name}")));
+            }
+        }
+        level = next;
+    }
+    reader.close();
+    tree
+}
+
+/// Describes the first difference between two trees.
+pub fn difference(one: &Tree, other: &Tree) -> Option<String> {
+    let paths: BTreeSet<&String> = one.keys().chain(other.keys()).collect();
+    let show = |bytes: Option<&Vec<u8>>| {
+        bytes.map_or("nothing".to_owned(), |bytes| bytes.escape_ascii().to_string())
+    };
+    let path = paths.into_iter().find(|path| one.get(*path) != other.get(*path))?;
+    Some(format!("{path}: {} and {}", show(one.get(path)), show(other.get(path))))
+}
+
+/// A session that reads many nodes at once.
+struct TreeReader {
+    connection: Connection,
+    xid: i32,
+}
+
+impl TreeReader {
+    fn open(address: SocketAddr) -> TreeReader {
+        let (connection, _) = POLL.for_some(format!("a session at {address}"), || {
+            crate::load::connect(address, None, 30_000)
+        });
+        TreeReader { connection, xid: 0 }
+    }
+
+    /// Returns the bodies of the replies; a missing node has an empty one.
+    fn ask(&mut self, requests: &[Request]) -> Vec<Vec<u8>> {
+        let first = self.xid + 1;
+        self.xid += requests.len() as i32;
+        let frames: Vec<u8> =
+            (first..).zip(requests).flat_map(|(xid, request)| request.frame(xid)).collect();
+        self.connection.send(&frames);
+        let reply = |xid: i32| {
+            let payload = self
+                .connection
+                .receive(TIMEOUT)
+                .unwrap_or_else(|failure| panic!("no reply: {failure:?}"));
+            assert_eq!(header(&payload).0, xid, "replies come in order");
+            payload[16..].to_vec()
+        };
+        (first..first + requests.len() as i32).map(reply).collect()
+    }
+
+    fn close(mut self) {
+        self.xid += 1;
+        self.connection.send(&request::bare(op::CLOSE_SESSION).frame(self.xid));
+        let _ = self.connection.receive(Duration::from_secs(5));
+    }
+}
