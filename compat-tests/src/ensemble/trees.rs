@@ -2,13 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::time::Duration;
-
-use oxkeeper_testkit::TIMEOUT;
 
 use super::{Ensemble, POLL};
-use crate::connection::Connection;
-use crate::load::header;
+use crate::client::Client;
 use crate::subject::{OldRelease, Subject, four_letter};
 use crate::wire::{Reader, Request, op, request};
 
@@ -95,8 +91,9 @@ pub type Tree = BTreeMap<String, Vec<u8>>;
 /// # Panics
 /// If the member does not reply.
 pub fn tree_of(address: SocketAddr) -> Tree {
-    let mut reader = TreeReader::open(address);
-    reader.ask(&[request::path(op::SYNC, "/")]);
+    let mut client =
+        POLL.for_some(format!("a session at {address}"), || Client::try_connect(address));
+    client.call(&request::path(op::SYNC, "/"));
     let mut tree = Tree::new();
     let mut level = vec!["/".to_owned()];
     while !level.is_empty() {
@@ -112,16 +109,17 @@ pub fn tree_of(address: SocketAddr) -> Tree {
                     ]
                 })
                 .collect();
-            let replies = reader.ask(&requests);
+            let replies = client.call_all(&requests);
             for (path, replies) in paths.iter().zip(replies.chunks(3)) {
-                let names = Reader::new(&replies[2]).strings().ok().flatten().unwrap_or_default();
+                let names =
+                    Reader::new(replies[2].body()).strings().ok().flatten().unwrap_or_default();
                 let mut names: Vec<String> = names
                     .into_iter()
                     .flatten()
                     .map(|name| String::from_utf8_lossy(name).into_owned())
                     .collect();
                 names.sort();
-                let mut bytes = replies[..2].concat();
+                let mut bytes = [replies[0].body(), replies[1].body()].concat();
                 bytes.extend(names.join("/").into_bytes());
                 // Its client addresses depend on the file that each member has read.
                 if path != "/zookeeper/config" {
@@ -133,7 +131,8 @@ pub fn tree_of(address: SocketAddr) -> Tree {
         }
         level = next;
     }
-    reader.close();
+    // The server may close the connection before it replies.
+    let _ = client.try_call(&request::bare(op::CLOSE_SESSION));
     tree
 }
 
@@ -145,43 +144,4 @@ pub fn difference(one: &Tree, other: &Tree) -> Option<String> {
     };
     let path = paths.into_iter().find(|path| one.get(*path) != other.get(*path))?;
     Some(format!("{path}: {} and {}", show(one.get(path)), show(other.get(path))))
-}
-
-/// A session that reads many nodes at once.
-struct TreeReader {
-    connection: Connection,
-    xid: i32,
-}
-
-impl TreeReader {
-    fn open(address: SocketAddr) -> TreeReader {
-        let (connection, _) = POLL.for_some(format!("a session at {address}"), || {
-            crate::load::connect(address, None, 30_000)
-        });
-        TreeReader { connection, xid: 0 }
-    }
-
-    /// Returns the bodies of the replies; a missing node has an empty one.
-    fn ask(&mut self, requests: &[Request]) -> Vec<Vec<u8>> {
-        let first = self.xid + 1;
-        self.xid += requests.len() as i32;
-        let frames: Vec<u8> =
-            (first..).zip(requests).flat_map(|(xid, request)| request.frame(xid)).collect();
-        self.connection.send(&frames);
-        let reply = |xid: i32| {
-            let payload = self
-                .connection
-                .receive(TIMEOUT)
-                .unwrap_or_else(|failure| panic!("no reply: {failure:?}"));
-            assert_eq!(header(&payload).0, xid, "replies come in order");
-            payload[16..].to_vec()
-        };
-        (first..first + requests.len() as i32).map(reply).collect()
-    }
-
-    fn close(mut self) {
-        self.xid += 1;
-        self.connection.send(&request::bare(op::CLOSE_SESSION).frame(self.xid));
-        let _ = self.connection.receive(Duration::from_secs(5));
-    }
 }
