@@ -13,15 +13,19 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, mpsc};
+use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, across_a_start, target_directory};
-use oxkeeper_testkit::ChildGuard;
+use oxkeeper_testkit::{ChildGuard, TemporaryDirectory};
 
 /// Time limit of a client program.
 const CLIENT_DEADLINE: Duration = Duration::from_secs(180);
+
+/// For short runs, in which the optimising compiler and G1 only cost CPU time.
+const JVM_FLAGS: [&str; 4] =
+    ["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"];
 
 /// Returns the reference and the compared server.
 fn subjects() -> [Subject; 2] {
@@ -182,11 +186,7 @@ fn same_on_both(name: &str, run: impl Fn(&mut Server) -> String) {
     }
 }
 
-/// One build at a time, since builds share caches and processors.
-static BUILD: Mutex<()> = Mutex::new(());
-
 fn build(mut command: Command) {
-    let _alone = BUILD.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
     let output = command.output().unwrap_or_else(|e| panic!("{command:?}: {e}"));
     assert!(
         output.status.success(),
@@ -196,64 +196,55 @@ fn build(mut command: Command) {
     );
 }
 
-/// Compiles `clients/<source>/src/*.java` with the jars of a directory and returns the command that
-/// runs class `Observe`.
-fn java_program(source: &str, jars: &str) -> Command {
-    let jars = prepared(jars);
-    let classes = target_directory()
-        .join("clients")
-        .join(format!("classes-{}", jars.file_name().expect("name").to_string_lossy()));
-    fs::create_dir_all(&classes).expect("directory of classes");
-    let mut compile = Command::new("javac");
-    compile.arg("-nowarn").arg("-d").arg(&classes).arg("-cp").arg(format!("{}/*", jars.display()));
-    for entry in fs::read_dir(sources().join(source).join("src")).expect("sources of a client") {
-        compile.arg(entry.expect("source of a client").path());
-    }
-    build(compile);
-    let mut run = Command::new("java");
-    run.args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"]);
-    run.arg(format!(
-        "-Dlogback.configurationFile={}",
-        sources().join("java/logback.xml").display()
-    ))
-    .arg("-cp");
-    run.arg(format!("{}:{}/*", classes.display(), jars.display())).arg("Observe");
-    run
-}
-
-fn with_argument(program: impl Fn() -> Command) -> impl Fn(&mut Server, &str) -> String {
-    move |server, name| {
+/// Compares the transcripts of a program whose argument is the server's address.
+fn compare_program(name: &str, program: impl Fn() -> Command) {
+    same_on_both(name, |server| {
         let mut command = program();
         command.arg(server.address().to_string());
         converse(command, server, name)
-    }
+    });
+}
+
+/// Compiles `clients/<source>/src/Observe.java` with the jars of the named client, and compares its
+/// transcripts.
+fn compare_java_program(name: &str, source: &str) {
+    let classes = TemporaryDirectory::new();
+    let class_path = format!("{}:{}/*", classes.path.display(), prepared(name).display());
+    let mut compile = Command::new("javac");
+    compile.args(JVM_FLAGS.map(|flag| format!("-J{flag}")));
+    compile.args(["-nowarn", "-proc:none", "-cp", &class_path, "-d"]).arg(&classes.path);
+    compile.arg(sources().join(source).join("src/Observe.java"));
+    build(compile);
+    let logback = sources().join("java/logback.xml");
+    compare_program(name, || {
+        let mut command = Command::new("java");
+        command.args(JVM_FLAGS).arg(format!("-Dlogback.configurationFile={}", logback.display()));
+        command.args(["-cp", &class_path, "Observe"]);
+        command
+    });
 }
 
 #[test]
 fn official_java_client_3_9() {
-    let name = "java-3.9";
-    same_on_both(name, |server| with_argument(|| java_program("java", "java-3.9"))(server, name));
+    compare_java_program("java-3.9", "java");
 }
 
 #[test]
 fn official_java_client_3_8() {
-    let name = "java-3.8";
-    same_on_both(name, |server| with_argument(|| java_program("java", "java-3.8"))(server, name));
+    compare_java_program("java-3.8", "java");
 }
 
 #[test]
 fn curator() {
-    let name = "curator";
-    same_on_both(name, |server| with_argument(|| java_program("curator", "curator"))(server, name));
+    compare_java_program("curator", "curator");
 }
 
 #[test]
 fn kazoo() {
-    let name = "kazoo";
-    same_on_both(name, |server| {
+    compare_program("kazoo", || {
         let mut command = Command::new(prepared("venv/bin/python"));
-        command.arg("-B").arg(sources().join("kazoo/observe.py")).arg(server.address().to_string());
-        converse(command, server, name)
+        command.arg("-B").arg(sources().join("kazoo/observe.py"));
+        command
     });
 }
 
@@ -264,17 +255,17 @@ fn go_zookeeper() {
     let mut compile = Command::new("go");
     compile.args(["build", "-o"]).arg(&program).arg(".").current_dir(sources().join("go"));
     build(compile);
-    same_on_both(name, |server| with_argument(|| Command::new(&program))(server, name));
+    compare_program(name, || Command::new(&program));
 }
 
 #[test]
 fn node_zookeeper_client() {
-    let name = "node";
-    same_on_both(name, |server| {
+    compare_program("node", || {
         let mut command = Command::new("node");
-        command.env("NODE_PATH", prepared("node/node_modules"));
-        command.arg(sources().join("node/observe.js")).arg(server.address().to_string());
-        converse(command, server, name)
+        command
+            .env("NODE_PATH", prepared("node/node_modules"))
+            .arg(sources().join("node/observe.js"));
+        command
     });
 }
 
@@ -291,7 +282,7 @@ fn rust_zookeeper_client() {
         .current_dir(sources().join("rust"));
     build(compile);
     let program = directory.join("debug/zookeeper-client-observe");
-    same_on_both(name, |server| with_argument(|| Command::new(&program))(server, name));
+    compare_program(name, || Command::new(&program));
 }
 
 /// Masks values of a command-line client that differ between runs.
@@ -446,7 +437,15 @@ fn zxids_ranked(transcript: &str) -> String {
     ranked
 }
 
-fn zk_cli(server: &Server) -> Command {
+/// Returns JVM flags that halve the cost of a one-shot zkCli. The first run writes a class data
+/// archive, which needs the jar at the start of the class path.
+fn one_shot_flags(archive: &Path) -> String {
+    let option = if archive.exists() { "SharedArchiveFile" } else { "ArchiveClassesAtExit" };
+    let class_path = "/usr/share/java/zookeeper.jar:/etc/zookeeper/conf";
+    format!("-Xint -Xlog:disable -cp {class_path} -XX:{option}={}", archive.display())
+}
+
+fn zk_cli(server: &Server, jvm_flags: &str) -> Command {
     let mut command = Command::new("sh");
     // zkCli prints some replies to its error stream, so both are read.
     command.args([
@@ -458,7 +457,7 @@ fn zk_cli(server: &Server) -> Command {
     ]);
     command.env(
         "CLIENT_JVMFLAGS",
-        "-Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData -Dfile.encoding=UTF-8",
+        format!("{} -Dfile.encoding=UTF-8 {jvm_flags}", JVM_FLAGS.join(" ")),
     );
     command
 }
@@ -468,7 +467,7 @@ fn zk_cli_interactive() {
     let name = "zkcli-interactive";
     let script = fs::read_to_string(sources().join("zkcli/interactive.txt")).expect("script");
     same_on_both(name, |server| {
-        let transcript = events_last(dialogue(zk_cli(server), &script, server, name, false));
+        let transcript = events_last(dialogue(zk_cli(server, ""), &script, server, name, false));
         keep(name, server.subject, &transcript);
         transcript
     });
@@ -477,11 +476,12 @@ fn zk_cli_interactive() {
 #[test]
 fn zk_cli_one_shot() {
     let name = "zkcli-oneshot";
+    let directory = TemporaryDirectory::new();
     let script = fs::read_to_string(sources().join("zkcli/oneshot.txt")).expect("script");
     same_on_both(name, |server| {
         let mut transcript = String::new();
         for line in script.lines() {
-            let mut command = zk_cli(server);
+            let mut command = zk_cli(server, &one_shot_flags(&directory.path.join("zkcli.jsa")));
             // Without it, a command that sends no request may end before the session is open, and
             // its event may be printed anywhere.
             command.arg("-waitforconnection").args(line.split(' '));
