@@ -12,9 +12,8 @@ use std::time::Duration;
 
 use oxkeeper_testkit::{Rng, SetOnDrop, TIMEOUT, Wait};
 
-use crate::client::Client;
-pub use crate::client::Session;
-use crate::connection::{Connect, Connected, Connection, ReceiveError};
+use crate::client::{Client, Session};
+use crate::connection::{Connection, ReceiveError};
 use crate::wire::{Reader, ReplyHeader, Request, multi_errors, op, open, reply_header, request};
 
 /// ZooKeeper's SystemError, the reply of a server whose log has no space.
@@ -167,34 +166,6 @@ impl Model {
         );
         name
     }
-}
-
-/// Opens a session or resumes one. Returns `None` if the server closes the connection or reports
-/// the session as expired.
-pub fn connect(
-    address: SocketAddr,
-    session: Option<&Session>,
-    timeout_ms: i32,
-) -> Option<(Connection, Session)> {
-    let mut connection = Connection::open(address).ok()?;
-    let request = Connect {
-        timeout_ms,
-        session: session.map_or(0, |session| session.id),
-        password: Some(session.map_or(vec![0; 16], |session| session.password.clone())),
-        ..Connect::default()
-    };
-    connection.send(&request.frame());
-    let response =
-        Connected::parse(&connection.receive(TIMEOUT).ok()?).expect("a connect response");
-    (response.session != 0)
-        .then_some((connection, Session { id: response.session, password: response.password }))
-}
-
-/// Returns xid, zxid and error of a reply.
-pub fn header(payload: &[u8]) -> (i32, i64, i32) {
-    let mut reader = Reader::new(payload);
-    let header = (|| Ok::<_, crate::wire::Short>((reader.int()?, reader.long()?, reader.int()?)))();
-    header.expect("a reply header")
 }
 
 /// One session of the load, with its writes in flight and its model.
@@ -503,81 +474,6 @@ fn stat(reader: &mut Reader) -> Stat {
         Ok::<_, crate::wire::Short>(Stat { mzxid, version, cversion, owner })
     };
     read().expect("a Stat")
-}
-
-/// Superseded by [`crate::client::Client`], as are [`connect`] and [`header`].
-pub struct ReadSession {
-    connection: Connection,
-    session: Session,
-    xid: i32,
-    /// The highest zxid in a reply.
-    pub zxid: i64,
-}
-
-impl ReadSession {
-    /// # Panics
-    /// If the server gives no session.
-    pub fn open(address: SocketAddr) -> ReadSession {
-        let (connection, session) =
-            connect(address, None, LONG_TIMEOUT_MS).expect("a session for reading");
-        ReadSession::from_connection(connection, session)
-    }
-
-    /// Uses an open session.
-    pub fn from_connection(connection: Connection, session: Session) -> ReadSession {
-        ReadSession { connection, session, xid: 0, zxid: 0 }
-    }
-
-    /// Resumes the session, for servers that may be unable to open a new one.
-    ///
-    /// # Panics
-    /// If the server does not know the session.
-    pub fn reopen(&mut self, address: SocketAddr) {
-        let subtree = connect(address, Some(&self.session), LONG_TIMEOUT_MS);
-        (self.connection, self.session) = subtree.expect("the reading session has not expired");
-    }
-
-    /// Sends all requests, then receives all replies: error and body of each.
-    ///
-    /// # Panics
-    /// If a reply is missing.
-    pub fn ask(&mut self, requests: &[Request]) -> Vec<(i32, Vec<u8>)> {
-        self.try_ask(requests).unwrap_or_else(|| panic!("no answer to one of {requests:?}"))
-    }
-
-    /// As [`ReadSession::ask`], but returns `None` if a reply is missing.
-    pub fn try_ask(&mut self, requests: &[Request]) -> Option<Vec<(i32, Vec<u8>)>> {
-        let mut bytes = Vec::new();
-        for request in requests {
-            self.xid += 1;
-            bytes.extend(request.frame(self.xid));
-        }
-        self.connection.send(&bytes);
-        let first = self.xid - requests.len() as i32;
-        let replies = (first + 1..=self.xid).map(|expected| {
-            let payload = self.connection.receive(TIMEOUT).ok()?;
-            let (xid, zxid, error) = header(&payload);
-            assert_eq!(xid, expected, "replies come in order");
-            self.zxid = self.zxid.max(zxid);
-            Some((error, payload[16..].to_vec()))
-        });
-        replies.collect()
-    }
-
-    /// Authenticates as the super user of [`crate::subject::Options::usual`].
-    ///
-    /// # Panics
-    /// If the server refuses.
-    pub fn become_super(&mut self) {
-        self.connection.send(&request::auth("digest", b"super:secret").frame(-4));
-        let payload = self.connection.receive(TIMEOUT).expect("an answer");
-        assert_eq!(header(&payload).2, 0, "not the super user");
-    }
-
-    /// Returns whether a node exists.
-    pub fn exists(&mut self, path: &str) -> bool {
-        self.ask(&[request::read(op::EXISTS, path, false)])[0].0 == 0
-    }
 }
 
 fn read_subtree(client: &mut Client, base: &str, session: Option<i64>) -> Subtree {
