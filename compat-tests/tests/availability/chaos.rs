@@ -52,13 +52,13 @@ fn connect_probe(ensemble: &Ensemble, index: usize) -> Option<Client> {
 /// Writes the same node through these members until it succeeds, and returns how many ticks that
 /// took.
 fn ticks_to_commit(ensemble: &Ensemble, members: &BTreeSet<usize>, why: &str) -> f64 {
-    let begun = Instant::now();
+    let started = Instant::now();
     let attempt = |index: &usize| {
         let write = request::set_data("/registers", Some(b"probe"), -1);
         connect_probe(ensemble, *index)?.try_call(&write).ok().filter(Reply::is_ok)
     };
     ensemble.wait_for(format!("a committed write: {why}"), || members.iter().find_map(attempt));
-    begun.elapsed().as_secs_f64() * 1000.0 / f64::from(ensemble.plan.tick_ms)
+    started.elapsed().as_secs_f64() * 1000.0 / f64::from(ensemble.plan.tick_ms)
 }
 
 /// Checks the history and all trees after everything has been restored.
@@ -74,11 +74,11 @@ fn assert_consistent(ensemble: &mut Ensemble, load: RecordedLoad) {
     ensemble.wait_for_leader();
     load.wait_for(100, "everything is restored");
     let history = load.end();
-    let mut wrong = find_violations(&history, syncs());
+    let mut violations = find_violations(&history, syncs());
     for address in ensemble.addresses() {
-        wrong.extend(missing_on(address, &history));
+        violations.extend(missing_on(address, &history));
     }
-    assert!(wrong.is_empty(), "{}\n{}", ensemble.modes(), wrong.join("\n"));
+    assert!(violations.is_empty(), "{}\n{}", ensemble.modes(), violations.join("\n"));
     let nodes = ensemble.assert_same_everywhere();
     let unknown = history
         .events
@@ -92,7 +92,7 @@ fn assert_consistent(ensemble: &mut Ensemble, load: RecordedLoad) {
     );
 }
 
-fn cut_of(mask: u64) -> BTreeSet<(usize, usize)> {
+fn links_in_mask(mask: u64) -> BTreeSet<(usize, usize)> {
     Network::links(3)
         .into_iter()
         .enumerate()
@@ -101,7 +101,7 @@ fn cut_of(mask: u64) -> BTreeSet<(usize, usize)> {
         .collect()
 }
 
-fn show(cut: &BTreeSet<(usize, usize)>) -> String {
+fn format_links(cut: &BTreeSet<(usize, usize)>) -> String {
     cut.iter().map(|(from, to)| format!("{}>{}", from + 1, to + 1)).collect::<Vec<_>>().join(" ")
 }
 
@@ -260,11 +260,11 @@ fn inject_random_faults(name: &str, seed: u64) {
     let mut paused = BTreeSet::new();
     for _ in 0..12 {
         let member = random.usize(..3);
-        let act = match random.u64(..8) {
+        let action = match random.u64(..8) {
             0 | 1 => {
-                let cut = cut_of(random.u64(..64));
+                let cut = links_in_mask(random.u64(..64));
                 network.cut_only(&cut);
-                format!("cut [{}]", show(&cut))
+                format!("cut [{}]", format_links(&cut))
             }
             2 => format!("slow {} by {}", member + 1, network.slow_down(member)),
             3 | 4 if ensemble.is_running(member) && paused.insert(member) => {
@@ -282,16 +282,20 @@ fn inject_random_faults(name: &str, seed: u64) {
             }
             _ => {
                 network.heal();
-                paused.iter().for_each(|index| ensemble.resume(*index));
+                for index in &paused {
+                    ensemble.resume(*index);
+                }
                 paused.clear();
                 "heal and resume".to_owned()
             }
         };
-        println!("  {act}");
+        println!("  {action}");
         std::thread::sleep(Duration::from_millis(200 + random.u64(..2500)));
     }
     network.heal();
-    paused.iter().for_each(|index| ensemble.resume(*index));
+    for index in &paused {
+        ensemble.resume(*index);
+    }
     assert_consistent(&mut ensemble, load);
 }
 
@@ -338,7 +342,7 @@ cases!(history_is_linearizable_under_random_faults, inject_random_faults, {
 
 /// A leader that resumes after a long pause must not answer from its old state.
 #[test]
-fn a_paused_leader_leads_no_more() {
+fn a_paused_leader_serves_no_stale_data_after_it_resumes() {
     let plan = plan();
     let mut ensemble = Ensemble::new("chaos of sleep", &plan);
     ensemble.start_all();
@@ -362,9 +366,13 @@ fn a_paused_leader_leads_no_more() {
     assert_consistent(&mut ensemble, load);
 }
 
-/// Returns whether a member has logged that its disk is full, or has ended.
-fn has_noticed(ensemble: &mut Ensemble, victim: usize, mark: &LogPositions) -> bool {
-    let logged = ensemble.log_since(victim, mark).to_lowercase();
+/// Returns whether a member has logged that its disk is full, or has exited.
+fn has_detected_full_disk(
+    ensemble: &mut Ensemble,
+    victim: usize,
+    positions: &LogPositions,
+) -> bool {
+    let logged = ensemble.log_since(victim, positions).to_lowercase();
     logged.contains("no space left")
         || logged.contains("disk is full")
         || ensemble.members[victim].server.ended().is_some()
@@ -385,22 +393,22 @@ fn write_nodes(ensemble: &Ensemble, members: &BTreeSet<usize>, number: u64) {
 }
 
 /// Fills a member's disk: the others continue, and the member returns when there is space again.
-fn fill_disk(name: &str, leads: bool) {
+fn fill_disk(name: &str, is_leader: bool) {
     let mut ensemble = Ensemble::new(name, &plan());
-    let victim = if leads { 2 } else { 0 };
+    let victim = if is_leader { 2 } else { 0 };
     let disk = SmallDisk::with_size(ensemble.members[victim].server.data_directory(), 32);
     fs::write(disk.path.join("myid"), format!("{}\n", victim + 1)).expect("myid");
     ensemble.start_led_by(2);
     let load = RecordedLoad::begin(&ensemble.addresses(), &shape(4));
     load.wait_for(100, "the disk has space");
     disk.fill();
-    let mark = ensemble.log_positions();
+    let positions = ensemble.log_positions();
     let mut numbers = 0..;
     let others: BTreeSet<usize> =
         ensemble.all_members().into_iter().filter(|index| *index != victim).collect();
     // Writes more than the preallocated space of any file.
     let is_full = Wait::DEFAULT.holds(|| {
-        has_noticed(&mut ensemble, victim, &mark) || {
+        has_detected_full_disk(&mut ensemble, victim, &positions) || {
             write_nodes(&ensemble, &others, numbers.next().expect("endless"));
             false
         }
@@ -409,7 +417,7 @@ fn fill_disk(name: &str, leads: bool) {
     load.wait_for(100, "one disk is full");
     ticks_to_commit(&ensemble, &others, "one disk is full");
     disk.make_room();
-    // Java's server ends at once or at its next write; ours may recover by itself.
+    // Java's server exits at once or at its next write; ours may recover by itself.
     let mut ended = None;
     let is_decided = POLL.holds(|| {
         ended = ensemble.members[victim].server.ended();
@@ -417,7 +425,7 @@ fn fill_disk(name: &str, leads: bool) {
     });
     assert!(is_decided, "the member neither serves nor ends; {}", ensemble.modes());
     println!(
-        "  the server with the full disk led: {leads}; with space again it is {:?}, ended: \
+        "  the server with the full disk led: {is_leader}; with space again it is {:?}, ended: \
              {ended:?}",
         ensemble.mode(victim)
     );

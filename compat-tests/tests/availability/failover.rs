@@ -25,61 +25,63 @@ const WRITERS: usize = 4;
 const WRITES: usize = 50;
 
 /// What a writer has seen.
-struct Written {
+struct WriterResult {
     session: Session,
     /// Paths that were acknowledged, in order.
     paths: Vec<String>,
-    longest: Duration,
+    max_latency: Duration,
 }
 
-/// Creates sequential znodes on one connection, several at a time, until it is told to stop.
-fn writer(
+/// Creates sequential znodes on one connection, several at a time, until `stop` is set.
+fn spawn_writer(
     address: SocketAddr,
     parent: String,
     count: Arc<AtomicUsize>,
     stop: Arc<AtomicBool>,
-) -> JoinHandle<Written> {
+) -> JoinHandle<WriterResult> {
     std::thread::spawn(move || {
         let mut client = Client::with_session_timeout(address, SESSION_TIMEOUT_MS);
-        let (mut paths, mut longest) = (Vec::new(), Duration::ZERO);
+        let mut paths = Vec::new();
+        let mut max_latency = Duration::ZERO;
         while !stop.load(Ordering::Relaxed) {
-            let begun = Instant::now();
+            let started = Instant::now();
             let requests: Vec<_> =
                 (0..3).map(|_| request::create_flags(&format!("{parent}/n-"), 2)).collect();
-            let answers = client.try_call_all(&requests).unwrap_or_else(|_| {
+            let replies = client.try_call_all(&requests).unwrap_or_else(|_| {
                 panic!("{parent}: the connection was closed after {} writes", paths.len())
             });
-            for reply in answers {
+            for reply in replies {
                 assert_eq!(reply.error, 0, "{parent}: after {} writes", paths.len());
                 paths.push(String::from_utf8(reply.data().to_vec()).expect("a path"));
                 count.fetch_add(1, Ordering::Relaxed);
             }
-            longest = longest.max(begun.elapsed());
+            max_latency = max_latency.max(started.elapsed());
         }
-        Written { session: client.session, paths, longest }
+        WriterResult { session: client.session, paths, max_latency }
     })
 }
 
 fn wait_for_writes(count: &AtomicUsize, more: usize, why: &str) {
-    let wanted = count.load(Ordering::Relaxed) + more;
-    wait_until(format!("{more} writes {why}"), || count.load(Ordering::Relaxed) >= wanted);
+    let target = count.load(Ordering::Relaxed) + more;
+    wait_until(format!("{more} writes {why}"), || count.load(Ordering::Relaxed) >= target);
 }
 
-fn survive(name: &str, voters: &[Subject]) {
+fn kill_leader_under_load(name: &str, voters: &[Subject]) {
     let mut ensemble =
         Ensemble::new(name, &Plan::new(voters, &[]).line("maxSessionTimeout", "300000"));
     let leader = voters.len() - 1;
     ensemble.start_led_by(leader);
     let survivors: Vec<usize> = (0..leader).filter(|index| voters[*index] == Oxkeeper).collect();
     let mut setup = Client::connect(ensemble.address(0));
-    let (count, stop) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
+    let count = Arc::new(AtomicUsize::new(0));
+    let stop = Arc::new(AtomicBool::new(false));
     let mut writers = Vec::new();
-    let mut idle = Vec::new();
+    let mut watchers = Vec::new();
     for &member in &survivors {
         for number in 0..WRITERS {
             let parent = format!("/{member}-{number}");
             setup.call_ok(&request::create(&parent, ""));
-            writers.push(writer(
+            writers.push(spawn_writer(
                 ensemble.address(member),
                 parent,
                 Arc::clone(&count),
@@ -90,7 +92,7 @@ fn survive(name: &str, voters: &[Subject]) {
         let mut watcher =
             Client::with_session_timeout(ensemble.address(member), SESSION_TIMEOUT_MS);
         watcher.call(&request::read(op::EXISTS, "/the-end", true));
-        idle.push(watcher);
+        watchers.push(watcher);
     }
     let addresses: Vec<SocketAddr> =
         survivors.iter().map(|index| ensemble.address(*index)).collect();
@@ -98,35 +100,34 @@ fn survive(name: &str, voters: &[Subject]) {
     ensemble.kill(leader);
     wait_for_writes(&count, WRITES * writers.len(), "after the leader was killed");
     stop.store(true, Ordering::Relaxed);
-    let written: Vec<Written> = writers
+    let results: Vec<WriterResult> = writers
         .into_iter()
         .map(|writer| writer.join().expect("a writer that saw nothing"))
         .collect();
 
     let mut last = Client::connect(addresses[0]);
     last.call_ok(&request::create("/the-end", ""));
-    for watcher in &mut idle {
+    for watcher in &mut watchers {
         assert_eq!(watcher.next_event().path, "/the-end");
     }
     let tree = tree_of(addresses[0]);
-    let acknowledged: BTreeSet<&String> =
-        written.iter().flat_map(|written| &written.paths).collect();
+    let acknowledged: BTreeSet<&String> = results.iter().flat_map(|result| &result.paths).collect();
     let found: BTreeSet<&String> = tree
         .keys()
         .filter(|path| path.contains("/n-") && path.as_bytes()[1].is_ascii_digit())
         .collect();
-    assert_eq!(found, acknowledged, "each write is carried out once");
-    let sessions: BTreeSet<i64> = written.iter().map(|written| written.session.id).collect();
-    assert_eq!(sessions.len(), written.len());
-    let longest = written.iter().map(|written| written.longest).max().unwrap_or_default();
+    assert_eq!(found, acknowledged, "each write is executed once");
+    let sessions: BTreeSet<i64> = results.iter().map(|result| result.session.id).collect();
+    assert_eq!(sessions.len(), results.len());
+    let max_latency = results.iter().map(|result| result.max_latency).max().unwrap_or_default();
     println!(
         "  {} writes, none lost or repeated; the longest wait was {} ms",
         acknowledged.len(),
-        longest.as_millis()
+        max_latency.as_millis()
     );
 }
 
-cases!(clients_of_followers_stay_connected_when_the_leader_is_killed, survive, {
+cases!(clients_of_followers_stay_connected_when_the_leader_is_killed, kill_leader_under_load, {
     all_oxkeeper(&[Oxkeeper; 3]),
     oxkeeper_led_by_java39(&[Oxkeeper, Oxkeeper, Java39]),
     oxkeeper_led_by_java38(&[Oxkeeper, Oxkeeper, Java38]),
@@ -134,10 +135,10 @@ cases!(clients_of_followers_stay_connected_when_the_leader_is_killed, survive, {
     oxkeeper_java38_led_by_oxkeeper(&[Oxkeeper, Java38, Oxkeeper]),
 });
 
-/// All clients know only server 1, whose own end they must notice: otherwise they would count
+/// All clients know only server 1, whose own exit they must notice: otherwise they would count
 /// nothing.
 #[test]
-fn real_clients_see_no_event_of_their_connection() {
+fn real_clients_stay_connected_when_the_leader_is_killed() {
     let mut ensemble = Ensemble::new("unnoticed by real clients", &Plan::new(&[Oxkeeper; 3], &[]));
     ensemble.start_led_by(2);
     let hosts = [ensemble.address(0)];
@@ -150,7 +151,9 @@ fn real_clients_see_no_event_of_their_connection() {
         BackgroundClient::c(Implementation::Ours, &hosts),
     ];
     let wait_for = |clients: &mut [BackgroundClient], why: &str| {
-        clients.iter_mut().for_each(|client| client.wait_for(20, why))
+        for client in clients.iter_mut() {
+            client.wait_for(20, why);
+        }
     };
     wait_for(&mut clients, "all members serve");
     for round in 0..3 {
@@ -171,7 +174,8 @@ fn real_clients_see_no_event_of_their_connection() {
     ensemble.start(0);
     wait_for(&mut clients, "their own server was killed");
     for client in clients {
-        let (name, before) = (client.name().to_owned(), client.disconnections());
+        let name = client.name().to_owned();
+        let before = client.disconnections();
         assert!(before > 0, "{name} has not noticed the end of its server");
         let report = client.end();
         assert_eq!(report.violations(&name), [""; 0], "{report:?}");

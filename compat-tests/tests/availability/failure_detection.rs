@@ -25,9 +25,9 @@ fn shape() -> Shape {
     Shape { timeout: Duration::from_secs(2), ..Shape::default() }
 }
 
-/// Returns why a member of ours has looked for a leader since then, each time that it has found
+/// Returns why an Oxkeeper member has looked for a leader since then, each time that it has found
 /// one.
-fn causes(ensemble: &Ensemble, index: usize, since: &LogPositions) -> Vec<String> {
+fn election_causes(ensemble: &Ensemble, index: usize, since: &LogPositions) -> Vec<String> {
     let log = ensemble.log_since(index, since);
     let cause = |line: &str| Some(line.split_once(" ms without one; cause: ")?.1.trim().to_owned());
     log.lines().filter_map(cause).collect()
@@ -36,7 +36,8 @@ fn causes(ensemble: &Ensemble, index: usize, since: &LogPositions) -> Vec<String
 /// Waits until a member has found a leader since then, and returns the causes.
 fn wait_for_cause(ensemble: &Ensemble, index: usize, since: &LogPositions) -> Vec<String> {
     ensemble.wait_for(format!("a leader for server {}", index + 1), || {
-        Some(causes(ensemble, index, since)).filter(|causes| !causes.is_empty())
+        Some(election_causes(ensemble, index, since))
+            .filter(|election_causes| !election_causes.is_empty())
     })
 }
 
@@ -49,27 +50,36 @@ fn silence_leader(name: &str, cut: Option<&[(usize, usize)]>) {
     let mut clients = [(0, "first"), (1, "second")]
         .map(|(index, prefix)| SequentialWriter::open(&ensemble, index, prefix));
     load.wait_for(300, "all members serve");
-    clients.iter_mut().for_each(|client| client.write(5));
-    let mark = ensemble.log_positions();
+    for client in clients.iter_mut() {
+        client.write(5);
+    }
+    let positions = ensemble.log_positions();
     match cut {
         None => ensemble.pause(2),
         Some(links) => network.cut_only(&links.iter().copied().collect()),
     }
     // On the same connections.
-    clients.iter_mut().for_each(|client| client.write(5));
-    let next = ensemble.wait_for_leader_among(&[0, 1]);
+    for client in clients.iter_mut() {
+        client.write(5);
+    }
+    let new_leader = ensemble.wait_for_leader_among(&[0, 1]);
     load.wait_for(300, "another one leads");
     for index in [0, 1] {
-        let causes = wait_for_cause(&ensemble, index, &mark);
-        assert_eq!(causes.len(), 1, "server {} has found leaders after {causes:?}", index + 1);
+        let election_causes = wait_for_cause(&ensemble, index, &positions);
+        assert_eq!(
+            election_causes.len(),
+            1,
+            "server {} has found leaders after {election_causes:?}",
+            index + 1
+        );
     }
     match cut {
         None => ensemble.resume(2),
         Some(_) => network.heal(),
     }
-    wait_for_cause(&ensemble, 2, &mark);
+    wait_for_cause(&ensemble, 2, &positions);
     load.wait_for(100, "the former leader is back");
-    assert_eq!(ensemble.wait_for_leader(), next, "it deposes nobody");
+    assert_eq!(ensemble.wait_for_leader(), new_leader, "it deposes nobody");
     assert_consistent(&ensemble, load);
 }
 
@@ -84,20 +94,20 @@ cases!(an_unresponsive_leader_is_replaced_before_sync_limit, silence_leader, {
 
 /// The follower asks the other one, which still hears the leader.
 #[test]
-fn one_follower_that_is_cut_off_elects_nobody() {
+fn a_follower_partitioned_from_the_leader_causes_no_election() {
     let mut network = Network::new(3);
     let mut ensemble = Ensemble::at("one bad link", &plan(&[Oxkeeper; 3]), network.site());
     ensemble.start_led_by(2);
     let load = RecordedLoad::begin(&ensemble.addresses(), &shape());
     load.wait_for(300, "all members serve");
-    let mark = ensemble.log_positions();
+    let positions = ensemble.log_positions();
     for cut in [[(2, 0)].into(), [(2, 0), (0, 2)].into()] {
         network.cut_only(&cut);
-        ensemble.wait_for_log(0, &mark, "No heartbeat from ");
+        ensemble.wait_for_log(0, &positions, "No heartbeat from ");
         load.wait_for(500, "the others go on");
         for index in ensemble.all_members() {
             assert_eq!(
-                causes(&ensemble, index, &mark),
+                election_causes(&ensemble, index, &positions),
                 [""; 0],
                 "server {} has lost its leader",
                 index + 1
@@ -113,13 +123,13 @@ fn one_follower_that_is_cut_off_elects_nobody() {
 /// TCP repeats what is lost, so a member may be silent for longer than the others tolerate. An
 /// election is no fault then, a lost write is one.
 #[test]
-fn a_fifth_of_all_packets_may_be_lost() {
+fn no_write_is_lost_at_20_percent_packet_loss() {
     let mut network = Network::new(3);
     let mut ensemble = Ensemble::at("lost packets", &plan(&[Oxkeeper; 3]), network.site());
     ensemble.start_led_by(2);
     let load = RecordedLoad::begin(&ensemble.addresses(), &shape());
     load.wait_for(300, "all members serve");
-    let mark = ensemble.log_positions();
+    let positions = ensemble.log_positions();
     network.lose_packets(20);
     load.wait_for(500, "packets are lost");
     network.heal();
@@ -127,7 +137,7 @@ fn a_fifth_of_all_packets_may_be_lost() {
     let elections = ensemble
         .all_members()
         .iter()
-        .map(|index| causes(&ensemble, *index, &mark).len())
+        .map(|index| election_causes(&ensemble, *index, &positions).len())
         .max()
         .unwrap_or_default();
     println!("  {elections} elections");
@@ -136,27 +146,27 @@ fn a_fifth_of_all_packets_may_be_lost() {
 }
 
 /// Stops the leader, which is the last voter, with SIGTERM.
-fn stop_leader(name: &str, voters: &[Subject], is_named: bool) {
+fn stop_leader(name: &str, voters: &[Subject], expects_transfer: bool) {
     let mut ensemble = Ensemble::new(name, &plan(voters));
     let leader = voters.len() - 1;
     ensemble.start_led_by(leader);
     let load = RecordedLoad::begin(&ensemble.addresses(), &shape());
     load.wait_for(300, "all members serve");
-    let mark = ensemble.log_positions();
+    let positions = ensemble.log_positions();
     assert!(
         ensemble.terminate(leader).success() || voters[leader] == Java39,
         "the exit code of a planned stop"
     );
     let others: Vec<usize> = (0..leader).collect();
-    let next = ensemble.wait_for_leader_among(&others);
+    let new_leader = ensemble.wait_for_leader_among(&others);
     load.wait_for(200, "another one leads");
-    let is_without_election = ensemble
-        .log_since(next, &mark)
+    let was_transferred = ensemble
+        .log_since(new_leader, &positions)
         .contains("Skipping the election: leadership was transferred");
-    assert_eq!(is_without_election, is_named, "{name}, led by server {}", next + 1);
+    assert_eq!(was_transferred, expects_transfer, "{name}, led by server {}", new_leader + 1);
     for index in others.iter().filter(|index| voters[**index] == Oxkeeper) {
         assert_eq!(
-            wait_for_cause(&ensemble, *index, &mark).len(),
+            wait_for_cause(&ensemble, *index, &positions).len(),
             1,
             "server {} has found a leader once",
             index + 1
@@ -179,29 +189,32 @@ cases!(a_planned_stop_of_the_leader_loses_no_write, stop_leader, {
 });
 
 #[test]
-fn operators_move_the_leader() {
-    let words = "srvr,mntr,hash,rqld,ydld";
-    let mut ensemble =
-        Ensemble::new("leader moved", &plan(&[Oxkeeper; 3]).line("4lw.commands.whitelist", words));
+fn rqld_and_ydld_transfer_the_leadership() {
+    let whitelist = "srvr,mntr,hash,rqld,ydld";
+    let mut ensemble = Ensemble::new(
+        "leader moved",
+        &plan(&[Oxkeeper; 3]).line("4lw.commands.whitelist", whitelist),
+    );
     ensemble.start_led_by(2);
     let load = RecordedLoad::begin(&ensemble.addresses(), &shape());
-    let ask = |ensemble: &Ensemble, index: usize, word: &str| {
-        four_letter(ensemble.address(index), word.as_bytes()).expect("an answer")
+    let send_command = |ensemble: &Ensemble, index: usize, command: &str| {
+        four_letter(ensemble.address(index), command.as_bytes()).expect("an answer")
     };
-    // Whom it is asked of, the word, and who leads then; `None`: one of the others.
-    for (index, word, answer, expected) in [
+    // The member, the command, its response, and the next leader (`None`: any other member).
+    for (index, command, response, expected) in [
         (0, "rqld", "Sent leadership request to leader.", Some(0)),
         (0, "rqld", "Sent leadership request to leader.", Some(0)),
         (1, "ydld", "Sent yield leadership request to leader.", Some(0)),
         (0, "ydld", "Sent yield leadership request to leader.", None),
     ] {
         load.wait_for(100, "the leader serves");
-        let (before, mark) = (ensemble.wait_for_leader(), ensemble.log_positions());
-        assert_eq!(ask(&ensemble, index, word), answer);
+        let before = ensemble.wait_for_leader();
+        let positions = ensemble.log_positions();
+        assert_eq!(send_command(&ensemble, index, command), response);
         if expected != Some(before) {
             for member in ensemble.all_members() {
                 assert_eq!(
-                    wait_for_cause(&ensemble, member, &mark),
+                    wait_for_cause(&ensemble, member, &positions),
                     ["hand_over"],
                     "server {}",
                     member + 1
@@ -211,7 +224,7 @@ fn operators_move_the_leader() {
         let leader = ensemble.wait_for_leader();
         assert!(
             expected.map_or(leader != before, |expected| leader == expected),
-            "{word} at {index}: {leader} leads"
+            "{command} at {index}: {leader} leads"
         );
     }
     assert_consistent(&ensemble, load);
@@ -220,7 +233,7 @@ fn operators_move_the_leader() {
 /// Scripts that promote an observer wait for `Mode: follower`, so a member between two leaders must
 /// not say that.
 #[test]
-fn an_observer_never_passes_for_a_follower() {
+fn an_observer_never_reports_follower_mode_during_a_leader_change() {
     let plan = Plan::new(&[Oxkeeper; 3], &[Oxkeeper])
         .line("4lw.commands.whitelist", "srvr,ydld")
         .line("observer.election.DelayMs", "0");
@@ -228,9 +241,10 @@ fn an_observer_never_passes_for_a_follower() {
     ensemble.start_led_by(2);
     let ensemble = &ensemble;
     for _ in 0..40 {
-        let (leader, mark) = (ensemble.wait_for_leader(), ensemble.log_positions());
+        let leader = ensemble.wait_for_leader();
+        let positions = ensemble.log_positions();
         let is_back = || {
-            ensemble.log_since(3, &mark).contains("Restarting leader election")
+            ensemble.log_since(3, &positions).contains("Restarting leader election")
                 && ensemble.mode(3) == Some(Mode::Observer)
         };
         std::thread::scope(|scope| {
@@ -251,21 +265,21 @@ fn an_observer_never_passes_for_a_follower() {
 
 /// A follower on Java's server would stay with a silent leader, so the others do, too.
 #[test]
-fn with_javas_voters_a_silent_leader_stays() {
+fn with_a_zookeeper_voter_a_paused_leader_is_kept_until_sync_limit() {
     let mut ensemble = Ensemble::new("silence among others", &plan(&[Java39, Oxkeeper, Oxkeeper]));
     ensemble.start_led_by(2);
     let load = RecordedLoad::begin(&ensemble.addresses()[..2], &shape());
     load.wait_for(100, "all members serve");
-    let mark = ensemble.log_positions();
+    let positions = ensemble.log_positions();
     ensemble.pause(2);
-    // Several times as long as members of ours alone would wait.
+    // Several times as long as Oxkeeper members alone would wait.
     std::thread::sleep(Duration::from_secs(4));
     ensemble.resume(2);
     load.wait_for(100, "the leader goes on");
     assert_eq!(ensemble.wait_for_leader(), 2);
     for index in [1, 2] {
         assert_eq!(
-            causes(&ensemble, index, &mark),
+            election_causes(&ensemble, index, &positions),
             [""; 0],
             "server {} has lost its leader",
             index + 1

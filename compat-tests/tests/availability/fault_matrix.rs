@@ -22,10 +22,11 @@ fn run_scenario(_case: &str, name: &str, connected: &[usize]) {
     let events = run(&scenario, Some(&oxkeeper_program()), &TemporaryDirectory::new().path);
     let measures = Measures::parse(&events);
     let clients = |measure| measures.of_clients(measure).map(|(client, _)| client);
-    let long = |measure| clients(measure).filter(|client| client.timeout_ms >= MIN_TIMEOUT_MS);
-    let suspended = long(Measure::Disconnects).filter(|it| connected.contains(&it.server));
+    let long_sessions =
+        |measure| clients(measure).filter(|client| client.timeout_ms >= MIN_TIMEOUT_MS);
+    let suspended = long_sessions(Measure::Disconnects).filter(|it| connected.contains(&it.server));
     assert_eq!(suspended.count(), 0, "{name}: clients were suspended\n{events}");
-    assert_eq!(long(Measure::Expiries).count(), 0, "{name}: sessions expired\n{events}");
+    assert_eq!(long_sessions(Measure::Expiries).count(), 0, "{name}: sessions expired\n{events}");
     assert_eq!(clients(Measure::Overlaps).count(), 0, "{name}: a lock had two holders\n{events}");
     assert!(!events.contains("unreleased"), "{name}: a dead client keeps its lock\n{events}");
 }

@@ -23,7 +23,7 @@ const LEADER: usize = 2;
 /// configuration allows.
 const BYSTANDER_TIMEOUT_MS: i32 = 4000;
 /// After this time such a client pings, and after as much again it gives up.
-const THIRD: Duration = Duration::from_millis(BYSTANDER_TIMEOUT_MS as u64 / 3);
+const PING_INTERVAL: Duration = Duration::from_millis(BYSTANDER_TIMEOUT_MS as u64 / 3);
 /// The timeout of the sessions that expire together. They must survive the creation of each other's
 /// znodes.
 const EXPIRING_TIMEOUT_MS: i32 = 8000;
@@ -79,23 +79,28 @@ fn epoch_everywhere(ensemble: &Ensemble) -> i64 {
 /// Behaves like an idle client of ZooKeeper, which pings after a third of its timeout and gives up
 /// after another one. The last ping is sent after the work is done.
 fn stay_connected(mut client: Client, is_done: &AtomicBool) -> Result<(), ReceiveError> {
-    client.reply_timeout = THIRD;
+    client.reply_timeout = PING_INTERVAL;
     loop {
         let is_last = is_done.load(Ordering::Relaxed);
         client.try_call(&request::ping())?;
         if is_last {
             return Ok(());
         }
-        std::thread::sleep(THIRD);
+        std::thread::sleep(PING_INTERVAL);
     }
 }
 
 /// Runs `work` beside a stream of small writes and an idle client on each of the members `watched`.
 /// Asserts that it succeeds, that the epoch stays, and that these clients stay connected.
-fn assert_unnoticed(ensemble: &Ensemble, watched: &[usize], work: impl FnOnce() -> bool + Send) {
+fn assert_no_disruption(
+    ensemble: &Ensemble,
+    watched: &[usize],
+    work: impl FnOnce() -> bool + Send,
+) {
     let mut writer = open(ensemble.address(LEADER));
     writer.call_ok(&small_write());
-    let (epoch, is_done) = (writer.last_zxid >> 32, &AtomicBool::new(false));
+    let epoch = writer.last_zxid >> 32;
+    let is_done = &AtomicBool::new(false);
     let (outcome, elections, disconnected) = std::thread::scope(|scope| {
         let watch = |&index: &usize| {
             let client =
@@ -112,13 +117,13 @@ fn assert_unnoticed(ensemble: &Ensemble, watched: &[usize], work: impl FnOnce() 
         // The thread turns a panic into a value, so that the others are always stopped.
         let outcome = scope.spawn(|| (work(), epoch_everywhere(ensemble))).join();
         is_done.store(true, Ordering::Relaxed);
-        let ends = bystanders.into_iter().map(|thread| {
+        let results = bystanders.into_iter().map(|thread| {
             thread.map_or(Err(ReceiveError::Closed), |thread| thread.join().expect("no panic"))
         });
         let disconnected: Vec<_> = watched
             .iter()
-            .zip(ends)
-            .filter_map(|(index, end)| Some((index + 1, end.err()?)))
+            .zip(results)
+            .filter_map(|(index, result)| Some((index + 1, result.err()?)))
             .collect();
         let (outcome, last_epoch) = outcome.expect("the work ends");
         (outcome, last_epoch - epoch, disconnected)
@@ -136,7 +141,7 @@ fn succeeds(client: &mut Client, requests: &[Request]) -> bool {
 }
 
 /// One request that creates a znode with `BATCH` children.
-fn family(parent: &str, flags: i32) -> Request {
+fn create_with_children(parent: &str, flags: i32) -> Request {
     let children =
         (0..BATCH).map(|number| request::create_flags(&format!("{parent}/{number}"), flags));
     request::multi(
@@ -148,12 +153,12 @@ fn family(parent: &str, flags: i32) -> Request {
 fn large_write(name: &str, member: usize, shape: fn(&mut Network)) {
     let (_network, ensemble) = start(name, shape);
     let mut client = open(ensemble.address(member));
-    assert_unnoticed(&ensemble, &ensemble.all_members(), || {
+    assert_no_disruption(&ensemble, &ensemble.all_members(), || {
         succeeds(&mut client, &[request::create("/large", &"x".repeat(1_000_000))])
     });
 }
 
-fn sessions_end(name: &str, sessions: usize, by_expiry: bool) {
+fn close_or_expire_sessions(name: &str, sessions: usize, by_expiry: bool) {
     let (_network, ensemble) = start(name, |_| {});
     crate::raise_open_file_limit();
     let timeout_ms = if by_expiry { EXPIRING_TIMEOUT_MS } else { LONG_TIMEOUT_MS };
@@ -162,17 +167,18 @@ fn sessions_end(name: &str, sessions: usize, by_expiry: bool) {
             owner.send(&request);
         }
     };
-    let (mut owners, mut pinged) = (Vec::new(), Instant::now());
+    let mut owners = Vec::new();
+    let mut last_ping = Instant::now();
     for number in 0..sessions {
         let mut owner = Client::with_session_timeout(ensemble.address(number % 3), timeout_ms);
-        owner.call_ok(&family(&format!("/{number}"), 1));
+        owner.call_ok(&create_with_children(&format!("/{number}"), 1));
         owners.push(owner);
-        if pinged.elapsed() > Duration::from_secs(1) {
+        if last_ping.elapsed() > Duration::from_secs(1) {
             send_to_all(&mut owners, request::ping());
-            pinged = Instant::now();
+            last_ping = Instant::now();
         }
     }
-    // The same last sign of life lets all sessions expire in the same tick, or in two.
+    // The same last ping lets all sessions expire in the same tick, or in two.
     send_to_all(&mut owners, request::ping());
     let ephemerals = || {
         ensemble
@@ -181,7 +187,7 @@ fn sessions_end(name: &str, sessions: usize, by_expiry: bool) {
             .map(|count| count.parse::<usize>().expect("a number"))
     };
     assert_eq!(ephemerals(), Some(sessions * BATCH), "no session has ended early");
-    assert_unnoticed(&ensemble, &ensemble.all_members(), || {
+    assert_no_disruption(&ensemble, &ensemble.all_members(), || {
         if !by_expiry {
             send_to_all(&mut owners, request::bare(op::CLOSE_SESSION));
         }
@@ -196,10 +202,13 @@ fn long_reads(name: &str, reads: usize) {
     let mut client = open(ensemble.address(LEADER));
     assert!(succeeds(&mut client, &[request::create("/wide", "")]));
     assert!(
-        (0..100).all(|number| succeeds(&mut client, &[family(&format!("/wide/{number}"), 0)])),
+        (0..100).all(|number| succeeds(
+            &mut client,
+            &[create_with_children(&format!("/wide/{number}"), 0)]
+        )),
         "the subtree is created"
     );
-    assert_unnoticed(&ensemble, &[], || {
+    assert_no_disruption(&ensemble, &[], || {
         succeeds(&mut client, &vec![request::path(op::ALL_CHILDREN_NUMBER, "/wide"); reads])
     });
 }
@@ -216,7 +225,7 @@ fn watch_report(name: &str, watches: usize) {
             "the watches are set"
         );
     }
-    assert_unnoticed(&ensemble, &[], || {
+    assert_no_disruption(&ensemble, &[], || {
         let report = || four_letter(ensemble.address(LEADER), b"wchs");
         (0..3)
             .all(|_| report().is_ok_and(|text| text.contains(&format!("Total watches:{watches}"))))
@@ -224,7 +233,7 @@ fn watch_report(name: &str, watches: usize) {
 }
 
 /// The leader runs and answers on its election port, but no proposal reaches a follower. Writes
-/// must go on after `syncLimit`, either under a new leader or, as ZooKeeper sometimes does it, on
+/// must resume after `syncLimit`, either under a new leader or, as ZooKeeper sometimes does it, on
 /// new links to the same one.
 #[test]
 fn writes_resume_after_the_quorum_connections_stall() {
@@ -255,7 +264,7 @@ cases!(a_1_mb_write_causes_no_election, large_write, {
     to_follower_at_16_mbit_per_second(FOLLOWER, |network| network.set_bandwidth(16)),
 });
 
-cases!(deleting_a_million_ephemerals_causes_no_election, sessions_end, {
+cases!(deleting_a_million_ephemerals_causes_no_election, close_or_expire_sessions, {
     sessions_are_closed(1000, false),
     #[ignore = "soak"]
     sessions_expire(1000, true),

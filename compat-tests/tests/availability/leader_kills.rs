@@ -21,7 +21,7 @@ fn kill_leaders(name: &str, voters: &[Subject]) {
     let kills = if is_soak() { 30 } else { 6 };
     let mut leaders = Vec::new();
     for _ in 0..kills {
-        let since = Instant::now();
+        let started = Instant::now();
         let leader = ensemble.wait_for_leader();
         ensemble.kill(leader);
         leaders.push(leader);
@@ -31,12 +31,12 @@ fn kill_leaders(name: &str, voters: &[Subject]) {
             "  server {} was killed: 20 writes in {} ms, back after {} ms",
             leader + 1,
             gap.as_millis(),
-            since.elapsed().as_millis()
+            started.elapsed().as_millis()
         );
         load.wait_for(100, "all are back");
     }
-    let led: BTreeSet<usize> = leaders.iter().copied().collect();
-    assert!(led.len() > 1, "no member led after another one: {leaders:?}");
+    let distinct_leaders: BTreeSet<usize> = leaders.iter().copied().collect();
+    assert!(distinct_leaders.len() > 1, "no member led after another one: {leaders:?}");
     assert_consistent(&ensemble, load);
 }
 

@@ -168,7 +168,7 @@ impl Cut {
     /// Whether ZooKeeper has two holders for this member's lock. A learner that silently loses a
     /// leader which keeps its quorum answers clients for `syncLimit`, while that leader expires
     /// their sessions.
-    fn defeats_zookeeper(&self, layout: &Layout, index: usize) -> bool {
+    fn is_unsafe_in_zookeeper(&self, layout: &Layout, index: usize) -> bool {
         !self.is_reset && !self.isolated.contains(&layout.leader()) && self.separates(layout, index)
     }
 }
@@ -205,11 +205,11 @@ fn plan(servers: Servers, layout: &Layout) -> Plan {
 #[derive(Default)]
 struct Lock {
     is_held: bool,
-    was_told: bool,
+    was_notified: bool,
     /// When the holder last stopped using the lock.
-    told_ms: i64,
+    notified_ms: i64,
     /// When the contender acquired it.
-    taken_ms: Option<i64>,
+    acquired_ms: Option<i64>,
     had_two_holders: bool,
 }
 
@@ -217,29 +217,33 @@ impl Lock {
     fn read(lines: &[String], index: usize) -> Lock {
         let mut lock = Lock::default();
         for line in lines {
-            let [time_ms, number, who, event] = line.split(' ').collect::<Vec<_>>()[..] else {
+            let [time_ms, number, party, event] = line.split(' ').collect::<Vec<_>>()[..] else {
                 continue;
             };
             let time_ms = time_ms.parse().expect("a time");
-            match (who, event) {
+            match (party, event) {
                 _ if number != index.to_string() => {}
                 ("holder", "acquired") => lock.is_held = true,
                 ("holder", "told") if lock.is_held => {
-                    (lock.is_held, lock.was_told, lock.told_ms) = (false, true, time_ms)
+                    lock.is_held = false;
+                    lock.was_notified = true;
+                    lock.notified_ms = time_ms;
                 }
-                ("contender", "acquired") => lock.taken_ms = lock.taken_ms.or(Some(time_ms)),
+                ("contender", "acquired") => lock.acquired_ms = lock.acquired_ms.or(Some(time_ms)),
                 _ => {}
             }
-            lock.had_two_holders |= lock.is_held && lock.taken_ms.is_some();
+            lock.had_two_holders |= lock.is_held && lock.acquired_ms.is_some();
         }
         lock
     }
 
     fn describe(&self) -> String {
-        match self.taken_ms {
-            Some(_) if self.is_held => "taken, and the holder was not told".to_owned(),
-            Some(taken_ms) => format!("margin {:+.1} s", (taken_ms - self.told_ms) as f64 / 1000.0),
-            None if self.was_told => "told, not taken".to_owned(),
+        match self.acquired_ms {
+            Some(_) if self.is_held => "taken, and the holder was not notified".to_owned(),
+            Some(acquired_ms) => {
+                format!("margin {:+.1} s", (acquired_ms - self.notified_ms) as f64 / 1000.0)
+            }
+            None if self.was_notified => "notified, not taken".to_owned(),
             None => "undisturbed".to_owned(),
         }
     }
@@ -247,7 +251,7 @@ impl Lock {
 
 /// Waits until the leader has expired a silent session with twice the holders' timeout. By then it
 /// has also expired every holder that it has not heard of since the cut.
-fn outlast_sessions(address: SocketAddr) {
+fn wait_for_session_expiry(address: SocketAddr) {
     Client::with_session_timeout(address, 2 * SESSION_TIMEOUT_MS)
         .call_ok(&request::create_flags("/witness", 1));
     let mut reader = Client::connect(address);
@@ -296,7 +300,7 @@ fn cut_under_locks(
     }
     for client in &mut clients {
         let is_taken = |lines: &[String]| {
-            cut.isolated.iter().all(|index| Lock::read(lines, *index).taken_ms.is_some())
+            cut.isolated.iter().all(|index| Lock::read(lines, *index).acquired_ms.is_some())
         };
         client.wait_until("new holder of each isolated member's lock", is_taken);
     }
@@ -305,20 +309,20 @@ fn cut_under_locks(
     let is_stranded =
         |observer: usize| !cut.isolated.contains(&observer) && cut.separates(&layout, observer);
     if layout.find(Master).and(layout.find(Observer)).is_some_and(is_stranded) {
-        outlast_sessions(ensemble.address(ensemble.wait_for_leader_among(&quorum)));
+        wait_for_session_expiry(ensemble.address(ensemble.wait_for_leader_among(&quorum)));
     }
 
-    let mut wrong = Vec::new();
+    let mut violations = Vec::new();
     for client in &mut clients {
-        let has_one_holder = |lock: Lock| lock.taken_ms.is_none() || !lock.is_held;
+        let has_one_holder = |lock: Lock| lock.acquired_ms.is_none() || !lock.is_held;
         let lines = client.wait_until("notice to each old holder", |lines| {
             members.iter().all(|index| has_one_holder(Lock::read(lines, *index)))
         });
         for &index in &members {
             let lock = Lock::read(&lines, index);
-            let is_excused =
-                servers != Servers::AllOxkeeper && cut.defeats_zookeeper(&layout, index);
-            let remark = if lock.had_two_holders && is_excused {
+            let is_known_fault =
+                servers != Servers::AllOxkeeper && cut.is_unsafe_in_zookeeper(&layout, index);
+            let remark = if lock.had_two_holders && is_known_fault {
                 ", a known fault of ZooKeeper"
             } else {
                 ""
@@ -331,10 +335,10 @@ fn cut_under_locks(
                 lock.describe()
             );
             println!("  {outcome}");
-            wrong.extend((lock.had_two_holders && !is_excused).then_some(outcome));
+            violations.extend((lock.had_two_holders && !is_known_fault).then_some(outcome));
         }
     }
-    assert!(wrong.is_empty(), "{name}: these locks had two holders: {wrong:#?}");
+    assert!(violations.is_empty(), "{name}: these locks had two holders: {violations:#?}");
 }
 
 cases!(a_lock_never_has_two_holders, cut_under_locks, {

@@ -25,25 +25,25 @@ use oxkeeper_testkit::{TIMEOUT, is_soak, wait_until};
 
 /// Number of nodes that the clients watch, one each.
 const NODES: usize = 100;
-const TIMEOUT_MS: i32 = 60_000;
+const SESSION_TIMEOUT_MS: i32 = 60_000;
 /// The session timeout of the tests that wait for longer than that.
 const SHORT_TIMEOUT_MS: i32 = 3000;
 /// Interval of the clients' pings.
-const PING: Duration = Duration::from_secs(15);
+const PING_INTERVAL: Duration = Duration::from_secs(15);
 /// Delay between two connection attempts, as in ZooKeeper's clients.
-const PAUSE: Duration = Duration::from_millis(500);
+const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 /// Simultaneous connection attempts, limited by a server's backlog.
-const CONNECTING: usize = 200;
+const MAX_CONNECTING: usize = 200;
 
 /// The next event of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     /// The next connection attempt, at this time.
-    Away(Instant),
+    Disconnected(Instant),
     /// The reply to its connect request.
     Connecting,
     /// The reply to the request that sets its watch.
-    Watching,
+    SettingWatch,
     /// The creation of its node.
     Waiting,
     /// None: its watch has fired.
@@ -57,10 +57,10 @@ struct Watcher {
     session: Option<Session>,
     last_zxid: i64,
     /// Index of the next server to try.
-    next: usize,
+    next_server: usize,
     /// Number of resumptions of the session.
-    returns: u32,
-    pinged: Instant,
+    resumptions: u32,
+    last_ping: Instant,
 }
 
 /// All clients.
@@ -74,14 +74,14 @@ impl Watchers {
     fn new(count: usize, servers: &[SocketAddr]) -> Watchers {
         let now = Instant::now();
         let client = |index: usize| Watcher {
-            stage: Stage::Away(now),
+            stage: Stage::Disconnected(now),
             stream: None,
             input: Vec::new(),
             session: None,
             last_zxid: 0,
-            next: index % servers.len(),
-            returns: 0,
-            pinged: now,
+            next_server: index % servers.len(),
+            resumptions: 0,
+            last_ping: now,
         };
         Watchers {
             poll: Poll::new().expect("epoll"),
@@ -96,7 +96,7 @@ impl Watchers {
 
     /// Drives the clients until a condition holds for all of them.
     fn run_until(&mut self, what: &str, is_done: impl Fn(&Watcher) -> bool) {
-        let begun = Instant::now();
+        let started = Instant::now();
         let mut events = Events::with_capacity(1024);
         while self.count(&is_done) < self.clients.len() {
             let stages: Vec<Stage> = self
@@ -107,7 +107,7 @@ impl Watchers {
                 .take(5)
                 .collect();
             assert!(
-                begun.elapsed() < TIMEOUT,
+                started.elapsed() < TIMEOUT,
                 "{what}: {} of {}; some others: {stages:?}",
                 self.count(&is_done),
                 self.clients.len()
@@ -117,34 +117,35 @@ impl Watchers {
             self.poll.poll(&mut events, Some(Duration::from_millis(20))).expect("epoll");
             for index in events.iter().map(|event| event.token().0).collect::<Vec<_>>() {
                 if self.read(index).is_none() {
-                    self.lose(index);
+                    self.disconnect(index);
                 }
             }
         }
     }
 
-    fn lose(&mut self, index: usize) {
+    fn disconnect(&mut self, index: usize) {
         let client = &mut self.clients[index];
         if let Some(mut stream) = client.stream.take() {
             let _ = self.poll.registry().deregister(&mut stream);
         }
         client.input.clear();
-        client.next += 1;
-        client.stage = Stage::Away(Instant::now() + PAUSE);
+        client.next_server += 1;
+        client.stage = Stage::Disconnected(Instant::now() + RECONNECT_DELAY);
     }
 
     fn connect_some(&mut self) {
         let now = Instant::now();
-        let room = CONNECTING
+        let room = MAX_CONNECTING
             .saturating_sub(self.count(|client| matches!(client.stage, Stage::Connecting)));
-        let is_due = |client: &Watcher| matches!(client.stage, Stage::Away(at) if at <= now);
+        let is_due =
+            |client: &Watcher| matches!(client.stage, Stage::Disconnected(at) if at <= now);
         let due: Vec<usize> = (0..self.clients.len())
             .filter(|index| is_due(&self.clients[*index]))
             .take(room)
             .collect();
         for index in due {
             if self.connect(index).is_none() {
-                self.lose(index);
+                self.disconnect(index);
             }
         }
     }
@@ -152,13 +153,13 @@ impl Watchers {
     fn connect(&mut self, index: usize) -> Option<()> {
         let client = &mut self.clients[index];
         let mut stream = std::net::TcpStream::connect_timeout(
-            &self.servers[client.next % self.servers.len()],
+            &self.servers[client.next_server % self.servers.len()],
             Duration::from_secs(5),
         )
         .ok()?;
         let connect = Connect {
             last_zxid_seen: client.last_zxid,
-            timeout_ms: TIMEOUT_MS,
+            timeout_ms: SESSION_TIMEOUT_MS,
             session: client.session.as_ref().map_or(0, |session| session.id),
             password: Some(
                 client.session.as_ref().map_or(vec![0; 16], |session| session.password.clone()),
@@ -169,17 +170,18 @@ impl Watchers {
         stream.set_nonblocking(true).ok()?;
         let mut stream = TcpStream::from_std(stream);
         self.poll.registry().register(&mut stream, Token(index), Interest::READABLE).ok()?;
-        (client.stream, client.stage) = (Some(stream), Stage::Connecting);
+        client.stream = Some(stream);
+        client.stage = Stage::Connecting;
         Some(())
     }
 
     fn ping(&mut self) {
         for client in &mut self.clients {
             if matches!(client.stage, Stage::Waiting | Stage::Fired)
-                && client.pinged.elapsed() > PING
+                && client.last_ping.elapsed() > PING_INTERVAL
             {
                 client.send(-2, &request::ping());
-                client.pinged = Instant::now();
+                client.last_ping = Instant::now();
             }
         }
     }
@@ -206,7 +208,9 @@ impl Watchers {
             frames.push_back(client.input[4..4 + length].to_vec());
             client.input.drain(..4 + length);
         }
-        frames.iter().for_each(|frame| client.take(index, frame));
+        for frame in &frames {
+            client.handle_frame(index, frame);
+        }
         Some(())
     }
 }
@@ -217,27 +221,27 @@ impl Watcher {
         let _ = self.stream.as_mut().map(|stream| stream.write_all(&request.frame(xid)));
     }
 
-    fn take(&mut self, index: usize, frame: &[u8]) {
+    fn handle_frame(&mut self, index: usize, frame: &[u8]) {
         if self.stage == Stage::Connecting {
-            let answer = Connected::parse(frame).expect("a connect response");
+            let response = Connected::parse(frame).expect("a connect response");
             assert_ne!(
-                answer.session, 0,
+                response.session, 0,
                 "client {index}: session {:x?} has expired",
                 self.session
             );
             if let Some(session) = &self.session {
-                assert_eq!(session.id, answer.session, "client {index} got another session");
-                self.returns += 1;
+                assert_eq!(session.id, response.session, "client {index} got another session");
+                self.resumptions += 1;
             }
-            self.session = Some(Session { id: answer.session, password: answer.password });
-            self.pinged = Instant::now();
+            self.session = Some(Session { id: response.session, password: response.password });
+            self.last_ping = Instant::now();
             let path = path(index);
-            let watch = match self.returns {
+            let watch = match self.resumptions {
                 0 => request::read(op::EXISTS, &path, true),
                 _ => request::set_watches(self.last_zxid, &[&[], &[&path], &[]]),
             };
-            self.stage = Stage::Watching;
-            return self.send(if self.returns == 0 { 1 } else { -8 }, &watch);
+            self.stage = Stage::SettingWatch;
+            return self.send(if self.resumptions == 0 { 1 } else { -8 }, &watch);
         }
         let header = reply_header(frame).expect("a header");
         self.last_zxid = self.last_zxid.max(header.zxid);
@@ -255,7 +259,7 @@ impl Watcher {
             );
             assert_eq!(self.stage, Stage::Waiting, "client {index}: unexpected event");
             self.stage = Stage::Fired;
-        } else if self.stage == Stage::Watching {
+        } else if self.stage == Stage::SettingWatch {
             self.stage = Stage::Waiting;
         }
     }
@@ -266,7 +270,7 @@ fn path(index: usize) -> String {
 }
 
 #[test]
-fn sessions_and_their_watches_survive_the_leader() {
+fn sessions_and_watches_survive_a_leader_kill() {
     let count = if is_soak() { 10_000 } else { 2_000 };
     crate::raise_open_file_limit();
     let plan = Plan::new(&[ours(); 3], &[]).line("maxClientCnxns", "0");
@@ -279,16 +283,16 @@ fn sessions_and_their_watches_survive_the_leader() {
         assert!(watches >= NODES / 3, "server {} has clients with watches: {watches}", index + 1);
     }
 
-    let begun = Instant::now();
+    let started = Instant::now();
     ensemble.kill(2);
     // Those of the other members stay connected.
-    let is_spared = |client: &Watcher| client.next % 3 != 2;
+    let is_on_follower = |client: &Watcher| client.next_server % 3 != 2;
     clients.run_until("back with their watches", |client| {
-        client.stage == Stage::Waiting && (client.returns > 0 || is_spared(client))
+        client.stage == Stage::Waiting && (client.resumptions > 0 || is_on_follower(client))
     });
     println!(
         "  {count} clients were back {:.1} s after the leader's death",
-        begun.elapsed().as_secs_f64()
+        started.elapsed().as_secs_f64()
     );
     let leader = ensemble.wait_for_leader();
     let mut writer =
@@ -309,7 +313,7 @@ fn sessions_and_their_watches_survive_the_leader() {
 /// More reads than may wait for a write at a time block a client's pings for three times its
 /// timeout.
 #[test]
-fn a_session_lives_while_its_requests_wait_for_a_quorum() {
+fn a_session_does_not_expire_while_its_requests_wait_for_a_quorum() {
     // With a follower of Java's, the leader waits for an answer as long as Java's leader does.
     let plan = Plan { sync_limit: 240, ..Plan::new(&[Java39, ours(), ours()], &[]) };
     let mut ensemble = Ensemble::new("waiting", &plan);
@@ -340,9 +344,9 @@ fn leave_monitoring_sockets_open(_case: &str, subject: Subject) {
         .map(|_| {
             let mut stream = std::net::TcpStream::connect(server.address()).expect("it listens");
             stream.write_all(b"ruok").expect("it reads");
-            let mut answer = String::new();
-            stream.read_to_string(&mut answer).expect("it answers");
-            assert_eq!(answer, "imok", "{subject}");
+            let mut response = String::new();
+            stream.read_to_string(&mut response).expect("it answers");
+            assert_eq!(response, "imok", "{subject}");
             stream
         })
         .collect();
@@ -361,7 +365,7 @@ cases!(a_finished_four_letter_command_frees_its_connection_slot, leave_monitorin
 /// The server closes the connection of a silent client, here of one whose session was resumed at
 /// another member.
 #[test]
-fn a_silent_connection_is_closed_after_its_timeout() {
+fn the_old_connection_of_a_moved_session_times_out() {
     let plan = Plan::new(&[ours(); 3], &[]).line("nio.sessionlessCnxnTimeout", "500");
     let mut ensemble = Ensemble::new("silent", &plan);
     ensemble.start_led_by(2);
@@ -397,7 +401,7 @@ fn write_after_session_moved(name: &str, subject: Subject) {
     ensemble.start_led_by(2);
     let allowed = request::multi(op::MULTI, &[request::create_flags("/allowed", 2)]);
     // On a busy machine Java's half sometimes waits for a session to expire.
-    let timeout_ms = if subject == Subject::Oxkeeper { TIMEOUT_MS } else { 10_000 };
+    let timeout_ms = if subject == Subject::Oxkeeper { SESSION_TIMEOUT_MS } else { 10_000 };
     let error_of = |reply: &[u8]| reply_header(reply).expect("a header").error;
     let open = |index: usize, session: Option<&Session>, write: &Request, xid: i32| {
         // The test chooses the xids, so it needs the raw connection.
@@ -415,7 +419,7 @@ fn write_after_session_moved(name: &str, subject: Subject) {
     };
     open(0, None, &request::create("/kept", ""), 1);
     let kept = tree_of(ensemble.address(2)).remove("/kept");
-    let mut answered = BTreeMap::new();
+    let mut reply_counts = BTreeMap::new();
     for ((name, write), is_same_xid) in
         writes.iter().flat_map(|write| [(write, false), (write, true)])
     {
@@ -425,7 +429,7 @@ fn write_after_session_moved(name: &str, subject: Subject) {
             old.send(&write.frame(2));
             match old.receive(TIMEOUT) {
                 Ok(reply) => {
-                    *answered.entry((*name, is_same_xid, error_of(&reply))).or_insert(0) += 1
+                    *reply_counts.entry((*name, is_same_xid, error_of(&reply))).or_insert(0) += 1
                 }
                 Err(error) => assert_eq!(
                     error,
@@ -438,11 +442,11 @@ fn write_after_session_moved(name: &str, subject: Subject) {
     }
     println!(
         "  {subject}: replies in {} moves, by request, equality of xids and error: \
-             {answered:?}",
+             {reply_counts:?}",
         moves.len()
     );
-    answered.retain(|(_, is_same_xid, _), _| subject == Subject::Oxkeeper || !is_same_xid);
-    assert!(answered.is_empty(), "{subject} answers on the old connection: {answered:?}");
+    reply_counts.retain(|(_, is_same_xid, _), _| subject == Subject::Oxkeeper || !is_same_xid);
+    assert!(reply_counts.is_empty(), "{subject} answers on the old connection: {reply_counts:?}");
     let mut tree = tree_of(ensemble.address(2));
     assert!(
         !tree.contains_key("/forbidden") && tree.remove("/kept") == kept,

@@ -45,11 +45,11 @@ fn try_an_observer(site: &Site) {
 }
 
 /// Checks the report on the unchanged configuration of a ZooKeeper member.
-fn check_demands(site: &Site) {
+fn check_required_settings(site: &Site) {
     let Outcome { code, output, .. } = site.run(&site.members[0], PREFLIGHT);
-    let demand = format!("PROBLEM  set oxkeeper.compatibleWith={}: ", site.version);
+    let problem = format!("PROBLEM  set oxkeeper.compatibleWith={}: ", site.version);
     let is_needed = site.version < "3.8";
-    assert_eq!((code, output.contains(&demand)), (Some(is_needed.into()), is_needed), "{output}");
+    assert_eq!((code, output.contains(&problem)), (Some(is_needed.into()), is_needed), "{output}");
     let is_3_4 = site.version == "3.4";
     assert_eq!(output.contains("warning  set 4lw.commands.whitelist="), is_3_4, "{output}");
     let agreement = if is_3_4 { "the same id, ports and role" } else { "the same members" };
@@ -66,7 +66,7 @@ fn follow_the_guide(name: &str, subject: Subject) {
     let mut kazoo = BackgroundClient::kazoo(&ensemble.addresses());
     kazoo.wait_for(5, "the start");
     site.follow(&site.members[0], &guide::blocks(guide::PREPARE, "sh")[0]);
-    check_demands(&site);
+    check_required_settings(&site);
     try_an_observer(&site);
     site.on_each_member(guide::MIGRATE, || kazoo.wait_for(5, "a member's migration"));
     site.assert_versions("oxkeeper");
@@ -115,7 +115,7 @@ fn assert_outcome(outcome: Outcome, code: i32, text: &str) {
 }
 
 #[test]
-fn a_first_start_is_no_problem() {
+fn preflight_passes_during_the_first_start_of_an_ensemble() {
     let mut plan = Plan::new(&[Oxkeeper; 3], &[Oxkeeper]);
     plan.observers_are_shadows = true;
     let mut ensemble = Ensemble::new("first start", &plan);
@@ -128,8 +128,8 @@ fn a_first_start_is_no_problem() {
     ensemble
         .wait_until("an answer", || status(&[ensemble.address(0)]).output.contains("not serving"));
     for index in 1..4 {
-        let own = format!("server.{} (this server) is not running", index + 1);
-        assert_outcome(preflight(&ensemble.members[index].server), 0, &own);
+        let message = format!("server.{} (this server) is not running", index + 1);
+        assert_outcome(preflight(&ensemble.members[index].server), 0, &message);
         ensemble.start(index);
     }
     // An observer can be stopped even while a voter is missing; another voter cannot.
@@ -140,7 +140,7 @@ fn a_first_start_is_no_problem() {
 }
 
 #[test]
-fn logs_without_a_snapshot_need_a_setting() {
+fn preflight_requires_trust_empty_for_v3_4_14_logs_without_a_snapshot() {
     let directory = TemporaryDirectory::new();
     let old = Subject::Old(OldRelease::V3_4_14);
     let mut server = Server::start_in(old, &Options::default(), &directory.path);
@@ -173,9 +173,9 @@ fn status_fails_on_a_member_that_runs_standalone() {
     assert_outcome(status(&addresses), 0, "standalone");
 
     ensemble.terminate(2);
-    let mut alone = ensemble.standalone(2, Oxkeeper);
-    alone.restart();
-    let split = format!("critical: split brain: {} runs standalone", alone.address());
+    let mut standalone = ensemble.standalone(2, Oxkeeper);
+    standalone.restart();
+    let split = format!("critical: split brain: {} runs standalone", standalone.address());
     assert_outcome(status(&addresses), 1, &split);
     assert_outcome(
         preflight(&ensemble.members[0].server),
@@ -184,15 +184,15 @@ fn status_fails_on_a_member_that_runs_standalone() {
     );
     // By itself it may be an ensemble that was reduced on purpose.
     let finding = "standalone on the data directory of ensemble member 3";
-    assert_outcome(status(&[alone.address()]), 0, finding);
-    assert_outcome(preflight(&alone), 0, finding);
+    assert_outcome(status(&[standalone.address()]), 0, finding);
+    assert_outcome(preflight(&standalone), 0, finding);
 
-    alone.terminate();
-    fs::remove_file(alone.data_directory().join("version-2/currentEpoch")).unwrap();
+    standalone.terminate();
+    fs::remove_file(standalone.data_directory().join("version-2/currentEpoch")).unwrap();
     for _ in 0..2 {
-        alone.restart();
-        assert!(!status(&[alone.address()]).output.contains(finding));
-        alone.terminate();
+        standalone.restart();
+        assert!(!status(&[standalone.address()]).output.contains(finding));
+        standalone.terminate();
     }
 }
 

@@ -22,9 +22,11 @@ use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_compat_tests::writer::{
     Deposed, SequentialWriter, assert_consistent, assert_present, depose_with_a_tail,
 };
-use requests::{close_large_session, container, write_classic, write_containers, write_create2};
+use requests::{
+    close_large_session, create_container, write_containers, write_create2, write_with_3_4_requests,
+};
 
-const OPTION: &str = "oxkeeper.compatibleWith";
+const COMPATIBLE_WITH: &str = "oxkeeper.compatibleWith";
 
 /// A plan without the option.
 fn plan(voters: &[Subject], observers: &[Subject]) -> Plan {
@@ -34,8 +36,8 @@ fn plan(voters: &[Subject], observers: &[Subject]) -> Plan {
         .line("extendedTypesEnabled", "true")
 }
 
-fn set_option(server: &mut Server, old: OldRelease) {
-    server.options.lines.push((OPTION.to_owned(), old.line().to_owned()));
+fn set_compatible_with(server: &mut Server, old: OldRelease) {
+    server.options.lines.push((COMPATIBLE_WITH.to_owned(), old.line().to_owned()));
     server.write_configuration();
 }
 
@@ -44,13 +46,15 @@ fn replace(ensemble: &mut Ensemble, index: usize, subject: Subject) {
     ensemble.replace_program(index, subject);
     ensemble.start(index);
     ensemble.wait_for_leader();
-    ensemble.all_members().into_iter().for_each(|index| ensemble.wait_until_serving(index));
+    for index in ensemble.all_members() {
+        ensemble.wait_until_serving(index);
+    }
 }
 
-/// Writes through a member whatever its program accepts, below paths that begin with `root`.
+/// Writes through a member whatever its release accepts, below paths that begin with `root`.
 fn write_through(ensemble: &Ensemble, index: usize, old: OldRelease, root: &str) {
     let address = ensemble.address(index);
-    write_classic(address, &format!("{root}-classic"));
+    write_with_3_4_requests(address, &format!("{root}-classic"));
     if ensemble.members[index].server.subject == Oxkeeper {
         write_create2(address, &format!("{root}-create2"));
         write_containers(address, &format!("{root}-containers"), old.line() == "3.4");
@@ -59,9 +63,9 @@ fn write_through(ensemble: &Ensemble, index: usize, old: OldRelease, root: &str)
 
 /// Starts a member, and returns how it has caught up.
 fn start_and_catch_up(ensemble: &mut Ensemble, index: usize) -> Vec<Synchronisation> {
-    let mark = ensemble.log_positions();
+    let positions = ensemble.log_positions();
     ensemble.start(index);
-    let mut kinds = received_synchronisations(&ensemble.log_since(index, &mark));
+    let mut kinds = received_synchronisations(&ensemble.log_since(index, &positions));
     // Our server logs SNAP and TRUNC twice: in its own words, and in Java's.
     kinds.dedup();
     kinds
@@ -76,12 +80,12 @@ fn health(ensemble: &Ensemble, index: usize) -> String {
 }
 
 /// Replaces all members under load, followers first, and rolls back in the same way.
-fn migrate(name: &str, old: OldRelease, protection: Option<Protection>) {
-    let plan = plan(&[Old(old); 3], &[]).line(OPTION, old.line()).line("snapCount", "100");
+fn migrate(name: &str, old: OldRelease, security: Option<Protection>) {
+    let plan = plan(&[Old(old); 3], &[]).line(COMPATIBLE_WITH, old.line()).line("snapCount", "100");
     let (mut ensemble, secrets) =
-        Secrets::prepare(name, plan, protection.unwrap_or(Protection::Digest));
-    if let Some(protection) = protection {
-        secrets.protect(&mut ensemble, protection);
+        Secrets::prepare(name, plan, security.unwrap_or(Protection::Digest));
+    if let Some(security) = security {
+        secrets.protect(&mut ensemble, security);
     }
     ensemble.start_led_by(2);
     let mut owner = Client::connect(ensemble.address(0));
@@ -157,7 +161,7 @@ cases!(migration_and_rollback_work_with_kerberos, migrate, {
 
 /// A follower and an observer catch up after a short absence, and with empty directories.
 fn catch_up(name: &str, old: OldRelease, leader: Subject, learner: Subject) {
-    let plan = plan(&[learner, leader, leader], &[learner]).line(OPTION, old.line());
+    let plan = plan(&[learner, leader, leader], &[learner]).line(COMPATIBLE_WITH, old.line());
     let mut ensemble = Ensemble::new(name, &plan);
     ensemble.start_led_by(2);
     for (kind, index) in [Synchronisation::Diff, Synchronisation::Snap]
@@ -178,14 +182,16 @@ fn catch_up(name: &str, old: OldRelease, leader: Subject, learner: Subject) {
         ensemble.assert_same_everywhere();
         owner.close();
     }
-    let mark = ensemble.log_positions();
+    let positions = ensemble.log_positions();
     close_large_session(ensemble.address(2), "/large");
     ensemble.assert_same_everywhere();
-    assert_eq!(received_synchronisations(&ensemble.log_since(0, &mark)), [], "it stayed");
+    assert_eq!(received_synchronisations(&ensemble.log_since(0, &positions)), [], "it stayed");
     // The follower leads with the files that it has received.
     ensemble.kill(1);
-    write_classic(ensemble.address(2), "/last");
-    [2, 0].into_iter().for_each(|index| ensemble.kill(index));
+    write_with_3_4_requests(ensemble.address(2), "/last");
+    for index in [2, 0] {
+        ensemble.kill(index);
+    }
     ensemble.spawn(0);
     ensemble.start(1);
     assert_eq!(ensemble.wait_for_leader(), 0);
@@ -220,7 +226,8 @@ cases!(old_learner_accepts_diff_and_snap, catch_up, {
 });
 
 fn truncate(name: &str, old: OldRelease, leader: Subject, learner: Subject) {
-    let plan = plan(&[leader, leader, learner], &[]).line(OPTION, old.line()).tick_ms(2000);
+    let plan =
+        plan(&[leader, leader, learner], &[]).line(COMPATIBLE_WITH, old.line()).tick_ms(2000);
     let mut ensemble = Ensemble::new(name, &plan);
     let Deposed { acknowledged, lost } = depose_with_a_tail(&mut ensemble);
     assert_eq!(start_and_catch_up(&mut ensemble, 2), [Synchronisation::Trunc]);
@@ -261,11 +268,11 @@ cases!(old_learner_accepts_trunc, truncate, {
 
 /// A leader without a transaction in its epoch sends a snapshot whose zxid is in no log.
 fn rejoin_after_idle_snapshot(name: &str, old: OldRelease) {
-    let plan = plan(&[Oxkeeper, Old(old), Old(old)], &[]).line(OPTION, old.line());
+    let plan = plan(&[Oxkeeper, Old(old), Old(old)], &[]).line(COMPATIBLE_WITH, old.line());
     let mut ensemble = Ensemble::new(name, &plan);
     ensemble.spawn(1);
     ensemble.start(2);
-    write_classic(ensemble.address(2), "/first");
+    write_with_3_4_requests(ensemble.address(2), "/first");
     ensemble.terminate(1);
     ensemble.wait_until("the end of the term", || ensemble.mode(2).is_none());
     ensemble.start(1);
@@ -274,7 +281,7 @@ fn rejoin_after_idle_snapshot(name: &str, old: OldRelease) {
     ensemble.terminate(0);
     ensemble.start(0);
     ensemble.terminate(0);
-    write_classic(ensemble.address(leader), "/second");
+    write_with_3_4_requests(ensemble.address(leader), "/second");
     ensemble.start(0);
     ensemble.assert_same_everywhere();
 }
@@ -301,20 +308,20 @@ fn start_on_earlier_files(_: &str, old: OldRelease) {
         Server::start_in(Oxkeeper, &newer.line("digest.enabled", "false"), &directory.path);
     write_create2(server.address(), "/before");
     close_large_session(server.address(), "/large");
-    set_option(&mut server, old);
+    set_compatible_with(&mut server, old);
     reload(&server);
     let snapshots = || server.log().matches("Snapshot taken").count();
     let before = snapshots();
-    write_classic(server.address(), "/classic");
+    write_with_3_4_requests(server.address(), "/classic");
     server.wait_until("a snapshot after a write", || {
         Client::connect(server.address()).close();
         snapshots() > before
     });
     write_create2(server.address(), "/after");
-    let ours = tree_of(server.address());
+    let oxkeeper_tree = tree_of(server.address());
     server.terminate();
     let old = Server::start_in(Old(old), &options, &directory.path);
-    assert_eq!(difference(&ours, &tree_of(old.address())), None);
+    assert_eq!(difference(&oxkeeper_tree, &tree_of(old.address())), None);
     assert!(!old.log().contains("problem reading snap file"), "{}", old.log_tail());
 }
 
@@ -336,30 +343,32 @@ fn report_follower(name: &str, old: OldRelease) {
     let plan = plan(&[Old(old), Oxkeeper, Oxkeeper], &[]).with_admin();
     let mut ensemble = Ensemble::new(name, &plan);
     ensemble.start_led_by(2);
-    write_classic(ensemble.address(0), "/classic");
+    write_with_3_4_requests(ensemble.address(0), "/classic");
     assert!(!health(&ensemble, 2).contains("member-incompatible"));
-    set_option(&mut ensemble.members[1].server, old);
+    set_compatible_with(&mut ensemble.members[1].server, old);
     reload(&ensemble.members[1].server);
     ensemble.wait_until_serving(1);
-    let mark = ensemble.log_positions();
+    let positions = ensemble.log_positions();
     // 3.4 would acknowledge this one, and skip it.
     let multi = request::multi(op::MULTI, &[request::create2("/in-multi", "")]);
     Client::connect(ensemble.address(2)).call_ok(&multi);
     ensemble.wait_for_log(
         2,
-        &mark,
+        &positions,
         "Health: server 1 runs ZooKeeper 3.4 and repeatedly fails to sync",
     );
     assert!(health(&ensemble, 2).contains("member-incompatible"));
     assert_eq!(ensemble.mode(0), None);
     // Without the delay there are hundreds of attempts by now; with it, ten take 45 s.
-    let log = ensemble.log_since(2, &mark);
+    let log = ensemble.log_since(2, &positions);
     assert!(log.matches("cannot read transaction").count() <= 10, "{log}");
     ensemble
         .wait_until("the other member's finding", || health(&ensemble, 1).contains("newer-data"));
 
-    set_option(&mut ensemble.members[2].server, old);
-    [2, 1].into_iter().for_each(|index| replace(&mut ensemble, index, Oxkeeper));
+    set_compatible_with(&mut ensemble.members[2].server, old);
+    for index in [2, 1] {
+        replace(&mut ensemble, index, Oxkeeper);
+    }
     for index in [1, 2] {
         let health = health(&ensemble, index);
         assert!(
@@ -383,12 +392,12 @@ fn recover_quorum(name: &str, old: OldRelease) {
     ensemble.start_led_by(2);
     let mut writer = SequentialWriter::open(&ensemble, 2, "before");
     writer.write(5);
-    let mark = ensemble.log_positions();
+    let positions = ensemble.log_positions();
     let mut client = Client::connect(ensemble.address(2));
     // The followers may elect one of themselves, so there may or may not be a reply.
     let _ = client.try_call(&request::create2("/newer", ""));
-    ensemble.wait_for_log(2, &mark, "cannot read transaction");
-    set_option(&mut ensemble.members[2].server, old);
+    ensemble.wait_for_log(2, &positions, "cannot read transaction");
+    set_compatible_with(&mut ensemble.members[2].server, old);
     replace(&mut ensemble, 2, Oxkeeper);
     assert_present(&ensemble, &writer.acknowledged);
     ensemble.assert_same_everywhere();
@@ -401,13 +410,13 @@ cases!(setting_compatible_with_restores_the_quorum, recover_quorum, {
     v3_4_14(V3_4_14),
 });
 
-/// A follower of ours sends a 3.4 leader nothing that would make it close the link.
+/// An Oxkeeper follower sends a 3.4 leader nothing that would make it close the link.
 fn forward_without_option(name: &str, old: OldRelease) {
     let mut ensemble = Ensemble::new(name, &plan(&[Oxkeeper, Old(old), Old(old)], &[]));
     ensemble.start_led_by(2);
-    let mark = ensemble.log_positions();
+    let positions = ensemble.log_positions();
     write_through(&ensemble, 0, old, "/forwarded");
-    assert_eq!(received_synchronisations(&ensemble.log_since(0, &mark)), [], "it stayed");
+    assert_eq!(received_synchronisations(&ensemble.log_since(0, &positions)), [], "it stayed");
     ensemble.assert_same_everywhere();
 }
 
@@ -426,12 +435,12 @@ fn withhold_containers(name: &str, old: OldRelease) {
     ensemble.spawn(1);
     ensemble.start(2);
     let mut client = Client::connect(ensemble.address(2));
-    client.call_all_ok(&[container("/container"), request::create("/container/child", "")]);
+    client.call_all_ok(&[create_container("/container"), request::create("/container/child", "")]);
     for index in [1, 2] {
         ensemble.terminate(index);
-        set_option(&mut ensemble.members[index].server, old);
+        set_compatible_with(&mut ensemble.members[index].server, old);
     }
-    let mark = ensemble.log_positions();
+    let positions = ensemble.log_positions();
     ensemble.spawn(1);
     ensemble.start(2);
     let leader = ensemble.wait_for_leader();
@@ -439,7 +448,7 @@ fn withhold_containers(name: &str, old: OldRelease) {
     ensemble.spawn(0);
     ensemble.wait_for_log(
         leader,
-        &mark,
+        &positions,
         "would delete container and TTL znodes such as \"/container\"",
     );
     assert_eq!(ensemble.mode(0), None);

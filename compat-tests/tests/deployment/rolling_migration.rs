@@ -4,7 +4,6 @@
 //! server to three members and back. `docs/start/migrate.md` describes the same steps.
 
 use std::process::Command;
-use std::time::Duration;
 
 use oxkeeper_compat_tests::background::BackgroundClient;
 use oxkeeper_compat_tests::cases;
@@ -24,12 +23,12 @@ const CLIENT_EPHEMERALS: [&str; 2] = ["/kazoo/ephemeral", "/curator/ephemeral"];
 /// Runs `oxkeeper preflight` for a member, optionally with one changed line of its configuration.
 fn preflight(ensemble: &Ensemble, index: usize, change: Option<(&str, &str)>) -> Outcome {
     let directory = TemporaryDirectory::new();
-    let own = std::fs::read_to_string(ensemble.members[index].server.configuration())
+    let config = std::fs::read_to_string(ensemble.members[index].server.configuration())
         .expect("its zoo.cfg");
     let (from, to) = change.unwrap_or_default();
-    assert!(own.contains(from), "{own}");
+    assert!(config.contains(from), "{config}");
     let file = directory.path.join("zoo.cfg");
-    std::fs::write(&file, own.replace(from, to)).expect("writable");
+    std::fs::write(&file, config.replace(from, to)).expect("writable");
     let mut command = Command::new(oxkeeper_program());
     command.arg("preflight").arg(&file);
     run(command, &directory.path, "")
@@ -38,57 +37,57 @@ fn preflight(ensemble: &Ensemble, index: usize, change: Option<(&str, &str)>) ->
 /// Checks the report on a healthy ensemble, and on wrong configurations.
 fn check_preflight(ensemble: &Ensemble, leader: usize) {
     for index in ensemble.all_members() {
-        let printed = preflight(ensemble, index, None);
-        let of_leader = printed.output.contains("this server is the leader: migrate it last");
+        let outcome = preflight(ensemble, index, None);
+        let reports_leader = outcome.output.contains("this server is the leader: migrate it last");
         assert!(
-            printed.code == Some(0)
-                && !printed.output.contains("PROBLEM")
-                && of_leader == (index == leader),
-            "{printed:?}"
+            outcome.code == Some(0)
+                && !outcome.output.contains("PROBLEM")
+                && reports_leader == (index == leader),
+            "{outcome:?}"
         );
         assert!(
-            printed.output.contains("all 2 other voters are serving: this server can be stopped"),
-            "{printed:?}"
+            outcome.output.contains("all 2 other voters are serving: this server can be stopped"),
+            "{outcome:?}"
         );
-        assert_eq!(printed.output.matches("the same members").count(), 3, "{printed:?}");
+        assert_eq!(outcome.output.matches("the same members").count(), 3, "{outcome:?}");
     }
     // Its configuration has another election port than the others'.
-    let printed = preflight(ensemble, 0, Some((":3888:", ":3889:")));
+    let outcome = preflight(ensemble, 0, Some((":3888:", ":3889:")));
     assert!(
-        printed.code == Some(1)
-            && printed
+        outcome.code == Some(1)
+            && outcome
                 .output
                 .contains("PROBLEM  server.2 has a different membership: server.1 is "),
-        "{printed:?}"
+        "{outcome:?}"
     );
-    let printed = preflight(ensemble, 0, Some(("syncLimit=10", "syncLimit=9")));
+    let outcome = preflight(ensemble, 0, Some(("syncLimit=10", "syncLimit=9")));
     assert!(
-        printed.code == Some(0)
-            && printed.output.contains("server.3 has syncLimit=10, but this configuration has 9"),
-        "{printed:?}"
+        outcome.code == Some(0)
+            && outcome.output.contains("server.3 has syncLimit=10, but this configuration has 9"),
+        "{outcome:?}"
     );
 }
 
 /// Checks that the report forbids to stop a second member.
-fn check_preflight_without_member(ensemble: &Ensemble, away: usize) {
+fn check_preflight_without_member(ensemble: &Ensemble, stopped: usize) {
     let other =
-        ensemble.all_members().into_iter().find(|index| *index != away).expect("three members");
-    let printed = preflight(ensemble, other, None);
+        ensemble.all_members().into_iter().find(|index| *index != stopped).expect("three members");
+    let outcome = preflight(ensemble, other, None);
     assert!(
-        printed.code == Some(1)
-            && printed
+        outcome.code == Some(1)
+            && outcome
                 .output
                 .contains("would lose quorum: only 1 of the 2 other voters are serving"),
-        "{printed:?}"
+        "{outcome:?}"
     );
     assert!(
-        printed.output.contains(&format!("server.{}: ", away + 1))
-            && printed.output.contains("connection refused. Check that"),
-        "{printed:?}"
+        outcome.output.contains(&format!("server.{}: ", stopped + 1))
+            && outcome.output.contains("connection refused. Check that"),
+        "{outcome:?}"
     );
 }
 
-fn exchange_and_back(name: &str, java: Subject) {
+fn migrate_and_roll_back(name: &str, java: Subject) {
     let plan = Plan::new(&[java; 3], &[]);
     let mut ensemble = Ensemble::new(name, &plan);
     ensemble.start_all();
@@ -108,7 +107,7 @@ fn exchange_and_back(name: &str, java: Subject) {
             .chain([leader])
             .collect();
         for &index in &order {
-            let mark = ensemble.log_positions();
+            let positions = ensemble.log_positions();
             let before = ensemble.mode(index);
             ensemble.terminate(index);
             if order.first() == Some(&index) {
@@ -124,7 +123,7 @@ fn exchange_and_back(name: &str, java: Subject) {
             let kind = if leader == index {
                 None
             } else {
-                Some(ensemble.synchronisation(leader, index, &mark))
+                Some(ensemble.synchronisation(leader, index, &positions))
             };
             println!(
                 "  server {}, {before:?}: now {subject}, {:?}, by {kind:?}; server {} leads",
@@ -132,7 +131,7 @@ fn exchange_and_back(name: &str, java: Subject) {
                 ensemble.mode(index),
                 leader + 1
             );
-            let why = format!("server {} has been exchanged", index + 1);
+            let why = format!("server {} has been replaced", index + 1);
             load.wait_for(200, &why);
             kazoo.wait_for(20, &why);
             curator.wait_for(20, &why);
@@ -157,24 +156,24 @@ fn exchange_and_back(name: &str, java: Subject) {
             .map(|address| scope.spawn(move || tree_of(address)));
         readers.map(|reader| reader.join().expect("a tree"))
     });
-    let mut wrong = find_violations(&history, Syncs::AsJava);
-    wrong.extend(kazoo.violations("kazoo"));
-    wrong.extend(curator.violations("Curator"));
+    let mut violations = find_violations(&history, Syncs::AsJava);
+    violations.extend(kazoo.violations("kazoo"));
+    violations.extend(curator.violations("Curator"));
     for (address, tree) in addresses.into_iter().zip(trees) {
-        wrong.extend(missing_in(address, &tree, &history));
+        violations.extend(missing_in(address, &tree, &history));
         let nodes = kazoo.acknowledged.iter().chain(&curator.acknowledged);
-        wrong.extend(
+        violations.extend(
             nodes
                 .filter(|path| !tree.contains_key(*path))
                 .map(|path| format!("{address}: {path} is missing")),
         );
         for path in CLIENT_EPHEMERALS {
-            wrong.extend(
+            violations.extend(
                 (!tree.contains_key(path)).then(|| format!("{address}: {path} is missing")),
             );
         }
     }
-    assert!(wrong.is_empty(), "{}\n{}", ensemble.modes(), wrong.join("\n"));
+    assert!(violations.is_empty(), "{}\n{}", ensemble.modes(), violations.join("\n"));
     // An expiry between the reads of two members would make their trees differ.
     let mut client = Client::connect(ensemble.address(0));
     let ephemerals = history.summaries.iter().filter_map(|summary| summary.ephemeral.as_ref());
@@ -192,7 +191,7 @@ fn exchange_and_back(name: &str, java: Subject) {
     );
 }
 
-cases!(migration_and_rollback_lose_no_write_or_session, exchange_and_back, {
+cases!(migration_and_rollback_lose_no_write_or_session, migrate_and_roll_back, {
     java39(Java39),
     java38(Java38),
 });
@@ -209,16 +208,16 @@ fn write(server: &Server, prefix: &str) -> Vec<String> {
 
 /// Runs a standalone server, then adds two empty members, then runs standalone again, each time
 /// with a given kind of server.
-fn grow_and_shrink(name: &str, kinds: [Subject; 5]) {
-    let [before, first, second, third, after] = kinds;
+fn grow_and_shrink(name: &str, subjects: [Subject; 5]) {
+    let [before, first, second, third, after] = subjects;
     let mut ensemble = Ensemble::new(name, &Plan::new(&[first, second, third], &[]));
-    let mut alone = ensemble.standalone(0, before);
-    alone.spawn();
-    alone.wait_until_serving();
-    let mut paths = write(&alone, "alone");
-    let old = tree_of(alone.address());
-    alone.terminate();
-    drop(alone);
+    let mut standalone = ensemble.standalone(0, before);
+    standalone.spawn();
+    standalone.wait_until_serving();
+    let mut paths = write(&standalone, "alone");
+    let old = tree_of(standalone.address());
+    standalone.terminate();
+    drop(standalone);
 
     ensemble.write_configuration(0);
     // Starts the member with the data and one empty member first, since two empty ones would be a
@@ -234,12 +233,12 @@ fn grow_and_shrink(name: &str, kinds: [Subject; 5]) {
     ensemble.start(2);
     for index in 0..3 {
         let tree = tree_of(ensemble.address(index));
-        let differs: Vec<&String> = old
+        let differing_paths: Vec<&String> = old
             .iter()
             .filter(|(path, node)| tree.get(*path) != Some(*node))
             .map(|(path, _)| path)
             .collect();
-        assert!(differs.is_empty(), "server {}: {differs:?}", index + 1);
+        assert!(differing_paths.is_empty(), "server {}: {differing_paths:?}", index + 1);
     }
     for index in 0..3 {
         paths.extend(write(&ensemble.members[index].server, &format!("through{index}-")));
@@ -251,22 +250,26 @@ fn grow_and_shrink(name: &str, kinds: [Subject; 5]) {
     }
 
     for index in [1, 0] {
-        let mut alone = ensemble.standalone(index, after);
-        alone.spawn();
-        alone.wait_until_serving();
-        let tree = tree_of(alone.address());
-        let differs: Vec<&String> = grown
+        let mut standalone = ensemble.standalone(index, after);
+        standalone.spawn();
+        standalone.wait_until_serving();
+        let tree = tree_of(standalone.address());
+        let differing_paths: Vec<&String> = grown
             .iter()
             .filter(|(path, node)| tree.get(*path) != Some(*node))
             .map(|(path, _)| path)
             .collect();
-        assert!(differs.is_empty(), "alone again on server {}'s directory: {differs:?}", index + 1);
+        assert!(
+            differing_paths.is_empty(),
+            "alone again on server {}'s directory: {differing_paths:?}",
+            index + 1
+        );
         assert!(paths.iter().all(|path| tree.contains_key(path)));
-        write(&alone, "alone-again");
-        alone.kill();
-        alone.restart();
-        assert!(tree_of(alone.address()).contains_key("/alone-again49"));
-        alone.terminate();
+        write(&standalone, "alone-again");
+        standalone.kill();
+        standalone.restart();
+        assert!(tree_of(standalone.address()).contains_key("/alone-again49"));
+        standalone.terminate();
     }
 }
 
@@ -288,7 +291,7 @@ cases!(standalone_data_moves_to_an_ensemble_and_back, grow_and_shrink, {
 /// The procedure of `docs/operate/backup.md`: all members are restored from one backup, and clients that
 /// have seen later states can connect.
 #[test]
-fn an_ensemble_goes_back_to_a_backup() {
+fn an_ensemble_is_restored_from_a_backup() {
     let plan = Plan::new(&[Java39, ours(), ours()], &[]);
     let mut ensemble = Ensemble::new("back to a backup", &plan);
     ensemble.start_all();
@@ -303,7 +306,7 @@ fn an_ensemble_goes_back_to_a_backup() {
         run(command, &directory.path, "")
     };
     let data = |ensemble: &Ensemble, index: usize| ensemble.members[index].server.data_directory();
-    let shipped = oxkeeper(&[
+    let backup_outcome = oxkeeper(&[
         "backup".as_ref(),
         "--once".as_ref(),
         "--from".as_ref(),
@@ -311,7 +314,7 @@ fn an_ensemble_goes_back_to_a_backup() {
         "--to".as_ref(),
         backup.as_ref(),
     ]);
-    assert_eq!(shipped.code, Some(0), "{shipped:?}");
+    assert_eq!(backup_outcome.code, Some(0), "{backup_outcome:?}");
     let leader = ensemble.wait_for_leader();
     ensemble.kill(leader);
     let other =
@@ -322,7 +325,7 @@ fn an_ensemble_goes_back_to_a_backup() {
     ensemble.wait_until_serving(other);
     let lost = write(&ensemble.members[other].server, "lost");
     let mut client = Client::connect(ensemble.address(other));
-    let seen = client.call_ok(&request::create("/seen", "")).zxid;
+    let last_zxid = client.call_ok(&request::create("/seen", "")).zxid;
     let session = client.session.clone();
     drop(client);
     for index in ensemble.all_members() {
@@ -331,11 +334,11 @@ fn an_ensemble_goes_back_to_a_backup() {
         }
     }
     for index in ensemble.all_members() {
-        let restore = |how: &str| {
+        let restore = |flag: &str| {
             let to = data(&ensemble, index);
             oxkeeper(&[
                 "restore".as_ref(),
-                how.as_ref(),
+                flag.as_ref(),
                 "--from".as_ref(),
                 backup.as_ref(),
                 "--to".as_ref(),
@@ -381,7 +384,7 @@ fn an_ensemble_goes_back_to_a_backup() {
             "server {} has writes from after the backup",
             index + 1
         );
-        let request = Connect { last_zxid_seen: seen, ..Connect::default() };
+        let request = Connect { last_zxid_seen: last_zxid, ..Connect::default() };
         Client::try_handshake(ensemble.address(index), &request, TIMEOUT)
             .expect("a session for a client that has seen a later zxid");
     }

@@ -1,9 +1,9 @@
-//! Upgrades three members from the previous release under a recorded load, and goes back: one
+//! Upgrades three members from the previous release under a recorded load, and rolls back: one
 //! member at a time and all at once, after a clean stop and after `kill -9`.
 //!
 //! The previous release is built from the repository's history, unoptimised, in `target/released`.
 //! That takes some minutes, so the test belongs to the soak. `OXKEEPER_PREVIOUS_BIN` names a
-//! program to take in its place.
+//! binary to use instead.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -30,12 +30,12 @@ const PREVIOUS_SOURCE: &str = "01a7cde2bfa75e57e22c70bc7b2c441742080eaa";
 /// Enough writes for a snapshot, and for a zxid whose digest every member keeps.
 const WRITES: u64 = 300;
 const SESSION_TIMEOUT_MS: i32 = 60_000;
-const HELD: &str = "/held";
+const EPHEMERAL_PATH: &str = "/held";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Release {
     Previous,
-    Present,
+    Current,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -46,35 +46,35 @@ enum Stop {
 
 #[test]
 #[ignore = "needs the repository's history, and minutes to build the previous release"]
-fn three_members_are_upgraded_under_load_and_go_back() {
-    let mut rollout = Rollout::begin(previous_program());
+fn upgrade_and_rollback_under_load_lose_no_write() {
+    let mut rollout = Rollout::begin(previous_binary());
 
     // In the order of the manual, with the leader last: up and back, each mixture of the releases
     // works under a leader of each.
-    for release in [Release::Present, Release::Previous] {
+    for release in [Release::Current, Release::Previous] {
         let [leader, one, other] = rollout.leader_first();
         for follower in [one, other] {
-            rollout.exchange(&[follower], release, Stop::Clean);
-            rollout.work_with_questions();
+            rollout.restart_with(&[follower], release, Stop::Clean);
+            rollout.check_admin_requests();
         }
-        rollout.exchange(&[leader], release, Stop::Clean);
-        if release == Release::Present {
-            rollout.wait_for_own_files();
+        rollout.restart_with(&[leader], release, Stop::Clean);
+        if release == Release::Current {
+            rollout.wait_for_oxkeeper_files();
         }
     }
 
     // No member can tidy its directory, and members of both releases elect the next leader.
-    for release in [Release::Present, Release::Previous] {
+    for release in [Release::Current, Release::Previous] {
         let [leader, one, other] = rollout.leader_first();
         for index in [one, leader, other] {
-            rollout.exchange(&[index], release, Stop::Kill);
+            rollout.restart_with(&[index], release, Stop::Kill);
         }
     }
 
     // Nobody is left from whom a member could copy what it cannot read.
     for stop in [Stop::Clean, Stop::Kill] {
-        for release in [Release::Present, Release::Previous] {
-            rollout.exchange(&[0, 1, 2], release, stop);
+        for release in [Release::Current, Release::Previous] {
+            rollout.restart_with(&[0, 1, 2], release, stop);
         }
     }
     rollout.end();
@@ -111,10 +111,10 @@ impl Rollout {
         }
         ensemble.start_all();
         let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
-        let (holder, owner) = hold(&ensemble, &[0, 1, 2], HELD);
+        let (holder, owner) = create_ephemeral(&ensemble, &[0, 1, 2], EPHEMERAL_PATH);
         let releases = [Release::Previous; 3];
         let rollout = Self { ensemble, previous, releases, load, holder, owner, logs };
-        rollout.work("the previous release serves");
+        rollout.check_digests_under_load("the previous release serves");
         rollout
     }
 
@@ -128,34 +128,34 @@ impl Rollout {
     }
 
     /// Stops these members, and starts another release on their directories.
-    fn exchange(&mut self, members: &[usize], release: Release, stop: Stop) {
+    fn restart_with(&mut self, members: &[usize], release: Release, stop: Stop) {
         let what = format!("members {members:?} go to {release:?} after {stop:?}");
         println!("{what}");
-        let program = match release {
+        let binary = match release {
             Release::Previous => self.previous.clone(),
-            Release::Present => oxkeeper_program(),
+            Release::Current => oxkeeper_program(),
         };
         for &index in members {
             match stop {
                 Stop::Clean => drop(self.ensemble.terminate(index)),
                 Stop::Kill => self.ensemble.kill(index),
             }
-            self.ensemble.members[index].server.program = Some(program.clone());
+            self.ensemble.members[index].server.program = Some(binary.clone());
             self.releases[index] = release;
         }
         if members.len() == 1 {
             self.load.wait_for(WRITES / 10, &format!("{what}: two members serve"));
         }
-        let mark = self.ensemble.log_positions();
+        let positions = self.ensemble.log_positions();
         self.ensemble.start_all();
-        self.work(&what);
+        self.check_digests_under_load(&what);
 
-        let banner = banner_of(&program);
+        let banner = version_output(&binary);
         for &index in members {
             let version = &self.ensemble.monitor(index)["version"];
             assert!(banner.contains(version), "{what}: {version} is not {banner}");
             // A snapshot from the leader would hide that the member has not opened its own files.
-            let log = self.ensemble.log_since(index, &mark);
+            let log = self.ensemble.log_since(index, &positions);
             let received = received_synchronisations(&log);
             let has_led = self.ensemble.mode(index) == Some(Mode::Leader);
             assert!(has_led || !received.is_empty(), "{what}:\n{log}");
@@ -165,13 +165,13 @@ impl Rollout {
 
     /// Lets the load write, and compares the members' digests. A restart forgets the digests and
     /// the count of mismatches, so they cannot wait for the end.
-    fn work(&self, what: &str) {
+    fn check_digests_under_load(&self, what: &str) {
         self.load.wait_for(WRITES, what);
         self.ensemble.wait_until(format!("{what}: a digest that all members have"), || {
             let mut digests: BTreeMap<String, Vec<String>> = BTreeMap::new();
             for address in self.ensemble.addresses() {
-                let answer = four_letter(address, b"hash").unwrap_or_default();
-                for (zxid, digest) in answer.lines().filter_map(|line| line.split_once(": ")) {
+                let output = four_letter(address, b"hash").unwrap_or_default();
+                for (zxid, digest) in output.lines().filter_map(|line| line.split_once(": ")) {
                     digests.entry(zxid.to_owned()).or_default().push(digest.to_owned());
                 }
             }
@@ -186,61 +186,66 @@ impl Rollout {
     }
 
     /// While both releases run: admin requests work in both directions and disturb no member.
-    fn work_with_questions(&self) {
-        let (previous, present) = (self.running(Release::Previous), self.running(Release::Present));
+    fn check_admin_requests(&self) {
+        let previous = self.running(Release::Previous);
+        let current = self.running(Release::Current);
         let leader = self.ensemble.wait_for_leader();
-        let what = format!("questions while member {leader} leads {:?}", self.releases);
+        let what = format!("admin requests while member {leader} leads {:?}", self.releases);
         println!("{what}");
         let epoch = || applied_zxid(self.ensemble.address(leader)).map(|zxid| zxid >> 32);
-        let (before, mark) = (epoch(), self.ensemble.log_positions());
-        self.end_remote_session(present[0], previous[0]);
-        self.end_remote_session(previous[0], present[0]);
-        self.work(&what);
+        let before = epoch();
+        let positions = self.ensemble.log_positions();
+        self.end_remote_session(current[0], previous[0]);
+        self.end_remote_session(previous[0], current[0]);
+        self.check_digests_under_load(&what);
         assert_eq!(epoch(), before, "{what}: there was an election");
         for &index in &previous {
-            let log = self.ensemble.log_since(index, &mark);
+            let log = self.ensemble.log_since(index, &positions);
             assert!(!log.contains(" ERROR "), "{what}:\n{log}");
             assert_eq!(received_synchronisations(&log), [], "{what}:\n{log}");
         }
     }
 
-    /// Has the member `asked` find and close a session of the member `remote`.
-    fn end_remote_session(&self, asked: usize, remote: usize) {
-        let cli = |index: usize, words: &[&str]| {
+    /// Has the member `local` find and close a session of the member `remote`.
+    fn end_remote_session(&self, local: usize, remote: usize) {
+        let cli = |index: usize, arguments: &[&str]| {
             let mut command = Command::new(oxkeeper_program());
-            command.args(["cli", "-server", &self.ensemble.address(index).to_string()]).args(words);
+            command
+                .args(["cli", "-server", &self.ensemble.address(index).to_string()])
+                .args(arguments);
             let outcome = run(command, &self.ensemble.members[index].server.directory, "");
-            assert_eq!(outcome.code, Some(0), "{words:?}: {outcome:?}");
+            assert_eq!(outcome.code, Some(0), "{arguments:?}: {outcome:?}");
             outcome.output + &outcome.errors
         };
-        let (victim, session) = hold(&self.ensemble, &[remote], "/victim");
+        let (victim, session) = create_ephemeral(&self.ensemble, &[remote], "/victim");
         let session = format!("{session:#x}");
         // Only the remote member knows the client's address.
-        let answer = cli(asked, &["who", "/victim"]);
+        let output = cli(local, &["who", "/victim"]);
         let is_complete = |line: &str| line.contains(&session) && line.contains(" 127.");
-        assert!(answer.lines().any(is_complete), "{answer}");
+        assert!(output.lines().any(is_complete), "{output}");
 
-        cli(asked, &["endsession", "-f", &session]);
+        cli(local, &["endsession", "-f", &session]);
         self.ensemble.wait_until("the session on the other release to expire", || {
             victim.state() == State::Expired
         });
     }
 
     /// Makes sure that the rollback begins with the files that ZooKeeper does not have.
-    fn wait_for_own_files(&self) {
+    fn wait_for_oxkeeper_files(&self) {
         for (index, member) in self.ensemble.members.iter().enumerate() {
             let data = member.server.data_directory();
-            let _client = hold(&self.ensemble, &[index], &format!("/noted-{index}"));
+            let _client = create_ephemeral(&self.ensemble, &[index], &format!("/noted-{index}"));
             let logs = log_directory(&self.logs, index);
             assert!(logs.is_none() || data.join("version-2/oxkeeper.logdir").exists());
-            let notes = logs.unwrap_or(data).join("version-2/oxkeeper.sessions");
-            self.ensemble.wait_until(notes.display(), || notes.exists());
+            let session_log = logs.unwrap_or(data).join("version-2/oxkeeper.sessions");
+            self.ensemble.wait_until(session_log.display(), || session_log.exists());
         }
     }
 
     /// Checks every reply, session and ephemeral znode of the load, and the members' trees.
     fn end(self) {
-        let (_, stat) = self.ensemble.wait_for("the holder", || self.holder.get(HELD, false).ok());
+        let (_, stat) =
+            self.ensemble.wait_for("the holder", || self.holder.get(EPHEMERAL_PATH, false).ok());
         assert_eq!(stat.ephemeral_owner, self.owner);
         assert_consistent(&self.ensemble, self.load);
     }
@@ -252,7 +257,7 @@ fn log_directory(logs: &TemporaryDirectory, index: usize) -> Option<PathBuf> {
 }
 
 /// Opens a session on these members and creates an ephemeral znode. Returns the session's id, too.
-fn hold(ensemble: &Ensemble, members: &[usize], path: &str) -> (ZooKeeper, i64) {
+fn create_ephemeral(ensemble: &Ensemble, members: &[usize], path: &str) -> (ZooKeeper, i64) {
     let addresses: Vec<_> = members.iter().map(|at| ensemble.address(*at).to_string()).collect();
     let builder = Builder::new(&addresses.join(","), SESSION_TIMEOUT_MS).expect("addresses");
     let client = builder.start().expect("a client");
@@ -262,18 +267,18 @@ fn hold(ensemble: &Ensemble, members: &[usize], path: &str) -> (ZooKeeper, i64) 
     (client, stat.ephemeral_owner)
 }
 
-fn banner_of(program: &Path) -> String {
-    must(Command::new(program).arg("--version"))
+fn version_output(binary: &Path) -> String {
+    must(Command::new(binary).arg("--version"))
 }
 
-fn previous_program() -> PathBuf {
-    let given = std::env::var_os("OXKEEPER_PREVIOUS_BIN");
-    let program = given.map_or_else(
+fn previous_binary() -> PathBuf {
+    let configured = std::env::var_os("OXKEEPER_PREVIOUS_BIN");
+    let binary = configured.map_or_else(
         || released::build(PREVIOUS_VERSION, PREVIOUS_SOURCE),
         |path| workspace().join(path),
     );
-    let banner = banner_of(&program);
+    let banner = version_output(&binary);
     assert!(banner.starts_with(&format!("oxkeeper {PREVIOUS_VERSION}")), "{banner}");
-    assert_ne!(banner, banner_of(&oxkeeper_program()), "both programs are the same release");
-    program
+    assert_ne!(banner, version_output(&oxkeeper_program()), "both programs are the same release");
+    binary
 }

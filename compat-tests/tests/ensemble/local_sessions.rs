@@ -14,7 +14,7 @@ use oxkeeper_compat_tests::wire::{acl, op, open, request};
 type Members = [Subject; 4];
 
 const LEADER: usize = 2;
-const SEATS: [(usize, &str); 3] = [(0, "follower"), (LEADER, "leader"), (3, "observer")];
+const ROLES: [(usize, &str); 3] = [(0, "follower"), (LEADER, "leader"), (3, "observer")];
 
 fn start(name: &str, members: Members, upgrading: bool) -> Ensemble {
     let mut plan = Plan::new(&members[..3], &members[3..]);
@@ -27,12 +27,12 @@ fn start(name: &str, members: Members, upgrading: bool) -> Ensemble {
 }
 
 /// Records the numbers of sessions that monitoring shows.
-fn counts(client: &mut Conversation, ensemble: &Ensemble, seat: usize) {
-    let lines_of = |word: &[u8], begins: &[&str]| -> Vec<String> {
-        let text = four_letter(ensemble.address(seat), word).unwrap_or_default();
+fn record_session_counts(client: &mut Conversation, ensemble: &Ensemble, server: usize) {
+    let lines_of = |command: &[u8], prefixes: &[&str]| -> Vec<String> {
+        let text = four_letter(ensemble.address(server), command).unwrap_or_default();
         let mut lines: Vec<String> = text
             .lines()
-            .filter(|line| begins.iter().any(|begin| line.starts_with(begin)))
+            .filter(|line| prefixes.iter().any(|prefix| line.starts_with(prefix)))
             .map(str::to_owned)
             .collect();
         lines.sort();
@@ -51,7 +51,9 @@ fn counts(client: &mut Conversation, ensemble: &Ensemble, seat: usize) {
         })
     }));
     client.note("numbers of sessions");
-    lines.into_iter().for_each(|line| client.note(format!("< {line}")));
+    for line in lines {
+        client.note(format!("< {line}"));
+    }
 }
 
 fn close(client: &mut Conversation, name: &str) {
@@ -59,9 +61,9 @@ fn close(client: &mut Conversation, name: &str) {
     client.expect_close(name);
 }
 
-/// Waits until a member has applied all that the member at `seat` has.
-fn wait_until_applied(ensemble: &Ensemble, member: usize, seat: usize) {
-    let zxid = applied_zxid(ensemble.address(seat)).expect("it serves");
+/// Waits until a member has applied all that the member at `server` has.
+fn wait_until_applied(ensemble: &Ensemble, member: usize, server: usize) {
+    let zxid = applied_zxid(ensemble.address(server)).expect("it serves");
     ensemble.wait_until(format!("{zxid:#x} at server {}", member + 1), || {
         applied_zxid(ensemble.address(member)).is_some_and(|applied| applied >= zxid)
     });
@@ -77,14 +79,14 @@ fn drops_requests_during_upgrades(ensemble: &Ensemble, member: usize) -> bool {
 }
 
 /// Waits until the probe's session is the only local one.
-fn wait_for_expiry(ensemble: &Ensemble, seat: usize) {
+fn wait_for_expiry(ensemble: &Ensemble, server: usize) {
     ensemble.wait_until("the expiry of a local session", || {
-        ensemble.monitor(seat).get("local_sessions").is_some_and(|count| count == "1")
+        ensemble.monitor(server).get("local_sessions").is_some_and(|count| count == "1")
     });
 }
 
 /// A session without ephemerals, which stays local.
-fn plain(client: &mut Conversation, ensemble: &Ensemble, seat: usize) {
+fn use_local_session(client: &mut Conversation, ensemble: &Ensemble, server: usize) {
     client.note("opening it needs no transaction");
     client.drain("probe");
     client.connect("a");
@@ -104,20 +106,20 @@ fn plain(client: &mut Conversation, ensemble: &Ensemble, seat: usize) {
     client.ask("a", &request::path(op::SYNC, "/"));
     client.ask("a", &request::path(op::EPHEMERALS, "/"));
     client.ask("a", &request::bare(op::WHO_AM_I));
-    counts(client, ensemble, seat);
+    record_session_counts(client, ensemble, server);
     client.note("resumed at the same server");
     client.reconnect("b", "a");
     client.expect_close("a");
     client.drain("b");
     client.ask("b", &request::set_data("/local", Some(b"z"), -1));
     client.note("unknown at another");
-    for (other, role) in SEATS.into_iter().filter(|(other, _)| *other != seat) {
+    for (other, role) in ROLES.into_iter().filter(|(other, _)| *other != server) {
         client.note(role);
         client.address = ensemble.address(other);
         client.reconnect("elsewhere", "b");
         client.expect_close("elsewhere");
     }
-    client.address = ensemble.address(seat);
+    client.address = ensemble.address(server);
     client.note("and still known here");
     client.drain("b");
     client.note("closing it needs no transaction");
@@ -126,28 +128,33 @@ fn plain(client: &mut Conversation, ensemble: &Ensemble, seat: usize) {
     client.note("a silent session expires without a transaction");
     client.connect_with("silent", &Connect { timeout_ms: 1000, ..Connect::default() });
     client.disconnect_and_keep("silent", "gone");
-    wait_for_expiry(ensemble, seat);
+    wait_for_expiry(ensemble, server);
     client.reconnect("late", "gone");
     client.expect_close("late");
     client.connect_with("silent", &Connect { timeout_ms: 1000, ..Connect::default() });
     client.expect_close("silent");
     // Java has a timer for silent connections, which may close this one before its session ends.
-    wait_for_expiry(ensemble, seat);
+    wait_for_expiry(ensemble, server);
     client.drain("probe");
 }
 
 /// Creates the first ephemeral node, which upgrades the session.
-fn ephemerals(client: &mut Conversation, ensemble: &Ensemble, seat: usize, upgrading: bool) {
-    let others = |client: &mut Conversation, name: &str, from: &str| {
+fn create_ephemerals(
+    client: &mut Conversation,
+    ensemble: &Ensemble,
+    server: usize,
+    upgrading: bool,
+) {
+    let resume_elsewhere = |client: &mut Conversation, name: &str, from: &str| {
         let (other, role) =
-            SEATS.into_iter().find(|(other, _)| *other != seat).expect("there are three");
+            ROLES.into_iter().find(|(other, _)| *other != server).expect("there are three");
         client.note(format!("at the {role}"));
         if drops_requests_during_upgrades(ensemble, other) {
-            wait_until_applied(ensemble, other, seat);
+            wait_until_applied(ensemble, other, server);
         }
         client.address = ensemble.address(other);
         client.reconnect(name, from);
-        client.address = ensemble.address(seat);
+        client.address = ensemble.address(server);
     };
     for (what, write) in [
         ("create", request::create_flags("/local/e", 1)),
@@ -174,25 +181,25 @@ fn ephemerals(client: &mut Conversation, ensemble: &Ensemble, seat: usize, upgra
     ] {
         client.note(format!("ephemeral: {what}"));
         client.connect("e");
-        let behind = [
+        let requests = [
             write.clone(),
             request::read(op::EXISTS, "/local/e", false),
             request::set_data("/local", Some(b"1"), -1),
             write,
         ];
-        if upgrading && drops_requests_during_upgrades(ensemble, seat) {
-            let mark = client.transcript.len();
-            client.ask("e", &behind[0]);
-            client.pipeline("e", &behind[1..]);
+        if upgrading && drops_requests_during_upgrades(ensemble, server) {
+            let first_line = client.transcript.len();
+            client.ask("e", &requests[0]);
+            client.pipeline("e", &requests[1..]);
             // Records the requests before the replies, as one pipeline does.
-            client.transcript[mark..].sort_by_key(|line| line.starts_with('<'));
+            client.transcript[first_line..].sort_by_key(|line| line.starts_with('<'));
         } else {
-            client.pipeline("e", &behind);
+            client.pipeline("e", &requests);
         }
         client.ask("e", &request::path(op::EPHEMERALS, "/"));
-        counts(client, ensemble, seat);
+        record_session_counts(client, ensemble, server);
         if upgrading {
-            others(client, "moved", "e");
+            resume_elsewhere(client, "moved", "e");
             client.drain("moved");
             client.disconnect("moved");
             client.reconnect("back", "e");
@@ -210,11 +217,11 @@ fn ephemerals(client: &mut Conversation, ensemble: &Ensemble, seat: usize, upgra
 
 /// Removes permitted differences from a learner's transcript: all counts of zxids. Our learners
 /// refuse some requests themselves, while Java's pass them to the leader, which uses a zxid.
-fn comparable(transcript: &[String], is_leader: bool) -> Vec<String> {
+fn mask_zxids(transcript: &[String], is_leader: bool) -> Vec<String> {
     let masked = |line: &String| match line.find(" z+") {
         Some(at) if !is_leader => {
             let behind = line[at + 3..].trim_start_matches(|c: char| c.is_ascii_digit());
-            let behind = comparable(&[behind.to_owned()], false).concat();
+            let behind = mask_zxids(&[behind.to_owned()], false).concat();
             format!("{} z{behind}", &line[..at])
         }
         _ => line.clone(),
@@ -222,15 +229,17 @@ fn comparable(transcript: &[String], is_leader: bool) -> Vec<String> {
     transcript.iter().map(masked).collect()
 }
 
-fn transcript(ensemble: &Ensemble, seat: usize, upgrading: bool) -> Vec<String> {
-    let mut client = Conversation::begin(ensemble.address(seat));
+fn transcript(ensemble: &Ensemble, server: usize, upgrading: bool) -> Vec<String> {
+    let mut client = Conversation::begin(ensemble.address(server));
     client.connect("probe");
-    plain(&mut client, ensemble, seat);
-    ephemerals(&mut client, ensemble, seat, upgrading);
+    use_local_session(&mut client, ensemble, server);
+    create_ephemerals(&mut client, ensemble, server, upgrading);
     client.finish();
     // The next transcript counts zxids from what another member has applied, and opening a local
     // session there does not wait for the leader.
-    SEATS.into_iter().for_each(|(member, _)| wait_until_applied(ensemble, member, seat));
+    for (member, _) in ROLES {
+        wait_until_applied(ensemble, member, server);
+    }
     client.transcript
 }
 
@@ -238,16 +247,16 @@ fn compare(name: &str, members: Members, upgrading: bool) {
     let reference = start(&format!("reference of {name}"), [Java39; 4], upgrading);
     let subject = start(name, members, upgrading);
     let mut report = String::new();
-    for (seat, role) in SEATS {
-        let (theirs, mine) = std::thread::scope(|scope| {
-            let expected = scope.spawn(|| transcript(&reference, seat, upgrading));
-            let mine = transcript(&subject, seat, upgrading);
-            (expected.join().expect("the reference"), mine)
+    for (server, role) in ROLES {
+        let (java_output, subject_output) = std::thread::scope(|scope| {
+            let expected = scope.spawn(|| transcript(&reference, server, upgrading));
+            let subject_output = transcript(&subject, server, upgrading);
+            (expected.join().expect("the reference"), subject_output)
         });
-        println!("  {role}: {} lines compared", theirs.len());
-        let [theirs, mine] =
-            [theirs, mine].map(|transcript| comparable(&transcript, seat == LEADER));
-        for text in differences(&theirs, &mine) {
+        println!("  {role}: {} lines compared", java_output.len());
+        let [java_output, subject_output] = [java_output, subject_output]
+            .map(|transcript| mask_zxids(&transcript, server == LEADER));
+        for text in differences(&java_output, &subject_output) {
             report += &format!("{role}\n{text}");
         }
     }

@@ -22,56 +22,60 @@ fn kill_after_logging(ensemble: &mut Ensemble, index: usize, prefix: &'static st
 }
 
 /// Kills followers, leader and observers in turn, under load. The last voter leads at first.
-fn survive_kills(name: &str, voters: &[Subject], observers: &[Subject]) {
+fn kill_members_under_load(name: &str, voters: &[Subject], observers: &[Subject]) {
     // Allows a DIFF however much the load writes while a member restarts.
     let plan = Plan::new(voters, observers).line("snapshotSizeFactor", "1000000");
     let mut ensemble = Ensemble::new(name, &plan);
-    let last = voters.len() - 1;
-    ensemble.start_led_by(last);
+    let first_leader = voters.len() - 1;
+    ensemble.start_led_by(first_leader);
     for (index, member) in ensemble.members.iter().enumerate() {
-        let wanted = if member.is_observer {
+        let expected = if member.is_observer {
             Mode::Observer
-        } else if index == last {
+        } else if index == first_leader {
             Mode::Leader
         } else {
             Mode::Follower
         };
-        assert_eq!(ensemble.mode(index), Some(wanted), "{}", ensemble.modes());
+        assert_eq!(ensemble.mode(index), Some(expected), "{}", ensemble.modes());
     }
     let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
     load.wait_for(300, "all members serve");
 
     kill_after_logging(&mut ensemble, 0, "follower");
-    let mark = ensemble.log_positions();
+    let positions = ensemble.log_positions();
     load.wait_for(100, "a follower is killed");
     ensemble.start(0);
-    assert_eq!(ensemble.synchronisation(last, 0, &mark), Synchronisation::Diff, "a short absence");
+    assert_eq!(
+        ensemble.synchronisation(first_leader, 0, &positions),
+        Synchronisation::Diff,
+        "a short absence"
+    );
     load.wait_for(100, "the follower is back");
 
-    ensemble.kill(last);
+    ensemble.kill(first_leader);
     let gap = load.wait_for(1, "the leader is killed");
     println!(
         "  {:.0} ms from kill -9 of the leader to the next acknowledged write",
         gap.as_secs_f64() * 1000.0
     );
     let leader = ensemble.wait_for_leader();
-    assert_ne!(leader, last);
+    assert_ne!(leader, first_leader);
     load.wait_for(100, "another one leads");
-    let mark = ensemble.log_positions();
-    ensemble.start(last);
-    let back = ensemble.synchronisation(leader, last, &mark);
-    println!("  the former leader was synchronised by {back:?}");
-    assert_eq!(ensemble.mode(last), Some(Mode::Follower), "{}", ensemble.modes());
+    let positions = ensemble.log_positions();
+    ensemble.start(first_leader);
+    let sync_kind = ensemble.synchronisation(leader, first_leader, &positions);
+    println!("  the former leader was synchronised by {sync_kind:?}");
+    assert_eq!(ensemble.mode(first_leader), Some(Mode::Follower), "{}", ensemble.modes());
     assert_eq!(ensemble.wait_for_leader(), leader, "the leader was not disturbed");
     load.wait_for(100, "all are back");
 
     for index in ensemble.voters().len()..ensemble.members.len() {
         kill_after_logging(&mut ensemble, index, "observer");
-        let mark = ensemble.log_positions();
+        let positions = ensemble.log_positions();
         load.wait_for(100, "the observer is killed");
         ensemble.start(index);
         assert_eq!(
-            ensemble.synchronisation(leader, index, &mark),
+            ensemble.synchronisation(leader, index, &positions),
             Synchronisation::Diff,
             "a short absence"
         );
@@ -80,7 +84,7 @@ fn survive_kills(name: &str, voters: &[Subject], observers: &[Subject]) {
     assert_consistent(&ensemble, load);
 }
 
-cases!(kills_under_load_lose_no_write, survive_kills, {
+cases!(kills_under_load_lose_no_write, kill_members_under_load, {
     all_oxkeeper_without_observer(&[ours(); 3], &[]),
     java39_led_by_oxkeeper_without_observer(&[Java39, Java39, ours()], &[]),
     oxkeeper_java39_led_by_java39_with_oxkeeper_observer(&[ours(), Java39, Java39], &[ours()]),
@@ -156,7 +160,7 @@ cases!(kills_under_load_lose_no_write, survive_kills, {
     oxkeeper_led_by_java38_with_oxkeeper_observer(&[ours(), ours(), Java38], &[ours()]),
 });
 
-cases!(kills_in_large_ensembles_lose_no_write, survive_kills, {
+cases!(kills_in_large_ensembles_lose_no_write, kill_members_under_load, {
     seven_oxkeeper_voters(&[ours(); 7], &[]),
     #[ignore = "soak"]
     five_oxkeeper_voters(&[ours(); 5], &[Java39]),
@@ -233,21 +237,21 @@ fn synchronise_after_outage(
         writer = writer.again(&ensemble, 2);
         writer.write(200);
     }
-    let mark = ensemble.log_positions();
+    let positions = ensemble.log_positions();
     ensemble.start(learner);
-    assert_eq!(ensemble.synchronisation(2, learner, &mark), expected);
+    assert_eq!(ensemble.synchronisation(2, learner, &positions), expected);
     assert_eq!(ensemble.wait_for_leader(), 2);
     // The learner takes part afterwards, and can start on the synchronised files.
     writer.write(20);
-    let again = sent_synchronisations(&ensemble.log_since(2, &mark))
+    let sync_count = sent_synchronisations(&ensemble.log_since(2, &positions))
         .iter()
         .filter(|(sid, _)| *sid == learner as i64 + 1)
         .count();
-    assert_eq!(again, 1, "one synchronisation was enough");
+    assert_eq!(sync_count, 1, "one synchronisation was enough");
     ensemble.kill(learner);
-    let mark = ensemble.log_positions();
+    let positions = ensemble.log_positions();
     ensemble.start(learner);
-    assert_eq!(ensemble.synchronisation(2, learner, &mark), Synchronisation::Diff);
+    assert_eq!(ensemble.synchronisation(2, learner, &positions), Synchronisation::Diff);
     SequentialWriter::open(&ensemble, learner, "through-learner").write(20);
     assert_present(&ensemble, &writer.acknowledged);
     ensemble.assert_same_everywhere();
@@ -280,17 +284,17 @@ fn synchronise_former_leader(
         writer.write(new_writes);
         acknowledged.extend(writer.acknowledged);
     }
-    let mark = ensemble.log_positions();
+    let positions = ensemble.log_positions();
     ensemble.start(2);
-    assert_eq!(ensemble.synchronisation(1, 2, &mark), expected);
+    assert_eq!(ensemble.synchronisation(1, 2, &positions), expected);
     assert_eq!(ensemble.wait_for_leader(), 1);
     let mut writer = SequentialWriter::open(&ensemble, 2, "through-former-leader");
     writer.write(20);
     acknowledged.extend(writer.acknowledged);
     assert_present(&ensemble, &acknowledged);
     let tree = tree_of(ensemble.address(2));
-    let back: Vec<&String> = lost.iter().filter(|path| tree.contains_key(*path)).collect();
-    assert!(back.is_empty(), "truncated writes exist: {back:?}");
+    let resurrected: Vec<&String> = lost.iter().filter(|path| tree.contains_key(*path)).collect();
+    assert!(resurrected.is_empty(), "truncated writes exist: {resurrected:?}");
     ensemble.assert_same_everywhere();
     // After a restart as leader, truncated writes stay deleted and later ones exist.
     ensemble.kill(2);
@@ -397,11 +401,11 @@ fn run_shadow_observer(name: &str, java: Subject) {
     ensemble.start_led_by(2);
     let load = RecordedLoad::begin(&ensemble.addresses()[..3], &Shape::default());
     load.wait_for(300, "the members serve");
-    let mark = ensemble.log_positions();
+    let positions = ensemble.log_positions();
     ensemble.start(3);
     assert_eq!(ensemble.mode(3), Some(Mode::Observer), "{}", ensemble.modes());
     assert_eq!(
-        ensemble.synchronisation(2, 3, &mark),
+        ensemble.synchronisation(2, 3, &positions),
         Synchronisation::Snap,
         "the shadow starts empty"
     );
@@ -419,7 +423,8 @@ fn run_shadow_observer(name: &str, java: Subject) {
     assert_consistent(&ensemble, load);
     let mismatches = ensemble.monitor(3).get("digest_mismatches_count").cloned();
     assert_eq!(mismatches.as_deref(), Some("0"), "the shadow compares digests");
-    let (leader, shadow) = (digests(&ensemble, ensemble.wait_for_leader()), digests(&ensemble, 3));
+    let leader = digests(&ensemble, ensemble.wait_for_leader());
+    let shadow = digests(&ensemble, 3);
     let shared = shadow.iter().filter(|line| leader.contains(line)).count();
     assert!(shared > 0, "digests at common zxids: {leader:?} and {shadow:?}");
     let counts = |index: usize| ensemble.monitor(index).get("znode_count").cloned();

@@ -7,7 +7,6 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::sync::LazyLock;
-use std::time::Duration;
 
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape, missing_on};
@@ -27,7 +26,7 @@ use oxkeeper_testkit::TIMEOUT;
 use serde_json::Value;
 
 /// Returns the AdminServer's response to a command, or null.
-fn page(ensemble: &Ensemble, index: usize, command: &str) -> Value {
+fn admin_json(ensemble: &Ensemble, index: usize, command: &str) -> Value {
     serde_json::from_str(&ensemble.admin(index, command)).unwrap_or_default()
 }
 
@@ -48,83 +47,85 @@ fn compile_library(directory: &Path, name: &str) -> String {
 // --- leaderServes ---
 
 /// Returns what clients and monitoring see of a leader that accepts no clients.
-fn seen_of_silent_leader(ensemble: &Ensemble, leader: usize) -> Vec<String> {
-    let mut seen = Vec::new();
-    for word in [
+fn probe_non_serving_leader(ensemble: &Ensemble, leader: usize) -> Vec<String> {
+    let mut transcript = Vec::new();
+    for command in [
         "ruok", "srvr", "stat", "mntr", "conf", "cons", "isro", "dump", "wchs", "envi", "crst",
         "srst", "dirs", "hash", "gtmk",
     ] {
-        let answer = four_letter(ensemble.address(leader), word.as_bytes());
-        let answer = answer.map_or_else(
+        let response = four_letter(ensemble.address(leader), command.as_bytes());
+        let response = response.map_or_else(
             |error| format!("{:?}", error.kind()),
             |text| text.lines().next().unwrap_or("nothing").to_owned(),
         );
-        seen.push(format!("{word}: {answer}"));
+        transcript.push(format!("{command}: {response}"));
     }
     let connected = Connection::open(ensemble.address(leader)).map(|mut connection| {
         connection.send(&Connect::default().frame());
         connection.receive(TIMEOUT).map(|_| "a session")
     });
-    seen.push(match connected {
+    transcript.push(match connected {
         Ok(Err(ReceiveError::Closed)) => "connect: closed".to_owned(),
         other => format!("connect: {:?}", other.map_err(|error| error.kind())),
     });
-    let pages = [
+    let fields = [
         ("leader", "is_leader"),
         ("leader", "leader_id"),
         ("leader", "error"),
         ("stats", "error"),
         ("zabstate", "zabstate"),
     ];
-    for (command, key) in pages {
-        seen.push(format!("{command} {key}: {}", page(ensemble, leader, command)[key]));
+    for (command, key) in fields {
+        transcript.push(format!("{command} {key}: {}", admin_json(ensemble, leader, command)[key]));
     }
-    seen
+    transcript
 }
 
 /// Finds the leader through the AdminServers, since its client port is closed.
-fn silent_leader(ensemble: &Ensemble) -> usize {
+fn wait_for_non_serving_leader(ensemble: &Ensemble) -> usize {
     let leads = |index: &usize| {
-        ensemble.is_running(*index) && page(ensemble, *index, "leader")["is_leader"] == true
+        ensemble.is_running(*index) && admin_json(ensemble, *index, "leader")["is_leader"] == true
     };
     POLL.for_some("a leader", || ensemble.voters().into_iter().find(leads))
 }
 
-fn start_with_silent_leader(name: &str, voters: [Subject; 3]) -> Ensemble {
+fn start_with_non_serving_leader(name: &str, voters: [Subject; 3]) -> Ensemble {
     let mut ensemble =
         Ensemble::new(name, &Plan::new(&voters, &[]).with_admin().line("leaderServes", "no"));
-    [0, 2].into_iter().for_each(|index| ensemble.spawn(index));
+    for index in [0, 2] {
+        ensemble.spawn(index);
+    }
     ensemble.wait_until_serving(0);
-    assert_eq!(silent_leader(&ensemble), 2);
+    assert_eq!(wait_for_non_serving_leader(&ensemble), 2);
     ensemble.start(1);
     ensemble
 }
 
-fn leave_clients_to_others(name: &str, voters: [Subject; 3]) {
+fn run_with_non_serving_leader(name: &str, voters: [Subject; 3]) {
     static REFERENCE: LazyLock<Vec<String>> = LazyLock::new(|| {
-        let ensemble = start_with_silent_leader("reference of leaderServes", [Java39; 3]);
-        seen_of_silent_leader(&ensemble, 2)
+        let ensemble = start_with_non_serving_leader("reference of leaderServes", [Java39; 3]);
+        probe_non_serving_leader(&ensemble, 2)
     });
     let expected = REFERENCE.as_slice();
-    let mut ensemble = start_with_silent_leader(name, voters);
+    let mut ensemble = start_with_non_serving_leader(name, voters);
     // A new Java leader updates its AdminServer later than its followers do.
-    assert_eq!(seen_of_silent_leader(&ensemble, 2), expected, "{name}");
+    assert_eq!(probe_non_serving_leader(&ensemble, 2), expected, "{name}");
     let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
     load.wait_for(200, "the followers accept clients");
     // A follower that becomes the leader closes its client port.
     ensemble.kill(2);
     load.wait_for(1, "the leader is killed");
-    let leader = silent_leader(&ensemble);
+    let leader = wait_for_non_serving_leader(&ensemble);
     ensemble.wait_until("the leader to refuse clients", || ensemble.mode(leader).is_none());
     load.wait_for(200, "another one leads");
     // A leader that becomes a follower opens it.
     ensemble.start(2);
-    assert_eq!(silent_leader(&ensemble), leader);
+    assert_eq!(wait_for_non_serving_leader(&ensemble), leader);
     load.wait_for(100, "all are back");
     assert_consistent_among(&ensemble, load, &[2, 1 - leader]);
 }
 
-cases!(leader_refuses_clients_if_leader_serves_is_off, leave_clients_to_others, {
+cases!(leader_refuses_clients_if_leader_serves_is_off, run_with_non_serving_leader, {
     java39_led_by_oxkeeper([Java39, Java39, ours()]),
     #[ignore = "soak"]
     all_oxkeeper([ours(); 3]),
@@ -136,13 +137,14 @@ cases!(leader_refuses_clients_if_leader_serves_is_off, leave_clients_to_others, 
 
 // --- The oracle ---
 
-fn live_by_the_oracle(name: &str, voters: [Subject; 2]) {
-    let words = TemporaryDirectory::new();
-    let file = |index: usize| words.path.join(format!("oracle{index}"));
-    let say = |index: usize, text: &str| fs::write(file(index), text).expect("the oracle's file");
+fn run_with_oracle(name: &str, voters: [Subject; 2]) {
+    let directory = TemporaryDirectory::new();
+    let file = |index: usize| directory.path.join(format!("oracle{index}"));
+    let set_oracle =
+        |index: usize, text: &str| fs::write(file(index), text).expect("the oracle's file");
     let mut plan = Plan::new(&voters, &[]);
     for index in 0..2 {
-        say(index, "0");
+        set_oracle(index, "0");
         plan = plan.own_line(index, "oraclePath", &file(index).display().to_string());
     }
     let mut ensemble = Ensemble::new(name, &plan);
@@ -157,30 +159,30 @@ fn live_by_the_oracle(name: &str, voters: [Subject; 2]) {
         ensemble.mode(1).is_none().then_some(())
     });
     // With the oracle it is. The file is read repeatedly.
-    say(1, "1\n");
+    set_oracle(1, "1\n");
     POLL.for_some("a leader with the oracle", || {
         (ensemble.mode(1) == Some(Mode::Leader)).then_some(())
     });
-    let mut alone = SequentialWriter::open(&ensemble, 1, "alone");
-    alone.write(20);
+    let mut solo_writer = SequentialWriter::open(&ensemble, 1, "alone");
+    solo_writer.write(20);
     // The other member returns, and must not lead without the oracle.
     ensemble.start(0);
     assert_eq!(ensemble.wait_for_leader(), 1);
-    let mut back = SequentialWriter::open(&ensemble, 0, "back");
-    back.write(20);
+    let mut rejoined_writer = SequentialWriter::open(&ensemble, 0, "back");
+    rejoined_writer.write(20);
 
     // A leader with the oracle's permission continues when its follower dies, and stops when the
     // permission ends.
     ensemble.kill(0);
-    let mut still = SequentialWriter::open(&ensemble, 1, "still");
-    still.write(20);
-    say(1, "no");
+    let mut survivor_writer = SequentialWriter::open(&ensemble, 1, "still");
+    survivor_writer.write(20);
+    set_oracle(1, "no");
     POLL.for_some("the resignation after the end of the permission", || {
         ensemble.mode(1).is_none().then_some(())
     });
     ensemble.start_all();
     ensemble.wait_for_leader();
-    let written = [writer, alone, back, still]
+    let written = [writer, solo_writer, rejoined_writer, survivor_writer]
         .into_iter()
         .flat_map(|writer| writer.acknowledged)
         .collect::<Vec<_>>();
@@ -188,7 +190,7 @@ fn live_by_the_oracle(name: &str, voters: [Subject; 2]) {
     ensemble.assert_same_everywhere();
 }
 
-cases!(one_of_two_members_serves_with_the_oracle, live_by_the_oracle, {
+cases!(one_of_two_members_serves_with_the_oracle, run_with_oracle, {
     java39_led_by_oxkeeper([Java39, ours()]),
     #[ignore = "soak"]
     all_oxkeeper([ours(); 2]),
@@ -205,7 +207,7 @@ fn master(ensemble: &Ensemble, observer: usize) -> Option<usize> {
 }
 
 /// Waits until the observer follows an observer master, and checks that both report it.
-fn wait_until_fed(ensemble: &Ensemble, observer: usize) -> usize {
+fn wait_for_observer_master(ensemble: &Ensemble, observer: usize) -> usize {
     let is_follower = |index: &usize| ensemble.mode(*index) == Some(Mode::Follower);
     let follower = POLL.for_some("a follower that feeds the observer", || {
         (ensemble.mode(observer) == Some(Mode::Observer))
@@ -213,21 +215,22 @@ fn wait_until_fed(ensemble: &Ensemble, observer: usize) -> usize {
             .flatten()
     });
     POLL.for_some("the observer in its report", || {
-        let shown = page(ensemble, follower, "observers");
+        let report = admin_json(ensemble, follower, "observers");
         let count: u64 = ensemble.monitor(follower).get("synced_observers")?.parse().ok()?;
-        let is_shown = shown["observers"].as_array()?.iter().any(|one| one["sid"] == observer + 1);
-        (is_shown && shown["synced_observers"] == count).then_some(())
+        let is_listed =
+            report["observers"].as_array()?.iter().any(|one| one["sid"] == observer + 1);
+        (is_listed && report["synced_observers"] == count).then_some(())
     });
     follower
 }
 
-fn be_fed(name: &str, voters: [Subject; 3], observers: &[Subject]) {
+fn run_with_observer_masters(name: &str, voters: [Subject; 3], observers: &[Subject]) {
     let plan = Plan::new(&voters, observers).with_admin().line("observerMasterPort", "2191");
     let mut ensemble = Ensemble::new(name, &plan);
     ensemble.start_led_by(2);
     let observers: Vec<usize> = (3..ensemble.members.len()).collect();
     let masters: Vec<usize> =
-        observers.iter().map(|observer| wait_until_fed(&ensemble, *observer)).collect();
+        observers.iter().map(|observer| wait_for_observer_master(&ensemble, *observer)).collect();
     assert_eq!(
         ensemble.monitor(2).get("synced_observers").map(String::as_str),
         Some("0"),
@@ -242,7 +245,7 @@ fn be_fed(name: &str, voters: [Subject; 3], observers: &[Subject]) {
     ensemble.kill(first);
     load.wait_for(100, "an observer master is killed");
     for observer in &observers {
-        assert_eq!(wait_until_fed(&ensemble, *observer), 1 - first, "there is no other");
+        assert_eq!(wait_for_observer_master(&ensemble, *observer), 1 - first, "there is no other");
     }
     load.wait_for(200, "the observers follow another master");
     ensemble.start(first);
@@ -253,7 +256,7 @@ fn be_fed(name: &str, voters: [Subject; 3], observers: &[Subject]) {
     let leader = ensemble.wait_for_leader();
     ensemble.start(2);
     for observer in &observers {
-        assert_ne!(wait_until_fed(&ensemble, *observer), leader);
+        assert_ne!(wait_for_observer_master(&ensemble, *observer), leader);
     }
     load.wait_for(200, "all are back");
 
@@ -262,16 +265,16 @@ fn be_fed(name: &str, voters: [Subject; 3], observers: &[Subject]) {
     ensemble.kill(observer);
     load.wait_for(100, "an observer is killed");
     ensemble.start(observer);
-    wait_until_fed(&ensemble, observer);
+    wait_for_observer_master(&ensemble, observer);
     ensemble.terminate(observer);
     ensemble.remove_data(observer);
     ensemble.start(observer);
-    wait_until_fed(&ensemble, observer);
+    wait_for_observer_master(&ensemble, observer);
     load.wait_for(100, "the observer is back");
     assert_consistent(&ensemble, load);
 }
 
-cases!(observers_follow_observer_masters, be_fed, {
+cases!(observers_follow_observer_masters, run_with_observer_masters, {
     java39_voters([Java39; 3], &[ours()]),
     #[ignore = "soak"]
     oxkeeper_led_by_java39([ours(), ours(), Java39], &[Java39, ours()]),
@@ -287,20 +290,20 @@ cases!(observers_follow_observer_masters, be_fed, {
 
 /// Returns the page `observers` after a known number of requests, without values that depend on
 /// time and pings.
-fn observer_report(ensemble: &Ensemble, feeder: usize, observer: usize) -> Vec<String> {
+fn observer_report(ensemble: &Ensemble, upstream: usize, observer: usize) -> Vec<String> {
     let mut writer = SequentialWriter::open(ensemble, observer, "counted");
     writer.write(10);
     writer.client.sync();
-    let reported = |asked: u64| {
+    let reported = |request_count: u64| {
         POLL.for_some("the count of the requests", || {
-            let page = page(ensemble, feeder, "observers");
-            let link = page["observers"]
+            let response = admin_json(ensemble, upstream, "observers");
+            let link = response["observers"]
                 .as_array()?
                 .iter()
                 .find(|link| link["sid"] == observer + 1)?
                 .clone();
             // A ping may be in the queue at any moment.
-            (link["requests"] == asked && link["queued_packets"] == 0).then_some(link)
+            (link["requests"] == request_count && link["queued_packets"] == 0).then_some(link)
         })
     };
     // The session, ten nodes, the sync.
@@ -325,7 +328,7 @@ fn observer_report(ensemble: &Ensemble, feeder: usize, observer: usize) -> Vec<S
     ];
     // Pings raise the counters again within seconds, so each probe resets them.
     POLL.until("reset packet counters", || {
-        ensemble.admin(feeder, "observer_connection_stat_reset");
+        ensemble.admin(upstream, "observer_connection_stat_reset");
         let link = reported(0);
         link["packets_received"].as_i64() < Some(12) && link["packets_sent"].as_i64() < Some(12)
     });
@@ -340,8 +343,9 @@ fn compare_observer_reports(name: &str, has_observer_masters: bool) {
         }
         let mut ensemble = Ensemble::new(name, &plan);
         ensemble.start_led_by(2);
-        let feeder = if has_observer_masters { wait_until_fed(&ensemble, 3) } else { 2 };
-        observer_report(&ensemble, feeder, 3)
+        let upstream =
+            if has_observer_masters { wait_for_observer_master(&ensemble, 3) } else { 2 };
+        observer_report(&ensemble, upstream, 3)
     };
     assert_eq!(report(ours()), report(Java39));
 }
@@ -358,8 +362,8 @@ fn synchronise_with_option(
     name: &str,
     leader: Subject,
     (key, value): (&str, &str),
-    absent_for: usize,
-    wanted: Synchronisation,
+    missed_writes: usize,
+    expected: Synchronisation,
 ) {
     let learner = if leader == ours() { Java39 } else { ours() };
     let plan = Plan::new(&[learner, leader, leader], &[]).line(key, value).line("forceSync", "no");
@@ -368,10 +372,10 @@ fn synchronise_with_option(
     let mut writer = SequentialWriter::open(&ensemble, 2, "present");
     writer.write(20);
     ensemble.terminate_after_logging(0, writer.acknowledged[19].as_bytes());
-    writer.write(absent_for);
-    let mark = ensemble.log_positions();
+    writer.write(missed_writes);
+    let positions = ensemble.log_positions();
     ensemble.start(0);
-    assert_eq!(ensemble.synchronisation(2, 0, &mark), wanted, "{name}");
+    assert_eq!(ensemble.synchronisation(2, 0, &positions), expected, "{name}");
     assert_present(&ensemble, &writer.acknowledged);
     ensemble.assert_same_everywhere();
 }
@@ -431,22 +435,22 @@ cases!(multi_address_skips_an_unreachable_address, run_with_unreachable_addresse
 
 /// Occupies a port so that it neither accepts nor refuses connections: its queue is full until the
 /// result is dropped.
-fn silent_port(host: Ipv4Addr, port: u16) -> (socket2::Socket, TcpStream) {
-    let silent =
+fn unresponsive_port(host: Ipv4Addr, port: u16) -> (socket2::Socket, TcpStream) {
+    let socket =
         socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).expect("a socket");
     // Closed connections of an earlier test may still linger on this address.
-    silent.set_reuse_address(true).expect("a socket");
-    silent.bind(&SocketAddr::from((host, port)).into()).expect("the address is unused");
-    silent.listen(0).expect("listens");
+    socket.set_reuse_address(true).expect("a socket");
+    socket.bind(&SocketAddr::from((host, port)).into()).expect("the address is unused");
+    socket.listen(0).expect("listens");
     let queued = TcpStream::connect((host, port)).expect("the first is taken");
-    (silent, queued)
+    (socket, queued)
 }
 
 /// The leader's first addresses do not answer at all, which takes longer to detect than a refusal.
 fn run_with_unresponsive_address(name: &str, voters: [Subject; 2]) {
     let site = Site::loopback(2);
     let host = site.hosts[1];
-    let _silent = [2889, 3889].map(|port| silent_port(host, port));
+    let _unresponsive = [2889, 3889].map(|port| unresponsive_port(host, port));
     let lines = format!("{host}:2889:3889|{host}:2888:3888;{host}:2181");
     let mut plan = Plan::new(&voters, &[]).own_line(0, "server.2", &lines);
     plan.options = plan.options.property("zookeeper.multiAddress.enabled", "true");
@@ -474,27 +478,30 @@ cases!(multi_address_skips_an_unresponsive_address, run_with_unresponsive_addres
 /// address silent, so a server that waits for it would not find the next leader. Java's servers may
 /// take minutes.
 #[test]
-fn a_moved_member_is_found_with_a_slow_name_server() {
+fn a_changed_member_address_is_resolved_despite_slow_dns() {
     let directory = TemporaryDirectory::new();
-    let (library, names) =
-        (compile_library(&directory.path, "late_names"), directory.path.join("names"));
-    let (site, earlier) = (Site::loopback(3), Site::loopback(1).hosts[0]);
-    let _silent = [2888, 3888].map(|port| silent_port(earlier, port));
-    fs::write(&names, format!("moved.test {earlier}\n")).expect("writable");
+    let library = compile_library(&directory.path, "late_names");
+    let names = directory.path.join("names");
+    let site = Site::loopback(3);
+    let old_host = Site::loopback(1).hosts[0];
+    let _unresponsive = [2888, 3888].map(|port| unresponsive_port(old_host, port));
+    fs::write(&names, format!("moved.test {old_host}\n")).expect("writable");
 
-    let present = site.hosts[2];
+    let new_host = site.hosts[2];
     // Longer than the test may take.
     let mut plan = Plan { init_limit: 2000, ..Plan::new(&[Subject::Oxkeeper; 3], &[]) };
     for index in 0..3 {
-        plan = plan.own_line(index, "server.3", &format!("moved.test:2888:3888;{present}:2181"));
+        plan = plan.own_line(index, "server.3", &format!("moved.test:2888:3888;{new_host}:2181"));
     }
     let text = |path: &Path| path.display().to_string();
     plan.options.environment =
         vec![("LD_PRELOAD".to_owned(), library), ("LATE_NAMES".to_owned(), text(&names))];
     let mut ensemble = Ensemble::at("moved", &plan, site);
-    [0, 1].iter().for_each(|index| ensemble.spawn(*index));
+    for index in &[0, 1] {
+        ensemble.spawn(*index);
+    }
     assert_eq!(ensemble.wait_for_leader_among(&[0, 1]), 1, "the higher number wins");
-    fs::write(&names, format!("moved.test {present}\n")).expect("writable");
+    fs::write(&names, format!("moved.test {new_host}\n")).expect("writable");
     ensemble.start(2);
     ensemble.kill(1);
     assert_eq!(ensemble.wait_for_leader_among(&[0, 2]), 2, "the higher number wins");
@@ -507,7 +514,7 @@ fn a_moved_member_is_found_with_a_slow_name_server() {
 /// The leader needs this learner for its quorum. Loading takes at least 8 s, and `initLimit` is 3 s.
 #[test]
 #[ignore = "soak"]
-fn a_catch_up_that_advances_outlasts_init_limit() {
+fn a_synchronisation_that_makes_progress_may_exceed_init_limit() {
     let directory = TemporaryDirectory::new();
     let mut plan = Plan { init_limit: 6, ..Plan::new(&[Subject::Oxkeeper; 3], &[]) };
     plan.options.environment =
@@ -546,12 +553,16 @@ fn epoch(ensemble: &Ensemble, index: usize) -> Option<i64> {
 
 fn roll_over(name: &str, voters: &[Subject]) {
     // Number of transactions in each epoch that one of our servers leads.
-    const LEFT: u32 = 300;
+    const ZXIDS_PER_EPOCH: u32 = 300;
     let mut plan = Plan::new(voters, &[]);
     for (index, _) in
         voters.iter().enumerate().filter(|(_, subject)| **subject == Subject::Oxkeeper)
     {
-        plan = plan.own_line(index, "testingonly.initialZxid", &(u32::MAX - LEFT).to_string());
+        plan = plan.own_line(
+            index,
+            "testingonly.initialZxid",
+            &(u32::MAX - ZXIDS_PER_EPOCH).to_string(),
+        );
     }
     let mut ensemble = Ensemble::new(name, &plan);
     let last = voters.len() - 1;
@@ -564,23 +575,27 @@ fn roll_over(name: &str, voters: &[Subject]) {
     };
     wait_for_epochs(&ensemble, 1, "no new epoch");
     let killed: Vec<usize> = (0..voters.len() / 2).collect();
-    killed.iter().for_each(|index| ensemble.kill(*index));
+    for index in &killed {
+        ensemble.kill(*index);
+    }
     wait_for_epochs(&ensemble, 1, "no new epoch with a bare majority");
-    killed.iter().for_each(|index| ensemble.start(*index));
+    for index in &killed {
+        ensemble.start(*index);
+    }
     wait_for_epochs(&ensemble, 1, "no new epoch when all are back");
     let history = load.end();
     // The sessions of the checks use zxids too, and a rollover could disconnect them.
     ensemble.wait_for("the first half of an epoch", || {
         let mut client = Client::try_connect(ensemble.address(last))?;
         let reply = client.try_call(&request::bare(op::CLOSE_SESSION)).ok()?;
-        ((reply.zxid as u32) < u32::MAX - LEFT / 2).then_some(())
+        ((reply.zxid as u32) < u32::MAX - ZXIDS_PER_EPOCH / 2).then_some(())
     });
     let syncs = if voters.contains(&Java39) { Syncs::AsJava } else { Syncs::Linearizable };
-    let mut wrong = find_violations(&history, syncs);
+    let mut violations = find_violations(&history, syncs);
     for address in ensemble.addresses() {
-        wrong.extend(missing_on(address, &history));
+        violations.extend(missing_on(address, &history));
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
     ensemble.assert_same_everywhere();
 }
 
@@ -597,15 +612,15 @@ cases!(zxid_rollover_under_load_loses_no_write, roll_over, {
 /// An occupied election port is tried a configured number of times; 0 means without limit.
 #[test]
 fn an_occupied_election_port_is_retried_as_configured() {
-    let attempts = |subject: Subject, complaint: &str| {
+    let attempts = |subject: Subject, error_message: &str| {
         let site = Site::loopback(2);
-        let taken = TcpListener::bind((site.hosts[0], 3888)).expect("the address is unused");
+        let occupier = TcpListener::bind((site.hosts[0], 3888)).expect("the address is unused");
         let plan = Plan::new(&[subject; 2], &[]).own_line(0, "electionPortBindRetry", "2");
         let mut ensemble = Ensemble::at(&format!("taken port {subject}"), &plan, site);
         ensemble.spawn(0);
         let status = ensemble.members[0].server.wait_for_exit();
         let log = ensemble.members[0].server.log_path();
-        let violations = fs::read_to_string(&log).expect("a log").matches(complaint).count();
+        let failures = fs::read_to_string(&log).expect("a log").matches(error_message).count();
 
         let key = ("electionPortBindRetry".to_owned(), "0".to_owned());
         ensemble.members[0].server.options.lines.push(key);
@@ -613,13 +628,13 @@ fn an_occupied_election_port_is_retried_as_configured() {
         ensemble.members[0].server.spawn();
         ensemble.spawn(1);
         // More often than Java's default of three, and than in the cases before.
-        let more = violations + 4;
+        let more = failures + 4;
         POLL.for_some("further attempts to listen", || {
-            (fs::read_to_string(&log).ok()?.matches(complaint).count() >= more).then_some(())
+            (fs::read_to_string(&log).ok()?.matches(error_message).count() >= more).then_some(())
         });
-        drop(taken);
+        drop(occupier);
         POLL.for_some("a mode with a free port", || ensemble.mode(0));
-        (status.code(), violations)
+        (status.code(), failures)
     };
     // Runs both at the same time, since they mostly wait.
     std::thread::scope(|scope| {
@@ -662,14 +677,16 @@ cases!(quorum_listen_on_all_ips_binds_the_wildcard, check_listening_addresses, {
 fn run_with_unresponsive_quorum_port(name: &str, subject: Subject) {
     let site = Site::loopback(2);
     // Connections are not accepted, since the queue's only place is taken.
-    let _silent = silent_port(site.hosts[1], 2889);
+    let _unresponsive = unresponsive_port(site.hosts[1], 2889);
     let mut plan = Plan::new(&[subject; 2], &[])
         .line("connectToLearnerMasterLimit", "1")
         .line("leader.maxTimeToWaitForEpoch", "1");
     plan.init_limit = 1200;
-    let lies = format!("{0}:2889:3888;{0}:2181", site.hosts[1]);
-    let mut ensemble = Ensemble::at(name, &plan.own_line(0, "server.2", &lies), site);
-    [0, 1].into_iter().for_each(|index| ensemble.spawn(index));
+    let wrong_port_line = format!("{0}:2889:3888;{0}:2181", site.hosts[1]);
+    let mut ensemble = Ensemble::at(name, &plan.own_line(0, "server.2", &wrong_port_line), site);
+    for index in [0, 1] {
+        ensemble.spawn(index);
+    }
     // Without these limits, the second election would begin after ten minutes.
     for index in 0..2 {
         let log = ensemble.members[index].server.log_path();
@@ -691,18 +708,19 @@ cases!(connect_and_epoch_timeouts_restart_the_election, run_with_unresponsive_qu
 
 /// Returns the kinds of packets that a log lists for one direction, for each block. Also checks
 /// that each block has the announced length, within the limit.
-fn logged_packets(log: &str, way: &str, most: usize) -> Vec<Vec<String>> {
+fn logged_packets(log: &str, direction: &str, max_packets: usize) -> Vec<Vec<String>> {
     let mut blocks = Vec::new();
     let lines: Vec<&str> = log.lines().collect();
     for (index, line) in lines.iter().enumerate() {
-        let Some((head, peer)) = line.split_once(&format!(" timestamps for messages {way} "))
+        let Some((head, peer)) = line.split_once(&format!(" timestamps for messages {direction} "))
         else {
             continue;
         };
         let Some((_, count)) = head.split_once("- Last ") else { continue };
         let count: usize = count.parse().expect("a number");
-        assert!((1..=most).contains(&count), "{line}");
-        let begin = format!("- {way} {}  TimeStamp: ", peer.strip_suffix(':').expect("a colon"));
+        assert!((1..=max_packets).contains(&count), "{line}");
+        let begin =
+            format!("- {direction} {}  TimeStamp: ", peer.strip_suffix(':').expect("a colon"));
         let kinds = lines[index + 1..]
             .iter()
             .filter_map(|line| line.split_once(&begin))
@@ -742,13 +760,14 @@ fn check_message_tracker(name: &str, subject: Subject) {
                 // The second direction is logged last.
                 let (head, rest) = text.rsplit_once(" timestamps for messages sentBuffer to ")?;
                 let count: usize = head.rsplit_once("- Last ")?.1.parse().ok()?;
-                let is_whole = rest.ends_with('\n') && rest.matches("TimeStamp: ").count() == count;
-                is_whole.then(|| text.to_owned())
+                let is_complete =
+                    rest.ends_with('\n') && rest.matches("TimeStamp: ").count() == count;
+                is_complete.then(|| text.to_owned())
             });
         // Java's learner always keeps ten.
-        let most = if kills_leader && subject == Java39 { 10 } else { 3 };
-        for way in ["receivedBuffer from", "sentBuffer to"] {
-            let blocks = logged_packets(&reported, way, most);
+        let max_packets = if kills_leader && subject == Java39 { 10 } else { 3 };
+        for direction in ["receivedBuffer from", "sentBuffer to"] {
+            let blocks = logged_packets(&reported, direction, max_packets);
             assert_eq!(blocks.len(), 1, "{subject}: {reported}");
             // After a synchronisation, links carry pings and acknowledgements.
             let expected = [
@@ -781,44 +800,47 @@ cases!(message_tracker_logs_the_last_packets_of_a_link, check_message_tracker, {
 // --- Early ACL checks ---
 
 /// Returns the error of writes that ACLs forbid, and whether each reply has a zxid.
-fn refusals(ensemble: &Ensemble, index: usize) -> Vec<String> {
+fn send_forbidden_writes(ensemble: &Ensemble, index: usize) -> Vec<String> {
     let mut client = POLL.for_some("a session", || Client::try_connect(ensemble.address(index)));
-    let shut = format!("/shut{index}");
+    let protected = format!("/shut{index}");
     let own = format!("/own{index}");
     let read_only = [acl(1, "world", "anyone")];
     let requests = [
-        request::create_acl(&shut, &read_only),
+        request::create_acl(&protected, &read_only),
         request::create(&own, ""),
-        request::set_data(&shut, Some(b"x"), -1),
-        request::create(&format!("{shut}/a"), ""),
-        request::create2(&format!("{shut}/a"), ""),
-        request::delete(&format!("{shut}/a"), -1),
-        request::set_acl(&shut, &open(), -1),
+        request::set_data(&protected, Some(b"x"), -1),
+        request::create(&format!("{protected}/a"), ""),
+        request::create2(&format!("{protected}/a"), ""),
+        request::delete(&format!("{protected}/a"), -1),
+        request::set_acl(&protected, &open(), -1),
         request::set_acl(&own, &[], -1),
         request::create_acl(&format!("{own}/a"), &[]),
         request::set_data(&format!("{own}/none"), None, -1),
-        request::create_ttl(&format!("{shut}/a"), &open(), 4, 0),
-        request::multi(op::MULTI, &[request::set_data(&shut, Some(b"x"), -1)]),
+        request::create_ttl(&format!("{protected}/a"), &open(), 4, 0),
+        request::multi(op::MULTI, &[request::set_data(&protected, Some(b"x"), -1)]),
         request::set_data(&own, Some(b"x"), -1),
     ];
-    let mut seen = Vec::new();
+    let mut transcript = Vec::new();
     for request in &requests {
         let Reply { xid, zxid, error, .. } = client.call(request);
-        seen.push(format!("{xid}: {error}{}", if zxid == 0 { ", no zxid" } else { "" }));
+        transcript.push(format!("{xid}: {error}{}", if zxid == 0 { ", no zxid" } else { "" }));
     }
-    seen
+    transcript
 }
 
 fn compare_eager_acl_checks(name: &str, voters: [Subject; 3]) {
     let plan = Plan::new(&voters, &[]).line("enableEagerACLCheck", "true");
     let mut ensemble = Ensemble::new(name, &plan);
     ensemble.start_led_by(2);
-    let seen: Vec<Vec<String>> = (0..3).map(|index| refusals(&ensemble, index)).collect();
+    let transcript: Vec<Vec<String>> =
+        (0..3).map(|index| send_forbidden_writes(&ensemble, index)).collect();
     let is_java = |index: &usize| voters[*index] == Java39;
-    let expected = &seen[(0..3).find(is_java).expect("one is Java's")];
-    expected.iter().for_each(|line| println!("  {line}"));
+    let expected = &transcript[(0..3).find(is_java).expect("one is Java's")];
+    for line in expected {
+        println!("  {line}");
+    }
     assert!(expected.iter().any(|line| line.ends_with("no zxid")), "{expected:?}");
-    assert!(seen.iter().all(|member| member == expected), "{name}: {seen:#?}");
+    assert!(transcript.iter().all(|member| member == expected), "{name}: {transcript:#?}");
     ensemble.assert_same_everywhere();
 }
 

@@ -24,7 +24,7 @@ use oxkeeper_testkit::ChildGuard;
 /// Three voters. The last one leads at first, and the first one is later isolated.
 type Members = [Subject; 3];
 
-const LEFT: usize = 0;
+const ISOLATED: usize = 0;
 const LEADER: usize = 2;
 
 /// Starts the ensemble and returns the port of the first member's AdminServer.
@@ -35,23 +35,23 @@ fn start(name: &str, members: Members, local_sessions: bool) -> (Ensemble, u16) 
     plan.options = plan.options.property("readonlymode.enabled", "true");
     let mut ensemble = Ensemble::new(name, &plan.line("forceSync", "no"));
     let port = free_port();
-    let left = &mut ensemble.members[LEFT].server;
+    let isolated = &mut ensemble.members[ISOLATED].server;
     for (key, value) in [
         ("enableServer", "true"),
         ("serverPort", &port.to_string()),
         ("serverAddress", "127.0.0.1"),
     ] {
-        left.options.lines.push((format!("admin.{key}"), value.to_owned()));
+        isolated.options.lines.push((format!("admin.{key}"), value.to_owned()));
     }
-    left.write_configuration();
+    isolated.write_configuration();
     ensemble.start_led_by(LEADER);
     (ensemble, port)
 }
 
 /// Creates the nodes that the member then serves, and a session known to the ensemble if sessions
 /// are global.
-fn history(ensemble: &mut Ensemble, local_sessions: bool) -> Option<(i64, Vec<u8>)> {
-    let mut client = Conversation::begin(ensemble.address(LEFT));
+fn create_initial_data(ensemble: &mut Ensemble, local_sessions: bool) -> Option<(i64, Vec<u8>)> {
+    let mut client = Conversation::begin(ensemble.address(ISOLATED));
     client.connect("known");
     client.ask("known", &request::create("/a", "data"));
     client.ask("known", &request::create("/a/b", ""));
@@ -69,26 +69,27 @@ fn history(ensemble: &mut Ensemble, local_sessions: bool) -> Option<(i64, Vec<u8
 
 /// Stops the other members and waits until the first one is read-only.
 fn isolate(ensemble: &mut Ensemble) {
-    (LEFT + 1..=LEADER).for_each(|index| ensemble.kill(index));
-    ensemble.wait_until("a read-only server", || ensemble.mode(LEFT) == Some(Mode::ReadOnly));
+    for index in ISOLATED + 1..=LEADER {
+        ensemble.kill(index);
+    }
+    ensemble.wait_until("a read-only server", || ensemble.mode(ISOLATED) == Some(Mode::ReadOnly));
 }
 
-fn as_reader() -> Connect {
+fn read_only_connect() -> Connect {
     Connect { read_only: Some(1), ..Connect::default() }
 }
 
-fn refused() -> Vec<Request> {
-    let mine = open();
+fn write_requests() -> Vec<Request> {
     vec![
         request::create("/new", "x"),
         request::create_flags("/new", 1),
         request::create2("/new", "x"),
-        request::create_as(op::CREATE_CONTAINER, "/new", None, &mine, 4),
-        request::create_ttl("/new", &mine, 5, 1000),
+        request::create_as(op::CREATE_CONTAINER, "/new", None, &open(), 4),
+        request::create_ttl("/new", &open(), 5, 1000),
         request::delete("/a/b", -1),
         request::set_data("/a", Some(b"x"), -1),
         request::set_data("/nowhere", Some(b"x"), -1),
-        request::set_acl("/a", &mine, -1),
+        request::set_acl("/a", &open(), -1),
         request::path(op::SYNC, "/"),
         request::multi(op::MULTI, &[request::create("/new", "x"), request::delete("/a/b", -1)]),
         request::multi(op::MULTI, &[]),
@@ -103,7 +104,7 @@ fn refused() -> Vec<Request> {
     ]
 }
 
-fn answered() -> Vec<Request> {
+fn read_requests() -> Vec<Request> {
     vec![
         request::read(op::DATA, "/a", true),
         request::read(op::EXISTS, "/a/b", true),
@@ -129,7 +130,7 @@ fn answered() -> Vec<Request> {
 /// Tries to connect in different ways and with different sessions.
 fn connect_variants(
     client: &mut Conversation,
-    known: Option<&(i64, Vec<u8>)>,
+    global_session: Option<&(i64, Vec<u8>)>,
     local_sessions: bool,
 ) {
     for read_only in [None, Some(0)] {
@@ -137,45 +138,54 @@ fn connect_variants(
         client.connect_with("stranger", &Connect { read_only, ..Connect::default() });
     }
     client.note("a reader with a later zxid");
-    client.connect_with("ahead", &Connect { last_zxid_seen: i64::MAX, ..as_reader() });
-    if let Some((session, password)) = known {
+    client.connect_with("ahead", &Connect { last_zxid_seen: i64::MAX, ..read_only_connect() });
+    if let Some((session, password)) = global_session {
         client.names.name_session(*session, "known");
         client.note("a session of the ensemble");
         client.connect_with(
             "known",
-            &Connect { session: *session, password: Some(password.clone()), ..as_reader() },
+            &Connect { session: *session, password: Some(password.clone()), ..read_only_connect() },
         );
         client.note("a session of the ensemble, wrong password");
         client.connect_with(
             "known",
-            &Connect { session: *session, password: Some(vec![7; 16]), ..as_reader() },
+            &Connect { session: *session, password: Some(vec![7; 16]), ..read_only_connect() },
         );
     }
     client.note("an unknown session");
     let session = 0x0300_0000_0000_0007;
     client.names.name_session(session, "unknown");
-    client
-        .connect_with("unknown", &Connect { session, password: Some(vec![7; 16]), ..as_reader() });
     client.connect_with(
         "unknown",
-        &Connect { session, password: Some(session_password(session).to_vec()), ..as_reader() },
+        &Connect { session, password: Some(vec![7; 16]), ..read_only_connect() },
+    );
+    client.connect_with(
+        "unknown",
+        &Connect {
+            session,
+            password: Some(session_password(session).to_vec()),
+            ..read_only_connect()
+        },
     );
     if client.connections.contains_key("unknown") {
         client.ask("unknown", &request::read(op::EXISTS, "/a", false));
     }
     if local_sessions {
         client.note("a new session, and its resumption");
-        client.connect_with("new", &as_reader());
+        client.connect_with("new", &read_only_connect());
         let Some(line) = client.connections.get("new") else { return };
-        let (session, password) = (line.session, Some(line.password.clone()));
-        client
-            .connect_with("again", &Connect { session, password, timeout_ms: 5000, ..as_reader() });
+        let session = line.session;
+        let password = Some(line.password.clone());
+        client.connect_with(
+            "again",
+            &Connect { session, password, timeout_ms: 5000, ..read_only_connect() },
+        );
         client.expect_close("new");
         client.drain("again");
         client.ask("again", &request::bare(op::CLOSE_SESSION));
         client.expect_close("again");
         client.note("a silent session expires");
-        client.connect_with("silent", &Connect { timeout_ms: 1000, ..as_reader() });
+        client.connect_with("silent", &Connect { timeout_ms: 1000, ..read_only_connect() });
         client.expect_close("silent");
     }
 }
@@ -184,7 +194,7 @@ fn connect_variants(
 fn refused_session(client: &mut Conversation) {
     client.note("a new session");
     let mut connection = Connection::open(client.address).expect("a server");
-    connection.send(&as_reader().frame());
+    connection.send(&read_only_connect().frame());
     let answer = connection.receive(Duration::from_secs(8));
     let text = answer.map_or_else(
         |failure| format!("{failure:?}"),
@@ -195,60 +205,64 @@ fn refused_session(client: &mut Conversation) {
 
 /// Opens a session. Without local sessions, the member accepts only clients with an unknown
 /// session.
-fn come_in(client: &mut Conversation, name: &str, local_sessions: bool) {
+fn open_session(client: &mut Conversation, name: &str, local_sessions: bool) {
     let session = 0x0300_0000_0000_0009;
-    let unknown =
-        Connect { session, password: Some(session_password(session).to_vec()), ..as_reader() };
+    let unknown = Connect {
+        session,
+        password: Some(session_password(session).to_vec()),
+        ..read_only_connect()
+    };
     client.names.name_session(session, "unknown, too");
-    client.connect_with(name, &if local_sessions { as_reader() } else { unknown });
+    client.connect_with(name, &if local_sessions { read_only_connect() } else { unknown });
 }
 
 fn conversation(
     ensemble: &Ensemble,
-    known: Option<&(i64, Vec<u8>)>,
+    global_session: Option<&(i64, Vec<u8>)>,
     local_sessions: bool,
 ) -> Conversation {
-    let mut client = Conversation::begin(ensemble.address(LEFT));
+    let mut client = Conversation::begin(ensemble.address(ISOLATED));
     client.names = Names::new(0);
-    come_in(&mut client, "reader", local_sessions);
+    open_session(&mut client, "reader", local_sessions);
     let zxid = client.ask_as("reader", -2, &request::ping()).map_or(0, |reply| reply.header.zxid);
     client.names.set_base(zxid);
     client.transcript.clear();
-    for request in answered().iter().chain(&refused()).chain(&answered()) {
+    for request in read_requests().iter().chain(&write_requests()).chain(&read_requests()) {
         client.ask("reader", request);
     }
     client.note("with another identity");
     client.ask_as("reader", -4, &request::auth("digest", b"u:p"));
     client.ask("reader", &request::read(op::DATA, "/a/mine", false));
-    connect_variants(&mut client, known, local_sessions);
+    connect_variants(&mut client, global_session, local_sessions);
     client
 }
 
-/// Returns the replies to the four-letter words, and values that the masks hide but that must not
+/// Returns the replies to the four-letter commands, and values that the masks hide but that must not
 /// differ.
-fn words(ensemble: &Ensemble) -> Vec<String> {
+fn four_letter_responses(ensemble: &Ensemble) -> Vec<String> {
     let mut lines = Vec::new();
-    let ask = |word: &'static str| {
-        four_letter(ensemble.address(LEFT), &bytes(word))
+    let ask = |command: &'static str| {
+        four_letter(ensemble.address(ISOLATED), &bytes(command))
             .unwrap_or_else(|error| format!("{:?}", error.kind()))
     };
-    for (word, shape) in WORDS {
-        lines.push(format!("({word})"));
+    for (command, shape) in WORDS {
+        lines.push(format!("({command})"));
         // `metrics` compares rows that only Java has.
-        if *word != "mntr" {
-            lines
-                .extend(normalized(*shape, &ask(word)).into_iter().map(|line| format!("< {line}")));
+        if *command != "mntr" {
+            lines.extend(
+                normalized(*shape, &ask(command)).into_iter().map(|line| format!("< {line}")),
+            );
         }
     }
-    let exact = |word, begins: &[&str]| -> Vec<String> {
-        let text = ask(word);
-        let is_wanted = |line: &&str| begins.iter().any(|begin| line.starts_with(begin));
+    let exact = |command, prefixes: &[&str]| -> Vec<String> {
+        let text = ask(command);
+        let is_wanted = |line: &&str| prefixes.iter().any(|prefix| line.starts_with(prefix));
         let mut found: Vec<String> =
             text.lines().filter(is_wanted).map(|line| format!("< {line}")).collect();
         found.sort();
         found
     };
-    const EXACTLY: [(&str, &[&str]); 3] = [
+    const UNMASKED_LINES: [(&str, &[&str]); 3] = [
         ("srvr", &["Mode: ", "READ-ONLY", "Node count: "]),
         (
             "mntr",
@@ -276,9 +290,9 @@ fn words(ensemble: &Ensemble) -> Vec<String> {
             ],
         ),
     ];
-    for (word, begins) in EXACTLY {
-        lines.push(format!("(of {word})"));
-        lines.extend(exact(word, begins));
+    for (command, prefixes) in UNMASKED_LINES {
+        lines.push(format!("(of {command})"));
+        lines.extend(exact(command, prefixes));
     }
     lines.push("(of dump)".to_owned());
     // The number of buckets depends on timing.
@@ -291,7 +305,7 @@ fn words(ensemble: &Ensemble) -> Vec<String> {
 }
 
 /// Returns the AdminServer's pages that contain the role.
-fn pages(port: u16) -> Vec<String> {
+fn admin_responses(port: u16) -> Vec<String> {
     let mut lines = Vec::new();
     for page in ["isro", "ruok", "leader", "voting_view", "zabstate", "observers", "dump"] {
         lines.push(format!("(page {page})"));
@@ -305,17 +319,16 @@ fn pages(port: u16) -> Vec<String> {
 /// Returns all observations that must be equal, in order.
 fn observe(name: &str, members: Members, local_sessions: bool) -> Vec<String> {
     let (mut ensemble, port) = start(name, members, local_sessions);
-    let known = history(&mut ensemble, local_sessions);
+    let global_session = create_initial_data(&mut ensemble, local_sessions);
     isolate(&mut ensemble);
-    let mut client = conversation(&ensemble, known.as_ref(), local_sessions);
+    let mut client = conversation(&ensemble, global_session.as_ref(), local_sessions);
     assert!(
         !client.is_lost(),
         "{name}: the member stopped answering\n{}",
         client.transcript.join("\n")
     );
-    let (words, pages) = (words(&ensemble), pages(port));
-    client.transcript.extend(words);
-    client.transcript.extend(pages);
+    client.transcript.extend(four_letter_responses(&ensemble));
+    client.transcript.extend(admin_responses(port));
     if !local_sessions {
         refused_session(&mut client);
     }
@@ -323,15 +336,18 @@ fn observe(name: &str, members: Members, local_sessions: bool) -> Vec<String> {
     ensemble.start(LEADER);
     ensemble.wait_for_leader();
     ensemble.wait_until("the end of read-only mode", || {
-        matches!(ensemble.mode(LEFT), Some(Mode::Leader | Mode::Follower))
+        matches!(ensemble.mode(ISOLATED), Some(Mode::Leader | Mode::Follower))
     });
     client.note("a leader was found");
     client.expect_close("reader");
-    if let Some((session, password)) = known {
+    if let Some((session, password)) = global_session {
         client.note("the ensemble's session is still open");
-        client.connect_with("known", &Connect { session, password: Some(password), ..as_reader() });
+        client.connect_with(
+            "known",
+            &Connect { session, password: Some(password), ..read_only_connect() },
+        );
     }
-    client.connect_with("writer", &as_reader());
+    client.connect_with("writer", &read_only_connect());
     let created = client.ask("writer", &request::create("/after", "x"));
     assert_eq!(
         created.map(|reply| reply.header.error),
@@ -346,14 +362,14 @@ fn observe(name: &str, members: Members, local_sessions: bool) -> Vec<String> {
 }
 
 fn compare(name: &str, members: Members, local_sessions: bool) {
-    let (theirs, mine) = std::thread::scope(|scope| {
+    let (java_output, subject_output) = std::thread::scope(|scope| {
         let expected =
             scope.spawn(|| observe(&format!("reference of {name}"), [Java39; 3], local_sessions));
-        let mine = observe(name, members, local_sessions);
-        (expected.join().expect("the reference"), mine)
+        let subject_output = observe(name, members, local_sessions);
+        (expected.join().expect("the reference"), subject_output)
     });
-    let found = differences(&theirs, &mine);
-    println!("  {} lines compared", theirs.len());
+    let found = differences(&java_output, &subject_output);
+    println!("  {} lines compared", java_output.len());
     assert!(found.is_empty(), "{name}\n{}", found.concat());
 }
 
@@ -369,7 +385,7 @@ cases!(read_only_mode_matches_zookeeper, compare, {
 
 /// Returns the lines of a client's output. They are sorted, since one thread prints events while
 /// another prints the rest.
-fn words_of(command: &mut Command) -> Vec<String> {
+fn sorted_output(command: &mut Command) -> Vec<String> {
     let output = command
         .stdin(Stdio::null())
         .output()
@@ -389,34 +405,36 @@ fn words_of(command: &mut Command) -> Vec<String> {
     lines
 }
 
-fn zk_cli(hosts: &str, words: &[&str]) -> Vec<String> {
+fn zk_cli(hosts: &str, arguments: &[&str]) -> Vec<String> {
     let mut command = short_lived_java(Java39);
     command.args(["-cp", &class_path(Java39)]);
     command.arg(workspace().join("compat-tests/clients/zkcli/WholeLines.java"));
-    words_of(command.args(["-server", hosts, "-r"]).args(words))
+    sorted_output(command.args(["-server", hosts, "-r"]).args(arguments))
 }
 
-fn cli_mt(hosts: &str, words: &str) -> Vec<String> {
-    words_of(Command::new("/usr/lib/zookeeper/bin/cli_mt").args(["-h", hosts, "-r", "-c", words]))
+fn cli_mt(hosts: &str, arguments: &str) -> Vec<String> {
+    sorted_output(
+        Command::new("/usr/lib/zookeeper/bin/cli_mt").args(["-h", hosts, "-r", "-c", arguments]),
+    )
 }
 
 /// Runs the Java, C and kazoo clients on a member that has never had a quorum, then lets kazoo find
 /// a leader.
-fn clients_see(name: &str, subject: Subject) -> Vec<String> {
+fn run_real_clients(name: &str, subject: Subject) -> Vec<String> {
     let mut plan = Plan::new(&[subject; 3], &[]).line("localSessionsEnabled", "true");
     plan.options = plan.options.property("readonlymode.enabled", "true");
     let mut ensemble = Ensemble::new(name, &plan);
-    ensemble.start(LEFT);
-    assert_eq!(ensemble.mode(LEFT), Some(Mode::ReadOnly));
-    let hosts = ensemble.address(LEFT).to_string();
+    ensemble.start(ISOLATED);
+    assert_eq!(ensemble.mode(ISOLATED), Some(Mode::ReadOnly));
+    let hosts = ensemble.address(ISOLATED).to_string();
     let mut lines = Vec::new();
-    for words in [&["ls", "/"][..], &["create", "/x", "y"]] {
-        lines.push(format!("(zkCli {words:?})"));
-        lines.extend(zk_cli(&hosts, words));
+    for arguments in [&["ls", "/"][..], &["create", "/x", "y"]] {
+        lines.push(format!("(zkCli {arguments:?})"));
+        lines.extend(zk_cli(&hosts, arguments));
     }
-    for words in ["ls /", "create /x y"] {
-        lines.push(format!("(cli_mt {words})"));
-        lines.extend(cli_mt(&hosts, words));
+    for arguments in ["ls /", "create /x y"] {
+        lines.push(format!("(cli_mt {arguments})"));
+        lines.extend(cli_mt(&hosts, arguments));
     }
     lines.push("(kazoo)".to_owned());
     let clients = target_directory().join("clients/venv/bin/python");
@@ -432,7 +450,7 @@ fn clients_see(name: &str, subject: Subject) -> Vec<String> {
     for line in BufReader::new(kazoo.stdout.take().expect("piped")).lines() {
         let line = line.expect("text");
         if line == "waiting" {
-            ensemble.spawn(LEFT + 1);
+            ensemble.spawn(ISOLATED + 1);
         }
         lines.push(format!("< {line}"));
     }
@@ -442,14 +460,17 @@ fn clients_see(name: &str, subject: Subject) -> Vec<String> {
 }
 
 #[test]
-fn real_clients_read_without_a_leader_and_find_one() {
-    let (theirs, mine) = std::thread::scope(|scope| {
-        let expected = scope.spawn(|| clients_see("reference of readers", Java39));
-        let mine = clients_see("readers", ours());
-        (expected.join().expect("the reference"), mine)
+fn real_clients_use_read_only_mode_until_the_quorum_returns() {
+    let (java_output, subject_output) = std::thread::scope(|scope| {
+        let expected = scope.spawn(|| run_real_clients("reference of readers", Java39));
+        let subject_output = run_real_clients("readers", ours());
+        (expected.join().expect("the reference"), subject_output)
     });
-    assert_eq!(theirs, mine);
+    assert_eq!(java_output, subject_output);
     for line in ["[zookeeper]", "Not a read-only call: /x", "[/x y]: rc = -119"] {
-        assert!(mine.iter().any(|printed| printed == line), "{line} is not in {mine:#?}");
+        assert!(
+            subject_output.iter().any(|printed| printed == line),
+            "{line} is not in {subject_output:#?}"
+        );
     }
 }

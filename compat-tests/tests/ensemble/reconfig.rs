@@ -41,9 +41,9 @@ struct Change<'a> {
 struct Scenario {
     ensemble: Ensemble,
     /// The current client address of each member.
-    clients: Vec<SocketAddr>,
+    addresses: Vec<SocketAddr>,
     hosts: Vec<Ipv4Addr>,
-    seen: Vec<String>,
+    transcript: Vec<String>,
 }
 
 impl Scenario {
@@ -65,10 +65,12 @@ impl Scenario {
 
     fn start(mut ensemble: Ensemble) -> Scenario {
         ensemble.start_led_by(LEADER);
-        let clients = ensemble.addresses();
-        let hosts =
-            clients.iter().map(|address| address.ip().to_string().parse().expect("IPv4")).collect();
-        Scenario { ensemble, clients, hosts, seen: Vec::new() }
+        let addresses = ensemble.addresses();
+        let hosts = addresses
+            .iter()
+            .map(|address| address.ip().to_string().parse().expect("IPv4"))
+            .collect();
+        Scenario { ensemble, addresses, hosts, transcript: Vec::new() }
     }
 
     /// Starts a load on the voters. It is light, because it mostly runs while JVMs start.
@@ -78,7 +80,7 @@ impl Scenario {
             pause: Duration::from_millis(15),
             ..Shape::default()
         };
-        RecordedLoad::begin(&self.clients[..JOINER], &shape)
+        RecordedLoad::begin(&self.addresses[..JOINER], &shape)
     }
 
     /// The server line of a member with its default ports.
@@ -109,39 +111,46 @@ impl Scenario {
         lines.collect::<Vec<_>>().join(" | ")
     }
 
-    fn note(&mut self, text: String) {
+    fn record(&mut self, text: String) {
         println!("  {text}");
-        self.seen.push(text);
+        self.transcript.push(text);
     }
 
     /// Sends a reconfiguration to a member and returns the error.
-    fn ask(&mut self, seat: usize, is_super: bool, version: i64, change: Change<'_>) -> i32 {
-        let asked = request::reconfig(change.joining, change.leaving, change.members, version);
-        let mut client = Client::connect(self.clients[seat]);
+    fn try_reconfig(
+        &mut self,
+        member: usize,
+        is_super: bool,
+        version: i64,
+        change: Change<'_>,
+    ) -> i32 {
+        let reconfig = request::reconfig(change.joining, change.leaving, change.members, version);
+        let mut client = Client::connect(self.addresses[member]);
         if is_super {
             client.add_superuser_auth();
         }
         let before = client.last_zxid;
-        let reply = client.call(&asked);
+        let reply = client.call(&reconfig);
         let error = reply.error;
-        let shown = if error == 0 { self.shown(reply.body(), Some(before)) } else { String::new() };
+        let rendered =
+            if error == 0 { self.render_config(reply.body(), Some(before)) } else { String::new() };
         let Change { joining, leaving, members } = change;
-        let asked = self.masked(&format!("{joining:?} {leaving:?} {members:?}"));
-        self.note(format!(
-            "{asked} from {version} as {}: {error} {shown}",
+        let description = self.masked(&format!("{joining:?} {leaving:?} {members:?}"));
+        self.record(format!(
+            "{description} from {version} as {}: {error} {rendered}",
             if is_super { "super" } else { "anybody" }
         ));
         error
     }
 
     /// Renders the configuration in a reply. Its version must equal its zxid and be new.
-    fn shown(&self, body: &[u8], after: Option<i64>) -> String {
+    fn render_config(&self, body: &[u8], after: Option<i64>) -> String {
         let (text, mzxid, version) = configuration(body);
-        let named = text
+        let config_version = text
             .lines()
             .last()
             .and_then(|line| i64::from_str_radix(line.strip_prefix("version=")?, 16).ok());
-        assert_eq!(named, Some(mzxid), "{text}");
+        assert_eq!(config_version, Some(mzxid), "{text}");
         assert!(
             after.is_none_or(|after| mzxid > after),
             "version {mzxid:x} is not later than {after:x?}"
@@ -149,14 +158,14 @@ impl Scenario {
         format!("{} (node version {version})", self.masked(&text))
     }
 
-    fn change(&mut self, seat: usize, change: Change<'_>) {
-        let error = self.ask(seat, true, -1, change);
-        assert_eq!(error, 0, "{}\n{}", self.ensemble.modes(), self.seen.join("\n"));
+    fn reconfig(&mut self, member: usize, change: Change<'_>) {
+        let error = self.try_reconfig(member, true, -1, change);
+        assert_eq!(error, 0, "{}\n{}", self.ensemble.modes(), self.transcript.join("\n"));
     }
 
-    /// As [`Scenario::change`], through a member that may lose its role, and with it the reply.
-    fn change_without_reply(&self, seat: usize, change: Change<'_>) {
-        let mut client = Client::connect(self.clients[seat]);
+    /// As [`Scenario::reconfig`], through a member that may lose its role, and with it the reply.
+    fn reconfig_without_reply(&self, member: usize, change: Change<'_>) {
+        let mut client = Client::connect(self.addresses[member]);
         client.add_superuser_auth();
         let reconfig = request::reconfig(change.joining, change.leaving, change.members, -1);
         if let Ok(reply) = client.try_call(&reconfig) {
@@ -164,16 +173,16 @@ impl Scenario {
         }
     }
 
-    fn is(&self, index: usize, mode: Mode) -> Result<(), String> {
-        let text = four_letter(self.clients[index], b"srvr").unwrap_or_default();
-        let is_it = text
+    fn check_mode(&self, index: usize, mode: Mode) -> Result<(), String> {
+        let text = four_letter(self.addresses[index], b"srvr").unwrap_or_default();
+        let has_mode = text
             .lines()
             .any(|line| line.to_lowercase() == format!("mode: {mode:?}").to_lowercase());
-        if is_it { Ok(()) } else { Err(text) }
+        if has_mode { Ok(()) } else { Err(text) }
     }
 
     fn wait_for(&self, index: usize, mode: Mode) {
-        if let Err(text) = POLL.poll(|| self.is(index, mode)) {
+        if let Err(text) = POLL.poll(|| self.check_mode(index, mode)) {
             let log = self.ensemble.members[index].server.log_tail();
             panic!("server {} is not {mode:?}: {text}\n{log}", index + 1);
         }
@@ -181,10 +190,10 @@ impl Scenario {
 
     /// Waits until clients see the same configuration at these members, records it, and returns the
     /// node's data.
-    fn agree(&mut self, members: &[usize]) -> Vec<u8> {
+    fn record_config(&mut self, members: &[usize]) -> Vec<u8> {
         let texts = POLL.for_ok("equal configurations", || {
             let texts: Vec<Option<Vec<u8>>> =
-                members.iter().map(|index| read_config(self.clients[*index])).collect();
+                members.iter().map(|index| read_config(self.addresses[*index])).collect();
             if texts.iter().all(|text| {
                 text.is_some()
                     && text.as_ref().map(|body| configuration(body).0)
@@ -192,30 +201,30 @@ impl Scenario {
             }) {
                 return Ok(texts);
             }
-            let shown: Vec<_> =
+            let rendered: Vec<_> =
                 texts.iter().map(|text| text.as_ref().map(|body| configuration(body).0)).collect();
-            Err(format!("{shown:?}"))
+            Err(format!("{rendered:?}"))
         });
         let body = texts[0].clone().expect("looked at");
-        let shown = self.shown(&body, None);
-        self.note(format!("servers {members:?} show {shown}"));
+        let rendered = self.render_config(&body, None);
+        self.record(format!("servers {members:?} show {rendered}"));
         body
     }
 
-    /// As [`Scenario::agree`], and records the files that contain the configuration.
-    fn compare(&mut self, members: &[usize]) {
-        let (text, version, _) = configuration(&self.agree(members));
+    /// As [`Scenario::record_config`], and records the files that contain the configuration.
+    fn record_config_and_files(&mut self, members: &[usize]) {
+        let (text, version, _) = configuration(&self.record_config(members));
         for &index in members {
             let membership = self.wait_for_membership(index, &text);
             let files = self.wait_for_files(index, version);
-            self.note(format!("server {}: {membership}; {files}", index + 1));
+            self.record(format!("server {}: {membership}; {files}", index + 1));
         }
     }
 
     /// Waits until `conf` shows this configuration.
     fn wait_for_membership(&self, index: usize, text: &str) -> String {
         POLL.for_ok(format!("{text} at server {}", index + 1), || {
-            let conf = four_letter(self.clients[index], b"conf").unwrap_or_default();
+            let conf = four_letter(self.addresses[index], b"conf").unwrap_or_default();
             if conf.contains(text) {
                 let wanted = ["clientPort=", "electionPort=", "quorumPort=", "peerType="];
                 let lines =
@@ -237,22 +246,23 @@ impl Scenario {
                 .map(|entry| entry.file_name().to_string_lossy().into_owned())
                 .collect();
             let keys = properties(&fs::read_to_string(server.configuration()).unwrap_or_default());
-            let pointer = fs::canonicalize(&server.directory).expect("a directory").join(&name);
-            let is_named = keys
-                .get("dynamicConfigFile")
-                .is_some_and(|named| *named == pointer.display().to_string());
+            let dynamic_file =
+                fs::canonicalize(&server.directory).expect("a directory").join(&name);
+            let is_referenced = keys.get("dynamicConfigFile").is_some_and(|config_version| {
+                *config_version == dynamic_file.display().to_string()
+            });
             // Java keeps its next file if it hears of old reconfigurations once more while it is
             // synchronised.
-            let is_over = |next: String| {
+            let is_obsolete = |next: String| {
                 server.subject != Subject::Oxkeeper
                     && next.lines().any(|line| line == format!("version={version:x}"))
             };
-            let is_quiet = !names.iter().any(|name| name.ends_with(".tmp"))
+            let is_settled = !names.iter().any(|name| name.ends_with(".tmp"))
                 && fs::read_to_string(server.directory.join("zoo.cfg.dynamic.next"))
                     .ok()
-                    .is_none_or(is_over);
-            if names.contains(&name) && is_named && is_quiet {
-                let kept = self.masked(&fs::read_to_string(pointer).expect("a dynamic file"));
+                    .is_none_or(is_obsolete);
+            if names.contains(&name) && is_referenced && is_settled {
+                let kept = self.masked(&fs::read_to_string(dynamic_file).expect("a dynamic file"));
                 let keys: Vec<&str> = keys.keys().map(String::as_str).collect();
                 let has_backup = names.contains("zoo.cfg.bak");
                 return Ok(format!("{kept}; {}; backup {has_backup}", keys.join(" ")));
@@ -261,13 +271,13 @@ impl Scenario {
         })
     }
 
-    /// Kills these members and restarts them, optionally with another server program.
-    fn restart(&mut self, members: &[usize], exchange: Option<Subject>) {
+    /// Kills these members and restarts them, optionally with another implementation.
+    fn restart(&mut self, members: &[usize], swap_with: Option<Subject>) {
         for &index in members {
             self.ensemble.kill(index);
         }
         for &index in members {
-            if let Some(subject) = exchange {
+            if let Some(subject) = swap_with {
                 let other = if self.ensemble.members[index].server.subject == subject {
                     Java39
                 } else {
@@ -308,10 +318,10 @@ fn properties(text: &str) -> BTreeMap<String, String> {
 }
 
 /// Requests that are refused, through each member. The only successful one changes nothing.
-fn refusals(name: &str, members: Members) -> Vec<String> {
+fn invalid_reconfigs(name: &str, members: Members) -> Vec<String> {
     let mut scenario = Scenario::begin(name, members, true);
-    let whole = [0, 1, 2].map(|index| scenario.line(index, "participant")).join(",");
-    for seat in [0, LEADER] {
+    let membership = [0, 1, 2].map(|index| scenario.line(index, "participant")).join(",");
+    for member in [0, LEADER] {
         for is_super in [false, true] {
             for (version, joining, leaving, members) in [
                 (7, None, None, None),
@@ -365,76 +375,89 @@ fn refusals(name: &str, members: Members) -> Vec<String> {
                     ),
                 ),
             ] {
-                scenario.ask(seat, is_super, version, Change { joining, leaving, members });
+                scenario.try_reconfig(
+                    member,
+                    is_super,
+                    version,
+                    Change { joining, leaving, members },
+                );
             }
         }
-        scenario.ask(seat, false, -1, Change::default());
-        scenario.ask(seat, false, -1, Change { members: Some(&whole), ..Change::default() });
-        scenario.change(seat, Change::default());
-        scenario.change(
-            seat,
+        scenario.try_reconfig(member, false, -1, Change::default());
+        scenario.try_reconfig(
+            member,
+            false,
+            -1,
+            Change { members: Some(&membership), ..Change::default() },
+        );
+        scenario.reconfig(member, Change::default());
+        scenario.reconfig(
+            member,
             Change { joining: Some(""), leaving: Some(" 9 ,, "), ..Change::default() },
         );
-        scenario
-            .change(seat, Change { members: Some(&whole.replace(',', "\n")), ..Change::default() });
-        let version = configuration(&read_config(scenario.clients[seat]).expect("it serves")).1;
-        let mut client = Client::connect(scenario.clients[seat]);
+        scenario.reconfig(
+            member,
+            Change { members: Some(&membership.replace(',', "\n")), ..Change::default() },
+        );
+        let version = configuration(&read_config(scenario.addresses[member]).expect("it serves")).1;
+        let mut client = Client::connect(scenario.addresses[member]);
         client.add_superuser_auth();
         let from = [version - 1, version, version];
         let errors =
             from.map(|version| client.call(&request::reconfig(None, None, None, version)).error);
-        scenario
-            .note(format!("from the version before, from the last one, and once more: {errors:?}"));
+        scenario.record(format!(
+            "from the version before, from the last one, and once more: {errors:?}"
+        ));
     }
-    scenario.compare(&[0, 1, 2]);
-    scenario.seen
+    scenario.record_config_and_files(&[0, 1, 2]);
+    scenario.transcript
 }
 
 /// An observer joins and becomes a voter; a voter becomes an observer; ports change; the leader
-/// leaves and returns at other ports; all members are killed and restarted, finally with other
-/// programs.
-fn changes(name: &str, members: Members) -> Vec<String> {
+/// leaves and returns at other ports; all members are killed and restarted, finally with swapped
+/// implementations.
+fn membership_changes(name: &str, members: Members) -> Vec<String> {
     let mut scenario = Scenario::begin(name, members, false);
     let load = scenario.start_load();
     load.wait_for(50, "at first");
 
     let joiner = scenario.line(JOINER, "observer");
     scenario.ensemble.spawn(JOINER);
-    scenario.change(0, Change { joining: Some(&joiner), ..Change::default() });
+    scenario.reconfig(0, Change { joining: Some(&joiner), ..Change::default() });
     scenario.wait_for(JOINER, Mode::Observer);
-    scenario.compare(&[0, 1, 2, 3]);
+    scenario.record_config_and_files(&[0, 1, 2, 3]);
 
     let joiner = scenario.line(JOINER, "participant");
-    scenario.change(1, Change { joining: Some(&joiner), ..Change::default() });
+    scenario.reconfig(1, Change { joining: Some(&joiner), ..Change::default() });
     scenario.wait_for(JOINER, Mode::Follower);
-    scenario.compare(&[0, 1, 2, 3]);
+    scenario.record_config_and_files(&[0, 1, 2, 3]);
 
     let observer = scenario.line(1, "observer");
-    scenario.change(LEADER, Change { joining: Some(&observer), ..Change::default() });
+    scenario.reconfig(LEADER, Change { joining: Some(&observer), ..Change::default() });
     scenario.wait_for(1, Mode::Observer);
     load.wait_for(50, "with an observer");
-    scenario.compare(&[0, 1, 2, 3]);
+    scenario.record_config_and_files(&[0, 1, 2, 3]);
 
     let moved = scenario.line_at(0, "participant", (2888, 3888), 2182);
-    scenario.change(LEADER, Change { joining: Some(&moved), ..Change::default() });
+    scenario.reconfig(LEADER, Change { joining: Some(&moved), ..Change::default() });
     let before =
-        std::mem::replace(&mut scenario.clients[0], SocketAddr::from((scenario.hosts[0], 2182)));
+        std::mem::replace(&mut scenario.addresses[0], SocketAddr::from((scenario.hosts[0], 2182)));
     scenario.wait_for(0, Mode::Follower);
     assert!(TcpStream::connect(before).is_err(), "server 1 still listens on its old port");
-    scenario.compare(&[0, 1, 2, 3]);
+    scenario.record_config_and_files(&[0, 1, 2, 3]);
 
     // The leader leaves and continues as a follower without a vote.
-    scenario.change_without_reply(LEADER, Change { leaving: Some("3"), ..Change::default() });
+    scenario.reconfig_without_reply(LEADER, Change { leaving: Some("3"), ..Change::default() });
     let leader = wait_for_leader(&scenario, &[0, JOINER]);
     scenario.wait_for(1, Mode::Observer);
     scenario.wait_for(LEADER, Mode::Follower);
     load.wait_for(50, "without the first leader");
-    scenario.compare(&[0, 1, 3]);
+    scenario.record_config_and_files(&[0, 1, 3]);
     scenario.ensemble.kill(LEADER);
 
     // It returns at other ports with its old dynamic file.
     let moved = scenario.line_at(LEADER, "participant", (2889, 3889), 2183);
-    let text = configuration(&read_config(scenario.clients[leader]).expect("it serves")).0;
+    let text = configuration(&read_config(scenario.addresses[leader]).expect("it serves")).0;
     let others: String = text
         .lines()
         .filter(|line| line.starts_with("server."))
@@ -448,13 +471,13 @@ fn changes(name: &str, members: Members) -> Vec<String> {
         .lines()
         .filter(|line| !line.starts_with("dynamicConfigFile") && !line.starts_with("clientPort"))
         .collect();
-    let pointer = directory.join("again.dynamic").display().to_string();
+    let dynamic_file = directory.join("again.dynamic").display().to_string();
     fs::write(
         directory.join("zoo.cfg"),
-        format!("{}\ndynamicConfigFile={pointer}\n", kept.join("\n")),
+        format!("{}\ndynamicConfigFile={dynamic_file}\n", kept.join("\n")),
     )
     .expect("zoo.cfg");
-    scenario.clients[LEADER] = SocketAddr::from((scenario.hosts[LEADER], 2183));
+    scenario.addresses[LEADER] = SocketAddr::from((scenario.hosts[LEADER], 2183));
     let written = fs::read_to_string(directory.join("zoo.cfg")).expect("zoo.cfg");
     scenario.ensemble.spawn(LEADER);
     // A Java member repeats its last message on a new connection. A Java server may accept the old
@@ -462,7 +485,7 @@ fn changes(name: &str, members: Members) -> Vec<String> {
     let is_java = scenario.ensemble.members[LEADER].server.subject != Subject::Oxkeeper;
     // The wait below reports a failure.
     let _ = POLL.holds(|| {
-        if !is_java || scenario.is(LEADER, Mode::Follower).is_ok() {
+        if !is_java || scenario.check_mode(LEADER, Mode::Follower).is_ok() {
             return true;
         }
         if TcpStream::connect((scenario.hosts[LEADER], 2181)).is_ok() {
@@ -473,52 +496,53 @@ fn changes(name: &str, members: Members) -> Vec<String> {
         false
     });
     scenario.wait_for(LEADER, Mode::Follower);
-    scenario.change(0, Change { joining: Some(&moved), ..Change::default() });
+    scenario.reconfig(0, Change { joining: Some(&moved), ..Change::default() });
     load.wait_for(50, "with the first leader again");
-    scenario.compare(&[0, 1, 2, 3]);
+    scenario.record_config_and_files(&[0, 1, 2, 3]);
 
     // One change for all: two members change roles, one leaves.
-    let whole = [
+    let membership = [
         scenario.line_at(0, "participant", (2888, 3888), 2182),
         scenario.line(1, "participant"),
         moved,
     ]
     .join("\n");
-    scenario.change_without_reply(leader, Change { members: Some(&whole), ..Change::default() });
+    scenario
+        .reconfig_without_reply(leader, Change { members: Some(&membership), ..Change::default() });
     wait_for_leader(&scenario, &[0, 1, 2]);
     load.wait_for(50, "as three again");
-    scenario.compare(&[0, 1, 2]);
+    scenario.record_config_and_files(&[0, 1, 2]);
     scenario.ensemble.kill(JOINER);
 
     let acknowledged = restart_under_load(name, &mut scenario, load);
     assert!(acknowledged > 250, "{acknowledged}");
-    scenario.seen
+    scenario.transcript
 }
 
-/// Restarts the first three members unchanged, then with our program, and checks the load. Returns
-/// the number of acknowledged writes.
+/// Restarts the first three members unchanged, then with swapped implementations, and checks the
+/// load. Returns the number of acknowledged writes.
 fn restart_under_load(name: &str, scenario: &mut Scenario, load: RecordedLoad) -> usize {
-    for exchange in [None, Some(ours())] {
-        scenario.restart(&[0, 1, 2], exchange);
+    for swap_with in [None, Some(ours())] {
+        scenario.restart(&[0, 1, 2], swap_with);
         wait_for_leader(scenario, &[0, 1, 2]);
-        scenario.compare(&[0, 1, 2]);
+        scenario.record_config_and_files(&[0, 1, 2]);
     }
     let history = load.end();
     let violations = find_violations(&history, Syncs::AsJava);
     assert!(violations.is_empty(), "{violations:?}");
     for index in [0, 1, 2] {
-        let missing = missing_on(scenario.clients[index], &history);
+        let missing = missing_on(scenario.addresses[index], &history);
         assert!(missing.is_empty(), "{name}: {missing:?}");
     }
     history.acknowledged()
 }
 
 /// Reconfigures through zkCli, Java's and ours.
-fn command_lines(name: &str, members: Members) -> Vec<String> {
+fn reconfig_with_zk_cli(name: &str, members: Members) -> Vec<String> {
     let mut scenario = Scenario::begin(name, members, true);
     let joiner = scenario.line(JOINER, "observer");
-    let whole = [0, 1, 2].map(|index| scenario.line(index, "participant")).join(",");
-    let version = configuration(&read_config(scenario.clients[0]).expect("it serves")).1;
+    let membership = [0, 1, 2].map(|index| scenario.line(index, "participant")).join(",");
+    let version = configuration(&read_config(scenario.addresses[0]).expect("it serves")).1;
     let input = [
         "reconfig -remove 1".to_owned(),
         "addauth digest super:secret".to_owned(),
@@ -529,10 +553,10 @@ fn command_lines(name: &str, members: Members) -> Vec<String> {
         format!("reconfig -s -add {joiner}"),
         "config -c".to_owned(),
         "reconfig -remove 4".to_owned(),
-        format!("reconfig -members {whole}"),
+        format!("reconfig -members {membership}"),
         "quit".to_owned(),
     ];
-    let printed = [true, false].map(|is_java| {
+    let output = [true, false].map(|is_java| {
         let mut command =
             if is_java { short_lived_java(Java39) } else { Command::new(oxkeeper_program()) };
         match is_java {
@@ -544,7 +568,8 @@ fn command_lines(name: &str, members: Members) -> Vec<String> {
             ]),
             false => command.arg("cli"),
         };
-        command.args(["-server", &scenario.clients[if is_java { LEADER } else { 0 }].to_string()]);
+        command
+            .args(["-server", &scenario.addresses[if is_java { LEADER } else { 0 }].to_string()]);
         let outcome = run(
             command,
             &scenario.ensemble.members[0].server.directory,
@@ -566,23 +591,23 @@ fn command_lines(name: &str, members: Members) -> Vec<String> {
             starts.iter().any(|start| line.starts_with(start)) || line.contains("is not valid")
         };
         let wanted: Vec<&str> = all.lines().map(str::trim).filter(is_wanted).collect();
-        let shown = scenario.masked(&wanted.join("\n"));
-        assert!(shown.contains("Committed new configuration"), "{all}");
-        shown
+        let rendered = scenario.masked(&wanted.join("\n"));
+        assert!(rendered.contains("Committed new configuration"), "{all}");
+        rendered
     });
-    assert_eq!(printed[1], printed[0], "our zkCli and Java's");
-    scenario.note(format!("zkCli: {}", printed[0]));
-    scenario.compare(&[0, 1, 2]);
-    scenario.seen
+    assert_eq!(output[1], output[0], "our zkCli and Java's");
+    scenario.record(format!("zkCli: {}", output[0]));
+    scenario.record_config_and_files(&[0, 1, 2]);
+    scenario.transcript
 }
 
 /// Reconfigures through the C library: programs that are linked with Debian's or ours, with and
 /// without threads, must print the same. See `compat-tests/c/reconfig.c`.
-fn c_programs(name: &str, members: Members) -> Vec<String> {
+fn reconfig_with_c_library(name: &str, members: Members) -> Vec<String> {
     let mut scenario = Scenario::begin(name, members, true);
     // The initial configuration has no zxid yet.
-    scenario.change(0, Change::default());
-    scenario.seen.clear();
+    scenario.reconfig(0, Change::default());
+    scenario.transcript.clear();
     for threading in Threading::BOTH {
         // The library at link time and at run time.
         let all = [
@@ -599,40 +624,42 @@ fn c_programs(name: &str, members: Members) -> Vec<String> {
         let mut first = Vec::new();
         for (linked_with, implementation) in runs {
             let program = compile("reconfig.c", threading, *linked_with, &[]);
-            let printed = c_program(&scenario, on(&program.path, threading, *implementation));
+            let output = run_c_program(&scenario, on(&program.path, threading, *implementation));
             if first.is_empty() {
-                first = printed;
+                first = output;
                 continue;
             }
-            for (at, (line, expected)) in printed.iter().zip(&first).enumerate() {
+            for (at, (line, expected)) in output.iter().zip(&first).enumerate() {
                 assert_eq!(
                     line, expected,
                     "{name}, {threading:?} on {implementation:?}: line {at}"
                 );
             }
             assert_eq!(
-                printed.len(),
+                output.len(),
                 first.len(),
-                "{name}, {threading:?} on {implementation:?}: {printed:?}"
+                "{name}, {threading:?} on {implementation:?}: {output:?}"
             );
         }
-        first.into_iter().for_each(|line| scenario.note(line));
+        for line in first {
+            scenario.record(line);
+        }
     }
-    scenario.agree(&[0, 1, 2]);
-    scenario.seen
+    scenario.record_config(&[0, 1, 2]);
+    scenario.transcript
 }
 
 /// Groups and weights can only be replaced as a whole: by other groups, by a majority, and back. A
 /// quorum of the new configuration must serve. The files contain them, and they hold after kill -9,
 /// on other servers too.
-fn groups(name: &str, members: Members) -> Vec<String> {
-    let begun_with = [("group.1", "1"), ("group.2", "2"), ("group.3", "3"), ("weight.3", "2")];
-    let mut scenario = Scenario::begin_with(name, members, &begun_with);
+fn reconfig_groups(name: &str, members: Members) -> Vec<String> {
+    let initial_groups = [("group.1", "1"), ("group.2", "2"), ("group.3", "3"), ("weight.3", "2")];
+    let mut scenario = Scenario::begin_with(name, members, &initial_groups);
     let load = scenario.start_load();
     load.wait_for(50, "in three groups");
     let lines = [0, 1, 2].map(|index| scenario.line(index, "participant")).join(",");
     let joiner = scenario.line(JOINER, "observer");
-    for seat in [0, LEADER] {
+    for member in [0, LEADER] {
         for (joining, leaving, members) in [
             (None, None, None),
             (Some(joiner.as_str()), None, None),
@@ -648,7 +675,12 @@ fn groups(name: &str, members: Members) -> Vec<String> {
             (None, None, Some("server.7=127.0.0.1:1:2;3,group.1=1:2:3:7,weight.7=5")),
         ] {
             let members = members.map(|rest| format!("{lines},{rest}"));
-            scenario.ask(seat, true, -1, Change { joining, leaving, members: members.as_deref() });
+            scenario.try_reconfig(
+                member,
+                true,
+                -1,
+                Change { joining, leaving, members: members.as_deref() },
+            );
         }
     }
     let rounds: [(&str, &[usize]); 4] = [
@@ -663,15 +695,21 @@ fn groups(name: &str, members: Members) -> Vec<String> {
         ("group.1=1,group.2=2,group.3=3", &[0, 1, 2]),
     ];
     for (rest, serving) in rounds {
-        let whole = format!("{lines},{rest}");
-        scenario
-            .change(1, Change { members: Some(whole.trim_end_matches(',')), ..Change::default() });
+        let membership = format!("{lines},{rest}");
+        scenario.reconfig(
+            1,
+            Change { members: Some(membership.trim_end_matches(',')), ..Change::default() },
+        );
         load.wait_for(50, rest);
-        scenario.compare(serving);
-        let lone =
-            scenario.ask(1, true, -1, Change { joining: Some(&joiner), ..Change::default() });
-        if lone == 0 {
-            scenario.change(1, Change { leaving: Some("4"), ..Change::default() });
+        scenario.record_config_and_files(serving);
+        let incremental_error = scenario.try_reconfig(
+            1,
+            true,
+            -1,
+            Change { joining: Some(&joiner), ..Change::default() },
+        );
+        if incremental_error == 0 {
+            scenario.reconfig(1, Change { leaving: Some("4"), ..Change::default() });
         }
         // The remaining members are a quorum each time.
         scenario.ensemble.kill(0);
@@ -680,17 +718,17 @@ fn groups(name: &str, members: Members) -> Vec<String> {
         scenario.wait_for(0, Mode::Follower);
     }
     restart_under_load(name, &mut scenario, load);
-    scenario.seen
+    scenario.transcript
 }
 
 /// Runs `reconfig.c` at the second member, which keeps its role, and returns its masked output.
-fn c_program(scenario: &Scenario, mut command: Command) -> Vec<String> {
+fn run_c_program(scenario: &Scenario, mut command: Command) -> Vec<String> {
     scenario.wait_for(0, Mode::Follower);
-    let whole = [0, 1, 2].map(|index| scenario.line(index, "participant"));
-    let demoted = [scenario.line(0, "observer"), whole[1].clone(), whole[2].clone()];
+    let membership = [0, 1, 2].map(|index| scenario.line(index, "participant"));
+    let demoted = [scenario.line(0, "observer"), membership[1].clone(), membership[2].clone()];
     command.args([
-        scenario.clients[1].to_string(),
-        whole.join(","),
+        scenario.addresses[1].to_string(),
+        membership.join(","),
         scenario.line(JOINER, "observer"),
         demoted.join(","),
     ]);
@@ -716,27 +754,27 @@ fn c_program(scenario: &Scenario, mut command: Command) -> Vec<String> {
 
 /// Kills all members during a change, after different delays. The result is the old or the new
 /// configuration, equal on all members, and the new one if the change was acknowledged.
-fn kills(name: &str, members: Members) {
+fn kill_during_reconfig(name: &str, members: Members) {
     let rounds = if is_soak() { 20 } else { 4 };
     let mut scenario = Scenario::begin(name, members, false);
     for round in 0..rounds {
-        let before = configuration(&read_config(scenario.clients[1]).expect("it serves")).0;
+        let before = configuration(&read_config(scenario.addresses[1]).expect("it serves")).0;
         let role =
             if before.contains(&scenario.line(0, "observer")) { "participant" } else { "observer" };
         let change = request::reconfig(Some(&scenario.line(0, role)), None, None, -1);
-        let mut client = Client::connect(scenario.clients[LEADER]);
+        let mut client = Client::connect(scenario.addresses[LEADER]);
         client.add_superuser_auth();
-        let asking =
+        let requester =
             std::thread::spawn(move || client.try_call(&change).ok().map(|reply| reply.error));
         std::thread::sleep(Duration::from_millis(round * 11 % 60));
         scenario.restart(&[0, 1, 2], None);
-        let answer = asking.join().expect("who asks");
-        assert!(answer.is_none_or(|error| error == 0), "{answer:?}");
-        scenario.compare(&[0, 1, 2]);
-        let after = configuration(&read_config(scenario.clients[1]).expect("it serves")).0;
+        let result = requester.join().expect("the requester");
+        assert!(result.is_none_or(|error| error == 0), "{result:?}");
+        scenario.record_config_and_files(&[0, 1, 2]);
+        let after = configuration(&read_config(scenario.addresses[1]).expect("it serves")).0;
         let is_new = after.contains(&scenario.line(0, role));
-        println!("  {role}: {answer:?}, {is_new}");
-        assert!(is_new || answer.is_none(), "an acknowledged change is lost: {after}");
+        println!("  {role}: {result:?}, {is_new}");
+        assert!(is_new || result.is_none(), "an acknowledged change is lost: {after}");
         assert!(is_new || after == before, "{before}\n{after}");
     }
 }
@@ -744,11 +782,11 @@ fn kills(name: &str, members: Members) {
 fn wait_for_leader(scenario: &Scenario, voters: &[usize]) -> usize {
     scenario.ensemble.wait_for(format!("a leader among {voters:?}"), || {
         let is_leader = |index: &&usize| {
-            four_letter(scenario.clients[**index], b"srvr")
+            four_letter(scenario.addresses[**index], b"srvr")
                 .is_ok_and(|text| text.contains("Mode: leader"))
         };
         let followers = voters.iter().filter(|index| {
-            four_letter(scenario.clients[**index], b"srvr")
+            four_letter(scenario.addresses[**index], b"srvr")
                 .is_ok_and(|text| text.contains("Mode: follower"))
         });
         let followers = followers.count();
@@ -768,11 +806,11 @@ impl Comparison {
     }
 }
 
-static INVALID: Comparison = Comparison::new(refusals);
-static ZK_CLI: Comparison = Comparison::new(command_lines);
-static GROUPS: Comparison = Comparison::new(groups);
-static C_LIBRARY: Comparison = Comparison::new(c_programs);
-static CHANGES: Comparison = Comparison::new(changes);
+static INVALID: Comparison = Comparison::new(invalid_reconfigs);
+static ZK_CLI: Comparison = Comparison::new(reconfig_with_zk_cli);
+static GROUPS: Comparison = Comparison::new(reconfig_groups);
+static C_LIBRARY: Comparison = Comparison::new(reconfig_with_c_library);
+static CHANGES: Comparison = Comparison::new(membership_changes);
 
 fn compare_with_java(name: &str, comparison: &Comparison, members: Members) {
     let Comparison { run, reference } = comparison;
@@ -795,27 +833,27 @@ cases!(invalid_reconfigs_are_refused_as_in_zookeeper, compare_with_java, {
 });
 
 #[test]
-fn a_kill_during_a_change_leaves_one_configuration() {
-    kills("reconfig-kills", [ours(); 4]);
+fn members_agree_on_the_configuration_after_kills_during_a_reconfig() {
+    kill_during_reconfig("reconfig-kills", [ours(); 4]);
 }
 
 /// The leader is removed and names its successor. The members must not wait for votes that Java's
 /// servers do not send in this state: a candidate gives up only after initLimit, which is longer
 /// than the test waits.
-fn handover(name: &str, members: Members) {
+fn remove_leader(name: &str, members: Members) {
     let mut scenario = Scenario::begin_with(name, members, &[("initLimit", "1000")]);
-    scenario.change_without_reply(LEADER, Change { leaving: Some("3"), ..Change::default() });
+    scenario.reconfig_without_reply(LEADER, Change { leaving: Some("3"), ..Change::default() });
     let leader = wait_for_leader(&scenario, &[0, 1]);
     println!("  server {} leads", leader + 1);
     // Adds it again.
-    scenario.change(
+    scenario.reconfig(
         leader,
         Change { joining: Some(&scenario.line(LEADER, "participant")), ..Change::default() },
     );
     scenario.wait_for(LEADER, Mode::Follower);
 }
 
-cases!(a_removed_leader_is_replaced_before_init_limit, handover, {
+cases!(a_removed_leader_is_replaced_before_init_limit, remove_leader, {
     oxkeeper_java39_led_by_oxkeeper([ours(), Java39, ours(), ours()]),
     oxkeeper_led_by_java39([ours(), ours(), Java39, ours()]),
     #[ignore = "soak"]
@@ -870,38 +908,38 @@ cases!(reconfigs_match_zookeeper_and_lose_no_write, compare_with_java, {
 });
 
 #[test]
-fn acknowledgements_are_counted_by_the_present_role() {
+fn ack_metrics_follow_a_role_change() {
     let plan = Plan::new(&[ours(); 3], &[ours()])
         .line("reconfigEnabled", "true")
         .line("standaloneEnabled", "false");
     let mut scenario = Scenario::start(Ensemble::new("reconfig-acknowledgements", &plan));
     let joiner = scenario.line(JOINER, "participant");
-    scenario.change(LEADER, Change { joining: Some(&joiner), ..Change::default() });
+    scenario.reconfig(LEADER, Change { joining: Some(&joiner), ..Change::default() });
     scenario.wait_for(JOINER, Mode::Follower);
     let observer = scenario.line(0, "observer");
-    scenario.change(LEADER, Change { joining: Some(&observer), ..Change::default() });
+    scenario.reconfig(LEADER, Change { joining: Some(&observer), ..Change::default() });
     scenario.wait_for(0, Mode::Observer);
     // Each write now needs the joiner's acknowledgement.
     scenario.ensemble.kill(1);
-    let counted = |index| {
+    let ack_count = |index| {
         scenario.ensemble.monitor(index)["cnt_proposal_ack_creation_latency"]
             .parse::<u64>()
             .expect("a number")
     };
-    let before = [counted(JOINER), counted(0)];
-    let mut client = Client::connect(scenario.clients[0]);
+    let before = [ack_count(JOINER), ack_count(0)];
+    let mut client = Client::connect(scenario.addresses[0]);
     for number in 0..10 {
         client.call_ok(&request::create(&format!("/{number}"), "x"));
     }
-    scenario.ensemble.wait_until("ten counted ACKs", || counted(JOINER) >= before[0] + 10);
-    assert_eq!(counted(0), before[1]);
+    scenario.ensemble.wait_until("ten counted ACKs", || ack_count(JOINER) >= before[0] + 10);
+    assert_eq!(ack_count(0), before[1]);
 }
 
 /// zoo.cfg cannot be written, as in a ConfigMap or below a read-only /etc, and old and new
 /// configuration share one voter. After a restart of all machines, removed ones first, acknowledged
 /// writes of the new ensemble exist.
 #[test]
-fn a_reconfiguration_is_kept_where_zoo_cfg_cannot_be_written() {
+fn a_reconfig_survives_restarts_with_a_read_only_zoo_cfg() {
     let plan = Plan::new(&[ours(); 3], &[ours()])
         .line("reconfigEnabled", "true")
         .line("standaloneEnabled", "false");
@@ -913,41 +951,45 @@ fn a_reconfiguration_is_kept_where_zoo_cfg_cannot_be_written() {
     let mut scenario = Scenario::start(ensemble);
     // The observer must become a voter before it can be half of a quorum.
     let joiner = scenario.line(JOINER, "participant");
-    scenario.change(LEADER, Change { joining: Some(&joiner), ..Change::default() });
+    scenario.reconfig(LEADER, Change { joining: Some(&joiner), ..Change::default() });
     scenario.wait_for(JOINER, Mode::Follower);
     let members = format!("{},{joiner}", scenario.line(LEADER, "participant"));
-    scenario.change(LEADER, Change { members: Some(&members), ..Change::default() });
-    for left in [0, 1] {
-        scenario.ensemble.kill(left);
+    scenario.reconfig(LEADER, Change { members: Some(&members), ..Change::default() });
+    for removed in [0, 1] {
+        scenario.ensemble.kill(removed);
     }
-    Client::connect(scenario.clients[LEADER]).call_ok(&request::create("/later", "x"));
+    Client::connect(scenario.addresses[LEADER]).call_ok(&request::create("/later", "x"));
     let after = fs::read_to_string(scenario.ensemble.members[LEADER].server.configuration())
         .expect("there");
     assert!(!after.contains("dynamicConfigFile"), "zoo.cfg was written: {after}");
-    for stayed in [LEADER, JOINER] {
-        scenario.ensemble.kill(stayed);
+    for remaining in [LEADER, JOINER] {
+        scenario.ensemble.kill(remaining);
     }
-    for left in [0, 1] {
-        scenario.ensemble.spawn(left);
+    for removed in [0, 1] {
+        scenario.ensemble.spawn(removed);
     }
     // The removed members must not elect each other. A member reports a critical finding only after
     // it has looked for a leader for seconds, so by then both have had their chance.
     scenario.ensemble.wait_until("the removed members to give up", || {
-        [0, 1].into_iter().all(|left| {
-            assert!(!serves(scenario.clients[left]), "the removed server {} serves", left + 1);
-            let health = four_letter(scenario.clients[left], b"hlth").unwrap_or_default();
+        [0, 1].into_iter().all(|removed| {
+            assert!(
+                !serves(scenario.addresses[removed]),
+                "the removed server {} serves",
+                removed + 1
+            );
+            let health = four_letter(scenario.addresses[removed], b"hlth").unwrap_or_default();
             serde_json::from_str::<serde_json::Value>(&health)
                 .is_ok_and(|health| health["verdict"] == "critical")
         })
     });
-    for stayed in [LEADER, JOINER] {
-        scenario.ensemble.spawn(stayed);
+    for remaining in [LEADER, JOINER] {
+        scenario.ensemble.spawn(remaining);
     }
     wait_for_leader(&scenario, &[LEADER, JOINER]);
     for index in 0..4 {
         let what = format!("a session at server {}", index + 1);
         let mut client =
-            scenario.ensemble.wait_for(what, || Client::try_connect(scenario.clients[index]));
+            scenario.ensemble.wait_for(what, || Client::try_connect(scenario.addresses[index]));
         client.sync();
         assert!(client.exists("/later"), "server {} lacks an acknowledged write", index + 1);
     }

@@ -30,10 +30,10 @@ const OBSERVER: usize = 3;
 /// Excludes scripts with invalid frames: a Java leader does not answer a learner's undecodable
 /// request, which blocks all writing sessions of the learner. `scripts` tests them on standalone
 /// servers.
-const UNSTABLE: &str = "frames: ";
+const EXCLUDED_PREFIX: &str = "frames: ";
 
 /// Scripts with intended differences, and their reasons (docs/reference/compatibility.md).
-const KNOWN: &[(&str, &str)] = &[(
+const KNOWN_DIFFERENCES: &[(&str, &str)] = &[(
     "connect: wrong passwords at a take-over",
     "a wrong password does not close the connection that holds the session",
 )];
@@ -48,36 +48,36 @@ fn start(name: &str, members: Members) -> Ensemble {
     ensemble
 }
 
-fn chosen_scripts() -> Vec<Script> {
+fn selected_scripts() -> Vec<Script> {
     let filter = std::env::var("OXKEEPER_SCRIPT").unwrap_or_default();
-    let mut chosen = scripts::all();
-    chosen.retain(|script| script.setup == Setup::Usual && script.name.contains(&filter));
-    chosen.retain(|script| !script.name.starts_with(UNSTABLE));
-    assert!(!chosen.is_empty(), "no script matches OXKEEPER_SCRIPT");
-    chosen
+    let mut selected = scripts::all();
+    selected.retain(|script| script.setup == Setup::Usual && script.name.contains(&filter));
+    selected.retain(|script| !script.name.starts_with(EXCLUDED_PREFIX));
+    assert!(!selected.is_empty(), "no script matches OXKEEPER_SCRIPT");
+    selected
 }
 
-fn transcripts(ensemble: &Ensemble, seat: usize) -> BTreeMap<&'static str, Vec<String>> {
+fn transcripts(ensemble: &Ensemble, member: usize) -> BTreeMap<&'static str, Vec<String>> {
     let run = |script: Script| {
-        let begun = Instant::now();
-        let mut client = Conversation::begin(ensemble.address(seat));
-        client.leader = (seat != LEADER).then(|| ensemble.address(LEADER));
+        let started = Instant::now();
+        let mut client = Conversation::begin(ensemble.address(member));
+        client.leader = (member != LEADER).then(|| ensemble.address(LEADER));
         (script.run)(&mut client);
         client.finish();
-        if begun.elapsed() > Duration::from_secs(4) {
+        if started.elapsed() > Duration::from_secs(4) {
             println!(
                 "  {}: {:.1} s (timeout of a reply is 8 s)",
                 script.name,
-                begun.elapsed().as_secs_f32()
+                started.elapsed().as_secs_f32()
             );
         }
         (script.name, client.transcript)
     };
-    chosen_scripts().into_iter().map(run).collect()
+    selected_scripts().into_iter().map(run).collect()
 }
 
 /// Returns the names of quorum metrics with a value above zero. The values depend on timing.
-fn counted(mntr: &str) -> Vec<String> {
+fn nonzero_quorum_metrics(mntr: &str) -> Vec<String> {
     const KEYS: [&str; 30] = [
         "zk_proposal_count",
         "zk_commit_count",
@@ -110,10 +110,10 @@ fn counted(mntr: &str) -> Vec<String> {
         "zk_sum_zookeeper_write_per_namespace",
         "zk_sum_words1_write_per_namespace",
     ];
-    let is_of_learner =
+    let is_learner_metric =
         |key: &str| key.contains("_learner_handler_qp_") || key.ends_with("_ack_latency");
     let is_wanted =
-        |key: &str| KEYS.contains(&key) || (key.starts_with("zk_cnt_") && is_of_learner(key));
+        |key: &str| KEYS.contains(&key) || (key.starts_with("zk_cnt_") && is_learner_metric(key));
     let lines = mntr.lines().filter_map(|line| line.split_once('\t'));
     let mut found: Vec<String> = lines
         .filter(|(key, value)| is_wanted(key) && *value != "0")
@@ -123,8 +123,11 @@ fn counted(mntr: &str) -> Vec<String> {
     found
 }
 
-/// Returns the replies to the four-letter words after requests at every member.
-fn words(ensemble: &Ensemble, seat: usize) -> BTreeMap<&'static str, Vec<String>> {
+/// Returns the replies to the four-letter commands after requests at every member.
+fn four_letter_responses(
+    ensemble: &Ensemble,
+    member: usize,
+) -> BTreeMap<&'static str, Vec<String>> {
     let mut clients: Vec<Conversation> =
         ensemble.addresses().into_iter().map(Conversation::begin).collect();
     for (index, client) in clients.iter_mut().enumerate() {
@@ -132,8 +135,8 @@ fn words(ensemble: &Ensemble, seat: usize) -> BTreeMap<&'static str, Vec<String>
         let base = format!("/words{index}");
         client.ask("a", &request::create(&base, "data"));
         client.ask("a", &request::create_flags(&format!("{base}/e"), 1));
-        let many: Vec<_> = (0..40).map(|_| request::set_data(&base, Some(b"x"), -1)).collect();
-        client.pipeline("a", &many);
+        let writes: Vec<_> = (0..40).map(|_| request::set_data(&base, Some(b"x"), -1)).collect();
+        client.pipeline("a", &writes);
         client.ask("a", &request::path(op::SYNC, "/"));
         client.ask("a", &request::read(op::DATA, &base, true));
         client.ask("a", &request::read(op::CHILDREN, &base, true));
@@ -141,33 +144,36 @@ fn words(ensemble: &Ensemble, seat: usize) -> BTreeMap<&'static str, Vec<String>
         client.drain("a");
         assert!(!client.is_lost(), "server {} stopped answering", index + 1);
     }
-    clients[seat].ask("a", &request::path(op::SYNC, "/"));
-    let answer = |word: &'static str| {
-        four_letter(ensemble.address(seat), &bytes(word))
+    clients[member].ask("a", &request::path(op::SYNC, "/"));
+    let query = |command: &'static str| {
+        four_letter(ensemble.address(member), &bytes(command))
             .unwrap_or_else(|error| format!("{:?}", error.kind()))
     };
     // Before `srst` resets the counters.
-    let (srvr, mntr) = (answer("srvr"), answer("mntr"));
-    let mut answers: BTreeMap<&str, Vec<String>> =
-        WORDS.iter().map(|(word, shape)| (*word, normalized(*shape, &answer(word)))).collect();
+    let srvr = query("srvr");
+    let mntr = query("mntr");
+    let mut responses: BTreeMap<&str, Vec<String>> = WORDS
+        .iter()
+        .map(|(command, shape)| (*command, normalized(*shape, &query(command))))
+        .collect();
     // Values that the masks hide, but that must not differ.
-    let exact = |text: &str, wanted: &[&str]| -> Vec<String> {
+    let lines_starting_with = |text: &str, prefixes: &[&str]| -> Vec<String> {
         let mut lines: Vec<String> = text
             .lines()
-            .filter(|line| wanted.iter().any(|begin| line.starts_with(begin)))
+            .filter(|line| prefixes.iter().any(|prefix| line.starts_with(prefix)))
             .map(str::to_owned)
             .collect();
         lines.sort();
         lines
     };
-    answers.insert(
+    responses.insert(
         "srvr: role and size",
-        exact(&answer("srvr"), &["Mode: ", "Node count: ", "Outstanding: "]),
+        lines_starting_with(&query("srvr"), &["Mode: ", "Node count: ", "Outstanding: "]),
     );
-    answers.insert(
+    responses.insert(
         "mntr: the quorum",
-        exact(
-            &answer("mntr"),
+        lines_starting_with(
+            &query("mntr"),
             &[
                 "zk_server_state",
                 "zk_peer_state",
@@ -185,10 +191,10 @@ fn words(ensemble: &Ensemble, seat: usize) -> BTreeMap<&'static str, Vec<String>
             ],
         ),
     );
-    answers.insert("srvr: proposals", exact(&srvr, &["Proposal sizes "]));
-    answers.insert(
+    responses.insert("srvr: proposals", lines_starting_with(&srvr, &["Proposal sizes "]));
+    responses.insert(
         "mntr: proposals",
-        exact(
+        lines_starting_with(
             &mntr,
             &[
                 "zk_last_proposal_size",
@@ -198,9 +204,9 @@ fn words(ensemble: &Ensemble, seat: usize) -> BTreeMap<&'static str, Vec<String>
             ],
         ),
     );
-    answers.insert("mntr: what is counted", counted(&mntr));
-    let conf = exact(
-        &answer("conf"),
+    responses.insert("mntr: what is counted", nonzero_quorum_metrics(&mntr));
+    let conf = lines_starting_with(
+        &query("conf"),
         &[
             "serverId",
             "initLimit",
@@ -212,74 +218,83 @@ fn words(ensemble: &Ensemble, seat: usize) -> BTreeMap<&'static str, Vec<String>
             "minSession",
         ],
     );
-    answers.insert("conf: the quorum", conf);
+    responses.insert("conf: the quorum", conf);
     // Their expiry would use zxids in the middle of whichever script runs 30 seconds from now.
-    clients.iter_mut().for_each(Conversation::finish);
-    answers
+    for client in &mut clients {
+        client.finish();
+    }
+    responses
 }
 
 /// Removes permitted differences from a transcript: zxids from before the script, and for learners
 /// all counts of zxids. Our learners refuse some requests themselves, while Java's pass them to the
 /// leader, which uses a zxid.
-fn comparable(transcript: &[String], is_leader: bool) -> Vec<String> {
+fn mask_zxids(transcript: &[String], is_leader: bool) -> Vec<String> {
     let line = |line: &String| {
         let mut out = String::new();
         let mut rest = line.as_str();
         while let Some(at) = rest.find(" z") {
-            let (before, behind) = rest.split_at(at + 2);
+            let (before, after) = rest.split_at(at + 2);
             out += before;
-            let digits = behind
+            let digits = after
                 .get(1..)
                 .map_or(0, |text| text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
-            let hides = match behind.chars().next() {
+            let is_masked = match after.chars().next() {
                 Some('-') => digits > 0,
                 Some('+') => digits > 0 && !is_leader,
                 _ => false,
             };
-            rest = if hides { &behind[1 + digits..] } else { behind };
+            rest = if is_masked { &after[1 + digits..] } else { after };
         }
         out + rest
     };
     transcript.iter().map(line).collect()
 }
 
-/// What a member has answered, by word and by script.
-struct Answers {
-    words: BTreeMap<&'static str, Vec<String>>,
+/// What a member has answered, by command and by script.
+struct Responses {
+    commands: BTreeMap<&'static str, Vec<String>>,
     scripts: BTreeMap<&'static str, Vec<String>>,
 }
 
-fn answers(ensemble: &Ensemble, seat: usize) -> Answers {
-    let words = words(ensemble, seat);
-    let mut scripts = transcripts(ensemble, seat);
-    scripts.values_mut().for_each(|lines| *lines = comparable(lines, seat == LEADER));
-    Answers { words, scripts }
+fn collect_responses(ensemble: &Ensemble, member: usize) -> Responses {
+    let commands = four_letter_responses(ensemble, member);
+    let mut scripts = transcripts(ensemble, member);
+    for lines in scripts.values_mut() {
+        *lines = mask_zxids(lines, member == LEADER);
+    }
+    Responses { commands, scripts }
 }
 
-/// Describes each word and script in which the subject differs from the reference.
-fn mismatches(theirs: &Answers, mine: &Answers, is_ours: bool) -> BTreeMap<&'static str, String> {
-    let shown: usize =
+/// Describes each command and script in which the subject differs from the reference.
+fn mismatches(
+    java_output: &Responses,
+    subject_output: &Responses,
+    is_oxkeeper: bool,
+) -> BTreeMap<&'static str, String> {
+    let max_differences: usize =
         std::env::var("OXKEEPER_SHOWN").ok().and_then(|text| text.parse().ok()).unwrap_or(6);
     let mut reports = BTreeMap::new();
-    for (&word, theirs) in &theirs.words {
-        let mine = &mine.words[word];
-        if theirs != mine {
-            let only = |who: &str, these: &[String], others: &[String]| -> String {
+    for (&command, java_output) in &java_output.commands {
+        let subject_output = &subject_output.commands[command];
+        if java_output != subject_output {
+            let only = |label: &str, these: &[String], others: &[String]| -> String {
                 let lines = these.iter().filter(|line| !others.contains(line));
-                lines.map(|line| format!("  {who} {line}\n")).collect()
+                lines.map(|line| format!("  {label} {line}\n")).collect()
             };
-            let lines = only("reference", theirs, mine) + &only("subject", mine, theirs);
-            reports.insert(word, format!("== {word}\n{lines}"));
+            let lines = only("reference", java_output, subject_output)
+                + &only("subject", subject_output, java_output);
+            reports.insert(command, format!("== {command}\n{lines}"));
         }
     }
-    for (&script, theirs) in &theirs.scripts {
-        let found = differences(theirs, &mine.scripts[script]);
-        let is_known = is_ours && KNOWN.iter().any(|(name, _)| *name == script);
+    for (&script, java_output) in &java_output.scripts {
+        let found = differences(java_output, &subject_output.scripts[script]);
+        let is_known = is_oxkeeper && KNOWN_DIFFERENCES.iter().any(|(name, _)| *name == script);
         if is_known && found.is_empty() {
             reports.insert(script, format!("== {script}: no longer differs\n"));
         } else if !is_known && !found.is_empty() {
-            let head = format!("== {script}: {} of {} differ\n", found.len(), theirs.len());
-            reports.insert(script, head + &found[..shown.min(found.len())].concat());
+            let head = format!("== {script}: {} of {} differ\n", found.len(), java_output.len());
+            reports.insert(script, head + &found[..max_differences.min(found.len())].concat());
         }
     }
     reports
@@ -287,26 +302,30 @@ fn mismatches(theirs: &Answers, mine: &Answers, is_ours: bool) -> BTreeMap<&'sta
 
 /// Java's ensembles do not always answer alike, so after a difference a second reference is asked.
 /// The subject is never asked again: each of its answers must equal that of one of the two.
-fn compare(name: &str, members: Members, seat: usize) {
+fn compare(name: &str, members: Members, member: usize) {
     let start_reference = || start(&format!("reference of {name}"), [Java39; 4]);
     let reference = start_reference();
     let subject = start(&format!("members {name}"), members);
     // Runs both at the same time, since they mostly wait.
-    let (theirs, mine) = std::thread::scope(|scope| {
-        let expected = scope.spawn(|| answers(&reference, seat));
-        let mine = answers(&subject, seat);
-        (expected.join().expect("the reference answers"), mine)
+    let (java_output, subject_output) = std::thread::scope(|scope| {
+        let expected = scope.spawn(|| collect_responses(&reference, member));
+        let subject_output = collect_responses(&subject, member);
+        (expected.join().expect("the reference answers"), subject_output)
     });
-    let steps: usize = theirs.scripts.values().map(Vec::len).sum();
-    println!("  {} scripts, {steps} lines of transcript compared", theirs.scripts.len());
-    let is_ours = members[seat] == Subject::Oxkeeper;
-    let mut reports = mismatches(&theirs, &mine, is_ours);
+    let steps: usize = java_output.scripts.values().map(Vec::len).sum();
+    println!("  {} scripts, {steps} lines of transcript compared", java_output.scripts.len());
+    let is_oxkeeper = members[member] == Subject::Oxkeeper;
+    let mut reports = mismatches(&java_output, &subject_output, is_oxkeeper);
     let report = |reports: &BTreeMap<&str, String>| reports.values().cloned().collect::<String>();
     if !reports.is_empty() {
         println!("  asking a second reference about:\n{}", report(&reports));
         drop(reference);
-        let again = mismatches(&answers(&start_reference(), seat), &mine, is_ours);
-        reports.retain(|what, _| again.contains_key(what));
+        let second_reports = mismatches(
+            &collect_responses(&start_reference(), member),
+            &subject_output,
+            is_oxkeeper,
+        );
+        reports.retain(|what, _| second_reports.contains_key(what));
     }
     assert!(reports.is_empty(), "{name}\n{}", report(&reports));
     subject.assert_same_everywhere();
@@ -384,8 +403,8 @@ fn monitor_under_load(name: &str, subject: Subject) {
                     }
                 })
             };
-            report(&["mntr", "srvr", "stat", "conf"], |ensemble, index, word| {
-                four_letter(ensemble.address(index), word.as_bytes())
+            report(&["mntr", "srvr", "stat", "conf"], |ensemble, index, command| {
+                four_letter(ensemble.address(index), command.as_bytes())
                     .is_ok_and(|text| !text.is_empty())
             });
             report(&["monitor", "stats", "leader"], |ensemble, index, command| {

@@ -9,7 +9,7 @@ use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::subject::{Subject, four_letter};
 
 #[test]
-fn the_wildcard_of_the_first_leader_does_not_become_its_address() {
+fn followers_do_not_adopt_the_wildcard_address_of_the_leader() {
     let network = Network::new(3);
     let plan = Plan::new(&[Subject::Oxkeeper; 3], &[]).line("reconfigEnabled", "true");
     let line = |index: usize| format!("0.0.0.0:2888:3888;{}:2181", network.site().hosts[index]);
@@ -18,7 +18,7 @@ fn the_wildcard_of_the_first_leader_does_not_become_its_address() {
     });
     let mut ensemble = Ensemble::at("wildcards", &plan, network.site());
     let start = ensemble.log_positions();
-    let is_found = |ensemble: &Ensemble| {
+    let has_finding = |ensemble: &Ensemble| {
         four_letter(ensemble.address(0), b"hlth").expect("an answer").contains("member-address")
     };
     ensemble.start_led_by(2);
@@ -31,7 +31,9 @@ fn the_wildcard_of_the_first_leader_does_not_become_its_address() {
 
     for is_restarted in [false, true] {
         if is_restarted {
-            (0..3).for_each(|index| ensemble.kill(index));
+            for index in 0..3 {
+                ensemble.kill(index);
+            }
             ensemble.start_all();
         }
         // When its leader is killed, the ensemble elects server 3 unless that was the one.
@@ -43,7 +45,7 @@ fn the_wildcard_of_the_first_leader_does_not_become_its_address() {
             );
             ensemble.start(leader);
         }
-        assert!(!is_found(&ensemble));
+        assert!(!has_finding(&ensemble));
     }
 
     // The files of a server of ZooKeeper, or of Oxkeeper 0.1.0, have only the wildcard.
@@ -53,5 +55,5 @@ fn the_wildcard_of_the_first_leader_does_not_become_its_address() {
     let positions = ensemble.log_positions();
     ensemble.spawn(0);
     ensemble.wait_for_log(0, &positions, "server 3 has only the wildcard address");
-    ensemble.wait_until("the health finding", || is_found(&ensemble));
+    ensemble.wait_until("the health finding", || has_finding(&ensemble));
 }

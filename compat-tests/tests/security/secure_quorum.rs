@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
+use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
 use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, POLL, Plan, Synchronisation, ours};
-use oxkeeper_compat_tests::load::x;
 use oxkeeper_compat_tests::mask::session_password;
 use oxkeeper_compat_tests::quorum_security::{LOGIN, Protection, Secrets, digest_login, names_of};
-use oxkeeper_compat_tests::reclient::Client;
+use oxkeeper_compat_tests::reload::{BROKEN, reload, try_reload};
 use oxkeeper_compat_tests::subject::Subject::Java39;
 use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory};
 use oxkeeper_compat_tests::writer::{
@@ -25,16 +25,16 @@ fn light_load() -> Shape {
 }
 
 /// Each kind of synchronisation under each leader, and an observer behind an observer master.
-fn synchronise(name: &str, protection: Protection, voters: [Subject; 3], observer: Subject) {
+fn synchronise(name: &str, security: Protection, voters: [Subject; 3], observer: Subject) {
     let mut plan = Plan::new(&voters, &[observer]).line("snapshotSizeFactor", "1000000");
     // With `_HOST` in the principal, a Java observer fails on the missing name of its master: a
     // NullPointerException.
-    let has_master = observer == ours() || protection != Protection::Kerberos;
+    let has_master = observer == ours() || security != Protection::Kerberos;
     if has_master {
         plan = plan.line("observerMasterPort", "2191");
     }
-    let (mut ensemble, secrets) = Secrets::prepare(name, plan, protection);
-    secrets.protect(&mut ensemble, protection);
+    let (mut ensemble, secrets) = Secrets::prepare(name, plan, security);
+    secrets.protect(&mut ensemble, security);
     ensemble.start_led_by(2);
     let master =
         ensemble.monitor(3).get("observer_master_id").and_then(|id| id.parse::<usize>().ok());
@@ -48,16 +48,24 @@ fn synchronise(name: &str, protection: Protection, voters: [Subject; 3], observe
 
     // A follower with an empty log would get a SNAP.
     ensemble.wait_until_logged(0, b"/registers");
-    let mark = ensemble.log_positions();
+    let positions = ensemble.log_positions();
     ensemble.kill(0);
     load.wait_for(100, "a follower is killed");
     ensemble.start(0);
-    assert_eq!(ensemble.synchronisation(2, 0, &mark), Synchronisation::Diff, "a short absence");
-    let mark = ensemble.log_positions();
+    assert_eq!(
+        ensemble.synchronisation(2, 0, &positions),
+        Synchronisation::Diff,
+        "a short absence"
+    );
+    let positions = ensemble.log_positions();
     ensemble.terminate(0);
     ensemble.remove_data(0);
     ensemble.start(0);
-    assert_eq!(ensemble.synchronisation(2, 0, &mark), Synchronisation::Snap, "its files are gone");
+    assert_eq!(
+        ensemble.synchronisation(2, 0, &positions),
+        Synchronisation::Snap,
+        "its files are gone"
+    );
     load.wait_for(100, "the follower is back");
 
     ensemble.kill(2);
@@ -121,14 +129,14 @@ cases!(secured_members_synchronise_and_fail_over, synchronise, {
 });
 
 /// A former leader has writes that nobody else has.
-fn truncate(name: &str, protection: Protection, leader: Subject, learner: Subject) {
+fn truncate(name: &str, security: Protection, leader: Subject, learner: Subject) {
     let plan = Plan::new(&[leader, leader, learner], &[]).tick_ms(2000);
-    let (mut ensemble, secrets) = Secrets::prepare(name, plan, protection);
-    secrets.protect(&mut ensemble, protection);
+    let (mut ensemble, secrets) = Secrets::prepare(name, plan, security);
+    secrets.protect(&mut ensemble, security);
     let Deposed { acknowledged, lost } = depose_with_a_tail(&mut ensemble);
-    let mark = ensemble.log_positions();
+    let positions = ensemble.log_positions();
     ensemble.start(2);
-    assert_eq!(ensemble.synchronisation(1, 2, &mark), Synchronisation::Trunc, "{lost:?}");
+    assert_eq!(ensemble.synchronisation(1, 2, &positions), Synchronisation::Trunc, "{lost:?}");
     assert_present(&ensemble, &acknowledged);
     ensemble.assert_same_everywhere();
 }
@@ -155,8 +163,8 @@ cases!(secured_former_leader_gets_trunc, truncate, {
 type Step = Vec<(&'static str, &'static str)>;
 
 /// The documented steps, on and off again.
-fn steps(protection: Protection) -> Vec<Step> {
-    let on: Vec<Step> = match protection {
+fn steps(security: Protection) -> Vec<Step> {
+    let on: Vec<Step> = match security {
         Protection::Tls => vec![
             vec![("portUnification", "true")],
             vec![("sslQuorum", "true")],
@@ -173,9 +181,9 @@ fn steps(protection: Protection) -> Vec<Step> {
     [on, off].concat()
 }
 
-fn roll(name: &str, protection: Protection, voters: [Subject; 3]) {
-    let (mut ensemble, secrets) = Secrets::prepare(name, Plan::new(&voters, &[]), protection);
-    if protection == Protection::Kerberos {
+fn toggle_security(name: &str, security: Protection, voters: [Subject; 3]) {
+    let (mut ensemble, secrets) = Secrets::prepare(name, Plan::new(&voters, &[]), security);
+    if security == Protection::Kerberos {
         for index in 0..3 {
             secrets.set(
                 &mut ensemble,
@@ -187,11 +195,13 @@ fn roll(name: &str, protection: Protection, voters: [Subject; 3]) {
     ensemble.start_led_by(2);
     let load = RecordedLoad::begin(&ensemble.addresses(), &light_load());
     load.wait_for(100, "all members serve");
-    for step in steps(protection) {
+    for step in steps(security) {
         println!("  {step:?}");
         for index in ensemble.all_members() {
             ensemble.terminate(index);
-            step.iter().for_each(|line| secrets.set(&mut ensemble, index, *line));
+            for line in &step {
+                secrets.set(&mut ensemble, index, *line);
+            }
             ensemble.start(index);
             ensemble.wait_for_leader();
             // Otherwise the next restart could break the quorum.
@@ -204,7 +214,7 @@ fn roll(name: &str, protection: Protection, voters: [Subject; 3]) {
     assert_consistent(&ensemble, load);
 }
 
-cases!(rolling_restarts_enable_and_disable_security, roll, {
+cases!(rolling_restarts_enable_and_disable_security, toggle_security, {
     digest_all_oxkeeper(Protection::Digest, [ours(); 3]),
     #[ignore = "soak"]
     tls_java39_oxkeeper_led_by_oxkeeper(Protection::Tls, [Java39, ours(), ours()]),
@@ -227,7 +237,7 @@ cases!(rolling_restarts_enable_and_disable_security, roll, {
 /// With a secret in `oxkeeper.session.secretFile`, a session moves between the members, and its id
 /// is not enough to take it over.
 #[test]
-fn sessions_with_a_secret_move_and_cannot_be_guessed() {
+fn session_passwords_from_a_secret_file_work_on_all_members_and_cannot_be_guessed() {
     let files = TemporaryDirectory::new();
     let secret = files.path.join("session.secret");
     std::fs::write(&secret, "f2a1c4d6e8b90713f2a1c4d6e8b90713\n").expect("a secret");
@@ -267,7 +277,7 @@ fn sessions_with_a_secret_move_and_cannot_be_guessed() {
 /// What a member logs of a connection without TLS to a port that takes nothing else.
 const BLOCKED: &str = "Blocked insecure connection attempt";
 
-/// Sends a request of HTTP to the election port, closes a connection without a word, and leaves one
+/// Sends an HTTP request to the election port, closes a connection without data, and leaves one
 /// silent.
 fn connect_without_tls(name: &str, subject: Subject) {
     let plan =
@@ -299,7 +309,7 @@ enum Fault {
     WrongPassword,
     /// It speaks no TLS.
     NoTls,
-    /// Its certificate is of an authority that nobody trusts.
+    /// Its certificate is of a CA that nobody trusts.
     UntrustedCa,
     /// Its certificate is for another address.
     WrongHost,
@@ -308,19 +318,19 @@ enum Fault {
 }
 
 fn prepare_for(name: &str, fault: Fault, voters: [Subject; 2]) -> (Ensemble, Secrets) {
-    let protection = match fault {
+    let security = match fault {
         Fault::WrongPassword => Protection::Digest,
         Fault::UnknownPrincipal => Protection::Kerberos,
         Fault::NoTls | Fault::UntrustedCa | Fault::WrongHost => Protection::Tls,
     };
     let plan = Plan::new(&[voters[0], voters[1], ours()], &[]);
-    let (mut ensemble, secrets) = Secrets::prepare(name, plan, protection);
-    secrets.protect(&mut ensemble, protection);
+    let (mut ensemble, secrets) = Secrets::prepare(name, plan, security);
+    secrets.protect(&mut ensemble, security);
     (ensemble, secrets)
 }
 
 /// Gives the third member this fault.
-fn inflict(fault: Fault, ensemble: &mut Ensemble, secrets: &Secrets) {
+fn inject(fault: Fault, ensemble: &mut Ensemble, secrets: &Secrets) {
     match fault {
         Fault::WrongPassword => {
             std::fs::write(secrets.path("jaas3.conf"), digest_login("guess")).expect("a JAAS file")
@@ -346,9 +356,9 @@ fn inflict(fault: Fault, ensemble: &mut Ensemble, secrets: &Secrets) {
 }
 
 /// Two members serve, and a third one is refused.
-fn refuse(name: &str, fault: Fault, voters: [Subject; 2]) {
+fn join_with_fault(name: &str, fault: Fault, voters: [Subject; 2]) {
     let (mut ensemble, secrets) = prepare_for(name, fault, voters);
-    inflict(fault, &mut ensemble, &secrets);
+    inject(fault, &mut ensemble, &secrets);
     ensemble.spawn(0);
     ensemble.spawn(1);
     ensemble.wait_until_serving(0);
@@ -356,7 +366,7 @@ fn refuse(name: &str, fault: Fault, voters: [Subject; 2]) {
     let leader = ensemble.wait_for_leader_among(&[0, 1]);
     let load = RecordedLoad::begin(&ensemble.addresses()[..2], &Shape::default());
     load.wait_for(100, "two members serve");
-    let mark = ensemble.log_positions();
+    let positions = ensemble.log_positions();
     ensemble.spawn(2);
     let expected = match fault {
         Fault::WrongPassword | Fault::UnknownPrincipal => "ailed to authenticate",
@@ -364,7 +374,7 @@ fn refuse(name: &str, fault: Fault, voters: [Subject; 2]) {
         Fault::UntrustedCa | Fault::WrongHost => "ertificate",
     };
     ensemble.members[1].server.wait_until(format!("{expected:?} in a log"), || {
-        (0..2).any(|index| ensemble.log_since(index, &mark).contains(expected))
+        (0..2).any(|index| ensemble.log_since(index, &positions).contains(expected))
     });
     load.wait_for(500, "a third member is refused");
     assert_eq!(ensemble.mode(2), None, "it does not serve");
@@ -373,7 +383,7 @@ fn refuse(name: &str, fault: Fault, voters: [Subject; 2]) {
     assert_consistent(&ensemble, load);
 }
 
-cases!(a_member_with_invalid_credentials_is_refused, refuse, {
+cases!(a_member_with_invalid_credentials_is_refused, join_with_fault, {
     wrong_password_in_mixed_ensemble(Fault::WrongPassword, [Java39, ours()]),
     untrusted_ca_in_oxkeeper_ensemble(Fault::UntrustedCa, [ours(); 2]),
     wrong_host_in_oxkeeper_ensemble(Fault::WrongHost, [ours(); 2]),
@@ -397,7 +407,7 @@ fn reload_with_fault(name: &str, fault: Fault, leader: Subject) {
     let (mut ensemble, secrets) = prepare_for(name, fault, [ours(), leader]);
     ensemble.start_led_by(1);
     reload(&ensemble.members[2].server);
-    inflict(fault, &mut ensemble, &secrets);
+    inject(fault, &mut ensemble, &secrets);
     let outcome = try_reload(ensemble.members[2].server.process_id());
     let is_refused = outcome.errors.contains("cannot join the leader");
     assert!(outcome.code == Some(BROKEN) && is_refused, "{name}: {outcome:?}");

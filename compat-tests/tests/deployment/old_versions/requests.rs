@@ -12,40 +12,41 @@ const CONTAINER: i32 = 4;
 const WITH_TTL: i32 = 5;
 const STAT_BYTES: usize = 68;
 
-pub fn container(path: &str) -> Request {
+pub fn create_container(path: &str) -> Request {
     request::create_as(op::CREATE_CONTAINER, path, Some(b""), &open(), CONTAINER)
 }
 
 /// Writes what every version knows below `root`: multis, ephemerals and ACLs.
-pub fn write_classic(address: SocketAddr, root: &str) {
-    let at = |name: &str| format!("{root}/{name}");
+pub fn write_with_3_4_requests(address: SocketAddr, root: &str) {
+    let child = |name: &str| format!("{root}/{name}");
     let mut client = Client::connect(address);
     let read_and_admin = [acl(17, "world", "anyone"), acl(31, "ip", "192.0.2.1")];
     let multi = [
-        request::create(&at("multi"), "1"),
-        request::check(&at("multi"), 0),
-        request::set_data(&at("multi"), Some(b"2"), 0),
-        request::create_flags(&at("ephemeral"), EPHEMERAL),
-        request::delete(&at("deleted"), -1),
+        request::create(&child("multi"), "1"),
+        request::check(&child("multi"), 0),
+        request::set_data(&child("multi"), Some(b"2"), 0),
+        request::create_flags(&child("ephemeral"), EPHEMERAL),
+        request::delete(&child("deleted"), -1),
     ];
-    let failing = [request::create(&at("never"), ""), request::check(root, 99)];
+    let failing = [request::create(&child("never"), ""), request::check(root, 99)];
     client.call_all_ok(&[
         request::create(root, ""),
-        request::create(&at("deleted"), ""),
+        request::create(&child("deleted"), ""),
         request::multi(op::MULTI, &multi),
-        request::create_acl(&at("protected"), &read_and_admin),
-        request::set_acl(&at("multi"), &read_and_admin, 0),
+        request::create_acl(&child("protected"), &read_and_admin),
+        request::set_acl(&child("multi"), &read_and_admin, 0),
     ]);
     client.call(&request::multi(op::MULTI, &failing));
-    assert!(client.exists(&at("ephemeral")) && !client.exists(&at("never")));
-    assert_eq!(client.call(&request::set_data(&at("protected"), None, -1)).error, NO_AUTH);
+    assert!(client.exists(&child("ephemeral")) && !client.exists(&child("never")));
+    assert_eq!(client.call(&request::set_data(&child("protected"), None, -1)).error, NO_AUTH);
     client.close();
 }
 
-/// Sends `create2`, alone and in a multi, to a server of ours. Each reply must have its Stat.
+/// Sends `create2`, alone and in a multi, to an Oxkeeper server. Each reply must have its Stat.
 pub fn write_create2(address: SocketAddr, root: &str) {
     let mut client = Client::connect(address);
-    let (first, second) = (format!("{root}/first"), format!("{root}/second"));
+    let first = format!("{root}/first");
+    let second = format!("{root}/second");
     let multi = [request::create2(&first, "1"), request::create(&second, "2")];
     let replies = client.call_all_ok(&[
         request::create2(root, "x"),
@@ -66,23 +67,23 @@ pub fn write_create2(address: SocketAddr, root: &str) {
     client.close();
 }
 
-/// Sends containers and TTL nodes to a server of ours. With 3.4 they must be refused, in their
+/// Sends containers and TTL nodes to an Oxkeeper server. With 3.4 they must be refused, in their
 /// turn and without closing the connection.
 pub fn write_containers(address: SocketAddr, root: &str, is_3_4: bool) {
-    let at = |name: &str| format!("{root}/{name}");
+    let child = |name: &str| format!("{root}/{name}");
     let mut client = Client::connect(address);
-    let multi = [request::create(&at("beside"), ""), container(&at("in-multi"))];
+    let multi = [request::create(&child("beside"), ""), create_container(&child("in-multi"))];
     let replies = client.call_all(&[
         request::create(root, ""),
-        container(&at("container")),
-        request::create_ttl(&at("ttl"), &open(), WITH_TTL, 3_600_000),
+        create_container(&child("container")),
+        request::create_ttl(&child("ttl"), &open(), WITH_TTL, 3_600_000),
         request::multi(op::MULTI, &multi),
-        request::create(&at("after"), ""),
+        request::create(&child("after"), ""),
     ]);
     let error = if is_3_4 { UNIMPLEMENTED } else { 0 };
     let errors: Vec<i32> = replies.iter().map(|reply| reply.error).collect();
     assert_eq!(errors, [0, error, error, error, 0]);
-    assert_eq!(client.exists(&at("beside")), !is_3_4);
+    assert_eq!(client.exists(&child("beside")), !is_3_4);
     client.close();
 }
 
