@@ -38,7 +38,7 @@ fn kill_members_under_load(name: &str, voters: &[Subject], observers: &[Subject]
         };
         assert_eq!(ensemble.mode(index), Some(expected), "{}", ensemble.modes());
     }
-    let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
+    let load = crate::start_load(&ensemble);
     load.wait_for(300, "all members serve");
 
     kill_after_logging(&mut ensemble, 0, "follower");

@@ -9,7 +9,7 @@ use std::process::Command;
 use std::sync::LazyLock;
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape, missing_on};
+use oxkeeper_compat_tests::chronicle::missing_on;
 use oxkeeper_compat_tests::client::{Client, Reply};
 use oxkeeper_compat_tests::connection::{Connect, Connection, ReceiveError};
 use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, POLL, Plan, Site, Synchronisation, ours};
@@ -110,7 +110,7 @@ fn run_with_non_serving_leader(name: &str, voters: [Subject; 3]) {
     let mut ensemble = start_with_non_serving_leader(name, voters);
     // A new Java leader updates its AdminServer later than its followers do.
     assert_eq!(probe_non_serving_leader(&ensemble, 2), expected, "{name}");
-    let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
+    let load = crate::start_load(&ensemble);
     load.wait_for(200, "the followers accept clients");
     // A follower that becomes the leader closes its client port.
     ensemble.kill(2);
@@ -237,7 +237,7 @@ fn run_with_observer_masters(name: &str, voters: [Subject; 3], observers: &[Subj
         "no observer follows the leader"
     );
     println!("  fed by {masters:?}");
-    let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
+    let load = crate::start_load(&ensemble);
     load.wait_for(300, "all members serve");
 
     // An observer master dies: the other follower replaces it.
@@ -416,7 +416,7 @@ fn run_with_unreachable_addresses(name: &str, voters: [Subject; 3]) {
     plan.options = plan.options.property("zookeeper.multiAddress.enabled", "true");
     let mut ensemble = Ensemble::new(name, &plan);
     ensemble.start_led_by(2);
-    let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
+    let load = crate::start_load(&ensemble);
     load.wait_for(200, "all members serve");
     ensemble.kill(2);
     load.wait_for(100, "the leader is killed");
@@ -463,7 +463,7 @@ fn run_with_unresponsive_address(name: &str, voters: [Subject; 2]) {
     ensemble.start_all();
     assert_eq!(ensemble.wait_for_leader(), 1, "the higher number wins");
     ensemble.wait_until_serving(0);
-    let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
+    let load = crate::start_load(&ensemble);
     load.wait_for(200, "both members serve");
     assert_consistent(&ensemble, load);
 }
@@ -567,7 +567,7 @@ fn roll_over(name: &str, voters: &[Subject]) {
     let mut ensemble = Ensemble::new(name, &plan);
     let last = voters.len() - 1;
     ensemble.start_led_by(last);
-    let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
+    let load = crate::start_load(&ensemble);
     let wait_for_epochs = |ensemble: &Ensemble, more: i64, why: &str| {
         let first = POLL.for_some("an epoch", || epoch(ensemble, last));
         POLL.for_some(why, || epoch(ensemble, last).filter(|epoch| *epoch >= first + more));
