@@ -1,5 +1,5 @@
 //! The command line: `oxkeeper-bench compare | ensemble | elections | tls | shapes | document |
-//! counts | growth | slow-disk | peers | page | load | storm | echo`.
+//! counts | growth | slow-disk | page | load | storm | echo`.
 
 use crate::compare::{self, Settings};
 use crate::counts;
@@ -9,22 +9,22 @@ use crate::endpoint::{Endpoint, client_context};
 use crate::frame::op;
 use crate::growth;
 use crate::page;
-use crate::peers;
 use crate::pool::{Opening, Pace, Pool, Stop};
-use crate::report::{Document, SERVERS, Subject, TRIOS, brief_head};
+use crate::report::{self, Samples};
 use crate::secured;
 use crate::server::{self, Kind, Scratch};
 use crate::shapes::{self, SHAPES};
 use crate::slow_disk;
 use crate::source::{self, Creates, Source};
 use crate::trio;
-use crate::workload::{OVER_TLS, Workload};
+use crate::workload::{ENSEMBLES, OVER_TLS, WORKLOADS, Workload};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{fs, io};
 
 const HELP: &str = "\
 oxkeeper-bench compare [workload...] [options]   measures servers in turn and compares with the expected results
@@ -35,7 +35,7 @@ oxkeeper-bench compare [workload...] [options]   measures servers in turn and co
   --alternations N      --heavy-alternations N      --seconds S      --warm S
   --heap SIZE           of Java (default 4g; collector G1)
   --directory DIR       parent of the servers' data (default: the system's temporary directory)
-  --write FILE          update the measured workloads in this document
+  --write FILE          update the measured workloads in this document; their samples are saved in FILE.samples
   --brief               prints one row for each workload, and the details to standard error
 oxkeeper-bench ensemble [workload...] [options]  the same with ensembles of three servers; options as above, except
                         --quick (3 alternations of 1 s, one of the heavy ones) and --heap (depends on the size of the tree)
@@ -47,7 +47,7 @@ oxkeeper-bench elections [event...] [options]    measures what clients of the ot
   --znodes N            size of the tree (default 0)    --tree DIR    keeps this tree for the next run
   --rest S              clients rest between their writes (default 0), for a run of hours beside other work
 oxkeeper-bench tls [workload...] [options]       Java 3.9.6 and ours over TLS, and our plain port; options as for compare;
-                        --servers has no echo, and --write replaces the whole file
+                        --servers has no echo
   --connections N       of reconnect and idle (default 10,000)
 oxkeeper-bench shapes [shape...] [options]       measures CPU time and memory under the loads of real programs and careless clients
   --servers LIST        (default java-3.9.6,oxkeeper,echo)    --oxkeeper, --directory as above
@@ -55,18 +55,17 @@ oxkeeper-bench shapes [shape...] [options]       measures CPU time and memory un
   --seconds S           of repeated acts (default 2)          --limit S     of a careless act on Java (default 6); all else has 6 times as long
   --heap SIZE           of Java (default: no flags)           --warm S      of one Java server, twice for three (default 20)
   --brief               prints the expected results to standard error
-oxkeeper-bench document [ensemble] --write FILE  format the document again, without measuring
+oxkeeper-bench document [ensemble|tls] --write FILE  render the document from its saved samples, without measuring
 oxkeeper-bench counts [--against FILE] [--write FILE]   counts the server's user instructions for an operation, under valgrind
   --clickhouse          counts without and with oxkeeper.clickhouse.enabled, and fails above 2 % more
-  --reactors LIST       counts atomic instructions instead, with these numbers of reactors (for instance 2,4,8)
 oxkeeper-bench growth [--znodes N]               grows a tree, and serves, snapshots and restarts it after each step (default 1000000)
 oxkeeper-bench slow-disk [scenario...] [options] three servers on modelled slow disks: one rejoins (rejoin), is needed for
                         the quorum (quorum), or all write snapshots under load (latency); needs a C compiler
   --disks LIST          of MS or MS:MBPS, the fsync delay and the throughput cap (default 2,10,2:125,10:125)
   --servers LIST        (default java-3.9.6,oxkeeper)   --seconds S   of latency (default 50)   --oxkeeper, --directory as above
-oxkeeper-bench peers --etcd PROGRAM --etcd-benchmark PROGRAM   measures etcd beside Java and Oxkeeper, with one and three members
 oxkeeper-bench page [part...] [options]          writes the figures of docs/performance.md and docs/reference/benchmarks.md;
-                        parts: standalone, ensemble, memory, slow-disk, failover; --oxkeeper, --directory, --etcd* as above
+                        parts: standalone, ensemble, memory, slow-disk, failover; --oxkeeper, --directory as above
+  --etcd PROGRAM        --etcd-benchmark PROGRAM
   --results DIR         keeps the samples (default target/bench/page)    --render   writes the pages from them, without measuring
   --limit S             repeats no sample after this time (default 690)  --quick    a short trial that writes to DIR/quick only
 oxkeeper-bench load --address A:P [options]      run one load on any server
@@ -86,8 +85,8 @@ pub fn main(arguments: &[String]) -> ExitCode {
                 println!("{}", help());
                 Ok(())
             }
-            "compare" => run_compare(&options, &SERVERS),
-            "ensemble" => run_compare(&options, &TRIOS),
+            "compare" => run_compare(&options, false),
+            "ensemble" => run_compare(&options, true),
             "elections" => run_elections(&options),
             "tls" => run_secured(&options),
             "shapes" => shapes::run(&options),
@@ -95,7 +94,6 @@ pub fn main(arguments: &[String]) -> ExitCode {
             "counts" => counts::run(&options),
             "growth" => growth::run(&options),
             "slow-disk" => slow_disk::run(&options),
-            "peers" => peers::run(&options),
             "page" => page::run(&options),
             "load" => run_load(&options),
             "storm" => run_storm(&options),
@@ -115,9 +113,7 @@ pub fn main(arguments: &[String]) -> ExitCode {
 
 fn help() -> String {
     let mut text = HELP.to_string();
-    for (name, workloads) in
-        [("compare", SERVERS.workloads), ("ensemble", TRIOS.workloads), ("tls", OVER_TLS)]
-    {
+    for (name, workloads) in [("compare", WORKLOADS), ("ensemble", ENSEMBLES), ("tls", OVER_TLS)] {
         text.push_str(&format!("\nworkloads of {name}:\n"));
         for workload in workloads {
             let note = if workload.work.is_optional() { " (only if named)" } else { "" };
@@ -138,7 +134,6 @@ const FLAGS: [&str; 5] = ["quick", "render", "brief", "help", "clickhouse"];
 const VALUES: &[&str] = &[
     "etcd",
     "etcd-benchmark",
-    "reactors",
     "against",
     "servers",
     "oxkeeper",
@@ -285,25 +280,37 @@ pub(crate) fn oxkeeper(options: &Options) -> PathBuf {
 /// need.
 pub(crate) fn scratch(options: &Options) -> Result<Scratch, String> {
     let directory = directory(options);
-    std::fs::create_dir_all(&directory)
-        .map_err(|error| format!("{}: {error}", directory.display()))?;
+    fs::create_dir_all(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
     Scratch::new(&directory).map_err(|error| error.to_string())
 }
 
-fn print_head(options: &Options, conditions: &str, yardstick: &str) {
-    println!("{conditions}");
+/// Runs a comparison, and reports each workload at once, so that an interrupted run keeps its results.
+fn report_comparison(
+    options: &Options,
+    conditions: &str,
+    ceiling: &str,
+    run: impl FnOnce(&mut dyn FnMut(&Workload, &Samples)) -> io::Result<()>,
+) -> Result<(), String> {
+    println!("{conditions}\n");
     if options.flag("brief") {
-        println!("{}", brief_head(yardstick));
+        println!("{}", report::brief_header(ceiling));
     }
-}
-
-fn print_outcome(options: &Options, section: &str, row: &str) {
-    if options.flag("brief") {
-        eprintln!("{section}");
-        println!("{row}");
-    } else {
-        println!("{section}");
-    }
+    let mut result = Ok(());
+    run(&mut |workload, samples| {
+        if options.flag("brief") {
+            eprintln!("{}\n", samples.section(workload));
+            println!("{}", samples.brief_row(workload, ceiling));
+        } else {
+            println!("{}\n", samples.section(workload));
+        }
+        if let Some(path) = options.text("write")
+            && let Err(error) = save_workload(path, workload, samples.clone(), conditions)
+        {
+            result = Err(format!("{path}: {error}"));
+        }
+    })
+    .map_err(|error| error.to_string())?;
+    result
 }
 
 fn run_secured(options: &Options) -> Result<(), String> {
@@ -312,25 +319,11 @@ fn run_secured(options: &Options) -> Result<(), String> {
     if settings.servers.iter().any(Kind::is_echo) {
         return Err("the echo server has no TLS".into());
     }
-    let mut text = conditions(&settings, false, options.text("heap").unwrap_or("4g"))?;
-    print_head(options, &text, "the plain port");
-    let mut failure = None;
-    let done = |outcome: &compare::Outcome| {
-        let section = secured::section(outcome);
-        print_outcome(options, &section, &outcome.brief_row(secured::PLAIN));
-        text.push_str(&format!("\n{section}"));
-        if let Some(path) = options.text("write")
-            && let Err(error) = std::fs::write(path, &text)
-        {
-            failure = Some(format!("{path}: {error}"));
-        }
-    };
-    secured::run(&settings, done).map_err(|error| error.to_string())?;
-    failure.map_or(Ok(()), Err)
+    let conditions = conditions(&settings, false, options.text("heap").unwrap_or("4g"))?;
+    report_comparison(options, &conditions, report::PLAINTEXT, |done| secured::run(&settings, done))
 }
 
-fn run_compare(options: &Options, subject: &'static Subject) -> Result<(), String> {
-    let of_three = std::ptr::eq(subject, &TRIOS);
+fn run_compare(options: &Options, of_three: bool) -> Result<(), String> {
     let scratch = scratch(options)?;
     let servers = if options.text("servers").is_some() || oxkeeper(options).is_file() {
         "java-3.8.0,oxkeeper,echo"
@@ -340,7 +333,7 @@ fn run_compare(options: &Options, subject: &'static Subject) -> Result<(), Strin
     };
     let settings = settings(
         options,
-        subject.workloads,
+        if of_three { ENSEMBLES } else { WORKLOADS },
         servers,
         if of_three { (3, 1.0) } else { (5, 0.5) },
         &scratch,
@@ -353,20 +346,9 @@ fn run_compare(options: &Options, subject: &'static Subject) -> Result<(), Strin
     let heap =
         if of_three { "depending on the tree" } else { options.text("heap").unwrap_or("4g") };
     let conditions = conditions(&settings, of_three, heap)?;
-    print_head(options, &conditions, "echo");
-    let document = options.text("write").map(Path::new);
-    let mut failure = None;
-    let done = |outcome: &compare::Outcome| {
-        print_outcome(options, &outcome.section(), &outcome.brief_row("echo"));
-        if let Some(path) = document
-            && let Err(error) = write_document(path, subject, outcome, &conditions)
-        {
-            failure = Some(format!("{}: {error}", path.display()));
-        }
-    };
-    let run = if of_three { trio::run(&settings, done) } else { compare::run(&settings, done) };
-    run.map_err(|error| error.to_string())?;
-    failure.map_or(Ok(()), Err)
+    report_comparison(options, &conditions, "echo", |done| {
+        if of_three { trio::run(&settings, done) } else { compare::run(&settings, done) }
+    })
 }
 
 fn run_elections(options: &Options) -> Result<(), String> {
@@ -405,28 +387,50 @@ fn run_elections(options: &Options) -> Result<(), String> {
 
 fn run_document(options: &Options) -> Result<(), String> {
     let path = options.text("write").ok_or("--write is missing")?;
-    let subject =
-        if options.words.iter().any(|word| word == "ensemble") { &TRIOS } else { &SERVERS };
-    let document = Document::parse(subject, &std::fs::read_to_string(path).unwrap_or_default());
-    std::fs::write(path, document.text()).map_err(|error| format!("{path}: {error}"))
+    let workloads = match options.words.first().map(String::as_str) {
+        Some("ensemble") => ENSEMBLES,
+        Some("tls") => OVER_TLS,
+        _ => WORKLOADS,
+    };
+    update_document(path, workloads).map_err(|error| format!("{path}: {error}"))
 }
 
-/// Updates the document after each workload, so that an interrupted run keeps its results.
-fn write_document(
-    path: &Path,
-    subject: &'static Subject,
-    outcome: &compare::Outcome,
+fn samples_path(document: &str, workload: &Workload) -> PathBuf {
+    format!("{document}.samples/{}.tsv", workload.key).into()
+}
+
+fn save_workload(
+    document: &str,
+    workload: &Workload,
+    mut samples: Samples,
     conditions: &str,
-) -> std::io::Result<()> {
-    let mut document = Document::parse(subject, &std::fs::read_to_string(path).unwrap_or_default());
-    document.put(outcome, conditions);
-    std::fs::write(path, document.text())
+) -> io::Result<()> {
+    let path = samples_path(document, workload);
+    fs::create_dir_all(path.parent().expect("a directory"))?;
+    samples.conditions.push(conditions.to_owned());
+    samples.save(&path)?;
+    update_document(document, std::slice::from_ref(workload))
+}
+
+/// Renders the sections of the workloads that have saved samples, and keeps all other text.
+fn update_document(path: &str, workloads: &[Workload]) -> io::Result<()> {
+    let mut document = if fs::exists(path)? {
+        fs::read_to_string(path)?
+    } else {
+        "# Benchmark results\n".to_owned()
+    };
+    for workload in workloads.iter().filter(|workload| samples_path(path, workload).exists()) {
+        let mut samples = Samples::default();
+        samples.load(&samples_path(path, workload))?;
+        report::replace_section(&mut document, workload.key, &samples.section(workload));
+    }
+    fs::write(path, document)
 }
 
 /// Describes the machine and the settings in one line.
 fn conditions(settings: &Settings, of_three: bool, heap: &str) -> Result<String, String> {
     Ok(format!(
-        "{}; {} alternations ({} of the heavy workloads) of {:?}.\n",
+        "{}; {} alternations ({} of the heavy workloads) of {:?}.",
         machine(&settings.servers, Some(heap), settings.warm_up, &settings.directory, of_three)?,
         settings.alternations,
         settings.heavy_alternations,
@@ -442,12 +446,12 @@ pub(crate) fn machine(
     directory: &Path,
     of_three: bool,
 ) -> Result<String, String> {
-    let wrong = |error: std::io::Error| format!("{}: {error}", directory.display());
+    let wrong = |error: io::Error| format!("{}: {error}", directory.display());
     let sync = server::disk_sync_p50(directory).map_err(wrong)?;
     let three = if of_three {
         let times =
             server::disk_syncs_of_three(directory, Duration::from_secs(5)).map_err(wrong)?;
-        let millis = |fraction| times.quantile(fraction) as f64 / 1e6;
+        let millis = |fraction| times.quantile_us(fraction) / 1e3;
         format!(
             "; of 16 KB in three files at once, without other load, p50 {:.2} ms, p99 {:.1} ms, \
              p99.9 {:.1} ms",
@@ -461,7 +465,7 @@ pub(crate) fn machine(
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
     // The servers inherit the variable.
     let reactors = std::env::var("OXKEEPER_REACTORS").unwrap_or_else(|_| cores.to_string());
-    let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+    let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     let java = if servers.iter().any(Kind::is_java) {
         let version = java_version().map_err(|error| format!("java: {error}"))?;
         let flags = heap.map_or("default flags".to_string(), |heap| format!("-Xmx{heap}, G1"));
@@ -480,7 +484,7 @@ pub(crate) fn machine(
     ))
 }
 
-pub(crate) fn java_version() -> std::io::Result<String> {
+pub(crate) fn java_version() -> io::Result<String> {
     let output = Command::new("java").arg("-version").output()?;
     Ok(String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or_default().to_string())
 }
@@ -515,7 +519,7 @@ fn civil(days: i64) -> (i64, i64, i64) {
 }
 
 fn run_load(options: &Options) -> Result<(), String> {
-    let text = |error: std::io::Error| error.to_string();
+    let text = |error: io::Error| error.to_string();
     let data = vec![b'x'; options.value("bytes", 100)?];
     let parent = options.text("path").unwrap_or("/bench");
     let opening = Opening {
@@ -561,7 +565,7 @@ fn run_load(options: &Options) -> Result<(), String> {
     let report = pool
         .run(&mut *source, pace, Stop::After(options.seconds("seconds", 5.0)?))
         .map_err(text)?;
-    let micros = |fraction| report.latency.quantile(fraction) as f64 / 1e3;
+    let micros = |fraction| report.latency.quantile_us(fraction);
     println!(
         "{:.0} ops/s; p50 {:.0} us, p99 {:.0} us, p99.9 {:.0} us, max {:.0} us; errors {} (last \
          {}); generator CPU {:.2} us/op",
@@ -569,7 +573,7 @@ fn run_load(options: &Options) -> Result<(), String> {
         micros(0.5),
         micros(0.99),
         micros(0.999),
-        report.latency.max() as f64 / 1e3,
+        report.latency.quantile_us(1.0),
         report.errors,
         report.last_error,
         report.generator_cpu.as_secs_f64() * 1e6 / report.completed.max(1) as f64,

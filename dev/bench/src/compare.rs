@@ -9,6 +9,7 @@ use crate::crew::Crew;
 use crate::endpoint::Endpoint;
 use crate::frame::{self, op};
 use crate::pool::{self, LoadReport, Opening, Pace, Pool, Stop};
+use crate::report::{REPEATED_BASELINE, Sample, Samples};
 use crate::server::{self, BlockingSession, Kind, Scratch, Server};
 use crate::source::{self, Creates, NAME_BYTES, Source};
 use crate::standstill;
@@ -47,25 +48,8 @@ pub struct Settings {
     pub connections: Option<usize>,
 }
 
-/// The numbers of one measurement.
-pub type Sample = Vec<(Metric, f64)>;
-
-/// All measurements of one workload on one server in order, including failures.
-pub struct Series {
-    pub server: String,
-    pub samples: Vec<Result<Sample, String>>,
-}
-
-/// One workload on all servers. The baseline (the first Java server, else the first server) has a
-/// second series.
-pub struct Outcome {
-    pub workload: &'static Workload,
-    pub series: Vec<Series>,
-    pub again: Option<Series>,
-}
-
 /// Runs all workloads and calls `done` after each.
-pub fn run(settings: &Settings, mut done: impl FnMut(&Outcome)) -> io::Result<()> {
+pub fn run(settings: &Settings, mut done: impl FnMut(&Workload, &Samples)) -> io::Result<()> {
     let shares = |workload: &&&'static Workload| workload.work.shares_server();
     if settings.workloads.iter().any(|workload| workload.work.shares_server()) {
         let mut standing = Vec::new();
@@ -86,12 +70,12 @@ pub fn run(settings: &Settings, mut done: impl FnMut(&Outcome)) -> io::Result<()
         }
         let mut creations = 0;
         for workload in settings.workloads.iter().filter(shares) {
-            let outcome = alternate(settings, workload, |index| {
+            let samples = alternate(settings, workload, |index| {
                 let server = &standing[index];
                 creations += 1;
                 measure_shared(server, workload.work, settings.duration, creations)
             });
-            done(&outcome);
+            done(workload, &samples);
         }
     }
     let mut prepared = None;
@@ -104,7 +88,7 @@ pub fn run(settings: &Settings, mut done: impl FnMut(&Outcome)) -> io::Result<()
                 settings.servers.iter().find(|kind| !kind.is_echo()).expect("a server with a tree");
             prepared = Some(prepare_directory(maker, settings, znodes, transactions)?);
         }
-        let outcome = alternate(settings, workload, |index| {
+        let samples = alternate(settings, workload, |index| {
             let kind = &settings.servers[index];
             match workload.work {
                 Work::Fill { znodes } => measure_fill(kind, settings, znodes),
@@ -116,7 +100,7 @@ pub fn run(settings: &Settings, mut done: impl FnMut(&Outcome)) -> io::Result<()
                 _ => unreachable!("runs on the standing servers"),
             }
         });
-        done(&outcome);
+        done(workload, &samples);
     }
     Ok(())
 }
@@ -124,8 +108,8 @@ pub fn run(settings: &Settings, mut done: impl FnMut(&Outcome)) -> io::Result<()
 pub(crate) fn alternate(
     settings: &Settings,
     workload: &'static Workload,
-    mut measure: impl FnMut(usize) -> io::Result<Sample>,
-) -> Outcome {
+    measure: impl FnMut(usize) -> io::Result<Sample>,
+) -> Samples {
     let suited = |index: &usize| workload.work.suits_echo() || !settings.servers[*index].is_echo();
     let order: Vec<usize> = (0..settings.servers.len()).filter(suited).collect();
     let baseline = order
@@ -133,38 +117,32 @@ pub(crate) fn alternate(
         .copied()
         .find(|index| settings.servers[*index].is_java())
         .or(order.first().copied());
-    let mut series: Vec<Series> = order
-        .iter()
-        .map(|index| Series { server: settings.servers[*index].name(), samples: Vec::new() })
-        .collect();
-    let mut again = Series { server: String::new(), samples: Vec::new() };
-    let times =
+    let targets: Vec<_> =
+        order.iter().map(|index| (settings.servers[*index].name(), *index)).collect();
+    let repeated = baseline.filter(|_| !workload.work.is_heavy());
+    measure_rounds(settings, workload, &targets, repeated, measure)
+}
+
+/// Measures the named targets in turn, starting with another one in each round, and then `repeated`.
+pub(crate) fn measure_rounds<T: Copy>(
+    settings: &Settings,
+    workload: &Workload,
+    targets: &[(String, T)],
+    repeated: Option<T>,
+    mut measure: impl FnMut(T) -> io::Result<Sample>,
+) -> Samples {
+    let rounds =
         if workload.work.is_heavy() { settings.heavy_alternations } else { settings.alternations };
-    let mut once = |index: usize| {
-        let sample = measure(index).map_err(|error| error.to_string());
-        let values = match &sample {
-            Ok(sample) => sample
-                .iter()
-                .map(|(metric, value)| format!("{} {value:.1}", metric.title()))
-                .collect::<Vec<_>>(),
-            Err(error) => vec![error.clone()],
-        };
-        eprintln!("{} {}: {}", workload.key, settings.servers[index].name(), values.join(", "));
-        sample
-    };
-    for turn in 0..times {
-        for step in 0..order.len() {
-            let place = (turn + step) % order.len();
-            series[place].samples.push(once(order[place]));
+    let mut samples = Samples::default();
+    for round in 0..rounds {
+        for (name, target) in targets.iter().cycle().skip(round).take(targets.len()) {
+            samples.record(workload.key, name, measure(*target));
         }
-        if let Some(baseline) = baseline
-            && !workload.work.is_heavy()
-        {
-            again.server = settings.servers[baseline].name();
-            again.samples.push(once(baseline));
+        if let Some(target) = repeated {
+            samples.record(workload.key, REPEATED_BASELINE, measure(target));
         }
     }
-    Outcome { workload, series, again: (!again.samples.is_empty()).then_some(again) }
+    samples
 }
 
 /// Creates the nodes that the loads use.
@@ -349,7 +327,7 @@ fn sample_of(report: &LoadReport, server_cpu: Duration) -> io::Result<Sample> {
         return Err(io::Error::other("no request was answered in time"));
     }
     let per_op = |time: Duration| time.as_secs_f64() * 1e6 / report.completed as f64;
-    let quantile = |fraction| report.latency.quantile(fraction) as f64 / 1e3;
+    let quantile = |fraction| report.latency.quantile_us(fraction);
     Ok(vec![
         (Metric::PerSecond, report.per_second()),
         (Metric::P50Us, quantile(0.5)),
@@ -477,7 +455,7 @@ fn measure_hostile(kind: &Kind, settings: &Settings, sockets: usize) -> io::Resu
             kind.name()
         );
     }
-    let p99 = |report: &LoadReport| report.latency.quantile(0.99) as f64 / 1e3;
+    let p99 = |report: &LoadReport| report.latency.quantile_us(0.99);
     Ok(vec![
         (Metric::Megabytes, peak.saturating_sub(memory) as f64 / MEGABYTE),
         (Metric::P99Us, p99(&during)),

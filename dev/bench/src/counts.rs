@@ -3,16 +3,15 @@
 //!
 //! The server runs as usual, and one load after the other is sent to it. The counts are compared
 //! with those of a file, or written there, or compared with those of a server that offers the
-//! operations of ClickHouse Keeper. `atomics` counts what reactors share.
+//! operations of ClickHouse Keeper.
 
-use crate::atomics;
 use crate::command::Options;
 use crate::compare;
 use crate::frame::{self, op};
 use crate::pool::{Opening, Pace, Pool, Stop};
+use crate::report::table;
 use crate::server::{BlockingSession, Kind, Scratch, Server};
 use crate::source::{self, Creates, Source};
-use std::fmt::Write as _;
 use std::fs;
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
@@ -112,15 +111,6 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     let program =
         fs::canonicalize(&program).map_err(|error| format!("{}: {error}", program.display()))?;
     let directory = options.text("directory").map_or_else(std::env::temp_dir, PathBuf::from);
-    if let Some(list) = options.text("reactors") {
-        let reactors = list
-            .split(',')
-            .map(|count| count.parse().map_err(|_| format!("--reactors {list}: not numbers")));
-        let report =
-            atomics::count(&program, &directory, &reactors.collect::<Result<Vec<usize>, _>>()?);
-        println!("{}", report.map_err(|error| error.to_string())?);
-        return Ok(());
-    }
     let count = |settings| count(&program, &directory, settings).map_err(|e| e.to_string());
     let counts = count("")?;
     if options.flag("clickhouse") {
@@ -141,7 +131,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
 /// Prints the counts, and fails if one has grown by more than so many percent.
 fn report(counts: &Counts, earlier: &Counts, most_percent: f64) -> Result<(), String> {
     let (table, more) = compare_counts(counts, earlier, most_percent);
-    print!("{table}");
+    println!("{table}");
     if more.is_empty() {
         return Ok(());
     }
@@ -151,9 +141,7 @@ fn report(counts: &Counts, earlier: &Counts, most_percent: f64) -> Result<(), St
 type Counts = Vec<(String, f64)>;
 
 fn count(program: &Path, directory: &Path, settings: &str) -> io::Result<Counts> {
-    let options = format!("--separate-threads=yes {WITHOUT_SPINNING}");
-    // The default depends on the number of CPUs.
-    let server = Profiled::start(program, directory, settings, "OXKEEPER_REACTORS=2", &options)?;
+    let server = Profiled::start(program, directory, settings)?;
     let timer_threads = server.timer_threads()?;
     if settings == CLICKHOUSE {
         // A server ignores an option that it does not know.
@@ -185,27 +173,21 @@ fn count(program: &Path, directory: &Path, settings: &str) -> io::Result<Counts>
 }
 
 /// A server under valgrind's callgrind.
-pub(crate) struct Profiled {
-    pub server: Server,
+struct Profiled {
+    server: Server,
     profiles: Scratch,
 }
 
 impl Profiled {
-    /// Starts a server. `settings` are further lines of zoo.cfg, `environment` is of the form
-    /// `NAME=value`, and `options` are further ones of callgrind.
-    pub fn start(
-        program: &Path,
-        directory: &Path,
-        settings: &str,
-        environment: &str,
-        options: &str,
-    ) -> io::Result<Self> {
+    /// Starts a server. `settings` are further lines of zoo.cfg.
+    fn start(program: &Path, directory: &Path, settings: &str) -> io::Result<Self> {
         let profiles = Scratch::new(directory)?;
         // The shell becomes valgrind, and that the server, so all have the same process id.
         let script = profiles.path().join("server");
+        // The default number of reactors depends on the CPUs.
         let text = format!(
-            "#!/bin/sh\nexec env {environment} valgrind --tool=callgrind \
-             --callgrind-out-file='{}' {options} '{}' \"$@\"\n",
+            "#!/bin/sh\nexec env OXKEEPER_REACTORS=2 valgrind --tool=callgrind \
+             --callgrind-out-file='{}' --separate-threads=yes {WITHOUT_SPINNING} '{}' \"$@\"\n",
             profiles.path().join("profile").display(),
             program.display()
         );
@@ -222,7 +204,7 @@ impl Profiled {
     }
 
     /// Gives callgrind a command, and returns the response.
-    pub fn tell(&self, command: &str) -> io::Result<String> {
+    fn tell(&self, command: &str) -> io::Result<String> {
         let output = Command::new("vgdb")
             .arg(format!("--pid={}", self.server.pid()))
             .arg(command)
@@ -237,7 +219,7 @@ impl Profiled {
     }
 
     /// Returns what was counted since the last command: one profile, or one for each thread.
-    pub fn dump(&self) -> io::Result<String> {
+    fn dump(&self) -> io::Result<String> {
         self.tell("dump")?;
         let mut profiles = String::new();
         for entry in fs::read_dir(self.profiles.path())? {
@@ -293,9 +275,9 @@ fn text_of(counts: &Counts) -> String {
     let mut text = "# User instructions of the server for an operation. OXKEEPER_BLESS=1 cargo \
                     xtask bench counts writes this file.\n"
         .to_owned();
-    counts
-        .iter()
-        .for_each(|(key, count)| writeln!(text, "{key} {count:.0}").expect("a string takes all"));
+    for (key, count) in counts {
+        text += &format!("{key} {count:.0}\n");
+    }
     text
 }
 
@@ -314,8 +296,7 @@ fn parse(text: &str) -> Result<Counts, String> {
 
 /// Returns a table, and the loads that need too many more instructions than before.
 fn compare_counts(counts: &Counts, earlier: &Counts, most_percent: f64) -> (String, Vec<String>) {
-    let (column, rule) = if earlier.is_empty() { ("", "") } else { (" before |", "---|") };
-    let mut table = format!("| operation | user instructions |{column}\n|---|---|{rule}\n");
+    let mut rows = Vec::new();
     let mut more = Vec::new();
     for (key, count) in counts {
         let title =
@@ -324,13 +305,12 @@ fn compare_counts(counts: &Counts, earlier: &Counts, most_percent: f64) -> (Stri
         let change = before.map_or(String::new(), |before| {
             format!("{before:.0} ({:+.1} %)", (count / before - 1.0) * 100.0)
         });
-        let cell = if earlier.is_empty() { String::new() } else { format!(" {change} |") };
-        writeln!(table, "| {title} | {count:.0} |{cell}").expect("a string takes all");
+        rows.push((title, vec![format!("{count:.0}"), change.clone()]));
         if before.is_some_and(|before| *count > before * (1.0 + most_percent / 100.0)) {
             more.push(format!("{key} {change}"));
         }
     }
-    (table, more)
+    (table("operation", &["user instructions", "before"], rows), more)
 }
 
 #[cfg(test)]

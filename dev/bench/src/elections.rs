@@ -8,6 +8,7 @@
 use crate::compare;
 use crate::ensemble::{Ensemble, MEMBERS, epoch_at};
 use crate::frame::{self, FrameWriter, ReplyScanner};
+use crate::report::{Sample, Samples};
 use crate::server::{BlockingSession, Kind, Scratch};
 use crate::trio;
 use crate::workload::Metric;
@@ -92,32 +93,16 @@ pub struct Settings {
     pub directory: PathBuf,
 }
 
-/// One round, or all pauses.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Round {
-    sessions: usize,
-    disconnected: usize,
-    longest: Duration,
-    /// Longest wait in the second before.
-    usual: Duration,
-    elections: u64,
-}
-
 /// Runs the events and prints a table. The ensembles of all servers take turns in each round.
 pub fn run(settings: &Settings) -> io::Result<()> {
     let seed = if settings.znodes == 0 { None } else { Some(tree(settings)?) };
     println!(
         "Three members, {} znodes, {SESSIONS} sessions with {OUTSTANDING} writes each at the \
-         surviving members.\n",
+         surviving members. `ms` is the slowest write.\n",
         settings.znodes
     );
-    println!(
-        "| event | servers | rounds | sessions disconnected | longest wait of a write, p50 | \
-         min | max | a second before, p50 | elections |"
-    );
-    println!("|---|---|---|---|---|---|---|---|---|");
     for event in &settings.events {
-        let mut rounds: Vec<Vec<Round>> = settings.servers.iter().map(|_| Vec::new()).collect();
+        let mut samples = Samples::default();
         let mut running: Vec<Option<Ensemble>> = settings.servers.iter().map(|_| None).collect();
         for number in 0..if *event == Event::Pauses { 1 } else { settings.rounds } {
             for (index, kind) in settings.servers.iter().enumerate() {
@@ -125,9 +110,8 @@ pub fn run(settings: &Settings) -> io::Result<()> {
                     Some(ensemble) => ensemble,
                     None => start(kind, settings, seed.as_deref())?,
                 };
-                let round = measure(&mut ensemble, *event, settings)?;
-                eprintln!("{} {event:?} {}: {round:?}", kind.name(), number + 1);
-                rounds[index].push(round);
+                let sample = measure(&mut ensemble, *event, settings)?;
+                samples.record(event.title(), &kind.name(), Ok(sample));
                 // Elections that follow one another make members more patient with a silent leader.
                 if *event != Event::Silence && number + 1 < settings.rounds {
                     restore(&mut ensemble)?;
@@ -135,9 +119,8 @@ pub fn run(settings: &Settings) -> io::Result<()> {
                 }
             }
         }
-        for (kind, rounds) in settings.servers.iter().zip(&rounds) {
-            println!("{}", row(*event, &kind.name(), rounds));
-        }
+        let ranged = [Metric::Milliseconds, Metric::Disconnected, Metric::Elections];
+        println!("{}\n", samples.summary_table("event", &ranged));
     }
     Ok(())
 }
@@ -148,36 +131,11 @@ pub(crate) fn sample(
     event: Event,
     warm_up: Duration,
     directory: &Path,
-) -> io::Result<compare::Sample> {
+) -> io::Result<Sample> {
     let settings = Settings { warm_up, directory: directory.into(), ..Settings::default() };
-    let round = measure(&mut start(kind, &settings, None)?, event, &settings)?;
-    Ok(vec![
-        (Metric::Milliseconds, round.longest.as_secs_f64() * 1e3),
-        (Metric::Disconnected, round.disconnected as f64),
-    ])
-}
-
-fn row(event: Event, server: &str, rounds: &[Round]) -> String {
-    let millis = |time: Duration| format!("{:.0} ms", time.as_secs_f64() * 1e3);
-    let sorted = |of: fn(&Round) -> Duration| {
-        let mut times: Vec<Duration> = rounds.iter().map(of).collect();
-        times.sort();
-        times
-    };
-    let (longest, usual) = (sorted(|round| round.longest), sorted(|round| round.usual));
-    let sum = |of: fn(&Round) -> usize| rounds.iter().map(of).sum::<usize>();
-    format!(
-        "| {} | {server} | {} | {} of {} | {} | {} | {} | {} | {} |",
-        event.title(),
-        rounds.len(),
-        sum(|round| round.disconnected),
-        sum(|round| round.sessions),
-        millis(longest[longest.len() / 2]),
-        millis(longest[0]),
-        millis(longest[longest.len() - 1]),
-        millis(usual[usual.len() / 2]),
-        rounds.iter().map(|round| round.elections).sum::<u64>(),
-    )
+    let mut sample = measure(&mut start(kind, &settings, None)?, event, &settings)?;
+    sample.retain(|(metric, _)| matches!(metric, Metric::Milliseconds | Metric::Disconnected));
+    Ok(sample)
 }
 
 /// Returns the data directory with the wanted number of znodes, which the first server of ours,
@@ -242,7 +200,7 @@ fn restore(ensemble: &mut Ensemble) -> io::Result<()> {
     ensemble.wait()
 }
 
-fn measure(ensemble: &mut Ensemble, event: Event, settings: &Settings) -> io::Result<Round> {
+fn measure(ensemble: &mut Ensemble, event: Event, settings: &Settings) -> io::Result<Sample> {
     let leader = ensemble.leader()?;
     let stays = |index: &usize| event == Event::Pauses || *index != leader;
     let others: Vec<SocketAddr> =
@@ -272,13 +230,15 @@ fn measure(ensemble: &mut Ensemble, event: Event, settings: &Settings) -> io::Re
     let longest = |phase: Phase| {
         seen.iter().map(|seen| seen.longest[phase as usize]).max().unwrap_or_default()
     };
-    Ok(Round {
-        sessions: seen.len(),
-        disconnected: seen.iter().filter(|seen| seen.is_disconnected).count(),
-        longest: longest(Phase::Event).max(longest(Phase::After)),
-        usual: longest(Phase::Before),
-        elections: epoch_at(wait_for_leader(&others)?)?.saturating_sub(epoch),
-    })
+    Ok(vec![
+        (
+            Metric::Milliseconds,
+            longest(Phase::Event).max(longest(Phase::After)).as_secs_f64() * 1e3,
+        ),
+        (Metric::Disconnected, seen.iter().filter(|seen| seen.is_disconnected).count() as f64),
+        (Metric::BeforeEventMs, longest(Phase::Before).as_secs_f64() * 1e3),
+        (Metric::Elections, epoch_at(wait_for_leader(&others)?)?.saturating_sub(epoch) as f64),
+    ])
 }
 
 /// Waits until one of these members leads, and returns its address.
@@ -471,7 +431,9 @@ impl<'a> Client<'a> {
         let mut scanner = ReplyScanner::default();
         let mut buffer = [0; 16 << 10];
         let mut out = Vec::new();
-        (0..self.open.len()).for_each(|_| self.append(&mut out));
+        for _ in 0..self.open.len() {
+            self.append(&mut out);
+        }
         loop {
             let phase = self.load.phase();
             if phase == Phase::Over as usize {
@@ -525,21 +487,6 @@ impl<'a> Client<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn round(milliseconds: u64, disconnected: usize) -> Round {
-        let longest = Duration::from_millis(milliseconds);
-        Round { sessions: 16, disconnected, longest, usual: longest / 10, elections: 1 }
-    }
-
-    #[test]
-    fn a_row_has_sums_and_medians() {
-        let rounds = [round(90, 0), round(20, 3), round(50, 0)];
-        assert_eq!(
-            row(Event::Kill, "oxkeeper", &rounds),
-            "| leader killed with SIGKILL | oxkeeper | 3 | 3 of 48 | 50 ms | 20 ms | 90 ms | 5 ms \
-             | 3 |"
-        );
-    }
 
     #[test]
     fn every_event_has_a_name() {

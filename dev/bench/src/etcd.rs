@@ -4,7 +4,8 @@
 //! are serializable (`--consistency=s`): one member answers them locally, as in ZooKeeper.
 
 use crate::command::Options;
-use crate::compare::{NODES, Sample};
+use crate::compare::NODES;
+use crate::report::Sample;
 use crate::server::{self, Scratch};
 use crate::workload::{Metric, Requests};
 use oxkeeper_testkit::launcher::Process;
@@ -134,11 +135,6 @@ impl Etcd {
             }
         }
         Err(io::Error::other("etcd has no leader"))
-    }
-
-    /// Returns the resident memory of all members in bytes.
-    pub fn memory(&self) -> u64 {
-        self.members.iter().map(|member| server::resident_bytes(member.id())).sum()
     }
 
     fn cpu(&self) -> Duration {

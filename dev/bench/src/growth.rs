@@ -9,9 +9,10 @@ use crate::command::Options;
 use crate::compare::MEGABYTE;
 use crate::frame::{self, FrameWriter, op};
 use crate::pool::{self, Opening, Pace, Pool, Stop};
+use crate::report::{Samples, grouped};
 use crate::server::{self, BlockingSession, Kind, Scratch, Server};
 use crate::source::{Repeat, Source};
-use std::fmt::Write as _;
+use crate::workload::Metric;
 use std::fs;
 use std::io;
 use std::net::SocketAddr;
@@ -165,7 +166,7 @@ struct Growth {
     server: Server,
     settings: String,
     tables: Tables,
-    report: String,
+    report: Samples,
 }
 
 /// Runs all steps and prints the table.
@@ -193,18 +194,15 @@ fn grow(program: &Path, directory: &Path, znodes: u64, serving: Duration) -> io:
         session.must(frame::create(path, b""))?;
     }
     drop(session);
-    let report = "| znodes | what | s | memory MB | bytes/znode beside name and data | longest \
-                  read ms | longest write ms | others' CPU % \
-                  |\n|---|---|---|---|---|---|---|---|\n";
     let mut growth =
-        Growth { server, settings, tables: Tables::default(), report: report.to_owned() };
+        Growth { server, settings, tables: Tables::default(), report: Samples::default() };
     for _ in 0..STEPS {
         growth.step("filled", |growth| growth.fill(tables))?;
         growth.step("served", |growth| growth.serve(Stop::After(serving)))?;
         growth.step("snapshotted", Growth::snapshot)?;
         growth = growth.restart()?;
     }
-    Ok(growth.report)
+    Ok(growth.report.summary_table("step", &[]))
 }
 
 impl Growth {
@@ -218,18 +216,10 @@ impl Growth {
         work: impl FnOnce(&mut Self) -> io::Result<()>,
     ) -> io::Result<()> {
         let used = |growth: &Self| growth.server.cpu() + pool::own_cpu();
-        let (begun, before, (busy, all)) = (Instant::now(), used(self), server::machine_cpu());
+        let (begun, before, machine) = (Instant::now(), used(self), server::machine_cpu());
         let ((), waits) = watched(self.server.address, &self.data(), || work(self))?;
-        let (busy_after, all_after) = server::machine_cpu();
-        // In ticks of 10 ms, the unit of /proc.
-        let others =
-            (busy_after - busy) as f64 - used(self).saturating_sub(before).as_secs_f64() * 100.0;
-        self.note(
-            what,
-            begun.elapsed(),
-            waits,
-            others.max(0.0) * 100.0 / (all_after - all).max(1) as f64,
-        );
+        let others = server::other_cpu_percent(machine, used(self).saturating_sub(before));
+        self.note(what, begun.elapsed(), waits, others);
         Ok(())
     }
 
@@ -237,14 +227,19 @@ impl Growth {
         let znodes = self.tables.next * TABLE_ZNODES;
         let memory = self.server.memory().0;
         let beside = memory.saturating_sub(self.tables.name_and_data_bytes) as f64 / znodes as f64;
-        let (read, write) = (waits.read.as_secs_f64() * 1e3, waits.write.as_secs_f64() * 1e3);
-        let (took, megabytes) = (took.as_secs_f64(), memory as f64 / MEGABYTE);
-        let row = format!(
-            "| {znodes} | {what} | {took:.2} | {megabytes:.0} | {beside:.1} | {read:.1} | \
-             {write:.1} | {others:.0} |"
+        let sample = vec![
+            (Metric::Milliseconds, took.as_secs_f64() * 1e3),
+            (Metric::Megabytes, memory as f64 / MEGABYTE),
+            (Metric::ZnodeBytes, beside),
+            (Metric::SlowestReadMs, waits.read.as_secs_f64() * 1e3),
+            (Metric::SlowestWriteMs, waits.write.as_secs_f64() * 1e3),
+            (Metric::OthersCpuPercent, others),
+        ];
+        self.report.record(
+            &format!("{} znodes {what}", grouped(znodes as usize)),
+            "oxkeeper",
+            Ok(sample),
         );
-        eprintln!("{row}");
-        writeln!(self.report, "{row}").expect("a string takes all");
     }
 
     fn fill(&mut self, tables: u64) -> io::Result<()> {
@@ -303,19 +298,13 @@ impl Growth {
     fn restart(self) -> io::Result<Self> {
         let Self { server, settings, tables, report } = self;
         let (kind, directory): (Kind, Scratch) = (server.kind.clone(), server.kill());
-        let (busy, all) = server::machine_cpu();
+        let machine = server::machine_cpu();
         let mut server = Server::spawn(&kind, directory, &settings)?;
         server.first_session(MAX_SNAPSHOT)?.must(frame::set_data(PROBE, b""))?;
         let took = server.begun.elapsed();
-        let (busy_after, all_after) = server::machine_cpu();
-        let others = (busy_after - busy) as f64 - server.cpu().as_secs_f64() * 100.0;
+        let others = server::other_cpu_percent(machine, server.cpu());
         let mut growth = Self { server, settings, tables, report };
-        growth.note(
-            "restarted",
-            took,
-            Waits::default(),
-            others.max(0.0) * 100.0 / (all_after - all).max(1) as f64,
-        );
+        growth.note("restarted", took, Waits::default(), others);
         Ok(growth)
     }
 }

@@ -15,7 +15,6 @@
 
 #![forbid(unsafe_code)]
 
-mod atomics;
 pub mod command;
 pub mod compare;
 pub mod counts;
@@ -27,10 +26,9 @@ pub mod ensemble;
 mod etcd;
 pub mod frame;
 mod growth;
-pub mod histogram;
+pub mod latency;
 pub mod pacing;
 mod page;
-mod peers;
 pub mod pool;
 pub mod report;
 pub mod secured;

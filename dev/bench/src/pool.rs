@@ -6,7 +6,7 @@
 
 use crate::endpoint::{Endpoint, Handshake};
 use crate::frame::{self, NOTIFICATION_XID, PING_XID, Reply, ReplyScanner};
-use crate::histogram::Histogram;
+use crate::latency::Latencies;
 use crate::pacing::Pacer;
 use crate::source::Source;
 use mio::net::TcpStream;
@@ -218,7 +218,7 @@ pub struct LoadReport {
     pub last_error: i32,
     /// Time in which they were answered.
     pub elapsed: Duration,
-    pub latency: Histogram,
+    pub latency: Latencies,
     /// CPU time of the generator.
     pub generator_cpu: Duration,
 }

@@ -4,26 +4,23 @@
 //! The servers of the loads run at the same time and each has both ports. An alternation measures
 //! one port after the other, and ratios are taken within it.
 
-use crate::compare::{self, NODES, Outcome, SETTLE, Sample, Series, Settings};
+use crate::compare::{self, NODES, SETTLE, Settings};
 use crate::endpoint::{Certificates, Endpoint};
 use crate::frame::op;
-use crate::histogram::Histogram;
+use crate::latency::Latencies;
 use crate::pool::{Opening, Pace, Pool, Stop};
-use crate::report::{Spread, ratios};
+use crate::report::{Sample, Samples};
 use crate::server::{Kind, Scratch, Server};
 use crate::source;
 use crate::standstill;
 use crate::workload::{Metric, Work, Workload};
 use oxkeeper_testkit::ports::free_port;
 use oxkeeper_tls::Context;
-use std::fmt::Write;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Expected throughput over TLS, as a part of that of the plain port.
-const MIN_OF_PLAIN: (&str, f64) = ("get-16x16", 0.6);
 const READERS: usize = 16;
 const READS_PER_SECOND: f64 = 5_000.0;
 /// Reads between two looks at whether all clients are back.
@@ -71,7 +68,7 @@ impl Secured {
 ///
 /// # Errors
 /// A server does not start.
-pub fn run(settings: &Settings, mut done: impl FnMut(&Outcome)) -> io::Result<()> {
+pub fn run(settings: &Settings, mut done: impl FnMut(&Workload, &Samples)) -> io::Result<()> {
     let certificates = Certificates::write(&settings.directory)?;
     let context = certificates.client_context()?;
     let start = |kind: &Kind| Secured::start(kind, settings, &certificates, &context);
@@ -96,23 +93,34 @@ pub fn run(settings: &Settings, mut done: impl FnMut(&Outcome)) -> io::Result<()
             servers.push(server);
         }
         for workload in others {
-            done(&alternate(settings, workload, |index, is_over_tls| {
-                if let Work::Reconnect { sessions } = workload.work {
-                    return reconnect(
-                        &servers[index],
-                        &bystander,
-                        settings.connections.unwrap_or(sessions),
-                        settings.duration,
-                    );
-                }
-                measure(&servers[index], is_over_tls, workload.work, settings)
-            }));
+            done(
+                workload,
+                &alternate(settings, workload, |index, is_over_tls| {
+                    if let Work::Reconnect { sessions } = workload.work {
+                        return reconnect(
+                            &servers[index],
+                            &bystander,
+                            settings.connections.unwrap_or(sessions),
+                            settings.duration,
+                        );
+                    }
+                    measure(&servers[index], is_over_tls, workload.work, settings)
+                }),
+            );
         }
     }
     for workload in idle {
-        done(&alternate(settings, workload, |index, is_over_tls| {
-            measure_idle(&start(&settings.servers[index])?, is_over_tls, workload.work, settings)
-        }));
+        done(
+            workload,
+            &alternate(settings, workload, |index, is_over_tls| {
+                measure_idle(
+                    &start(&settings.servers[index])?,
+                    is_over_tls,
+                    workload.work,
+                    settings,
+                )
+            }),
+        );
     }
     Ok(())
 }
@@ -123,7 +131,7 @@ fn alternate(
     settings: &Settings,
     workload: &'static Workload,
     mut measure: impl FnMut(usize, bool) -> io::Result<Sample>,
-) -> Outcome {
+) -> Samples {
     let mut ports: Vec<(usize, bool)> =
         (0..settings.servers.len()).map(|index| (index, true)).collect();
     if !matches!(workload.work, Work::Reconnect { .. }) {
@@ -134,51 +142,16 @@ fn alternate(
         );
     }
     let name = |(index, is_over_tls): (usize, bool)| {
-        format!("{}{}", settings.servers[index].name(), if is_over_tls { "" } else { PLAIN })
+        format!(
+            "{}{}",
+            settings.servers[index].name(),
+            if is_over_tls { "" } else { " without TLS" }
+        )
     };
-    let mut series: Vec<Series> =
-        ports.iter().map(|port| Series { server: name(*port), samples: Vec::new() }).collect();
-    let times =
-        if workload.work.is_heavy() { settings.heavy_alternations } else { settings.alternations };
-    for turn in 0..times {
-        for step in 0..ports.len() {
-            let place = (turn + step) % ports.len();
-            let sample = measure(ports[place].0, ports[place].1).map_err(|error| error.to_string());
-            eprintln!("{} {}: {sample:.1?}", workload.key, series[place].server);
-            series[place].samples.push(sample);
-        }
-    }
-    Outcome { workload, series, again: None }
-}
-
-/// Ends the name of a plain port.
-pub(crate) const PLAIN: &str = " without TLS";
-
-/// Renders an outcome, with the part of the plain port's throughput that is left over TLS.
-pub(crate) fn section(outcome: &Outcome) -> String {
-    let mut text = outcome.section();
-    let plain = outcome.series_of(|name| name.ends_with(PLAIN));
-    let over_tls = outcome.series_of(|name| name == "oxkeeper");
-    if let Some((over_tls, plain)) = over_tls.zip(plain)
-        && let Some(Spread { median, min, max }) =
-            Spread::of(&ratios(over_tls, plain, outcome.workload.main))
-    {
-        let verdict = match MIN_OF_PLAIN {
-            (key, least) if key == outcome.workload.key && median >= least => {
-                format!("met, expected >= {least}: ")
-            }
-            (key, least) if key == outcome.workload.key => {
-                format!("**falls short**, expected >= {least}: ")
-            }
-            _ => String::new(),
-        };
-        let _ = writeln!(
-            text,
-            "- {verdict}{} {median:.2} x the plain port ({min:.2} to {max:.2})",
-            outcome.workload.main.title()
-        );
-    }
-    text
+    let targets: Vec<_> = ports.into_iter().map(|port| (name(port), port)).collect();
+    compare::measure_rounds(settings, workload, &targets, None, |(index, is_over_tls)| {
+        measure(index, is_over_tls)
+    })
 }
 
 fn measure(
@@ -207,7 +180,7 @@ fn measure(
 struct Readers {
     pool: Pool,
     /// The latency of the reads that count.
-    latency: Histogram,
+    latency: Latencies,
 }
 
 impl Readers {
@@ -218,7 +191,7 @@ impl Readers {
             Pace::Open { per_second: READS_PER_SECOND },
             Stop::After(SETTLE),
         )?;
-        Ok(Self { pool, latency: Histogram::new() })
+        Ok(Self { pool, latency: Latencies::default() })
     }
 
     /// Makes some reads, which count unless the host has stopped the machine meanwhile. It does
@@ -241,10 +214,10 @@ impl Readers {
     /// Returns the 99th percentile in microseconds since the last call.
     fn p99_us(&mut self) -> io::Result<f64> {
         match std::mem::take(&mut self.latency) {
-            latency if latency.is_empty() => {
+            latency if latency.count() == 0 => {
                 Err(io::Error::other("the machine stood still again and again"))
             }
-            latency => Ok(latency.quantile(0.99) as f64 / 1e3),
+            latency => Ok(latency.quantile_us(0.99)),
         }
     }
 }
@@ -315,31 +288,4 @@ fn measure_idle(
     let (after, _) = server.server.memory();
     pool.close()?;
     Ok(vec![(Metric::ConnectionBytes, after.saturating_sub(before) as f64 / sessions as f64)])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::workload::OVER_TLS;
-
-    #[test]
-    fn throughput_is_compared_with_the_plain_port() {
-        let series = |server: &str, per_second: f64| Series {
-            server: server.into(),
-            samples: vec![Ok(vec![(Metric::PerSecond, per_second)])],
-        };
-        for (over_tls, expected) in [
-            (75.0, "met, expected >= 0.6: ops/s 0.75 x"),
-            (50.0, "**falls short**, expected >= 0.6: ops/s 0.50 x"),
-        ] {
-            let series = vec![
-                series("java-3.9.6", 5.0),
-                series("oxkeeper", over_tls),
-                series("oxkeeper without TLS", 100.0),
-            ];
-            let text = section(&Outcome { workload: &OVER_TLS[0], series, again: None });
-            assert!(text.contains(expected), "{text}");
-            assert!(text.contains("x Java, expected >= 10"), "{text}");
-        }
-    }
 }

@@ -1,7 +1,7 @@
 //! Starts and stops the compared servers, and reads their use of CPU, memory and disk.
 
 use crate::frame;
-use crate::histogram::Histogram;
+use crate::latency::Latencies;
 use oxkeeper_testkit::Wait;
 use oxkeeper_testkit::launcher::{self, Signal};
 use std::fs;
@@ -438,15 +438,15 @@ pub fn disk_sync_p50(parent: &Path) -> io::Result<Duration> {
 
 /// Measures fdatasyncs in three files at once, in nanoseconds, on an idle machine: each overwrites
 /// 16 KiB, syncs, and pauses for 0.3 ms. This is the limit for three members on one disk.
-pub fn disk_syncs_of_three(parent: &Path, duration: Duration) -> io::Result<Histogram> {
+pub fn disk_syncs_of_three(parent: &Path, duration: Duration) -> io::Result<Latencies> {
     const FILE_BYTES: usize = 4 << 20;
     const WRITE_BYTES: usize = 16 << 10;
     let scratch = Scratch::new(parent)?;
-    let one = |number: usize| -> io::Result<Histogram> {
+    let one = |number: usize| -> io::Result<Latencies> {
         let file = fs::File::create(scratch.path().join(number.to_string()))?;
         file.write_all_at(&vec![7; FILE_BYTES], 0)?;
         file.sync_all()?;
-        let mut times = Histogram::new();
+        let mut times = Latencies::default();
         let end = Instant::now() + duration;
         for at in (0..FILE_BYTES).step_by(WRITE_BYTES).cycle() {
             if Instant::now() > end {
@@ -462,7 +462,7 @@ pub fn disk_syncs_of_three(parent: &Path, duration: Duration) -> io::Result<Hist
     };
     std::thread::scope(|scope| {
         let writers: Vec<_> = (0..3).map(|number| scope.spawn(move || one(number))).collect();
-        let mut all = Histogram::new();
+        let mut all = Latencies::default();
         for writer in writers {
             all.merge(&writer.join().expect("a writer does not panic")?);
         }

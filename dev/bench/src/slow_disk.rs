@@ -2,6 +2,7 @@
 
 use crate::command::{self, Options};
 use crate::ensemble::{Ensemble, MEMBERS};
+use crate::report::{Sample, Samples};
 use crate::server::{BlockingSession, Kind, Scratch};
 use crate::workload::Metric;
 use crate::{compare, frame, trio};
@@ -17,7 +18,7 @@ const ZNODES_PER_MULTI: usize = 50;
 const WRITES_PER_SECOND: f64 = 2_000.0;
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(300);
 
-type Scenario = fn(&Run<'_>) -> io::Result<String>;
+type Scenario = fn(&Run<'_>) -> io::Result<Sample>;
 const SCENARIOS: [(&str, Scenario); 3] =
     [("rejoin", rejoin), ("quorum", restore_quorum), ("latency", write_during_snapshots)];
 
@@ -112,7 +113,7 @@ fn fill(ensemble: &Ensemble, megabytes: usize) -> io::Result<()> {
 
 /// Starts a server that lacks so many megabytes, and returns the time until it serves. If the
 /// leader is killed first, there is no quorum during that time.
-fn recover(run: &Run<'_>, megabytes: usize, kills_leader: bool) -> io::Result<Duration> {
+fn recover(run: &Run<'_>, megabytes: usize, kills_leader: bool) -> io::Result<Sample> {
     let (mut ensemble, index) = run.leave_behind(megabytes)?;
     if kills_leader {
         ensemble.kill(ensemble.leader()?);
@@ -125,7 +126,7 @@ fn recover(run: &Run<'_>, megabytes: usize, kills_leader: bool) -> io::Result<Du
         }
         std::thread::sleep(Duration::from_millis(20));
     }
-    Ok(begun.elapsed())
+    Ok(vec![(Metric::Milliseconds, begun.elapsed().as_secs_f64() * 1e3)])
 }
 
 /// Measures [`recover`] at 10 ms per fsync. The data is in memory, so that the real disk adds
@@ -135,7 +136,7 @@ pub(crate) fn sample(
     megabytes: usize,
     kills_leader: bool,
     parent: &Path,
-) -> io::Result<compare::Sample> {
+) -> io::Result<Sample> {
     let scratch = Scratch::new(parent)?;
     let run = Run {
         kind,
@@ -144,34 +145,33 @@ pub(crate) fn sample(
         directory: Path::new("/dev/shm"),
         duration: Duration::ZERO,
     };
-    Ok(vec![(Metric::Milliseconds, recover(&run, megabytes, kills_leader)?.as_secs_f64() * 1e3)])
+    recover(&run, megabytes, kills_leader)
 }
 
-fn rejoin(run: &Run<'_>) -> io::Result<String> {
-    Ok(format!("{:.2} s", recover(run, 300, false)?.as_secs_f64()))
+fn rejoin(run: &Run<'_>) -> io::Result<Sample> {
+    recover(run, 300, false)
 }
 
-fn restore_quorum(run: &Run<'_>) -> io::Result<String> {
-    Ok(format!("{:.2} s", recover(run, 500, true)?.as_secs_f64()))
+fn restore_quorum(run: &Run<'_>) -> io::Result<Sample> {
+    recover(run, 500, true)
 }
 
-fn write_during_snapshots(run: &Run<'_>) -> io::Result<String> {
+fn write_during_snapshots(run: &Run<'_>) -> io::Result<Sample> {
     // Each server begins a snapshot every 10 to 20 s.
     let ensemble = run.start("snapCount=40000\n")?;
     fill(&ensemble, 300)?;
     run.model.set(run.disk)?;
     // The warm-up ends before the first snapshot.
     trio::paced_writes(&ensemble, WRITES_PER_SECOND, Duration::from_secs(8))?;
-    let sample = trio::paced_writes(&ensemble, WRITES_PER_SECOND, run.duration)?;
+    let mut sample = trio::paced_writes(&ensemble, WRITES_PER_SECOND, run.duration)?;
     let [fsyncs, bytes] = run.model.snapshot_counters()?;
     if bytes == 0 {
         return Err(io::Error::other("no snapshot was written: raise --seconds"));
     }
-    let [p50, p99, p999] = [Metric::P50Us, Metric::P99Us, Metric::P999Us].map(|wanted| {
-        sample.iter().find(|(metric, _)| *metric == wanted).map_or(f64::NAN, |(_, us)| us / 1e3)
-    });
-    let megabytes = bytes / 1_000_000;
-    Ok(format!("p50 {p50:.0}, p99 {p99:.0}, p99.9 {p999:.0} ms; {fsyncs} fsyncs, {megabytes} MB"))
+    sample.retain(|(metric, _)| matches!(metric, Metric::P50Us | Metric::P99Us | Metric::P999Us));
+    sample.push((Metric::SnapshotFsyncs, fsyncs as f64));
+    sample.push((Metric::SnapshotMegabytes, bytes as f64 / compare::MEGABYTE));
+    Ok(sample)
 }
 
 /// Runs the chosen scenarios and prints a table.
@@ -187,7 +187,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
         .map(|name| Kind::named(name, &command::oxkeeper(options), Some("3g"), directory))
         .collect::<Result<_, _>>()?;
     let duration = options.seconds("seconds", 50.0)?;
-    println!("| disk | scenario | server | result |\n|---|---|---|---|");
+    let mut samples = Samples::default();
     for label in options.text("disks").unwrap_or("2,10,2:125,10:125").split(',') {
         let disk = Disk::parse(label).ok_or(format!("--disks {label}: not MS or MS:MBPS"))?;
         for (name, scenario) in SCENARIOS {
@@ -197,9 +197,10 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
             for kind in &kinds {
                 let result = scenario(&Run { kind, model, disk, directory, duration })
                     .map_err(|error| format!("{name} on {}: {error}", kind.name()))?;
-                println!("| {label} | {name} | {} | {result} |", kind.name());
+                samples.record(&format!("{name}, disk {label}"), &kind.name(), Ok(result));
             }
         }
     }
+    println!("{}", samples.summary_table("scenario", &[]));
     Ok(())
 }

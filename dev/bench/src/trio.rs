@@ -4,11 +4,12 @@
 //! As in `compare`, the ensembles of all kinds run at the same time and are measured in turn. The
 //! echo server takes part alone, as a limit for requests that one server answers.
 
-use crate::compare::{self, Outcome, Sample, Settings};
+use crate::compare::{self, Settings};
 use crate::ensemble::{Ensemble, MEMBERS};
 use crate::frame;
-use crate::histogram::Histogram;
+use crate::latency::Latencies;
 use crate::pool::{Opening, Pace, Pool, Stop};
+use crate::report::{Sample, Samples};
 use crate::server::{BlockingSession, Kind, Scratch, Server, settle_disk};
 use crate::source::Creates;
 use crate::workload::{Metric, Requests, Seat, Trio, Work, Workload};
@@ -47,7 +48,7 @@ enum Participant {
 }
 
 /// Runs the workloads and calls `done` after each.
-pub fn run(settings: &Settings, mut done: impl FnMut(&Outcome)) -> io::Result<()> {
+pub fn run(settings: &Settings, mut done: impl FnMut(&Workload, &Samples)) -> io::Result<()> {
     let mut sizes: Vec<u64> =
         settings.workloads.iter().map(|workload| trio_of(workload).znodes()).collect();
     sizes.sort_unstable();
@@ -66,12 +67,12 @@ pub fn run(settings: &Settings, mut done: impl FnMut(&Outcome)) -> io::Result<()
         for workload in
             settings.workloads.iter().filter(|workload| trio_of(workload).znodes() == znodes)
         {
-            let outcome =
+            let samples =
                 compare::alternate(settings, workload, |index| match &mut participants[index] {
                     Participant::Three(ensemble) => measure(ensemble, trio_of(workload), settings),
                     Participant::Echo(echo) => measure_echo(echo, trio_of(workload), settings),
                 });
-            done(&outcome);
+            done(workload, &samples);
         }
     }
     Ok(())
@@ -213,14 +214,14 @@ fn repeated_failover(ensemble: &mut Ensemble, settings: &Settings) -> io::Result
             std::thread::sleep(RESTART_DELAY);
             ensemble.spawn(leader)?;
         }
-        let mut latency = Histogram::new();
+        let mut latency = Latencies::default();
         for writer in writers {
             latency.merge(&writer.join().expect("writers do not panic")?);
         }
         ensemble.wait()?;
-        let quantile = |fraction| latency.quantile(fraction) as f64 / 1e3;
+        let quantile = |fraction| latency.quantile_us(fraction);
         Ok(vec![
-            (Metric::PerSecond, latency.len() as f64 / (end - begin).as_secs_f64()),
+            (Metric::PerSecond, latency.count() as f64 / (end - begin).as_secs_f64()),
             (Metric::P50Us, quantile(0.5)),
             (Metric::P99Us, quantile(0.99)),
             (Metric::P999Us, quantile(0.999)),
@@ -233,8 +234,8 @@ fn keep_writing(
     first: usize,
     begin: Instant,
     end: Instant,
-) -> io::Result<Histogram> {
-    let mut latency = Histogram::new();
+) -> io::Result<Latencies> {
+    let mut latency = Latencies::default();
     let (mut session, mut turn) = (None, first);
     let mut due = begin + WRITE_EVERY / WRITERS as u32 * first as u32;
     while due < end {

@@ -58,7 +58,7 @@ fn each_request_gets_one_reply() {
         for outstanding in [1, 16] {
             let report =
                 pool.run(&mut **source, Pace::Closed { outstanding }, Stop::Count(500)).unwrap();
-            assert_eq!((report.completed, report.errors, report.latency.len()), (500, 0, 500));
+            assert_eq!((report.completed, report.errors, report.latency.count()), (500, 0, 500));
         }
     }
     pool.close().unwrap();
@@ -72,7 +72,7 @@ fn a_crew_counts_the_requests_of_all_its_threads() {
             .unwrap();
     let report = crew.run(Pace::Closed { outstanding: 1 }, Duration::from_millis(500)).unwrap();
     assert!(report.completed > 0);
-    assert_eq!((report.errors, report.latency.len()), (0, report.completed));
+    assert_eq!((report.errors, report.latency.count()), (0, report.completed));
     crew.close().unwrap();
 }
 

@@ -2,8 +2,7 @@
 //! mode and compares single servers, ensembles of three, or clients over TLS. `bench elections`
 //! measures what clients notice of an election, `bench shapes` real programs and noisy clients,
 //! `bench capi [seconds]` the C library, `bench zkcli` the command line, `bench growth` a growing
-//! tree, `bench slow-disk` recovery on slow disks, and `bench peers` etcd beside both servers;
-//! `bench counts` counts instructions.
+//! tree, `bench slow-disk` recovery on slow disks, and `bench counts` instructions.
 //!
 //! `oxkeeper-bench` measures, as a release build in a process of its own. Results replace their
 //! sections in target/bench/servers.md, ensembles.md or tls.md, unless `--write` names another
@@ -39,7 +38,7 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
             script.arg(root.join("dev/bench/zkcli.py"));
             execute(script.arg("--oxkeeper").arg(target.join("release/oxkeeper")).args(rest))
         }
-        "page" | "peers" => {
+        "page" => {
             let etcd = etcd(&target.join(format!("etcd-{ETCD}")))?;
             let mut command = generator(root, &target, first, rest)?;
             execute(

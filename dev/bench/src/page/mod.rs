@@ -1,17 +1,16 @@
 //! `oxkeeper-bench page`: measures the figures of `docs/performance.md` in one run.
 //!
-//! `parts` takes the samples, `samples` stores them, and `tables` writes them into the pages. Each
+//! `parts` takes the samples, and `tables` selects the figures for the pages. Each
 //! sample is saved at once and a failure does not stop the run, so nothing measured is lost.
 
 mod parts;
-mod samples;
 mod tables;
 
 use crate::command::{self, Options};
 use crate::etcd;
+use crate::report::{Sample, Samples, replace_section};
 use crate::server::{self, Kind};
 use parts::{PARTS, Run};
-use samples::{Recorder, Samples};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{fs, io};
@@ -23,6 +22,31 @@ const ETCD: &str = "etcd";
 
 /// Samples of each load and each failover.
 const ROUNDS: usize = 3;
+
+/// Saves the samples of one part after each measurement.
+struct Recorder {
+    samples: Samples,
+    path: PathBuf,
+}
+
+impl Recorder {
+    fn create(path: &Path, conditions: &str) -> io::Result<Self> {
+        let mut samples = Samples::default();
+        samples.conditions.push(conditions.to_owned());
+        samples.save(path)?;
+        Ok(Self { samples, path: path.to_owned() })
+    }
+
+    fn record(
+        &mut self,
+        workload: &str,
+        server: &str,
+        sample: io::Result<Sample>,
+    ) -> io::Result<()> {
+        self.samples.record(workload, server, sample);
+        self.samples.save(&self.path)
+    }
+}
 
 /// Measures the named parts, or all of them, and writes the pages.
 pub(crate) fn run(options: &Options) -> Result<(), String> {
@@ -43,17 +67,20 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     }
     let mut samples = Samples::default();
     for file in &files {
-        let text = fs::read_to_string(file).map_err(at(file))?;
-        samples.add(&text).map_err(|error| format!("{}: {error}", file.display()))?;
+        samples.load(file).map_err(at(file))?;
     }
     for (name, sections) in tables::pages(&samples) {
         let (from, to) = (Path::new("docs").join(name), output.join(name));
-        let page = tables::fill(fs::read_to_string(&from).map_err(at(&from))?, &sections)?;
+        let mut page = fs::read_to_string(&from).map_err(at(&from))?;
+        for (marker, text) in sections {
+            replace_section(&mut page, marker, &text);
+        }
         fs::create_dir_all(to.parent().expect("below the output")).map_err(at(&to))?;
         fs::write(&to, page).map_err(at(&to))?;
         println!("wrote {}", to.display());
     }
-    if samples.failures.is_empty() { Ok(()) } else { Err(samples.failures.join("\n")) }
+    let failures = samples.failures();
+    if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
 }
 
 fn measure(options: &Options, files: &[PathBuf]) -> Result<(), String> {
@@ -81,7 +108,7 @@ fn measure(options: &Options, files: &[PathBuf]) -> Result<(), String> {
     }
     for (name, part, file, mut recorder) in chosen {
         if let Err(error) = part(&run, &mut recorder) {
-            recorder.fail(name, &error).map_err(at(file))?;
+            recorder.record(name, "all servers", Err(error)).map_err(at(file))?;
         }
         eprintln!("{name} finished {:.0?} into the run", begun.elapsed());
     }

@@ -1,12 +1,12 @@
 //! The measurements of the performance page. `docs/reference/benchmarks.md` states their method,
 //! and must change with them.
 
-use super::samples::Recorder;
-use super::{ECHO, ETCD, ROUNDS};
-use crate::compare::{self, MEGABYTE, Sample};
+use super::{ECHO, ETCD, ROUNDS, Recorder};
+use crate::compare::{self, MEGABYTE};
 use crate::elections::{self, Event};
 use crate::etcd::{self, Etcd};
 use crate::pool::Pace;
+use crate::report::Sample;
 use crate::server::{Kind, Server};
 use crate::shapes::site::Site;
 use crate::workload::{Metric, Requests};
@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 type Part = fn(&Run<'_>, &mut Recorder) -> io::Result<()>;
 
 /// Failover is last, because its rounds are what a slow machine can best do without.
-pub const PARTS: [(&str, Part); 5] = [
+pub(super) const PARTS: [(&str, Part); 5] = [
     ("standalone", |run, recorder| loads(run, recorder, 1, &[ONE_READS, ONE_WRITES])),
     ("ensemble", |run, recorder| {
         loads(run, recorder, 3, &[READS, WRITES, PACED_READS, PACED_WRITES])

@@ -1,12 +1,11 @@
-//! Renders samples as Markdown tables, and puts them between the marks of the pages. The text
-//! around the marks is edited in the pages themselves.
+//! Selects the figures for each marked section of the manual's pages. The text around the markers
+//! is edited in the pages themselves.
 
 use super::parts::{
     FAILOVERS, ONE_READS, ONE_WRITES, PACED_READS, PACED_WRITES, READS, RECOVERIES, TREES, WRITES,
 };
-use super::samples::{Row, Samples};
 use super::{ECHO, ETCD, OXKEEPER, ROUNDS, ZOOKEEPER};
-use crate::report::median;
+use crate::report::{Samples, distinct, median, number, table};
 use crate::workload::Metric;
 
 /// The name of a pair of marks, and the text between them.
@@ -78,21 +77,11 @@ const SUMMARIES: [Summary; 6] = [
 
 /// Returns the sections of each page, with its path below `docs`.
 pub fn pages(samples: &Samples) -> [(&'static str, Vec<Section>); 2] {
-    let notes = distinct(samples.conditions.iter().chain(&samples.failures));
+    let failures = samples.failures();
+    let notes = distinct(samples.conditions.iter().chain(&failures));
     let mut sections = vec![("conditions", notes.join("\n\n"))];
     sections.extend(SUMMARIES.iter().map(|summary| (summary.mark, summary.render(samples))));
     [("performance.md", sections), ("reference/benchmarks.md", vec![("samples", raw(samples))])]
-}
-
-/// Replaces the text between the marks of each section.
-pub fn fill(page: String, sections: &[Section]) -> Result<String, String> {
-    sections.iter().try_fold(page, |page, (name, text)| {
-        let (begin, end) = (format!("<!--{name}-->"), format!("<!--/{name}-->"));
-        let missing = || format!("the page lacks {begin} or {end}");
-        let (before, rest) = page.split_once(&begin).ok_or_else(missing)?;
-        let (_, after) = rest.split_once(&end).ok_or_else(missing)?;
-        Ok(format!("{before}{begin}\n\n{text}\n\n{end}{after}"))
-    })
 }
 
 impl Summary {
@@ -105,15 +94,12 @@ impl Summary {
     }
 
     fn cell(&self, samples: &Samples, workload: &str, server: &str) -> String {
-        let rows =
-            samples.rows.iter().filter(|row| row.workload == workload && row.server == server);
+        let samples = samples.of_workload(workload);
         let medians = self.metrics.iter().map(|(metric, divisor)| {
-            let values: Vec<f64> =
-                rows.clone().filter_map(|row| row.value(metric.title())).collect();
-            number(median(&values) / divisor)
+            number(median(&samples.values(server, metric.title())) / divisor)
         });
         let text = medians.collect::<Vec<_>>().join(" / ");
-        match rows.count() {
+        match samples.count(server) {
             0 => "-".to_owned(),
             count if count < self.samples => format!("{text} (n={count})"),
             _ => text,
@@ -126,75 +112,40 @@ fn raw(samples: &Samples) -> String {
     let repeated = SUMMARIES.iter().filter(|summary| summary.samples > 1);
     let workloads = distinct(repeated.flat_map(|summary| summary.workloads));
     let tables = workloads.into_iter().map(|workload| {
-        let mut rows: Vec<&Row> =
-            samples.rows.iter().filter(|row| row.workload == workload).collect();
-        rows.sort_by_key(|row| [ZOOKEEPER, OXKEEPER, ECHO, ETCD].map(|name| name != row.server));
-        let metrics = distinct(rows.iter().flat_map(|row| &row.values).map(|(metric, _)| metric));
-        let rows = rows.iter().map(|row| {
-            let cells = metrics.iter().map(|metric| row.value(metric).map_or("-".into(), number));
-            (row.server.as_str(), cells.collect())
-        });
-        format!("### {workload}\n\n{}", table("Server", &metrics, rows))
+        let table = samples.of_workload(workload).raw_table(&[ZOOKEEPER, OXKEEPER, ECHO, ETCD]);
+        format!("### {workload}\n\n{table}")
     });
     tables.collect::<Vec<_>>().join("\n\n")
 }
 
-fn table<'a>(
-    heading: &str,
-    columns: &[&str],
-    rows: impl Iterator<Item = (&'a str, Vec<String>)>,
-) -> String {
-    let head =
-        format!("| {heading} | {} |\n|---|{}", columns.join(" | "), "--:|".repeat(columns.len()));
-    rows.fold(head, |text, (label, cells)| format!("{text}\n| {label} | {} |", cells.join(" | ")))
-}
-
-/// Removes repetitions and keeps the order.
-fn distinct<'a, T: AsRef<str> + 'a>(texts: impl Iterator<Item = &'a T>) -> Vec<&'a str> {
-    let mut seen = std::collections::BTreeSet::new();
-    texts.map(T::as_ref).filter(|text| seen.insert(*text)).collect()
-}
-
-/// Rounds to three significant digits and at most two decimals, and separates thousands.
-fn number(value: f64) -> String {
-    let rounded: f64 = format!("{value:.2e}").parse().expect("a formatted number");
-    let mut text = ((rounded * 100.0).round() / 100.0).to_string();
-    let digits = text.find('.').unwrap_or(text.len());
-    for place in (3..digits).step_by(3) {
-        text.insert(digits - place, ',');
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
-    use super::super::samples::Recorder;
     use super::*;
+    use crate::report::replace_section;
     use std::{fs, io};
-
-    #[test]
-    fn numbers_have_three_significant_digits() {
-        let shown = [0.0, 0.126, 16.0, 39.64, 999.7, 644_321.0, 1_374_295.0].map(number);
-        assert_eq!(shown, ["0", "0.13", "16", "39.6", "1,000", "644,000", "1,370,000"]);
-    }
 
     #[test]
     fn the_pages_show_medians_raw_samples_and_failures() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let mut recorder = Recorder::create(file.path(), "Measured here.").unwrap();
+        let mut original = Samples::default();
         for (server, rate) in [(OXKEEPER, 9.0), (ZOOKEEPER, 4.0), (OXKEEPER, 1.0), (OXKEEPER, 2.0)]
         {
-            recorder.record(WRITES.title, server, Ok(vec![(Metric::PerSecond, rate)])).unwrap();
+            original.record(WRITES.title, server, Ok(vec![(Metric::PerSecond, rate)]));
         }
-        recorder.record(WRITES.title, ZOOKEEPER, Err(io::Error::other("no\nleader"))).unwrap();
+        original.record(WRITES.title, ZOOKEEPER, Err(io::Error::other("no\nleader")));
+        original.save(file.path()).unwrap();
         let mut samples = Samples::default();
-        samples.add(&fs::read_to_string(file.path()).unwrap()).unwrap();
-        assert!(samples.add("sample\tload\tserver\tms=").is_err());
+        samples.load(file.path()).unwrap();
+        fs::write(&file, "sample\tload\tserver\tms=").unwrap();
+        assert!(samples.load(file.path()).is_err());
 
         let [summary, raw] = pages(&samples).map(|(name, sections)| {
             let path = format!("{}/../../docs/{name}", env!("CARGO_MANIFEST_DIR"));
-            let page = fill(fs::read_to_string(path).unwrap(), &sections).unwrap();
-            assert_eq!(fill(page.clone(), &sections).as_ref(), Ok(&page));
+            let mut page = fs::read_to_string(path).unwrap();
+            for (marker, text) in sections {
+                assert!(page.contains(&format!("<!--/{marker}-->")), "{name} lacks {marker}");
+                replace_section(&mut page, marker, &text);
+            }
             page
         });
         assert!(summary.contains("| Ensemble, pipelined writes | 4 (n=1) | 2 | - |"), "{summary}");

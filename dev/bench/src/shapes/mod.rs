@@ -6,7 +6,7 @@
 //! | `programs`, `neighbours` | the shapes |
 //! | `request`, `clients` | requests, and sessions that send them and check the replies |
 //! | `stage`, `site`, `bystanders` | the measurement of an act on one server or three |
-//! | `tables` | the results as Markdown |
+//! | `results` | the samples and the expected results |
 //!
 //! Java's servers stay from shape to shape, so that they stay warm. Ours start anew for each, so
 //! that memory which an earlier shape has freed cannot hide what the next one needs.
@@ -16,18 +16,18 @@ mod clients;
 mod neighbours;
 mod programs;
 mod request;
+mod results;
 pub(crate) mod site;
 mod stage;
-mod tables;
 
 use crate::command::{self, Options};
 use crate::server::Kind;
+use results::Results;
 use site::Site;
 use stage::{Act, Extent, Stage};
 use std::io;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use tables::{Measured, Results};
 
 /// A tree with its clients, and one or more measured acts.
 pub(crate) struct Shape {
@@ -98,13 +98,12 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     let kinds: Vec<Kind> = kinds
         .map(|name| Kind::named(name, &oxkeeper, options.text("heap"), scratch.path()))
         .collect::<Result<_, _>>()?;
-    let subjects = kinds.iter().filter(|kind| !kind.is_echo()).map(Kind::name).collect();
     let (duration, limit) = (options.seconds("seconds", 2.0)?, options.seconds("limit", 6.0)?);
     let mut run = Run {
         extent: Extent { scale, duration, limit, oxkeeper: &oxkeeper },
         warm_up: options.seconds("warm", 20.0)?,
         directory: command::directory(options),
-        results: Results { subjects, ..Results::default() },
+        results: Results::default(),
         has_failed: false,
     };
     println!(
@@ -116,8 +115,9 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
             let suits = |shape: &&Shape| !kind.is_echo() || (shape.key, *members) == ("herd", 1);
             run.subject(kind, *members, SHAPES.iter().filter(is_chosen).filter(suits));
         }
-        println!("{}", run.results.text(*members));
-        let verdicts = run.results.verdicts(*members);
+        let (tables, verdicts) = std::mem::take(&mut run.results).render();
+        let servers = if *members == 1 { "one server" } else { "three servers" };
+        println!("### Shapes on {servers}\n\n{tables}");
         if options.flag("brief") { eprintln!("{verdicts}") } else { println!("{verdicts}") }
     }
     if run.has_failed {
@@ -157,10 +157,9 @@ impl Run<'_> {
             });
             eprintln!("{subject} x {members}, {}: {:.1?}, {done:?}", shape.key, begin.elapsed());
             if let Err(error) = done {
-                self.note(kind, members, shape, acts.last(), &error);
+                self.note(kind, shape, acts.last(), &error);
             }
-            let measured = |act| Measured { subject: subject.clone(), members, act };
-            self.results.measured.extend(acts.into_iter().map(measured));
+            self.results.acts.extend(acts.into_iter().map(|act| (subject.clone(), act)));
         }
     }
 
@@ -180,14 +179,7 @@ impl Run<'_> {
         Ok(site)
     }
 
-    fn note(
-        &mut self,
-        kind: &Kind,
-        members: usize,
-        shape: &Shape,
-        last: Option<&Act>,
-        error: &io::Error,
-    ) {
+    fn note(&mut self, kind: &Kind, shape: &Shape, last: Option<&Act>, error: &io::Error) {
         let is_cut_off = error.kind() == io::ErrorKind::TimedOut;
         self.has_failed |= !is_cut_off && !kind.is_java();
         let what = if is_cut_off { "was cut off".into() } else { format!("failed ({error})") };
@@ -195,7 +187,7 @@ impl Run<'_> {
             Some(act) => format!("after {} replies of \"{}\"", act.operations, act.title),
             None => format!("outside the measured acts of the shape `{}`", shape.key),
         };
-        self.results.notes.push((members, format!("{} {what} {place}.", kind.name())));
+        self.results.notes.push(format!("{} {what} {place}.", kind.name()));
     }
 }
 

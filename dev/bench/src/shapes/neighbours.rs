@@ -10,7 +10,7 @@ use super::request::{
     watch_below,
 };
 use super::stage::Stage;
-use super::tables::grouped;
+use crate::report::grouped;
 use crate::server::BlockingSession;
 use std::io;
 use std::iter::repeat_n;

@@ -12,8 +12,8 @@ use super::request::{
     exists, get, list, multi, set,
 };
 use super::stage::Stage;
-use super::tables::grouped;
 use crate::echo::DATA_BYTES;
+use crate::report::grouped;
 use std::io;
 
 /// Returns a UUID as text, always the same for a number.

@@ -1,0 +1,12 @@
+//! Collects and reports the results of all benchmarks.
+//!
+//! A benchmark records each measurement in [`Samples`], which can be saved, loaded, rendered as a
+//! table and checked against expectations. [`replace_section`] puts the text into a document.
+
+mod comparison;
+mod markdown;
+mod samples;
+
+pub use comparison::{PLAINTEXT, REPEATED_BASELINE, brief_header};
+pub use markdown::{distinct, grouped, number, replace_section, table};
+pub use samples::{Sample, Samples, median};
