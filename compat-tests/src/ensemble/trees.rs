@@ -2,11 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::time::Duration;
+
+use oxkeeper_testkit::TIMEOUT;
 
 use super::{Ensemble, POLL};
 use crate::client::Client;
 use crate::subject::{OldRelease, Subject, four_letter};
-use crate::wire::{Reader, Request, op, request};
+use crate::wire::{Connect, Reader, Request, op, request};
 
 impl Ensemble {
     /// Compares the trees of all running members node by node, and the digests that they recorded
@@ -91,8 +94,12 @@ pub type Tree = BTreeMap<String, Vec<u8>>;
 /// # Panics
 /// If the member does not reply.
 pub fn tree_of(address: SocketAddr) -> Tree {
-    let mut client =
-        POLL.for_some(format!("a session at {address}"), || Client::try_connect(address));
+    let connect = Connect { timeout_ms: 30_000, ..Connect::default() };
+    // A Java server without a leader may never answer the connect request.
+    let mut client = POLL.for_some(format!("a session at {address}"), || {
+        Client::try_handshake(address, &connect, Duration::from_secs(5))
+    });
+    client.reply_timeout = TIMEOUT;
     client.call(&request::path(op::SYNC, "/"));
     let mut tree = Tree::new();
     let mut level = vec!["/".to_owned()];
