@@ -455,11 +455,7 @@ fn oxkeeper_refuses_a_directory_in_use() {
 }
 
 /// The arguments `<port> <dataDir> [tickTime] [maxClientCnxns]`, as in Java.
-fn server_accepts_port_and_data_directory_as_arguments(
-    _case: &str,
-    subject: Subject,
-    more: &[&str],
-) {
+fn start_with_arguments(_case: &str, subject: Subject, more: &[&str]) {
     let directory = TemporaryDirectory::new();
     let options = Options::default().property("zookeeper.admin.enableServer", "false");
     let mut server = Server::prepare(subject, &options, &directory.path);
