@@ -85,8 +85,8 @@ pub struct Options {
 }
 
 impl Options {
-    /// The options of most tests: all four-letter commands, short session timeouts, and the super user
-    /// `super:secret`.
+    /// The options of most tests: all four-letter commands, short session timeouts, and the super
+    /// user `super:secret`.
     pub fn usual() -> Options {
         Options::default()
             .line("4lw.commands.whitelist", "*")

@@ -58,16 +58,16 @@ impl Ensemble {
                 .rev()
                 .find(|(sid, _)| *sid == learner as i64 + 1)
                 .map(|(_, kind)| *kind);
-            let got =
+            let received =
                 received_synchronisations(&self.log_since(learner, positions)).last().copied();
-            match (sent, got) {
-                (Some(sent), Some(got)) if sent == got => Ok(sent),
+            match (sent, received) {
+                (Some(sent), Some(received)) if sent == received => Ok(sent),
                 differing => Err(differing),
             }
         });
-        agreed.unwrap_or_else(|(sent, got)| {
+        agreed.unwrap_or_else(|(sent, received)| {
             panic!(
-                "server {} sent {sent:?}, server {} got {got:?}; {}\nlog of the leader:\n{}\nlog \
+                "server {} sent {sent:?}, server {} got {received:?}; {}\nlog of the leader:\n{}\nlog \
                  of the learner:\n{}",
                 leader + 1,
                 learner + 1,
@@ -138,8 +138,8 @@ pub fn sent_synchronisations(log: &str) -> Vec<(i64, Synchronisation)> {
 }
 
 /// Parses the name of a packet that starts a synchronisation.
-fn synchronisation_kind(word: &str) -> Option<Synchronisation> {
-    match word {
+fn synchronisation_kind(name: &str) -> Option<Synchronisation> {
+    match name {
         "DIFF" => Some(Synchronisation::Diff),
         "TRUNC" => Some(Synchronisation::Trunc),
         "SNAP" => Some(Synchronisation::Snap),
@@ -169,7 +169,7 @@ mod tests {
     use super::{Synchronisation, last_warnings, received_synchronisations, sent_synchronisations};
 
     #[test]
-    fn warnings_are_found_in_the_logs_of_all_servers() {
+    fn warnings_are_parsed_from_java_and_oxkeeper_logs() {
         let log = "\
             2026-11-23 05:00:00,000 [myid:3] - WARN  [main:o.a.z.s.q.QuorumPeer@806] - newer\n\tat \
                    a.trace\n12 [main] ERROR org.apache.zookeeper.server.quorum.QuorumPeer - \
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn synchronisations_are_found_in_the_logs_of_all_servers() {
+    fn diff_trunc_and_snap_are_parsed_from_java_and_oxkeeper_logs() {
         let newer = "\
             2026-11-23 05:00:00,000 [myid:3] - INFO  \
              [LearnerHandler-/127.1.2.3:41234:o.a.z.s.q.LearnerHandler@806] - Synchronizing with \
@@ -204,14 +204,14 @@ mod tests {
                      INFO org.apache.zookeeper.server.quorum.LearnerHandler - Sending snapshot \
                      last zxid of peer is 0x0\n";
         assert_eq!(sent_synchronisations(older), [(5, Snap)]);
-        let ours = "\
+        let oxkeeper = "\
             INFO zab - Synchronising learner 1 from 0x0 to 0x100000012: None\nINFO zab - \
                     Synchronising learner 2 from 0x100000015 to 0x100000012: Some(Trunc { to: \
                     Zxid(4294967314) })\nINFO links - Synchronised learner 1 at 127.1.2.3:41234 \
                     with SNAP 0x100000012: its history ended with 0x0, ours with \
                     0x100000012\nINFO zab - Synchronising learner 1 from 0x100000012 to \
                     0x100000012: Some(Diff { after: Zxid(1) })\n";
-        assert_eq!(sent_synchronisations(ours), [(2, Trunc), (1, Snap), (1, Diff)]);
+        assert_eq!(sent_synchronisations(oxkeeper), [(2, Trunc), (1, Snap), (1, Diff)]);
         let learner = "Getting a snapshot from leader 0x1\nx Truncating log to get in sync with \
                        the leader 0x0\ny Getting a diff from the leader 0x5\nSynchronising \
                        with leader 3 from 0x0 using SNAP 0x5";

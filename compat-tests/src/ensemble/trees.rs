@@ -8,8 +8,9 @@ use oxkeeper_testkit::TIMEOUT;
 
 use super::{Ensemble, POLL};
 use crate::client::Client;
+use crate::connection::Connect;
 use crate::subject::{OldRelease, Subject, four_letter};
-use crate::wire::{Connect, Reader, Request, op, request};
+use crate::wire::{Reader, Request, op, request};
 
 impl Ensemble {
     /// Compares the trees of all running members node by node, and the digests that they recorded
@@ -73,9 +74,10 @@ impl Ensemble {
         if has_java {
             mismatches.insert("0".to_owned());
         }
-        let is_alike = mismatches.contains("0") && mismatches.len() <= 1 + usize::from(has_java);
+        let is_consistent =
+            mismatches.contains("0") && mismatches.len() <= 1 + usize::from(has_java);
         assert!(
-            is_alike,
+            is_consistent,
             "members count different digest mismatches: {mismatches:?}; {}",
             self.modes()
         );

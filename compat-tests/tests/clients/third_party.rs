@@ -21,7 +21,7 @@ use oxkeeper_compat_tests::subject::{Options, Server, Subject, across_a_start, t
 use oxkeeper_testkit::{ChildGuard, TemporaryDirectory};
 
 /// Time limit of a client program.
-const CLIENT_DEADLINE: Duration = Duration::from_secs(180);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// For short runs, in which the optimising compiler and G1 only cost CPU time.
 const JVM_FLAGS: [&str; 4] =
@@ -46,7 +46,7 @@ fn sources() -> PathBuf {
 }
 
 /// Returns a directory that `cargo xtask prerequisites` has filled.
-fn prepared(name: &str) -> PathBuf {
+fn prerequisite(name: &str) -> PathBuf {
     let path = target_directory().join("clients").join(name);
     assert!(path.exists(), "{} is missing: run `cargo xtask prerequisites`", path.display());
     path
@@ -59,7 +59,7 @@ fn start_server(subject: Subject, name: &str) -> Server {
         .line("preAllocSize", "256")
         .property("zookeeper.extendedTypesEnabled", "true")
         .property("znode.container.checkIntervalMs", "200");
-    let log = out().join(format!("{name}.{subject:?}.server.log"));
+    let log = output_directory().join(format!("{name}.{subject:?}.server.log"));
     File::create(&log).expect("server log");
     Server::start_prepared(subject, &options, |directory| {
         std::os::unix::fs::symlink(log, directory.join("server.log")).expect("a link");
@@ -79,7 +79,7 @@ fn control_server(server: &mut Server, command: &str) {
 }
 
 /// Directory that keeps transcripts and logs.
-fn out() -> PathBuf {
+fn output_directory() -> PathBuf {
     let path = target_directory().join("clients/out");
     fs::create_dir_all(&path).expect("directory of transcripts");
     path
@@ -87,14 +87,14 @@ fn out() -> PathBuf {
 
 /// Runs a program and returns its output. A line `@stop`, `@start` or `@restart` controls the
 /// server, is confirmed on the program's input, and is not part of the output.
-fn converse(mut command: Command, server: &mut Server, name: &str) -> String {
-    let log = out().join(format!("{name}.{:?}.client.log", server.subject));
+fn run_client(mut command: Command, server: &mut Server, name: &str) -> String {
+    let log = output_directory().join(format!("{name}.{:?}.client.log", server.subject));
     command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(File::create(&log).expect("client log"));
     let mut child = ChildGuard::spawn(&mut command);
-    let mut answers = child.stdin.take().expect("input of a client");
+    let mut stdin = child.stdin.take().expect("input of a client");
     let output = child.stdout.take().expect("output of a client");
     let (sender, lines) = mpsc::channel();
     let reader = thread::spawn(move || {
@@ -105,20 +105,20 @@ fn converse(mut command: Command, server: &mut Server, name: &str) -> String {
             }
         }
     });
-    let end = Instant::now() + CLIENT_DEADLINE;
+    let end = Instant::now() + CLIENT_TIMEOUT;
     let mut transcript = String::new();
     loop {
         match lines.recv_timeout(end.saturating_duration_since(Instant::now())) {
             Ok(line) => match line.strip_prefix('@') {
-                Some(wish) => {
-                    control_server(server, wish);
-                    writeln!(answers, "done").expect("answer a client");
+                Some(request) => {
+                    control_server(server, request);
+                    writeln!(stdin, "done").expect("answer a client");
                 }
                 None => writeln!(transcript, "{line}").expect("write to a string"),
             },
             Err(mpsc::RecvTimeoutError::Disconnected) => break,
             Err(mpsc::RecvTimeoutError::Timeout) => {
-                keep(name, server.subject, &transcript);
+                save_transcript(name, server.subject, &transcript);
                 panic!(
                     "{name} on {:?} does not end; last output:\n{}",
                     server.subject,
@@ -129,7 +129,7 @@ fn converse(mut command: Command, server: &mut Server, name: &str) -> String {
     }
     reader.join().expect("reader of a client");
     let status = child.wait().expect("wait for a client");
-    keep(name, server.subject, &transcript);
+    save_transcript(name, server.subject, &transcript);
     assert!(
         status.success(),
         "{name} on {:?} ended with {status} after:\n{}\nand wrote to {}:\n{}",
@@ -141,8 +141,8 @@ fn converse(mut command: Command, server: &mut Server, name: &str) -> String {
     transcript
 }
 
-fn keep(name: &str, subject: Subject, transcript: &str) {
-    fs::write(out().join(format!("{name}.{subject:?}.txt")), transcript)
+fn save_transcript(name: &str, subject: Subject, transcript: &str) {
+    fs::write(output_directory().join(format!("{name}.{subject:?}.txt")), transcript)
         .expect("keep a transcript");
 }
 
@@ -171,7 +171,7 @@ fn difference(reference: &str, subject: &str) -> Option<String> {
 
 /// Runs a client on a new server of each kind and compares the transcripts. Most clients have
 /// the server restarted, so Java's reference may be tried again.
-fn same_on_both(name: &str, run: impl Fn(&mut Server) -> String) {
+fn compare_transcripts(name: &str, run: impl Fn(&mut Server) -> String) {
     let transcripts = subjects().map(|subject| {
         across_a_start(subject != Subject::Oxkeeper, || run(&mut start_server(subject, name)))
     });
@@ -198,10 +198,10 @@ fn build(mut command: Command) {
 
 /// Compares the transcripts of a program whose argument is the server's address.
 fn compare_program(name: &str, program: impl Fn() -> Command) {
-    same_on_both(name, |server| {
+    compare_transcripts(name, |server| {
         let mut command = program();
         command.arg(server.address().to_string());
-        converse(command, server, name)
+        run_client(command, server, name)
     });
 }
 
@@ -209,7 +209,7 @@ fn compare_program(name: &str, program: impl Fn() -> Command) {
 /// transcripts.
 fn compare_java_program(name: &str, source: &str) {
     let classes = TemporaryDirectory::new();
-    let class_path = format!("{}:{}/*", classes.path.display(), prepared(name).display());
+    let class_path = format!("{}:{}/*", classes.path.display(), prerequisite(name).display());
     let mut compile = Command::new("javac");
     compile.args(JVM_FLAGS.map(|flag| format!("-J{flag}")));
     compile.args(["-nowarn", "-proc:none", "-cp", &class_path, "-d"]).arg(&classes.path);
@@ -225,31 +225,31 @@ fn compare_java_program(name: &str, source: &str) {
 }
 
 #[test]
-fn official_java_client_3_9() {
+fn java_client_3_9_behaves_as_on_zookeeper() {
     compare_java_program("java-3.9", "java");
 }
 
 #[test]
-fn official_java_client_3_8() {
+fn java_client_3_8_behaves_as_on_zookeeper() {
     compare_java_program("java-3.8", "java");
 }
 
 #[test]
-fn curator() {
+fn curator_behaves_as_on_zookeeper() {
     compare_java_program("curator", "curator");
 }
 
 #[test]
-fn kazoo() {
+fn kazoo_behaves_as_on_zookeeper() {
     compare_program("kazoo", || {
-        let mut command = Command::new(prepared("venv/bin/python"));
+        let mut command = Command::new(prerequisite("venv/bin/python"));
         command.arg("-B").arg(sources().join("kazoo/observe.py"));
         command
     });
 }
 
 #[test]
-fn go_zookeeper() {
+fn go_client_behaves_as_on_zookeeper() {
     let name = "go";
     let program = target_directory().join("clients/go-observe");
     let mut compile = Command::new("go");
@@ -259,18 +259,18 @@ fn go_zookeeper() {
 }
 
 #[test]
-fn node_zookeeper_client() {
+fn node_client_behaves_as_on_zookeeper() {
     compare_program("node", || {
         let mut command = Command::new("node");
         command
-            .env("NODE_PATH", prepared("node/node_modules"))
+            .env("NODE_PATH", prerequisite("node/node_modules"))
             .arg(sources().join("node/observe.js"));
         command
     });
 }
 
 #[test]
-fn rust_zookeeper_client() {
+fn rust_client_behaves_as_on_zookeeper() {
     let name = "rust";
     let directory = target_directory().join("clients/rust");
     let mut compile = Command::new(env!("CARGO"));
@@ -318,7 +318,7 @@ fn masked(line: &str, server: &Server) -> String {
 
 /// Runs a command-line client that reads commands from its input. `paced` waits for the output of
 /// each command. A line `@until TEXT` waits for a line of output that begins with `TEXT`.
-fn dialogue(
+fn run_cli_script(
     mut command: Command,
     script: &str,
     server: &mut Server,
@@ -338,7 +338,7 @@ fn dialogue(
             }
         }
     });
-    let end = Instant::now() + CLIENT_DEADLINE;
+    let end = Instant::now() + CLIENT_TIMEOUT;
     let mut printed = Vec::new();
     // Reads at least one line, then until the output pauses.
     let take = |printed: &mut Vec<String>, first: Duration| {
@@ -402,10 +402,10 @@ fn dialogue(
 }
 
 /// Moves the lines of one thread to the end, since two threads print concurrently.
-fn one_thread_last(lines: Vec<String>, begins: &[&str]) -> String {
+fn one_thread_last(lines: Vec<String>, prefixes: &[&str]) -> String {
     let (apart, rest): (Vec<_>, Vec<_>) =
-        lines.into_iter().partition(|line| begins.iter().any(|begin| line.starts_with(begin)));
-    format!("{}\n== {}\n{}\n", rest.join("\n"), begins.join(", "), apart.join("\n"))
+        lines.into_iter().partition(|line| prefixes.iter().any(|prefix| line.starts_with(prefix)));
+    format!("{}\n== {}\n{}\n", rest.join("\n"), prefixes.join(", "), apart.join("\n"))
 }
 
 /// Moves watch events to the end, which another thread prints.
@@ -463,22 +463,23 @@ fn zk_cli(server: &Server, jvm_flags: &str) -> Command {
 }
 
 #[test]
-fn zk_cli_interactive() {
+fn interactive_zkcli_behaves_as_on_zookeeper() {
     let name = "zkcli-interactive";
     let script = fs::read_to_string(sources().join("zkcli/interactive.txt")).expect("script");
-    same_on_both(name, |server| {
-        let transcript = events_last(dialogue(zk_cli(server, ""), &script, server, name, false));
-        keep(name, server.subject, &transcript);
+    compare_transcripts(name, |server| {
+        let transcript =
+            events_last(run_cli_script(zk_cli(server, ""), &script, server, name, false));
+        save_transcript(name, server.subject, &transcript);
         transcript
     });
 }
 
 #[test]
-fn zk_cli_one_shot() {
+fn one_shot_zkcli_behaves_as_on_zookeeper() {
     let name = "zkcli-oneshot";
     let directory = TemporaryDirectory::new();
     let script = fs::read_to_string(sources().join("zkcli/oneshot.txt")).expect("script");
-    same_on_both(name, |server| {
+    compare_transcripts(name, |server| {
         let mut transcript = String::new();
         for line in script.lines() {
             let mut command = zk_cli(server, &one_shot_flags(&directory.path.join("zkcli.jsa")));
@@ -486,19 +487,19 @@ fn zk_cli_one_shot() {
             // its event may be printed anywhere.
             command.arg("-waitforconnection").args(line.split(' '));
             writeln!(transcript, "$ {line}").expect("write to a string");
-            transcript += &events_last(dialogue(command, "", server, name, false));
+            transcript += &events_last(run_cli_script(command, "", server, name, false));
         }
         let transcript = zxids_ranked(&transcript);
-        keep(name, server.subject, &transcript);
+        save_transcript(name, server.subject, &transcript);
         transcript
     });
 }
 
 #[test]
-fn cli_mt() {
+fn cli_mt_behaves_as_on_zookeeper() {
     let name = "cli_mt";
     let script = fs::read_to_string(sources().join("cli_mt/script.txt")).expect("script");
-    same_on_both(name, |server| {
+    compare_transcripts(name, |server| {
         let mut command = Command::new("sh");
         command.args([
             "-c",
@@ -506,9 +507,12 @@ fn cli_mt() {
             &server.address().to_string(),
         ]);
         // One thread prints the requests, another one the replies.
-        let asks = ["Creating [", "Path must start with ", "session Id = "];
-        let transcript = one_thread_last(dialogue(command, &script, server, name, true), &asks);
-        keep(name, server.subject, &transcript);
+        let request_prefixes = ["Creating [", "Path must start with ", "session Id = "];
+        let transcript = one_thread_last(
+            run_cli_script(command, &script, server, name, true),
+            &request_prefixes,
+        );
+        save_transcript(name, server.subject, &transcript);
         transcript
     });
 }

@@ -40,7 +40,7 @@ impl Ensemble {
         Server::spawn_in(subject, &options, &directory)
     }
 
-    fn ours(&self, sid: i64) -> EnsembleConfig {
+    fn oxkeeper_config(&self, sid: i64) -> EnsembleConfig {
         let directory = self.directory.path.join(format!("oxkeeper-{sid}"));
         let server = launcher::Server::prepare(&directory, &self.settings).expect("zoo.cfg");
         launcher::write_myid(&server.data_directory(), sid as usize).expect("myid");
@@ -122,7 +122,7 @@ const TURNS: Wait = Wait::DEFAULT.every(Duration::ZERO);
 
 const EMPTY: Candidate = Candidate { zxid: 0, epoch: 0, has_gap: false };
 
-fn joins_the_leader_that_two_have(subject: Subject, sid: i64) {
+fn follows_the_established_leader(subject: Subject, sid: i64) {
     let ensemble = Ensemble::new();
     let others: Vec<i64> = (1..=3).filter(|other| *other != sid).collect();
     let mut servers: Vec<Server> =
@@ -137,10 +137,10 @@ fn joins_the_leader_that_two_have(subject: Subject, sid: i64) {
     // its epoch.
     let better = Candidate { zxid: 0x7_0000_0000, epoch: 7, has_gap: false };
     for candidate in [EMPTY, Candidate { has_gap: true, ..EMPTY }, better] {
-        let mut voter = Voter::new(&ensemble.ours(sid), candidate);
+        let mut voter = Voter::new(&ensemble.oxkeeper_config(sid), candidate);
         assert_eq!(voter.elect(), (PeerState::Following, leader, 1), "{candidate:?}");
     }
-    let mut observer = Voter::new(&ensemble.ours(4), EMPTY);
+    let mut observer = Voter::new(&ensemble.oxkeeper_config(4), EMPTY);
     assert_eq!(observer.elect(), (PeerState::Observing, leader, 1));
 }
 
@@ -150,7 +150,7 @@ fn is_elected(subject: Subject, sid: i64, candidate: Candidate) {
     let followers = TcpListener::bind(("127.0.0.1", ensemble.ports[sid as usize - 1].quorum))
         .expect("our quorum port");
     followers.set_nonblocking(true).expect("nonblocking");
-    let mut voter = Voter::new(&ensemble.ours(sid), candidate);
+    let mut voter = Voter::new(&ensemble.oxkeeper_config(sid), candidate);
     let servers: Vec<Server> =
         (1..=3).filter(|other| *other != sid).map(|other| ensemble.java(subject, other)).collect();
     assert_eq!(voter.elect(), (PeerState::Leading, sid, candidate.epoch));
@@ -166,46 +166,46 @@ fn is_elected(subject: Subject, sid: i64, candidate: Candidate) {
 }
 
 #[test]
-fn the_lowest_joins_java_39() {
-    joins_the_leader_that_two_have(Subject::Java39, 1);
+fn lowest_id_follows_a_java_39_leader() {
+    follows_the_established_leader(Subject::Java39, 1);
 }
 
 #[test]
-fn the_one_between_joins_java_39() {
-    joins_the_leader_that_two_have(Subject::Java39, 2);
+fn middle_id_follows_a_java_39_leader() {
+    follows_the_established_leader(Subject::Java39, 2);
 }
 
 #[test]
-fn the_highest_joins_java_39() {
-    joins_the_leader_that_two_have(Subject::Java39, 3);
+fn highest_id_follows_a_java_39_leader() {
+    follows_the_established_leader(Subject::Java39, 3);
 }
 
 #[test]
-fn the_lowest_joins_java_38() {
-    joins_the_leader_that_two_have(Subject::Java38, 1);
+fn lowest_id_follows_a_java_38_leader() {
+    follows_the_established_leader(Subject::Java38, 1);
 }
 
 #[test]
-fn the_highest_joins_java_38() {
-    joins_the_leader_that_two_have(Subject::Java38, 3);
+fn highest_id_follows_a_java_38_leader() {
+    follows_the_established_leader(Subject::Java38, 3);
 }
 
 #[test]
-fn the_highest_is_elected_by_java_39() {
+fn highest_id_is_elected_by_java_39() {
     is_elected(Subject::Java39, 3, EMPTY);
 }
 
 #[test]
-fn the_highest_is_elected_by_java_38() {
+fn highest_id_is_elected_by_java_38() {
     is_elected(Subject::Java38, 3, EMPTY);
 }
 
 #[test]
-fn the_best_history_is_elected_by_java_39() {
+fn highest_zxid_is_elected_by_java_39() {
     is_elected(Subject::Java39, 1, Candidate { zxid: 0x1_0000_0005, epoch: 1, has_gap: false });
 }
 
 #[test]
-fn the_best_history_is_elected_by_java_38() {
+fn highest_zxid_is_elected_by_java_38() {
     is_elected(Subject::Java38, 2, Candidate { zxid: 5, epoch: 0, has_gap: false });
 }

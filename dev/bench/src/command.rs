@@ -2,6 +2,8 @@
 //! counts | growth | slow-disk | page | load | storm | echo`.
 
 use crate::compare::{self, Settings};
+use crate::compare_ensembles;
+use crate::compare_tls;
 use crate::counts;
 use crate::echo::Echo;
 use crate::elections::{self, Event};
@@ -9,14 +11,12 @@ use crate::endpoint::{Endpoint, client_context};
 use crate::frame::op;
 use crate::growth;
 use crate::page;
-use crate::pool::{Opening, Pace, Pool, Stop};
+use crate::pool::{ConnectOptions, Pace, Pool, Stop};
 use crate::report::{self, Samples};
-use crate::secured;
-use crate::server::{self, Kind, Scratch};
+use crate::server::{self, ScratchDirectory, ServerKind};
 use crate::shapes::{self, SHAPES};
 use crate::slow_disk;
-use crate::source::{self, Creates, Source};
-use crate::trio;
+use crate::source::{self, Creates, RequestSource};
 use crate::workload::{ENSEMBLES, OVER_TLS, WORKLOADS, Workload};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -49,10 +49,10 @@ oxkeeper-bench elections [event...] [options]    measures what clients of the ot
 oxkeeper-bench tls [workload...] [options]       Java 3.9.6 and ours over TLS, and our plain port; options as for compare;
                         --servers has no echo
   --connections N       of reconnect and idle (default 10,000)
-oxkeeper-bench shapes [shape...] [options]       measures CPU time and memory under the loads of real programs and careless clients
+oxkeeper-bench shapes [shape...] [options]       measures CPU time and memory under the loads of applications and noisy clients
   --servers LIST        (default java-3.9.6,oxkeeper,echo)    --oxkeeper, --directory as above
   --members 1|3|1,3     (default 1,3)                         --scale F     of clients, znodes and watches, at most 1 (default 1)
-  --seconds S           of repeated acts (default 2)          --limit S     of a careless act on Java (default 6); all else has 6 times as long
+  --seconds S           of repeated steps (default 2)          --limit S     of a noisy step on Java (default 6); all else has 6 times as long
   --heap SIZE           of Java (default: no flags)           --warm S      of one Java server, twice for three (default 20)
   --brief               prints the expected results to standard error
 oxkeeper-bench document [ensemble|tls] --write FILE  render the document from its saved samples, without measuring
@@ -88,7 +88,7 @@ pub fn main(arguments: &[String]) -> ExitCode {
             "compare" => run_compare(&options, false),
             "ensemble" => run_compare(&options, true),
             "elections" => run_elections(&options),
-            "tls" => run_secured(&options),
+            "tls" => run_tls(&options),
             "shapes" => shapes::run(&options),
             "document" => run_document(&options),
             "counts" => counts::run(&options),
@@ -170,16 +170,16 @@ const VALUES: &[&str] = &[
 /// `--name value`, `--flag` and words, in any order.
 pub(crate) struct Options {
     values: Vec<(String, String)>,
-    pub(crate) words: Vec<String>,
+    pub(crate) positionals: Vec<String>,
 }
 
 impl Options {
     fn parse(arguments: &[String]) -> Result<Self, String> {
-        let mut options = Self { values: Vec::new(), words: Vec::new() };
+        let mut options = Self { values: Vec::new(), positionals: Vec::new() };
         let mut rest = arguments.iter();
         while let Some(argument) = rest.next() {
             match argument.strip_prefix("--") {
-                None => options.words.push(argument.clone()),
+                None => options.positionals.push(argument.clone()),
                 Some(name) if FLAGS.contains(&name) => {
                     options.values.push((name.to_string(), String::new()))
                 }
@@ -224,40 +224,40 @@ impl Options {
 }
 
 /// Returns the workloads that are named, or all that need not be.
-fn chosen(
+fn selected_workloads(
     options: &Options,
     workloads: &'static [Workload],
 ) -> Result<Vec<&'static Workload>, String> {
-    if options.words.is_empty() {
+    if options.positionals.is_empty() {
         return Ok(workloads.iter().filter(|workload| !workload.work.is_optional()).collect());
     }
     let named = |key: &String| workloads.iter().find(|workload| workload.key == *key);
     options
-        .words
+        .positionals
         .iter()
         .map(|key| named(key).ok_or_else(|| format!("unknown workload {key}\n\n{}", help())))
         .collect()
 }
 
 /// Settings of a comparison. `scratch` is needed until Java's servers have ended; `quick` are
-/// alternations and seconds of `--quick`.
+/// rounds and seconds of `--quick`.
 fn settings(
     options: &Options,
     workloads: &'static [Workload],
     servers: &str,
     quick: (usize, f64),
-    scratch: &Scratch,
+    scratch: &ScratchDirectory,
 ) -> Result<Settings, String> {
     let is_quick = options.flag("quick");
     let heap = options.text("heap").unwrap_or("4g");
     let names = options.text("servers").unwrap_or(servers).split(',');
     Ok(Settings {
         servers: names
-            .map(|name| Kind::named(name, &oxkeeper(options), Some(heap), scratch.path()))
+            .map(|name| ServerKind::from_name(name, &oxkeeper(options), Some(heap), scratch.path()))
             .collect::<Result<_, _>>()?,
-        workloads: chosen(options, workloads)?,
-        alternations: options.value("alternations", if is_quick { quick.0 } else { 5 })?,
-        heavy_alternations: options.value("heavy-alternations", if is_quick { 1 } else { 5 })?,
+        workloads: selected_workloads(options, workloads)?,
+        rounds: options.value("alternations", if is_quick { quick.0 } else { 5 })?,
+        heavy_rounds: options.value("heavy-alternations", if is_quick { 1 } else { 5 })?,
         duration: options.seconds("seconds", if is_quick { quick.1 } else { 5.0 })?,
         warm_up: options.seconds("warm", 20.0)?,
         directory: directory(options),
@@ -278,13 +278,14 @@ pub(crate) fn oxkeeper(options: &Options) -> PathBuf {
 
 /// Creates the parent of the servers' directories, and one in it for files that several servers
 /// need.
-pub(crate) fn scratch(options: &Options) -> Result<Scratch, String> {
+pub(crate) fn scratch(options: &Options) -> Result<ScratchDirectory, String> {
     let directory = directory(options);
     fs::create_dir_all(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
-    Scratch::new(&directory).map_err(|error| error.to_string())
+    ScratchDirectory::new(&directory).map_err(|error| error.to_string())
 }
 
-/// Runs a comparison, and reports each workload at once, so that an interrupted run keeps its results.
+/// Runs a comparison, and reports each workload at once, so that an interrupted run keeps its
+/// results.
 fn report_comparison(
     options: &Options,
     conditions: &str,
@@ -313,17 +314,19 @@ fn report_comparison(
     result
 }
 
-fn run_secured(options: &Options) -> Result<(), String> {
+fn run_tls(options: &Options) -> Result<(), String> {
     let scratch = scratch(options)?;
     let settings = settings(options, OVER_TLS, "java-3.9.6,oxkeeper", (5, 0.5), &scratch)?;
-    if settings.servers.iter().any(Kind::is_echo) {
+    if settings.servers.iter().any(ServerKind::is_echo) {
         return Err("the echo server has no TLS".into());
     }
     let conditions = conditions(&settings, false, options.text("heap").unwrap_or("4g"))?;
-    report_comparison(options, &conditions, report::PLAINTEXT, |done| secured::run(&settings, done))
+    report_comparison(options, &conditions, report::PLAINTEXT, |done| {
+        compare_tls::run(&settings, done)
+    })
 }
 
-fn run_compare(options: &Options, of_three: bool) -> Result<(), String> {
+fn run_compare(options: &Options, is_ensemble: bool) -> Result<(), String> {
     let scratch = scratch(options)?;
     let servers = if options.text("servers").is_some() || oxkeeper(options).is_file() {
         "java-3.8.0,oxkeeper,echo"
@@ -333,42 +336,46 @@ fn run_compare(options: &Options, of_three: bool) -> Result<(), String> {
     };
     let settings = settings(
         options,
-        if of_three { ENSEMBLES } else { WORKLOADS },
+        if is_ensemble { ENSEMBLES } else { WORKLOADS },
         servers,
-        if of_three { (3, 1.0) } else { (5, 0.5) },
+        if is_ensemble { (3, 1.0) } else { (5, 0.5) },
         &scratch,
     )?;
-    if settings.servers.iter().all(Kind::is_echo)
-        && settings.workloads.iter().any(|each| !each.work.suits_echo())
+    if settings.servers.iter().all(ServerKind::is_echo)
+        && settings.workloads.iter().any(|each| !each.work.supports_echo())
     {
         return Err("the echo server alone cannot run these workloads".into());
     }
     let heap =
-        if of_three { "depending on the tree" } else { options.text("heap").unwrap_or("4g") };
-    let conditions = conditions(&settings, of_three, heap)?;
+        if is_ensemble { "depending on the tree" } else { options.text("heap").unwrap_or("4g") };
+    let conditions = conditions(&settings, is_ensemble, heap)?;
     report_comparison(options, &conditions, "echo", |done| {
-        if of_three { trio::run(&settings, done) } else { compare::run(&settings, done) }
+        if is_ensemble {
+            compare_ensembles::run(&settings, done)
+        } else {
+            compare::run(&settings, done)
+        }
     })
 }
 
 fn run_elections(options: &Options) -> Result<(), String> {
     let directory = options.text("directory").map_or_else(std::env::temp_dir, PathBuf::from);
-    let scratch =
-        Scratch::new(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
+    let scratch = ScratchDirectory::new(&directory)
+        .map_err(|error| format!("{}: {error}", directory.display()))?;
     let oxkeeper = PathBuf::from(options.text("oxkeeper").unwrap_or("target/release/oxkeeper"));
     let names = options.text("servers").unwrap_or("java-3.9.6,oxkeeper").split(',');
-    let events = match options.words.is_empty() {
-        true => vec![Event::Kill, Event::Silence, Event::Stop],
+    let events = match options.positionals.is_empty() {
+        true => vec![Event::Kill, Event::Hang, Event::Stop],
         false => {
             let named = |name: &String| {
-                Event::named(name).ok_or_else(|| format!("unknown event {name}\n\n{HELP}"))
+                Event::from_name(name).ok_or_else(|| format!("unknown event {name}\n\n{HELP}"))
             };
-            options.words.iter().map(named).collect::<Result<_, _>>()?
+            options.positionals.iter().map(named).collect::<Result<_, _>>()?
         }
     };
     let settings = elections::Settings {
         servers: names
-            .map(|name| Kind::named(name, &oxkeeper, Some("1g"), scratch.path()))
+            .map(|name| ServerKind::from_name(name, &oxkeeper, Some("1g"), scratch.path()))
             .collect::<Result<_, _>>()?,
         events,
         rounds: options.value("rounds", 20)?.max(1),
@@ -376,10 +383,10 @@ fn run_elections(options: &Options) -> Result<(), String> {
         tree: options.text("tree").map(PathBuf::from),
         warm_up: options.seconds("warm", 10.0)?,
         duration: options.seconds("seconds", 60.0)?,
-        rest: options.seconds("rest", 0.0)?,
+        think_time: options.seconds("rest", 0.0)?,
         directory,
     };
-    if settings.servers.iter().any(Kind::is_echo) {
+    if settings.servers.iter().any(ServerKind::is_echo) {
         return Err("the echo server has no leader".into());
     }
     elections::run(&settings).map_err(|error| error.to_string())
@@ -387,7 +394,7 @@ fn run_elections(options: &Options) -> Result<(), String> {
 
 fn run_document(options: &Options) -> Result<(), String> {
     let path = options.text("write").ok_or("--write is missing")?;
-    let workloads = match options.words.first().map(String::as_str) {
+    let workloads = match options.positionals.first().map(String::as_str) {
         Some("ensemble") => ENSEMBLES,
         Some("tls") => OVER_TLS,
         _ => WORKLOADS,
@@ -428,29 +435,35 @@ fn update_document(path: &str, workloads: &[Workload]) -> io::Result<()> {
 }
 
 /// Describes the machine and the settings in one line.
-fn conditions(settings: &Settings, of_three: bool, heap: &str) -> Result<String, String> {
+fn conditions(settings: &Settings, is_ensemble: bool, heap: &str) -> Result<String, String> {
     Ok(format!(
         "{}; {} alternations ({} of the heavy workloads) of {:?}.",
-        machine(&settings.servers, Some(heap), settings.warm_up, &settings.directory, of_three)?,
-        settings.alternations,
-        settings.heavy_alternations,
+        describe_machine(
+            &settings.servers,
+            Some(heap),
+            settings.warm_up,
+            &settings.directory,
+            is_ensemble
+        )?,
+        settings.rounds,
+        settings.heavy_rounds,
         settings.duration,
     ))
 }
 
 /// Describes the commit, the machine and the servers.
-pub(crate) fn machine(
-    servers: &[Kind],
+pub(crate) fn describe_machine(
+    servers: &[ServerKind],
     heap: Option<&str>,
     warm_up: Duration,
     directory: &Path,
-    of_three: bool,
+    is_ensemble: bool,
 ) -> Result<String, String> {
-    let wrong = |error: io::Error| format!("{}: {error}", directory.display());
-    let sync = server::disk_sync_p50(directory).map_err(wrong)?;
-    let three = if of_three {
-        let times =
-            server::disk_syncs_of_three(directory, Duration::from_secs(5)).map_err(wrong)?;
+    let with_path = |error: io::Error| format!("{}: {error}", directory.display());
+    let sync = server::disk_sync_p50(directory).map_err(with_path)?;
+    let three = if is_ensemble {
+        let times = server::concurrent_fsync_latencies(directory, Duration::from_secs(5))
+            .map_err(with_path)?;
         let millis = |fraction| times.quantile_us(fraction) / 1e3;
         format!(
             "; of 16 KB in three files at once, without other load, p50 {:.2} ms, p99 {:.1} ms, \
@@ -466,7 +479,7 @@ pub(crate) fn machine(
     // The servers inherit the variable.
     let reactors = std::env::var("OXKEEPER_REACTORS").unwrap_or_else(|_| cores.to_string());
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    let java = if servers.iter().any(Kind::is_java) {
+    let java = if servers.iter().any(ServerKind::is_java) {
         let version = java_version().map_err(|error| format!("java: {error}"))?;
         let flags = heap.map_or("default flags".to_string(), |heap| format!("-Xmx{heap}, G1"));
         format!(", {version}, {flags}, warmed {warm_up:?}")
@@ -480,7 +493,7 @@ pub(crate) fn machine(
          p50 {:.0} us{three}{java}; servers {}",
         kernel.trim(),
         sync.as_secs_f64() * 1e6,
-        servers.iter().map(Kind::name).collect::<Vec<_>>().join(", "),
+        servers.iter().map(ServerKind::name).collect::<Vec<_>>().join(", "),
     ))
 }
 
@@ -496,12 +509,12 @@ pub(crate) fn date_and_commit() -> String {
         .unwrap_or_default();
     let day =
         SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs() / 86_400);
-    let (year, month, day) = civil(day as i64);
+    let (year, month, day) = date_of_day(day as i64);
     format!("{year}-{month:02}-{day:02} at commit {commit}")
 }
 
 /// Year, month and day of a day counted from 1970-01-01, in the Gregorian calendar.
-fn civil(days: i64) -> (i64, i64, i64) {
+fn date_of_day(days: i64) -> (i64, i64, i64) {
     let mut year = 1970;
     let mut left = days;
     let leap = |year: i64| year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
@@ -522,9 +535,9 @@ fn run_load(options: &Options) -> Result<(), String> {
     let text = |error: io::Error| error.to_string();
     let data = vec![b'x'; options.value("bytes", 100)?];
     let parent = options.text("path").unwrap_or("/bench");
-    let opening = Opening {
+    let opening = ConnectOptions {
         addresses: options.value("addresses", 200)?,
-        ..Opening::gently(options.value("sessions", 16)?)
+        ..ConnectOptions::throttled(options.value("sessions", 16)?)
     };
     let (mut pool, _) = Pool::open(options.endpoint()?, opening).map_err(text)?;
     let mut prepare = |frame: Vec<u8>| pool.call(&frame).map_err(text);
@@ -542,7 +555,7 @@ fn run_load(options: &Options) -> Result<(), String> {
     let read = |op| {
         source::Repeat::new(paths.iter().map(|path| crate::frame::read(op, path, false)).collect())
     };
-    let mut source: Box<dyn Source> = match options.text("op").unwrap_or("get") {
+    let mut source: Box<dyn RequestSource> = match options.text("op").unwrap_or("get") {
         "get" => Box::new(read(op::GET_DATA)),
         "exists" => Box::new(read(op::EXISTS)),
         "set" => Box::new(source::writes(parent, count, &data)),
@@ -588,10 +601,10 @@ fn succeeded(code: i32) -> Result<(), String> {
 }
 
 fn run_storm(options: &Options) -> Result<(), String> {
-    let opening = Opening::storm(options.value("sessions", 5000)?);
+    let opening = ConnectOptions::storm(options.value("sessions", 5000)?);
     let (pool, opened) =
         Pool::open(options.endpoint()?, opening).map_err(|error| error.to_string())?;
-    println!("{} sessions open after {:?}, {} retries", pool.len(), opened.took, opened.retries);
+    println!("{} sessions open after {:?}, {} retries", pool.len(), opened.elapsed, opened.retries);
     pool.close().map_err(|error| error.to_string())
 }
 
@@ -607,11 +620,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_in_any_order() {
-        let words: Vec<String> =
+    fn options_are_parsed_in_any_order() {
+        let positionals: Vec<String> =
             ["storm", "--seconds", "0.5", "--quick", "fill"].map(String::from).to_vec();
-        let options = Options::parse(&words).unwrap();
-        assert_eq!(options.words, ["storm", "fill"]);
+        let options = Options::parse(&positionals).unwrap();
+        assert_eq!(options.positionals, ["storm", "fill"]);
         assert!(options.flag("quick") && !options.flag("help"));
         assert_eq!(options.seconds("seconds", 5.0), Ok(Duration::from_millis(500)));
         assert_eq!(options.value("sessions", 7), Ok(7));
@@ -620,9 +633,9 @@ mod tests {
     }
 
     #[test]
-    fn days_of_the_calendar() {
-        assert_eq!(civil(0), (1970, 1, 1));
-        assert_eq!(civil(11_016), (2000, 2, 29));
-        assert_eq!(civil(20_780), (2026, 11, 23));
+    fn days_since_1970_convert_to_dates() {
+        assert_eq!(date_of_day(0), (1970, 1, 1));
+        assert_eq!(date_of_day(11_016), (2000, 2, 29));
+        assert_eq!(date_of_day(20_780), (2026, 11, 23));
     }
 }

@@ -1,21 +1,21 @@
 //! Runs the workloads on all servers in turn and keeps every sample.
 //!
 //! The servers of the request loads run at the same time, idle except for the one under load, so
-//! that all stay warm. Each alternation measures all of them, beginning with another one each time,
+//! that all stay warm. Each round measures all of them, beginning with another one each time,
 //! and then the baseline again (A/A): its spread shows which differences are significant. `report`
 //! evaluates the samples.
 
-use crate::crew::Crew;
+use crate::compare_ensembles;
 use crate::endpoint::Endpoint;
 use crate::frame::{self, op};
-use crate::pool::{self, LoadReport, Opening, Pace, Pool, Stop};
+use crate::hostile_sockets::HostileSockets;
+use crate::load_threads::LoadThreads;
+use crate::machine_pauses;
+use crate::pool::{self, ConnectOptions, LoadReport, Pace, Pool, Stop};
 use crate::report::{REPEATED_BASELINE, Sample, Samples};
-use crate::server::{self, BlockingSession, Kind, Scratch, Server};
-use crate::source::{self, Creates, NAME_BYTES, Source};
-use crate::standstill;
-use crate::swarm::Swarm;
-use crate::trio;
-use crate::workload::{Metric, Requests, Trio, Work, Workload};
+use crate::server::{self, BlockingSession, ScratchDirectory, Server, ServerKind};
+use crate::source::{self, Creates, NAME_BYTES, RequestSource};
+use crate::workload::{EnsembleWork, Metric, Requests, Work, Workload};
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -33,11 +33,11 @@ pub(crate) const SETTLE: Duration = Duration::from_millis(150);
 
 /// Settings of a run.
 pub struct Settings {
-    pub servers: Vec<Kind>,
+    pub servers: Vec<ServerKind>,
     pub workloads: Vec<&'static Workload>,
-    pub alternations: usize,
-    /// Alternations of the workloads that take many seconds each.
-    pub heavy_alternations: usize,
+    pub rounds: usize,
+    /// Rounds of the workloads that take many seconds each.
+    pub heavy_rounds: usize,
     /// Duration of one measurement.
     pub duration: Duration,
     /// Duration of the load that warms up each Java server.
@@ -52,26 +52,26 @@ pub struct Settings {
 pub fn run(settings: &Settings, mut done: impl FnMut(&Workload, &Samples)) -> io::Result<()> {
     let shares = |workload: &&&'static Workload| workload.work.shares_server();
     if settings.workloads.iter().any(|workload| workload.work.shares_server()) {
-        let mut standing = Vec::new();
+        let mut running = Vec::new();
         for kind in &settings.servers {
             eprintln!("starting {}", kind.name());
             let server = Server::start(kind, &settings.directory)?;
             if !kind.is_echo() {
                 populate(server.address)?;
             }
-            standing.push(server);
+            running.push(server);
         }
-        for server in standing.iter().filter(|server| server.kind.is_java()) {
+        for server in running.iter().filter(|server| server.kind.is_java()) {
             eprintln!("warming {} for {:?}", server.kind.name(), settings.warm_up);
-            warm(server.address, settings, settings.warm_up)?;
+            warm_up(server.address, settings, settings.warm_up)?;
         }
-        for server in standing.iter().filter(|server| !server.kind.is_java()) {
-            warm(server.address, settings, settings.warm_up.min(Duration::from_secs(1)))?;
+        for server in running.iter().filter(|server| !server.kind.is_java()) {
+            warm_up(server.address, settings, settings.warm_up.min(Duration::from_secs(1)))?;
         }
         let mut creations = 0;
         for workload in settings.workloads.iter().filter(shares) {
-            let samples = alternate(settings, workload, |index| {
-                let server = &standing[index];
+            let samples = measure_servers(settings, workload, |index| {
+                let server = &running[index];
                 creations += 1;
                 measure_shared(server, workload.work, settings.duration, creations)
             });
@@ -88,13 +88,13 @@ pub fn run(settings: &Settings, mut done: impl FnMut(&Workload, &Samples)) -> io
                 settings.servers.iter().find(|kind| !kind.is_echo()).expect("a server with a tree");
             prepared = Some(prepare_directory(maker, settings, znodes, transactions)?);
         }
-        let samples = alternate(settings, workload, |index| {
+        let samples = measure_servers(settings, workload, |index| {
             let kind = &settings.servers[index];
             match workload.work {
                 Work::Fill { znodes } => measure_fill(kind, settings, znodes),
                 Work::StartEmpty => measure_start(kind, settings, None),
                 Work::StartFull { znodes, .. } => {
-                    measure_start(kind, settings, prepared.as_ref().map(|left| (left, znodes)))
+                    measure_start(kind, settings, prepared.as_ref().map(|seed| (seed, znodes)))
                 }
                 Work::Hostile { sockets } => measure_hostile(kind, settings, sockets),
                 _ => unreachable!("runs on the standing servers"),
@@ -105,12 +105,13 @@ pub fn run(settings: &Settings, mut done: impl FnMut(&Workload, &Samples)) -> io
     Ok(())
 }
 
-pub(crate) fn alternate(
+pub(crate) fn measure_servers(
     settings: &Settings,
     workload: &'static Workload,
     measure: impl FnMut(usize) -> io::Result<Sample>,
 ) -> Samples {
-    let suited = |index: &usize| workload.work.suits_echo() || !settings.servers[*index].is_echo();
+    let suited =
+        |index: &usize| workload.work.supports_echo() || !settings.servers[*index].is_echo();
     let order: Vec<usize> = (0..settings.servers.len()).filter(suited).collect();
     let baseline = order
         .iter()
@@ -123,7 +124,8 @@ pub(crate) fn alternate(
     measure_rounds(settings, workload, &targets, repeated, measure)
 }
 
-/// Measures the named targets in turn, starting with another one in each round, and then `repeated`.
+/// Measures the named targets in turn, starting with another one in each round, and then
+/// `repeated`.
 pub(crate) fn measure_rounds<T: Copy>(
     settings: &Settings,
     workload: &Workload,
@@ -131,8 +133,7 @@ pub(crate) fn measure_rounds<T: Copy>(
     repeated: Option<T>,
     mut measure: impl FnMut(T) -> io::Result<Sample>,
 ) -> Samples {
-    let rounds =
-        if workload.work.is_heavy() { settings.heavy_alternations } else { settings.alternations };
+    let rounds = if workload.work.is_heavy() { settings.heavy_rounds } else { settings.rounds };
     let mut samples = Samples::default();
     for round in 0..rounds {
         for (name, target) in targets.iter().cycle().skip(round).take(targets.len()) {
@@ -155,25 +156,25 @@ pub(crate) fn populate(address: SocketAddr) -> io::Result<()> {
         ("/created", b""),
         (FAN_OUT_NODE, b""),
     ] {
-        session.must(frame::create(path, data))?;
+        session.call_ok(frame::create(path, data))?;
     }
     for group in source::paths("/bench", NODES).chunks(100) {
-        session.must(frame::multi_create(group.iter().map(String::as_str), &DATA))?;
+        session.call_ok(frame::multi_create(group.iter().map(String::as_str), &DATA))?;
     }
     for group in source::paths("/large", NODES).chunks(100) {
-        session.must(frame::multi_create(group.iter().map(String::as_str), &LARGE_DATA))?;
+        session.call_ok(frame::multi_create(group.iter().map(String::as_str), &LARGE_DATA))?;
     }
     let mut children = Creates::new("/children/", false, b"", 100, 0);
     for _ in 0..crate::echo::CHILDREN / 100 {
         let mut request = Vec::new();
         children.append(&mut request, 0);
-        session.must(request)?;
+        session.call_ok(request)?;
     }
     session.call(frame::close_session(0)).map(|_| ())
 }
 
 /// Runs a part of each selected load, then a mixed one.
-pub(crate) fn warm(
+pub(crate) fn warm_up(
     server: impl Into<Endpoint>,
     settings: &Settings,
     duration: Duration,
@@ -184,13 +185,13 @@ pub(crate) fn warm(
         .filter_map(|workload| match workload.work {
             Work::Closed { requests, .. }
             | Work::Open { requests, .. }
-            | Work::Trio(Trio::Load { requests, .. }) => Some(requests),
+            | Work::EnsembleWork(EnsembleWork::Load { requests, .. }) => Some(requests),
             _ => None,
         })
         .filter(|requests| !matches!(requests, Requests::Create))
         .chain([Requests::Mixed])
         .collect();
-    let (mut pool, _) = Pool::open(server, Opening::gently(16))?;
+    let (mut pool, _) = Pool::open(server, ConnectOptions::throttled(16))?;
     for requests in &closed {
         let outstanding = if matches!(requests, Requests::GetChildren10k) { 1 } else { 16 };
         let part = duration / closed.len() as u32;
@@ -199,7 +200,7 @@ pub(crate) fn warm(
     pool.close()
 }
 
-fn source_of(requests: Requests, run: u64) -> Box<dyn Source> {
+fn source_of(requests: Requests, run: u64) -> Box<dyn RequestSource> {
     match requests {
         Requests::GetData => Box::new(source::reads(op::GET_DATA, NODES)),
         Requests::Exists => Box::new(source::reads(op::EXISTS, NODES)),
@@ -239,16 +240,16 @@ fn measure_shared(server: &Server, work: Work, duration: Duration, run: u64) -> 
             duration,
         ),
         Work::FanOut { watchers } => {
-            let (mut pool, _) = Pool::open(server.address, Opening::gently(watchers))?;
+            let (mut pool, _) = Pool::open(server.address, ConnectOptions::throttled(watchers))?;
             let watch = frame::read(op::GET_DATA, FAN_OUT_NODE, true);
             let write = frame::set_data(FAN_OUT_NODE, b"changed");
             let (mut times, mut generator) = (Vec::new(), Duration::ZERO);
             let mut used = Duration::ZERO;
             for _ in 0..FAN_OUT_ROUNDS {
-                pool.on_all(&watch, 1000)?;
-                let (own, before) = (pool::own_cpu(), server.cpu());
+                pool.call_on_all(&watch, 1000)?;
+                let (own, before) = (pool::thread_cpu_time(), server.cpu());
                 times.push(pool.fan_out(&write)?.as_secs_f64() * 1e3);
-                generator += pool::own_cpu().saturating_sub(own);
+                generator += pool::thread_cpu_time().saturating_sub(own);
                 used += server.cpu().saturating_sub(before);
             }
             pool.close()?;
@@ -261,10 +262,10 @@ fn measure_shared(server: &Server, work: Work, duration: Duration, run: u64) -> 
             ])
         }
         Work::Storm { sessions } => {
-            let (pool, opened) = Pool::open(server.address, Opening::storm(sessions))?;
+            let (pool, opened) = Pool::open(server.address, ConnectOptions::storm(sessions))?;
             pool.close()?;
             Ok(vec![
-                (Metric::Milliseconds, opened.took.as_secs_f64() * 1e3),
+                (Metric::Milliseconds, opened.elapsed.as_secs_f64() * 1e3),
                 (Metric::Retries, opened.retries as f64),
             ])
         }
@@ -287,15 +288,15 @@ pub(crate) fn measure_load(
 fn load_of(
     server: impl Into<Endpoint>,
     cpu: &dyn Fn() -> Duration,
-    source: &dyn Fn() -> Box<dyn Source>,
+    source: &dyn Fn() -> Box<dyn RequestSource>,
     sessions: usize,
     pace: Pace,
     duration: Duration,
 ) -> io::Result<Sample> {
-    let mut crew = Crew::open(&server.into(), sessions, source)?;
-    crew.run(pace, SETTLE)?;
-    let sample = load(cpu, || crew.run(pace, duration))?;
-    crew.close()?;
+    let mut threads = LoadThreads::open(&server.into(), sessions, source)?;
+    threads.run(pace, SETTLE)?;
+    let sample = load(cpu, || threads.run(pace, duration))?;
+    threads.close()?;
     Ok(sample)
 }
 
@@ -306,13 +307,13 @@ fn load(
     run: impl FnOnce() -> io::Result<LoadReport>,
 ) -> io::Result<Sample> {
     let (before, machine) = (cpu(), server::machine_cpu());
-    let (report, stood_still) = standstill::measure(run);
+    let (report, paused_percent) = machine_pauses::measure(run);
     let report = report?;
     let used = cpu().saturating_sub(before);
     let others = server::other_cpu_percent(machine, used + report.generator_cpu);
     let mut sample = sample_of(&report, used)?;
     sample.push((Metric::OthersCpuPercent, others));
-    sample.push((Metric::StoodStillPercent, stood_still));
+    sample.push((Metric::MachinePausedPercent, paused_percent));
     Ok(sample)
 }
 
@@ -340,10 +341,10 @@ fn sample_of(report: &LoadReport, server_cpu: Duration) -> io::Result<Sample> {
 
 pub(crate) const MEGABYTE: f64 = 1e6;
 
-fn measure_fill(kind: &Kind, settings: &Settings, znodes: u64) -> io::Result<Sample> {
+fn measure_fill(kind: &ServerKind, settings: &Settings, znodes: u64) -> io::Result<Sample> {
     let server = Server::start(kind, &settings.directory)?;
     create_parents(server.address, znodes)?;
-    let (mut pool, _) = Pool::open(server.address, Opening::gently(16))?;
+    let (mut pool, _) = Pool::open(server.address, ConnectOptions::throttled(16))?;
     let (before, _) = server.memory();
     let mut creates = Creates::new("/fill/", true, &DATA, 1, 0);
     let mut sample = load(&|| server.cpu(), || {
@@ -361,10 +362,10 @@ fn measure_fill(kind: &Kind, settings: &Settings, znodes: u64) -> io::Result<Sam
 
 pub(crate) fn create_parents(address: SocketAddr, znodes: u64) -> io::Result<()> {
     let mut session = BlockingSession::open(address)?;
-    session.must(frame::create("/fill", b""))?;
+    session.call_ok(frame::create("/fill", b""))?;
     let parents: Vec<String> = Creates::parents("/fill/", znodes).collect();
     for group in parents.chunks(100) {
-        session.must(frame::multi_create(group.iter().map(String::as_str), b""))?;
+        session.call_ok(frame::multi_create(group.iter().map(String::as_str), b""))?;
     }
     session.call(frame::close_session(0)).map(|_| ())
 }
@@ -372,20 +373,20 @@ pub(crate) fn create_parents(address: SocketAddr, znodes: u64) -> io::Result<()>
 /// Creates a directory: a snapshot with `znodes` znodes, and a log with more transactions, which
 /// ends as `kill -9` leaves it.
 fn prepare_directory(
-    kind: &Kind,
+    kind: &ServerKind,
     settings: &Settings,
     znodes: u64,
     transactions: u64,
-) -> io::Result<Scratch> {
-    let directory = trio::prepare_by(kind, settings, znodes)?;
+) -> io::Result<ScratchDirectory> {
+    let directory = compare_ensembles::prepare_data_with(kind, settings, znodes)?;
     let mut server = Server::spawn(kind, directory, "snapCount=100000000\n")?;
     server.wait_ready(Duration::from_secs(120))?;
     let mut session = BlockingSession::open(server.address)?;
-    session.must(frame::create("/bench", b""))?;
+    session.call_ok(frame::create("/bench", b""))?;
     for group in source::paths("/bench", NODES).chunks(100) {
-        session.must(frame::multi_create(group.iter().map(String::as_str), &DATA))?;
+        session.call_ok(frame::multi_create(group.iter().map(String::as_str), &DATA))?;
     }
-    let (mut pool, _) = Pool::open(server.address, Opening::gently(16))?;
+    let (mut pool, _) = Pool::open(server.address, ConnectOptions::throttled(16))?;
     let report = pool.run(
         &mut source::writes("/bench", NODES, &DATA),
         Pace::Closed { outstanding: 16 },
@@ -397,17 +398,17 @@ fn prepare_directory(
     Ok(server.kill())
 }
 
-/// Measures the time from the start of the process until the first write is answered. `left` is a
+/// Measures the time from the start of the process until the first write is answered. `seed` is a
 /// directory with so many znodes.
 fn measure_start(
-    kind: &Kind,
+    kind: &ServerKind,
     settings: &Settings,
-    left: Option<(&Scratch, u64)>,
+    seed: Option<(&ScratchDirectory, u64)>,
 ) -> io::Result<Sample> {
-    let directory = Scratch::new(&settings.directory)?;
-    if let Some((left, _)) = left {
+    let directory = ScratchDirectory::new(&settings.directory)?;
+    if let Some((seed, _)) = seed {
         oxkeeper_testkit::copy_directory(
-            &left.path().join("data"),
+            &seed.path().join("data"),
             &directory.path().join("data"),
         )?;
         // The copy's dirty pages are not the server's to write.
@@ -415,35 +416,39 @@ fn measure_start(
     }
     let mut server = Server::spawn(kind, directory, "")?;
     let mut session = server.first_session(Duration::from_secs(120))?;
-    session.must(frame::create("/first", &DATA))?;
-    let (took, cpu) = (server.begun.elapsed(), server.cpu());
-    let mut sample = vec![(Metric::Milliseconds, took.as_secs_f64() * 1e3)];
-    if let Some((_, znodes)) = left {
+    session.call_ok(frame::create("/first", &DATA))?;
+    let (elapsed, cpu) = (server.started_at.elapsed(), server.cpu());
+    let mut sample = vec![(Metric::Milliseconds, elapsed.as_secs_f64() * 1e3)];
+    if let Some((_, znodes)) = seed {
         sample.push((Metric::ServerCpuUs, cpu.as_secs_f64() * 1e6 / znodes as f64));
-        session.must(frame::read(op::EXISTS, &source::paths("/bench", NODES)[NODES - 1], false))?;
-        session.must(frame::read(op::EXISTS, "/fill/p0999/n00999999", false))?;
+        session.call_ok(frame::read(
+            op::EXISTS,
+            &source::paths("/bench", NODES)[NODES - 1],
+            false,
+        ))?;
+        session.call_ok(frame::read(op::EXISTS, "/fill/p0999/n00999999", false))?;
     }
     let (memory, _) = server.memory();
     sample.push((Metric::Megabytes, memory as f64 / MEGABYTE));
     Ok(sample)
 }
 
-fn measure_hostile(kind: &Kind, settings: &Settings, sockets: usize) -> io::Result<Sample> {
+fn measure_hostile(kind: &ServerKind, settings: &Settings, sockets: usize) -> io::Result<Sample> {
     let mut server = Server::start(kind, &settings.directory)?;
     populate(server.address)?;
     let duration = settings.duration.max(Duration::from_secs(2));
-    let (mut pool, _) = Pool::open(server.address, Opening::gently(4))?;
+    let (mut pool, _) = Pool::open(server.address, ConnectOptions::throttled(4))?;
     let mut reads = source::reads(op::GET_DATA, NODES);
     let pace = Pace::Closed { outstanding: 1 };
     let warm_up = if kind.is_java() { settings.warm_up / 2 } else { duration };
     pool.run(&mut reads, pace, Stop::After(warm_up))?;
     let before = pool.run(&mut reads, pace, Stop::After(duration))?;
     let (memory, _) = server.memory();
-    let swarm = Swarm::send(server.address, sockets, 200);
+    let swarm = HostileSockets::send(server.address, sockets, 200);
     let all = swarm.wait(sockets, Duration::from_secs(20));
     let during = pool.run(&mut reads, pace, Stop::After(duration));
     let (_, peak) = server.memory();
-    let (standing, closed) = (swarm.standing(), swarm.closed());
+    let (connected, closed) = (swarm.connected(), swarm.closed());
     drop(swarm);
     if !server.is_alive() {
         return Err(io::Error::other("the server died"));
@@ -451,7 +456,7 @@ fn measure_hostile(kind: &Kind, settings: &Settings, sockets: usize) -> io::Resu
     let during = during?;
     if !all {
         eprintln!(
-            "hostile {}: only {standing} of {sockets} sockets stood, {closed} were closed",
+            "hostile {}: only {connected} of {sockets} sockets stayed open, {closed} were closed",
             kind.name()
         );
     }

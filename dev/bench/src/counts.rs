@@ -8,10 +8,10 @@
 use crate::command::Options;
 use crate::compare;
 use crate::frame::{self, op};
-use crate::pool::{Opening, Pace, Pool, Stop};
+use crate::pool::{ConnectOptions, Pace, Pool, Stop};
 use crate::report::table;
-use crate::server::{BlockingSession, Kind, Scratch, Server};
-use crate::source::{self, Creates, Source};
+use crate::server::{BlockingSession, ScratchDirectory, Server, ServerKind};
+use crate::source::{self, Creates, RequestSource};
 use std::fs;
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
@@ -20,10 +20,10 @@ use std::process::Command;
 use std::time::Duration;
 
 /// A load whose instructions are counted.
-struct Counted {
+struct CountedLoad {
     key: &'static str,
     title: &'static str,
-    source: fn() -> Box<dyn Source>,
+    source: fn() -> Box<dyn RequestSource>,
     sessions: usize,
     outstanding: usize,
     operations: u64,
@@ -31,8 +31,8 @@ struct Counted {
 
 const NODES: usize = 1000;
 
-const COUNTED: &[Counted] = &[
-    Counted {
+const LOADS: &[CountedLoad] = &[
+    CountedLoad {
         key: "get",
         title: "getData 100 B, 16 sessions x 16 outstanding",
         source: || Box::new(source::reads(op::GET_DATA, NODES)),
@@ -40,7 +40,7 @@ const COUNTED: &[Counted] = &[
         outstanding: 16,
         operations: 20_480,
     },
-    Counted {
+    CountedLoad {
         key: "set",
         title: "setData 100 B, 16 x 16",
         source: || Box::new(source::writes("/bench", NODES, &[b'x'; 100])),
@@ -48,7 +48,7 @@ const COUNTED: &[Counted] = &[
         outstanding: 16,
         operations: 10_240,
     },
-    Counted {
+    CountedLoad {
         key: "set-1k",
         title: "setData 1 KB, 16 x 16",
         source: || Box::new(source::writes("/large", NODES, &[b'x'; 1024])),
@@ -56,7 +56,7 @@ const COUNTED: &[Counted] = &[
         outstanding: 16,
         operations: 10_240,
     },
-    Counted {
+    CountedLoad {
         key: "create",
         title: "create 100 B, 16 x 16",
         source: || Box::new(Creates::new("/created/", false, &[b'x'; 100], 1, 0)),
@@ -64,7 +64,7 @@ const COUNTED: &[Counted] = &[
         outstanding: 16,
         operations: 10_240,
     },
-    Counted {
+    CountedLoad {
         key: "multi-10",
         title: "multi of 10 setData 100 B, 16 x 16",
         source: || Box::new(source::multis("/bench", NODES, 10, &[b'x'; 100])),
@@ -72,7 +72,7 @@ const COUNTED: &[Counted] = &[
         outstanding: 16,
         operations: 2560,
     },
-    Counted {
+    CountedLoad {
         key: "set-alone",
         title: "setData 100 B, one outstanding",
         source: || Box::new(source::writes("/bench", NODES, &[b'x'; 100])),
@@ -90,8 +90,9 @@ const SETTINGS: &str = "snapCount=100000000\noxkeeper.busyPaths.enabled=false\n"
 /// operations, so a slow or busy machine would count more.
 const TIMER_THREADS: &[&str] = &["SessionTracker", "Resources", "Milestones", "HugePages"];
 
-/// Leaves out the spinning on a taken lock. Valgrind runs one thread at a time, so the holder cannot
-/// release it meanwhile, and the scheduler decides how often these 500 instructions are spent.
+/// Leaves out the spinning on a taken lock. Valgrind runs one thread at a time, so the holder
+/// cannot release it meanwhile, and the scheduler decides how often these 500 instructions are
+/// spent.
 const WITHOUT_SPINNING: &str = "'--toggle-collect=*::lock_contended' \
                                 '--toggle-collect=*::read_contended' \
                                 '--toggle-collect=*::write_contended' --collect-atstart=yes";
@@ -107,11 +108,11 @@ const MAX_PERCENT_FOR_CLICKHOUSE: f64 = 2.0;
 /// `--against`, or writes them into the one after `--write`. With `--clickhouse` it compares a
 /// server that has that option with one that has not.
 pub(crate) fn run(options: &Options) -> Result<(), String> {
-    let program = PathBuf::from(options.text("oxkeeper").unwrap_or("target/release/oxkeeper"));
-    let program =
-        fs::canonicalize(&program).map_err(|error| format!("{}: {error}", program.display()))?;
+    let binary = PathBuf::from(options.text("oxkeeper").unwrap_or("target/release/oxkeeper"));
+    let binary =
+        fs::canonicalize(&binary).map_err(|error| format!("{}: {error}", binary.display()))?;
     let directory = options.text("directory").map_or_else(std::env::temp_dir, PathBuf::from);
-    let count = |settings| count(&program, &directory, settings).map_err(|e| e.to_string());
+    let count = |settings| count(&binary, &directory, settings).map_err(|e| e.to_string());
     let counts = count("")?;
     if options.flag("clickhouse") {
         return report(&count(CLICKHOUSE)?, &counts, MAX_PERCENT_FOR_CLICKHOUSE);
@@ -119,44 +120,48 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     if let Some(path) = options.text("write") {
         fs::write(path, text_of(&counts)).map_err(|error| format!("{path}: {error}"))?;
     }
-    let earlier = match options.text("against") {
+    let baseline = match options.text("against") {
         Some(path) => {
             parse(&fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))?)?
         }
         None => Vec::new(),
     };
-    report(&counts, &earlier, MAX_PERCENT_MORE)
+    report(&counts, &baseline, MAX_PERCENT_MORE)
 }
 
 /// Prints the counts, and fails if one has grown by more than so many percent.
-fn report(counts: &Counts, earlier: &Counts, most_percent: f64) -> Result<(), String> {
-    let (table, more) = compare_counts(counts, earlier, most_percent);
+fn report(counts: &Counts, baseline: &Counts, max_percent: f64) -> Result<(), String> {
+    let (table, regressions) = compare_counts(counts, baseline, max_percent);
     println!("{table}");
-    if more.is_empty() {
+    if regressions.is_empty() {
         return Ok(());
     }
-    Err(format!("more than {most_percent} % more instructions than before: {}", more.join(", ")))
+    Err(format!(
+        "more than {max_percent} % more instructions than before: {}",
+        regressions.join(", ")
+    ))
 }
 
 type Counts = Vec<(String, f64)>;
 
-fn count(program: &Path, directory: &Path, settings: &str) -> io::Result<Counts> {
-    let server = Profiled::start(program, directory, settings)?;
+fn count(binary: &Path, directory: &Path, settings: &str) -> io::Result<Counts> {
+    let server = ProfiledServer::start(binary, directory, settings)?;
     let timer_threads = server.timer_threads()?;
     if settings == CLICKHOUSE {
         // A server ignores an option that it does not know.
         let flags = frame::read(op::GET_DATA, "/keeper/feature_flags", false);
         BlockingSession::open(server.server.address)?
-            .must(flags)
+            .call_ok(flags)
             .map_err(|error| io::Error::other(format!("the server offers no flags: {error}")))?;
     }
     let mut counts = Vec::new();
-    for load in COUNTED {
-        let (mut pool, _) = Pool::open(server.server.address, Opening::gently(load.sessions))?;
+    for load in LOADS {
+        let (mut pool, _) =
+            Pool::open(server.server.address, ConnectOptions::throttled(load.sessions))?;
         let mut source = (load.source)();
         let pace = Pace::Closed { outstanding: load.outstanding };
         pool.run(&mut *source, pace, Stop::Count(load.operations / 10))?;
-        server.tell("zero")?;
+        server.send_command("zero")?;
         let report = pool.run(&mut *source, pace, Stop::Count(load.operations))?;
         let profile = server.dump()?;
         if report.errors > 0 {
@@ -173,15 +178,15 @@ fn count(program: &Path, directory: &Path, settings: &str) -> io::Result<Counts>
 }
 
 /// A server under valgrind's callgrind.
-struct Profiled {
+struct ProfiledServer {
     server: Server,
-    profiles: Scratch,
+    profiles: ScratchDirectory,
 }
 
-impl Profiled {
+impl ProfiledServer {
     /// Starts a server. `settings` are further lines of zoo.cfg.
-    fn start(program: &Path, directory: &Path, settings: &str) -> io::Result<Self> {
-        let profiles = Scratch::new(directory)?;
+    fn start(binary: &Path, directory: &Path, settings: &str) -> io::Result<Self> {
+        let profiles = ScratchDirectory::new(directory)?;
         // The shell becomes valgrind, and that the server, so all have the same process id.
         let script = profiles.path().join("server");
         // The default number of reactors depends on the CPUs.
@@ -189,13 +194,13 @@ impl Profiled {
             "#!/bin/sh\nexec env OXKEEPER_REACTORS=2 valgrind --tool=callgrind \
              --callgrind-out-file='{}' --separate-threads=yes {WITHOUT_SPINNING} '{}' \"$@\"\n",
             profiles.path().join("profile").display(),
-            program.display()
+            binary.display()
         );
         fs::write(&script, text)?;
         fs::set_permissions(&script, fs::Permissions::from_mode(0o700))?;
         let mut server = Server::spawn(
-            &Kind::Oxkeeper { program: script, measures_holds: false },
-            Scratch::new(directory)?,
+            &ServerKind::Oxkeeper { binary: script, measures_lock_holds: false },
+            ScratchDirectory::new(directory)?,
             &format!("{SETTINGS}{settings}"),
         )?;
         server.wait_ready(Duration::from_secs(120))?;
@@ -204,7 +209,7 @@ impl Profiled {
     }
 
     /// Gives callgrind a command, and returns the response.
-    fn tell(&self, command: &str) -> io::Result<String> {
+    fn send_command(&self, command: &str) -> io::Result<String> {
         let output = Command::new("vgdb")
             .arg(format!("--pid={}", self.server.pid()))
             .arg(command)
@@ -220,7 +225,7 @@ impl Profiled {
 
     /// Returns what was counted since the last command: one profile, or one for each thread.
     fn dump(&self) -> io::Result<String> {
-        self.tell("dump")?;
+        self.send_command("dump")?;
         let mut profiles = String::new();
         for entry in fs::read_dir(self.profiles.path())? {
             let path = entry?.path();
@@ -238,7 +243,7 @@ impl Profiled {
 
     /// Returns valgrind's numbers for [`TIMER_THREADS`].
     fn timer_threads(&self) -> io::Result<Vec<String>> {
-        let threads = self.tell("v.info scheduler")?;
+        let threads = self.send_command("v.info scheduler")?;
         // Such as `Thread 2: status = VgTs_WaitSys syscall 202 (lwpid 9186)`.
         let number_if_timer = |line: &str| {
             let (number, status) = line.strip_prefix("Thread ")?.split_once(':')?;
@@ -295,22 +300,22 @@ fn parse(text: &str) -> Result<Counts, String> {
 }
 
 /// Returns a table, and the loads that need too many more instructions than before.
-fn compare_counts(counts: &Counts, earlier: &Counts, most_percent: f64) -> (String, Vec<String>) {
+fn compare_counts(counts: &Counts, baseline: &Counts, max_percent: f64) -> (String, Vec<String>) {
     let mut rows = Vec::new();
-    let mut more = Vec::new();
+    let mut regressions = Vec::new();
     for (key, count) in counts {
         let title =
-            COUNTED.iter().find(|load| load.key == key).map_or(key.as_str(), |load| load.title);
-        let before = earlier.iter().find(|(earlier, _)| earlier == key).map(|(_, count)| *count);
+            LOADS.iter().find(|load| load.key == key).map_or(key.as_str(), |load| load.title);
+        let before = baseline.iter().find(|(baseline, _)| baseline == key).map(|(_, count)| *count);
         let change = before.map_or(String::new(), |before| {
             format!("{before:.0} ({:+.1} %)", (count / before - 1.0) * 100.0)
         });
         rows.push((title, vec![format!("{count:.0}"), change.clone()]));
-        if before.is_some_and(|before| *count > before * (1.0 + most_percent / 100.0)) {
-            more.push(format!("{key} {change}"));
+        if before.is_some_and(|before| *count > before * (1.0 + max_percent / 100.0)) {
+            regressions.push(format!("{key} {change}"));
         }
     }
-    (table("operation", &["user instructions", "before"], rows), more)
+    (table("operation", &["user instructions", "before"], rows), regressions)
 }
 
 #[cfg(test)]
@@ -318,15 +323,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_count_that_has_grown_by_more_than_a_tenth_is_named() {
+    fn instruction_counts_over_ten_percent_higher_are_regressions() {
         let before = parse("# comment\nget 1000\nset 5000\n").expect("two counts");
         let counts = vec![
             ("get".to_owned(), 1099.0),
             ("set".to_owned(), 5501.0),
             ("create".to_owned(), 9.0),
         ];
-        let (table, more) = compare_counts(&counts, &before, MAX_PERCENT_MORE);
-        assert_eq!(more, ["set 5000 (+10.0 %)"]);
+        let (table, regressions) = compare_counts(&counts, &before, MAX_PERCENT_MORE);
+        assert_eq!(regressions, ["set 5000 (+10.0 %)"]);
         assert!(
             table
                 .contains("| getData 100 B, 16 sessions x 16 outstanding | 1099 | 1000 (+9.9 %) |"),
@@ -337,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn the_total_leaves_out_excluded_threads() {
+    fn instruction_total_omits_excluded_threads() {
         let profiles = "thread: 1\nsummary: 12\ntotals: 30\nthread: 2\ntotals: 500\n\
                         thread: 21\ntotals: 4\n";
         assert_eq!(total(profiles, &["2".to_owned()]).expect("a total"), 34);

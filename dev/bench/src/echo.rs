@@ -69,7 +69,7 @@ impl Echo {
         let poll = Poll::new()?;
         poll.registry().register(&mut listener, LISTENER, Interest::READABLE)?;
         let mut children = Vec::new();
-        let mut writer = FrameWriter::bare(&mut children);
+        let mut writer = FrameWriter::without_header(&mut children);
         writer.int(CHILDREN as i32);
         for child in 0..CHILDREN {
             writer.bytes(format!("n{child:08}").as_bytes());
@@ -196,13 +196,13 @@ impl Echo {
             let Some(frame) = bytes.get(used + 4..used + 4 + length) else {
                 break;
             };
-            self.answer(index, frame, dirty);
+            self.respond(index, frame, dirty);
             used += 4 + length;
         }
         used
     }
 
-    fn answer(&mut self, index: usize, frame: &[u8], dirty: &mut Vec<usize>) {
+    fn respond(&mut self, index: usize, frame: &[u8], dirty: &mut Vec<usize>) {
         let Some(client) = &mut self.clients[index] else {
             return;
         };
@@ -215,7 +215,7 @@ impl Echo {
             let timeout_ms = frame
                 .get(12..16)
                 .map_or(30_000, |field| i32::from_be_bytes(field.try_into().expect("4")));
-            FrameWriter::bare(&mut out)
+            FrameWriter::without_header(&mut out)
                 .int(0)
                 .int(timeout_ms)
                 .long(self.sessions)
@@ -249,7 +249,7 @@ impl Echo {
                 self.large = Some((path.to_vec(), field(&frame[12 + path.len()..]).into()));
             }
             let mut left_out = None;
-            let mut writer = FrameWriter::bare(&mut out);
+            let mut writer = FrameWriter::without_header(&mut out);
             writer.int(xid).long(self.zxid).int(if unknown { -6 } else { 0 });
             match operation {
                 op::CREATE => {
@@ -299,7 +299,7 @@ impl Echo {
 
     fn notify_watchers(&mut self, frame: &[u8], dirty: &mut Vec<usize>) {
         let mut event = Vec::new();
-        FrameWriter::bare(&mut event)
+        FrameWriter::without_header(&mut event)
             .int(NOTIFICATION_XID)
             .long(self.zxid)
             .int(0)

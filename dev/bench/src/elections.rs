@@ -6,11 +6,11 @@
 //! these members at once and repeats what was open; real clients pause first and wait for longer.
 
 use crate::compare;
+use crate::compare_ensembles;
 use crate::ensemble::{Ensemble, MEMBERS, epoch_at};
 use crate::frame::{self, FrameWriter, ReplyScanner};
 use crate::report::{Sample, Samples};
-use crate::server::{BlockingSession, Kind, Scratch};
-use crate::trio;
+use crate::server::{BlockingSession, ScratchDirectory, ServerKind};
 use crate::workload::Metric;
 use oxkeeper_testkit::launcher::{self, Mode};
 use rustix::process::Signal;
@@ -33,8 +33,8 @@ const BEFORE: Duration = Duration::from_secs(1);
 /// Time that the load goes on after all clients write through the next leader.
 const AFTER: Duration = Duration::from_millis(300);
 /// Time limit for the next leader, and for the clients to write through it.
-const SUCCESSOR_WITHIN: Duration = Duration::from_secs(100);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time that a client blocks on its socket before it looks whether the load is over.
 const READ_TIMEOUT: Duration = Duration::from_millis(50);
 /// A Java server without a leader may accept a connect request and never answer it.
@@ -49,7 +49,7 @@ const PAUSE_EVERY_MS: u64 = 2000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
     Kill,
-    Silence,
+    Hang,
     Stop,
     Pauses,
 }
@@ -58,12 +58,12 @@ impl Event {
     /// All events with their names on the command line and in the table.
     pub const ALL: [(&'static str, &'static str, Self); 4] = [
         ("kill", "leader killed with SIGKILL", Self::Kill),
-        ("silence", "leader hangs (SIGSTOP)", Self::Silence),
+        ("silence", "leader hangs (SIGSTOP)", Self::Hang),
         ("stop", "leader shuts down (SIGTERM)", Self::Stop),
         ("pauses", "members paused for up to 500 ms", Self::Pauses),
     ];
 
-    pub fn named(name: &str) -> Option<Self> {
+    pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.iter().find(|(key, ..)| *key == name).map(|(.., event)| *event)
     }
 
@@ -75,7 +75,7 @@ impl Event {
 /// Settings of a run.
 #[derive(Default)]
 pub struct Settings {
-    pub servers: Vec<Kind>,
+    pub servers: Vec<ServerKind>,
     pub events: Vec<Event>,
     pub rounds: usize,
     /// Size of the tree beside the few nodes that are written.
@@ -88,7 +88,7 @@ pub struct Settings {
     pub duration: Duration,
     /// A client waits so long before it writes again, when all its writes are answered. With zero
     /// it has no such moment.
-    pub rest: Duration,
+    pub think_time: Duration,
     /// Parent of the servers' directories.
     pub directory: PathBuf,
 }
@@ -113,7 +113,7 @@ pub fn run(settings: &Settings) -> io::Result<()> {
                 let sample = measure(&mut ensemble, *event, settings)?;
                 samples.record(event.title(), &kind.name(), Ok(sample));
                 // Elections that follow one another make members more patient with a silent leader.
-                if *event != Event::Silence && number + 1 < settings.rounds {
+                if *event != Event::Hang && number + 1 < settings.rounds {
                     restore(&mut ensemble)?;
                     running[index] = Some(ensemble);
                 }
@@ -127,7 +127,7 @@ pub fn run(settings: &Settings) -> io::Result<()> {
 
 /// Measures one event on a new ensemble, so that no JVM is cold from an earlier round's restart.
 pub(crate) fn sample(
-    kind: &Kind,
+    kind: &ServerKind,
     event: Event,
     warm_up: Duration,
     directory: &Path,
@@ -151,19 +151,19 @@ fn tree(settings: &Settings) -> io::Result<PathBuf> {
     let of_ensemble = compare::Settings {
         servers: settings.servers.clone(),
         workloads: Vec::new(),
-        alternations: 0,
-        heavy_alternations: 0,
+        rounds: 0,
+        heavy_rounds: 0,
         duration: settings.duration,
         warm_up: settings.warm_up,
         connections: None,
         directory: settings.directory.clone(),
     };
-    let made: Scratch = trio::prepare(&of_ensemble, settings.znodes)?;
-    oxkeeper_testkit::copy_directory(&made.path().join("data"), &path)?;
+    let prepared: ScratchDirectory = compare_ensembles::prepare(&of_ensemble, settings.znodes)?;
+    oxkeeper_testkit::copy_directory(&prepared.path().join("data"), &path)?;
     Ok(path)
 }
 
-fn start(kind: &Kind, settings: &Settings, seed: Option<&Path>) -> io::Result<Ensemble> {
+fn start(kind: &ServerKind, settings: &Settings, seed: Option<&Path>) -> io::Result<Ensemble> {
     let kind = kind.with_heap(if settings.znodes > 1_000_000 { "6g" } else { "1g" });
     // Only a large tree needs the long default, which prolongs a failed sync with a new leader.
     let lines = if seed.is_none() { "initLimit=10\n" } else { "" };
@@ -193,7 +193,7 @@ fn path_of(session: usize) -> String {
 /// Restarts whoever has ended and waits until all serve.
 fn restore(ensemble: &mut Ensemble) -> io::Result<()> {
     for index in 0..MEMBERS {
-        if ensemble.has_ended(index) {
+        if ensemble.is_stopped(index) {
             ensemble.spawn(index)?;
         }
     }
@@ -206,7 +206,7 @@ fn measure(ensemble: &mut Ensemble, event: Event, settings: &Settings) -> io::Re
     let others: Vec<SocketAddr> =
         (0..MEMBERS).filter(stays).map(|index| ensemble.address(index)).collect();
     let epoch = epoch_at(ensemble.address(leader))?;
-    let seen = Load::new(&others, settings.rest).during(|load| {
+    let stats = Load::new(&others, settings.think_time).during(|load| {
         std::thread::sleep(SETTLE);
         load.enter(Phase::Before);
         load.wait_for_all()?;
@@ -214,7 +214,7 @@ fn measure(ensemble: &mut Ensemble, event: Event, settings: &Settings) -> io::Re
         load.enter(Phase::Event);
         match event {
             Event::Kill => ensemble.kill(leader),
-            Event::Silence => ensemble.signal(leader, Signal::STOP)?,
+            Event::Hang => ensemble.signal(leader, Signal::STOP)?,
             Event::Stop => ensemble.signal(leader, Signal::TERM)?,
             Event::Pauses => pause_members(ensemble, settings.duration)?,
         }
@@ -225,17 +225,17 @@ fn measure(ensemble: &mut Ensemble, event: Event, settings: &Settings) -> io::Re
         Ok(())
     })?;
     if event == Event::Stop {
-        ensemble.wait_for_end(leader)?;
+        ensemble.wait_for_exit(leader)?;
     }
     let longest = |phase: Phase| {
-        seen.iter().map(|seen| seen.longest[phase as usize]).max().unwrap_or_default()
+        stats.iter().map(|stats| stats.longest[phase as usize]).max().unwrap_or_default()
     };
     Ok(vec![
         (
             Metric::Milliseconds,
             longest(Phase::Event).max(longest(Phase::After)).as_secs_f64() * 1e3,
         ),
-        (Metric::Disconnected, seen.iter().filter(|seen| seen.is_disconnected).count() as f64),
+        (Metric::Disconnected, stats.iter().filter(|stats| stats.is_disconnected).count() as f64),
         (Metric::BeforeEventMs, longest(Phase::Before).as_secs_f64() * 1e3),
         (Metric::Elections, epoch_at(wait_for_leader(&others)?)?.saturating_sub(epoch) as f64),
     ])
@@ -243,25 +243,25 @@ fn measure(ensemble: &mut Ensemble, event: Event, settings: &Settings) -> io::Re
 
 /// Waits until one of these members leads, and returns its address.
 fn wait_for_leader(members: &[SocketAddr]) -> io::Result<SocketAddr> {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     loop {
         if let Some(leader) =
             members.iter().find(|address| launcher::mode(**address) == Some(Mode::Leader))
         {
             return Ok(*leader);
         }
-        if begun.elapsed() > SUCCESSOR_WITHIN {
+        if started_at.elapsed() > FAILOVER_TIMEOUT {
             return Err(io::Error::new(io::ErrorKind::TimedOut, "no other member leads"));
         }
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
 /// Pauses one member after the other, each for a random time.
 fn pause_members(ensemble: &mut Ensemble, duration: Duration) -> io::Result<()> {
     let mut random = fastrand::Rng::with_seed(duration.as_secs());
-    let begun = Instant::now();
-    while begun.elapsed() < duration {
+    let started_at = Instant::now();
+    while started_at.elapsed() < duration {
         let member = random.u64(..MEMBERS as u64) as usize;
         ensemble.signal(member, Signal::STOP)?;
         std::thread::sleep(Duration::from_millis(
@@ -285,7 +285,7 @@ enum Phase {
 
 /// What one client has seen.
 #[derive(Clone, Copy, Debug, Default)]
-struct Seen {
+struct ClientStats {
     /// Longest wait of a write that was answered in each phase.
     longest: [Duration; Phase::Over as usize],
     /// Whether a connection ended since the event.
@@ -295,35 +295,35 @@ struct Seen {
 /// The state that all clients of a load share.
 struct Load<'a> {
     addresses: &'a [SocketAddr],
-    rest: Duration,
+    think_time: Duration,
     phase: AtomicUsize,
     /// For each client the latest phase in which an answered write was sent.
     reached: [AtomicUsize; SESSIONS],
 }
 
 impl<'a> Load<'a> {
-    fn new(addresses: &'a [SocketAddr], rest: Duration) -> Self {
+    fn new(addresses: &'a [SocketAddr], think_time: Duration) -> Self {
         Self {
             addresses,
-            rest,
+            think_time,
             phase: AtomicUsize::new(Phase::Settling as usize),
             reached: Default::default(),
         }
     }
 
     /// Runs the clients as long as `script` takes.
-    fn during(&self, script: impl FnOnce(&Self) -> io::Result<()>) -> io::Result<Vec<Seen>> {
+    fn during(&self, script: impl FnOnce(&Self) -> io::Result<()>) -> io::Result<Vec<ClientStats>> {
         std::thread::scope(|scope| {
             let clients: Vec<_> = (0..SESSIONS)
                 .map(|index| scope.spawn(move || Client::new(self, index).run()))
                 .collect();
             let done = script(self);
             self.enter(Phase::Over);
-            let seen = clients
+            let stats = clients
                 .into_iter()
                 .map(|client| client.join().expect("clients do not panic"))
                 .collect();
-            done.map(|()| seen)
+            done.map(|()| stats)
         })
     }
 
@@ -337,12 +337,12 @@ impl<'a> Load<'a> {
 
     /// Waits until each client has the answer to a write that it sent in this phase.
     fn wait_for_all(&self) -> io::Result<()> {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         while self.reached.iter().any(|reached| reached.load(Ordering::SeqCst) < self.phase()) {
-            if begun.elapsed() > SUCCESSOR_WITHIN {
+            if started_at.elapsed() > FAILOVER_TIMEOUT {
                 return Err(io::Error::new(io::ErrorKind::TimedOut, "a client has no answer"));
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }
@@ -360,7 +360,7 @@ struct Client<'a> {
     xid: i32,
     /// Time and phase in which each write without an answer was first sent, oldest first.
     open: VecDeque<(Instant, usize)>,
-    seen: Seen,
+    stats: ClientStats,
 }
 
 impl<'a> Client<'a> {
@@ -374,21 +374,21 @@ impl<'a> Client<'a> {
             request: frame::set_data(&path_of(index), &compare::DATA),
             xid: 0,
             open: VecDeque::new(),
-            seen: Seen::default(),
+            stats: ClientStats::default(),
         }
     }
 
-    fn run(mut self) -> Seen {
+    fn run(mut self) -> ClientStats {
         while self.load.phase() != Phase::Over as usize {
             let is_lost = match self.connect() {
                 Ok(stream) => self.write_on(stream).is_err(),
                 Err(_) => false,
             };
-            self.seen.is_disconnected |= is_lost && self.load.phase() >= Phase::Event as usize;
+            self.stats.is_disconnected |= is_lost && self.load.phase() >= Phase::Event as usize;
             self.turn += 1;
             std::thread::sleep(RETRY_EVERY);
         }
-        self.seen
+        self.stats
     }
 
     /// Opens the session, or resumes it.
@@ -400,7 +400,7 @@ impl<'a> Client<'a> {
         let has_leader = self.load.phase() < Phase::Event as usize;
         stream.set_read_timeout(Some(if has_leader { FIRST_TIMEOUT } else { CONNECT_TIMEOUT }))?;
         let mut hello = Vec::new();
-        let mut writer = FrameWriter::bare(&mut hello);
+        let mut writer = FrameWriter::without_header(&mut hello);
         writer
             .int(0)
             .long(0)
@@ -413,15 +413,16 @@ impl<'a> Client<'a> {
         let mut length = [0; 4];
         stream.read_exact(&mut length)?;
         // Protocol version, timeout, session, length of the password and the password.
-        let mut answer = vec![0; (u32::from_be_bytes(length) as usize).clamp(36, frame::MAX_FRAME)];
-        stream.read_exact(&mut answer)?;
-        let session = i64::from_be_bytes(answer[8..16].try_into().expect("8 bytes"));
+        let mut response =
+            vec![0; (u32::from_be_bytes(length) as usize).clamp(36, frame::MAX_FRAME)];
+        stream.read_exact(&mut response)?;
+        let session = i64::from_be_bytes(response[8..16].try_into().expect("8 bytes"));
         if session == 0 {
             self.session = 0;
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
         self.session = session;
-        self.password = answer[20..36].to_vec();
+        self.password = response[20..36].to_vec();
         stream.set_read_timeout(Some(READ_TIMEOUT))?;
         Ok(stream)
     }
@@ -440,9 +441,9 @@ impl<'a> Client<'a> {
                 return stream.write_all(&frame::close_session(self.xid + 1));
             }
             if self.open.is_empty() {
-                std::thread::sleep(self.load.rest);
+                std::thread::sleep(self.load.think_time);
             }
-            let may_write = self.load.rest.is_zero() || self.open.is_empty();
+            let may_write = self.load.think_time.is_zero() || self.open.is_empty();
             while may_write && self.open.len() < OUTSTANDING {
                 self.open.push_back((Instant::now(), phase));
                 self.append(&mut out);
@@ -471,13 +472,13 @@ impl<'a> Client<'a> {
     fn take(&mut self, scanner: &mut ReplyScanner, mut bytes: &[u8]) -> io::Result<()> {
         while let Some(reply) = scanner.next(&mut bytes)? {
             let expected = self.xid + 1 - self.open.len() as i32;
-            let (begun, sent_in) = match self.open.front() {
+            let (started_at, sent_in) = match self.open.front() {
                 Some(open) if (reply.xid, reply.err) == (expected, 0) => *open,
                 _ => return Err(io::Error::other(format!("{reply:?} to request {expected}"))),
             };
             self.open.pop_front();
             let phase = self.load.phase().min(Phase::After as usize);
-            self.seen.longest[phase] = self.seen.longest[phase].max(begun.elapsed());
+            self.stats.longest[phase] = self.stats.longest[phase].max(started_at.elapsed());
             self.load.reached[self.index].store(sent_in, Ordering::SeqCst);
         }
         Ok(())
@@ -489,15 +490,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_event_has_a_name() {
+    fn election_events_are_parsed_by_name() {
         for (name, _, event) in Event::ALL {
-            assert_eq!(Event::named(name), Some(event));
+            assert_eq!(Event::from_name(name), Some(event));
         }
-        assert_eq!(Event::named("nothing"), None);
+        assert_eq!(Event::from_name("nothing"), None);
     }
 
     #[test]
-    fn a_write_waits_from_its_first_sending() {
+    fn write_latency_counts_from_the_first_attempt() {
         let addresses = [SocketAddr::from(([127, 0, 0, 1], 1))];
         let load = Load::new(&addresses, Duration::ZERO);
         let mut client = Client::new(&load, 3);
@@ -509,12 +510,12 @@ mod tests {
         load.enter(Phase::Event);
         let reply = |xid: i32, error: i32| {
             let mut bytes = Vec::new();
-            FrameWriter::bare(&mut bytes).int(xid).long(7).int(error).end();
+            FrameWriter::without_header(&mut bytes).int(xid).long(7).int(error).end();
             bytes
         };
         client.take(&mut ReplyScanner::default(), &reply(1, 0)).unwrap();
-        assert_eq!((client.open.len(), client.seen.longest[0]), (1, Duration::ZERO));
-        assert!(client.seen.longest[Phase::Event as usize] >= Duration::from_secs(5));
+        assert_eq!((client.open.len(), client.stats.longest[0]), (1, Duration::ZERO));
+        assert!(client.stats.longest[Phase::Event as usize] >= Duration::from_secs(5));
         // Connection loss, and an answer that nobody waits for.
         assert!(client.take(&mut ReplyScanner::default(), &reply(2, -4)).is_err());
         assert!(client.take(&mut ReplyScanner::default(), &reply(4, 0)).is_err());

@@ -1,6 +1,6 @@
 //! Where clients connect: the address of a port, and how they speak TLS there.
 
-use crate::server::Scratch;
+use crate::server::ScratchDirectory;
 use oxkeeper_net::Stream;
 use oxkeeper_tls::{Context, Family, Options, Phase, Session, Side};
 use std::fs;
@@ -46,24 +46,24 @@ pub fn client_context(trusted: &Path, key: Option<&Path>) -> io::Result<Arc<Cont
 /// Certificates of servers and clients that are started here, with keys on P-256. Written to a
 /// directory, since Java takes files only.
 pub struct Certificates {
-    directory: Scratch,
+    directory: ScratchDirectory,
 }
 
 const SERVER: &str = include_str!("../../../crates/keystore/tests/stores/server.pem");
 const SERVER_CERTIFICATE: &str = include_str!("../../../crates/keystore/tests/stores/server.crt");
 const CLIENT: &str = include_str!("../../../crates/keystore/tests/stores/client.pem");
-const AUTHORITY: &str = include_str!("../../../crates/keystore/tests/stores/ca.pem");
+const CA: &str = include_str!("../../../crates/keystore/tests/stores/ca.pem");
 
 impl Certificates {
     /// # Errors
     /// The files cannot be written.
     pub fn write(parent: &Path) -> io::Result<Self> {
-        let directory = Scratch::new(parent)?;
+        let directory = ScratchDirectory::new(parent)?;
         for (name, text) in [
             ("server.pem", SERVER),
             ("server-certificate.pem", SERVER_CERTIFICATE),
             ("client.pem", CLIENT),
-            ("authority.pem", AUTHORITY),
+            ("authority.pem", CA),
         ] {
             fs::write(directory.path().join(name), text)?;
         }
@@ -140,7 +140,7 @@ impl Handshake {
     ///
     /// # Errors
     /// The handshake is not complete.
-    pub fn protect(self, stream: Stream) -> io::Result<Stream> {
+    pub fn encrypt(self, stream: Stream) -> io::Result<Stream> {
         let established = self.session.into_records().map_err(io::Error::other)?;
         Ok(stream.protect(Box::new(established.records), self.plain, established.incomplete))
     }
@@ -153,7 +153,7 @@ mod tests {
     use std::mem::take;
 
     #[test]
-    fn a_server_with_these_certificates_knows_the_client() {
+    fn benchmark_certificates_complete_a_mutual_tls_handshake() {
         let certificates = Certificates::write(&std::env::temp_dir()).expect("a directory");
         let settings = certificates.server_settings(1);
         let lookup = |name: &str| {

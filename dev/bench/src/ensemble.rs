@@ -1,7 +1,7 @@
-//! Starts and controls an ensemble of three servers of one kind on this machine. `trio` runs the
-//! workloads on it.
+//! Starts and controls an ensemble of three servers of one kind on this machine.
+//! `compare_ensembles` runs the workloads on it.
 
-use crate::server::{self, Kind, Scratch};
+use crate::server::{self, ScratchDirectory, ServerKind};
 use oxkeeper_testkit::launcher::{self, Mode, Signal};
 use oxkeeper_testkit::{Wait, copy_directory};
 use std::net::SocketAddr;
@@ -17,9 +17,9 @@ const SETTINGS: &str =
 
 /// Three running members; dropping the value kills them and removes their directories.
 pub struct Ensemble {
-    pub kind: Kind,
+    pub kind: ServerKind,
     inner: launcher::Ensemble,
-    _directory: Scratch,
+    _directory: ScratchDirectory,
     environment: Vec<(&'static str, PathBuf)>,
 }
 
@@ -27,7 +27,7 @@ impl Ensemble {
     /// Starts three members below `parent`, with additional lines of zoo.cfg and a copy of the data
     /// directory `seed`, if given. Waits until one leads and two follow.
     pub fn start(
-        kind: &Kind,
+        kind: &ServerKind,
         parent: &Path,
         seed: Option<&Path>,
         settings: &str,
@@ -37,13 +37,13 @@ impl Ensemble {
 
     /// Does the same as [`Self::start`], with these environment variables for the members.
     pub fn start_with(
-        kind: &Kind,
+        kind: &ServerKind,
         parent: &Path,
         seed: Option<&Path>,
         settings: &str,
         environment: Vec<(&'static str, PathBuf)>,
     ) -> io::Result<Self> {
-        let scratch = Scratch::new(parent)?;
+        let scratch = ScratchDirectory::new(parent)?;
         let inner =
             launcher::Ensemble::prepare(scratch.path(), MEMBERS, &format!("{SETTINGS}{settings}"))?;
         if let Some(seed) = seed {
@@ -78,14 +78,14 @@ impl Ensemble {
     }
 
     /// Waits until a member that received SIGTERM has exited.
-    pub fn wait_for_end(&mut self, index: usize) -> io::Result<()> {
+    pub fn wait_for_exit(&mut self, index: usize) -> io::Result<()> {
         self.inner.members[index].process()?.wait_for_exit(WAIT)?;
         self.kill(index);
         Ok(())
     }
 
     /// Returns whether a member was killed or has been waited for.
-    pub fn has_ended(&self, index: usize) -> bool {
+    pub fn is_stopped(&self, index: usize) -> bool {
         self.inner.members[index].pid().is_none()
     }
 

@@ -6,7 +6,7 @@
 use crate::command::Options;
 use crate::compare::NODES;
 use crate::report::Sample;
-use crate::server::{self, Scratch};
+use crate::server::{self, ScratchDirectory};
 use crate::workload::{Metric, Requests};
 use oxkeeper_testkit::launcher::Process;
 use oxkeeper_testkit::ports::free_port;
@@ -56,12 +56,12 @@ pub struct Etcd {
     clients: Vec<SocketAddr>,
     /// The last rate of each load, by the arguments of the tool.
     rates: BTreeMap<String, f64>,
-    scratch: Scratch,
+    scratch: ScratchDirectory,
 }
 
 impl Etcd {
     pub fn start(binaries: &Binaries, parent: &Path, members: usize) -> io::Result<Self> {
-        let scratch = Scratch::new(parent)?;
+        let scratch = ScratchDirectory::new(parent)?;
         let url = |port: &u16| format!("http://127.0.0.1:{port}");
         let clients: Vec<u16> = (0..members).map(|_| free_port()).collect::<io::Result<_>>()?;
         let peers: Vec<u16> = (0..members).map(|_| free_port()).collect::<io::Result<_>>()?;
@@ -105,9 +105,9 @@ impl Etcd {
             ]);
             etcd.members.push(Process::spawn(&mut command, &directory.with_extension("log"))?);
         }
-        let begun = Instant::now();
+        let started_at = Instant::now();
         while let Err(error) = etcd.put_first() {
-            if begun.elapsed() > READY_WITHIN {
+            if started_at.elapsed() > READY_WITHIN {
                 return Err(io::Error::new(error.kind(), format!("etcd takes no write: {error}")));
             }
             std::thread::sleep(Duration::from_millis(50));
@@ -204,12 +204,12 @@ fn post(member: SocketAddr, path: &str, body: &str) -> io::Result<String> {
         body.len()
     );
     stream.write_all((head + body).as_bytes())?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    if answer.starts_with("HTTP/1.1 200") {
-        Ok(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    if response.starts_with("HTTP/1.1 200") {
+        Ok(response)
     } else {
-        Err(io::Error::other(answer.lines().next().unwrap_or("no answer").to_owned()))
+        Err(io::Error::other(response.lines().next().unwrap_or("no answer").to_owned()))
     }
 }
 
@@ -240,7 +240,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_summary_of_etcds_benchmark() {
+    fn etcd_benchmark_summary_is_parsed() {
         let text = "\nSummary:\n  Total:\t0.3241 secs.\n  Slowest:\t0.0218 secs.\n  \
                     Requests/sec:\t30851.2\n\nResponse time histogram:\n\nLatency distribution:\n  \
                     10% in 0.0040 secs.\n  50% in 0.0078 secs.\n  99% in 0.0188 secs.\n  99.9% in \

@@ -39,7 +39,7 @@ pub struct FrameWriter<'a> {
 
 impl<'a> FrameWriter<'a> {
     /// Starts a frame without a header (connect).
-    pub fn bare(out: &'a mut Vec<u8>) -> Self {
+    pub fn without_header(out: &'a mut Vec<u8>) -> Self {
         let start = out.len();
         out.extend_from_slice(&[0; 4]);
         Self { out, start }
@@ -47,7 +47,7 @@ impl<'a> FrameWriter<'a> {
 
     /// Starts a request frame with xid and operation.
     pub fn request(out: &'a mut Vec<u8>, xid: i32, op: i32) -> Self {
-        let mut writer = Self::bare(out);
+        let mut writer = Self::without_header(out);
         writer.int(xid).int(op);
         writer
     }
@@ -101,7 +101,7 @@ impl<'a> FrameWriter<'a> {
 /// A connect frame for a new session.
 pub fn connect(timeout_ms: i32) -> Vec<u8> {
     let mut out = Vec::new();
-    FrameWriter::bare(&mut out)
+    FrameWriter::without_header(&mut out)
         .int(0)
         .long(0)
         .int(timeout_ms)
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_have_the_bytes_of_the_protocol() {
+    fn requests_are_encoded_in_the_wire_format() {
         let mut get = read(op::GET_DATA, "/a", true);
         set_xid(&mut get, 7);
         assert_eq!(get, hex("0000000f 00000007 00000004 00000002 2f61 01"));
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn replies_are_found_however_the_bytes_arrive() {
+    fn replies_are_parsed_at_any_chunk_size() {
         let mut stream = hex("00000010 00000001 0000000000000002 00000000");
         stream.extend(hex("00000012 ffffffff ffffffffffffffff 00000000 aabb"));
         stream.extend(hex("00000010 00000002 0000000000000003 ffffff9b"));
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connect_response_is_read_through_the_same_window() {
+    fn reply_scanner_parses_a_connect_response() {
         let bytes = hex("00000025 00000000 00002710 010000126cb80000 00000010 \
                          3a5e98303f6c958ba87cf4c1204c9a6d 00");
         let mut input = &bytes[..];
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_that_no_answer_has_is_an_error() {
+    fn invalid_reply_length_is_an_error() {
         let bytes = hex("0000000f 00000001 0000000000000002 00000000");
         assert_eq!(ReplyScanner::default().next(&mut &bytes[..]), Err(BadFrame(15)));
     }

@@ -8,10 +8,10 @@
 use crate::command::Options;
 use crate::compare::MEGABYTE;
 use crate::frame::{self, FrameWriter, op};
-use crate::pool::{self, Opening, Pace, Pool, Stop};
+use crate::pool::{self, ConnectOptions, Pace, Pool, Stop};
 use crate::report::{Samples, grouped};
-use crate::server::{self, BlockingSession, Kind, Scratch, Server};
-use crate::source::{Repeat, Source};
+use crate::server::{self, BlockingSession, ScratchDirectory, Server, ServerKind};
+use crate::source::{Repeat, RequestSource};
 use crate::workload::Metric;
 use std::fs;
 use std::io;
@@ -30,14 +30,14 @@ const TABLE_ZNODES: u64 = 3 + LEAVES / SIBLINGS + LEAVES;
 const DATA: [u8; 79] = [b'x'; 79];
 /// The znode of the client that measures its waits.
 const PROBE: &str = "/probe";
-const NAP: Duration = Duration::from_millis(1);
+const PROBE_INTERVAL: Duration = Duration::from_millis(1);
 /// The least snapCount. A large tree gets a larger one, so that not each step writes it many times.
 const SNAP_COUNT: u64 = 20_000;
 /// Snapshots that are kept, with the logs that the older one needs. A directory holds one more
 /// while it is written.
 const KEPT_SNAPSHOTS: usize = 2;
 const PURGE_INTERVAL: Duration = Duration::from_secs(1);
-const MAX_SNAPSHOT: Duration = Duration::from_secs(3600);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Creates whole tables, each with one multi, since its znodes need their parents.
 #[derive(Default)]
@@ -58,7 +58,7 @@ fn leaf_path(leaf: u64) -> String {
     )
 }
 
-impl Source for Tables {
+impl RequestSource for Tables {
     fn append(&mut self, out: &mut Vec<u8>, xid: i32) {
         let mut writer = FrameWriter::request(out, xid, op::MULTI);
         let mut create = |path: &str, data: &[u8]| {
@@ -123,7 +123,7 @@ fn purge(directory: &Path) -> io::Result<()> {
 
 /// Runs `work` while a client reads and writes without a pause of its own, and old files are
 /// removed.
-fn watched<T>(
+fn with_probe<T>(
     address: SocketAddr,
     directory: &Path,
     work: impl FnOnce() -> io::Result<T>,
@@ -139,15 +139,15 @@ fn watched<T>(
     let probe = || -> io::Result<Waits> {
         let (mut session, mut waits) = (BlockingSession::open(address)?, Waits::default());
         while !is_over.load(Ordering::Relaxed) {
-            let begun = Instant::now();
-            session.must(frame::read(op::GET_DATA, PROBE, false))?;
+            let started_at = Instant::now();
+            session.call_ok(frame::read(op::GET_DATA, PROBE, false))?;
             let read = Instant::now();
-            session.must(frame::set_data(PROBE, &DATA))?;
+            session.call_ok(frame::set_data(PROBE, &DATA))?;
             waits = Waits {
-                read: waits.read.max(read - begun),
+                read: waits.read.max(read - started_at),
                 write: waits.write.max(read.elapsed()),
             };
-            thread::sleep(NAP);
+            thread::sleep(PROBE_INTERVAL);
         }
         Ok(waits)
     };
@@ -174,24 +174,24 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     let znodes: u64 = options.value("znodes", 1_000_000)?;
     let serving = options.seconds("seconds", 2.0)?;
     let directory = options.text("directory").map_or_else(std::env::temp_dir, PathBuf::from);
-    let program = PathBuf::from(options.text("oxkeeper").unwrap_or("target/release/oxkeeper"));
-    let grown = grow(&program, &directory, znodes, serving).map_err(|error| error.to_string())?;
+    let binary = PathBuf::from(options.text("oxkeeper").unwrap_or("target/release/oxkeeper"));
+    let grown = grow(&binary, &directory, znodes, serving).map_err(|error| error.to_string())?;
     println!("{grown}");
     Ok(())
 }
 
-fn grow(program: &Path, directory: &Path, znodes: u64, serving: Duration) -> io::Result<String> {
+fn grow(binary: &Path, directory: &Path, znodes: u64, serving: Duration) -> io::Result<String> {
     let tables = znodes.div_ceil(TABLE_ZNODES * STEPS);
     let settings = format!("snapCount={}\n", SNAP_COUNT.max(tables));
     let mut server = Server::spawn(
-        &Kind::Oxkeeper { program: program.to_path_buf(), measures_holds: false },
-        Scratch::new(directory)?,
+        &ServerKind::Oxkeeper { binary: binary.to_path_buf(), measures_lock_holds: false },
+        ScratchDirectory::new(directory)?,
         &settings,
     )?;
     server.wait_ready(Duration::from_secs(60))?;
     let mut session = BlockingSession::open(server.address)?;
     for path in [PROBE, "/production", "/production/tables"] {
-        session.must(frame::create(path, b""))?;
+        session.call_ok(frame::create(path, b""))?;
     }
     drop(session);
     let mut growth =
@@ -215,22 +215,23 @@ impl Growth {
         what: &str,
         work: impl FnOnce(&mut Self) -> io::Result<()>,
     ) -> io::Result<()> {
-        let used = |growth: &Self| growth.server.cpu() + pool::own_cpu();
-        let (begun, before, machine) = (Instant::now(), used(self), server::machine_cpu());
-        let ((), waits) = watched(self.server.address, &self.data(), || work(self))?;
+        let used = |growth: &Self| growth.server.cpu() + pool::thread_cpu_time();
+        let (started_at, before, machine) = (Instant::now(), used(self), server::machine_cpu());
+        let ((), waits) = with_probe(self.server.address, &self.data(), || work(self))?;
         let others = server::other_cpu_percent(machine, used(self).saturating_sub(before));
-        self.note(what, begun.elapsed(), waits, others);
+        self.record(what, started_at.elapsed(), waits, others);
         Ok(())
     }
 
-    fn note(&mut self, what: &str, took: Duration, waits: Waits, others: f64) {
+    fn record(&mut self, what: &str, elapsed: Duration, waits: Waits, others: f64) {
         let znodes = self.tables.next * TABLE_ZNODES;
         let memory = self.server.memory().0;
-        let beside = memory.saturating_sub(self.tables.name_and_data_bytes) as f64 / znodes as f64;
+        let overhead =
+            memory.saturating_sub(self.tables.name_and_data_bytes) as f64 / znodes as f64;
         let sample = vec![
-            (Metric::Milliseconds, took.as_secs_f64() * 1e3),
+            (Metric::Milliseconds, elapsed.as_secs_f64() * 1e3),
             (Metric::Megabytes, memory as f64 / MEGABYTE),
-            (Metric::ZnodeBytes, beside),
+            (Metric::ZnodeBytes, overhead),
             (Metric::SlowestReadMs, waits.read.as_secs_f64() * 1e3),
             (Metric::SlowestWriteMs, waits.write.as_secs_f64() * 1e3),
             (Metric::OthersCpuPercent, others),
@@ -243,7 +244,7 @@ impl Growth {
     }
 
     fn fill(&mut self, tables: u64) -> io::Result<()> {
-        let (mut pool, _) = Pool::open(self.server.address, Opening::gently(4))?;
+        let (mut pool, _) = Pool::open(self.server.address, ConnectOptions::throttled(4))?;
         let report =
             pool.run(&mut self.tables, Pace::Closed { outstanding: 2 }, Stop::Count(tables))?;
         match report.errors {
@@ -264,7 +265,7 @@ impl Growth {
             4 => frame::set_data(&path, &DATA),
             _ => frame::read(op::GET_DATA, &path, false),
         });
-        let (mut pool, _) = Pool::open(self.server.address, Opening::gently(16))?;
+        let (mut pool, _) = Pool::open(self.server.address, ConnectOptions::throttled(16))?;
         let report =
             pool.run(&mut Repeat::new(frames.collect()), Pace::Closed { outstanding: 4 }, stop)?;
         match report.errors {
@@ -281,9 +282,9 @@ impl Growth {
         let directory = self.data();
         let newest =
             || files(&directory, "snapshot").map(|found| found.last().map(|(zxid, _)| *zxid));
-        let (begun, before) = (Instant::now(), newest()?);
+        let (started_at, before) = (Instant::now(), newest()?);
         while newest()? == before {
-            if begun.elapsed() > MAX_SNAPSHOT {
+            if started_at.elapsed() > SNAPSHOT_TIMEOUT {
                 return Err(io::Error::new(
                     io::ErrorKind::TimedOut,
                     "the server writes no snapshot",
@@ -297,14 +298,15 @@ impl Growth {
     /// Kills the server, and starts it until it answers a write.
     fn restart(self) -> io::Result<Self> {
         let Self { server, settings, tables, report } = self;
-        let (kind, directory): (Kind, Scratch) = (server.kind.clone(), server.kill());
+        let (kind, directory): (ServerKind, ScratchDirectory) =
+            (server.kind.clone(), server.kill());
         let machine = server::machine_cpu();
         let mut server = Server::spawn(&kind, directory, &settings)?;
-        server.first_session(MAX_SNAPSHOT)?.must(frame::set_data(PROBE, b""))?;
-        let took = server.begun.elapsed();
+        server.first_session(SNAPSHOT_TIMEOUT)?.call_ok(frame::set_data(PROBE, b""))?;
+        let elapsed = server.started_at.elapsed();
         let others = server::other_cpu_percent(machine, server.cpu());
         let mut growth = Self { server, settings, tables, report };
-        growth.note("restarted", took, Waits::default(), others);
+        growth.record("restarted", elapsed, Waits::default(), others);
         Ok(growth)
     }
 }
@@ -314,7 +316,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_is_one_request_with_each_parent_before_its_children() {
+    fn fill_request_creates_parents_before_children() {
         let mut out = Vec::new();
         let mut tables = Tables::default();
         tables.append(&mut out, 1);
@@ -328,8 +330,8 @@ mod tests {
     }
 
     #[test]
-    fn a_purge_keeps_what_the_newest_snapshots_need() {
-        let scratch = Scratch::new(&std::env::temp_dir()).unwrap();
+    fn purge_keeps_the_newest_snapshots_and_their_logs() {
+        let scratch = ScratchDirectory::new(&std::env::temp_dir()).unwrap();
         let names = [
             "snapshot.0",
             "log.1",

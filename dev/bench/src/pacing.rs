@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rate_is_kept_at_any_tick() {
+    fn pacer_keeps_the_rate_at_any_tick_length() {
         for (per_second, tick_ns) in
             [(20_000.0, 200_000), (1.0, 200_000), (333_333.0, 1_000_000), (7.5, 50_000_000)]
         {
@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_caller_gets_the_scheduled_time() {
+    fn pacer_returns_the_scheduled_time_when_polled_late() {
         let mut pacer = Pacer::new(10_000.0, 1_000_000);
         assert_eq!(pacer.due(999_999), None);
         assert_eq!(pacer.due(3_500_000), Some((1_000_000, 10)));

@@ -2,13 +2,13 @@
 //! measures watch events.
 //!
 //! There is one edge-triggered poll. Each connection is read until it is empty, then all requests
-//! that its replies allow leave in one write. [`Source`] produces the requests.
+//! that its replies allow leave in one write. [`RequestSource`] produces the requests.
 
 use crate::endpoint::{Endpoint, Handshake};
 use crate::frame::{self, NOTIFICATION_XID, PING_XID, Reply, ReplyScanner};
 use crate::latency::Latencies;
 use crate::pacing::Pacer;
-use crate::source::Source;
+use crate::source::RequestSource;
 use mio::net::TcpStream;
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
@@ -54,7 +54,7 @@ pub fn connect_from(source: Ipv4Addr, server: SocketAddr) -> io::Result<TcpStrea
 
 /// How sessions are opened.
 #[derive(Clone, Copy)]
-pub struct Opening {
+pub struct ConnectOptions {
     pub sessions: usize,
     /// Number of source addresses.
     pub addresses: usize,
@@ -62,31 +62,31 @@ pub struct Opening {
     pub window: usize,
     pub timeout_ms: i32,
     /// Time limit for all sessions.
-    pub within: Duration,
+    pub time_limit: Duration,
 }
 
-impl Opening {
+impl ConnectOptions {
     /// 32 at a time, from 200 addresses, with a timeout of 30 s.
-    pub fn gently(sessions: usize) -> Self {
+    pub fn throttled(sessions: usize) -> Self {
         Self {
             sessions,
             addresses: 200,
             window: 32,
             timeout_ms: 30_000,
-            within: Duration::from_secs(120),
+            time_limit: Duration::from_secs(120),
         }
     }
 
     /// All at once, as after a restart of the server.
     pub fn storm(sessions: usize) -> Self {
-        Self { window: sessions, ..Self::gently(sessions) }
+        Self { window: sessions, ..Self::throttled(sessions) }
     }
 }
 
 /// Result of opening the sessions.
 #[derive(Clone, Debug)]
-pub struct Opened {
-    pub took: Duration,
+pub struct ConnectStats {
+    pub elapsed: Duration,
     /// Attempts that the server refused, closed or did not answer.
     pub retries: u64,
 }
@@ -95,7 +95,7 @@ pub struct Opened {
 enum Phase {
     Connecting,
     /// In a TLS handshake.
-    Securing,
+    TlsHandshake,
     /// The server has been asked for a session.
     Handshaking,
     Open,
@@ -138,7 +138,7 @@ impl Connection {
 
     /// Queues the source's next request, scheduled for `at_ns`. `flush` sends it.
     #[inline]
-    pub fn push(&mut self, source: &mut dyn Source, at_ns: u64) {
+    pub fn push(&mut self, source: &mut dyn RequestSource, at_ns: u64) {
         self.last_xid += 1;
         source.append(&mut self.out, self.last_xid);
         self.pending.push_back(at_ns);
@@ -156,7 +156,7 @@ impl Connection {
     /// Matches a reply to the oldest request and returns that request's scheduled time. Replies out
     /// of order are errors.
     #[inline]
-    pub fn answered(&mut self, reply: &Reply) -> io::Result<u64> {
+    pub fn match_reply(&mut self, reply: &Reply) -> io::Result<u64> {
         self.answered_xid += 1;
         match self.pending.pop_front() {
             Some(at_ns) if reply.xid == self.answered_xid => Ok(at_ns),
@@ -261,12 +261,18 @@ pub struct Pool {
 
 impl Pool {
     /// Opens the sessions. Failed attempts are repeated after up to a second, as real clients do.
-    pub fn open(server: impl Into<Endpoint>, opening: Opening) -> io::Result<(Self, Opened)> {
-        Self::open_among(&[server.into()], opening)
+    pub fn open(
+        server: impl Into<Endpoint>,
+        opening: ConnectOptions,
+    ) -> io::Result<(Self, ConnectStats)> {
+        Self::open_round_robin(&[server.into()], opening)
     }
 
     /// As [`Pool::open`], but deals the sessions out to the servers in turn.
-    pub fn open_among(servers: &[Endpoint], opening: Opening) -> io::Result<(Self, Opened)> {
+    pub fn open_round_robin(
+        servers: &[Endpoint],
+        opening: ConnectOptions,
+    ) -> io::Result<(Self, ConnectStats)> {
         let timer = rustix::time::timerfd_create(
             TimerfdClockId::Monotonic,
             TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC,
@@ -287,28 +293,32 @@ impl Pool {
         Ok((pool, opened))
     }
 
-    fn establish(&mut self, servers: &[Endpoint], opening: Opening) -> io::Result<Opened> {
+    fn establish(
+        &mut self,
+        servers: &[Endpoint],
+        opening: ConnectOptions,
+    ) -> io::Result<ConnectStats> {
         let server = |index: usize| &servers[index % servers.len()];
         let begin = self.now_ns();
         let hello = frame::connect(opening.timeout_ms);
         // Scheduled attempts: (negated time, index), so that the earliest is on top.
         let mut waiting: BinaryHeap<(i64, usize)> =
             (0..opening.sessions).map(|index| (0, index)).collect();
-        let (mut under_way, mut open, mut retries) = (0usize, 0usize, 0u64);
+        let (mut in_progress, mut open, mut retries) = (0usize, 0usize, 0u64);
         let mut jitter = fastrand::Rng::with_seed(opening.sessions as u64);
         let mut swept = begin;
         while open < opening.sessions {
             let now = self.now_ns();
-            if now - begin > opening.within.as_nanos() as u64 {
+            if now - begin > opening.time_limit.as_nanos() as u64 {
                 return Err(io::Error::new(
                     io::ErrorKind::TimedOut,
                     format!(
                         "{open} of {} sessions open after {:?}, {retries} retries",
-                        opening.sessions, opening.within
+                        opening.sessions, opening.time_limit
                     ),
                 ));
             }
-            while under_way < opening.window
+            while in_progress < opening.window
                 && waiting.peek().is_some_and(|(due, _)| -due <= now as i64)
             {
                 let (_, index) = waiting.pop().expect("peeked before");
@@ -320,7 +330,7 @@ impl Pool {
                     Interest::READABLE | Interest::WRITABLE,
                 )?;
                 self.connections[index] = Some(Connection::new(stream, now));
-                under_way += 1;
+                in_progress += 1;
             }
             self.poll_once(Duration::from_millis(1))?;
             let now = self.now_ns();
@@ -334,7 +344,7 @@ impl Pool {
                 match step_opening(connection, server(index), &hello, &mut self.buffer) {
                     Ok(connection) => {
                         if before != Phase::Open && connection.phase == Phase::Open {
-                            under_way -= 1;
+                            in_progress -= 1;
                             open += 1;
                         }
                         self.connections[index] = Some(connection);
@@ -359,14 +369,14 @@ impl Pool {
                 self.connections[index] = None;
                 match phase {
                     Phase::Open => open -= 1,
-                    _ => under_way -= 1,
+                    _ => in_progress -= 1,
                 }
                 retries += 1;
                 waiting.push((-((now + jitter.u64(..1_000_000_000)) as i64), index));
             }
             self.ping_if_due()?;
         }
-        Ok(Opened { took: Duration::from_nanos(self.now_ns() - begin), retries })
+        Ok(ConnectStats { elapsed: Duration::from_nanos(self.now_ns() - begin), retries })
     }
 
     /// Nanoseconds since the pool's start.
@@ -399,7 +409,7 @@ impl Pool {
     /// Waits for events for at most `timeout`, passes every reply with its time to `on_reply`, and
     /// sends what that has queued. Replies to pings are not passed on. A session closed by the
     /// server is an error.
-    pub fn pump(
+    pub fn poll_replies(
         &mut self,
         timeout: Duration,
         mut on_reply: impl FnMut(usize, &mut Connection, Reply, u64) -> io::Result<()>,
@@ -481,26 +491,26 @@ impl Pool {
         let connection = self.connection(0);
         connection.push_frame(frame, now);
         connection.flush()?;
-        let (heard, mut code) = (Instant::now(), None);
+        let (last_progress, mut code) = (Instant::now(), None);
         loop {
-            self.pump(Duration::from_millis(100), |_, connection, reply, _| {
-                connection.answered(&reply)?;
+            self.poll_replies(Duration::from_millis(100), |_, connection, reply, _| {
+                connection.match_reply(&reply)?;
                 code = Some(reply.err);
                 Ok(())
             })?;
             if let Some(code) = code {
                 return Ok(code);
             }
-            check_silence(heard)?;
+            check_silence(last_progress)?;
         }
     }
 
     /// Sends one frame on every session, `window` of them at a time, and waits for all replies.
     /// Watch events in between are dropped.
-    pub fn on_all(&mut self, frame: &[u8], window: usize) -> io::Result<()> {
+    pub fn call_on_all(&mut self, frame: &[u8], window: usize) -> io::Result<()> {
         let mut next = 0;
         let mut outstanding = 0;
-        let mut heard = Instant::now();
+        let mut last_progress = Instant::now();
         while next < self.len() || outstanding > 0 {
             while next < self.len() && outstanding < window {
                 let now = self.now_ns();
@@ -511,11 +521,11 @@ impl Pool {
                 outstanding += 1;
             }
             let before = outstanding;
-            self.pump(Duration::from_millis(100), |_, connection, reply, _| {
+            self.poll_replies(Duration::from_millis(100), |_, connection, reply, _| {
                 if reply.xid == NOTIFICATION_XID {
                     return Ok(());
                 }
-                connection.answered(&reply)?;
+                connection.match_reply(&reply)?;
                 outstanding -= 1;
                 match reply.err {
                     0 => Ok(()),
@@ -523,9 +533,9 @@ impl Pool {
                 }
             })?;
             if outstanding < before {
-                heard = Instant::now();
+                last_progress = Instant::now();
             }
-            check_silence(heard)?;
+            check_silence(last_progress)?;
             self.ping_if_due()?;
         }
         Ok(())
@@ -541,21 +551,21 @@ impl Pool {
         writer.flush()?;
         let mut last = begin;
         let mut replied = false;
-        let heard = Instant::now();
+        let last_progress = Instant::now();
         while pending > 0 || !replied {
-            self.pump(Duration::from_millis(100), |_, connection, reply, now| {
+            self.poll_replies(Duration::from_millis(100), |_, connection, reply, now| {
                 if reply.xid == NOTIFICATION_XID {
                     pending = pending
                         .checked_sub(1)
                         .ok_or_else(|| io::Error::other("more events than watches"))?;
                     last = now;
                 } else {
-                    connection.answered(&reply)?;
+                    connection.match_reply(&reply)?;
                     replied = true;
                 }
                 Ok(())
             })?;
-            check_silence(heard)?;
+            check_silence(last_progress)?;
         }
         Ok(Duration::from_nanos(last - begin))
     }
@@ -564,11 +574,11 @@ impl Pool {
     /// not count. Error replies count as errors and in the latencies.
     pub fn run(
         &mut self,
-        source: &mut dyn Source,
+        source: &mut dyn RequestSource,
         pace: Pace,
         stop: Stop,
     ) -> io::Result<LoadReport> {
-        let cpu_before = own_cpu();
+        let cpu_before = thread_cpu_time();
         let begin = self.now_ns();
         let (deadline, mut left) = match stop {
             Stop::After(duration) => (begin + duration.as_nanos() as u64, u64::MAX),
@@ -598,11 +608,11 @@ impl Pool {
         let mut turn = 0;
         let mut now = begin;
         while in_flight > 0 || (!closed_loop && left > 0 && now < deadline) {
-            self.pump(Duration::from_millis(100), |_, connection, reply, now| {
+            self.poll_replies(Duration::from_millis(100), |_, connection, reply, now| {
                 if reply.xid == NOTIFICATION_XID {
                     return Ok(());
                 }
-                let sent = connection.answered(&reply)?;
+                let sent = connection.match_reply(&reply)?;
                 in_flight -= 1;
                 last_reply = now;
                 if now <= deadline {
@@ -642,7 +652,7 @@ impl Pool {
         }
         let end = if deadline == u64::MAX { last_reply } else { deadline };
         report.elapsed = Duration::from_nanos((end - begin).max(1));
-        report.generator_cpu = own_cpu().saturating_sub(cpu_before);
+        report.generator_cpu = thread_cpu_time().saturating_sub(cpu_before);
         Ok(report)
     }
 
@@ -673,14 +683,14 @@ impl Pool {
         self.begin_close();
         let begin = Instant::now();
         while !self.is_closed() && begin.elapsed() < Duration::from_secs(10) {
-            self.pump(Duration::from_millis(100), |_, _, _, _| Ok(()))?;
+            self.poll_replies(Duration::from_millis(100), |_, _, _, _| Ok(()))?;
         }
         Ok(())
     }
 }
 
-fn check_silence(heard: Instant) -> io::Result<()> {
-    match heard.elapsed() > SILENCE_LIMIT {
+fn check_silence(last_progress: Instant) -> io::Result<()> {
+    match last_progress.elapsed() > SILENCE_LIMIT {
         true => Err(io::Error::new(io::ErrorKind::TimedOut, "the server does not answer")),
         false => Ok(()),
     }
@@ -705,9 +715,9 @@ fn step_opening(
         if let Some(context) = &server.tls {
             connection.handshake = Some(Box::new(Handshake::begin(context, &mut connection.out)?));
         }
-        connection.phase = Phase::Securing;
+        connection.phase = Phase::TlsHandshake;
     }
-    if connection.phase == Phase::Securing {
+    if connection.phase == Phase::TlsHandshake {
         connection.flush()?;
         if let Some(handshake) = &mut connection.handshake {
             let is_complete =
@@ -718,7 +728,7 @@ fn step_opening(
             }
         }
         if let Some(handshake) = connection.handshake.take() {
-            connection.stream = handshake.protect(connection.stream)?;
+            connection.stream = handshake.encrypt(connection.stream)?;
         }
         connection.out.extend_from_slice(hello);
         connection.phase = Phase::Handshaking;
@@ -747,7 +757,7 @@ fn step_opening(
 }
 
 /// Returns the calling thread's CPU time in nanoseconds.
-pub fn own_cpu() -> Duration {
+pub fn thread_cpu_time() -> Duration {
     // schedstat: "<ns on the CPU> <ns waiting> <slices>".
     let nanoseconds = std::fs::read_to_string("/proc/thread-self/schedstat")
         .ok()

@@ -18,18 +18,18 @@ const SETTLING: Duration = Duration::from_secs(8);
 
 /// A kind of server.
 #[derive(Clone, Debug)]
-pub enum Kind {
+pub enum ServerKind {
     Java { version: String, class_path: String, heap: Option<String> },
-    Oxkeeper { program: PathBuf, measures_holds: bool },
-    OtherBuild { program: PathBuf, measures_holds: bool },
-    Echo { program: PathBuf },
+    Oxkeeper { binary: PathBuf, measures_lock_holds: bool },
+    OtherBuild { binary: PathBuf, measures_lock_holds: bool },
+    Echo { binary: PathBuf },
 }
 
-impl Kind {
+impl ServerKind {
     /// Parses a name of the command line: `java-<version>`, `oxkeeper`, `echo`, or the path of
     /// another build of Oxkeeper. Java runs with G1 and this heap, or without one with the default
     /// flags of its virtual machine.
-    pub fn named(
+    pub fn from_name(
         name: &str,
         oxkeeper: &Path,
         heap: Option<&str>,
@@ -37,16 +37,16 @@ impl Kind {
     ) -> Result<Self, String> {
         match name {
             "oxkeeper" if oxkeeper.is_file() => {
-                Ok(Self::Oxkeeper { program: oxkeeper.to_path_buf(), measures_holds: false })
+                Ok(Self::Oxkeeper { binary: oxkeeper.to_path_buf(), measures_lock_holds: false })
             }
             "oxkeeper" => {
                 Err(format!("{} does not exist: run cargo build --release", oxkeeper.display()))
             }
             "echo" => std::env::current_exe()
-                .map(|program| Self::Echo { program })
+                .map(|binary| Self::Echo { binary })
                 .map_err(|error| format!("own program: {error}")),
             _ if name.contains('/') && Path::new(name).is_file() => {
-                Ok(Self::OtherBuild { program: name.into(), measures_holds: false })
+                Ok(Self::OtherBuild { binary: name.into(), measures_lock_holds: false })
             }
             _ => match name.strip_prefix("java-") {
                 Some(version) => Ok(Self::Java {
@@ -65,7 +65,7 @@ impl Kind {
         match self {
             Self::Java { version, .. } => format!("java-{version}"),
             Self::Oxkeeper { .. } => "oxkeeper".to_string(),
-            Self::OtherBuild { program, .. } => program.display().to_string(),
+            Self::OtherBuild { binary, .. } => binary.display().to_string(),
             Self::Echo { .. } => "echo".to_string(),
         }
     }
@@ -92,12 +92,12 @@ impl Kind {
 
     /// Returns the same kind, with servers of ours that report their longest holds in `mntr`. That
     /// costs them two system calls for each hold.
-    pub fn measuring_holds(&self) -> Self {
+    pub fn with_lock_hold_metrics(&self) -> Self {
         let mut kind = self.clone();
-        if let Self::Oxkeeper { measures_holds, .. } | Self::OtherBuild { measures_holds, .. } =
-            &mut kind
+        if let Self::Oxkeeper { measures_lock_holds, .. }
+        | Self::OtherBuild { measures_lock_holds, .. } = &mut kind
         {
-            *measures_holds = true;
+            *measures_lock_holds = true;
         }
         kind
     }
@@ -120,15 +120,15 @@ impl Kind {
                     .arg(server.config_path());
                 command
             }
-            Self::Oxkeeper { program, measures_holds }
-            | Self::OtherBuild { program, measures_holds } => {
-                let mut command = Command::new(program);
-                command.envs(measures_holds.then_some(("OXKEEPER_MEASURE_HOLDS", "1")));
+            Self::Oxkeeper { binary, measures_lock_holds }
+            | Self::OtherBuild { binary, measures_lock_holds } => {
+                let mut command = Command::new(binary);
+                command.envs(measures_lock_holds.then_some(("OXKEEPER_MEASURE_HOLDS", "1")));
                 command.arg("-Dzookeeper.admin.enableServer=false").arg(server.config_path());
                 command
             }
-            Self::Echo { program } => {
-                let mut command = Command::new(program);
+            Self::Echo { binary } => {
+                let mut command = Command::new(binary);
                 command
                     .arg("echo")
                     .arg("--port")
@@ -185,9 +185,9 @@ fn class_path(version: &str, scratch: &Path) -> Result<String, String> {
 
 /// A temporary directory, removed when its last clone is dropped.
 #[derive(Clone)]
-pub struct Scratch(Arc<tempfile::TempDir>);
+pub struct ScratchDirectory(Arc<tempfile::TempDir>);
 
-impl Scratch {
+impl ScratchDirectory {
     pub fn new(parent: &Path) -> io::Result<Self> {
         fs::create_dir_all(parent)?;
         let directory = tempfile::Builder::new().prefix("oxkeeper-bench-").tempdir_in(parent)?;
@@ -203,53 +203,57 @@ impl Scratch {
 pub struct Server {
     /// First, so that the process is killed before its directory is removed.
     inner: launcher::Server,
-    pub kind: Kind,
+    pub kind: ServerKind,
     pub address: SocketAddr,
-    pub directory: Scratch,
-    pub begun: Instant,
+    pub directory: ScratchDirectory,
+    pub started_at: Instant,
 }
 
 impl Server {
     /// Starts a server with default settings in an empty directory below `parent`, and waits until
     /// it answers.
-    pub fn start(kind: &Kind, parent: &Path) -> io::Result<Self> {
-        let mut server = Self::spawn(kind, Scratch::new(parent)?, "")?;
+    pub fn start(kind: &ServerKind, parent: &Path) -> io::Result<Self> {
+        let mut server = Self::spawn(kind, ScratchDirectory::new(parent)?, "")?;
         server.wait_ready(Duration::from_secs(60))?;
         Ok(server)
     }
 
     /// Starts a server in a directory (its data is in `data`) with additional lines of zoo.cfg,
     /// without waiting.
-    pub fn spawn(kind: &Kind, directory: Scratch, settings: &str) -> io::Result<Self> {
+    pub fn spawn(
+        kind: &ServerKind,
+        directory: ScratchDirectory,
+        settings: &str,
+    ) -> io::Result<Self> {
         let settings = format!("tickTime=2000\n4lw.commands.whitelist=*\n{settings}");
         let mut inner = launcher::Server::prepare(directory.path(), &settings)?;
         let mut command = kind.command(&inner)?;
-        let begun = Instant::now();
+        let started_at = Instant::now();
         inner.spawn(&mut command)?;
-        Ok(Self { address: inner.address, inner, kind: kind.clone(), directory, begun })
+        Ok(Self { address: inner.address, inner, kind: kind.clone(), directory, started_at })
     }
 
     /// Waits until the server opens a session, and closes it.
-    pub fn wait_ready(&mut self, within: Duration) -> io::Result<()> {
-        let mut session = self.first_session(within)?;
+    pub fn wait_ready(&mut self, time_limit: Duration) -> io::Result<()> {
+        let mut session = self.first_session(time_limit)?;
         session.call(frame::close_session(0))?;
         Ok(())
     }
 
     /// Tries every half millisecond to open a session. A starting Java server may accept a connect
     /// request and never answer it, so attempts time out after 50 ms, later ones after longer.
-    pub fn first_session(&mut self, within: Duration) -> io::Result<BlockingSession> {
+    pub fn first_session(&mut self, time_limit: Duration) -> io::Result<BlockingSession> {
         let begin = Instant::now();
         let mut timeout = Duration::from_millis(50);
         loop {
             match BlockingSession::open_within(self.address, timeout) {
                 Ok(session) => return Ok(session),
-                Err(error) if begin.elapsed() > within || !self.is_alive() => {
+                Err(error) if begin.elapsed() > time_limit || !self.is_alive() => {
                     let tail = launcher::log_tail(&self.inner.log_path());
                     return Err(io::Error::new(
                         error.kind(),
                         format!(
-                            "{} opened no session within {within:?}: {error}; last output: {tail}",
+                            "{} opened no session within {time_limit:?}: {error}; last output: {tail}",
                             self.kind.name()
                         ),
                     ));
@@ -282,13 +286,13 @@ impl Server {
     }
 
     /// Kills the server with SIGKILL and returns its directory.
-    pub fn kill(mut self) -> Scratch {
+    pub fn kill(mut self) -> ScratchDirectory {
         self.inner.kill();
         self.directory
     }
 
     /// Stops the server with SIGTERM, or SIGKILL after 20 s, and returns its directory.
-    pub fn stop(mut self) -> io::Result<Scratch> {
+    pub fn stop(mut self) -> io::Result<ScratchDirectory> {
         let process = self.inner.process()?;
         process.signal(Signal::TERM)?;
         let _ = process.wait_for_exit(Wait::DEFAULT.within(Duration::from_secs(20)));
@@ -313,8 +317,8 @@ impl BlockingSession {
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(timeout))?;
         stream.write_all(&frame::connect(30_000))?;
-        let answer = read_frame(&mut stream)?;
-        match answer.get(4..8) {
+        let response = read_frame(&mut stream)?;
+        match response.get(4..8) {
             Some(timeout) if timeout != [0; 4] => {
                 stream.set_read_timeout(Some(Duration::from_secs(20)))?;
                 Ok(Self { stream, xid: 0 })
@@ -336,7 +340,7 @@ impl BlockingSession {
     }
 
     /// As `call`, but turns an error code into an error.
-    pub fn must(&mut self, request: Vec<u8>) -> io::Result<()> {
+    pub fn call_ok(&mut self, request: Vec<u8>) -> io::Result<()> {
         match self.call(request)? {
             0 => Ok(()),
             code => Err(io::Error::other(format!("error {code} from the server"))),
@@ -366,13 +370,14 @@ pub fn resident_bytes(pid: u32) -> u64 {
     status_bytes(pid, "VmRSS:")
 }
 
-/// Returns the most resident memory that a process has had since its start or [`forget_peak`].
+/// Returns the most resident memory that a process has had since its start or
+/// [`reset_peak_memory`].
 pub fn peak_bytes(pid: u32) -> u64 {
     status_bytes(pid, "VmHWM:")
 }
 
 /// Lowers the peak of a process to its present resident memory.
-pub fn forget_peak(pid: u32) -> io::Result<()> {
+pub fn reset_peak_memory(pid: u32) -> io::Result<()> {
     fs::write(format!("/proc/{pid}/clear_refs"), "5")
 }
 
@@ -423,7 +428,7 @@ fn ticks(stat: &str) -> Option<u64> {
 
 /// Measures the median time of 200 fdatasyncs, each after 4 KiB appended to a file below `parent`.
 pub fn disk_sync_p50(parent: &Path) -> io::Result<Duration> {
-    let scratch = Scratch::new(parent)?;
+    let scratch = ScratchDirectory::new(parent)?;
     let mut file = fs::File::create(scratch.path().join("sync"))?;
     let mut times = Vec::new();
     for _ in 0..200 {
@@ -438,10 +443,10 @@ pub fn disk_sync_p50(parent: &Path) -> io::Result<Duration> {
 
 /// Measures fdatasyncs in three files at once, in nanoseconds, on an idle machine: each overwrites
 /// 16 KiB, syncs, and pauses for 0.3 ms. This is the limit for three members on one disk.
-pub fn disk_syncs_of_three(parent: &Path, duration: Duration) -> io::Result<Latencies> {
+pub fn concurrent_fsync_latencies(parent: &Path, duration: Duration) -> io::Result<Latencies> {
     const FILE_BYTES: usize = 4 << 20;
     const WRITE_BYTES: usize = 16 << 10;
-    let scratch = Scratch::new(parent)?;
+    let scratch = ScratchDirectory::new(parent)?;
     let one = |number: usize| -> io::Result<Latencies> {
         let file = fs::File::create(scratch.path().join(number.to_string()))?;
         file.write_all_at(&vec![7; FILE_BYTES], 0)?;
@@ -485,7 +490,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn proc_fields() {
+    fn cpu_and_memory_are_parsed_from_proc_files() {
         let stat = "42 (a (b) c) S 1 42 42 0 -1 4194560 1 2 3 4 150 25 6 7 20 0 30 0 99";
         assert_eq!(ticks(stat), Some(175));
         assert_eq!(kilobytes("Name:\tx\nVmHWM:\t  2048 kB\nVmRSS:\t    12 kB\n", "VmRSS:"), 12);
@@ -495,11 +500,11 @@ mod tests {
 
     #[test]
     fn a_scratch_directory_is_removed_when_dropped() {
-        let scratch = Scratch::new(&std::env::temp_dir()).unwrap();
+        let scratch = ScratchDirectory::new(&std::env::temp_dir()).unwrap();
         let path = scratch.path().to_path_buf();
         fs::create_dir(path.join("inner")).unwrap();
         fs::write(path.join("inner/file"), "x").unwrap();
-        let copy = Scratch::new(&std::env::temp_dir()).unwrap();
+        let copy = ScratchDirectory::new(&std::env::temp_dir()).unwrap();
         oxkeeper_testkit::copy_directory(&path, copy.path()).unwrap();
         assert_eq!(fs::read_to_string(copy.path().join("inner/file")).unwrap(), "x");
         drop(scratch);

@@ -3,9 +3,9 @@
 use crate::command::{self, Options};
 use crate::ensemble::{Ensemble, MEMBERS};
 use crate::report::{Sample, Samples};
-use crate::server::{BlockingSession, Kind, Scratch};
+use crate::server::{BlockingSession, ScratchDirectory, ServerKind};
 use crate::workload::Metric;
-use crate::{compare, frame, trio};
+use crate::{compare, compare_ensembles, frame};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -73,7 +73,7 @@ impl Disk {
 
 /// One server on one disk.
 struct Run<'a> {
-    kind: &'a Kind,
+    kind: &'a ServerKind,
     model: &'a Model,
     disk: Disk,
     directory: &'a Path,
@@ -106,7 +106,8 @@ fn fill(ensemble: &Ensemble, megabytes: usize) -> io::Result<()> {
     let mut session = BlockingSession::open(ensemble.address(ensemble.leader()?))?;
     let paths = crate::source::paths("/created", megabytes * 1_000_000 / ZNODE_BYTES);
     for group in paths.chunks(ZNODES_PER_MULTI) {
-        session.must(frame::multi_create(group.iter().map(String::as_str), &[7; ZNODE_BYTES]))?;
+        session
+            .call_ok(frame::multi_create(group.iter().map(String::as_str), &[7; ZNODE_BYTES]))?;
     }
     Ok(())
 }
@@ -118,26 +119,26 @@ fn recover(run: &Run<'_>, megabytes: usize, kills_leader: bool) -> io::Result<Sa
     if kills_leader {
         ensemble.kill(ensemble.leader()?);
     }
-    let begun = Instant::now();
+    let started_at = Instant::now();
     ensemble.spawn(index)?;
     while ensemble.mode(index).is_none() {
-        if begun.elapsed() > RECOVERY_TIMEOUT {
+        if started_at.elapsed() > RECOVERY_TIMEOUT {
             return Err(io::ErrorKind::TimedOut.into());
         }
         std::thread::sleep(Duration::from_millis(20));
     }
-    Ok(vec![(Metric::Milliseconds, begun.elapsed().as_secs_f64() * 1e3)])
+    Ok(vec![(Metric::Milliseconds, started_at.elapsed().as_secs_f64() * 1e3)])
 }
 
 /// Measures [`recover`] at 10 ms per fsync. The data is in memory, so that the real disk adds
 /// nothing to the model. The library is below `parent`, since /dev/shm may forbid executables.
 pub(crate) fn sample(
-    kind: &Kind,
+    kind: &ServerKind,
     megabytes: usize,
     kills_leader: bool,
     parent: &Path,
 ) -> io::Result<Sample> {
-    let scratch = Scratch::new(parent)?;
+    let scratch = ScratchDirectory::new(parent)?;
     let run = Run {
         kind,
         model: &Model::build(scratch.path())?,
@@ -162,8 +163,8 @@ fn write_during_snapshots(run: &Run<'_>) -> io::Result<Sample> {
     fill(&ensemble, 300)?;
     run.model.set(run.disk)?;
     // The warm-up ends before the first snapshot.
-    trio::paced_writes(&ensemble, WRITES_PER_SECOND, Duration::from_secs(8))?;
-    let mut sample = trio::paced_writes(&ensemble, WRITES_PER_SECOND, run.duration)?;
+    compare_ensembles::paced_writes(&ensemble, WRITES_PER_SECOND, Duration::from_secs(8))?;
+    let mut sample = compare_ensembles::paced_writes(&ensemble, WRITES_PER_SECOND, run.duration)?;
     let [fsyncs, bytes] = run.model.snapshot_counters()?;
     if bytes == 0 {
         return Err(io::Error::other("no snapshot was written: raise --seconds"));
@@ -176,22 +177,27 @@ fn write_during_snapshots(run: &Run<'_>) -> io::Result<Sample> {
 
 /// Runs the chosen scenarios and prints a table.
 pub(crate) fn run(options: &Options) -> Result<(), String> {
-    let words = &options.words;
-    if let Some(word) = words.iter().find(|word| SCENARIOS.iter().all(|(name, _)| name != word)) {
-        return Err(format!("unknown scenario {word}"));
+    let positionals = &options.positionals;
+    if let Some(argument) =
+        positionals.iter().find(|argument| SCENARIOS.iter().all(|(name, _)| name != argument))
+    {
+        return Err(format!("unknown scenario {argument}"));
     }
     let scratch = command::scratch(options)?;
     let directory = scratch.path();
     let model = &Model::build(directory).map_err(|error| error.to_string())?;
-    let kinds: Vec<Kind> = (options.text("servers").unwrap_or("java-3.9.6,oxkeeper").split(','))
-        .map(|name| Kind::named(name, &command::oxkeeper(options), Some("3g"), directory))
-        .collect::<Result<_, _>>()?;
+    let kinds: Vec<ServerKind> = (options
+        .text("servers")
+        .unwrap_or("java-3.9.6,oxkeeper")
+        .split(','))
+    .map(|name| ServerKind::from_name(name, &command::oxkeeper(options), Some("3g"), directory))
+    .collect::<Result<_, _>>()?;
     let duration = options.seconds("seconds", 50.0)?;
     let mut samples = Samples::default();
     for label in options.text("disks").unwrap_or("2,10,2:125,10:125").split(',') {
         let disk = Disk::parse(label).ok_or(format!("--disks {label}: not MS or MS:MBPS"))?;
         for (name, scenario) in SCENARIOS {
-            if !words.is_empty() && words.iter().all(|word| word != name) {
+            if !positionals.is_empty() && positionals.iter().all(|argument| argument != name) {
                 continue;
             }
             for kind in &kinds {

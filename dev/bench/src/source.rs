@@ -3,7 +3,7 @@
 use crate::frame::{self, op};
 
 /// Produces the requests of a load.
-pub trait Source: Send {
+pub trait RequestSource: Send {
     /// Appends the next request's frame with this xid.
     fn append(&mut self, out: &mut Vec<u8>, xid: i32);
 }
@@ -21,7 +21,7 @@ impl Repeat {
     }
 }
 
-impl Source for Repeat {
+impl RequestSource for Repeat {
     #[inline]
     fn append(&mut self, out: &mut Vec<u8>, xid: i32) {
         let frame = &self.frames[self.next];
@@ -45,7 +45,7 @@ pub struct Creates {
     next: u64,
 }
 
-pub const CHILDREN_OF_A_PARENT: u64 = 1000;
+pub const CHILDREN_PER_PARENT: u64 = 1000;
 const PARENT_DIGITS: usize = 4;
 const NAME_DIGITS: usize = 8;
 /// Bytes of a created node's name: `n` and its digits.
@@ -79,11 +79,11 @@ impl Creates {
 
     /// The parents that must exist for the nodes below `count`.
     pub fn parents(prefix: &str, count: u64) -> impl Iterator<Item = String> {
-        (0..count.div_ceil(CHILDREN_OF_A_PARENT)).map(move |parent| format!("{prefix}p{parent:04}"))
+        (0..count.div_ceil(CHILDREN_PER_PARENT)).map(move |parent| format!("{prefix}p{parent:04}"))
     }
 }
 
-impl Source for Creates {
+impl RequestSource for Creates {
     #[inline]
     fn append(&mut self, out: &mut Vec<u8>, xid: i32) {
         let start = out.len();
@@ -94,7 +94,7 @@ impl Source for Creates {
             if let Some(parent) = parent {
                 write_digits(
                     &mut frame[parent..parent + PARENT_DIGITS],
-                    self.next / CHILDREN_OF_A_PARENT,
+                    self.next / CHILDREN_PER_PARENT,
                 );
             }
             write_digits(&mut frame[name..name + NAME_DIGITS], self.next);
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn creates_count_on_through_parents() {
+    fn znode_numbering_continues_across_parents() {
         let mut source = Creates::new("/fill/", true, b"data", 1, 999);
         for (xid, path) in [(1, "/fill/p0000/n00000999"), (2, "/fill/p0001/n00001000")] {
             let mut out = vec![9; 3];
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn many_creates_in_one_frame() {
+    fn creates_are_batched_into_one_multi() {
         let mut out = Vec::new();
         Creates::new("/", false, b"d", 3, 5).append(&mut out, 0);
         assert_eq!(
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_come_once_each() {
+    fn generated_paths_are_unique() {
         let mut paths = paths("/bench", 1000);
         paths.sort();
         paths.dedup();

@@ -1,4 +1,5 @@
-//! The tables of workloads and their expected results. `compare`, `trio` and `secured` run them.
+//! The tables of workloads and their expected results. `compare`, `compare_ensembles` and
+//! `compare_tls` run them.
 
 /// A measured quantity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -11,8 +12,8 @@ pub enum Metric {
     GeneratorCpuUs,
     /// Share of all processors' time used by other programs than server and generator.
     OthersCpuPercent,
-    /// Share of the load's time during which the machine was paused, see `standstill`.
-    StoodStillPercent,
+    /// Share of the load's time during which the machine was paused, see `machine_pauses`.
+    MachinePausedPercent,
     Milliseconds,
     Megabytes,
     ZnodeBytes,
@@ -44,7 +45,7 @@ impl Metric {
             Self::ServerCpuUs => "server CPU us/op",
             Self::GeneratorCpuUs => "generator CPU us/op",
             Self::OthersCpuPercent => "other CPU %",
-            Self::StoodStillPercent => "machine paused %",
+            Self::MachinePausedPercent => "machine paused %",
             Self::Milliseconds => "ms",
             Self::Megabytes => "memory MB",
             Self::ZnodeBytes => "bytes/znode beside name and data",
@@ -131,7 +132,7 @@ pub enum Work {
     Hostile {
         sockets: usize,
     },
-    Trio(Trio),
+    EnsembleWork(EnsembleWork),
     /// Opens sessions over TLS all at once while plain clients read.
     Reconnect {
         sessions: usize,
@@ -144,12 +145,12 @@ pub enum Work {
 
 /// A workload of an ensemble of three.
 #[derive(Clone, Copy, Debug)]
-pub enum Trio {
+pub enum EnsembleWork {
     Load {
         requests: Requests,
         sessions: usize,
         outstanding: usize,
-        through: Seat,
+        through: Role,
     },
     Memory {
         znodes: u64,
@@ -159,7 +160,7 @@ pub enum Trio {
         znodes: u64,
     },
     /// Kills the leader every ten seconds during writes at a fixed rate.
-    FailoverAgain,
+    RepeatedFailover,
     /// Lets members write snapshots during writes at a fixed rate.
     Snapshots {
         znodes: u64,
@@ -170,11 +171,11 @@ pub enum Trio {
     },
 }
 
-impl Trio {
+impl EnsembleWork {
     /// Number of znodes at the start.
     pub fn znodes(self) -> u64 {
         match self {
-            Self::Load { .. } | Self::FailoverAgain => 0,
+            Self::Load { .. } | Self::RepeatedFailover => 0,
             Self::Memory { znodes }
             | Self::Failover { znodes }
             | Self::Snapshots { znodes }
@@ -185,7 +186,7 @@ impl Trio {
 
 /// The member that a load uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Seat {
+pub enum Role {
     Leader,
     Follower,
 }
@@ -203,23 +204,27 @@ impl Work {
     /// Whether the workload takes many seconds regardless of the requested duration.
     pub fn is_heavy(self) -> bool {
         match self {
-            Self::Trio(trio) => !matches!(trio, Trio::Load { .. } | Trio::Failover { znodes: 0 }),
+            Self::EnsembleWork(trio) => {
+                !matches!(trio, EnsembleWork::Load { .. } | EnsembleWork::Failover { znodes: 0 })
+            }
             work => !matches!(work, Self::Closed { .. } | Self::Open { .. } | Self::StartEmpty),
         }
     }
 
     /// Whether the echo server can take part. It has no tree to fill or recover, and no peers,
     /// which matters only for writes.
-    pub fn suits_echo(self) -> bool {
+    pub fn supports_echo(self) -> bool {
         match self {
-            Self::Trio(trio) => matches!(trio, Trio::Load { requests: Requests::GetData, .. }),
+            Self::EnsembleWork(trio) => {
+                matches!(trio, EnsembleWork::Load { requests: Requests::GetData, .. })
+            }
             work => work.shares_server(),
         }
     }
 
     /// Whether the workload runs only if it is named.
     pub fn is_optional(self) -> bool {
-        matches!(self, Self::Trio(trio) if trio.znodes() > 1_000_000)
+        matches!(self, Self::EnsembleWork(trio) if trio.znodes() > 1_000_000)
     }
 }
 
@@ -228,7 +233,7 @@ pub struct Workload {
     pub title: &'static str,
     pub work: Work,
     pub expected: &'static str,
-    pub main: Metric,
+    pub main_metric: Metric,
     pub expectations: &'static [Expectation],
 }
 
@@ -252,7 +257,7 @@ pub const WORKLOADS: &[Workload] = &[
         title: "getData 100 B, 16 sessions x 16 outstanding",
         work: Work::Closed { requests: Requests::GetData, sessions: 16, outstanding: 16 },
         expected: ">= 8 x Java, CPU <= 1/8, >= 70 % of echo",
-        main: PerSecond,
+        main_metric: PerSecond,
         expectations: &[
             expect(PerSecond, AtLeastTimesJava(8.0)),
             expect(ServerCpuUs, AtMostTimesJava(1.0 / 8.0)),
@@ -265,7 +270,7 @@ pub const WORKLOADS: &[Workload] = &[
         title: "getData 100 B, 200 sessions x 1 outstanding",
         work: Work::Closed { requests: Requests::GetData, sessions: 200, outstanding: 1 },
         expected: ">= 2.2 x Java, >= 80 % of echo",
-        main: PerSecond,
+        main_metric: PerSecond,
         expectations: &[
             expect(PerSecond, AtLeastTimesJava(2.2)),
             expect(PerSecond, AtLeastTimesEcho(0.8)),
@@ -277,7 +282,7 @@ pub const WORKLOADS: &[Workload] = &[
         title: "exists, 16 x 16",
         work: Work::Closed { requests: Requests::Exists, sessions: 16, outstanding: 16 },
         expected: "no latency worse",
-        main: PerSecond,
+        main_metric: PerSecond,
         expectations: &[NO_WORSE],
     },
     Workload {
@@ -285,7 +290,7 @@ pub const WORKLOADS: &[Workload] = &[
         title: "setData 100 B, fsync on, 16 x 16",
         work: Work::Closed { requests: Requests::SetData(100), sessions: 16, outstanding: 16 },
         expected: ">= 3.5 x Java, >= 65 % of echo",
-        main: PerSecond,
+        main_metric: PerSecond,
         expectations: &[
             expect(PerSecond, AtLeastTimesJava(3.5)),
             expect(PerSecond, AtLeastTimesEcho(0.65)),
@@ -297,7 +302,7 @@ pub const WORKLOADS: &[Workload] = &[
         title: "setData 1 KB, 16 x 16",
         work: Work::Closed { requests: Requests::SetData(1024), sessions: 16, outstanding: 16 },
         expected: ">= 2.3 x Java",
-        main: PerSecond,
+        main_metric: PerSecond,
         expectations: &[expect(PerSecond, AtLeastTimesJava(2.3)), NO_WORSE],
     },
     Workload {
@@ -305,7 +310,7 @@ pub const WORKLOADS: &[Workload] = &[
         title: "setData 100 B, 200 x 1",
         work: Work::Closed { requests: Requests::SetData(100), sessions: 200, outstanding: 1 },
         expected: ">= 2.3 x Java",
-        main: PerSecond,
+        main_metric: PerSecond,
         expectations: &[expect(PerSecond, AtLeastTimesJava(2.3)), NO_WORSE],
     },
     Workload {
@@ -313,7 +318,7 @@ pub const WORKLOADS: &[Workload] = &[
         title: "getData, one outstanding",
         work: Work::Closed { requests: Requests::GetData, sessions: 1, outstanding: 1 },
         expected: "p50 <= 90 us where echo takes 70",
-        main: P50Us,
+        main_metric: P50Us,
         expectations: &[expect(P50Us, AtMostOnEchoScale { limit: 90.0, echo: 70.0 }), NO_WORSE],
     },
     Workload {
@@ -321,7 +326,7 @@ pub const WORKLOADS: &[Workload] = &[
         title: "setData 100 B, one outstanding",
         work: Work::Closed { requests: Requests::SetData(100), sessions: 1, outstanding: 1 },
         expected: "p50 <= 165 us where echo takes 115",
-        main: P50Us,
+        main_metric: P50Us,
         expectations: &[expect(P50Us, AtMostOnEchoScale { limit: 165.0, echo: 115.0 }), NO_WORSE],
     },
     Workload {
@@ -329,7 +334,7 @@ pub const WORKLOADS: &[Workload] = &[
         title: "80 % getData, 20 % setData, 16 x 16",
         work: Work::Closed { requests: Requests::Mixed, sessions: 16, outstanding: 16 },
         expected: "no latency worse",
-        main: PerSecond,
+        main_metric: PerSecond,
         expectations: &[NO_WORSE],
     },
     Workload {
@@ -337,7 +342,7 @@ pub const WORKLOADS: &[Workload] = &[
         title: "getData at a fixed 20 k/s (open loop), 16 sessions",
         work: Work::Open { requests: Requests::GetData, sessions: 16, per_second: 20_000.0 },
         expected: "no latency worse",
-        main: P99Us,
+        main_metric: P99Us,
         expectations: &[NO_WORSE],
     },
     Workload {
@@ -345,7 +350,7 @@ pub const WORKLOADS: &[Workload] = &[
         title: "setData at a fixed 10 k/s (open loop), 16 sessions",
         work: Work::Open { requests: Requests::SetData(100), sessions: 16, per_second: 10_000.0 },
         expected: "no latency worse",
-        main: P99Us,
+        main_metric: P99Us,
         expectations: &[NO_WORSE],
     },
     Workload {
@@ -353,7 +358,7 @@ pub const WORKLOADS: &[Workload] = &[
         title: "multi of 10 setData 100 B, 16 x 16 (multis)",
         work: Work::Closed { requests: Requests::Multi10, sessions: 16, outstanding: 16 },
         expected: ">= 5 x Java, >= 45 % of echo",
-        main: PerSecond,
+        main_metric: PerSecond,
         expectations: &[
             expect(PerSecond, AtLeastTimesJava(5.0)),
             expect(PerSecond, AtLeastTimesEcho(0.45)),
@@ -365,7 +370,7 @@ pub const WORKLOADS: &[Workload] = &[
         title: "getChildren of 10,000 names, 16 x 1",
         work: Work::Closed { requests: Requests::GetChildren10k, sessions: 16, outstanding: 1 },
         expected: ">= 7 x Java",
-        main: PerSecond,
+        main_metric: PerSecond,
         expectations: &[expect(PerSecond, AtLeastTimesJava(7.0)), NO_WORSE],
     },
     Workload {
@@ -373,7 +378,7 @@ pub const WORKLOADS: &[Workload] = &[
         title: "create 100 B, 16 x 16",
         work: Work::Closed { requests: Requests::Create, sessions: 16, outstanding: 16 },
         expected: "no latency worse, >= 45 % of echo",
-        main: PerSecond,
+        main_metric: PerSecond,
         expectations: &[expect(PerSecond, AtLeastTimesEcho(0.45)), NO_WORSE],
     },
     Workload {
@@ -381,7 +386,7 @@ pub const WORKLOADS: &[Workload] = &[
         title: "notify 10,000 watchers of one node",
         work: Work::FanOut { watchers: 10_000 },
         expected: "<= 100 ms",
-        main: Milliseconds,
+        main_metric: Milliseconds,
         expectations: &[expect(Milliseconds, AtMost(100.0))],
     },
     Workload {
@@ -389,7 +394,7 @@ pub const WORKLOADS: &[Workload] = &[
         title: "storm of 5,000 sessions from 200 addresses, default settings",
         work: Work::Storm { sessions: 5_000 },
         expected: "< 0.5 s",
-        main: Milliseconds,
+        main_metric: Milliseconds,
         expectations: &[expect(Milliseconds, AtMost(500.0))],
     },
     Workload {
@@ -397,7 +402,7 @@ pub const WORKLOADS: &[Workload] = &[
         title: "filling 1,000,000 znodes of 100 B (create, 16 x 16)",
         work: Work::Fill { znodes: 1_000_000 },
         expected: "<= 260 MB, <= 120 B a znode beside name and data, p99.9 <= 10 ms",
-        main: Megabytes,
+        main_metric: Megabytes,
         expectations: &[
             expect(Megabytes, AtMost(260.0)),
             expect(ZnodeBytes, AtMost(120.0)),
@@ -410,7 +415,7 @@ pub const WORKLOADS: &[Workload] = &[
                 transactions",
         work: Work::StartFull { znodes: 1_000_000, transactions: 124_000 },
         expected: "<= 0.3 s, CPU <= 0.5 us for a znode",
-        main: Milliseconds,
+        main_metric: Milliseconds,
         expectations: &[expect(Milliseconds, AtMost(300.0)), expect(ServerCpuUs, AtMost(0.5))],
     },
     Workload {
@@ -418,7 +423,7 @@ pub const WORKLOADS: &[Workload] = &[
         title: "start, empty, to the first write",
         work: Work::StartEmpty,
         expected: "<= 30 ms",
-        main: Milliseconds,
+        main_metric: Milliseconds,
         expectations: &[expect(Milliseconds, AtMost(30.0))],
     },
     Workload {
@@ -427,13 +432,18 @@ pub const WORKLOADS: &[Workload] = &[
                 beside them",
         work: Work::Hostile { sockets: 10_000 },
         expected: "memory grows <= 200 MB, p99 does not double",
-        main: Megabytes,
+        main_metric: Megabytes,
         expectations: &[expect(Megabytes, AtMost(200.0)), expect(P99Growth, AtMost(2.0))],
     },
 ];
 
-const fn through(requests: Requests, sessions: usize, outstanding: usize, through: Seat) -> Trio {
-    Trio::Load { requests, sessions, outstanding, through }
+const fn through(
+    requests: Requests,
+    sessions: usize,
+    outstanding: usize,
+    through: Role,
+) -> EnsembleWork {
+    EnsembleWork::Load { requests, sessions, outstanding, through }
 }
 
 /// At least ten times better than Java.
@@ -451,128 +461,128 @@ pub const ENSEMBLES: &[Workload] = &[
     Workload {
         key: "set-16x16-leader",
         title: "setData 100 B, fsync on, 16 x 16, through the leader",
-        work: Work::Trio(through(Requests::SetData(100), 16, 16, Seat::Leader)),
-        main: PerSecond,
+        work: Work::EnsembleWork(through(Requests::SetData(100), 16, 16, Role::Leader)),
+        main_metric: PerSecond,
         expected: ">= 5 x, p99.9 <= 1/10",
         expectations: SET_16,
     },
     Workload {
         key: "set-16x16-follower",
         title: "the same through a follower",
-        work: Work::Trio(through(Requests::SetData(100), 16, 16, Seat::Follower)),
-        main: PerSecond,
+        work: Work::EnsembleWork(through(Requests::SetData(100), 16, 16, Role::Follower)),
+        main_metric: PerSecond,
         expected: ">= 5 x, p99.9 <= 1/10",
         expectations: SET_16,
     },
     Workload {
         key: "get-16x16-leader",
         title: "getData 100 B, 16 x 16, through the leader",
-        work: Work::Trio(through(Requests::GetData, 16, 16, Seat::Leader)),
-        main: PerSecond,
+        work: Work::EnsembleWork(through(Requests::GetData, 16, 16, Role::Leader)),
+        main_metric: PerSecond,
         expected: ">= 10 x",
         expectations: GET_16,
     },
     Workload {
         key: "get-16x16-follower",
         title: "the same through a follower",
-        work: Work::Trio(through(Requests::GetData, 16, 16, Seat::Follower)),
-        main: PerSecond,
+        work: Work::EnsembleWork(through(Requests::GetData, 16, 16, Role::Follower)),
+        main_metric: PerSecond,
         expected: ">= 10 x",
         expectations: GET_16,
     },
     Workload {
         key: "get-200x1-leader",
         title: "getData 100 B, 200 x 1, through the leader",
-        work: Work::Trio(through(Requests::GetData, 200, 1, Seat::Leader)),
-        main: PerSecond,
+        work: Work::EnsembleWork(through(Requests::GetData, 200, 1, Role::Leader)),
+        main_metric: PerSecond,
         expected: ">= 5 x",
         expectations: GET_200,
     },
     Workload {
         key: "get-200x1-follower",
         title: "the same through a follower",
-        work: Work::Trio(through(Requests::GetData, 200, 1, Seat::Follower)),
-        main: PerSecond,
+        work: Work::EnsembleWork(through(Requests::GetData, 200, 1, Role::Follower)),
+        main_metric: PerSecond,
         expected: ">= 5 x",
         expectations: GET_200,
     },
     Workload {
         key: "set-1x1-leader",
         title: "setData 100 B, one outstanding, through the leader",
-        work: Work::Trio(through(Requests::SetData(100), 1, 1, Seat::Leader)),
-        main: P50Us,
+        work: Work::EnsembleWork(through(Requests::SetData(100), 1, 1, Role::Leader)),
+        main_metric: P50Us,
         expected: "p50 <= 350 us on the same scale",
         expectations: SET_1,
     },
     Workload {
         key: "set-1x1-follower",
         title: "the same through a follower",
-        work: Work::Trio(through(Requests::SetData(100), 1, 1, Seat::Follower)),
-        main: P50Us,
+        work: Work::EnsembleWork(through(Requests::SetData(100), 1, 1, Role::Follower)),
+        main_metric: P50Us,
         expected: "p50 <= 350 us on the same scale",
         expectations: SET_1,
     },
     Workload {
         key: "memory",
         title: "memory of the three after these loads",
-        work: Work::Trio(Trio::Memory { znodes: 0 }),
-        main: Megabytes,
+        work: Work::EnsembleWork(EnsembleWork::Memory { znodes: 0 }),
+        main_metric: Megabytes,
         expected: "<= 60 MB",
         expectations: &[expect(Megabytes, AtMost(60.0))],
     },
     Workload {
         key: "failover",
         title: "leader killed with -9: to the next acknowledged write",
-        work: Work::Trio(Trio::Failover { znodes: 0 }),
-        main: Milliseconds,
+        work: Work::EnsembleWork(EnsembleWork::Failover { znodes: 0 }),
+        main_metric: Milliseconds,
         expected: "<= 250 ms",
         expectations: FAILOVER,
     },
     Workload {
         key: "failover-again",
         title: "400 writes a second while the leader is killed every 10 s: p99.9",
-        work: Work::Trio(Trio::FailoverAgain),
-        main: P999Us,
+        work: Work::EnsembleWork(EnsembleWork::RepeatedFailover),
+        main_metric: P999Us,
         expected: "<= 1/10",
         expectations: &[TENTH],
     },
     Workload {
         key: "memory-1m",
         title: "memory of the three with 1,000,000 znodes",
-        work: Work::Trio(Trio::Memory { znodes: MILLION }),
-        main: Megabytes,
+        work: Work::EnsembleWork(EnsembleWork::Memory { znodes: MILLION }),
+        main_metric: Megabytes,
         expected: "no more than Java's third",
         expectations: &[expect(Megabytes, AtMostTimesJava(1.0 / 3.0))],
     },
     Workload {
         key: "join-1m",
         title: "250 writes a second while an empty member comes in with 1,000,000 znodes: p99.9",
-        work: Work::Trio(Trio::Join { znodes: MILLION }),
-        main: P999Us,
+        work: Work::EnsembleWork(EnsembleWork::Join { znodes: MILLION }),
+        main_metric: P999Us,
         expected: "<= 1/10",
         expectations: &[TENTH],
     },
     Workload {
         key: "snapshots-1m",
         title: "2,000 writes a second while snapshots of 1,000,000 znodes are written: p99.9",
-        work: Work::Trio(Trio::Snapshots { znodes: MILLION }),
-        main: P999Us,
+        work: Work::EnsembleWork(EnsembleWork::Snapshots { znodes: MILLION }),
+        main_metric: P999Us,
         expected: "<= 1/10",
         expectations: &[TENTH],
     },
     Workload {
         key: "failover-1m",
         title: "leader killed with -9: to the next acknowledged write, 1,000,000 znodes",
-        work: Work::Trio(Trio::Failover { znodes: MILLION }),
-        main: Milliseconds,
+        work: Work::EnsembleWork(EnsembleWork::Failover { znodes: MILLION }),
+        main_metric: Milliseconds,
         expected: "no slower than with a small tree",
         expectations: FAILOVER,
     },
     Workload {
         key: "failover-5m",
         title: "the same with 5,000,000 znodes",
-        work: Work::Trio(Trio::Failover { znodes: 5 * MILLION }),
-        main: Milliseconds,
+        work: Work::EnsembleWork(EnsembleWork::Failover { znodes: 5 * MILLION }),
+        main_metric: Milliseconds,
         expected: "no slower than with a small tree",
         expectations: FAILOVER,
     },
@@ -584,7 +594,7 @@ pub const OVER_TLS: &[Workload] = &[
         key: "get-16x16",
         title: "getData 100 B over TLS, 16 x 16",
         work: Work::Closed { requests: Requests::GetData, sessions: 16, outstanding: 16 },
-        main: PerSecond,
+        main_metric: PerSecond,
         expected: ">= 10 x Java, >= 60 % of our plain port",
         expectations: &[
             expect(PerSecond, AtLeastTimesJava(10.0)),
@@ -595,7 +605,7 @@ pub const OVER_TLS: &[Workload] = &[
         key: "get-200x1",
         title: "getData 100 B over TLS, 200 x 1",
         work: Work::Closed { requests: Requests::GetData, sessions: 200, outstanding: 1 },
-        main: PerSecond,
+        main_metric: PerSecond,
         expected: ">= 2.5 x Java",
         expectations: &[expect(PerSecond, AtLeastTimesJava(2.5))],
     },
@@ -603,7 +613,7 @@ pub const OVER_TLS: &[Workload] = &[
         key: "set-16x16",
         title: "setData 100 B over TLS, fsync on, 16 x 16",
         work: Work::Closed { requests: Requests::SetData(100), sessions: 16, outstanding: 16 },
-        main: PerSecond,
+        main_metric: PerSecond,
         expected: ">= 4 x Java",
         expectations: &[expect(PerSecond, AtLeastTimesJava(4.0))],
     },
@@ -611,7 +621,7 @@ pub const OVER_TLS: &[Workload] = &[
         key: "reconnect",
         title: "10,000 clients reconnect over TLS while plain clients read 5,000 times a second",
         work: Work::Reconnect { sessions: 10_000 },
-        main: Milliseconds,
+        main_metric: Milliseconds,
         expected: "<= 1/3 of Java's time, p99 of the reads <= 2 times that of an uninvolved \
                    server on the same busy machine",
         expectations: &[
@@ -623,7 +633,7 @@ pub const OVER_TLS: &[Workload] = &[
         key: "idle",
         title: "memory of 10,000 idle sessions over TLS",
         work: Work::Idle { sessions: 10_000 },
-        main: ConnectionBytes,
+        main_metric: ConnectionBytes,
         expected: "<= 10 KB each",
         expectations: &[expect(ConnectionBytes, AtMost(10_240.0))],
     },
@@ -635,13 +645,13 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn keys_are_unique_and_every_row_expects_something() {
+    fn workloads_have_unique_keys_and_expectations() {
         for table in [WORKLOADS, ENSEMBLES, OVER_TLS] {
             let keys: BTreeSet<_> = table.iter().map(|workload| workload.key).collect();
             assert_eq!(keys.len(), table.len());
             assert!(table.iter().all(|workload| !workload.expectations.is_empty()));
         }
-        assert!(WORKLOADS.iter().all(|workload| !matches!(workload.work, Work::Trio(_))));
-        assert!(ENSEMBLES.iter().all(|workload| matches!(workload.work, Work::Trio(_))));
+        assert!(WORKLOADS.iter().all(|workload| !matches!(workload.work, Work::EnsembleWork(_))));
+        assert!(ENSEMBLES.iter().all(|workload| matches!(workload.work, Work::EnsembleWork(_))));
     }
 }

@@ -1,12 +1,12 @@
 //! Runs the generator on the echo server, briefly and in every mode. No test asserts a time.
 
-use oxkeeper_bench::crew::Crew;
 use oxkeeper_bench::echo::Echo;
 use oxkeeper_bench::frame::{self, op};
-use oxkeeper_bench::pool::{Opening, Pace, Pool, Stop};
-use oxkeeper_bench::server::{BlockingSession, Scratch};
-use oxkeeper_bench::source::{self, Creates, Source};
-use oxkeeper_bench::swarm::Swarm;
+use oxkeeper_bench::hostile_sockets::HostileSockets;
+use oxkeeper_bench::load_threads::LoadThreads;
+use oxkeeper_bench::pool::{ConnectOptions, Pace, Pool, Stop};
+use oxkeeper_bench::server::{BlockingSession, ScratchDirectory};
+use oxkeeper_bench::source::{self, Creates, RequestSource};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,18 +17,18 @@ struct Running {
     address: SocketAddr,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
-    scratch: Scratch,
+    scratch: ScratchDirectory,
 }
 
 impl Running {
     fn start() -> Self {
-        let scratch = Scratch::new(&std::env::temp_dir()).unwrap();
+        let scratch = ScratchDirectory::new(&std::env::temp_dir()).unwrap();
         let echo =
             Echo::bind(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), scratch.path()).unwrap();
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, echo.local_addr().unwrap().port()));
         let stop = Arc::new(AtomicBool::new(false));
-        let told = stop.clone();
-        let thread = std::thread::spawn(move || echo.run(&told).unwrap());
+        let stop_flag = stop.clone();
+        let thread = std::thread::spawn(move || echo.run(&stop_flag).unwrap());
         Self { address, stop, thread: Some(thread), scratch }
     }
 }
@@ -43,9 +43,9 @@ impl Drop for Running {
 #[test]
 fn each_request_gets_one_reply() {
     let echo = Running::start();
-    let (mut pool, opened) = Pool::open(echo.address, Opening::gently(7)).unwrap();
+    let (mut pool, opened) = Pool::open(echo.address, ConnectOptions::throttled(7)).unwrap();
     assert_eq!(opened.retries, 0);
-    let mut sources: Vec<Box<dyn Source>> = vec![
+    let mut sources: Vec<Box<dyn RequestSource>> = vec![
         Box::new(source::reads(op::GET_DATA, 10)),
         Box::new(source::reads(op::EXISTS, 10)),
         Box::new(source::writes("/bench", 10, &[1; 1024])),
@@ -65,21 +65,21 @@ fn each_request_gets_one_reply() {
 }
 
 #[test]
-fn a_crew_counts_the_requests_of_all_its_threads() {
+fn load_report_counts_the_requests_of_all_threads() {
     let echo = Running::start();
-    let mut crew =
-        Crew::open(&echo.address.into(), 250, &|| Box::new(source::reads(op::GET_DATA, 10)))
+    let mut threads =
+        LoadThreads::open(&echo.address.into(), 250, &|| Box::new(source::reads(op::GET_DATA, 10)))
             .unwrap();
-    let report = crew.run(Pace::Closed { outstanding: 1 }, Duration::from_millis(500)).unwrap();
+    let report = threads.run(Pace::Closed { outstanding: 1 }, Duration::from_millis(500)).unwrap();
     assert!(report.completed > 0);
     assert_eq!((report.errors, report.latency.count()), (0, report.completed));
-    crew.close().unwrap();
+    threads.close().unwrap();
 }
 
 #[test]
-fn the_open_loop_keeps_its_rate() {
+fn open_loop_load_keeps_its_request_rate() {
     let echo = Running::start();
-    let (mut pool, _) = Pool::open(echo.address, Opening::gently(3)).unwrap();
+    let (mut pool, _) = Pool::open(echo.address, ConnectOptions::throttled(3)).unwrap();
     let mut reads = source::reads(op::GET_DATA, 10);
     let report =
         pool.run(&mut reads, Pace::Open { per_second: 5000.0 }, Stop::Count(1000)).unwrap();
@@ -92,22 +92,22 @@ fn the_open_loop_keeps_its_rate() {
 }
 
 #[test]
-fn all_sessions_of_a_storm_are_notified() {
+fn all_sessions_of_a_connection_storm_receive_the_watch_event() {
     let echo = Running::start();
-    let (mut pool, _) = Pool::open(echo.address, Opening::storm(300)).unwrap();
+    let (mut pool, _) = Pool::open(echo.address, ConnectOptions::storm(300)).unwrap();
     for _ in 0..2 {
-        pool.on_all(&frame::read(op::GET_DATA, "/watched", true), 100).unwrap();
+        pool.call_on_all(&frame::read(op::GET_DATA, "/watched", true), 100).unwrap();
         pool.fan_out(&frame::set_data("/watched", b"x")).unwrap();
     }
     pool.close().unwrap();
 }
 
 #[test]
-fn the_log_contains_answered_writes_and_no_reads() {
+fn echo_server_logs_acknowledged_writes_but_no_reads() {
     let echo = Running::start();
     let mut session = BlockingSession::open(echo.address).unwrap();
-    session.must(frame::set_data("/a", b"written down")).unwrap();
-    session.must(frame::read(op::GET_DATA, "/only read", false)).unwrap();
+    session.call_ok(frame::set_data("/a", b"written down")).unwrap();
+    session.call_ok(frame::read(op::GET_DATA, "/only read", false)).unwrap();
     assert_eq!(session.call(frame::read(999, "/a", false)).unwrap(), -6);
     let log = std::fs::read(echo.scratch.path().join("echo.log")).unwrap();
     let holds = |text: &[u8]| log.windows(text.len()).any(|window| window == text);
@@ -116,20 +116,20 @@ fn the_log_contains_answered_writes_and_no_reads() {
 }
 
 #[test]
-fn hostile_sockets_do_not_disturb_others() {
+fn hostile_sockets_do_not_block_other_clients() {
     let echo = Running::start();
-    let swarm = Swarm::send(echo.address, 200, 20);
+    let swarm = HostileSockets::send(echo.address, 200, 20);
     assert!(swarm.wait(200, Duration::from_secs(30)));
-    let (mut pool, _) = Pool::open(echo.address, Opening::gently(2)).unwrap();
+    let (mut pool, _) = Pool::open(echo.address, ConnectOptions::throttled(2)).unwrap();
     let mut reads = source::reads(op::GET_DATA, 10);
     let report = pool.run(&mut reads, Pace::Closed { outstanding: 1 }, Stop::Count(100)).unwrap();
     assert_eq!((report.completed, report.errors, swarm.closed()), (100, 0, 0));
 }
 
 #[test]
-fn a_stopped_server_is_an_error() {
+fn load_fails_when_the_server_stops() {
     let echo = Running::start();
-    let (mut pool, _) = Pool::open(echo.address, Opening::gently(2)).unwrap();
+    let (mut pool, _) = Pool::open(echo.address, ConnectOptions::throttled(2)).unwrap();
     drop(echo);
     let mut reads = source::reads(op::GET_DATA, 10);
     assert!(pool.run(&mut reads, Pace::Closed { outstanding: 1 }, Stop::Count(100)).is_err());

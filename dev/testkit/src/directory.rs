@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_is_open_to_all_users_and_is_deleted_with_its_files() {
+    fn temporary_directory_is_world_readable_and_deleted_on_drop() {
         let directory = TemporaryDirectory::new();
         let path = directory.path.clone();
         assert_eq!(fs::metadata(&path).expect("created").permissions().mode() & 0o777, 0o755);

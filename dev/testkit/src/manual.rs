@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directive_applies_to_one_block_and_a_comment_is_no_heading() {
+    fn markdown_parser_assigns_directives_and_headings_to_code_blocks() {
         let text =
             "## Edit `zoo.cfg`\n<!-- test: skip -->\n```sh\n## no\n```\n  ```sh\n  a\n    b\n  ```";
         let page = Page::parse("page", text);

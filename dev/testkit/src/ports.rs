@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn two_processes_get_different_blocks_and_each_port_once() {
+    fn two_processes_never_reserve_the_same_port() {
         let scratch = tempfile::tempdir().expect("a directory");
         // Each value acts as a process, since a lock belongs to the open file.
         let (mut one, mut other) = (none(), none());
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn every_user_can_create_and_open_locks() {
+    fn every_user_can_create_and_open_port_lock_files() {
         let scratch = tempfile::tempdir().expect("a directory");
         let directory = scratch.path().join("locks");
         none().block(&directory, FIRST..FIRST + BLOCK).expect("a block");
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_lie_below_the_range_of_outgoing_connections() {
+    fn reserved_ports_are_below_the_ephemeral_range() {
         let port = free_port().expect("a port");
         assert!((FIRST..end()).contains(&port), "{port}");
         let chosen = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))

@@ -96,11 +96,11 @@ impl Wait {
     /// # Errors
     /// The last error, after the time limit.
     pub fn poll<T, E>(self, mut probe: impl FnMut() -> Result<T, E>) -> Result<T, E> {
-        let begun = Instant::now();
+        let start = Instant::now();
         loop {
             // Read the clock first. Otherwise a thread that is descheduled after its probe would
             // give up on an observation from before the limit.
-            let is_last = begun.elapsed() >= self.timeout;
+            let is_last = start.elapsed() >= self.timeout;
             match probe() {
                 Err(_) if !is_last => std::thread::sleep(self.interval),
                 outcome => return outcome,
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_probe_begins_after_the_limit() {
+    fn wait_checks_the_condition_once_more_after_the_timeout() {
         let limit = Duration::from_millis(20);
         let mut is_ready = false;
         assert!(Wait::DEFAULT.within(limit).holds(|| {

@@ -17,7 +17,7 @@ fn a_dropped_child_is_killed_and_reaped() {
 }
 
 #[test]
-fn a_child_that_has_ended_is_not_running() {
+fn an_exited_child_is_not_running() {
     let mut child = ChildGuard::spawn(&mut Command::new("false"));
     assert_eq!(child.wait_for_exit().code(), Some(1));
     assert!(!child.is_running());
@@ -25,7 +25,7 @@ fn a_child_that_has_ended_is_not_running() {
 
 #[test]
 #[should_panic(expected = "the test fails")]
-fn a_panic_stops_the_threads_of_a_scope() {
+fn set_on_drop_stops_scoped_threads_after_a_panic() {
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let _stop = SetOnDrop(&stop);

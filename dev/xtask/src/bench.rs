@@ -88,9 +88,9 @@ fn generator(
         build(root, &["--release", "-p", "oxkeeper"])?;
     }
     build(root, &["--release", "-p", "oxkeeper-bench"])?;
-    let programs = target.join("release");
-    let mut generator = Command::new(programs.join("oxkeeper-bench"));
-    generator.current_dir(root).arg(command).arg("--oxkeeper").arg(programs.join("oxkeeper"));
+    let binaries = target.join("release");
+    let mut generator = Command::new(binaries.join("oxkeeper-bench"));
+    generator.current_dir(root).arg(command).arg("--oxkeeper").arg(binaries.join("oxkeeper"));
     Ok(generator)
 }
 
@@ -99,8 +99,10 @@ fn counts(root: &Path, target: &Path, arguments: &[String]) -> Result<(), String
     build(root, &["--release", "-p", "oxkeeper"])?;
     // The generator need not be fast here.
     build(root, &["-p", "oxkeeper-bench"])?;
-    let words = count_command(target, std::env::var_os("OXKEEPER_BLESS").is_some());
-    execute(Command::new(&words[0]).args(&words[1..]).args(arguments).current_dir(root))
+    let command_line = count_command(target, std::env::var_os("OXKEEPER_BLESS").is_some());
+    execute(
+        Command::new(&command_line[0]).args(&command_line[1..]).args(arguments).current_dir(root),
+    )
 }
 
 /// The command that counts, for the workspace's root. If it is blessed it writes [`COUNTS`].

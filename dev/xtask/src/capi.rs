@@ -180,7 +180,7 @@ pub fn bench(root: &Path, arguments: &[String]) -> Result<(), String> {
     install(root, &["--prefix".to_owned(), directory.display().to_string()])?;
     execute(cargo(root).args(["build", "--release", "--quiet", "-p", "oxkeeper"]))?;
     let original = original_library()?;
-    let ours = directory.join("lib/libzookeeper_mt.so.2");
+    let oxkeeper = directory.join("lib/libzookeeper_mt.so.2");
     let program = directory.join("bench");
     let mut compile = Command::new("cc");
     compile
@@ -201,7 +201,7 @@ pub fn bench(root: &Path, arguments: &[String]) -> Result<(), String> {
         .map_err(|error| error.to_string())?;
     let mut figures: [Vec<(String, Vec<f64>)>; 2] = [Vec::new(), Vec::new()];
     for _ in 0..BENCH_ROUNDS {
-        for (library, figures) in [&original, &ours].into_iter().zip(&mut figures) {
+        for (library, figures) in [&original, &oxkeeper].into_iter().zip(&mut figures) {
             let mut run = Command::new(&program);
             run.arg(server.address.to_string())
                 .arg(seconds)
@@ -222,15 +222,18 @@ pub fn bench(root: &Path, arguments: &[String]) -> Result<(), String> {
     }
     drop(server);
     println!("| figure | original | ours | ours / original |\n|---|---|---|---|");
-    let [of_original, of_ours] =
+    let [of_original, of_oxkeeper] =
         figures.map(|figures| figures.into_iter().map(|(name, values)| (name, median(values))));
-    let mut rows: Vec<(String, f64, f64)> =
-        of_original.zip(of_ours).map(|((name, theirs), (_, ours))| (name, theirs, ours)).collect();
-    rows.push(("library_kb".to_owned(), kilobytes(&original)?, kilobytes(&ours)?));
-    for (name, theirs, ours) in rows {
+    let mut rows: Vec<(String, f64, f64)> = of_original
+        .zip(of_oxkeeper)
+        .map(|((name, reference), (_, oxkeeper))| (name, reference, oxkeeper))
+        .collect();
+    rows.push(("library_kb".to_owned(), kilobytes(&original)?, kilobytes(&oxkeeper)?));
+    for (name, reference, oxkeeper) in rows {
         // A figure can be 0, such as the number of failed requests.
-        let ratio = if theirs == 0.0 { "-".to_owned() } else { format!("{:.2}", ours / theirs) };
-        println!("| {name} | {theirs} | {ours} | {ratio} |");
+        let ratio =
+            if reference == 0.0 { "-".to_owned() } else { format!("{:.2}", oxkeeper / reference) };
+        println!("| {name} | {reference} | {oxkeeper} | {ratio} |");
     }
     Ok(())
 }

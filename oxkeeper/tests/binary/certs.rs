@@ -14,12 +14,12 @@ fn certs(directory: &Path, arguments: &[&str]) -> Output {
     command.arg("certs").arg("--dir").arg(directory).args(arguments).output().expect("it runs")
 }
 
-fn make(directory: &Path, arguments: &[&str]) {
+fn generate(directory: &Path, arguments: &[&str]) {
     let output = certs(directory, arguments);
     assert!(output.status.success(), "{output:?}");
 }
 
-fn refusal(directory: &Path, arguments: &[&str]) -> String {
+fn expect_usage_error(directory: &Path, arguments: &[&str]) -> String {
     let output = certs(directory, arguments);
     assert_eq!(output.status.code(), Some(2), "{arguments:?}: {output:?}");
     String::from_utf8_lossy(&output.stderr).into_owned()
@@ -35,35 +35,41 @@ fn mode(path: &Path) -> u32 {
 }
 
 #[test]
-fn only_members_have_host_names() {
+fn only_member_certificates_have_host_names() {
     let directory = TemporaryDirectory::new();
     let path = &directory.path;
-    make(path, &["--member", "zk1.example.org,10.0.0.1,[fd00::1]", "--client", "zk2", "--days=2"]);
-    let authority = certificate(&path.join("ca.pem"));
+    generate(
+        path,
+        &["--member", "zk1.example.org,10.0.0.1,[fd00::1]", "--client", "zk2", "--days=2"],
+    );
+    let ca = certificate(&path.join("ca.pem"));
     let member = certificate(&path.join("member-zk1.example.org.pem"));
     let client = certificate(&path.join("client-zk2.pem"));
     assert!(["zk1.example.org", "10.0.0.1", "fd00::1"].iter().all(|host| member.names_host(host)));
     assert!(!member.names_host("zk2") && !client.names_host("zk2"));
     assert_eq!(client.subject(), "CN=zk2");
     assert_eq!(member.not_after() - member.not_before(), 2 * 86_400 + 3600);
-    assert!(authority.is_ca() && !member.is_ca() && !client.is_ca());
+    assert!(ca.is_ca() && !member.is_ca() && !client.is_ca());
     for secret in ["ca.key", "member-zk1.example.org.pem", "client-zk2.pem"] {
         assert_eq!(mode(&path.join(secret)), 0o600, "{secret}");
     }
 }
 
 #[test]
-fn a_renewal_keeps_the_authority_and_the_mode_of_the_file() {
+fn certificate_renewal_keeps_the_ca_and_the_file_mode() {
     let directory = TemporaryDirectory::new();
     let (path, store) = (&directory.path, directory.path.join("member-localhost.pem"));
-    make(path, &[]);
-    let (authority, old) = (certificate(&path.join("ca.pem")), certificate(&store));
+    generate(path, &[]);
+    let (ca, old) = (certificate(&path.join("ca.pem")), certificate(&store));
     fs::set_permissions(&store, fs::Permissions::from_mode(0o640)).expect("our file");
-    make(path, &["--member", "localhost", "--days", "3650", "--installed-in", "/etc/zoo keeper"]);
+    generate(
+        path,
+        &["--member", "localhost", "--days", "3650", "--installed-in", "/etc/zoo keeper"],
+    );
     let new = certificate(&store);
-    assert_eq!(certificate(&path.join("ca.pem")), authority);
-    assert!(new != old && new.is_issued_by(&authority));
-    assert_eq!(new.not_after(), authority.not_after());
+    assert_eq!(certificate(&path.join("ca.pem")), ca);
+    assert!(new != old && new.is_issued_by(&ca));
+    assert_eq!(new.not_after(), ca.not_after());
     assert_eq!(mode(&store), 0o640);
     let lines = fs::read_to_string(path.join("member-localhost.cfg")).expect("its lines");
     assert!(
@@ -73,7 +79,7 @@ fn a_renewal_keeps_the_authority_and_the_mode_of_the_file() {
 }
 
 #[test]
-fn wrong_names_are_refused_before_anything_is_written() {
+fn invalid_arguments_are_rejected_before_any_file_is_written() {
     let directory = TemporaryDirectory::new();
     for (arguments, message) in [
         (&["--member", "zk1:2888"][..], "do not include a port"),
@@ -84,21 +90,21 @@ fn wrong_names_are_refused_before_anything_is_written() {
         (&["--client", "a", "--client", "a"], "given twice"),
         (&["--days", "0"], "--days"),
     ] {
-        let said = refusal(&directory.path, arguments);
-        assert!(said.contains(message), "{arguments:?}: {said}");
+        let stderr = expect_usage_error(&directory.path, arguments);
+        assert!(stderr.contains(message), "{arguments:?}: {stderr}");
     }
     assert_eq!(fs::read_dir(&directory.path).expect("a directory").count(), 0);
 }
 
 #[test]
-fn an_authority_is_never_replaced() {
+fn an_existing_ca_is_never_replaced() {
     let (one, other) = (TemporaryDirectory::new(), TemporaryDirectory::new());
-    make(&one.path, &[]);
-    make(&other.path, &[]);
-    let authority = certificate(&one.path.join("ca.pem"));
+    generate(&one.path, &[]);
+    generate(&other.path, &[]);
+    let ca = certificate(&one.path.join("ca.pem"));
     fs::copy(other.path.join("ca.key"), one.path.join("ca.key")).expect("a copy");
-    assert!(refusal(&one.path, &[]).contains("not a matching pair"));
+    assert!(expect_usage_error(&one.path, &[]).contains("not a matching pair"));
     fs::remove_file(one.path.join("ca.key")).expect("our file");
-    assert!(refusal(&one.path, &[]).contains("one of them is missing"));
-    assert_eq!(certificate(&one.path.join("ca.pem")), authority);
+    assert!(expect_usage_error(&one.path, &[]).contains("one of them is missing"));
+    assert_eq!(certificate(&one.path.join("ca.pem")), ca);
 }

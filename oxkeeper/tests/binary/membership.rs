@@ -86,7 +86,7 @@ impl Drop for Ensemble {
 }
 
 #[test]
-fn one_server_grows_to_three_and_shrinks_on_the_signal() {
+fn ensemble_grows_to_three_and_shrinks_when_the_size_file_changes() {
     let mut ensemble = Ensemble::new();
     ensemble.start(1, 1, "");
     ensemble.create(1, "/first");
@@ -129,7 +129,7 @@ fn empty_servers_wait_for_the_one_with_the_data() {
 }
 
 #[test]
-fn restored_members_leave_the_data_of_another_alone() {
+fn restored_members_do_not_overwrite_an_unrestored_member() {
     let mut ensemble = Ensemble::new();
     for id in [1, 2, 3] {
         ensemble.start(id, 3, "");
@@ -158,7 +158,7 @@ fn restored_members_leave_the_data_of_another_alone() {
 }
 
 #[test]
-fn the_overrides_that_health_names_work() {
+fn autocreate_and_discard_membership_unblock_startup() {
     let mut ensemble = Ensemble::new();
     for id in [2, 3] {
         ensemble.start(id, 3, "db.autocreate=true");

@@ -100,7 +100,7 @@ fn mock_admin(downloads: &[Vec<u8>]) -> String {
 }
 
 #[test]
-fn a_download_restores_only_an_empty_directory() {
+fn restore_if_empty_skips_a_directory_with_data() {
     let sandbox = Sandbox::new();
     sandbox.save("snapshot.compression.method=gz");
     let name = &sandbox.saved()[0];
@@ -160,7 +160,7 @@ fn a_bad_download_changes_nothing_and_the_next_server_is_tried() {
 }
 
 #[test]
-fn a_fuzzy_snapshot_needs_consent() {
+fn backup_and_restore_of_a_fuzzy_snapshot_need_explicit_flags() {
     let sandbox = Sandbox::new();
     let good = sandbox.save("");
     let mut framing = decode_snapshot_framing(&good).unwrap();
@@ -193,7 +193,7 @@ fn with_zxid(snapshot: &[u8], zxid: i64) -> Vec<u8> {
 }
 
 #[test]
-fn retention_keeps_the_new_snapshot_and_foreign_files() {
+fn retention_keeps_the_new_snapshot_and_unrelated_files() {
     let sandbox = Sandbox::new();
     let server = mock_admin(&[response("200 OK", &sandbox.save(""))]);
     let old = [name(2997, 1), name(2998, 1), name(2999, 2)];
@@ -208,7 +208,7 @@ fn retention_keeps_the_new_snapshot_and_foreign_files() {
 }
 
 #[test]
-fn each_fall_of_the_zxid_fails_one_run_and_exempts_the_earlier_snapshots() {
+fn zxid_regression_fails_one_backup_and_retains_earlier_snapshots() {
     const EPOCH: i64 = 1 << 32;
     let good = Sandbox::new().save("");
     // What 0.3.0 has saved, the downloads, those that fail, and what is left.
@@ -247,7 +247,7 @@ fn each_fall_of_the_zxid_fails_one_run_and_exempts_the_earlier_snapshots() {
 }
 
 #[test]
-fn history_exports_from_downloads() {
+fn history_exports_znodes_from_downloaded_snapshots() {
     let sandbox = Sandbox::new();
     let good = sandbox.save("");
     fs::write(sandbox.path("snapshot.20261229"), &good).unwrap();
@@ -275,7 +275,7 @@ fn history_exports_from_downloads() {
 }
 
 #[test]
-fn only_a_plain_request_leaves_a_snapshot_on_the_server() {
+fn snapshot_command_writes_a_file_unless_persist_is_false() {
     let sandbox = Sandbox::new();
     let options = "admin.rateLimiterIntervalInMS=0\nsnapshot.compression.method=snappy";
     let (_server, client, admin) = sandbox.start("source", options);
@@ -323,7 +323,7 @@ fn a_restore_aborts_a_stalled_download() {
 }
 
 #[test]
-fn credentials_come_from_a_file() {
+fn backup_reads_credentials_from_the_auth_file() {
     let sandbox = Sandbox::new();
     let digest = sandbox.command("digest backup:secret").output().unwrap().stdout;
     let digest = String::from_utf8(digest).unwrap();

@@ -13,28 +13,27 @@ use oxkeeper_testkit::launcher::{LOOPBACK_ONLY, Server};
 
 const SESSION_TIMEOUT_MS: i32 = 30_000;
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_oxkeeper");
+const BINARY: &str = env!("CARGO_BIN_EXE_oxkeeper");
 
 /// Points the link by which a server is started at a program.
-fn install(directory: &Path, program: &Path) {
+fn install(directory: &Path, binary: &Path) {
     let link = directory.join("oxkeeper");
     let _ = fs::remove_file(&link);
-    std::os::unix::fs::symlink(program, link).expect("a link");
+    std::os::unix::fs::symlink(binary, link).expect("a link");
 }
 
 /// Runs `oxkeeper reload`. Returns its exit code and all that it prints.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 fn reload(process: u32) -> (Option<i32>, String) {
-    let output = std::process::Command::new(PROGRAM)
-        .args(["reload", "--pid", &process.to_string()])
-        .output();
+    let output =
+        std::process::Command::new(BINARY).args(["reload", "--pid", &process.to_string()]).output();
     let output = output.expect("the program starts");
     (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into())
 }
 
 /// Starts a server on the data in this directory, and waits until it serves.
 fn start(directory: &Path) -> Server {
-    install(directory, Path::new(PROGRAM));
+    install(directory, Path::new(BINARY));
     Server::start(directory.join("oxkeeper"), directory, LOOPBACK_ONLY).unwrap()
 }
 
@@ -55,7 +54,7 @@ fn connect(server: &Server) -> (ZooKeeper, mpsc::Receiver<Event>) {
 }
 
 #[test]
-fn acknowledged_writes_are_watched_and_survive_kill_9() {
+fn acknowledged_writes_trigger_watches_and_survive_sigkill() {
     let directory = tempfile::tempdir().expect("a directory");
     let server = start(directory.path());
     let (writer, _) = connect(&server);
@@ -67,9 +66,9 @@ fn acknowledged_writes_are_watched_and_survive_kill_9() {
     let event = events.recv_timeout(TIMEOUT).expect("the watch fires");
     assert_eq!((event.kind, event.path.as_str()), (EventType::NodeDataChanged as i32, "/smoke"));
 
-    let answer = ask(&Security::default(), "localhost", server.address, "srvr", TIMEOUT).unwrap();
-    assert!(answer.contains("Mode: standalone"), "{answer}");
-    assert!(answer.contains(&format!("Zxid: {:#x}\n", written.mzxid)), "{answer}");
+    let response = ask(&Security::default(), "localhost", server.address, "srvr", TIMEOUT).unwrap();
+    assert!(response.contains("Mode: standalone"), "{response}");
+    assert!(response.contains(&format!("Zxid: {:#x}\n", written.mzxid)), "{response}");
 
     // The sessions are still open, so the write is the last thing that the server has done.
     drop(server);
@@ -80,7 +79,7 @@ fn acknowledged_writes_are_watched_and_survive_kill_9() {
 
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[test]
-fn clients_notice_neither_a_reload_nor_a_refused_one() {
+fn clients_stay_connected_during_successful_and_rejected_reloads() {
     let directory = tempfile::tempdir().expect("a directory");
     let (directory, configuration) = (directory.path(), directory.path().join("zoo.cfg"));
     let server = start(directory);
@@ -90,26 +89,26 @@ fn clients_notice_neither_a_reload_nor_a_refused_one() {
     client.get("/smoke", true).unwrap();
 
     let other_directory = format!("dataDir={}", directory.join("other").display());
-    for (line, program, exit_code, words) in [
-        ("tickTime=soon", PROGRAM, 1, "tickTime"),
-        (&other_directory, PROGRAM, 3, "dataDir has changed"),
+    for (line, binary, exit_code, message) in [
+        ("tickTime=soon", BINARY, 1, "tickTime"),
+        (&other_directory, BINARY, 3, "dataDir has changed"),
         ("", "/bin/true", 1, "returned no result"),
         ("", "/nowhere", 1, "cannot execute"),
-        ("4lw.commands.whitelist=srvr,ruok", PROGRAM, 0, "1 connections kept, 0 closed"),
-        ("4lw.commands.whitelist=srvr,ruok", PROGRAM, 0, "1 connections kept, 0 closed"),
+        ("4lw.commands.whitelist=srvr,ruok", BINARY, 0, "1 connections kept, 0 closed"),
+        ("4lw.commands.whitelist=srvr,ruok", BINARY, 0, "1 connections kept, 0 closed"),
     ] {
         fs::write(&configuration, format!("{original}{line}\n")).unwrap();
-        install(directory, Path::new(program));
+        install(directory, Path::new(binary));
         let (code, text) = reload(process);
         assert!(
-            code == Some(exit_code) && text.contains(words),
-            "{line} {program}: {code:?} {text}"
+            code == Some(exit_code) && text.contains(message),
+            "{line} {binary}: {code:?} {text}"
         );
     }
     assert!(!directory.join("other").exists(), "the check writes nothing");
     assert_eq!(fs::read_to_string(format!("/proc/{process}/comm")).unwrap(), "oxkeeper\n");
-    let answer = ask(&Security::default(), "localhost", server.address, "ruok", TIMEOUT);
-    assert_eq!(answer.unwrap(), "imok");
+    let response = ask(&Security::default(), "localhost", server.address, "ruok", TIMEOUT);
+    assert_eq!(response.unwrap(), "imok");
 
     // A lost connection would be the first event.
     client.set("/smoke", Some(b"still mine"), 0).unwrap();
@@ -129,7 +128,7 @@ fn writes_continue_after_a_failed_exec() {
     let [script, shell] = ["script", "sh"].map(|name| directory.path().join(name));
     // It passes the check before the reload, but deletes its own interpreter.
     symlink("/bin/sh", &shell).unwrap();
-    fs::write(&script, format!("#!{0}\n/bin/rm '{0}'\nexec '{PROGRAM}' \"$@\"\n", shell.display()))
+    fs::write(&script, format!("#!{0}\n/bin/rm '{0}'\nexec '{BINARY}' \"$@\"\n", shell.display()))
         .unwrap();
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
     let server = start(directory.path());
@@ -142,7 +141,7 @@ fn writes_continue_after_a_failed_exec() {
     assert!(!shell.exists(), "the check has not run: {text}");
     client.create("/after", None, &Acl::open(), CreateMode::PERSISTENT, -1).unwrap();
 
-    install(directory.path(), Path::new(PROGRAM));
+    install(directory.path(), Path::new(BINARY));
     assert_eq!(reload(server.pid().unwrap()).0, Some(0));
     client.get("/before", false).and_then(|_| client.get("/after", false)).unwrap();
 }

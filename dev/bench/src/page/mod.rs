@@ -9,7 +9,7 @@ mod tables;
 use crate::command::{self, Options};
 use crate::etcd;
 use crate::report::{Sample, Samples, replace_section};
-use crate::server::{self, Kind};
+use crate::server::{self, ServerKind};
 use parts::{PARTS, Run};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -51,8 +51,10 @@ impl Recorder {
 /// Measures the named parts, or all of them, and writes the pages.
 pub(crate) fn run(options: &Options) -> Result<(), String> {
     let names = PARTS.map(|(name, _)| name);
-    if let Some(word) = options.words.iter().find(|word| !names.contains(&word.as_str())) {
-        return Err(format!("unknown part {word}; the parts are {}", names.join(", ")));
+    if let Some(argument) =
+        options.positionals.iter().find(|argument| !names.contains(&argument.as_str()))
+    {
+        return Err(format!("unknown part {argument}; the parts are {}", names.join(", ")));
     }
     let mut results = PathBuf::from(options.text("results").unwrap_or("target/bench/page"));
     let mut output = PathBuf::from("docs");
@@ -84,9 +86,10 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
 }
 
 fn measure(options: &Options, files: &[PathBuf]) -> Result<(), String> {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let scratch = command::scratch(options)?;
-    let kind = |name| Kind::named(name, &command::oxkeeper(options), Some("3g"), scratch.path());
+    let kind =
+        |name| ServerKind::from_name(name, &command::oxkeeper(options), Some("3g"), scratch.path());
     let is_quick = options.flag("quick");
     let run = Run {
         servers: [(ZOOKEEPER, kind("java-3.9.6")?), (OXKEEPER, kind("oxkeeper")?)],
@@ -95,14 +98,16 @@ fn measure(options: &Options, files: &[PathBuf]) -> Result<(), String> {
         directory: scratch.path(),
         duration: Duration::from_secs(if is_quick { 1 } else { 5 }),
         divisor: if is_quick { 50 } else { 1 },
-        repeat_until: begun + options.seconds("limit", if is_quick { 0.0 } else { 690.0 })?,
+        repeat_until: started_at + options.seconds("limit", if is_quick { 0.0 } else { 690.0 })?,
     };
     let conditions =
         conditions(&run).map_err(|error| format!("cannot describe the run: {error}"))?;
     // All files are emptied first, so that an interrupted run is not mixed with an earlier one.
     let mut chosen = Vec::new();
     for ((name, part), file) in PARTS.into_iter().zip(files) {
-        if options.words.is_empty() || options.words.iter().any(|word| word == name) {
+        if options.positionals.is_empty()
+            || options.positionals.iter().any(|argument| argument == name)
+        {
             chosen.push((name, part, file, Recorder::create(file, &conditions).map_err(at(file))?));
         }
     }
@@ -110,7 +115,7 @@ fn measure(options: &Options, files: &[PathBuf]) -> Result<(), String> {
         if let Err(error) = part(&run, &mut recorder) {
             recorder.record(name, "all servers", Err(error)).map_err(at(file))?;
         }
-        eprintln!("{name} finished {:.0?} into the run", begun.elapsed());
+        eprintln!("{name} finished {:.0?} into the run", started_at.elapsed());
     }
     Ok(())
 }

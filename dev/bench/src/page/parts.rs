@@ -7,10 +7,10 @@ use crate::elections::{self, Event};
 use crate::etcd::{self, Etcd};
 use crate::pool::Pace;
 use crate::report::Sample;
-use crate::server::{Kind, Server};
-use crate::shapes::site::Site;
+use crate::server::{Server, ServerKind};
+use crate::shapes::deployment::Deployment;
 use crate::workload::{Metric, Requests};
-use crate::{slow_disk, trio};
+use crate::{compare_ensembles, slow_disk};
 use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -19,9 +19,9 @@ type Part = fn(&Run<'_>, &mut Recorder) -> io::Result<()>;
 
 /// Failover is last, because its rounds are what a slow machine can best do without.
 pub(super) const PARTS: [(&str, Part); 5] = [
-    ("standalone", |run, recorder| loads(run, recorder, 1, &[ONE_READS, ONE_WRITES])),
+    ("standalone", |run, recorder| loads(run, recorder, 1, &[STANDALONE_READS, STANDALONE_WRITES])),
     ("ensemble", |run, recorder| {
-        loads(run, recorder, 3, &[READS, WRITES, PACED_READS, PACED_WRITES])
+        loads(run, recorder, 3, &[ENSEMBLE_READS, ENSEMBLE_WRITES, PACED_READS, PACED_WRITES])
     }),
     ("memory", memory),
     ("slow-disk", recovery),
@@ -41,38 +41,41 @@ pub struct Load {
 }
 
 const PIPELINED: Pace = Pace::Closed { outstanding: 16 };
-pub const ONE_READS: Load = Load {
+pub const STANDALONE_READS: Load = Load {
     title: "Standalone, pipelined reads",
     requests: Requests::GetData,
     sessions: 16,
     pace: PIPELINED,
 };
-pub const ONE_WRITES: Load =
-    Load { title: "Standalone, pipelined writes", requests: Requests::SetData(100), ..ONE_READS };
-pub const READS: Load = Load {
+pub const STANDALONE_WRITES: Load = Load {
+    title: "Standalone, pipelined writes",
+    requests: Requests::SetData(100),
+    ..STANDALONE_READS
+};
+pub const ENSEMBLE_READS: Load = Load {
     title: "Ensemble, synchronous reads",
     sessions: 200,
     pace: Pace::Closed { outstanding: 1 },
-    ..ONE_READS
+    ..STANDALONE_READS
 };
-pub const WRITES: Load = Load { title: "Ensemble, pipelined writes", ..ONE_WRITES };
+pub const ENSEMBLE_WRITES: Load = Load { title: "Ensemble, pipelined writes", ..STANDALONE_WRITES };
 pub const PACED_READS: Load =
-    Load { title: "5,000 reads/s", pace: Pace::Open { per_second: 5000.0 }, ..ONE_READS };
+    Load { title: "5,000 reads/s", pace: Pace::Open { per_second: 5000.0 }, ..STANDALONE_READS };
 pub const PACED_WRITES: Load =
-    Load { title: "1,000 writes/s", pace: Pace::Open { per_second: 1000.0 }, ..ONE_WRITES };
+    Load { title: "1,000 writes/s", pace: Pace::Open { per_second: 1000.0 }, ..STANDALONE_WRITES };
 
 /// Titles, with the number of znodes.
-pub const TREES: [(&str, u64); 2] = [("Empty server", 0), ("1,000,000 znodes", 1_000_000)];
+pub const TREE_SIZES: [(&str, u64); 2] = [("Empty server", 0), ("1,000,000 znodes", 1_000_000)];
 /// Titles, with the megabytes that the server lacks and whether the leader is killed.
 pub const RECOVERIES: [(&str, usize, bool); 2] =
     [("Rejoin, 300 MB behind", 300, false), ("Restore quorum, 500 MB behind", 500, true)];
 pub const FAILOVERS: [(&str, Event); 2] =
-    [("Leader crashes (SIGKILL)", Event::Kill), ("Leader hangs (SIGSTOP)", Event::Silence)];
+    [("Leader crashes (SIGKILL)", Event::Kill), ("Leader hangs (SIGSTOP)", Event::Hang)];
 
 /// The settings of a run.
 pub struct Run<'a> {
-    pub servers: [(&'static str, Kind); 2],
-    pub echo: Kind,
+    pub servers: [(&'static str, ServerKind); 2],
+    pub echo: ServerKind,
     pub etcd: etcd::Binaries,
     pub directory: &'a Path,
     /// The minimum length of a sample of a load.
@@ -90,7 +93,7 @@ impl Run<'_> {
 }
 
 enum Target {
-    Site(Box<Site>),
+    Deployment(Box<Deployment>),
     Etcd(Etcd),
 }
 
@@ -104,14 +107,14 @@ impl Target {
     ) -> Option<io::Result<Sample>> {
         let Load { requests, sessions, pace, .. } = *load;
         // The echo server does not replicate, so it is no ceiling for the writes of an ensemble.
-        let suits_echo = members == 1 || load.title == READS.title;
+        let supports_echo = members == 1 || load.title == ENSEMBLE_READS.title;
         match (self, pace) {
             (Self::Etcd(etcd), Pace::Closed { outstanding }) => {
                 Some(etcd.measure(requests, sessions, outstanding, duration))
             }
-            (Self::Site(site), _) if suits_echo || !site.kind.is_echo() => {
-                Some(site.addresses().and_then(|addresses| {
-                    let cpu = || site.cpu();
+            (Self::Deployment(deployment), _) if supports_echo || !deployment.kind.is_echo() => {
+                Some(deployment.addresses().and_then(|addresses| {
+                    let cpu = || deployment.cpu();
                     compare::measure_load(addresses[0], &cpu, requests, sessions, pace, duration)
                 }))
             }
@@ -124,11 +127,12 @@ impl Target {
 fn loads(run: &Run<'_>, recorder: &mut Recorder, members: usize, loads: &[Load]) -> io::Result<()> {
     let mut targets = Vec::new();
     for (name, kind) in &run.servers {
-        let site = Site::start(kind, members, run.directory)?;
-        compare::populate(site.addresses()?[0])?;
-        targets.push((*name, Target::Site(site.into())));
+        let deployment = Deployment::start(kind, members, run.directory)?;
+        compare::populate(deployment.addresses()?[0])?;
+        targets.push((*name, Target::Deployment(deployment.into())));
     }
-    targets.push((ECHO, Target::Site(Site::start(&run.echo, 1, run.directory)?.into())));
+    targets
+        .push((ECHO, Target::Deployment(Deployment::start(&run.echo, 1, run.directory)?.into())));
     if members > 1 {
         targets.push((ETCD, Target::Etcd(Etcd::start(&run.etcd, run.directory, members)?)));
     }
@@ -136,7 +140,7 @@ fn loads(run: &Run<'_>, recorder: &mut Recorder, members: usize, loads: &[Load])
         eprintln!("warming up {name}");
         // A new kind of request makes the JVM discard compiled code, so it sees each load twice.
         let (steps, step) = match target {
-            Target::Site(site) if site.kind.is_java() => {
+            Target::Deployment(deployment) if deployment.kind.is_java() => {
                 let steps = 2 * loads.len();
                 (steps, WARM_UP_PER_JVM * members as u32 / steps as u32)
             }
@@ -165,15 +169,15 @@ fn loads(run: &Run<'_>, recorder: &mut Recorder, members: usize, loads: &[Load])
 }
 
 fn memory(run: &Run<'_>, recorder: &mut Recorder) -> io::Result<()> {
-    let measure = |kind: &Kind, znodes: u64| {
+    let measure = |kind: &ServerKind, znodes: u64| {
         // A JVM grows into whatever heap it may use, so it gets a small one.
         let server = Server::start(&kind.with_heap("768m"), run.directory)?;
         if znodes > 0 {
-            trio::fill(server.address, znodes / u64::from(run.divisor))?;
+            compare_ensembles::fill(server.address, znodes / u64::from(run.divisor))?;
         }
         Ok(vec![(Metric::Megabytes, server.memory().0 as f64 / MEGABYTE)])
     };
-    for (title, znodes) in TREES {
+    for (title, znodes) in TREE_SIZES {
         for (name, kind) in &run.servers {
             recorder.record(title, name, measure(kind, znodes))?;
         }

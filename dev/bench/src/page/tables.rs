@@ -2,7 +2,8 @@
 //! is edited in the pages themselves.
 
 use super::parts::{
-    FAILOVERS, ONE_READS, ONE_WRITES, PACED_READS, PACED_WRITES, READS, RECOVERIES, TREES, WRITES,
+    ENSEMBLE_READS, ENSEMBLE_WRITES, FAILOVERS, PACED_READS, PACED_WRITES, RECOVERIES,
+    STANDALONE_READS, STANDALONE_WRITES, TREE_SIZES,
 };
 use super::{ECHO, ETCD, OXKEEPER, ROUNDS, ZOOKEEPER};
 use crate::report::{Samples, distinct, median, number, table};
@@ -13,7 +14,7 @@ type Section = (&'static str, String);
 
 /// A table of medians, with a row for each workload and a column for each server.
 struct Summary {
-    mark: &'static str,
+    marker: &'static str,
     heading: &'static str,
     workloads: &'static [&'static str],
     servers: &'static [&'static str],
@@ -26,15 +27,20 @@ struct Summary {
 const BOTH: &[&str] = &[ZOOKEEPER, OXKEEPER];
 const SUMMARIES: [Summary; 6] = [
     Summary {
-        mark: "throughput",
+        marker: "throughput",
         heading: "Operations/s",
-        workloads: &[ONE_READS.title, ONE_WRITES.title, READS.title, WRITES.title],
+        workloads: &[
+            STANDALONE_READS.title,
+            STANDALONE_WRITES.title,
+            ENSEMBLE_READS.title,
+            ENSEMBLE_WRITES.title,
+        ],
         servers: &[ZOOKEEPER, OXKEEPER, ECHO],
         metrics: &[(Metric::PerSecond, 1.0)],
         samples: ROUNDS,
     },
     Summary {
-        mark: "latency",
+        marker: "latency",
         heading: "p99 / p99.9, ms",
         workloads: &[PACED_READS.title, PACED_WRITES.title],
         servers: BOTH,
@@ -42,23 +48,23 @@ const SUMMARIES: [Summary; 6] = [
         samples: ROUNDS,
     },
     Summary {
-        mark: "cpu",
+        marker: "cpu",
         heading: "CPU microseconds",
-        workloads: &[READS.title, WRITES.title],
+        workloads: &[ENSEMBLE_READS.title, ENSEMBLE_WRITES.title],
         servers: &[ZOOKEEPER, OXKEEPER, ETCD],
         metrics: &[(Metric::ServerCpuUs, 1.0)],
         samples: ROUNDS,
     },
     Summary {
-        mark: "memory",
+        marker: "memory",
         heading: "Resident MB",
-        workloads: &[TREES[0].0, TREES[1].0],
+        workloads: &[TREE_SIZES[0].0, TREE_SIZES[1].0],
         servers: BOTH,
         metrics: &[(Metric::Megabytes, 1.0)],
         samples: 1,
     },
     Summary {
-        mark: "failover",
+        marker: "failover",
         heading: "Longest write, ms / sessions disconnected",
         workloads: &[FAILOVERS[0].0, FAILOVERS[1].0],
         servers: BOTH,
@@ -66,7 +72,7 @@ const SUMMARIES: [Summary; 6] = [
         samples: ROUNDS,
     },
     Summary {
-        mark: "slow-disk",
+        marker: "slow-disk",
         heading: "Seconds",
         workloads: &[RECOVERIES[0].0, RECOVERIES[1].0],
         servers: BOTH,
@@ -80,7 +86,7 @@ pub fn pages(samples: &Samples) -> [(&'static str, Vec<Section>); 2] {
     let failures = samples.failures();
     let notes = distinct(samples.conditions.iter().chain(&failures));
     let mut sections = vec![("conditions", notes.join("\n\n"))];
-    sections.extend(SUMMARIES.iter().map(|summary| (summary.mark, summary.render(samples))));
+    sections.extend(SUMMARIES.iter().map(|summary| (summary.marker, summary.render(samples))));
     [("performance.md", sections), ("reference/benchmarks.md", vec![("samples", raw(samples))])]
 }
 
@@ -130,9 +136,9 @@ mod tests {
         let mut original = Samples::default();
         for (server, rate) in [(OXKEEPER, 9.0), (ZOOKEEPER, 4.0), (OXKEEPER, 1.0), (OXKEEPER, 2.0)]
         {
-            original.record(WRITES.title, server, Ok(vec![(Metric::PerSecond, rate)]));
+            original.record(ENSEMBLE_WRITES.title, server, Ok(vec![(Metric::PerSecond, rate)]));
         }
-        original.record(WRITES.title, ZOOKEEPER, Err(io::Error::other("no\nleader")));
+        original.record(ENSEMBLE_WRITES.title, ZOOKEEPER, Err(io::Error::other("no\nleader")));
         original.save(file.path()).unwrap();
         let mut samples = Samples::default();
         samples.load(file.path()).unwrap();

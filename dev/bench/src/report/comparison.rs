@@ -56,7 +56,7 @@ impl Samples {
 
     /// Renders the table of the servers, followed by ratios, failures and verdicts.
     pub fn section(&self, workload: &Workload) -> String {
-        let metric = workload.main.title();
+        let metric = workload.main_metric.title();
         let servers = self.servers();
         let baseline = match servers.first() {
             Some(first) if !servers.contains(&self.java()) => first,
@@ -77,7 +77,7 @@ impl Samples {
         }
         notes.extend(workload.expectations.iter().map(|expectation| self.verdict(expectation)));
         notes.extend(self.conditions.iter().cloned());
-        let table = self.summary_table("workload", &[workload.main]);
+        let table = self.summary_table("workload", &[workload.main_metric]);
         format!("### {}\n\n{table}\n\n- {}", workload.title, notes.join("\n- "))
     }
 
@@ -89,7 +89,7 @@ impl Samples {
 
     /// Renders a row for [`brief_header`]. `ceiling` is the server that shows the machine's limit.
     pub fn brief_row(&self, workload: &Workload, ceiling: &str) -> String {
-        let metric = workload.main.title();
+        let metric = workload.main_metric.title();
         let value = |server| {
             if self.has_failed(server) {
                 "failed".to_owned()

@@ -3,7 +3,7 @@
 use super::request::{self, Request};
 use crate::endpoint::Endpoint;
 use crate::frame::NOTIFICATION_XID;
-use crate::pool::{Connection, Opening, Pool};
+use crate::pool::{ConnectOptions, Connection, Pool};
 use oxkeeper_testkit::launcher::four_letter_within;
 use std::collections::VecDeque;
 use std::io;
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 /// The longest timeout that a server grants by default.
 const SESSION_TIMEOUT_MS: i32 = 40_000;
-/// Operations in each multi of [`Clients::in_bulk`].
+/// Operations in each multi of [`Clients::write_in_batches`].
 const BULK: usize = 1000;
 const POLL: Duration = Duration::from_millis(100);
 
@@ -24,7 +24,7 @@ pub struct Clients {
     /// Sessions that have got requests since the last wait.
     busy: Vec<usize>,
     unanswered: usize,
-    /// Requests and four-letter words that have been answered.
+    /// Requests and four-letter commands that have been answered.
     pub answered: u64,
     /// Waiting ends at this time, with an error of the kind `TimedOut`.
     pub deadline: Instant,
@@ -51,9 +51,12 @@ impl Script {
 impl Clients {
     pub fn open(servers: &[SocketAddr], sessions: usize, deadline: Instant) -> io::Result<Self> {
         let endpoints: Vec<Endpoint> = servers.iter().map(|address| (*address).into()).collect();
-        let opening = Opening { timeout_ms: SESSION_TIMEOUT_MS, ..Opening::gently(sessions) };
+        let opening = ConnectOptions {
+            timeout_ms: SESSION_TIMEOUT_MS,
+            ..ConnectOptions::throttled(sessions)
+        };
         Ok(Self {
-            pool: Pool::open_among(&endpoints, opening)?.0,
+            pool: Pool::open_round_robin(&endpoints, opening)?.0,
             servers: servers.to_vec(),
             scripts: (0..sessions).map(|_| Script::default()).collect(),
             busy: Vec::new(),
@@ -89,13 +92,13 @@ impl Clients {
         while self.unanswered > 0 || events > 0 {
             self.time_left()?;
             self.pool.ping_if_due()?;
-            self.pool.pump(POLL, |session, connection, reply, _| {
+            self.pool.poll_replies(POLL, |session, connection, reply, _| {
                 if reply.xid == NOTIFICATION_XID {
                     let unexpected = || io::Error::other("a watch event that nobody waits for");
                     events = events.checked_sub(1).ok_or_else(unexpected)?;
                     return Ok(());
                 }
-                connection.answered(&reply)?;
+                connection.match_reply(&reply)?;
                 let script = &mut self.scripts[session];
                 let (op, bytes) = script.due.pop_front().expect("the connection knew the request");
                 if (reply.err, reply.body_len) != (0, bytes) {
@@ -114,7 +117,7 @@ impl Clients {
     }
 
     /// Sends writes in large multis, to prepare or remove a tree. They must cause no event.
-    pub fn in_bulk(
+    pub fn write_in_batches(
         &mut self,
         session: usize,
         writes: impl IntoIterator<Item = Request>,
@@ -134,11 +137,11 @@ impl Clients {
         self.wait(0)
     }
 
-    /// Asks the first server a four-letter word.
-    pub fn word(&mut self, word: &str) -> io::Result<String> {
-        let answer = four_letter_within(self.servers[0], word, self.time_left()?)?;
+    /// Asks the first server a four-letter command.
+    pub fn four_letter(&mut self, command: &str) -> io::Result<String> {
+        let response = four_letter_within(self.servers[0], command, self.time_left()?)?;
         self.answered += 1;
-        Ok(answer)
+        Ok(response)
     }
 
     /// Closes all sessions at once, and waits until the servers have closed the connections.
@@ -146,7 +149,7 @@ impl Clients {
         self.pool.begin_close();
         while !self.pool.is_closed() {
             self.time_left()?;
-            self.pool.pump(POLL, |_, _, _, _| Ok(()))?;
+            self.pool.poll_replies(POLL, |_, _, _, _| Ok(()))?;
         }
         self.answered += self.scripts.len() as u64;
         Ok(())
@@ -163,36 +166,36 @@ impl Clients {
 mod tests {
     use super::*;
     use crate::echo::{DATA_BYTES, Echo};
-    use crate::server::Scratch;
+    use crate::server::ScratchDirectory;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicBool, Ordering};
 
     #[test]
-    fn only_the_right_replies_and_events_end_a_wait() {
-        let scratch = Scratch::new(&std::env::temp_dir()).unwrap();
+    fn wait_fails_on_unexpected_replies_or_watch_events() {
+        let scratch = ScratchDirectory::new(&std::env::temp_dir()).unwrap();
         let echo = Echo::bind(([127, 0, 0, 1], 0).into(), scratch.path()).unwrap();
         let (address, stop) = (echo.local_addr().unwrap(), Arc::new(AtomicBool::new(false)));
-        let told = stop.clone();
-        let server = std::thread::spawn(move || echo.run(&told).unwrap());
-        let play = |requests: Vec<Request>, events, time| {
+        let stop_flag = stop.clone();
+        let server = std::thread::spawn(move || echo.run(&stop_flag).unwrap());
+        let execute = |requests: Vec<Request>, events, time| {
             let mut clients = Clients::open(&[address], 1, Instant::now() + time).unwrap();
             clients.queue(0, requests);
             clients.wait(events).map(|()| clients.answered).map_err(|error| error.to_string())
         };
-        let patiently = |requests, events| play(requests, events, Duration::from_secs(60));
+        let run = |requests, events| execute(requests, events, Duration::from_secs(60));
         let change = || {
             let read = request::get("/a", DATA_BYTES, true);
             vec![read, request::set("/a", b""), request::exists("/a", false)]
         };
-        assert_eq!(patiently(change(), 1), Ok(3));
-        assert_eq!(patiently(change(), 0).unwrap_err(), "a watch event that nobody waits for");
-        assert_eq!(play(change(), 2, Duration::from_millis(100)).unwrap_err(), "timed out");
+        assert_eq!(run(change(), 1), Ok(3));
+        assert_eq!(run(change(), 0).unwrap_err(), "a watch event that nobody waits for");
+        assert_eq!(execute(change(), 2, Duration::from_millis(100)).unwrap_err(), "timed out");
         assert_eq!(
-            patiently(vec![request::get("/a", DATA_BYTES + 1, false)], 0).unwrap_err(),
+            run(vec![request::get("/a", DATA_BYTES + 1, false)], 0).unwrap_err(),
             "operation 4 got the code 0 and 172 bytes, not 0 and 173"
         );
         assert_eq!(
-            patiently(vec![request::delete("/a")], 0).unwrap_err(),
+            run(vec![request::delete("/a")], 0).unwrap_err(),
             "operation 2 got the code -6 and 0 bytes, not 0 and 0"
         );
         stop.store(true, Ordering::Relaxed);

@@ -105,7 +105,7 @@ pub fn list(path: &str, names: usize, name_bytes: usize, watch: bool) -> Request
     Request::on(op::GET_CHILDREN2, path, 4 + names * (4 + name_bytes) + STAT_BYTES, &[watch.into()])
 }
 
-pub fn count_below(path: &str) -> Request {
+pub fn count_descendants(path: &str) -> Request {
     Request::on(op::GET_ALL_CHILDREN_NUMBER, path, 4, &[])
 }
 
@@ -119,12 +119,12 @@ pub fn sync() -> Request {
 }
 
 /// Adds a persistent, recursive watch.
-pub fn watch_below(path: &str) -> Request {
+pub fn watch_recursively(path: &str) -> Request {
     Request::on(op::ADD_WATCH, path, 4, &1i32.to_be_bytes())
 }
 
 /// The setWatches of a client that has reconnected and waits for these znodes to be created.
-pub fn watch_absent(paths: &[String]) -> Request {
+pub fn set_exist_watches(paths: &[String]) -> Request {
     Request::new(op::SET_WATCHES, 0, |writer| {
         writer.long(0).int(0).int(paths.len() as i32);
         for path in paths {

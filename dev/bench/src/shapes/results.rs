@@ -1,6 +1,6 @@
 //! Turns measured steps into samples, and lists Oxkeeper's expected results at the full scale.
 
-use super::stage::Act;
+use super::runner::Step;
 use crate::compare::MEGABYTE;
 use crate::report::{Sample, Samples};
 use crate::workload::{Bound, Expectation, Metric};
@@ -13,7 +13,7 @@ const UNSLICED: [&str; 3] = ["large-writes", "multis", "close"];
 #[derive(Default)]
 pub struct Results {
     /// Each step with the name of its server.
-    pub acts: Vec<(String, Act)>,
+    pub steps: Vec<(String, Step)>,
     /// Describes the timeouts and failures.
     pub notes: Vec<String>,
 }
@@ -23,23 +23,23 @@ impl Results {
     pub fn render(&self) -> (String, String) {
         let mut samples = Samples::default();
         let mut applications = Vec::new();
-        let mut neighbours = Vec::new();
+        let mut noisy_clients = Vec::new();
         let mut notes = self.notes.clone();
-        for (server, act) in &self.acts {
+        for (server, step) in &self.steps {
             // An incomplete step gets a row of its own, so that no ratio or verdict uses it.
-            let suffix = if act.is_incomplete { " (incomplete)" } else { "" };
-            let title = format!("{}{suffix}", self.title(act));
-            samples.record(&title, server, Ok(sample(act)));
+            let suffix = if step.is_incomplete { " (incomplete)" } else { "" };
+            let title = format!("{}{suffix}", self.title(step));
+            samples.record(&title, server, Ok(sample(step)));
             if server == "echo" {
-                notes.push(format!("The echo server needs {:?} of CPU{suffix}.", act.cpu));
-            } else if act.noticed.is_some() {
-                neighbours.push(title);
+                notes.push(format!("The echo server needs {:?} of CPU{suffix}.", step.cpu));
+            } else if step.impact.is_some() {
+                noisy_clients.push(title);
             } else {
                 applications.push(title);
             }
         }
         let mut tables = String::new();
-        for (heading, titles) in [("program", applications), ("neighbour", neighbours)] {
+        for (heading, titles) in [("program", applications), ("neighbour", noisy_clients)] {
             if !titles.is_empty() {
                 let rows = samples.filter(|title, server| {
                     server != "echo" && titles.iter().any(|other| other == title)
@@ -50,48 +50,48 @@ impl Results {
         tables.extend(notes.iter().map(|note| format!("- {note}\n")));
 
         let mut verdicts = String::new();
-        for (_, act) in self.acts.iter().filter(|(server, _)| server == "oxkeeper") {
-            for (metric, bound) in expectations(act) {
+        for (_, step) in self.steps.iter().filter(|(server, _)| server == "oxkeeper") {
+            for (metric, bound) in expectations(step) {
                 let verdict =
-                    samples.of_workload(self.title(act)).verdict(&Expectation { metric, bound });
-                verdicts += &format!("- `{}`, {verdict}\n", act.key);
+                    samples.of_workload(self.title(step)).verdict(&Expectation { metric, bound });
+                verdicts += &format!("- `{}`, {verdict}\n", step.key);
             }
         }
         (tables, verdicts)
     }
 
     /// Returns the step's title on the first server, so that all servers use the same one.
-    fn title<'a>(&'a self, act: &'a Act) -> &'a str {
+    fn title<'a>(&'a self, step: &'a Step) -> &'a str {
         &self
-            .acts
+            .steps
             .iter()
             .map(|(_, other)| other)
-            .find(|other| other.key == act.key)
-            .unwrap_or(act)
+            .find(|other| other.key == step.key)
+            .unwrap_or(step)
             .title
     }
 }
 
-fn sample(act: &Act) -> Sample {
+fn sample(step: &Step) -> Sample {
     let millis = |time: Duration| time.as_secs_f64() * 1e3;
     let mut sample =
-        vec![(Metric::ServerCpuUs, millis(act.cpu) * 1e3 / act.operations.max(1) as f64)];
-    match act.noticed {
-        None => sample.push((Metric::Megabytes, act.peak_bytes as f64 / MEGABYTE)),
-        Some(noticed) => sample.extend([
-            (Metric::ServerCpuMs, millis(act.cpu)),
-            (Metric::AddedMegabytes, act.added_bytes as f64 / MEGABYTE),
-            (Metric::LongestWaitMs, millis(noticed.longest_wait)),
-            (Metric::Disconnected, noticed.dropped as f64),
-            (Metric::LongestHoldMs, act.longest_hold.map_or(f64::NAN, millis)),
+        vec![(Metric::ServerCpuUs, millis(step.cpu) * 1e3 / step.operations.max(1) as f64)];
+    match step.impact {
+        None => sample.push((Metric::Megabytes, step.peak_bytes as f64 / MEGABYTE)),
+        Some(impact) => sample.extend([
+            (Metric::ServerCpuMs, millis(step.cpu)),
+            (Metric::AddedMegabytes, step.added_bytes as f64 / MEGABYTE),
+            (Metric::LongestWaitMs, millis(impact.longest_wait)),
+            (Metric::Disconnected, impact.disconnected as f64),
+            (Metric::LongestHoldMs, step.longest_hold.map_or(f64::NAN, millis)),
         ]),
     }
-    sample.extend(act.elections.map(|count| (Metric::Elections, count as f64)));
+    sample.extend(step.elections.map(|count| (Metric::Elections, count as f64)));
     sample
 }
 
-fn expectations(act: &Act) -> Vec<(Metric, Bound)> {
-    let mut bounds = match act.key {
+fn expectations(step: &Step) -> Vec<(Metric, Bound)> {
+    let mut bounds = match step.key {
         "herd" => vec![
             (Metric::AddedMegabytes, Bound::AtMost(32.0)),
             (Metric::ServerCpuUs, Bound::AtMostTimesEcho(1.3)),
@@ -101,9 +101,9 @@ fn expectations(act: &Act) -> Vec<(Metric, Bound)> {
         "long-reads" => vec![(Metric::Disconnected, Bound::AtMost(0.0))],
         _ => Vec::new(),
     };
-    if act.noticed.is_none() {
+    if step.impact.is_none() {
         bounds.push((Metric::ServerCpuUs, Bound::AtMostTimesJava(0.25)));
-    } else if !UNSLICED.contains(&act.key) {
+    } else if !UNSLICED.contains(&step.key) {
         bounds.push((Metric::LongestHoldMs, Bound::AtMost(20.0)));
     }
     bounds
@@ -112,31 +112,31 @@ fn expectations(act: &Act) -> Vec<(Metric, Bound)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shapes::bystanders::Noticed;
+    use crate::shapes::bystanders::ClientImpact;
 
     #[test]
     fn only_complete_steps_can_meet_expectations() {
-        let act = |key: &'static str, operations, cpu_ms| Act {
+        let step = |key: &'static str, operations, cpu_ms| Step {
             key,
             title: key.to_string(),
             operations,
             cpu: Duration::from_millis(cpu_ms),
-            ..Act::default()
+            ..Step::default()
         };
-        let careless = |key, hold_ms| Act {
-            noticed: Some(Noticed { longest_wait: Duration::from_millis(7), dropped: 1 }),
+        let noisy = |key, hold_ms| Step {
+            impact: Some(ClientImpact { longest_wait: Duration::from_millis(7), disconnected: 1 }),
             longest_hold: Some(Duration::from_millis(hold_ms)),
-            ..act(key, 10, 40)
+            ..step(key, 10, 40)
         };
-        let acts = [
-            ("java-3.9.6", act("lock", 1000, 100)),
-            ("oxkeeper", act("lock", 4000, 80)),
-            ("oxkeeper", Act { is_incomplete: true, ..careless("pairs", 30) }),
-            ("oxkeeper", careless("close", 90)),
-            ("oxkeeper", careless("wchs", 30)),
+        let steps = [
+            ("java-3.9.6", step("lock", 1000, 100)),
+            ("oxkeeper", step("lock", 4000, 80)),
+            ("oxkeeper", Step { is_incomplete: true, ..noisy("pairs", 30) }),
+            ("oxkeeper", noisy("close", 90)),
+            ("oxkeeper", noisy("wchs", 30)),
         ];
-        let acts = acts.map(|(server, act)| (server.to_owned(), act)).into();
-        let (tables, verdicts) = Results { acts, notes: Vec::new() }.render();
+        let steps = steps.map(|(server, step)| (server.to_owned(), step)).into();
+        let (tables, verdicts) = Results { steps, notes: Vec::new() }.render();
         assert!(tables.contains("| pairs (incomplete) | oxkeeper |"), "{tables}");
         for text in [
             "`lock`, met: server CPU us/op 0.2 x java",

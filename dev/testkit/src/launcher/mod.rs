@@ -1,4 +1,5 @@
-//! Starts and controls server processes, ZooKeeper's or Oxkeeper's, for tests, benchmarks and `xtask`.
+//! Starts and controls server processes, ZooKeeper's or Oxkeeper's, for tests, benchmarks and
+//! `xtask`.
 //!
 //! [`Server`] and [`Ensemble`] choose ports and write the files; the caller supplies the command.
 //! Callers with their own addresses or directory layout use [`write_config`] and [`Process`].

@@ -32,10 +32,10 @@ pub(super) fn run(
     let (is_over, inserted) = (AtomicBool::new(false), AtomicU64::new(0));
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| insert(port, &inserted, &is_over));
-        let begun = wait_until("rows are inserted", || {
+        let first_inserts = wait_until("rows are inserted", || {
             (inserted.load(Ordering::Relaxed) >= 20 || writer.is_finished()).then_some(())
         });
-        let killed = begun.and_then(|()| kill_leader());
+        let killed = first_inserts.and_then(|()| kill_leader());
         is_over.store(true, Ordering::Relaxed);
         writer.join().expect("the writer does not panic").and(killed)
     })?;

@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use super::{converse, java_program};
+use super::{java_program, run_client};
 
 pub(super) fn run(
     scratch: &Path,
@@ -21,5 +21,5 @@ pub(super) fn run(
     ];
     let mut job = java_program(scratch, "flink", "Job", &opened)?;
     job.arg(hosts).arg(scratch.join("flink"));
-    converse(job, scratch, "job", kill_leader)
+    run_client(job, scratch, "job", kill_leader)
 }

@@ -23,7 +23,7 @@ mod spark;
 const WAIT: Wait = Wait::DEFAULT.every(Duration::from_millis(50));
 const MEMBERS: usize = 3;
 /// Time after the leader's end in which a system would react to lost connections.
-const AFTERMATH: Duration = Duration::from_secs(15);
+const REACTION_TIME: Duration = Duration::from_secs(15);
 
 /// Runs a system: its directory, the addresses that it may know, and what kills the leader.
 type System = fn(&Path, &str, &mut dyn FnMut() -> Result<(), String>) -> Result<(), String>;
@@ -89,7 +89,7 @@ fn kill_member(ensemble: &mut Ensemble, index: usize) -> Result<(), String> {
     let leader = ensemble.wait_for_leader(WAIT).map_err(|error| error.to_string())?;
     let elapsed_ms = killed_at.elapsed().as_millis();
     println!("server {} was killed; server {} leads after {elapsed_ms} ms", index + 1, leader + 1);
-    thread::sleep(AFTERMATH);
+    thread::sleep(REACTION_TIME);
     Ok(())
 }
 
@@ -100,7 +100,7 @@ fn wait_until<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> Result<T, 
 
 /// Runs a client program. Once it has printed "ready", `meanwhile` runs; then the program gets a
 /// line of input, and its end says whether all went well.
-fn converse(
+fn run_client(
     mut command: Command,
     scratch: &Path,
     name: &str,

@@ -6,10 +6,10 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use super::{converse, free_port, java, java_program, log_path, spawn, wait_until};
+use super::{free_port, java, java_program, log_path, run_client, spawn, wait_until};
 
 /// Packages that Spark accesses by reflection, which Java 17 must be told to allow.
-const OPENED: &[&str] = &[
+const ADD_OPENS: &[&str] = &[
     "--add-opens=java.base/java.lang=ALL-UNNAMED",
     "--add-opens=java.base/java.lang.invoke=ALL-UNNAMED",
     "--add-opens=java.base/java.lang.reflect=ALL-UNNAMED",
@@ -54,7 +54,7 @@ pub(super) fn run(
         "-Dspark.deploy.zookeeper.dir=/spark".to_owned(),
     ];
     let start = |name: &str, class: &str, options: &[String], arguments: &[&str]| {
-        let mut command = java("spark", &[OPENED, &["-Xmx256m"]].concat());
+        let mut command = java("spark", &[ADD_OPENS, &["-Xmx256m"]].concat());
         home_of(&mut command, scratch);
         command.args(options).arg(format!("org.apache.spark.deploy.{class}")).args(arguments);
         spawn(command, scratch, name)
@@ -85,10 +85,10 @@ pub(super) fn run(
     )?;
 
     let mut application =
-        java_program(scratch, "spark", "Load", &[OPENED, &["-Xmx512m"]].concat())?;
+        java_program(scratch, "spark", "Load", &[ADD_OPENS, &["-Xmx512m"]].concat())?;
     home_of(&mut application, scratch);
     application.arg(&url);
-    converse(application, scratch, "application", kill_leader)?;
+    run_client(application, scratch, "application", kill_leader)?;
     if let Some(name) = names.iter().find(|name| logged(name, REVOKED)) {
         return Err(format!("{name}: {REVOKED}"));
     }

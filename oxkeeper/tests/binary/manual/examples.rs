@@ -9,7 +9,7 @@ const ENSEMBLE: &str = "server.1=zk1:2888:3888\nserver.2=zk2:2888:3888\nserver.3
 
 /// Completes a fragment to the configuration of an ensemble member, and loads it. Returns the
 /// errors, the warnings and the notices about options without effect.
-fn complaints(example: &str) -> Vec<String> {
+fn diagnostics(example: &str) -> Vec<String> {
     let directory = tempfile::tempdir().expect("a directory");
     let has_servers = example.lines().any(|line| line.starts_with("server."));
     let mut lines: Vec<&str> = example.lines().collect();
@@ -55,18 +55,18 @@ fn every_configuration_example_loads_without_a_warning() {
     let mut faults = Vec::new();
     for example in &examples {
         faults
-            .extend(complaints(&example.text).iter().map(|it| format!("{}: {it}", example.place)));
+            .extend(diagnostics(&example.text).iter().map(|it| format!("{}: {it}", example.place)));
     }
     assert!(faults.is_empty(), "{faults:#?}");
     assert!(examples.len() >= 10, "only {} examples were found", examples.len());
 }
 
 #[test]
-fn faulty_examples_are_noticed() {
+fn invalid_configuration_examples_are_detected() {
     for example in
         ["tickTiem=2000", "tickTime=soon", "jute.maxbuffer=4000000", "nio.numWorkerThreads=4"]
     {
         let (key, _) = example.split_once('=').expect("a key");
-        assert!(complaints(example).concat().contains(key), "{example}");
+        assert!(diagnostics(example).concat().contains(key), "{example}");
     }
 }

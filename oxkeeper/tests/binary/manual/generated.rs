@@ -59,16 +59,17 @@ fn the_commands_page_is_current() {
 }
 
 /// Returns the help of a command, followed by that of its subcommands.
-fn help_sections(words: &[&str]) -> String {
-    let output = Command::new(BINARY).args(&words[1..]).arg("--help").env_clear().output().unwrap();
-    assert!(output.status.success(), "{words:?}: {output:?}");
+fn help_sections(subcommand: &[&str]) -> String {
+    let output =
+        Command::new(BINARY).args(&subcommand[1..]).arg("--help").env_clear().output().unwrap();
+    assert!(output.status.success(), "{subcommand:?}: {output:?}");
     let help = String::from_utf8([output.stdout, output.stderr].concat()).expect("UTF-8");
     let lines: String = help.lines().map(wrapped).collect();
-    let mut text = format!("\n## {}\n\n```text\n{lines}```\n", words.join(" "));
+    let mut text = format!("\n## {}\n\n```text\n{lines}```\n", subcommand.join(" "));
     let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
     for name in listed.map_while(|line| line.split_whitespace().next()) {
         if name != "help" {
-            text += &help_sections(&[words, &[name]].concat());
+            text += &help_sections(&[subcommand, &[name]].concat());
         }
     }
     text

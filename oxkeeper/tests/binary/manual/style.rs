@@ -56,7 +56,7 @@ fn messages_use_no_retired_term() {
 }
 
 #[test]
-fn terms_are_found_in_messages_but_not_in_names() {
+fn message_check_finds_retired_terms_only_in_string_literals() {
     let source =
         "// \"anew\nf('\"', careless, \"damaged\", \"a \\\" {damaged} is gone For \\\n  good.\");";
     assert_eq!(retired("f", &messages(source)), ["f: replace 'for good' with 'permanently'"]);

@@ -40,7 +40,7 @@ struct Options {
     only_lists: bool,
     jobs: Option<std::num::NonZeroUsize>,
     for_dist: Vec<String>,
-    previous_program: Option<PathBuf>,
+    previous_binary: Option<PathBuf>,
 }
 
 /// Runs the scenarios; see [`USAGE`].
@@ -65,7 +65,7 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     stage::reset_umask();
     let out = Stage(target().join("kubernetes"));
     let current = images::current(root, &out, &options.for_dist)?;
-    let previous = images::previous(root, options.previous_program.as_deref())?;
+    let previous = images::previous(root, options.previous_binary.as_deref())?;
     let pause = images::pause(&out)?;
 
     // The sandbox's users may be unable to enter the workspace, so they get copies of all inputs.
@@ -111,7 +111,7 @@ impl Options {
                     options.for_dist.extend([argument.clone(), file.to_owned()]);
                 }
                 "--previous-program" => {
-                    options.previous_program = Some(build::path(argument, &mut rest)?);
+                    options.previous_binary = Some(build::path(argument, &mut rest)?);
                 }
                 flag if flag.starts_with('-') => {
                     return Err(format!("unknown option {flag}; usage: {USAGE}"));

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_changed_values_are_reported() {
+    fn only_changed_sysctls_are_reported() {
         let of =
             |pairs: [(&str, &str); 3]| Sysctls(pairs.map(|(a, b)| (a.into(), b.into())).into());
         let before = of([("kernel/panic", "0"), ("same", "1"), ("removed", "1")]);

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-const NAP: Duration = Duration::from_millis(1);
+const PROBE_INTERVAL: Duration = Duration::from_millis(1);
 /// With the highest priority, a delay of this length is not caused by other programs: the kernel
 /// lets none run longer.
 const LATE: Duration = Duration::from_millis(3);
@@ -44,15 +44,15 @@ fn watch(processor: usize, is_over: &AtomicBool) -> f64 {
     // Affects only this thread. Without the permission, some delays by programs are counted too.
     let _ = rustix::process::setpriority_process(None, -20);
     let begin = Instant::now();
-    let mut stood_still = Duration::ZERO;
+    let mut paused_percent = Duration::ZERO;
     while !is_over.load(Ordering::Relaxed) {
         let before = Instant::now();
-        thread::sleep(NAP);
-        stood_still += Some(before.elapsed().saturating_sub(NAP))
+        thread::sleep(PROBE_INTERVAL);
+        paused_percent += Some(before.elapsed().saturating_sub(PROBE_INTERVAL))
             .filter(|late| *late >= LATE)
             .unwrap_or_default();
     }
-    stood_still.as_secs_f64() * 100.0 / begin.elapsed().as_secs_f64()
+    paused_percent.as_secs_f64() * 100.0 / begin.elapsed().as_secs_f64()
 }
 
 #[cfg(test)]
@@ -60,12 +60,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn returns_the_result_and_a_percentage() {
-        let (answer, percent) = measure(|| {
-            thread::sleep(NAP * 20);
+    fn pause_measurement_returns_the_result_and_a_percentage() {
+        let (response, percent) = measure(|| {
+            thread::sleep(PROBE_INTERVAL * 20);
             7
         });
-        assert_eq!(answer, 7);
+        assert_eq!(response, 7);
         assert!((0.0..=100.0).contains(&percent), "{percent}");
     }
 }

@@ -1,18 +1,17 @@
-//! Measures clients over TLS: on a Java server and on ours, and on the plain port of ours for
-//! comparison.
+//! Measures clients over TLS on ZooKeeper and Oxkeeper, and on the plaintext port for comparison.
 //!
-//! The servers of the loads run at the same time and each has both ports. An alternation measures
+//! The servers of the loads run at the same time and each has both ports. A round measures
 //! one port after the other, and ratios are taken within it.
 
 use crate::compare::{self, NODES, SETTLE, Settings};
 use crate::endpoint::{Certificates, Endpoint};
 use crate::frame::op;
 use crate::latency::Latencies;
-use crate::pool::{Opening, Pace, Pool, Stop};
+use crate::machine_pauses;
+use crate::pool::{ConnectOptions, Pace, Pool, Stop};
 use crate::report::{Sample, Samples};
-use crate::server::{Kind, Scratch, Server};
+use crate::server::{ScratchDirectory, Server, ServerKind};
 use crate::source;
-use crate::standstill;
 use crate::workload::{Metric, Work, Workload};
 use oxkeeper_testkit::ports::free_port;
 use oxkeeper_tls::Context;
@@ -30,17 +29,17 @@ const NICENESS_OF_CLIENTS: i32 = 19;
 /// Sessions that are opened and closed before memory is measured, for what a server allocates once.
 const FIRST_SESSIONS: usize = 200;
 /// Time after which a server has freed what opening a session took.
-const CALM: Duration = Duration::from_secs(2);
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 
 /// A server that clients reach with and without TLS.
-struct Secured {
+struct TlsServer {
     server: Server,
     tls: Endpoint,
 }
 
-impl Secured {
+impl TlsServer {
     fn start(
-        kind: &Kind,
+        kind: &ServerKind,
         settings: &Settings,
         certificates: &Certificates,
         context: &Arc<Context>,
@@ -48,7 +47,7 @@ impl Secured {
         let port = free_port()?;
         let mut server = Server::spawn(
             kind,
-            Scratch::new(&settings.directory)?,
+            ScratchDirectory::new(&settings.directory)?,
             &certificates.server_settings(port),
         )?;
         server.wait_ready(Duration::from_secs(60))?;
@@ -71,13 +70,13 @@ impl Secured {
 pub fn run(settings: &Settings, mut done: impl FnMut(&Workload, &Samples)) -> io::Result<()> {
     let certificates = Certificates::write(&settings.directory)?;
     let context = certificates.client_context()?;
-    let start = |kind: &Kind| Secured::start(kind, settings, &certificates, &context);
+    let start = |kind: &ServerKind| TlsServer::start(kind, settings, &certificates, &context);
     let (idle, others): (Vec<&Workload>, Vec<&Workload>) =
         settings.workloads.iter().partition(|workload| matches!(workload.work, Work::Idle { .. }));
     if !others.is_empty() {
-        let ours =
+        let oxkeeper =
             settings.servers.iter().find(|kind| !kind.is_java()).unwrap_or(&settings.servers[0]);
-        let bystander = Server::start(ours, &settings.directory)?;
+        let bystander = Server::start(oxkeeper, &settings.directory)?;
         compare::populate(bystander.address)?;
         let mut servers = Vec::new();
         for kind in &settings.servers {
@@ -89,13 +88,13 @@ pub fn run(settings: &Settings, mut done: impl FnMut(&Workload, &Samples)) -> io
             } else {
                 settings.warm_up.min(Duration::from_secs(1))
             };
-            compare::warm(server.tls.clone(), settings, warm_up)?;
+            compare::warm_up(server.tls.clone(), settings, warm_up)?;
             servers.push(server);
         }
         for workload in others {
             done(
                 workload,
-                &alternate(settings, workload, |index, is_over_tls| {
+                &measure_servers(settings, workload, |index, is_over_tls| {
                     if let Work::Reconnect { sessions } = workload.work {
                         return reconnect(
                             &servers[index],
@@ -112,7 +111,7 @@ pub fn run(settings: &Settings, mut done: impl FnMut(&Workload, &Samples)) -> io
     for workload in idle {
         done(
             workload,
-            &alternate(settings, workload, |index, is_over_tls| {
+            &measure_servers(settings, workload, |index, is_over_tls| {
                 measure_idle(
                     &start(&settings.servers[index])?,
                     is_over_tls,
@@ -127,7 +126,7 @@ pub fn run(settings: &Settings, mut done: impl FnMut(&Workload, &Samples)) -> io
 
 /// Measures the TLS port of each server and the plain one of ours in turn, beginning with another
 /// one each time.
-fn alternate(
+fn measure_servers(
     settings: &Settings,
     workload: &'static Workload,
     mut measure: impl FnMut(usize, bool) -> io::Result<Sample>,
@@ -155,7 +154,7 @@ fn alternate(
 }
 
 fn measure(
-    server: &Secured,
+    server: &TlsServer,
     is_over_tls: bool,
     work: Work,
     settings: &Settings,
@@ -185,7 +184,7 @@ struct Readers {
 
 impl Readers {
     fn open(server: &Server) -> io::Result<Self> {
-        let (mut pool, _) = Pool::open(server.address, Opening::gently(READERS))?;
+        let (mut pool, _) = Pool::open(server.address, ConnectOptions::throttled(READERS))?;
         pool.run(
             &mut source::reads(op::GET_DATA, NODES),
             Pace::Open { per_second: READS_PER_SECOND },
@@ -202,13 +201,13 @@ impl Readers {
     fn read(&mut self) -> io::Result<f64> {
         let (mut reads, pace) =
             (source::reads(op::GET_DATA, NODES), Pace::Open { per_second: READS_PER_SECOND });
-        let (part, stood_still) =
-            standstill::measure(|| self.pool.run(&mut reads, pace, Stop::Count(READS_AT_ONCE)));
+        let (part, paused_percent) =
+            machine_pauses::measure(|| self.pool.run(&mut reads, pace, Stop::Count(READS_AT_ONCE)));
         let part = part?;
-        if stood_still == 0.0 {
+        if paused_percent == 0.0 {
             self.latency.merge(&part.latency);
         }
-        Ok(stood_still)
+        Ok(paused_percent)
     }
 
     /// Returns the 99th percentile in microseconds since the last call.
@@ -225,7 +224,7 @@ impl Readers {
 /// Opens sessions over TLS all at once, and compares the latency of plain reads meanwhile with that
 /// before, and with that of another server that has nothing else to do.
 fn reconnect(
-    server: &Secured,
+    server: &TlsServer,
     bystander: &Server,
     sessions: usize,
     duration: Duration,
@@ -243,7 +242,7 @@ fn reconnect(
         let clients = scope.spawn(|| {
             // Without it the reads are slower, on both servers.
             let _ = rustix::process::nice(NICENESS_OF_CLIENTS);
-            Pool::open(server.tls.clone(), Opening::storm(sessions))
+            Pool::open(server.tls.clone(), ConnectOptions::storm(sessions))
         });
         while !clients.is_finished() {
             pauses.push(readers.read()?);
@@ -257,19 +256,19 @@ fn reconnect(
     readers.pool.close()?;
     others.pool.close()?;
     Ok(vec![
-        (Metric::Milliseconds, opened.took.as_secs_f64() * 1e3),
+        (Metric::Milliseconds, opened.elapsed.as_secs_f64() * 1e3),
         (Metric::Retries, opened.retries as f64),
         (Metric::ServerCpuUs, cpu.as_secs_f64() * 1e6 / sessions as f64),
         (Metric::P99Us, during),
         (Metric::P99Growth, during / before),
         (Metric::P99OfBystander, during / meanwhile),
-        (Metric::StoodStillPercent, pauses.iter().sum::<f64>() / pauses.len().max(1) as f64),
+        (Metric::MachinePausedPercent, pauses.iter().sum::<f64>() / pauses.len().max(1) as f64),
     ])
 }
 
 /// Measures how much the memory of a new server grows with each idle session.
 fn measure_idle(
-    server: &Secured,
+    server: &TlsServer,
     is_over_tls: bool,
     work: Work,
     settings: &Settings,
@@ -279,12 +278,12 @@ fn measure_idle(
     };
     let sessions = settings.connections.unwrap_or(sessions);
     let endpoint = server.endpoint(is_over_tls);
-    let open = |sessions| Pool::open(endpoint.clone(), Opening::gently(sessions));
+    let open = |sessions| Pool::open(endpoint.clone(), ConnectOptions::throttled(sessions));
     open(FIRST_SESSIONS)?.0.close()?;
-    std::thread::sleep(CALM);
+    std::thread::sleep(SETTLE_TIME);
     let (before, _) = server.server.memory();
     let (pool, _) = open(sessions)?;
-    std::thread::sleep(CALM);
+    std::thread::sleep(SETTLE_TIME);
     let (after, _) = server.server.memory();
     pool.close()?;
     Ok(vec![(Metric::ConnectionBytes, after.saturating_sub(before) as f64 / sessions as f64)])

@@ -4,7 +4,7 @@ use super::bystanders;
 use crate::compare::DATA;
 use crate::ensemble::{self, Ensemble};
 use crate::frame;
-use crate::server::{self, BlockingSession, Kind, Server};
+use crate::server::{self, BlockingSession, Server, ServerKind};
 use oxkeeper_testkit::launcher::four_letter_within;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -13,33 +13,34 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// Time limit of the four-letter words that only observe.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// Time limit of the four-letter commands that only observe.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 
 enum Servers {
-    One(Server),
-    Three(Ensemble),
+    Standalone(Server),
+    Ensemble(Ensemble),
 }
 
 /// Running servers of one kind; killed when dropped.
-pub struct Site {
+pub struct Deployment {
     servers: Servers,
-    pub kind: Kind,
+    pub kind: ServerKind,
     /// Shapes that have run here. Each has a subtree of its own.
     roots: usize,
     /// CPU time of each compiler thread of Java when it was last seen. These threads come and go.
     compilers: RefCell<BTreeMap<PathBuf, Duration>>,
 }
 
-impl Site {
-    pub fn start(kind: &Kind, members: usize, parent: &Path) -> io::Result<Self> {
+impl Deployment {
+    pub fn start(kind: &ServerKind, members: usize, parent: &Path) -> io::Result<Self> {
         let servers = match members {
-            1 => Servers::One(Server::start(kind, parent)?),
-            _ => Servers::Three(Ensemble::start(kind, parent, None, "")?),
+            1 => Servers::Standalone(Server::start(kind, parent)?),
+            _ => Servers::Ensemble(Ensemble::start(kind, parent, None, "")?),
         };
-        let site = Self { servers, kind: kind.clone(), roots: 0, compilers: RefCell::default() };
-        site.create(bystanders::PATH)?;
-        Ok(site)
+        let deployment =
+            Self { servers, kind: kind.clone(), roots: 0, compilers: RefCell::default() };
+        deployment.create(bystanders::PATH)?;
+        Ok(deployment)
     }
 
     /// Creates a znode below `/` that no shape has used, and returns its path.
@@ -51,15 +52,15 @@ impl Site {
 
     fn create(&self, path: &str) -> io::Result<()> {
         let mut session = BlockingSession::open(self.addresses()?[0])?;
-        session.must(frame::create(path, &DATA))?;
+        session.call_ok(frame::create(path, &DATA))?;
         session.call(frame::close_session(0)).map(drop)
     }
 
     /// Returns the addresses for clients, the leader's first.
     pub fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
         match &self.servers {
-            Servers::One(server) => Ok(vec![server.address]),
-            Servers::Three(ensemble) => {
+            Servers::Standalone(server) => Ok(vec![server.address]),
+            Servers::Ensemble(ensemble) => {
                 let mut addresses = ensemble.addresses().to_vec();
                 addresses.rotate_left(ensemble.leader()?);
                 Ok(addresses)
@@ -69,12 +70,12 @@ impl Site {
 
     /// Returns the number of elections so far, if this is an ensemble and soon has a leader.
     pub fn epoch(&self) -> Option<u64> {
-        let Servers::Three(ensemble) = &self.servers else { return None };
+        let Servers::Ensemble(ensemble) = &self.servers else { return None };
         let begin = Instant::now();
-        while begin.elapsed() < PATIENCE {
+        while begin.elapsed() < COMMAND_TIMEOUT {
             match ensemble.leader().and_then(|index| ensemble::epoch_at(ensemble.address(index))) {
                 Ok(epoch) => return Some(epoch),
-                Err(_) => std::thread::sleep(PATIENCE / 100),
+                Err(_) => std::thread::sleep(COMMAND_TIMEOUT / 100),
             }
         }
         None
@@ -82,8 +83,8 @@ impl Site {
 
     fn pids(&self) -> Vec<u32> {
         match &self.servers {
-            Servers::One(server) => vec![server.pid()],
-            Servers::Three(ensemble) => ensemble.pids().collect(),
+            Servers::Standalone(server) => vec![server.pid()],
+            Servers::Ensemble(ensemble) => ensemble.pids().collect(),
         }
     }
 
@@ -100,34 +101,36 @@ impl Site {
         all.sum::<Duration>().saturating_sub(compilers.values().sum())
     }
 
-    /// Sum of the most resident memory that each server has had since [`Site::forget_peaks`].
+    /// Sum of the most resident memory that each server has had since [`Deployment::reset_peaks`].
     pub fn peak_bytes(&self) -> u64 {
         self.pids().into_iter().map(server::peak_bytes).sum()
     }
 
-    /// Lets the peaks of memory and the longest holds begin anew.
-    pub fn forget_peaks(&self) -> io::Result<()> {
-        for address in self.ours() {
-            four_letter_within(address, "srst", PATIENCE)?;
+    /// Lets the peaks of memory and the longest holds begin again.
+    pub fn reset_peaks(&self) -> io::Result<()> {
+        for address in self.oxkeeper_addresses() {
+            four_letter_within(address, "srst", COMMAND_TIMEOUT)?;
         }
-        self.pids().into_iter().try_for_each(server::forget_peak)
+        self.pids().into_iter().try_for_each(server::reset_peak_memory)
     }
 
     /// The longest hold of a reactor, the core or the tree on any server, in CPU time, and the
     /// line of the source that began it. Only Oxkeeper reports it.
     pub fn longest_hold(&self) -> Option<(Duration, String)> {
-        let holds = self.ours().into_iter().map(|address| {
-            four_letter_within(address, "mntr", PATIENCE).ok().and_then(|text| longest_hold(&text))
+        let holds = self.oxkeeper_addresses().into_iter().map(|address| {
+            four_letter_within(address, "mntr", COMMAND_TIMEOUT)
+                .ok()
+                .and_then(|text| longest_hold(&text))
         });
         holds.collect::<Option<Vec<_>>>()?.into_iter().max()
     }
 
     /// Returns the addresses if the servers are Oxkeeper's.
-    fn ours(&self) -> Vec<SocketAddr> {
+    fn oxkeeper_addresses(&self) -> Vec<SocketAddr> {
         match &self.servers {
             _ if self.kind.is_java() || self.kind.is_echo() => Vec::new(),
-            Servers::One(server) => vec![server.address],
-            Servers::Three(ensemble) => ensemble.addresses().to_vec(),
+            Servers::Standalone(server) => vec![server.address],
+            Servers::Ensemble(ensemble) => ensemble.addresses().to_vec(),
         }
     }
 }

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 const WINDOW: usize = 256;
 
 /// Sockets that try to occupy a server's memory; closed when dropped.
-pub struct Swarm {
+pub struct HostileSockets {
     state: Arc<State>,
     thread: Option<JoinHandle<io::Result<()>>>,
 }
@@ -24,11 +24,11 @@ pub struct Swarm {
 #[derive(Default)]
 struct State {
     stop: AtomicBool,
-    standing: AtomicUsize,
+    connected: AtomicUsize,
     closed: AtomicU64,
 }
 
-impl Swarm {
+impl HostileSockets {
     /// Opens `sockets` sockets from `addresses` addresses. Those that the server closes reconnect
     /// within a second.
     pub fn send(server: SocketAddr, sockets: usize, addresses: usize) -> Self {
@@ -39,8 +39,8 @@ impl Swarm {
     }
 
     /// Connected sockets that have announced their frame.
-    pub fn standing(&self) -> usize {
-        self.state.standing.load(Ordering::Relaxed)
+    pub fn connected(&self) -> usize {
+        self.state.connected.load(Ordering::Relaxed)
     }
 
     /// Number of sockets that the server has closed.
@@ -48,17 +48,17 @@ impl Swarm {
         self.state.closed.load(Ordering::Relaxed)
     }
 
-    /// Waits until all sockets are connected. Returns false after `within`.
-    pub fn wait(&self, sockets: usize, within: Duration) -> bool {
+    /// Waits until all sockets are connected. Returns false after `time_limit`.
+    pub fn wait(&self, sockets: usize, time_limit: Duration) -> bool {
         let begin = Instant::now();
-        while self.standing() < sockets && begin.elapsed() < within {
+        while self.connected() < sockets && begin.elapsed() < time_limit {
             std::thread::sleep(Duration::from_millis(20));
         }
-        self.standing() >= sockets
+        self.connected() >= sockets
     }
 }
 
-impl Drop for Swarm {
+impl Drop for HostileSockets {
     fn drop(&mut self) {
         self.state.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
@@ -69,7 +69,7 @@ impl Drop for Swarm {
 
 struct Hostile {
     stream: TcpStream,
-    standing: bool,
+    connected: bool,
 }
 
 fn swarm(server: SocketAddr, sockets: usize, addresses: usize, state: &State) -> io::Result<()> {
@@ -78,14 +78,15 @@ fn swarm(server: SocketAddr, sockets: usize, addresses: usize, state: &State) ->
     let mut hostiles: Vec<Option<Hostile>> = (0..sockets).map(|_| None).collect();
     let mut waiting: VecDeque<(Instant, usize)> =
         (0..sockets).map(|index| (Instant::now(), index)).collect();
-    let mut under_way = 0;
+    let mut in_progress = 0;
     let mut announcement = (MAX_FRAME as u32).to_be_bytes().to_vec();
     announcement.extend_from_slice(&[0; 12]);
     let mut jitter = fastrand::Rng::with_seed(sockets as u64);
     let mut buffer = [0; 512];
     while !state.stop.load(Ordering::Relaxed) {
         // The queue is only roughly ordered by time, which is enough here.
-        while under_way < WINDOW && waiting.front().is_some_and(|(due, _)| *due <= Instant::now()) {
+        while in_progress < WINDOW && waiting.front().is_some_and(|(due, _)| *due <= Instant::now())
+        {
             let (_, index) = waiting.pop_front().expect("one was seen");
             let mut stream = connect_from(source_address(index, addresses), server)?;
             poll.registry().register(
@@ -93,8 +94,8 @@ fn swarm(server: SocketAddr, sockets: usize, addresses: usize, state: &State) ->
                 Token(index),
                 Interest::READABLE | Interest::WRITABLE,
             )?;
-            hostiles[index] = Some(Hostile { stream, standing: false });
-            under_way += 1;
+            hostiles[index] = Some(Hostile { stream, connected: false });
+            in_progress += 1;
         }
         match poll.poll(&mut events, Some(Duration::from_millis(50))) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
@@ -105,20 +106,20 @@ fn swarm(server: SocketAddr, sockets: usize, addresses: usize, state: &State) ->
             let Some(hostile) = &mut hostiles[index] else {
                 continue;
             };
-            let was_standing = hostile.standing;
+            let was_connected = hostile.connected;
             match step(hostile, &announcement, &mut buffer) {
-                Ok(()) if hostile.standing && !was_standing => {
-                    under_way -= 1;
-                    state.standing.fetch_add(1, Ordering::Relaxed);
+                Ok(()) if hostile.connected && !was_connected => {
+                    in_progress -= 1;
+                    state.connected.fetch_add(1, Ordering::Relaxed);
                 }
                 Ok(()) => {}
                 Err(_) => {
                     hostiles[index] = None;
                     state.closed.fetch_add(1, Ordering::Relaxed);
-                    if was_standing {
-                        state.standing.fetch_sub(1, Ordering::Relaxed);
+                    if was_connected {
+                        state.connected.fetch_sub(1, Ordering::Relaxed);
                     } else {
-                        under_way -= 1;
+                        in_progress -= 1;
                     }
                     waiting.push_back((
                         Instant::now() + Duration::from_millis(jitter.u64(..1000)),
@@ -132,7 +133,7 @@ fn swarm(server: SocketAddr, sockets: usize, addresses: usize, state: &State) ->
 }
 
 fn step(hostile: &mut Hostile, announcement: &[u8], buffer: &mut [u8]) -> io::Result<()> {
-    if !hostile.standing {
+    if !hostile.connected {
         if let Some(error) = hostile.stream.take_error()? {
             return Err(error);
         }
@@ -142,7 +143,7 @@ fn step(hostile: &mut Hostile, announcement: &[u8], buffer: &mut [u8]) -> io::Re
         };
         // The buffer of a new socket has space for these bytes.
         hostile.stream.write_all(announcement)?;
-        hostile.standing = true;
+        hostile.connected = true;
     }
     match hostile.stream.read(buffer) {
         Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),

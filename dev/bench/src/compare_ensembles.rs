@@ -8,11 +8,11 @@ use crate::compare::{self, Settings};
 use crate::ensemble::{Ensemble, MEMBERS};
 use crate::frame;
 use crate::latency::Latencies;
-use crate::pool::{Opening, Pace, Pool, Stop};
+use crate::pool::{ConnectOptions, Pace, Pool, Stop};
 use crate::report::{Sample, Samples};
-use crate::server::{BlockingSession, Kind, Scratch, Server, settle_disk};
+use crate::server::{BlockingSession, ScratchDirectory, Server, ServerKind, settle_disk};
 use crate::source::Creates;
-use crate::workload::{Metric, Requests, Seat, Trio, Work, Workload};
+use crate::workload::{EnsembleWork, Metric, Requests, Role, Work, Workload};
 use oxkeeper_testkit::launcher::{self, Mode};
 use std::fs;
 use std::io;
@@ -43,14 +43,14 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// An ensemble or the echo server.
 enum Participant {
-    Three(Ensemble),
+    Ensemble(Ensemble),
     Echo(Server),
 }
 
 /// Runs the workloads and calls `done` after each.
 pub fn run(settings: &Settings, mut done: impl FnMut(&Workload, &Samples)) -> io::Result<()> {
     let mut sizes: Vec<u64> =
-        settings.workloads.iter().map(|workload| trio_of(workload).znodes()).collect();
+        settings.workloads.iter().map(|workload| work_of(workload).znodes()).collect();
     sizes.sort_unstable();
     sizes.dedup();
     for znodes in sizes {
@@ -65,30 +65,33 @@ pub fn run(settings: &Settings, mut done: impl FnMut(&Workload, &Samples)) -> io
         }
         settle_disk()?;
         for workload in
-            settings.workloads.iter().filter(|workload| trio_of(workload).znodes() == znodes)
+            settings.workloads.iter().filter(|workload| work_of(workload).znodes() == znodes)
         {
-            let samples =
-                compare::alternate(settings, workload, |index| match &mut participants[index] {
-                    Participant::Three(ensemble) => measure(ensemble, trio_of(workload), settings),
-                    Participant::Echo(echo) => measure_echo(echo, trio_of(workload), settings),
-                });
+            let samples = compare::measure_servers(settings, workload, |index| {
+                match &mut participants[index] {
+                    Participant::Ensemble(ensemble) => {
+                        measure(ensemble, work_of(workload), settings)
+                    }
+                    Participant::Echo(echo) => measure_echo(echo, work_of(workload), settings),
+                }
+            });
             done(workload, &samples);
         }
     }
     Ok(())
 }
 
-fn trio_of(workload: &Workload) -> Trio {
+fn work_of(workload: &Workload) -> EnsembleWork {
     match workload.work {
-        Work::Trio(trio) => trio,
+        Work::EnsembleWork(work) => work,
         _ => unreachable!("the table of ensembles has no other workloads"),
     }
 }
 
 fn start(
-    kind: &Kind,
+    kind: &ServerKind,
     settings: &Settings,
-    seed: Option<&Scratch>,
+    seed: Option<&ScratchDirectory>,
     znodes: u64,
 ) -> io::Result<Participant> {
     if kind.is_echo() {
@@ -110,19 +113,19 @@ fn start(
             settings.warm_up.min(Duration::from_secs(1))
         };
         for address in ensemble.addresses() {
-            compare::warm(address, settings, duration / MEMBERS as u32)?;
+            compare::warm_up(address, settings, duration / MEMBERS as u32)?;
         }
     }
-    Ok(Participant::Three(ensemble))
+    Ok(Participant::Ensemble(ensemble))
 }
 
-fn measure(ensemble: &mut Ensemble, trio: Trio, settings: &Settings) -> io::Result<Sample> {
+fn measure(ensemble: &mut Ensemble, work: EnsembleWork, settings: &Settings) -> io::Result<Sample> {
     let megabytes =
         |ensemble: &Ensemble| (Metric::Megabytes, ensemble.memory() as f64 / compare::MEGABYTE);
-    match trio {
-        Trio::Load { requests, sessions, outstanding, through } => {
+    match work {
+        EnsembleWork::Load { requests, sessions, outstanding, through } => {
             let leader = ensemble.leader()?;
-            let index = if through == Seat::Leader { leader } else { (leader + 1) % MEMBERS };
+            let index = if through == Role::Leader { leader } else { (leader + 1) % MEMBERS };
             let pace = Pace::Closed { outstanding };
             compare::measure_load(
                 ensemble.address(index),
@@ -133,20 +136,20 @@ fn measure(ensemble: &mut Ensemble, trio: Trio, settings: &Settings) -> io::Resu
                 settings.duration,
             )
         }
-        Trio::Memory { .. } => Ok(vec![megabytes(ensemble)]),
-        Trio::Failover { .. } => Ok(vec![
+        EnsembleWork::Memory { .. } => Ok(vec![megabytes(ensemble)]),
+        EnsembleWork::Failover { .. } => Ok(vec![
             (Metric::Milliseconds, failover(ensemble)?.as_secs_f64() * 1e3),
             megabytes(ensemble),
         ]),
-        Trio::FailoverAgain => repeated_failover(ensemble, settings),
-        Trio::Snapshots { .. } => write_during_snapshots(ensemble),
-        Trio::Join { .. } => write_during_join(ensemble),
+        EnsembleWork::RepeatedFailover => repeated_failover(ensemble, settings),
+        EnsembleWork::Snapshots { .. } => write_during_snapshots(ensemble),
+        EnsembleWork::Join { .. } => write_during_join(ensemble),
     }
 }
 
-fn measure_echo(echo: &Server, trio: Trio, settings: &Settings) -> io::Result<Sample> {
-    match trio {
-        Trio::Load { requests, sessions, outstanding, .. } => {
+fn measure_echo(echo: &Server, work: EnsembleWork, settings: &Settings) -> io::Result<Sample> {
+    match work {
+        EnsembleWork::Load { requests, sessions, outstanding, .. } => {
             let pace = Pace::Closed { outstanding };
             compare::measure_load(
                 echo.address,
@@ -172,7 +175,7 @@ fn failover(ensemble: &mut Ensemble) -> io::Result<Duration> {
     let begin = Instant::now();
     ensemble.kill(leader);
     let mut turn = 0;
-    let took = loop {
+    let elapsed = loop {
         if write_in_new_session(others[turn % others.len()]).is_ok() {
             break begin.elapsed();
         }
@@ -187,13 +190,13 @@ fn failover(ensemble: &mut Ensemble) -> io::Result<Duration> {
     };
     ensemble.spawn(leader)?;
     ensemble.wait()?;
-    Ok(took)
+    Ok(elapsed)
 }
 
 /// Opens a session and writes once.
 fn write_in_new_session(address: SocketAddr) -> io::Result<()> {
     let mut session = BlockingSession::open_within(address, CONNECT_TIMEOUT)?;
-    session.must(frame::set_data("/bench", b"failover"))
+    session.call_ok(frame::set_data("/bench", b"failover"))
 }
 
 /// Writes at a fixed rate while the leader is killed every ten seconds. A writer that loses its
@@ -260,7 +263,7 @@ fn write_on(session: &mut Option<BlockingSession>, address: SocketAddr) -> io::R
         Some(session) => session,
         None => session.insert(BlockingSession::open_within(address, CONNECT_TIMEOUT)?),
     };
-    session.must(frame::set_data("/bench", b"again"))
+    session.call_ok(frame::set_data("/bench", b"again"))
 }
 
 fn sleep_until(time: Instant) {
@@ -341,19 +344,24 @@ pub(crate) fn paced_writes(
     )
 }
 
-/// Prepares a directory, see [`prepare_by`]. Uses our server if it takes part, since it is faster.
-pub(crate) fn prepare(settings: &Settings, znodes: u64) -> io::Result<Scratch> {
+/// Prepares a directory, see [`prepare_data_with`]. Uses our server if it takes part, since it is
+/// faster.
+pub(crate) fn prepare(settings: &Settings, znodes: u64) -> io::Result<ScratchDirectory> {
     let makers = || settings.servers.iter().filter(|kind| !kind.is_echo());
     let maker = makers()
         .find(|kind| !kind.is_java())
         .or(makers().next())
         .ok_or_else(|| io::Error::other("no server has a tree"))?;
-    prepare_by(maker, settings, znodes)
+    prepare_data_with(maker, settings, znodes)
 }
 
 /// Has a server make a directory with `znodes` znodes: the newest snapshot, which contains all, and
 /// the log after it.
-pub(crate) fn prepare_by(maker: &Kind, settings: &Settings, znodes: u64) -> io::Result<Scratch> {
+pub(crate) fn prepare_data_with(
+    maker: &ServerKind,
+    settings: &Settings,
+    znodes: u64,
+) -> io::Result<ScratchDirectory> {
     eprintln!("{} prepares {znodes} znodes", maker.name());
     let server = Server::start(maker, &settings.directory)?;
     fill(server.address, znodes)?;
@@ -372,7 +380,7 @@ pub(crate) fn prepare_by(maker: &Kind, settings: &Settings, znodes: u64) -> io::
 /// Creates znodes of 100 bytes, in multis.
 pub(crate) fn fill(address: SocketAddr, znodes: u64) -> io::Result<()> {
     compare::create_parents(address, znodes)?;
-    let (mut pool, _) = Pool::open(address, Opening::gently(4))?;
+    let (mut pool, _) = Pool::open(address, ConnectOptions::throttled(4))?;
     let many = 100;
     let mut creates = Creates::new("/fill/", true, &compare::DATA, many, 0);
     let report =
@@ -419,8 +427,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_needed_for_a_start_are_kept() {
-        let scratch = Scratch::new(&std::env::temp_dir()).unwrap();
+    fn cleanup_keeps_the_newest_snapshot_and_its_logs() {
+        let scratch = ScratchDirectory::new(&std::env::temp_dir()).unwrap();
         let version = scratch.path().join("version-2");
         fs::create_dir_all(&version).unwrap();
         for name in ["snapshot.0", "snapshot.1f", "log.1", "log.a", "log.20", "snapshot.1f.tmp"] {

@@ -1,4 +1,4 @@
-//! The loads of real programs.
+//! The loads of applications.
 //!
 //! Curator's are the requests that its version 5.7 sends. The others are models of what their
 //! programs keep in ZooKeeper and of how they use it. Clients move in step: a write's events have
@@ -11,7 +11,7 @@ use super::request::{
     Request, SEQUENCE_DIGITS, check, create, create_empty, create2, data, delete, delete_version,
     exists, get, list, multi, set,
 };
-use super::stage::Stage;
+use super::runner::Runner;
 use crate::echo::DATA_BYTES;
 use crate::report::grouped;
 use std::io;
@@ -23,10 +23,10 @@ fn uuid(number: usize) -> String {
 }
 
 /// Solr: the state of a collection changes, and all who watch it read it again.
-pub fn herd(stage: &mut Stage<'_>) -> io::Result<()> {
+pub fn herd(runner: &mut Runner<'_>) -> io::Result<()> {
     const STATE_BYTES: usize = 500_000;
-    let (sessions, path) = (stage.size(5000), format!("{}/state.json", stage.root));
-    let mut clients = stage.spread(sessions)?;
+    let (sessions, path) = (runner.size(5000), format!("{}/state.json", runner.root));
+    let mut clients = runner.connect_to_all(sessions)?;
     let read_all = |clients: &mut Clients, bytes| {
         (0..sessions).for_each(|session| clients.queue(session, [get(&path, bytes, true)]));
         clients.wait(0)
@@ -36,7 +36,7 @@ pub fn herd(stage: &mut Stage<'_>) -> io::Result<()> {
     clients.sync()?;
     read_all(&mut clients, DATA_BYTES)?;
     let title = format!("Solr: {} clients read 500 KB again", grouped(sessions));
-    stage.disturb(("herd", title), &mut clients, |clients| {
+    runner.measure_with_bystanders(("herd", title), &mut clients, |clients| {
         clients.queue(0, [set(&path, &data(STATE_BYTES))]);
         clients.wait(sessions)?;
         read_all(clients, STATE_BYTES)
@@ -45,10 +45,10 @@ pub fn herd(stage: &mut Stage<'_>) -> io::Result<()> {
 }
 
 /// Curator's `InterProcessMutex`. Whoever releases the lock asks for it again at once.
-pub fn lock(stage: &mut Stage<'_>) -> io::Result<()> {
+pub fn lock(runner: &mut Runner<'_>) -> io::Result<()> {
     const HOST: &[u8] = b"10.20.30.40";
-    let (contenders, root) = (stage.size(1000), stage.root.clone());
-    let mut clients = stage.spread(contenders)?;
+    let (contenders, root) = (runner.size(1000), runner.root.clone());
+    let mut clients = runner.connect_to_all(contenders)?;
     // Attempts are numbered as the server numbers their znodes. The session of one is its number
     // modulo that of the contenders.
     let prefix = |attempt: usize| format!("{root}/_c_{}-lock-", uuid(attempt));
@@ -63,7 +63,7 @@ pub fn lock(stage: &mut Stage<'_>) -> io::Result<()> {
     };
     (0..contenders).try_for_each(|attempt| contend(&mut clients, attempt))?;
     let title = format!("Curator: a lock with {} contenders", grouped(contenders));
-    stage.repeat(("lock", title), &mut clients, usize::MAX, |clients, holder| {
+    runner.repeat(("lock", title), &mut clients, usize::MAX, |clients, holder| {
         clients.queue(holder % contenders, [delete(&path(holder))]);
         clients.wait(1)?;
         clients.queue((holder + 1) % contenders, [list(&root, contenders - 1, name_bytes, false)]);
@@ -75,16 +75,16 @@ pub fn lock(stage: &mut Stage<'_>) -> io::Result<()> {
 
 /// Curator's `DistributedQueue`. Producers do not wait for their replies. The consumer watches the
 /// queue, so each entry that it takes makes it list all others again.
-pub fn queue(stage: &mut Stage<'_>) -> io::Result<()> {
+pub fn queue(runner: &mut Runner<'_>) -> io::Result<()> {
     const PRODUCERS: usize = 4;
     const ENTRY_BYTES: usize = 100;
-    let (entries, root) = (stage.size(100_000) / PRODUCERS * PRODUCERS, stage.root.clone());
+    let (entries, root) = (runner.size(100_000) / PRODUCERS * PRODUCERS, runner.root.clone());
     let path = |entry: usize| format!("{root}/queue-{entry:010}");
     let all = |taken: usize| list(&root, entries - taken, "queue-".len() + SEQUENCE_DIGITS, true);
-    let mut clients = stage.spread(PRODUCERS)?;
+    let mut clients = runner.connect_to_all(PRODUCERS)?;
     let put = create2(&format!("{root}/queue-"), &data(ENTRY_BYTES), Sequential);
     let title = format!("Curator: {} entries are put into a queue", grouped(entries));
-    stage.measure(("queue-put", title), &mut clients, |clients| {
+    runner.measure(("queue-put", title), &mut clients, |clients| {
         for producer in 0..PRODUCERS {
             clients.queue(producer, std::iter::repeat_n(put.clone(), entries / PRODUCERS));
         }
@@ -95,7 +95,7 @@ pub fn queue(stage: &mut Stage<'_>) -> io::Result<()> {
     clients.wait(0)?;
     let title = "Curator: a consumer takes entries from that queue".to_string();
     let taken =
-        stage.repeat(("queue-take", title), &mut clients, entries / 4, |clients, entry| {
+        runner.repeat(("queue-take", title), &mut clients, entries / 4, |clients, entry| {
             let path = path(entry);
             clients.queue(
                 0,
@@ -104,8 +104,8 @@ pub fn queue(stage: &mut Stage<'_>) -> io::Result<()> {
             clients.wait(1)
         })?;
     clients.close()?;
-    let mut cleaner = stage.at_leader(1)?;
-    cleaner.in_bulk(0, (taken..entries).map(|entry| delete(&path(entry))))?;
+    let mut cleaner = runner.connect_to_leader(1)?;
+    cleaner.write_in_batches(0, (taken..entries).map(|entry| delete(&path(entry))))?;
     cleaner.close()
 }
 
@@ -205,21 +205,21 @@ impl Table {
 }
 
 /// ClickHouse: inserts into replicated tables. The tables of a server share its session.
-pub fn clickhouse(stage: &mut Stage<'_>) -> io::Result<()> {
+pub fn clickhouse(runner: &mut Runner<'_>) -> io::Result<()> {
     const SESSIONS: usize = 16;
     const TABLES: usize = 32;
-    let kept = stage.size(300);
+    let kept = runner.size(300);
     let table = |number: usize| Table {
-        path: format!("{}/clickhouse-tables-{}-shard-{:02}", stage.root, uuid(number), number % 8),
+        path: format!("{}/clickhouse-tables-{}-shard-{:02}", runner.root, uuid(number), number % 8),
         sessions: [2 * number % SESSIONS, 2 * number % SESSIONS + 1],
     };
     let tables: Vec<Table> = (0..TABLES).map(table).collect();
     let traces = |first: usize| {
         tables.iter().flat_map(move |table| (first..first + kept).flat_map(|at| table.traces(at)))
     };
-    let mut clients = stage.spread(SESSIONS)?;
-    clients.in_bulk(0, tables.iter().flat_map(Table::skeleton))?;
-    clients.in_bulk(0, traces(0).map(|path| create(&path, &data(60), Persistent)))?;
+    let mut clients = runner.connect_to_all(SESSIONS)?;
+    clients.write_in_batches(0, tables.iter().flat_map(Table::skeleton))?;
+    clients.write_in_batches(0, traces(0).map(|path| create(&path, &data(60), Persistent)))?;
     clients.sync()?;
     for table in &tables {
         (0..2).for_each(|replica| table.list(&mut clients, replica, 0, kept));
@@ -227,24 +227,24 @@ pub fn clickhouse(stage: &mut Stage<'_>) -> io::Result<()> {
     clients.wait(0)?;
     let title = format!("ClickHouse: inserts into {TABLES} tables with {kept} parts");
     let rounds =
-        stage.repeat(("clickhouse", title), &mut clients, usize::MAX, |clients, round| {
+        runner.repeat(("clickhouse", title), &mut clients, usize::MAX, |clients, round| {
             tables.iter().for_each(|table| table.insert(clients, round, kept));
             clients.pipeline(TABLES * 2 / SESSIONS, 2 * TABLES)?;
             tables.iter().for_each(|table| table.replicate(clients, round, kept));
             clients.pipeline(TABLES * 2 / SESSIONS, 0)
         })?;
     clients.close()?;
-    let mut cleaner = stage.at_leader(1)?;
-    cleaner.in_bulk(0, traces(rounds).map(|path| delete(&path)))?;
+    let mut cleaner = runner.connect_to_leader(1)?;
+    cleaner.write_in_batches(0, traces(rounds).map(|path| delete(&path)))?;
     cleaner.close()
 }
 
 /// Helix: the controller sends each participant a message. The participant changes one of its
 /// current states, all of which the controller watches, and deletes the message.
-pub fn helix(stage: &mut Stage<'_>) -> io::Result<()> {
+pub fn helix(runner: &mut Runner<'_>) -> io::Result<()> {
     const RESOURCES: usize = 50;
     const RECORD_BYTES: usize = 1000;
-    let (participants, root) = (stage.size(200), stage.root.clone());
+    let (participants, root) = (runner.size(200), runner.root.clone());
     let controller = participants;
     let instance = |at: usize| format!("{root}/participant-{at:04}.storage.example.com_12000");
     let messages = |at: usize| format!("{}/MESSAGES", instance(at));
@@ -252,7 +252,7 @@ pub fn helix(stage: &mut Stage<'_>) -> io::Result<()> {
     let state = |at: usize, turn: usize| format!("{}/resource-{:03}", states(at), turn % RESOURCES);
     let inbox = |at: usize, names: usize| list(&messages(at), names, uuid(0).len(), true);
     let record = data(RECORD_BYTES);
-    let mut clients = stage.spread(participants + 1)?;
+    let mut clients = runner.connect_to_all(participants + 1)?;
     for at in 0..participants {
         let directories = [instance(at), messages(at), states(at)].map(|path| create_empty(&path));
         let current = (0..RESOURCES).map(|turn| create(&state(at, turn), &record, Ephemeral));
@@ -268,7 +268,7 @@ pub fn helix(stage: &mut Stage<'_>) -> io::Result<()> {
         "Helix: transitions of {participants} participants with {} watched states",
         grouped(participants * RESOURCES)
     );
-    stage.repeat(("helix", title), &mut clients, usize::MAX, |clients, turn| {
+    runner.repeat(("helix", title), &mut clients, usize::MAX, |clients, turn| {
         let message = |at: usize| format!("{}/{}", messages(at), uuid(turn * participants + at));
         let everybody = || 0..participants;
         clients.queue(controller, everybody().map(|at| create(&message(at), &record, Persistent)));
@@ -291,11 +291,11 @@ pub fn helix(stage: &mut Stage<'_>) -> io::Result<()> {
 
 /// Dubbo: one instance after the other withdraws its services and offers them again. Each time,
 /// the consumers of these services list their providers, whose names are whole URLs.
-pub fn dubbo(stage: &mut Stage<'_>) -> io::Result<()> {
+pub fn dubbo(runner: &mut Runner<'_>) -> io::Result<()> {
     /// Services of an application. Its instances consume those of the next application.
     const SERVICES: usize = 20;
     const APPLICATIONS: usize = 10;
-    let (replicas, root) = (stage.size(50), stage.root.clone());
+    let (replicas, root) = (runner.size(50), runner.root.clone());
     let instances = replicas * APPLICATIONS;
     let services = |instance: usize| {
         let (root, application) = (&root, instance % APPLICATIONS);
@@ -311,8 +311,11 @@ pub fn dubbo(stage: &mut Stage<'_>) -> io::Result<()> {
         let lists = services(consumer + 1).map(|path| list(&path, providers, url(0).len(), true));
         clients.queue(consumer, lists);
     };
-    let mut clients = stage.spread(instances)?;
-    clients.in_bulk(0, (0..APPLICATIONS).flat_map(services).map(|path| create_empty(&path)))?;
+    let mut clients = runner.connect_to_all(instances)?;
+    clients.write_in_batches(
+        0,
+        (0..APPLICATIONS).flat_map(services).map(|path| create_empty(&path)),
+    )?;
     (0..instances).for_each(|instance| clients.queue(instance, [multi(offer(instance))]));
     clients.wait(0)?;
     clients.sync()?;
@@ -322,7 +325,7 @@ pub fn dubbo(stage: &mut Stage<'_>) -> io::Result<()> {
         "Dubbo: restarts among {instances} instances with {} ephemerals and as many watches",
         grouped(instances * SERVICES)
     );
-    stage.repeat(("dubbo", title), &mut clients, usize::MAX, |clients, turn| {
+    runner.repeat(("dubbo", title), &mut clients, usize::MAX, |clients, turn| {
         let instance = turn % instances;
         let withdraw: Vec<Request> = offers(instance).map(|path| delete(&path)).collect();
         for (writes, providers) in [(withdraw, replicas - 1), (offer(instance).collect(), replicas)]

@@ -2,21 +2,21 @@
 //! be slower than the server.
 
 use crate::endpoint::Endpoint;
-use crate::pool::{LoadReport, Opening, Pace, Pool, Stop};
-use crate::source::Source;
+use crate::pool::{ConnectOptions, LoadReport, Pace, Pool, Stop};
+use crate::source::RequestSource;
 use std::io;
 use std::thread;
 use std::time::Duration;
 
 /// Sessions that one thread serves faster than any server.
-const SESSIONS_OF_A_THREAD: usize = 100;
+const SESSIONS_PER_THREAD: usize = 100;
 
 /// Sessions on one server, and the requests that they send.
-pub struct Crew {
-    members: Vec<(Pool, Box<dyn Source>)>,
+pub struct LoadThreads {
+    members: Vec<(Pool, Box<dyn RequestSource>)>,
 }
 
-impl Crew {
+impl LoadThreads {
     /// Opens the sessions. Each thread has requests of its own.
     ///
     /// # Errors
@@ -24,13 +24,14 @@ impl Crew {
     pub fn open(
         server: &Endpoint,
         sessions: usize,
-        source: &dyn Fn() -> Box<dyn Source>,
+        source: &dyn Fn() -> Box<dyn RequestSource>,
     ) -> io::Result<Self> {
         let threads =
-            sessions.div_ceil(SESSIONS_OF_A_THREAD).min(thread::available_parallelism()?.get());
+            sessions.div_ceil(SESSIONS_PER_THREAD).min(thread::available_parallelism()?.get());
         let parts =
             (0..threads).map(|nth| sessions * (nth + 1) / threads - sessions * nth / threads);
-        let open = |part| Ok((Pool::open(server.clone(), Opening::gently(part))?.0, source()));
+        let open =
+            |part| Ok((Pool::open(server.clone(), ConnectOptions::throttled(part))?.0, source()));
         Ok(Self { members: parts.map(open).collect::<io::Result<_>>()? })
     }
 
@@ -48,7 +49,7 @@ impl Crew {
             closed @ Pace::Closed { .. } => closed,
         };
         thread::scope(|scope| {
-            let run = |(pool, source): &mut (Pool, Box<dyn Source>)| {
+            let run = |(pool, source): &mut (Pool, Box<dyn RequestSource>)| {
                 pool.run(&mut **source, pace, Stop::After(duration))
             };
             let (first, others) = self.members.split_first_mut().expect("there are sessions");
