@@ -20,13 +20,19 @@ use oxkeeper_compat_tests::ensemble::Plan;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
 
 const OPTION: &str = "oxkeeper.clickhouse.enabled";
+/// The clients do not ping, and some are idle for a whole test.
+const SESSION_TIMEOUT_MS: i32 = 600_000;
 
 /// Starts a server that speaks the dialect.
 fn start(options: Options) -> Server {
+    let options = options.line("maxSessionTimeout", &SESSION_TIMEOUT_MS.to_string());
     Server::start(Subject::Oxkeeper, &options.line(OPTION, "true"))
 }
 
 /// Returns the plan of an ensemble in which all of our members speak the dialect.
 fn plan(voters: &[Subject], observers: &[Subject]) -> Plan {
-    Plan::new(voters, observers).with_sample_times().line(OPTION, "true")
+    Plan::new(voters, observers)
+        .with_sample_times()
+        .line("maxSessionTimeout", &SESSION_TIMEOUT_MS.to_string())
+        .line(OPTION, "true")
 }

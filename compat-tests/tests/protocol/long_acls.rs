@@ -60,10 +60,12 @@ fn exceeding_the_identity_limit_affects_only_that_connection() {
     let server = Server::start(Subject::Oxkeeper, &Options::usual());
     let mut client = Client::connect(server.address());
     let mut other = Client::connect(server.address());
-    let refusal = (0..10_000)
-        .map(|number| (number, client.call(&auth_request(number)).error))
-        .find(|(_, error)| *error != 0);
-    assert_eq!(refusal, Some((8191, AUTH_FAILED)));
+    // The client's address is its first identity.
+    let requests: Vec<Request> = (0..8191).map(auth_request).collect();
+    for batch in requests.chunks(500) {
+        client.call_all_ok(batch);
+    }
+    assert_eq!(client.call(&auth_request(8191)).error, AUTH_FAILED);
     assert!(server.log_tail().contains("8192 identities per connection"));
     assert_eq!(other.call(&request::create("/n", "")).error, 0);
 }

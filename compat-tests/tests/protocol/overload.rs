@@ -14,6 +14,8 @@ use oxkeeper_testkit::{TIMEOUT, Wait, wait_until};
 use socket2::{Domain, Socket, Type};
 
 const MEGABYTE: u64 = 1 << 20;
+/// The clients do not ping, and some are idle for a whole test.
+const SESSION_TIMEOUT_MS: i32 = 600_000;
 
 /// Returns the server's resident memory in bytes.
 fn resident_bytes(server: &Server) -> u64 {
@@ -37,9 +39,14 @@ fn assert_served(client: &mut Client) {
     assert_eq!(client.get_data("/served"), value);
 }
 
+fn connect(server: &Server) -> Client {
+    Client::with_session_timeout(server.address(), SESSION_TIMEOUT_MS)
+}
+
 fn start(options: &Options) -> (Server, Client) {
-    let server = Server::start(Subject::Oxkeeper, options);
-    let mut client = Client::connect(server.address());
+    let options = options.clone().line("maxSessionTimeout", &SESSION_TIMEOUT_MS.to_string());
+    let server = Server::start(Subject::Oxkeeper, &options);
+    let mut client = connect(&server);
     client.call_ok(&request::create("/served", ""));
     // Sends a first request, whose memory is not a cost of the flood.
     for _ in 0..200 {
@@ -104,7 +111,7 @@ fn ten_thousand_incomplete_requests_use_bounded_memory() {
 fn a_flood_of_watches_uses_bounded_memory() {
     let (server, mut client) = start(&Options::usual());
     let before = resident_bytes(&server);
-    let mut flooder = Client::connect(server.address());
+    let mut flooder = connect(&server);
     let count = 200_000;
     for chunk in 0..count / 1000 {
         let paths: Vec<String> =
@@ -151,7 +158,7 @@ fn unread_large_replies_use_bounded_memory() {
     let mut readers = Vec::new();
     let requests = 2000;
     for _ in 0..5 {
-        let reader = Client::connect(server.address());
+        let reader = connect(&server);
         let mut stream = reader.connection.writer().expect("a handle");
         let bytes: Vec<u8> = (1..=requests)
             .flat_map(|xid| request::read(op::DATA, "/large", false).frame(xid))
@@ -194,7 +201,7 @@ fn large_reads_queued_behind_writes_use_bounded_memory() {
     client.call_ok(&request::create("/small", ""));
     assert_served(&mut client);
     let before = resident_bytes(&server);
-    let mut reader = Client::connect(server.address());
+    let mut reader = connect(&server);
     let mut stream = reader.connection.writer().expect("a handle");
     let mut bytes = Vec::new();
     let mut expected = Vec::new();
@@ -234,7 +241,7 @@ fn large_reads_queued_behind_writes_use_bounded_memory() {
 fn an_oversized_multi_read_fails_its_last_operations() {
     let (server, mut client) = start(&Options::usual());
     client.call_ok(&request::create("/large", &"x".repeat(LARGE)));
-    let mut reader = Client::connect(server.address());
+    let mut reader = connect(&server);
     let parts: Vec<_> = (0..3000).map(|_| request::read(op::DATA, "/large", false)).collect();
     let multi = request::multi(op::MULTI_READ, &parts);
     let frame = reader.call(&multi).payload;
@@ -251,20 +258,16 @@ fn concurrent_large_writes_use_bounded_memory() {
     client.call_ok(&request::create("/large", ""));
     let before = resident_bytes(&server);
     let mut writers = Vec::new();
-    let data = vec![b'x'; LARGE];
+    let write = request::set_data("/large", Some(&vec![b'x'; LARGE]), -1);
     for _ in 0..20 {
-        let writer = Client::connect(server.address());
+        let mut writer = connect(&server);
         let mut stream = writer.connection.writer().expect("a handle");
-        let bytes: Vec<u8> = (1..=8)
-            .flat_map(|xid| request::set_data("/large", Some(&data), -1).frame(xid))
-            .collect();
+        let bytes = [(); 8].map(|()| writer.encode(&write)).concat();
         writers.push((writer, std::thread::spawn(move || stream.write_all(&bytes))));
     }
     for (writer, _) in &mut writers {
-        for xid in 1..=8 {
-            let frame = writer.connection.receive(TIMEOUT).expect("a reply");
-            let header = reply_header(&frame).expect("a header");
-            assert_eq!((header.xid, header.error), (xid, 0));
+        for _ in 0..8 {
+            assert_eq!(writer.receive().error, 0);
         }
     }
     for (_, sender) in writers {
@@ -286,7 +289,7 @@ fn unread_four_letter_responses_use_bounded_memory() {
         .line("maxClientCnxns", "0")
         .property("zookeeper.nio.sessionlessCnxnTimeout", "3000");
     let (server, mut client) = start(&options);
-    let mut watcher = Client::connect(server.address());
+    let mut watcher = connect(&server);
     for chunk in 0..100 {
         let paths: Vec<String> = (0..1000)
             .map(|at| format!("/a/rather/long/path/that/is/printed/again/and/again/{chunk}/{at}"))

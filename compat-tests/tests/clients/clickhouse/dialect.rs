@@ -73,7 +73,8 @@ pub fn multi_read(parts: &[Request]) -> Request {
 
 /// Opens a session as ZooKeeper's clients do.
 pub fn connect_plain(address: SocketAddr) -> Client {
-    let request = Connect { read_only: Some(1), ..Connect::default() };
+    let request =
+        Connect { timeout_ms: super::SESSION_TIMEOUT_MS, read_only: Some(1), ..Connect::default() };
     Client::try_handshake(address, &request, TIMEOUT).expect("a session")
 }
 
