@@ -26,7 +26,8 @@ use Role::{Follower, Leader, Master, Observer};
 /// The shortest timeout that the sample configuration allows.
 const SESSION_TIMEOUT_MS: i32 = 4000;
 
-/// The servers of an ensemble. Only `AllOxkeeper` has leases; the others must be as safe as ZooKeeper.
+/// The servers of an ensemble. Only `AllOxkeeper` has leases; the others must be as safe as
+/// ZooKeeper.
 #[derive(Clone, Copy, PartialEq)]
 enum Servers {
     AllOxkeeper,

@@ -288,8 +288,8 @@ cases!(standalone_data_moves_to_an_ensemble_and_back, grow_and_shrink, {
     java38_to_oxkeeper_ensemble_to_java38([Java38, ours(), ours(), ours(), Java38]),
 });
 
-/// The procedure of `docs/operate/backup.md`: all members are restored from one backup, and clients that
-/// have seen later states can connect.
+/// The procedure of `docs/operate/backup.md`: all members are restored from one backup, and clients
+/// that have seen later states can connect.
 #[test]
 fn an_ensemble_is_restored_from_a_backup() {
     let plan = Plan::new(&[Java39, ours(), ours()], &[]);

@@ -511,7 +511,8 @@ fn a_changed_member_address_is_resolved_despite_slow_dns() {
 
 // --- initLimit ---
 
-/// The leader needs this learner for its quorum. Loading takes at least 8 s, and `initLimit` is 3 s.
+/// The leader needs this learner for its quorum. Loading takes at least 8 s, and `initLimit` is 3
+/// s.
 #[test]
 #[ignore = "soak"]
 fn a_synchronisation_that_makes_progress_may_exceed_init_limit() {

@@ -237,8 +237,8 @@ fn conversation(
     client
 }
 
-/// Returns the replies to the four-letter commands, and values that the masks hide but that must not
-/// differ.
+/// Returns the replies to the four-letter commands, and values that the masks hide but that must
+/// not differ.
 fn four_letter_responses(ensemble: &Ensemble) -> Vec<String> {
     let mut lines = Vec::new();
     let ask = |command: &'static str| {
