@@ -257,8 +257,17 @@ struct Responses {
     scripts: BTreeMap<&'static str, Vec<String>>,
 }
 
-fn collect_responses(ensemble: &Ensemble, member: usize) -> Responses {
+fn collect_responses(ensemble: &mut Ensemble, member: usize) -> Responses {
     let commands = four_letter_responses(ensemble, member);
+    // Of the reference only one member's replies matter, so the learners that it does not need for
+    // a quorum are stopped to save CPU time.
+    if ensemble.members.iter().all(|member| member.server.subject == Java39) {
+        for index in ensemble.all_members() {
+            if ![member, LEADER, FOLLOWER].contains(&index) {
+                ensemble.kill(index);
+            }
+        }
+    }
     let mut scripts = transcripts(ensemble, member);
     for lines in scripts.values_mut() {
         *lines = mask_zxids(lines, member == LEADER);
@@ -304,12 +313,12 @@ fn mismatches(
 /// The subject is never asked again: each of its answers must equal that of one of the two.
 fn compare(name: &str, members: Members, member: usize) {
     let start_reference = || start(&format!("reference of {name}"), [Java39; 4]);
-    let reference = start_reference();
-    let subject = start(&format!("members {name}"), members);
+    let mut reference = start_reference();
+    let mut subject = start(&format!("members {name}"), members);
     // Runs both at the same time, since they mostly wait.
     let (java_output, subject_output) = std::thread::scope(|scope| {
-        let expected = scope.spawn(|| collect_responses(&reference, member));
-        let subject_output = collect_responses(&subject, member);
+        let expected = scope.spawn(|| collect_responses(&mut reference, member));
+        let subject_output = collect_responses(&mut subject, member);
         (expected.join().expect("the reference answers"), subject_output)
     });
     let steps: usize = java_output.scripts.values().map(Vec::len).sum();
@@ -321,7 +330,7 @@ fn compare(name: &str, members: Members, member: usize) {
         println!("  asking a second reference about:\n{}", report(&reports));
         drop(reference);
         let second_reports = mismatches(
-            &collect_responses(&start_reference(), member),
+            &collect_responses(&mut start_reference(), member),
             &subject_output,
             is_oxkeeper,
         );
