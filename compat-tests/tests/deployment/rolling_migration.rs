@@ -146,20 +146,22 @@ fn migrate_and_roll_back(name: &str, java: Subject) {
         );
     }
     let history = load.end();
+    for &address in &addresses {
+        let mut client = Client::connect(address);
+        for path in CLIENT_EPHEMERALS {
+            assert!(client.exists(path), "{address}: {path} is missing");
+        }
+    }
     let kazoo = kazoo.end();
     let curator = curator.end();
-    // The sessions of the stopped clients will expire, so the trees are read concurrently, and
-    // before the slow check of the history.
-    let trees = std::thread::scope(|scope| {
-        let readers = [0, 1, 2]
-            .map(|index| addresses[index])
-            .map(|address| scope.spawn(move || tree_of(address)));
-        readers.map(|reader| reader.join().expect("a tree"))
-    });
+    // Their sessions expire from now on, which must not change the trees while they are compared.
+    Client::connect(addresses[0])
+        .call_all(&CLIENT_EPHEMERALS.map(|path| request::delete(path, -1)));
     let mut violations = find_violations(&history, Syncs::AsJava);
     violations.extend(kazoo.violations("kazoo"));
     violations.extend(curator.violations("Curator"));
-    for (address, tree) in addresses.into_iter().zip(trees) {
+    for address in addresses {
+        let tree = tree_of(address);
         violations.extend(missing_in(address, &tree, &history));
         let nodes = kazoo.acknowledged.iter().chain(&curator.acknowledged);
         violations.extend(
@@ -167,19 +169,8 @@ fn migrate_and_roll_back(name: &str, java: Subject) {
                 .filter(|path| !tree.contains_key(*path))
                 .map(|path| format!("{address}: {path} is missing")),
         );
-        for path in CLIENT_EPHEMERALS {
-            violations.extend(
-                (!tree.contains_key(path)).then(|| format!("{address}: {path} is missing")),
-            );
-        }
     }
     assert!(violations.is_empty(), "{}\n{}", ensemble.modes(), violations.join("\n"));
-    // An expiry between the reads of two members would make their trees differ.
-    let mut client = Client::connect(ensemble.address(0));
-    let ephemerals = history.summaries.iter().filter_map(|summary| summary.ephemeral.as_ref());
-    for path in ephemerals.map(|(path, _)| path.as_str()).chain(CLIENT_EPHEMERALS) {
-        client.call(&request::delete(path, -1));
-    }
     let nodes = ensemble.assert_same_everywhere();
     println!(
         "  acknowledged: ours {}, kazoo {} ({:?}), Curator {} ({:?}); {nodes} nodes",
