@@ -90,8 +90,8 @@ impl SecureServer {
     /// A command of Java's zkCli over TLS with a client's certificate, as `user` if there is one.
     /// Returns what it prints.
     pub fn zkcli(&self, user: Option<(&str, &str)>, command: &[&str]) -> String {
-        let mut java = Command::new("java");
-        java.args(["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
+        let mut java = crate::tools::short_lived_java(Subject::Java39);
+        java.arg("-Xmx128m");
         java.args([
             "-Dzookeeper.client.secure=true",
             "-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty",

@@ -1,12 +1,16 @@
 //! Archives of the classes that a Java server loads, for the JVM's class data sharing. With one, a
 //! start takes a third less processor time, and the tests start hundreds of servers and tools.
 
+use std::collections::HashSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
-use crate::subject::{Options, Server, Subject, TemporaryDirectory, jars, target_directory};
+use crate::client_security::with_tls;
+use crate::subject::{
+    Options, Server, Subject, TemporaryDirectory, free_port, jars, target_directory,
+};
 
 const RECORD: &str = "-XX:DumpLoadedClassList=";
 
@@ -23,7 +27,7 @@ pub(crate) fn options(subject: Subject, server: &Options) -> Vec<String> {
 pub(crate) fn option(subject: Subject) -> String {
     static ARCHIVES: [OnceLock<PathBuf>; 2] = [OnceLock::new(), OnceLock::new()];
     let archive = ARCHIVES[usize::from(subject == Subject::Java38)].get_or_init(|| {
-        let archive = target_directory().join(format!("compat-java/{subject}.jsa"));
+        let archive = target_directory().join(format!("compat-java/{subject}-servers.jsa"));
         if !archive.exists() {
             make(subject, &archive);
         }
@@ -38,6 +42,21 @@ fn make(subject: Subject, archive: &Path) {
     let mut options = Options::usual();
     options.environment.push(("JAVA_TOOL_OPTIONS".into(), format!("{RECORD}{}", list.display())));
     Server::start(subject, &options).terminate();
+    if subject == Subject::Java39 {
+        // A second run adds the classes of Netty, TLS and Jetty.
+        let plain = fs::read_to_string(&list).expect("a class list");
+        let options = with_tls(options, free_port())
+            .line("admin.enableServer", "true")
+            .line("admin.serverAddress", "127.0.0.1")
+            .line("admin.serverPort", &free_port().to_string());
+        Server::start(subject, &options).terminate();
+        let both = plain + &fs::read_to_string(&list).expect("a class list");
+        // Newer JDKs number the classes, and reject a repeated number.
+        let mut seen = HashSet::new();
+        let entries = both.lines().filter_map(|line| line.split(" id: ").next());
+        let entries: Vec<&str> = entries.filter(|entry| seen.insert(*entry)).collect();
+        fs::write(&list, entries.join("\n") + "\n").expect("a class list");
+    }
 
     // Another test program may be making the same archive, and a JVM crashes on half of one.
     let unfinished = archive.with_extension(std::process::id().to_string());
