@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -145,6 +145,8 @@ pub struct History {
     pub events: Vec<Event>,
     pub summaries: Vec<ClientSummary>,
     pub registers: u32,
+    /// The clients ping until this is dropped, so that their ephemerals outlast the checks.
+    pub(crate) keep_alive: Arc<()>,
 }
 
 impl History {
@@ -181,7 +183,7 @@ struct Shared {
 /// A running load.
 pub struct RecordedLoad {
     shared: Arc<Shared>,
-    threads: Vec<JoinHandle<(Vec<Event>, ClientSummary)>>,
+    threads: Vec<JoinHandle<Worker>>,
 }
 
 impl RecordedLoad {
@@ -235,9 +237,11 @@ impl RecordedLoad {
         self.shared.stop.store(true, Ordering::Relaxed);
         let mut history = History { registers: self.shared.shape.registers, ..History::default() };
         for thread in self.threads.drain(..) {
-            let (events, summary) = thread.join().expect("a client of the load panicked");
-            history.events.extend(events);
-            history.summaries.push(summary);
+            let mut worker = thread.join().expect("a client of the load panicked");
+            history.events.append(&mut worker.events);
+            history.summaries.push(worker.summary.clone());
+            let keep_alive = Arc::downgrade(&history.keep_alive);
+            std::thread::spawn(move || worker.keep_session_alive(&keep_alive));
         }
         history.events.sort_by_key(|event| event.started);
         history
@@ -315,7 +319,7 @@ impl Worker {
         }
     }
 
-    fn run(mut self) -> (Vec<Event>, ClientSummary) {
+    fn run(mut self) -> Worker {
         while !self.shared.stop.load(Ordering::Relaxed) {
             if self.connection.is_none() && self.connect().is_err() {
                 std::thread::sleep(Duration::from_millis(50));
@@ -329,7 +333,21 @@ impl Worker {
             std::thread::sleep(self.shared.shape.pause);
         }
         self.summary.session = self.session.as_ref().map_or(0, |session| session.id);
-        (self.events, self.summary)
+        self
+    }
+
+    fn keep_session_alive(mut self, keep_alive: &Weak<()>) {
+        while keep_alive.strong_count() > 0 && self.session.is_some() {
+            if let Some(connection) = &mut self.connection {
+                connection.send(&request::ping().frame(-2));
+                if connection.receive(self.shared.shape.timeout).is_err() {
+                    self.connection = None;
+                }
+            } else {
+                let _ = self.connect();
+            }
+            std::thread::sleep(Duration::from_millis(500));
+        }
     }
 
     fn report(&mut self, text: String) {

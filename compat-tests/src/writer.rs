@@ -137,6 +137,11 @@ pub fn depose_with_a_tail(ensemble: &mut Ensemble) -> Deposed {
     writer.write(20);
     // Part of its log precedes the point of truncation.
     ensemble.assert_same_everywhere();
+    // A commit needs only one follower. With unequal logs, the wrong one could win the election.
+    writer.write(1);
+    for follower in [0, 1] {
+        ensemble.wait_until_logged(follower, writer.acknowledged[20].as_bytes());
+    }
     // An Oxkeeper leader resigns as soon as its links are closed, so the followers are only paused
     // until it has logged the writes.
     ensemble.pause(0);

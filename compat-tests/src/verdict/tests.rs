@@ -60,7 +60,7 @@ fn read(time: Range<u64>, value: u64, version: i32, children: i32) -> Event {
 }
 
 fn history(before: &[Event], last: Event) -> History {
-    History { events: [before, &[last]].concat(), summaries: Vec::new(), registers: 1 }
+    History { events: [before, &[last]].concat(), registers: 1, ..History::default() }
 }
 
 /// A name, the start of a history, a valid last event, and an invalid one.
