@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use oxkeeper_testkit::{ChildGuard, Wait};
 
-use crate::c_library::{Implementation, Program, Threading, compile, on};
+use crate::c_library::{Implementation, Program, Threading, command_with_library, compile};
 use crate::subject::{target_directory, workspace};
 
 /// A client program in a process of its own.
@@ -40,7 +40,7 @@ pub struct Report {
     /// How often the client has lost its connection.
     pub disconnections: u64,
     /// Whether the session was lost.
-    pub is_lost: bool,
+    pub is_session_lost: bool,
     /// Session ids at the start and at the end.
     pub sessions: Vec<String>,
 }
@@ -137,7 +137,7 @@ impl BackgroundClient {
     pub fn c(implementation: Implementation, addresses: &[SocketAddr]) -> BackgroundClient {
         let name = format!("c-{implementation:?}");
         let program = compile("events.c", Threading::Multi, implementation, &[]);
-        let mut command = on(&program.path, Threading::Multi, implementation);
+        let mut command = command_with_library(&program.path, Threading::Multi, implementation);
         command.arg(hosts(addresses)).arg(format!("/{name}"));
         let mut client = BackgroundClient::run(&name, command);
         client._program = Some(program);
@@ -238,7 +238,7 @@ impl BackgroundClient {
                 Some(("session", id)) => report.sessions.push(id.to_owned()),
                 _ => {
                     report.disconnections += u64::from(line == "disconnected");
-                    report.is_lost |= line == "lost";
+                    report.is_session_lost |= line == "lost";
                 }
             }
         }
@@ -256,7 +256,7 @@ impl Report {
             .filter(|(kind, _)| *kind != "ConnectionLoss")
             .map(|(kind, count)| format!("{name}: {count} x {kind}"))
             .collect();
-        if self.is_lost {
+        if self.is_session_lost {
             violations.push(format!("{name}: the session was lost"));
         }
         if self.sessions.len() != 2 || self.sessions[0] != self.sessions[1] {

@@ -34,9 +34,9 @@ impl Threading {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Implementation {
     /// Debian's build of 3.8.0.
-    Original,
+    Apache,
     /// Ours, as installed by `cargo xtask install-capi`.
-    Ours,
+    Oxkeeper,
 }
 
 fn target() -> PathBuf {
@@ -44,7 +44,7 @@ fn target() -> PathBuf {
 }
 
 /// The directory of our installed library; `OXKEEPER_CAPI` overrides it.
-pub fn installed() -> PathBuf {
+pub fn install_prefix() -> PathBuf {
     let path =
         std::env::var_os("OXKEEPER_CAPI").map_or_else(|| target().join("capi"), PathBuf::from);
     assert!(
@@ -56,7 +56,7 @@ pub fn installed() -> PathBuf {
 }
 
 /// The source of a language binding, downloaded by `cargo xtask prerequisites`.
-pub fn prepared(binding: &str) -> PathBuf {
+pub fn binding_source(binding: &str) -> PathBuf {
     let path = target().join("clients").join(binding);
     assert!(path.exists(), "{} is missing: run `cargo xtask prerequisites`", path.display());
     path
@@ -74,11 +74,11 @@ impl Implementation {
     pub fn library(self, threading: Threading) -> PathBuf {
         let file = format!("lib{}.so.2", threading.library());
         match (self, threading) {
-            (Implementation::Ours, _) => installed().join("lib").join(file),
-            (Implementation::Original, Threading::Multi) => {
+            (Implementation::Oxkeeper, _) => install_prefix().join("lib").join(file),
+            (Implementation::Apache, Threading::Multi) => {
                 library_directory(Path::new("/")).join(file)
             }
-            (Implementation::Original, Threading::Single) => {
+            (Implementation::Apache, Threading::Single) => {
                 library_directory(&debian("libzookeeper-st2")).join(file)
             }
         }
@@ -87,11 +87,11 @@ impl Implementation {
     /// The directory of headers.
     pub fn headers(self, threading: Threading) -> PathBuf {
         match (self, threading) {
-            (Implementation::Ours, _) => installed().join("include/zookeeper"),
-            (Implementation::Original, Threading::Multi) => {
+            (Implementation::Oxkeeper, _) => install_prefix().join("include/zookeeper"),
+            (Implementation::Apache, Threading::Multi) => {
                 debian("libzookeeper-mt-dev").join("usr/include/zookeeper")
             }
-            (Implementation::Original, Threading::Single) => {
+            (Implementation::Apache, Threading::Single) => {
                 debian("libzookeeper-st-dev").join("usr/include/zookeeper")
             }
         }
@@ -124,12 +124,12 @@ pub fn compile(
 
 /// Our static archive.
 pub fn archive(threading: Threading) -> PathBuf {
-    installed().join(format!("lib/lib{}.a", threading.library()))
+    install_prefix().join(format!("lib/lib{}.a", threading.library()))
 }
 
 /// Works like [`compile`], with our static archive.
 pub fn compile_static(source: &str, threading: Threading, flags: &[&str]) -> Program {
-    link(source, threading, Implementation::Ours, &archive(threading), flags)
+    link(source, threading, Implementation::Oxkeeper, &archive(threading), flags)
 }
 
 /// The compiler's flags that find the headers and the static archive of Cyrus SASL.
@@ -165,7 +165,11 @@ fn link(
 }
 
 /// The command that runs a program on one implementation's library.
-pub fn on(program: &Path, threading: Threading, implementation: Implementation) -> Command {
+pub fn command_with_library(
+    program: &Path,
+    threading: Threading,
+    implementation: Implementation,
+) -> Command {
     let mut command = Command::new(program);
     command
         .env("LD_LIBRARY_PATH", implementation.library(threading).parent().expect("a directory"));
@@ -175,12 +179,12 @@ pub fn on(program: &Path, threading: Threading, implementation: Implementation) 
 /// Compiles a file of `compat-tests/c` with gcc's ThreadSanitizer against the threaded library
 /// built with LLVM's. That library uses pthread locks, which both understand, so nothing needs to
 /// be suppressed.
-pub fn compile_for_races(source: &str) -> Program {
+pub fn compile_with_thread_sanitizer(source: &str) -> Program {
     let helper = workspace().join("compat-tests/c/races.c").display().to_string();
     // The library finds the helper's functions in the program only if the program exports them.
     let flags =
         ["-rdynamic", "-fsanitize=thread", "-fno-builtin", "-Wno-stringop-truncation", &helper];
-    compile(source, Threading::Multi, Implementation::Ours, &flags)
+    compile(source, Threading::Multi, Implementation::Oxkeeper, &flags)
 }
 
 /// The command that runs such a program; it exits with 66 after a race. Address randomisation is
@@ -188,14 +192,14 @@ pub fn compile_for_races(source: &str) -> Program {
 pub fn run_with_race_detector(program: &Path) -> Command {
     let mut command = Command::new("setarch");
     command.args([std::env::consts::ARCH, "-R"]).arg(program);
-    command.env("LD_LIBRARY_PATH", installed().join("lib/races"));
+    command.env("LD_LIBRARY_PATH", install_prefix().join("lib/races"));
     command
 }
 
 /// The same for a program compiled with `-fsanitize=thread`, on the library as users get it.
 pub fn run_with_race_detector_as_installed(program: &Path) -> Command {
     let mut command = run_with_race_detector(program);
-    command.env("LD_LIBRARY_PATH", installed().join("lib"));
+    command.env("LD_LIBRARY_PATH", install_prefix().join("lib"));
     command
 }
 
@@ -210,7 +214,7 @@ pub fn under_valgrind(program: &Path, threading: Threading) -> Command {
     ]);
     command.env(
         "LD_LIBRARY_PATH",
-        Implementation::Ours.library(threading).parent().expect("a directory"),
+        Implementation::Oxkeeper.library(threading).parent().expect("a directory"),
     );
     command.arg(program);
     command

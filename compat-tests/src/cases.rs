@@ -7,9 +7,9 @@
 ///
 /// ```text
 /// cases!(kills_lose_no_write, kill_each_member, {
-///     oxkeeper_leader([Java39, Java39, ours()]),
+///     oxkeeper_leader([Java39, Java39, server_under_test()]),
 ///     #[ignore = "soak"]
-///     java39_leader([ours(), ours(), Java39]),
+///     java39_leader([server_under_test(), server_under_test(), Java39]),
 /// });
 /// ```
 #[macro_export]

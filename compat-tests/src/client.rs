@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use oxkeeper_testkit::TIMEOUT;
 
-use crate::connection::{Connect, Connected, Connection, ReceiveError};
+use crate::connection::{ConnectRequest, ConnectResponse, Connection, ReceiveError};
 use crate::wire::{Reader, Request, multi_errors, op, reply_header, request};
 
 /// Longer than any restart. A server may grant less.
@@ -114,7 +114,8 @@ impl Client {
         session: Option<&Session>,
         session_timeout_ms: i32,
     ) -> Option<Client> {
-        let mut request = Connect { timeout_ms: session_timeout_ms, ..Connect::default() };
+        let mut request =
+            ConnectRequest { timeout_ms: session_timeout_ms, ..ConnectRequest::default() };
         if let Some(session) = session {
             request.session = session.id;
             request.password = Some(session.password.clone());
@@ -125,13 +126,13 @@ impl Client {
     /// Connects with any connect request. `reply_timeout` applies to later replies, too.
     pub fn try_handshake(
         address: SocketAddr,
-        request: &Connect,
+        request: &ConnectRequest,
         reply_timeout: Duration,
     ) -> Option<Client> {
         let mut connection = Connection::open(address).ok()?;
         connection.send(&request.frame());
         let payload = connection.receive(reply_timeout).ok()?;
-        let response = Connected::parse(&payload).expect("a connect response");
+        let response = ConnectResponse::parse(&payload).expect("a connect response");
         (response.session != 0).then(|| Client {
             connection,
             session: Session { id: response.session, password: response.password },
@@ -305,7 +306,7 @@ impl Client {
     /// Closes the session. Dropping a client closes only its connection.
     #[track_caller]
     pub fn close(mut self) -> Reply {
-        self.call_ok(&request::bare(op::CLOSE_SESSION))
+        self.call_ok(&request::without_body(op::CLOSE_SESSION))
     }
 }
 

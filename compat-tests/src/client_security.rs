@@ -19,7 +19,7 @@ use oxkeeper_sasl::{DigestInitiator, Initiator, InitiatorStep, Service};
 use oxkeeper_testkit::{ChildGuard, TIMEOUT, Wait};
 
 /// A file among the key stores of the crate `keystore`.
-pub fn store(name: &str) -> String {
+pub fn key_store_path(name: &str) -> String {
     workspace().join("crates/keystore/tests/stores").join(name).display().to_string()
 }
 
@@ -46,8 +46,8 @@ fn is_listening(port: u16) -> bool {
 pub fn with_tls(options: Options, port: u16) -> Options {
     options
         .line("secureClientPort", &port.to_string())
-        .line("ssl.keyStore.location", &store("server.pem"))
-        .line("ssl.trustStore.location", &store("ca.pem"))
+        .line("ssl.keyStore.location", &key_store_path("server.pem"))
+        .line("ssl.trustStore.location", &key_store_path("ca.pem"))
         .property(
             "zookeeper.serverCnxnFactory",
             "org.apache.zookeeper.server.NettyServerCnxnFactory",
@@ -56,7 +56,7 @@ pub fn with_tls(options: Options, port: u16) -> Options {
 
 /// Options by which clients authenticate with DIGEST-MD5. The file must be written to the server's
 /// directory.
-pub fn with_users(subject: Subject, mut options: Options, jaas: &Path) -> Options {
+pub fn with_sasl_users(subject: Subject, mut options: Options, jaas: &Path) -> Options {
     // Java's server has no DIGEST-MD5 in FIPS mode. Ours must offer it by default.
     if subject != Subject::Oxkeeper {
         options = options.line("fips-mode", "false");
@@ -80,7 +80,8 @@ impl SecureServer {
         let tls_port = free_port();
         let jaas = files.path.join("server.jaas");
         fs::write(&jaas, JAAS).expect("a JAAS file");
-        let options = change(with_users(subject, with_tls(Options::usual(), tls_port), &jaas));
+        let options =
+            change(with_sasl_users(subject, with_tls(Options::test_defaults(), tls_port), &jaas));
         let server = Server::start(subject, &options);
         // Java opens it after the plain one, which may already answer.
         server.wait_until("the port for TLS", || is_listening(tls_port));
@@ -96,8 +97,8 @@ impl SecureServer {
             "-Dzookeeper.client.secure=true",
             "-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty",
         ]);
-        java.arg(format!("-Dzookeeper.ssl.keyStore.location={}", store("client.pem")));
-        java.arg(format!("-Dzookeeper.ssl.trustStore.location={}", store("ca.pem")));
+        java.arg(format!("-Dzookeeper.ssl.keyStore.location={}", key_store_path("client.pem")));
+        java.arg(format!("-Dzookeeper.ssl.trustStore.location={}", key_store_path("ca.pem")));
         if let Some((name, password)) = user {
             let jaas = self.files.path.join("client.jaas");
             let module = "org.apache.zookeeper.server.auth.DigestLoginModule";
@@ -143,18 +144,18 @@ impl SecureServer {
 }
 
 /// A SASL request.
-pub fn token(bytes: Option<&[u8]>) -> Request {
+pub fn sasl_request(bytes: Option<&[u8]>) -> Request {
     Request::raw(op::SASL, "token", Writer::new().buffer(bytes))
 }
 
 /// Authenticates with DIGEST-MD5 on a connection that has a session.
-pub fn log_in(connection: &mut Connection, user: &str, password: &str) {
+pub fn authenticate_with_sasl(connection: &mut Connection, user: &str, password: &str) {
     let mut client = DigestInitiator::new(Service::Clients, user, password, None, [7; 30]);
     let mut received = Vec::new();
     while let InitiatorStep::Send(response) =
         client.step(&received).expect("the server knows the password")
     {
-        connection.send(&token(Some(&response)).frame(1));
+        connection.send(&sasl_request(Some(&response)).frame(1));
         let frame = connection.receive(TIMEOUT).expect("a reply");
         received =
             Reader::new(&frame[16..]).buffer().expect("a token").unwrap_or_default().to_vec();
@@ -163,7 +164,7 @@ pub fn log_in(connection: &mut Connection, user: &str, password: &str) {
 
 /// Returns who the server takes a connection for: `scheme:id` of each identity.
 pub fn identities(connection: &mut Connection) -> String {
-    connection.send(&request::bare(op::WHO_AM_I).frame(2));
+    connection.send(&request::without_body(op::WHO_AM_I).frame(2));
     let frame = connection.receive(TIMEOUT).expect("a reply");
     let mut reader = Reader::new(&frame[16..]);
     let count = reader.int().expect("a count");
@@ -217,7 +218,7 @@ impl Tunnel {
                         "-quiet",
                         "-verify_quiet",
                         "-CAfile",
-                        &store("ca.pem"),
+                        &key_store_path("ca.pem"),
                         "-connect",
                         &target,
                     ])
@@ -233,7 +234,10 @@ impl Tunnel {
 
     /// With the certificate `CN=client,O=Acme,C=DE`.
     pub fn with_certificate(port: u16) -> Self {
-        Self::to(port, &["-cert", &store("client.crt"), "-key", &store("client.key")])
+        Self::to(
+            port,
+            &["-cert", &key_store_path("client.crt"), "-key", &key_store_path("client.key")],
+        )
     }
 }
 
@@ -244,7 +248,7 @@ impl Drop for Tunnel {
 }
 
 /// Sends bytes, and reads until the server closes the connection or the time is over.
-pub fn answer_to(address: SocketAddr, bytes: &[u8], timeout: Duration) -> Vec<u8> {
+pub fn send_and_read_to_end(address: SocketAddr, bytes: &[u8], timeout: Duration) -> Vec<u8> {
     let mut stream = TcpStream::connect(address).expect("the port is open");
     stream.set_read_timeout(Some(timeout)).expect("a time limit");
     // The server may have closed the connection already.

@@ -5,10 +5,10 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use crate::wire::{Reader, Short, Writer, frame};
+use crate::wire::{Reader, Truncated, Writer, frame};
 
 #[derive(Clone, Debug)]
-pub struct Connect {
+pub struct ConnectRequest {
     pub protocol_version: i32,
     pub last_zxid_seen: i64,
     pub timeout_ms: i32,
@@ -18,9 +18,9 @@ pub struct Connect {
     pub read_only: Option<u8>,
 }
 
-impl Default for Connect {
-    fn default() -> Connect {
-        Connect {
+impl Default for ConnectRequest {
+    fn default() -> ConnectRequest {
+        ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: 0,
             timeout_ms: 30_000,
@@ -31,7 +31,7 @@ impl Default for Connect {
     }
 }
 
-impl Connect {
+impl ConnectRequest {
     /// Encodes the request as a frame with its length.
     pub fn frame(&self) -> Vec<u8> {
         let writer = Writer::new()
@@ -50,7 +50,7 @@ impl Connect {
 
 /// A connect response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Connected {
+pub struct ConnectResponse {
     pub protocol_version: i32,
     pub timeout_ms: i32,
     pub session: i64,
@@ -59,18 +59,18 @@ pub struct Connected {
     pub rest: Vec<u8>,
 }
 
-impl Connected {
+impl ConnectResponse {
     /// Parses the payload of a connect response.
     ///
     /// # Errors
-    /// `Short` if bytes are missing.
-    pub fn parse(payload: &[u8]) -> Result<Connected, Short> {
+    /// `Truncated` if bytes are missing.
+    pub fn parse(payload: &[u8]) -> Result<ConnectResponse, Truncated> {
         let mut reader = Reader::new(payload);
-        Ok(Connected {
+        Ok(ConnectResponse {
             protocol_version: reader.int()?,
             timeout_ms: reader.int()?,
             session: reader.long()?,
-            password: reader.buffer()?.ok_or(Short)?.to_owned(),
+            password: reader.buffer()?.ok_or(Truncated)?.to_owned(),
             rest: reader.rest.to_owned(),
         })
     }
@@ -156,7 +156,7 @@ impl Connection {
     }
 
     /// Returns the received bytes of an incomplete frame.
-    pub fn leftover(&self) -> &[u8] {
+    pub fn incomplete_frame(&self) -> &[u8] {
         &self.inbox[self.read_up_to..]
     }
 }

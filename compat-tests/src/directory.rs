@@ -6,9 +6,9 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use crate::client::Client;
-use crate::conversation::Conversation;
-use crate::mask::Names;
+use crate::mask::Masks;
 use crate::once_map::OnceMap;
+use crate::script_runner::ScriptRunner;
 use crate::scripts::counter_overflow;
 use crate::subject::{Options, Server, Subject, free_port};
 use crate::wire::{Reader, Request, acl, op, open, render_reply, request};
@@ -23,7 +23,7 @@ pub struct State {
 }
 
 fn with_ttl_nodes() -> Options {
-    Options::usual().property("zookeeper.extendedTypesEnabled", "true")
+    Options::test_defaults().property("zookeeper.extendedTypesEnabled", "true")
 }
 
 /// Logs of the default 64 MiB would be slow to copy.
@@ -259,7 +259,7 @@ pub const MAY_START_WHERE_JAVA_REFUSES: &[&str] = &[
 ];
 
 /// States that need an ensemble.
-pub const EPOCH_STATES: &[State] = &[
+pub const ENSEMBLE_STATES: &[State] = &[
     State {
         name: "several epochs",
         make: |subject, root| run_epochs(subject, root, 3),
@@ -276,11 +276,11 @@ pub const EPOCH_STATES: &[State] = &[
 ];
 
 /// Runs a server on the directory, lets `work` use it, and kills it.
-fn run_and_kill(subject: Subject, root: &Path, options: &Options, work: fn(&mut Conversation)) {
+fn run_and_kill(subject: Subject, root: &Path, options: &Options, work: fn(&mut ScriptRunner)) {
     let mut server = Server::start_in(subject, options, root);
-    let mut client = Conversation::begin(server.address());
+    let mut client = ScriptRunner::begin(server.address());
     work(&mut client);
-    assert!(!client.is_lost(), "the server stopped answering:\n{}", server.log_tail());
+    assert!(!client.is_unresponsive(), "the server stopped answering:\n{}", server.log_tail());
     server.kill();
 }
 
@@ -309,7 +309,7 @@ fn populate_and_kill(subject: Subject, root: &Path, options: &Options) {
 /// This state keeps the default preallocation.
 fn populate_and_stop(subject: Subject, root: &Path) {
     let mut server = Server::start_in(subject, &with_ttl_nodes(), root);
-    populate(&mut Conversation::begin(server.address()));
+    populate(&mut ScriptRunner::begin(server.address()));
     server.terminate();
 }
 
@@ -447,19 +447,19 @@ fn run_epochs(subject: Subject, root: &Path, count: usize) {
 }
 
 /// Creates nodes of every kind, some by a session that does not end.
-pub fn populate(client: &mut Conversation) {
+pub fn populate(client: &mut ScriptRunner) {
     client.connect("a");
-    client.become_super("a");
+    client.add_superuser_auth("a");
     client.connect("u");
-    client.ask_as("u", -4, &request::auth("digest", b"u:p"));
-    let existing = client.ask("a", &request::read(op::CHILDREN, "/", false));
+    client.call_with_xid("u", -4, &request::auth("digest", b"u:p"));
+    let existing = client.call("a", &request::read(op::CHILDREN, "/", false));
     let count = existing
         .and_then(|reply| {
             Reader::new(&reply.frame[16..]).strings().ok().flatten().map(|list| list.len())
         })
         .unwrap_or_default();
     let root = format!("/run{count}");
-    client.ask("a", &request::create(&root, "root"));
+    client.call("a", &request::create(&root, "root"));
     let path = |name: &str| format!("{root}/{name}");
     let mut requests = Vec::new();
     for index in 0..30 {
@@ -507,33 +507,33 @@ pub fn populate(client: &mut Conversation) {
         request::multi(op::MULTI, &[]),
     ]);
     client.pipeline("a", &requests);
-    client.ask("u", &request::create_flags(&path("of-u"), 1));
+    client.call("u", &request::create_flags(&path("of-u"), 1));
     client.connect("gone");
-    client.ask("gone", &request::create_flags(&path("of-gone"), 1));
-    client.ask("gone", &request::bare(op::CLOSE_SESSION));
-    client.ask("a", &request::create(&format!("/zookeeper/quota{root}"), ""));
-    client.ask(
+    client.call("gone", &request::create_flags(&path("of-gone"), 1));
+    client.call("gone", &request::without_body(op::CLOSE_SESSION));
+    client.call("a", &request::create(&format!("/zookeeper/quota{root}"), ""));
+    client.call(
         "a",
         &request::create(
             &format!("/zookeeper/quota{root}/zookeeper_limits"),
             "count=1000,bytes=-1",
         ),
     );
-    client.ask(
+    client.call(
         "a",
         &request::create(&format!("/zookeeper/quota{root}/zookeeper_stats"), "count=0,bytes=0"),
     );
-    client.ask("a", &request::create(&path("after-quota"), "12345"));
+    client.call("a", &request::create(&path("after-quota"), "12345"));
     client.disconnect("u");
     client.disconnect("a");
 }
 
-fn create_large_tree(client: &mut Conversation) {
+fn create_large_tree(client: &mut ScriptRunner) {
     client.connect("a");
     let deep: Vec<Request> =
         (1..60).map(|depth| request::create(&"/d".repeat(depth), "deep")).collect();
     client.pipeline("a", &deep);
-    client.ask("a", &request::create("/wide", ""));
+    client.call("a", &request::create("/wide", ""));
     for block in 0..20 {
         let names = (0..500).map(|index| {
             request::create(&format!("/wide/node-{block}-{index}"), "some data of a usual length")
@@ -541,7 +541,7 @@ fn create_large_tree(client: &mut Conversation) {
         client.pipeline("a", &names.collect::<Vec<_>>());
     }
     for index in 0..8 {
-        client.ask(
+        client.call(
             "a",
             &request::create_as(
                 op::CREATE,
@@ -556,14 +556,14 @@ fn create_large_tree(client: &mut Conversation) {
 }
 
 /// Sends writes with truncated records, which leave unusual entries in a Java log.
-fn send_undecodable_writes(client: &mut Conversation) {
+fn send_undecodable_writes(client: &mut ScriptRunner) {
     populate(client);
     client.connect("a");
     for code in [op::CREATE, op::DELETE, op::SET_DATA, op::SET_ACL, op::MULTI, op::CREATE_TTL] {
-        client.ask("a", &request::create_flags("/odd-", 2));
-        client.ask("a", &Request::raw(code, "cut", crate::wire::Writer::new().int(100)));
-        client.ask("a", &Request::raw(code, "cut", crate::wire::Writer::new().int(100)));
-        client.ask("a", &request::create_flags("/odd-", 2));
+        client.call("a", &request::create_flags("/odd-", 2));
+        client.call("a", &Request::raw(code, "cut", crate::wire::Writer::new().int(100)));
+        client.call("a", &Request::raw(code, "cut", crate::wire::Writer::new().int(100)));
+        client.call("a", &request::create_flags("/odd-", 2));
     }
     client.disconnect("a");
 }
@@ -577,7 +577,7 @@ pub fn dump(address: SocketAddr) -> Vec<String> {
     assert_eq!(ephemerals.body(), [0; 4], "a new session owns ephemerals");
     let mut lines = Vec::new();
     dump_subtrees(&mut client, &["/".to_owned()], &mut lines);
-    let _ = client.try_call(&request::bare(op::CLOSE_SESSION));
+    let _ = client.try_call(&request::without_body(op::CLOSE_SESSION));
     lines
 }
 
@@ -596,7 +596,7 @@ fn dump_subtrees(client: &mut Client, paths: &[String], lines: &mut Vec<String>)
             let path = &batch[index / 3];
             // Clears the xid and the zxid, which depend on the session.
             reply.payload[..12].fill(0);
-            let text = render_reply(reply.op, &reply.payload, &Names::identity());
+            let text = render_reply(reply.op, &reply.payload, &Masks::identity());
             lines.push(format!("{path}: {text}"));
             if reply.op == op::CHILDREN2 && reply.is_ok() {
                 let parent = path.trim_end_matches('/');
@@ -620,7 +620,7 @@ pub enum StartOutcome {
 /// Starts a server on the directory and reads its tree. The text is the log's end after a refusal.
 pub fn read(subject: Subject, options: &Options, root: &Path) -> (StartOutcome, String) {
     let mut server = Server::spawn_in(subject, options, root);
-    match server.wait_until_serving_or_ended() {
+    match server.wait_until_serving_or_exited() {
         Some(status) => (StartOutcome::Refused(status.code()), server.log_tail()),
         None => (StartOutcome::Tree(dump(server.address())), String::new()),
     }

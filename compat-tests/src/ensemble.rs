@@ -18,8 +18,8 @@ use oxkeeper_testkit::{Rng, Wait, launcher, seed};
 pub use self::logs::{
     LogPositions, Synchronisation, received_synchronisations, sent_synchronisations,
 };
-pub use self::plan::{Plan, Site};
-pub use self::trees::{Tree, difference, tree_of};
+pub use self::plan::{MemberHosts, Plan};
+pub use self::trees::{Tree, difference, read_tree};
 use crate::subject::{
     Server, Subject, TemporaryDirectory, copy_directory, four_letter, target_directory,
 };
@@ -39,7 +39,7 @@ pub struct Member {
 pub struct Ensemble {
     pub plan: Plan,
     pub members: Vec<Member>,
-    site: Site,
+    site: MemberHosts,
     directory: TemporaryDirectory,
     name: String,
 }
@@ -47,11 +47,11 @@ pub struct Ensemble {
 impl Ensemble {
     /// Writes the members' configurations and starts none of them.
     pub fn new(name: &str, plan: &Plan) -> Ensemble {
-        Ensemble::at(name, plan, Site::loopback(plan.voters.len() + plan.observers.len()))
+        Ensemble::at(name, plan, MemberHosts::loopback(plan.voters.len() + plan.observers.len()))
     }
 
     /// As [`Ensemble::new`], with given addresses.
-    pub fn at(name: &str, plan: &Plan, site: Site) -> Ensemble {
+    pub fn at(name: &str, plan: &Plan, site: MemberHosts) -> Ensemble {
         let directory = TemporaryDirectory::new();
         let mut ensemble = Ensemble {
             plan: plan.clone(),
@@ -142,7 +142,7 @@ impl Ensemble {
     ///
     /// # Panics
     /// If another one leads.
-    pub fn start_led_by(&mut self, leader: usize) {
+    pub fn start_with_leader(&mut self, leader: usize) {
         let helpers = self.plan.voters.len() / 2;
         assert!(
             leader >= helpers,
@@ -193,7 +193,7 @@ impl Ensemble {
 
     /// Replaces a stopped member's binary: another server takes over its directory, zoo.cfg and
     /// addresses.
-    pub fn replace_program(&mut self, index: usize, subject: Subject) {
+    pub fn replace_binary(&mut self, index: usize, subject: Subject) {
         assert!(!self.is_running(index), "server {} runs", index + 1);
         self.members[index].server.subject = subject;
         let voters = self.plan.voters.len();
@@ -264,7 +264,7 @@ impl Ensemble {
     pub fn wait_until_serving(&mut self, index: usize) {
         let serves = POLL.holds(|| {
             let server = &mut self.members[index].server;
-            if let Some(status) = server.ended() {
+            if let Some(status) = server.exit_status() {
                 panic!("server {} exited with {status}:\n{}", index + 1, server.log_tail());
             }
             self.mode(index).is_some()
@@ -294,7 +294,7 @@ impl Ensemble {
     }
 
     /// Returns the values of `mntr` by key, without the prefix `zk_`.
-    pub fn monitor(&self, index: usize) -> BTreeMap<String, String> {
+    pub fn mntr(&self, index: usize) -> BTreeMap<String, String> {
         let text = four_letter(self.address(index), b"mntr").unwrap_or_default();
         let pair = |line: &str| {
             line.strip_prefix("zk_")?
@@ -349,7 +349,7 @@ impl Drop for Ensemble {
 ///
 /// # Panics
 /// If the variable has another value.
-pub fn ours() -> Subject {
+pub fn server_under_test() -> Subject {
     match std::env::var("OXKEEPER_ENSEMBLE_SUBJECT").as_deref() {
         Err(_) | Ok("oxkeeper") => Subject::Oxkeeper,
         Ok("java380") => Subject::Java38,

@@ -3,7 +3,7 @@
 
 /// What to compare of a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shape {
+pub enum ComparisonMode {
     /// Everything.
     Exact,
     /// Everything except numbers, which become `#`: counters, times and latencies.
@@ -17,25 +17,25 @@ pub enum Shape {
 }
 
 /// All commands, with what is compared.
-pub const WORDS: &[(&str, Shape)] = &[
-    ("ruok", Shape::Exact),
-    ("isro", Shape::Exact),
-    ("gtmk", Shape::Exact),
-    ("srvr", Shape::Numbers),
-    ("stat", Shape::NumbersSorted),
-    ("conf", Shape::Numbers),
-    ("cons", Shape::NumbersSorted),
-    ("dump", Shape::NumbersSorted),
-    ("dirs", Shape::Numbers),
-    ("envi", Shape::Keys),
-    ("hash", Shape::Numbers),
-    ("mntr", Shape::KeysSorted),
-    ("wchs", Shape::Exact),
-    ("wchp", Shape::NumbersSorted),
-    ("wchc", Shape::NumbersSorted),
-    ("srst", Shape::Exact),
-    ("crst", Shape::Exact),
-    ("telnet close", Shape::Exact),
+pub const COMMANDS: &[(&str, ComparisonMode)] = &[
+    ("ruok", ComparisonMode::Exact),
+    ("isro", ComparisonMode::Exact),
+    ("gtmk", ComparisonMode::Exact),
+    ("srvr", ComparisonMode::Numbers),
+    ("stat", ComparisonMode::NumbersSorted),
+    ("conf", ComparisonMode::Numbers),
+    ("cons", ComparisonMode::NumbersSorted),
+    ("dump", ComparisonMode::NumbersSorted),
+    ("dirs", ComparisonMode::Numbers),
+    ("envi", ComparisonMode::Keys),
+    ("hash", ComparisonMode::Numbers),
+    ("mntr", ComparisonMode::KeysSorted),
+    ("wchs", ComparisonMode::Exact),
+    ("wchp", ComparisonMode::NumbersSorted),
+    ("wchc", ComparisonMode::NumbersSorted),
+    ("srst", ComparisonMode::Exact),
+    ("crst", ComparisonMode::Exact),
+    ("telnet close", ComparisonMode::Exact),
 ];
 
 /// Returns whether the reference lacks a metric, which is named without `zk_`: it is one of our
@@ -54,21 +54,21 @@ pub fn bytes(command: &str) -> Vec<u8> {
 }
 
 /// Returns the lines of a reply that must be equal.
-pub fn normalized(shape: Shape, text: &str) -> Vec<String> {
+pub fn normalized(shape: ComparisonMode, text: &str) -> Vec<String> {
     let mut lines: Vec<String> = text.split('\n').map(str::to_owned).collect();
     match shape {
-        Shape::Exact => {}
-        Shape::Numbers | Shape::NumbersSorted => {
+        ComparisonMode::Exact => {}
+        ComparisonMode::Numbers | ComparisonMode::NumbersSorted => {
             lines.iter_mut().for_each(|line| *line = without_numbers(line))
         }
-        Shape::Keys | Shape::KeysSorted => {
+        ComparisonMode::Keys | ComparisonMode::KeysSorted => {
             lines.retain(|line| !line.strip_prefix("zk_").is_some_and(is_added_metric));
             for line in &mut lines {
                 *line = key(line);
             }
         }
     }
-    if matches!(shape, Shape::NumbersSorted | Shape::KeysSorted) {
+    if matches!(shape, ComparisonMode::NumbersSorted | ComparisonMode::KeysSorted) {
         lines.sort();
         // The number of expiry buckets depends on when the sessions were opened.
         lines.dedup_by(|one, other| one == other && one.ends_with(" expire at (date)"));
@@ -131,15 +131,15 @@ fn version_line(line: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Shape, normalized};
+    use super::{ComparisonMode, normalized};
 
     #[test]
     fn numbers_are_masked_and_nothing_else() {
         let line = " /127.0.0.1:51036[0](queued=0,recved=1,sid=0x10ab,lop=GETD,avglat=0.5)";
         let masked = " /#:#[#](queued=#,recved=#,sid=0x#,lop=GETD,avglat=#)";
-        assert_eq!(normalized(Shape::Numbers, line), [masked]);
+        assert_eq!(normalized(ComparisonMode::Numbers, line), [masked]);
         assert_eq!(
-            normalized(Shape::Keys, "a=b\nzk_x\t1\nzk_oxkeeper_x\t1\nEnvironment:"),
+            normalized(ComparisonMode::Keys, "a=b\nzk_x\t1\nzk_oxkeeper_x\t1\nEnvironment:"),
             ["a=", "zk_x\t", "Environment:"]
         );
     }

@@ -12,7 +12,7 @@ use oxkeeper_testkit::manual::Page;
 
 use crate::ensemble::Ensemble;
 use crate::subject::{
-    Subject, TemporaryDirectory, class_path, four_letter, oxkeeper_program, workspace,
+    Subject, TemporaryDirectory, class_path, four_letter, oxkeeper_binary, workspace,
 };
 use crate::tools::{Outcome, run};
 
@@ -60,7 +60,7 @@ impl Drop for Machine {
 }
 
 /// Members with ZooKeeper and Oxkeeper installed side by side.
-pub struct Site {
+pub struct Deployment {
     pub members: Vec<Machine>,
     /// Holds the installations `old` and `new`.
     directory: TemporaryDirectory,
@@ -68,9 +68,9 @@ pub struct Site {
     pub version: &'static str,
 }
 
-impl Site {
+impl Deployment {
     /// Starts ZooKeeper on the members of a stopped ensemble, and waits until all serve.
-    pub fn start(ensemble: &Ensemble) -> Site {
+    pub fn start(ensemble: &Ensemble) -> Deployment {
         let subject = ensemble.plan.voters[0];
         let version = match subject {
             Subject::Old(release) => release.line(),
@@ -80,20 +80,24 @@ impl Site {
         let directory = TemporaryDirectory::new();
         install_zookeeper(&directory.path.join("old/bin"), subject);
         install_oxkeeper(&directory.path.join("new/bin"));
-        let mut site = Site { members: Vec::new(), directory, version };
+        let mut deployment = Deployment { members: Vec::new(), directory, version };
         for server in ensemble.members.iter().map(|member| &member.server) {
             let flags =
                 server.options.properties.iter().map(|(key, value)| format!("-D{key}={value}"));
             let text = format!("SERVER_JVMFLAGS='{}'\n", flags.collect::<Vec<_>>().join(" "));
             fs::write(server.directory.join("java.env"), text).expect("java.env");
-            site.members
+            deployment
+                .members
                 .push(Machine { directory: server.directory.clone(), address: server.address() });
         }
-        for member in &site.members {
-            site.follow(member, r#""$OLD/bin/zkServer.sh" start"#);
+        for member in &deployment.members {
+            deployment.follow(member, r#""$OLD/bin/zkServer.sh" start"#);
         }
-        site.follow(&site.members[0], r#"until oxkeeper status "$ENSEMBLE"; do sleep 1; done"#);
-        site
+        deployment.follow(
+            &deployment.members[0],
+            r#"until oxkeeper status "$ENSEMBLE"; do sleep 1; done"#,
+        );
+        deployment
     }
 
     /// Follows a section on each member, the leader last, and calls `between` after each.
@@ -178,5 +182,5 @@ fn install_oxkeeper(bin: &Path) {
     for script in ["zkServer.sh", "zkEnv.sh"] {
         symlink(workspace().join("packaging/bin").join(script), bin.join(script)).expect("a link");
     }
-    symlink(oxkeeper_program(), bin.join("oxkeeper")).expect("a link");
+    symlink(oxkeeper_binary(), bin.join("oxkeeper")).expect("a link");
 }

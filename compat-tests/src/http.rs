@@ -6,14 +6,14 @@ use std::time::Duration;
 
 /// A response.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct Response {
     pub status: u16,
     /// Header fields, with names in lower case.
     pub fields: Vec<(String, String)>,
     pub body: Vec<u8>,
 }
 
-impl Answer {
+impl Response {
     /// Returns a header field, whose name must be in lower case.
     pub fn field(&self, name: &str) -> Option<&str> {
         self.fields.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
@@ -28,13 +28,13 @@ impl Answer {
 ///
 /// # Errors
 /// Errors of the socket, or an invalid response.
-pub fn ask(
+pub fn call(
     port: u16,
     method: &str,
     target: &str,
     fields: &[(&str, &str)],
     body: &[u8],
-) -> io::Result<Answer> {
+) -> io::Result<Response> {
     let mut request =
         format!("{method} {target} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n");
     for (name, value) in fields {
@@ -52,9 +52,9 @@ pub fn ask(
 /// Sends a GET request to 127.0.0.1.
 ///
 /// # Errors
-/// As [`ask`].
-pub fn get(port: u16, target: &str) -> io::Result<Answer> {
-    ask(port, "GET", target, &[], &[])
+/// As [`call`].
+pub fn get(port: u16, target: &str) -> io::Result<Response> {
+    call(port, "GET", target, &[], &[])
 }
 
 /// Sends bytes and reads until the server closes.
@@ -68,8 +68,8 @@ pub fn exchange(port: u16, bytes: &[u8]) -> io::Result<Vec<u8>> {
 /// Sends a GET request to any address.
 ///
 /// # Errors
-/// As [`ask`].
-pub fn get_at(address: SocketAddr, target: &str) -> io::Result<Answer> {
+/// As [`call`].
+pub fn get_at(address: SocketAddr, target: &str) -> io::Result<Response> {
     parse(&exchange_at(
         address,
         format!("GET {target} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").as_bytes(),
@@ -93,7 +93,7 @@ pub fn exchange_at(address: SocketAddr, bytes: &[u8]) -> io::Result<Vec<u8>> {
 ///
 /// # Errors
 /// If the bytes are not an HTTP response.
-pub fn parse(bytes: &[u8]) -> io::Result<Answer> {
+pub fn parse(bytes: &[u8]) -> io::Result<Response> {
     let invalid = || {
         io::Error::new(
             io::ErrorKind::InvalidData,
@@ -130,5 +130,5 @@ pub fn parse(bytes: &[u8]) -> io::Result<Answer> {
             rest = rest[line_end + 4 + size..].to_vec();
         }
     }
-    Ok(Answer { status, fields, body })
+    Ok(Response { status, fields, body })
 }

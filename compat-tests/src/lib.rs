@@ -2,12 +2,12 @@
 //!
 //! The reference is a running Apache ZooKeeper 3.9.6; no recorded transcript is used. A test sends
 //! both servers the same raw bytes (`wire`, `connection`), renders the replies as a transcript
-//! (`conversation`), masks the values listed in `mask`, and compares. `scripts` has the
+//! (`script_runner`), masks the values listed in `mask`, and compares. `scripts` has the
 //! hand-written cases, `random` the generated ones, `directory` the data directories. Tests that
 //! check single replies use `client`.
 //!
 //! Ensembles mix ZooKeeper and Oxkeeper: `ensemble` starts, stops and replaces members,
-//! `chronicle` runs a load and records every reply, `verdict` checks the recorded history with
+//! `recorded_load` runs a load and records every reply, `consistency` checks the recorded history with
 //! `porcupine`, and `network` cuts links between members.
 
 #![forbid(unsafe_code)]
@@ -15,11 +15,10 @@
 pub mod background;
 pub mod c_library;
 mod cases;
-pub mod chronicle;
 pub mod client;
 pub mod client_security;
 pub mod connection;
-pub mod conversation;
+pub mod consistency;
 pub mod directory;
 pub mod ensemble;
 pub mod faults;
@@ -34,14 +33,15 @@ pub mod once_map;
 pub mod porcupine;
 pub mod quorum_security;
 pub mod random;
+pub mod recorded_load;
 pub mod released;
 pub mod reload;
+pub mod script_runner;
 pub mod scripts;
 mod shared_classes;
 pub mod small_disk;
 pub mod subject;
 pub mod tools;
-pub mod verdict;
 mod waking_main;
 pub mod wire;
 pub mod writer;

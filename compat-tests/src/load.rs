@@ -248,7 +248,7 @@ impl Worker {
                 op::MULTI,
                 &parts.iter().map(|part| self.request(part)).collect::<Vec<_>>(),
             ),
-            Op::CloseSession => request::bare(op::CLOSE_SESSION),
+            Op::CloseSession => request::without_body(op::CLOSE_SESSION),
         }
     }
 
@@ -471,7 +471,7 @@ fn stat(reader: &mut Reader) -> Stat {
         reader.int()?;
         let owner = reader.long()?;
         reader.take(16)?;
-        Ok::<_, crate::wire::Short>(Stat { mzxid, version, cversion, owner })
+        Ok::<_, crate::wire::Truncated>(Stat { mzxid, version, cversion, owner })
     };
     read().expect("a Stat")
 }
@@ -629,7 +629,7 @@ impl Load {
     pub fn verify(&mut self, address: SocketAddr) {
         let mut reader = Client::connect(address);
         self.verify_with(&mut reader);
-        reader.send(&request::bare(op::CLOSE_SESSION));
+        reader.send(&request::without_body(op::CLOSE_SESSION));
     }
 
     /// As [`Load::verify`], with an open session.

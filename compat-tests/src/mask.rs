@@ -10,7 +10,7 @@
 //!    all later scripts with it. Within a script each is compared exactly.
 //! 5. Unordered vectors (ephemerals, identities, more than 1,024 children): sorted (`wire`).
 //! 6. Events of one closeSession transaction: sorted among themselves, since Java deletes
-//!    ephemerals in the order of a hash set (`conversation`).
+//!    ephemerals in the order of a hash set (`script_runner`).
 //! 7. The text of four-letter commands: values by `four_letter`.
 
 use std::collections::HashMap;
@@ -22,26 +22,26 @@ static STARTED_MS: LazyLock<i64> = LazyLock::new(wall_clock_ms);
 
 /// Replacements for values that differ between servers.
 #[derive(Clone, Default)]
-pub struct Names {
+pub struct Masks {
     base_zxid: i64,
     sessions: HashMap<i64, String>,
     raw: bool,
 }
 
-impl Names {
+impl Masks {
     /// Masks zxids relative to the one at which the script began.
-    pub fn new(base_zxid: i64) -> Names {
+    pub fn new(base_zxid: i64) -> Masks {
         LazyLock::force(&STARTED_MS);
-        Names { base_zxid, sessions: HashMap::new(), raw: false }
+        Masks { base_zxid, sessions: HashMap::new(), raw: false }
     }
 
     /// Masks nothing: for two servers that read the same directory.
-    pub fn identity() -> Names {
-        Names { raw: true, ..Names::default() }
+    pub fn identity() -> Masks {
+        Masks { raw: true, ..Masks::default() }
     }
 
     /// Sets the zxid to count from.
-    pub fn set_base(&mut self, base_zxid: i64) {
+    pub fn set_base_zxid(&mut self, base_zxid: i64) {
         self.base_zxid = base_zxid;
     }
 

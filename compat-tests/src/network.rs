@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use oxkeeper_testkit::ChildGuard;
 
-use crate::ensemble::Site;
+use crate::ensemble::MemberHosts;
 use crate::subject::workspace;
 
 /// Second octets of the subnets of 10.0.0.0/8 that networks use.
@@ -145,9 +145,9 @@ impl Network {
     }
 
     /// Addresses and namespaces of the members.
-    pub fn site(&self) -> Site {
+    pub fn site(&self) -> MemberHosts {
         let members = 0..self.members;
-        Site {
+        MemberHosts {
             hosts: members.clone().map(|index| self.host(index)).collect(),
             namespaces: members.map(|index| Some(self.namespace(index))).collect(),
         }
@@ -161,7 +161,7 @@ impl Network {
     }
 
     /// Cuts these links and restores all others.
-    pub fn cut_only(&mut self, wanted: &BTreeSet<(usize, usize)>) {
+    pub fn set_blocked_links(&mut self, wanted: &BTreeSet<(usize, usize)>) {
         for link in Network::links(self.members) {
             match (self.cut.contains(&link), wanted.contains(&link)) {
                 (false, true) => self.rule("add", link),
@@ -176,7 +176,7 @@ impl Network {
     ///
     /// # Panics
     /// If it drops packets already.
-    pub fn lose_packets(&mut self, percent: u32) {
+    pub fn set_packet_loss(&mut self, percent: u32) {
         assert!(!self.is_filtering, "it drops packets");
         let clients = format!("10.{}.0.0/24", self.net);
         let chance = format!("-m statistic --mode random --probability 0.{percent:02}");
@@ -299,7 +299,7 @@ impl Network {
 
     /// Restores all links, their speed and all packets.
     pub fn heal(&mut self) {
-        self.cut_only(&BTreeSet::new());
+        self.set_blocked_links(&BTreeSet::new());
         if self.is_filtering {
             self.filter("-F FORWARD");
             self.is_filtering = false;

@@ -6,22 +6,22 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::chronicle::{Action, Event, History, Op, Outcome, Stat};
+use crate::consistency::SyncGuarantee;
+use crate::recorded_load::{Action, Event, History, Op, Outcome, Stat};
 use crate::subject::{target_directory, workspace};
 use crate::tools;
-use crate::verdict::Syncs;
 
 /// Describes each register whose history is not linearizable. No request spans two registers, so
 /// they can be checked separately.
 ///
 /// # Panics
 /// If the checker is missing, or exits without a verdict.
-pub fn check(history: &History, syncs: Syncs) -> Vec<String> {
+pub fn check(history: &History, syncs: SyncGuarantee) -> Vec<String> {
     let checker = target_directory().join("porcupine");
     assert!(checker.exists(), "{checker:?} is missing: run `cargo xtask prerequisites porcupine`");
     let is_linearizable = |event: &&Event| match event.action {
         Action::Write { .. } => true,
-        Action::Read { is_synced } => is_synced && syncs == Syncs::Linearizable,
+        Action::Read { is_synced } => is_synced && syncs == SyncGuarantee::Linearizable,
     };
     let check_register = |register| {
         let events: Value = history.of(register).filter(is_linearizable).map(encode).collect();

@@ -12,14 +12,14 @@ pub const KEYTAB: &str = "members.keytab";
 
 /// How members protect their links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Protection {
+pub enum QuorumSecurity {
     Tls,
     Digest,
     TlsAndDigest,
     Kerberos,
 }
 
-impl Protection {
+impl QuorumSecurity {
     pub fn has_tls(self) -> bool {
         matches!(self, Self::Tls | Self::TlsAndDigest)
     }
@@ -31,7 +31,7 @@ impl Protection {
             lines.push(("sslQuorum", "true"));
         }
         if self != Self::Tls {
-            lines.extend(LOGIN.map(|name| (name, "true")));
+            lines.extend(SASL_OPTIONS.map(|name| (name, "true")));
         }
         if self == Self::Kerberos {
             lines.push(("quorum.auth.kerberos.servicePrincipal", "zkquorum/_HOST"));
@@ -41,7 +41,7 @@ impl Protection {
 }
 
 /// The options of SASL between servers, in the order in which they are switched on.
-pub const LOGIN: [&str; 3] =
+pub const SASL_OPTIONS: [&str; 3] =
     ["quorum.auth.enableSasl", "quorum.auth.learnerRequireSasl", "quorum.auth.serverRequireSasl"];
 
 /// The files and the KDC of one ensemble.
@@ -58,10 +58,10 @@ fn run(command: &mut Command) {
 impl Secrets {
     /// Prepares an ensemble whose members have everything that the setting needs. Nothing is
     /// switched on.
-    pub fn prepare(name: &str, plan: Plan, protection: Protection) -> (Ensemble, Secrets) {
+    pub fn prepare(name: &str, plan: Plan, security: QuorumSecurity) -> (Ensemble, Secrets) {
         let secrets = Secrets {
             directory: TemporaryDirectory::new(),
-            kdc: (protection == Protection::Kerberos).then(Kdc::start),
+            kdc: (security == QuorumSecurity::Kerberos).then(Kdc::start),
         };
         let members = plan.voters.len() + plan.observers.len();
         // A JVM that has just started needs seconds for its first handshake, and more on a busy
@@ -69,7 +69,7 @@ impl Secrets {
         let mut plan = plan.line("fips-mode", "false").line("quorumCnxnTimeoutMs", "60000");
         for index in 0..members {
             let store = secrets.path(&format!("member{}.pem", index + 1));
-            plan = plan.own_line(index, "ssl.quorum.keyStore.location", &store);
+            plan = plan.member_line(index, "ssl.quorum.keyStore.location", &store);
         }
         plan = plan.line("ssl.quorum.trustStore.location", &secrets.path("ca.pem"));
         if secrets.kdc.is_some() {
@@ -77,18 +77,22 @@ impl Secrets {
                 plan.options.property("java.security.krb5.conf", &secrets.kdc_path("krb5.conf"));
         }
         let ensemble = Ensemble::new(name, &plan);
-        if protection.has_tls() {
-            secrets.make_authority("ca");
+        if security.has_tls() {
+            secrets.make_ca("ca");
             for index in 0..members {
                 let host = ensemble.address(index).ip().to_string();
-                secrets.make_key_store("ca", &format!("member{}", index + 1), &names_of(&host));
+                secrets.make_key_store(
+                    "ca",
+                    &format!("member{}", index + 1),
+                    &subject_alt_names(&host),
+                );
             }
         }
         for index in 0..members {
             let path = secrets.path(&format!("jaas{}.conf", index + 1));
             let host = ensemble.address(index).ip().to_string();
             let text = match &secrets.kdc {
-                None => digest_login("mypassword"),
+                None => digest_jaas_config("mypassword"),
                 Some(kdc) => {
                     kdc.add_principal(&format!("zkquorum/{host}"), KEYTAB);
                     let module = kdc.module(&format!("zkquorum/{host}"), KEYTAB);
@@ -106,7 +110,7 @@ impl Secrets {
         const FILE: &str = "java.security.auth.login.config";
         let server = &mut ensemble.members[index].server;
         server.options.lines.push((key.to_owned(), value.to_owned()));
-        if key == LOGIN[0] {
+        if key == SASL_OPTIONS[0] {
             server.options.properties.retain(|(name, _)| name != FILE);
             let path = self.path(&format!("jaas{}.conf", index + 1));
             server.options.properties.extend((value == "true").then(|| (FILE.to_owned(), path)));
@@ -115,9 +119,9 @@ impl Secrets {
     }
 
     /// Makes the setting mandatory for all members.
-    pub fn protect(&self, ensemble: &mut Ensemble, protection: Protection) {
+    pub fn require_security(&self, ensemble: &mut Ensemble, security: QuorumSecurity) {
         for index in ensemble.all_members() {
-            for line in protection.lines() {
+            for line in security.lines() {
                 self.set(ensemble, index, line);
             }
         }
@@ -133,7 +137,7 @@ impl Secrets {
     }
 
     /// Makes a CA with the file `<name>.pem`.
-    pub fn make_authority(&self, name: &str) {
+    pub fn make_ca(&self, name: &str) {
         let key = self.path(&format!("{name}.key"));
         let certificate = self.path(&format!("{name}.pem"));
         run(openssl()
@@ -193,12 +197,12 @@ impl Secrets {
 
 /// Returns the alternative names of a member's certificate: its address, and that from which
 /// connections on loopback come.
-pub fn names_of(host: &str) -> String {
+pub fn subject_alt_names(host: &str) -> String {
     format!("IP:{host},IP:127.0.0.1")
 }
 
 /// Returns a JAAS file with a user for DIGEST-MD5.
-pub fn digest_login(password: &str) -> String {
+pub fn digest_jaas_config(password: &str) -> String {
     let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";
     format!(
         "QuorumServer {{ {module} user_test=\"{password}\"; }};\nQuorumLearner {{ {module} \

@@ -19,9 +19,9 @@ use std::net::SocketAddr;
 
 use oxkeeper_testkit::{Rng, TIMEOUT};
 
-use crate::connection::{Connect, Connected, Connection};
+use crate::connection::{ConnectRequest, ConnectResponse, Connection};
 use crate::ensemble::POLL;
-use crate::mask::{Names, session_password};
+use crate::mask::{Masks, session_password};
 use crate::subject::{Server, Subject};
 use crate::wire::{
     self, Acl, Request, acl, multi_errors, op, op_name, open, render_reply, request,
@@ -213,7 +213,7 @@ fn any(random: &mut Rng) -> Request {
         14 => request::path(op::EPHEMERALS, ["/", "/r/a", "/r/b/", ""][random.usize(..4)]),
         15 => request::path(op::ALL_CHILDREN_NUMBER, &path(random)),
         16 => request::path(op::SYNC, &path(random)),
-        17 => request::bare(op::WHO_AM_I),
+        17 => request::without_body(op::WHO_AM_I),
         18 => request::read(op::DATA, "/zookeeper/quota/r/zookeeper_stats", watch),
         _ => request::ping(),
     }
@@ -320,8 +320,8 @@ fn directed() -> Vec<Vec<Request>> {
             (6, request::ping()),
         ] {
             let remove = request::watches(op::REMOVE_WATCHES, "/t/full", 3);
-            let ask = request::watches(code, "/t/full", kind);
-            all.push(vec![remove.clone(), ask.clone(), arm, ask, remove]);
+            let call = request::watches(code, "/t/full", kind);
+            all.push(vec![remove.clone(), call.clone(), arm, call, remove]);
         }
     }
     all
@@ -375,7 +375,7 @@ struct Line {
 struct ServerState {
     address: SocketAddr,
     is_java: bool,
-    names: Names,
+    names: Masks,
     connections: Vec<Option<Connection>>,
     sessions: Vec<i64>,
     /// Sessions opened so far on each connection.
@@ -397,7 +397,7 @@ impl ServerState {
         ServerState {
             address: server.address(),
             is_java: server.subject != Subject::Oxkeeper,
-            names: Names::new(0),
+            names: Masks::new(0),
             connections: (0..CONNECTIONS).map(|_| None).collect(),
             sessions: vec![0; CONNECTIONS],
             generation: vec![0; CONNECTIONS],
@@ -407,13 +407,13 @@ impl ServerState {
         }
     }
 
-    fn connect(&mut self, at: usize, connect: &Connect) -> Result<Connected, Failure> {
+    fn connect(&mut self, at: usize, connect: &ConnectRequest) -> Result<ConnectResponse, Failure> {
         let mut connection = Connection::open(self.address).map_err(|error| error.to_string())?;
         connection.send(&connect.frame());
         let payload =
             connection.receive(TIMEOUT).map_err(|failure| format!("connect: {failure:?}"))?;
         let connected =
-            Connected::parse(&payload).map_err(|short| format!("connect: {short:?}"))?;
+            ConnectResponse::parse(&payload).map_err(|short| format!("connect: {short:?}"))?;
         self.connections[at] = Some(connection);
         self.next_xid[at] = 1;
         Ok(connected)
@@ -441,7 +441,7 @@ impl ServerState {
         }
     }
 
-    fn ask(&mut self, at: usize, request: &Request) -> Result<Vec<u8>, Failure> {
+    fn call(&mut self, at: usize, request: &Request) -> Result<Vec<u8>, Failure> {
         let xid = if request.op == op::PING { -2 } else { self.next_xid[at] };
         self.next_xid[at] += 1;
         self.connections[at].as_mut().ok_or("no connection")?.send(&request.frame(xid));
@@ -465,11 +465,13 @@ impl ServerState {
     fn serial(&mut self, what: &SerialStep) -> Result<Option<Vec<u8>>, Failure> {
         match what.clone() {
             SerialStep::Call { connection, request } => {
-                return self.ask(connection, &request).map(Some);
+                return self.call(connection, &request).map(Some);
             }
             SerialStep::OpenSession { connection, timeout_ms } => {
-                let connected =
-                    self.connect(connection, &Connect { timeout_ms, ..Connect::default() })?;
+                let connected = self.connect(
+                    connection,
+                    &ConnectRequest { timeout_ms, ..ConnectRequest::default() },
+                )?;
                 self.generation[connection] += 1;
                 self.sessions[connection] = connected.session;
                 let name = format!("session-{connection}.{}", self.generation[connection]);
@@ -485,8 +487,10 @@ impl ServerState {
                 let session = self.sessions[connection];
                 let password = Some(session_password(session).to_vec());
                 self.connections[connection] = None;
-                let connected =
-                    self.connect(connection, &Connect { session, password, ..Connect::default() })?;
+                let connected = self.connect(
+                    connection,
+                    &ConnectRequest { session, password, ..ConnectRequest::default() },
+                )?;
                 if connected.session != session {
                     return Err(format!("session {session:x} could not be taken over"));
                 }
@@ -494,7 +498,12 @@ impl ServerState {
             SerialStep::Expire { connection } => {
                 let session = self.sessions[connection];
                 let password = Some(session_password(session).to_vec());
-                let short = Connect { session, password, timeout_ms: 1000, ..Connect::default() };
+                let short = ConnectRequest {
+                    session,
+                    password,
+                    timeout_ms: 1000,
+                    ..ConnectRequest::default()
+                };
                 let connected = self.connect(connection, &short)?;
                 if connected.session != session || connected.timeout_ms != 1000 {
                     return Err(format!("session {session:x} to let expire: {connected:?}"));
@@ -544,16 +553,16 @@ impl ServerState {
                     request::create_acl("/t/hidden", &everyone_without(17)),
                     request::create_flags("/t/ephemeral", 1),
                 ] {
-                    self.ask(superuser, &create)?;
+                    self.call(superuser, &create)?;
                 }
                 for path in ["/r", "/r/a", "/r/b", "/zookeeper/quota/r"] {
-                    self.ask(superuser, &request::create(path, ""))?;
+                    self.call(superuser, &request::create(path, ""))?;
                 }
-                self.ask(
+                self.call(
                     superuser,
                     &request::create("/zookeeper/quota/r/zookeeper_limits", "count=50,bytes=5000"),
                 )?;
-                self.ask(
+                self.call(
                     superuser,
                     &request::create("/zookeeper/quota/r/zookeeper_stats", "count=0,bytes=0"),
                 )?;
@@ -564,7 +573,7 @@ impl ServerState {
 
     fn remove_below(&mut self, path: &str) -> Result<(), Failure> {
         let superuser = CONNECTIONS - 1;
-        let frame = self.ask(superuser, &request::read(op::CHILDREN, path, false))?;
+        let frame = self.call(superuser, &request::read(op::CHILDREN, path, false))?;
         if let Ok(Some(mut children)) =
             wire::Reader::new(frame.get(16..).unwrap_or_default()).strings()
         {
@@ -573,7 +582,7 @@ impl ServerState {
                 self.remove_below(&format!("{path}/{}", String::from_utf8_lossy(child)))?;
             }
         }
-        self.ask(superuser, &request::delete(path, -1))?;
+        self.call(superuser, &request::delete(path, -1))?;
         Ok(())
     }
 
@@ -687,7 +696,7 @@ fn run_connection(
     connection: &mut Option<Connection>,
     requests: &[Request],
     first_xid: i32,
-    names: &Names,
+    names: &Masks,
 ) -> Result<Received, Failure> {
     let connection = connection.as_mut().ok_or("no connection")?;
     let mut writer = connection.writer().map_err(|error| error.to_string())?;
@@ -800,7 +809,7 @@ pub fn compare_masked(
 fn end_sessions(side: &mut ServerState, alive: &[bool]) {
     for (at, alive) in alive.iter().enumerate() {
         if *alive {
-            let _ = side.ask(at, &request::bare(op::CLOSE_SESSION));
+            let _ = side.call(at, &request::without_body(op::CLOSE_SESSION));
         }
     }
 }
@@ -845,7 +854,7 @@ impl Generator {
         let mut closing = Vec::new();
         for (connection, list) in requests.iter_mut().enumerate().take(CONNECTIONS - 1) {
             if random.chance(12) {
-                list.push(request::bare(op::CLOSE_SESSION));
+                list.push(request::without_body(op::CLOSE_SESSION));
                 self.alive[connection] = false;
                 closing.push(connection);
             }
@@ -933,7 +942,7 @@ fn concurrent_phase(
 /// Counts zxids from the current one and discards everything recorded before.
 fn rebase(side: &mut ServerState) -> Result<(), String> {
     let zxid = side.ping_all()?;
-    side.names.set_base(zxid);
+    side.names.set_base_zxid(zxid);
     side.streams.iter_mut().for_each(Vec::clear);
     Ok(())
 }
@@ -952,7 +961,7 @@ fn replay_phase(side: &mut ServerState, phase: &Phase, is_first: bool) -> Result
         rebase(side)?;
     }
     for (at, request) in &phase.order {
-        let frame = side.ask(*at, request)?;
+        let frame = side.call(*at, request)?;
         if request.op == op::CLOSE_SESSION {
             side.closes.extend(wire::reply_header(&frame).map(|header| header.zxid).ok());
             side.connections[*at] = None;

@@ -28,9 +28,9 @@ pub fn build(version: &str, commit: &str) -> PathBuf {
     let directory = target_directory().join("released").join(version);
     fs::create_dir_all(&directory).expect("a directory below target");
     let archive = directory.join("source.tar");
-    must(git().args(["archive", source, "--output"]).arg(&archive));
+    run_ok(git().args(["archive", source, "--output"]).arg(&archive));
     // The files get the time of the commit, so a second run compiles nothing.
-    must(Command::new("tar").arg("-xf").arg(&archive).current_dir(&directory));
+    run_ok(Command::new("tar").arg("-xf").arg(&archive).current_dir(&directory));
     let mut cargo = Command::new("cargo");
     cargo.args(["build", "--locked", "-p", "oxkeeper", "--target-dir", "target"]);
     for setting in [
@@ -44,12 +44,12 @@ pub fn build(version: &str, commit: &str) -> PathBuf {
     ] {
         cargo.arg("--config").arg(format!("profile.dev.{setting}"));
     }
-    must(cargo.current_dir(&directory));
+    run_ok(cargo.current_dir(&directory));
     directory.join("target/debug/oxkeeper")
 }
 
 /// Runs a command that has to succeed, and returns its output.
-pub fn must(command: &mut Command) -> String {
+pub fn run_ok(command: &mut Command) -> String {
     let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8_lossy(&output.stdout).into_owned()

@@ -4,11 +4,11 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
-use crate::subject::{Server, oxkeeper_program};
-use crate::tools::{Outcome, run_ours};
+use crate::subject::{Server, oxkeeper_binary};
+use crate::tools::{Outcome, run_oxkeeper};
 
 /// Exit code of `oxkeeper reload` if the configuration or the new binary is broken.
-pub const BROKEN: i32 = 1;
+pub const EXIT_INVALID: i32 = 1;
 /// Exit code of `oxkeeper reload` if it takes a restart.
 pub const EXIT_RESTART_REQUIRED: i32 = 3;
 /// Exit code of `oxkeeper reload` if the server has exited meanwhile.
@@ -16,7 +16,7 @@ pub const EXIT_NO_RESULT: i32 = 5;
 
 /// Runs `oxkeeper reload`, which waits for the result.
 pub fn try_reload(process: u32) -> Outcome {
-    run_ours(&["reload", "--pid", &process.to_string()], Path::new("/"))
+    run_oxkeeper(&["reload", "--pid", &process.to_string()], Path::new("/"))
 }
 
 /// Reloads a server, and returns the line with the result.
@@ -65,8 +65,8 @@ impl Installation {
         let directory = server.directory.join("bin");
         fs::create_dir_all(&directory).expect("writable");
         let installation = Installation { path: directory.join("oxkeeper") };
-        installation.link(&oxkeeper_program());
-        server.program = Some(installation.path.clone());
+        installation.link(&oxkeeper_binary());
+        server.binary = Some(installation.path.clone());
         installation
     }
 

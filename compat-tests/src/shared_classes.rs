@@ -39,7 +39,7 @@ pub(crate) fn option(subject: Subject) -> String {
 fn make(subject: Subject, archive: &Path) {
     let directory = TemporaryDirectory::new();
     let list = directory.path.join("classes");
-    let mut options = Options::usual();
+    let mut options = Options::test_defaults();
     options.environment.push(("JAVA_TOOL_OPTIONS".into(), format!("{RECORD}{}", list.display())));
     Server::start(subject, &options).terminate();
     if subject == Subject::Java39 {

@@ -100,7 +100,7 @@ impl SmallDisk {
         self.ballast().exists()
     }
 
-    pub fn make_room(&self) {
+    pub fn free_space(&self) {
         fs::remove_file(self.ballast()).expect("ballast");
     }
 }

@@ -87,7 +87,7 @@ pub struct Options {
 impl Options {
     /// The options of most tests: all four-letter commands, short session timeouts, and the super
     /// user `super:secret`.
-    pub fn usual() -> Options {
+    pub fn test_defaults() -> Options {
         Options::default()
             .line("4lw.commands.whitelist", "*")
             .line("minSessionTimeout", "1000")
@@ -126,7 +126,7 @@ pub fn target_directory() -> PathBuf {
 }
 
 /// The `oxkeeper` binary; `OXKEEPER_BIN` overrides it.
-pub fn oxkeeper_program() -> PathBuf {
+pub fn oxkeeper_binary() -> PathBuf {
     std::env::var_os("OXKEEPER_BIN")
         .map_or_else(|| target_directory().join("release/oxkeeper"), PathBuf::from)
 }
@@ -181,8 +181,8 @@ pub struct Server {
     pub port: u16,
     /// Holds zoo.cfg, the log and, unless the options say otherwise, `data`.
     pub directory: PathBuf,
-    /// The path by which our server is started, in place of [`oxkeeper_program`].
-    pub program: Option<PathBuf>,
+    /// The path by which our server is started, in place of [`oxkeeper_binary`].
+    pub binary: Option<PathBuf>,
     /// The user and group id of the process, which needs root.
     pub user: Option<u32>,
     process: Option<Process>,
@@ -232,7 +232,7 @@ impl Server {
             options: options.clone(),
             port,
             directory: directory.to_owned(),
-            program: None,
+            binary: None,
             user: None,
             owned: None,
             process: None,
@@ -276,7 +276,7 @@ impl Server {
     /// The command that starts this server, without the program's arguments.
     pub fn command(&self) -> Command {
         let program = if self.subject == Subject::Oxkeeper {
-            self.program.clone().unwrap_or_else(oxkeeper_program)
+            self.binary.clone().unwrap_or_else(oxkeeper_binary)
         } else {
             PathBuf::from("java")
         };
@@ -362,7 +362,7 @@ impl Server {
     /// # Panics
     /// If the process exits or does not serve in time.
     pub fn wait_until_serving(&mut self) {
-        if let Some(status) = self.wait_until_serving_or_ended() {
+        if let Some(status) = self.wait_until_serving_or_exited() {
             panic!("{} exited with {status}:\n{}", self.subject, self.log_tail());
         }
     }
@@ -371,7 +371,7 @@ impl Server {
     ///
     /// # Panics
     /// If neither happens in time.
-    pub fn wait_until_serving_or_ended(&mut self) -> Option<ExitStatus> {
+    pub fn wait_until_serving_or_exited(&mut self) -> Option<ExitStatus> {
         let address = self.address();
         let result = self.process.as_mut().expect("spawned").wait_until_serving_or_exited(address);
         let status = self.expect_ok(result);
@@ -395,7 +395,7 @@ impl Server {
     }
 
     /// Returns the exit status if the process has exited.
-    pub fn ended(&mut self) -> Option<ExitStatus> {
+    pub fn exit_status(&mut self) -> Option<ExitStatus> {
         self.process.as_mut().and_then(Process::exit_status)
     }
 
@@ -476,7 +476,7 @@ impl Drop for Server {
 /// Java accepts connections before it has a database. Closing one of those fails with a
 /// `NullPointerException` and leaves the socket open. The client then waits for an answer until its
 /// session has expired.
-pub fn across_a_start<T>(is_java: bool, scenario: impl Fn() -> T) -> T {
+pub fn retry_java_startup_race<T>(is_java: bool, scenario: impl Fn() -> T) -> T {
     let spare_tries = if is_java { 2 } else { 0 };
     (0..spare_tries)
         .find_map(|_| {

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::sync::{Mutex, PoisonError};
 
-use crate::released::must;
+use crate::released::run_ok;
 use crate::shared_classes;
-use crate::subject::{Subject, class_path, oxkeeper_program};
+use crate::subject::{Subject, class_path, oxkeeper_binary};
 
 /// Exit code and output of a tool.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub fn run_class(
     input: &str,
 ) -> Outcome {
     let mut command = match subject {
-        Subject::Oxkeeper => Command::new(oxkeeper_program()),
+        Subject::Oxkeeper => Command::new(oxkeeper_binary()),
         _ => {
             let mut command = short_lived_java(subject);
             command.args(["-cp", &class_path(subject)]);
@@ -56,8 +56,8 @@ pub fn run_class(
 }
 
 /// Runs a subcommand of `oxkeeper`.
-pub fn run_ours(arguments: &[&str], directory: &Path) -> Outcome {
-    let mut command = Command::new(oxkeeper_program());
+pub fn run_oxkeeper(arguments: &[&str], directory: &Path) -> Outcome {
+    let mut command = Command::new(oxkeeper_binary());
     command.args(arguments);
     run(command, directory, "")
 }
@@ -107,7 +107,7 @@ pub fn raise_open_file_limit(min: usize) {
     static LOCK: Mutex<()> = Mutex::new(());
     let _guard = LOCK.lock().unwrap_or_else(PoisonError::into_inner);
     let prlimit = |arguments: &[&str]| {
-        must(Command::new("prlimit").arg(format!("--pid={}", std::process::id())).args(arguments))
+        run_ok(Command::new("prlimit").arg(format!("--pid={}", std::process::id())).args(arguments))
     };
     let limit = prlimit(&["--nofile", "--output=SOFT", "--noheadings"]);
     if limit.trim().parse::<usize>().expect("a number") < min {

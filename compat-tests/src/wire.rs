@@ -2,7 +2,7 @@
 //! mistake in their codec cannot hide behind the same mistake here. Replies are rendered as text
 //! that keeps every byte except those that `mask` replaces.
 
-use crate::mask::Names;
+use crate::mask::Masks;
 
 /// Operation codes of ZooKeeper 3.9 (ZooDefs.OpCode).
 pub mod op {
@@ -307,7 +307,7 @@ pub mod request {
     }
 
     /// An operation without a record.
-    pub fn bare(code: i32) -> Request {
+    pub fn without_body(code: i32) -> Request {
         Request::raw(code, "", Writer::new())
     }
 
@@ -340,63 +340,63 @@ pub mod request {
     }
 }
 
-/// Decodes jute records; every method fails with `Short` if bytes are missing.
+/// Decodes jute records; every method fails with `Truncated` if bytes are missing.
 pub struct Reader<'a> {
     pub rest: &'a [u8],
 }
 
 /// The bytes end inside a field, or a length is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Short;
+pub struct Truncated;
 
 impl<'a> Reader<'a> {
     pub fn new(bytes: &'a [u8]) -> Reader<'a> {
         Reader { rest: bytes }
     }
 
-    pub fn take(&mut self, count: usize) -> Result<&'a [u8], Short> {
+    pub fn take(&mut self, count: usize) -> Result<&'a [u8], Truncated> {
         if self.rest.len() < count {
-            return Err(Short);
+            return Err(Truncated);
         }
         let (taken, rest) = self.rest.split_at(count);
         self.rest = rest;
         Ok(taken)
     }
 
-    pub fn byte(&mut self) -> Result<u8, Short> {
+    pub fn byte(&mut self) -> Result<u8, Truncated> {
         Ok(self.take(1)?[0])
     }
 
-    pub fn int(&mut self) -> Result<i32, Short> {
-        Ok(i32::from_be_bytes(self.take(4)?.try_into().map_err(|_| Short)?))
+    pub fn int(&mut self) -> Result<i32, Truncated> {
+        Ok(i32::from_be_bytes(self.take(4)?.try_into().map_err(|_| Truncated)?))
     }
 
-    pub fn long(&mut self) -> Result<i64, Short> {
-        Ok(i64::from_be_bytes(self.take(8)?.try_into().map_err(|_| Short)?))
+    pub fn long(&mut self) -> Result<i64, Truncated> {
+        Ok(i64::from_be_bytes(self.take(8)?.try_into().map_err(|_| Truncated)?))
     }
 
-    pub fn buffer(&mut self) -> Result<Option<&'a [u8]>, Short> {
+    pub fn buffer(&mut self) -> Result<Option<&'a [u8]>, Truncated> {
         match self.int()? {
             -1 => Ok(None),
-            length if length < 0 => Err(Short),
+            length if length < 0 => Err(Truncated),
             length => self.take(length as usize).map(Some),
         }
     }
 
     fn vector<T>(
         &mut self,
-        mut read_item: impl FnMut(&mut Self) -> Result<T, Short>,
-    ) -> Result<Option<Vec<T>>, Short> {
+        mut read_item: impl FnMut(&mut Self) -> Result<T, Truncated>,
+    ) -> Result<Option<Vec<T>>, Truncated> {
         match self.int()? {
             -1 => Ok(None),
-            count if count < 0 => Err(Short),
+            count if count < 0 => Err(Truncated),
             count => {
-                (0..count).map(|_| read_item(self)).collect::<Result<Vec<T>, Short>>().map(Some)
+                (0..count).map(|_| read_item(self)).collect::<Result<Vec<T>, Truncated>>().map(Some)
             }
         }
     }
 
-    pub fn strings(&mut self) -> Result<Option<Vec<Option<&'a [u8]>>>, Short> {
+    pub fn strings(&mut self) -> Result<Option<Vec<Option<&'a [u8]>>>, Truncated> {
         self.vector(Reader::buffer)
     }
 }
@@ -410,14 +410,14 @@ pub struct ReplyHeader {
 }
 
 /// Reads the header of a reply frame.
-pub fn reply_header(frame: &[u8]) -> Result<ReplyHeader, Short> {
+pub fn reply_header(frame: &[u8]) -> Result<ReplyHeader, Truncated> {
     let mut reader = Reader::new(frame);
     Ok(ReplyHeader { xid: reader.int()?, zxid: reader.long()?, error: reader.int()? })
 }
 
 /// Renders a reply as text that keeps every byte except the masked ones. `code` is the operation
 /// that it answers; an event is recognised by its xid -1.
-pub fn render_reply(code: i32, frame: &[u8], names: &Names) -> String {
+pub fn render_reply(code: i32, frame: &[u8], names: &Masks) -> String {
     let Ok(header) = reply_header(frame) else {
         return format!("short frame {}", hex(frame));
     };
@@ -430,13 +430,13 @@ pub fn render_reply(code: i32, frame: &[u8], names: &Names) -> String {
     } else {
         render_body(code, &mut reader, names)
     };
-    let text = body.unwrap_or_else(|Short| " UNREADABLE".to_owned());
+    let text = body.unwrap_or_else(|Truncated| " UNREADABLE".to_owned());
     let tail =
         if reader.rest.is_empty() { String::new() } else { format!(" +{}", hex(reader.rest)) };
     format!("{head}{text}{tail}")
 }
 
-fn render_event(reader: &mut Reader) -> Result<String, Short> {
+fn render_event(reader: &mut Reader) -> Result<String, Truncated> {
     Ok(format!(
         " EVENT type {} state {} path {}",
         reader.int()?,
@@ -445,7 +445,7 @@ fn render_event(reader: &mut Reader) -> Result<String, Short> {
     ))
 }
 
-fn render_body(code: i32, reader: &mut Reader, names: &Names) -> Result<String, Short> {
+fn render_body(code: i32, reader: &mut Reader, names: &Masks) -> Result<String, Truncated> {
     Ok(match code {
         op::CREATE | op::SYNC => format!(" path {}", text(reader.buffer()?)),
         op::CREATE2 | op::CREATE_CONTAINER | op::CREATE_TTL => {
@@ -497,7 +497,7 @@ fn render_body(code: i32, reader: &mut Reader, names: &Names) -> Result<String, 
     })
 }
 
-fn render_multi(reader: &mut Reader, names: &Names) -> Result<String, Short> {
+fn render_multi(reader: &mut Reader, names: &Masks) -> Result<String, Truncated> {
     let mut out = String::new();
     loop {
         let (code, done, error) = (reader.int()?, reader.byte()?, reader.int()?);
@@ -519,7 +519,7 @@ fn render_multi(reader: &mut Reader, names: &Names) -> Result<String, Short> {
 pub fn multi_errors(frame: &[u8]) -> Vec<i32> {
     let mut errors = Vec::new();
     let mut reader = Reader::new(frame.get(16..).unwrap_or_default());
-    let names = Names::identity();
+    let names = Masks::identity();
     while let (Ok(code), Ok(0), Ok(_)) = (reader.int(), reader.byte(), reader.int()) {
         if code == -1 {
             errors.push(reader.int().unwrap_or(i32::MIN));
@@ -535,7 +535,7 @@ pub fn multi_errors(frame: &[u8]) -> Vec<i32> {
 
 /// Renders children in their order, except for long lists, which our server sends in another order
 /// (`docs/reference/compatibility.md`).
-fn render_children(reader: &mut Reader) -> Result<String, Short> {
+fn render_children(reader: &mut Reader) -> Result<String, Truncated> {
     let mut names = reader.strings()?;
     if let Some(names) = &mut names
         && names.len() > 1024
@@ -553,7 +553,7 @@ fn render_names(list: Option<Vec<Option<&[u8]>>>) -> String {
 }
 
 /// Renders a Stat with masked times, zxids and owner.
-pub fn render_stat(reader: &mut Reader, names: &Names) -> Result<String, Short> {
+pub fn render_stat(reader: &mut Reader, names: &Masks) -> Result<String, Truncated> {
     let (czxid, mzxid, ctime, mtime) =
         (reader.long()?, reader.long()?, reader.long()?, reader.long()?);
     let (version, cversion, aversion) = (reader.int()?, reader.int()?, reader.int()?);

@@ -1,17 +1,17 @@
 //! Helpers of the ensemble tests: a client that creates numbered nodes, and the checks after a
 //! load.
 
-use crate::chronicle::{RecordedLoad, missing_on};
 use crate::client::Client;
-use crate::ensemble::{Ensemble, tree_of};
+use crate::consistency::{SyncGuarantee, find_violations};
+use crate::ensemble::{Ensemble, read_tree};
+use crate::recorded_load::{RecordedLoad, lost_writes_on_server};
 use crate::subject::Subject;
-use crate::verdict::{Syncs, find_violations};
 use crate::wire::request;
 
 /// Reads after a sync must be linearizable if no Java server can lead.
-fn syncs(ensemble: &Ensemble) -> Syncs {
+fn syncs(ensemble: &Ensemble) -> SyncGuarantee {
     let is_all_oxkeeper = ensemble.plan.voters.iter().all(|subject| *subject == Subject::Oxkeeper);
-    if is_all_oxkeeper { Syncs::Linearizable } else { Syncs::AsJava }
+    if is_all_oxkeeper { SyncGuarantee::Linearizable } else { SyncGuarantee::AsJava }
 }
 
 /// Checks the history of a load and the trees of all running members.
@@ -32,10 +32,10 @@ pub fn assert_consistent_among(ensemble: &Ensemble, load: RecordedLoad, members:
     let history = load.end();
     let mut violations = find_violations(&history, syncs(ensemble));
     for index in members {
-        violations.extend(missing_on(ensemble.address(*index), &history));
+        violations.extend(lost_writes_on_server(ensemble.address(*index), &history));
     }
     assert!(violations.is_empty(), "{}\n{}", ensemble.modes(), violations.join("\n"));
-    let nodes = ensemble.assert_same_among(members);
+    let nodes = ensemble.assert_same_tree_on(members);
     let reconnections: u64 = history.summaries.iter().map(|summary| summary.reconnections).sum();
     println!(
         "  {} writes acknowledged, {} requests, {reconnections} reconnections, {nodes} nodes",
@@ -68,7 +68,7 @@ impl SequentialWriter {
     ///
     /// # Panics
     /// As [`SequentialWriter::open`].
-    pub fn again(self, ensemble: &Ensemble, index: usize) -> SequentialWriter {
+    pub fn reconnect(self, ensemble: &Ensemble, index: usize) -> SequentialWriter {
         SequentialWriter {
             acknowledged: self.acknowledged,
             last_number: self.last_number,
@@ -102,7 +102,7 @@ impl SequentialWriter {
     ///
     /// # Panics
     /// As [`SequentialWriter::write`].
-    pub fn write_over(&mut self, path: &str, count: usize) {
+    pub fn overwrite(&mut self, path: &str, count: usize) {
         self.client.call_all_ok(&vec![request::set_data(path, Some(b"again"), -1); count]);
     }
 }
@@ -113,14 +113,14 @@ impl SequentialWriter {
 /// If a node is missing.
 pub fn assert_present(ensemble: &Ensemble, paths: &[String]) {
     for index in ensemble.all_members().into_iter().filter(|index| ensemble.is_running(*index)) {
-        let tree = tree_of(ensemble.address(index));
+        let tree = read_tree(ensemble.address(index));
         let missing: Vec<&String> = paths.iter().filter(|path| !tree.contains_key(*path)).collect();
         assert!(missing.is_empty(), "server {} lacks {missing:?}; {}", index + 1, ensemble.modes());
     }
 }
 
-/// What clients know after [`depose_with_a_tail`].
-pub struct Deposed {
+/// What clients know after [`kill_leader_with_uncommitted_writes`].
+pub struct DivergedWrites {
     /// Paths that were acknowledged.
     pub acknowledged: Vec<String>,
     /// Paths that only the former leader has logged.
@@ -131,12 +131,12 @@ pub struct Deposed {
 /// leads afterwards.
 ///
 /// Choose long ticks, so that a leader on ZooKeeper outlasts the silence of its followers.
-pub fn depose_with_a_tail(ensemble: &mut Ensemble) -> Deposed {
-    ensemble.start_led_by(2);
+pub fn kill_leader_with_uncommitted_writes(ensemble: &mut Ensemble) -> DivergedWrites {
+    ensemble.start_with_leader(2);
     let mut writer = SequentialWriter::open(ensemble, 2, "before");
     writer.write(20);
     // Part of its log precedes the point of truncation.
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
     // A commit needs only one follower. With unequal logs, the wrong one could win the election.
     writer.write(1);
     for follower in [0, 1] {
@@ -159,5 +159,5 @@ pub fn depose_with_a_tail(ensemble: &mut Ensemble) -> Deposed {
     ensemble.spawn(0);
     ensemble.start(1);
     assert_eq!(ensemble.wait_for_leader(), 1, "{}", ensemble.modes());
-    Deposed { acknowledged: writer.acknowledged, lost }
+    DivergedWrites { acknowledged: writer.acknowledged, lost }
 }

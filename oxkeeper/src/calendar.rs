@@ -3,7 +3,7 @@
 
 use oxkeeper_datadir::Calendar;
 use oxkeeper_java_text::date::MONTHS;
-use oxkeeper_java_text::{Civil, JavaDate, Zone};
+use oxkeeper_java_text::{CivilDateTime, JavaDate, Zone};
 
 /// The zone of the user.
 pub struct LocalZone(Zone);
@@ -26,8 +26,8 @@ impl LocalZone {
     pub fn format_iso(&self, epoch_ms: i64) -> String {
         let seconds = epoch_ms.div_euclid(1000);
         let offset_seconds = self.0.offset_seconds(seconds);
-        let Civil { year, month, day, hour, minute, second, .. } =
-            Civil::from_epoch_seconds(seconds + i64::from(offset_seconds));
+        let CivilDateTime { year, month, day, hour, minute, second, .. } =
+            CivilDateTime::from_epoch_seconds(seconds + i64::from(offset_seconds));
         let minutes = offset_seconds.unsigned_abs() / 60;
         let offset = match offset_seconds {
             0 => "Z".to_owned(),
@@ -38,15 +38,15 @@ impl LocalZone {
         format!("{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}{offset}")
     }
 
-    fn civil(&self, epoch_ms: i64) -> (Civil, String) {
+    fn civil(&self, epoch_ms: i64) -> (CivilDateTime, String) {
         let seconds = epoch_ms.div_euclid(1000);
         let (offset_seconds, name) = self.0.at(seconds);
-        (Civil::from_epoch_seconds(seconds + i64::from(offset_seconds)), name)
+        (CivilDateTime::from_epoch_seconds(seconds + i64::from(offset_seconds)), name)
     }
 }
 
 /// `3:45:32 AM`.
-fn twelve_hours(civil: &Civil) -> String {
+fn twelve_hours(civil: &CivilDateTime) -> String {
     let half = if civil.hour < 12 { "AM" } else { "PM" };
     format!("{}:{:02}:{:02} {half}", (civil.hour + 11) % 12 + 1, civil.minute, civil.second)
 }

@@ -10,7 +10,7 @@ use oxkeeper_cli::progress::Progress;
 use oxkeeper_datadir::Failure;
 use oxkeeper_datadir::archive::{self, Archive, Saved};
 use oxkeeper_driver::{Connection, Security};
-use oxkeeper_java_text::system_text;
+use oxkeeper_java_text::os_error_text;
 use serde_json::Value;
 use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
@@ -86,7 +86,7 @@ impl From<Failure> for AttemptError {
 
 impl From<io::Error> for AttemptError {
     fn from(error: io::Error) -> Self {
-        Self { reason: system_text(&error), is_transient: false }
+        Self { reason: os_error_text(&error), is_transient: false }
     }
 }
 

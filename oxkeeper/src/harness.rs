@@ -2,7 +2,7 @@
 //! benchmark harness. It is a separate binary and is not shipped.
 
 use oxkeeper_datadir::Failure;
-use oxkeeper_java_text::system_text;
+use oxkeeper_java_text::os_error_text;
 use std::io::ErrorKind;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
@@ -33,7 +33,7 @@ pub fn exec(arguments: &[String]) -> Failure {
             "`oxkeeper bench {command}` cannot start {}: {}. Check its permissions and those of \
              the directories in PATH, or install it with `cargo install --path dev/bench`.",
             binary.display(),
-            system_text(&error)
+            os_error_text(&error)
         )
     })
 }

@@ -70,21 +70,21 @@ pub fn digest(algorithm: &str, user_and_password: &str) -> Result<String, Failur
     let algorithm: DigestAlgorithm = algorithm
         .parse()
         .map_err(|error: UnknownAlgorithm| Failure::unexpected(error.to_string()))?;
-    Ok(algorithm.id_of(user_and_password.as_bytes()))
+    Ok(algorithm.digest_id(user_and_password.as_bytes()))
 }
 
 fn print_help(usage: &str, options: &OptionTable) {
     say!("usage: {usage}\n{}", options.help().trim_end());
 }
 
-const TXN_LOG_OPTIONS: OptionTable = OptionTable::free(&[
+const TXN_LOG_OPTIONS: OptionTable = OptionTable::non_exclusive(&[
     CliOption::flag("h", "Show these options").long("help"),
     CliOption::flag("r", "Write a copy with corrected checksums to <file>.fixed").long("recover"),
     CliOption::flag("v", "With -r: print every entry, not just repaired ones").long("verbose"),
     CliOption::flag("d", "Print every entry (default)").long("dump"),
     CliOption::flag("y", "With -r: repair every checksum without asking").long("yes"),
     CliOption::flag("c", "Write the entries up to a zxid to <file>.chopped<zxid>").long("chop"),
-    CliOption::valued("z", "With -c: the last zxid to keep").long("zxid"),
+    CliOption::with_value("z", "With -c: the last zxid to keep").long("zxid"),
 ]);
 const TXN_LOG_USAGE: &str = "TxnLogToolkit [-dhrvc] <txn_log_file_name> (-z <zxid>)";
 
@@ -178,23 +178,29 @@ pub fn show_snapshot(file: &str, data: bool, json: bool) -> Result<(), Failure> 
     Ok(())
 }
 
-const COMPARER_OPTIONS: OptionTable = OptionTable::free(&[
-    CliOption::valued("l", "(Required) One snapshot").long("left").value_name("LEFT").required(),
-    CliOption::valued("r", "(Required) The other snapshot")
+const COMPARER_OPTIONS: OptionTable = OptionTable::non_exclusive(&[
+    CliOption::with_value("l", "(Required) One snapshot")
+        .long("left")
+        .value_name("LEFT")
+        .required(),
+    CliOption::with_value("r", "(Required) The other snapshot")
         .long("right")
         .value_name("RIGHT")
         .required(),
-    CliOption::valued(
+    CliOption::with_value(
         "b",
         "(Required) Show subtrees whose size differs by more than this many bytes",
     )
     .long("bytes")
     .value_name("BYTETHRESHOLD")
     .required(),
-    CliOption::valued("n", "(Required) Show subtrees whose node count differs by more than this")
-        .long("nodes")
-        .value_name("NODETHRESHOLD")
-        .required(),
+    CliOption::with_value(
+        "n",
+        "(Required) Show subtrees whose node count differs by more than this",
+    )
+    .long("nodes")
+    .value_name("NODETHRESHOLD")
+    .required(),
     CliOption::flag("d", "Show every comparison").long("debug"),
     CliOption::flag("i", "Prompt for depths and paths").long("interactive"),
 ]);

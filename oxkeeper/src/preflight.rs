@@ -305,7 +305,7 @@ fn check_log_directory(report: &mut Report, data_dirs: &Directories, is_member: 
             "{mismatch} The server will start anyway, because the file `initialize` exists."
         ));
     }
-    let mut text = mismatch.for_start().to_string();
+    let mut text = mismatch.to_startup_error().to_string();
     if is_member && !matches!(mismatch, Mismatch::Old { .. }) {
         text += " That file is not needed while the rest of the ensemble is serving: this server \
                  starts without voting and syncs all data from the leader.";
@@ -317,8 +317,9 @@ fn check_log_directory(report: &mut Report, data_dirs: &Directories, is_member: 
 fn check_first_snapshot(report: &mut Report, data_dirs: &Directories, trusts_logs: bool) {
     let list = |directory: &Path| RealDisk.list(directory).unwrap_or_default();
     let has_logs = list(&data_dirs.logs()).iter().any(|file| names::log_zxid(&file.name).is_some());
-    let has_snapshots =
-        list(&data_dirs.snapshots()).iter().any(|file| names::is_plain_snapshot(&file.name));
+    let has_snapshots = list(&data_dirs.snapshots())
+        .iter()
+        .any(|file| names::is_standard_snapshot_name(&file.name));
     if has_logs && !has_snapshots && !trusts_logs {
         report.fail(
             EXIT_UNEXPECTED_ERROR,
@@ -336,7 +337,7 @@ fn check_files(report: &mut Report, data_dirs: &Directories) -> Result<(), Failu
     let firsts = entries.iter().filter_map(|entry| names::log_zxid(&entry.name));
     let first_needed = base.and_then(|base| firsts.filter(|first| *first <= base.next()).max());
     for entry in entries {
-        if names::is_plain_log(&entry.name) {
+        if names::is_standard_log_name(&entry.name) {
             let verdict = txnlog::verify(&logs.join(&entry.name))?;
             match (verdict.problem, verdict.note) {
                 (Some(problem), _) if names::log_zxid(&entry.name) < first_needed => {
@@ -362,7 +363,7 @@ fn check_snapshots(report: &mut Report, data_dirs: &Directories) -> Result<Optio
         .list(&directory)
         .unwrap_or_default()
         .into_iter()
-        .filter(|entry| names::is_plain_snapshot(&entry.name))
+        .filter(|entry| names::is_standard_snapshot_name(&entry.name))
         .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry.name)))
         .collect();
     found.sort();

@@ -77,7 +77,7 @@ pub fn run(arguments: &[String], timeout: Duration) -> Result<u8, Failure> {
                 .and_then(|srvr| ServerView::new(&host, port, srvr, hlth.as_deref())),
         );
         if let Some(health) = hlth.as_deref().and_then(Health::read) {
-            code = if health.serves_all { code } else { 1 };
+            code = if health.is_read_write { code } else { 1 };
             ports.extend(Some((server, health.ports)).filter(|(_, line)| !line.is_empty()));
             findings.extend(health.findings.into_iter().map(|finding| (server, finding)));
         }

@@ -10,16 +10,16 @@ use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
 use log::{info, warn};
 use oxkeeper_auth::{
-    Ensemble, Identity, Mechanism, MechanismFactory, NameCheck, NameObserver, ProvenScheme, Sasl,
-    SchemeOptions, SessionSecret,
+    Ensemble, EnsembleNameCheck, EnsembleNameObserver, ExternalScheme, Identity, Mechanism,
+    MechanismFactory, Sasl, SchemeOptions, SessionSecret,
 };
 use oxkeeper_config::{EXIT_INVALID_INVOCATION, ServerConfig};
 use oxkeeper_java_text::system;
 use oxkeeper_kerberos::{Kerberos, KerberosError, Settings};
 use oxkeeper_monitor::metrics::{Counter, Metrics, Recorder};
 use oxkeeper_sasl::{
-    ClientLogin, DigestAcceptor, GssAcceptor, JaasFile, Login, PrincipalRules, SaslScheme, Section,
-    SectionError, Service, Unmapped, Users, X509Scheme,
+    ClientAuthenticator, DigestAcceptor, GssAcceptor, JaasFile, Login, PrincipalRules, SaslScheme,
+    Section, SectionError, Service, UnmappedPolicy, Users, X509Scheme,
 };
 use oxkeeper_tls::{Cause, Certificate, OptionError};
 use registry::CredentialSource;
@@ -52,12 +52,12 @@ pub(crate) fn scheme_options_with_registry(
     let scheme = Arc::new(sasl_scheme(config, login.as_ref())?);
     let sasl_registry =
         SaslRegistry::new(credentials.unwrap_or(CredentialSource::Nobody), scheme.clone());
-    let mut proven: Vec<(&'static str, Arc<dyn ProvenScheme>)> = Vec::new();
+    let mut external_schemes: Vec<(&'static str, Arc<dyn ExternalScheme>)> = Vec::new();
     if security.providers.sasl {
-        proven.push(("sasl", scheme.clone()));
+        external_schemes.push(("sasl", scheme.clone()));
     }
     if security.providers.x509 {
-        proven.push(("x509", Arc::new(x509_scheme(config))));
+        external_schemes.push(("x509", Arc::new(x509_scheme(config))));
     }
     let enforces_sasl = security
         .enforced_schemes
@@ -76,9 +76,11 @@ pub(crate) fn scheme_options_with_registry(
     };
     let options = SchemeOptions {
         ensemble: security.providers.ensemble.then(names),
-        proven,
-        sasl: logins
-            .map(|logins| Sasl { logins, keeps_failed: security.sasl.allows_failed_clients }),
+        external_schemes,
+        sasl: logins.map(|logins| Sasl {
+            mechanism_factory: logins,
+            allows_failed_clients: security.sasl.allows_failed_clients,
+        }),
         enforced: security
             .enforced_schemes
             .as_ref()
@@ -98,12 +100,12 @@ impl fmt::Debug for NameChecks {
     }
 }
 
-impl NameObserver for NameChecks {
-    fn checked(&self, check: NameCheck) {
+impl EnsembleNameObserver for NameChecks {
+    fn checked(&self, check: EnsembleNameCheck) {
         let counter = match check {
-            NameCheck::Same => Counter::EnsembleAuthSuccess,
-            NameCheck::Other => Counter::EnsembleAuthFail,
-            NameCheck::Skipped => Counter::EnsembleAuthSkip,
+            EnsembleNameCheck::Same => Counter::EnsembleAuthSuccess,
+            EnsembleNameCheck::Other => Counter::EnsembleAuthFail,
+            EnsembleNameCheck::Skipped => Counter::EnsembleAuthSkip,
         };
         unpoisoned(self.0.lock()).add(counter, 1);
     }
@@ -217,7 +219,7 @@ pub fn check_kerberos_file(config: &ServerConfig) -> Result<(), Failure> {
     const OPTION: &str = "java.security.krb5.conf";
     let Some(path) = config.properties.0.get(OPTION).map(Path::new) else { return Ok(()) };
     match std::fs::read(path) {
-        Err(error) if !kerberos_settings(config).name_realm() => {
+        Err(error) if !kerberos_settings(config).has_realm_and_kdc() => {
             Err(refusal(&unreadable(OPTION, path, &error)))
         }
         _ => Ok(()),
@@ -235,7 +237,8 @@ impl Acceptor {
         Ok(match login {
             Login::Digest(users) => Self::Digest(Arc::new(users.clone())),
             Login::Kerberos(login) => Self::Kerberos(
-                Kerberos::load()?.acceptor(&kerberos_settings(config).complete(login))?,
+                Kerberos::load()?
+                    .acceptor(&kerberos_settings(config).with_login_defaults(login))?,
             ),
         })
     }
@@ -329,7 +332,7 @@ fn open_for_clients(
         }
         Login::Kerberos(own) => {
             let credentials =
-                CredentialSource::from_keytab(&kerberos_settings(config).complete(own));
+                CredentialSource::from_keytab(&kerberos_settings(config).with_login_defaults(own));
             Ok((Acceptor::open(config, login)?, credentials))
         }
     }
@@ -363,18 +366,18 @@ fn sasl_scheme(config: &ServerConfig, login: Option<&Acceptor>) -> Result<SaslSc
                 String::new()
             }
         }
-    } else if matches!(login, Some(Acceptor::Digest(users)) if users.have_realms()) {
+    } else if matches!(login, Some(Acceptor::Digest(users)) if users.has_user_with_realm()) {
         kerberos_settings(config).default_realm().unwrap_or_default()
     } else {
         String::new()
     };
     // Where no rule applies, ZooKeeper takes the authorization id, which a client chooses freely.
     let unmapped = if uses_kerberos {
-        Unmapped::with_rules(&options.auth_to_local_rules)
+        UnmappedPolicy::with_rules(&options.auth_to_local_rules)
     } else {
-        Unmapped::WholeName
+        UnmappedPolicy::WholeName
     };
-    if uses_kerberos && unmapped == Unmapped::WholeName {
+    if uses_kerberos && unmapped == UnmappedPolicy::WholeName {
         info!(
             "security.auth_to_local is empty: Kerberos clients are identified by their full \
              principal names"
@@ -408,7 +411,10 @@ impl MechanismFactory for Passwords {
     fn begin(&self) -> Box<dyn Mechanism> {
         let acceptor =
             DigestAcceptor::new(Service::Clients, self.users.clone(), oxkeeper_tls::random());
-        Box::new(ClientLogin::new(self.sasl_registry.wrap_acceptor(acceptor), self.scheme.clone()))
+        Box::new(ClientAuthenticator::new(
+            self.sasl_registry.wrap_acceptor(acceptor),
+            self.scheme.clone(),
+        ))
     }
 
     fn may_block(&self) -> bool {
@@ -431,7 +437,7 @@ impl fmt::Debug for Tickets {
 
 impl MechanismFactory for Tickets {
     fn begin(&self) -> Box<dyn Mechanism> {
-        Box::new(ClientLogin::new(
+        Box::new(ClientAuthenticator::new(
             self.sasl_registry.wrap_acceptor(GssAcceptor::new(self.acceptor.context())),
             self.scheme.clone(),
         ))

@@ -12,7 +12,7 @@ use oxkeeper_compat_tests::faults::measures::Measures;
 use oxkeeper_compat_tests::faults::report;
 use oxkeeper_compat_tests::faults::results::Results;
 use oxkeeper_compat_tests::faults::scenarios::{self, Scenario};
-use oxkeeper_compat_tests::subject::oxkeeper_program;
+use oxkeeper_compat_tests::subject::oxkeeper_binary;
 
 struct Options {
     scenarios: Vec<Scenario>,
@@ -74,7 +74,7 @@ fn execute(options: &Options) -> Result<(), String> {
     let zookeeper = Results::zookeeper();
     let previous = std::env::var_os("OXKEEPER_PREVIOUS_BIN");
     let previous = previous.map(|binary| Results::oxkeeper(binary.as_ref())).transpose()?;
-    let ours = || Results::oxkeeper(&oxkeeper_program());
+    let ours = || Results::oxkeeper(&oxkeeper_binary());
     match options.only.as_deref() {
         Some("zookeeper") => record(&zookeeper, options),
         Some("previous") => record(&previous.ok_or("OXKEEPER_PREVIOUS_BIN is not set")?, options),

@@ -27,13 +27,13 @@ pub struct Plan {
     /// one.
     pub has_unreachable_addresses: bool,
     /// Lines for single members. They override everything else.
-    pub own_lines: Vec<(usize, String, String)>,
+    pub member_lines: Vec<(usize, String, String)>,
 }
 
 impl Plan {
     /// A plan with short ticks, all four-letter words, and real syncs.
     pub fn new(voters: &[Subject], observers: &[Subject]) -> Plan {
-        let options = Options::usual().line("forceSync", "yes").line("preAllocSize", "256");
+        let options = Options::test_defaults().line("forceSync", "yes").line("preAllocSize", "256");
         let (voters, observers) = (voters.to_vec(), observers.to_vec());
         Plan {
             voters,
@@ -44,13 +44,13 @@ impl Plan {
             sync_limit: 10,
             options,
             has_admin: false,
-            own_lines: Vec::new(),
+            member_lines: Vec::new(),
             has_unreachable_addresses: false,
         }
     }
 
     /// Uses the times of ZooKeeper's sample configuration, which most ensembles run with.
-    pub fn with_sample_times(self) -> Plan {
+    pub fn with_sample_config_timeouts(self) -> Plan {
         Plan { tick_ms: 2000, init_limit: 10, sync_limit: 5, ..self }
     }
 
@@ -71,8 +71,8 @@ impl Plan {
     }
 
     /// Adds a line to one member's zoo.cfg.
-    pub fn own_line(mut self, index: usize, key: &str, value: &str) -> Plan {
-        self.own_lines.push((index, key.to_owned(), value.to_owned()));
+    pub fn member_line(mut self, index: usize, key: &str, value: &str) -> Plan {
+        self.member_lines.push((index, key.to_owned(), value.to_owned()));
         self
     }
 
@@ -84,22 +84,22 @@ impl Plan {
 
 /// Addresses and namespaces of an ensemble's members.
 #[derive(Clone, Debug)]
-pub struct Site {
+pub struct MemberHosts {
     /// The address of each member.
     pub hosts: Vec<Ipv4Addr>,
     /// The network namespace of each member, if any.
     pub namespaces: Vec<Option<String>>,
 }
 
-impl Site {
+impl MemberHosts {
     /// Chooses loopback addresses that no other ensemble uses, so that every port is free.
-    pub fn loopback(members: usize) -> Site {
+    pub fn loopback(members: usize) -> MemberHosts {
         // The port serves only as a number that no other test has, in any process.
         let number = free_port();
         // Three digits each, so that texts with addresses have the same length in all ensembles.
         let [second, third] = [number / 150, number].map(|part| 100 + (part % 150) as u8);
         let host = |member: usize| Ipv4Addr::new(127, second, third, 101 + member as u8);
-        Site { hosts: (0..members).map(host).collect(), namespaces: vec![None; members] }
+        MemberHosts { hosts: (0..members).map(host).collect(), namespaces: vec![None; members] }
     }
 }
 
@@ -167,7 +167,7 @@ impl Ensemble {
             ];
             lines.extend(own.map(|(key, value)| (key.to_owned(), value.to_owned())));
         }
-        let own = self.plan.own_lines.iter().filter(|(of, ..)| *of == index);
+        let own = self.plan.member_lines.iter().filter(|(of, ..)| *of == index);
         lines.extend(own.map(|(_, key, value)| (key.clone(), value.clone())));
         Options {
             properties: self.plan.options.properties.clone(),

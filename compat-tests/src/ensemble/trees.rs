@@ -8,7 +8,7 @@ use oxkeeper_testkit::TIMEOUT;
 
 use super::{Ensemble, POLL};
 use crate::client::Client;
-use crate::connection::Connect;
+use crate::connection::ConnectRequest;
 use crate::subject::{OldRelease, Subject, four_letter};
 use crate::wire::{Reader, Request, op, request};
 
@@ -18,20 +18,20 @@ impl Ensemble {
     ///
     /// # Panics
     /// At the first difference.
-    pub fn assert_same_everywhere(&self) -> usize {
+    pub fn assert_same_tree_on_all(&self) -> usize {
         let running: Vec<usize> =
             self.all_members().into_iter().filter(|index| self.is_running(*index)).collect();
-        self.assert_same_among(&running)
+        self.assert_same_tree_on(&running)
     }
 
-    /// As [`Ensemble::assert_same_everywhere`], for these members only: a leader may refuse
+    /// As [`Ensemble::assert_same_tree_on_all`], for these members only: a leader may refuse
     /// clients.
     ///
     /// # Panics
     /// At the first difference.
-    pub fn assert_same_among(&self, running: &[usize]) -> usize {
+    pub fn assert_same_tree_on(&self, running: &[usize]) -> usize {
         let mut trees: Vec<Tree> =
-            running.iter().map(|index| tree_of(self.address(*index))).collect();
+            running.iter().map(|index| read_tree(self.address(*index))).collect();
         if self.plan.has_3_4() {
             // It has the child `config` on 3.4 only after a snapshot from a later version.
             for tree in &mut trees {
@@ -55,7 +55,7 @@ impl Ensemble {
             // A snapshot from a Java server contains changes after the zxid in its name, so a Java
             // learner finds the digests of the transactions in between wrong.
             if !has_java || self.members[index].server.subject == Subject::Oxkeeper {
-                mismatches.extend(self.monitor(index).get("digest_mismatches_count").cloned());
+                mismatches.extend(self.mntr(index).get("digest_mismatches_count").cloned());
             }
             // Each server keeps the digests of recent zxids that are a multiple of 128.
             let has_digests = !matches!(
@@ -95,8 +95,8 @@ pub type Tree = BTreeMap<String, Vec<u8>>;
 ///
 /// # Panics
 /// If the member does not reply.
-pub fn tree_of(address: SocketAddr) -> Tree {
-    let connect = Connect { timeout_ms: 30_000, ..Connect::default() };
+pub fn read_tree(address: SocketAddr) -> Tree {
+    let connect = ConnectRequest { timeout_ms: 30_000, ..ConnectRequest::default() };
     // A Java server without a leader may never answer the connect request.
     let mut client = POLL.for_some(format!("a session at {address}"), || {
         Client::try_handshake(address, &connect, Duration::from_secs(5))
@@ -141,7 +141,7 @@ pub fn tree_of(address: SocketAddr) -> Tree {
         level = next;
     }
     // The server may close the connection before it replies.
-    let _ = client.try_call(&request::bare(op::CLOSE_SESSION));
+    let _ = client.try_call(&request::without_body(op::CLOSE_SESSION));
     tree
 }
 

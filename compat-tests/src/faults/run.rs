@@ -64,7 +64,13 @@ pub fn run(scenario: &Scenario, binary: Option<&Path>, directory: &Path) -> Stri
     for (index, member) in testbed.ensemble.members.iter_mut().enumerate() {
         let kept = directory.join(format!("server{}.log", index + 1));
         fs::copy(member.server.log_path(), kept).expect("a copy of the log");
-        assert_eq!(member.server.ended(), None, "{}: server {} exited", scenario.name, index + 1);
+        assert_eq!(
+            member.server.exit_status(),
+            None,
+            "{}: server {} exited",
+            scenario.name,
+            index + 1
+        );
     }
     events.join("\n")
 }
@@ -78,7 +84,7 @@ impl Testbed {
     fn start(scenario: &Scenario, binary: Option<&Path>, directory: &Path) -> Testbed {
         let subject = binary.map_or(Subject::Java39, |_| Subject::Oxkeeper);
         let plan = Plan::new(&[subject; ROLES.len()], &[])
-            .with_sample_times()
+            .with_sample_config_timeouts()
             .line("maxSessionTimeout", "120000")
             .line("maxClientCnxns", "0")
             .line("4lw.commands.whitelist", "*,ydld");
@@ -86,13 +92,13 @@ impl Testbed {
         let mut ensemble = Ensemble::at(&scenario.name, &plan, network.site());
         let shim = compile_disk_shim(directory);
         for server in ensemble.members.iter_mut().map(|member| &mut member.server) {
-            server.program = binary.map(Path::to_owned);
+            server.binary = binary.map(Path::to_owned);
             server.options.environment = vec![
                 ("LD_PRELOAD".to_owned(), shim.display().to_string()),
                 ("DISK_FAULTS".to_owned(), server.directory.join("disk").display().to_string()),
             ];
         }
-        ensemble.start_led_by(LEADER);
+        ensemble.start_with_leader(LEADER);
         if scenario.is_one_down {
             ensemble.kill(BYSTANDER);
         }
@@ -120,9 +126,9 @@ impl Testbed {
         let network = &mut self.network;
         let each = servers.iter().copied();
         match fault {
-            Fault::Silence => network.cut_only(&(&inbound | &outbound)),
-            Fault::Inbound => network.cut_only(&inbound),
-            Fault::Outbound => network.cut_only(&outbound),
+            Fault::Silence => network.set_blocked_links(&(&inbound | &outbound)),
+            Fault::Inbound => network.set_blocked_links(&inbound),
+            Fault::Outbound => network.set_blocked_links(&outbound),
             Fault::Reset => network.reset(&(&inbound | &outbound)),
             Fault::Offline => each.for_each(|index| network.drop_all_packets(index)),
             Fault::QuorumPort => each.for_each(|index| network.block_port(index, QUORUM_PORT)),
@@ -148,7 +154,7 @@ impl Testbed {
         match fault {
             // Unlike `heal`, this leaves the ports blocked that an earlier step has blocked.
             Fault::Silence | Fault::Inbound | Fault::Outbound => {
-                self.network.cut_only(&BTreeSet::new())
+                self.network.set_blocked_links(&BTreeSet::new())
             }
             Fault::Reset
             | Fault::Offline

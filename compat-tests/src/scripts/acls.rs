@@ -1,26 +1,26 @@
 //! ACLs: every scheme, permission and operation, addauth, and which ids getACL reveals.
 
 use super::{Script, Setup};
-use crate::conversation::Conversation;
+use crate::script_runner::ScriptRunner;
 use crate::wire::{Acl, Request, Writer, acl, op, open, request};
 
 pub const SCRIPTS: &[Script] = &[
-    Script::new("access: valid and invalid lists", Setup::Usual, lists),
+    Script::new("access: valid and invalid lists", Setup::Standard, lists),
     Script::new("access: valid and invalid lists, checked eagerly", Setup::EagerAcl, lists),
     Script::new("access: valid and invalid lists, none checked", Setup::SkipAcl, lists),
     Script::new("access: valid and invalid lists without digest", Setup::NoDigestScheme, lists),
-    Script::new("access: each permission for each operation", Setup::Usual, permissions),
+    Script::new("access: each permission for each operation", Setup::Standard, permissions),
     Script::new("access: each permission, checked eagerly", Setup::EagerAcl, permissions),
     Script::new("access: each permission, none checked", Setup::SkipAcl, permissions),
-    Script::new("access: addauth", Setup::Usual, add_auth),
+    Script::new("access: addauth", Setup::Standard, add_auth),
     Script::new("access: addauth with SHA-256", Setup::DigestSha256, add_auth),
     Script::new("access: addauth without digest", Setup::NoDigestScheme, add_auth),
     Script::new("access: addauth without a super user", Setup::Defaults, add_auth),
-    Script::new("access: ip ranges", Setup::Usual, ip_ranges),
-    Script::new("access: getACL shows hashes to admins only", Setup::Usual, masking),
-    Script::new("access: setACL versions", Setup::Usual, versions),
-    Script::new("access: super", Setup::Usual, super_user),
-    Script::new("access: delivery of events", Setup::Usual, events),
+    Script::new("access: ip ranges", Setup::Standard, ip_ranges),
+    Script::new("access: getACL shows hashes to admins only", Setup::Standard, masking),
+    Script::new("access: setACL versions", Setup::Standard, versions),
+    Script::new("access: super", Setup::Standard, super_user),
+    Script::new("access: delivery of events", Setup::Standard, events),
 ];
 
 /// Scheme and id of ACL entries, valid and invalid.
@@ -88,28 +88,28 @@ const IDS: &[(&str, &str)] = &[
     ("nonsense", "x"),
 ];
 
-fn lists(client: &mut Conversation) {
+fn lists(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/lists", ""));
+    client.call("a", &request::create("/lists", ""));
     for authenticated in [false, true] {
         if authenticated {
-            client.ask_as("a", -4, &request::auth("digest", b"u:p"));
-            client.ask_as("a", -4, &request::auth("digest", b"v:q"));
+            client.call_with_xid("a", -4, &request::auth("digest", b"u:p"));
+            client.call_with_xid("a", -4, &request::auth("digest", b"v:q"));
             if !client.connections.contains_key("a") {
                 client.connect("a");
             }
         }
         for (scheme, id) in IDS {
             let list = [acl(31, scheme, id)];
-            client.ask("a", &request::create_acl("/lists/n", &list));
-            client.ask("a", &request::path(op::ACL, "/lists/n"));
-            client.ask("a", &request::delete("/lists/n", -1));
-            client.ask("a", &request::create("/lists/o", ""));
-            client.ask("a", &request::set_acl("/lists/o", &list, -1));
-            client.ask("a", &request::path(op::ACL, "/lists/o"));
-            client.ask("a", &request::set_acl("/lists/o", &open(), -1));
-            client.ask("a", &request::delete("/lists/o", -1));
-            client.ask(
+            client.call("a", &request::create_acl("/lists/n", &list));
+            client.call("a", &request::path(op::ACL, "/lists/n"));
+            client.call("a", &request::delete("/lists/n", -1));
+            client.call("a", &request::create("/lists/o", ""));
+            client.call("a", &request::set_acl("/lists/o", &list, -1));
+            client.call("a", &request::path(op::ACL, "/lists/o"));
+            client.call("a", &request::set_acl("/lists/o", &open(), -1));
+            client.call("a", &request::delete("/lists/o", -1));
+            client.call(
                 "a",
                 &request::multi(
                     op::MULTI,
@@ -131,13 +131,13 @@ fn lists(client: &mut Conversation) {
         vec![one(31), acl(31, "nonsense", "x")],
     ];
     for list in combinations {
-        client.ask("a", &request::create_acl("/lists/n", &list));
-        client.ask("a", &request::path(op::ACL, "/lists/n"));
-        client.ask("a", &request::create("/lists/o", ""));
-        client.ask("a", &request::set_acl("/lists/o", &list, -1));
-        client.ask("a", &request::path(op::ACL, "/lists/o"));
-        client.ask("a", &request::delete("/lists/o", -1));
-        client.ask("a", &request::delete("/lists/n", -1));
+        client.call("a", &request::create_acl("/lists/n", &list));
+        client.call("a", &request::path(op::ACL, "/lists/n"));
+        client.call("a", &request::create("/lists/o", ""));
+        client.call("a", &request::set_acl("/lists/o", &list, -1));
+        client.call("a", &request::path(op::ACL, "/lists/o"));
+        client.call("a", &request::delete("/lists/o", -1));
+        client.call("a", &request::delete("/lists/n", -1));
     }
     client.try_superuser_auth("a");
     client.remove_tree("a", "/lists");
@@ -181,35 +181,35 @@ fn operations(path: &str) -> Vec<Request> {
     ]
 }
 
-fn permissions(client: &mut Conversation) {
+fn permissions(client: &mut ScriptRunner) {
     client.connect("admin");
-    client.become_super("admin");
+    client.add_superuser_auth("admin");
     client.connect("plain");
     client.connect("user");
-    client.ask_as("user", -4, &request::auth("digest", b"u:p"));
-    client.ask("admin", &request::create("/perm", ""));
+    client.call_with_xid("user", -4, &request::auth("digest", b"u:p"));
+    client.call("admin", &request::create("/perm", ""));
     for bits in [0, 1, 2, 4, 8, 16, 30, 29, 27, 23, 15, 31, 32] {
         client.note(format!("permissions {bits}"));
         let hashed = "u:Jq7wMyA/w2Vd5WIDAKdu4OIIFEQ=";
-        client.ask(
+        client.call(
             "admin",
             &request::create_acl(
                 "/perm/n",
                 &[acl(bits, "digest", hashed), acl(1, "ip", "10.0.0.0/8")],
             ),
         );
-        client.ask("admin", &request::create("/perm/n/child", ""));
+        client.call("admin", &request::create("/perm/n/child", ""));
         for one in operations("/perm/n") {
-            client.ask("user", &one);
-            client.ask("plain", &one);
+            client.call("user", &one);
+            client.call("plain", &one);
         }
-        client.ask("admin", &request::read(op::CHILDREN2, "/perm/n", false));
+        client.call("admin", &request::read(op::CHILDREN2, "/perm/n", false));
         client.remove_tree("admin", "/perm/n");
         client.drain("user");
         client.drain("plain");
-        client.ask("admin", &request::create_acl("/perm/n", &[acl(bits, "ip", "127.0.0.0/8")]));
+        client.call("admin", &request::create_acl("/perm/n", &[acl(bits, "ip", "127.0.0.0/8")]));
         for one in operations("/perm/n") {
-            client.ask("plain", &one);
+            client.call("plain", &one);
         }
         client.remove_tree("admin", "/perm/n");
         client.drain("plain");
@@ -217,7 +217,7 @@ fn permissions(client: &mut Conversation) {
     client.remove_tree("admin", "/perm");
 }
 
-fn add_auth(client: &mut Conversation) {
+fn add_auth(client: &mut ScriptRunner) {
     let cases: &[(&str, &[u8])] = &[
         ("digest", b"u:p"),
         ("digest", b"u:p"),
@@ -245,44 +245,47 @@ fn add_auth(client: &mut Conversation) {
     ];
     for (scheme, data) in cases {
         client.connect("a");
-        client.ask_as("a", -4, &request::auth(scheme, data));
-        client.ask("a", &request::bare(op::WHO_AM_I));
-        client.ask("a", &request::create_acl("/auth", &[acl(31, "auth", "")]));
-        client.ask("a", &request::path(op::ACL, "/auth"));
-        client.ask("a", &request::delete("/auth", -1));
+        client.call_with_xid("a", -4, &request::auth(scheme, data));
+        client.call("a", &request::without_body(op::WHO_AM_I));
+        client.call("a", &request::create_acl("/auth", &[acl(31, "auth", "")]));
+        client.call("a", &request::path(op::ACL, "/auth"));
+        client.call("a", &request::delete("/auth", -1));
         client.connect("b");
-        client.ask("b", &request::bare(op::CLOSE_SESSION));
+        client.call("b", &request::without_body(op::CLOSE_SESSION));
     }
     client.note("ids add up");
     client.connect("a");
     for (scheme, data) in cases.iter().take(4) {
-        client.ask("a", &request::auth(scheme, data));
-        client.ask("a", &request::bare(op::WHO_AM_I));
+        client.call("a", &request::auth(scheme, data));
+        client.call("a", &request::without_body(op::WHO_AM_I));
     }
     client.note("other xids and packet types");
     client.connect("a");
     for (xid, kind) in [(-4, 1), (5, -1), (0, 100), (-2, 0)] {
         let body = Writer::new().int(kind).string("digest").string("u:p");
-        client.ask_as("a", xid, &Request::raw(op::AUTH, format!("type {kind}"), body));
+        client.call_with_xid("a", xid, &Request::raw(op::AUTH, format!("type {kind}"), body));
     }
-    client.ask("a", &request::bare(op::WHO_AM_I));
+    client.call("a", &request::without_body(op::WHO_AM_I));
     client.note("a failure closes the connection, not the session");
-    client.ask("a", &request::create_flags("/auth-e", 1));
+    client.call("a", &request::create_flags("/auth-e", 1));
     let kept = client.connections.get("a").map(|line| (line.session, line.password.clone()));
-    client.ask_as("a", -4, &request::auth("nonsense", b"x"));
+    client.call_with_xid("a", -4, &request::auth("nonsense", b"x"));
     client.expect_close("a");
     if let Some((session, password)) = kept {
-        let connect =
-            crate::connection::Connect { session, password: Some(password), ..Default::default() };
+        let connect = crate::connection::ConnectRequest {
+            session,
+            password: Some(password),
+            ..Default::default()
+        };
         client.connect_with("a", &connect);
-        client.ask("a", &request::read(op::EXISTS, "/auth-e", false));
-        client.ask("a", &request::delete("/auth-e", -1));
+        client.call("a", &request::read(op::EXISTS, "/auth-e", false));
+        client.call("a", &request::delete("/auth-e", -1));
     }
 }
 
-fn ip_ranges(client: &mut Conversation) {
+fn ip_ranges(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/ip", ""));
+    client.call("a", &request::create("/ip", ""));
     for (at, range) in [
         "127.0.0.1",
         "127.0.0.2",
@@ -304,22 +307,22 @@ fn ip_ranges(client: &mut Conversation) {
     .enumerate()
     {
         let path = format!("/ip/{at}");
-        client.ask(
+        client.call(
             "a",
             &request::create_acl(&path, &[acl(1, "ip", range), acl(24, "world", "anyone")]),
         );
-        client.ask("a", &request::read(op::DATA, &path, false));
-        client.ask("a", &request::path(op::ACL, &path));
+        client.call("a", &request::read(op::DATA, &path, false));
+        client.call("a", &request::path(op::ACL, &path));
     }
     client.remove_tree("a", "/ip");
 }
 
-fn masking(client: &mut Conversation) {
+fn masking(client: &mut ScriptRunner) {
     client.connect("admin");
-    client.become_super("admin");
+    client.add_superuser_auth("admin");
     client.connect("plain");
     client.connect("user");
-    client.ask_as("user", -4, &request::auth("digest", b"u:p"));
+    client.call_with_xid("user", -4, &request::auth("digest", b"u:p"));
     for (at, client_names) in [0, 1, 2, 16, 17, 31].into_iter().enumerate() {
         let path = format!("/mask{at}");
         let list = [
@@ -330,74 +333,74 @@ fn masking(client: &mut Conversation) {
             acl(1, "ip", "10.0.0.1/8"),
             acl(1, "sasl", "somebody"),
         ];
-        client.ask("admin", &request::create_acl(&path, &list));
+        client.call("admin", &request::create_acl(&path, &list));
         for name in ["admin", "plain", "user"] {
-            client.ask(name, &request::path(op::ACL, &path));
+            client.call(name, &request::path(op::ACL, &path));
         }
-        client.ask("admin", &request::delete(&path, -1));
+        client.call("admin", &request::delete(&path, -1));
     }
 }
 
-fn versions(client: &mut Conversation) {
+fn versions(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/versions", ""));
+    client.call("a", &request::create("/versions", ""));
     for version in [-1, 0, 1, 1, 2, -2, i32::MAX, i32::MIN, -1] {
-        client.ask("a", &request::set_acl("/versions", &open(), version));
-        client.ask("a", &request::path(op::ACL, "/versions"));
+        client.call("a", &request::set_acl("/versions", &open(), version));
+        client.call("a", &request::path(op::ACL, "/versions"));
     }
-    client.ask("a", &request::set_acl("/versions/none", &open(), -1));
-    client.ask("a", &request::set_acl("/versions/none", &[], -1));
-    client.ask("a", &request::delete("/versions", 0));
+    client.call("a", &request::set_acl("/versions/none", &open(), -1));
+    client.call("a", &request::set_acl("/versions/none", &[], -1));
+    client.call("a", &request::delete("/versions", 0));
 }
 
-fn super_user(client: &mut Conversation) {
+fn super_user(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create_acl("/super", &[acl(0, "world", "anyone")]));
+    client.call("a", &request::create_acl("/super", &[acl(0, "world", "anyone")]));
     for one in operations("/super") {
-        client.ask("a", &one);
+        client.call("a", &one);
     }
-    client.become_super("a");
-    client.ask("a", &request::bare(op::WHO_AM_I));
+    client.add_superuser_auth("a");
+    client.call("a", &request::without_body(op::WHO_AM_I));
     for one in operations("/super") {
-        client.ask("a", &one);
+        client.call("a", &one);
     }
-    client.ask("a", &request::create_acl("/super/auth", &[acl(31, "auth", "")]));
-    client.ask("a", &request::path(op::ACL, "/super/auth"));
+    client.call("a", &request::create_acl("/super/auth", &[acl(31, "auth", "")]));
+    client.call("a", &request::path(op::ACL, "/super/auth"));
     client.remove_tree("a", "/super");
 }
 
 /// Sends events only to clients that may read the node, but uses up their one-shot watches in any
 /// case.
-fn events(client: &mut Conversation) {
+fn events(client: &mut ScriptRunner) {
     let hashed = "u:Jq7wMyA/w2Vd5WIDAKdu4OIIFEQ=";
     let private = [acl(31, "digest", hashed)];
     client.connect("writer");
-    client.ask_as("writer", -4, &request::auth("digest", b"u:p"));
+    client.call_with_xid("writer", -4, &request::auth("digest", b"u:p"));
     client.connect("reader");
-    client.ask_as("reader", -4, &request::auth("digest", b"u:p"));
+    client.call_with_xid("reader", -4, &request::auth("digest", b"u:p"));
     client.connect("stranger");
-    client.ask("writer", &request::create("/ev", ""));
+    client.call("writer", &request::create("/ev", ""));
     let client_names = ["reader", "stranger"];
     client.note("a missing node, then created with a restrictive ACL");
     for name in client_names {
-        client.ask(name, &request::read(op::EXISTS, "/ev/n", true));
-        client.ask(name, &request::read(op::CHILDREN, "/ev", true));
+        client.call(name, &request::read(op::EXISTS, "/ev/n", true));
+        client.call(name, &request::read(op::CHILDREN, "/ev", true));
     }
-    client.ask("writer", &request::create_acl("/ev/n", &private));
+    client.call("writer", &request::create_acl("/ev/n", &private));
     for name in &client_names {
         client.drain(name);
     }
     client.note("the watch without permission is used up");
     for name in client_names {
-        client.ask(name, &request::watches(op::CHECK_WATCHES, "/ev/n", 3));
+        client.call(name, &request::watches(op::CHECK_WATCHES, "/ev/n", 3));
     }
     client.note("an ACL that is restricted after the watch was set");
-    client.ask("writer", &request::create("/ev/m", ""));
+    client.call("writer", &request::create("/ev/m", ""));
     for name in client_names {
-        client.ask(name, &request::read(op::DATA, "/ev/m", true));
-        client.ask(name, &request::read(op::CHILDREN, "/ev/m", true));
-        client.ask(name, &request::add_watch("/ev", 1));
-        client.ask(name, &request::add_watch("/ev/m", 0));
+        client.call(name, &request::read(op::DATA, "/ev/m", true));
+        client.call(name, &request::read(op::CHILDREN, "/ev/m", true));
+        client.call(name, &request::add_watch("/ev", 1));
+        client.call(name, &request::add_watch("/ev/m", 0));
     }
     for one in [
         request::set_acl("/ev/m", &private, -1),
@@ -416,27 +419,27 @@ fn events(client: &mut Conversation) {
         request::delete("/ev/m", -1),
         request::delete("/ev/n", -1),
     ] {
-        client.ask("writer", &one);
+        client.call("writer", &one);
         for name in &client_names {
             client.drain(name);
         }
     }
     client.note("an identity added later applies to later events");
-    client.ask("writer", &request::create_acl("/ev/l", &private));
-    client.ask_as("stranger", -4, &request::auth("digest", b"u:p"));
-    client.ask("writer", &request::set_data("/ev/l", None, -1));
+    client.call("writer", &request::create_acl("/ev/l", &private));
+    client.call_with_xid("stranger", -4, &request::auth("digest", b"u:p"));
+    client.call("writer", &request::set_data("/ev/l", None, -1));
     for name in &client_names {
         client.drain(name);
     }
     client.note("WRITE alone does not show an event");
-    client.ask(
+    client.call(
         "writer",
         &request::create_acl("/ev/w", &[acl(2, "world", "anyone"), acl(31, "digest", "z:z")]),
     );
     for name in &client_names {
         client.drain(name);
     }
-    client.become_super("writer");
+    client.add_superuser_auth("writer");
     client.remove_tree("writer", "/ev");
     for name in &client_names {
         client.drain(name);

@@ -6,62 +6,67 @@ use std::time::Duration;
 use oxkeeper_testkit::Wait;
 
 use super::{Script, Setup};
-use crate::connection::{Connect, Connection};
-use crate::conversation::{Conversation, REPLY_TIMEOUT};
+use crate::connection::{ConnectRequest, Connection};
+use crate::script_runner::{REPLY_TIMEOUT, ScriptRunner};
 use crate::wire::{Writer, frame, hex, op, request};
 
 pub const SCRIPTS: &[Script] = &[
-    Script::new("connect: variants of the request", Setup::Usual, variants),
-    Script::new("connect: negotiated timeouts", Setup::Usual, timeouts),
+    Script::new("connect: variants of the request", Setup::Standard, variants),
+    Script::new("connect: negotiated timeouts", Setup::Standard, timeouts),
     Script::new("connect: negotiated timeouts within configured bounds", Setup::Limits, timeouts),
     Script::new(
         "connect: negotiated timeouts within the default bounds",
         Setup::Defaults,
         timeouts,
     ),
-    Script::new("connect: zxid ahead of the server", Setup::Usual, zxid_ahead_of_server),
-    Script::new("connect: session taken over", Setup::Usual, resume_session),
-    Script::new("connect: wrong passwords at a take-over", Setup::Usual, wrong_passwords),
-    Script::new("connect: malformed requests", Setup::Usual, malformed),
-    Script::new("connect: request byte by byte", Setup::Usual, byte_by_byte),
-    Script::new("connect: requests behind the connect request", Setup::Usual, pipelined_connect),
+    Script::new("connect: zxid ahead of the server", Setup::Standard, zxid_ahead_of_server),
+    Script::new("connect: session taken over", Setup::Standard, resume_session),
+    Script::new("connect: wrong passwords at a take-over", Setup::Standard, wrong_passwords),
+    Script::new("connect: malformed requests", Setup::Standard, malformed),
+    Script::new("connect: request byte by byte", Setup::Standard, byte_by_byte),
+    Script::new("connect: requests behind the connect request", Setup::Standard, pipelined_connect),
     Script::new("connect: connections per address", Setup::Limits, per_address),
     Script::new("connect: silent connections are dropped", Setup::Limits, silent),
-    Script::new("session: ping", Setup::Usual, ping),
-    Script::new("session: close", Setup::Usual, close),
-    Script::new("session: expiry", Setup::Usual, expiry),
+    Script::new("session: ping", Setup::Standard, ping),
+    Script::new("session: close", Setup::Standard, close),
+    Script::new("session: expiry", Setup::Standard, expiry),
     Script::new("session: close, without the list of ephemerals", Setup::PlainTransactions, close),
 ];
 
-fn variants(client: &mut Conversation) {
+fn variants(client: &mut ScriptRunner) {
     for protocol_version in [0, 1, -1, i32::MAX] {
         client.note(format!("protocol version {protocol_version}"));
-        client.connect_with("a", &Connect { protocol_version, ..Connect::default() });
+        client.connect_with("a", &ConnectRequest { protocol_version, ..ConnectRequest::default() });
     }
     for read_only in [None, Some(0), Some(1), Some(2), Some(255)] {
         client.note(format!("read-only byte {read_only:?}"));
-        client.connect_with("b", &Connect { read_only, ..Connect::default() });
+        client.connect_with("b", &ConnectRequest { read_only, ..ConnectRequest::default() });
         client.drain("b");
     }
     for length in [None, Some(0), Some(1), Some(15), Some(17), Some(100)] {
         client.note(format!("password of {length:?} bytes"));
         let password = length.map(|length| vec![7; length]);
-        client.connect_with("c", &Connect { password, ..Connect::default() });
+        client.connect_with("c", &ConnectRequest { password, ..ConnectRequest::default() });
     }
     client.note("unknown sessions");
     for session in [1, -1, i64::MIN, i64::MAX, 0x100_0000_0000_0000] {
         for read_only in [None, Some(0)] {
-            client.connect_with("d", &Connect { session, read_only, ..Connect::default() });
+            client.connect_with(
+                "d",
+                &ConnectRequest { session, read_only, ..ConnectRequest::default() },
+            );
             client.expect_close("d");
             let password = Some(crate::mask::session_password(session).to_vec());
-            client
-                .connect_with("d", &Connect { session, password, read_only, ..Connect::default() });
+            client.connect_with(
+                "d",
+                &ConnectRequest { session, password, read_only, ..ConnectRequest::default() },
+            );
             client.expect_close("d");
         }
     }
     client.note("bytes behind the read-only flag");
     if let Ok(mut connection) = Connection::open(client.address) {
-        let mut payload = Connect::default().frame()[4..].to_vec();
+        let mut payload = ConnectRequest::default().frame()[4..].to_vec();
         payload.extend([1, 2, 3]);
         connection.send(&frame(&payload));
         client.accept("e", connection);
@@ -69,7 +74,7 @@ fn variants(client: &mut Conversation) {
     }
 }
 
-fn timeouts(client: &mut Conversation) {
+fn timeouts(client: &mut ScriptRunner) {
     for timeout_ms in [
         i32::MIN,
         -1,
@@ -89,15 +94,15 @@ fn timeouts(client: &mut Conversation) {
         i32::MAX,
     ] {
         client.note(format!("timeout {timeout_ms}"));
-        client.connect_with("a", &Connect { timeout_ms, ..Connect::default() });
-        client.ask("a", &request::bare(op::CLOSE_SESSION));
+        client.connect_with("a", &ConnectRequest { timeout_ms, ..ConnectRequest::default() });
+        client.call("a", &request::without_body(op::CLOSE_SESSION));
         client.expect_close("a");
     }
 }
 
-fn zxid_ahead_of_server(client: &mut Conversation) {
+fn zxid_ahead_of_server(client: &mut ScriptRunner) {
     client.connect("a");
-    let zxid = client.ask_as("a", -2, &request::ping()).map_or(0, |reply| reply.header.zxid);
+    let zxid = client.call_with_xid("a", -2, &request::ping()).map_or(0, |reply| reply.header.zxid);
     // The new sessions below use zxids, so the third value is no longer ahead in the last step.
     for (last_zxid_seen, what) in [
         (zxid, "same"),
@@ -107,14 +112,18 @@ fn zxid_ahead_of_server(client: &mut Conversation) {
         (i64::MIN, "least"),
     ] {
         client.note(what);
-        client.connect_with("b", &Connect { last_zxid_seen, ..Connect::default() });
+        client.connect_with("b", &ConnectRequest { last_zxid_seen, ..ConnectRequest::default() });
         client.note(format!("{what}, session of a"));
         let (session, password) = match client.connections.get("a") {
             Some(open) => (open.session, open.password.clone()),
             None => return,
         };
-        let connect =
-            Connect { last_zxid_seen, session, password: Some(password), ..Connect::default() };
+        let connect = ConnectRequest {
+            last_zxid_seen,
+            session,
+            password: Some(password),
+            ..ConnectRequest::default()
+        };
         if client.connect_with("c", &connect).is_some() {
             client.drain("c");
             client.disconnect("a");
@@ -125,19 +134,19 @@ fn zxid_ahead_of_server(client: &mut Conversation) {
     }
 }
 
-fn resume_session(client: &mut Conversation) {
+fn resume_session(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/take-over", "1"));
-    client.ask("a", &request::create_flags("/take-over/e", 1));
-    client.ask("a", &request::read(op::DATA, "/take-over", true));
-    client.ask("a", &request::auth("digest", b"u:p"));
+    client.call("a", &request::create("/take-over", "1"));
+    client.call("a", &request::create_flags("/take-over/e", 1));
+    client.call("a", &request::read(op::DATA, "/take-over", true));
+    client.call("a", &request::auth("digest", b"u:p"));
     client.note("the old connection is closed");
     client.reconnect("b", "a");
     client.expect_close("a");
     client.note("identities and watches stay with the old connection");
-    client.ask("b", &request::bare(op::WHO_AM_I));
-    client.ask("b", &request::path(op::EPHEMERALS, "/"));
-    client.ask("b", &request::set_data("/take-over", Some(b"2"), -1));
+    client.call("b", &request::without_body(op::WHO_AM_I));
+    client.call("b", &request::path(op::EPHEMERALS, "/"));
+    client.call("b", &request::set_data("/take-over", Some(b"2"), -1));
     client.note("after the socket is gone");
     // Java forgets which connection has a session if it notices the end of the old one during a
     // take-over. It would then not close "c" below.
@@ -152,27 +161,27 @@ fn resume_session(client: &mut Conversation) {
     let password = line.password.clone();
     client.connect_with(
         "d",
-        &Connect {
+        &ConnectRequest {
             session,
             password: Some(password.clone()),
             timeout_ms: 4321,
-            ..Connect::default()
+            ..ConnectRequest::default()
         },
     );
     client.expect_close("c");
     client.drain("d");
-    client.ask("d", &request::bare(op::CLOSE_SESSION));
+    client.call("d", &request::without_body(op::CLOSE_SESSION));
     client.expect_close("d");
     client.note("a closed session cannot be taken over");
     let password = Some(crate::mask::session_password(session).to_vec());
-    client.connect_with("f", &Connect { session, password, ..Connect::default() });
+    client.connect_with("f", &ConnectRequest { session, password, ..ConnectRequest::default() });
     client.expect_close("f");
     client.connect("g");
     client.remove_tree("g", "/take-over");
 }
 
 /// Java closes the connection that has the session before it checks the password.
-fn wrong_passwords(client: &mut Conversation) {
+fn wrong_passwords(client: &mut ScriptRunner) {
     client.connect("d");
     let Some(line) = client.connections.get("d") else {
         return;
@@ -188,21 +197,28 @@ fn wrong_passwords(client: &mut Conversation) {
         ("too short", Some(password[..15].to_vec())),
     ] {
         client.note(format!("{what} password"));
-        client.connect_with("e", &Connect { session, password: wrong, ..Connect::default() });
+        client.connect_with(
+            "e",
+            &ConnectRequest { session, password: wrong, ..ConnectRequest::default() },
+        );
         client.expect_close("e");
         client.drain("d");
         client.connect_with(
             "d",
-            &Connect { session, password: Some(password.clone()), ..Connect::default() },
+            &ConnectRequest {
+                session,
+                password: Some(password.clone()),
+                ..ConnectRequest::default()
+            },
         );
         client.drain("d");
     }
-    client.ask("d", &request::bare(op::CLOSE_SESSION));
+    client.call("d", &request::without_body(op::CLOSE_SESSION));
     client.expect_close("d");
 }
 
-fn malformed(client: &mut Conversation) {
-    let whole = Connect::default().frame()[4..].to_vec();
+fn malformed(client: &mut ScriptRunner) {
+    let whole = ConnectRequest::default().frame()[4..].to_vec();
     for length in [0, 1, 4, 12, 16, 24, 27, 28, 29, 43] {
         client.note(format!("connect request of {length} bytes"));
         raw(client, &frame(&whole[..length]));
@@ -235,20 +251,20 @@ fn malformed(client: &mut Conversation) {
         raw(client, garbage);
     }
     client.note("half a frame and the end");
-    half(client, &Connect::default().frame()[..20]);
-    half(client, &Connect::default().frame()[..2]);
+    half(client, &ConnectRequest::default().frame()[..20]);
+    half(client, &ConnectRequest::default().frame()[..2]);
     half(client, &[]);
 }
 
 /// Sends bytes on a new connection and records everything until the server closes it.
-fn raw(client: &mut Conversation, bytes: &[u8]) {
+fn raw(client: &mut ScriptRunner, bytes: &[u8]) {
     if let Ok(mut connection) = Connection::open(client.address) {
         connection.send(bytes);
         note_rest(client, connection);
     }
 }
 
-fn half(client: &mut Conversation, bytes: &[u8]) {
+fn half(client: &mut ScriptRunner, bytes: &[u8]) {
     if let Ok(mut connection) = Connection::open(client.address) {
         connection.send(bytes);
         connection.shutdown_write();
@@ -256,10 +272,10 @@ fn half(client: &mut Conversation, bytes: &[u8]) {
     }
 }
 
-fn note_rest(client: &mut Conversation, mut connection: Connection) {
+fn note_rest(client: &mut ScriptRunner, mut connection: Connection) {
     loop {
         match connection.receive(REPLY_TIMEOUT) {
-            Ok(payload) => match crate::connection::Connected::parse(&payload) {
+            Ok(payload) => match crate::connection::ConnectResponse::parse(&payload) {
                 Ok(connected) => client.note(format!(
                     "< connected timeout {} rest {}",
                     connected.timeout_ms,
@@ -268,16 +284,19 @@ fn note_rest(client: &mut Conversation, mut connection: Connection) {
                 Err(_) => client.note(format!("< frame {}", hex(&payload))),
             },
             Err(failure) => {
-                client.note(format!("< {failure:?} {}", connection.leftover().escape_ascii()));
+                client.note(format!(
+                    "< {failure:?} {}",
+                    connection.incomplete_frame().escape_ascii()
+                ));
                 return;
             }
         }
     }
 }
 
-fn byte_by_byte(client: &mut Conversation) {
+fn byte_by_byte(client: &mut ScriptRunner) {
     if let Ok(mut connection) = Connection::open(client.address) {
-        for byte in Connect::default().frame() {
+        for byte in ConnectRequest::default().frame() {
             connection.send(&[byte]);
             std::thread::sleep(Duration::from_micros(200));
         }
@@ -289,9 +308,9 @@ fn byte_by_byte(client: &mut Conversation) {
     }
 }
 
-fn pipelined_connect(client: &mut Conversation) {
+fn pipelined_connect(client: &mut ScriptRunner) {
     if let Ok(mut connection) = Connection::open(client.address) {
-        let mut bytes = Connect::default().frame();
+        let mut bytes = ConnectRequest::default().frame();
         bytes.extend(request::read(op::EXISTS, "/zookeeper", false).frame(1));
         bytes.extend(request::create("/pipelined", "x").frame(2));
         bytes.extend(request::delete("/pipelined", 0).frame(3));
@@ -306,57 +325,57 @@ fn pipelined_connect(client: &mut Conversation) {
 
 /// Connects as soon as there is a place: a server counts a closed connection until it has noticed
 /// the close. Only the last attempt stays in the transcript.
-fn connect_when_free(client: &mut Conversation, name: &str) {
+fn connect_when_free(client: &mut ScriptRunner, name: &str) {
     let mark = client.transcript.len();
     let _ = Wait::DEFAULT.within(REPLY_TIMEOUT).holds(|| {
         client.transcript.truncate(mark);
-        client.connect_with(name, &Connect::default()).is_some()
+        client.connect_with(name, &ConnectRequest::default()).is_some()
     });
 }
 
-fn per_address(client: &mut Conversation) {
+fn per_address(client: &mut ScriptRunner) {
     for name in ["a", "b", "c", "d"] {
         connect_when_free(client, name);
     }
     client.note("one too many");
     client.connect("e");
     client.note("a closed connection frees its place");
-    client.ask("a", &request::bare(op::CLOSE_SESSION));
+    client.call("a", &request::without_body(op::CLOSE_SESSION));
     client.expect_close("a");
     connect_when_free(client, "e");
     for name in ["b", "c", "d", "e"] {
-        client.ask(name, &request::bare(op::CLOSE_SESSION));
+        client.call(name, &request::without_body(op::CLOSE_SESSION));
         client.expect_close(name);
     }
 }
 
-fn silent(client: &mut Conversation) {
+fn silent(client: &mut ScriptRunner) {
     client.note("a connection that sends nothing");
     raw(client, b"");
     client.note("a connection that sends half a connect request");
-    raw(client, &Connect::default().frame()[..30]);
+    raw(client, &ConnectRequest::default().frame()[..30]);
     client.note("a connection with a session stays");
     client.connect("a");
     std::thread::sleep(Duration::from_millis(1600));
     client.drain("a");
-    client.ask("a", &request::bare(op::CLOSE_SESSION));
+    client.call("a", &request::without_body(op::CLOSE_SESSION));
     client.expect_close("a");
 }
 
-fn ping(client: &mut Conversation) {
+fn ping(client: &mut ScriptRunner) {
     client.connect("a");
     for xid in [-2, 77, 0, -1, -4, i32::MIN, i32::MAX] {
-        client.ask_as("a", xid, &request::ping());
+        client.call_with_xid("a", xid, &request::ping());
     }
     client.note("with a body");
-    client.ask_as(
+    client.call_with_xid(
         "a",
         -2,
         &crate::wire::Request::raw(op::PING, "junk", Writer::new().raw(b"junk")),
     );
     client.note("odd xids on other requests");
     for xid in [-2, -4, -8, 0, -1000, i32::MIN, i32::MAX] {
-        client.ask_as("a", xid, &request::read(op::EXISTS, "/zookeeper", false));
+        client.call_with_xid("a", xid, &request::read(op::EXISTS, "/zookeeper", false));
     }
     client.note("the same xid twice");
     client.pipeline_with_xids(
@@ -369,63 +388,64 @@ fn ping(client: &mut Conversation) {
     );
 }
 
-fn close(client: &mut Conversation) {
+fn close(client: &mut ScriptRunner) {
     client.connect("a");
     client.connect("b");
     client.connect("watcher");
-    client.ask("a", &request::create("/close", ""));
+    client.call("a", &request::create("/close", ""));
     for name in ["/close/1", "/close/2", "/close/3"] {
-        client.ask("a", &request::create_flags(name, 1));
+        client.call("a", &request::create_flags(name, 1));
     }
-    client.ask("b", &request::create_flags("/close/other", 1));
-    client.ask("watcher", &request::read(op::CHILDREN, "/close", true));
-    client.ask("watcher", &request::read(op::DATA, "/close/2", true));
-    client.ask("a", &request::read(op::DATA, "/close/3", true));
-    client.ask("a", &request::path(op::EPHEMERALS, "/close"));
+    client.call("b", &request::create_flags("/close/other", 1));
+    client.call("watcher", &request::read(op::CHILDREN, "/close", true));
+    client.call("watcher", &request::read(op::DATA, "/close/2", true));
+    client.call("a", &request::read(op::DATA, "/close/3", true));
+    client.call("a", &request::path(op::EPHEMERALS, "/close"));
     client.note("requests before closeSession are answered, those behind are not");
     client.pipeline(
         "a",
         &[
             request::read(op::EXISTS, "/close/1", false),
             request::set_data("/close/1", Some(b"x"), -1),
-            request::bare(op::CLOSE_SESSION),
+            request::without_body(op::CLOSE_SESSION),
         ],
     );
     client.expect_close("a");
     client.receive_sorted_events("watcher");
-    client.ask("b", &request::read(op::CHILDREN2, "/close", false));
-    client.ask("b", &request::delete("/close/other", -1));
-    client.ask("b", &request::bare(op::CLOSE_SESSION));
+    client.call("b", &request::read(op::CHILDREN2, "/close", false));
+    client.call("b", &request::delete("/close/other", -1));
+    client.call("b", &request::without_body(op::CLOSE_SESSION));
     client.expect_close("b");
-    client.ask("watcher", &request::delete("/close", -1));
+    client.call("watcher", &request::delete("/close", -1));
     client.note("close with a body, and of a session without ephemerals");
-    client.ask(
+    client.call(
         "watcher",
         &crate::wire::Request::raw(op::CLOSE_SESSION, "junk", Writer::new().raw(b"junk")),
     );
     client.expect_close("watcher");
 }
 
-fn expiry(client: &mut Conversation) {
+fn expiry(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/expiry", ""));
-    client.connect_with("dying", &Connect { timeout_ms: 1000, ..Connect::default() });
-    client.ask("dying", &request::create_flags("/expiry/e", 1));
-    client.ask("a", &request::read(op::EXISTS, "/expiry/e", true));
-    client.disconnect_and_keep("dying", "kept");
+    client.call("a", &request::create("/expiry", ""));
+    client.connect_with("dying", &ConnectRequest { timeout_ms: 1000, ..ConnectRequest::default() });
+    client.call("dying", &request::create_flags("/expiry/e", 1));
+    client.call("a", &request::read(op::EXISTS, "/expiry/e", true));
+    client.disconnect_and_save_session("dying", "kept");
     client.note("the watch reports the deletion");
     client.wait_for_event("a");
-    client.ask("a", &request::read(op::CHILDREN2, "/expiry", false));
+    client.call("a", &request::read(op::CHILDREN2, "/expiry", false));
     client.note("an expired session cannot be taken over");
     client.reconnect("again", "kept");
     client.expect_close("again");
     client.note("a connection that stays open and silent is closed by the server");
-    client.connect_with("silent", &Connect { timeout_ms: 1000, ..Connect::default() });
-    client.ask("silent", &request::create_flags("/expiry/s", 1));
-    client.ask("a", &request::read(op::EXISTS, "/expiry/s", true));
+    client
+        .connect_with("silent", &ConnectRequest { timeout_ms: 1000, ..ConnectRequest::default() });
+    client.call("silent", &request::create_flags("/expiry/s", 1));
+    client.call("a", &request::read(op::EXISTS, "/expiry/s", true));
     client.expect_close("silent");
     // Java has a timer for silent connections, which may close this one before its session ends.
     client.wait_for_event("a");
-    client.ask("a", &request::read(op::CHILDREN2, "/expiry", false));
+    client.call("a", &request::read(op::CHILDREN2, "/expiry", false));
     client.remove_tree("a", "/expiry");
 }

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use super::{Script, Setup};
-use crate::conversation::Conversation;
+use crate::script_runner::ScriptRunner;
 use crate::wire::{Writer, op, open, request};
 
 pub const SCRIPTS: &[Script] = &[
@@ -76,72 +76,72 @@ fn adler32(bytes: &[u8]) -> u32 {
     high << 16 | low
 }
 
-fn data_versions(client: &mut Conversation) {
+fn data_versions(client: &mut ScriptRunner) {
     client.connect("a");
     for path in ["/edge/last", "/edge/minus"] {
-        client.ask("a", &request::read(op::DATA, path, false));
+        client.call("a", &request::read(op::DATA, path, false));
         for expected in [-1, i32::MAX, i32::MIN, i32::MIN + 1, -2, -1, 0, -1, 1, i32::MAX - 1] {
-            client.ask("a", &request::set_data(path, Some(b"x"), expected));
-            client.ask("a", &request::multi(op::MULTI, &[request::check(path, expected)]));
-            client.ask("a", &request::read(op::EXISTS, path, false));
+            client.call("a", &request::set_data(path, Some(b"x"), expected));
+            client.call("a", &request::multi(op::MULTI, &[request::check(path, expected)]));
+            client.call("a", &request::read(op::EXISTS, path, false));
         }
-        client.ask("a", &request::delete(path, i32::MAX));
-        client.ask(
+        client.call("a", &request::delete(path, i32::MAX));
+        client.call(
             "a",
             &request::multi(
                 op::MULTI,
                 &[request::set_data(path, Some(b"y"), -1), request::set_data(path, Some(b"z"), -1)],
             ),
         );
-        client.ask("a", &request::read(op::EXISTS, path, false));
+        client.call("a", &request::read(op::EXISTS, path, false));
     }
 }
 
-fn acl_versions(client: &mut Conversation) {
+fn acl_versions(client: &mut ScriptRunner) {
     client.connect("a");
     for path in ["/edge/last", "/edge/minus"] {
-        client.ask("a", &request::path(op::ACL, path));
+        client.call("a", &request::path(op::ACL, path));
         for expected in [-1, i32::MAX, i32::MIN, i32::MIN + 1, -2, -1, 0, -1, 1] {
-            client.ask("a", &request::set_acl(path, &open(), expected));
-            client.ask("a", &request::path(op::ACL, path));
+            client.call("a", &request::set_acl(path, &open(), expected));
+            client.call("a", &request::path(op::ACL, path));
         }
     }
 }
 
 /// ZooKeeper 3.9 goes on to -1. Version 3.10 and Oxkeeper go on to 0.
-fn after_minus_two(client: &mut Conversation) {
+fn after_minus_two(client: &mut ScriptRunner) {
     client.connect("a");
     for expected in [-2, 0] {
-        client.ask("a", &request::set_data("/edge/skip", Some(b"x"), expected));
-        client.ask("a", &request::set_acl("/edge/skip", &open(), expected));
+        client.call("a", &request::set_data("/edge/skip", Some(b"x"), expected));
+        client.call("a", &request::set_acl("/edge/skip", &open(), expected));
     }
 }
 
-fn children(client: &mut Conversation) {
+fn children(client: &mut ScriptRunner) {
     client.connect("a");
     let parent = "/edge/children";
-    client.ask("a", &request::read(op::CHILDREN2, parent, false));
+    client.call("a", &request::read(op::CHILDREN2, parent, false));
     for at in 0..7 {
         client.note(format!("round {at}"));
-        client.ask("a", &request::create_flags(&format!("{parent}/s-"), 2));
-        client.ask("a", &request::read(op::CHILDREN2, parent, false));
-        client.ask("a", &request::create(&format!("{parent}/plain-{at}"), ""));
-        client.ask("a", &request::create_flags(&format!("{parent}/e-"), 3));
-        client.ask("a", &request::read(op::CHILDREN2, parent, false));
-        client.ask("a", &request::delete(&format!("{parent}/plain-{at}"), -1));
-        client.ask("a", &request::read(op::EXISTS, parent, false));
+        client.call("a", &request::create_flags(&format!("{parent}/s-"), 2));
+        client.call("a", &request::read(op::CHILDREN2, parent, false));
+        client.call("a", &request::create(&format!("{parent}/plain-{at}"), ""));
+        client.call("a", &request::create_flags(&format!("{parent}/e-"), 3));
+        client.call("a", &request::read(op::CHILDREN2, parent, false));
+        client.call("a", &request::delete(&format!("{parent}/plain-{at}"), -1));
+        client.call("a", &request::read(op::EXISTS, parent, false));
     }
 }
 
-fn children_in_a_multi(client: &mut Conversation) {
+fn children_in_a_multi(client: &mut ScriptRunner) {
     client.connect("a");
     let parent = "/edge/multi";
     for at in 0..3 {
         let parts: Vec<_> = (0..4)
             .map(|part| request::create_flags(&format!("{parent}/{at}-{part}-"), 2))
             .collect();
-        client.ask("a", &request::multi(op::MULTI, &parts));
-        client.ask("a", &request::read(op::CHILDREN2, parent, false));
+        client.call("a", &request::multi(op::MULTI, &parts));
+        client.call("a", &request::read(op::CHILDREN2, parent, false));
     }
 }
 

@@ -1,22 +1,22 @@
 //! All create operations: modes, TTLs, containers, ephemerals, and the parent's counters.
 
 use super::{Script, Setup};
-use crate::conversation::Conversation;
+use crate::script_runner::ScriptRunner;
 use crate::wire::{Request, acl, op, open, request};
 
 pub const SCRIPTS: &[Script] = &[
-    Script::new("create: modes of each operation", Setup::Usual, modes),
+    Script::new("create: modes of each operation", Setup::Standard, modes),
     Script::new("create: modes with TTL nodes switched on", Setup::ExtendedTypes, modes),
     Script::new("create: modes with TTL nodes of 3.5.3", Setup::Emulate353, modes),
     Script::new("create: TTL values", Setup::ExtendedTypes, ttl_values),
     Script::new("create: TTL values in the encoding of 3.5.3", Setup::Emulate353, ttl_values),
-    Script::new("create: TTL values with TTL nodes switched off", Setup::Usual, ttl_values),
-    Script::new("create: order of checks", Setup::Usual, order),
+    Script::new("create: TTL values with TTL nodes switched off", Setup::Standard, ttl_values),
+    Script::new("create: order of checks", Setup::Standard, order),
     Script::new("create: order of checks with eager access checks", Setup::EagerAcl, order),
     Script::new("create: below an ephemeral", Setup::ExtendedTypes, below_ephemeral),
-    Script::new("create: data", Setup::Usual, data),
-    Script::new("create: Stat of node and parent", Setup::Usual, stats),
-    Script::new("create: containers", Setup::Usual, containers),
+    Script::new("create: data", Setup::Standard, data),
+    Script::new("create: Stat of node and parent", Setup::Standard, stats),
+    Script::new("create: containers", Setup::Standard, containers),
 ];
 
 /// Omits createTTL with another mode and a negative TTL, which crashes a Java server
@@ -32,20 +32,20 @@ fn all_modes() -> Vec<Request> {
     requests
 }
 
-fn modes(client: &mut Conversation) {
+fn modes(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/modes", ""));
+    client.call("a", &request::create("/modes", ""));
     for one in all_modes() {
-        client.ask("a", &one);
-        client.ask("a", &request::read(op::DATA, "/modes/n", false));
-        client.ask("a", &request::create("/modes/n/child", ""));
-        client.ask("a", &one);
-        client.ask("a", &request::read(op::CHILDREN2, "/modes", false));
+        client.call("a", &one);
+        client.call("a", &request::read(op::DATA, "/modes/n", false));
+        client.call("a", &request::create("/modes/n/child", ""));
+        client.call("a", &one);
+        client.call("a", &request::read(op::CHILDREN2, "/modes", false));
         client.remove_tree("a", "/modes");
-        client.ask("a", &request::create("/modes", ""));
+        client.call("a", &request::create("/modes", ""));
         client.note("in a multi");
-        client.ask("a", &request::multi(op::MULTI, std::slice::from_ref(&one)));
-        client.ask(
+        client.call("a", &request::multi(op::MULTI, std::slice::from_ref(&one)));
+        client.call(
             "a",
             &request::multi(
                 op::MULTI,
@@ -53,25 +53,25 @@ fn modes(client: &mut Conversation) {
             ),
         );
         client.remove_tree("a", "/modes");
-        client.ask("a", &request::create("/modes", ""));
+        client.call("a", &request::create("/modes", ""));
     }
     client.remove_tree("a", "/modes");
 }
 
-fn ttl_values(client: &mut Conversation) {
+fn ttl_values(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/ttl", ""));
+    client.call("a", &request::create("/ttl", ""));
     for flags in [5, 6] {
         for ttl_ms in
             [1_000_000, (1 << 40) - 1, 1 << 40, 0, -1, -2, i64::MIN, i64::MAX, 1 << 39, 60_000]
         {
-            client.ask("a", &request::create_ttl("/ttl/n", &open(), flags, ttl_ms));
-            client.ask("a", &request::read(op::CHILDREN, "/ttl", false));
-            client.ask("a", &request::read(op::EXISTS, "/ttl/n", false));
-            client.ask("a", &request::create("/ttl/n/child", ""));
+            client.call("a", &request::create_ttl("/ttl/n", &open(), flags, ttl_ms));
+            client.call("a", &request::read(op::CHILDREN, "/ttl", false));
+            client.call("a", &request::read(op::EXISTS, "/ttl/n", false));
+            client.call("a", &request::create("/ttl/n/child", ""));
             client.remove_tree("a", "/ttl");
-            client.ask("a", &request::create("/ttl", ""));
-            client.ask(
+            client.call("a", &request::create("/ttl", ""));
+            client.call(
                 "a",
                 &request::multi(
                     op::MULTI,
@@ -79,13 +79,13 @@ fn ttl_values(client: &mut Conversation) {
                 ),
             );
             client.remove_tree("a", "/ttl");
-            client.ask("a", &request::create("/ttl", ""));
+            client.call("a", &request::create("/ttl", ""));
         }
     }
     for flags in [0, 1, 2, 3, 4] {
         for ttl_ms in [0, 1, 60_000, i64::MAX] {
-            client.ask("a", &request::create_ttl("/ttl/n", &open(), flags, ttl_ms));
-            client.ask(
+            client.call("a", &request::create_ttl("/ttl/n", &open(), flags, ttl_ms));
+            client.call(
                 "a",
                 &request::multi(
                     op::MULTI,
@@ -93,20 +93,20 @@ fn ttl_values(client: &mut Conversation) {
                 ),
             );
             client.remove_tree("a", "/ttl");
-            client.ask("a", &request::create("/ttl", ""));
+            client.call("a", &request::create("/ttl", ""));
         }
     }
     client.remove_tree("a", "/ttl");
 }
 
 /// Sends requests with several errors: the reply shows which check comes first.
-fn order(client: &mut Conversation) {
+fn order(client: &mut ScriptRunner) {
     let nobody = vec![acl(31, "digest", "nobody:x")];
     client.connect("a");
-    client.ask("a", &request::create("/order", ""));
-    client.ask("a", &request::create("/order/node", ""));
-    client.ask("a", &request::create_acl("/order/closed", &nobody));
-    client.ask("a", &request::create_flags("/order/e", 1));
+    client.call("a", &request::create("/order", ""));
+    client.call("a", &request::create("/order/node", ""));
+    client.call("a", &request::create_acl("/order/closed", &nobody));
+    client.call("a", &request::create_flags("/order/e", 1));
     let bad_lists: [&[crate::wire::Acl]; 3] =
         [&[], &[acl(31, "nonsense", "x")], &[acl(31, "world", "somebody")]];
     for path in [
@@ -127,14 +127,14 @@ fn order(client: &mut Conversation) {
         "/order/\u{1}",
     ] {
         for flags in [0, 1, 2, 3, 4, 5, 9] {
-            client.ask("a", &request::create_flags(path, flags));
-            client.ask("a", &request::create_as(op::CREATE2, path, None, bad_lists[0], flags));
-            client.ask(
+            client.call("a", &request::create_flags(path, flags));
+            client.call("a", &request::create_as(op::CREATE2, path, None, bad_lists[0], flags));
+            client.call(
                 "a",
                 &request::create_as(op::CREATE_CONTAINER, path, None, bad_lists[1], flags),
             );
-            client.ask("a", &request::create_as(op::CREATE, path, None, bad_lists[2], flags));
-            client.ask(
+            client.call("a", &request::create_as(op::CREATE, path, None, bad_lists[2], flags));
+            client.call(
                 "a",
                 &request::multi(
                     op::MULTI,
@@ -143,21 +143,21 @@ fn order(client: &mut Conversation) {
             );
         }
         for (flags, ttl_ms) in [(5, 1000), (5, 0), (6, -1), (0, 5), (9, 5)] {
-            client.ask("a", &request::create_ttl(path, &open(), flags, ttl_ms));
-            client.ask("a", &request::create_ttl(path, bad_lists[0], flags, ttl_ms));
+            client.call("a", &request::create_ttl(path, &open(), flags, ttl_ms));
+            client.call("a", &request::create_ttl(path, bad_lists[0], flags, ttl_ms));
         }
     }
-    client.ask("a", &request::read(op::CHILDREN2, "/order", false));
-    client.become_super("a");
+    client.call("a", &request::read(op::CHILDREN2, "/order", false));
+    client.add_superuser_auth("a");
     client.remove_tree("a", "/order");
 }
 
-fn below_ephemeral(client: &mut Conversation) {
+fn below_ephemeral(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/below", ""));
-    client.ask("a", &request::create_flags("/below/e", 1));
-    client.ask("a", &request::create_as(op::CREATE_CONTAINER, "/below/c", Some(b"c"), &open(), 4));
-    client.ask("a", &request::create_ttl("/below/t", &open(), 5, 60_000));
+    client.call("a", &request::create("/below", ""));
+    client.call("a", &request::create_flags("/below/e", 1));
+    client.call("a", &request::create_as(op::CREATE_CONTAINER, "/below/c", Some(b"c"), &open(), 4));
+    client.call("a", &request::create_ttl("/below/t", &open(), 5, 60_000));
     for parent in ["/below/e", "/below/c", "/below/t"] {
         for one in [
             request::create(&format!("{parent}/x"), ""),
@@ -166,13 +166,13 @@ fn below_ephemeral(client: &mut Conversation) {
             request::create_as(op::CREATE_CONTAINER, &format!("{parent}/c"), None, &open(), 4),
             request::create_ttl(&format!("{parent}/t"), &open(), 5, 60_000),
         ] {
-            client.ask("a", &one);
-            client.ask("a", &request::multi(op::MULTI, &[one]));
+            client.call("a", &one);
+            client.call("a", &request::multi(op::MULTI, &[one]));
         }
-        client.ask("a", &request::read(op::CHILDREN2, parent, false));
+        client.call("a", &request::read(op::CHILDREN2, parent, false));
     }
     client.note("an ephemeral that the same multi makes");
-    client.ask(
+    client.call(
         "a",
         &request::multi(
             op::MULTI,
@@ -182,27 +182,27 @@ fn below_ephemeral(client: &mut Conversation) {
     client.remove_tree("a", "/below");
 }
 
-fn data(client: &mut Conversation) {
+fn data(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/data", ""));
+    client.call("a", &request::create("/data", ""));
     for (at, data) in [None, Some(0), Some(1), Some(1000), Some(500_000)].into_iter().enumerate() {
         let bytes = data.map(|length| (0..length).map(|at| (at * 7) as u8).collect::<Vec<u8>>());
         for code in [op::CREATE, op::CREATE2] {
             let path = format!("/data/{at}-{code}");
-            client.ask("a", &request::create_as(code, &path, bytes.as_deref(), &open(), 0));
-            client.ask("a", &request::read(op::DATA, &path, false));
-            client.ask("a", &request::read(op::EXISTS, &path, false));
-            client.ask("a", &request::set_data(&path, bytes.as_deref(), 0));
-            client.ask("a", &request::read(op::DATA, &path, false));
+            client.call("a", &request::create_as(code, &path, bytes.as_deref(), &open(), 0));
+            client.call("a", &request::read(op::DATA, &path, false));
+            client.call("a", &request::read(op::EXISTS, &path, false));
+            client.call("a", &request::set_data(&path, bytes.as_deref(), 0));
+            client.call("a", &request::read(op::DATA, &path, false));
         }
     }
     client.remove_tree("a", "/data");
 }
 
-fn stats(client: &mut Conversation) {
+fn stats(client: &mut ScriptRunner) {
     client.connect("a");
     client.connect("b");
-    client.ask("a", &request::create2("/stats", "1"));
+    client.call("a", &request::create2("/stats", "1"));
     for one in [
         request::create2("/stats/a", "22"),
         request::create_flags("/stats/e", 1),
@@ -216,33 +216,33 @@ fn stats(client: &mut Conversation) {
         request::create("/stats/a", ""),
         request::delete("/stats/none", -1),
     ] {
-        client.ask("a", &one);
+        client.call("a", &one);
         for path in ["/stats", "/stats/a", "/stats/e"] {
-            client.ask("b", &request::read(op::EXISTS, path, false));
+            client.call("b", &request::read(op::EXISTS, path, false));
         }
-        client.ask("b", &request::read(op::CHILDREN2, "/stats", false));
+        client.call("b", &request::read(op::CHILDREN2, "/stats", false));
     }
     client.note("versions at their limits: see scripts/edges.rs");
     for version in 1..4 {
-        client.ask("a", &request::set_data("/stats", Some(b"x"), version));
-        client.ask("a", &request::set_acl("/stats", &open(), version));
+        client.call("a", &request::set_data("/stats", Some(b"x"), version));
+        client.call("a", &request::set_acl("/stats", &open(), version));
     }
     client.remove_tree("a", "/stats");
 }
 
-fn containers(client: &mut Conversation) {
+fn containers(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/containers", ""));
+    client.call("a", &request::create("/containers", ""));
     for (code, flags) in
         [(op::CREATE_CONTAINER, 4), (op::CREATE_CONTAINER, 4), (op::CREATE, 4), (op::CREATE2, 4)]
     {
-        client.ask("a", &request::create_as(code, "/containers/c", Some(b"data"), &open(), flags));
-        client.ask("a", &request::read(op::DATA, "/containers/c", false));
-        client.ask("a", &request::create("/containers/c/x", ""));
-        client.ask("a", &request::delete("/containers/c", -1));
-        client.ask("a", &request::delete("/containers/c/x", -1));
-        client.ask("a", &request::set_data("/containers/c", Some(b"more"), 0));
-        client.ask("a", &request::delete("/containers/c", 1));
+        client.call("a", &request::create_as(code, "/containers/c", Some(b"data"), &open(), flags));
+        client.call("a", &request::read(op::DATA, "/containers/c", false));
+        client.call("a", &request::create("/containers/c/x", ""));
+        client.call("a", &request::delete("/containers/c", -1));
+        client.call("a", &request::delete("/containers/c/x", -1));
+        client.call("a", &request::set_data("/containers/c", Some(b"more"), 0));
+        client.call("a", &request::delete("/containers/c", 1));
     }
     client.remove_tree("a", "/containers");
 }

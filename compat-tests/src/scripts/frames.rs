@@ -1,34 +1,34 @@
 //! Invalid and unusual frames on an open session.
 
 use super::{Script, Setup};
-use crate::conversation::Conversation;
+use crate::script_runner::ScriptRunner;
 use crate::wire::{Request, Writer, frame, op, op_name, open, request};
 
 pub const SCRIPTS: &[Script] = &[
-    Script::new("frames: unknown operations", Setup::Usual, unknown),
-    Script::new("frames: lengths", Setup::Usual, lengths),
+    Script::new("frames: unknown operations", Setup::Standard, unknown),
+    Script::new("frames: lengths", Setup::Standard, lengths),
     Script::new("frames: lengths under a small jute.maxbuffer", Setup::Limits, small_limit),
     Script::new("frames: lengths under a large jute.maxbuffer", Setup::LargeFrames, large_limit),
-    Script::new("frames: records cut short", Setup::Usual, truncated_records),
-    Script::new("frames: bytes behind the record", Setup::Usual, trailing),
-    Script::new("frames: null strings and vectors", Setup::Usual, nulls),
-    Script::new("frames: lengths inside records", Setup::Usual, inner_lengths),
-    Script::new("frames: strings that are no UTF-8", Setup::Usual, strings),
-    Script::new("frames: a character above U+FFFF", Setup::Usual, supplementary_character),
+    Script::new("frames: records cut short", Setup::Standard, truncated_records),
+    Script::new("frames: bytes behind the record", Setup::Standard, trailing),
+    Script::new("frames: null strings and vectors", Setup::Standard, nulls),
+    Script::new("frames: lengths inside records", Setup::Standard, inner_lengths),
+    Script::new("frames: strings that are no UTF-8", Setup::Standard, strings),
+    Script::new("frames: a character above U+FFFF", Setup::Standard, supplementary_character),
 ];
 
 /// Sends each request alone: Java may answer unknown ones before earlier requests.
-fn unknown(client: &mut Conversation) {
+fn unknown(client: &mut ScriptRunner) {
     for code in
         [0, -1, 10, op::CHECK, 23, 24, 50, 99, 108, 109, 999, -2, -9, -12, i32::MAX, i32::MIN]
     {
         client.connect("a");
-        client.ask("a", &Request::raw(code, "", Writer::new().string("/x").int(0)));
+        client.call("a", &Request::raw(code, "", Writer::new().string("/x").int(0)));
         client.expect_close("a");
     }
 }
 
-fn lengths(client: &mut Conversation) {
+fn lengths(client: &mut ScriptRunner) {
     for length in [-1, i32::MIN, 1_048_576, i32::MAX] {
         client.connect("a");
         client.send(
@@ -48,25 +48,25 @@ fn lengths(client: &mut Conversation) {
     // Header 8, path 4 + 5, data length 4, ACL vector 4 + 4 + 4 + 5 + 4 + 6, flags 4.
     let overhead = 8 + 9 + 4 + 27 + 4;
     let data = vec![b'x'; 1_048_575 - overhead];
-    client.ask("a", &request::create_as(op::CREATE, "/long", Some(&data), &open(), 0));
-    client.ask("a", &request::read(op::DATA, "/long", false));
-    client.ask("a", &request::delete("/long", 0));
+    client.call("a", &request::create_as(op::CREATE, "/long", Some(&data), &open(), 0));
+    client.call("a", &request::read(op::DATA, "/long", false));
+    client.call("a", &request::delete("/long", 0));
     let data = vec![b'x'; 1_048_576 - overhead];
-    client.ask("a", &request::create_as(op::CREATE, "/long", Some(&data), &open(), 0));
+    client.call("a", &request::create_as(op::CREATE, "/long", Some(&data), &open(), 0));
 }
 
-fn small_limit(client: &mut Conversation) {
+fn small_limit(client: &mut ScriptRunner) {
     for length in [4096, 4097] {
         client.connect("a");
         let data = vec![b'x'; length - (8 + 9 + 4 + 27 + 4)];
-        client.ask("a", &request::create_as(op::CREATE, "/long", Some(&data), &open(), 0));
-        client.ask("a", &request::read(op::DATA, "/long", false));
-        client.ask("a", &request::delete("/long", 0));
-        client.ask("a", &request::bare(op::CLOSE_SESSION));
+        client.call("a", &request::create_as(op::CREATE, "/long", Some(&data), &open(), 0));
+        client.call("a", &request::read(op::DATA, "/long", false));
+        client.call("a", &request::delete("/long", 0));
+        client.call("a", &request::without_body(op::CLOSE_SESSION));
     }
 }
 
-fn large_limit(client: &mut Conversation) {
+fn large_limit(client: &mut ScriptRunner) {
     client.connect("a");
     let create = |path: &str, length: usize| {
         request::create_as(op::CREATE2, path, Some(&vec![b'x'; length]), &crate::wire::open(), 0)
@@ -82,27 +82,27 @@ fn large_limit(client: &mut Conversation) {
         3_000_000 - around + 1,
     ] {
         client.note(format!("data of {length} bytes"));
-        client.ask("a", &create("/large", length));
+        client.call("a", &create("/large", length));
         if !client.connections.contains_key("a") {
             client.connect("a");
         }
-        client.ask("a", &request::set_data("/large", Some(b"small"), -1));
-        client.ask("a", &request::delete("/large", -1));
+        client.call("a", &request::set_data("/large", Some(b"small"), -1));
+        client.call("a", &request::delete("/large", -1));
     }
     client.note("read again, and many in one reply");
     for name in ["/large1", "/large2"] {
-        client.ask("a", &create(name, 2_000_000));
-        let reply = client.ask("a", &request::read(op::EXISTS, name, false));
+        client.call("a", &create(name, 2_000_000));
+        let reply = client.call("a", &request::read(op::EXISTS, name, false));
         client.note(format!("{:?}", reply.map(|reply| reply.frame.len())));
     }
     let both = ["/large1", "/large2"].map(|path| request::read(op::DATA, path, false));
     let mark = client.transcript.len();
-    let reply = client.ask("a", &request::multi(op::MULTI_READ, &both));
+    let reply = client.call("a", &request::multi(op::MULTI_READ, &both));
     // The data repeats one letter, so its length is enough.
     client.transcript.truncate(mark);
     client.note(format!("{:?}", reply.map(|reply| reply.frame.len())));
     for name in ["/large1", "/large2"] {
-        client.ask("a", &request::delete(name, -1));
+        client.call("a", &request::delete(name, -1));
     }
 }
 
@@ -140,32 +140,32 @@ fn examples() -> Vec<Request> {
     ]
 }
 
-fn prepare(client: &mut Conversation) {
+fn prepare(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/frames", ""));
-    client.ask("a", &request::create("/frames/n", ""));
+    client.call("a", &request::create("/frames", ""));
+    client.call("a", &request::create("/frames/n", ""));
 }
 
-fn clean_up(client: &mut Conversation) {
+fn clean_up(client: &mut ScriptRunner) {
     client.connect("z");
     client.remove_tree("z", "/frames");
 }
 
 /// Sends a request on a new connection, since some requests close it.
-fn call_on_new_connection(client: &mut Conversation, request: &Request) {
+fn call_on_new_connection(client: &mut ScriptRunner, request: &Request) {
     if !client.connections.contains_key("x") {
         client.connect("x");
     }
-    client.ask("x", request);
+    client.call("x", request);
     client.drain("x");
 }
 
-fn truncated_records(client: &mut Conversation) {
+fn truncated_records(client: &mut ScriptRunner) {
     prepare(client);
     for example in examples() {
         let length = example.body.len();
         for keep in [0, 1, 3, 4, 6, length / 2, length - 5, length - 1] {
-            if keep >= length || client.is_lost() {
+            if keep >= length || client.is_unresponsive() {
                 continue;
             }
             let cut = Request { body: example.body[..keep].to_vec(), ..example.clone() };
@@ -176,7 +176,7 @@ fn truncated_records(client: &mut Conversation) {
     clean_up(client);
 }
 
-fn trailing(client: &mut Conversation) {
+fn trailing(client: &mut ScriptRunner) {
     prepare(client);
     for example in examples() {
         let mut longer = example.clone();
@@ -187,7 +187,7 @@ fn trailing(client: &mut Conversation) {
     clean_up(client);
 }
 
-fn nulls(client: &mut Conversation) {
+fn nulls(client: &mut ScriptRunner) {
     prepare(client);
     for code in [op::EXISTS, op::DATA, op::CHILDREN, op::CHILDREN2] {
         call_on_new_connection(
@@ -306,7 +306,7 @@ fn nulls(client: &mut Conversation) {
     clean_up(client);
 }
 
-fn inner_lengths(client: &mut Conversation) {
+fn inner_lengths(client: &mut ScriptRunner) {
     prepare(client);
     for length in [-2, i32::MIN, i32::MAX, 2_097_151, 100] {
         for (code, fields) in [
@@ -340,13 +340,13 @@ fn inner_lengths(client: &mut Conversation) {
 
 /// A character beyond the basic plane: Java has two surrogates in memory, but writes other bytes to
 /// its files.
-fn supplementary_character(client: &mut Conversation) {
+fn supplementary_character(client: &mut ScriptRunner) {
     use_strings(client, &["/😀".as_bytes()]);
 }
 
 /// Java decodes strings with replacement characters and encodes each UTF-16 unit alone. Both are
 /// visible in replies to sync, ids of ACLs, and paths.
-fn strings(client: &mut Conversation) {
+fn strings(client: &mut ScriptRunner) {
     let samples: &[&[u8]] = &[
         "/ä/€".as_bytes(),
         b"/\xED\xA0\xBD\xED\xB8\x80",
@@ -372,7 +372,7 @@ fn strings(client: &mut Conversation) {
 }
 
 /// Uses each sample as a path and as an id, in requests and replies.
-fn use_strings(client: &mut Conversation, samples: &[&[u8]]) {
+fn use_strings(client: &mut ScriptRunner, samples: &[&[u8]]) {
     prepare(client);
     for sample in samples {
         let shown = sample.escape_ascii().to_string();
@@ -398,12 +398,12 @@ fn use_strings(client: &mut Conversation, samples: &[&[u8]]) {
         client.connect("u");
         let auth =
             Writer::new().int(0).string("digest").buffer(Some(&[&sample[1..], b":pw"].concat()));
-        client.ask_as("u", -4, &with_path(op::AUTH, auth));
-        client.ask("u", &request::bare(op::WHO_AM_I));
+        client.call_with_xid("u", -4, &with_path(op::AUTH, auth));
+        client.call("u", &request::without_body(op::WHO_AM_I));
         let mine = vec![crate::wire::acl(31, "auth", ""), crate::wire::acl(31, "world", "anyone")];
-        client.ask("u", &request::set_acl("/frames/n", &mine, -1));
-        client.ask("u", &request::path(op::ACL, "/frames/n"));
-        client.ask("u", &request::bare(op::CLOSE_SESSION));
+        client.call("u", &request::set_acl("/frames/n", &mine, -1));
+        client.call("u", &request::path(op::ACL, "/frames/n"));
+        client.call("u", &request::without_body(op::CLOSE_SESSION));
     }
     clean_up(client);
 }

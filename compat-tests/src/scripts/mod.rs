@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use crate::conversation::Conversation;
+use crate::script_runner::ScriptRunner;
 use crate::subject::Options;
 
 pub mod acls;
@@ -22,10 +22,10 @@ pub mod watches;
 /// The configuration of a server that a group of scripts shares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Setup {
-    /// As `Usual`, but each script gets a new server.
+    /// As `Standard`, but each script gets a new server.
     EmptyTree,
-    /// `Options::usual`.
-    Usual,
+    /// `Options::test_defaults`.
+    Standard,
     /// With TTL nodes.
     ExtendedTypes,
     /// With TTL nodes in the encoding of 3.5.3.
@@ -67,9 +67,9 @@ impl Setup {
     }
 
     pub fn options(self) -> Options {
-        let options = Options::usual();
+        let options = Options::test_defaults();
         match self {
-            Setup::EmptyTree | Setup::Usual => options,
+            Setup::EmptyTree | Setup::Standard => options,
             Setup::ExtendedTypes => options.property("zookeeper.extendedTypesEnabled", "true"),
             Setup::Emulate353 => options
                 .property("zookeeper.extendedTypesEnabled", "true")
@@ -116,11 +116,11 @@ const CONTAINER_CHECK_INTERVAL_MS: &str = "300";
 pub struct Script {
     pub name: &'static str,
     pub setup: Setup,
-    pub run: fn(&mut Conversation),
+    pub run: fn(&mut ScriptRunner),
 }
 
 impl Script {
-    const fn new(name: &'static str, setup: Setup, run: fn(&mut Conversation)) -> Script {
+    const fn new(name: &'static str, setup: Setup, run: fn(&mut ScriptRunner)) -> Script {
         Script { name, setup, run }
     }
 }

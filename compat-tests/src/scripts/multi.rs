@@ -1,41 +1,41 @@
 //! multi and multiRead: results, errors, mixed operations, encoding.
 
 use super::{Script, Setup};
-use crate::conversation::Conversation;
+use crate::script_runner::ScriptRunner;
 use crate::wire::{Request, Writer, acl, op, open, request};
 
 pub const SCRIPTS: &[Script] = &[
     Script::new("multi: results of each part", Setup::ExtendedTypes, results),
-    Script::new("multi: each error in each place", Setup::Usual, errors),
-    Script::new("multi: parts see the parts before them", Setup::Usual, inner_state),
-    Script::new("multi: kinds that do not mix", Setup::Usual, mixtures),
-    Script::new("multi: framing", Setup::Usual, framing),
-    Script::new("multi: reads", Setup::Usual, reads),
-    Script::new("multi: events", Setup::Usual, events),
-    Script::new("multi: many parts", Setup::Usual, many),
+    Script::new("multi: each error in each place", Setup::Standard, errors),
+    Script::new("multi: parts see the parts before them", Setup::Standard, inner_state),
+    Script::new("multi: kinds that do not mix", Setup::Standard, mixtures),
+    Script::new("multi: framing", Setup::Standard, framing),
+    Script::new("multi: reads", Setup::Standard, reads),
+    Script::new("multi: events", Setup::Standard, events),
+    Script::new("multi: many parts", Setup::Standard, many),
 ];
 
-fn prepare(client: &mut Conversation) {
+fn prepare(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/multi", ""));
-    client.ask("a", &request::create("/multi/n", "n"));
-    client.ask("a", &request::create("/multi/full", ""));
-    client.ask("a", &request::create("/multi/full/x", ""));
-    client.ask("a", &request::create_flags("/multi/e", 1));
-    client.ask("a", &request::create_acl("/multi/closed", &[acl(31, "digest", "nobody:x")]));
+    client.call("a", &request::create("/multi", ""));
+    client.call("a", &request::create("/multi/n", "n"));
+    client.call("a", &request::create("/multi/full", ""));
+    client.call("a", &request::create("/multi/full/x", ""));
+    client.call("a", &request::create_flags("/multi/e", 1));
+    client.call("a", &request::create_acl("/multi/closed", &[acl(31, "digest", "nobody:x")]));
 }
 
-fn clean_up(client: &mut Conversation) {
+fn clean_up(client: &mut ScriptRunner) {
     client.connect("z");
-    client.become_super("z");
+    client.add_superuser_auth("z");
     client.remove_tree("z", "/multi");
 }
 
-fn write(client: &mut Conversation, parts: &[Request]) {
-    client.ask("a", &request::multi(op::MULTI, parts));
+fn write(client: &mut ScriptRunner, parts: &[Request]) {
+    client.call("a", &request::multi(op::MULTI, parts));
 }
 
-fn results(client: &mut Conversation) {
+fn results(client: &mut ScriptRunner) {
     prepare(client);
     write(client, &[]);
     write(
@@ -58,9 +58,9 @@ fn results(client: &mut Conversation) {
         ],
     );
     for one in ["1", "2", "3", "4", "5", "6", "8", "9", "10"] {
-        client.ask("a", &request::read(op::DATA, &format!("/multi/{one}"), false));
+        client.call("a", &request::read(op::DATA, &format!("/multi/{one}"), false));
     }
-    client.ask("a", &request::read(op::CHILDREN2, "/multi", false));
+    client.call("a", &request::read(op::CHILDREN2, "/multi", false));
     client.note("one part each");
     for part in [
         request::create("/multi/s", ""),
@@ -105,7 +105,7 @@ fn failing() -> Vec<Request> {
     ]
 }
 
-fn errors(client: &mut Conversation) {
+fn errors(client: &mut ScriptRunner) {
     prepare(client);
     let good = || {
         [request::create("/multi/good", ""), request::set_data("/multi/n", Some(b"changed"), -1)]
@@ -121,13 +121,13 @@ fn errors(client: &mut Conversation) {
         ] {
             write(client, &parts);
         }
-        client.ask("a", &request::read(op::DATA, "/multi/n", false));
-        client.ask("a", &request::read(op::CHILDREN2, "/multi", false));
+        client.call("a", &request::read(op::DATA, "/multi/n", false));
+        client.call("a", &request::read(op::CHILDREN2, "/multi", false));
     }
     clean_up(client);
 }
 
-fn inner_state(client: &mut Conversation) {
+fn inner_state(client: &mut ScriptRunner) {
     prepare(client);
     let c = |path: &str| request::create(path, "x");
     let cases: Vec<Vec<Request>> = vec![
@@ -191,10 +191,10 @@ fn inner_state(client: &mut Conversation) {
     ];
     for parts in cases {
         write(client, &parts);
-        client.ask("a", &request::read(op::CHILDREN2, "/multi", false));
-        client.ask("a", &request::read(op::CHILDREN2, "/multi/p", false));
-        client.ask("a", &request::read(op::DATA, "/multi/p", false));
-        client.ask("a", &request::path(op::EPHEMERALS, "/multi"));
+        client.call("a", &request::read(op::CHILDREN2, "/multi", false));
+        client.call("a", &request::read(op::CHILDREN2, "/multi/p", false));
+        client.call("a", &request::read(op::DATA, "/multi/p", false));
+        client.call("a", &request::path(op::EPHEMERALS, "/multi"));
     }
     client.note("a failed multi does not affect requests queued after it");
     client.pipeline(
@@ -220,7 +220,7 @@ fn inner_state(client: &mut Conversation) {
     clean_up(client);
 }
 
-fn mixtures(client: &mut Conversation) {
+fn mixtures(client: &mut ScriptRunner) {
     prepare(client);
     let read = request::read(op::DATA, "/multi/n", false);
     let change = request::set_data("/multi/n", Some(b"mixed"), -1);
@@ -234,7 +234,7 @@ fn mixtures(client: &mut Conversation) {
         (op::MULTI_READ, vec![request::check("/multi/n", 0)]),
         (op::MULTI_READ, vec![]),
     ] {
-        client.ask("a", &request::multi(code, &parts));
+        client.call("a", &request::multi(code, &parts));
     }
     for other in [
         request::read(op::EXISTS, "/multi/n", false),
@@ -244,26 +244,26 @@ fn mixtures(client: &mut Conversation) {
         request::path(op::SYNC, "/"),
         request::path(op::DELETE_CONTAINER, "/multi/n"),
         request::ping(),
-        request::bare(999),
-        request::bare(0),
-        request::bare(op::CLOSE_SESSION),
+        request::without_body(999),
+        request::without_body(0),
+        request::without_body(op::CLOSE_SESSION),
         request::multi(op::MULTI, std::slice::from_ref(&change)),
     ] {
         for code in [op::MULTI, op::MULTI_READ] {
             if !client.connections.contains_key("a") {
                 client.connect("a");
             }
-            client.ask("a", &request::multi(code, std::slice::from_ref(&other)));
-            client.ask("a", &request::multi(code, &[change.clone(), other.clone()]));
-            client.ask("a", &request::multi(code, &[read.clone(), other.clone()]));
+            client.call("a", &request::multi(code, std::slice::from_ref(&other)));
+            client.call("a", &request::multi(code, &[change.clone(), other.clone()]));
+            client.call("a", &request::multi(code, &[read.clone(), other.clone()]));
             client.drain("a");
         }
     }
-    client.ask("a", &request::read(op::DATA, "/multi/n", false));
+    client.call("a", &request::read(op::DATA, "/multi/n", false));
     clean_up(client);
 }
 
-fn framing(client: &mut Conversation) {
+fn framing(client: &mut ScriptRunner) {
     prepare(client);
     let header =
         |code: i32, done: bool, error: i32| Writer::new().int(code).boolean(done).int(error).bytes;
@@ -311,15 +311,15 @@ fn framing(client: &mut Conversation) {
             if !client.connections.contains_key("a") {
                 client.connect("a");
             }
-            client.ask("a", &Request::raw(code, what, Writer::new().raw(&bytes)));
+            client.call("a", &Request::raw(code, what, Writer::new().raw(&bytes)));
             client.drain("a");
         }
     }
-    client.ask("a", &request::read(op::DATA, "/multi/n", false));
+    client.call("a", &request::read(op::DATA, "/multi/n", false));
     clean_up(client);
 }
 
-fn reads(client: &mut Conversation) {
+fn reads(client: &mut ScriptRunner) {
     prepare(client);
     for watch in [false, true] {
         let data = |path| request::read(op::DATA, path, watch);
@@ -336,27 +336,27 @@ fn reads(client: &mut Conversation) {
             vec![data("/multi/closed"), children("/multi/closed"), data("/multi/n")],
             vec![data(""), children("/"), data("nonsense"), data("/multi/n/")],
         ] {
-            client.ask("a", &request::multi(op::MULTI_READ, &parts));
+            client.call("a", &request::multi(op::MULTI_READ, &parts));
         }
         client.note("no watch is set");
         for kind in [1, 2, 3] {
-            client.ask("a", &request::watches(op::CHECK_WATCHES, "/multi/n", kind));
-            client.ask("a", &request::watches(op::CHECK_WATCHES, "/multi", kind));
+            client.call("a", &request::watches(op::CHECK_WATCHES, "/multi/n", kind));
+            client.call("a", &request::watches(op::CHECK_WATCHES, "/multi", kind));
         }
     }
     clean_up(client);
 }
 
-fn events(client: &mut Conversation) {
+fn events(client: &mut ScriptRunner) {
     prepare(client);
     client.connect("w");
     for path in ["/multi", "/multi/n", "/multi/new", "/multi/new/x"] {
-        client.ask("w", &request::read(op::EXISTS, path, true));
-        client.ask("w", &request::read(op::CHILDREN, path, true));
-        client.ask("a", &request::read(op::EXISTS, path, true));
+        client.call("w", &request::read(op::EXISTS, path, true));
+        client.call("w", &request::read(op::CHILDREN, path, true));
+        client.call("a", &request::read(op::EXISTS, path, true));
     }
-    client.ask("w", &request::add_watch("/multi", 1));
-    client.ask("w", &request::add_watch("/multi/new", 0));
+    client.call("w", &request::add_watch("/multi", 1));
+    client.call("w", &request::add_watch("/multi/new", 0));
     write(
         client,
         &[
@@ -372,14 +372,14 @@ fn events(client: &mut Conversation) {
     );
     client.drain("w");
     client.note("no events from a failed multi");
-    client.ask("w", &request::read(op::DATA, "/multi/new", true));
+    client.call("w", &request::read(op::DATA, "/multi/new", true));
     write(client, &[request::set_data("/multi/new", None, -1), request::check("/none", 0)]);
     client.drain("w");
     clean_up(client);
     client.drain("w");
 }
 
-fn many(client: &mut Conversation) {
+fn many(client: &mut ScriptRunner) {
     prepare(client);
     let mut parts = Vec::new();
     for at in 0..300 {
@@ -387,13 +387,13 @@ fn many(client: &mut Conversation) {
         parts.push(request::set_data(&format!("/multi/m{}", at / 2), Some(b"again"), -1));
     }
     write(client, &parts);
-    client.ask("a", &request::read(op::CHILDREN2, "/multi", false));
-    client.ask("a", &request::read(op::DATA, "/multi/m7", false));
+    client.call("a", &request::read(op::CHILDREN2, "/multi", false));
+    client.call("a", &request::read(op::DATA, "/multi/m7", false));
     parts.push(request::check("/none", 0));
     write(client, &parts);
     let deletes: Vec<_> =
         (0..300).map(|at| request::delete(&format!("/multi/m{at}"), -1)).collect();
     write(client, &deletes);
-    client.ask("a", &request::read(op::CHILDREN2, "/multi", false));
+    client.call("a", &request::read(op::CHILDREN2, "/multi", false));
     clean_up(client);
 }

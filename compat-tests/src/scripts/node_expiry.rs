@@ -5,8 +5,8 @@
 //! expires at a time, since Java deletes expired ones in the order of a hash set.
 
 use super::{Script, Setup};
-use crate::connection::Connect;
-use crate::conversation::Conversation;
+use crate::connection::ConnectRequest;
+use crate::script_runner::ScriptRunner;
 use crate::wire::{Request, acl, op, open, request};
 
 pub const SCRIPTS: &[Script] = &[
@@ -18,7 +18,7 @@ pub const SCRIPTS: &[Script] = &[
         Setup::UnusedContainerExpiry,
         never_used,
     ),
-    Script::new("session: ephemerals of the dead", Setup::Usual, ephemerals_of_ended_sessions),
+    Script::new("session: ephemerals of the dead", Setup::Standard, ephemerals_of_ended_sessions),
     Script::new(
         "session: expiry, without the list of ephemerals",
         Setup::PlainTransactions,
@@ -42,8 +42,8 @@ fn create(node: Node, path: &str) -> Request {
 }
 
 /// Creates a container or TTL node together with a child, since an empty one could expire before.
-fn with_child(client: &mut Conversation, node: Node, path: &str) {
-    client.ask(
+fn with_child(client: &mut ScriptRunner, node: Node, path: &str) {
+    client.call(
         "a",
         &request::multi(
             op::MULTI,
@@ -53,7 +53,7 @@ fn with_child(client: &mut Conversation, node: Node, path: &str) {
 }
 
 /// Sets every kind of watch on a node and its parent, each on its own connection.
-fn watch(client: &mut Conversation, parent: &str, path: &str) {
+fn watch(client: &mut ScriptRunner, parent: &str, path: &str) {
     for (name, request) in [
         ("exists", request::read(op::EXISTS, path, true)),
         ("data", request::read(op::DATA, path, true)),
@@ -64,7 +64,7 @@ fn watch(client: &mut Conversation, parent: &str, path: &str) {
         ("recursive", request::add_watch(parent, 1)),
     ] {
         client.connect(name);
-        client.ask(name, &request);
+        client.call(name, &request);
     }
 }
 
@@ -73,27 +73,27 @@ const WATCHERS: [&str; 7] =
 
 /// Deletes the last child of `path` and waits until the server deletes `path`; then records all
 /// events and the tree.
-fn empty_and_wait(client: &mut Conversation, parent: &str, path: &str) {
+fn empty_and_wait(client: &mut ScriptRunner, parent: &str, path: &str) {
     // This connection's watch reports the deletion. The other connections have received their
     // events by then.
     client.connect("gone");
-    client.ask("gone", &request::read(op::EXISTS, path, true));
-    client.ask("a", &request::delete(&format!("{path}/child"), -1));
+    client.call("gone", &request::read(op::EXISTS, path, true));
+    client.call("a", &request::delete(&format!("{path}/child"), -1));
     client.wait_for_event("gone");
     for name in WATCHERS {
         client.drain(name);
     }
-    client.ask("a", &request::read(op::EXISTS, path, false));
-    client.ask("a", &request::read(op::CHILDREN2, parent, false));
+    client.call("a", &request::read(op::EXISTS, path, false));
+    client.call("a", &request::read(op::CHILDREN2, parent, false));
     for name in WATCHERS.into_iter().chain(["gone"]) {
-        client.ask(name, &request::bare(op::CLOSE_SESSION));
+        client.call(name, &request::without_body(op::CLOSE_SESSION));
         client.expect_close(name);
     }
 }
 
-fn containers(client: &mut Conversation) {
+fn containers(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/reap", ""));
+    client.call("a", &request::create("/reap", ""));
     with_child(client, Node::Container, "/reap/c");
     watch(client, "/reap", "/reap/c");
     empty_and_wait(client, "/reap", "/reap/c");
@@ -102,7 +102,7 @@ fn containers(client: &mut Conversation) {
     watch(client, "/reap", "/reap/c");
     empty_and_wait(client, "/reap", "/reap/c");
     client.note("nested containers: the outer one is deleted after the inner one");
-    client.ask(
+    client.call(
         "a",
         &request::multi(
             op::MULTI,
@@ -113,28 +113,28 @@ fn containers(client: &mut Conversation) {
             ],
         ),
     );
-    client.ask("a", &request::read(op::EXISTS, "/reap/outer", true));
-    client.ask("a", &request::read(op::EXISTS, "/reap/outer/inner", true));
-    client.ask("a", &request::delete("/reap/outer/inner/child-0000000000", -1));
+    client.call("a", &request::read(op::EXISTS, "/reap/outer", true));
+    client.call("a", &request::read(op::EXISTS, "/reap/outer/inner", true));
+    client.call("a", &request::delete("/reap/outer/inner/child-0000000000", -1));
     client.wait_for_event("a");
     client.wait_for_event("a");
-    client.ask("a", &request::read(op::CHILDREN2, "/reap", false));
+    client.call("a", &request::read(op::CHILDREN2, "/reap", false));
     client.note("its only child was an ephemeral");
     client.connect("owner");
-    client.ask(
+    client.call(
         "owner",
         &request::multi(
             op::MULTI,
             &[create(Node::Container, "/reap/e"), request::create_flags("/reap/e/child", 1)],
         ),
     );
-    client.ask("a", &request::read(op::EXISTS, "/reap/e", true));
-    client.ask("owner", &request::bare(op::CLOSE_SESSION));
+    client.call("a", &request::read(op::EXISTS, "/reap/e", true));
+    client.call("owner", &request::without_body(op::CLOSE_SESSION));
     client.expect_close("owner");
     client.wait_for_event("a");
-    client.ask("a", &request::read(op::CHILDREN2, "/reap", false));
+    client.call("a", &request::read(op::CHILDREN2, "/reap", false));
     client.note("ACLs of container and parent do not prevent the deletion");
-    client.ask(
+    client.call(
         "a",
         &request::multi(
             op::MULTI,
@@ -150,36 +150,36 @@ fn containers(client: &mut Conversation) {
             ],
         ),
     );
-    client.ask("a", &request::create("/reap/closed/other", ""));
-    client.ask("a", &request::delete("/reap/closed/child", -1));
-    client.become_super("a");
-    client.ask("a", &request::read(op::EXISTS, "/reap/closed", true));
-    client.ask("a", &request::delete("/reap/closed/other", -1));
-    client.ask("a", &request::delete("/reap/closed/child", -1));
+    client.call("a", &request::create("/reap/closed/other", ""));
+    client.call("a", &request::delete("/reap/closed/child", -1));
+    client.add_superuser_auth("a");
+    client.call("a", &request::read(op::EXISTS, "/reap/closed", true));
+    client.call("a", &request::delete("/reap/closed/other", -1));
+    client.call("a", &request::delete("/reap/closed/child", -1));
     client.wait_for_event("a");
-    client.ask("a", &request::read(op::CHILDREN2, "/reap", false));
+    client.call("a", &request::read(op::CHILDREN2, "/reap", false));
     client.remove_tree("a", "/reap");
 }
 
-fn ttl_nodes(client: &mut Conversation) {
+fn ttl_nodes(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/reap", ""));
+    client.call("a", &request::create("/reap", ""));
     client.note("without a child: the node lives long enough to set the watch");
-    client.ask("a", &create(Node::Ttl(1500), "/reap/alone"));
-    client.ask("a", &request::read(op::EXISTS, "/reap/alone", true));
+    client.call("a", &create(Node::Ttl(1500), "/reap/alone"));
+    client.call("a", &request::read(op::EXISTS, "/reap/alone", true));
     client.wait_for_event("a");
-    client.ask("a", &request::read(op::CHILDREN2, "/reap", false));
+    client.call("a", &request::read(op::CHILDREN2, "/reap", false));
     client.note("with a child that is deleted first");
     with_child(client, Node::Ttl(1), "/reap/t");
     watch(client, "/reap", "/reap/t");
     empty_and_wait(client, "/reap", "/reap/t");
     client.note("sequential");
-    client.ask("a", &request::create_ttl("/reap/s-", &open(), 6, 1500));
-    client.ask("a", &request::read(op::EXISTS, "/reap/s-0000000002", true));
+    client.call("a", &request::create_ttl("/reap/s-", &open(), 6, 1500));
+    client.call("a", &request::read(op::EXISTS, "/reap/s-0000000002", true));
     client.wait_for_event("a");
-    client.ask("a", &request::read(op::CHILDREN2, "/reap", false));
+    client.call("a", &request::read(op::CHILDREN2, "/reap", false));
     client.note("nested TTL nodes: the outer one is deleted after the inner one");
-    client.ask(
+    client.call(
         "a",
         &request::multi(
             op::MULTI,
@@ -190,75 +190,78 @@ fn ttl_nodes(client: &mut Conversation) {
             ],
         ),
     );
-    client.ask("a", &request::read(op::EXISTS, "/reap/outer", true));
-    client.ask("a", &request::read(op::EXISTS, "/reap/outer/inner", true));
-    client.ask("a", &request::delete("/reap/outer/inner/child", -1));
+    client.call("a", &request::read(op::EXISTS, "/reap/outer", true));
+    client.call("a", &request::read(op::EXISTS, "/reap/outer/inner", true));
+    client.call("a", &request::delete("/reap/outer/inner/child", -1));
     client.wait_for_event("a");
     client.wait_for_event("a");
-    client.ask("a", &request::read(op::CHILDREN2, "/reap", false));
+    client.call("a", &request::read(op::CHILDREN2, "/reap", false));
     client.remove_tree("a", "/reap");
 }
 
 /// Creates nodes that must stay, and one that expires: its deletion proves that the server has
 /// checked them all.
-fn unexpired(client: &mut Conversation) {
+fn unexpired(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/reap", ""));
+    client.call("a", &request::create("/reap", ""));
     client.note("never used, not empty, created by another operation, not yet expired, persistent");
-    client.ask("a", &create(Node::Container, "/reap/unused"));
+    client.call("a", &create(Node::Container, "/reap/unused"));
     with_child(client, Node::Container, "/reap/full");
     with_child(client, Node::Ttl(1), "/reap/full-ttl");
-    client.ask("a", &create(Node::Ttl(1_000_000), "/reap/later"));
-    client.ask("a", &request::create("/reap/plain", ""));
-    client.ask("a", &request::create("/reap/plain/child", ""));
-    client.ask("a", &request::delete("/reap/plain/child", -1));
-    client.ask("a", &request::create_flags("/reap/e", 1));
+    client.call("a", &create(Node::Ttl(1_000_000), "/reap/later"));
+    client.call("a", &request::create("/reap/plain", ""));
+    client.call("a", &request::create("/reap/plain/child", ""));
+    client.call("a", &request::delete("/reap/plain/child", -1));
+    client.call("a", &request::create_flags("/reap/e", 1));
     for name in ["round-1", "round-2"] {
         let path = format!("/reap/{name}");
         with_child(client, Node::Container, &path);
-        client.ask("a", &request::read(op::EXISTS, &path, true));
-        client.ask("a", &request::delete(&format!("{path}/child"), -1));
+        client.call("a", &request::read(op::EXISTS, &path, true));
+        client.call("a", &request::delete(&format!("{path}/child"), -1));
         client.wait_for_event("a");
-        client.ask("a", &request::read(op::CHILDREN2, "/reap", false));
+        client.call("a", &request::read(op::CHILDREN2, "/reap", false));
     }
     for name in ["unused", "full", "full-ttl", "later", "plain", "e"] {
-        client.ask("a", &request::read(op::DATA, &format!("/reap/{name}"), false));
+        client.call("a", &request::read(op::DATA, &format!("/reap/{name}"), false));
     }
     client.remove_tree("a", "/reap");
 }
 
-fn never_used(client: &mut Conversation) {
+fn never_used(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/unused", ""));
-    client.ask("a", &request::read(op::CHILDREN, "/unused", true));
+    client.call("a", &request::create("/unused", ""));
+    client.call("a", &request::read(op::CHILDREN, "/unused", true));
     client.note("a container that never had a child expires later");
-    client.ask("a", &create(Node::Container, "/unused/c"));
-    client.ask("a", &request::read(op::EXISTS, "/unused/c", true));
+    client.call("a", &create(Node::Container, "/unused/c"));
+    client.call("a", &request::read(op::EXISTS, "/unused/c", true));
     client.wait_for_event("a");
-    client.ask("a", &request::read(op::CHILDREN2, "/unused", false));
+    client.call("a", &request::read(op::CHILDREN2, "/unused", false));
     client.remove_tree("a", "/unused");
 }
 
-fn ephemerals_of_ended_sessions(client: &mut Conversation) {
+fn ephemerals_of_ended_sessions(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/dead", ""));
+    client.call("a", &request::create("/dead", ""));
     client.note(
         "one ephemeral each: one session disconnects, one is silent, one is closed, one is resumed",
     );
-    let short = Connect { timeout_ms: 1000, ..Connect::default() };
+    let short = ConnectRequest { timeout_ms: 1000, ..ConnectRequest::default() };
     for name in ["hangs-up", "silent", "polite", "moves"] {
-        let connect =
-            if name == "moves" || name == "polite" { Connect::default() } else { short.clone() };
+        let connect = if name == "moves" || name == "polite" {
+            ConnectRequest::default()
+        } else {
+            short.clone()
+        };
         let watcher = format!("watcher of {name}");
         client.connect(&watcher);
         client.connect_with(name, &connect);
-        client.ask(name, &request::create_flags(&format!("/dead/{name}"), 1));
-        client.ask(&watcher, &request::read(op::DATA, &format!("/dead/{name}"), true));
-        client.ask(&watcher, &request::read(op::CHILDREN, &format!("/dead/{name}"), true));
-        client.ask(&watcher, &request::add_watch(&format!("/dead/{name}"), 1));
+        client.call(name, &request::create_flags(&format!("/dead/{name}"), 1));
+        client.call(&watcher, &request::read(op::DATA, &format!("/dead/{name}"), true));
+        client.call(&watcher, &request::read(op::CHILDREN, &format!("/dead/{name}"), true));
+        client.call(&watcher, &request::add_watch(&format!("/dead/{name}"), 1));
         match name {
             "hangs-up" => {
-                client.disconnect_and_keep(name, "kept");
+                client.disconnect_and_save_session(name, "kept");
                 client.wait_for_event(&watcher);
             }
             "silent" => {
@@ -268,29 +271,29 @@ fn ephemerals_of_ended_sessions(client: &mut Conversation) {
                 client.wait_for_event(&watcher);
             }
             "polite" => {
-                client.ask(name, &request::bare(op::CLOSE_SESSION));
+                client.call(name, &request::without_body(op::CLOSE_SESSION));
                 client.expect_close(name);
             }
             _ => {
                 client.reconnect("moved", name);
                 client.expect_close(name);
-                client.ask("moved", &request::path(op::EPHEMERALS, "/dead"));
+                client.call("moved", &request::path(op::EPHEMERALS, "/dead"));
             }
         }
         client.drain(&watcher);
-        client.ask("a", &request::read(op::EXISTS, &format!("/dead/{name}"), false));
-        client.ask("a", &request::read(op::CHILDREN2, "/dead", false));
+        client.call("a", &request::read(op::EXISTS, &format!("/dead/{name}"), false));
+        client.call("a", &request::read(op::CHILDREN2, "/dead", false));
     }
     client.note("ended sessions cannot be resumed, and their paths are free");
     client.reconnect("ghost", "kept");
     client.expect_close("ghost");
-    client.ask("a", &request::create_flags("/dead/hangs-up", 1));
+    client.call("a", &request::create_flags("/dead/hangs-up", 1));
     client.note("another session may delete an ephemeral and reuse its path");
-    client.ask("a", &request::delete("/dead/moves", -1));
-    client.ask("a", &request::create("/dead/moves", "mine now"));
-    client.ask("moved", &request::path(op::EPHEMERALS, "/"));
-    client.ask("moved", &request::bare(op::CLOSE_SESSION));
+    client.call("a", &request::delete("/dead/moves", -1));
+    client.call("a", &request::create("/dead/moves", "mine now"));
+    client.call("moved", &request::path(op::EPHEMERALS, "/"));
+    client.call("moved", &request::without_body(op::CLOSE_SESSION));
     client.expect_close("moved");
-    client.ask("a", &request::read(op::DATA, "/dead/moves", false));
+    client.call("a", &request::read(op::DATA, "/dead/moves", false));
     client.remove_tree("a", "/dead");
 }

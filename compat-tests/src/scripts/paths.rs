@@ -1,14 +1,14 @@
 //! Path rules: a table of paths, tried with every operation that has a path.
 
 use super::{Script, Setup};
-use crate::conversation::Conversation;
+use crate::script_runner::ScriptRunner;
 use crate::wire::{op, open, request};
 
 pub const SCRIPTS: &[Script] = &[
     Script::new("paths: the rules", Setup::EmptyTree, rules),
-    Script::new("paths: every character", Setup::Usual, characters),
+    Script::new("paths: every character", Setup::Standard, characters),
     Script::new("paths: sequence suffixes", Setup::EmptyTree, suffixes),
-    Script::new("paths: special nodes", Setup::Usual, special),
+    Script::new("paths: special nodes", Setup::Standard, special),
 ];
 
 const PATHS: &[&str] = &[
@@ -94,13 +94,13 @@ const PATHS: &[&str] = &[
     "/p/e/\u{1}",
 ];
 
-fn rules(client: &mut Conversation) {
+fn rules(client: &mut ScriptRunner) {
     client.connect("a");
     for path in PATHS {
-        client.ask("a", &request::create("/p", ""));
-        client.ask("a", &request::create_flags("/p/e", 1));
+        client.call("a", &request::create("/p", ""));
+        client.call("a", &request::create_flags("/p/e", 1));
         for code in [op::CREATE, op::CREATE2, op::CREATE_CONTAINER] {
-            client.ask(
+            client.call(
                 "a",
                 &request::create_as(
                     code,
@@ -110,70 +110,70 @@ fn rules(client: &mut Conversation) {
                     if code == 19 { 4 } else { 0 },
                 ),
             );
-            client.ask("a", &request::delete(path, -1));
+            client.call("a", &request::delete(path, -1));
         }
         for flags in [1, 2, 3] {
-            client.ask("a", &request::create_flags(path, flags));
+            client.call("a", &request::create_flags(path, flags));
         }
-        client.ask("a", &request::set_data(path, Some(b"d"), -1));
-        client.ask("a", &request::set_data(path, Some(b"d"), 99));
-        client.ask("a", &request::set_acl(path, &open(), 99));
-        client.ask("a", &request::set_acl(path, &[], 99));
+        client.call("a", &request::set_data(path, Some(b"d"), -1));
+        client.call("a", &request::set_data(path, Some(b"d"), 99));
+        client.call("a", &request::set_acl(path, &open(), 99));
+        client.call("a", &request::set_acl(path, &[], 99));
         for code in [op::EXISTS, op::DATA, op::CHILDREN, op::CHILDREN2] {
-            client.ask("a", &request::read(code, path, true));
+            client.call("a", &request::read(code, path, true));
         }
         for code in [op::ACL, op::SYNC, op::EPHEMERALS, op::ALL_CHILDREN_NUMBER] {
-            client.ask("a", &request::path(code, path));
+            client.call("a", &request::path(code, path));
         }
         for mode in [0, 1] {
-            client.ask("a", &request::add_watch(path, mode));
+            client.call("a", &request::add_watch(path, mode));
         }
         for kind in [1, 2, 3, 4, 5] {
-            client.ask("a", &request::watches(op::CHECK_WATCHES, path, kind));
+            client.call("a", &request::watches(op::CHECK_WATCHES, path, kind));
         }
-        client.ask("a", &request::watches(op::REMOVE_WATCHES, path, 3));
-        client.ask("a", &request::multi(op::MULTI, &[request::check(path, -1)]));
-        client.ask(
+        client.call("a", &request::watches(op::REMOVE_WATCHES, path, 3));
+        client.call("a", &request::multi(op::MULTI, &[request::check(path, -1)]));
+        client.call(
             "a",
             &request::multi(op::MULTI, &[request::create(path, "m"), request::delete(path, 0)]),
         );
-        client.ask("a", &request::multi(op::MULTI, &[request::set_data(path, None, 0)]));
+        client.call("a", &request::multi(op::MULTI, &[request::set_data(path, None, 0)]));
         let reads =
             [request::read(op::DATA, path, false), request::read(op::CHILDREN, path, false)];
-        client.ask("a", &request::multi(op::MULTI_READ, &reads));
-        client.ask("a", &request::set_watches(0, &[&[path], &[path], &[path]]));
-        client.ask("a", &request::delete(path, 7));
-        client.ask("a", &request::delete(path, -1));
+        client.call("a", &request::multi(op::MULTI_READ, &reads));
+        client.call("a", &request::set_watches(0, &[&[path], &[path], &[path]]));
+        client.call("a", &request::delete(path, 7));
+        client.call("a", &request::delete(path, -1));
         client.remove_tree("a", "/p");
         // A new connection has no watch of this path.
-        client.ask("a", &request::bare(op::CLOSE_SESSION));
+        client.call("a", &request::without_body(op::CLOSE_SESSION));
         client.connect("a");
-        client.become_super("a");
+        client.add_superuser_auth("a");
     }
     for name in ["/a", "/ ", "/a b", "/...", "/.a", "/a.", "/..a", "/a.."] {
         client.remove_tree("a", name);
     }
-    client.ask("a", &request::read(op::CHILDREN, "/", false));
+    client.call("a", &request::read(op::CHILDREN, "/", false));
 }
 
-fn characters(client: &mut Conversation) {
+fn characters(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/p", ""));
+    client.call("a", &request::create("/p", ""));
     let interesting = (0..0x180)
         .chain((0x2000..0x2070).step_by(7))
         .chain([0xd7fe, 0xd7ff, 0xe000, 0xe001, 0xf000, 0xf8fe, 0xf8ff, 0xf900, 0xfefe, 0xfeff])
         .chain(0xffe8..=0xffff)
         .chain([0x10000, 0x1f600, 0x10ffff]);
     for character in interesting.filter_map(char::from_u32) {
-        client.ask("a", &request::create(&format!("/p/x{character}"), ""));
+        client.call("a", &request::create(&format!("/p/x{character}"), ""));
     }
-    client.ask("a", &request::read(op::CHILDREN2, "/p", false));
+    client.call("a", &request::read(op::CHILDREN2, "/p", false));
     client.remove_tree("a", "/p");
 }
 
-fn suffixes(client: &mut Conversation) {
+fn suffixes(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/p", ""));
+    client.call("a", &request::create("/p", ""));
     for (name, flags) in [
         ("/p/s-", 2),
         ("/p/s-", 3),
@@ -192,14 +192,14 @@ fn suffixes(client: &mut Conversation) {
         ("", 2),
         ("/none/s-", 2),
     ] {
-        client.ask("a", &request::create_flags(name, flags));
+        client.call("a", &request::create_flags(name, flags));
     }
     client.note("deletions do not reset the counter");
-    client.ask("a", &request::delete("/p/n", 0));
-    client.ask("a", &request::create_flags("/p/s-", 2));
-    client.ask("a", &request::read(op::EXISTS, "/p", false));
+    client.call("a", &request::delete("/p/n", 0));
+    client.call("a", &request::create_flags("/p/s-", 2));
+    client.call("a", &request::read(op::EXISTS, "/p", false));
     client.note("within a multi");
-    client.ask(
+    client.call(
         "a",
         &request::multi(
             op::MULTI,
@@ -212,41 +212,41 @@ fn suffixes(client: &mut Conversation) {
         ),
     );
     client.note("a failed multi does not change the counter");
-    client.ask(
+    client.call(
         "a",
         &request::multi(
             op::MULTI,
             &[request::create_flags("/p/f-", 2), request::delete("/none", 0)],
         ),
     );
-    client.ask("a", &request::create_flags("/p/after-", 2));
+    client.call("a", &request::create_flags("/p/after-", 2));
     client.note("pipelined");
     let many: Vec<_> =
         (0..16).map(|at| request::create_flags("/p/q-", if at % 2 == 0 { 2 } else { 3 })).collect();
     client.pipeline("a", &many);
-    client.ask("a", &request::read(op::CHILDREN2, "/p", false));
+    client.call("a", &request::read(op::CHILDREN2, "/p", false));
     client.remove_tree("a", "/p");
-    client.ask("a", &request::read(op::CHILDREN2, "/", false));
+    client.call("a", &request::read(op::CHILDREN2, "/", false));
 }
 
-fn special(client: &mut Conversation) {
+fn special(client: &mut ScriptRunner) {
     client.connect("a");
     for super_user in [false, true] {
         if super_user {
-            client.become_super("a");
+            client.add_superuser_auth("a");
         }
         for path in ["/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config", "/zookeeper/other"]
         {
-            client.ask("a", &request::create(path, ""));
-            client.ask("a", &request::read(op::EXISTS, path, false));
-            client.ask("a", &request::path(op::ACL, path));
-            client.ask("a", &request::read(op::CHILDREN, path, false));
-            client.ask("a", &request::set_data(path, Some(b"x"), -1));
-            client.ask("a", &request::set_data(path, Some(b""), -1));
-            client.ask("a", &request::set_acl(path, &open(), 77));
-            client.ask("a", &request::delete(path, -1));
-            client.ask("a", &request::multi(op::MULTI, &[request::delete(path, -1)]));
-            client.ask("a", &request::multi(op::MULTI, &[request::check(path, -1)]));
+            client.call("a", &request::create(path, ""));
+            client.call("a", &request::read(op::EXISTS, path, false));
+            client.call("a", &request::path(op::ACL, path));
+            client.call("a", &request::read(op::CHILDREN, path, false));
+            client.call("a", &request::set_data(path, Some(b"x"), -1));
+            client.call("a", &request::set_data(path, Some(b""), -1));
+            client.call("a", &request::set_acl(path, &open(), 77));
+            client.call("a", &request::delete(path, -1));
+            client.call("a", &request::multi(op::MULTI, &[request::delete(path, -1)]));
+            client.call("a", &request::multi(op::MULTI, &[request::check(path, -1)]));
         }
     }
 }

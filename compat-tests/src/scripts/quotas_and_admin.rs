@@ -1,43 +1,43 @@
 //! Quotas, reconfig on a standalone server, SASL packets without SASL, and identities.
 
 use super::{Script, Setup};
-use crate::conversation::Conversation;
+use crate::script_runner::ScriptRunner;
 use crate::wire::{Request, Writer, acl, op, open, request};
 
 pub const SCRIPTS: &[Script] = &[
-    Script::new("quota: soft limits", Setup::Usual, quota),
+    Script::new("quota: soft limits", Setup::Standard, quota),
     Script::new("quota: enforced", Setup::EnforceQuota, quota),
     Script::new("quota: texts of the limits node", Setup::EnforceQuota, quota_texts),
-    Script::new("reconfig: switched off", Setup::Usual, reconfig),
+    Script::new("reconfig: switched off", Setup::Standard, reconfig),
     Script::new("reconfig: switched on", Setup::Reconfig, reconfig),
-    Script::new("sasl: packets without a JAAS section", Setup::Usual, sasl),
-    Script::new("whoAmI", Setup::Usual, who_am_i),
+    Script::new("sasl: packets without a JAAS section", Setup::Standard, sasl),
+    Script::new("whoAmI", Setup::Standard, who_am_i),
 ];
 
-fn stats(client: &mut Conversation, path: &str) {
-    client.ask(
+fn stats(client: &mut ScriptRunner, path: &str) {
+    client.call(
         "a",
         &request::read(op::DATA, &format!("/zookeeper/quota{path}/zookeeper_stats"), false),
     );
-    client.ask(
+    client.call(
         "a",
         &request::read(op::DATA, &format!("/zookeeper/quota{path}/zookeeper_limits"), false),
     );
 }
 
-fn set_quota(client: &mut Conversation, path: &str, limits: &str) {
+fn set_quota(client: &mut ScriptRunner, path: &str, limits: &str) {
     let mut prefix = "/zookeeper/quota".to_owned();
     for part in path.split('/').skip(1) {
         prefix += &format!("/{part}");
-        client.ask("a", &request::create(&prefix, ""));
+        client.call("a", &request::create(&prefix, ""));
     }
-    client.ask("a", &request::create(&format!("{prefix}/zookeeper_limits"), limits));
-    client.ask("a", &request::create(&format!("{prefix}/zookeeper_stats"), "count=0,bytes=0"));
+    client.call("a", &request::create(&format!("{prefix}/zookeeper_limits"), limits));
+    client.call("a", &request::create(&format!("{prefix}/zookeeper_stats"), "count=0,bytes=0"));
 }
 
-fn quota(client: &mut Conversation) {
+fn quota(client: &mut ScriptRunner) {
     client.connect("a");
-    client.become_super("a");
+    client.add_superuser_auth("a");
     client.connect("w");
     for limits in [
         "count=3,bytes=10",
@@ -48,10 +48,10 @@ fn quota(client: &mut Conversation) {
         "count=0,bytes=0=;byteHardLimit=0;countHardLimit=0",
     ] {
         client.note(format!("limits {limits}"));
-        client.ask("a", &request::create("/q", "xy"));
+        client.call("a", &request::create("/q", "xy"));
         set_quota(client, "/q", limits);
         stats(client, "/q");
-        client.ask("w", &request::read(op::DATA, "/zookeeper/quota/q/zookeeper_stats", true));
+        client.call("w", &request::read(op::DATA, "/zookeeper/quota/q/zookeeper_stats", true));
         for one in [
             request::create("/q/1", "123"),
             request::create("/q/2", "4567"),
@@ -74,12 +74,12 @@ fn quota(client: &mut Conversation) {
             request::create("/other", "outside"),
             request::delete("/other", -1),
         ] {
-            client.ask("a", &one);
+            client.call("a", &one);
             stats(client, "/q");
         }
         client.drain("w");
         client.note("changed limits count at once");
-        client.ask(
+        client.call(
             "a",
             &request::set_data(
                 "/zookeeper/quota/q/zookeeper_limits",
@@ -87,16 +87,16 @@ fn quota(client: &mut Conversation) {
                 -1,
             ),
         );
-        client.ask("a", &request::create("/q/later", "x"));
+        client.call("a", &request::create("/q/later", "x"));
         stats(client, "/q");
         client.note("recreated statistics");
         let statistics = "/zookeeper/quota/q/zookeeper_stats";
-        client.ask("a", &request::delete(statistics, -1));
-        client.ask("a", &request::create2(statistics, "count=1,bytes=2"));
+        client.call("a", &request::delete(statistics, -1));
+        client.call("a", &request::create2(statistics, "count=1,bytes=2"));
         stats(client, "/q");
         client.note("without limits");
-        client.ask("a", &request::delete("/zookeeper/quota/q/zookeeper_limits", -1));
-        client.ask("a", &request::create("/q/unlimited", "a long piece of data"));
+        client.call("a", &request::delete("/zookeeper/quota/q/zookeeper_limits", -1));
+        client.call("a", &request::create("/q/unlimited", "a long piece of data"));
         stats(client, "/q");
         client.remove_tree("a", "/q");
         stats(client, "/q");
@@ -107,14 +107,14 @@ fn quota(client: &mut Conversation) {
 
 /// The outer quota does not count what is written below the inner one. A reload counts the whole
 /// subtree again, as a restart of either server does, so none may happen here.
-fn nested_quotas(client: &mut Conversation) {
+fn nested_quotas(client: &mut ScriptRunner) {
     client.note("nested quotas: the longest path applies");
-    client.ask("a", &request::create("/q", ""));
-    client.ask("a", &request::create("/q/in", ""));
+    client.call("a", &request::create("/q", ""));
+    client.call("a", &request::create("/q/in", ""));
     set_quota(client, "/q", "count=2,bytes=100=;countHardLimit=2");
     set_quota(client, "/q/in", "count=5,bytes=100=;countHardLimit=5");
     for path in ["/q/in/1", "/q/in/2", "/q/out", "/qx", "/q/inx"] {
-        client.ask("a", &request::create(path, "d"));
+        client.call("a", &request::create(path, "d"));
         stats(client, "/q");
         stats(client, "/q/in");
     }
@@ -123,9 +123,9 @@ fn nested_quotas(client: &mut Conversation) {
     client.remove_tree("a", "/zookeeper/quota/q");
 }
 
-fn quota_texts(client: &mut Conversation) {
+fn quota_texts(client: &mut ScriptRunner) {
     client.connect("a");
-    client.become_super("a");
+    client.add_superuser_auth("a");
     for limits in [
         "",
         "count=1",
@@ -148,16 +148,16 @@ fn quota_texts(client: &mut Conversation) {
         "=",
     ] {
         client.note(format!("limits {limits:?}"));
-        client.ask("a", &request::create("/q", ""));
+        client.call("a", &request::create("/q", ""));
         set_quota(client, "/q", limits);
         for path in ["/q/1", "/q/2", "/q/3"] {
-            client.ask("a", &request::create(path, "data"));
+            client.call("a", &request::create(path, "data"));
             stats(client, "/q");
         }
         // A reload would count the usage again.
         client.without_after_send_hook(|client| {
             client.note("the stats node as the client left it");
-            client.ask(
+            client.call(
                 "a",
                 &request::set_data(
                     "/zookeeper/quota/q/zookeeper_stats",
@@ -165,7 +165,7 @@ fn quota_texts(client: &mut Conversation) {
                     -1,
                 ),
             );
-            client.ask("a", &request::create("/q/4", "data"));
+            client.call("a", &request::create("/q/4", "data"));
             stats(client, "/q");
             client.remove_tree("a", "/q");
             client.remove_tree("a", "/zookeeper/quota/q");
@@ -173,10 +173,10 @@ fn quota_texts(client: &mut Conversation) {
     }
 }
 
-fn reconfig(client: &mut Conversation) {
+fn reconfig(client: &mut ScriptRunner) {
     client.connect("a");
     client.connect("s");
-    client.become_super("s");
+    client.add_superuser_auth("s");
     for name in ["a", "s"] {
         for (joining, leaving, members, version) in [
             (None, None, None, -1),
@@ -191,45 +191,45 @@ fn reconfig(client: &mut Conversation) {
             if !client.connections.contains_key(name) {
                 client.connect(name);
             }
-            client.ask(name, &request::reconfig(joining, leaving, members, version));
+            client.call(name, &request::reconfig(joining, leaving, members, version));
             client.drain(name);
         }
-        client.ask(name, &request::read(op::DATA, "/zookeeper/config", true));
-        client.ask(name, &request::path(op::ACL, "/zookeeper/config"));
-        client.ask(name, &request::set_data("/zookeeper/config", Some(b"x"), -1));
-        client.ask(name, &request::set_acl("/zookeeper/config", &open(), 5));
-        client.ask(name, &request::create("/zookeeper/config/x", ""));
-        client.ask(name, &request::delete("/zookeeper/config/x", -1));
+        client.call(name, &request::read(op::DATA, "/zookeeper/config", true));
+        client.call(name, &request::path(op::ACL, "/zookeeper/config"));
+        client.call(name, &request::set_data("/zookeeper/config", Some(b"x"), -1));
+        client.call(name, &request::set_acl("/zookeeper/config", &open(), 5));
+        client.call(name, &request::create("/zookeeper/config/x", ""));
+        client.call(name, &request::delete("/zookeeper/config/x", -1));
     }
-    client.ask("s", &request::set_data("/zookeeper/config", Some(b""), -1));
+    client.call("s", &request::set_data("/zookeeper/config", Some(b""), -1));
 }
 
-fn sasl(client: &mut Conversation) {
+fn sasl(client: &mut ScriptRunner) {
     for token in [None, Some(&b""[..]), Some(b"token"), Some(b"n,,n=user,r=fyko")] {
         client.connect("a");
         let body = Writer::new().buffer(token);
-        client.ask("a", &Request::raw(op::SASL, format!("{token:?}"), body));
-        client.ask("a", &request::bare(op::WHO_AM_I));
-        client.ask("a", &request::create_acl("/sasl", &[acl(31, "sasl", "user")]));
-        client.ask("a", &request::delete("/sasl", -1));
+        client.call("a", &Request::raw(op::SASL, format!("{token:?}"), body));
+        client.call("a", &request::without_body(op::WHO_AM_I));
+        client.call("a", &request::create_acl("/sasl", &[acl(31, "sasl", "user")]));
+        client.call("a", &request::delete("/sasl", -1));
     }
     client.note("malformed");
     for body in [Writer::new(), Writer::new().int(100), Writer::new().int(-2)] {
         client.connect("a");
-        client.ask("a", &Request::raw(op::SASL, "malformed", body));
+        client.call("a", &Request::raw(op::SASL, "malformed", body));
         client.drain("a");
         client.connect("b");
     }
 }
 
-fn who_am_i(client: &mut Conversation) {
+fn who_am_i(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::bare(op::WHO_AM_I));
-    client.ask("a", &Request::raw(op::WHO_AM_I, "junk", Writer::new().raw(b"junk")));
+    client.call("a", &request::without_body(op::WHO_AM_I));
+    client.call("a", &Request::raw(op::WHO_AM_I, "junk", Writer::new().raw(b"junk")));
     for (scheme, data) in
         [("digest", &b"u:p"[..]), ("digest", b"u:other"), ("digest", b"super:secret"), ("ip", b"")]
     {
-        client.ask_as("a", -4, &request::auth(scheme, data));
-        client.ask("a", &request::bare(op::WHO_AM_I));
+        client.call_with_xid("a", -4, &request::auth(scheme, data));
+        client.call("a", &request::without_body(op::WHO_AM_I));
     }
 }

@@ -2,25 +2,25 @@
 //! removed and restored.
 
 use super::{Script, Setup};
-use crate::conversation::Conversation;
+use crate::script_runner::ScriptRunner;
 use crate::wire::{Request, Writer, op, open, request};
 
 pub const SCRIPTS: &[Script] = &[
-    Script::new("watches: each kind against each change", Setup::Usual, matrix),
-    Script::new("watches: order of events", Setup::Usual, order),
-    Script::new("watches: checkWatches and removeWatches", Setup::Usual, check_and_remove),
-    Script::new("watches: setWatches", Setup::Usual, set_watches),
-    Script::new("watches: setWatches2", Setup::Usual, set_watches2),
-    Script::new("watches: setWatches relative to a zxid", Setup::Usual, relative),
-    Script::new("watches: addWatch modes", Setup::Usual, add_watch),
-    Script::new("watches: recursive at several depths", Setup::Usual, recursive),
+    Script::new("watches: each kind against each change", Setup::Standard, matrix),
+    Script::new("watches: order of events", Setup::Standard, order),
+    Script::new("watches: checkWatches and removeWatches", Setup::Standard, check_and_remove),
+    Script::new("watches: setWatches", Setup::Standard, set_watches),
+    Script::new("watches: setWatches2", Setup::Standard, set_watches2),
+    Script::new("watches: setWatches relative to a zxid", Setup::Standard, relative),
+    Script::new("watches: addWatch modes", Setup::Standard, add_watch),
+    Script::new("watches: recursive at several depths", Setup::Standard, recursive),
     Script::new(
         "watches: one connection, many kinds on one path",
-        Setup::Usual,
+        Setup::Standard,
         many_kinds_on_one_path,
     ),
     Script::new("watches: container and root", Setup::EmptyTree, root),
-    Script::new("watches: many watchers", Setup::Usual, many_watchers),
+    Script::new("watches: many watchers", Setup::Standard, many_watchers),
 ];
 
 /// Requests that set a watch on `path`.
@@ -71,24 +71,24 @@ fn changes() -> Vec<Vec<Request>> {
     ]
 }
 
-fn matrix(client: &mut Conversation) {
+fn matrix(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/w", ""));
-    client.ask("a", &request::create("/w/n", ""));
+    client.call("a", &request::create("/w", ""));
+    client.call("a", &request::create("/w/n", ""));
     for path in ["/w/n", "/w", "/w/n/c", "/w/none", "/"] {
         for (name, setter) in setters(path) {
             for change in changes() {
                 client.connect("w");
                 client.note(format!("{name} on {path}"));
-                client.ask("w", &setter);
-                client.ask("w", &setter);
+                client.call("w", &setter);
+                client.call("w", &setter);
                 for one in &change {
-                    client.ask("a", one);
+                    client.call("a", one);
                 }
                 client.drain("w");
-                client.ask("a", &request::set_data("/w/n", Some(b"y"), -1));
+                client.call("a", &request::set_data("/w/n", Some(b"y"), -1));
                 client.drain("w");
-                client.ask("w", &request::bare(op::CLOSE_SESSION));
+                client.call("w", &request::without_body(op::CLOSE_SESSION));
                 client.disconnect("w");
             }
         }
@@ -97,20 +97,20 @@ fn matrix(client: &mut Conversation) {
 }
 
 /// The writer has a watch too: its event precedes its reply.
-fn order(client: &mut Conversation) {
+fn order(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/w", ""));
-    let watch_all = |client: &mut Conversation| {
+    client.call("a", &request::create("/w", ""));
+    let watch_all = |client: &mut ScriptRunner| {
         for path in ["/w", "/w/n"] {
             for code in [op::EXISTS, op::CHILDREN] {
-                client.ask("a", &request::read(code, path, true));
+                client.call("a", &request::read(code, path, true));
             }
         }
     };
     watch_all(client);
-    client.ask("a", &request::add_watch("/w", 1));
-    client.ask("a", &request::add_watch("/w", 0));
-    client.ask("a", &request::add_watch("/w/n", 0));
+    client.call("a", &request::add_watch("/w", 1));
+    client.call("a", &request::add_watch("/w", 0));
+    client.call("a", &request::add_watch("/w/n", 0));
     for one in [
         request::create("/w/n", ""),
         request::set_data("/w/n", None, -1),
@@ -141,28 +141,28 @@ fn order(client: &mut Conversation) {
     client.remove_tree("a", "/w");
 }
 
-fn check_and_remove(client: &mut Conversation) {
+fn check_and_remove(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/w", ""));
+    client.call("a", &request::create("/w", ""));
     for (name, setter) in setters("/w").into_iter().chain(setters("/w/none")) {
         for remove in [0, 1, 2, 3, 4, 5, 6, -1, i32::MAX] {
             client.connect("w");
             client.note(format!("{name}, remove type {remove}"));
             let path = if setter.label.contains("none") { "/w/none" } else { "/w" };
-            client.ask("w", &setter);
+            client.call("w", &setter);
             for kind in 0..7 {
-                client.ask("w", &request::watches(op::CHECK_WATCHES, path, kind));
+                client.call("w", &request::watches(op::CHECK_WATCHES, path, kind));
             }
-            client.ask("w", &request::watches(op::REMOVE_WATCHES, path, remove));
+            client.call("w", &request::watches(op::REMOVE_WATCHES, path, remove));
             for kind in 1..6 {
-                client.ask("w", &request::watches(op::CHECK_WATCHES, path, kind));
+                client.call("w", &request::watches(op::CHECK_WATCHES, path, kind));
             }
-            client.ask("w", &request::watches(op::REMOVE_WATCHES, path, remove));
-            client.ask("a", &request::set_data("/w", None, -1));
-            client.ask("a", &request::create("/w/c", ""));
-            client.ask("a", &request::delete("/w/c", -1));
+            client.call("w", &request::watches(op::REMOVE_WATCHES, path, remove));
+            client.call("a", &request::set_data("/w", None, -1));
+            client.call("a", &request::create("/w/c", ""));
+            client.call("a", &request::delete("/w/c", -1));
             client.drain("w");
-            client.ask("w", &request::bare(op::CLOSE_SESSION));
+            client.call("w", &request::without_body(op::CLOSE_SESSION));
             client.disconnect("w");
         }
     }
@@ -170,34 +170,34 @@ fn check_and_remove(client: &mut Conversation) {
     for remove in [1, 2, 3, 4, 5] {
         client.connect("w");
         for (_, setter) in setters("/w") {
-            client.ask("w", &setter);
+            client.call("w", &setter);
         }
-        client.ask("w", &request::watches(op::REMOVE_WATCHES, "/w", remove));
+        client.call("w", &request::watches(op::REMOVE_WATCHES, "/w", remove));
         for kind in 1..6 {
-            client.ask("w", &request::watches(op::CHECK_WATCHES, "/w", kind));
+            client.call("w", &request::watches(op::CHECK_WATCHES, "/w", kind));
         }
-        client.ask("a", &request::set_data("/w", None, -1));
-        client.ask("a", &request::create("/w/c", ""));
-        client.ask("a", &request::delete("/w/c", -1));
+        client.call("a", &request::set_data("/w", None, -1));
+        client.call("a", &request::create("/w/c", ""));
+        client.call("a", &request::delete("/w/c", -1));
         client.drain("w");
-        client.ask("w", &request::bare(op::CLOSE_SESSION));
+        client.call("w", &request::without_body(op::CLOSE_SESSION));
         client.disconnect("w");
     }
     client.note("watches belong to one connection");
     client.connect("w");
     client.connect("v");
-    client.ask("w", &request::read(op::DATA, "/w", true));
-    client.ask("v", &request::watches(op::CHECK_WATCHES, "/w", 2));
-    client.ask("v", &request::watches(op::REMOVE_WATCHES, "/w", 2));
-    client.ask("w", &request::watches(op::CHECK_WATCHES, "/w", 2));
+    client.call("w", &request::read(op::DATA, "/w", true));
+    client.call("v", &request::watches(op::CHECK_WATCHES, "/w", 2));
+    client.call("v", &request::watches(op::REMOVE_WATCHES, "/w", 2));
+    client.call("w", &request::watches(op::CHECK_WATCHES, "/w", 2));
     client.remove_tree("a", "/w");
     client.drain("w");
 }
 
-fn set_watches(client: &mut Conversation) {
+fn set_watches(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/w", ""));
-    client.ask("a", &request::create("/w/n", ""));
+    client.call("a", &request::create("/w", ""));
+    client.call("a", &request::create("/w/n", ""));
     for relative_zxid in [0, i64::MAX, -1, i64::MIN] {
         for lists in [
             [&["/w", "/w/none"][..], &["/w/n", "/w/none"], &["/w", "/w/none"]],
@@ -208,27 +208,27 @@ fn set_watches(client: &mut Conversation) {
             [&[], &[], &[]],
         ] {
             client.connect("w");
-            client.ask_as("w", -8, &request::set_watches(relative_zxid, &lists));
+            client.call_with_xid("w", -8, &request::set_watches(relative_zxid, &lists));
             for path in ["/w", "/w/n", "/w/none", "/w/x", "/", ""] {
                 for kind in [1, 2] {
-                    client.ask("w", &request::watches(op::CHECK_WATCHES, path, kind));
+                    client.call("w", &request::watches(op::CHECK_WATCHES, path, kind));
                 }
             }
-            client.ask("a", &request::set_data("/w", None, -1));
-            client.ask("a", &request::create("/w/x", ""));
-            client.ask("a", &request::delete("/w/x", -1));
+            client.call("a", &request::set_data("/w", None, -1));
+            client.call("a", &request::create("/w/x", ""));
+            client.call("a", &request::delete("/w/x", -1));
             client.drain("w");
-            client.ask("w", &request::bare(op::CLOSE_SESSION));
+            client.call("w", &request::without_body(op::CLOSE_SESSION));
             client.disconnect("w");
         }
     }
     client.remove_tree("a", "/w");
 }
 
-fn set_watches2(client: &mut Conversation) {
+fn set_watches2(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/w", ""));
-    client.ask("a", &request::create("/w/n", ""));
+    client.call("a", &request::create("/w", ""));
+    client.call("a", &request::create("/w/n", ""));
     for relative_zxid in [0, i64::MAX] {
         for lists in [
             [&[][..], &[], &[], &["/w"], &[]],
@@ -238,18 +238,18 @@ fn set_watches2(client: &mut Conversation) {
             [&["/w/none"], &["/w"], &["/w/none"], &["/", ""], &["", "nonsense"]],
         ] {
             client.connect("w");
-            client.ask_as("w", -8, &request::set_watches(relative_zxid, &lists));
+            client.call_with_xid("w", -8, &request::set_watches(relative_zxid, &lists));
             for path in ["/w", "/w/n", "/w/none", "/"] {
                 for kind in 1..6 {
-                    client.ask("w", &request::watches(op::CHECK_WATCHES, path, kind));
+                    client.call("w", &request::watches(op::CHECK_WATCHES, path, kind));
                 }
             }
-            client.ask("a", &request::set_data("/w", None, -1));
-            client.ask("a", &request::create("/w/x", ""));
-            client.ask("a", &request::set_data("/w/n", None, -1));
-            client.ask("a", &request::delete("/w/x", -1));
+            client.call("a", &request::set_data("/w", None, -1));
+            client.call("a", &request::create("/w/x", ""));
+            client.call("a", &request::set_data("/w/n", None, -1));
+            client.call("a", &request::delete("/w/x", -1));
             client.drain("w");
-            client.ask("w", &request::bare(op::CLOSE_SESSION));
+            client.call("w", &request::without_body(op::CLOSE_SESSION));
             client.disconnect("w");
         }
     }
@@ -257,9 +257,9 @@ fn set_watches2(client: &mut Conversation) {
 }
 
 /// Restores watches with every last zxid from before the first change until after the last.
-fn relative(client: &mut Conversation) {
+fn relative(client: &mut ScriptRunner) {
     client.connect("a");
-    let Some(first) = client.ask("a", &request::create("/w", "")) else {
+    let Some(first) = client.call("a", &request::create("/w", "")) else {
         return;
     };
     for one in [
@@ -270,7 +270,7 @@ fn relative(client: &mut Conversation) {
         request::delete("/w/n/c", -1),
         request::set_acl("/w/n", &open(), -1),
     ] {
-        client.ask("a", &one);
+        client.call("a", &one);
     }
     client.connect("w");
     for offset in -1..9 {
@@ -287,51 +287,51 @@ fn relative(client: &mut Conversation) {
             request::set_watches(relative_zxid, &lists[..3]),
             request::set_watches(relative_zxid, &lists),
         ] {
-            client.ask_as("w", -8, &request);
+            client.call_with_xid("w", -8, &request);
             for path in ["/w", "/w/n", "/w/n/c"] {
                 for kind in [1, 2] {
-                    client.ask("w", &request::watches(op::CHECK_WATCHES, path, kind));
+                    client.call("w", &request::watches(op::CHECK_WATCHES, path, kind));
                 }
-                client.ask("w", &request::watches(op::REMOVE_WATCHES, path, 3));
+                client.call("w", &request::watches(op::REMOVE_WATCHES, path, 3));
             }
         }
     }
     client.remove_tree("a", "/w");
 }
 
-fn add_watch(client: &mut Conversation) {
+fn add_watch(client: &mut ScriptRunner) {
     client.connect("a");
     for mode in [-1, 0, 1, 2, 3, i32::MIN, i32::MAX] {
         for path in ["/", "", "/none", "nonsense", "/zookeeper", "/none/"] {
-            client.ask("a", &request::add_watch(path, mode));
+            client.call("a", &request::add_watch(path, mode));
             for kind in 1..6 {
-                client.ask("a", &request::watches(op::CHECK_WATCHES, path, kind));
+                client.call("a", &request::watches(op::CHECK_WATCHES, path, kind));
             }
-            client.ask("a", &request::watches(op::REMOVE_WATCHES, path, 3));
+            client.call("a", &request::watches(op::REMOVE_WATCHES, path, 3));
         }
     }
     client.note("the same path in both modes");
-    client.ask("a", &request::add_watch("/w", 0));
-    client.ask("a", &request::add_watch("/w", 1));
-    client.ask("a", &request::create("/w", ""));
-    client.ask("a", &request::create("/w/c", ""));
-    client.ask("a", &request::watches(op::REMOVE_WATCHES, "/w", 4));
-    client.ask("a", &request::delete("/w/c", -1));
-    client.ask("a", &request::watches(op::REMOVE_WATCHES, "/w", 5));
-    client.ask("a", &request::delete("/w", -1));
+    client.call("a", &request::add_watch("/w", 0));
+    client.call("a", &request::add_watch("/w", 1));
+    client.call("a", &request::create("/w", ""));
+    client.call("a", &request::create("/w/c", ""));
+    client.call("a", &request::watches(op::REMOVE_WATCHES, "/w", 4));
+    client.call("a", &request::delete("/w/c", -1));
+    client.call("a", &request::watches(op::REMOVE_WATCHES, "/w", 5));
+    client.call("a", &request::delete("/w", -1));
 }
 
-fn recursive(client: &mut Conversation) {
+fn recursive(client: &mut ScriptRunner) {
     client.connect("a");
     for path in ["/w", "/w/1", "/w/1/2", "/w/12", "/wx"] {
-        client.ask("a", &request::create(path, ""));
+        client.call("a", &request::create(path, ""));
     }
     for path in ["/", "/w", "/w/1", "/w/1/2", "/w/1/2/3"] {
         client.connect("w");
         client.note(format!("recursive on {path}"));
-        client.ask("w", &request::add_watch(path, 1));
-        client.ask("w", &request::read(op::DATA, "/w/1", true));
-        client.ask("w", &request::read(op::CHILDREN, "/w/1", true));
+        client.call("w", &request::add_watch(path, 1));
+        client.call("w", &request::read(op::DATA, "/w/1", true));
+        client.call("w", &request::read(op::CHILDREN, "/w/1", true));
         for one in [
             request::set_data("/w", None, -1),
             request::set_data("/w/1", None, -1),
@@ -345,10 +345,10 @@ fn recursive(client: &mut Conversation) {
             request::delete("/w/1/2", -1),
             request::create("/w/1/2", ""),
         ] {
-            client.ask("a", &one);
+            client.call("a", &one);
         }
         client.drain("w");
-        client.ask("w", &request::bare(op::CLOSE_SESSION));
+        client.call("w", &request::without_body(op::CLOSE_SESSION));
         client.disconnect("w");
     }
     client.remove_tree("a", "/w");
@@ -356,14 +356,14 @@ fn recursive(client: &mut Conversation) {
 }
 
 /// A connection gets an event once, however many of its watches match.
-fn many_kinds_on_one_path(client: &mut Conversation) {
+fn many_kinds_on_one_path(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/w", ""));
-    client.ask("a", &request::create("/w/n", ""));
+    client.call("a", &request::create("/w", ""));
+    client.call("a", &request::create("/w/n", ""));
     client.connect("w");
     for path in ["/w", "/w/n"] {
         for (_, setter) in setters(path) {
-            client.ask("w", &setter);
+            client.call("w", &setter);
         }
     }
     for one in [
@@ -376,17 +376,17 @@ fn many_kinds_on_one_path(client: &mut Conversation) {
         request::delete("/w/n", -1),
         request::delete("/w", -1),
     ] {
-        client.ask("a", &one);
+        client.call("a", &one);
         client.drain("w");
     }
 }
 
-fn root(client: &mut Conversation) {
+fn root(client: &mut ScriptRunner) {
     client.connect("a");
     for (name, setter) in setters("/").into_iter().chain(setters("")) {
         client.connect("w");
         client.note(name);
-        client.ask("w", &setter);
+        client.call("w", &setter);
         for one in [
             request::create("/top", ""),
             request::set_data("/top", None, -1),
@@ -400,28 +400,28 @@ fn root(client: &mut Conversation) {
             request::delete("/container", -1),
             request::delete("/top", -1),
         ] {
-            client.ask("a", &one);
+            client.call("a", &one);
             client.drain("w");
         }
     }
     client.note("null paths in setWatches2");
     let body = Writer::new().long(0).int(1).int(-1).int(0).int(0).int(0).int(0);
-    client.ask("w", &Request::raw(op::SET_WATCHES2, "null in data watches", body));
+    client.call("w", &Request::raw(op::SET_WATCHES2, "null in data watches", body));
     client.drain("w");
 }
 
-fn many_watchers(client: &mut Conversation) {
+fn many_watchers(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/w", ""));
+    client.call("a", &request::create("/w", ""));
     let names: Vec<String> = (0..20).map(|at| format!("w{at}")).collect();
     for name in &names {
         client.connect(name);
-        client.ask(name, &request::read(op::DATA, "/w", true));
-        client.ask(name, &request::add_watch("/w", 1));
+        client.call(name, &request::read(op::DATA, "/w", true));
+        client.call(name, &request::add_watch("/w", 1));
     }
     client.disconnect("w3");
     for name in ["w5", "w6"] {
-        client.ask(name, &request::watches(op::REMOVE_WATCHES, "/w", 3));
+        client.call(name, &request::watches(op::REMOVE_WATCHES, "/w", 3));
     }
     for one in [
         request::set_data("/w", None, -1),
@@ -429,7 +429,7 @@ fn many_watchers(client: &mut Conversation) {
         request::delete("/w/c", -1),
         request::delete("/w", -1),
     ] {
-        client.ask("a", &one);
+        client.call("a", &one);
         for name in names.iter().filter(|name| *name != "w3") {
             client.drain(name);
         }

@@ -10,42 +10,46 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape, missing_on};
 use oxkeeper_compat_tests::client::{Client, Reply};
-use oxkeeper_compat_tests::connection::Connect;
-use oxkeeper_compat_tests::ensemble::{Ensemble, LogPositions, POLL, Plan, ours};
+use oxkeeper_compat_tests::connection::ConnectRequest;
+use oxkeeper_compat_tests::consistency::{SyncGuarantee, find_violations};
+use oxkeeper_compat_tests::ensemble::{Ensemble, LogPositions, POLL, Plan, server_under_test};
 use oxkeeper_compat_tests::network::Network;
+use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad, lost_writes_on_server};
 use oxkeeper_compat_tests::small_disk::SmallDisk;
 use oxkeeper_compat_tests::subject::Subject;
-use oxkeeper_compat_tests::verdict::{Syncs, find_violations};
 use oxkeeper_compat_tests::wire::request;
 use oxkeeper_testkit::{Rng, Wait};
 
 fn plan() -> Plan {
-    Plan { init_limit: 10, sync_limit: 4, ..Plan::new(&[ours(); 3], &[]).tick_ms(250) }
+    Plan { init_limit: 10, sync_limit: 4, ..Plan::new(&[server_under_test(); 3], &[]).tick_ms(250) }
 }
 
 fn bound_ticks(plan: &Plan) -> u32 {
     2 * plan.init_limit + plan.sync_limit + 5
 }
 
-fn shape(seed: u64) -> Shape {
-    Shape {
+fn shape(seed: u64) -> LoadOptions {
+    LoadOptions {
         clients: 5,
         seed,
         timeout: Duration::from_secs(2),
         pause: Duration::from_millis(8),
-        ..Shape::default()
+        ..LoadOptions::default()
     }
 }
 
-fn syncs() -> Syncs {
-    if ours() == Subject::Oxkeeper { Syncs::Linearizable } else { Syncs::AsJava }
+fn syncs() -> SyncGuarantee {
+    if server_under_test() == Subject::Oxkeeper {
+        SyncGuarantee::Linearizable
+    } else {
+        SyncGuarantee::AsJava
+    }
 }
 
 /// Connects a client with a short reply timeout, since the member may be unable to commit.
 fn connect_probe(ensemble: &Ensemble, index: usize) -> Option<Client> {
-    let request = Connect { timeout_ms: 4000, ..Connect::default() };
+    let request = ConnectRequest { timeout_ms: 4000, ..ConnectRequest::default() };
     Client::try_handshake(ensemble.address(index), &request, Duration::from_secs(2))
 }
 
@@ -76,14 +80,14 @@ fn assert_consistent(ensemble: &mut Ensemble, load: RecordedLoad) {
     let history = load.end();
     let mut violations = find_violations(&history, syncs());
     for address in ensemble.addresses() {
-        violations.extend(missing_on(address, &history));
+        violations.extend(lost_writes_on_server(address, &history));
     }
     assert!(violations.is_empty(), "{}\n{}", ensemble.modes(), violations.join("\n"));
-    let nodes = ensemble.assert_same_everywhere();
+    let nodes = ensemble.assert_same_tree_on_all();
     let unknown = history
         .events
         .iter()
-        .filter(|event| event.outcome == oxkeeper_compat_tests::chronicle::Outcome::Unknown)
+        .filter(|event| event.outcome == oxkeeper_compat_tests::recorded_load::Outcome::Unknown)
         .count();
     println!(
         "  {} writes acknowledged, {unknown} without a reply, {} requests, {nodes} nodes",
@@ -110,11 +114,11 @@ fn cut_links(name: &str, links: &[(usize, usize)]) {
     let mut network = Network::new(3);
     let plan = plan();
     let mut ensemble = Ensemble::at(name, &plan, network.site());
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let load = RecordedLoad::begin(&ensemble.addresses(), &shape(1));
     load.wait_for(20, "all members serve");
     let cut = links.iter().map(|(from, to)| (from - 1, to - 1)).collect();
-    network.cut_only(&cut);
+    network.set_blocked_links(&cut);
     let majority: BTreeSet<usize> = Network::majorities(3, &cut).into_iter().flatten().collect();
     let past_sync_limit = Duration::from_millis(u64::from(plan.tick_ms * (plan.sync_limit + 1)));
     if majority.is_empty() {
@@ -263,7 +267,7 @@ fn inject_random_faults(name: &str, seed: u64) {
         let action = match random.u64(..8) {
             0 | 1 => {
                 let cut = links_in_mask(random.u64(..64));
-                network.cut_only(&cut);
+                network.set_blocked_links(&cut);
                 format!("cut [{}]", format_links(&cut))
             }
             2 => format!("slow {} by {}", member + 1, network.slow_down(member)),
@@ -375,7 +379,7 @@ fn has_detected_full_disk(
     let logged = ensemble.log_since(victim, positions).to_lowercase();
     logged.contains("no space left")
         || logged.contains("disk is full")
-        || ensemble.members[victim].server.ended().is_some()
+        || ensemble.members[victim].server.exit_status().is_some()
 }
 
 /// Writes half a megabyte of nodes and ignores failures.
@@ -398,7 +402,7 @@ fn fill_disk(name: &str, is_leader: bool) {
     let victim = if is_leader { 2 } else { 0 };
     let disk = SmallDisk::with_size(ensemble.members[victim].server.data_directory(), 32);
     fs::write(disk.path.join("myid"), format!("{}\n", victim + 1)).expect("myid");
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let load = RecordedLoad::begin(&ensemble.addresses(), &shape(4));
     load.wait_for(100, "the disk has space");
     disk.fill();
@@ -416,11 +420,11 @@ fn fill_disk(name: &str, is_leader: bool) {
     assert!(is_full, "the member does not report its full disk; {}", ensemble.modes());
     load.wait_for(100, "one disk is full");
     ticks_to_commit(&ensemble, &others, "one disk is full");
-    disk.make_room();
+    disk.free_space();
     // Java's server exits at once or at its next write; ours may recover by itself.
     let mut ended = None;
     let is_decided = POLL.holds(|| {
-        ended = ensemble.members[victim].server.ended();
+        ended = ensemble.members[victim].server.exit_status();
         ended.is_some() || ensemble.mode(victim).is_some()
     });
     assert!(is_decided, "the member neither serves nor ends; {}", ensemble.modes());

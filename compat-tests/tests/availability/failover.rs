@@ -13,7 +13,7 @@ use oxkeeper_compat_tests::background::BackgroundClient;
 use oxkeeper_compat_tests::c_library::Implementation;
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::{Client, Session};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, tree_of};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, read_tree};
 use oxkeeper_compat_tests::subject::Subject::{self, Java38, Java39, Oxkeeper};
 use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_testkit::wait_until;
@@ -70,7 +70,7 @@ fn kill_leader_under_load(name: &str, voters: &[Subject]) {
     let mut ensemble =
         Ensemble::new(name, &Plan::new(voters, &[]).line("maxSessionTimeout", "300000"));
     let leader = voters.len() - 1;
-    ensemble.start_led_by(leader);
+    ensemble.start_with_leader(leader);
     let survivors: Vec<usize> = (0..leader).filter(|index| voters[*index] == Oxkeeper).collect();
     let mut setup = Client::connect(ensemble.address(0));
     let count = Arc::new(AtomicUsize::new(0));
@@ -110,7 +110,7 @@ fn kill_leader_under_load(name: &str, voters: &[Subject]) {
     for watcher in &mut watchers {
         assert_eq!(watcher.next_event().path, "/the-end");
     }
-    let tree = tree_of(addresses[0]);
+    let tree = read_tree(addresses[0]);
     let acknowledged: BTreeSet<&String> = results.iter().flat_map(|result| &result.paths).collect();
     let found: BTreeSet<&String> = tree
         .keys()
@@ -140,15 +140,15 @@ cases!(clients_of_followers_stay_connected_when_the_leader_is_killed, kill_leade
 #[test]
 fn real_clients_stay_connected_when_the_leader_is_killed() {
     let mut ensemble = Ensemble::new("unnoticed by real clients", &Plan::new(&[Oxkeeper; 3], &[]));
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let hosts = [ensemble.address(0)];
     let mut clients = vec![
         BackgroundClient::java("java-3.9", &hosts),
         BackgroundClient::java("java-3.8", &hosts),
         BackgroundClient::curator(&hosts),
         BackgroundClient::kazoo(&hosts),
-        BackgroundClient::c(Implementation::Original, &hosts),
-        BackgroundClient::c(Implementation::Ours, &hosts),
+        BackgroundClient::c(Implementation::Apache, &hosts),
+        BackgroundClient::c(Implementation::Oxkeeper, &hosts),
     ];
     let wait_for = |clients: &mut [BackgroundClient], why: &str| {
         for client in clients.iter_mut() {

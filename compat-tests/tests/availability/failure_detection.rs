@@ -8,9 +8,9 @@
 use std::time::Duration;
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
 use oxkeeper_compat_tests::ensemble::{Ensemble, LogPositions, Mode, Plan};
 use oxkeeper_compat_tests::network::Network;
+use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad};
 use oxkeeper_compat_tests::subject::Subject::{Java39, Oxkeeper};
 use oxkeeper_compat_tests::subject::{Subject, four_letter};
 use oxkeeper_compat_tests::writer::{SequentialWriter, assert_consistent, assert_consistent_among};
@@ -21,8 +21,8 @@ fn plan(voters: &[Subject]) -> Plan {
 }
 
 /// Clients that notice soon that their server is silent.
-fn shape() -> Shape {
-    Shape { timeout: Duration::from_secs(2), ..Shape::default() }
+fn shape() -> LoadOptions {
+    LoadOptions { timeout: Duration::from_secs(2), ..LoadOptions::default() }
 }
 
 /// Returns why an Oxkeeper member has looked for a leader since then, each time that it has found
@@ -45,7 +45,7 @@ fn wait_for_cause(ensemble: &Ensemble, index: usize, since: &LogPositions) -> Ve
 fn silence_leader(name: &str, cut: Option<&[(usize, usize)]>) {
     let mut network = Network::new(3);
     let mut ensemble = Ensemble::at(name, &plan(&[Oxkeeper; 3]), network.site());
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let load = RecordedLoad::begin(&ensemble.addresses(), &shape());
     let mut clients = [(0, "first"), (1, "second")]
         .map(|(index, prefix)| SequentialWriter::open(&ensemble, index, prefix));
@@ -56,7 +56,7 @@ fn silence_leader(name: &str, cut: Option<&[(usize, usize)]>) {
     let positions = ensemble.log_positions();
     match cut {
         None => ensemble.pause(2),
-        Some(links) => network.cut_only(&links.iter().copied().collect()),
+        Some(links) => network.set_blocked_links(&links.iter().copied().collect()),
     }
     // On the same connections.
     for client in clients.iter_mut() {
@@ -97,12 +97,12 @@ cases!(an_unresponsive_leader_is_replaced_before_sync_limit, silence_leader, {
 fn a_follower_partitioned_from_the_leader_causes_no_election() {
     let mut network = Network::new(3);
     let mut ensemble = Ensemble::at("one bad link", &plan(&[Oxkeeper; 3]), network.site());
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let load = RecordedLoad::begin(&ensemble.addresses(), &shape());
     load.wait_for(300, "all members serve");
     let positions = ensemble.log_positions();
     for cut in [[(2, 0)].into(), [(2, 0), (0, 2)].into()] {
-        network.cut_only(&cut);
+        network.set_blocked_links(&cut);
         ensemble.wait_for_log(0, &positions, "No heartbeat from ");
         load.wait_for(500, "the others go on");
         for index in ensemble.all_members() {
@@ -126,11 +126,11 @@ fn a_follower_partitioned_from_the_leader_causes_no_election() {
 fn no_write_is_lost_at_20_percent_packet_loss() {
     let mut network = Network::new(3);
     let mut ensemble = Ensemble::at("lost packets", &plan(&[Oxkeeper; 3]), network.site());
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let load = RecordedLoad::begin(&ensemble.addresses(), &shape());
     load.wait_for(300, "all members serve");
     let positions = ensemble.log_positions();
-    network.lose_packets(20);
+    network.set_packet_loss(20);
     load.wait_for(500, "packets are lost");
     network.heal();
     load.wait_for(300, "no packet is lost");
@@ -149,7 +149,7 @@ fn no_write_is_lost_at_20_percent_packet_loss() {
 fn stop_leader(name: &str, voters: &[Subject], expects_transfer: bool) {
     let mut ensemble = Ensemble::new(name, &plan(voters));
     let leader = voters.len() - 1;
-    ensemble.start_led_by(leader);
+    ensemble.start_with_leader(leader);
     let load = RecordedLoad::begin(&ensemble.addresses(), &shape());
     load.wait_for(300, "all members serve");
     let positions = ensemble.log_positions();
@@ -195,7 +195,7 @@ fn rqld_and_ydld_transfer_the_leadership() {
         "leader moved",
         &plan(&[Oxkeeper; 3]).line("4lw.commands.whitelist", whitelist),
     );
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let load = RecordedLoad::begin(&ensemble.addresses(), &shape());
     let send_command = |ensemble: &Ensemble, index: usize, command: &str| {
         four_letter(ensemble.address(index), command.as_bytes()).expect("an answer")
@@ -238,7 +238,7 @@ fn an_observer_never_reports_follower_mode_during_a_leader_change() {
         .line("4lw.commands.whitelist", "srvr,ydld")
         .line("observer.election.DelayMs", "0");
     let mut ensemble = Ensemble::new("observer between leaders", &plan);
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let ensemble = &ensemble;
     for _ in 0..40 {
         let leader = ensemble.wait_for_leader();
@@ -267,7 +267,7 @@ fn an_observer_never_reports_follower_mode_during_a_leader_change() {
 #[test]
 fn with_a_zookeeper_voter_a_paused_leader_is_kept_until_sync_limit() {
     let mut ensemble = Ensemble::new("silence among others", &plan(&[Java39, Oxkeeper, Oxkeeper]));
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let load = RecordedLoad::begin(&ensemble.addresses()[..2], &shape());
     load.wait_for(100, "all members serve");
     let positions = ensemble.log_positions();

@@ -5,7 +5,7 @@ use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::faults::measures::{Measure, Measures};
 use oxkeeper_compat_tests::faults::run::run;
 use oxkeeper_compat_tests::faults::scenarios::{self, BYSTANDER, FOLLOWER, LEADER};
-use oxkeeper_compat_tests::subject::{TemporaryDirectory, oxkeeper_program};
+use oxkeeper_compat_tests::subject::{TemporaryDirectory, oxkeeper_binary};
 
 const MIN_TIMEOUT_MS: u64 = 30_000;
 
@@ -19,7 +19,7 @@ cases!(sessions_and_locks_survive_common_faults, run_scenario, {
 /// `connected` lists the servers whose clients must stay connected.
 fn run_scenario(_case: &str, name: &str, connected: &[usize]) {
     let scenario = scenarios::all().into_iter().find(|it| it.name == name).expect(name);
-    let events = run(&scenario, Some(&oxkeeper_program()), &TemporaryDirectory::new().path);
+    let events = run(&scenario, Some(&oxkeeper_binary()), &TemporaryDirectory::new().path);
     let measures = Measures::parse(&events);
     let clients = |measure| measures.of_clients(measure).map(|(client, _)| client);
     let long_sessions =

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::{Client, Reply};
 use oxkeeper_compat_tests::connection::ReceiveError;
-use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan, ours};
+use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan, server_under_test};
 use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::subject::{Subject, four_letter};
 use oxkeeper_compat_tests::wire::{Request, op, request};
@@ -33,7 +33,7 @@ const LONG_TIMEOUT_MS: i32 = 600_000;
 const BATCH: usize = 1000;
 
 fn plan() -> Plan {
-    let mut plan = Plan::new(&[ours(); 3], &[]).with_sample_times();
+    let mut plan = Plan::new(&[server_under_test(); 3], &[]).with_sample_config_timeouts();
     plan.options.heap_mib = Some(1024);
     plan.line("maxSessionTimeout", &LONG_TIMEOUT_MS.to_string())
         .line("maxClientCnxns", "0")
@@ -46,7 +46,7 @@ fn start(name: &str, shape: impl FnOnce(&mut Network)) -> (Network, Ensemble) {
     let mut network = Network::new(3);
     shape(&mut network);
     let mut ensemble = Ensemble::at(name, &plan(), network.site());
-    ensemble.start_led_by(LEADER);
+    ensemble.start_with_leader(LEADER);
     (network, ensemble)
 }
 
@@ -130,7 +130,9 @@ fn assert_no_disruption(
     });
     // A follower of ZooKeeper answers no ping while it forwards a large write.
     assert!(
-        elections == 0 && (disconnected.is_empty() || ours() != Subject::Oxkeeper) && outcome,
+        elections == 0
+            && (disconnected.is_empty() || server_under_test() != Subject::Oxkeeper)
+            && outcome,
         "elections: {elections}; servers that lost their idle client: {disconnected:?}; the work \
          succeeded: {outcome}"
     );
@@ -182,14 +184,14 @@ fn close_or_expire_sessions(name: &str, sessions: usize, by_expiry: bool) {
     send_to_all(&mut owners, request::ping());
     let ephemerals = || {
         ensemble
-            .monitor(LEADER)
+            .mntr(LEADER)
             .get("ephemerals_count")
             .map(|count| count.parse::<usize>().expect("a number"))
     };
     assert_eq!(ephemerals(), Some(sessions * BATCH), "no session has ended early");
     assert_no_disruption(&ensemble, &ensemble.all_members(), || {
         if !by_expiry {
-            send_to_all(&mut owners, request::bare(op::CLOSE_SESSION));
+            send_to_all(&mut owners, request::without_body(op::CLOSE_SESSION));
         }
         let wait = Wait::DEFAULT.every(Duration::from_millis(200));
         assert!(wait.holds(|| ephemerals() == Some(0)), "{:?} ephemerals stay", ephemerals());

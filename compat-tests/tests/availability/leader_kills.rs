@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
+use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad};
 use oxkeeper_compat_tests::subject::Subject::{self, Java38, Java39, Oxkeeper};
 use oxkeeper_compat_tests::writer::assert_consistent;
 use oxkeeper_testkit::is_soak;
@@ -15,8 +15,8 @@ use oxkeeper_testkit::is_soak;
 /// With equal histories the highest id wins, so the last two voters lead in turn.
 fn kill_leaders(name: &str, voters: &[Subject]) {
     let mut ensemble = Ensemble::new(name, &Plan::new(voters, &[]));
-    ensemble.start_led_by(voters.len() - 1);
-    let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
+    ensemble.start_with_leader(voters.len() - 1);
+    let load = RecordedLoad::begin(&ensemble.addresses(), &LoadOptions::default());
     load.wait_for(100, "all members serve");
     let kills = if is_soak() { 30 } else { 6 };
     let mut leaders = Vec::new();

@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 use oxkeeper_compat_tests::background::BackgroundClient;
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::connection::{Connect, Connection};
+use oxkeeper_compat_tests::connection::{ConnectRequest, Connection};
 use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan};
 use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::subject::Subject;
@@ -186,13 +186,13 @@ fn plan(servers: Servers, layout: &Layout) -> Plan {
         Servers::AllOxkeeper | Servers::LeasesDisabled => {}
     }
     let mut plan = Plan::new(&subjects[..=leader], &subjects[leader + 1..])
-        .with_sample_times()
+        .with_sample_config_timeouts()
         .line("forceSync", "no");
     if servers == Servers::LeasesDisabled {
         plan = plan.line("oxkeeper.leaderSilenceMs", "0");
     }
     if let Some(master) = layout.find(Master) {
-        plan = plan.own_line(master, "observerMasterPort", "2191").own_line(
+        plan = plan.member_line(master, "observerMasterPort", "2191").member_line(
             leader + 1,
             "observerMasterPort",
             "2191",
@@ -269,13 +269,9 @@ fn cut_under_locks(
     let cut = Cut::new(&layout, partition, fault);
     let mut network = Network::new(layout.0.len());
     let mut ensemble = Ensemble::at(name, &plan(servers, &layout), network.site());
-    ensemble.start_led_by(layout.leader());
+    ensemble.start_with_leader(layout.leader());
     if let Some(master) = layout.find(Master) {
-        assert_eq!(
-            ensemble.monitor(master)["synced_observers"],
-            "1",
-            "the master feeds the observer"
-        );
+        assert_eq!(ensemble.mntr(master)["synced_observers"], "1", "the master feeds the observer");
     }
     let members = ensemble.all_members();
     let quorum: Vec<usize> =
@@ -294,10 +290,10 @@ fn cut_under_locks(
         // An idle learner of Java's sends nothing by itself and would take the reset for silence,
         // so each gets a request to forward.
         for address in ensemble.addresses() {
-            Connection::open(address).expect("it listens").send(&Connect::default().frame());
+            Connection::open(address).expect("it listens").send(&ConnectRequest::default().frame());
         }
     } else {
-        network.cut_only(&cut.links);
+        network.set_blocked_links(&cut.links);
     }
     for client in &mut clients {
         let is_taken = |lines: &[String]| {

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::{Client, Session};
-use oxkeeper_compat_tests::connection::{Connect, Connected, ReceiveError};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, ours, tree_of};
+use oxkeeper_compat_tests::connection::{ConnectRequest, ConnectResponse, ReceiveError};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, read_tree, server_under_test};
 use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::subject::Subject::Java39;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
@@ -157,14 +157,14 @@ impl Watchers {
             Duration::from_secs(5),
         )
         .ok()?;
-        let connect = Connect {
+        let connect = ConnectRequest {
             last_zxid_seen: client.last_zxid,
             timeout_ms: SESSION_TIMEOUT_MS,
             session: client.session.as_ref().map_or(0, |session| session.id),
             password: Some(
                 client.session.as_ref().map_or(vec![0; 16], |session| session.password.clone()),
             ),
-            ..Connect::default()
+            ..ConnectRequest::default()
         };
         stream.write_all(&connect.frame()).ok()?;
         stream.set_nonblocking(true).ok()?;
@@ -223,7 +223,7 @@ impl Watcher {
 
     fn handle_frame(&mut self, index: usize, frame: &[u8]) {
         if self.stage == Stage::Connecting {
-            let response = Connected::parse(frame).expect("a connect response");
+            let response = ConnectResponse::parse(frame).expect("a connect response");
             assert_ne!(
                 response.session, 0,
                 "client {index}: session {:x?} has expired",
@@ -273,13 +273,13 @@ fn path(index: usize) -> String {
 fn sessions_and_watches_survive_a_leader_kill() {
     let count = if is_soak() { 10_000 } else { 2_000 };
     crate::raise_open_file_limit();
-    let plan = Plan::new(&[ours(); 3], &[]).line("maxClientCnxns", "0");
+    let plan = Plan::new(&[server_under_test(); 3], &[]).line("maxClientCnxns", "0");
     let mut ensemble = Ensemble::new("sessions", &plan);
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let mut clients = Watchers::new(count, &ensemble.addresses());
     clients.run_until("with a session and a watch", |client| client.stage == Stage::Waiting);
     for index in ensemble.all_members() {
-        let watches: usize = ensemble.monitor(index)["watch_count"].parse().expect("a number");
+        let watches: usize = ensemble.mntr(index)["watch_count"].parse().expect("a number");
         assert!(watches >= NODES / 3, "server {} has clients with watches: {watches}", index + 1);
     }
 
@@ -301,7 +301,7 @@ fn sessions_and_watches_survive_a_leader_kill() {
         writer.call_ok(&request::create(&path(node), ""));
     }
     clients.run_until("notified of their node", |client| client.stage == Stage::Fired);
-    let monitor = ensemble.monitor(leader);
+    let monitor = ensemble.mntr(leader);
     assert_eq!(monitor["stale_sessions_expired"], "0", "sessions have expired");
     assert_eq!(
         monitor["global_sessions"],
@@ -315,9 +315,12 @@ fn sessions_and_watches_survive_a_leader_kill() {
 #[test]
 fn a_session_does_not_expire_while_its_requests_wait_for_a_quorum() {
     // With a follower of Java's, the leader waits for an answer as long as Java's leader does.
-    let plan = Plan { sync_limit: 240, ..Plan::new(&[Java39, ours(), ours()], &[]) };
+    let plan = Plan {
+        sync_limit: 240,
+        ..Plan::new(&[Java39, server_under_test(), server_under_test()], &[])
+    };
     let mut ensemble = Ensemble::new("waiting", &plan);
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let mut client = Client::with_session_timeout(ensemble.address(2), SHORT_TIMEOUT_MS);
     client.call_ok(&request::create_flags("/lock", 1));
     ensemble.pause(0);
@@ -339,7 +342,7 @@ fn a_session_does_not_expire_while_its_requests_wait_for_a_quorum() {
 
 /// Monitoring clients that do not close their sockets must not use up the limit on connections.
 fn leave_monitoring_sockets_open(_case: &str, subject: Subject) {
-    let server = Server::start(subject, &Options::usual().line("maxClientCnxns", "5"));
+    let server = Server::start(subject, &Options::test_defaults().line("maxClientCnxns", "5"));
     let monitors: Vec<std::net::TcpStream> = (0..20)
         .map(|_| {
             let mut stream = std::net::TcpStream::connect(server.address()).expect("it listens");
@@ -359,16 +362,16 @@ fn leave_monitoring_sockets_open(_case: &str, subject: Subject) {
 
 cases!(a_finished_four_letter_command_frees_its_connection_slot, leave_monitoring_sockets_open, {
     java39(Java39),
-    oxkeeper(ours()),
+    oxkeeper(server_under_test()),
 });
 
 /// The server closes the connection of a silent client, here of one whose session was resumed at
 /// another member.
 #[test]
 fn the_old_connection_of_a_moved_session_times_out() {
-    let plan = Plan::new(&[ours(); 3], &[]).line("nio.sessionlessCnxnTimeout", "500");
+    let plan = Plan::new(&[server_under_test(); 3], &[]).line("nio.sessionlessCnxnTimeout", "500");
     let mut ensemble = Ensemble::new("silent", &plan);
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let mut old = Client::with_session_timeout(ensemble.address(0), SHORT_TIMEOUT_MS);
     let mut new =
         Client::try_connect_with(ensemble.address(1), Some(&old.session), SHORT_TIMEOUT_MS)
@@ -398,7 +401,7 @@ fn write_after_session_moved(name: &str, subject: Subject) {
         name,
         &Plan::new(&[subject; 3], &[]).line("forceSync", "no").line("maxClientCnxns", "0"),
     );
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let allowed = request::multi(op::MULTI, &[request::create_flags("/allowed", 2)]);
     // On a busy machine Java's half sometimes waits for a session to expire.
     let timeout_ms = if subject == Subject::Oxkeeper { SESSION_TIMEOUT_MS } else { 10_000 };
@@ -418,7 +421,7 @@ fn write_after_session_moved(name: &str, subject: Subject) {
         (connection, session)
     };
     open(0, None, &request::create("/kept", ""), 1);
-    let kept = tree_of(ensemble.address(2)).remove("/kept");
+    let kept = read_tree(ensemble.address(2)).remove("/kept");
     let mut reply_counts = BTreeMap::new();
     for ((name, write), is_same_xid) in
         writes.iter().flat_map(|write| [(write, false), (write, true)])
@@ -447,7 +450,7 @@ fn write_after_session_moved(name: &str, subject: Subject) {
     );
     reply_counts.retain(|(_, is_same_xid, _), _| subject == Subject::Oxkeeper || !is_same_xid);
     assert!(reply_counts.is_empty(), "{subject} answers on the old connection: {reply_counts:?}");
-    let mut tree = tree_of(ensemble.address(2));
+    let mut tree = read_tree(ensemble.address(2));
     assert!(
         !tree.contains_key("/forbidden") && tree.remove("/kept") == kept,
         "{subject}: a write on the old connection took effect"
@@ -456,5 +459,5 @@ fn write_after_session_moved(name: &str, subject: Subject) {
 
 cases!(a_write_on_the_old_connection_of_a_moved_session_closes_it, write_after_session_moved, {
     java39(Java39),
-    oxkeeper(ours()),
+    oxkeeper(server_under_test()),
 });

@@ -7,8 +7,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::c_library::{
-    Implementation, Threading, archive, compile, compile_for_races, cyrus_flags, installed, on,
-    output, output_within, run_with_race_detector, under_valgrind,
+    Implementation, Threading, archive, command_with_library, compile,
+    compile_with_thread_sanitizer, cyrus_flags, install_prefix, output, output_within,
+    run_with_race_detector, under_valgrind,
 };
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, workspace};
@@ -61,8 +62,8 @@ fn symbols(library: &Path) -> BTreeMap<String, String> {
 fn shared_libraries_export_only_apache_symbols_and_extensions() {
     for threading in Threading::BOTH {
         let (original, oxkeeper_result) = (
-            symbols(&Implementation::Original.library(threading)),
-            symbols(&Implementation::Ours.library(threading)),
+            symbols(&Implementation::Apache.library(threading)),
+            symbols(&Implementation::Oxkeeper.library(threading)),
         );
         for (name, kind) in &original {
             assert_eq!(oxkeeper_result.get(name), Some(kind), "{threading:?}: {name}");
@@ -76,7 +77,7 @@ fn shared_libraries_export_only_apache_symbols_and_extensions() {
         let kinds = output(
             Command::new("nm")
                 .args(["-D", "--defined-only"])
-                .arg(Implementation::Ours.library(threading)),
+                .arg(Implementation::Oxkeeper.library(threading)),
         );
         assert_eq!(
             kinds.lines().filter(|line| line.contains(" R ")).count(),
@@ -89,7 +90,9 @@ fn shared_libraries_export_only_apache_symbols_and_extensions() {
             "variables are writable"
         );
         let dynamic = output(
-            Command::new("readelf").args(["-W", "-d"]).arg(Implementation::Ours.library(threading)),
+            Command::new("readelf")
+                .args(["-W", "-d"])
+                .arg(Implementation::Oxkeeper.library(threading)),
         );
         assert!(dynamic.contains(&format!("[lib{}.so.2]", threading.library())), "{dynamic}");
         assert!(
@@ -97,7 +100,9 @@ fn shared_libraries_export_only_apache_symbols_and_extensions() {
             "data copied to executables must be used: {dynamic}"
         );
         let versions = output(
-            Command::new("readelf").args(["-W", "-V"]).arg(Implementation::Ours.library(threading)),
+            Command::new("readelf")
+                .args(["-W", "-V"])
+                .arg(Implementation::Oxkeeper.library(threading)),
         );
         assert!(
             !versions.contains("Version definition"),
@@ -131,7 +136,7 @@ fn static_libraries_export_only_the_c_api() {
             "get_buffer",
             "get_buffer_len",
         ];
-        let shared = symbols(&Implementation::Ours.library(threading)).into_keys();
+        let shared = symbols(&Implementation::Oxkeeper.library(threading)).into_keys();
         let expected: BTreeSet<String> =
             shared.chain(declared.clone()).chain(archive_only.map(String::from)).collect();
         let differing: Vec<_> = defined.symmetric_difference(&expected).collect();
@@ -179,8 +184,8 @@ fn prototypes(implementation: Implementation, threading: Threading) -> BTreeMap<
 fn function_prototypes_match_the_apache_headers() {
     for threading in Threading::BOTH {
         let (original, oxkeeper_result) = (
-            prototypes(Implementation::Original, threading),
-            prototypes(Implementation::Ours, threading),
+            prototypes(Implementation::Apache, threading),
+            prototypes(Implementation::Oxkeeper, threading),
         );
         assert!(original.len() > 300, "{}", original.len());
         for (name, prototype) in &original {
@@ -323,7 +328,7 @@ fn struct_layouts_and_constants_match_the_apache_headers() {
     let program = layout_program();
     for threading in Threading::BOTH {
         let mut outputs = Vec::new();
-        for implementation in [Implementation::Original, Implementation::Ours] {
+        for implementation in [Implementation::Apache, Implementation::Oxkeeper] {
             for (compiler, extension) in [("gcc", "c"), ("g++", "cpp")] {
                 let directory = TemporaryDirectory::new();
                 let (source, executable) = (
@@ -348,13 +353,17 @@ fn struct_layouts_and_constants_match_the_apache_headers() {
                 output(&mut command);
                 outputs.push((
                     (implementation, compiler),
-                    output(&mut on(&executable, threading, implementation)),
+                    output(&mut command_with_library(&executable, threading, implementation)),
                 ));
                 // Compiled with the original, run with ours: the program's copies of data come from
                 // our library.
                 outputs.push((
                     (implementation, "on ours"),
-                    output(&mut on(&executable, threading, Implementation::Ours)),
+                    output(&mut command_with_library(
+                        &executable,
+                        threading,
+                        Implementation::Oxkeeper,
+                    )),
                 ));
             }
         }
@@ -404,7 +413,7 @@ fn headers_compile_without_warnings_as_c_and_cpp() {
                     language,
                 ])
                 .arg(format!("-std={standard}"));
-            command.arg("-I").arg(installed().join("include"));
+            command.arg("-I").arg(install_prefix().join("include"));
             if standard.ends_with("11") {
                 command.args(["-DHAVE_OPENSSL_H", "-DHAVE_CYRUS_SASL_H"]).args(cyrus_flags());
             }
@@ -415,23 +424,23 @@ fn headers_compile_without_warnings_as_c_and_cpp() {
 
 #[test]
 fn c_api_behaves_the_same_with_both_libraries_and_both_servers() {
-    let options = Options::usual();
+    let options = Options::test_defaults();
     let servers =
         [Server::start(Subject::Java39, &options), Server::start(Subject::Oxkeeper, &options)];
     for threading in Threading::BOTH {
-        let linked_with_apache = compile("api.c", threading, Implementation::Original, &[]);
-        let linked_with_oxkeeper = compile("api.c", threading, Implementation::Ours, &[]);
+        let linked_with_apache = compile("api.c", threading, Implementation::Apache, &[]);
+        let linked_with_oxkeeper = compile("api.c", threading, Implementation::Oxkeeper, &[]);
         let mut transcripts = Vec::new();
         for server in &servers {
             for (program, implementation) in [
-                (&linked_with_apache, Implementation::Original),
-                (&linked_with_apache, Implementation::Ours),
-                (&linked_with_oxkeeper, Implementation::Ours),
+                (&linked_with_apache, Implementation::Apache),
+                (&linked_with_apache, Implementation::Oxkeeper),
+                (&linked_with_oxkeeper, Implementation::Oxkeeper),
             ] {
-                let mut command = on(&program.path, threading, implementation);
+                let mut command = command_with_library(&program.path, threading, implementation);
                 command
                     .arg(server.address().to_string())
-                    .args((implementation == Implementation::Ours).then_some("exact"));
+                    .args((implementation == Implementation::Oxkeeper).then_some("exact"));
                 let (code, text) = output_within(&mut command, TIMEOUT);
                 assert_eq!(code, 0, "{threading:?} {implementation:?} {}:\n{text}", server.subject);
                 assert!(
@@ -481,10 +490,10 @@ fn masked(text: &str) -> Vec<String> {
 /// versions of both.
 #[test]
 fn debian_cli_and_load_gen_run_on_the_oxkeeper_library() {
-    let server = Server::start(Subject::Oxkeeper, &Options::usual());
+    let server = Server::start(Subject::Oxkeeper, &Options::test_defaults());
     let address = server.address().to_string();
     let debian = Path::new("/usr/lib/zookeeper/bin");
-    let bin = installed().join("bin");
+    let bin = install_prefix().join("bin");
     let script = [
         "create /cli",
         "create /cli",
@@ -501,14 +510,14 @@ fn debian_cli_and_load_gen_run_on_the_oxkeeper_library() {
     let clean = ["delete /cli/s-0000000000", "delete /cli/c", "delete /cli"];
     let mut transcripts = Vec::new();
     for (program, threading, implementation) in [
-        (debian.join("cli_mt"), Threading::Multi, Implementation::Original),
-        (debian.join("cli_mt"), Threading::Multi, Implementation::Ours),
-        (bin.join("cli_mt"), Threading::Multi, Implementation::Ours),
-        (bin.join("cli_st"), Threading::Single, Implementation::Ours),
+        (debian.join("cli_mt"), Threading::Multi, Implementation::Apache),
+        (debian.join("cli_mt"), Threading::Multi, Implementation::Oxkeeper),
+        (bin.join("cli_mt"), Threading::Multi, Implementation::Oxkeeper),
+        (bin.join("cli_st"), Threading::Single, Implementation::Oxkeeper),
     ] {
         let mut transcript = Vec::new();
         for command in script.iter().chain(&clean) {
-            let mut cli = on(&program, threading, implementation);
+            let mut cli = command_with_library(&program, threading, implementation);
             let (code, text) =
                 output_within(cli.arg(&address).arg(format!("cmd:{command}")), TIMEOUT);
             assert_eq!(code, 0, "{} {command}: {text}", program.display());
@@ -520,12 +529,12 @@ fn debian_cli_and_load_gen_run_on_the_oxkeeper_library() {
         assert_eq!(&transcripts[0].2, transcript, "{} on {implementation:?}", program.display());
     }
     for program in [debian.join("load_gen"), bin.join("load_gen")] {
-        let mut load = on(&program, Threading::Multi, Implementation::Ours);
+        let mut load = command_with_library(&program, Threading::Multi, Implementation::Oxkeeper);
         let (code, text) =
             output_within(load.args([&address, "/load", "40"]), Duration::from_secs(3));
         assert_eq!(code, -1, "it never ends by itself:\n{text}");
         assert!(!text.contains("ZOO_ERROR") && text.contains("ZOO_INFO@"), "{text}");
-        let mut clean = on(&program, Threading::Multi, Implementation::Ours);
+        let mut clean = command_with_library(&program, Threading::Multi, Implementation::Oxkeeper);
         let (code, text) = output_within(clean.args([&address, "/load", "clean"]), TIMEOUT);
         assert_eq!(code, 0, "{text}");
         assert!(text.contains("Successfully deleted a subtree starting at /load"), "{text}");
@@ -537,19 +546,20 @@ fn debian_cli_and_load_gen_run_on_the_oxkeeper_library() {
 /// format, `zookeeper_ext.h`.
 #[test]
 fn extensions_and_fixes_of_apache_library_bugs_work() {
-    let options = Options::usual().property("zookeeper.extendedTypesEnabled", "true");
+    let options = Options::test_defaults().property("zookeeper.extendedTypesEnabled", "true");
     let servers =
         [Subject::Java39, Subject::Oxkeeper].map(|subject| Server::start(subject, &options));
     for threading in Threading::BOTH {
         let program = compile(
             "beyond.c",
             threading,
-            Implementation::Ours,
+            Implementation::Oxkeeper,
             &["-fsanitize=address,undefined", "-fno-omit-frame-pointer"],
         );
         for server in &servers {
             let subject = server.subject;
-            let mut command = on(&program.path, threading, Implementation::Ours);
+            let mut command =
+                command_with_library(&program.path, threading, Implementation::Oxkeeper);
             let (code, text) = output_within(command.arg(server.address().to_string()), TIMEOUT);
             assert_eq!(code, 0, "{threading:?} {subject}:\n{text}");
             let last = text.lines().last().unwrap_or_default();
@@ -571,17 +581,20 @@ fn ctypes_and_cgo_behave_the_same_with_both_libraries() {
     build.current_dir(sources.join("cgo")).args(["build", "-o"]).arg(&go).arg(".");
     build.env(
         "CGO_CFLAGS",
-        format!("-I{}", Implementation::Ours.headers(Threading::Multi).display()),
+        format!("-I{}", Implementation::Oxkeeper.headers(Threading::Multi).display()),
     );
-    build.env("CGO_LDFLAGS", Implementation::Ours.library(Threading::Multi).display().to_string());
+    build.env(
+        "CGO_LDFLAGS",
+        Implementation::Oxkeeper.library(Threading::Multi).display().to_string(),
+    );
     build.env("GOFLAGS", "-mod=mod").env("CGO_ENABLED", "1");
     output(&mut build);
-    let server = Server::start(Subject::Oxkeeper, &Options::usual());
+    let server = Server::start(Subject::Oxkeeper, &Options::test_defaults());
     for (program, script) in [(Path::new("python3"), Some(sources.join("client.py"))), (&go, None)]
     {
         let mut transcripts = Vec::new();
-        for implementation in [Implementation::Original, Implementation::Ours] {
-            let mut command = on(program, Threading::Multi, implementation);
+        for implementation in [Implementation::Apache, Implementation::Oxkeeper] {
+            let mut command = command_with_library(program, Threading::Multi, implementation);
             let (code, text) =
                 output_within(command.args(&script).arg(server.address().to_string()), TIMEOUT);
             assert_eq!(code, 0, "{} {implementation:?}:\n{text}", program.display());
@@ -594,8 +607,8 @@ fn ctypes_and_cgo_behave_the_same_with_both_libraries() {
 
 /// Runs every function under valgrind: no uninitialised reads, no leaks.
 fn c_api_is_clean_under_valgrind(_case: &str, threading: Threading) {
-    let server = Server::start(Subject::Oxkeeper, &Options::usual());
-    let program = compile("api.c", threading, Implementation::Ours, &[]);
+    let server = Server::start(Subject::Oxkeeper, &Options::test_defaults());
+    let program = compile("api.c", threading, Implementation::Oxkeeper, &[]);
     let mut command = under_valgrind(&program.path, threading);
     let (code, text) =
         output_within(command.arg(server.address().to_string()).arg("exact"), TIMEOUT);
@@ -612,9 +625,9 @@ cases!(c_api_is_clean_under_valgrind, c_api_is_clean_under_valgrind, {
 fn thread_sanitizer_finds_no_race(_case: &str, source: &str, arguments: &[&str]) {
     let rounds: usize =
         std::env::var("OXKEEPER_RACE_ROUNDS").map_or(1, |text| text.parse().expect("a number"));
-    let options = Options::usual().property("zookeeper.extendedTypesEnabled", "true");
+    let options = Options::test_defaults().property("zookeeper.extendedTypesEnabled", "true");
     let server = Server::start(Subject::Oxkeeper, &options);
-    let program = compile_for_races(source);
+    let program = compile_with_thread_sanitizer(source);
     for round in 0..rounds {
         let mut command = run_with_race_detector(&program.path);
         let (code, text) =
@@ -633,14 +646,14 @@ cases!(thread_sanitizer_finds_no_race, thread_sanitizer_finds_no_race, {
 
 /// Runs every function under AddressSanitizer: no double free, use after free, or leak.
 fn c_api_is_clean_under_address_sanitizer(_case: &str, threading: Threading) {
-    let server = Server::start(Subject::Oxkeeper, &Options::usual());
+    let server = Server::start(Subject::Oxkeeper, &Options::test_defaults());
     let program = compile(
         "api.c",
         threading,
-        Implementation::Ours,
+        Implementation::Oxkeeper,
         &["-fsanitize=address,undefined", "-fno-omit-frame-pointer"],
     );
-    let mut command = on(&program.path, threading, Implementation::Ours);
+    let mut command = command_with_library(&program.path, threading, Implementation::Oxkeeper);
     let (code, text) =
         output_within(command.arg(server.address().to_string()).arg("exact"), TIMEOUT);
     assert_eq!(code, 0, "{threading:?}:\n{text}");

@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::c_library::{
-    Implementation, Threading, archive, on, output, output_within, prepared,
+    Implementation, Threading, archive, binding_source, command_with_library, output, output_within,
 };
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, workspace};
 use oxkeeper_testkit::is_soak;
@@ -50,7 +50,7 @@ fn node_headers() -> PathBuf {
 /// with the shared library, which Debian's can replace.
 #[test]
 fn node_addon_behaves_the_same_with_both_libraries() {
-    let modules = prepared("capi-node").join("node_modules");
+    let modules = binding_source("capi-node").join("node_modules");
     let directory = TemporaryDirectory::new();
     let object = directory.path.join("addon.o");
     let mut compile = Command::new("g++");
@@ -64,13 +64,13 @@ fn node_addon_behaves_the_same_with_both_libraries() {
         "-DBUILDING_NODE_EXTENSION",
     ]);
     compile.arg("-I").arg(node_headers()).arg("-I").arg(modules.join("nan"));
-    compile.arg("-I").arg(Implementation::Ours.headers(Threading::Single));
+    compile.arg("-I").arg(Implementation::Oxkeeper.headers(Threading::Single));
     output(compile.arg(modules.join("zookeeper/src/node-zk.cpp")).arg("-o").arg(&object));
 
     let mut transcripts = Vec::new();
     let archive = archive(Threading::Single);
     for (name, library) in
-        [("shared", Implementation::Ours.library(Threading::Single)), ("archive", archive)]
+        [("shared", Implementation::Oxkeeper.library(Threading::Single)), ("archive", archive)]
     {
         let path = directory.path.join(name).join("build/Release");
         std::fs::create_dir_all(&path).expect("a directory");
@@ -78,15 +78,16 @@ fn node_addon_behaves_the_same_with_both_libraries() {
         link.arg("-shared").arg(&object).arg(library).arg("-o").arg(path.join("zookeeper.node"));
         output(link.args(["-lpthread", "-ldl", "-lm", "-lgcc_s"]));
         let implementations: &[Implementation] = if name == "shared" {
-            &[Implementation::Original, Implementation::Ours]
+            &[Implementation::Apache, Implementation::Oxkeeper]
         } else {
-            &[Implementation::Ours]
+            &[Implementation::Oxkeeper]
         };
         for (implementation, subject) in implementations.iter().flat_map(|implementation| {
             servers().iter().map(move |subject| (implementation, subject))
         }) {
-            let server = Server::start(*subject, &Options::usual());
-            let mut node = on(Path::new("node"), Threading::Single, *implementation);
+            let server = Server::start(*subject, &Options::test_defaults());
+            let mut node =
+                command_with_library(Path::new("node"), Threading::Single, *implementation);
             node.env("ZOOKEEPER_PREBUILD", directory.path.join(name));
             node.arg(scripts("node").join("observe.js")).arg(&modules);
             transcripts.push((name, implementation, subject, transcript(&mut node, &server)));
@@ -111,7 +112,7 @@ const LENGTH_PATCHES: &[(&str, &str, usize)] = &[
 
 #[test]
 fn zkpython_behaves_the_same_with_both_libraries() {
-    let package = prepared("capi-python").join("zkpython");
+    let package = binding_source("capi-python").join("zkpython");
     let mut source =
         std::fs::read_to_string(package.join("zookeeper.c")).expect("zkpython's source");
     for (old, new, count) in LENGTH_PATCHES {
@@ -135,19 +136,20 @@ fn zkpython_behaves_the_same_with_both_libraries() {
         .arg("-I")
         .arg(&package)
         .arg("-I")
-        .arg(Implementation::Ours.headers(Threading::Multi));
+        .arg(Implementation::Oxkeeper.headers(Threading::Multi));
     compile
         .arg(scripts("python").join("module.c"))
-        .arg(Implementation::Ours.library(Threading::Multi));
+        .arg(Implementation::Oxkeeper.library(Threading::Multi));
     output(compile.arg("-o").arg(directory.path.join("zookeeper.so")));
 
     let mut transcripts = Vec::new();
-    for (implementation, subject) in [Implementation::Original, Implementation::Ours]
+    for (implementation, subject) in [Implementation::Apache, Implementation::Oxkeeper]
         .iter()
         .flat_map(|implementation| servers().iter().map(move |subject| (implementation, subject)))
     {
-        let server = Server::start(*subject, &Options::usual());
-        let mut python = on(Path::new("python3"), Threading::Multi, *implementation);
+        let server = Server::start(*subject, &Options::test_defaults());
+        let mut python =
+            command_with_library(Path::new("python3"), Threading::Multi, *implementation);
         python.arg(scripts("python").join("observe.py")).arg(&directory.path);
         transcripts.push((implementation, subject, transcript(&mut python, &server)));
     }

@@ -5,8 +5,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::c_library::{
-    Implementation, Threading, compile, on, output_within, run_with_race_detector_as_installed,
-    under_valgrind,
+    Implementation, Threading, command_with_library, compile, output_within,
+    run_with_race_detector_as_installed, under_valgrind,
 };
 
 /// Programs in one process. The original leaks a socket after each exception.
@@ -29,20 +29,24 @@ fn traces(mut command: Command, first_seed: u64, count: usize) -> Vec<String> {
 fn compare(threading: Threading, reentry: &str) {
     let count =
         std::env::var("OXKEEPER_PROGRAMS").map_or(BATCH, |text| text.parse().expect("a number"));
-    let build = |flags| compile("generated.cc", threading, Implementation::Original, flags);
+    let build = |flags| compile("generated.cc", threading, Implementation::Apache, flags);
     let program = build(&[]);
     let race_detector_program =
         (threading == Threading::Multi).then(|| build(&["-fsanitize=thread"]));
     for first_seed in (oxkeeper_testkit::seed()..).take(count).step_by(BATCH) {
         let reference = |seed, count| {
-            traces(on(&program.path, threading, Implementation::Original), seed, count)
+            traces(
+                command_with_library(&program.path, threading, Implementation::Apache),
+                seed,
+                count,
+            )
         };
         let expected = reference(first_seed, BATCH);
         for line in ["session -112", "session 1", "watcher", "  close", ": -116", reentry] {
             assert!(expected.iter().any(|trace| trace.contains(line)), "no program has {line:?}");
         }
         let mut runs = vec![
-            (on(&program.path, threading, Implementation::Ours), BATCH),
+            (command_with_library(&program.path, threading, Implementation::Oxkeeper), BATCH),
             (under_valgrind(&program.path, threading), SANITIZED_PER_BATCH),
         ];
         runs.extend(

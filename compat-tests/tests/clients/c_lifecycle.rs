@@ -13,21 +13,21 @@ use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirector
 const TIMEOUT: Duration = Duration::from_secs(55);
 
 fn run(mut command: Command) {
-    let server = Server::start(Subject::Oxkeeper, &Options::usual());
+    let server = Server::start(Subject::Oxkeeper, &Options::test_defaults());
     let (code, text) = output_within(command.arg(server.address().to_string()), TIMEOUT);
     assert_eq!(code, 0, "{text}");
 }
 
 #[test]
 fn handle_lifecycle_is_clean_under_valgrind() {
-    let program = compile("lifecycle.cc", Threading::Multi, Implementation::Ours, &[]);
+    let program = compile("lifecycle.cc", Threading::Multi, Implementation::Oxkeeper, &[]);
     run(under_valgrind(&program.path, Threading::Multi));
 }
 
 #[test]
 fn handle_lifecycle_is_clean_under_thread_sanitizer() {
     let program =
-        compile("lifecycle.cc", Threading::Multi, Implementation::Ours, &["-fsanitize=thread"]);
+        compile("lifecycle.cc", Threading::Multi, Implementation::Oxkeeper, &["-fsanitize=thread"]);
     run(run_with_race_detector_as_installed(&program.path));
 }
 

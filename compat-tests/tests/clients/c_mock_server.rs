@@ -12,8 +12,8 @@ use std::thread;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::c_library::{
-    Implementation, Threading, compile, compile_for_races, on, output, output_within,
-    run_with_race_detector, under_valgrind,
+    Implementation, Threading, command_with_library, compile, compile_with_thread_sanitizer,
+    output, output_within, run_with_race_detector, under_valgrind,
 };
 use oxkeeper_testkit::{Rng, is_soak};
 
@@ -127,8 +127,8 @@ fn start_mock_server(
 
 /// Libraries that must produce the expected output. `docs/reference/c-library.md` lists where the
 /// original does not.
-const BOTH: &[Implementation] = &[Implementation::Original, Implementation::Ours];
-const OXKEEPER_ONLY: &[Implementation] = &[Implementation::Ours];
+const BOTH: &[Implementation] = &[Implementation::Apache, Implementation::Oxkeeper];
+const OXKEEPER_ONLY: &[Implementation] = &[Implementation::Oxkeeper];
 
 /// Runs the program with both libraries of each implementation against a simulated server, and
 /// compares its output line by line.
@@ -165,11 +165,16 @@ fn run_modes(
     implementation: Implementation,
     timeout_ms: u32,
 ) -> Vec<(&'static str, Command)> {
-    let mut run_modes = vec![("as it is", on(&program(threading), threading, implementation))];
-    if implementation == Implementation::Ours && is_soak() {
+    let mut run_modes =
+        vec![("as it is", command_with_library(&program(threading), threading, implementation))];
+    if implementation == Implementation::Oxkeeper && is_soak() {
         run_modes.push((
             "with AddressSanitizer",
-            on(&sanitized_program(Sanitizer::Address, threading), threading, implementation),
+            command_with_library(
+                &sanitized_program(Sanitizer::Address, threading),
+                threading,
+                implementation,
+            ),
         ));
         if timeout_ms >= 2_000 {
             run_modes.push(("under valgrind", under_valgrind(&program(threading), threading)));
@@ -205,14 +210,14 @@ fn sanitized_program(sanitizer: Sanitizer, threading: Threading) -> PathBuf {
         return path.clone();
     }
     let program = match sanitizer {
-        Sanitizer::None => compile("cases.c", threading, Implementation::Ours, &[]),
+        Sanitizer::None => compile("cases.c", threading, Implementation::Oxkeeper, &[]),
         Sanitizer::Address => compile(
             "cases.c",
             threading,
-            Implementation::Ours,
+            Implementation::Oxkeeper,
             &["-fsanitize=address,undefined", "-fno-omit-frame-pointer"],
         ),
-        Sanitizer::Thread => compile_for_races("cases.c"),
+        Sanitizer::Thread => compile_with_thread_sanitizer("cases.c"),
     };
     // A static is never dropped, so it would leak the temporary directory.
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR"))
@@ -583,7 +588,7 @@ fn handle_can_be_closed_from_a_completion_callback() {
                 }
             });
         });
-        let mut command = on(&program(threading), threading, implementation);
+        let mut command = command_with_library(&program(threading), threading, implementation);
         command.args([&address, "10000", "0", "event", "closing:100"]);
         let (code, text) = output_within(&mut command, TIMEOUT);
         assert_eq!(code, 0, "{threading:?} {implementation:?}:\n{text}");
@@ -638,7 +643,7 @@ fn a_flood_of_events_does_not_starve_the_pings() {
             let _ = peer.stream.shutdown(std::net::Shutdown::Both);
             let _ = flood.join();
         });
-        let mut command = on(&program(threading), threading, implementation);
+        let mut command = command_with_library(&program(threading), threading, implementation);
         command.args([&address, "1500", "0", "event", "linger:3000", "state", "close"]);
         let (code, text) = output_within(&mut command, TIMEOUT);
         assert_eq!(
@@ -664,7 +669,8 @@ fn reconnect_tries_every_server_with_backoff() {
             })
         };
         let hosts = format!("{},{}", refuse(0), refuse(1));
-        let mut command = on(&program(threading), threading, Implementation::Ours);
+        let mut command =
+            command_with_library(&program(threading), threading, Implementation::Oxkeeper);
         command.args([&hosts, "6000", "0", "linger:1500", "close"]);
         let (code, text) = output_within(&mut command, TIMEOUT);
         assert_eq!(code, 0, "{text}");
@@ -677,7 +683,7 @@ fn reconnect_tries_every_server_with_backoff() {
 
 #[test]
 fn clients_spread_evenly_when_servers_come_and_go() {
-    let program = compile("balance.c", Threading::Single, Implementation::Ours, &[]);
+    let program = compile("balance.c", Threading::Single, Implementation::Oxkeeper, &[]);
     let list = |from: usize, to: usize| {
         (from..=to).map(|last| format!("127.0.0.{last}:1")).collect::<Vec<_>>().join(",")
     };
@@ -690,7 +696,8 @@ fn clients_spread_evenly_when_servers_come_and_go() {
         ((1, 6), (4, 9)),
     ] {
         let spread = |implementation: Implementation| {
-            let mut command = on(&program.path, Threading::Single, implementation);
+            let mut command =
+                command_with_library(&program.path, Threading::Single, implementation);
             command.args([
                 CLIENTS.to_string(),
                 "1".to_owned(),
@@ -774,7 +781,7 @@ fn corrupt_replies_cause_no_crash_or_lost_completion() {
             let mut command = if sanitizer == Sanitizer::Thread {
                 run_with_race_detector(&program)
             } else {
-                on(&program, threading, Implementation::Ours)
+                command_with_library(&program, threading, Implementation::Oxkeeper)
             };
             command.args([
                 &address,

@@ -6,9 +6,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::c_library::{
-    Implementation, Program, Threading, compile, compile_static, cyrus_flags, on, output_within,
+    Implementation, Program, Threading, command_with_library, compile, compile_static, cyrus_flags,
+    output_within,
 };
-use oxkeeper_compat_tests::client_security::{SecureServer, store};
+use oxkeeper_compat_tests::client_security::{SecureServer, key_store_path};
 use oxkeeper_compat_tests::kdc::Kdc;
 use oxkeeper_compat_tests::subject::Subject;
 use oxkeeper_testkit::{ChildGuard, wait_for_ok};
@@ -49,13 +50,19 @@ const CASES: &[(&str, &str)] = &[
 ];
 
 fn build(threading: Threading) -> Program {
-    compile("options.cc", threading, Implementation::Ours, &[&cyrus_flags()[0], "-l:libsasl2.so.2"])
+    compile(
+        "options.cc",
+        threading,
+        Implementation::Oxkeeper,
+        &[&cyrus_flags()[0], "-l:libsasl2.so.2"],
+    )
 }
 
 /// The server's CA is also the system's here, which must make no difference.
 fn client(program: &Program, host: &str, port: u16, options: &str) -> Command {
-    let mut command = on(&program.path, Threading::Multi, Implementation::Ours);
-    command.current_dir(store("")).env("SSL_CERT_FILE", store("ca.pem"));
+    let mut command =
+        command_with_library(&program.path, Threading::Multi, Implementation::Oxkeeper);
+    command.current_dir(key_store_path("")).env("SSL_CERT_FILE", key_store_path("ca.pem"));
     command.arg(format!("{host}:{port}")).args(TLS.split(' ')).args(options.split_whitespace());
     command
 }
@@ -139,7 +146,7 @@ fn statically_linked_cyrus_sasl_and_openssl_are_used() {
         "-no-pie",
         "-Wl,--unresolved-symbols=ignore-all",
     ];
-    let shared = compile("options.cc", Threading::Multi, Implementation::Ours, &flags);
+    let shared = compile("options.cc", Threading::Multi, Implementation::Oxkeeper, &flags);
     expect(&mut with_password(&shared, &secure), &[CERTIFICATE, "sasl:bob"]);
     let linked = compile_static("options.cc", Threading::Multi, &flags);
     let mut command = with_password(&linked, &secure);

@@ -6,7 +6,8 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::c_library::{
-    Implementation, Threading, compile, compile_for_races, on, run_with_race_detector,
+    Implementation, Threading, command_with_library, compile, compile_with_thread_sanitizer,
+    run_with_race_detector,
 };
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
 use oxkeeper_testkit::{ChildGuard, rng};
@@ -20,24 +21,24 @@ fn c_clients_survive_server_kills() {
     let program = compile(
         "fire.c",
         Threading::Multi,
-        Implementation::Ours,
+        Implementation::Oxkeeper,
         &["-fsanitize=address", "-fno-omit-frame-pointer"],
     );
     run_during_kills(
-        on(&program.path, Threading::Multi, Implementation::Ours),
+        command_with_library(&program.path, Threading::Multi, Implementation::Oxkeeper),
         number("OXKEEPER_FIRE_SECONDS", 8),
     );
 }
 
 #[test]
 fn server_kills_cause_no_data_races_in_the_c_library() {
-    let program = compile_for_races("fire.c");
+    let program = compile_with_thread_sanitizer("fire.c");
     run_during_kills(run_with_race_detector(&program.path), number("OXKEEPER_FIRE_SECONDS", 5));
 }
 
 fn run_during_kills(mut command: Command, seconds: u64) {
     let handles = number("OXKEEPER_FIRE_HANDLES", 20);
-    let options = Options::usual().line("maxClientCnxns", "0");
+    let options = Options::test_defaults().line("maxClientCnxns", "0");
     let mut server = Server::start(Subject::Oxkeeper, &options);
     let mut random = rng();
     // An unused port, so that the list always contains another server.

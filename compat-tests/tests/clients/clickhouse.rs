@@ -2,16 +2,16 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `dialect` | its requests and replies, which share no code with the server |
+//! | `extensions` | its requests and replies, which share no code with the server |
 //! | `operations` | each operation, with ACLs, quotas, watches, audit log and limits |
 //! | `other_clients` | what other clients notice, beside Java; handshakes |
 //! | `operator` | `ftfl`, and a tree that was copied from Keeper |
 //! | `ensembles` | Java members, leaders without the dialect, and elections |
 //! | `end_to_end` | ClickHouse itself |
 
-mod dialect;
 mod end_to_end;
 mod ensembles;
+mod extensions;
 mod operations;
 mod operator;
 mod other_clients;
@@ -32,7 +32,7 @@ fn start(options: Options) -> Server {
 /// Returns the plan of an ensemble in which all of our members speak the dialect.
 fn plan(voters: &[Subject], observers: &[Subject]) -> Plan {
     Plan::new(voters, observers)
-        .with_sample_times()
+        .with_sample_config_timeouts()
         .line("maxSessionTimeout", &SESSION_TIMEOUT_MS.to_string())
         .line(OPTION, "true")
 }

@@ -12,7 +12,7 @@ use oxkeeper_client::{
     AclRef, AddWatchMode, CreateMode, MultiOp, Operation, ReadOp, State, TableKind, WatchesToRemove,
 };
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, across_a_start};
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, retry_java_startup_race};
 use oxkeeper_driver::{Acl, Builder, Error, Event, MultiOutcome, ZooKeeper};
 use oxkeeper_proto::ErrorCode;
 use oxkeeper_proto::records::Stat;
@@ -25,7 +25,7 @@ const NODE_DATA_CHANGED: i32 = 3;
 const SUBJECTS: [Subject; 2] = [Subject::Java39, Subject::Oxkeeper];
 
 fn options() -> Options {
-    Options::usual().property("zookeeper.extendedTypesEnabled", "true")
+    Options::test_defaults().property("zookeeper.extendedTypesEnabled", "true")
 }
 
 fn connect(address: &str) -> (ZooKeeper, Receiver<Event>) {
@@ -492,7 +492,7 @@ fn watches_fire_before_and_after_a_reconnect_on_both_servers() {
 
 fn clients_reconnect_to_a_restarted_server(_case: &str, subject: Subject) {
     // Java's reference may be tried again.
-    across_a_start(subject != Subject::Oxkeeper, || {
+    retry_java_startup_race(subject != Subject::Oxkeeper, || {
         let mut server = Server::start(subject, &options());
         let (zookeeper, events) = connect(&server.address().to_string());
         zookeeper.create("/e", None, &Acl::open(), CreateMode::EPHEMERAL, -1).expect("it is new");

@@ -13,7 +13,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use cluster::{Cluster, Settings, settings};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, ours};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, server_under_test};
 use oxkeeper_compat_tests::reload::reload_if_possible;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, free_port};
 
@@ -70,7 +70,7 @@ fn start_cluster(members: &[SocketAddr]) -> (Cluster, Vec<String>) {
 #[test]
 #[ignore = "needs HBase: cargo xtask real hbase"]
 fn regions_and_the_master_role_move_when_servers_are_killed() {
-    let zookeeper = Server::start(ours(), &Options::default());
+    let zookeeper = Server::start(server_under_test(), &Options::default());
     let (mut cluster, _) = start_cluster(&[zookeeper.address()]);
     cluster.run_client("Load", &[], |cluster, action| {
         cluster.kill(action.split(' ').nth(1).expect("a port"))
@@ -86,7 +86,7 @@ fn regions_are_served_without_a_disconnect_while_members_are_reloaded() {
     /// sessions of killed servers must expire.
     const INTERVAL: Duration = Duration::from_secs(8);
     let mut ensemble = Ensemble::new("hbase reloads", &Plan::new(&[Subject::Oxkeeper; 3], &[]));
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let (mut cluster, names) = start_cluster(&ensemble.addresses());
     let (stop, stopped) = mpsc::channel::<()>();
     let reloads = std::thread::scope(|scope| {

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan, ours, tree_of};
+use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan, read_tree, server_under_test};
 use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory, free_port, target_directory};
 use oxkeeper_compat_tests::tools::run;
 use oxkeeper_testkit::ChildGuard;
@@ -159,7 +159,7 @@ impl Kafka {
 
 /// Returns the znode that registers a broker, with its Stat and owner.
 fn registration(address: SocketAddr, id: usize) -> Option<Vec<u8>> {
-    tree_of(address).remove(&format!("/kafka/brokers/ids/{id}"))
+    read_tree(address).remove(&format!("/kafka/brokers/ids/{id}"))
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn brokers_survive_the_replacement_of_their_ensemble() {
     for index in order {
         ensemble.terminate(index);
         kafka.write(1000);
-        ensemble.replace_program(index, ours());
+        ensemble.replace_binary(index, server_under_test());
         ensemble.start(index);
         ensemble.wait_for_leader();
         kafka.create_topic(&format!("with-server-{}-of-ours", index + 1));
@@ -203,7 +203,7 @@ fn brokers_survive_the_replacement_of_their_ensemble() {
     );
 
     // Kills the controller: the other broker leads all partitions when its session has expired.
-    let tree = tree_of(ensemble.address(0));
+    let tree = read_tree(ensemble.address(0));
     let controller = String::from_utf8_lossy(&tree["/kafka/controller"]).into_owned();
     let id = if controller.contains("\"brokerid\":1") { 1 } else { 2 };
     let controller_index =
@@ -221,5 +221,5 @@ fn brokers_survive_the_replacement_of_their_ensemble() {
     kafka.create_topic("with-both-brokers");
     kafka.write(1000);
     assert_eq!(kafka.read(), (0..kafka.written).collect::<Vec<_>>(), "each message once");
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }

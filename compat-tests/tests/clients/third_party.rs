@@ -17,7 +17,9 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, across_a_start, target_directory};
+use oxkeeper_compat_tests::subject::{
+    Options, Server, Subject, retry_java_startup_race, target_directory,
+};
 use oxkeeper_testkit::{ChildGuard, TemporaryDirectory};
 
 /// Time limit of a client program.
@@ -54,7 +56,7 @@ fn prerequisite(name: &str) -> PathBuf {
 
 /// Starts a server with TTL nodes and frequent checks for expired nodes. Its log is kept.
 fn start_server(subject: Subject, name: &str) -> Server {
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .line("forceSync", "yes")
         .line("preAllocSize", "256")
         .property("zookeeper.extendedTypesEnabled", "true")
@@ -173,7 +175,9 @@ fn difference(reference: &str, subject: &str) -> Option<String> {
 /// the server restarted, so Java's reference may be tried again.
 fn compare_transcripts(name: &str, run: impl Fn(&mut Server) -> String) {
     let transcripts = subjects().map(|subject| {
-        across_a_start(subject != Subject::Oxkeeper, || run(&mut start_server(subject, name)))
+        retry_java_startup_race(subject != Subject::Oxkeeper, || {
+            run(&mut start_server(subject, name))
+        })
     });
     // Two short transcripts could be equal by mistake.
     assert!(

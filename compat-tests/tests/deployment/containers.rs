@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::subject::{
-    TemporaryDirectory, free_port, oxkeeper_program, target_directory, workspace,
+    TemporaryDirectory, free_port, oxkeeper_binary, target_directory, workspace,
 };
 use oxkeeper_testkit::{ChildGuard, Wait};
 
@@ -94,7 +94,7 @@ impl Members {
         let bin_directory = directory.path.join("bin");
         fs::create_dir(&bin_directory).expect("writable");
         // The server's user may not reach the one that was built.
-        run_ok(Command::new("cp").arg(oxkeeper_program()).arg(bin_directory.join("oxkeeper")));
+        run_ok(Command::new("cp").arg(oxkeeper_binary()).arg(bin_directory.join("oxkeeper")));
         for name in ["docker-entrypoint.sh", "zkServer.sh"] {
             symlink("oxkeeper", bin_directory.join(name)).expect("writable");
         }
@@ -210,7 +210,7 @@ impl Members {
 
     /// GET on a member's port; `None` while nothing answers. Only processes of the namespace reach
     /// it.
-    fn get(&self, index: usize, port: u16, path: &str) -> Option<http::Answer> {
+    fn get(&self, index: usize, port: u16, path: &str) -> Option<http::Response> {
         let script = "exec 3<>/dev/tcp/$0/$1 && printf 'GET %s HTTP/1.1\\r\\nHost: \
                       localhost\\r\\nConnection: close\\r\\n\\r\\n' $2 >&3 && cat <&3";
         let output = self
@@ -356,7 +356,7 @@ impl SecuredContainer {
         let at = |name: &str| directory.path.join(name);
         // The server's user may not reach the originals. A file that this process writes stays open
         // in the children of other tests for a moment, and cannot be run then.
-        run_ok(Command::new("cp").arg(oxkeeper_program()).arg(at("oxkeeper")));
+        run_ok(Command::new("cp").arg(oxkeeper_binary()).arg(at("oxkeeper")));
         for name in ["docker-entrypoint.sh", "zkServer.sh", "zkCli.sh"] {
             symlink("oxkeeper", at(name)).expect("writable");
         }

@@ -8,26 +8,26 @@ use std::net::{Ipv4Addr, SocketAddr};
 use oxkeeper_compat_tests::background::BackgroundClient;
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, tree_of};
-use oxkeeper_compat_tests::guide::{self, Machine, Site};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, read_tree};
+use oxkeeper_compat_tests::guide::{self, Deployment, Machine};
 use oxkeeper_compat_tests::subject::Subject::{self, Oxkeeper};
 use oxkeeper_compat_tests::subject::{OldRelease, Options, Server, TemporaryDirectory, workspace};
-use oxkeeper_compat_tests::tools::{Outcome, run_ours};
+use oxkeeper_compat_tests::tools::{Outcome, run_oxkeeper};
 
 const PREFLIGHT: &str = r#""$NEW/bin/zkServer.sh" preflight --members"#;
 
-fn try_an_observer(site: &Site) {
+fn try_an_observer(deployment: &Deployment) {
     let directory = TemporaryDirectory::new();
-    let SocketAddr::V4(first) = site.members[0].address else { panic!("an IPv4 address") };
+    let SocketAddr::V4(first) = deployment.members[0].address else { panic!("an IPv4 address") };
     let [a, b, c, _] = first.ip().octets();
     let host = Ipv4Addr::new(a, b, c, 109);
     let machine = Machine { directory: directory.path.clone(), address: (host, 2181).into() };
     let data = directory.path.join("data");
     let mut text = guide::blocks(guide::TRY_AN_OBSERVER, "properties")[0]
         .replace("/var/lib/oxkeeper", &data.display().to_string())
-        .replace("compatibleWith=3.5", &format!("compatibleWith={}", site.version))
+        .replace("compatibleWith=3.5", &format!("compatibleWith={}", deployment.version))
         .replace("shadow", &host.to_string());
-    for (index, member) in site.members.iter().enumerate() {
+    for (index, member) in deployment.members.iter().enumerate() {
         text = text.replace(&format!("=zk{}", index + 1), &format!("={}", member.address.ip()));
     }
     text += &format!("clientPortAddress={host}\nadmin.enableServer=false\n");
@@ -36,7 +36,7 @@ fn try_an_observer(site: &Site) {
     fs::write(directory.path.join("zoo.cfg"), text).unwrap();
     let mut output = String::new();
     for block in guide::blocks(guide::TRY_AN_OBSERVER, "sh") {
-        let outcome = site.run(&machine, &block);
+        let outcome = deployment.run(&machine, &block);
         assert_eq!(outcome.code, Some(0), "{block}{outcome:#?}");
         output += &outcome.output;
     }
@@ -45,12 +45,12 @@ fn try_an_observer(site: &Site) {
 }
 
 /// Checks the report on the unchanged configuration of a ZooKeeper member.
-fn check_required_settings(site: &Site) {
-    let Outcome { code, output, .. } = site.run(&site.members[0], PREFLIGHT);
-    let problem = format!("PROBLEM  set oxkeeper.compatibleWith={}: ", site.version);
-    let is_needed = site.version < "3.8";
+fn check_required_settings(deployment: &Deployment) {
+    let Outcome { code, output, .. } = deployment.run(&deployment.members[0], PREFLIGHT);
+    let problem = format!("PROBLEM  set oxkeeper.compatibleWith={}: ", deployment.version);
+    let is_needed = deployment.version < "3.8";
     assert_eq!((code, output.contains(&problem)), (Some(is_needed.into()), is_needed), "{output}");
-    let is_3_4 = site.version == "3.4";
+    let is_3_4 = deployment.version == "3.4";
     assert_eq!(output.contains("warning  set 4lw.commands.whitelist="), is_3_4, "{output}");
     let agreement = if is_3_4 { "the same id, ports and role" } else { "the same members" };
     assert_eq!(output.matches(agreement).count(), 3, "{output}");
@@ -58,28 +58,28 @@ fn check_required_settings(site: &Site) {
 }
 
 fn follow_the_guide(name: &str, subject: Subject) {
-    let mut plan = Plan::new(&[subject; 3], &[]).with_sample_times();
+    let mut plan = Plan::new(&[subject; 3], &[]).with_sample_config_timeouts();
     // The guide must work with each release's default.
     plan.options.lines.retain(|(key, _)| key != "4lw.commands.whitelist");
     let ensemble = Ensemble::new(name, &plan);
-    let site = Site::start(&ensemble);
+    let deployment = Deployment::start(&ensemble);
     let mut kazoo = BackgroundClient::kazoo(&ensemble.addresses());
     kazoo.wait_for(5, "the start");
-    site.follow(&site.members[0], &guide::blocks(guide::PREPARE, "sh")[0]);
-    check_required_settings(&site);
-    try_an_observer(&site);
-    site.on_each_member(guide::MIGRATE, || kazoo.wait_for(5, "a member's migration"));
-    site.assert_versions("oxkeeper");
+    deployment.follow(&deployment.members[0], &guide::blocks(guide::PREPARE, "sh")[0]);
+    check_required_settings(&deployment);
+    try_an_observer(&deployment);
+    deployment.on_each_member(guide::MIGRATE, || kazoo.wait_for(5, "a member's migration"));
+    deployment.assert_versions("oxkeeper");
     // The one release to which a rollback is possible without the option.
     if subject == Subject::Java39 {
-        site.on_each_member(guide::FINISH, || kazoo.wait_for(5, "a member's reload"));
+        deployment.on_each_member(guide::FINISH, || kazoo.wait_for(5, "a member's reload"));
     }
-    site.on_each_member(guide::ROLL_BACK, || kazoo.wait_for(5, "a member's rollback"));
-    site.assert_versions(site.version);
+    deployment.on_each_member(guide::ROLL_BACK, || kazoo.wait_for(5, "a member's rollback"));
+    deployment.assert_versions(deployment.version);
     let kazoo = kazoo.end();
     assert_eq!(kazoo.violations("kazoo"), [""; 0]);
     for address in ensemble.addresses() {
-        let tree = tree_of(address);
+        let tree = read_tree(address);
         let expected = kazoo.acknowledged.iter().map(String::as_str).chain(["/kazoo/ephemeral"]);
         let missing: Vec<&str> = expected.filter(|path| !tree.contains_key(*path)).collect();
         assert_eq!(missing, [""; 0], "on {address}");
@@ -101,12 +101,12 @@ cases!(documented_commands_migrate_and_roll_back, follow_the_guide, {
 });
 
 fn preflight(server: &Server) -> Outcome {
-    run_ours(&["preflight", "zoo.cfg"], &server.directory)
+    run_oxkeeper(&["preflight", "zoo.cfg"], &server.directory)
 }
 
 fn status(addresses: &[SocketAddr]) -> Outcome {
     let list: Vec<String> = addresses.iter().map(ToString::to_string).collect();
-    run_ours(&["status", &list.join(",")], &workspace())
+    run_oxkeeper(&["status", &list.join(",")], &workspace())
 }
 
 #[track_caller]
@@ -167,7 +167,7 @@ fn preflight_requires_trust_empty_for_v3_4_14_logs_without_a_snapshot() {
 #[test]
 fn status_fails_on_a_member_that_runs_standalone() {
     let mut ensemble = Ensemble::new("standalone member", &Plan::new(&[Oxkeeper; 3], &[]));
-    ensemble.start_led_by(1);
+    ensemble.start_with_leader(1);
     let unrelated = Server::start(Oxkeeper, &Options::default());
     let addresses = [ensemble.addresses(), vec![unrelated.address()]].concat();
     assert_outcome(status(&addresses), 0, "standalone");

@@ -8,19 +8,20 @@ mod requests;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::{
-    Ensemble, Mode, Plan, Synchronisation, Tree, difference, received_synchronisations, tree_of,
+    Ensemble, Mode, Plan, Synchronisation, Tree, difference, read_tree, received_synchronisations,
 };
-use oxkeeper_compat_tests::quorum_security::{Protection, Secrets};
+use oxkeeper_compat_tests::quorum_security::{QuorumSecurity, Secrets};
+use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad};
 use oxkeeper_compat_tests::reload::reload;
 use oxkeeper_compat_tests::subject::OldRelease::{V3_4_6, V3_4_14, V3_5_10, V3_6_4, V3_7_2};
 use oxkeeper_compat_tests::subject::Subject::{Old, Oxkeeper};
 use oxkeeper_compat_tests::subject::{OldRelease, Options, Server, Subject, TemporaryDirectory};
 use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_compat_tests::writer::{
-    Deposed, SequentialWriter, assert_consistent, assert_present, depose_with_a_tail,
+    DivergedWrites, SequentialWriter, assert_consistent, assert_present,
+    kill_leader_with_uncommitted_writes,
 };
 use requests::{
     close_large_session, create_container, write_containers, write_create2, write_with_3_4_requests,
@@ -43,7 +44,7 @@ fn set_compatible_with(server: &mut Server, old: OldRelease) {
 
 fn replace(ensemble: &mut Ensemble, index: usize, subject: Subject) {
     ensemble.terminate(index);
-    ensemble.replace_program(index, subject);
+    ensemble.replace_binary(index, subject);
     ensemble.start(index);
     ensemble.wait_for_leader();
     for index in ensemble.all_members() {
@@ -80,17 +81,18 @@ fn health(ensemble: &Ensemble, index: usize) -> String {
 }
 
 /// Replaces all members under load, followers first, and rolls back in the same way.
-fn migrate(name: &str, old: OldRelease, security: Option<Protection>) {
+fn migrate(name: &str, old: OldRelease, security: Option<QuorumSecurity>) {
     let plan = plan(&[Old(old); 3], &[]).line(COMPATIBLE_WITH, old.line()).line("snapCount", "100");
     let (mut ensemble, secrets) =
-        Secrets::prepare(name, plan, security.unwrap_or(Protection::Digest));
+        Secrets::prepare(name, plan, security.unwrap_or(QuorumSecurity::Digest));
     if let Some(security) = security {
-        secrets.protect(&mut ensemble, security);
+        secrets.require_security(&mut ensemble, security);
     }
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let mut owner = Client::connect(ensemble.address(0));
     owner.call_ok(&request::create_flags("/step-owned", 1));
-    let shape = Shape { clients: 3, pause: Duration::from_millis(30), ..Shape::default() };
+    let shape =
+        LoadOptions { clients: 3, pause: Duration::from_millis(30), ..LoadOptions::default() };
     let load = RecordedLoad::begin(&ensemble.addresses(), &shape);
     load.wait_for(30, "ZooKeeper serves");
     for subject in [Oxkeeper, Old(old)] {
@@ -114,7 +116,7 @@ fn migrate(name: &str, old: OldRelease, security: Option<Protection>) {
             // The load changes the rest of the tree meanwhile.
             let steps = |index| -> Tree {
                 assert!(owner.exists("/step-owned"));
-                let tree = tree_of(ensemble.address(index)).into_iter();
+                let tree = read_tree(ensemble.address(index)).into_iter();
                 tree.filter(|(path, _)| path.starts_with("/step-")).collect()
             };
             let [first, others @ ..] = [0, 1, 2].map(steps);
@@ -139,31 +141,31 @@ cases!(migration_and_rollback_lose_no_write, migrate, {
 
 cases!(migration_and_rollback_work_with_digest_md5, migrate, {
     #[ignore = "soak"]
-    v3_4_14(V3_4_14, Some(Protection::Digest)),
+    v3_4_14(V3_4_14, Some(QuorumSecurity::Digest)),
     #[ignore = "soak"]
-    v3_5_10(V3_5_10, Some(Protection::Digest)),
+    v3_5_10(V3_5_10, Some(QuorumSecurity::Digest)),
     #[ignore = "soak"]
-    v3_6_4(V3_6_4, Some(Protection::Digest)),
+    v3_6_4(V3_6_4, Some(QuorumSecurity::Digest)),
     #[ignore = "soak"]
-    v3_7_2(V3_7_2, Some(Protection::Digest)),
+    v3_7_2(V3_7_2, Some(QuorumSecurity::Digest)),
 });
 
 cases!(migration_and_rollback_work_with_kerberos, migrate, {
     #[ignore = "soak"]
-    v3_4_14(V3_4_14, Some(Protection::Kerberos)),
+    v3_4_14(V3_4_14, Some(QuorumSecurity::Kerberos)),
     #[ignore = "soak"]
-    v3_5_10(V3_5_10, Some(Protection::Kerberos)),
+    v3_5_10(V3_5_10, Some(QuorumSecurity::Kerberos)),
     #[ignore = "soak"]
-    v3_6_4(V3_6_4, Some(Protection::Kerberos)),
+    v3_6_4(V3_6_4, Some(QuorumSecurity::Kerberos)),
     #[ignore = "soak"]
-    v3_7_2(V3_7_2, Some(Protection::Kerberos)),
+    v3_7_2(V3_7_2, Some(QuorumSecurity::Kerberos)),
 });
 
 /// A follower and an observer catch up after a short absence, and with empty directories.
 fn catch_up(name: &str, old: OldRelease, leader: Subject, learner: Subject) {
     let plan = plan(&[learner, leader, leader], &[learner]).line(COMPATIBLE_WITH, old.line());
     let mut ensemble = Ensemble::new(name, &plan);
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     for (kind, index) in [Synchronisation::Diff, Synchronisation::Snap]
         .into_iter()
         .flat_map(|kind| [(kind, 0), (kind, 3)])
@@ -179,12 +181,12 @@ fn catch_up(name: &str, old: OldRelease, leader: Subject, learner: Subject) {
         owner.call_ok(&request::create_flags(&format!("{root}-owned"), 1));
         write_through(&ensemble, 2, old, &format!("{root}-meanwhile"));
         assert_eq!(start_and_catch_up(&mut ensemble, index), [kind], "{root}");
-        ensemble.assert_same_everywhere();
+        ensemble.assert_same_tree_on_all();
         owner.close();
     }
     let positions = ensemble.log_positions();
     close_large_session(ensemble.address(2), "/large");
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
     assert_eq!(received_synchronisations(&ensemble.log_since(0, &positions)), [], "it stayed");
     // The follower leads with the files that it has received.
     ensemble.kill(1);
@@ -196,7 +198,7 @@ fn catch_up(name: &str, old: OldRelease, leader: Subject, learner: Subject) {
     ensemble.start(1);
     assert_eq!(ensemble.wait_for_leader(), 0);
     ensemble.wait_until_serving(3);
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }
 
 cases!(old_leader_sends_diff_and_snap, catch_up, {
@@ -229,15 +231,15 @@ fn truncate(name: &str, old: OldRelease, leader: Subject, learner: Subject) {
     let plan =
         plan(&[leader, leader, learner], &[]).line(COMPATIBLE_WITH, old.line()).tick_ms(2000);
     let mut ensemble = Ensemble::new(name, &plan);
-    let Deposed { acknowledged, lost } = depose_with_a_tail(&mut ensemble);
+    let DivergedWrites { acknowledged, lost } = kill_leader_with_uncommitted_writes(&mut ensemble);
     assert_eq!(start_and_catch_up(&mut ensemble, 2), [Synchronisation::Trunc]);
     write_through(&ensemble, 2, old, "/after");
     ensemble.kill(2);
     ensemble.start(2);
     assert_present(&ensemble, &acknowledged);
-    let tree = tree_of(ensemble.address(2));
+    let tree = read_tree(ensemble.address(2));
     assert!(lost.iter().all(|path| !tree.contains_key(path)), "truncated writes exist");
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }
 
 cases!(old_leader_sends_trunc, truncate, {
@@ -283,7 +285,7 @@ fn rejoin_after_idle_snapshot(name: &str, old: OldRelease) {
     ensemble.terminate(0);
     write_with_3_4_requests(ensemble.address(leader), "/second");
     ensemble.start(0);
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }
 
 cases!(follower_rejoins_after_snap_from_an_idle_old_leader, rejoin_after_idle_snapshot, {
@@ -302,7 +304,7 @@ cases!(follower_rejoins_after_snap_from_an_idle_old_leader, rejoin_after_idle_sn
 /// The option is set on a server whose files the old one cannot read, and overrides other options.
 fn start_on_earlier_files(_: &str, old: OldRelease) {
     let directory = TemporaryDirectory::new();
-    let options = Options::usual().line("preAllocSize", "64");
+    let options = Options::test_defaults().line("preAllocSize", "64");
     let newer = options.clone().line("snapshot.compression.method", "gz");
     let mut server =
         Server::start_in(Oxkeeper, &newer.line("digest.enabled", "false"), &directory.path);
@@ -318,10 +320,10 @@ fn start_on_earlier_files(_: &str, old: OldRelease) {
         snapshots() > before
     });
     write_create2(server.address(), "/after");
-    let oxkeeper_tree = tree_of(server.address());
+    let oxkeeper_tree = read_tree(server.address());
     server.terminate();
     let old = Server::start_in(Old(old), &options, &directory.path);
-    assert_eq!(difference(&oxkeeper_tree, &tree_of(old.address())), None);
+    assert_eq!(difference(&oxkeeper_tree, &read_tree(old.address())), None);
     assert!(!old.log().contains("problem reading snap file"), "{}", old.log_tail());
 }
 
@@ -342,7 +344,7 @@ cases!(setting_compatible_with_makes_existing_data_readable, start_on_earlier_fi
 fn report_follower(name: &str, old: OldRelease) {
     let plan = plan(&[Old(old), Oxkeeper, Oxkeeper], &[]).with_admin();
     let mut ensemble = Ensemble::new(name, &plan);
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     write_with_3_4_requests(ensemble.address(0), "/classic");
     assert!(!health(&ensemble, 2).contains("member-incompatible"));
     set_compatible_with(&mut ensemble.members[1].server, old);
@@ -377,7 +379,7 @@ fn report_follower(name: &str, old: OldRelease) {
         );
     }
     assert_present(&ensemble, &["/in-multi".to_owned()]);
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }
 
 cases!(incompatible_follower_is_reported, report_follower, {
@@ -389,7 +391,7 @@ cases!(incompatible_follower_is_reported, report_follower, {
 /// A leader whose followers all fail has no quorum, and names them. The option repairs that.
 fn recover_quorum(name: &str, old: OldRelease) {
     let mut ensemble = Ensemble::new(name, &plan(&[Old(old), Old(old), Oxkeeper], &[]));
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let mut writer = SequentialWriter::open(&ensemble, 2, "before");
     writer.write(5);
     let positions = ensemble.log_positions();
@@ -400,7 +402,7 @@ fn recover_quorum(name: &str, old: OldRelease) {
     set_compatible_with(&mut ensemble.members[2].server, old);
     replace(&mut ensemble, 2, Oxkeeper);
     assert_present(&ensemble, &writer.acknowledged);
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }
 
 cases!(setting_compatible_with_restores_the_quorum, recover_quorum, {
@@ -413,11 +415,11 @@ cases!(setting_compatible_with_restores_the_quorum, recover_quorum, {
 /// An Oxkeeper follower sends a 3.4 leader nothing that would make it close the link.
 fn forward_without_option(name: &str, old: OldRelease) {
     let mut ensemble = Ensemble::new(name, &plan(&[Oxkeeper, Old(old), Old(old)], &[]));
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let positions = ensemble.log_positions();
     write_through(&ensemble, 0, old, "/forwarded");
     assert_eq!(received_synchronisations(&ensemble.log_since(0, &positions)), [], "it stayed");
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }
 
 cases!(follower_forwards_only_requests_that_an_old_leader_knows, forward_without_option, {
@@ -457,7 +459,7 @@ fn withhold_containers(name: &str, old: OldRelease) {
     ensemble.wait_until("the follower", || ensemble.mode(0) == Some(Mode::Follower));
     assert!(!client.exists("/container") && !ensemble.has_logged(0, b"/container/child"));
     assert!(!health(&ensemble, leader).contains("newer-data"));
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }
 
 cases!(old_follower_gets_no_snapshot_with_containers, withhold_containers, {

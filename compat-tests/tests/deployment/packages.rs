@@ -18,12 +18,12 @@ use std::time::Duration;
 
 use oxkeeper_compat_tests::c_library::{self, Implementation, Threading};
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::directory::dump;
+use oxkeeper_compat_tests::script_runner::ScriptRunner;
 use oxkeeper_compat_tests::small_disk::SmallDisk;
 use oxkeeper_compat_tests::subject::{
     Options, SUPER_DIGEST, Server, Subject, TemporaryDirectory, four_letter, free_port,
-    oxkeeper_program, serves, workspace,
+    oxkeeper_binary, serves, workspace,
 };
 use oxkeeper_compat_tests::tools::{Outcome, run};
 use oxkeeper_compat_tests::wire::request;
@@ -42,7 +42,7 @@ fn build_into(directory: &Path, arguments: &[&str]) {
 
 /// Packages the binary and the C library under test.
 fn package_into(directory: &Path, kinds: &[&str]) {
-    let (program, libraries) = (oxkeeper_program(), link_c_libraries());
+    let (program, libraries) = (oxkeeper_binary(), link_c_libraries());
     let given = ["--program", text(&program), "--libraries", text(&libraries.path)];
     build_into(directory, &[kinds, &given].concat());
 }
@@ -65,7 +65,7 @@ fn dist() -> &'static Path {
 fn link_c_libraries() -> TemporaryDirectory {
     let directory = TemporaryDirectory::new();
     for threading in Threading::BOTH {
-        let shared = Implementation::Ours.library(threading);
+        let shared = Implementation::Oxkeeper.library(threading);
         for (file, suffix) in [(shared, ".so"), (c_library::archive(threading), "_static.a")] {
             let link = directory.path.join(format!("lib{}{suffix}", threading.library()));
             let file = fs::canonicalize(file).expect("an installed library");
@@ -293,7 +293,7 @@ fn install_scripts_under(root: &Path) {
         ("deb/oxkeeper/postinst", "postinst"),
     ] {
         let script = fs::read_to_string(workspace().join("packaging").join(from)).expect("there");
-        let script = script.replace("/usr/bin/oxkeeper", text(&oxkeeper_program()));
+        let script = script.replace("/usr/bin/oxkeeper", text(&oxkeeper_binary()));
         let below = ["/etc/", "/var/", "/usr/share/", "/run/", "/lib/"].iter().fold(
             script,
             |script, directory| {
@@ -682,7 +682,7 @@ fn assert_skopeo_reads(image: &Path, directory: &Path) {
 fn static_binary_runs_in_an_empty_chroot() {
     assert!(is_root(), "this test needs root for its chroot");
     let directory = TemporaryDirectory::new();
-    let dynamic_binary = oxkeeper_program();
+    let dynamic_binary = oxkeeper_binary();
     let out = directory.path.join("out");
     build_into(&out, &["static", "--build-static", "--debug", "--program", text(&dynamic_binary)]);
     let unpacked = directory.path.join("unpacked");
@@ -928,10 +928,10 @@ fn debian_zookeeper_packages_are_replaced_and_restored() {
         "update-alternatives --install /etc/zookeeper/conf zookeeper-conf \
          /etc/zookeeper/conf_mine 50",
     );
-    let java_server = Server::start(Subject::Java38, &Options::usual());
-    let mut client = Conversation::begin(java_server.address());
+    let java_server = Server::start(Subject::Java38, &Options::test_defaults());
+    let mut client = ScriptRunner::begin(java_server.address());
     client.connect("a");
-    client.ask("a", &request::create("/kept", "from Debian's"));
+    client.call("a", &request::create("/kept", "from Debian's"));
     client.disconnect("a");
     let expected: Vec<String> = dump(java_server.address());
     run_ok(

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::directory::dump;
 use oxkeeper_compat_tests::ensemble::POLL;
+use oxkeeper_compat_tests::script_runner::ScriptRunner;
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program, serves,
+    Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_binary, serves,
 };
 use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_testkit::{ChildGuard, Wait};
@@ -109,7 +109,7 @@ fn fail(subject: Subject, failure: &StartupFailure) -> (Option<i32>, String) {
     let mut server = Server::prepare(subject, &(failure.options)(), &directory.path);
     (failure.prepare)(&server);
     server.spawn();
-    let status = server.wait_until_serving_or_ended();
+    let status = server.wait_until_serving_or_exited();
     (status.and_then(|status| status.code()), server.log_tail())
 }
 
@@ -167,8 +167,8 @@ fn occupied_client_port_gives_the_exit_code_of_java() {
 
 #[test]
 fn sigterm_exits_with_0_and_keeps_all_data() {
-    let mut server = Server::start(Subject::Oxkeeper, &Options::usual());
-    let mut client = Conversation::begin(server.address());
+    let mut server = Server::start(Subject::Oxkeeper, &Options::test_defaults());
+    let mut client = ScriptRunner::begin(server.address());
     client.connect("a");
     let creates: Vec<_> = (0..100).map(|at| request::create(&format!("/n{at}"), "data")).collect();
     let replies = client.pipeline("a", &creates);
@@ -203,9 +203,9 @@ fn launch(mut command: Command, server: &Server) -> (ChildGuard, impl Fn() -> St
 #[test]
 fn signals_ignored_at_startup_stay_ignored() {
     let directory = TemporaryDirectory::new();
-    let server = Server::prepare(Subject::Oxkeeper, &Options::usual(), &directory.path);
+    let server = Server::prepare(Subject::Oxkeeper, &Options::test_defaults(), &directory.path);
     let mut command = Command::new("sh");
-    command.args(["-c", r#"trap "" HUP INT; exec "$0" "$@""#]).arg(oxkeeper_program());
+    command.args(["-c", r#"trap "" HUP INT; exec "$0" "$@""#]).arg(oxkeeper_binary());
     let (mut child, output) = launch(command, &server);
     // A thread dump proves that the server has installed its handlers. The kernel discards the
     // signals that are still ignored then.
@@ -226,8 +226,8 @@ fn signals_ignored_at_startup_stay_ignored() {
 #[test]
 fn sigquit_prints_a_thread_dump_and_oxkeeper_continues() {
     let directory = TemporaryDirectory::new();
-    let server = Server::prepare(Subject::Oxkeeper, &Options::usual(), &directory.path);
-    let (mut child, dumps) = launch(Command::new(oxkeeper_program()), &server);
+    let server = Server::prepare(Subject::Oxkeeper, &Options::test_defaults(), &directory.path);
+    let (mut child, dumps) = launch(Command::new(oxkeeper_binary()), &server);
     for count in 1..=2 {
         send_signal(child.id(), "-QUIT");
         server.wait_until("a thread dump", || dumps().matches("\nServer: ").count() == count);
@@ -248,8 +248,8 @@ fn sigquit_prints_a_thread_dump_and_oxkeeper_continues() {
 
 /// A soft quota only logs a warning, whose text monitoring tools expect.
 fn an_exceeded_quota_causes_a_warning(_case: &str, subject: Subject) {
-    let server = Server::start(subject, &Options::usual().line("enforceQuota", "true"));
-    let mut client = Conversation::begin(server.address());
+    let server = Server::start(subject, &Options::test_defaults().line("enforceQuota", "true"));
+    let mut client = ScriptRunner::begin(server.address());
     client.connect("a");
     for (root, limits) in
         [("/soft", "count=2,bytes=-1"), ("/hard", "count=-1,bytes=-1=;byteHardLimit=3")]
@@ -263,7 +263,7 @@ fn an_exceeded_quota_causes_a_warning(_case: &str, subject: Subject) {
             (format!("{root}/one"), "123"),
             (format!("{root}/two"), "4"),
         ] {
-            client.ask("a", &request::create(&path, data)).expect("an answer");
+            client.call("a", &request::create(&path, data)).expect("an answer");
         }
     }
     let log = fs::read_to_string(server.log_path()).expect("a log");
@@ -337,7 +337,7 @@ fn a_member_without_a_client_port_opens_none() {
     let (file, log) = (directory.path.join("zoo.cfg"), directory.path.join("log"));
     fs::write(&file, text).expect("writable");
     let child = ChildGuard::spawn(
-        Command::new(oxkeeper_program())
+        Command::new(oxkeeper_binary())
             .arg(&file)
             .stderr(fs::File::create(&log).expect("writable")),
     );
@@ -359,10 +359,10 @@ fn a_member_without_a_client_port_opens_none() {
 
 #[test]
 fn sigkill_loses_no_acknowledged_write() {
-    let options = Options::usual().line("forceSync", "yes");
+    let options = Options::test_defaults().line("forceSync", "yes");
     let mut server = Server::start(Subject::Oxkeeper, &options);
     for round in 0..5 {
-        let mut client = Conversation::begin(server.address());
+        let mut client = ScriptRunner::begin(server.address());
         client.connect("a");
         let creates: Vec<_> =
             (0..50).map(|at| request::create(&format!("/n{round}-{at}"), "data")).collect();
@@ -378,7 +378,8 @@ fn sigkill_loses_no_acknowledged_write() {
 /// After a pause, the server must not expire the sessions that it could not hear.
 #[test]
 fn oxkeeper_expires_no_session_after_its_own_pause() {
-    let server = Server::start(Subject::Oxkeeper, &Options::usual().line("tickTime", "500"));
+    let server =
+        Server::start(Subject::Oxkeeper, &Options::test_defaults().line("tickTime", "500"));
     let mut client = Client::with_session_timeout(server.address(), 4000);
     send_signal(server.process_id(), "-STOP");
     std::thread::sleep(Duration::from_secs(6));
@@ -392,7 +393,7 @@ fn oxkeeper_expires_no_session_after_its_own_pause() {
 /// A peer that does not read its replies has stopped or disappeared.
 fn leave_replies_unread(_case: &str, subject: Subject) {
     let directory = TemporaryDirectory::new();
-    let server = Server::start_in(subject, &Options::usual(), &directory.path);
+    let server = Server::start_in(subject, &Options::test_defaults(), &directory.path);
     let mut client = Client::with_session_timeout(server.address(), 4_000);
     client.call_ok(&request::create("/large", &"x".repeat(900_000)));
     // More than all buffers can hold.
@@ -415,7 +416,7 @@ cases!(unread_connection_is_closed_when_its_session_expires, leave_replies_unrea
 #[test]
 fn a_client_that_reads_late_gets_all_replies_in_order() {
     let directory = TemporaryDirectory::new();
-    let server = Server::start_in(Subject::Oxkeeper, &Options::usual(), &directory.path);
+    let server = Server::start_in(Subject::Oxkeeper, &Options::test_defaults(), &directory.path);
     let mut client = Client::with_session_timeout(server.address(), 30_000);
     let mut other = Client::connect(server.address());
     // The replies repeat the paths.
@@ -445,9 +446,10 @@ fn a_client_that_reads_late_gets_all_replies_in_order() {
 #[test]
 fn oxkeeper_refuses_a_directory_in_use() {
     let directory = TemporaryDirectory::new();
-    let first = Server::start_in(Subject::Oxkeeper, &Options::usual(), &directory.path);
+    let first = Server::start_in(Subject::Oxkeeper, &Options::test_defaults(), &directory.path);
     let other = TemporaryDirectory::new();
-    let options = Options::usual().line("dataDir", &first.data_directory().display().to_string());
+    let options =
+        Options::test_defaults().line("dataDir", &first.data_directory().display().to_string());
     let mut second = Server::spawn_in(Subject::Oxkeeper, &options, &other.path);
     let code = second.wait_for_exit().code();
     assert!(code.is_some_and(|code| code != 0), "{}", second.log_tail());
@@ -482,12 +484,12 @@ cases!(server_accepts_port_and_data_directory_as_arguments, start_with_arguments
 fn unreadable_data_directory_fails_startup() {
     // Needs another user, since root can read any directory.
     let directory = TemporaryDirectory::new();
-    let server = Server::prepare(Subject::Oxkeeper, &Options::usual(), &directory.path);
+    let server = Server::prepare(Subject::Oxkeeper, &Options::test_defaults(), &directory.path);
     fs::create_dir_all(server.data_directory()).expect("writable");
     fs::set_permissions(&directory.path, fs::Permissions::from_mode(0o755)).expect("permitted");
     fs::set_permissions(server.data_directory(), fs::Permissions::from_mode(0o000))
         .expect("permitted");
-    let program = oxkeeper_program();
+    let program = oxkeeper_binary();
     let copy = directory.path.join("oxkeeper");
     // With `fs::copy`, a concurrent fork could inherit the open file and cause ETXTBSY.
     assert!(Command::new("cp").arg(program).arg(&copy).status().expect("cp runs").success());
@@ -504,7 +506,7 @@ fn unreadable_data_directory_fails_startup() {
 
 #[test]
 fn the_version_is_printed() {
-    let output = Command::new(oxkeeper_program()).arg("--version").output().expect("runs");
+    let output = Command::new(oxkeeper_binary()).arg("--version").output().expect("runs");
     assert!(output.status.success());
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(text.to_lowercase().contains("oxkeeper"), "{text}");

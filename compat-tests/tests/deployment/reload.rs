@@ -20,12 +20,12 @@ use std::path::Path;
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::client_security;
-use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
+use oxkeeper_compat_tests::connection::{ConnectRequest, ConnectResponse, Connection};
 use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan};
 use oxkeeper_compat_tests::released;
 use oxkeeper_compat_tests::reload::{Installation, reload, try_reload};
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, four_letter, oxkeeper_program,
+    Options, Server, Subject, TemporaryDirectory, four_letter, oxkeeper_binary,
 };
 use oxkeeper_compat_tests::wire::{Reader, Request, acl, op, request};
 use oxkeeper_testkit::{TIMEOUT, is_soak, wait_until};
@@ -43,7 +43,7 @@ const OXKEEPER: Subject = Subject::Oxkeeper;
 fn options(directory: &Path) -> Options {
     let jaas = directory.join("server.jaas");
     fs::write(&jaas, client_security::JAAS).expect("writable");
-    client_security::with_users(OXKEEPER, Options::usual(), &jaas)
+    client_security::with_sasl_users(OXKEEPER, Options::test_defaults(), &jaas)
         .line("maxSessionTimeout", &sessions::SESSION_TIMEOUT_MS.to_string())
         .line("maxClientCnxns", "0")
 }
@@ -144,8 +144,11 @@ impl Clients {
         let pipelining = connect(address);
 
         let mut partial_handshake = Connection::open(address).expect("an open port");
-        let mut connect =
-            Connect { timeout_ms: sessions::SESSION_TIMEOUT_MS, ..Connect::default() }.frame();
+        let mut connect = ConnectRequest {
+            timeout_ms: sessions::SESSION_TIMEOUT_MS,
+            ..ConnectRequest::default()
+        }
+        .frame();
         let rest = connect.split_off(2);
         partial_handshake.send(&connect);
 
@@ -213,7 +216,7 @@ impl Clients {
             self.partial_request.0.call(&request::read(op::DATA, &self.path("/half"), false));
         assert!(reply.data() == [7; 70_000], "its data");
         let response = self.partial_handshake.0.receive(TIMEOUT).expect("a connect response");
-        assert_ne!(Connected::parse(&response).expect("readable").session, 0);
+        assert_ne!(ConnectResponse::parse(&response).expect("readable").session, 0);
         let large = Clients::large();
         for number in 0..Clients::LARGE_REPLIES {
             let reply = self.slow.receive();
@@ -249,7 +252,7 @@ impl Clients {
         assert_eq!(errors, [[0, NO_AUTH], [NO_AUTH, 0], [NO_AUTH, NO_AUTH]]);
         // The znode is ephemeral, and still belongs to its session.
         self.watcher.call_ok(&request::add_watch(&self.path("/bob"), PERSISTENT_WATCH));
-        self.sasl.call_ok(&request::bare(op::CLOSE_SESSION));
+        self.sasl.call_ok(&request::without_body(op::CLOSE_SESSION));
         self.watcher.sync();
         let gone = self.watcher.call(&request::read(op::EXISTS, &self.path("/bob"), false)).error;
         assert_eq!(gone, sessions::NO_NODE);
@@ -287,8 +290,10 @@ fn assert_reload_preserves_state(
         wait_for_changes();
     }
     let mut newcomer = Connection::open(address).expect("the backlog takes a connection");
-    newcomer
-        .send(&Connect { timeout_ms: sessions::SESSION_TIMEOUT_MS, ..Connect::default() }.frame());
+    newcomer.send(
+        &ConnectRequest { timeout_ms: sessions::SESSION_TIMEOUT_MS, ..ConnectRequest::default() }
+            .frame(),
+    );
     let outcome = pause.resume();
     assert!(outcome.code == Some(0) && outcome.output.contains(" 0 closed"), "{outcome:?}");
     if elsewhere.is_none() {
@@ -296,7 +301,7 @@ fn assert_reload_preserves_state(
     }
 
     let response = newcomer.receive(TIMEOUT).expect("an answer to the connection in the backlog");
-    assert_ne!(Connected::parse(&response).expect("readable").session, 0);
+    assert_ne!(ConnectResponse::parse(&response).expect("readable").session, 0);
     clients.check_frames();
     clients.check_watches();
     clients.check_sessions_and_identities();
@@ -317,7 +322,7 @@ fn reload_members(name: &str, voters: &[Subject], observers: &[Subject], reloade
     let mut ensemble = Ensemble::new(name, &plan);
     let installations: Vec<Installation> =
         ensemble.members.iter_mut().map(|member| Installation::of(&mut member.server)).collect();
-    ensemble.start_led_by(voters.len() - 1);
+    ensemble.start_with_leader(voters.len() - 1);
     for &index in reloaded {
         println!("  server {}: {:?}", index + 1, ensemble.mode(index));
         // An Oxkeeper member, whose clients outlast a change of the leader.
@@ -353,7 +358,7 @@ fn reloading_from_version_0_2_0_preserves_client_state() {
     for installation in &installations {
         installation.link(&old);
     }
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     for index in [0, 2, 1] {
         let (server, other) = (&ensemble.members[index].server, ensemble.address((index + 1) % 3));
         let is_old = || four_letter(server.address(), b"srvr").expect("served").contains("-0.2.0");
@@ -371,7 +376,7 @@ fn reloading_from_version_0_2_0_preserves_client_state() {
     server.kill();
     installation.link(&old);
     server.restart();
-    installation.link(&oxkeeper_program());
+    installation.link(&oxkeeper_binary());
     // 0.2.0 does not verify its files, so the new binary has to.
     let snapshot = server.data_directory().join("version-2/snapshot.0");
     let intact = fs::read(&snapshot).expect("the first snapshot");
@@ -387,7 +392,7 @@ fn reload_learners(name: &str, java: Subject) {
     let plan = plan(&files.path, &[OXKEEPER, OXKEEPER, java], &[OXKEEPER]);
     let mut ensemble = Ensemble::new(name, &plan);
     let reloaded = [0, 3].map(|at| (at, Installation::of(&mut ensemble.members[at].server)));
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     for (index, installation) in &reloaded {
         let (server, path) = (&ensemble.members[*index].server, format!("/{index}"));
         let [mut watcher, mut stale] = [0, 1].map(|_| connect(server.address()));
@@ -420,7 +425,7 @@ fn sigusr2_loads_the_new_binary_and_configuration() {
     let proc = |name: &str| format!("/proc/{process}/{name}");
     let names = || ["cmdline", "comm"].map(|name| fs::read(proc(name)).expect("it runs"));
     let before = names();
-    let binary = fs::read(oxkeeper_program()).expect("built");
+    let binary = fs::read(oxkeeper_binary()).expect("built");
     for tick_ms in ["600", "700"] {
         installation.write(&binary, 0o755);
         configure(server, &[("tickTime", tick_ms)]);
@@ -435,7 +440,7 @@ fn sigusr2_loads_the_new_binary_and_configuration() {
         assert_eq!(inode(Path::new(&proc("exe"))), inode(&installation.path));
         client.call_ok(&request::create(&format!("/{tick_ms}"), ""));
     }
-    assert_eq!((server.ended(), names()), (None, before));
+    assert_eq!((server.exit_status(), names()), (None, before));
     assert_eq!(server.terminate().code(), Some(0), "{}", server.log_tail());
 }
 

@@ -7,14 +7,14 @@ use std::process::Command;
 
 use oxkeeper_compat_tests::background::BackgroundClient;
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape, missing_in};
 use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::connection::Connect;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, POLL, Plan, ours, tree_of};
+use oxkeeper_compat_tests::connection::ConnectRequest;
+use oxkeeper_compat_tests::consistency::{SyncGuarantee, find_violations};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, POLL, Plan, read_tree, server_under_test};
+use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad, lost_writes_in_tree};
 use oxkeeper_compat_tests::subject::Subject::{Java38, Java39};
-use oxkeeper_compat_tests::subject::{Server, Subject, TemporaryDirectory, oxkeeper_program};
+use oxkeeper_compat_tests::subject::{Server, Subject, TemporaryDirectory, oxkeeper_binary};
 use oxkeeper_compat_tests::tools::{Outcome, run};
-use oxkeeper_compat_tests::verdict::{Syncs, find_violations};
 use oxkeeper_compat_tests::wire::request;
 use oxkeeper_testkit::TIMEOUT;
 
@@ -29,7 +29,7 @@ fn preflight(ensemble: &Ensemble, index: usize, change: Option<(&str, &str)>) ->
     assert!(config.contains(from), "{config}");
     let file = directory.path.join("zoo.cfg");
     std::fs::write(&file, config.replace(from, to)).expect("writable");
-    let mut command = Command::new(oxkeeper_program());
+    let mut command = Command::new(oxkeeper_binary());
     command.arg("preflight").arg(&file);
     run(command, &directory.path, "")
 }
@@ -94,9 +94,11 @@ fn migrate_and_roll_back(name: &str, java: Subject) {
     let addresses = ensemble.addresses();
     let mut kazoo = BackgroundClient::kazoo(&addresses);
     let mut curator = BackgroundClient::curator(&addresses);
-    let load =
-        RecordedLoad::begin(&addresses, &Shape { session_timeout_ms: 30_000, ..Shape::default() });
-    for subject in [ours(), java] {
+    let load = RecordedLoad::begin(
+        &addresses,
+        &LoadOptions { session_timeout_ms: 30_000, ..LoadOptions::default() },
+    );
+    for subject in [server_under_test(), java] {
         let leader = ensemble.wait_for_leader();
         check_preflight(&ensemble, leader);
         // In the documented order: followers first, the leader last.
@@ -113,7 +115,7 @@ fn migrate_and_roll_back(name: &str, java: Subject) {
             if order.first() == Some(&index) {
                 check_preflight_without_member(&ensemble, index);
             }
-            ensemble.replace_program(index, subject);
+            ensemble.replace_binary(index, subject);
             ensemble.start(index);
             // After an election the third member may join late, which preflight would report.
             for member in ensemble.all_members() {
@@ -157,12 +159,12 @@ fn migrate_and_roll_back(name: &str, java: Subject) {
     // Their sessions expire from now on, which must not change the trees while they are compared.
     Client::connect(addresses[0])
         .call_all(&CLIENT_EPHEMERALS.map(|path| request::delete(path, -1)));
-    let mut violations = find_violations(&history, Syncs::AsJava);
+    let mut violations = find_violations(&history, SyncGuarantee::AsJava);
     violations.extend(kazoo.violations("kazoo"));
     violations.extend(curator.violations("Curator"));
     for address in addresses {
-        let tree = tree_of(address);
-        violations.extend(missing_in(address, &tree, &history));
+        let tree = read_tree(address);
+        violations.extend(lost_writes_in_tree(address, &tree, &history));
         let nodes = kazoo.acknowledged.iter().chain(&curator.acknowledged);
         violations.extend(
             nodes
@@ -171,7 +173,7 @@ fn migrate_and_roll_back(name: &str, java: Subject) {
         );
     }
     assert!(violations.is_empty(), "{}\n{}", ensemble.modes(), violations.join("\n"));
-    let nodes = ensemble.assert_same_everywhere();
+    let nodes = ensemble.assert_same_tree_on_all();
     println!(
         "  acknowledged: ours {}, kazoo {} ({:?}), Curator {} ({:?}); {nodes} nodes",
         history.acknowledged(),
@@ -206,7 +208,7 @@ fn grow_and_shrink(name: &str, subjects: [Subject; 5]) {
     standalone.spawn();
     standalone.wait_until_serving();
     let mut paths = write(&standalone, "alone");
-    let old = tree_of(standalone.address());
+    let old = read_tree(standalone.address());
     standalone.terminate();
     drop(standalone);
 
@@ -223,7 +225,7 @@ fn grow_and_shrink(name: &str, subjects: [Subject; 5]) {
     );
     ensemble.start(2);
     for index in 0..3 {
-        let tree = tree_of(ensemble.address(index));
+        let tree = read_tree(ensemble.address(index));
         let differing_paths: Vec<&String> = old
             .iter()
             .filter(|(path, node)| tree.get(*path) != Some(*node))
@@ -234,8 +236,8 @@ fn grow_and_shrink(name: &str, subjects: [Subject; 5]) {
     for index in 0..3 {
         paths.extend(write(&ensemble.members[index].server, &format!("through{index}-")));
     }
-    ensemble.assert_same_everywhere();
-    let grown = tree_of(ensemble.address(1));
+    ensemble.assert_same_tree_on_all();
+    let grown = read_tree(ensemble.address(1));
     for index in 0..3 {
         ensemble.terminate_after_logging(index, paths[paths.len() - 1].as_bytes());
     }
@@ -244,7 +246,7 @@ fn grow_and_shrink(name: &str, subjects: [Subject; 5]) {
         let mut standalone = ensemble.standalone(index, after);
         standalone.spawn();
         standalone.wait_until_serving();
-        let tree = tree_of(standalone.address());
+        let tree = read_tree(standalone.address());
         let differing_paths: Vec<&String> = grown
             .iter()
             .filter(|(path, node)| tree.get(*path) != Some(*node))
@@ -259,31 +261,31 @@ fn grow_and_shrink(name: &str, subjects: [Subject; 5]) {
         write(&standalone, "alone-again");
         standalone.kill();
         standalone.restart();
-        assert!(tree_of(standalone.address()).contains_key("/alone-again49"));
+        assert!(read_tree(standalone.address()).contains_key("/alone-again49"));
         standalone.terminate();
     }
 }
 
 cases!(standalone_data_moves_to_an_ensemble_and_back, grow_and_shrink, {
-    java38_to_mixed_ensemble_to_oxkeeper([Java38, ours(), Java38, Java39, ours()]),
-    oxkeeper_to_mixed_ensemble_to_java39([ours(), Java38, ours(), Java39, Java39]),
+    java38_to_mixed_ensemble_to_oxkeeper([Java38, server_under_test(), Java38, Java39, server_under_test()]),
+    oxkeeper_to_mixed_ensemble_to_java39([server_under_test(), Java38, server_under_test(), Java39, Java39]),
     #[ignore = "soak"]
-    all_oxkeeper([ours(); 5]),
+    all_oxkeeper([server_under_test(); 5]),
     #[ignore = "soak"]
-    java39_to_oxkeeper_ensemble_to_java39([Java39, ours(), ours(), ours(), Java39]),
+    java39_to_oxkeeper_ensemble_to_java39([Java39, server_under_test(), server_under_test(), server_under_test(), Java39]),
     #[ignore = "soak"]
-    oxkeeper_to_java39_ensemble_to_oxkeeper([ours(), Java39, Java39, Java39, ours()]),
+    oxkeeper_to_java39_ensemble_to_oxkeeper([server_under_test(), Java39, Java39, Java39, server_under_test()]),
     #[ignore = "soak"]
-    java39_to_mixed_ensemble_to_oxkeeper([Java39, Java39, ours(), ours(), ours()]),
+    java39_to_mixed_ensemble_to_oxkeeper([Java39, Java39, server_under_test(), server_under_test(), server_under_test()]),
     #[ignore = "soak"]
-    java38_to_oxkeeper_ensemble_to_java38([Java38, ours(), ours(), ours(), Java38]),
+    java38_to_oxkeeper_ensemble_to_java38([Java38, server_under_test(), server_under_test(), server_under_test(), Java38]),
 });
 
 /// The procedure of `docs/operate/backup.md`: all members are restored from one backup, and clients
 /// that have seen later states can connect.
 #[test]
 fn an_ensemble_is_restored_from_a_backup() {
-    let plan = Plan::new(&[Java39, ours(), ours()], &[]);
+    let plan = Plan::new(&[Java39, server_under_test(), server_under_test()], &[]);
     let mut ensemble = Ensemble::new("back to a backup", &plan);
     ensemble.start_all();
     let kept = write(&ensemble.members[1].server, "kept");
@@ -292,7 +294,7 @@ fn an_ensemble_is_restored_from_a_backup() {
     let directory = TemporaryDirectory::new();
     let backup = directory.path.join("backup");
     let oxkeeper = |arguments: &[&std::ffi::OsStr]| {
-        let mut command = Command::new(oxkeeper_program());
+        let mut command = Command::new(oxkeeper_binary());
         command.args(arguments);
         run(command, &directory.path, "")
     };
@@ -364,7 +366,7 @@ fn an_ensemble_is_restored_from_a_backup() {
     }
     ensemble.start_all();
     for index in ensemble.all_members() {
-        let tree = tree_of(ensemble.address(index));
+        let tree = read_tree(ensemble.address(index));
         assert!(
             kept.iter().all(|path| tree.contains_key(path)),
             "server {} lacks what was in the backup",
@@ -375,7 +377,7 @@ fn an_ensemble_is_restored_from_a_backup() {
             "server {} has writes from after the backup",
             index + 1
         );
-        let request = Connect { last_zxid_seen: last_zxid, ..Connect::default() };
+        let request = ConnectRequest { last_zxid_seen: last_zxid, ..ConnectRequest::default() };
         Client::try_handshake(ensemble.address(index), &request, TIMEOUT)
             .expect("a session for a client that has seen a later zxid");
     }
@@ -384,5 +386,5 @@ fn an_ensemble_is_restored_from_a_backup() {
         "a session from after the backup"
     );
     write(&ensemble.members[0].server, "after");
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }

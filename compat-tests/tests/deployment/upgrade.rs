@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
 use oxkeeper_compat_tests::ensemble::{
     Ensemble, Mode, Plan, Synchronisation, received_synchronisations,
 };
-use oxkeeper_compat_tests::released::{self, must};
+use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad};
+use oxkeeper_compat_tests::released::{self, run_ok};
 use oxkeeper_compat_tests::subject::{
-    Subject, TemporaryDirectory, applied_zxid, four_letter, oxkeeper_program, workspace,
+    Subject, TemporaryDirectory, applied_zxid, four_letter, oxkeeper_binary, workspace,
 };
 use oxkeeper_compat_tests::tools::run;
 use oxkeeper_compat_tests::writer::assert_consistent;
@@ -96,21 +96,21 @@ impl Rollout {
     fn begin(previous: PathBuf) -> Self {
         let logs = TemporaryDirectory::new();
         let mut plan = Plan::new(&[Subject::Oxkeeper; 3], &[])
-            .with_sample_times()
+            .with_sample_config_timeouts()
             .line("snapCount", "250")
             .line("oxkeeper.endSession.enabled", "true")
             .line("oxkeeper.clickhouse.enabled", "true");
         for index in 0..3 {
             if let Some(directory) = log_directory(&logs, index) {
-                plan = plan.own_line(index, "dataLogDir", &directory.display().to_string());
+                plan = plan.member_line(index, "dataLogDir", &directory.display().to_string());
             }
         }
         let mut ensemble = Ensemble::new("upgrade", &plan);
         for member in &mut ensemble.members {
-            member.server.program = Some(previous.clone());
+            member.server.binary = Some(previous.clone());
         }
         ensemble.start_all();
-        let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
+        let load = RecordedLoad::begin(&ensemble.addresses(), &LoadOptions::default());
         let (holder, owner) = create_ephemeral(&ensemble, &[0, 1, 2], EPHEMERAL_PATH);
         let releases = [Release::Previous; 3];
         let rollout = Self { ensemble, previous, releases, load, holder, owner, logs };
@@ -133,14 +133,14 @@ impl Rollout {
         println!("{what}");
         let binary = match release {
             Release::Previous => self.previous.clone(),
-            Release::Current => oxkeeper_program(),
+            Release::Current => oxkeeper_binary(),
         };
         for &index in members {
             match stop {
                 Stop::Clean => drop(self.ensemble.terminate(index)),
                 Stop::Kill => self.ensemble.kill(index),
             }
-            self.ensemble.members[index].server.program = Some(binary.clone());
+            self.ensemble.members[index].server.binary = Some(binary.clone());
             self.releases[index] = release;
         }
         if members.len() == 1 {
@@ -152,7 +152,7 @@ impl Rollout {
 
         let banner = version_output(&binary);
         for &index in members {
-            let version = &self.ensemble.monitor(index)["version"];
+            let version = &self.ensemble.mntr(index)["version"];
             assert!(banner.contains(version), "{what}: {version} is not {banner}");
             // A snapshot from the leader would hide that the member has not opened its own files.
             let log = self.ensemble.log_since(index, &positions);
@@ -181,7 +181,7 @@ impl Rollout {
             digests.values().any(|found| found.len() == 3)
         });
         for index in 0..3 {
-            assert_eq!(self.ensemble.monitor(index)["digest_mismatches_count"], "0", "{what}");
+            assert_eq!(self.ensemble.mntr(index)["digest_mismatches_count"], "0", "{what}");
         }
     }
 
@@ -209,7 +209,7 @@ impl Rollout {
     /// Has the member `local` find and close a session of the member `remote`.
     fn end_remote_session(&self, local: usize, remote: usize) {
         let cli = |index: usize, arguments: &[&str]| {
-            let mut command = Command::new(oxkeeper_program());
+            let mut command = Command::new(oxkeeper_binary());
             command
                 .args(["cli", "-server", &self.ensemble.address(index).to_string()])
                 .args(arguments);
@@ -268,7 +268,7 @@ fn create_ephemeral(ensemble: &Ensemble, members: &[usize], path: &str) -> (ZooK
 }
 
 fn version_output(binary: &Path) -> String {
-    must(Command::new(binary).arg("--version"))
+    run_ok(Command::new(binary).arg("--version"))
 }
 
 fn previous_binary() -> PathBuf {
@@ -279,6 +279,6 @@ fn previous_binary() -> PathBuf {
     );
     let banner = version_output(&binary);
     assert!(banner.starts_with(&format!("oxkeeper {PREVIOUS_VERSION}")), "{banner}");
-    assert_ne!(banner, version_output(&oxkeeper_program()), "both programs are the same release");
+    assert_ne!(banner, version_output(&oxkeeper_binary()), "both programs are the same release");
     binary
 }

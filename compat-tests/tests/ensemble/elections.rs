@@ -34,7 +34,7 @@ impl Ensemble {
 
     fn java(&self, subject: Subject, sid: i64) -> Server {
         let options = launcher::parse_settings(&self.settings)
-            .fold(Options::usual(), |options, (key, value)| options.line(key, value));
+            .fold(Options::test_defaults(), |options, (key, value)| options.line(key, value));
         let directory = self.directory.path.join(format!("java-{sid}"));
         launcher::write_myid(&directory.join("data"), sid as usize).expect("myid");
         Server::spawn_in(subject, &options, &directory)
@@ -99,7 +99,7 @@ impl Voter {
                 }
                 ElectionOutput::Elected { .. } => elected = Some(output),
                 // This test has no leader that could give up.
-                ElectionOutput::VoterLooks { .. } => {}
+                ElectionOutput::VoterLooking { .. } => {}
                 ElectionOutput::NewerConfig { from, config } => panic!("{from} has {config:?}"),
             }
         }

@@ -3,9 +3,9 @@
 //! compared with the same role in a Java ensemble.
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::connection::Connect;
-use oxkeeper_compat_tests::conversation::{Conversation, differences};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, ours};
+use oxkeeper_compat_tests::connection::ConnectRequest;
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, server_under_test};
+use oxkeeper_compat_tests::script_runner::{ScriptRunner, differences};
 use oxkeeper_compat_tests::subject::Subject::Java39;
 use oxkeeper_compat_tests::subject::{Subject, applied_zxid, four_letter};
 use oxkeeper_compat_tests::wire::{acl, op, open, request};
@@ -22,12 +22,12 @@ fn start(name: &str, members: Members, upgrading: bool) -> Ensemble {
     let plan = plan.line("forceSync", "no").line("localSessionsEnabled", "true");
     let plan = plan.line("localSessionsUpgradingEnabled", if upgrading { "true" } else { "false" });
     let mut ensemble = Ensemble::new(name, &plan);
-    ensemble.start_led_by(LEADER);
+    ensemble.start_with_leader(LEADER);
     ensemble
 }
 
 /// Records the numbers of sessions that monitoring shows.
-fn record_session_counts(client: &mut Conversation, ensemble: &Ensemble, server: usize) {
+fn record_session_counts(client: &mut ScriptRunner, ensemble: &Ensemble, server: usize) {
     let lines_of = |command: &[u8], prefixes: &[&str]| -> Vec<String> {
         let text = four_letter(ensemble.address(server), command).unwrap_or_default();
         let mut lines: Vec<String> = text
@@ -56,8 +56,8 @@ fn record_session_counts(client: &mut Conversation, ensemble: &Ensemble, server:
     }
 }
 
-fn close(client: &mut Conversation, name: &str) {
-    client.ask(name, &request::bare(op::CLOSE_SESSION));
+fn close(client: &mut ScriptRunner, name: &str) {
+    client.call(name, &request::without_body(op::CLOSE_SESSION));
     client.expect_close(name);
 }
 
@@ -81,37 +81,37 @@ fn drops_requests_during_upgrades(ensemble: &Ensemble, member: usize) -> bool {
 /// Waits until the probe's session is the only local one.
 fn wait_for_expiry(ensemble: &Ensemble, server: usize) {
     ensemble.wait_until("the expiry of a local session", || {
-        ensemble.monitor(server).get("local_sessions").is_some_and(|count| count == "1")
+        ensemble.mntr(server).get("local_sessions").is_some_and(|count| count == "1")
     });
 }
 
 /// A session without ephemerals, which stays local.
-fn use_local_session(client: &mut Conversation, ensemble: &Ensemble, server: usize) {
+fn use_local_session(client: &mut ScriptRunner, ensemble: &Ensemble, server: usize) {
     client.note("opening it needs no transaction");
     client.drain("probe");
     client.connect("a");
     client.drain("a");
-    client.ask("a", &request::create("/local", "x"));
-    client.ask("a", &request::read(op::DATA, "/local", true));
-    client.ask("a", &request::set_data("/local", Some(b"y"), -1));
-    client.ask("a", &request::create_as(op::CREATE_CONTAINER, "/local/c", None, &open(), 4));
-    client.ask("a", &request::create_flags("/local/s", 2));
-    client.ask(
+    client.call("a", &request::create("/local", "x"));
+    client.call("a", &request::read(op::DATA, "/local", true));
+    client.call("a", &request::set_data("/local", Some(b"y"), -1));
+    client.call("a", &request::create_as(op::CREATE_CONTAINER, "/local/c", None, &open(), 4));
+    client.call("a", &request::create_flags("/local/s", 2));
+    client.call(
         "a",
         &request::multi(
             op::MULTI,
             &[request::create("/local/m", "x"), request::check("/local", 1)],
         ),
     );
-    client.ask("a", &request::path(op::SYNC, "/"));
-    client.ask("a", &request::path(op::EPHEMERALS, "/"));
-    client.ask("a", &request::bare(op::WHO_AM_I));
+    client.call("a", &request::path(op::SYNC, "/"));
+    client.call("a", &request::path(op::EPHEMERALS, "/"));
+    client.call("a", &request::without_body(op::WHO_AM_I));
     record_session_counts(client, ensemble, server);
     client.note("resumed at the same server");
     client.reconnect("b", "a");
     client.expect_close("a");
     client.drain("b");
-    client.ask("b", &request::set_data("/local", Some(b"z"), -1));
+    client.call("b", &request::set_data("/local", Some(b"z"), -1));
     client.note("unknown at another");
     for (other, role) in ROLES.into_iter().filter(|(other, _)| *other != server) {
         client.note(role);
@@ -126,12 +126,14 @@ fn use_local_session(client: &mut Conversation, ensemble: &Ensemble, server: usi
     close(client, "b");
     client.drain("probe");
     client.note("a silent session expires without a transaction");
-    client.connect_with("silent", &Connect { timeout_ms: 1000, ..Connect::default() });
-    client.disconnect_and_keep("silent", "gone");
+    client
+        .connect_with("silent", &ConnectRequest { timeout_ms: 1000, ..ConnectRequest::default() });
+    client.disconnect_and_save_session("silent", "gone");
     wait_for_expiry(ensemble, server);
     client.reconnect("late", "gone");
     client.expect_close("late");
-    client.connect_with("silent", &Connect { timeout_ms: 1000, ..Connect::default() });
+    client
+        .connect_with("silent", &ConnectRequest { timeout_ms: 1000, ..ConnectRequest::default() });
     client.expect_close("silent");
     // Java has a timer for silent connections, which may close this one before its session ends.
     wait_for_expiry(ensemble, server);
@@ -140,12 +142,12 @@ fn use_local_session(client: &mut Conversation, ensemble: &Ensemble, server: usi
 
 /// Creates the first ephemeral node, which upgrades the session.
 fn create_ephemerals(
-    client: &mut Conversation,
+    client: &mut ScriptRunner,
     ensemble: &Ensemble,
     server: usize,
     upgrading: bool,
 ) {
-    let resume_elsewhere = |client: &mut Conversation, name: &str, from: &str| {
+    let resume_elsewhere = |client: &mut ScriptRunner, name: &str, from: &str| {
         let (other, role) =
             ROLES.into_iter().find(|(other, _)| *other != server).expect("there are three");
         client.note(format!("at the {role}"));
@@ -189,14 +191,14 @@ fn create_ephemerals(
         ];
         if upgrading && drops_requests_during_upgrades(ensemble, server) {
             let first_line = client.transcript.len();
-            client.ask("e", &requests[0]);
+            client.call("e", &requests[0]);
             client.pipeline("e", &requests[1..]);
             // Records the requests before the replies, as one pipeline does.
             client.transcript[first_line..].sort_by_key(|line| line.starts_with('<'));
         } else {
             client.pipeline("e", &requests);
         }
-        client.ask("e", &request::path(op::EPHEMERALS, "/"));
+        client.call("e", &request::path(op::EPHEMERALS, "/"));
         record_session_counts(client, ensemble, server);
         if upgrading {
             resume_elsewhere(client, "moved", "e");
@@ -207,8 +209,8 @@ fn create_ephemerals(
         let name = if client.connections.contains_key("back") { "back" } else { "e" };
         close(client, name);
         client.disconnect("e");
-        client.ask("probe", &request::path(op::SYNC, "/"));
-        client.ask("probe", &request::read(op::CHILDREN, "/local", false));
+        client.call("probe", &request::path(op::SYNC, "/"));
+        client.call("probe", &request::read(op::CHILDREN, "/local", false));
     }
     client.connect("last");
     client.remove_tree("last", "/local");
@@ -230,7 +232,7 @@ fn mask_zxids(transcript: &[String], is_leader: bool) -> Vec<String> {
 }
 
 fn transcript(ensemble: &Ensemble, server: usize, upgrading: bool) -> Vec<String> {
-    let mut client = Conversation::begin(ensemble.address(server));
+    let mut client = ScriptRunner::begin(ensemble.address(server));
     client.connect("probe");
     use_local_session(&mut client, ensemble, server);
     create_ephemerals(&mut client, ensemble, server, upgrading);
@@ -261,18 +263,18 @@ fn compare(name: &str, members: Members, upgrading: bool) {
         }
     }
     assert!(report.is_empty(), "{name}\n{report}");
-    subject.assert_same_everywhere();
+    subject.assert_same_tree_on_all();
 }
 
 cases!(local_sessions_match_zookeeper, compare, {
-    all_oxkeeper_with_upgrading([ours(); 4], true),
-    oxkeeper_java39_led_by_java39_without_upgrading([ours(), Java39, Java39, ours()], false),
+    all_oxkeeper_with_upgrading([server_under_test(); 4], true),
+    oxkeeper_java39_led_by_java39_without_upgrading([server_under_test(), Java39, Java39, server_under_test()], false),
     #[ignore = "soak"]
-    all_oxkeeper_without_upgrading([ours(); 4], false),
+    all_oxkeeper_without_upgrading([server_under_test(); 4], false),
     #[ignore = "soak"]
-    oxkeeper_java39_led_by_java39_with_upgrading([ours(), Java39, Java39, ours()], true),
+    oxkeeper_java39_led_by_java39_with_upgrading([server_under_test(), Java39, Java39, server_under_test()], true),
     #[ignore = "soak"]
-    java39_led_by_oxkeeper_with_upgrading([Java39, Java39, ours(), Java39], true),
+    java39_led_by_oxkeeper_with_upgrading([Java39, Java39, server_under_test(), Java39], true),
     #[ignore = "soak"]
-    java39_led_by_oxkeeper_without_upgrading([Java39, Java39, ours(), Java39], false),
+    java39_led_by_oxkeeper_without_upgrading([Java39, Java39, server_under_test(), Java39], false),
 });

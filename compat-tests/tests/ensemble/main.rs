@@ -16,14 +16,14 @@ mod wildcard_addresses;
 
 use std::time::Duration;
 
-use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
 use oxkeeper_compat_tests::ensemble::Ensemble;
+use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad};
 use oxkeeper_compat_tests::subject::Subject;
 
 /// Starts a load on all members. With ZooKeeper members it is lighter, because it then mostly runs
 /// while JVMs start.
 fn start_load(ensemble: &Ensemble) -> RecordedLoad {
-    let mut shape = Shape::default();
+    let mut shape = LoadOptions::default();
     if ensemble.members.iter().any(|member| member.server.subject != Subject::Oxkeeper) {
         shape.pause = Duration::from_millis(10);
     }

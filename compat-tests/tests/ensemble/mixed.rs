@@ -3,14 +3,15 @@
 //! The tests assert which server leads and which synchronisation ran.
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
 use oxkeeper_compat_tests::ensemble::{
-    Ensemble, Mode, Plan, Synchronisation, ours, sent_synchronisations, tree_of,
+    Ensemble, Mode, Plan, Synchronisation, read_tree, sent_synchronisations, server_under_test,
 };
+use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad};
 use oxkeeper_compat_tests::subject::Subject::{Java38, Java39, Oxkeeper};
 use oxkeeper_compat_tests::subject::{Subject, four_letter};
 use oxkeeper_compat_tests::writer::{
-    Deposed, SequentialWriter, assert_consistent, assert_present, depose_with_a_tail,
+    DivergedWrites, SequentialWriter, assert_consistent, assert_present,
+    kill_leader_with_uncommitted_writes,
 };
 
 /// Kills a learner once its log has a write of the current epoch. Without one it may need a SNAP.
@@ -27,7 +28,7 @@ fn kill_members_under_load(name: &str, voters: &[Subject], observers: &[Subject]
     let plan = Plan::new(voters, observers).line("snapshotSizeFactor", "1000000");
     let mut ensemble = Ensemble::new(name, &plan);
     let first_leader = voters.len() - 1;
-    ensemble.start_led_by(first_leader);
+    ensemble.start_with_leader(first_leader);
     for (index, member) in ensemble.members.iter().enumerate() {
         let expected = if member.is_observer {
             Mode::Observer
@@ -85,106 +86,106 @@ fn kill_members_under_load(name: &str, voters: &[Subject], observers: &[Subject]
 }
 
 cases!(kills_under_load_lose_no_write, kill_members_under_load, {
-    all_oxkeeper_without_observer(&[ours(); 3], &[]),
-    java39_led_by_oxkeeper_without_observer(&[Java39, Java39, ours()], &[]),
-    oxkeeper_java39_led_by_java39_with_oxkeeper_observer(&[ours(), Java39, Java39], &[ours()]),
-    oxkeeper_led_by_java39_with_oxkeeper_observer(&[ours(), ours(), Java39], &[ours()]),
-    oxkeeper_java38_led_by_java38_with_java39_observer(&[ours(), Java38, Java38], &[Java39]),
+    all_oxkeeper_without_observer(&[server_under_test(); 3], &[]),
+    java39_led_by_oxkeeper_without_observer(&[Java39, Java39, server_under_test()], &[]),
+    oxkeeper_java39_led_by_java39_with_oxkeeper_observer(&[server_under_test(), Java39, Java39], &[server_under_test()]),
+    oxkeeper_led_by_java39_with_oxkeeper_observer(&[server_under_test(), server_under_test(), Java39], &[server_under_test()]),
+    oxkeeper_java38_led_by_java38_with_java39_observer(&[server_under_test(), Java38, Java38], &[Java39]),
     #[ignore = "soak"]
-    all_oxkeeper_with_java39_observer(&[ours(); 3], &[Java39]),
+    all_oxkeeper_with_java39_observer(&[server_under_test(); 3], &[Java39]),
     #[ignore = "soak"]
-    all_oxkeeper_with_oxkeeper_observer(&[ours(); 3], &[ours()]),
+    all_oxkeeper_with_oxkeeper_observer(&[server_under_test(); 3], &[server_under_test()]),
     #[ignore = "soak"]
-    java39_led_by_oxkeeper_with_java39_observer(&[Java39, Java39, ours()], &[Java39]),
+    java39_led_by_oxkeeper_with_java39_observer(&[Java39, Java39, server_under_test()], &[Java39]),
     #[ignore = "soak"]
-    java39_led_by_oxkeeper_with_oxkeeper_observer(&[Java39, Java39, ours()], &[ours()]),
+    java39_led_by_oxkeeper_with_oxkeeper_observer(&[Java39, Java39, server_under_test()], &[server_under_test()]),
     #[ignore = "soak"]
-    oxkeeper_java39_led_by_java39_without_observer(&[ours(), Java39, Java39], &[]),
+    oxkeeper_java39_led_by_java39_without_observer(&[server_under_test(), Java39, Java39], &[]),
     #[ignore = "soak"]
-    oxkeeper_java39_led_by_java39_with_java39_observer(&[ours(), Java39, Java39], &[Java39]),
+    oxkeeper_java39_led_by_java39_with_java39_observer(&[server_under_test(), Java39, Java39], &[Java39]),
     #[ignore = "soak"]
-    java39_oxkeeper_led_by_java39_without_observer(&[Java39, ours(), Java39], &[]),
+    java39_oxkeeper_led_by_java39_without_observer(&[Java39, server_under_test(), Java39], &[]),
     #[ignore = "soak"]
-    java39_oxkeeper_led_by_java39_with_java39_observer(&[Java39, ours(), Java39], &[Java39]),
+    java39_oxkeeper_led_by_java39_with_java39_observer(&[Java39, server_under_test(), Java39], &[Java39]),
     #[ignore = "soak"]
-    java39_oxkeeper_led_by_java39_with_oxkeeper_observer(&[Java39, ours(), Java39], &[ours()]),
+    java39_oxkeeper_led_by_java39_with_oxkeeper_observer(&[Java39, server_under_test(), Java39], &[server_under_test()]),
     #[ignore = "soak"]
-    java39_oxkeeper_led_by_oxkeeper_without_observer(&[Java39, ours(), ours()], &[]),
+    java39_oxkeeper_led_by_oxkeeper_without_observer(&[Java39, server_under_test(), server_under_test()], &[]),
     #[ignore = "soak"]
-    java39_oxkeeper_led_by_oxkeeper_with_java39_observer(&[Java39, ours(), ours()], &[Java39]),
+    java39_oxkeeper_led_by_oxkeeper_with_java39_observer(&[Java39, server_under_test(), server_under_test()], &[Java39]),
     #[ignore = "soak"]
-    java39_oxkeeper_led_by_oxkeeper_with_oxkeeper_observer(&[Java39, ours(), ours()], &[ours()]),
+    java39_oxkeeper_led_by_oxkeeper_with_oxkeeper_observer(&[Java39, server_under_test(), server_under_test()], &[server_under_test()]),
     #[ignore = "soak"]
-    oxkeeper_java39_led_by_oxkeeper_without_observer(&[ours(), Java39, ours()], &[]),
+    oxkeeper_java39_led_by_oxkeeper_without_observer(&[server_under_test(), Java39, server_under_test()], &[]),
     #[ignore = "soak"]
-    oxkeeper_java39_led_by_oxkeeper_with_java39_observer(&[ours(), Java39, ours()], &[Java39]),
+    oxkeeper_java39_led_by_oxkeeper_with_java39_observer(&[server_under_test(), Java39, server_under_test()], &[Java39]),
     #[ignore = "soak"]
-    oxkeeper_java39_led_by_oxkeeper_with_oxkeeper_observer(&[ours(), Java39, ours()], &[ours()]),
+    oxkeeper_java39_led_by_oxkeeper_with_oxkeeper_observer(&[server_under_test(), Java39, server_under_test()], &[server_under_test()]),
     #[ignore = "soak"]
-    oxkeeper_led_by_java39_without_observer(&[ours(), ours(), Java39], &[]),
+    oxkeeper_led_by_java39_without_observer(&[server_under_test(), server_under_test(), Java39], &[]),
     #[ignore = "soak"]
-    oxkeeper_led_by_java39_with_java39_observer(&[ours(), ours(), Java39], &[Java39]),
+    oxkeeper_led_by_java39_with_java39_observer(&[server_under_test(), server_under_test(), Java39], &[Java39]),
     #[ignore = "soak"]
-    java38_led_by_oxkeeper_without_observer(&[Java38, Java38, ours()], &[]),
+    java38_led_by_oxkeeper_without_observer(&[Java38, Java38, server_under_test()], &[]),
     #[ignore = "soak"]
-    java38_led_by_oxkeeper_with_java39_observer(&[Java38, Java38, ours()], &[Java39]),
+    java38_led_by_oxkeeper_with_java39_observer(&[Java38, Java38, server_under_test()], &[Java39]),
     #[ignore = "soak"]
-    java38_led_by_oxkeeper_with_oxkeeper_observer(&[Java38, Java38, ours()], &[ours()]),
+    java38_led_by_oxkeeper_with_oxkeeper_observer(&[Java38, Java38, server_under_test()], &[server_under_test()]),
     #[ignore = "soak"]
-    oxkeeper_java38_led_by_java38_without_observer(&[ours(), Java38, Java38], &[]),
+    oxkeeper_java38_led_by_java38_without_observer(&[server_under_test(), Java38, Java38], &[]),
     #[ignore = "soak"]
-    oxkeeper_java38_led_by_java38_with_oxkeeper_observer(&[ours(), Java38, Java38], &[ours()]),
+    oxkeeper_java38_led_by_java38_with_oxkeeper_observer(&[server_under_test(), Java38, Java38], &[server_under_test()]),
     #[ignore = "soak"]
-    java38_oxkeeper_led_by_java38_without_observer(&[Java38, ours(), Java38], &[]),
+    java38_oxkeeper_led_by_java38_without_observer(&[Java38, server_under_test(), Java38], &[]),
     #[ignore = "soak"]
-    java38_oxkeeper_led_by_java38_with_java39_observer(&[Java38, ours(), Java38], &[Java39]),
+    java38_oxkeeper_led_by_java38_with_java39_observer(&[Java38, server_under_test(), Java38], &[Java39]),
     #[ignore = "soak"]
-    java38_oxkeeper_led_by_java38_with_oxkeeper_observer(&[Java38, ours(), Java38], &[ours()]),
+    java38_oxkeeper_led_by_java38_with_oxkeeper_observer(&[Java38, server_under_test(), Java38], &[server_under_test()]),
     #[ignore = "soak"]
-    java38_oxkeeper_led_by_oxkeeper_without_observer(&[Java38, ours(), ours()], &[]),
+    java38_oxkeeper_led_by_oxkeeper_without_observer(&[Java38, server_under_test(), server_under_test()], &[]),
     #[ignore = "soak"]
-    java38_oxkeeper_led_by_oxkeeper_with_java39_observer(&[Java38, ours(), ours()], &[Java39]),
+    java38_oxkeeper_led_by_oxkeeper_with_java39_observer(&[Java38, server_under_test(), server_under_test()], &[Java39]),
     #[ignore = "soak"]
-    java38_oxkeeper_led_by_oxkeeper_with_oxkeeper_observer(&[Java38, ours(), ours()], &[ours()]),
+    java38_oxkeeper_led_by_oxkeeper_with_oxkeeper_observer(&[Java38, server_under_test(), server_under_test()], &[server_under_test()]),
     #[ignore = "soak"]
-    oxkeeper_java38_led_by_oxkeeper_without_observer(&[ours(), Java38, ours()], &[]),
+    oxkeeper_java38_led_by_oxkeeper_without_observer(&[server_under_test(), Java38, server_under_test()], &[]),
     #[ignore = "soak"]
-    oxkeeper_java38_led_by_oxkeeper_with_java39_observer(&[ours(), Java38, ours()], &[Java39]),
+    oxkeeper_java38_led_by_oxkeeper_with_java39_observer(&[server_under_test(), Java38, server_under_test()], &[Java39]),
     #[ignore = "soak"]
-    oxkeeper_java38_led_by_oxkeeper_with_oxkeeper_observer(&[ours(), Java38, ours()], &[ours()]),
+    oxkeeper_java38_led_by_oxkeeper_with_oxkeeper_observer(&[server_under_test(), Java38, server_under_test()], &[server_under_test()]),
     #[ignore = "soak"]
-    oxkeeper_led_by_java38_without_observer(&[ours(), ours(), Java38], &[]),
+    oxkeeper_led_by_java38_without_observer(&[server_under_test(), server_under_test(), Java38], &[]),
     #[ignore = "soak"]
-    oxkeeper_led_by_java38_with_java39_observer(&[ours(), ours(), Java38], &[Java39]),
+    oxkeeper_led_by_java38_with_java39_observer(&[server_under_test(), server_under_test(), Java38], &[Java39]),
     #[ignore = "soak"]
-    oxkeeper_led_by_java38_with_oxkeeper_observer(&[ours(), ours(), Java38], &[ours()]),
+    oxkeeper_led_by_java38_with_oxkeeper_observer(&[server_under_test(), server_under_test(), Java38], &[server_under_test()]),
 });
 
 cases!(kills_in_large_ensembles_lose_no_write, kill_members_under_load, {
-    seven_oxkeeper_voters(&[ours(); 7], &[]),
+    seven_oxkeeper_voters(&[server_under_test(); 7], &[]),
     #[ignore = "soak"]
-    five_oxkeeper_voters(&[ours(); 5], &[Java39]),
+    five_oxkeeper_voters(&[server_under_test(); 5], &[Java39]),
     #[ignore = "soak"]
-    five_voters_of_two_versions_led_by_oxkeeper(&[Java39, ours(), Java39, ours(), ours()], &[]),
+    five_voters_of_two_versions_led_by_oxkeeper(&[Java39, server_under_test(), Java39, server_under_test(), server_under_test()], &[]),
     #[ignore = "soak"]
-    five_voters_of_two_versions_led_by_java39(&[ours(), ours(), Java39, ours(), Java39], &[ours()]),
+    five_voters_of_two_versions_led_by_java39(&[server_under_test(), server_under_test(), Java39, server_under_test(), Java39], &[server_under_test()]),
     #[ignore = "soak"]
-    five_voters_of_three_versions_led_by_oxkeeper(&[Java38, Java39, ours(), Java39, ours()], &[]),
+    five_voters_of_three_versions_led_by_oxkeeper(&[Java38, Java39, server_under_test(), Java39, server_under_test()], &[]),
     #[ignore = "soak"]
     five_voters_of_three_versions_led_by_java38(
-        &[ours(), Java39, Java39, Java38, Java38], &[ours()]
+        &[server_under_test(), Java39, Java39, Java38, Java38], &[server_under_test()]
     ),
     #[ignore = "soak"]
     seven_voters_of_two_versions_led_by_oxkeeper(
-        &[Java39, ours(), Java39, ours(), Java39, ours(), ours()], &[ours()]
+        &[Java39, server_under_test(), Java39, server_under_test(), Java39, server_under_test(), server_under_test()], &[server_under_test()]
     ),
     #[ignore = "soak"]
     seven_voters_of_two_versions_led_by_java39(
-        &[ours(), Java39, ours(), Java39, ours(), ours(), Java39], &[]
+        &[server_under_test(), Java39, server_under_test(), Java39, server_under_test(), server_under_test(), Java39], &[]
     ),
     #[ignore = "soak"]
     seven_voters_of_three_versions_led_by_oxkeeper(
-        &[Java39, Java39, ours(), Java38, Java39, Java38, ours()], &[]
+        &[Java39, Java39, server_under_test(), Java38, Java39, Java38, server_under_test()], &[]
     ),
 });
 
@@ -221,7 +222,7 @@ fn synchronise_after_outage(
     // Allows a DIFF from the log, however long.
     let plan = Plan::new(&voters, &observers).line("snapshotSizeFactor", "1000000");
     let mut ensemble = Ensemble::new(name, &plan);
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let mut writer = SequentialWriter::open(&ensemble, 2, "before");
     writer.write(20);
     ensemble.terminate_after_logging(learner, writer.acknowledged[19].as_bytes());
@@ -234,7 +235,7 @@ fn synchronise_after_outage(
         ensemble.kill(2);
         ensemble.start(2);
         assert_eq!(ensemble.wait_for_leader(), 2);
-        writer = writer.again(&ensemble, 2);
+        writer = writer.reconnect(&ensemble, 2);
         writer.write(200);
     }
     let positions = ensemble.log_positions();
@@ -254,14 +255,14 @@ fn synchronise_after_outage(
     assert_eq!(ensemble.synchronisation(2, learner, &positions), Synchronisation::Diff);
     SequentialWriter::open(&ensemble, learner, "through-learner").write(20);
     assert_present(&ensemble, &writer.acknowledged);
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
     // It can lead with these files, too.
     if !is_observer {
         ensemble.kill(2);
         ensemble.wait_for_leader();
         SequentialWriter::open(&ensemble, learner, "after-leader").write(20);
         assert_present(&ensemble, &writer.acknowledged);
-        ensemble.assert_same_everywhere();
+        ensemble.assert_same_tree_on_all();
     }
 }
 
@@ -278,7 +279,8 @@ fn synchronise_former_leader(
     let expected = if can_truncate { Synchronisation::Trunc } else { Synchronisation::Snap };
     let plan = Plan::new(&[leader_subject, leader_subject, learner_subject], &[]).tick_ms(2000);
     let mut ensemble = Ensemble::new(name, &plan);
-    let Deposed { mut acknowledged, lost } = depose_with_a_tail(&mut ensemble);
+    let DivergedWrites { mut acknowledged, lost } =
+        kill_leader_with_uncommitted_writes(&mut ensemble);
     if new_writes > 0 {
         let mut writer = SequentialWriter::open(&ensemble, 1, "new");
         writer.write(new_writes);
@@ -292,96 +294,96 @@ fn synchronise_former_leader(
     writer.write(20);
     acknowledged.extend(writer.acknowledged);
     assert_present(&ensemble, &acknowledged);
-    let tree = tree_of(ensemble.address(2));
+    let tree = read_tree(ensemble.address(2));
     let resurrected: Vec<&String> = lost.iter().filter(|path| tree.contains_key(*path)).collect();
     assert!(resurrected.is_empty(), "truncated writes exist: {resurrected:?}");
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
     // After a restart as leader, truncated writes stay deleted and later ones exist.
     ensemble.kill(2);
     ensemble.start(2);
     ensemble.kill(1);
     assert_eq!(ensemble.wait_for_leader(), 2, "{}", ensemble.modes());
     assert_present(&ensemble, &acknowledged);
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }
 
 cases!(follower_gets_diff_after_short_outage, synchronise_after_outage, {
-    java39_to_oxkeeper([Java39, ours()], Mode::Follower, Outage::Short),
-    oxkeeper_to_java39([ours(), Java39], Mode::Follower, Outage::Short),
-    oxkeeper_to_oxkeeper([ours(), ours()], Mode::Follower, Outage::Short),
+    java39_to_oxkeeper([Java39, server_under_test()], Mode::Follower, Outage::Short),
+    oxkeeper_to_java39([server_under_test(), Java39], Mode::Follower, Outage::Short),
+    oxkeeper_to_oxkeeper([server_under_test(), server_under_test()], Mode::Follower, Outage::Short),
     #[ignore = "soak"]
-    java38_to_oxkeeper([Java38, ours()], Mode::Follower, Outage::Short),
+    java38_to_oxkeeper([Java38, server_under_test()], Mode::Follower, Outage::Short),
     #[ignore = "soak"]
-    oxkeeper_to_java38([ours(), Java38], Mode::Follower, Outage::Short),
+    oxkeeper_to_java38([server_under_test(), Java38], Mode::Follower, Outage::Short),
 });
 
 cases!(observer_gets_diff_after_short_outage, synchronise_after_outage, {
-    oxkeeper_to_java38([ours(), Java38], Mode::Observer, Outage::Short),
-    oxkeeper_to_oxkeeper([ours(), ours()], Mode::Observer, Outage::Short),
+    oxkeeper_to_java38([server_under_test(), Java38], Mode::Observer, Outage::Short),
+    oxkeeper_to_oxkeeper([server_under_test(), server_under_test()], Mode::Observer, Outage::Short),
     #[ignore = "soak"]
-    java39_to_oxkeeper([Java39, ours()], Mode::Observer, Outage::Short),
+    java39_to_oxkeeper([Java39, server_under_test()], Mode::Observer, Outage::Short),
     #[ignore = "soak"]
-    oxkeeper_to_java39([ours(), Java39], Mode::Observer, Outage::Short),
+    oxkeeper_to_java39([server_under_test(), Java39], Mode::Observer, Outage::Short),
     #[ignore = "soak"]
-    java38_to_oxkeeper([Java38, ours()], Mode::Observer, Outage::Short),
+    java38_to_oxkeeper([Java38, server_under_test()], Mode::Observer, Outage::Short),
 });
 
 cases!(follower_catches_up_across_epochs, synchronise_after_outage, {
-    oxkeeper_to_oxkeeper([ours(), ours()], Mode::Follower, Outage::Long),
+    oxkeeper_to_oxkeeper([server_under_test(), server_under_test()], Mode::Follower, Outage::Long),
     #[ignore = "soak"]
-    java39_to_oxkeeper([Java39, ours()], Mode::Follower, Outage::Long),
+    java39_to_oxkeeper([Java39, server_under_test()], Mode::Follower, Outage::Long),
     #[ignore = "soak"]
-    oxkeeper_to_java39([ours(), Java39], Mode::Follower, Outage::Long),
+    oxkeeper_to_java39([server_under_test(), Java39], Mode::Follower, Outage::Long),
     #[ignore = "soak"]
-    java38_to_oxkeeper([Java38, ours()], Mode::Follower, Outage::Long),
+    java38_to_oxkeeper([Java38, server_under_test()], Mode::Follower, Outage::Long),
     #[ignore = "soak"]
-    oxkeeper_to_java38([ours(), Java38], Mode::Follower, Outage::Long),
+    oxkeeper_to_java38([server_under_test(), Java38], Mode::Follower, Outage::Long),
 });
 
 cases!(empty_follower_gets_snap, synchronise_after_outage, {
-    oxkeeper_to_oxkeeper([ours(), ours()], Mode::Follower, Outage::DataLoss),
+    oxkeeper_to_oxkeeper([server_under_test(), server_under_test()], Mode::Follower, Outage::DataLoss),
     #[ignore = "soak"]
-    java39_to_oxkeeper([Java39, ours()], Mode::Follower, Outage::DataLoss),
+    java39_to_oxkeeper([Java39, server_under_test()], Mode::Follower, Outage::DataLoss),
     #[ignore = "soak"]
-    oxkeeper_to_java39([ours(), Java39], Mode::Follower, Outage::DataLoss),
+    oxkeeper_to_java39([server_under_test(), Java39], Mode::Follower, Outage::DataLoss),
     #[ignore = "soak"]
-    java38_to_oxkeeper([Java38, ours()], Mode::Follower, Outage::DataLoss),
+    java38_to_oxkeeper([Java38, server_under_test()], Mode::Follower, Outage::DataLoss),
     #[ignore = "soak"]
-    oxkeeper_to_java38([ours(), Java38], Mode::Follower, Outage::DataLoss),
+    oxkeeper_to_java38([server_under_test(), Java38], Mode::Follower, Outage::DataLoss),
 });
 
 cases!(empty_observer_gets_snap, synchronise_after_outage, {
-    java38_to_oxkeeper([Java38, ours()], Mode::Observer, Outage::DataLoss),
-    oxkeeper_to_oxkeeper([ours(), ours()], Mode::Observer, Outage::DataLoss),
+    java38_to_oxkeeper([Java38, server_under_test()], Mode::Observer, Outage::DataLoss),
+    oxkeeper_to_oxkeeper([server_under_test(), server_under_test()], Mode::Observer, Outage::DataLoss),
     #[ignore = "soak"]
-    java39_to_oxkeeper([Java39, ours()], Mode::Observer, Outage::DataLoss),
+    java39_to_oxkeeper([Java39, server_under_test()], Mode::Observer, Outage::DataLoss),
     #[ignore = "soak"]
-    oxkeeper_to_java39([ours(), Java39], Mode::Observer, Outage::DataLoss),
+    oxkeeper_to_java39([server_under_test(), Java39], Mode::Observer, Outage::DataLoss),
     #[ignore = "soak"]
-    oxkeeper_to_java38([ours(), Java38], Mode::Observer, Outage::DataLoss),
+    oxkeeper_to_java38([server_under_test(), Java38], Mode::Observer, Outage::DataLoss),
 });
 
 cases!(former_leader_gets_trunc, synchronise_former_leader, {
-    oxkeeper_to_oxkeeper([ours(), ours()], 0),
+    oxkeeper_to_oxkeeper([server_under_test(), server_under_test()], 0),
     #[ignore = "soak"]
-    java39_to_oxkeeper([Java39, ours()], 0),
+    java39_to_oxkeeper([Java39, server_under_test()], 0),
     #[ignore = "soak"]
-    oxkeeper_to_java39([ours(), Java39], 0),
+    oxkeeper_to_java39([server_under_test(), Java39], 0),
     #[ignore = "soak"]
-    java38_to_oxkeeper([Java38, ours()], 0),
+    java38_to_oxkeeper([Java38, server_under_test()], 0),
     #[ignore = "soak"]
-    oxkeeper_to_java38([ours(), Java38], 0),
+    oxkeeper_to_java38([server_under_test(), Java38], 0),
 });
 
 cases!(former_leader_rejoins_after_new_writes, synchronise_former_leader, {
-    oxkeeper_to_java38([ours(), Java38], 20),
-    oxkeeper_to_oxkeeper([ours(), ours()], 20),
+    oxkeeper_to_java38([server_under_test(), Java38], 20),
+    oxkeeper_to_oxkeeper([server_under_test(), server_under_test()], 20),
     #[ignore = "soak"]
-    java39_to_oxkeeper([Java39, ours()], 20),
+    java39_to_oxkeeper([Java39, server_under_test()], 20),
     #[ignore = "soak"]
-    oxkeeper_to_java39([ours(), Java39], 20),
+    oxkeeper_to_java39([server_under_test(), Java39], 20),
     #[ignore = "soak"]
-    java38_to_oxkeeper([Java38, ours()], 20),
+    java38_to_oxkeeper([Java38, server_under_test()], 20),
 });
 
 /// Returns the digests that a server lists, by zxid.
@@ -396,10 +398,11 @@ fn digests(ensemble: &Ensemble, index: usize) -> Vec<String> {
 /// The shadow of `docs/start/migrate.md`: an observer that the members' configuration does not list
 /// follows them and compares digests.
 fn run_shadow_observer(name: &str, java: Subject) {
-    let plan = Plan { observers_are_shadows: true, ..Plan::new(&[java; 3], &[ours()]) };
+    let plan =
+        Plan { observers_are_shadows: true, ..Plan::new(&[java; 3], &[server_under_test()]) };
     let mut ensemble = Ensemble::new(name, &plan);
-    ensemble.start_led_by(2);
-    let load = RecordedLoad::begin(&ensemble.addresses()[..3], &Shape::default());
+    ensemble.start_with_leader(2);
+    let load = RecordedLoad::begin(&ensemble.addresses()[..3], &LoadOptions::default());
     load.wait_for(300, "the members serve");
     let positions = ensemble.log_positions();
     ensemble.start(3);
@@ -421,13 +424,13 @@ fn run_shadow_observer(name: &str, java: Subject) {
     let mut writer = SequentialWriter::open(&ensemble, 3, "through-shadow");
     writer.write(150);
     assert_consistent(&ensemble, load);
-    let mismatches = ensemble.monitor(3).get("digest_mismatches_count").cloned();
+    let mismatches = ensemble.mntr(3).get("digest_mismatches_count").cloned();
     assert_eq!(mismatches.as_deref(), Some("0"), "the shadow compares digests");
     let leader = digests(&ensemble, ensemble.wait_for_leader());
     let shadow = digests(&ensemble, 3);
     let shared = shadow.iter().filter(|line| leader.contains(line)).count();
     assert!(shared > 0, "digests at common zxids: {leader:?} and {shadow:?}");
-    let counts = |index: usize| ensemble.monitor(index).get("znode_count").cloned();
+    let counts = |index: usize| ensemble.mntr(index).get("znode_count").cloned();
     assert_eq!(counts(3), counts(0));
 }
 

@@ -9,15 +9,17 @@ use std::process::Command;
 use std::sync::LazyLock;
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::chronicle::missing_on;
 use oxkeeper_compat_tests::client::{Client, Reply};
-use oxkeeper_compat_tests::connection::{Connect, Connection, ReceiveError};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, POLL, Plan, Site, Synchronisation, ours};
+use oxkeeper_compat_tests::connection::{ConnectRequest, Connection, ReceiveError};
+use oxkeeper_compat_tests::consistency::{SyncGuarantee, find_violations};
+use oxkeeper_compat_tests::ensemble::{
+    Ensemble, MemberHosts, Mode, POLL, Plan, Synchronisation, server_under_test,
+};
+use oxkeeper_compat_tests::recorded_load::lost_writes_on_server;
 use oxkeeper_compat_tests::subject::Subject::Java39;
 use oxkeeper_compat_tests::subject::{
     Subject, TemporaryDirectory, four_letter, free_port, workspace,
 };
-use oxkeeper_compat_tests::verdict::{Syncs, find_violations};
 use oxkeeper_compat_tests::wire::{acl, op, open, request};
 use oxkeeper_compat_tests::writer::{
     SequentialWriter, assert_consistent, assert_consistent_among, assert_present,
@@ -61,7 +63,7 @@ fn probe_non_serving_leader(ensemble: &Ensemble, leader: usize) -> Vec<String> {
         transcript.push(format!("{command}: {response}"));
     }
     let connected = Connection::open(ensemble.address(leader)).map(|mut connection| {
-        connection.send(&Connect::default().frame());
+        connection.send(&ConnectRequest::default().frame());
         connection.receive(TIMEOUT).map(|_| "a session")
     });
     transcript.push(match connected {
@@ -126,13 +128,13 @@ fn run_with_non_serving_leader(name: &str, voters: [Subject; 3]) {
 }
 
 cases!(leader_refuses_clients_if_leader_serves_is_off, run_with_non_serving_leader, {
-    java39_led_by_oxkeeper([Java39, Java39, ours()]),
+    java39_led_by_oxkeeper([Java39, Java39, server_under_test()]),
     #[ignore = "soak"]
-    all_oxkeeper([ours(); 3]),
+    all_oxkeeper([server_under_test(); 3]),
     #[ignore = "soak"]
-    oxkeeper_java39_led_by_java39([ours(), Java39, Java39]),
+    oxkeeper_java39_led_by_java39([server_under_test(), Java39, Java39]),
     #[ignore = "soak"]
-    java39_oxkeeper_led_by_oxkeeper([Java39, ours(), ours()]),
+    java39_oxkeeper_led_by_oxkeeper([Java39, server_under_test(), server_under_test()]),
 });
 
 // --- The oracle ---
@@ -145,7 +147,7 @@ fn run_with_oracle(name: &str, voters: [Subject; 2]) {
     let mut plan = Plan::new(&voters, &[]);
     for index in 0..2 {
         set_oracle(index, "0");
-        plan = plan.own_line(index, "oraclePath", &file(index).display().to_string());
+        plan = plan.member_line(index, "oraclePath", &file(index).display().to_string());
     }
     let mut ensemble = Ensemble::new(name, &plan);
     ensemble.start_all();
@@ -187,22 +189,22 @@ fn run_with_oracle(name: &str, voters: [Subject; 2]) {
         .flat_map(|writer| writer.acknowledged)
         .collect::<Vec<_>>();
     assert_present(&ensemble, &written);
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }
 
 cases!(one_of_two_members_serves_with_the_oracle, run_with_oracle, {
-    java39_led_by_oxkeeper([Java39, ours()]),
+    java39_led_by_oxkeeper([Java39, server_under_test()]),
     #[ignore = "soak"]
-    all_oxkeeper([ours(); 2]),
+    all_oxkeeper([server_under_test(); 2]),
     #[ignore = "soak"]
-    oxkeeper_led_by_java39([ours(), Java39]),
+    oxkeeper_led_by_java39([server_under_test(), Java39]),
 });
 
 // --- Observer masters ---
 
 /// Returns the observer master of an observer.
 fn master(ensemble: &Ensemble, observer: usize) -> Option<usize> {
-    let id: usize = ensemble.monitor(observer).get("observer_master_id")?.parse().ok()?;
+    let id: usize = ensemble.mntr(observer).get("observer_master_id")?.parse().ok()?;
     id.checked_sub(1)
 }
 
@@ -216,7 +218,7 @@ fn wait_for_observer_master(ensemble: &Ensemble, observer: usize) -> usize {
     });
     POLL.for_some("the observer in its report", || {
         let report = admin_json(ensemble, follower, "observers");
-        let count: u64 = ensemble.monitor(follower).get("synced_observers")?.parse().ok()?;
+        let count: u64 = ensemble.mntr(follower).get("synced_observers")?.parse().ok()?;
         let is_listed =
             report["observers"].as_array()?.iter().any(|one| one["sid"] == observer + 1);
         (is_listed && report["synced_observers"] == count).then_some(())
@@ -227,12 +229,12 @@ fn wait_for_observer_master(ensemble: &Ensemble, observer: usize) -> usize {
 fn run_with_observer_masters(name: &str, voters: [Subject; 3], observers: &[Subject]) {
     let plan = Plan::new(&voters, observers).with_admin().line("observerMasterPort", "2191");
     let mut ensemble = Ensemble::new(name, &plan);
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let observers: Vec<usize> = (3..ensemble.members.len()).collect();
     let masters: Vec<usize> =
         observers.iter().map(|observer| wait_for_observer_master(&ensemble, *observer)).collect();
     assert_eq!(
-        ensemble.monitor(2).get("synced_observers").map(String::as_str),
+        ensemble.mntr(2).get("synced_observers").map(String::as_str),
         Some("0"),
         "no observer follows the leader"
     );
@@ -275,15 +277,15 @@ fn run_with_observer_masters(name: &str, voters: [Subject; 3], observers: &[Subj
 }
 
 cases!(observers_follow_observer_masters, run_with_observer_masters, {
-    java39_voters([Java39; 3], &[ours()]),
+    java39_voters([Java39; 3], &[server_under_test()]),
     #[ignore = "soak"]
-    oxkeeper_led_by_java39([ours(), ours(), Java39], &[Java39, ours()]),
+    oxkeeper_led_by_java39([server_under_test(), server_under_test(), Java39], &[Java39, server_under_test()]),
     #[ignore = "soak"]
-    java39_led_by_oxkeeper([Java39, Java39, ours()], &[ours(), Java39]),
+    java39_led_by_oxkeeper([Java39, Java39, server_under_test()], &[server_under_test(), Java39]),
     #[ignore = "soak"]
-    oxkeeper_voters([ours(); 3], &[ours(), Java39]),
+    oxkeeper_voters([server_under_test(); 3], &[server_under_test(), Java39]),
     #[ignore = "soak"]
-    oxkeeper_java39_led_by_oxkeeper([ours(), Java39, ours()], &[ours(), Java39]),
+    oxkeeper_java39_led_by_oxkeeper([server_under_test(), Java39, server_under_test()], &[server_under_test(), Java39]),
 });
 
 // --- Reports about observers ---
@@ -342,12 +344,12 @@ fn compare_observer_reports(name: &str, has_observer_masters: bool) {
             plan = plan.line("observerMasterPort", "2191");
         }
         let mut ensemble = Ensemble::new(name, &plan);
-        ensemble.start_led_by(2);
+        ensemble.start_with_leader(2);
         let upstream =
             if has_observer_masters { wait_for_observer_master(&ensemble, 3) } else { 2 };
         observer_report(&ensemble, upstream, 3)
     };
-    assert_eq!(report(ours()), report(Java39));
+    assert_eq!(report(server_under_test()), report(Java39));
 }
 
 cases!(observers_command_matches_zookeeper, compare_observer_reports, {
@@ -365,10 +367,10 @@ fn synchronise_with_option(
     missed_writes: usize,
     expected: Synchronisation,
 ) {
-    let learner = if leader == ours() { Java39 } else { ours() };
+    let learner = if leader == server_under_test() { Java39 } else { server_under_test() };
     let plan = Plan::new(&[learner, leader, leader], &[]).line(key, value).line("forceSync", "no");
     let mut ensemble = Ensemble::new(name, &plan);
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let mut writer = SequentialWriter::open(&ensemble, 2, "present");
     writer.write(20);
     ensemble.terminate_after_logging(0, writer.acknowledged[19].as_bytes());
@@ -377,22 +379,22 @@ fn synchronise_with_option(
     ensemble.start(0);
     assert_eq!(ensemble.synchronisation(2, 0, &positions), expected, "{name}");
     assert_present(&ensemble, &writer.acknowledged);
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }
 
 cases!(options_select_diff_or_snap, synchronise_with_option, {
     negative_size_factor_on_oxkeeper(
-        ours(), ("snapshotSizeFactor", "-1"), 700, Synchronisation::Snap
+        server_under_test(), ("snapshotSizeFactor", "-1"), 700, Synchronisation::Snap
     ),
     #[ignore = "soak"]
     forced_snapshot_on_java39(Java39, ("forceSnapshotSync", "true"), 20, Synchronisation::Snap),
     #[ignore = "soak"]
-    forced_snapshot_on_oxkeeper(ours(), ("forceSnapshotSync", "true"), 20, Synchronisation::Snap),
+    forced_snapshot_on_oxkeeper(server_under_test(), ("forceSnapshotSync", "true"), 20, Synchronisation::Snap),
     #[ignore = "soak"]
     unforced_snapshot_on_java39(Java39, ("forceSnapshotSync", "false"), 20, Synchronisation::Diff),
     #[ignore = "soak"]
     unforced_snapshot_on_oxkeeper(
-        ours(), ("forceSnapshotSync", "false"), 20, Synchronisation::Diff
+        server_under_test(), ("forceSnapshotSync", "false"), 20, Synchronisation::Diff
     ),
     #[ignore = "soak"]
     negative_size_factor_on_java39(
@@ -404,7 +406,7 @@ cases!(options_select_diff_or_snap, synchronise_with_option, {
     ),
     #[ignore = "soak"]
     large_size_factor_on_oxkeeper(
-        ours(), ("snapshotSizeFactor", "1000000"), 700, Synchronisation::Diff
+        server_under_test(), ("snapshotSizeFactor", "1000000"), 700, Synchronisation::Diff
     ),
 });
 
@@ -415,7 +417,7 @@ fn run_with_unreachable_addresses(name: &str, voters: [Subject; 3]) {
     // Java ignores this option in zoo.cfg when it parses the server lines, so it is a property.
     plan.options = plan.options.property("zookeeper.multiAddress.enabled", "true");
     let mut ensemble = Ensemble::new(name, &plan);
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let load = crate::start_load(&ensemble);
     load.wait_for(200, "all members serve");
     ensemble.kill(2);
@@ -426,11 +428,11 @@ fn run_with_unreachable_addresses(name: &str, voters: [Subject; 3]) {
 }
 
 cases!(multi_address_skips_an_unreachable_address, run_with_unreachable_addresses, {
-    java39_oxkeeper_led_by_java39([Java39, ours(), Java39]),
+    java39_oxkeeper_led_by_java39([Java39, server_under_test(), Java39]),
     #[ignore = "soak"]
-    all_oxkeeper([ours(); 3]),
+    all_oxkeeper([server_under_test(); 3]),
     #[ignore = "soak"]
-    oxkeeper_java39_led_by_oxkeeper([ours(), Java39, ours()]),
+    oxkeeper_java39_led_by_oxkeeper([server_under_test(), Java39, server_under_test()]),
 });
 
 /// Occupies a port so that it neither accepts nor refuses connections: its queue is full until the
@@ -448,11 +450,11 @@ fn unresponsive_port(host: Ipv4Addr, port: u16) -> (socket2::Socket, TcpStream) 
 
 /// The leader's first addresses do not answer at all, which takes longer to detect than a refusal.
 fn run_with_unresponsive_address(name: &str, voters: [Subject; 2]) {
-    let site = Site::loopback(2);
+    let site = MemberHosts::loopback(2);
     let host = site.hosts[1];
     let _unresponsive = [2889, 3889].map(|port| unresponsive_port(host, port));
     let lines = format!("{host}:2889:3889|{host}:2888:3888;{host}:2181");
-    let mut plan = Plan::new(&voters, &[]).own_line(0, "server.2", &lines);
+    let mut plan = Plan::new(&voters, &[]).member_line(0, "server.2", &lines);
     plan.options = plan.options.property("zookeeper.multiAddress.enabled", "true");
     if voters[0] != Subject::Oxkeeper {
         // Java's learner waits for all addresses, by default for initLimit: just as long as its
@@ -470,8 +472,8 @@ fn run_with_unresponsive_address(name: &str, voters: [Subject; 2]) {
 
 cases!(multi_address_skips_an_unresponsive_address, run_with_unresponsive_address, {
     all_java39([Java39; 2]),
-    all_oxkeeper([ours(); 2]),
-    oxkeeper_led_by_java39([ours(), Java39]),
+    all_oxkeeper([server_under_test(); 2]),
+    oxkeeper_led_by_java39([server_under_test(), Java39]),
 });
 
 /// A member returns with another address, as in Kubernetes. The name server is slow and the old
@@ -482,8 +484,8 @@ fn a_changed_member_address_is_resolved_despite_slow_dns() {
     let directory = TemporaryDirectory::new();
     let library = compile_library(&directory.path, "late_names");
     let names = directory.path.join("names");
-    let site = Site::loopback(3);
-    let old_host = Site::loopback(1).hosts[0];
+    let site = MemberHosts::loopback(3);
+    let old_host = MemberHosts::loopback(1).hosts[0];
     let _unresponsive = [2888, 3888].map(|port| unresponsive_port(old_host, port));
     fs::write(&names, format!("moved.test {old_host}\n")).expect("writable");
 
@@ -491,7 +493,8 @@ fn a_changed_member_address_is_resolved_despite_slow_dns() {
     // Longer than the test may take.
     let mut plan = Plan { init_limit: 2000, ..Plan::new(&[Subject::Oxkeeper; 3], &[]) };
     for index in 0..3 {
-        plan = plan.own_line(index, "server.3", &format!("moved.test:2888:3888;{new_host}:2181"));
+        plan =
+            plan.member_line(index, "server.3", &format!("moved.test:2888:3888;{new_host}:2181"));
     }
     let text = |path: &Path| path.display().to_string();
     plan.options.environment =
@@ -506,7 +509,7 @@ fn a_changed_member_address_is_resolved_despite_slow_dns() {
     ensemble.kill(1);
     assert_eq!(ensemble.wait_for_leader_among(&[0, 2]), 2, "the higher number wins");
     ensemble.start(1);
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }
 
 // --- initLimit ---
@@ -521,7 +524,7 @@ fn a_synchronisation_that_makes_progress_may_exceed_init_limit() {
     plan.options.environment =
         vec![("LD_PRELOAD".to_owned(), compile_library(&directory.path, "slow_load"))];
     let mut ensemble = Ensemble::new("slow load", &plan);
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     ensemble.kill(0);
     let mut client = Client::connect(ensemble.address(2));
     for number in 0..44 {
@@ -540,7 +543,7 @@ fn a_synchronisation_that_makes_progress_may_exceed_init_limit() {
             assert!(!log.contains(text), "{log}");
         }
     }
-    ensemble.assert_same_among(&[0, 1]);
+    ensemble.assert_same_tree_on(&[0, 1]);
 }
 
 // --- The end of an epoch ---
@@ -559,7 +562,7 @@ fn roll_over(name: &str, voters: &[Subject]) {
     for (index, _) in
         voters.iter().enumerate().filter(|(_, subject)| **subject == Subject::Oxkeeper)
     {
-        plan = plan.own_line(
+        plan = plan.member_line(
             index,
             "testingonly.initialZxid",
             &(u32::MAX - ZXIDS_PER_EPOCH).to_string(),
@@ -567,7 +570,7 @@ fn roll_over(name: &str, voters: &[Subject]) {
     }
     let mut ensemble = Ensemble::new(name, &plan);
     let last = voters.len() - 1;
-    ensemble.start_led_by(last);
+    ensemble.start_with_leader(last);
     let load = crate::start_load(&ensemble);
     let wait_for_epochs = |ensemble: &Ensemble, more: i64, why: &str| {
         let first = POLL.for_some("an epoch", || epoch(ensemble, last));
@@ -588,24 +591,25 @@ fn roll_over(name: &str, voters: &[Subject]) {
     // The sessions of the checks use zxids too, and a rollover could disconnect them.
     ensemble.wait_for("the first half of an epoch", || {
         let mut client = Client::try_connect(ensemble.address(last))?;
-        let reply = client.try_call(&request::bare(op::CLOSE_SESSION)).ok()?;
+        let reply = client.try_call(&request::without_body(op::CLOSE_SESSION)).ok()?;
         ((reply.zxid as u32) < u32::MAX - ZXIDS_PER_EPOCH / 2).then_some(())
     });
-    let syncs = if voters.contains(&Java39) { Syncs::AsJava } else { Syncs::Linearizable };
+    let syncs =
+        if voters.contains(&Java39) { SyncGuarantee::AsJava } else { SyncGuarantee::Linearizable };
     let mut violations = find_violations(&history, syncs);
     for address in ensemble.addresses() {
-        violations.extend(missing_on(address, &history));
+        violations.extend(lost_writes_on_server(address, &history));
     }
     assert!(violations.is_empty(), "{}", violations.join("\n"));
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }
 
 cases!(zxid_rollover_under_load_loses_no_write, roll_over, {
-    five_oxkeeper_voters(&[ours(); 5]),
+    five_oxkeeper_voters(&[server_under_test(); 5]),
     #[ignore = "soak"]
-    five_voters_of_two_versions_led_by_oxkeeper(&[Java39, ours(), Java39, ours(), ours()]),
+    five_voters_of_two_versions_led_by_oxkeeper(&[Java39, server_under_test(), Java39, server_under_test(), server_under_test()]),
     #[ignore = "soak"]
-    seven_oxkeeper_voters(&[ours(); 7]),
+    seven_oxkeeper_voters(&[server_under_test(); 7]),
 });
 
 // --- Ports ---
@@ -614,9 +618,9 @@ cases!(zxid_rollover_under_load_loses_no_write, roll_over, {
 #[test]
 fn an_occupied_election_port_is_retried_as_configured() {
     let attempts = |subject: Subject, error_message: &str| {
-        let site = Site::loopback(2);
+        let site = MemberHosts::loopback(2);
         let occupier = TcpListener::bind((site.hosts[0], 3888)).expect("the address is unused");
-        let plan = Plan::new(&[subject; 2], &[]).own_line(0, "electionPortBindRetry", "2");
+        let plan = Plan::new(&[subject; 2], &[]).member_line(0, "electionPortBindRetry", "2");
         let mut ensemble = Ensemble::at(&format!("taken port {subject}"), &plan, site);
         ensemble.spawn(0);
         let status = ensemble.members[0].server.wait_for_exit();
@@ -639,7 +643,8 @@ fn an_occupied_election_port_is_retried_as_configured() {
     };
     // Runs both at the same time, since they mostly wait.
     std::thread::scope(|scope| {
-        let own = scope.spawn(|| attempts(ours(), "Cannot listen on the election address"));
+        let own =
+            scope.spawn(|| attempts(server_under_test(), "Cannot listen on the election address"));
         let expected = attempts(Java39, "Exception while listening to address");
         assert_eq!(expected, (Some(14), 2));
         assert_eq!(own.join().expect("our server behaves as Java's"), expected);
@@ -649,9 +654,9 @@ fn an_occupied_election_port_is_retried_as_configured() {
 /// A member that listens on all addresses is reachable at an address outside its configuration;
 /// another one is not.
 fn check_listening_addresses(name: &str, voters: [Subject; 2]) {
-    let site = Site::loopback(2);
+    let site = MemberHosts::loopback(2);
     let ports: [[u16; 2]; 2] = std::array::from_fn(|_| std::array::from_fn(|_| free_port()));
-    let mut plan = Plan::new(&voters, &[]).own_line(1, "quorumListenOnAllIPs", "true");
+    let mut plan = Plan::new(&voters, &[]).member_line(1, "quorumListenOnAllIPs", "true");
     for (index, [quorum, election]) in ports.iter().enumerate() {
         let host = site.hosts[index];
         plan = plan.line(
@@ -669,14 +674,14 @@ fn check_listening_addresses(name: &str, voters: [Subject; 2]) {
 }
 
 cases!(quorum_listen_on_all_ips_binds_the_wildcard, check_listening_addresses, {
-    java39_led_by_oxkeeper([Java39, ours()]),
-    oxkeeper_led_by_java39([ours(), Java39]),
+    java39_led_by_oxkeeper([Java39, server_under_test()]),
+    oxkeeper_led_by_java39([server_under_test(), Java39]),
 });
 
 /// A follower stops trying to reach a leader after the configured number of ticks, long before
 /// initLimit. A waiting leader gives up when that follower starts another election.
 fn run_with_unresponsive_quorum_port(name: &str, subject: Subject) {
-    let site = Site::loopback(2);
+    let site = MemberHosts::loopback(2);
     // Connections are not accepted, since the queue's only place is taken.
     let _unresponsive = unresponsive_port(site.hosts[1], 2889);
     let mut plan = Plan::new(&[subject; 2], &[])
@@ -684,7 +689,7 @@ fn run_with_unresponsive_quorum_port(name: &str, subject: Subject) {
         .line("leader.maxTimeToWaitForEpoch", "1");
     plan.init_limit = 1200;
     let wrong_port_line = format!("{0}:2889:3888;{0}:2181", site.hosts[1]);
-    let mut ensemble = Ensemble::at(name, &plan.own_line(0, "server.2", &wrong_port_line), site);
+    let mut ensemble = Ensemble::at(name, &plan.member_line(0, "server.2", &wrong_port_line), site);
     for index in [0, 1] {
         ensemble.spawn(index);
     }
@@ -702,7 +707,7 @@ fn run_with_unresponsive_quorum_port(name: &str, subject: Subject) {
 
 cases!(connect_and_epoch_timeouts_restart_the_election, run_with_unresponsive_quorum_port, {
     java39(Java39),
-    oxkeeper(ours()),
+    oxkeeper(server_under_test()),
 });
 
 // --- The last packets of a link ---
@@ -795,7 +800,7 @@ fn check_message_tracker(name: &str, subject: Subject) {
 
 cases!(message_tracker_logs_the_last_packets_of_a_link, check_message_tracker, {
     java39(Java39),
-    oxkeeper(ours()),
+    oxkeeper(server_under_test()),
 });
 
 // --- Early ACL checks ---
@@ -832,7 +837,7 @@ fn send_forbidden_writes(ensemble: &Ensemble, index: usize) -> Vec<String> {
 fn compare_eager_acl_checks(name: &str, voters: [Subject; 3]) {
     let plan = Plan::new(&voters, &[]).line("enableEagerACLCheck", "true");
     let mut ensemble = Ensemble::new(name, &plan);
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let transcript: Vec<Vec<String>> =
         (0..3).map(|index| send_forbidden_writes(&ensemble, index)).collect();
     let is_java = |index: &usize| voters[*index] == Java39;
@@ -842,11 +847,11 @@ fn compare_eager_acl_checks(name: &str, voters: [Subject; 3]) {
     }
     assert!(expected.iter().any(|line| line.ends_with("no zxid")), "{expected:?}");
     assert!(transcript.iter().all(|member| member == expected), "{name}: {transcript:#?}");
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }
 
 cases!(eager_acl_check_matches_zookeeper, compare_eager_acl_checks, {
-    java39_oxkeeper_led_by_java39([Java39, ours(), Java39]),
+    java39_oxkeeper_led_by_java39([Java39, server_under_test(), Java39]),
     #[ignore = "soak"]
-    oxkeeper_java39_led_by_oxkeeper([ours(), Java39, ours()]),
+    oxkeeper_java39_led_by_oxkeeper([server_under_test(), Java39, server_under_test()]),
 });

@@ -7,12 +7,12 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::connection::{Connect, Connection};
-use oxkeeper_compat_tests::conversation::{Conversation, differences};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan, ours};
-use oxkeeper_compat_tests::four_letter::{Shape, WORDS, bytes, normalized};
+use oxkeeper_compat_tests::connection::{ConnectRequest, Connection};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan, server_under_test};
+use oxkeeper_compat_tests::four_letter::{COMMANDS, ComparisonMode, bytes, normalized};
 use oxkeeper_compat_tests::http;
-use oxkeeper_compat_tests::mask::{Names, session_password};
+use oxkeeper_compat_tests::mask::{Masks, session_password};
+use oxkeeper_compat_tests::script_runner::{ScriptRunner, differences};
 use oxkeeper_compat_tests::subject::Subject::Java39;
 use oxkeeper_compat_tests::subject::{
     Subject, class_path, four_letter, free_port, target_directory, workspace,
@@ -44,25 +44,25 @@ fn start(name: &str, members: Members, local_sessions: bool) -> (Ensemble, u16) 
         isolated.options.lines.push((format!("admin.{key}"), value.to_owned()));
     }
     isolated.write_configuration();
-    ensemble.start_led_by(LEADER);
+    ensemble.start_with_leader(LEADER);
     (ensemble, port)
 }
 
 /// Creates the nodes that the member then serves, and a session known to the ensemble if sessions
 /// are global.
 fn create_initial_data(ensemble: &mut Ensemble, local_sessions: bool) -> Option<(i64, Vec<u8>)> {
-    let mut client = Conversation::begin(ensemble.address(ISOLATED));
+    let mut client = ScriptRunner::begin(ensemble.address(ISOLATED));
     client.connect("known");
-    client.ask("known", &request::create("/a", "data"));
-    client.ask("known", &request::create("/a/b", ""));
+    client.call("known", &request::create("/a", "data"));
+    client.call("known", &request::create("/a/b", ""));
     if !local_sessions {
-        client.ask("known", &request::create_flags("/a/e", 1));
+        client.call("known", &request::create_flags("/a/e", 1));
     }
-    client.ask(
+    client.call(
         "known",
         &request::create_acl("/a/mine", &[acl(31, "digest", "u:I5EQs3Ox9sBVZrFIAFxQaAJfXuQ=")]),
     );
-    client.ask("known", &request::path(op::SYNC, "/"));
+    client.call("known", &request::path(op::SYNC, "/"));
     let line = client.connections.get("known").expect("a session");
     Some((line.session, line.password.clone())).filter(|_| !local_sessions)
 }
@@ -75,8 +75,8 @@ fn isolate(ensemble: &mut Ensemble) {
     ensemble.wait_until("a read-only server", || ensemble.mode(ISOLATED) == Some(Mode::ReadOnly));
 }
 
-fn read_only_connect() -> Connect {
-    Connect { read_only: Some(1), ..Connect::default() }
+fn read_only_connect() -> ConnectRequest {
+    ConnectRequest { read_only: Some(1), ..ConnectRequest::default() }
 }
 
 fn write_requests() -> Vec<Request> {
@@ -115,7 +115,7 @@ fn read_requests() -> Vec<Request> {
         request::path(op::ACL, "/a"),
         request::path(op::EPHEMERALS, "/"),
         request::path(op::ALL_CHILDREN_NUMBER, "/"),
-        request::bare(op::WHO_AM_I),
+        request::without_body(op::WHO_AM_I),
         request::add_watch("/a", 1),
         request::set_watches(0, &[&["/a"], &[], &["/a"]]),
         request::watches(op::CHECK_WATCHES, "/a", 2),
@@ -129,27 +129,36 @@ fn read_requests() -> Vec<Request> {
 
 /// Tries to connect in different ways and with different sessions.
 fn connect_variants(
-    client: &mut Conversation,
+    client: &mut ScriptRunner,
     global_session: Option<&(i64, Vec<u8>)>,
     local_sessions: bool,
 ) {
     for read_only in [None, Some(0)] {
         client.note(format!("read-only byte {read_only:?}"));
-        client.connect_with("stranger", &Connect { read_only, ..Connect::default() });
+        client.connect_with("stranger", &ConnectRequest { read_only, ..ConnectRequest::default() });
     }
     client.note("a reader with a later zxid");
-    client.connect_with("ahead", &Connect { last_zxid_seen: i64::MAX, ..read_only_connect() });
+    client
+        .connect_with("ahead", &ConnectRequest { last_zxid_seen: i64::MAX, ..read_only_connect() });
     if let Some((session, password)) = global_session {
         client.names.name_session(*session, "known");
         client.note("a session of the ensemble");
         client.connect_with(
             "known",
-            &Connect { session: *session, password: Some(password.clone()), ..read_only_connect() },
+            &ConnectRequest {
+                session: *session,
+                password: Some(password.clone()),
+                ..read_only_connect()
+            },
         );
         client.note("a session of the ensemble, wrong password");
         client.connect_with(
             "known",
-            &Connect { session: *session, password: Some(vec![7; 16]), ..read_only_connect() },
+            &ConnectRequest {
+                session: *session,
+                password: Some(vec![7; 16]),
+                ..read_only_connect()
+            },
         );
     }
     client.note("an unknown session");
@@ -157,18 +166,18 @@ fn connect_variants(
     client.names.name_session(session, "unknown");
     client.connect_with(
         "unknown",
-        &Connect { session, password: Some(vec![7; 16]), ..read_only_connect() },
+        &ConnectRequest { session, password: Some(vec![7; 16]), ..read_only_connect() },
     );
     client.connect_with(
         "unknown",
-        &Connect {
+        &ConnectRequest {
             session,
             password: Some(session_password(session).to_vec()),
             ..read_only_connect()
         },
     );
     if client.connections.contains_key("unknown") {
-        client.ask("unknown", &request::read(op::EXISTS, "/a", false));
+        client.call("unknown", &request::read(op::EXISTS, "/a", false));
     }
     if local_sessions {
         client.note("a new session, and its resumption");
@@ -178,20 +187,20 @@ fn connect_variants(
         let password = Some(line.password.clone());
         client.connect_with(
             "again",
-            &Connect { session, password, timeout_ms: 5000, ..read_only_connect() },
+            &ConnectRequest { session, password, timeout_ms: 5000, ..read_only_connect() },
         );
         client.expect_close("new");
         client.drain("again");
-        client.ask("again", &request::bare(op::CLOSE_SESSION));
+        client.call("again", &request::without_body(op::CLOSE_SESSION));
         client.expect_close("again");
         client.note("a silent session expires");
-        client.connect_with("silent", &Connect { timeout_ms: 1000, ..read_only_connect() });
+        client.connect_with("silent", &ConnectRequest { timeout_ms: 1000, ..read_only_connect() });
         client.expect_close("silent");
     }
 }
 
 /// Comes last, since Java keeps the connection, which other replies would show.
-fn refused_session(client: &mut Conversation) {
+fn refused_session(client: &mut ScriptRunner) {
     client.note("a new session");
     let mut connection = Connection::open(client.address).expect("a server");
     connection.send(&read_only_connect().frame());
@@ -205,9 +214,9 @@ fn refused_session(client: &mut Conversation) {
 
 /// Opens a session. Without local sessions, the member accepts only clients with an unknown
 /// session.
-fn open_session(client: &mut Conversation, name: &str, local_sessions: bool) {
+fn open_session(client: &mut ScriptRunner, name: &str, local_sessions: bool) {
     let session = 0x0300_0000_0000_0009;
-    let unknown = Connect {
+    let unknown = ConnectRequest {
         session,
         password: Some(session_password(session).to_vec()),
         ..read_only_connect()
@@ -216,23 +225,24 @@ fn open_session(client: &mut Conversation, name: &str, local_sessions: bool) {
     client.connect_with(name, &if local_sessions { read_only_connect() } else { unknown });
 }
 
-fn conversation(
+fn script_runner(
     ensemble: &Ensemble,
     global_session: Option<&(i64, Vec<u8>)>,
     local_sessions: bool,
-) -> Conversation {
-    let mut client = Conversation::begin(ensemble.address(ISOLATED));
-    client.names = Names::new(0);
+) -> ScriptRunner {
+    let mut client = ScriptRunner::begin(ensemble.address(ISOLATED));
+    client.names = Masks::new(0);
     open_session(&mut client, "reader", local_sessions);
-    let zxid = client.ask_as("reader", -2, &request::ping()).map_or(0, |reply| reply.header.zxid);
-    client.names.set_base(zxid);
+    let zxid =
+        client.call_with_xid("reader", -2, &request::ping()).map_or(0, |reply| reply.header.zxid);
+    client.names.set_base_zxid(zxid);
     client.transcript.clear();
     for request in read_requests().iter().chain(&write_requests()).chain(&read_requests()) {
-        client.ask("reader", request);
+        client.call("reader", request);
     }
     client.note("with another identity");
-    client.ask_as("reader", -4, &request::auth("digest", b"u:p"));
-    client.ask("reader", &request::read(op::DATA, "/a/mine", false));
+    client.call_with_xid("reader", -4, &request::auth("digest", b"u:p"));
+    client.call("reader", &request::read(op::DATA, "/a/mine", false));
     connect_variants(&mut client, global_session, local_sessions);
     client
 }
@@ -241,21 +251,21 @@ fn conversation(
 /// not differ.
 fn four_letter_responses(ensemble: &Ensemble) -> Vec<String> {
     let mut lines = Vec::new();
-    let ask = |command: &'static str| {
+    let call = |command: &'static str| {
         four_letter(ensemble.address(ISOLATED), &bytes(command))
             .unwrap_or_else(|error| format!("{:?}", error.kind()))
     };
-    for (command, shape) in WORDS {
+    for (command, shape) in COMMANDS {
         lines.push(format!("({command})"));
         // `metrics` compares rows that only Java has.
         if *command != "mntr" {
             lines.extend(
-                normalized(*shape, &ask(command)).into_iter().map(|line| format!("< {line}")),
+                normalized(*shape, &call(command)).into_iter().map(|line| format!("< {line}")),
             );
         }
     }
     let exact = |command, prefixes: &[&str]| -> Vec<String> {
-        let text = ask(command);
+        let text = call(command);
         let is_wanted = |line: &&str| prefixes.iter().any(|prefix| line.starts_with(prefix));
         let mut found: Vec<String> =
             text.lines().filter(is_wanted).map(|line| format!("< {line}")).collect();
@@ -311,7 +321,9 @@ fn admin_responses(port: u16) -> Vec<String> {
         lines.push(format!("(page {page})"));
         let text = http::get(port, &format!("/commands/{page}"))
             .map_or_else(|error| error.to_string(), |answer| answer.text());
-        lines.extend(normalized(Shape::Numbers, &text).into_iter().map(|line| format!("< {line}")));
+        lines.extend(
+            normalized(ComparisonMode::Numbers, &text).into_iter().map(|line| format!("< {line}")),
+        );
     }
     lines
 }
@@ -321,9 +333,9 @@ fn observe(name: &str, members: Members, local_sessions: bool) -> Vec<String> {
     let (mut ensemble, port) = start(name, members, local_sessions);
     let global_session = create_initial_data(&mut ensemble, local_sessions);
     isolate(&mut ensemble);
-    let mut client = conversation(&ensemble, global_session.as_ref(), local_sessions);
+    let mut client = script_runner(&ensemble, global_session.as_ref(), local_sessions);
     assert!(
-        !client.is_lost(),
+        !client.is_unresponsive(),
         "{name}: the member stopped answering\n{}",
         client.transcript.join("\n")
     );
@@ -344,11 +356,11 @@ fn observe(name: &str, members: Members, local_sessions: bool) -> Vec<String> {
         client.note("the ensemble's session is still open");
         client.connect_with(
             "known",
-            &Connect { session, password: Some(password), ..read_only_connect() },
+            &ConnectRequest { session, password: Some(password), ..read_only_connect() },
         );
     }
     client.connect_with("writer", &read_only_connect());
-    let created = client.ask("writer", &request::create("/after", "x"));
+    let created = client.call("writer", &request::create("/after", "x"));
     assert_eq!(
         created.map(|reply| reply.header.error),
         Some(0),
@@ -374,13 +386,13 @@ fn compare(name: &str, members: Members, local_sessions: bool) {
 }
 
 cases!(read_only_mode_matches_zookeeper, compare, {
-    oxkeeper_java39_led_by_java39_with_local_sessions([ours(), Java39, Java39], true),
+    oxkeeper_java39_led_by_java39_with_local_sessions([server_under_test(), Java39, Java39], true),
     #[ignore = "soak"]
-    all_oxkeeper_with_local_sessions([ours(); 3], true),
+    all_oxkeeper_with_local_sessions([server_under_test(); 3], true),
     #[ignore = "soak"]
-    all_oxkeeper_with_global_sessions([ours(); 3], false),
+    all_oxkeeper_with_global_sessions([server_under_test(); 3], false),
     #[ignore = "soak"]
-    oxkeeper_java39_led_by_java39_with_global_sessions([ours(), Java39, Java39], false),
+    oxkeeper_java39_led_by_java39_with_global_sessions([server_under_test(), Java39, Java39], false),
 });
 
 /// Returns the lines of a client's output. They are sorted, since one thread prints events while
@@ -463,7 +475,7 @@ fn run_real_clients(name: &str, subject: Subject) -> Vec<String> {
 fn real_clients_use_read_only_mode_until_the_quorum_returns() {
     let (java_output, subject_output) = std::thread::scope(|scope| {
         let expected = scope.spawn(|| run_real_clients("reference of readers", Java39));
-        let subject_output = run_real_clients("readers", ours());
+        let subject_output = run_real_clients("readers", server_under_test());
         (expected.join().expect("the reference"), subject_output)
     });
     assert_eq!(java_output, subject_output);

@@ -10,15 +10,15 @@ use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use oxkeeper_compat_tests::c_library::{Implementation, Threading, compile, on};
+use oxkeeper_compat_tests::c_library::{Implementation, Threading, command_with_library, compile};
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape, missing_on};
 use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, POLL, Plan, ours};
+use oxkeeper_compat_tests::consistency::{SyncGuarantee, find_violations};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, POLL, Plan, server_under_test};
+use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad, lost_writes_on_server};
 use oxkeeper_compat_tests::subject::Subject::{Java38, Java39};
-use oxkeeper_compat_tests::subject::{Subject, class_path, four_letter, oxkeeper_program, serves};
+use oxkeeper_compat_tests::subject::{Subject, class_path, four_letter, oxkeeper_binary, serves};
 use oxkeeper_compat_tests::tools::{run, short_lived_java};
-use oxkeeper_compat_tests::verdict::{Syncs, find_violations};
 use oxkeeper_compat_tests::wire::{Reader, op, request};
 use oxkeeper_testkit::{ChildGuard, is_soak};
 
@@ -64,7 +64,7 @@ impl Scenario {
     }
 
     fn start(mut ensemble: Ensemble) -> Scenario {
-        ensemble.start_led_by(LEADER);
+        ensemble.start_with_leader(LEADER);
         let addresses = ensemble.addresses();
         let hosts = addresses
             .iter()
@@ -75,10 +75,10 @@ impl Scenario {
 
     /// Starts a load on the voters. It is light, because it mostly runs while JVMs start.
     fn start_load(&self) -> RecordedLoad {
-        let shape = Shape {
+        let shape = LoadOptions {
             timeout: Duration::from_secs(4),
             pause: Duration::from_millis(15),
-            ..Shape::default()
+            ..LoadOptions::default()
         };
         RecordedLoad::begin(&self.addresses[..JOINER], &shape)
     }
@@ -283,7 +283,7 @@ impl Scenario {
                 } else {
                     subject
                 };
-                self.ensemble.replace_program(index, other);
+                self.ensemble.replace_binary(index, other);
             }
             self.ensemble.spawn(index);
         }
@@ -522,16 +522,16 @@ fn membership_changes(name: &str, members: Members) -> Vec<String> {
 /// Restarts the first three members unchanged, then with swapped implementations, and checks the
 /// load. Returns the number of acknowledged writes.
 fn restart_under_load(name: &str, scenario: &mut Scenario, load: RecordedLoad) -> usize {
-    for swap_with in [None, Some(ours())] {
+    for swap_with in [None, Some(server_under_test())] {
         scenario.restart(&[0, 1, 2], swap_with);
         wait_for_leader(scenario, &[0, 1, 2]);
         scenario.record_config_and_files(&[0, 1, 2]);
     }
     let history = load.end();
-    let violations = find_violations(&history, Syncs::AsJava);
+    let violations = find_violations(&history, SyncGuarantee::AsJava);
     assert!(violations.is_empty(), "{violations:?}");
     for index in [0, 1, 2] {
-        let missing = missing_on(scenario.addresses[index], &history);
+        let missing = lost_writes_on_server(scenario.addresses[index], &history);
         assert!(missing.is_empty(), "{name}: {missing:?}");
     }
     history.acknowledged()
@@ -558,7 +558,7 @@ fn reconfig_with_zk_cli(name: &str, members: Members) -> Vec<String> {
     ];
     let output = [true, false].map(|is_java| {
         let mut command =
-            if is_java { short_lived_java(Java39) } else { Command::new(oxkeeper_program()) };
+            if is_java { short_lived_java(Java39) } else { Command::new(oxkeeper_binary()) };
         match is_java {
             true => command.args([
                 "-Xmx256m",
@@ -611,9 +611,9 @@ fn reconfig_with_c_library(name: &str, members: Members) -> Vec<String> {
     for threading in Threading::BOTH {
         // The library at link time and at run time.
         let all = [
-            (Implementation::Original, Implementation::Original),
-            (Implementation::Original, Implementation::Ours),
-            (Implementation::Ours, Implementation::Ours),
+            (Implementation::Apache, Implementation::Apache),
+            (Implementation::Apache, Implementation::Oxkeeper),
+            (Implementation::Oxkeeper, Implementation::Oxkeeper),
         ];
         // CI compares only the original on Java's servers with ours on the others.
         let runs = match (is_soak(), members == [Java39; 4]) {
@@ -624,7 +624,10 @@ fn reconfig_with_c_library(name: &str, members: Members) -> Vec<String> {
         let mut first = Vec::new();
         for (linked_with, implementation) in runs {
             let program = compile("reconfig.c", threading, *linked_with, &[]);
-            let output = run_c_program(&scenario, on(&program.path, threading, *implementation));
+            let output = run_c_program(
+                &scenario,
+                command_with_library(&program.path, threading, *implementation),
+            );
             if first.is_empty() {
                 first = output;
                 continue;
@@ -823,18 +826,18 @@ fn compare_with_java(name: &str, comparison: &Comparison, members: Members) {
 }
 
 cases!(invalid_reconfigs_are_refused_as_in_zookeeper, compare_with_java, {
-    oxkeeper_led_by_java39(&INVALID, [ours(), ours(), Java39, ours()]),
+    oxkeeper_led_by_java39(&INVALID, [server_under_test(), server_under_test(), Java39, server_under_test()]),
     #[ignore = "soak"]
-    all_oxkeeper(&INVALID, [ours(); 4]),
+    all_oxkeeper(&INVALID, [server_under_test(); 4]),
     #[ignore = "soak"]
-    java39_led_by_oxkeeper(&INVALID, [Java39, Java39, ours(), Java39]),
+    java39_led_by_oxkeeper(&INVALID, [Java39, Java39, server_under_test(), Java39]),
     #[ignore = "soak"]
-    java39_oxkeeper_led_by_java39(&INVALID, [Java39, ours(), Java39, ours()]),
+    java39_oxkeeper_led_by_java39(&INVALID, [Java39, server_under_test(), Java39, server_under_test()]),
 });
 
 #[test]
 fn members_agree_on_the_configuration_after_kills_during_a_reconfig() {
-    kill_during_reconfig("reconfig-kills", [ours(); 4]);
+    kill_during_reconfig("reconfig-kills", [server_under_test(); 4]);
 }
 
 /// The leader is removed and names its successor. The members must not wait for votes that Java's
@@ -854,62 +857,62 @@ fn remove_leader(name: &str, members: Members) {
 }
 
 cases!(a_removed_leader_is_replaced_before_init_limit, remove_leader, {
-    oxkeeper_java39_led_by_oxkeeper([ours(), Java39, ours(), ours()]),
-    oxkeeper_led_by_java39([ours(), ours(), Java39, ours()]),
+    oxkeeper_java39_led_by_oxkeeper([server_under_test(), Java39, server_under_test(), server_under_test()]),
+    oxkeeper_led_by_java39([server_under_test(), server_under_test(), Java39, server_under_test()]),
     #[ignore = "soak"]
-    java39_oxkeeper_led_by_java39([Java39, ours(), Java39, ours()]),
+    java39_oxkeeper_led_by_java39([Java39, server_under_test(), Java39, server_under_test()]),
     #[ignore = "soak"]
-    oxkeeper_java39_led_by_java39([ours(), Java39, Java39, ours()]),
+    oxkeeper_java39_led_by_java39([server_under_test(), Java39, Java39, server_under_test()]),
     #[ignore = "soak"]
-    java39_oxkeeper_led_by_oxkeeper([Java39, ours(), ours(), ours()]),
+    java39_oxkeeper_led_by_oxkeeper([Java39, server_under_test(), server_under_test(), server_under_test()]),
     #[ignore = "soak"]
-    all_oxkeeper([ours(); 4]),
+    all_oxkeeper([server_under_test(); 4]),
     #[ignore = "soak"]
-    java38_oxkeeper_led_by_java38([Java38, ours(), Java38, ours()]),
+    java38_oxkeeper_led_by_java38([Java38, server_under_test(), Java38, server_under_test()]),
 });
 
 cases!(zk_cli_reconfigures_an_ensemble, compare_with_java, {
-    oxkeeper_led_by_java39(&ZK_CLI, [ours(), ours(), Java39, ours()]),
+    oxkeeper_led_by_java39(&ZK_CLI, [server_under_test(), server_under_test(), Java39, server_under_test()]),
     #[ignore = "soak"]
-    all_oxkeeper(&ZK_CLI, [ours(); 4]),
+    all_oxkeeper(&ZK_CLI, [server_under_test(); 4]),
     #[ignore = "soak"]
-    java39_led_by_oxkeeper(&ZK_CLI, [Java39, Java39, ours(), Java39]),
+    java39_led_by_oxkeeper(&ZK_CLI, [Java39, Java39, server_under_test(), Java39]),
     #[ignore = "soak"]
-    java39_oxkeeper_led_by_java39(&ZK_CLI, [Java39, ours(), Java39, ours()]),
+    java39_oxkeeper_led_by_java39(&ZK_CLI, [Java39, server_under_test(), Java39, server_under_test()]),
 });
 
 cases!(groups_and_weights_need_a_non_incremental_reconfig, compare_with_java, {
     #[ignore = "soak"]
-    all_oxkeeper(&GROUPS, [ours(); 4]),
+    all_oxkeeper(&GROUPS, [server_under_test(); 4]),
     #[ignore = "soak"]
-    java39_led_by_oxkeeper(&GROUPS, [Java39, Java39, ours(), Java39]),
+    java39_led_by_oxkeeper(&GROUPS, [Java39, Java39, server_under_test(), Java39]),
     #[ignore = "soak"]
-    oxkeeper_led_by_java39(&GROUPS, [ours(), ours(), Java39, ours()]),
+    oxkeeper_led_by_java39(&GROUPS, [server_under_test(), server_under_test(), Java39, server_under_test()]),
     #[ignore = "soak"]
-    java39_oxkeeper_led_by_java39(&GROUPS, [Java39, ours(), Java39, ours()]),
+    java39_oxkeeper_led_by_java39(&GROUPS, [Java39, server_under_test(), Java39, server_under_test()]),
 });
 
 cases!(the_c_library_reconfigures_an_ensemble, compare_with_java, {
-    java38_oxkeeper_led_by_java38(&C_LIBRARY, [Java38, ours(), Java38, ours()]),
+    java38_oxkeeper_led_by_java38(&C_LIBRARY, [Java38, server_under_test(), Java38, server_under_test()]),
     #[ignore = "soak"]
-    all_oxkeeper(&C_LIBRARY, [ours(); 4]),
+    all_oxkeeper(&C_LIBRARY, [server_under_test(); 4]),
     #[ignore = "soak"]
     all_java38(&C_LIBRARY, [Java38; 4]),
 });
 
 cases!(reconfigs_match_zookeeper_and_lose_no_write, compare_with_java, {
-    oxkeeper_led_by_java39(&CHANGES, [ours(), ours(), Java39, ours()]),
+    oxkeeper_led_by_java39(&CHANGES, [server_under_test(), server_under_test(), Java39, server_under_test()]),
     #[ignore = "soak"]
-    all_oxkeeper(&CHANGES, [ours(); 4]),
+    all_oxkeeper(&CHANGES, [server_under_test(); 4]),
     #[ignore = "soak"]
-    java39_led_by_oxkeeper(&CHANGES, [Java39, Java39, ours(), Java39]),
+    java39_led_by_oxkeeper(&CHANGES, [Java39, Java39, server_under_test(), Java39]),
     #[ignore = "soak"]
-    java39_oxkeeper_led_by_java39(&CHANGES, [Java39, ours(), Java39, ours()]),
+    java39_oxkeeper_led_by_java39(&CHANGES, [Java39, server_under_test(), Java39, server_under_test()]),
 });
 
 #[test]
 fn ack_metrics_follow_a_role_change() {
-    let plan = Plan::new(&[ours(); 3], &[ours()])
+    let plan = Plan::new(&[server_under_test(); 3], &[server_under_test()])
         .line("reconfigEnabled", "true")
         .line("standaloneEnabled", "false");
     let mut scenario = Scenario::start(Ensemble::new("reconfig-acknowledgements", &plan));
@@ -922,7 +925,7 @@ fn ack_metrics_follow_a_role_change() {
     // Each write now needs the joiner's acknowledgement.
     scenario.ensemble.kill(1);
     let ack_count = |index| {
-        scenario.ensemble.monitor(index)["cnt_proposal_ack_creation_latency"]
+        scenario.ensemble.mntr(index)["cnt_proposal_ack_creation_latency"]
             .parse::<u64>()
             .expect("a number")
     };
@@ -940,7 +943,7 @@ fn ack_metrics_follow_a_role_change() {
 /// writes of the new ensemble exist.
 #[test]
 fn a_reconfig_survives_restarts_with_a_read_only_zoo_cfg() {
-    let plan = Plan::new(&[ours(); 3], &[ours()])
+    let plan = Plan::new(&[server_under_test(); 3], &[server_under_test()])
         .line("reconfigEnabled", "true")
         .line("standaloneEnabled", "false");
     let ensemble = Ensemble::new("reconfig-read-only", &plan);

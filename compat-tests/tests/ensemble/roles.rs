@@ -10,9 +10,9 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::conversation::{Conversation, differences};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, ours};
-use oxkeeper_compat_tests::four_letter::{WORDS, bytes, normalized};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, server_under_test};
+use oxkeeper_compat_tests::four_letter::{COMMANDS, bytes, normalized};
+use oxkeeper_compat_tests::script_runner::{ScriptRunner, differences};
 use oxkeeper_compat_tests::scripts::{self, Script, Setup};
 use oxkeeper_compat_tests::subject::Subject::Java39;
 use oxkeeper_compat_tests::subject::{Subject, four_letter};
@@ -44,14 +44,14 @@ fn start(name: &str, members: Members) -> Ensemble {
     // Times the acknowledgements of all proposals.
     let plan = plan.line("forceSync", "no").line("leader.ackLoggingFrequency", "1");
     let mut ensemble = Ensemble::new(name, &plan);
-    ensemble.start_led_by(LEADER);
+    ensemble.start_with_leader(LEADER);
     ensemble
 }
 
 fn selected_scripts() -> Vec<Script> {
     let filter = std::env::var("OXKEEPER_SCRIPT").unwrap_or_default();
     let mut selected = scripts::all();
-    selected.retain(|script| script.setup == Setup::Usual && script.name.contains(&filter));
+    selected.retain(|script| script.setup == Setup::Standard && script.name.contains(&filter));
     selected.retain(|script| !script.name.starts_with(EXCLUDED_PREFIX));
     assert!(!selected.is_empty(), "no script matches OXKEEPER_SCRIPT");
     selected
@@ -60,7 +60,7 @@ fn selected_scripts() -> Vec<Script> {
 fn transcripts(ensemble: &Ensemble, member: usize) -> BTreeMap<&'static str, Vec<String>> {
     let run = |script: Script| {
         let started = Instant::now();
-        let mut client = Conversation::begin(ensemble.address(member));
+        let mut client = ScriptRunner::begin(ensemble.address(member));
         client.leader = (member != LEADER).then(|| ensemble.address(LEADER));
         (script.run)(&mut client);
         client.finish();
@@ -128,23 +128,23 @@ fn four_letter_responses(
     ensemble: &Ensemble,
     member: usize,
 ) -> BTreeMap<&'static str, Vec<String>> {
-    let mut clients: Vec<Conversation> =
-        ensemble.addresses().into_iter().map(Conversation::begin).collect();
+    let mut clients: Vec<ScriptRunner> =
+        ensemble.addresses().into_iter().map(ScriptRunner::begin).collect();
     for (index, client) in clients.iter_mut().enumerate() {
         client.connect("a");
         let base = format!("/words{index}");
-        client.ask("a", &request::create(&base, "data"));
-        client.ask("a", &request::create_flags(&format!("{base}/e"), 1));
+        client.call("a", &request::create(&base, "data"));
+        client.call("a", &request::create_flags(&format!("{base}/e"), 1));
         let writes: Vec<_> = (0..40).map(|_| request::set_data(&base, Some(b"x"), -1)).collect();
         client.pipeline("a", &writes);
-        client.ask("a", &request::path(op::SYNC, "/"));
-        client.ask("a", &request::read(op::DATA, &base, true));
-        client.ask("a", &request::read(op::CHILDREN, &base, true));
-        client.ask("a", &request::add_watch(&format!("{base}/e"), 0));
+        client.call("a", &request::path(op::SYNC, "/"));
+        client.call("a", &request::read(op::DATA, &base, true));
+        client.call("a", &request::read(op::CHILDREN, &base, true));
+        client.call("a", &request::add_watch(&format!("{base}/e"), 0));
         client.drain("a");
-        assert!(!client.is_lost(), "server {} stopped answering", index + 1);
+        assert!(!client.is_unresponsive(), "server {} stopped answering", index + 1);
     }
-    clients[member].ask("a", &request::path(op::SYNC, "/"));
+    clients[member].call("a", &request::path(op::SYNC, "/"));
     let query = |command: &'static str| {
         four_letter(ensemble.address(member), &bytes(command))
             .unwrap_or_else(|error| format!("{:?}", error.kind()))
@@ -152,7 +152,7 @@ fn four_letter_responses(
     // Before `srst` resets the counters.
     let srvr = query("srvr");
     let mntr = query("mntr");
-    let mut responses: BTreeMap<&str, Vec<String>> = WORDS
+    let mut responses: BTreeMap<&str, Vec<String>> = COMMANDS
         .iter()
         .map(|(command, shape)| (*command, normalized(*shape, &query(command))))
         .collect();
@@ -337,34 +337,34 @@ fn compare(name: &str, members: Members, member: usize) {
         reports.retain(|what, _| second_reports.contains_key(what));
     }
     assert!(reports.is_empty(), "{name}\n{}", report(&reports));
-    subject.assert_same_everywhere();
+    subject.assert_same_tree_on_all();
 }
 
 cases!(replies_match_the_same_role_in_zookeeper, compare, {
-    oxkeeper_follower_of_oxkeeper([ours(); 4], FOLLOWER),
+    oxkeeper_follower_of_oxkeeper([server_under_test(); 4], FOLLOWER),
     #[ignore = "soak"]
-    oxkeeper_follower_of_java39([ours(), Java39, Java39, ours()], FOLLOWER),
+    oxkeeper_follower_of_java39([server_under_test(), Java39, Java39, server_under_test()], FOLLOWER),
     #[ignore = "soak"]
-    oxkeeper_observer_of_java39([ours(), Java39, Java39, ours()], OBSERVER),
+    oxkeeper_observer_of_java39([server_under_test(), Java39, Java39, server_under_test()], OBSERVER),
     #[ignore = "soak"]
-    java39_follower_of_oxkeeper([Java39, Java39, ours(), Java39], FOLLOWER),
+    java39_follower_of_oxkeeper([Java39, Java39, server_under_test(), Java39], FOLLOWER),
     #[ignore = "soak"]
-    oxkeeper_leader_of_java39([Java39, Java39, ours(), Java39], LEADER),
+    oxkeeper_leader_of_java39([Java39, Java39, server_under_test(), Java39], LEADER),
     #[ignore = "soak"]
-    java39_observer_of_oxkeeper([Java39, Java39, ours(), Java39], OBSERVER),
+    java39_observer_of_oxkeeper([Java39, Java39, server_under_test(), Java39], OBSERVER),
     #[ignore = "soak"]
-    oxkeeper_leader_of_oxkeeper([ours(); 4], LEADER),
+    oxkeeper_leader_of_oxkeeper([server_under_test(); 4], LEADER),
     #[ignore = "soak"]
-    oxkeeper_observer_of_oxkeeper([ours(); 4], OBSERVER),
+    oxkeeper_observer_of_oxkeeper([server_under_test(); 4], OBSERVER),
 });
 
 fn check_statistics_reset(name: &str, subject: Subject) {
     const WRITES: usize = 2000;
     let mut ensemble = Ensemble::new(name, &Plan::new(&[subject; 3], &[]));
-    ensemble.start_led_by(LEADER);
+    ensemble.start_with_leader(LEADER);
     SequentialWriter::open(&ensemble, FOLLOWER, "first").write(WRITES);
     let received = |ensemble: &Ensemble| {
-        ensemble.monitor(FOLLOWER)["packets_received"].parse::<usize>().expect("a number")
+        ensemble.mntr(FOLLOWER)["packets_received"].parse::<usize>().expect("a number")
     };
     assert!(received(&ensemble) >= WRITES, "{subject}");
     ensemble.kill(LEADER);
@@ -376,7 +376,7 @@ fn check_statistics_reset(name: &str, subject: Subject) {
 
 cases!(statistics_are_reset_after_an_election, check_statistics_reset, {
     java39(Java39),
-    oxkeeper(ours()),
+    oxkeeper(server_under_test()),
 });
 
 /// Reports and writes need the same locks on the tree and the quorum state, and must not deadlock.
@@ -395,7 +395,7 @@ fn monitor_under_load(name: &str, subject: Subject) {
             scope.spawn(move || {
                 let path = writer.acknowledged[0].clone();
                 for () in triggers {
-                    writer.write_over(&path, 10);
+                    writer.overwrite(&path, 10);
                 }
             });
             let report = |commands: &'static [&str],
@@ -421,10 +421,10 @@ fn monitor_under_load(name: &str, subject: Subject) {
             });
         }
     });
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }
 
 cases!(monitoring_commands_do_not_deadlock_with_writes, monitor_under_load, {
     java39(Java39),
-    oxkeeper(ours()),
+    oxkeeper(server_under_test()),
 });

@@ -14,14 +14,14 @@ fn followers_do_not_adopt_the_wildcard_address_of_the_leader() {
     let plan = Plan::new(&[Subject::Oxkeeper; 3], &[]).line("reconfigEnabled", "true");
     let line = |index: usize| format!("0.0.0.0:2888:3888;{}:2181", network.site().hosts[index]);
     let plan = (0..3).fold(plan, |plan, index| {
-        plan.own_line(index, &format!("server.{}", index + 1), &line(index))
+        plan.member_line(index, &format!("server.{}", index + 1), &line(index))
     });
     let mut ensemble = Ensemble::at("wildcards", &plan, network.site());
     let start = ensemble.log_positions();
     let has_finding = |ensemble: &Ensemble| {
         four_letter(ensemble.address(0), b"hlth").expect("an answer").contains("member-address")
     };
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     assert!(ensemble.log_since(2, &start).contains("server.3 has the wildcard 0.0.0.0"));
     let config = Client::connect(ensemble.address(0)).get_data("/zookeeper/config");
     assert!(

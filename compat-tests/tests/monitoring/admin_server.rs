@@ -8,10 +8,10 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::four_letter::is_added_metric;
-use oxkeeper_compat_tests::http::{self, Answer};
+use oxkeeper_compat_tests::http::{self, Response};
+use oxkeeper_compat_tests::script_runner::ScriptRunner;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, free_port};
 use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_testkit::TemporaryDirectory;
@@ -58,18 +58,18 @@ fn start(subject: Subject, options: Options) -> (Server, u16) {
     (Server::start(subject, &options), port)
 }
 
-fn send_sample_requests(client: &mut Conversation) {
+fn send_sample_requests(client: &mut ScriptRunner) {
     client.connect("a");
     client.connect("b");
-    client.ask("a", &request::create("/words", "data"));
-    client.ask("a", &request::create_flags("/words/e", 1));
-    client.ask("b", &request::create_flags("/words/f", 1));
-    client.ask("a", &request::create("/odd \"<script>&\\é", "x"));
+    client.call("a", &request::create("/words", "data"));
+    client.call("a", &request::create_flags("/words/e", 1));
+    client.call("b", &request::create_flags("/words/f", 1));
+    client.call("a", &request::create("/odd \"<script>&\\é", "x"));
     let many: Vec<_> = (0..300).map(|_| request::set_data("/words", Some(b"x"), -1)).collect();
     client.pipeline("a", &many);
     for name in ["a", "b"] {
-        client.ask(name, &request::read(op::DATA, "/words", true));
-        client.ask(name, &request::read(op::EXISTS, "/odd \"<script>&\\é", true));
+        client.call(name, &request::read(op::DATA, "/words", true));
+        client.call(name, &request::read(op::EXISTS, "/odd \"<script>&\\é", true));
         client.drain(name);
     }
 }
@@ -162,14 +162,14 @@ fn keys(value: &Value) -> Value {
     members.iter().map(|(key, member)| Value::String(format!("{key} {}", kind(member)))).collect()
 }
 
-fn json(response: &Answer) -> Value {
+fn json(response: &Response) -> Value {
     serde_json::from_slice(&response.body)
         .unwrap_or_else(|error| panic!("{error}: {}", response.text()))
 }
 
 type Responses = BTreeMap<String, Value>;
 
-fn record(responses: &mut Responses, name: String, response: &Answer, body: Value) {
+fn record(responses: &mut Responses, name: String, response: &Response, body: Value) {
     let kind = response.field("content-type").unwrap_or("none");
     responses
         .insert(name, serde_json::json!({ "status": response.status, "type": kind, "body": body }));
@@ -225,11 +225,11 @@ fn without_added_metrics(mut body: Value) -> Value {
 }
 
 fn observe(subject: Subject) -> Responses {
-    let options = Options::usual().line("admin.rateLimiterIntervalInMS", "3600000");
+    let options = Options::test_defaults().line("admin.rateLimiterIntervalInMS", "3600000");
     let (server, port) = start(subject, options);
-    let mut client = Conversation::begin(server.address());
+    let mut client = ScriptRunner::begin(server.address());
     send_sample_requests(&mut client);
-    assert!(!client.is_lost());
+    assert!(!client.is_unresponsive());
     let mut responses = Responses::new();
     let get = |target: &str| {
         http::get(port, target).unwrap_or_else(|error| panic!("{subject} {target}: {error}"))
@@ -278,7 +278,7 @@ fn observe(subject: Subject) -> Responses {
         }
     }
     for (method, target, fields) in REQUESTS {
-        let response = http::ask(port, method, target, fields, &[])
+        let response = http::call(port, method, target, fields, &[])
             .unwrap_or_else(|error| panic!("{subject} {method} {target}: {error}"));
         let name = format!("{method} {target} {fields:?}");
         if response.field("content-type") == Some("application/json") {
@@ -333,14 +333,14 @@ fn masked_admin_responses_of_java_39_are_reproducible() {
 
 /// Each server can start on the other's streamed snapshot.
 fn server_starts_from_a_streamed_snapshot(_case: &str, from: Subject, to: Subject) {
-    let (server, port) = start(from, Options::usual());
-    let mut client = Conversation::begin(server.address());
+    let (server, port) = start(from, Options::test_defaults());
+    let mut client = ScriptRunner::begin(server.address());
     client.connect("a");
     for number in 0..200 {
-        client.ask("a", &request::create(&format!("/n{number}"), &"x".repeat(number * 10)));
+        client.call("a", &request::create(&format!("/n{number}"), &"x".repeat(number * 10)));
     }
     let response =
-        http::ask(port, "GET", "/commands/snapshot", &[("Authorization", "digest any:body")], &[])
+        http::call(port, "GET", "/commands/snapshot", &[("Authorization", "digest any:body")], &[])
             .expect("an answer");
     assert_eq!(response.status, 200, "{}", response.text());
     assert_eq!(response.field("content-type"), Some("application/octet-stream"));
@@ -351,15 +351,15 @@ fn server_starts_from_a_streamed_snapshot(_case: &str, from: Subject, to: Subjec
         .strip_prefix("0x")
         .expect("hexadecimal")
         .to_owned();
-    let restarted = Server::start_prepared(to, &Options::usual(), |directory| {
+    let restarted = Server::start_prepared(to, &Options::test_defaults(), |directory| {
         let version_2 = directory.join("data/version-2");
         std::fs::create_dir_all(&version_2).expect("directory");
         std::fs::write(version_2.join(format!("snapshot.{zxid}")), &response.body)
             .expect("snapshot");
     });
-    let mut client = Conversation::begin(restarted.address());
+    let mut client = ScriptRunner::begin(restarted.address());
     client.connect("a");
-    let reply = client.ask("a", &request::read(op::DATA, "/n199", false)).expect("a reply");
+    let reply = client.call("a", &request::read(op::DATA, "/n199", false)).expect("a reply");
     assert_eq!(reply.header.error, 0, "{from} to {to}");
     assert!(
         reply.frame.windows(1990).any(|bytes| bytes.iter().all(|byte| *byte == b'x')),
@@ -375,13 +375,13 @@ cases!(server_starts_from_a_streamed_snapshot, server_starts_from_a_streamed_sna
 /// The ACL of `/` controls access to snapshots.
 fn root_acl_controls_access_to_snapshots(_case: &str, subject: Subject) {
     let (server, port) =
-        start(subject, Options::usual().line("admin.rateLimiterIntervalInMS", "0"));
-    let mut client = Conversation::begin(server.address());
+        start(subject, Options::test_defaults().line("admin.rateLimiterIntervalInMS", "0"));
+    let mut client = ScriptRunner::begin(server.address());
     client.connect("a");
-    client.become_super("a");
+    client.add_superuser_auth("a");
     // user:password
     let id = "user:tpUq/4Pn5A64fVZyQ0gOJ8ZWqkY=";
-    client.ask(
+    client.call(
         "a",
         &request::set_acl(
             "/",
@@ -399,7 +399,7 @@ fn root_acl_controls_access_to_snapshots(_case: &str, subject: Subject) {
         ("digest super:secret", 200),
         ("x", 401),
     ] {
-        let response = http::ask(
+        let response = http::call(
             port,
             "GET",
             "/commands/snapshot?streaming=false",
@@ -424,7 +424,7 @@ fn occupied_admin_port_fails_startup(_case: &str, subject: Subject) {
     let port = listener.local_addr().expect("bound").port().to_string();
     let directory = TemporaryDirectory::new();
     let options =
-        Options::usual().line("admin.enableServer", "true").line("admin.serverPort", &port);
+        Options::test_defaults().line("admin.enableServer", "true").line("admin.serverPort", &port);
     let mut server = Server::spawn_in(subject, &options, &directory.path);
     assert_eq!(server.wait_for_exit().code(), Some(4), "{subject}: {}", server.log_tail());
     assert!(
@@ -443,7 +443,7 @@ cases!(occupied_admin_port_fails_startup, occupied_admin_port_fails_startup, {
 #[test]
 fn slow_clients_block_nobody_and_invalid_requests_are_rejected() {
     let (_server, port) =
-        start(Subject::Oxkeeper, Options::usual().line("admin.idleTimeout", "1500"));
+        start(Subject::Oxkeeper, Options::test_defaults().line("admin.idleTimeout", "1500"));
     // More incomplete requests than allowed connections: newer ones replace older ones.
     let mut slow: Vec<TcpStream> = (0..200)
         .filter_map(|_| {
@@ -523,7 +523,7 @@ fn slow_clients_block_nobody_and_invalid_requests_are_rejected() {
 /// Security headers, requests of other sites, and secrets that are never shown.
 #[test]
 fn responses_have_security_headers_and_hide_secrets() {
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .line("metricsProvider.ssl.keyStore.password", "hunter2")
         .line("IPAuthenticationProvider.usexforwardedfor", "true");
     let (server, port) = start(Subject::Oxkeeper, options);
@@ -552,22 +552,22 @@ fn responses_have_security_headers_and_hide_secrets() {
             "{names:?} shows a secret: {text}"
         );
     }
-    let mut client = Conversation::begin(server.address());
+    let mut client = ScriptRunner::begin(server.address());
     client.connect("a");
-    client.ask(
+    client.call(
         "a",
         &request::create_acl("/mine", &[oxkeeper_compat_tests::wire::acl(31, "ip", "10.1.2.3")]),
     );
     let forged: &[(&str, &str)] =
         &[("X-Forwarded-For", "10.1.2.3"), ("Forwarded", "for=10.1.2.3"), ("Authorization", "ip")];
     let node =
-        json(&http::ask(port, "GET", "/api/node?path=/mine", forged, &[]).expect("an answer"));
+        json(&http::call(port, "GET", "/api/node?path=/mine", forged, &[]).expect("an answer"));
     assert_eq!(node["may_read"], Value::Bool(false), "{node}");
     assert_eq!(node["data"], Value::Null);
     let other_site = &[("Sec-Fetch-Site", "cross-site")];
     for target in ["/commands/srst", "/commands/stmk?traceMask=1", "/api/overview"] {
         assert_eq!(
-            http::ask(port, "GET", target, other_site, &[]).expect("an answer").status,
+            http::call(port, "GET", target, other_site, &[]).expect("an answer").status,
             403,
             "{target}"
         );
@@ -579,7 +579,7 @@ fn responses_have_security_headers_and_hide_secrets() {
 fn health_probes_report_ok_on_a_healthy_server() {
     let directory = TemporaryDirectory::new();
     let _disk = crate::mount_empty_disk(&directory.path);
-    let options = Options::usual().line("dataDir", &directory.path.display().to_string());
+    let options = Options::test_defaults().line("dataDir", &directory.path.display().to_string());
     let (_server, port) = start(Subject::Oxkeeper, options);
     for (target, text) in
         [("/livez", "ok\n"), ("/readyz", "ok, standalone\n"), ("/quorumz", "ok, standalone\n")]
@@ -593,22 +593,22 @@ fn health_probes_report_ok_on_a_healthy_server() {
 #[test]
 fn console_edits_are_off_by_default_and_obey_acls() {
     let auth = ("Authorization", "digest user:password");
-    let (_closed, port) = start(Subject::Oxkeeper, Options::usual());
-    let response = http::ask(port, "POST", "/api/node?do=create&path=/x", &[auth], b"data")
+    let (_closed, port) = start(Subject::Oxkeeper, Options::test_defaults());
+    let response = http::call(port, "POST", "/api/node?do=create&path=/x", &[auth], b"data")
         .expect("an answer");
     assert_eq!(response.status, 403, "{}", response.text());
 
     let (server, port) =
-        start(Subject::Oxkeeper, Options::usual().line("oxkeeper.console.edit", "true"));
-    let mut client = Conversation::begin(server.address());
+        start(Subject::Oxkeeper, Options::test_defaults().line("oxkeeper.console.edit", "true"));
+    let mut client = ScriptRunner::begin(server.address());
     client.connect("a");
     let user = oxkeeper_compat_tests::wire::acl(31, "digest", "user:tpUq/4Pn5A64fVZyQ0gOJ8ZWqkY=");
     let other =
         oxkeeper_compat_tests::wire::acl(31, "digest", "other:tpUq/4Pn5A64fVZyQ0gOJ8ZWqkY=");
-    client.ask("a", &request::create_acl("/users", &[user]));
-    client.ask("a", &request::create_acl("/others", &[other]));
+    client.call("a", &request::create_acl("/users", &[user]));
+    client.call("a", &request::create_acl("/others", &[other]));
     let post = |target: &str, fields: &[(&str, &str)], body: &[u8]| {
-        let response = http::ask(port, "POST", &format!("/api/node?{target}"), fields, body)
+        let response = http::call(port, "POST", &format!("/api/node?{target}"), fields, body)
             .expect("an answer");
         (response.status, response.text())
     };
@@ -636,7 +636,7 @@ fn console_edits_are_off_by_default_and_obey_acls() {
     }
     assert_eq!(post("do=set&path=/x", &[auth], &vec![b'x'; 70_000]).0, 413);
     let node =
-        json(&http::ask(port, "GET", "/api/node?path=/users", &[auth], &[]).expect("an answer"));
+        json(&http::call(port, "GET", "/api/node?path=/users", &[auth], &[]).expect("an answer"));
     assert_eq!(node["data"], Value::String("data".to_owned()));
     let node = json(&http::get(port, "/api/node?path=/users").expect("an answer"));
     assert_eq!((&node["data"], &node["children"]), (&Value::Null, &Value::Array(Vec::new())));
@@ -645,7 +645,7 @@ fn console_edits_are_off_by_default_and_obey_acls() {
 /// The list of commands contains nothing that this file does not test.
 #[test]
 fn every_listed_admin_command_is_tested() {
-    let (_server, port) = start(Subject::Oxkeeper, Options::usual());
+    let (_server, port) = start(Subject::Oxkeeper, Options::test_defaults());
     let text = http::get(port, "/commands").expect("an answer").text();
     let listed: BTreeSet<&str> =
         text.split("\">").skip(1).filter_map(|rest| rest.split('<').next()).collect();
@@ -662,7 +662,7 @@ fn admin_commands_report_roles_membership_and_quorum_loss() {
     let mut servers: Vec<Server> = (0..3)
         .map(|index| {
             let [client, _, _, admin] = ports[index];
-            let mut options = Options::usual()
+            let mut options = Options::test_defaults()
                 .line("initLimit", "20")
                 .line("syncLimit", "10")
                 .line("clientPort", &client.to_string());
@@ -723,7 +723,7 @@ fn admin_commands_report_roles_membership_and_quorum_loss() {
         );
     }
     // A single member cannot be restored, since its data would differ from the others'.
-    let refused = http::ask(
+    let refused = http::call(
         ports[0][3],
         "POST",
         "/commands/restore",
@@ -761,13 +761,13 @@ fn admin_commands_report_roles_membership_and_quorum_loss() {
 /// its file.
 #[test]
 fn the_log_level_can_be_changed() {
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .property("zookeeper.root.logger", "INFO,ROLLINGFILE")
         .property("zookeeper.log.dir", "logs")
         .line("oxkeeper.log.format", "json");
     let (server, port) = start(Subject::Oxkeeper, options);
     let level = |method: &str, query: &str, fields: &[(&str, &str)]| {
-        let response = http::ask(port, method, &format!("/api/log_level{query}"), fields, &[])
+        let response = http::call(port, method, &format!("/api/log_level{query}"), fields, &[])
             .expect("an answer");
         (response.status, json(&response)["level"].as_str().unwrap_or_default().to_owned())
     };
@@ -779,7 +779,7 @@ fn the_log_level_can_be_changed() {
         std::fs::read_to_string(server.directory.join("logs/zookeeper.log")).expect("the log file")
     };
     let disconnect = || {
-        let mut client = Conversation::begin(server.address());
+        let mut client = ScriptRunner::begin(server.address());
         client.connect("a");
     };
     disconnect();
@@ -809,26 +809,27 @@ fn the_log_level_can_be_changed() {
 fn snapshots_are_restored(_case: &str, from: Subject, to: Subject) {
     let auth = &[("Authorization", "digest super:secret")];
     let post = |port: u16, bytes: &[u8]| {
-        http::ask(port, "POST", "/commands/restore", auth, bytes).expect("an answer")
+        http::call(port, "POST", "/commands/restore", auth, bytes).expect("an answer")
     };
-    let (source, source_port) = start(from, Options::usual());
-    let mut client = Conversation::begin(source.address());
+    let (source, source_port) = start(from, Options::test_defaults());
+    let mut client = ScriptRunner::begin(source.address());
     client.connect("a");
-    client.ask("a", &request::create("/kept", "from the snapshot"));
-    client.ask("a", &request::create_flags("/kept/e", 1));
+    client.call("a", &request::create("/kept", "from the snapshot"));
+    client.call("a", &request::create_flags("/kept/e", 1));
     let snapshot =
-        http::ask(source_port, "GET", "/commands/snapshot", auth, &[]).expect("an answer");
+        http::call(source_port, "GET", "/commands/snapshot", auth, &[]).expect("an answer");
     let zxid = u64::from_str_radix(
         snapshot.field("last_zxid").expect("a zxid").trim_start_matches("0x"),
         16,
     )
     .expect("a number");
 
-    let (mut server, port) = start(to, Options::usual().line("admin.rateLimiterIntervalInMS", "1"));
-    let mut client = Conversation::begin(server.address());
+    let (mut server, port) =
+        start(to, Options::test_defaults().line("admin.rateLimiterIntervalInMS", "1"));
+    let mut client = ScriptRunner::begin(server.address());
     client.connect("a");
     for number in 0..50 {
-        client.ask("a", &request::create(&format!("/lost{number}"), ""));
+        client.call("a", &request::create(&format!("/lost{number}"), ""));
     }
     let mut corrupt = snapshot.body.clone();
     let middle = corrupt.len() / 2;
@@ -841,7 +842,7 @@ fn snapshots_are_restored(_case: &str, from: Subject, to: Subject) {
             std::thread::sleep(Duration::from_millis(10));
         }
     }
-    let reply = client.ask("a", &request::read(op::DATA, "/lost7", false)).expect("a reply");
+    let reply = client.call("a", &request::read(op::DATA, "/lost7", false)).expect("a reply");
     assert_eq!(reply.header.error, 0, "{to} has lost data through a refused restore");
 
     let response = post(port, &snapshot.body);
@@ -852,18 +853,18 @@ fn snapshots_are_restored(_case: &str, from: Subject, to: Subject) {
         response.text()
     );
     let check_restored = |server: &Server, expect_last: bool| {
-        let mut client = Conversation::begin(server.address());
+        let mut client = ScriptRunner::begin(server.address());
         client.connect("b");
-        let kept = client.ask("b", &request::read(op::DATA, "/kept", false)).expect("a reply");
+        let kept = client.call("b", &request::read(op::DATA, "/kept", false)).expect("a reply");
         assert!(
             kept.frame.windows(17).any(|bytes| bytes == b"from the snapshot"),
             "{from} to {to}"
         );
-        let lost = client.ask("b", &request::read(op::EXISTS, "/lost7", false)).expect("a reply");
+        let lost = client.call("b", &request::read(op::EXISTS, "/lost7", false)).expect("a reply");
         assert_eq!(lost.header.error, -101, "{from} to {to}");
-        let after = client.ask("b", &request::read(op::EXISTS, "/after", false)).expect("a reply");
+        let after = client.call("b", &request::read(op::EXISTS, "/after", false)).expect("a reply");
         assert_eq!(after.header.error, if expect_last { 0 } else { -101 }, "{from} to {to}");
-        client.ask("b", &request::create("/after", ""))
+        client.call("b", &request::create("/after", ""))
     };
     let created = check_restored(&server, false).expect("a reply");
     // Zxids must not go back, since clients would refuse to connect.
@@ -880,7 +881,10 @@ fn snapshots_are_restored(_case: &str, from: Subject, to: Subject) {
         let copy = |directory: &std::path::Path| {
             oxkeeper_compat_tests::subject::copy_directory(&data, &directory.join("data"))
         };
-        check_restored(&Server::start_prepared(Subject::Java39, &Options::usual(), copy), true);
+        check_restored(
+            &Server::start_prepared(Subject::Java39, &Options::test_defaults(), copy),
+            true,
+        );
     }
 }
 
@@ -893,13 +897,13 @@ cases!(snapshots_are_restored, snapshots_are_restored, {
 #[test]
 fn shedding_closes_connections_and_keeps_their_sessions() {
     let shed = |port, fields: &[(&str, &str)], body: &str| {
-        http::ask(port, "POST", "/commands/shed", fields, body.as_bytes()).expect("an answer")
+        http::call(port, "POST", "/commands/shed", fields, body.as_bytes()).expect("an answer")
     };
-    let (server, port) = start(Subject::Oxkeeper, Options::usual());
-    let mut client = Conversation::begin(server.address());
+    let (server, port) = start(Subject::Oxkeeper, Options::test_defaults());
+    let mut client = ScriptRunner::begin(server.address());
     client.connect("a");
     client.connect("b");
-    client.ask("a", &request::create_flags("/mine", 1));
+    client.call("a", &request::create_flags("/mine", 1));
     let all = r#"{"percentage": 100}"#;
     assert_eq!(shed(port, &[], all).status, 401);
     assert_eq!(shed(port, &[("Authorization", "ip")], all).status, 403);
@@ -907,16 +911,16 @@ fn shedding_closes_connections_and_keeps_their_sessions() {
         assert_eq!(shed(port, &[SUPERUSER_AUTH], wrong).status, 400, "{wrong}");
     }
     assert_eq!(json(&shed(port, &[SUPERUSER_AUTH], r#"{"percentage": 0}"#))["connections_shed"], 0);
-    assert!(client.ask("b", &request::ping()).is_some());
+    assert!(client.call("b", &request::ping()).is_some());
 
     assert_eq!(json(&shed(port, &[SUPERUSER_AUTH], all))["connections_shed"], 2);
     client.expect_close("b");
     assert!(!client.transcript.iter().any(|line| line.contains("STILL OPEN")));
     client.connect("c");
-    let found = client.ask("c", &request::read(op::EXISTS, "/mine", false)).expect("a reply");
+    let found = client.call("c", &request::read(op::EXISTS, "/mine", false)).expect("a reply");
     assert_eq!(found.header.error, 0);
 
-    let off = Options::usual().line("oxkeeper.admin.shedConnections.enabled", "false");
+    let off = Options::test_defaults().line("oxkeeper.admin.shedConnections.enabled", "false");
     let (_server, port) = start(Subject::Oxkeeper, off);
     assert_eq!(shed(port, &[SUPERUSER_AUTH], all).status, 403);
 }

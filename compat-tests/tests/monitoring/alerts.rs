@@ -158,7 +158,7 @@ fn alerts_fire_when_a_member_is_killed() {
     let mut servers: Vec<Server> = (0..3)
         .map(|index| {
             let [client, _, _, metrics] = ports[index];
-            let mut options = Options::usual()
+            let mut options = Options::test_defaults()
                 .line("initLimit", "20")
                 .line("syncLimit", "10")
                 .line("clientPort", &client.to_string())

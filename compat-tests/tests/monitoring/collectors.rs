@@ -5,9 +5,9 @@
 //!
 //! And what they get out of the JMX bridge, beside the beans of a Java server.
 
-use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
 use oxkeeper_compat_tests::four_letter::is_added_metric;
+use oxkeeper_compat_tests::script_runner::ScriptRunner;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, four_letter, free_port, target_directory, workspace,
 };
@@ -69,11 +69,11 @@ fn fields(server: &Server) -> BTreeMap<String, Kind> {
 
 fn start_and_use(subject: Subject, options: &Options) -> Server {
     let server = Server::start(subject, options);
-    let mut client = Conversation::begin(server.address());
+    let mut client = ScriptRunner::begin(server.address());
     client.connect("a");
-    client.ask("a", &request::create("/words", "data"));
-    client.ask("a", &request::read(op::DATA, "/words", true));
-    assert!(!client.is_lost());
+    client.call("a", &request::create("/words", "data"));
+    client.call("a", &request::read(op::DATA, "/words", true));
+    assert!(!client.is_unresponsive());
     server
 }
 
@@ -93,8 +93,8 @@ fn mntr_lines_are_parsed_as_collectors_parse_them() {
 #[test]
 fn mntr_field_names_and_types_match_java() {
     let (java_result, oxkeeper_result) = (
-        fields(&start_and_use(Subject::Java39, &Options::usual())),
-        fields(&start_and_use(Subject::Oxkeeper, &Options::usual())),
+        fields(&start_and_use(Subject::Java39, &Options::test_defaults())),
+        fields(&start_and_use(Subject::Oxkeeper, &Options::test_defaults())),
     );
     for (name, kind) in &java_result {
         // A mean is an integer now and then.
@@ -114,7 +114,7 @@ fn mntr_field_names_and_types_match_java() {
 /// Java's `mntr` then has `zk_znode_count 5.0` and quantiles in braces, at which telegraf gives up.
 #[test]
 fn mntr_stays_parseable_with_the_prometheus_provider() {
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .line(
             "metricsProvider.className",
             "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider",
@@ -122,7 +122,7 @@ fn mntr_stays_parseable_with_the_prometheus_provider() {
         .line("metricsProvider.httpHost", "127.0.0.1")
         .line("metricsProvider.httpPort", &free_port().to_string());
     let (plain, with_provider) = (
-        start_and_use(Subject::Oxkeeper, &Options::usual()),
+        start_and_use(Subject::Oxkeeper, &Options::test_defaults()),
         start_and_use(Subject::Oxkeeper, &options),
     );
     let (plain, with_provider) = (fields(&plain), fields(&with_provider));
@@ -170,7 +170,7 @@ fn metrics(program: &Path, server: &Server) -> BTreeSet<String> {
 #[test]
 #[ignore = "soak: downloads and builds the collectors' packages, for minutes"]
 fn telegraf_and_opentelemetry_get_the_same_metrics_as_from_java() {
-    let options = Options::usual().line("4lw.commands.whitelist", "*");
+    let options = Options::test_defaults().line("4lw.commands.whitelist", "*");
     let port = free_port();
     let prometheus = options
         .clone()
@@ -240,7 +240,7 @@ impl Probe {
         Self { process, answers }
     }
 
-    fn ask(&mut self, line: &str) -> Result<Attributes, String> {
+    fn call(&mut self, line: &str) -> Result<Attributes, String> {
         writeln!(self.process.stdin.as_mut().expect("input"), "{line}").expect("the probe runs");
         let answers = self.answers.by_ref().map(|line| line.expect("text"));
         let lines: Vec<String> = answers.take_while(|line| line != ".").collect();
@@ -256,7 +256,7 @@ impl Probe {
     /// Reads the attributes as soon as there is a bean whose name ends so.
     fn read(&mut self, port: u16, suffix: &str) -> Attributes {
         Wait::DEFAULT.every(Duration::from_millis(200)).for_ok(suffix, || {
-            let found = self.ask(&format!("read {port}"))?;
+            let found = self.call(&format!("read {port}"))?;
             let is_there = found.keys().any(|(bean, _)| bean.ends_with(suffix));
             if is_there { Ok(found) } else { Err(format!("{found:?}")) }
         })
@@ -348,10 +348,10 @@ fn jmx_bridge_matches_standalone_java_and_enforces_client_auth() {
     let mut probe = Probe::start();
     let (java_port, admin_port) = (free_port(), free_port());
     let (_bridge, port) = bridge((Ipv4Addr::LOCALHOST, admin_port).into());
-    let down = probe.ask(&format!("read {port}")).expect_err("no server runs");
+    let down = probe.call(&format!("read {port}")).expect_err("no server runs");
     assert!(down.contains("Is the server running"), "{down}");
 
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .line("admin.enableServer", "true")
         .line("admin.serverPort", &admin_port.to_string());
     let mut read = |subject, options: &Options, port| {
@@ -365,7 +365,7 @@ fn jmx_bridge_matches_standalone_java_and_enforces_client_auth() {
         (beans.map(without_port).collect::<Attributes>(), server)
     };
     let (java_result, _) =
-        read(Subject::Java39, &with_jmx_port(Options::usual(), java_port), java_port);
+        read(Subject::Java39, &with_jmx_port(Options::test_defaults(), java_port), java_port);
     let (oxkeeper_result, server) = read(Subject::Oxkeeper, &options, port);
     assert_same_beans(&java_result, &oxkeeper_result);
 
@@ -374,10 +374,10 @@ fn jmx_bridge_matches_standalone_java_and_enforces_client_auth() {
         found.map(|(_, (_, value))| value.clone()).expect("an attribute")
     };
     assert_ne!(received(&oxkeeper_result), "0");
-    probe.ask(&format!("reset {port}")).expect("an operation");
+    probe.call(&format!("reset {port}")).expect("an operation");
     assert_eq!(received(&probe.read(port, "")), "0");
     for (action, refusal) in [("create", "is not allowed"), ("rebind", "REJECTED")] {
-        let refused = probe.ask(&format!("{action} {port}")).expect_err(action);
+        let refused = probe.call(&format!("{action} {port}")).expect_err(action);
         assert!(refused.contains(refusal), "{refused}");
     }
     drop(server);
@@ -388,9 +388,9 @@ fn jmx_bridge_matches_standalone_java_and_enforces_client_auth() {
         .property("zookeeper.enforce.auth.schemes", "digest");
     let server = Server::start(Subject::Oxkeeper, &digest);
     for action in ["read", "reset"] {
-        let refused = probe.ask(&format!("{action} {port}")).expect_err("no login");
+        let refused = probe.call(&format!("{action} {port}")).expect_err("no login");
         assert!(refused.contains("SecurityException: Authentication is required"), "{refused}");
     }
-    assert!(probe.ask(&format!("read {port} alice wonder")).is_ok_and(|beans| !beans.is_empty()));
+    assert!(probe.call(&format!("read {port} alice wonder")).is_ok_and(|beans| !beans.is_empty()));
     drop(server);
 }

@@ -7,9 +7,9 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use oxkeeper_compat_tests::connection::Connect;
-use oxkeeper_compat_tests::conversation::Conversation;
+use oxkeeper_compat_tests::connection::ConnectRequest;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
+use oxkeeper_compat_tests::script_runner::ScriptRunner;
 use oxkeeper_compat_tests::small_disk::SmallDisk;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, free_port, workspace,
@@ -41,17 +41,19 @@ fn check_in_browser(scenario: &str, address: &str) {
 }
 
 fn with_console(port: u16) -> Options {
-    Options::usual().line("admin.enableServer", "true").line("admin.serverPort", &port.to_string())
+    Options::test_defaults()
+        .line("admin.enableServer", "true")
+        .line("admin.serverPort", &port.to_string())
 }
 
 /// Creates 100,000 children of `/many`.
-fn create_many(client: &mut Conversation) {
-    client.ask("a", &request::create("/many", ""));
+fn create_many(client: &mut ScriptRunner) {
+    client.call("a", &request::create("/many", ""));
     for first in (0..100_000).step_by(1000) {
         let creates: Vec<_> = (first..first + 1000)
             .map(|number| request::create(&format!("/many/c{number:07}"), ""))
             .collect();
-        client.ask("a", &request::multi(op::MULTI, &creates));
+        client.call("a", &request::multi(op::MULTI, &creates));
         client.transcript.clear();
     }
 }
@@ -66,24 +68,24 @@ fn the_console_works_in_a_browser() {
     let directory = TemporaryDirectory::new();
     let _disk = crate::mount_empty_disk(&directory.path);
     let server = Server::start_in(Subject::Oxkeeper, &options, &directory.path);
-    let mut client = Conversation::begin(server.address());
+    let mut client = ScriptRunner::begin(server.address());
     client.connect("a");
     for path in
         ["/<script>window.hacked = 1", "/<img src=x onerror=\"window.hacked = 1\">", "/a?b#c%2F d"]
     {
-        client.ask("a", &request::create(path, "<b onclick=\"hacked = 1\">&amp;</b>"));
+        client.call("a", &request::create(path, "<b onclick=\"hacked = 1\">&amp;</b>"));
     }
-    client.ask("a", &request::create("/big", &"x".repeat(50_000)));
-    client.ask("a", &request::create("/load", ""));
+    client.call("a", &request::create("/big", &"x".repeat(50_000)));
+    client.call("a", &request::create("/load", ""));
     create_many(&mut client);
-    client.ask("a", &request::auth("digest", b"user:password"));
-    client.ask("a", &request::create("/users", "of the user"));
-    client.ask(
+    client.call("a", &request::auth("digest", b"user:password"));
+    client.call("a", &request::create("/users", "of the user"));
+    client.call(
         "a",
         &request::set_acl("/users", &[acl(31, "digest", "user:tpUq/4Pn5A64fVZyQ0gOJ8ZWqkY=")], -1),
     );
-    client.ask("a", &request::create("/config", "name=orders\nworkers=4\n"));
-    client.ask(
+    client.call("a", &request::create("/config", "name=orders\nworkers=4\n"));
+    client.call(
         "a",
         &request::set_data(
             "/config",
@@ -91,23 +93,23 @@ fn the_console_works_in_a_browser() {
             -1,
         ),
     );
-    client.ask("a", &request::delete("/config", -1));
-    assert!(!client.is_lost());
+    client.call("a", &request::delete("/config", -1));
+    assert!(!client.is_unresponsive());
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let _done = SetOnDrop(&done);
         scope.spawn(|| {
-            let mut load = Conversation::begin(server.address());
+            let mut load = ScriptRunner::begin(server.address());
             load.connect("load");
-            load.ask("load", &request::auth("digest", b"<img src=x>:password"));
-            load.ask("load", &request::create("/lock", ""));
-            load.ask("load", &request::create_flags("/lock/<b>-lock-", 3));
-            load.ask("load", &request::read(op::DATA, "/load", true));
+            load.call("load", &request::auth("digest", b"<img src=x>:password"));
+            load.call("load", &request::create("/lock", ""));
+            load.call("load", &request::create_flags("/lock/<b>-lock-", 3));
+            load.call("load", &request::read(op::DATA, "/load", true));
             // The console lists a busy path only while its znode exists.
-            load.ask("load", &request::create("/load/x", "data"));
+            load.call("load", &request::create("/load/x", "data"));
             while !done.load(Ordering::Relaxed) {
-                load.ask("load", &request::read(op::DATA, "/load/x", false));
-                load.ask("load", &request::set_data("/load/x", Some(b"data"), -1));
+                load.call("load", &request::read(op::DATA, "/load/x", false));
+                load.call("load", &request::set_data("/load/x", Some(b"data"), -1));
                 load.transcript.clear();
                 std::thread::sleep(Duration::from_millis(5));
             }
@@ -129,10 +131,10 @@ fn console_shows_a_missing_member_and_quorum_loss() {
     let others: Vec<usize> =
         ensemble.voters().into_iter().filter(|member| *member != leader).collect();
     let address = format!("http://{}:8080", ensemble.address(leader).ip());
-    let mut client = Conversation::begin(ensemble.address(others[1]));
-    client.connect_with("a", &Connect { timeout_ms: 60_000, ..Connect::default() });
-    client.ask("a", &request::auth("digest", b"elsewhere:password"));
-    client.ask("a", &request::create_flags("/held", 1));
+    let mut client = ScriptRunner::begin(ensemble.address(others[1]));
+    client.connect_with("a", &ConnectRequest { timeout_ms: 60_000, ..ConnectRequest::default() });
+    client.call("a", &request::auth("digest", b"elsewhere:password"));
+    client.call("a", &request::create_flags("/held", 1));
     ensemble.kill(others[0]);
     check_in_browser("missing", &address);
     ensemble.kill(others[1]);
@@ -148,12 +150,12 @@ fn console_shows_a_full_disk() {
         .line("preAllocSize", "64")
         .line("dataDir", &disk.path.join("data").display().to_string());
     let server = Server::start_in(Subject::Oxkeeper, &options, &directory.path);
-    let mut client = Conversation::begin(server.address());
+    let mut client = ScriptRunner::begin(server.address());
     client.connect("a");
     disk.fill();
     // The log has some room that was taken before.
     for number in 0..20 {
-        client.ask("a", &request::create(&format!("/n{number}"), &"x".repeat(10_000)));
+        client.call("a", &request::create(&format!("/n{number}"), &"x".repeat(10_000)));
     }
     check_in_browser("full", &format!("http://127.0.0.1:{port}"));
 }

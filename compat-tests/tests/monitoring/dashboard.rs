@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_program, workspace,
+    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary, workspace,
 };
 use oxkeeper_testkit::ChildGuard;
 
@@ -75,7 +75,7 @@ fn alert_metrics() -> BTreeSet<String> {
 fn ensemble(directory: &TemporaryDirectory) -> (Vec<Server>, Vec<u16>) {
     let ports: Vec<[u16; 3]> = (0..3).map(|_| std::array::from_fn(|_| free_port())).collect();
     let start = |index: usize| {
-        let mut options = Options::usual()
+        let mut options = Options::test_defaults()
             .line("initLimit", "20")
             .line("syncLimit", "10")
             .line(
@@ -126,7 +126,7 @@ fn dashboard_and_alert_metrics_are_exported_under_load() {
     );
     let directory = TemporaryDirectory::new();
     let (servers, ports) = ensemble(&directory);
-    let mut command = Command::new(oxkeeper_program());
+    let mut command = Command::new(oxkeeper_binary());
     command
         .args([
             "bench",

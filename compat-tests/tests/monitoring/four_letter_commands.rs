@@ -3,56 +3,56 @@
 use std::collections::BTreeMap;
 
 use oxkeeper_compat_tests::connection::Connection;
-use oxkeeper_compat_tests::conversation::Conversation;
-use oxkeeper_compat_tests::four_letter::{Shape, WORDS, bytes, normalized};
+use oxkeeper_compat_tests::four_letter::{COMMANDS, ComparisonMode, bytes, normalized};
+use oxkeeper_compat_tests::script_runner::ScriptRunner;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, four_letter};
 use oxkeeper_compat_tests::wire::{acl, op, request};
 use oxkeeper_testkit::TIMEOUT;
 
 /// Creates sessions, watches, ephemerals, and more than 128 transactions to report.
-fn send_sample_requests(client: &mut Conversation) {
+fn send_sample_requests(client: &mut ScriptRunner) {
     client.connect("a");
     client.connect("b");
-    client.ask("a", &request::create("/words", "data"));
-    client.ask("a", &request::create_flags("/words/e", 1));
-    client.ask("b", &request::create_flags("/words/f", 1));
+    client.call("a", &request::create("/words", "data"));
+    client.call("a", &request::create_flags("/words/e", 1));
+    client.call("b", &request::create_flags("/words/f", 1));
     let many: Vec<_> = (0..300).map(|_| request::set_data("/words", Some(b"x"), -1)).collect();
     client.pipeline("a", &many);
     for name in ["a", "b"] {
-        client.ask(name, &request::read(op::DATA, "/words", true));
-        client.ask(name, &request::read(op::EXISTS, "/none", true));
-        client.ask(name, &request::read(op::CHILDREN, "/words", true));
-        client.ask(name, &request::add_watch("/words/e", 0));
-        client.ask(name, &request::add_watch("/", 1));
+        client.call(name, &request::read(op::DATA, "/words", true));
+        client.call(name, &request::read(op::EXISTS, "/none", true));
+        client.call(name, &request::read(op::CHILDREN, "/words", true));
+        client.call(name, &request::add_watch("/words/e", 0));
+        client.call(name, &request::add_watch("/", 1));
         client.drain(name);
     }
 }
 
-fn ask(server: &Server, bytes: &[u8]) -> String {
+fn call(server: &Server, bytes: &[u8]) -> String {
     four_letter(server.address(), bytes).unwrap_or_else(|error| format!("{:?}", error.kind()))
 }
 
 /// Returns the replies to all commands, before and after some requests.
 fn responses(subject: Subject) -> BTreeMap<String, Vec<String>> {
-    let server = Server::start(subject, &Options::usual());
+    let server = Server::start(subject, &Options::test_defaults());
     let mut responses = BTreeMap::new();
-    for (command, shape) in WORDS {
+    for (command, shape) in COMMANDS {
         responses.insert(
             format!("{command}, nothing has happened"),
-            normalized(*shape, &ask(&server, &bytes(command))),
+            normalized(*shape, &call(&server, &bytes(command))),
         );
     }
-    let mut client = Conversation::begin(server.address());
+    let mut client = ScriptRunner::begin(server.address());
     send_sample_requests(&mut client);
-    assert!(!client.is_lost());
-    for (command, shape) in WORDS {
+    assert!(!client.is_unresponsive());
+    for (command, shape) in COMMANDS {
         responses.insert(
             format!("{command}, with a history"),
-            normalized(*shape, &ask(&server, &bytes(command))),
+            normalized(*shape, &call(&server, &bytes(command))),
         );
     }
     for line in ["Mode: ", "Node count: ", "Zxid: ", "Outstanding: "] {
-        let text = ask(&server, b"srvr");
+        let text = call(&server, b"srvr");
         let found: Vec<String> =
             text.lines().filter(|found| found.starts_with(line)).map(str::to_owned).collect();
         responses.insert(format!("srvr, the line {line}"), found);
@@ -63,10 +63,10 @@ fn responses(subject: Subject) -> BTreeMap<String, Vec<String>> {
         ("removed", request::watches(op::REMOVE_WATCHES, "/words", 2)),
     ] {
         client.connect(name);
-        client.ask(name, &request::read(op::DATA, "/words", true));
-        client.ask(name, &last);
-        for (command, shape) in WORDS.iter().filter(|(command, _)| command.starts_with("wch")) {
-            let text = ask(&server, &bytes(command));
+        client.call(name, &request::read(op::DATA, "/words", true));
+        client.call(name, &last);
+        for (command, shape) in COMMANDS.iter().filter(|(command, _)| command.starts_with("wch")) {
+            let text = call(&server, &bytes(command));
             responses.insert(format!("{command}, {name}"), normalized(*shape, &text));
         }
     }
@@ -79,7 +79,7 @@ fn responses(subject: Subject) -> BTreeMap<String, Vec<String>> {
         ("stmk", b"stmk\0\0\0\0\0\0\x01\x32"),
         ("gtmk after stmk", b"gtmk"),
     ] {
-        responses.insert(name.to_owned(), normalized(Shape::Exact, &ask(&server, sent)));
+        responses.insert(name.to_owned(), normalized(ComparisonMode::Exact, &call(&server, sent)));
     }
     // A command that arrives in two parts.
     let mut connection = Connection::open(server.address()).expect("open");
@@ -89,7 +89,7 @@ fn responses(subject: Subject) -> BTreeMap<String, Vec<String>> {
     let _ = connection.receive(TIMEOUT);
     responses.insert(
         "a word in two pieces".to_owned(),
-        vec![connection.leftover().escape_ascii().to_string()],
+        vec![connection.incomplete_frame().escape_ascii().to_string()],
     );
     // On a connection with a session, a command is the length of a frame.
     client.send("b", b"ruok", "ruok");
@@ -118,21 +118,23 @@ fn whitelist_responses(subject: Subject) -> BTreeMap<String, Vec<String>> {
             Some(list) => Options::default().line("4lw.commands.whitelist", list),
         };
         let server = Server::start(subject, &options);
-        for (command, shape) in WORDS {
-            let text = ask(&server, &bytes(command));
+        for (command, shape) in COMMANDS {
+            let text = call(&server, &bytes(command));
             let is_refused = text.contains("not executed");
-            let shape = if is_refused { Shape::Exact } else { *shape };
+            let shape = if is_refused { ComparisonMode::Exact } else { *shape };
             responses.insert(format!("{command} under {list:?}"), normalized(shape, &text));
         }
         // An allowed `stmk` waits for the mask.
         if list != Some("*") {
-            responses
-                .insert(format!("stmk without a mask under {list:?}"), vec![ask(&server, b"stmk")]);
+            responses.insert(
+                format!("stmk without a mask under {list:?}"),
+                vec![call(&server, b"stmk")],
+            );
         }
     }
     let options = Options::default().property("readonlymode.enabled", "true");
     let server = Server::start(subject, &options);
-    responses.insert("isro in read-only mode".to_owned(), vec![ask(&server, b"isro")]);
+    responses.insert("isro in read-only mode".to_owned(), vec![call(&server, b"isro")]);
     responses
 }
 
@@ -189,31 +191,32 @@ fn four_letter_responses_match_java_39() {
 /// reactor of its own.
 #[test]
 fn large_watch_and_ephemeral_listings_are_complete() {
-    let options = Options::usual().line("oxkeeper.reactors", "3");
+    let options = Options::test_defaults().line("oxkeeper.reactors", "3");
     let server = Server::start(Subject::Oxkeeper, &options);
-    let mut client = Conversation::begin(server.address());
+    let mut client = ScriptRunner::begin(server.address());
     let paths: Vec<String> = (0..5000).map(|number| format!("/w{number:04}")).collect();
     let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
     for (name, watched) in [("a", &paths[..4500]), ("b", &paths[2000..]), ("c", &paths[..1])] {
         client.connect(name);
-        client.ask(name, &request::set_watches(0, &[&[], watched, &[]]));
+        client.call(name, &request::set_watches(0, &[&[], watched, &[]]));
     }
-    client.ask_as("c", -4, &request::auth("digest", b"alice:secret"));
+    client.call_with_xid("c", -4, &request::auth("digest", b"alice:secret"));
     let creates: Vec<_> = (0..2500).map(|n| request::create_flags(&format!("/e{n}"), 1)).collect();
-    client.ask("c", &request::multi(op::MULTI, &creates));
-    assert!(!client.is_lost());
+    client.call("c", &request::multi(op::MULTI, &creates));
+    assert!(!client.is_unresponsive());
 
-    assert_eq!(ask(&server, b"wchs"), "3 connections watching 5000 paths\nTotal watches:7501\n");
+    assert_eq!(call(&server, b"wchs"), "3 connections watching 5000 paths\nTotal watches:7501\n");
     let count = |text: &str, start: &str| text.lines().filter(|l| l.starts_with(start)).count();
-    let (by_path, by_session) = (ask(&server, b"wchp"), ask(&server, b"wchc"));
+    let (by_path, by_session) = (call(&server, b"wchp"), call(&server, b"wchc"));
     assert!(by_path.lines().filter(|line| line.starts_with('/')).eq(paths));
     assert_eq!(count(&by_path, "\t0x"), 7501);
     assert_eq!((count(&by_session, "0x"), count(&by_session, "\t/w")), (3, 7501));
-    let dump = ask(&server, b"dump");
+    let dump = call(&server, b"dump");
     assert_eq!((count(&dump, "\t0x"), count(&dump, "\t/e")), (3, 2500));
 
     let clients = || {
-        let report: serde_json::Value = serde_json::from_str(&ask(&server, b"clts")).expect("JSON");
+        let report: serde_json::Value =
+            serde_json::from_str(&call(&server, b"clts")).expect("JSON");
         let row = |c: &serde_json::Value| {
             format!("{} {} {}", c["watches"], c["ephemerals"], c["identities"])
         };
@@ -223,6 +226,6 @@ fn large_watch_and_ephemeral_listings_are_complete() {
         rows
     };
     assert_eq!(clients(), ["1 2500 [\"digest:alice\"]", "3000 0 []", "4500 0 []"]);
-    client.ask("c", &request::set_acl("/", &[acl(31, "auth", "")], -1));
+    client.call("c", &request::set_acl("/", &[acl(31, "auth", "")], -1));
     assert_eq!(clients()[0], "1 2500 []", "only an administrator may know the identities");
 }

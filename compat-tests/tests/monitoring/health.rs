@@ -8,12 +8,12 @@ mod waiting;
 use crate::mount_empty_disk;
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
-use oxkeeper_compat_tests::four_letter::{WORDS, bytes, normalized};
+use oxkeeper_compat_tests::four_letter::{COMMANDS, bytes, normalized};
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::small_disk::SmallDisk;
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program,
+    Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_binary,
 };
 use oxkeeper_testkit::Wait;
 use std::collections::BTreeMap;
@@ -100,7 +100,7 @@ impl MonitoredServer {
             Err(error) => format!("{:?}", error.kind()),
         };
         let tool = |arguments: &[&str]| {
-            let output = Command::new(oxkeeper_program())
+            let output = Command::new(oxkeeper_binary())
                 .args(arguments)
                 .stdin(Stdio::null())
                 .output()
@@ -260,7 +260,7 @@ impl MonitoredEnsemble {
     fn start_with(ensemble: Ensemble, prepare: impl FnOnce(&mut Ensemble)) -> MonitoredEnsemble {
         let mut cluster = MonitoredEnsemble::unstarted(ensemble);
         prepare(&mut cluster.ensemble);
-        cluster.ensemble.start_led_by(2);
+        cluster.ensemble.start_with_leader(2);
         cluster.expect_healthy_roles();
         cluster
     }
@@ -486,7 +486,7 @@ fn partitioned_member_is_reported_on_both_sides() {
         |_| {},
     );
     cluster.servers.iter_mut().for_each(MonitoredServer::mark_log_position);
-    network.cut_only(
+    network.set_blocked_links(
         &Network::links(3).into_iter().filter(|(from, to)| *from == 0 || *to == 0).collect(),
     );
     const AT_THE_LEADER: Expectations = &[
@@ -519,7 +519,7 @@ fn without_quorum(subject: Subject) -> BTreeMap<String, Vec<String>> {
                     .is_ok_and(|text| text.contains("not currently serving"))
         },
     );
-    let mut answers: BTreeMap<String, Vec<String>> = WORDS
+    let mut answers: BTreeMap<String, Vec<String>> = COMMANDS
         .iter()
         .map(|(command, shape)| {
             (
@@ -581,7 +581,7 @@ fn start_standalone(directory: &TemporaryDirectory, options: Options) -> (Server
 fn full_disk_is_reported() {
     let directory = TemporaryDirectory::new();
     let disk = SmallDisk::mount(directory.path.join("small"));
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .line("preAllocSize", "64")
         .line("dataDir", &disk.path.join("data").display().to_string());
     let (server, monitored) = start_standalone(&directory, options);
@@ -606,7 +606,7 @@ fn full_disk_is_reported() {
     monitored.expect_on_all_interfaces("the disk is full", FULL, || {
         drop(Client::try_connect_with(server.address(), None, 1000))
     });
-    disk.make_room();
+    disk.free_space();
     monitored.expect(
         "there is room",
         &[
@@ -654,7 +654,7 @@ fn slow_fsync_is_reported() {
     // An fsync of more than 1.5 ticks also counts as stalled writes. Each poll below writes again,
     // so with a short tick that finding could hide the slow disk in every sample.
     let (server, monitored) =
-        start_standalone(&directory, Options::usual().line("tickTime", "60000"));
+        start_standalone(&directory, Options::test_defaults().line("tickTime", "60000"));
     let slow = Strace::delay_syncs(server.process_id(), Duration::from_millis(2500));
     const SLOW: Expectations = &[
         (Hlth, "warning all slow-syncs."),
@@ -755,7 +755,7 @@ fn expiring_certificate_is_reported_until_renewed() {
     let file = directory.path.join("server.pem");
     certificate(&file, 365);
     let store = file.display().to_string();
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .line("secureClientPort", &free_port().to_string())
         .line("ssl.keyStore.location", &store)
         .line("ssl.clientAuth", "none");

@@ -10,11 +10,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::four_letter::is_added_metric;
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::load::Load;
+use oxkeeper_compat_tests::script_runner::ScriptRunner;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, four_letter, free_port, workspace,
 };
@@ -30,7 +30,7 @@ struct MetricsServer {
 }
 
 fn start(subject: Subject) -> MetricsServer {
-    start_with(subject, Options::usual())
+    start_with(subject, Options::test_defaults())
 }
 
 fn start_with(subject: Subject, options: Options) -> MetricsServer {
@@ -44,17 +44,17 @@ fn start_with(subject: Subject, options: Options) -> MetricsServer {
     MetricsServer { server: Server::start(subject, &options), metrics, admin }
 }
 
-fn send_sample_requests(client: &mut Conversation) {
+fn send_sample_requests(client: &mut ScriptRunner) {
     client.connect("a");
-    client.ask("a", &request::create("/words", "data"));
-    client.ask("a", &request::create("/odd \"<script>&\\é", "x"));
-    client.ask("a", &request::create("/odd \"<script>&\\é/child", "x"));
+    client.call("a", &request::create("/words", "data"));
+    client.call("a", &request::create("/odd \"<script>&\\é", "x"));
+    client.call("a", &request::create("/odd \"<script>&\\é/child", "x"));
     let many: Vec<_> = (0..100).map(|_| request::set_data("/words", Some(b"x"), -1)).collect();
     client.pipeline("a", &many);
     for _ in 0..20 {
-        client.ask("a", &request::read(op::DATA, "/words", true));
+        client.call("a", &request::read(op::DATA, "/words", true));
     }
-    assert!(!client.is_lost());
+    assert!(!client.is_unresponsive());
 }
 
 /// A metric family: its type, labels, and the names and values of its samples.
@@ -130,7 +130,7 @@ const JVM_PREFIXES: &[&str] =
 /// Returns the metrics page of a new server after the requests of `send_sample_requests`.
 fn page_after_requests(subject: Subject) -> String {
     let instance = start(subject);
-    send_sample_requests(&mut Conversation::begin(instance.server.address()));
+    send_sample_requests(&mut ScriptRunner::begin(instance.server.address()));
     wait_for_request_counts(instance.metrics);
     page(instance.metrics)
 }
@@ -265,10 +265,10 @@ fn monitor_uses_prometheus_names_and_mntr_adds_the_classic_names() {
         .into_iter()
         .map(|subject| {
             let instance = start(subject);
-            send_sample_requests(&mut Conversation::begin(instance.server.address()));
+            send_sample_requests(&mut ScriptRunner::begin(instance.server.address()));
             if subject == Subject::Oxkeeper {
-                let reference = Server::start(Subject::Java39, &Options::usual());
-                send_sample_requests(&mut Conversation::begin(reference.address()));
+                let reference = Server::start(Subject::Java39, &Options::test_defaults());
+                send_sample_requests(&mut ScriptRunner::begin(reference.address()));
                 expected.extend(keys_of_mntr(&reference));
                 assert_eq!(keys_of_mntr(&instance.server), expected);
             } else {
@@ -312,13 +312,13 @@ fn monitor_uses_prometheus_names_and_mntr_adds_the_classic_names() {
 #[test]
 fn admin_server_serves_metrics_without_a_provider() {
     let admin = free_port();
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .line("admin.enableServer", "true")
         .line("admin.serverPort", &admin.to_string());
     let server = Server::start(Subject::Oxkeeper, &options);
     // The first question switches the buckets of all distributions on.
     page(admin);
-    send_sample_requests(&mut Conversation::begin(server.address()));
+    send_sample_requests(&mut ScriptRunner::begin(server.address()));
     let (exported, with_provider) = (wait_for_request_counts(admin), start(Subject::Oxkeeper));
     let names = |page: &BTreeMap<String, Family>| page.keys().cloned().collect::<Vec<_>>();
     assert_eq!(names(&exported), names(&families(&page(with_provider.metrics))));
@@ -339,7 +339,7 @@ fn metrics_http_server_behaves_as_in_java(_case: &str, subject: Subject) {
         ("TRACE", "/metrics", 403),
         ("PUT", "/metrics", 405),
     ] {
-        let response = http::ask(instance.metrics, method, target, &[], &[]).expect("an answer");
+        let response = http::call(instance.metrics, method, target, &[], &[]).expect("an answer");
         assert_eq!(response.status, status, "{subject} {method} {target}");
     }
     let named =
@@ -351,13 +351,13 @@ fn metrics_http_server_behaves_as_in_java(_case: &str, subject: Subject) {
     assert_eq!(lines, expected, "{subject}");
 
     let directory = TemporaryDirectory::new();
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .line("metricsProvider.className", PROVIDER)
         .line("metricsProvider.httpPort", &port);
     let mut server = Server::spawn_in(subject, &options, &directory.path);
     assert_eq!(server.wait_for_exit().code(), Some(1), "{subject}: {}", server.log_tail());
 
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .line("metricsProvider.className", "org.apache.zookeeper.metrics.impl.NullMetricsProvider");
     let server = Server::start(subject, &options);
     let mntr = four_letter(server.address(), b"mntr").expect("an answer");
@@ -373,15 +373,15 @@ cases!(metrics_http_server_behaves_as_in_java, metrics_http_server_behaves_as_in
 
 #[test]
 fn operations_and_ttl_nodes_are_counted() {
-    let options = Options::usual().property("zookeeper.extendedTypesEnabled", "true");
+    let options = Options::test_defaults().property("zookeeper.extendedTypesEnabled", "true");
     let server = Server::start(Subject::Oxkeeper, &options);
-    let mut client = Conversation::begin(server.address());
+    let mut client = ScriptRunner::begin(server.address());
     send_sample_requests(&mut client);
     for path in ["/stays", "/goes"] {
-        client.ask("a", &request::create_ttl(path, &wire::open(), 5, 3_600_000));
+        client.call("a", &request::create_ttl(path, &wire::open(), 5, 3_600_000));
     }
-    client.ask("a", &request::delete("/goes", -1));
-    client.ask("a", &request::delete("/words", -1));
+    client.call("a", &request::delete("/goes", -1));
+    client.call("a", &request::delete("/words", -1));
     let counters = || -> BTreeMap<String, u64> {
         let mntr = four_letter(server.address(), b"mntr").expect("an answer");
         let lines = mntr.lines().filter_map(|line| line.strip_prefix("zk_")?.split_once('\t'));
@@ -413,7 +413,7 @@ fn operations_and_ttl_nodes_are_counted() {
 #[test]
 fn histograms_count_every_request() {
     let instance = start(Subject::Oxkeeper);
-    send_sample_requests(&mut Conversation::begin(instance.server.address()));
+    send_sample_requests(&mut ScriptRunner::begin(instance.server.address()));
     let exported = wait_for_request_counts(instance.metrics);
     let requests = &exported["oxkeeper_request_duration_seconds"];
     assert_eq!(requests.kind, "histogram");
@@ -437,9 +437,10 @@ fn histograms_count_every_request() {
 /// The log reports a write that waits for a slow disk, with its cause.
 #[test]
 fn slow_requests_are_logged() {
-    let options = Options::usual().line("oxkeeper.slowRequestMs", "150").line("forceSync", "yes");
+    let options =
+        Options::test_defaults().line("oxkeeper.slowRequestMs", "150").line("forceSync", "yes");
     let server = Server::start(Subject::Oxkeeper, &options);
-    let mut client = Conversation::begin(server.address());
+    let mut client = ScriptRunner::begin(server.address());
     client.connect("a");
     let mut strace = Command::new("strace");
     strace
@@ -459,7 +460,7 @@ fn slow_requests_are_logged() {
     let mut number = 0;
     server.wait_until("a slow request", || {
         // The first requests may precede strace.
-        client.ask("a", &request::create(&format!("/slow{number}"), ""));
+        client.call("a", &request::create(&format!("/slow{number}"), ""));
         number += 1;
         server.log().contains("Slow request: ")
     });
@@ -478,7 +479,8 @@ fn slow_requests_are_logged() {
 /// Reports need the tree, the sessions and the connections of each reactor, all of which are in
 /// use. They must not deadlock with reads and writes.
 fn poll_under_load(_case: &str, subject: Subject) {
-    let instance = start_with(subject, Options::usual().line("admin.rateLimiterIntervalInMS", "0"));
+    let instance =
+        start_with(subject, Options::test_defaults().line("admin.rateLimiterIntervalInMS", "0"));
     let address = instance.server.address();
     let mut load = Load::new(4, 16, 7);
     // Java's reports take longest.
@@ -572,7 +574,7 @@ fn insecure_connections_and_ensemble_auth_are_counted() {
     };
     let counted = [Subject::Java39, Subject::Oxkeeper].map(|subject| {
         let admin = free_port();
-        let options = Options::usual()
+        let options = Options::test_defaults()
             .line("serverCnxnFactory", "org.apache.zookeeper.server.NettyServerCnxnFactory")
             .line("secureClientPort", &free_port().to_string())
             .line("ssl.keyStore.location", &store("server.pem"))
@@ -593,11 +595,11 @@ fn insecure_connections_and_ensemble_auth_are_counted() {
         for _ in 0..2 {
             assert_eq!(http::get(admin, "/commands/ruok").expect("an answer").status, 200);
         }
-        let mut client = Conversation::begin(server.address());
+        let mut client = ScriptRunner::begin(server.address());
         for (name, ensemble) in [("a", &b"ours"[..]), ("b", b""), ("c", b"ours"), ("d", b"theirs")]
         {
             client.connect(name);
-            client.ask(name, &request::auth("ensemble", ensemble));
+            client.call(name, &request::auth("ensemble", ensemble));
         }
         let after = security_counters(&server);
         std::array::from_fn::<i64, 6, _>(|at| after[at] - before[at])

@@ -19,7 +19,7 @@ fn reactor_count_is_configurable(
 ) {
     let mut options = option
         .into_iter()
-        .fold(Options::usual(), |options, count| options.line("oxkeeper.reactors", count));
+        .fold(Options::test_defaults(), |options, count| options.line("oxkeeper.reactors", count));
     options.environment.push(("OXKEEPER_REACTORS".to_owned(), variable.to_owned()));
     let mut server = Server::start(Subject::Oxkeeper, &options);
     assert!(server.terminate().success());
@@ -40,7 +40,7 @@ cases!(reactor_count_is_configurable, reactor_count_is_configurable, {
 #[test]
 fn stalled_reactor_fails_the_probes_and_the_watchdog() {
     let (directory, admin) = (TemporaryDirectory::new(), free_port());
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .line("admin.enableServer", "true")
         .line("admin.serverAddress", "127.0.0.1")
         .line("admin.serverPort", &admin.to_string());

@@ -28,7 +28,7 @@ fn zxids(server: &Server, prefix: &str) -> BTreeSet<u64> {
 /// No later request or ping wakes a reactor here, so a batch that nobody commits stays without
 /// replies.
 fn send_bursts(_name: &str, reactors: &str) {
-    let server = start(reactors, Options::usual());
+    let server = start(reactors, Options::test_defaults());
     let mut clients = [(); 4].map(|()| Client::connect(server.address()));
     let burst = vec![request::set_data("/", Some(&[7; 1000]), -1); 40];
     let mut last_zxid = 4;
@@ -47,7 +47,7 @@ cases!(a_burst_is_answered_without_further_requests, send_bursts, {
 
 #[test]
 fn a_new_log_starts_after_each_snapshot() {
-    let mut server = start("4", Options::usual().line("snapCount", "3000"));
+    let mut server = start("4", Options::test_defaults().line("snapCount", "3000"));
     let mut load = Load::new(4, 200, 1);
     load.run(server.address(), |_| {
         server.wait_until("12 snapshots", || zxids(&server, "snapshot.").len() >= 12);

@@ -34,7 +34,7 @@ fn metric(admin: u16, name: &str) -> f64 {
 
 fn read_shared_data_slowly(_name: &str, reactors: &str) {
     let (server, admin) =
-        start(reactors, Options::usual().line("oxkeeper.maxUnsentBytes", "8000000"));
+        start(reactors, Options::test_defaults().line("oxkeeper.maxUnsentBytes", "8000000"));
     let data: Vec<u8> = (0..900_000_u32).map(|at| (at % 251) as u8).collect();
     let mut writer = Client::with_session_timeout(server.address(), 40_000);
     writer.call_ok(&request::create("/state", ""));
@@ -75,7 +75,7 @@ cases!(shared_data_counts_as_unsent_only_after_it_is_replaced, read_shared_data_
 
 fn stall_one_watcher(_name: &str, reactors: &str) {
     let (server, admin) =
-        start(reactors, Options::usual().line("oxkeeper.maxUnsentBytes", "2000000"));
+        start(reactors, Options::test_defaults().line("oxkeeper.maxUnsentBytes", "2000000"));
     let paths: Vec<String> = (0..100).map(|at| format!("/{at:05000}")).collect();
     let [mut writer, mut healthy, mut stalled] =
         [0; 3].map(|_| Client::with_session_timeout(server.address(), 40_000));
@@ -117,7 +117,7 @@ cases!(only_a_stalled_watcher_is_disconnected, stall_one_watcher, {
 });
 
 fn queue_events_for_slow_watchers(_name: &str, reactors: &str) {
-    let (server, admin) = start(reactors, Options::usual());
+    let (server, admin) = start(reactors, Options::test_defaults());
     let mut writer = Client::with_session_timeout(server.address(), 60_000);
     let path = format!("/{:04000}", 0);
     writer.call_ok(&request::create(&path, ""));
@@ -155,7 +155,7 @@ fn exceed_rate_limit(_name: &str, reactors: &str) {
     fs::write(&file, "path /slow writes=1\n").expect("writable");
     let (server, admin) = start(
         reactors,
-        Options::usual()
+        Options::test_defaults()
             .line("tickTime", "250")
             .line("oxkeeper.rateLimitsFile", &file.display().to_string()),
     );

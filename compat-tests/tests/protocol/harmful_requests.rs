@@ -5,10 +5,10 @@
 use std::fs;
 use std::path::Path;
 
-use oxkeeper_compat_tests::connection::Connect;
-use oxkeeper_compat_tests::conversation::Conversation;
+use oxkeeper_compat_tests::connection::ConnectRequest;
 use oxkeeper_compat_tests::directory::{StartOutcome, read};
 use oxkeeper_compat_tests::mask::session_password;
+use oxkeeper_compat_tests::script_runner::ScriptRunner;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, copy_directory,
 };
@@ -223,21 +223,25 @@ const CASES: &[HarmfulRequest] = &[
 const MAX_BUFFER: usize = 8192;
 
 fn options() -> Options {
-    Options::usual()
+    Options::test_defaults()
         .property("zookeeper.extendedTypesEnabled", "true")
         .property("jute.maxbuffer", &MAX_BUFFER.to_string())
 }
 
 /// Connects a client with many identities, so that `auth` in an ACL expands to many entries.
-fn connect(client: &mut Conversation) {
+fn connect(client: &mut ScriptRunner) {
     client.connect("a");
     for at in 0..40 {
-        client.ask_as("a", -4, &request::auth("digest", format!("user{at}:secret").as_bytes()));
+        client.call_with_xid(
+            "a",
+            -4,
+            &request::auth("digest", format!("user{at}:secret").as_bytes()),
+        );
     }
 }
 
-fn begin(server: &Server) -> Conversation {
-    let mut client = Conversation::begin(server.address());
+fn begin(server: &Server) -> ScriptRunner {
+    let mut client = ScriptRunner::begin(server.address());
     client.connect("owner");
     for request in [
         request::create("/h", ""),
@@ -248,17 +252,17 @@ fn begin(server: &Server) -> Conversation {
         request::create("/zookeeper/quota/h/zookeeper_stats", "count=0,bytes=0"),
         request::create_flags("/h/ephemeral", 1),
     ] {
-        assert_eq!(client.ask("owner", &request).expect("a reply").header.error, 0, "{request:?}");
+        assert_eq!(client.call("owner", &request).expect("a reply").header.error, 0, "{request:?}");
     }
     client
 }
 
 /// Sends one case and describes unexpected replies.
-fn send_case(client: &mut Conversation, case: &HarmfulRequest) -> String {
+fn send_case(client: &mut ScriptRunner, case: &HarmfulRequest) -> String {
     let mut failures = String::new();
     connect(client);
     for request in (case.requests)() {
-        let reply = client.ask("a", &request);
+        let reply = client.call("a", &request);
         let error = reply.as_ref().map(|reply| reply.header.error);
         let (is_expected, closes) = match case.response {
             Expected::Error(code) => (error == Some(code), false),
@@ -286,7 +290,7 @@ fn send_case(client: &mut Conversation, case: &HarmfulRequest) -> String {
         }
         // Other clients are not affected.
         let alive = client
-            .ask("owner", &request::set_data("/h", Some(b"alive"), -1))
+            .call("owner", &request::set_data("/h", Some(b"alive"), -1))
             .map(|reply| reply.header.error);
         assert_eq!(
             alive,
@@ -296,7 +300,7 @@ fn send_case(client: &mut Conversation, case: &HarmfulRequest) -> String {
             client.transcript.join("\n")
         );
     }
-    client.ask("a", &request::bare(op::CLOSE_SESSION));
+    client.call("a", &request::without_body(op::CLOSE_SESSION));
     client.disconnect("a");
     failures
 }
@@ -334,7 +338,7 @@ fn requests_that_harm_zookeeper_are_handled_safely() {
     let mut client = begin(&server);
     let failures: String = CASES.iter().map(|case| send_case(&mut client, case)).collect();
     assert!(failures.is_empty(), "\n{failures}");
-    assert!(!client.is_lost());
+    assert!(!client.is_unresponsive());
     client.finish();
     let log = fs::read_to_string(server.log_path()).expect("a log");
     assert!(!log.contains("panicked"), "{log}");
@@ -363,7 +367,7 @@ fn zookeeper_4306_close_session_with_many_ephemerals_stays_readable() {
                 request::multi(op::MULTI, &several),
             ];
             for request in all {
-                let reply = client.ask(ending, &request).expect("a reply");
+                let reply = client.call(ending, &request).expect("a reply");
                 let error = match request.op {
                     op::MULTI => multi_errors(&reply.frame)
                         .into_iter()
@@ -380,7 +384,7 @@ fn zookeeper_4306_close_session_with_many_ephemerals_stays_readable() {
         }
         assert!(refusals > 5, "the server does not limit the list");
         if at == 0 {
-            client.ask(ending, &request::bare(op::CLOSE_SESSION));
+            client.call(ending, &request::without_body(op::CLOSE_SESSION));
         } else {
             // The session resumes with a short timeout and then stays silent, until the server
             // closes the connection.
@@ -389,11 +393,17 @@ fn zookeeper_4306_close_session_with_many_ephemerals_stays_readable() {
             client.disconnect(ending);
             client.connect_with(
                 ending,
-                &Connect { session, password, timeout_ms: 1000, ..Connect::default() },
+                &ConnectRequest {
+                    session,
+                    password,
+                    timeout_ms: 1000,
+                    ..ConnectRequest::default()
+                },
             );
         }
         client.expect_close(ending);
-        let left = client.ask("owner", &request::read(op::CHILDREN, "/h", false)).expect("a reply");
+        let left =
+            client.call("owner", &request::read(op::CHILDREN, "/h", false)).expect("a reply");
         assert!(
             !left.frame.windows(20).any(|part| part == [b'n'; 20]),
             "ephemerals of a dead session"

@@ -24,7 +24,7 @@ fn peak_memory_mib(server: &Server) -> u64 {
 
 #[test]
 fn an_auth_acl_that_expands_beyond_the_transaction_limit_is_rejected() {
-    let server = Server::start(Subject::Oxkeeper, &Options::usual());
+    let server = Server::start(Subject::Oxkeeper, &Options::test_defaults());
     let mut client = Client::connect(server.address());
     assert!((0..500).all(|number| client.call(&auth_request(number)).error == 0));
     let auth = |count: usize| {
@@ -57,7 +57,7 @@ fn an_auth_acl_that_expands_beyond_the_transaction_limit_is_rejected() {
 
 #[test]
 fn exceeding_the_identity_limit_affects_only_that_connection() {
-    let server = Server::start(Subject::Oxkeeper, &Options::usual());
+    let server = Server::start(Subject::Oxkeeper, &Options::test_defaults());
     let mut client = Client::connect(server.address());
     let mut other = Client::connect(server.address());
     // The client's address is its first identity.
@@ -75,7 +75,7 @@ fn exceeding_the_identity_limit_affects_only_that_connection() {
 #[test]
 fn large_multis_succeed_on_a_znode_with_a_long_acl() {
     const OPERATIONS: usize = 30_000;
-    let server = Server::start(Subject::Oxkeeper, &Options::usual());
+    let server = Server::start(Subject::Oxkeeper, &Options::test_defaults());
     let mut client = Client::connect(server.address());
     let other_hosts =
         (0..38_000).map(|number| acl(31, "ip", &format!("10.0.{}.{}", number >> 8, number & 255)));

@@ -76,7 +76,8 @@ fn mntr(server: &Server, key: &str) -> u64 {
 fn ten_thousand_incomplete_requests_use_bounded_memory() {
     raise_open_file_limit(12_000);
     // Long enough for all sockets to be open at the same time.
-    let options = Options::usual().property("zookeeper.nio.sessionlessCnxnTimeout", "600000");
+    let options =
+        Options::test_defaults().property("zookeeper.nio.sessionlessCnxnTimeout", "600000");
     let (server, mut client) = start(&options);
     let before = resident_bytes(&server);
     let mut sockets = Vec::new();
@@ -109,7 +110,7 @@ fn ten_thousand_incomplete_requests_use_bounded_memory() {
 
 #[test]
 fn a_flood_of_watches_uses_bounded_memory() {
-    let (server, mut client) = start(&Options::usual());
+    let (server, mut client) = start(&Options::test_defaults());
     let before = resident_bytes(&server);
     let mut flooder = connect(&server);
     let count = 200_000;
@@ -151,7 +152,7 @@ fn send_until_blocked(stream: &mut TcpStream, bytes: &[u8]) -> usize {
 
 #[test]
 fn unread_large_replies_use_bounded_memory() {
-    let (server, mut client) = start(&Options::usual());
+    let (server, mut client) = start(&Options::test_defaults());
     client.call_ok(&request::create("/large", &"x".repeat(LARGE)));
     assert_served(&mut client);
     let before = resident_bytes(&server);
@@ -196,7 +197,7 @@ fn unread_large_replies_use_bounded_memory() {
 /// Reads wait for an earlier write, and are then answered together.
 #[test]
 fn large_reads_queued_behind_writes_use_bounded_memory() {
-    let (server, mut client) = start(&Options::usual());
+    let (server, mut client) = start(&Options::test_defaults());
     client.call_ok(&request::create("/large", &"x".repeat(LARGE)));
     client.call_ok(&request::create("/small", ""));
     assert_served(&mut client);
@@ -239,7 +240,7 @@ fn large_reads_queued_behind_writes_use_bounded_memory() {
 /// A request of one megabyte asks for a reply that is longer than a frame can be.
 #[test]
 fn an_oversized_multi_read_fails_its_last_operations() {
-    let (server, mut client) = start(&Options::usual());
+    let (server, mut client) = start(&Options::test_defaults());
     client.call_ok(&request::create("/large", &"x".repeat(LARGE)));
     let mut reader = connect(&server);
     let parts: Vec<_> = (0..3000).map(|_| request::read(op::DATA, "/large", false)).collect();
@@ -254,7 +255,7 @@ fn an_oversized_multi_read_fails_its_last_operations() {
 
 #[test]
 fn concurrent_large_writes_use_bounded_memory() {
-    let (server, mut client) = start(&Options::usual());
+    let (server, mut client) = start(&Options::test_defaults());
     client.call_ok(&request::create("/large", ""));
     let before = resident_bytes(&server);
     let mut writers = Vec::new();
@@ -285,7 +286,7 @@ fn concurrent_large_writes_use_bounded_memory() {
 /// Many clients request long replies to four-letter commands and do not read them.
 #[test]
 fn unread_four_letter_responses_use_bounded_memory() {
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .line("maxClientCnxns", "0")
         .property("zookeeper.nio.sessionlessCnxnTimeout", "3000");
     let (server, mut client) = start(&options);

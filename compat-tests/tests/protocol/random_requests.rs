@@ -23,7 +23,7 @@ fn number(variable: &str, default: u64) -> u64 {
 }
 
 fn options() -> Options {
-    Options::usual().property("zookeeper.extendedTypesEnabled", "true")
+    Options::test_defaults().property("zookeeper.extendedTypesEnabled", "true")
 }
 
 /// Runs all operations concurrently on `concurrent`, then in the same order on `replay`.

@@ -12,7 +12,7 @@ use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan};
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::small_disk::{FileSystem, SmallDisk};
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program,
+    Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_binary,
     workspace,
 };
 use oxkeeper_compat_tests::wire::{op, request};
@@ -46,7 +46,7 @@ fn run(program: &str, arguments: &[&str]) -> Result<(), String> {
 }
 
 fn with_admin(port: u16) -> Options {
-    Options::usual()
+    Options::test_defaults()
         .line("maxClientCnxns", "0")
         .line("admin.enableServer", "true")
         .line("admin.serverAddress", "127.0.0.1")
@@ -91,7 +91,7 @@ fn leaked_connections_cannot_use_reserved_file_descriptors() {
         .line("snapCount", "10");
     plan.options = plan.options.property("zookeeper.nio.sessionlessCnxnTimeout", "600000");
     let mut ensemble = Ensemble::new("leaks", &plan);
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let address = ensemble.address(2);
     let log = ensemble.members[2].server.log_path();
     let at = |port| SocketAddr::new(address.ip(), port);
@@ -146,7 +146,7 @@ fn health_probes_are_answered_at_the_thread_limit() {
     let server = Server::prepare(Subject::Oxkeeper, &with_admin(admin), &directory.path);
     // Copies the binary, since other users may not read the build directory.
     let program = directory.path.join("oxkeeper");
-    fs::copy(oxkeeper_program(), &program).expect("the program");
+    fs::copy(oxkeeper_binary(), &program).expect("the program");
     run("chown", &["-R", UNUSED_UID, &directory.path.display().to_string()])
         .expect("this test needs root to change owners");
     let log = server.log_path();
@@ -226,8 +226,10 @@ fn fill_and_free_disk(file_system: FileSystem) {
     let directory = TemporaryDirectory::new();
     let disk = SmallDisk::with_file_system(directory.path.join("disk"), file_system);
     let data = disk.path.join("data").display().to_string();
-    let options =
-        Options::usual().line("dataDir", &data).line("preAllocSize", "64").line("forceSync", "yes");
+    let options = Options::test_defaults()
+        .line("dataDir", &data)
+        .line("preAllocSize", "64")
+        .line("forceSync", "yes");
     let mut server = Server::start_in(Subject::Oxkeeper, &options, &directory.path);
     let address = server.address();
     let log = server.log_path();
@@ -244,7 +246,7 @@ fn fill_and_free_disk(file_system: FileSystem) {
     });
     assert_eq!(refused, SYSTEM_ERROR);
     client.call_ok(&request::read(op::DATA, "/before", false));
-    disk.make_room();
+    disk.free_space();
     wait_for("writes do not succeed again", &log, || {
         client
             .try_call(&request::create("/after", ""))
@@ -280,7 +282,7 @@ fn slow_and_failing_fsyncs_lose_no_acknowledged_write() {
     )
     .expect("compiles");
     fs::write(&faults, "").expect("writable");
-    let mut options = Options::usual().line("forceSync", "yes");
+    let mut options = Options::test_defaults().line("forceSync", "yes");
     options.environment = vec![
         ("LD_PRELOAD".to_owned(), library.display().to_string()),
         ("DISK_FAULTS".to_owned(), faults.display().to_string()),

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use oxkeeper_compat_tests::conversation::{Conversation, differences};
 use oxkeeper_compat_tests::once_map::OnceMap;
 use oxkeeper_compat_tests::reload::{reload_if_possible, sort_children};
+use oxkeeper_compat_tests::script_runner::{ScriptRunner, differences};
 use oxkeeper_compat_tests::scripts::{self, Script, Setup};
 use oxkeeper_compat_tests::subject::{Server, Subject};
 use oxkeeper_testkit::{Rng, is_soak, seed};
@@ -68,7 +68,7 @@ fn record(subject: Subject, setup: Setup, reloads: Reloads) -> Recording {
         let server = server.get_or_insert_with(|| {
             Server::start_prepared(subject, &setup.options(), |directory| setup.prepare(directory))
         });
-        let mut client = Conversation::begin(server.address());
+        let mut client = ScriptRunner::begin(server.address());
         if reloads == Reloads::AtRandom {
             client.after_send = reload_hook(server, script, recording.reload_count.clone());
         }

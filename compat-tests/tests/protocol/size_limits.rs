@@ -70,7 +70,7 @@ impl LimitedServer {
 
 #[test]
 fn input_beyond_a_limit_is_refused() {
-    let mut limited = LimitedServer::start(&Options::usual());
+    let mut limited = LimitedServer::start(&Options::test_defaults());
     // Lengths and counts that only announce gigabytes.
     let huge = [
         (op::CREATE, Writer::new().int(i32::MAX)),
@@ -92,7 +92,7 @@ fn input_beyond_a_limit_is_refused() {
     let log = limited.server.log();
     assert_eq!(log.matches("set closeSessionTxn.enabled=false").count(), 1, "{log}");
     assert_eq!(log.matches("Set quotas on znodes below the root").count(), 1, "{log}");
-    limited.client.call_ok(&request::bare(op::CLOSE_SESSION));
+    limited.client.call_ok(&request::without_body(op::CLOSE_SESSION));
 
     let mut client = Client::connect(limited.server.address());
     client.connection.send(&i32::MAX.to_be_bytes());
@@ -103,7 +103,7 @@ fn input_beyond_a_limit_is_refused() {
 /// Runs a load at one size and at ten times that size, each on a new server.
 fn assert_linear_growth(label: &str, size: usize, load: fn(&mut LimitedServer, usize)) {
     let [(ms, kib), (ten_ms, ten_kib)] = [size, 10 * size].map(|size| {
-        let mut limited = LimitedServer::start(&Options::usual());
+        let mut limited = LimitedServer::start(&Options::test_defaults());
         let ms = limited.cpu_ms();
         let kib = limited.kib("VmHWM:");
         load(&mut limited, size);
@@ -129,7 +129,7 @@ fn memory_grows_linearly_with_ephemerals() {
         5000,
         |limited, count| {
             limited.fill(count, EPHEMERAL);
-            limited.client.call_ok(&request::bare(op::CLOSE_SESSION));
+            limited.client.call_ok(&request::without_body(op::CLOSE_SESSION));
         },
     );
 }

@@ -1,6 +1,6 @@
 //! Compares the audit logs of Java 3.9.6 and ours after the same requests, line by line.
 
-use oxkeeper_compat_tests::conversation::Conversation;
+use oxkeeper_compat_tests::script_runner::ScriptRunner;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
 use oxkeeper_compat_tests::wire::{acl, op, open, request};
 use oxkeeper_testkit::TemporaryDirectory;
@@ -8,41 +8,41 @@ use oxkeeper_testkit::TemporaryDirectory;
 const SEQUENTIAL: i32 = 2;
 const EPHEMERAL_SEQUENTIAL: i32 = 3;
 
-fn send_sample_requests(client: &mut Conversation) {
+fn send_sample_requests(client: &mut ScriptRunner) {
     client.connect("a");
     client.connect("b");
-    client.ask("b", &request::auth("digest", b"user:password"));
-    client.become_super("b");
-    client.ask("a", &request::create("/audit", "data"));
-    client.ask("a", &request::create("/audit", "data"));
-    client.ask("b", &request::create2("/audit/two <é>\"\\", "data"));
-    client.ask("a", &request::create_flags("/audit/e", 1));
-    client.ask("a", &request::create_flags("/audit/s", SEQUENTIAL));
-    client.ask("a", &request::create_flags("/audit/es", EPHEMERAL_SEQUENTIAL));
-    client.ask("a", &request::create_flags("/audit/s", 9));
-    client.ask("a", &request::create_as(op::CREATE_CONTAINER, "/audit/c", Some(b""), &open(), 4));
-    client.ask("a", &request::create_ttl("/audit/ttl", &open(), 5, 100_000));
-    client.ask("a", &request::create_ttl("/audit/ttls", &open(), 6, 100_000));
-    client.ask("a", &request::create("/audit/c/child", ""));
-    client.ask("a", &request::create("/none/child", ""));
-    client.ask("a", &request::create("/bad//path", ""));
-    client.ask("a", &request::create_acl("/audit/noacl", &[]));
-    client.ask("a", &request::set_data("/audit", Some(b"x"), -1));
-    client.ask("a", &request::set_data("/audit", Some(b"x"), 77));
-    client.ask("a", &request::set_data("/none", None, -1));
-    client.ask(
+    client.call("b", &request::auth("digest", b"user:password"));
+    client.add_superuser_auth("b");
+    client.call("a", &request::create("/audit", "data"));
+    client.call("a", &request::create("/audit", "data"));
+    client.call("b", &request::create2("/audit/two <é>\"\\", "data"));
+    client.call("a", &request::create_flags("/audit/e", 1));
+    client.call("a", &request::create_flags("/audit/s", SEQUENTIAL));
+    client.call("a", &request::create_flags("/audit/es", EPHEMERAL_SEQUENTIAL));
+    client.call("a", &request::create_flags("/audit/s", 9));
+    client.call("a", &request::create_as(op::CREATE_CONTAINER, "/audit/c", Some(b""), &open(), 4));
+    client.call("a", &request::create_ttl("/audit/ttl", &open(), 5, 100_000));
+    client.call("a", &request::create_ttl("/audit/ttls", &open(), 6, 100_000));
+    client.call("a", &request::create("/audit/c/child", ""));
+    client.call("a", &request::create("/none/child", ""));
+    client.call("a", &request::create("/bad//path", ""));
+    client.call("a", &request::create_acl("/audit/noacl", &[]));
+    client.call("a", &request::set_data("/audit", Some(b"x"), -1));
+    client.call("a", &request::set_data("/audit", Some(b"x"), 77));
+    client.call("a", &request::set_data("/none", None, -1));
+    client.call(
         "b",
         &request::set_acl("/audit/c", &[acl(31, "world", "anyone"), acl(3, "ip", "127.0.0.1")], -1),
     );
-    client.ask("a", &request::set_acl("/none", &[acl(31, "world", "anyone")], -1));
-    client.ask("b", &request::set_acl("/audit/c/child", &[acl(31, "auth", "")], -1));
-    client.ask("a", &request::set_data("/audit/c/child", Some(b"x"), -1));
-    client.ask("a", &request::delete("/audit/c", -1));
-    client.ask("a", &request::delete("/none", -1));
+    client.call("a", &request::set_acl("/none", &[acl(31, "world", "anyone")], -1));
+    client.call("b", &request::set_acl("/audit/c/child", &[acl(31, "auth", "")], -1));
+    client.call("a", &request::set_data("/audit/c/child", Some(b"x"), -1));
+    client.call("a", &request::delete("/audit/c", -1));
+    client.call("a", &request::delete("/none", -1));
     // Reads and checks are not audited.
-    client.ask("a", &request::read(op::DATA, "/audit", true));
-    client.ask("a", &request::path(op::SYNC, "/audit"));
-    client.ask(
+    client.call("a", &request::read(op::DATA, "/audit", true));
+    client.call("a", &request::path(op::SYNC, "/audit"));
+    client.call(
         "a",
         &request::multi(
             op::MULTI,
@@ -56,31 +56,31 @@ fn send_sample_requests(client: &mut Conversation) {
             ],
         ),
     );
-    client.ask(
+    client.call(
         "a",
         &request::multi(
             op::MULTI,
             &[request::create("/audit/m", "x"), request::check("/audit", 99)],
         ),
     );
-    client.ask("a", &request::multi(op::MULTI, &[]));
+    client.call("a", &request::multi(op::MULTI, &[]));
     let many: Vec<_> =
         (0..20).map(|number| request::create(&format!("/audit/p{number}"), "")).collect();
     client.pipeline("a", &many);
-    client.ask("a", &request::delete("/audit/two <é>\"\\", -1));
-    client.ask("a", &request::bare(op::CLOSE_SESSION));
+    client.call("a", &request::delete("/audit/two <é>\"\\", -1));
+    client.call("a", &request::without_body(op::CLOSE_SESSION));
     client.drain("b");
-    assert!(!client.is_lost());
+    assert!(!client.is_unresponsive());
 }
 
 /// Returns the audit lines with masked session ids.
 fn lines(subject: Subject) -> Vec<String> {
     // The tests' configuration of the logger shows only WARN, so this test has its own.
     let mut server = Server::start(subject, &options(subject));
-    let mut client = Conversation::begin(server.address());
+    let mut client = ScriptRunner::begin(server.address());
     send_sample_requests(&mut client);
     // Closes the sessions, since waiting for their expiry would take long.
-    client.ask("b", &request::bare(op::CLOSE_SESSION));
+    client.call("b", &request::without_body(op::CLOSE_SESSION));
     let _ = server.terminate();
     let log = std::fs::read_to_string(server.log_path()).expect("a log");
     let mut names: Vec<String> = Vec::new();
@@ -107,7 +107,7 @@ fn lines(subject: Subject) -> Vec<String> {
 
 fn options(subject: Subject) -> Options {
     let options =
-        Options::usual().line("audit.enable", "true").line("extendedTypesEnabled", "true");
+        Options::test_defaults().line("audit.enable", "true").line("extendedTypesEnabled", "true");
     match subject {
         Subject::Oxkeeper => options,
         // This has priority over the configuration in the class path.
@@ -145,14 +145,14 @@ fn audit_log_matches_java_39() {
 fn audit_file_has_the_logback_layout_and_failed_startup_is_audited() {
     let server = Server::start(
         Subject::Oxkeeper,
-        &Options::usual()
+        &Options::test_defaults()
             .line("audit.enable", "true")
             .line("auditlog.file", "zookeeper_audit.log")
             .line("log.dir", "logs/deep"),
     );
-    let mut client = Conversation::begin(server.address());
+    let mut client = ScriptRunner::begin(server.address());
     client.connect("a");
-    client.ask("a", &request::create("/x", ""));
+    client.call("a", &request::create("/x", ""));
     let text = std::fs::read_to_string(server.directory.join("logs/deep/zookeeper_audit.log"))
         .expect("the file");
     let line =
@@ -173,7 +173,7 @@ fn audit_file_has_the_logback_layout_and_failed_startup_is_audited() {
     let directory = TemporaryDirectory::new();
     let taken = std::net::TcpListener::bind(("127.0.0.1", 0)).expect("a port");
     let port = taken.local_addr().expect("bound").port().to_string();
-    let options = Options::usual().line("audit.enable", "true").line("clientPort", &port);
+    let options = Options::test_defaults().line("audit.enable", "true").line("clientPort", &port);
     let mut server = Server::spawn_in(Subject::Oxkeeper, &options, &directory.path);
     assert_eq!(server.wait_for_exit().code(), Some(1));
     assert!(

@@ -4,11 +4,11 @@
 use std::fs;
 use std::process::Command;
 
-use oxkeeper_compat_tests::connection::Connect;
-use oxkeeper_compat_tests::conversation::Conversation;
+use oxkeeper_compat_tests::connection::ConnectRequest;
 use oxkeeper_compat_tests::http;
+use oxkeeper_compat_tests::script_runner::ScriptRunner;
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program,
+    Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_binary,
     workspace,
 };
 use oxkeeper_compat_tests::tools;
@@ -16,17 +16,17 @@ use oxkeeper_compat_tests::wire::{Request, Writer, acl, op, request};
 use serde_json::{Value, json};
 
 /// Starts a server, and connects `owner`, who has logged in, and `stranger`.
-fn start(options: &Options) -> (Server, Conversation) {
+fn start(options: &Options) -> (Server, ScriptRunner) {
     let server = Server::start(Subject::Oxkeeper, options);
-    let mut client = Conversation::begin(server.address());
+    let mut client = ScriptRunner::begin(server.address());
     client.connect("owner");
-    client.ask_as("owner", -4, &request::auth("digest", b"alice:wonder land"));
+    client.call_with_xid("owner", -4, &request::auth("digest", b"alice:wonder land"));
     client.connect("stranger");
     (server, client)
 }
 
-fn create_private(client: &mut Conversation, path: &str) {
-    let reply = client.ask(
+fn create_private(client: &mut ScriptRunner, path: &str) {
+    let reply = client.call(
         "owner",
         &request::create_as(op::CREATE, path, Some(&[b'x'; 12_345]), &[acl(31, "auth", "")], 0),
     );
@@ -47,7 +47,7 @@ fn stop_and_grep_log(server: &mut Server, text: &str) -> Vec<String> {
 /// Runs `oxkeeper`, and returns all that it prints.
 fn run(arguments: &[&str]) -> String {
     let output =
-        Command::new(oxkeeper_program()).args(arguments).output().expect("the program runs");
+        Command::new(oxkeeper_binary()).args(arguments).output().expect("the program runs");
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
@@ -57,14 +57,14 @@ fn store(name: &str) -> String {
 
 #[test]
 fn watch_events_replayed_by_set_watches_obey_acls() {
-    let (_server, mut client) = start(&Options::usual());
+    let (_server, mut client) = start(&Options::test_defaults());
     create_private(&mut client, "/vault");
     create_private(&mut client, "/vault/a");
     let lists: [&[&str]; 5] = [&["/vault/a", "/gone"], &["/vault/a"], &["/vault"], &[], &[]];
     for (name, expected) in [("owner", 4), ("stranger", 1)] {
         for count in [3, 5] {
             client.transcript.clear();
-            client.ask_as(name, -8, &request::set_watches(1, &lists[..count]));
+            client.call_with_xid(name, -8, &request::set_watches(1, &lists[..count]));
             let events = client.transcript.iter().filter(|line| line.contains("EVENT"));
             assert_eq!(events.count(), expected, "{:#?}", client.transcript);
         }
@@ -73,18 +73,18 @@ fn watch_events_replayed_by_set_watches_obey_acls() {
 
 #[test]
 fn control_characters_from_clients_are_escaped_in_logs_and_reports() {
-    let (mut server, mut client) = start(&Options::usual().line("audit.enable", "true"));
-    client.ask_as("stranger", -4, &request::auth("digest", b"eve\tip=192.0.2.7:x"));
-    client.ask(
+    let (mut server, mut client) = start(&Options::test_defaults().line("audit.enable", "true"));
+    client.call_with_xid("stranger", -4, &request::auth("digest", b"eve\tip=192.0.2.7:x"));
+    client.call(
         "stranger",
         &request::set_acl("/b\tresult=success", &[acl(31, "digest", "u\tznode=/other:h")], -1),
     );
-    client.ask("stranger", &request::read(op::EXISTS, "/w\n\t0x1\u{1b}[2J", true));
+    client.call("stranger", &request::read(op::EXISTS, "/w\n\t0x1\u{1b}[2J", true));
     for command in [b"wchp", b"wchc"] {
         let response = four_letter(server.address(), command).expect("an answer");
         assert!(response.contains("/w\\n\\t0x1\\u{1b}[2J\n"), "{response:?}");
     }
-    client.ask("stranger", &request::create("/data", "\u{9b}2J"));
+    client.call("stranger", &request::create("/data", "\u{9b}2J"));
     let address = server.address().to_string();
     for arguments in [&["--json", "get", "/data"][..], &["export", "/data"]] {
         let output = run(&[&["cli", "-server", &address], arguments].concat());
@@ -96,13 +96,13 @@ fn control_characters_from_clients_are_escaped_in_logs_and_reports() {
 
 #[test]
 fn audit_log_truncates_long_user_names_repeated_in_a_multi() {
-    let (mut server, mut client) = start(&Options::usual().line("audit.enable", "true"));
-    client.ask_as(
+    let (mut server, mut client) = start(&Options::test_defaults().line("audit.enable", "true"));
+    client.call_with_xid(
         "owner",
         -4,
         &request::auth("digest", format!("{}:x", "é".repeat(10_000)).as_bytes()),
     );
-    client.ask("owner", &request::multi(op::MULTI, &vec![request::set_data("/", None, -1); 3]));
+    client.call("owner", &request::multi(op::MULTI, &vec![request::set_data("/", None, -1); 3]));
     let lines = stop_and_grep_log(&mut server, "operation=setData");
     assert_eq!(
         lines.iter().map(|line| line.len() > 1000).collect::<Vec<_>>(),
@@ -114,7 +114,7 @@ fn audit_log_truncates_long_user_names_repeated_in_a_multi() {
 fn certificate_hostname_mismatch_is_reported() {
     let directory = TemporaryDirectory::new();
     let member = |host: &str| format!("{host}:{}:{}", free_port(), free_port());
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .line("initLimit", "5")
         .line("syncLimit", "5")
         .line("standaloneEnabled", "false")
@@ -140,7 +140,7 @@ const ALICE: (&str, &str) = ("Authorization", "digest alice:wonder land");
 /// Returns options with an AdminServer on loopback, and its port.
 fn with_admin() -> (Options, u16) {
     let port = free_port();
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .line("admin.enableServer", "true")
         .line("admin.serverAddress", "127.0.0.1");
     (
@@ -153,7 +153,7 @@ fn with_admin() -> (Options, u16) {
 }
 
 fn status(port: u16, method: &str, target: &str, fields: &[(&str, &str)]) -> u16 {
-    http::ask(port, method, target, fields, &[]).expect("an answer").status
+    http::call(port, method, target, fields, &[]).expect("an answer").status
 }
 
 #[test]
@@ -252,9 +252,9 @@ fn console_reads_and_edits_obey_acls() {
     let (mut server, mut client) = start(&options);
     create_private(&mut client, "/vault");
     create_private(&mut client, "/vault/customer");
-    client.ask("owner", &request::read(op::DATA, "/vault/customer", true));
+    client.call("owner", &request::read(op::DATA, "/vault/customer", true));
     let text = |route: &str, fields| {
-        http::ask(port, "GET", &format!("/api/{route}"), fields, &[]).expect("an answer").text()
+        http::call(port, "GET", &format!("/api/{route}"), fields, &[]).expect("an answer").text()
     };
     for (route, secret) in [("node?path=/vault", ": 12345"), ("watches", "customer")] {
         assert!(
@@ -266,7 +266,7 @@ fn console_reads_and_edits_obey_acls() {
     assert_eq!(status(port, "POST", "/api/node?do=create&path=/vault/key", &[ALICE]), 200);
     assert_eq!(
         client
-            .ask("stranger", &request::read(op::DATA, "/vault/key", false))
+            .call("stranger", &request::read(op::DATA, "/vault/key", false))
             .expect("a reply")
             .header
             .error,
@@ -278,13 +278,13 @@ fn console_reads_and_edits_obey_acls() {
 /// Returns the status and the JSON of an answer.
 fn api(port: u16, method: &str, route: &str, fields: &[(&str, &str)]) -> (u16, Value) {
     let response =
-        http::ask(port, method, &format!("/api/{route}"), fields, &[]).expect("an answer");
+        http::call(port, method, &format!("/api/{route}"), fields, &[]).expect("an answer");
     (response.status, serde_json::from_slice(&response.body).expect("JSON"))
 }
 
 /// Runs lines in the shell, and returns all that it prints.
 fn shell(server: &Server, lines: &str) -> String {
-    let mut command = Command::new(oxkeeper_program());
+    let mut command = Command::new(oxkeeper_binary());
     command.args(["cli", "-server", &server.address().to_string()]);
     let outcome = tools::run(command, &server.directory, lines);
     outcome.output + &outcome.errors
@@ -298,13 +298,13 @@ fn listing_client_addresses_and_identities_needs_admin() {
     let (server, mut client) = start(&options);
     let (readable, private) =
         ([acl(31, "auth", ""), acl(1, "world", "anyone")], [acl(31, "auth", "")]);
-    client.ask("owner", &request::create_acl("/lock", &readable));
+    client.call("owner", &request::create_acl("/lock", &readable));
     for acl in [&private[..], &readable] {
-        client.ask("owner", &request::create_as(op::CREATE, "/lock/x-", None, acl, 3));
+        client.call("owner", &request::create_as(op::CREATE, "/lock/x-", None, acl, 3));
     }
-    client.ask("owner", &request::create("/open", ""));
-    client.ask("owner", &request::add_watch("/", 1));
-    client.ask("owner", &request::set_acl("/", &readable, -1));
+    client.call("owner", &request::create("/open", ""));
+    client.call("owner", &request::add_watch("/", 1));
+    client.call("owner", &request::set_acl("/", &readable, -1));
     create_private(&mut client, "/vault");
 
     let (_, hidden) = api(port, "GET", "who?path=/lock", &[]);
@@ -337,7 +337,7 @@ fn listing_client_addresses_and_identities_needs_admin() {
 
 #[test]
 fn malformed_admin_request_keeps_the_connection_open() {
-    let (_server, mut client) = start(&Options::usual());
+    let (_server, mut client) = start(&Options::test_defaults());
     let admin_request =
         |text: &[u8]| Request::raw(107, "inquiry", Writer::new().raw(b"oxkeeper?").raw(text));
     let exists = request::read(op::EXISTS, "/", false);
@@ -369,7 +369,7 @@ fn history_requires_both_the_past_and_the_current_acl() {
         request::delete("/b/gone", -1),
         request::set_acl("/b", &private, -1),
     ] {
-        assert_eq!(client.ask("owner", &request).expect("a reply").header.error, 0);
+        assert_eq!(client.call("owner", &request).expect("a reply").header.error, 0);
     }
     let (_, body) = api(port, "GET", "changes?path=/a", &[]);
     let changes = body["changes"].as_array().expect("changes");
@@ -407,7 +407,7 @@ fn deleting_a_znode_reveals_nothing_of_its_history() {
     let (options, port) = with_admin();
     let (_server, mut client) = start(&options);
     let mut call_ok = |request: &_| {
-        assert_eq!(client.ask("owner", request).expect("a reply").header.error, 0);
+        assert_eq!(client.call("owner", request).expect("a reply").header.error, 0);
     };
     let private = [acl(31, "auth", "")];
     call_ok(&request::create("/app", ""));
@@ -446,7 +446,7 @@ fn history_stops_at_the_deletion_of_an_unreadable_znode() {
     let (_server, mut client) = start(&options.line("snapCount", "40").line("preAllocSize", "64"));
     let mut call_ok = |requests: &[Request]| {
         for request in requests {
-            assert_eq!(client.ask("owner", request).expect("a reply").header.error, 0);
+            assert_eq!(client.call("owner", request).expect("a reply").header.error, 0);
         }
     };
     let private = [acl(31, "auth", "")];
@@ -510,26 +510,26 @@ fn console_lists_hide_children_of_a_deleted_private_znode() {
     let (_server, mut client) = start(&options);
     create_private(&mut client, "/vault");
     create_private(&mut client, "/vault/customer");
-    client.ask("owner", &request::create("/big", "data"));
+    client.call("owner", &request::create("/big", "data"));
     for path in ["/vault/customer", "/awaited"] {
-        client.ask("owner", &request::add_watch(path, 0));
+        client.call("owner", &request::add_watch(path, 0));
     }
     let text = |route, fields: &[_]| api(port, "GET", route, fields).1.to_string();
     oxkeeper_testkit::Wait::DEFAULT.for_ok("a busy path", || {
-        client.ask("owner", &request::read(op::DATA, "/vault/customer", false));
+        client.call("owner", &request::read(op::DATA, "/vault/customer", false));
         let body = text("overview", &[ALICE]);
         if body.contains("customer") { Ok(()) } else { Err(body) }
     });
     assert!(text("largest", &[]).contains("/big"));
     for path in ["/vault/customer", "/vault", "/big"] {
-        client.ask("owner", &request::delete(path, -1));
+        client.call("owner", &request::delete(path, -1));
     }
     let (watches, overview) = (text("watches", &[]), api(port, "GET", "overview", &[]).1);
     assert!(watches.contains("/awaited") && !watches.contains("customer"), "{watches}");
     assert!(!overview.to_string().contains("customer"), "{overview}");
     assert!(!overview["busiest"].to_string().contains("vault"), "{overview}");
     assert!(!text("largest", &[]).contains("/big"));
-    client.ask("owner", &request::create("/vault", "open"));
+    client.call("owner", &request::create("/vault", "open"));
     assert!(!text("overview", &[]).contains("customer"));
 }
 
@@ -543,9 +543,9 @@ fn who_command_lists_persistent_children_only_for_lock_recipes() {
         ("/hive", [("LOCK-EXCLUSIVE-", 2), ("LOCK-SHARED-", 2)], 2, 0),
         ("/mixed", [("write-", 2), ("read-", 3)], 2, 1),
     ] {
-        client.ask("owner", &request::create(path, ""));
+        client.call("owner", &request::create(path, ""));
         for (name, flags) in children {
-            client.ask("owner", &request::create_flags(&format!("{path}/{name}"), flags));
+            client.call("owner", &request::create_flags(&format!("{path}/{name}"), flags));
         }
         let (_, who) = api(port, "GET", &format!("who?path={path}"), &[]);
         assert_eq!(who["ephemerals"].as_array().map(Vec::len), Some(listed), "{who}");
@@ -557,8 +557,8 @@ fn who_command_lists_persistent_children_only_for_lock_recipes() {
 fn history_truncates_large_znode_data() {
     let (options, port) = with_admin();
     let (_server, mut client) = start(&options.property("jute.maxbuffer", "6000000"));
-    client.ask("owner", &request::create("/big", &"a".repeat(5_000_000)));
-    client.ask("owner", &request::set_data("/big", Some(b"b"), -1));
+    client.call("owner", &request::create("/big", &"a".repeat(5_000_000)));
+    client.call("owner", &request::set_data("/big", Some(b"b"), -1));
     let (status, body) = api(port, "GET", "changes?path=/big", &[]);
     assert_eq!((status, &body["changes"][0]["before"]["is_cut_off"]), (200, &json!(true)));
 }
@@ -574,11 +574,12 @@ fn endsession_and_disconnect_are_opt_in_need_admin_and_are_audited() {
     let options = options.line("oxkeeper.endSession.enabled", "true");
     let (mut server, mut client) =
         start(&options.line("enforce.auth.enabled", "true").line("enforce.auth.schemes", "digest"));
-    client.ask(
+    client.call(
         "owner",
         &request::set_acl("/", &[acl(16, "auth", ""), acl(15, "world", "anyone")], -1),
     );
-    let victim = client.connect_with("victim", &Connect::default()).expect("a session").session;
+    let victim =
+        client.connect_with("victim", &ConnectRequest::default()).expect("a session").session;
     let (victim, bob) = (format!("{victim:#x}"), ("Authorization", "digest bob:builder"));
     let route = format!("end_session?session={victim}&now=true");
     for (method, fields, expected) in [
@@ -663,10 +664,10 @@ fn admin_operations_are_authorized_rate_limited_and_audited() {
         [status(port, "POST", off, &address), status(port, "POST", "/api/move_leader", &[ALICE])],
         [403; 2]
     );
-    client.ask("owner", &request::set_acl("/", &[acl(31, "ip", "127.0.0.1")], -1));
+    client.call("owner", &request::set_acl("/", &[acl(31, "ip", "127.0.0.1")], -1));
     assert_eq!(status(port, "POST", off, &address), 200);
     assert!((0..100).any(|_| status(port, "POST", off, &address) == 429));
-    client.ask("owner", &request::create("/meanwhile", ""));
+    client.call("owner", &request::create("/meanwhile", ""));
     let log = stop_and_grep_log(&mut server, "").join("\n");
     for text in [
         "znode=/meanwhile",
@@ -682,7 +683,7 @@ fn admin_operations_are_authorized_rate_limited_and_audited() {
 fn ineffective_security_setting_is_reported_by_health_check() {
     let variable = |name: &str, value: &str| Options {
         environment: vec![(name.to_owned(), value.to_owned())],
-        ..Options::usual()
+        ..Options::test_defaults()
     };
     let directory = TemporaryDirectory::new();
     let flags = directory.path.join("flags");
@@ -704,16 +705,19 @@ fn ineffective_security_setting_is_reported_by_health_check() {
         (variable("ZOOKEEPER_SECURE_CLIENT_PORT", "2281"), Some("secureClientPort")),
         (variable("ZOO_TLS_QUORUM_ENABLE", "yes"), Some("sslQuorum")),
         (variable("ZOO_CFG_EXTRA", "admin.snapshot.enabled=false"), Some("admin.snapshot.enabled")),
-        (Options::usual().line("audit.enable", "yes"), Some("audit.enable")),
-        (Options::usual().line("secureClientport", "2281"), Some("secureClientPort")),
-        (Options::usual().line("enforce.auth.schemes", "digest"), Some("enforce.auth.schemes")),
+        (Options::test_defaults().line("audit.enable", "yes"), Some("audit.enable")),
+        (Options::test_defaults().line("secureClientport", "2281"), Some("secureClientPort")),
+        (
+            Options::test_defaults().line("enforce.auth.schemes", "digest"),
+            Some("enforce.auth.schemes"),
+        ),
         (variable("ZOO_TLS_QUORUM_ENABLE", "no"), None),
         (
             variable("_JAVA_OPTIONS", "-Dzookeeper.audit.enable=true").line("audit.enable", "true"),
             None,
         ),
         (
-            Options::usual()
+            Options::test_defaults()
                 .property("zookeeper.audit.enable", "true")
                 .line("audit.enable", "false"),
             None,
@@ -733,7 +737,7 @@ fn ineffective_security_setting_is_reported_by_health_check() {
 
 #[test]
 fn preflight_validates_system_properties() {
-    let server = Server::start(Subject::Oxkeeper, &Options::usual());
+    let server = Server::start(Subject::Oxkeeper, &Options::test_defaults());
     let output = run(&[
         "preflight",
         "-Dzookeeper.audit.enable=yes",

@@ -16,7 +16,7 @@ use std::time::Duration;
 use issuing::{CA_EXTENSIONS, CertificateFactory, EXPIRED, LEAF_EXTENSIONS};
 use oxkeeper_compat_tests::c_library::output_within;
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, class_path, four_letter, free_port, oxkeeper_program, workspace,
+    Options, Server, Subject, class_path, four_letter, free_port, oxkeeper_binary, workspace,
 };
 use oxkeeper_server::tls::{self, Context, Family, Phase, PortMode, Side};
 use oxkeeper_testkit::{ChildGuard, is_soak, wait_for};
@@ -236,8 +236,8 @@ fn running_server_reloads_its_certificate_and_crl() {
         .line("ssl.revocationList.location", &crls);
     let server = Server::start(Subject::Oxkeeper, &options);
     let health = || four_letter(server.address(), b"hlth").unwrap();
-    let ask = |more: &[String]| {
-        let mut command = Command::new(oxkeeper_program());
+    let call = |more: &[String]| {
+        let mut command = Command::new(oxkeeper_binary());
         command.args(["4lw", "-Dzookeeper.client.secure=true"]).args(more);
         for (name, file) in [
             ("keyStore.location", &app.certificate),
@@ -249,20 +249,20 @@ fn running_server_reloads_its_certificate_and_crl() {
         output_within(command.args(["srvr", &format!("localhost:{port}")]), TIMEOUT).1
     };
     assert!(health().contains("expired on 2021-01-01 00:00:00 UTC"), "{}", health());
-    assert!(ask(&[]).contains("expired on 2021-01-01"), "{}", ask(&[]));
+    assert!(call(&[]).contains("expired on 2021-01-01"), "{}", call(&[]));
 
     std::fs::rename(&own.certificate, &expired.certificate).unwrap();
     server.wait_until("the new certificate", || !health().contains("\"certificate\""));
-    assert!(ask(&[]).contains("Mode: standalone"), "{}", ask(&[]));
+    assert!(call(&[]).contains("Mode: standalone"), "{}", call(&[]));
     let against_server = files.crl_revoking(&root, &expired);
-    let text = ask(&[format!("-Dzookeeper.ssl.revocationList.location={against_server}")]);
+    let text = call(&[format!("-Dzookeeper.ssl.revocationList.location={against_server}")]);
     assert!(text.contains("has been revoked"), "{text}");
 
     std::fs::write(&crls, "not yet").unwrap();
     server.wait_until("the finding", || health().contains("the file contains no CRL"));
-    assert!(ask(&[]).contains("Mode: standalone"), "{}", ask(&[]));
+    assert!(call(&[]).contains("Mode: standalone"), "{}", call(&[]));
     std::fs::rename(files.crl_revoking(&root, &app), &crls).unwrap();
     server.wait_until("the new list", || !health().contains("\"certificate\""));
-    assert!(!ask(&[]).contains("Mode:"));
+    assert!(!call(&[]).contains("Mode:"));
     server.wait_for_log("has been revoked");
 }

@@ -6,10 +6,12 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::connection::{Connect, Connected, Connection, ReceiveError};
-use oxkeeper_compat_tests::conversation::{Conversation, differences};
+use oxkeeper_compat_tests::connection::{
+    ConnectRequest, ConnectResponse, Connection, ReceiveError,
+};
 use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::mask::session_password;
+use oxkeeper_compat_tests::script_runner::{ScriptRunner, differences};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, four_letter};
 use oxkeeper_compat_tests::wire::{Request, Writer, acl, multi_errors, op, open, request};
 use oxkeeper_testkit::{TIMEOUT, Wait, wait_until};
@@ -21,12 +23,12 @@ const DIGEST_ID: &str = "u:Jq7wMyA/w2Vd5WIDAKdu4OIIFEQ=";
 /// Runs a script on both servers, checks each transcript, and compares them.
 fn compare_on_both_servers(
     options: &Options,
-    script: impl Fn(&mut Conversation),
+    script: impl Fn(&mut ScriptRunner),
     check: impl Fn(Subject, &[String]),
 ) {
     let run = |subject| {
         let server = Server::start(subject, options);
-        let mut client = Conversation::begin(server.address());
+        let mut client = ScriptRunner::begin(server.address());
         script(&mut client);
         client.finish();
         check(subject, &client.transcript);
@@ -38,8 +40,8 @@ fn compare_on_both_servers(
 }
 
 /// Returns the error of a reply, and panics without one.
-fn error(client: &mut Conversation, name: &str, request: &Request) -> i32 {
-    let reply = client.ask(name, request);
+fn error(client: &mut ScriptRunner, name: &str, request: &Request) -> i32 {
+    let reply = client.call(name, request);
     reply.unwrap_or_else(|| panic!("no reply:\n{}", client.transcript.join("\n"))).header.error
 }
 
@@ -65,39 +67,39 @@ cases!(cve_2017_5637_expensive_commands_are_off_by_default, check_default_whitel
 
 #[test]
 fn cve_2019_0201_get_acl_hides_hashes() {
-    let script = |client: &mut Conversation| {
+    let script = |client: &mut ScriptRunner| {
         client.connect("owner");
-        client.ask_as("owner", -4, &request::auth("digest", b"u:p"));
+        client.call_with_xid("owner", -4, &request::auth("digest", b"u:p"));
         client.connect("stranger");
         for mask in 0..32 {
             let path = format!("/n{mask}");
-            client.ask(
+            client.call(
                 "owner",
                 &request::create_acl(
                     &path,
                     &[acl(31, "digest", DIGEST_ID), acl(mask, "world", "anyone")],
                 ),
             );
-            let reply = client.ask("stranger", &request::path(op::ACL, &path)).expect("a reply");
+            let reply = client.call("stranger", &request::path(op::ACL, &path)).expect("a reply");
             // The list is visible with READ (1) or ADMIN (16), its hashes only with ADMIN.
             let shows_hash =
                 reply.frame.windows(DIGEST_ID.len()).any(|part| part == DIGEST_ID.as_bytes());
             assert_eq!(reply.header.error, if mask & 17 == 0 { NO_AUTH } else { 0 }, "mask {mask}");
             assert_eq!(shows_hash, mask & 16 != 0, "mask {mask}");
-            let reply = client.ask("owner", &request::path(op::ACL, &path)).expect("a reply");
+            let reply = client.call("owner", &request::path(op::ACL, &path)).expect("a reply");
             assert!(reply.frame.windows(DIGEST_ID.len()).any(|part| part == DIGEST_ID.as_bytes()));
         }
     };
-    compare_on_both_servers(&Options::usual(), script, |_, _| {});
+    compare_on_both_servers(&Options::test_defaults(), script, |_, _| {});
 }
 
 /// All combinations of Java's own test: a persistent or recursive watch on a node, its child or
 /// grandchild, each of which the client may or may not read.
 #[test]
 fn cve_2024_23944_persistent_watches_show_no_hidden_paths() {
-    let script = |client: &mut Conversation| {
+    let script = |client: &mut ScriptRunner| {
         client.connect("writer");
-        client.become_super("writer");
+        client.add_superuser_auth("writer");
         for mode in [0, 1] {
             for target in ["/a", "/a/b", "/a/b/c"] {
                 for readable in 0..8 {
@@ -110,9 +112,9 @@ fn cve_2024_23944_persistent_watches_show_no_hidden_paths() {
                     };
                     let mark = client.transcript.len();
                     client.note(format!("mode {mode} on {target}, readable {readable:03b}"));
-                    client.ask("writer", &request::create_acl("/a", &list(1)));
+                    client.call("writer", &request::create_acl("/a", &list(1)));
                     client.connect("watcher");
-                    client.ask("watcher", &request::add_watch(target, mode));
+                    client.call("watcher", &request::add_watch(target, mode));
                     for step in [
                         request::set_data("/a", Some(b"1"), -1),
                         request::create_acl("/a/b", &list(2)),
@@ -123,10 +125,10 @@ fn cve_2024_23944_persistent_watches_show_no_hidden_paths() {
                         request::delete("/a/b", -1),
                         request::delete("/a", -1),
                     ] {
-                        client.ask("writer", &step);
+                        client.call("writer", &step);
                         client.drain("watcher");
                     }
-                    client.ask("watcher", &request::bare(op::CLOSE_SESSION));
+                    client.call("watcher", &request::without_body(op::CLOSE_SESSION));
                     client.disconnect("watcher");
                     let events: Vec<&String> = client.transcript[mark..]
                         .iter()
@@ -150,7 +152,7 @@ fn cve_2024_23944_persistent_watches_show_no_hidden_paths() {
             }
         }
     };
-    compare_on_both_servers(&Options::usual(), script, |_, _| {});
+    compare_on_both_servers(&Options::test_defaults(), script, |_, _| {});
 }
 
 /// Returns whether a line of a transcript ends with this path.
@@ -161,13 +163,13 @@ fn ends_with_path(line: &str, path: &str) -> bool {
 /// Each operation needs exactly its own permission.
 #[test]
 fn cve_2025_58457_each_permission_allows_only_its_operations() {
-    let script = |client: &mut Conversation| {
+    let script = |client: &mut ScriptRunner| {
         client.connect("owner");
-        client.become_super("owner");
+        client.add_superuser_auth("owner");
         client.connect("stranger");
         for mask in 0..32 {
-            client.ask("owner", &request::create_acl("/p", &[acl(mask, "world", "anyone")]));
-            client.ask("owner", &request::create("/p/child", ""));
+            client.call("owner", &request::create_acl("/p", &[acl(mask, "world", "anyone")]));
+            client.call("owner", &request::create("/p/child", ""));
             for (bits, request) in [
                 (1, request::read(op::DATA, "/p", false)),
                 (1, request::read(op::CHILDREN, "/p", false)),
@@ -189,7 +191,7 @@ fn cve_2025_58457_each_permission_allows_only_its_operations() {
             client.remove_tree("owner", "/p");
         }
     };
-    compare_on_both_servers(&Options::usual(), script, |_, _| {});
+    compare_on_both_servers(&Options::test_defaults(), script, |_, _| {});
 }
 
 /// Passwords from zoo.cfg and the command line never appear in logs or replies, at any level,
@@ -198,17 +200,17 @@ fn cve_2025_58457_each_permission_allows_only_its_operations() {
 fn cve_2026_24308_secrets_are_not_logged() {
     const SECRET: &str = "pLanTed-S3cret";
     let hash = format!("super:{SECRET}+hash=");
-    let valid_options = Options::usual()
+    let valid_options = Options::test_defaults()
         .property("zookeeper.DigestAuthenticationProvider.superDigest", &hash)
         .property("zookeeper.SASLAuthenticationProvider.superPassword", SECRET)
         .line("DigestAuthenticationProvider.superDigest", &hash)
         .line("metricsProvider.ssl.keyStore.password", SECRET)
         .line("my.own.password", SECRET);
     let server = start_with_trace_log(&valid_options);
-    let mut client = Conversation::begin(server.address());
+    let mut client = ScriptRunner::begin(server.address());
     client.connect("a");
-    client.ask_as("a", -4, &request::auth("digest", format!("u:{SECRET}").as_bytes()));
-    client.ask_as("a", -4, &request::auth("digest", SECRET.as_bytes()));
+    client.call_with_xid("a", -4, &request::auth("digest", format!("u:{SECRET}").as_bytes()));
+    client.call_with_xid("a", -4, &request::auth("digest", SECRET.as_bytes()));
     client.finish();
     for command in ["conf", "envi", "mntr", "stat", "cons", "dump"] {
         let response = four_letter(server.address(), command.as_bytes()).expect("an answer");
@@ -228,7 +230,7 @@ fn cve_2026_24308_secrets_are_not_logged() {
         ("DigestAuthenticationProvider.superDigest", SECRET),
     ] {
         let directory = TemporaryDirectory::new();
-        let options = Options::usual().line(key, value).line("secureClientPort", "1");
+        let options = Options::test_defaults().line(key, value).line("secureClientPort", "1");
         let mut server = Server::spawn_in(Subject::Oxkeeper, &options, &directory.path);
         assert!(!server.wait_for_exit().success(), "{key}");
         let log = fs::read_to_string(server.log_path()).expect("a log");
@@ -246,11 +248,12 @@ fn start_with_trace_log(options: &Options) -> Server {
 /// sessions can move between servers. Ours must accept what Java accepts and nothing else
 /// (docs/security.md).
 fn resume_with_passwords(_case: &str, subject: Subject) {
-    let server = Server::start(subject, &Options::usual());
+    let server = Server::start(subject, &Options::test_defaults());
     let mut victim = Connection::open(server.address()).expect("a socket");
-    victim.send(&Connect::default().frame());
-    let session =
-        Connected::parse(&victim.receive(TIMEOUT).expect("a response")).expect("readable").session;
+    victim.send(&ConnectRequest::default().frame());
+    let session = ConnectResponse::parse(&victim.receive(TIMEOUT).expect("a response"))
+        .expect("readable")
+        .session;
     let good = session_password(session);
     let mut flipped = good;
     flipped[7] ^= 1;
@@ -258,16 +261,24 @@ fn resume_with_passwords(_case: &str, subject: Subject) {
         [Some(flipped.to_vec()), Some(good[..15].to_vec()), Some(Vec::new()), Some(vec![0; 16])]
     {
         let mut thief = Connection::open(server.address()).expect("a socket");
-        thief.send(&Connect { session, password: wrong.clone(), ..Connect::default() }.frame());
-        let got = Connected::parse(&thief.receive(TIMEOUT).expect("a response"))
+        thief.send(
+            &ConnectRequest { session, password: wrong.clone(), ..ConnectRequest::default() }
+                .frame(),
+        );
+        let got = ConnectResponse::parse(&thief.receive(TIMEOUT).expect("a response"))
             .expect("readable")
             .session;
         assert_eq!(got, 0, "{subject}: {wrong:?}");
     }
     let mut owner = Connection::open(server.address()).expect("a socket");
-    owner.send(&Connect { session, password: Some(good.to_vec()), ..Connect::default() }.frame());
+    owner.send(
+        &ConnectRequest { session, password: Some(good.to_vec()), ..ConnectRequest::default() }
+            .frame(),
+    );
     assert_eq!(
-        Connected::parse(&owner.receive(TIMEOUT).expect("a response")).expect("readable").session,
+        ConnectResponse::parse(&owner.receive(TIMEOUT).expect("a response"))
+            .expect("readable")
+            .session,
         session,
         "{subject}"
     );
@@ -283,11 +294,11 @@ cases!(session_resumes_only_with_the_derived_password, resume_with_passwords, {
 #[test]
 fn zookeeper_4306_close_session_transaction_stays_readable() {
     let directory = TemporaryDirectory::new();
-    let options = Options::usual().property("jute.maxbuffer", "8192");
+    let options = Options::test_defaults().property("jute.maxbuffer", "8192");
     let mut server = Server::start_in(Subject::Oxkeeper, &options, &directory.path);
-    let mut client = Conversation::begin(server.address());
+    let mut client = ScriptRunner::begin(server.address());
     client.connect("owner");
-    client.ask("owner", &request::create("/e", ""));
+    client.call("owner", &request::create("/e", ""));
     let mut created = 0;
     let refused = loop {
         let path = format!("/e/{created:04}{}", "x".repeat(500));
@@ -303,15 +314,15 @@ fn zookeeper_4306_close_session_transaction_stays_readable() {
     );
     assert!(refused < 0);
     assert_eq!(error(&mut client, "owner", &request::create("/still-works", "")), 0);
-    assert_eq!(error(&mut client, "owner", &request::bare(op::CLOSE_SESSION)), 0);
+    assert_eq!(error(&mut client, "owner", &request::without_body(op::CLOSE_SESSION)), 0);
     server.kill();
     server.restart();
     drop(server);
     for subject in [Subject::Oxkeeper, Subject::Java39] {
         let mut server = Server::start_in(subject, &options, &directory.path);
-        let mut client = Conversation::begin(server.address());
+        let mut client = ScriptRunner::begin(server.address());
         client.connect("a");
-        let reply = client.ask("a", &request::read(op::CHILDREN, "/e", false)).expect("a reply");
+        let reply = client.call("a", &request::read(op::CHILDREN, "/e", false)).expect("a reply");
         assert_eq!((reply.header.error, &reply.frame[16..20]), (0, &[0, 0, 0, 0][..]), "{subject}");
         client.finish();
         server.terminate();
@@ -321,18 +332,18 @@ fn zookeeper_4306_close_session_transaction_stays_readable() {
 /// Java selects all expired nodes at once, then deletes them one after the other, 60,000 /
 /// maxPerMinute ms apart, without checking again.
 fn ttl_node_updated_before_deletion(_case: &str, subject: Subject) {
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .property("zookeeper.extendedTypesEnabled", "true")
         .property("znode.container.checkIntervalMs", "200")
         .property("znode.container.maxPerMinute", "20");
     let server = Server::start(subject, &options);
-    let mut client = Conversation::begin(server.address());
+    let mut client = ScriptRunner::begin(server.address());
     client.connect("a");
     let paths: Vec<String> = (0..6).map(|at| format!("/outlived{at}")).collect();
     // One transaction gives all nodes the same time, so that one check selects them all.
     let creates: Vec<Request> =
         paths.iter().map(|path| request::create_ttl(path, &open(), 5, 2000)).collect();
-    let reply = client.ask("a", &request::multi(op::MULTI, &creates)).expect("a reply");
+    let reply = client.call("a", &request::multi(op::MULTI, &creates)).expect("a reply");
     assert!(multi_errors(&reply.frame).iter().all(|error| *error == 0), "{subject}");
     let mut succeeds = |request: Request| error(&mut client, "a", &request) == 0;
     let exists = |path: &str| request::read(op::EXISTS, path, false);
@@ -368,20 +379,20 @@ cases!(ttl_node_updated_before_deletion, ttl_node_updated_before_deletion, {
 #[test]
 fn client_cannot_inject_log_lines() {
     const FORGED: &str = "\n2026-01-01 00:00:00,000 [myid:] - FORGED\r\u{1b}[31m\u{85}\u{2028}";
-    let server = start_with_trace_log(&Options::usual());
-    let mut client = Conversation::begin(server.address());
+    let server = start_with_trace_log(&Options::test_defaults());
+    let mut client = ScriptRunner::begin(server.address());
     for scheme in ["world", "digest", "ip", "x509", ""] {
         for name in ["a", "b"] {
             client.connect(name);
             let forged = format!("{scheme}{FORGED}");
-            client.ask_as(name, -4, &request::auth(&forged, FORGED.as_bytes()));
+            client.call_with_xid(name, -4, &request::auth(&forged, FORGED.as_bytes()));
             client.connect(name);
-            client.ask(name, &request::create(&format!("/x{FORGED}"), FORGED));
-            client.ask(name, &request::create_acl("/y", &[acl(31, &forged, FORGED)]));
-            client.ask(name, &request::create_acl("/z", &[acl(31, scheme, FORGED)]));
-            client.ask(name, &request::read(op::DATA, &format!("/{FORGED}"), true));
-            client.ask(name, &request::add_watch(&format!("/{FORGED}"), 1));
-            client.ask(name, &Request::raw(4711, "no such op", Writer::new().string(FORGED)));
+            client.call(name, &request::create(&format!("/x{FORGED}"), FORGED));
+            client.call(name, &request::create_acl("/y", &[acl(31, &forged, FORGED)]));
+            client.call(name, &request::create_acl("/z", &[acl(31, scheme, FORGED)]));
+            client.call(name, &request::read(op::DATA, &format!("/{FORGED}"), true));
+            client.call(name, &request::add_watch(&format!("/{FORGED}"), 1));
+            client.call(name, &Request::raw(4711, "no such op", Writer::new().string(FORGED)));
         }
     }
     let mut raw = Connection::open(server.address()).expect("a socket");
@@ -399,15 +410,15 @@ fn client_cannot_inject_log_lines() {
 /// do harm.
 #[test]
 fn server_survives_a_check_request_outside_a_multi() {
-    let script = |client: &mut Conversation| {
+    let script = |client: &mut ScriptRunner| {
         client.connect("a");
-        client.ask("a", &request::check("/", -1));
-        client.ask("a", &request::check("/none", 5));
+        client.call("a", &request::check("/", -1));
+        client.call("a", &request::check("/none", 5));
         client.connect("b");
         assert_eq!(error(client, "b", &request::create("/after", "")), 0);
     };
-    let server = Server::start(Subject::Oxkeeper, &Options::usual());
-    let mut client = Conversation::begin(server.address());
+    let server = Server::start(Subject::Oxkeeper, &Options::test_defaults());
+    let mut client = ScriptRunner::begin(server.address());
     script(&mut client);
     client.finish();
 }
@@ -415,7 +426,7 @@ fn server_survives_a_check_request_outside_a_multi() {
 /// The deadline of a handshake counts from its beginning, and further bytes do not extend it.
 #[test]
 fn a_slow_handshake_has_an_absolute_deadline() {
-    let options = Options::usual().property("zookeeper.nio.sessionlessCnxnTimeout", "500");
+    let options = Options::test_defaults().property("zookeeper.nio.sessionlessCnxnTimeout", "500");
     let server = Server::start(Subject::Oxkeeper, &options);
     for beginning in [&b"\x00\x00\x00\x2d"[..], b"\x00", b"stmk", b"\x00\x0f\xff\xff"] {
         let mut connection = Connection::open(server.address()).expect("a socket");
@@ -441,7 +452,7 @@ fn connection_limits_match_java(_case: &str, options: Options, served: usize) {
             // A refused connection may be closed before this side sees it.
             let mut connection =
                 Connection::open(server.address()).map_err(|_| ReceiveError::Closed)?;
-            connection.send(&Connect::default().frame());
+            connection.send(&ConnectRequest::default().frame());
             connection.receive(TIMEOUT).map(|_| connection)
         };
         // The connection of the readiness check may still be open.
@@ -467,14 +478,14 @@ cases!(connection_limits_match_java, connection_limits_match_java, {
 });
 
 fn connect_requests_are_throttled_as_in_java(_case: &str, subject: Subject) {
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .line("connection_throttle_tokens", "5")
         .line("connection_throttle_fill_time", "100000000")
         .line("connection_throttle_fill_count", "1");
     let server = Server::start(subject, &options);
     let connect = || {
         let mut connection = Connection::open(server.address()).expect("a socket");
-        connection.send(&Connect::default().frame());
+        connection.send(&ConnectRequest::default().frame());
         connection.receive(TIMEOUT)
     };
     for _ in 0..5 {
@@ -494,17 +505,18 @@ cases!(connect_requests_are_throttled_as_in_java, connect_requests_are_throttled
 
 #[test]
 fn large_requests_are_limited_as_in_java() {
-    let options =
-        Options::usual().line("largeRequestThreshold", "1000").line("largeRequestMaxBytes", "5000");
-    let script = |client: &mut Conversation| {
+    let options = Options::test_defaults()
+        .line("largeRequestThreshold", "1000")
+        .line("largeRequestMaxBytes", "5000");
+    let script = |client: &mut ScriptRunner| {
         client.connect("a");
-        client.ask("a", &request::create("/small", "x"));
-        client.ask("a", &request::create("/large", &"x".repeat(4000)));
+        client.call("a", &request::create("/small", "x"));
+        client.call("a", &request::create("/large", &"x".repeat(4000)));
         // A reply returns its request's bytes to the budget.
-        client.ask("a", &request::set_data("/large", Some(&[b'y'; 4000]), -1));
-        client.ask("a", &request::set_data("/large", Some(&[b'z'; 6000]), -1));
+        client.call("a", &request::set_data("/large", Some(&[b'y'; 4000]), -1));
+        client.call("a", &request::set_data("/large", Some(&[b'z'; 6000]), -1));
         client.connect("b");
-        client.ask("b", &request::read(op::EXISTS, "/large", false));
+        client.call("b", &request::read(op::EXISTS, "/large", false));
     };
     compare_on_both_servers(&options, script, |subject, transcript| {
         assert_eq!(

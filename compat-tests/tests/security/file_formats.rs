@@ -14,7 +14,7 @@ use oxkeeper_driver::Properties;
 use oxkeeper_java_text::pattern::{Pattern, PatternError};
 use oxkeeper_java_text::system;
 use oxkeeper_kerberos::Profile;
-use oxkeeper_sasl::{JaasFile, Login, PrincipalRules, Unmapped};
+use oxkeeper_sasl::{JaasFile, Login, PrincipalRules, UnmappedPolicy};
 use oxkeeper_testkit::{Rng, is_soak, rng};
 
 fn rounds(default: usize) -> usize {
@@ -154,7 +154,7 @@ fn auth_to_local_rules_map_principals_as_in_java() {
             parts.map(|choices| pick(&mut random, choices)).concat()
         };
         let text = rule() + &rule();
-        let mut rules = PrincipalRules::parse(&text, "TEST.LOCAL", Unmapped::Refused).ok();
+        let mut rules = PrincipalRules::parse(&text, "TEST.LOCAL", UnmappedPolicy::Refused).ok();
         rules.iter_mut().for_each(|rules| (rules.removes_host, rules.removes_realm) = (true, true));
         for name in ["alice@A.ORG", "Alice@AxORG", "zk/h.a@A.ORG", "pc$@TEST.LOCAL"] {
             let oxkeeper_result = rules.as_ref().and_then(|rules| rules.id(name).ok());
@@ -259,7 +259,7 @@ fn jaas_control_flags_select_the_same_module_as_java() {
         let section = JaasFile::parse(&text, &|_| None).expect("a file").logins("Server");
         let oxkeeper_result = section.ok().and_then(|mut section| {
             let name = section.open(|login, _| match login {
-                Login::Digest(users) => Ok(users.own().expect("a user").0.to_owned()),
+                Login::Digest(users) => Ok(users.own_credentials().expect("a user").0.to_owned()),
                 Login::Kerberos(login) => login.principal.clone().ok_or("no principal"),
             });
             name.ok()
@@ -303,7 +303,7 @@ fn krb5_conf_is_parsed_as_in_java() {
             let hosts: Vec<_> = hosts.map(|rest| rest.trim_start_matches([' ', '='])).collect();
             assert!(hosts.iter().all(|host| !host.contains(' ')), "{given}");
             assert_eq!(
-                [profile.library_default("default_realm").expect(&text), &hosts.join(" ")],
+                [profile.libdefaults_value("default_realm").expect(&text), &hosts.join(" ")],
                 java_result[..],
                 "{text}"
             );

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, Site};
+use oxkeeper_compat_tests::ensemble::{Ensemble, MemberHosts, Plan};
 use oxkeeper_compat_tests::subject::{
-    Subject, TemporaryDirectory, class_path, free_port, oxkeeper_program,
+    Subject, TemporaryDirectory, class_path, free_port, oxkeeper_binary,
 };
 use oxkeeper_compat_tests::tools::short_lived_java;
 
@@ -18,13 +18,13 @@ fn output(command: &mut Command) -> String {
 
 fn certs(directory: &Path, arguments: &[&str]) {
     output(
-        Command::new(oxkeeper_program()).arg("certs").arg("--dir").arg(directory).args(arguments),
+        Command::new(oxkeeper_binary()).arg("certs").arg("--dir").arg(directory).args(arguments),
     );
 }
 
 #[test]
 fn generated_certificates_work_for_java_and_oxkeeper() {
-    let (directory, site) = (TemporaryDirectory::new(), Site::loopback(2));
+    let (directory, site) = (TemporaryDirectory::new(), MemberHosts::loopback(2));
     let mut plan = Plan::new(&[Subject::Java39, Subject::Oxkeeper], &[]);
     let mut servers = Vec::new();
     for (index, host) in site.hosts.iter().enumerate() {
@@ -34,9 +34,9 @@ fn generated_certificates_work_for_java_and_oxkeeper() {
         let lines = fs::read_to_string(directory.path.join(format!("member-{host}.cfg")));
         for line in lines.expect("its lines").lines().filter(|line| !line.starts_with('#')) {
             let (key, value) = line.split_once('=').expect("a setting");
-            plan = plan.own_line(index, key, value);
+            plan = plan.member_line(index, key, value);
         }
-        plan = plan.own_line(index, "secureClientPortAddress", &host.to_string());
+        plan = plan.member_line(index, "secureClientPortAddress", &host.to_string());
         servers.push(format!("{host}:{port}"));
     }
     certs(&directory.path, &["--client", "app,spiffe://example.org/app"]);
@@ -44,7 +44,7 @@ fn generated_certificates_work_for_java_and_oxkeeper() {
     ensemble.start_all();
 
     let status =
-        output(Command::new(oxkeeper_program()).args(["status", &ensemble.address(1).to_string()]));
+        output(Command::new(oxkeeper_binary()).args(["status", &ensemble.address(1).to_string()]));
     let secure_port = servers[1].rsplit(':').next().expect("a port");
     let ports = format!(
         "ports: clients {}: plain; clients {secure_port}: TLS with certificate; members: TLS with \
@@ -57,7 +57,7 @@ fn generated_certificates_work_for_java_and_oxkeeper() {
         let mut command = if is_java {
             short_lived_java(Subject::Java39)
         } else {
-            Command::new(oxkeeper_program())
+            Command::new(oxkeeper_binary())
         };
         if is_java {
             command.arg("-cp").arg(class_path(Subject::Java39));

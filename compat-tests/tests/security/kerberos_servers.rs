@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::kdc::Kdc;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, free_port, oxkeeper_program};
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, free_port, oxkeeper_binary};
 use oxkeeper_compat_tests::tools::{Outcome, run};
 use oxkeeper_compat_tests::wire::{Writer, frame, reply_header};
 use oxkeeper_testkit::{ChildGuard, TIMEOUT, wait_for_ok, wait_until};
@@ -28,7 +28,7 @@ struct KerberosFixture {
 
 impl KerberosFixture {
     fn new() -> Self {
-        Self { kdc: Kdc::start(), program: oxkeeper_program(), library_path: None }
+        Self { kdc: Kdc::start(), program: oxkeeper_binary(), library_path: None }
     }
 
     fn path(&self, name: &str) -> String {
@@ -51,7 +51,7 @@ impl KerberosFixture {
             .environment
             .extend(self.library_path.clone().map(|it| ("LD_LIBRARY_PATH".into(), it)));
         let mut server = Server::prepare(Subject::Oxkeeper, &options, &self.kdc.file(name));
-        server.program = Some(self.program.clone());
+        server.binary = Some(self.program.clone());
         fs::create_dir_all(server.data_directory()).unwrap();
         fs::write(server.data_directory().join("myid"), name).unwrap();
         server.spawn();

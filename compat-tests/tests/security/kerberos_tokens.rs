@@ -117,7 +117,7 @@ fn token_is_accepted_once_and_corrupt_copies_never() {
         let alice = kerberos.initiator(&login(kdc, "alice", "alice.keytab")).unwrap();
         let (identity, ticket) = authenticate(&mut accept(), &alice);
         assert_eq!(
-            (identity.name.as_str(), identity.acts_as, identity.token),
+            (identity.name.as_str(), identity.authorization_id, identity.token),
             ("alice@TEST.LOCAL", None, None)
         );
         let error = accept().step(&ticket).unwrap_err().to_string();

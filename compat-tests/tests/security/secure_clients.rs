@@ -8,25 +8,26 @@ use std::net::{SocketAddr, TcpStream};
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::client_security::{
-    JAAS, SecureServer, Tunnel, answer_to, identities, log_in, output, store, token, with_tls,
-    with_users,
+    JAAS, SecureServer, Tunnel, authenticate_with_sasl, identities, key_store_path, output,
+    sasl_request, send_and_read_to_end, with_sasl_users, with_tls,
 };
-use oxkeeper_compat_tests::connection::Connect;
-use oxkeeper_compat_tests::conversation::{Conversation, differences};
+use oxkeeper_compat_tests::connection::ConnectRequest;
 use oxkeeper_compat_tests::http::get;
 use oxkeeper_compat_tests::kdc::{Kdc, REALM};
+use oxkeeper_compat_tests::script_runner::{ScriptRunner, differences};
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, class_path, four_letter, free_port, workspace,
 };
 use oxkeeper_compat_tests::tools::short_lived_java;
-use oxkeeper_compat_tests::wire::{Reader, Request, Short, acl, op, request};
+use oxkeeper_compat_tests::wire::{Reader, Request, Truncated, acl, op, request};
 use oxkeeper_testkit::{TIMEOUT, wait_for_ok};
 
 const BOTH: [Subject; 2] = [Subject::Java39, Subject::Oxkeeper];
 
 /// The answer to a four-letter command. A Java server takes its time for the first TLS handshake.
 fn send_command(address: SocketAddr, command: &str) -> String {
-    String::from_utf8_lossy(&answer_to(address, command.as_bytes(), TIMEOUT)).into_owned()
+    String::from_utf8_lossy(&send_and_read_to_end(address, command.as_bytes(), TIMEOUT))
+        .into_owned()
 }
 
 /// Compares what a script sees on both servers.
@@ -46,26 +47,26 @@ fn client_certificate_gives_an_x509_identity_for_acls() {
         });
         let tunnel = Tunnel::with_certificate(secure.tls_port);
         assert_eq!(send_command(tunnel.address, "ruok"), "imok", "{subject}");
-        let mut client = Conversation::begin(tunnel.address);
+        let mut client = ScriptRunner::begin(tunnel.address);
         client.connect("known");
-        client.ask("known", &request::bare(op::WHO_AM_I));
-        client.ask(
+        client.call("known", &request::without_body(op::WHO_AM_I));
+        client.call(
             "known",
             &request::create_acl("/own", &[acl(31, "x509", "CN=client,O=Acme,C=DE")]),
         );
-        client.ask("known", &request::create_acl("/auth", &[acl(31, "auth", "")]));
-        client.ask("known", &request::path(op::ACL, "/auth"));
+        client.call("known", &request::create_acl("/auth", &[acl(31, "auth", "")]));
+        client.call("known", &request::path(op::ACL, "/auth"));
         for id in ["cn=a", "CN=a, O=b", "EMAILADDRESS=a@b", "a", "CN"] {
-            client.ask("known", &request::create_acl("/other", &[acl(31, "x509", id)]));
-            client.ask("known", &request::delete("/other", -1));
+            client.call("known", &request::create_acl("/other", &[acl(31, "x509", id)]));
+            client.call("known", &request::delete("/other", -1));
         }
-        client.ask("known", &request::read(op::DATA, "/own", false));
+        client.call("known", &request::read(op::DATA, "/own", false));
         client.finish();
         // A client of the plain port has no certificate.
-        let mut stranger = Conversation::begin(secure.server.address());
+        let mut stranger = ScriptRunner::begin(secure.server.address());
         stranger.connect("stranger");
-        stranger.ask("stranger", &request::bare(op::WHO_AM_I));
-        stranger.ask("stranger", &request::read(op::DATA, "/own", false));
+        stranger.call("stranger", &request::without_body(op::WHO_AM_I));
+        stranger.call("stranger", &request::read(op::DATA, "/own", false));
         stranger.finish();
         [client.transcript, stranger.transcript].concat()
     });
@@ -82,7 +83,13 @@ fn send_commands_over_tls(_case: &str, subject: Subject) {
     for version in ["-tls1_3", "-tls1_2"] {
         let tunnel = Tunnel::to(
             secure.tls_port,
-            &["-cert", &store("client.crt"), "-key", &store("client.key"), version],
+            &[
+                "-cert",
+                &key_store_path("client.crt"),
+                "-key",
+                &key_store_path("client.key"),
+                version,
+            ],
         );
         assert_eq!(send_command(tunnel.address, "ruok"), "imok", "{subject} {version}");
         let conf = send_command(tunnel.address, "conf");
@@ -107,18 +114,22 @@ fn client_auth_setting_is_enforced(
     let secure =
         SecureServer::start(subject, |options| options.line("ssl.clientAuth", client_auth));
     let anonymous = Tunnel::to(secure.tls_port, &[]);
-    let response = answer_to(anonymous.address, b"ruok", TIMEOUT);
+    let response = send_and_read_to_end(anonymous.address, b"ruok", TIMEOUT);
     assert_eq!(response == b"imok", serves_anonymous, "{subject} {client_auth}: {response:?}");
     // Its certificate is of no CA that the server knows.
     let stranger = Tunnel::to(
         secure.tls_port,
-        &["-cert", &store("first-version.pem"), "-key", &store("client.key")],
+        &["-cert", &key_store_path("first-version.pem"), "-key", &key_store_path("client.key")],
     );
-    let response = answer_to(stranger.address, b"ruok", TIMEOUT);
+    let response = send_and_read_to_end(stranger.address, b"ruok", TIMEOUT);
     assert_eq!(response == b"imok", client_auth == "none", "{subject} {client_auth}: {response:?}");
     assert!(
-        answer_to(([127, 0, 0, 1], secure.tls_port).into(), &Connect::default().frame(), TIMEOUT)
-            .is_empty()
+        send_and_read_to_end(
+            ([127, 0, 0, 1], secure.tls_port).into(),
+            &ConnectRequest::default().frame(),
+            TIMEOUT
+        )
+        .is_empty()
     );
     assert!(
         four_letter(secure.server.address(), b"srvr")
@@ -147,9 +158,9 @@ fn unified_port_accepts_plaintext_and_tls(_case: &str, subject: Subject) {
     let tunnel = Tunnel::with_certificate(port);
     assert_eq!(send_command(tunnel.address, "ruok"), "imok", "{subject}");
     for address in [secure.server.address(), tunnel.address] {
-        let mut client = Conversation::begin(address);
+        let mut client = ScriptRunner::begin(address);
         client.connect("a");
-        let reply = client.ask("a", &request::bare(op::WHO_AM_I)).expect("a reply");
+        let reply = client.call("a", &request::without_body(op::WHO_AM_I)).expect("a reply");
         let is_known = String::from_utf8_lossy(&reply.frame).contains("CN=client");
         assert_eq!(is_known, address == tunnel.address, "{subject}");
         client.finish();
@@ -188,7 +199,7 @@ fn zkcli_and_kazoo_authenticate_with_digest_md5_over_tls() {
         note(secure.zkcli(Some(admin), &["get", "/bob"]), &["secret"]);
         note(secure.zkcli(Some(wrong), &["get", "/bob"]), &["SASL authentication failed"]);
         let tls = [("ca", "ca.pem"), ("cert", "client.crt"), ("key", "client.key")]
-            .map(|(name, file)| format!("{name}={}", store(file)));
+            .map(|(name, file)| format!("{name}={}", key_store_path(file)));
         let auth_options = |password: &str| {
             [
                 "mechanism=DIGEST-MD5".to_owned(),
@@ -240,7 +251,7 @@ fn resumed_session_does_not_inherit_connection_identities() {
         let tunnel = Tunnel::with_certificate(secure.tls_port);
         let mut first = Client::connect(tunnel.address);
         let mut observations = vec![identities(&mut first.connection)];
-        log_in(&mut first.connection, "bob", "bobsecret");
+        authenticate_with_sasl(&mut first.connection, "bob", "bobsecret");
         observations.push(identities(&mut first.connection));
         first.call_ok(&request::create_acl("/bob", &[acl(31, "sasl", "bob")]));
         let mut second = Client::resume(secure.server.address(), &first.session);
@@ -275,14 +286,17 @@ fn resumed_session_does_not_inherit_connection_identities() {
 
 /// What a reply says: its error, and the length of its token. A token may be null, and must not be
 /// left out.
-type SaslReply = (i32, Result<Option<usize>, Short>);
+type SaslReply = (i32, Result<Option<usize>, Truncated>);
 
 /// Sends requests on one connection. Returns the replies; `None` where the server has closed.
 fn call_each(server: &Server, requests: &[Request]) -> Vec<Option<SaslReply>> {
     let mut client = Client::connect(server.address());
     let call = |request| {
         let reply = client.try_call(request).ok()?;
-        Some((reply.error, Reader::new(reply.body()).buffer().map(|token| token.map(<[u8]>::len))))
+        Some((
+            reply.error,
+            Reader::new(reply.body()).buffer().map(|sasl_request| sasl_request.map(<[u8]>::len)),
+        ))
     };
     requests.iter().map(call).collect()
 }
@@ -295,19 +309,18 @@ fn failed_sasl_auth_is_handled_as_in_java(_case: &str, lines: &[(&str, &str)]) {
         )
     };
     let (empty, bad, read) = (
-        token(Some(b"")),
-        token(Some(digest("bob").as_bytes())),
+        sasl_request(Some(b"")),
+        sasl_request(Some(digest("bob").as_bytes())),
         request::read(op::DATA, "/zookeeper", false),
     );
     let [reference, oxkeeper_result] = BOTH.map(|subject| {
         let files = TemporaryDirectory::new();
         let jaas = files.path.join("server.jaas");
         fs::write(&jaas, JAAS).expect("a JAAS file");
-        let options = lines
-            .iter()
-            .fold(with_users(subject, Options::usual(), &jaas), |options, (key, value)| {
-                options.line(key, value)
-            });
+        let options = lines.iter().fold(
+            with_sasl_users(subject, Options::test_defaults(), &jaas),
+            |options, (key, value)| options.line(key, value),
+        );
         let server = Server::start(subject, &options);
         [
             call_each(&server, &[empty.clone(), bad.clone(), read.clone()]),
@@ -320,7 +333,7 @@ fn failed_sasl_auth_is_handled_as_in_java(_case: &str, lines: &[(&str, &str)]) {
         .iter()
         .flatten()
         .flatten()
-        .filter(|(error, token)| *error == -115 && *token == Ok(None))
+        .filter(|(error, sasl_request)| *error == -115 && *sasl_request == Ok(None))
         .count();
     assert!(
         refusals > 0 || !lines.is_empty(),
@@ -343,7 +356,7 @@ fn java_client_authenticates_with_kerberos(_case: &str, lines: &[(&str, &str)], 
     let client_jaas = kdc.jaas("Client", "alice", "alice.keytab");
     let krb5 = kdc.file("krb5.conf").display().to_string();
     for subject in BOTH {
-        let options = with_users(subject, Options::usual(), &server_jaas)
+        let options = with_sasl_users(subject, Options::test_defaults(), &server_jaas)
             .property("java.security.krb5.conf", &krb5);
         let server = Server::start(
             subject,
@@ -449,13 +462,13 @@ fn certificates_are_reloaded_unless_invalid() {
         (files.path.join("current"), files.path.join("1"), files.path.join("2"));
     for (directory, key) in [(&old, "server.pem"), (&new, "keytool17.p12")] {
         fs::create_dir(directory).expect("a directory");
-        fs::copy(store(key), directory.join("key.store")).expect("a copy");
+        fs::copy(key_store_path(key), directory.join("key.store")).expect("a copy");
     }
     // As Kubernetes does it: a link to a directory is exchanged.
     std::os::unix::fs::symlink(&old, &current).expect("a link");
     let location = current.join("key.store").display().to_string();
     let tls_port = free_port();
-    let options = with_tls(Options::usual(), tls_port)
+    let options = with_tls(Options::test_defaults(), tls_port)
         .line("ssl.keyStore.location", &location)
         .line("ssl.clientAuth", "none");
     // The first store has no password and does not mind one.
@@ -489,7 +502,7 @@ fn startup_errors_state_the_cause_without_secrets() {
     let kerberos = "Server { com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true \
                     keyTab=\"/nonexistent/a.keytab\" \
                     principal=\"zookeeper/localhost@TEST.LOCAL\"; };";
-    let key = store("keytool17.p12");
+    let key = key_store_path("keytool17.p12");
     let tls = [("secureClientPort", "0"), ("ssl.clientAuth", "none")];
     let mut failures = Vec::new();
     for (lines, properties, text, expected) in [
@@ -543,8 +556,9 @@ fn startup_errors_state_the_cause_without_secrets() {
         ),
     ] {
         fs::write(&jaas, text).expect("a JAAS file");
-        let options =
-            lines.iter().fold(Options::usual(), |options, (key, value)| options.line(key, value));
+        let options = lines
+            .iter()
+            .fold(Options::test_defaults(), |options, (key, value)| options.line(key, value));
         let options =
             properties.iter().fold(options, |options, (key, value)| options.property(key, value));
         let directory = TemporaryDirectory::new();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use oxkeeper_compat_tests::c_library::output_within;
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_program, workspace,
+    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary, workspace,
 };
 
 /// Time limit of a program.
@@ -18,7 +18,7 @@ fn store(name: &str) -> String {
 
 /// Options of an AdminServer whose certificate is in `keytool17.p12`.
 fn admin(port: u16) -> Options {
-    Options::usual()
+    Options::test_defaults()
         .line("admin.enableServer", "true")
         .line("admin.serverAddress", "127.0.0.1")
         .line("admin.serverPort", &port.to_string())
@@ -101,7 +101,7 @@ fn top_queries_an_https_only_admin_server(_case: &str, subject: Subject) {
         assert_eq!(curl(&["--insecure"], &url).0, 0, "{subject}");
     }
     let top = |properties: &[&str]| {
-        let mut command = Command::new(oxkeeper_program());
+        let mut command = Command::new(oxkeeper_binary());
         command
             .arg("cli")
             .args(properties)
@@ -154,7 +154,7 @@ fn admin_server_authenticates_with_client_certificates() {
 #[test]
 fn metrics_are_served_over_tls() {
     let [plain, secured] = [free_port(), free_port()];
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .line(
             "metricsProvider.className",
             "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider",

@@ -5,39 +5,42 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
 use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, POLL, Plan, Synchronisation, ours};
+use oxkeeper_compat_tests::connection::{ConnectRequest, ConnectResponse, Connection};
+use oxkeeper_compat_tests::ensemble::{
+    Ensemble, Mode, POLL, Plan, Synchronisation, server_under_test,
+};
 use oxkeeper_compat_tests::mask::session_password;
-use oxkeeper_compat_tests::quorum_security::{LOGIN, Protection, Secrets, digest_login, names_of};
-use oxkeeper_compat_tests::reload::{BROKEN, reload, try_reload};
+use oxkeeper_compat_tests::quorum_security::{
+    QuorumSecurity, SASL_OPTIONS, Secrets, digest_jaas_config, subject_alt_names,
+};
+use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad};
+use oxkeeper_compat_tests::reload::{EXIT_INVALID, reload, try_reload};
 use oxkeeper_compat_tests::subject::Subject::Java39;
 use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory};
 use oxkeeper_compat_tests::writer::{
-    Deposed, assert_consistent, assert_present, depose_with_a_tail,
+    DivergedWrites, assert_consistent, assert_present, kill_leader_with_uncommitted_writes,
 };
 use oxkeeper_testkit::TIMEOUT;
 
 /// A load that leaves the CPU to the JVMs, which these tests restart many times.
-fn light_load() -> Shape {
-    Shape { pause: Duration::from_millis(15), ..Shape::default() }
+fn light_load() -> LoadOptions {
+    LoadOptions { pause: Duration::from_millis(15), ..LoadOptions::default() }
 }
 
 /// Each kind of synchronisation under each leader, and an observer behind an observer master.
-fn synchronise(name: &str, security: Protection, voters: [Subject; 3], observer: Subject) {
+fn synchronise(name: &str, security: QuorumSecurity, voters: [Subject; 3], observer: Subject) {
     let mut plan = Plan::new(&voters, &[observer]).line("snapshotSizeFactor", "1000000");
     // With `_HOST` in the principal, a Java observer fails on the missing name of its master: a
     // NullPointerException.
-    let has_master = observer == ours() || security != Protection::Kerberos;
+    let has_master = observer == server_under_test() || security != QuorumSecurity::Kerberos;
     if has_master {
         plan = plan.line("observerMasterPort", "2191");
     }
     let (mut ensemble, secrets) = Secrets::prepare(name, plan, security);
-    secrets.protect(&mut ensemble, security);
-    ensemble.start_led_by(2);
-    let master =
-        ensemble.monitor(3).get("observer_master_id").and_then(|id| id.parse::<usize>().ok());
+    secrets.require_security(&mut ensemble, security);
+    ensemble.start_with_leader(2);
+    let master = ensemble.mntr(3).get("observer_master_id").and_then(|id| id.parse::<usize>().ok());
     assert_eq!(
         matches!(master, Some(1 | 2)),
         has_master,
@@ -79,98 +82,98 @@ fn synchronise(name: &str, security: Protection, voters: [Subject; 3], observer:
 }
 
 cases!(secured_members_synchronise_and_fail_over, synchronise, {
-    digest_all_oxkeeper(Protection::Digest, [ours(); 3], ours()),
-    kerberos_java39_led_by_oxkeeper(Protection::Kerberos, [Java39, Java39, ours()], Java39),
-    kerberos_java39_oxkeeper_led_by_java39(Protection::Kerberos, [Java39, ours(), Java39], ours()),
+    digest_all_oxkeeper(QuorumSecurity::Digest, [server_under_test(); 3], server_under_test()),
+    kerberos_java39_led_by_oxkeeper(QuorumSecurity::Kerberos, [Java39, Java39, server_under_test()], Java39),
+    kerberos_java39_oxkeeper_led_by_java39(QuorumSecurity::Kerberos, [Java39, server_under_test(), Java39], server_under_test()),
     #[ignore = "soak"]
-    digest_java39_led_by_oxkeeper(Protection::Digest, [Java39, Java39, ours()], Java39),
+    digest_java39_led_by_oxkeeper(QuorumSecurity::Digest, [Java39, Java39, server_under_test()], Java39),
     #[ignore = "soak"]
-    digest_oxkeeper_led_by_java39(Protection::Digest, [ours(), ours(), Java39], ours()),
+    digest_oxkeeper_led_by_java39(QuorumSecurity::Digest, [server_under_test(), server_under_test(), Java39], server_under_test()),
     #[ignore = "soak"]
-    digest_oxkeeper_java39_led_by_oxkeeper(Protection::Digest, [ours(), Java39, ours()], ours()),
+    digest_oxkeeper_java39_led_by_oxkeeper(QuorumSecurity::Digest, [server_under_test(), Java39, server_under_test()], server_under_test()),
     #[ignore = "soak"]
-    digest_java39_oxkeeper_led_by_java39(Protection::Digest, [Java39, ours(), Java39], ours()),
+    digest_java39_oxkeeper_led_by_java39(QuorumSecurity::Digest, [Java39, server_under_test(), Java39], server_under_test()),
     #[ignore = "soak"]
-    tls_java39_led_by_oxkeeper(Protection::Tls, [Java39, Java39, ours()], Java39),
+    tls_java39_led_by_oxkeeper(QuorumSecurity::Tls, [Java39, Java39, server_under_test()], Java39),
     #[ignore = "soak"]
-    tls_oxkeeper_led_by_java39(Protection::Tls, [ours(), ours(), Java39], ours()),
+    tls_oxkeeper_led_by_java39(QuorumSecurity::Tls, [server_under_test(), server_under_test(), Java39], server_under_test()),
     #[ignore = "soak"]
-    tls_oxkeeper_java39_led_by_oxkeeper(Protection::Tls, [ours(), Java39, ours()], ours()),
+    tls_oxkeeper_java39_led_by_oxkeeper(QuorumSecurity::Tls, [server_under_test(), Java39, server_under_test()], server_under_test()),
     #[ignore = "soak"]
-    tls_java39_oxkeeper_led_by_java39(Protection::Tls, [Java39, ours(), Java39], ours()),
+    tls_java39_oxkeeper_led_by_java39(QuorumSecurity::Tls, [Java39, server_under_test(), Java39], server_under_test()),
     #[ignore = "soak"]
-    tls_all_oxkeeper(Protection::Tls, [ours(); 3], ours()),
+    tls_all_oxkeeper(QuorumSecurity::Tls, [server_under_test(); 3], server_under_test()),
     #[ignore = "soak"]
-    kerberos_oxkeeper_led_by_java39(Protection::Kerberos, [ours(), ours(), Java39], ours()),
+    kerberos_oxkeeper_led_by_java39(QuorumSecurity::Kerberos, [server_under_test(), server_under_test(), Java39], server_under_test()),
     #[ignore = "soak"]
     kerberos_oxkeeper_java39_led_by_oxkeeper(
-        Protection::Kerberos, [ours(), Java39, ours()], ours()
+        QuorumSecurity::Kerberos, [server_under_test(), Java39, server_under_test()], server_under_test()
     ),
     #[ignore = "soak"]
-    kerberos_all_oxkeeper(Protection::Kerberos, [ours(); 3], ours()),
+    kerberos_all_oxkeeper(QuorumSecurity::Kerberos, [server_under_test(); 3], server_under_test()),
     #[ignore = "soak"]
     tls_and_digest_java39_led_by_oxkeeper(
-        Protection::TlsAndDigest, [Java39, Java39, ours()], Java39
+        QuorumSecurity::TlsAndDigest, [Java39, Java39, server_under_test()], Java39
     ),
     #[ignore = "soak"]
     tls_and_digest_oxkeeper_led_by_java39(
-        Protection::TlsAndDigest, [ours(), ours(), Java39], ours()
+        QuorumSecurity::TlsAndDigest, [server_under_test(), server_under_test(), Java39], server_under_test()
     ),
     #[ignore = "soak"]
     tls_and_digest_oxkeeper_java39_led_by_oxkeeper(
-        Protection::TlsAndDigest, [ours(), Java39, ours()], ours()
+        QuorumSecurity::TlsAndDigest, [server_under_test(), Java39, server_under_test()], server_under_test()
     ),
     #[ignore = "soak"]
     tls_and_digest_java39_oxkeeper_led_by_java39(
-        Protection::TlsAndDigest, [Java39, ours(), Java39], ours()
+        QuorumSecurity::TlsAndDigest, [Java39, server_under_test(), Java39], server_under_test()
     ),
     #[ignore = "soak"]
-    tls_and_digest_all_oxkeeper(Protection::TlsAndDigest, [ours(); 3], ours()),
+    tls_and_digest_all_oxkeeper(QuorumSecurity::TlsAndDigest, [server_under_test(); 3], server_under_test()),
 });
 
 /// A former leader has writes that nobody else has.
-fn truncate(name: &str, security: Protection, leader: Subject, learner: Subject) {
+fn truncate(name: &str, security: QuorumSecurity, leader: Subject, learner: Subject) {
     let plan = Plan::new(&[leader, leader, learner], &[]).tick_ms(2000);
     let (mut ensemble, secrets) = Secrets::prepare(name, plan, security);
-    secrets.protect(&mut ensemble, security);
-    let Deposed { acknowledged, lost } = depose_with_a_tail(&mut ensemble);
+    secrets.require_security(&mut ensemble, security);
+    let DivergedWrites { acknowledged, lost } = kill_leader_with_uncommitted_writes(&mut ensemble);
     let positions = ensemble.log_positions();
     ensemble.start(2);
     assert_eq!(ensemble.synchronisation(1, 2, &positions), Synchronisation::Trunc, "{lost:?}");
     assert_present(&ensemble, &acknowledged);
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }
 
 cases!(secured_former_leader_gets_trunc, truncate, {
-    kerberos_oxkeeper_to_java39(Protection::Kerberos, ours(), Java39),
+    kerberos_oxkeeper_to_java39(QuorumSecurity::Kerberos, server_under_test(), Java39),
     #[ignore = "soak"]
-    digest_java39_to_oxkeeper(Protection::Digest, Java39, ours()),
+    digest_java39_to_oxkeeper(QuorumSecurity::Digest, Java39, server_under_test()),
     #[ignore = "soak"]
-    digest_oxkeeper_to_java39(Protection::Digest, ours(), Java39),
+    digest_oxkeeper_to_java39(QuorumSecurity::Digest, server_under_test(), Java39),
     #[ignore = "soak"]
-    tls_java39_to_oxkeeper(Protection::Tls, Java39, ours()),
+    tls_java39_to_oxkeeper(QuorumSecurity::Tls, Java39, server_under_test()),
     #[ignore = "soak"]
-    tls_oxkeeper_to_java39(Protection::Tls, ours(), Java39),
+    tls_oxkeeper_to_java39(QuorumSecurity::Tls, server_under_test(), Java39),
     #[ignore = "soak"]
-    kerberos_java39_to_oxkeeper(Protection::Kerberos, Java39, ours()),
+    kerberos_java39_to_oxkeeper(QuorumSecurity::Kerberos, Java39, server_under_test()),
     #[ignore = "soak"]
-    tls_and_digest_java39_to_oxkeeper(Protection::TlsAndDigest, Java39, ours()),
+    tls_and_digest_java39_to_oxkeeper(QuorumSecurity::TlsAndDigest, Java39, server_under_test()),
     #[ignore = "soak"]
-    tls_and_digest_oxkeeper_to_java39(Protection::TlsAndDigest, ours(), Java39),
+    tls_and_digest_oxkeeper_to_java39(QuorumSecurity::TlsAndDigest, server_under_test(), Java39),
 });
 
 /// A change of lines that all members make one after the other.
 type Step = Vec<(&'static str, &'static str)>;
 
 /// The documented steps, on and off again.
-fn steps(security: Protection) -> Vec<Step> {
+fn steps(security: QuorumSecurity) -> Vec<Step> {
     let on: Vec<Step> = match security {
-        Protection::Tls => vec![
+        QuorumSecurity::Tls => vec![
             vec![("portUnification", "true")],
             vec![("sslQuorum", "true")],
             vec![("portUnification", "false")],
         ],
-        _ => LOGIN.map(|name| vec![(name, "true")]).to_vec(),
+        _ => SASL_OPTIONS.map(|name| vec![(name, "true")]).to_vec(),
     };
     let undo = |step: &Step| -> Step {
         step.iter()
@@ -181,9 +184,9 @@ fn steps(security: Protection) -> Vec<Step> {
     [on, off].concat()
 }
 
-fn toggle_security(name: &str, security: Protection, voters: [Subject; 3]) {
+fn toggle_security(name: &str, security: QuorumSecurity, voters: [Subject; 3]) {
     let (mut ensemble, secrets) = Secrets::prepare(name, Plan::new(&voters, &[]), security);
-    if security == Protection::Kerberos {
+    if security == QuorumSecurity::Kerberos {
         for index in 0..3 {
             secrets.set(
                 &mut ensemble,
@@ -192,7 +195,7 @@ fn toggle_security(name: &str, security: Protection, voters: [Subject; 3]) {
             );
         }
     }
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let load = RecordedLoad::begin(&ensemble.addresses(), &light_load());
     load.wait_for(100, "all members serve");
     for step in steps(security) {
@@ -215,23 +218,23 @@ fn toggle_security(name: &str, security: Protection, voters: [Subject; 3]) {
 }
 
 cases!(rolling_restarts_enable_and_disable_security, toggle_security, {
-    digest_all_oxkeeper(Protection::Digest, [ours(); 3]),
+    digest_all_oxkeeper(QuorumSecurity::Digest, [server_under_test(); 3]),
     #[ignore = "soak"]
-    tls_java39_oxkeeper_led_by_oxkeeper(Protection::Tls, [Java39, ours(), ours()]),
+    tls_java39_oxkeeper_led_by_oxkeeper(QuorumSecurity::Tls, [Java39, server_under_test(), server_under_test()]),
     #[ignore = "soak"]
-    tls_oxkeeper_java39_led_by_java39(Protection::Tls, [ours(), Java39, Java39]),
+    tls_oxkeeper_java39_led_by_java39(QuorumSecurity::Tls, [server_under_test(), Java39, Java39]),
     #[ignore = "soak"]
-    tls_all_oxkeeper(Protection::Tls, [ours(); 3]),
+    tls_all_oxkeeper(QuorumSecurity::Tls, [server_under_test(); 3]),
     #[ignore = "soak"]
-    digest_java39_oxkeeper_led_by_oxkeeper(Protection::Digest, [Java39, ours(), ours()]),
+    digest_java39_oxkeeper_led_by_oxkeeper(QuorumSecurity::Digest, [Java39, server_under_test(), server_under_test()]),
     #[ignore = "soak"]
-    digest_oxkeeper_java39_led_by_java39(Protection::Digest, [ours(), Java39, Java39]),
+    digest_oxkeeper_java39_led_by_java39(QuorumSecurity::Digest, [server_under_test(), Java39, Java39]),
     #[ignore = "soak"]
-    kerberos_java39_oxkeeper_led_by_oxkeeper(Protection::Kerberos, [Java39, ours(), ours()]),
+    kerberos_java39_oxkeeper_led_by_oxkeeper(QuorumSecurity::Kerberos, [Java39, server_under_test(), server_under_test()]),
     #[ignore = "soak"]
-    kerberos_oxkeeper_java39_led_by_java39(Protection::Kerberos, [ours(), Java39, Java39]),
+    kerberos_oxkeeper_java39_led_by_java39(QuorumSecurity::Kerberos, [server_under_test(), Java39, Java39]),
     #[ignore = "soak"]
-    kerberos_all_oxkeeper(Protection::Kerberos, [ours(); 3]),
+    kerberos_all_oxkeeper(QuorumSecurity::Kerberos, [server_under_test(); 3]),
 });
 
 /// With a secret in `oxkeeper.session.secretFile`, a session moves between the members, and its id
@@ -250,11 +253,12 @@ fn session_passwords_from_a_secret_file_work_on_all_members_and_cannot_be_guesse
     let session = owner.session.clone();
     let guess = session_password(session.id).to_vec();
     assert_ne!(session.password, guess);
-    let hijack = Connect { session: session.id, password: Some(guess), ..Connect::default() };
+    let hijack =
+        ConnectRequest { session: session.id, password: Some(guess), ..ConnectRequest::default() };
     let assert_guess_is_refused = |address: SocketAddr| {
         let mut connection = Connection::open(address).expect("the port is open");
         connection.send(&hijack.frame());
-        let response = Connected::parse(&connection.receive(TIMEOUT).expect("a response"));
+        let response = ConnectResponse::parse(&connection.receive(TIMEOUT).expect("a response"));
         assert_eq!(response.expect("readable").session, 0, "{address} accepts the guess");
     };
     for &address in &addresses {
@@ -282,8 +286,8 @@ const BLOCKED: &str = "Blocked insecure connection attempt";
 fn connect_without_tls(name: &str, subject: Subject) {
     let plan =
         Plan::new(&[subject; 2], &[]).line("ssl.quorum.handshakeDetectionTimeoutMillis", "1000");
-    let (mut ensemble, secrets) = Secrets::prepare(name, plan, Protection::Tls);
-    secrets.protect(&mut ensemble, Protection::Tls);
+    let (mut ensemble, secrets) = Secrets::prepare(name, plan, QuorumSecurity::Tls);
+    secrets.require_security(&mut ensemble, QuorumSecurity::Tls);
     ensemble.spawn(0);
     let port = SocketAddr::new(ensemble.address(0).ip(), 3888);
     let mut silent = POLL.for_ok(format!("the port of {subject}"), || TcpStream::connect(port));
@@ -300,7 +304,7 @@ fn connect_without_tls(name: &str, subject: Subject) {
 
 cases!(connections_without_tls_are_blocked_and_logged, connect_without_tls, {
     java39(Java39),
-    oxkeeper(ours()),
+    oxkeeper(server_under_test()),
 });
 
 /// What is wrong about a member.
@@ -319,13 +323,13 @@ enum Fault {
 
 fn prepare_for(name: &str, fault: Fault, voters: [Subject; 2]) -> (Ensemble, Secrets) {
     let security = match fault {
-        Fault::WrongPassword => Protection::Digest,
-        Fault::UnknownPrincipal => Protection::Kerberos,
-        Fault::NoTls | Fault::UntrustedCa | Fault::WrongHost => Protection::Tls,
+        Fault::WrongPassword => QuorumSecurity::Digest,
+        Fault::UnknownPrincipal => QuorumSecurity::Kerberos,
+        Fault::NoTls | Fault::UntrustedCa | Fault::WrongHost => QuorumSecurity::Tls,
     };
-    let plan = Plan::new(&[voters[0], voters[1], ours()], &[]);
+    let plan = Plan::new(&[voters[0], voters[1], server_under_test()], &[]);
     let (mut ensemble, secrets) = Secrets::prepare(name, plan, security);
-    secrets.protect(&mut ensemble, security);
+    secrets.require_security(&mut ensemble, security);
     (ensemble, secrets)
 }
 
@@ -333,7 +337,8 @@ fn prepare_for(name: &str, fault: Fault, voters: [Subject; 2]) -> (Ensemble, Sec
 fn inject(fault: Fault, ensemble: &mut Ensemble, secrets: &Secrets) {
     match fault {
         Fault::WrongPassword => {
-            std::fs::write(secrets.path("jaas3.conf"), digest_login("guess")).expect("a JAAS file")
+            std::fs::write(secrets.path("jaas3.conf"), digest_jaas_config("guess"))
+                .expect("a JAAS file")
         }
         Fault::UnknownPrincipal => {
             let path = secrets.path("jaas3.conf");
@@ -344,11 +349,11 @@ fn inject(fault: Fault, ensemble: &mut Ensemble, secrets: &Secrets) {
         }
         Fault::NoTls => secrets.set(ensemble, 2, ("sslQuorum", "false")),
         Fault::UntrustedCa => {
-            secrets.make_authority("other");
+            secrets.make_ca("other");
             secrets.make_key_store(
                 "other",
                 "member3",
-                &names_of(&ensemble.address(2).ip().to_string()),
+                &subject_alt_names(&ensemble.address(2).ip().to_string()),
             );
         }
         Fault::WrongHost => secrets.make_key_store("ca", "member3", "IP:127.0.0.99"),
@@ -364,7 +369,7 @@ fn join_with_fault(name: &str, fault: Fault, voters: [Subject; 2]) {
     ensemble.wait_until_serving(0);
     ensemble.wait_until_serving(1);
     let leader = ensemble.wait_for_leader_among(&[0, 1]);
-    let load = RecordedLoad::begin(&ensemble.addresses()[..2], &Shape::default());
+    let load = RecordedLoad::begin(&ensemble.addresses()[..2], &LoadOptions::default());
     load.wait_for(100, "two members serve");
     let positions = ensemble.log_positions();
     ensemble.spawn(2);
@@ -384,47 +389,47 @@ fn join_with_fault(name: &str, fault: Fault, voters: [Subject; 2]) {
 }
 
 cases!(a_member_with_invalid_credentials_is_refused, join_with_fault, {
-    wrong_password_in_mixed_ensemble(Fault::WrongPassword, [Java39, ours()]),
-    untrusted_ca_in_oxkeeper_ensemble(Fault::UntrustedCa, [ours(); 2]),
-    wrong_host_in_oxkeeper_ensemble(Fault::WrongHost, [ours(); 2]),
+    wrong_password_in_mixed_ensemble(Fault::WrongPassword, [Java39, server_under_test()]),
+    untrusted_ca_in_oxkeeper_ensemble(Fault::UntrustedCa, [server_under_test(); 2]),
+    wrong_host_in_oxkeeper_ensemble(Fault::WrongHost, [server_under_test(); 2]),
     #[ignore = "soak"]
-    wrong_password_in_oxkeeper_ensemble(Fault::WrongPassword, [ours(); 2]),
+    wrong_password_in_oxkeeper_ensemble(Fault::WrongPassword, [server_under_test(); 2]),
     #[ignore = "soak"]
-    no_tls_in_oxkeeper_ensemble(Fault::NoTls, [ours(); 2]),
+    no_tls_in_oxkeeper_ensemble(Fault::NoTls, [server_under_test(); 2]),
     #[ignore = "soak"]
-    no_tls_in_mixed_ensemble(Fault::NoTls, [Java39, ours()]),
+    no_tls_in_mixed_ensemble(Fault::NoTls, [Java39, server_under_test()]),
     #[ignore = "soak"]
-    untrusted_ca_in_mixed_ensemble(Fault::UntrustedCa, [Java39, ours()]),
+    untrusted_ca_in_mixed_ensemble(Fault::UntrustedCa, [Java39, server_under_test()]),
     #[ignore = "soak"]
-    wrong_host_in_mixed_ensemble(Fault::WrongHost, [Java39, ours()]),
+    wrong_host_in_mixed_ensemble(Fault::WrongHost, [Java39, server_under_test()]),
     #[ignore = "soak"]
-    unknown_principal_in_oxkeeper_ensemble(Fault::UnknownPrincipal, [ours(); 2]),
+    unknown_principal_in_oxkeeper_ensemble(Fault::UnknownPrincipal, [server_under_test(); 2]),
     #[ignore = "soak"]
-    unknown_principal_in_mixed_ensemble(Fault::UnknownPrincipal, [Java39, ours()]),
+    unknown_principal_in_mixed_ensemble(Fault::UnknownPrincipal, [Java39, server_under_test()]),
 });
 
 fn reload_with_fault(name: &str, fault: Fault, leader: Subject) {
-    let (mut ensemble, secrets) = prepare_for(name, fault, [ours(), leader]);
-    ensemble.start_led_by(1);
+    let (mut ensemble, secrets) = prepare_for(name, fault, [server_under_test(), leader]);
+    ensemble.start_with_leader(1);
     reload(&ensemble.members[2].server);
     inject(fault, &mut ensemble, &secrets);
     let outcome = try_reload(ensemble.members[2].server.process_id());
     let is_refused = outcome.errors.contains("cannot join the leader");
-    assert!(outcome.code == Some(BROKEN) && is_refused, "{name}: {outcome:?}");
+    assert!(outcome.code == Some(EXIT_INVALID) && is_refused, "{name}: {outcome:?}");
     assert_eq!(ensemble.mode(2), Some(Mode::Follower));
 }
 
 cases!(a_reload_with_invalid_credentials_is_refused, reload_with_fault, {
     #[ignore = "soak"]
-    wrong_password_with_oxkeeper_leader(Fault::WrongPassword, ours()),
+    wrong_password_with_oxkeeper_leader(Fault::WrongPassword, server_under_test()),
     #[ignore = "soak"]
     wrong_password_with_java39_leader(Fault::WrongPassword, Java39),
     #[ignore = "soak"]
-    untrusted_ca_with_oxkeeper_leader(Fault::UntrustedCa, ours()),
+    untrusted_ca_with_oxkeeper_leader(Fault::UntrustedCa, server_under_test()),
     #[ignore = "soak"]
     untrusted_ca_with_java39_leader(Fault::UntrustedCa, Java39),
     #[ignore = "soak"]
-    unknown_principal_with_oxkeeper_leader(Fault::UnknownPrincipal, ours()),
+    unknown_principal_with_oxkeeper_leader(Fault::UnknownPrincipal, server_under_test()),
     #[ignore = "soak"]
     unknown_principal_with_java39_leader(Fault::UnknownPrincipal, Java39),
 });

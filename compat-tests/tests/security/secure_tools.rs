@@ -8,7 +8,7 @@ use oxkeeper_compat_tests::c_library::{self, Implementation, Program, Threading,
 use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::kdc::Kdc;
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_program, workspace,
+    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary, workspace,
 };
 use oxkeeper_testkit::TIMEOUT;
 
@@ -90,11 +90,11 @@ impl TlsOnlyServer {
 
     /// Runs `oxkeeper` with properties and this server's address as the last argument.
     fn tool(&self, arguments: &[&str], properties: &[String]) -> (i32, String) {
-        run(Command::new(oxkeeper_program()).args(arguments).args(properties).arg(self.address()))
+        run(Command::new(oxkeeper_binary()).args(arguments).args(properties).arg(self.address()))
     }
 
     fn cli(&self, properties: &[String], arguments: &[&str]) -> (i32, String) {
-        let mut command = Command::new(oxkeeper_program());
+        let mut command = Command::new(oxkeeper_binary());
         run(command
             .arg("cli")
             .args(["-server", &self.address(), "-waitforconnection", "-timeout", "8000"])
@@ -131,7 +131,7 @@ fn cli_authenticates_with_x509_and_sasl() {
         "{text}"
     );
 
-    let mut command = Command::new(oxkeeper_program());
+    let mut command = Command::new(oxkeeper_binary());
     command
         .args(["cli", "-server", &server.address(), "create", "/by-flags", "x"])
         .env_remove("JVMFLAGS");
@@ -152,7 +152,7 @@ fn four_letter_and_status_tools_work_over_tls() {
 
     // As the scripts call Java.
     let port = server.port.to_string();
-    let mut command = Command::new(oxkeeper_program());
+    let mut command = Command::new(oxkeeper_binary());
     command
         .args([
             "org.apache.zookeeper.client.FourLetterWordMain",
@@ -210,7 +210,7 @@ fn cli_authenticates_with_kerberos() {
         .line("authProvider.sasl", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider");
     let server = Server::start(Subject::Java39, &options);
     let cli = |arguments: &[&str], jaas: PathBuf| {
-        let mut command = Command::new(oxkeeper_program());
+        let mut command = Command::new(oxkeeper_binary());
         command.args([
             "cli",
             "-server",
@@ -244,7 +244,7 @@ fn compile(threading: Threading) -> Program {
     c_library::compile(
         "secured.c",
         threading,
-        Implementation::Ours,
+        Implementation::Oxkeeper,
         &[
             "-DHAVE_OPENSSL_H",
             "-DHAVE_CYRUS_SASL_H",
@@ -286,7 +286,8 @@ fn c_library_authenticates_with_x509_and_sasl() {
     for threading in Threading::BOTH {
         let program = compile(threading);
         let run_client = |arguments: &[&str]| {
-            run(c_library::on(&program.path, threading, Implementation::Ours).args(arguments))
+            run(c_library::command_with_library(&program.path, threading, Implementation::Oxkeeper)
+                .args(arguments))
         };
         let files = [store("ca.pem"), store("client.crt"), store("client.key")].join(",");
         let (code, text) = run_client(&["ssl", &server.address(), &files]);

@@ -20,7 +20,7 @@ const NODES: usize = 40;
 const OFFSETS_PER_FILE: u64 = 12;
 
 fn options() -> Options {
-    Options::usual().line("preAllocSize", "16").line("snapCount", "30")
+    Options::test_defaults().line("preAllocSize", "16").line("snapCount", "30")
 }
 
 fn path(number: usize) -> String {
@@ -92,7 +92,7 @@ fn start_on_corrupt_copy(
     copy_directory(&base.join("data"), &copy.path.join("data"));
     corrupt(&copy.path.join("data/version-2").join(name), offset, kind);
     let mut server = Server::spawn_in(Subject::Oxkeeper, &options(), &copy.path);
-    if let Some(status) = server.wait_until_serving_or_ended() {
+    if let Some(status) = server.wait_until_serving_or_exited() {
         let log = server.log_tail();
         assert_eq!(status.code(), Some(1), "{name} {offset} {kind:?}: {log}");
         assert!(

@@ -23,7 +23,10 @@ fn number(variable: &str, default: u64) -> u64 {
 
 /// Short logs and many snapshots, so that kills hit all of them.
 fn options() -> Options {
-    Options::usual().line("forceSync", "yes").line("preAllocSize", "64").line("snapCount", "500")
+    Options::test_defaults()
+        .line("forceSync", "yes")
+        .line("preAllocSize", "64")
+        .line("snapCount", "500")
 }
 
 /// Writes zoo.cfg again, since another server may have replaced it.

@@ -6,18 +6,18 @@ use std::process::Command;
 
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::directory::{
-    EPOCH_STATES, MAY_START_WHERE_JAVA_REFUSES, STATES, StartOutcome, State, files, read,
+    ENSEMBLE_STATES, MAY_START_WHERE_JAVA_REFUSES, STATES, StartOutcome, State, files, read,
 };
-use oxkeeper_compat_tests::ensemble::tree_of;
+use oxkeeper_compat_tests::ensemble::read_tree;
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, class_path, copy_directory, oxkeeper_program,
+    Options, Server, Subject, TemporaryDirectory, class_path, copy_directory, oxkeeper_binary,
     workspace,
 };
 use oxkeeper_compat_tests::tools::{run, short_lived_java};
 use oxkeeper_compat_tests::wire::request;
 
 fn find_state(name: &str) -> &'static State {
-    STATES.iter().chain(EPOCH_STATES).find(|state| state.name == name).expect("a known state")
+    STATES.iter().chain(ENSEMBLE_STATES).find(|state| state.name == name).expect("a known state")
 }
 
 /// Lets `writer` create a state. `java` and `other` must read the same tree from it, or both
@@ -59,7 +59,7 @@ fn read_with_java38(name: &str) {
     for writer in [Subject::Oxkeeper, Subject::Java38] {
         let directory = TemporaryDirectory::new();
         (find_state(name).make)(writer, &directory.path);
-        let (outcome, log) = read(Subject::Java38, &Options::usual(), &directory.path);
+        let (outcome, log) = read(Subject::Java38, &Options::test_defaults(), &directory.path);
         assert!(outcome == StartOutcome::Refused(Some(1)), "{writer}: {log}");
     }
 }
@@ -87,7 +87,7 @@ macro_rules! java_writer_tests {
     };
 }
 
-/// Defines a module of tests for each of `STATES` and `EPOCH_STATES`.
+/// Defines a module of tests for each of `STATES` and `ENSEMBLE_STATES`.
 macro_rules! state_tests {
     (
         standalone { $($module:ident: $state:literal,)+ }
@@ -118,7 +118,7 @@ macro_rules! state_tests {
 
         #[test]
         fn every_directory_state_has_tests() {
-            let names: Vec<_> = STATES.iter().chain(EPOCH_STATES).map(|state| state.name).collect();
+            let names: Vec<_> = STATES.iter().chain(ENSEMBLE_STATES).map(|state| state.name).collect();
             assert_eq!(names, [$($state,)+ $($epoch_state,)+]);
         }
     };
@@ -170,7 +170,8 @@ state_tests! {
 fn a_moved_log_directory_is_accepted_and_a_missing_one_is_refused() {
     let directory = TemporaryDirectory::new();
     let at = &directory.path;
-    let options = |logs: &str| Options::usual().line("dataLogDir", logs).line("forceSync", "no");
+    let options =
+        |logs: &str| Options::test_defaults().line("dataLogDir", logs).line("forceSync", "no");
     let runs =
         [(Subject::Oxkeeper, "first"), (Subject::Java39, "second"), (Subject::Oxkeeper, "third")];
     let mut before = None;
@@ -184,14 +185,14 @@ fn a_moved_log_directory_is_accepted_and_a_missing_one_is_refused() {
     }
 
     fs::rename(at.join("third"), at.join("away")).expect("movable");
-    let mut preflight = Command::new(oxkeeper_program());
+    let mut preflight = Command::new(oxkeeper_binary());
     preflight.args(["preflight", "zoo.cfg"]);
     let checked = run(preflight, at, "");
     assert!(checked.code == Some(1) && checked.output.contains("mounted"), "{checked:?}");
     let (outcome, log) = read(Subject::Oxkeeper, &options("third"), at);
     assert!(outcome == StartOutcome::Refused(Some(1)) && log.contains("mounted"), "{log}");
     let server = Server::start_in(Subject::Oxkeeper, &options("away"), at);
-    let tree = tree_of(server.address());
+    let tree = read_tree(server.address());
     assert!(runs.iter().all(|(_, logs)| tree.contains_key(&format!("/{logs}"))), "{tree:?}");
 }
 

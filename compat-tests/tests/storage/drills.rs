@@ -16,8 +16,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::released::must;
-use oxkeeper_compat_tests::subject::oxkeeper_program;
+use oxkeeper_compat_tests::released::run_ok;
+use oxkeeper_compat_tests::subject::oxkeeper_binary;
 use oxkeeper_testkit::{TemporaryDirectory, seed};
 
 use plan::Plan;
@@ -51,7 +51,7 @@ fn run_concurrently(seeds: impl Iterator<Item = u64> + Send, jobs: usize) {
     // The servers' user may have no access to the build directory.
     let directory = TemporaryDirectory::new();
     let binary = directory.path.join("oxkeeper");
-    must(Command::new("install").arg(oxkeeper_program()).arg(&binary));
+    run_ok(Command::new("install").arg(oxkeeper_binary()).arg(&binary));
 
     let seeds = Mutex::new(seeds);
     let next_seed = || seeds.lock().unwrap().next();

@@ -26,7 +26,10 @@ const CALLS: &str = "trace=openat,write,pwrite64,pwritev,writev,sendto,sendmsg,f
 
 fn options() -> Options {
     // Short logs and many snapshots, so that the trace contains several of each.
-    Options::usual().line("forceSync", "yes").line("preAllocSize", "64").line("snapCount", "300")
+    Options::test_defaults()
+        .line("forceSync", "yes")
+        .line("preAllocSize", "64")
+        .line("snapCount", "300")
 }
 
 /// A server under strace, which writes the file `trace`.

@@ -53,7 +53,7 @@ fn a_full_disk_stops_only_writes() {
     let directory = TemporaryDirectory::new();
     let disk = SmallDisk::mount(directory.path.join("small"));
     let data = disk.path.join("data");
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .line("forceSync", "yes")
         .line("maxSessionTimeout", &SESSION_TIMEOUT_MS.to_string())
         .line("preAllocSize", "64")
@@ -87,7 +87,7 @@ fn a_full_disk_stops_only_writes() {
             server.wait_for_log("Failed to write snapshot");
         }
         assert_eq!(count(&server, NO_SPACE), round, "one log line for all writes");
-        disk.make_room();
+        disk.free_space();
         server.wait_until("the recovery", || try_connect(address).is_some());
         let acknowledged = load.acknowledged();
         load.run(address, |progress| wait_for_replies(progress, 1000));
@@ -106,7 +106,7 @@ fn writes_resume_when_inodes_are_freed() {
     let directory = TemporaryDirectory::new();
     let disk = SmallDisk::mount(directory.path.join("small"));
     disk.limit_inodes(64);
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .line("preAllocSize", "64")
         .line("dataDir", &disk.path.join("data").display().to_string());
     let mut server = Server::start_in(Subject::Oxkeeper, &options, &directory.path);

@@ -9,7 +9,7 @@ use std::process::Command;
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan};
 use oxkeeper_compat_tests::reload::Installation;
-use oxkeeper_compat_tests::subject::{Subject, four_letter, oxkeeper_program};
+use oxkeeper_compat_tests::subject::{Subject, four_letter, oxkeeper_binary};
 use oxkeeper_compat_tests::wire::request;
 
 const MEGABYTE: u64 = 1 << 20;
@@ -159,7 +159,7 @@ fn startup_and_learner_sync_read_a_large_log_in_bounded_memory() {
     let LimitedEnsemble { ensemble, limit } = &mut members;
     for index in 0..3 {
         let command = limit.prepare(&index.to_string()).expect("a memory limit");
-        let wrapper = format!("#!/bin/sh -e\n{command}\nexec {:?} \"$@\"\n", oxkeeper_program());
+        let wrapper = format!("#!/bin/sh -e\n{command}\nexec {:?} \"$@\"\n", oxkeeper_binary());
         Installation::of(&mut ensemble.members[index].server).write(wrapper.as_bytes(), 0o755);
         ensemble.spawn(index);
     }

@@ -3,7 +3,7 @@
 //! the rules.
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, ours};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, server_under_test};
 use oxkeeper_compat_tests::subject::Subject;
 use oxkeeper_compat_tests::writer::{SequentialWriter, assert_present};
 use std::fs;
@@ -38,32 +38,32 @@ fn wait_for_log(ensemble: &Ensemble, index: usize, messages: &[&str]) {
 
 #[test]
 fn a_standalone_server_grows_into_an_ensemble_with_its_data() {
-    let mut ensemble = three_members("one becomes three", ours());
+    let mut ensemble = three_members("one becomes three", server_under_test());
     // Its files have belonged to an ensemble before.
     start(&mut ensemble, &[0, 1]);
     let mut writer = SequentialWriter::open(&ensemble, 0, "together");
     writer.write(10);
     stop(&mut ensemble, &[0, 1]);
     ensemble.remove_data(1);
-    let mut standalone = ensemble.standalone(0, ours());
+    let mut standalone = ensemble.standalone(0, server_under_test());
     standalone.spawn();
     standalone.wait_until_serving();
-    let mut writer = writer.again(&ensemble, 0);
+    let mut writer = writer.reconnect(&ensemble, 0);
     writer.write(10);
     standalone.terminate();
     ensemble.write_configuration(0);
     start(&mut ensemble, &[0, 1]);
     ensemble.start(2);
     assert_present(&ensemble, &writer.acknowledged);
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }
 
 /// The empty members have started an ensemble without the one with data. The remedy in its log
 /// loses nothing.
 #[test]
 fn a_server_keeps_its_data_when_the_others_start_without_it() {
-    let mut ensemble = three_members("began without it", ours());
-    let mut standalone = ensemble.standalone(0, ours());
+    let mut ensemble = three_members("began without it", server_under_test());
+    let mut standalone = ensemble.standalone(0, server_under_test());
     standalone.spawn();
     standalone.wait_until_serving();
     let mut writer = SequentialWriter::open(&ensemble, 0, "alone");
@@ -99,12 +99,12 @@ fn rejoin_with_old_data(name: &str, subject: Subject) {
     ensemble.spawn(2);
     wait_for_log(&ensemble, 2, &["Its data is unchanged", "is less than accepted epoch"]);
     writer.write(20);
-    if subject == ours() {
+    if subject == server_under_test() {
         // Java's member would be elected now, and the others would lose their data.
         let leader = ensemble.wait_for_leader_among(&[0, 1]);
         stop(&mut ensemble, &[leader]);
         ensemble.start(leader);
-        let mut writer = writer.again(&ensemble, leader);
+        let mut writer = writer.reconnect(&ensemble, leader);
         writer.write(5);
         stop(&mut ensemble, &[2]);
         assert_present(&ensemble, &writer.acknowledged);
@@ -112,14 +112,14 @@ fn rejoin_with_old_data(name: &str, subject: Subject) {
 }
 
 cases!(a_member_of_an_earlier_ensemble_cannot_join, rejoin_with_old_data, {
-    oxkeeper(ours()),
+    oxkeeper(server_under_test()),
     java39(Subject::Java39),
 });
 
 /// Member 2 lacks writes that members 1 and 3 have acknowledged, and member 3 has lost its files.
 #[test]
 fn a_wiped_member_does_not_help_to_elect_a_stale_leader() {
-    let mut ensemble = three_members("an emptied member", ours());
+    let mut ensemble = three_members("an emptied member", server_under_test());
     start(&mut ensemble, &[0, 1, 2]);
     let mut writer = SequentialWriter::open(&ensemble, 0, "all");
     writer.write(5);
@@ -137,7 +137,7 @@ fn a_wiped_member_does_not_help_to_elect_a_stale_leader() {
         ensemble.wait_until_serving(index);
     }
     assert_present(&ensemble, &writer.acknowledged);
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }
 
 /// Removes only the transaction logs and snapshots of a member.
@@ -159,10 +159,10 @@ fn remove_history(ensemble: &Ensemble, index: usize) {
 /// Simulates a cleanup script that deletes old files; then restarts the members one by one.
 fn remove_files_and_restart(name: &str, subject: Subject) {
     let mut ensemble = three_members(name, subject);
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let mut writer = SequentialWriter::open(&ensemble, 0, "before");
     writer.write(20);
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
     for index in 0..3 {
         remove_history(&ensemble, index);
     }
@@ -175,20 +175,20 @@ fn remove_files_and_restart(name: &str, subject: Subject) {
 }
 
 cases!(files_removed_from_running_members_are_written_again, remove_files_and_restart, {
-    oxkeeper(ours()),
+    oxkeeper(server_under_test()),
     java39(Subject::Java39),
 });
 
 /// A member has lost its logs but not its epoch files, and another one has missed the last epoch.
 #[test]
 fn a_member_that_lost_its_logs_wins_no_election() {
-    let mut ensemble = three_members("a lost disk", ours());
+    let mut ensemble = three_members("a lost disk", server_under_test());
     start(&mut ensemble, &[0, 1, 2]);
     let mut writer = SequentialWriter::open(&ensemble, 0, "all");
     writer.write(10);
     stop(&mut ensemble, &[0, 1, 2]);
     start(&mut ensemble, &[0, 2]);
-    let mut writer = writer.again(&ensemble, 0);
+    let mut writer = writer.reconnect(&ensemble, 0);
     writer.write(10);
     stop(&mut ensemble, &[0, 2]);
     remove_history(&ensemble, 2);
@@ -201,7 +201,7 @@ fn a_member_that_lost_its_logs_wins_no_election() {
         ensemble.wait_until_serving(index);
     }
     assert_present(&ensemble, &writer.acknowledged);
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }
 
 /// Cuts the record that contains `text` out of a member's only log, and returns that log.
@@ -224,8 +224,8 @@ fn remove_record(ensemble: &Ensemble, index: usize, text: &str) -> std::path::Pa
 /// Follows "Gap in the log" in the runbook. The member without a gap lacks acknowledged writes.
 #[test]
 fn the_runbook_recovers_two_members_with_a_log_gap() {
-    let mut ensemble = three_members("gaps in two logs", ours());
-    ensemble.start_led_by(1);
+    let mut ensemble = three_members("gaps in two logs", server_under_test());
+    ensemble.start_with_leader(1);
     let mut writer = SequentialWriter::open(&ensemble, 0, "kept");
     writer.write(5);
     stop(&mut ensemble, &[2]);
@@ -257,14 +257,15 @@ fn the_runbook_recovers_two_members_with_a_log_gap() {
     ensemble.remove_data(1);
     ensemble.start_all();
     assert_present(&ensemble, &writer.acknowledged);
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }
 
 /// Extends `zoo.cfg` from three servers to five, machine by machine: the third one first, together
 /// with the new ones.
 #[test]
 fn adding_members_by_rolling_restart_causes_no_split_brain() {
-    let mut ensemble = Ensemble::new("three become five", &Plan::new(&[ours(); 5], &[]));
+    let mut ensemble =
+        Ensemble::new("three become five", &Plan::new(&[server_under_test(); 5], &[]));
     for index in 0..3 {
         let file = ensemble.members[index].server.configuration();
         let text = fs::read_to_string(&file).expect("zoo.cfg");
@@ -289,5 +290,5 @@ fn adding_members_by_rolling_restart_causes_no_split_brain() {
     writer.write(10);
     assert_present(&ensemble, &other.acknowledged);
     assert_present(&ensemble, &writer.acknowledged);
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }

@@ -9,10 +9,10 @@ use std::path::Path;
 use std::process::Command;
 
 use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, tree_of};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, read_tree};
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_program, workspace,
+    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary, workspace,
 };
 use oxkeeper_compat_tests::tools::run;
 use oxkeeper_compat_tests::wire::request;
@@ -37,7 +37,7 @@ fn run_command(command: &str, configuration: &Path, backup: &Path, zxid: i64) ->
         .replace(" /backup", &format!(" {}", backup.display()))
         .replace("/etc/zookeeper/conf/zoo.cfg", &configuration.display().to_string())
         .replace("0x2a", &format!("{zxid:#x}"));
-    let mut program = Command::new(oxkeeper_program());
+    let mut program = Command::new(oxkeeper_binary());
     program.args(command.split_whitespace().skip(1));
     let outcome = run(program, backup.parent().expect("a directory"), "");
     assert_eq!(outcome.code, Some(0), "{command}: {outcome:?}");
@@ -55,7 +55,7 @@ fn write(server: &Server, name: &str, count: usize) -> i64 {
 
 /// Counts the nodes with each name.
 fn count(server: &Server, names: &[&str]) -> Vec<usize> {
-    let tree = tree_of(server.address());
+    let tree = read_tree(server.address());
     names
         .iter()
         .map(|name| tree.keys().filter(|path| path.starts_with(&format!("/{name}"))).count())
@@ -67,7 +67,7 @@ fn documented_procedure_restores_a_standalone_server() {
     let directory = TemporaryDirectory::new();
     let backup = directory.path.join("backup");
     let logs = directory.path.join("logs");
-    let options = Options::usual().line("dataLogDir", &logs.display().to_string());
+    let options = Options::test_defaults().line("dataLogDir", &logs.display().to_string());
     let mut server = Server::start_in(Subject::Oxkeeper, &options, &directory.path.join("server"));
     let backup_command = commands("Back up")[0].clone();
     let restore_zxid = write(&server, "kept", 20);
@@ -91,7 +91,7 @@ fn documented_procedure_restores_a_standalone_server() {
     {
         let mut new = Server::prepare(
             Subject::Oxkeeper,
-            &Options::usual(),
+            &Options::test_defaults(),
             &directory.path.join(format!("new{}", expected[1])),
         );
         let restore = "oxkeeper restore --from /backup --config /etc/zookeeper/conf/zoo.cfg";
@@ -121,29 +121,29 @@ const SUPER: &str = "digest super:secret";
 #[test]
 fn the_admin_server_restores_its_snapshot_and_keeps_old_files() {
     let port = free_port();
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .property("zookeeper.snapshot.compression.method", "gz")
         .line("admin.enableServer", "true")
         .line("admin.serverPort", &port.to_string())
         .line("admin.serverAddress", "127.0.0.1")
         .line("admin.rateLimiterIntervalInMS", "0");
     let mut server = Server::start(Subject::Oxkeeper, &options);
-    let ask = |method, command, body: &[u8]| {
-        let response =
-            http::ask(port, method, command, &[("Authorization", SUPER)], body).expect("an answer");
+    let call = |method, command, body: &[u8]| {
+        let response = http::call(port, method, command, &[("Authorization", SUPER)], body)
+            .expect("an answer");
         assert_eq!(response.status, 200, "{command}: {}", response.text());
         response.body
     };
     let mut snapshots = Vec::new();
     for name in ["a", "b", "c"] {
         write(&server, name, 5);
-        snapshots.push(ask("GET", "/commands/snapshot", b""));
+        snapshots.push(call("GET", "/commands/snapshot", b""));
     }
     assert!(snapshots[0].starts_with(&[0x1f, 0x8b]), "it is compressed");
     // A stalled upload does not block others.
     let stalled = stall(port, &snapshots[0]);
     for (snapshot, expected) in [(&snapshots[0], [5, 0, 0]), (&snapshots[1], [5, 5, 0])] {
-        ask("POST", "/commands/restore", snapshot);
+        call("POST", "/commands/restore", snapshot);
         assert_eq!(count(&server, &["a", "b", "c"]), expected);
     }
     drop(stalled);
@@ -229,6 +229,6 @@ fn documented_procedure_restores_an_ensemble() {
             );
         }
         write(&ensemble.members[2].server, name, 5);
-        ensemble.assert_same_everywhere();
+        ensemble.assert_same_tree_on_all();
     }
 }

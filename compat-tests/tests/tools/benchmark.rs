@@ -3,14 +3,14 @@
 
 use std::process::Command;
 
-use oxkeeper_compat_tests::subject::{TemporaryDirectory, oxkeeper_program};
+use oxkeeper_compat_tests::subject::{TemporaryDirectory, oxkeeper_binary};
 use oxkeeper_compat_tests::tools::run;
 
 /// Returns the tables of these shapes, or of all.
 fn tables(members: &str, shapes: &[&str]) -> String {
     let directory = TemporaryDirectory::new();
     let mut command = Command::new("oxkeeper-bench");
-    command.arg("shapes").args(shapes).arg("--oxkeeper").arg(oxkeeper_program());
+    command.arg("shapes").args(shapes).arg("--oxkeeper").arg(oxkeeper_binary());
     command.args(["--servers", "oxkeeper,echo", "--members", members, "--brief"]);
     command.args(["--scale", "0.002", "--seconds", "0.05", "--limit", "120"]);
     let outcome = run(command, &directory.path, "");

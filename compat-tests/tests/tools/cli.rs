@@ -19,8 +19,7 @@ use std::time::{Duration, Instant};
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, class_path, free_port, oxkeeper_program,
-    workspace,
+    Options, Server, Subject, TemporaryDirectory, class_path, free_port, oxkeeper_binary, workspace,
 };
 use oxkeeper_compat_tests::tools::short_lived_java;
 use oxkeeper_testkit::{ChildGuard, wait_for_ok};
@@ -41,7 +40,7 @@ impl Cli {
         match self {
             Cli::Java => java("WholeLines"),
             Cli::Oxkeeper => {
-                let mut command = Command::new(oxkeeper_program());
+                let mut command = Command::new(oxkeeper_binary());
                 command.arg("cli");
                 command
             }
@@ -85,7 +84,7 @@ fn java(class: &str) -> Command {
 
 fn server(subject: Subject) -> Server {
     // Each run of Java keeps its connection until the JVM ends.
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .property("zookeeper.extendedTypesEnabled", "true")
         .line("tickTime", "2000")
         .line("maxClientCnxns", "0");
@@ -782,7 +781,7 @@ fn top_shows_two_servers() {
 #[test]
 fn top_falls_back_to_the_admin_server() {
     let [admin_port, metrics_port] = [free_port(), free_port()];
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .line("4lw.commands.whitelist", "srvr")
         .line("admin.enableServer", "true")
         .line("admin.serverPort", &admin_port.to_string())
@@ -824,7 +823,7 @@ fn top_falls_back_to_the_admin_server() {
 fn terminal_has_a_prompt_and_tab_completion() {
     let server = server(Subject::Oxkeeper);
     assert_eq!(run(&server, &["create", "/completed", "found it"]).code, Some(0));
-    let binary = format!("{} cli -server {}", oxkeeper_program().display(), host_port(&server));
+    let binary = format!("{} cli -server {}", oxkeeper_binary().display(), host_port(&server));
     let mut command = Command::new("script");
     command
         .args(["--quiet", "--return", "--echo", "always", "--command", &binary, "/dev/null"])
@@ -877,7 +876,7 @@ fn one_shot_command_tries_every_server() {
     thread::spawn(move || listener.incoming().for_each(drop));
     let dead = [free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));
     let failing = format!("{},{closing},{}", dead[0], dead[1]);
-    let ask = |list: &str, arguments: &[&str]| {
+    let call = |list: &str, arguments: &[&str]| {
         let output =
             Cli::Oxkeeper.command().args(["-server", list]).args(arguments).output().expect("cli");
         (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
@@ -885,9 +884,9 @@ fn one_shot_command_tries_every_server() {
     // The order is random: a client that gives up at the first failure passes once in a million.
     for arguments in [&["ls", "/"][..], &["export", "/"]].repeat(5) {
         let list = format!("{failing},{}", host_port(&server));
-        assert_eq!(ask(&list, arguments), (Some(0), String::new()), "{arguments:?}");
+        assert_eq!(call(&list, arguments), (Some(0), String::new()), "{arguments:?}");
     }
-    let (code, errors) = ask(&failing, &["ls", "/"]);
+    let (code, errors) = call(&failing, &["ls", "/"]);
     assert_eq!(code, Some(1));
     for address in failing.split(',') {
         assert!(errors.contains(&format!("oxkeeper cli: {address}")), "{errors}");
@@ -971,7 +970,7 @@ fn escape_sequences_in_data_are_escaped_on_terminals() {
         (format!("{cli} export /e"), false),
         (log, true),
     ] {
-        let line = format!("{} {arguments}", oxkeeper_program().display());
+        let line = format!("{} {arguments}", oxkeeper_binary().display());
         let text = |command: &mut Command| {
             let output = command.stdin(Stdio::null()).output().expect("it runs");
             String::from_utf8_lossy(&output.stdout).into_owned()
@@ -989,7 +988,7 @@ fn progress_appears_on_a_terminal_only() {
     let server = server(Subject::Oxkeeper);
     let directory = TemporaryDirectory::new();
     let (file, screen) = (directory.path.join("export"), directory.path.join("screen"));
-    let (binary, address) = (oxkeeper_program(), host_port(&server));
+    let (binary, address) = (oxkeeper_binary(), host_port(&server));
     let line = format!("{} cli -server {address} export / {}", binary.display(), file.display());
     let start = |line: &str, screen: &Path| {
         let mut command = Command::new("script");
@@ -1011,11 +1010,13 @@ fn progress_appears_on_a_terminal_only() {
 
 #[test]
 fn non_whitelisted_command_fails_and_top_causes_no_log_lines() {
-    let server =
-        Server::start(Subject::Oxkeeper, &Options::usual().line("4lw.commands.whitelist", "srvr"));
+    let server = Server::start(
+        Subject::Oxkeeper,
+        &Options::test_defaults().line("4lw.commands.whitelist", "srvr"),
+    );
     let address = host_port(&server);
     let run_oxkeeper = |arguments: &[&str]| {
-        let output = Command::new(oxkeeper_program())
+        let output = Command::new(oxkeeper_binary())
             .args(arguments)
             .env("COLUMNS", "80")
             .output()

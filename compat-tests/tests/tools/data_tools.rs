@@ -12,12 +12,14 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use java_tools::JavaTools;
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::conversation::Conversation;
-use oxkeeper_compat_tests::directory::{EPOCH_STATES, STATES, dump, files};
+use oxkeeper_compat_tests::directory::{ENSEMBLE_STATES, STATES, dump, files};
+use oxkeeper_compat_tests::script_runner::ScriptRunner;
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, copy_directory, oxkeeper_program,
+    Options, Server, Subject, TemporaryDirectory, copy_directory, oxkeeper_binary,
 };
-use oxkeeper_compat_tests::tools::{Outcome, first_difference, mask_numbers, run_class, run_ours};
+use oxkeeper_compat_tests::tools::{
+    Outcome, first_difference, mask_numbers, run_class, run_oxkeeper,
+};
 use oxkeeper_compat_tests::wire::{Request, op, open, request};
 use oxkeeper_testkit::{ChildGuard, Rng, wait_until};
 
@@ -96,7 +98,7 @@ fn without_timestamp(output: &str) -> String {
 }
 
 fn compare_file_dumps(_case: &str, implementation: Subject, state_name: &str) {
-    let mut states = STATES.iter().chain(EPOCH_STATES);
+    let mut states = STATES.iter().chain(ENSEMBLE_STATES);
     let state = states.find(|state| state.name == state_name).expect("a known state");
     let mut report = Report::default();
     let directory = TemporaryDirectory::new();
@@ -126,7 +128,7 @@ fn compare_file_dumps(_case: &str, implementation: Subject, state_name: &str) {
         }
     }
     if is_truncated {
-        let outcome = run_ours(
+        let outcome = run_oxkeeper(
             &["snapshot", "--verify", text(&snapshots.pop().expect("the one that is cut"))],
             at,
         );
@@ -136,7 +138,7 @@ fn compare_file_dumps(_case: &str, implementation: Subject, state_name: &str) {
     let whole: Vec<PathBuf> = snapshots.into_iter().chain(files(at, "log.")).collect();
     for file in whole {
         let kind = if text(&file).contains("/log.") { "txnlog" } else { "snapshot" };
-        let outcome = run_ours(&[kind, "--verify", text(&file)], at);
+        let outcome = run_oxkeeper(&[kind, "--verify", text(&file)], at);
         assert_eq!(outcome.code, Some(0), "{}: {} {}", state.name, outcome.output, outcome.errors);
     }
     report.assert_no_difference();
@@ -336,7 +338,7 @@ fn txn_log_toolkit_repairs_and_chops_logs_as_java_does() {
     }
     // Our tool reports the offset of the corruption.
     prepare(&corrupt);
-    let verdict = run_ours(&["txnlog", "--verify", "log.1"], both()[1]);
+    let verdict = run_oxkeeper(&["txnlog", "--verify", "log.1"], both()[1]);
     assert_eq!(verdict.code, Some(1), "{verdict:?}");
     assert!(verdict.output.contains(&format!("offset {}", offsets[2])), "{verdict:?}");
     report.assert_no_difference();
@@ -497,7 +499,7 @@ impl Model {
 }
 
 /// Sends random writes below `/m` and records the acknowledged ones.
-fn write_some(client: &mut Conversation, model: &mut Model, random: &mut Rng, writes: usize) {
+fn write_some(client: &mut ScriptRunner, model: &mut Model, random: &mut Rng, writes: usize) {
     let mut known = model.at(i64::MAX);
     let mut requests = Vec::new();
     let mut effects = Vec::new();
@@ -529,7 +531,7 @@ fn write_some(client: &mut Conversation, model: &mut Model, random: &mut Rng, wr
 /// Returns the nodes below `/m` in a snapshot, as our tool shows them. The tests above compare it
 /// with Java's.
 fn nodes_in(snapshot: &Path) -> BTreeMap<String, Vec<u8>> {
-    let listing = run_ours(&["snapshot", "--data", text(snapshot)], Path::new("/"));
+    let listing = run_oxkeeper(&["snapshot", "--data", text(snapshot)], Path::new("/"));
     assert_eq!(listing.code, Some(0), "{}", listing.errors);
     let mut nodes = BTreeMap::new();
     for node in listing.output.split("----\n") {
@@ -570,7 +572,7 @@ fn wall_clock_ms() -> i64 {
 
 /// Starts `oxkeeper backup` from the server's directory below `at` to `at/backup`.
 fn start_backup(at: &Path) -> ChildGuard {
-    let mut command = Command::new(oxkeeper_program());
+    let mut command = Command::new(oxkeeper_binary());
     command.args([
         "backup",
         "--interval",
@@ -601,7 +603,7 @@ fn restore(at: &Path, name: &str, extra: &[&str]) -> (PathBuf, Outcome) {
     let (backup, to) = (at.join("backup"), at.join(name));
     let mut arguments = vec!["restore", "--from", text(&backup), "--to", text(&to)];
     arguments.extend(extra);
-    let outcome = run_ours(&arguments, at);
+    let outcome = run_oxkeeper(&arguments, at);
     (to, outcome)
 }
 
@@ -632,7 +634,7 @@ fn assert_served(
 fn check_backup_under_load(subject: Subject) {
     let directory = TemporaryDirectory::new();
     let at = &directory.path;
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .property("zookeeper.snapCount", "120")
         .property("zookeeper.preAllocSize", "64");
     let mut server = Server::start_in(subject, &options, &at.join("server"));
@@ -642,10 +644,10 @@ fn check_backup_under_load(subject: Subject) {
     let mut random = Rng::with_seed(17);
     let mut marks = Vec::new();
     for round in 0..6 {
-        let mut client = Conversation::begin(server.address());
+        let mut client = ScriptRunner::begin(server.address());
         client.connect("w");
         if round == 0 {
-            client.ask("w", &request::create("/m", ""));
+            client.call("w", &request::create("/m", ""));
         }
         for _ in 0..5 {
             write_some(&mut client, &mut model, &mut random, 40);
@@ -754,7 +756,8 @@ fn backup_handles_a_truncated_source_log() {
     let at = &directory.path;
     create_snapshots_and_logs(at);
     let (data, backup) = (at.join("data"), at.join("backup"));
-    let once = || run_ours(&["backup", "--once", "--from", text(&data), "--to", text(&backup)], at);
+    let once =
+        || run_oxkeeper(&["backup", "--once", "--from", text(&data), "--to", text(&backup)], at);
     let outcome = once();
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
     let log = files(at, "log.").pop().expect("some");
@@ -784,12 +787,13 @@ fn backup_handles_a_truncated_source_log() {
     // Without changes, nothing is written. A source cannot be its own target, and a file is no
     // directory.
     assert!(once().output.contains(": 0 transactions and 0 snapshots"), "{:?}", once());
-    let itself = run_ours(&["backup", "--once", "--from", text(&data), "--to", text(&data)], at);
+    let itself =
+        run_oxkeeper(&["backup", "--once", "--from", text(&data), "--to", text(&data)], at);
     assert!(
         itself.code == Some(2) && itself.errors.contains("must differ from the source"),
         "{itself:?}"
     );
-    let nothing = run_ours(
+    let nothing = run_oxkeeper(
         &["backup", "--once", "--from", text(&at.join("nowhere")), "--to", text(&backup)],
         at,
     );
@@ -801,7 +805,7 @@ fn backup_handles_a_truncated_source_log() {
 
 #[test]
 fn bench_prints_results_and_deletes_its_znodes() {
-    let server = Server::start(Subject::Oxkeeper, &Options::usual());
+    let server = Server::start(Subject::Oxkeeper, &Options::test_defaults());
     let directory = TemporaryDirectory::new();
     let address = server.address().to_string();
     let arguments = [
@@ -816,7 +820,7 @@ fn bench_prints_results_and_deletes_its_znodes() {
         "20",
         &address,
     ];
-    let outcome = run_ours(&arguments, &directory.path);
+    let outcome = run_oxkeeper(&arguments, &directory.path);
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
     for row in ["read", "write", "4 reads, 1 write", "create, delete"] {
         let line = outcome
@@ -830,15 +834,15 @@ fn bench_prints_results_and_deletes_its_znodes() {
             .collect();
         assert!(figures.len() == 6 && figures[0] > 0.0 && figures[5] == 0.0, "{line}");
     }
-    let left = run_ours(&["cli", "-server", &address, "ls", "/"], &directory.path);
+    let left = run_oxkeeper(&["cli", "-server", &address, "ls", "/"], &directory.path);
     assert_eq!(left.output.lines().last(), Some("[zookeeper]"), "{left:?}");
     // What developers use has its old names and options.
-    let load = run_ours(
+    let load = run_oxkeeper(
         &["bench", "load", "--address", &address, "--seconds", "0.2", "--sessions", "1"],
         &directory.path,
     );
     assert!(load.code == Some(0) && load.output.contains("ops/s"), "{load:?}");
-    let help = run_ours(&["bench", "--help"], &directory.path);
+    let help = run_oxkeeper(&["bench", "--help"], &directory.path);
     assert!(help.code == Some(0) && help.output.contains("HOST:PORT"), "{help:?}");
-    assert_eq!(run_ours(&["bench", "--colour"], &directory.path).code, Some(2));
+    assert_eq!(run_oxkeeper(&["bench", "--colour"], &directory.path).code, Some(2));
 }

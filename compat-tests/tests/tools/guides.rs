@@ -8,7 +8,7 @@
 use std::fs;
 use std::process::Command;
 
-use oxkeeper_compat_tests::subject::{TemporaryDirectory, oxkeeper_program};
+use oxkeeper_compat_tests::subject::{TemporaryDirectory, oxkeeper_binary};
 use oxkeeper_compat_tests::tools::{mask_numbers, run};
 use oxkeeper_testkit::manual::Page;
 
@@ -68,7 +68,7 @@ fn follow(path: &str, setup: &str, check: &str) -> String {
         "--kill-child",
     ]);
     command.args(["bash", "-c", include_str!("guides/machine.sh"), "machine.sh"]);
-    command.arg(oxkeeper_program());
+    command.arg(oxkeeper_binary());
     let outcome = run(command, &directory.path, "");
 
     let read = |name: &str| fs::read_to_string(directory.path.join(name)).ok();
@@ -76,10 +76,10 @@ fn follow(path: &str, setup: &str, check: &str) -> String {
     for (index, block) in page.blocks.iter().enumerate() {
         if block.language != "text" {
             output = read(&index.to_string());
-            output.iter().for_each(|text| println!("--- {}\n{}{text}", block.place, block.text));
+            output.iter().for_each(|text| println!("--- {}\n{}{text}", block.location, block.text));
         } else if let (Some(output), None) = (output.take(), &block.directive) {
             let lines = block.text.lines().filter(|line| !has_line(&output, line));
-            missing.extend(lines.map(|line| format!("{}: {line}", block.place)));
+            missing.extend(lines.map(|line| format!("{}: {line}", block.location)));
         }
     }
     let [checked, log] = ["check", "server.log"].map(|name| read(name).unwrap_or_default());
@@ -110,7 +110,7 @@ fn script(page: &Page) -> String {
                 );
                 interruptions += &format!("kill -INT -- -$job{index}\nwait $job{index} || true\n");
             }
-            Some(other) => panic!("{}: unknown directive {other}", block.place),
+            Some(other) => panic!("{}: unknown directive {other}", block.location),
         }
     }
     script + &interruptions

@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, oxkeeper_program};
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, oxkeeper_binary};
 use oxkeeper_compat_tests::tools::{Outcome, run};
 use oxkeeper_compat_tests::wire::{self, Request, op, request};
 use oxkeeper_history::{Budget, Data, Error, History, Kind, Node, Point, Source, Value};
@@ -113,7 +113,7 @@ impl Model {
             History::open(&Source::new(files.clone(), files), Budget::UNLIMITED).expect("files")
         };
         let export = |history: &History<'_>, zxid| match history.export("/m", Point::Zxid(zxid)) {
-            Ok(export) => Some((export.nodes, export.misfit)),
+            Ok(export) => Some((export.nodes, export.inconsistent_zxid)),
             Err(Error::NoNode(..)) => Some(Default::default()),
             Err(Error::NoSnapshot { .. } | Error::InGap(_) | Error::NoSuchZxid { .. }) => None,
             Err(error) => panic!("{zxid}: {error}"),
@@ -126,21 +126,23 @@ impl Model {
         for (zxid, state) in &self.states {
             let found: Vec<_> = histories.iter().filter_map(|files| export(files, *zxid)).collect();
             assert!(!found.is_empty() || *zxid < since, "no directory has {zxid}");
-            for (nodes, misfit) in &found {
-                assert_eq!((nodes, misfit), (state, &None), "at {zxid}");
+            for (nodes, inconsistent_zxid) in &found {
+                assert_eq!((nodes, inconsistent_zxid), (state, &None), "at {zxid}");
             }
         }
     }
 }
 
 fn options() -> Options {
-    Options::usual().property("zookeeper.extendedTypesEnabled", "true").line("tickTime", "200")
+    Options::test_defaults()
+        .property("zookeeper.extendedTypesEnabled", "true")
+        .line("tickTime", "200")
 }
 
 /// Runs `oxkeeper` beside the server's `zoo.cfg`, with `DATA` and `SERVER` replaced.
 fn tool(server: &Server, line: &str, input: &str) -> Outcome {
     let line = line.replace("DATA", &server.data_directory().display().to_string());
-    let mut command = Command::new(oxkeeper_program());
+    let mut command = Command::new(oxkeeper_binary());
     command.args(line.replace("SERVER", &server.address().to_string()).split(' '));
     run(command, &server_directory(server), input)
 }
@@ -424,7 +426,7 @@ fn an_interrupted_import_reports_its_progress() {
     // Raising this counter takes hours.
     let file = server_directory(&server).join("f");
     fs::write(&file, export_of(&[("", OPEN, 2_000_000_000)])).expect("a file");
-    let mut command = Command::new(oxkeeper_program());
+    let mut command = Command::new(oxkeeper_binary());
     command.args(["cli", "-server", &server.address().to_string(), "import", "-s"]);
     let child = command.arg(&file).arg("/i").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
     let child = child.expect("a process");
@@ -444,7 +446,7 @@ fn an_interrupted_import_reports_its_progress() {
 fn history_omits_the_old_client_address_after_a_session_moves() {
     let mut ensemble =
         Ensemble::new("history of a moved session", &Plan::new(&[Subject::Oxkeeper; 3], &[]));
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let mut first = Client::connect(ensemble.address(0));
     first.call_ok(&request::create("/moved", "1"));
     let clients = |ensemble: &Ensemble| -> Vec<bool> {
@@ -482,7 +484,7 @@ fn query_sessions_and_invalid_input(_name: &str, subject: Subject) {
     // An identity counts only for transactions of a later millisecond.
     std::thread::sleep(std::time::Duration::from_millis(20));
     closing.call_ok(&request::create_acl("/own", &[wire::acl(31, "auth", "")]));
-    closing.call_ok(&request::bare(op::CLOSE_SESSION));
+    closing.call_ok(&request::without_body(op::CLOSE_SESSION));
     let session_history = |client: &Client, from: &str| {
         output(&server, &format!("history {from} --session {}", SessionId(client.session.id)))
     };

@@ -7,12 +7,12 @@ use std::path::Path;
 
 use oxkeeper_compat_tests::background::BackgroundClient;
 use oxkeeper_compat_tests::client::{Client, Session};
-use oxkeeper_compat_tests::connection::{Connect, Connection, ReceiveError};
-use oxkeeper_compat_tests::conversation::Conversation;
+use oxkeeper_compat_tests::connection::{ConnectRequest, Connection, ReceiveError};
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
 use oxkeeper_compat_tests::http;
+use oxkeeper_compat_tests::script_runner::ScriptRunner;
 use oxkeeper_compat_tests::subject::Subject;
-use oxkeeper_compat_tests::tools::{Outcome, run_ours};
+use oxkeeper_compat_tests::tools::{Outcome, run_oxkeeper};
 use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_testkit::TIMEOUT;
 use serde_json::{Value, json};
@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 const EPHEMERAL_SEQUENTIAL: i32 = 3;
 
 fn cli(server: impl ToString, arguments: &[&str]) -> Outcome {
-    run_ours(&[&["cli", "-server", &server.to_string()], arguments].concat(), Path::new("/"))
+    run_oxkeeper(&[&["cli", "-server", &server.to_string()], arguments].concat(), Path::new("/"))
 }
 
 fn cli_json(server: impl ToString, arguments: &[&str]) -> Value {
@@ -91,12 +91,12 @@ fn lock_holders_are_listed_and_disconnected_before_their_session_closes() {
     assert_eq!(events[..3], ["holder acquired", "holder told", "contender acquired"]);
 
     // So many watchers and contenders need several questions, and answers in several parts.
-    let mut crowd = Conversation::begin(members[1]);
+    let mut crowd = ScriptRunner::begin(members[1]);
     crowd.connect("a");
-    crowd.ask("a", &request::create("/crowd", ""));
+    crowd.call("a", &request::create("/crowd", ""));
     let name = |number: usize| format!("/crowd/{:040}-{number:010}", 999 - number);
     let creates: Vec<_> = (0..500).map(|number| request::create_flags(&name(number), 1)).collect();
-    crowd.ask("a", &request::multi(op::MULTI, &creates));
+    crowd.call("a", &request::multi(op::MULTI, &creates));
     let reads: Vec<_> = (0..500).map(|at| request::read(op::DATA, &name(at), true)).collect();
     crowd.pipeline("a", &reads);
     let lock = cli_json(members[3], &["who", "/crowd"]);
@@ -115,7 +115,7 @@ fn who_command_gives_partial_results_with_stopped_or_java_members() {
     let subjects = [Subject::Oxkeeper, Subject::Oxkeeper, Subject::Java39];
     let plan = Plan::new(&subjects, &[]).line("oxkeeper.endSession.enabled", "true");
     let mut ensemble = Ensemble::new("session-admin-mixed", &plan);
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let (members, positions) = (ensemble.addresses(), ensemble.log_positions());
     let mut at_java = contend(members[2]);
     let at_oxkeeper = contend(members[0]);
@@ -197,7 +197,9 @@ fn leader_that_serves_no_clients_closes_local_and_global_sessions() {
     for address in [home, other] {
         let password = Some(global.password.clone());
         let mut again = Connection::open(address).expect("it listens");
-        again.send(&Connect { session: global.id, password, ..Connect::default() }.frame());
+        again.send(
+            &ConnectRequest { session: global.id, password, ..ConnectRequest::default() }.frame(),
+        );
         assert!(is_closed(&mut again));
     }
     assert_eq!(cli_json(other, &["who", "/lock"])["ephemerals"][0]["is_connected"], false);

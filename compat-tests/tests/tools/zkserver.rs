@@ -13,10 +13,10 @@ use std::process::{Command, Stdio};
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::subject::{
-    Subject, TemporaryDirectory, class_path, four_letter, free_port, oxkeeper_program, serves,
+    Subject, TemporaryDirectory, class_path, four_letter, free_port, oxkeeper_binary, serves,
     target_directory, workspace,
 };
-use oxkeeper_compat_tests::tools::{Outcome, first_difference, run, run_ours};
+use oxkeeper_compat_tests::tools::{Outcome, first_difference, run, run_oxkeeper};
 use oxkeeper_testkit::{ChildGuard, Wait, is_soak, wait_until};
 
 /// Returns the directories of the original scripts, the newest last.
@@ -104,7 +104,7 @@ impl Installation {
             .env_remove("JVMFLAGS")
             .env_remove("SERVER_JVMFLAGS");
         command
-            .env("OXKEEPER", oxkeeper_program())
+            .env("OXKEEPER", oxkeeper_binary())
             .env("USER", "tester")
             .env("HOSTNAME", "host")
             .envs(variables.iter().copied());
@@ -419,7 +419,7 @@ fn start_passes_properties_and_ignores_jvm_flags() {
     // The server replaces the shell's process, so the file contains the server's id.
     let id = installation.process_id().expect("written");
     let binary = fs::read_link(format!("/proc/{id}/exe")).expect("running");
-    assert_eq!(binary, fs::canonicalize(oxkeeper_program()).expect("there"));
+    assert_eq!(binary, fs::canonicalize(oxkeeper_binary()).expect("there"));
 }
 
 #[test]
@@ -555,12 +555,13 @@ fn restart_finds_a_pid_file_written_by_an_older_script() {
     let text = fs::read_to_string(other.join("zoo.cfg")).expect("written");
     let text = text.replace("/data\n", "/data # the data\n");
     fs::write(other.join("zoo.cfg"), text).expect("writable");
-    let mut command = Command::new(oxkeeper_program());
+    let mut command = Command::new(oxkeeper_binary());
     let mut earlier = ChildGuard::spawn(command.arg(other.join("zoo.cfg")).stderr(Stdio::null()));
     installation.wait_until_serving();
     let address = format!("127.0.0.1:{}", installation.port);
-    let cli =
-        |command| run_ours(&["cli", "-server", &address, command, "/precious"], &installation.home);
+    let cli = |command| {
+        run_oxkeeper(&["cli", "-server", &address, command, "/precious"], &installation.home)
+    };
     assert_eq!(cli("create").code, Some(0));
     let former = installation.home.join("data # the data");
     fs::create_dir(&former).expect("writable");
@@ -694,7 +695,7 @@ fn preflight_reports_unusable_data_directories() {
     let directory = TemporaryDirectory::new();
     let installation = Installation::new(Subject::Oxkeeper, directory.path.join("ours"));
     let check = || {
-        let mut command = Command::new(oxkeeper_program());
+        let mut command = Command::new(oxkeeper_binary());
         command.arg("preflight").arg(installation.home.join("conf/zoo.cfg"));
         run(command, &installation.home, "")
     };
@@ -736,7 +737,7 @@ fn preflight_reports_unusable_data_directories() {
 }
 
 fn run_preflight(config: &Path) -> Outcome {
-    let mut command = Command::new(oxkeeper_program());
+    let mut command = Command::new(oxkeeper_binary());
     command.arg("preflight").arg(config);
     run(command, Path::new("/"), "")
 }

@@ -6,7 +6,7 @@
 //! | [`commands`] | ZooKeeper's commands below `/commands` |
 //! | [`health`] | `/api/health` and `hlth` |
 //! | [`clients`] | resource usage per client |
-//! | [`on_call`] | `who`, `disconnect` and `endsession`, over HTTP and on the client port |
+//! | [`client_admin`] | `who`, `disconnect` and `endsession`, over HTTP and on the client port |
 //! | [`console`] | the other views of the console |
 //! | [`members`] | the messages between servers |
 //!
@@ -16,12 +16,12 @@
 
 #![forbid(unsafe_code)]
 
+pub mod client_admin;
 pub mod clients;
 pub mod commands;
 pub mod console;
 pub mod health;
 pub mod members;
-pub mod on_call;
 pub mod routes;
 
 use oxkeeper_proto::SessionId;

@@ -5,8 +5,8 @@
 //! `null`.
 
 use crate::Session;
+use crate::client_admin::Connection;
 use crate::clients::{Usage, Watch};
-use crate::on_call::Connection;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
@@ -129,7 +129,7 @@ pub struct CloseResponse {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::on_call::{Inquiry, Stopped};
+    use crate::client_admin::{ClientAdminRequest, ClosedConnections};
     use crate::to_line;
     use serde::de::DeserializeOwned;
 
@@ -155,13 +155,13 @@ mod tests {
         for text in
             [r#"{"ask":"end","now":true,"target":"1"}"#, r#"{"ask":"has_ended","target":"1"}"#]
         {
-            assert_eq!(round_trip::<Inquiry>(text), text);
+            assert_eq!(round_trip::<ClientAdminRequest>(text), text);
         }
         for text in [
             r#"{"closed":[{"address":"[::1]:7","connected_ms":1,"identities":[],"member":null,"session":null}],"closed_count":1,"missing":[]}"#,
             r#"{"closed":[],"closed_count":0,"has_ended":false,"is_told_first":true,"missing":[],"session":"0x1","within_ms":9}"#,
         ] {
-            assert_eq!(round_trip::<Stopped>(text), text);
+            assert_eq!(round_trip::<ClosedConnections>(text), text);
         }
         assert_eq!(round_trip::<ClientResponse>(r#"{"of_a_later_release":1}"#), "{}");
         assert!(serde_json::from_str::<CloseResponse>("null").is_err());

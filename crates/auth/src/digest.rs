@@ -80,7 +80,7 @@ impl FromStr for DigestAlgorithm {
 impl DigestAlgorithm {
     /// Computes the id for the `user:password` of an auth packet: the user, a colon, and the hash
     /// of the whole text in base64.
-    pub fn id_of(self, user_and_password: &[u8]) -> String {
+    pub fn digest_id(self, user_and_password: &[u8]) -> String {
         let text = java_string::decode(user_and_password);
         let user = text.split(':').next().unwrap_or_default();
         let mut id = String::with_capacity(user.len() + 1 + 88);

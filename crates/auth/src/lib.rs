@@ -1,5 +1,5 @@
 //! Authenticates clients by the schemes `ip`, `digest` and `ensemble`, and evaluates ACLs. The
-//! schemes `sasl` and `x509` come as [`ProvenScheme`]s from the crate `sasl`.
+//! schemes `sasl` and `x509` come as [`ExternalScheme`]s from the crate `sasl`.
 //!
 //! `replica` decides which permission a request needs, and answers the client.
 
@@ -18,8 +18,9 @@ pub use identity::{
     Identity, MAX_IDENTITIES, MAX_IDENTITY_BYTES, MAX_TOTAL_IDENTITY_BYTES, add_identity, user_name,
 };
 pub use mechanism::{Mechanism, MechanismFactory, MechanismStep};
-pub use permissions::Permissions;
+pub use permissions::PermissionCache;
 pub use schemes::{
-    AuthOutcome, Ensemble, NameCheck, NameObserver, ProvenScheme, Sasl, SchemeOptions, Schemes,
+    AuthOutcome, Ensemble, EnsembleNameCheck, EnsembleNameObserver, ExternalScheme, Sasl,
+    SchemeOptions, Schemes,
 };
 pub use session::SessionSecret;

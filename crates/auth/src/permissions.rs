@@ -15,14 +15,14 @@ const SHORT_ID_BYTES: usize = 256;
 
 /// Remembers costly checks for one list of identities, such as those of the operations of a multi.
 #[derive(Default)]
-pub struct Permissions {
+pub struct PermissionCache {
     index: Option<IdentityIndex>,
     /// By the address of an ACL and the permission. The value holds the ACL, so that no other one
     /// gets its address.
     verdicts: HashMap<(usize, i32), (AclList, bool)>,
 }
 
-impl Permissions {
+impl PermissionCache {
     /// Returns whether a check is not worth remembering.
     #[inline]
     pub fn is_cheap(acl: &[AclEntry], ids: &[Identity]) -> bool {

@@ -27,7 +27,7 @@ pub struct SchemeOptions {
     /// Set if an `authProvider` enables the scheme `ensemble`.
     pub ensemble: Option<Ensemble>,
     /// Further schemes for ACLs, by name.
-    pub proven: Vec<(&'static str, Arc<dyn ProvenScheme>)>,
+    pub external_schemes: Vec<(&'static str, Arc<dyn ExternalScheme>)>,
     /// Set if clients can authenticate by SASL.
     pub sasl: Option<Sasl>,
     /// Schemes of which every client has to have an identity before its first request
@@ -41,7 +41,7 @@ pub struct SchemeOptions {
 
 /// A scheme whose identities a client proves elsewhere: `sasl` in an exchange of tokens, `x509` in
 /// a TLS handshake.
-pub trait ProvenScheme: fmt::Debug + Send + Sync {
+pub trait ExternalScheme: fmt::Debug + Send + Sync {
     /// Whether an ACL may have this id.
     fn is_valid(&self, id: &str) -> bool;
 
@@ -53,9 +53,9 @@ pub trait ProvenScheme: fmt::Debug + Send + Sync {
 #[derive(Clone, Debug)]
 pub struct Sasl {
     /// The mechanism.
-    pub logins: Arc<dyn MechanismFactory>,
+    pub mechanism_factory: Arc<dyn MechanismFactory>,
     /// Whether clients that fail are served, without an identity (`allowSaslFailedClients`).
-    pub keeps_failed: bool,
+    pub allows_failed_clients: bool,
 }
 
 impl Default for SchemeOptions {
@@ -66,7 +66,7 @@ impl Default for SchemeOptions {
             super_digest: None,
             skip_acl: false,
             ensemble: None,
-            proven: Vec::new(),
+            external_schemes: Vec::new(),
             sasl: None,
             enforced: None,
             session_secret: None,
@@ -81,12 +81,12 @@ pub struct Ensemble {
     /// Names of this ensemble (`ensembleAuthName`). `None` accepts every name.
     pub names: Option<Vec<Box<str>>>,
     /// Receives the result of each check.
-    pub observer: Option<Arc<dyn NameObserver>>,
+    pub observer: Option<Arc<dyn EnsembleNameObserver>>,
 }
 
 /// How the check of an ensemble's name ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NameCheck {
+pub enum EnsembleNameCheck {
     /// The client means this ensemble.
     Same,
     /// The client means another one.
@@ -96,9 +96,9 @@ pub enum NameCheck {
 }
 
 /// Counts the checks of an ensemble's name.
-pub trait NameObserver: fmt::Debug + Send + Sync {
+pub trait EnsembleNameObserver: fmt::Debug + Send + Sync {
     /// Counts the result of a check.
-    fn checked(&self, check: NameCheck);
+    fn checked(&self, check: EnsembleNameCheck);
 }
 
 impl Ensemble {
@@ -113,17 +113,17 @@ impl Ensemble {
         }
     }
 
-    fn check(&self, name: Option<&[u8]>) -> NameCheck {
+    fn check(&self, name: Option<&[u8]>) -> EnsembleNameCheck {
         let check = match (name.filter(|name| !name.is_empty()), &self.names) {
             (Some(name), Some(names)) => {
                 let name = java_string::decode(name);
                 if names.iter().any(|known| **known == *name) {
-                    NameCheck::Same
+                    EnsembleNameCheck::Same
                 } else {
-                    NameCheck::Other
+                    EnsembleNameCheck::Other
                 }
             }
-            _ => NameCheck::Skipped,
+            _ => EnsembleNameCheck::Skipped,
         };
         if let Some(observer) = &self.observer {
             observer.checked(check);
@@ -156,7 +156,7 @@ pub struct Schemes {
     super_digest: Option<Box<str>>,
     skip_acl: bool,
     ensemble: Option<Ensemble>,
-    proven: Vec<(&'static str, Arc<dyn ProvenScheme>)>,
+    external_schemes: Vec<(&'static str, Arc<dyn ExternalScheme>)>,
     sasl: Option<Sasl>,
     enforced: Option<Vec<Box<str>>>,
     session_secret: Option<SessionSecret>,
@@ -175,7 +175,7 @@ impl Schemes {
             super_digest: options.super_digest.as_deref().map(Into::into),
             skip_acl: options.skip_acl,
             ensemble: options.ensemble.clone(),
-            proven: options.proven.clone(),
+            external_schemes: options.external_schemes.clone(),
             sasl: options.sasl.clone(),
             enforced: options.enforced.clone(),
             session_secret: options.session_secret.clone(),
@@ -215,8 +215,8 @@ impl Schemes {
             .is_some_and(|schemes| schemes.iter().any(|enforced| **enforced == *scheme))
     }
 
-    fn proven(&self, scheme: &str) -> Option<&dyn ProvenScheme> {
-        self.proven.iter().find(|(name, _)| *name == scheme).map(|(_, scheme)| &**scheme)
+    fn external_schemes(&self, scheme: &str) -> Option<&dyn ExternalScheme> {
+        self.external_schemes.iter().find(|(name, _)| *name == scheme).map(|(_, scheme)| &**scheme)
     }
 
     /// Handles an auth packet, and adds the identities that it proves to `ids`. Schemes that need
@@ -236,7 +236,7 @@ impl Schemes {
             "digest" => {
                 let Some(algorithm) = self.digest else { return AuthOutcome::UnknownScheme };
                 let Some(data) = data else { return AuthOutcome::Failed };
-                let identity = Identity::new("digest", &algorithm.id_of(data));
+                let identity = Identity::new("digest", &algorithm.digest_id(data));
                 if !is_within_limits(ids, &identity) {
                     return AuthOutcome::TooMany;
                 }
@@ -252,7 +252,7 @@ impl Schemes {
             }
             "ensemble" => {
                 let Some(ensemble) = &self.ensemble else { return AuthOutcome::UnknownScheme };
-                if ensemble.check(data) == NameCheck::Other {
+                if ensemble.check(data) == EnsembleNameCheck::Other {
                     AuthOutcome::Close
                 } else {
                     AuthOutcome::Ok
@@ -288,15 +288,15 @@ impl Schemes {
         }
         let is_auth = |entry: &Acl<'_>| entry.id.scheme.as_deref() == Some("auth");
         let ids = if acl.iter().any(is_auth) { ids } else { &[] };
-        let proven: Vec<&Identity> =
+        let external_schemes: Vec<&Identity> =
             ids.iter().filter(|identity| self.is_authenticating_scheme(&identity.scheme)).collect();
         let proven_bytes: usize =
-            proven.iter().map(|identity| size_of::<i32>() + identity.length()).sum();
+            external_schemes.iter().map(|identity| size_of::<i32>() + identity.length()).sum();
         let mut bytes = 0_usize;
         for entry in &kept {
             let scheme = entry.id.scheme.as_deref().ok_or(ErrorCode::INVALID_ACL)?;
             if scheme == "auth" {
-                if proven.is_empty() {
+                if external_schemes.is_empty() {
                     return Err(ErrorCode::INVALID_ACL);
                 }
                 bytes = bytes.saturating_add(proven_bytes);
@@ -306,7 +306,7 @@ impl Schemes {
             let is_known = match scheme {
                 "world" | "ip" => true,
                 "digest" => self.digest.is_some(),
-                _ => self.proven(scheme).is_some(),
+                _ => self.external_schemes(scheme).is_some(),
             };
             if !is_known {
                 return Err(ErrorCode::INVALID_ACL);
@@ -316,7 +316,9 @@ impl Schemes {
                 "world" => id == "anyone",
                 "ip" => address::is_valid(id),
                 "digest" => digest::is_valid(id),
-                _ => self.proven(scheme).is_some_and(|proven| proven.is_valid(id)),
+                _ => self
+                    .external_schemes(scheme)
+                    .is_some_and(|external_schemes| external_schemes.is_valid(id)),
             };
             if !is_valid {
                 return Err(ErrorCode::INVALID_ACL);
@@ -330,7 +332,7 @@ impl Schemes {
         for entry in kept {
             let (perms, scheme, id) = key(entry);
             if is_auth(entry) {
-                fixed.extend(proven.iter().map(|identity| AclEntry {
+                fixed.extend(external_schemes.iter().map(|identity| AclEntry {
                     perms,
                     scheme: identity.scheme.clone(),
                     id: identity.id.clone(),
@@ -374,7 +376,7 @@ impl Schemes {
 
     /// Returns whether an entry of an ACL gives a permission to one of these identities in
     /// particular, and not to everybody.
-    pub fn names(&self, acl: &[AclEntry], perm: i32, ids: &[Identity]) -> bool {
+    pub fn grants_explicitly(&self, acl: &[AclEntry], perm: i32, ids: &[Identity]) -> bool {
         acl.iter().any(|entry| {
             entry.perms & perm != 0 && ids.iter().any(|identity| self.matches(identity, entry))
         })
@@ -397,7 +399,7 @@ impl Schemes {
 
     /// Returns whether `auth` in an ACL stands for the identities of this scheme.
     fn is_authenticating_scheme(&self, scheme: &str) -> bool {
-        (scheme == "digest" && self.digest.is_some()) || self.proven(scheme).is_some()
+        (scheme == "digest" && self.digest.is_some()) || self.external_schemes(scheme).is_some()
     }
 
     pub(crate) fn matches(&self, identity: &Identity, entry: &AclEntry) -> bool {
@@ -408,7 +410,7 @@ impl Schemes {
                     self.digest.is_some() && digest::constant_time_eq(&identity.id, &entry.id)
                 }
                 scheme => self
-                    .proven(scheme)
+                    .external_schemes(scheme)
                     .is_some_and(|scheme| scheme.matches(&identity.id, &entry.id)),
             }
     }

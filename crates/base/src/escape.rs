@@ -36,7 +36,7 @@ impl<T: fmt::Display> Escaped<T> {
 
     /// Leaves these characters as they are.
     #[must_use]
-    pub fn keeping(self, kept: &'static [char]) -> Self {
+    pub fn except(self, kept: &'static [char]) -> Self {
         Self { kept, ..self }
     }
 
@@ -96,7 +96,7 @@ mod tests {
         ] {
             assert_eq!(Escaped::new(text, notation).to_string(), expected);
         }
-        let kept = Escaped::new(text, Notation::Placeholder('.')).keeping(&['\t', '\n']);
+        let kept = Escaped::new(text, Notation::Placeholder('.')).except(&['\t', '\n']);
         assert_eq!(kept.to_string(), "é\t\n....\\z");
     }
 }

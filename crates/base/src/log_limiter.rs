@@ -40,7 +40,7 @@ impl<const INTERVAL_MS: u64> LogLimiter<INTERVAL_MS> {
     }
 
     /// Counts lines that are suppressed in favour of another one.
-    pub fn leave_out(&mut self, count: u64) {
+    pub fn add_suppressed(&mut self, count: u64) {
         self.suppressed += count;
     }
 }

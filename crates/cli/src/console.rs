@@ -8,7 +8,7 @@
 use crate::text;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_driver::Event;
-use oxkeeper_java_text::system_text;
+use oxkeeper_java_text::os_error_text;
 use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::io::{BufWriter, ErrorKind, IsTerminal, Stdout, Write};
@@ -183,7 +183,8 @@ fn ok_or_exit(written: std::io::Result<()>) {
         Ok(()) => {}
         Err(error) if error.kind() == ErrorKind::BrokenPipe => process::exit(0),
         Err(error) => {
-            let _ = writeln!(std::io::stderr(), "Cannot write the output: {}", system_text(&error));
+            let _ =
+                writeln!(std::io::stderr(), "Cannot write the output: {}", os_error_text(&error));
             process::exit(1);
         }
     }

@@ -62,12 +62,12 @@ pub struct Node {
 impl Node {
     /// Formats the line, without a newline.
     pub fn line(&self) -> String {
-        let (key, data) = data_member(self.data.as_deref(), false);
+        let (key, data) = data_json_field(self.data.as_deref(), false);
         let mut object = Map::from_iter([
             ("path".to_owned(), self.path.as_str().into()),
             (key.to_owned(), data),
         ]);
-        object.insert("acl".to_owned(), acl_value(&self.acl));
+        object.insert("acl".to_owned(), acl_json(&self.acl));
         match self.kind {
             Kind::Persistent => {}
             Kind::Container => drop(object.insert("container".to_owned(), true.into())),
@@ -99,14 +99,14 @@ pub fn relative<'a>(root: &str, path: &'a str) -> &'a str {
 }
 
 /// Returns whether a znode is the server's own, which does not belong into another ensemble.
-pub fn is_left_out(root: &str, path: &str) -> bool {
+pub fn is_system_znode(root: &str, path: &str) -> bool {
     let below =
         path.strip_prefix(SYSTEM).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
     below && !root.starts_with(SYSTEM)
 }
 
 /// Returns data as a member of a JSON object: as text if it is UTF-8, otherwise in base64.
-pub fn data_member(data: Option<&[u8]>, is_base64: bool) -> (&'static str, Value) {
+pub fn data_json_field(data: Option<&[u8]>, is_base64: bool) -> (&'static str, Value) {
     match data.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
         None => ("data", Value::Null),
         Some((_, Ok(text))) if !is_base64 => ("data", text.into()),
@@ -115,7 +115,7 @@ pub fn data_member(data: Option<&[u8]>, is_base64: bool) -> (&'static str, Value
 }
 
 /// Formats an ACL as JSON.
-pub fn acl_value(acl: &[Acl]) -> Value {
+pub fn acl_json(acl: &[Acl]) -> Value {
     let entry = |Acl { scheme, id, perms }: &Acl| {
         let perms = text::permissions(*perms);
         json!({"scheme": scheme, "id": id, "perms": perms})

@@ -12,7 +12,7 @@ pub struct Health {
     /// Whether nothing is wrong.
     pub is_healthy: bool,
     /// Whether clients can read and write.
-    pub serves_all: bool,
+    pub is_read_write: bool,
     /// All in one line.
     pub summary: String,
     /// What is wrong, the worst first.
@@ -54,7 +54,7 @@ impl Health {
         Some(Self {
             ports: response.ports.iter().map(port).collect::<Vec<_>>().join("; "),
             is_healthy: response.verdict == "well",
-            serves_all: response.serving == "all",
+            is_read_write: response.serving == "all",
             summary: text(&response.summary),
             findings: response.findings.iter().map(finding).collect(),
         })
@@ -117,7 +117,7 @@ mod tests {
         )
         .expect("an answer");
         assert_eq!(
-            (health.is_healthy, health.serves_all, health.summary.as_str()),
+            (health.is_healthy, health.is_read_write, health.summary.as_str()),
             (false, false, "reads only")
         );
         assert_eq!(

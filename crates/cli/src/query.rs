@@ -5,7 +5,7 @@ use crate::http;
 use crate::srvr::Srvr;
 use oxkeeper_admin_api::commands::Configuration;
 use oxkeeper_driver::{Connection, Security};
-use oxkeeper_java_text::system_text;
+use oxkeeper_java_text::os_error_text;
 use serde::de::DeserializeOwned;
 use std::io::{self, Write};
 use std::time::Duration;
@@ -136,7 +136,7 @@ pub fn diagnose_session_failure(server: &str) -> String {
         Err(error) => {
             return format!(
                 "{server} accepts connections, but no session could be established ({})",
-                system_text(&error)
+                os_error_text(&error)
             );
         }
     };

@@ -127,7 +127,7 @@ pub fn for_terminal(text: &str) -> String {
 
 fn escaped(text: &str, is_terminal: bool) -> String {
     let part = |part| {
-        let escaped = Escaped::new(part, Notation::Json).keeping(&['\n', '\t']);
+        let escaped = Escaped::new(part, Notation::Json).except(&['\n', '\t']);
         escaped.controls_only(!is_terminal).to_string()
     };
     text.split("\r\n").map(part).collect::<Vec<_>>().join("\r\n")

@@ -1,5 +1,5 @@
 //! Decides whether the recorded membership is still valid under `oxkeeper.autoReconfig`. zoo.cfg
-//! lists the wanted servers, and the record in the data directory ([`ConfigCopy`]) lists the actual
+//! lists the wanted servers, and the record in the data directory ([`MembershipRecord`]) lists the actual
 //! voters.
 //!
 //! A server without the option, for example after a chart rollback, does not update the record. A
@@ -11,7 +11,7 @@ use crate::dynamic::read_recorded_membership;
 use oxkeeper_store::disk::{Disk, OpenMode};
 use oxkeeper_store::names::ACCEPTED_EPOCH;
 use oxkeeper_zab::membership::recorded_membership;
-use oxkeeper_zab::{Config, ConfigCopy, Sid};
+use oxkeeper_zab::{Config, MembershipRecord, Sid};
 use std::fs;
 use std::io;
 use std::path::Path;
@@ -30,7 +30,7 @@ pub fn record_start(data: &dyn Disk, snap_dir: &Path) -> io::Result<()> {
         removed => removed.and_then(|()| data.sync_directory(snap_dir)),
     };
     if was_used_by_another(snap_dir) {
-        remove(ConfigCopy::NAME)?;
+        remove(MembershipRecord::NAME)?;
     }
     remove(EPOCH_AT_STOP)
 }
@@ -58,11 +58,11 @@ pub(crate) fn load_membership(
     listed: &Config,
     snap_dir: &Path,
     discarded: Option<u64>,
-) -> io::Result<Option<ConfigCopy>> {
+) -> io::Result<Option<MembershipRecord>> {
     if was_used_by_another(snap_dir) {
         return Ok(None);
     }
-    let copy = read_recorded_membership(&snap_dir.join(ConfigCopy::NAME))?;
+    let copy = read_recorded_membership(&snap_dir.join(MembershipRecord::NAME))?;
     Ok(copy.and_then(|copy| recorded_membership(me, listed, copy, discarded)))
 }
 
@@ -81,16 +81,16 @@ mod tests {
     /// Returns the directory of a member that began with three members and last had five.
     fn scaled_up_data_dir() -> TempDir {
         let directory = tempfile::tempdir().unwrap();
-        let mut copy = ConfigCopy::new(members("zk", 3, 0));
+        let mut copy = MembershipRecord::new(members("zk", 3, 0));
         copy.activate(&members("zk", 5, 7));
-        fs::write(directory.path().join(ConfigCopy::NAME), copy.to_text()).unwrap();
+        fs::write(directory.path().join(MembershipRecord::NAME), copy.to_text()).unwrap();
         fs::write(directory.path().join(ACCEPTED_EPOCH), "4").unwrap();
         directory
     }
 
     fn voters_at_start(listed: Config, snap_dir: &Path) -> usize {
         let copy = load_membership(Sid(1), &listed, snap_dir, None).unwrap();
-        ConfigCopy::begin(Sid(1), listed, None, copy).in_force.voters().count()
+        MembershipRecord::begin(Sid(1), listed, None, copy).active.voters().count()
     }
 
     #[test]

@@ -192,7 +192,7 @@ impl ServerConfig {
             .threshold_bytes
             .map(|from| (from as usize, self.clients.large_requests.max_bytes as usize));
         let mut limits = Limits::new(throttle, large);
-        let by_container = || Budget::default_bytes(resources::memory().map(|memory| memory.most));
+        let by_container = || Budget::default_bytes(resources::memory().map(|memory| memory.max));
         limits.unsent = Budget::new(self.clients.max_unsent_bytes.unwrap_or_else(by_container));
         limits.rates.replace(&self.clients.rate_limits);
         limits
@@ -214,7 +214,7 @@ impl ServerConfig {
             observer_delay_ms: options.observer_election_delay_ms,
             reconnect_delay_ms: options.observer_reconnect_delay_ms,
             observer_masters: options.observer_master_port.is_some(),
-            dial_pause_ms: u64::from(options.leader_connect_delay_ms),
+            connect_retry_delay_ms: u64::from(options.leader_connect_delay_ms),
             force_snapshot_sync: options.force_snapshot_sync,
             max_snap_syncs: options.max_concurrent_snap_syncs as usize,
             max_diff_syncs: options.max_concurrent_diff_syncs as usize,
@@ -226,7 +226,7 @@ impl ServerConfig {
             reconfig_enabled: self.reconfig_enabled,
             listed_voters: ensemble.static_config.as_ref().map(|listed| listed.voters().collect()),
             bootstrap_timeout_ms: options.bootstrap_timeout_ms,
-            has_size_signal: options.size_file.is_some(),
+            has_ensemble_size_file: options.size_file.is_some(),
             standalone_enabled: options.standalone_enabled,
             multi_address_enabled: options.multi_address_enabled,
             keeper_features: match self.clients.clickhouse_enabled {

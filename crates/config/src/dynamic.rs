@@ -2,7 +2,7 @@
 //!
 //! As in Java, `<zoo.cfg>.dynamic.<version>` holds the active configuration, zoo.cfg points to it,
 //! and `<zoo.cfg>.dynamic.next` holds a proposed one. Both are also copied to the data directory
-//! ([`ConfigCopy`]), in case the configuration directory is read-only.
+//! ([`MembershipRecord`]), in case the configuration directory is read-only.
 //!
 //! Files are replaced atomically and durably, so that Oxkeeper and ZooKeeper can start after a
 //! crash at any point. [`super::load`] reads them.
@@ -14,7 +14,9 @@ use oxkeeper_java_text::properties::{self, trim};
 use oxkeeper_store::DiskRef;
 use oxkeeper_store::disk::atomic_file::write_atomically;
 use oxkeeper_store::names::MEMBERS;
-use oxkeeper_zab::{Config, ConfigCopy, ConfigFileStep, DynamicConfigFiles, KnownConfigs, Sid};
+use oxkeeper_zab::{
+    Config, ConfigFileStep, DynamicConfigFiles, KnownConfigs, MembershipRecord, Sid,
+};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -29,7 +31,7 @@ pub struct DynamicFiles {
     config_dir_files: DynamicConfigFiles,
     data: DiskRef,
     copy_file: PathBuf,
-    copy: ConfigCopy,
+    copy: MembershipRecord,
     is_data_dir_only: bool,
 }
 
@@ -45,10 +47,10 @@ impl DynamicFiles {
         me: Sid,
         known: KnownConfigs,
     ) -> Self {
-        let KnownConfigs { in_force, last_seen, copy, is_from_copy } = known;
+        let KnownConfigs { active, last_seen, copy, is_from_record } = known;
         let (config_dir_files, initial_steps) =
-            DynamicConfigFiles::new(me, &in_force, last_seen.as_ref());
-        let copy_file = snap_dir.join(ConfigCopy::NAME);
+            DynamicConfigFiles::new(me, &active, last_seen.as_ref());
+        let copy_file = snap_dir.join(MembershipRecord::NAME);
         let mut files =
             Self { config_file, config_dir_files, data, copy_file, copy, is_data_dir_only: false };
         if let Err(failure) = files.remove_temporary_files() {
@@ -61,9 +63,9 @@ impl DynamicFiles {
         if last_seen.is_none() {
             files.set_next_aside();
         }
-        if is_from_copy && files.copy.was_active(&in_force) {
+        if is_from_record && files.copy.was_active(&active) {
             // A warning with the reason was logged when the configuration was read.
-            let _ = files.activate_in_config_dir(&in_force);
+            let _ = files.activate_in_config_dir(&active);
         }
         files
     }
@@ -177,7 +179,7 @@ impl DynamicFiles {
                     rewrite_static_config(&fs::read(&config_file)?, &dynamic, has_client_port);
                 replace(&config_file, &text)
             }
-            ConfigFileStep::ForgetNext => {
+            ConfigFileStep::RemoveNext => {
                 let next = sibling_path(&self.config_file, DynamicConfigFiles::NEXT);
                 // On a read-only file system this fails even if there is no file.
                 if next.exists() { fs::remove_file(next) } else { Ok(()) }
@@ -304,9 +306,9 @@ fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
 ///
 /// # Errors
 /// The file cannot be read, or is corrupt.
-pub(super) fn read_recorded_membership(path: &Path) -> io::Result<Option<ConfigCopy>> {
+pub(super) fn read_recorded_membership(path: &Path) -> io::Result<Option<MembershipRecord>> {
     match fs::read_to_string(path) {
-        Ok(text) => text.parse::<ConfigCopy>().map(Some).map_err(io::Error::other),
+        Ok(text) => text.parse::<MembershipRecord>().map(Some).map_err(io::Error::other),
         Err(failure) if failure.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(failure) => Err(failure),
     }
@@ -420,13 +422,13 @@ mod tests {
         let data = directory.join("data");
         fs::create_dir_all(&data).unwrap();
         let begin = |files: &Config, next: Option<&Config>| {
-            let copy = read_recorded_membership(&data.join(ConfigCopy::NAME)).unwrap();
+            let copy = read_recorded_membership(&data.join(MembershipRecord::NAME)).unwrap();
             DynamicFiles::new(
                 config_file.clone(),
                 oxkeeper_store::RealDisk::shared(),
                 data.clone(),
                 Sid(1),
-                ConfigCopy::begin(Sid(1), files.clone(), next.cloned(), copy),
+                MembershipRecord::begin(Sid(1), files.clone(), next.cloned(), copy),
             )
         };
         let mut files = begin(&first, None);
@@ -488,14 +490,14 @@ mod tests {
                 oxkeeper_store::RealDisk::shared(),
                 data,
                 Sid(1),
-                ConfigCopy::begin(Sid(1), first.clone(), None, None),
+                MembershipRecord::begin(Sid(1), first.clone(), None, None),
             );
             assert_eq!(
                 (files.propose(&second).is_ok(), files.activate(&second).is_ok()),
                 (is_stored, is_stored)
             );
         }
-        let copy = read_recorded_membership(&directory.join(ConfigCopy::NAME)).unwrap();
-        assert_eq!(ConfigCopy::begin(Sid(1), first, None, copy).in_force, second);
+        let copy = read_recorded_membership(&directory.join(MembershipRecord::NAME)).unwrap();
+        assert_eq!(MembershipRecord::begin(Sid(1), first, None, copy).active, second);
     }
 }

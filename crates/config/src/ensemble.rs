@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use oxkeeper_zab::{
-    Config, ConfigCopy, DynamicConfigFiles, ElectionOptions, HostPort, KnownConfigs, LearnerPort,
-    MemberAddress, Sid,
+    Config, DynamicConfigFiles, ElectionOptions, HostPort, KnownConfigs, LearnerPort,
+    MemberAddress, MembershipRecord, Sid,
 };
 
 /// The configuration that only members have.
@@ -19,9 +19,9 @@ pub struct EnsembleConfig {
     /// The configuration that was proposed before the last stop.
     pub last_seen: Option<Config>,
     /// The copy of both in the data directory.
-    pub copy: ConfigCopy,
+    pub copy: MembershipRecord,
     /// Whether the copy was later than the files next to zoo.cfg.
-    pub is_from_copy: bool,
+    pub is_from_record: bool,
     /// dynamicConfigFile, as written.
     pub dynamic_config_file: Option<PathBuf>,
     /// Whether this server has no vote in `config`.
@@ -167,10 +167,10 @@ impl EnsembleConfig {
     #[must_use]
     pub fn known_configs(&self) -> KnownConfigs {
         KnownConfigs {
-            in_force: self.config.clone(),
+            active: self.config.clone(),
             last_seen: self.last_seen.clone(),
             copy: self.copy.clone(),
-            is_from_copy: self.is_from_copy,
+            is_from_record: self.is_from_record,
         }
     }
 

@@ -31,7 +31,7 @@ pub fn repair_utf8(text: &str) -> String {
 /// another place.
 pub fn sanitize_message(text: &str, verbatim: &[String]) -> String {
     Escaped::new(repair_utf8_except(text, verbatim), Notation::Rust)
-        .keeping(&['\n', '\t'])
+        .except(&['\n', '\t'])
         .to_string()
 }
 

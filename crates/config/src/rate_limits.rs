@@ -6,7 +6,7 @@
 //! path     /clickhouse  writes=500 mode=count
 //! ```
 
-use oxkeeper_java_text::{encoding, system_text};
+use oxkeeper_java_text::{encoding, os_error_text};
 use oxkeeper_replica::limits::rates::{Rule, Subject};
 use std::fmt;
 use std::fs::File;
@@ -59,7 +59,7 @@ pub fn read(path: &Path) -> Result<Vec<Rule>, RateLimitsError> {
     let read =
         File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));
     if let Err(cause) = read {
-        let cause = system_text(cause);
+        let cause = os_error_text(cause);
         return Err(error(None, format!("cannot be read: {cause}; an empty file sets no limits")));
     }
     if bytes.len() as u64 > MAX_FILE_BYTES {
@@ -77,8 +77,9 @@ fn parse(text: &str) -> Result<Vec<Rule>, (usize, String)> {
             continue;
         }
         let rule = rule(&words).map_err(fail)?;
-        let is_same =
-            |other: &Rule| (&other.subject, other.only_counts) == (&rule.subject, rule.only_counts);
+        let is_same = |other: &Rule| {
+            (&other.subject, other.is_count_only) == (&rule.subject, rule.is_count_only)
+        };
         if rules.iter().any(is_same) {
             let subject = quote_truncated(&rule.subject.to_string());
             return Err(fail(format!(
@@ -130,7 +131,7 @@ fn rule(words: &[String]) -> Result<Rule, String> {
             ));
         }
     };
-    let mut rule = Rule { subject, reads: None, writes: None, bytes: None, only_counts: false };
+    let mut rule = Rule { subject, reads: None, writes: None, bytes: None, is_count_only: false };
     let mut seen = Vec::new();
     for setting in words[2..].chunks(3) {
         let key = setting[0].to_ascii_lowercase();
@@ -140,8 +141,8 @@ fn rule(words: &[String]) -> Result<Rule, String> {
             ("writes", Some("="), Some(value)) => rule.writes = Some(rate(&key, value, &[])?),
             ("bytes", Some("="), Some(value)) => rule.bytes = Some(rate(&key, value, &UNITS)?),
             ("mode", Some("="), Some(value)) => {
-                rule.only_counts = value.eq_ignore_ascii_case("count");
-                if !rule.only_counts && !value.eq_ignore_ascii_case("delay") {
+                rule.is_count_only = value.eq_ignore_ascii_case("count");
+                if !rule.is_count_only && !value.eq_ignore_ascii_case("delay") {
                     return Err(format!(
                         "unknown mode {}; use delay or count",
                         quote_truncated(value)
@@ -255,7 +256,7 @@ mod tests {
         let read: Vec<String> = (parse(text).expect("it is right").iter())
             .map(|r| {
                 let rates = [r.reads, r.writes, r.bytes].map(rate);
-                format!("{} {rates:?} {}", r.subject, r.only_counts)
+                format!("{} {rates:?} {}", r.subject, r.is_count_only)
             })
             .collect();
         let expected = [

@@ -19,7 +19,7 @@ use oxkeeper_store::recovery::follows;
 use oxkeeper_store::store::integrity::Gap;
 use oxkeeper_store::txn_log::directory::{LogDirectory, Mismatch};
 use oxkeeper_store::txn_log::reader::LogWindow;
-use oxkeeper_store::{Directories, DiskRef, RealDisk, names, session_notes, snapshot};
+use oxkeeper_store::{Directories, DiskRef, RealDisk, names, session_log, snapshot};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
@@ -126,7 +126,7 @@ impl Backup {
             let path = target.join(&entry.name);
             if entry.name.starts_with(names::TEMPORARY_PREFIX) {
                 disk.remove(&path).map_err(create_error)?;
-            } else if names::is_plain_log(&entry.name)
+            } else if names::is_standard_log_name(&entry.name)
                 && let Some(zxid) = names::log_zxid(&entry.name)
             {
                 let file = disk.open(&path, OpenMode::ReadWrite).map_err(create_error)?;
@@ -254,7 +254,7 @@ impl Backup {
 
     /// Copies the session notes. No restore needs them, so a failure does not end the backup.
     fn copy_session_log(&mut self, pass: &mut Pass) {
-        if let Err(error) = session_notes::mirror(&self.disk, &self.source.logs(), &self.target)
+        if let Err(error) = session_log::mirror(&self.disk, &self.source.logs(), &self.target)
             && !std::mem::replace(&mut self.has_warned_of_session_log, true)
         {
             pass.notes.push(format!(
@@ -289,7 +289,7 @@ impl Backup {
             self.disk.list(&directory).map_err(|error| Failure::of_file(&directory, &error))?;
         let mut found: Vec<Zxid> = entries
             .iter()
-            .filter(|entry| names::is_plain_log(&entry.name))
+            .filter(|entry| names::is_standard_log_name(&entry.name))
             .filter_map(|entry| names::log_zxid(&entry.name))
             .collect();
         found.sort();
@@ -552,7 +552,8 @@ impl Backup {
         let is_common = |zxid: Zxid| common.is_some_and(|common| zxid <= common);
         let listed =
             self.disk.list(&self.target).map_err(|error| Failure::of_file(&self.target, &error))?;
-        let snapshots = listed.into_iter().filter(|entry| names::is_plain_snapshot(&entry.name));
+        let snapshots =
+            listed.into_iter().filter(|entry| names::is_standard_snapshot_name(&entry.name));
         let snapshots: Vec<(Zxid, String)> = snapshots
             .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry.name)))
             .collect();
@@ -605,7 +606,7 @@ impl Backup {
             self.disk.list(&directory).map_err(|error| Failure::of_file(&directory, &error))?;
         let mut found: Vec<(Zxid, String)> = entries
             .into_iter()
-            .filter(|entry| names::is_plain_snapshot(&entry.name))
+            .filter(|entry| names::is_standard_snapshot_name(&entry.name))
             .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry.name)))
             .collect();
         found.sort();
@@ -726,7 +727,7 @@ fn copy_snapshot(
 fn check_log_directory(disk: &DiskRef, source: &Directories) -> Result<(), Failure> {
     let log_directory = LogDirectory::new(disk, source);
     let read_error = |error: io::Error| Failure::of_file(&source.logs(), &error);
-    if let Some(record) = log_directory.unnamed().map_err(read_error)? {
+    if let Some(record) = log_directory.unconfigured_log_directory().map_err(read_error)? {
         return Err(Failure::usage(format!(
             "{} has no transaction log: the server has dataLogDir={}. Pass that directory with \
              --log-dir, or use --config",
@@ -736,7 +737,9 @@ fn check_log_directory(disk: &DiskRef, source: &Directories) -> Result<(), Failu
     }
     match log_directory.check().map_err(read_error)? {
         None => Ok(()),
-        Some(old @ Mismatch::Old { .. }) => Err(Failure::unexpected(old.for_start().to_string())),
+        Some(old @ Mismatch::Old { .. }) => {
+            Err(Failure::unexpected(old.to_startup_error().to_string()))
+        }
         Some(missing) => Err(Failure::usage(format!(
             "{missing} Check that the dataLogDir volume is mounted. Pass that directory with \
              --log-dir, or use --config"
@@ -923,7 +926,9 @@ mod tests {
         let entries = fs::read_dir(directory.join(names::VERSION_DIRECTORY)).unwrap();
         let mut found: Vec<String> =
             entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
-        found.retain(|name| names::is_plain_snapshot(name) || names::is_plain_log(name));
+        found.retain(|name| {
+            names::is_standard_snapshot_name(name) || names::is_standard_log_name(name)
+        });
         found.sort();
         found
     }

@@ -46,7 +46,7 @@ pub fn set_aside(backup: &Path, copied: &[String], moved: &[String]) -> Result<P
         for name in copied {
             let (from, to) = (backup.join(names::VERSION_DIRECTORY).join(name), version.join(name));
             // Snapshots never change, so that a hard link is enough. Logs may grow.
-            if !names::is_plain_snapshot(name) || fs::hard_link(&from, &to).is_err() {
+            if !names::is_standard_snapshot_name(name) || fs::hard_link(&from, &to).is_err() {
                 fs::copy(&from, &to)?;
                 File::open(&to)?.sync_all()?;
             }

@@ -20,7 +20,7 @@ pub mod summary;
 pub mod txn_text;
 pub mod txnlog;
 
-use oxkeeper_java_text::system_text;
+use oxkeeper_java_text::os_error_text;
 use std::io;
 use std::path::Path;
 
@@ -52,7 +52,7 @@ impl Failure {
 
     /// Creates the failure for a file that cannot be read or written.
     pub fn of_file(path: &Path, error: &io::Error) -> Self {
-        Self::unexpected(format!("{}: {}", path.display(), system_text(error)))
+        Self::unexpected(format!("{}: {}", path.display(), os_error_text(error)))
     }
 }
 
@@ -63,7 +63,7 @@ impl From<io::Error> for Failure {
         if error.kind() == io::ErrorKind::BrokenPipe {
             return Self { exit_code: 0, message: String::new() };
         }
-        Self::unexpected(format!("Cannot write the output: {}", system_text(&error)))
+        Self::unexpected(format!("Cannot write the output: {}", os_error_text(&error)))
     }
 }
 

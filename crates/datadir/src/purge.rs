@@ -35,7 +35,7 @@ pub fn purge(
         if good == retain {
             break;
         }
-        if !names::is_plain_snapshot(name) {
+        if !names::is_standard_snapshot_name(name) {
             continue;
         }
         match snapshot::verify(&disk, &snapshots.join(name)) {

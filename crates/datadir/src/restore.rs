@@ -124,9 +124,10 @@ pub fn build_with_progress(
     if !from.snapshots().is_dir() {
         return snapshot_file::build(&from.data, point, ignore_digests);
     }
-    let snapshots = list(&disk, &from.snapshots(), names::is_plain_snapshot, names::snapshot_zxid)?;
+    let snapshots =
+        list(&disk, &from.snapshots(), names::is_standard_snapshot_name, names::snapshot_zxid)?;
     check_source(&disk, from, point, &snapshots)?;
-    let logs = list(&disk, &from.logs(), names::is_plain_log, names::log_zxid)?;
+    let logs = list(&disk, &from.logs(), names::is_standard_log_name, names::log_zxid)?;
     if snapshots.is_empty() {
         return Err(Failure::unexpected(format!(
             "No snapshot found in {}",
@@ -417,10 +418,10 @@ impl EarlierHistory {
 fn earlier_histories(disk: &DiskRef, backup: &Path) -> Result<Vec<EarlierHistory>, Failure> {
     let mut found = Vec::new();
     for directory in earlier::directories(backup) {
-        let directories = Directories::one(&directory);
+        let directories = Directories::single(&directory);
         let mut last = None;
         if let Some(log) =
-            list(disk, &directories.logs(), names::is_plain_log, names::log_zxid)?.last()
+            list(disk, &directories.logs(), names::is_standard_log_name, names::log_zxid)?.last()
         {
             scan(disk, &directories, log, |record| last = Some((record.zxid, time_of(record))))?;
         }
@@ -574,7 +575,7 @@ pub fn write(
 
 /// Refuses a dataDir whose logs would stay where they are, and undo the restore.
 fn check_target(disk: &DiskRef, to: &Directories) -> Result<(), Failure> {
-    let unnamed = LogDirectory::new(disk, to).unnamed();
+    let unnamed = LogDirectory::new(disk, to).unconfigured_log_directory();
     let Some(record) = unnamed.map_err(|error| Failure::of_file(&to.snapshots(), &error))? else {
         return Ok(());
     };

@@ -1,7 +1,7 @@
 //! Loads a snapshot for the tools that print or compare it, and verifies it.
 
 use crate::{EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure};
-use oxkeeper_java_text::system_text;
+use oxkeeper_java_text::os_error_text;
 use oxkeeper_proto::{SessionId, Zxid};
 use oxkeeper_store::names;
 use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd, SnapshotReader};
@@ -38,7 +38,7 @@ pub(crate) fn load_from_disk(
 ) -> Result<Snapshot, Failure> {
     let refused = |error: io::Error| match error.kind() {
         io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
-            corrupt(path, &system_text(&error))
+            corrupt(path, &os_error_text(&error))
         }
         _ => Failure::of_file(path, &error),
     };
@@ -53,7 +53,7 @@ pub(crate) fn load_from_disk(
     let mut reader = SnapshotReader::open(disk, path).map_err(refused)?;
     let mut tree = oxkeeper_tree::snapshot::load(&mut reader, options)
         .map_err(|error| corrupt(path, &error.to_string()))?;
-    let end = reader.finish().map_err(|error| system_text(&error));
+    let end = reader.finish().map_err(|error| os_error_text(&error));
     let name_zxid = path.file_name().and_then(|name| names::snapshot_zxid(&name.to_string_lossy()));
     tree.set_last_zxid(name_zxid.unwrap_or(Zxid::ZERO));
     Ok(Snapshot { tree, sessions, name_zxid, end })
@@ -117,7 +117,7 @@ pub(crate) fn latest_change(disk: &DiskRef, path: &Path) -> Result<(Zxid, Option
             latest = latest.max((Zxid(long(&mut reader)?), None));
         }
     };
-    read().map_err(|error| corrupt(path, &system_text(&error)))
+    read().map_err(|error| corrupt(path, &os_error_text(&error)))
 }
 
 fn int(reader: &mut SnapshotReader) -> io::Result<i32> {

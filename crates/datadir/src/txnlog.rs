@@ -352,7 +352,7 @@ pub fn chop(
             out,
             "Got exception: {} ({})",
             target.display(),
-            oxkeeper_java_text::system_text(&error)
+            oxkeeper_java_text::os_error_text(&error)
         )?;
         return Ok(false);
     }

@@ -9,7 +9,7 @@ use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn, Txn, encode};
 use oxkeeper_proto::{Milestone, Zxid};
 use oxkeeper_store::names::{self, Compression};
 use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd};
-use oxkeeper_store::store::integrity::{RepairedServer, TreeState, repair};
+use oxkeeper_store::store::integrity::{RepairHooks, TreeState, repair};
 use oxkeeper_store::{Directories, LogOptions, OpenOptions, RealDisk, Store, TxnLog};
 use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
 use std::fs;
@@ -58,7 +58,11 @@ impl Server {
             tree.apply(&LoggedTxn::read(record.payload).unwrap(), &mut NoopSink);
         }
         tree.set_last_zxid(opened.last_zxid);
-        opened.store.epochs().load_alone(opened.store.found(), opened.store.logged()).unwrap();
+        opened
+            .store
+            .epochs()
+            .load_standalone(opened.store.startup_findings(), opened.store.log_summary())
+            .unwrap();
         let options = LogOptions { pre_alloc_bytes: 0, reserve_bytes: 0, ..LogOptions::default() };
         let mut server = Self {
             log: opened.store.txn_log(options).unwrap(),
@@ -104,7 +108,7 @@ impl Server {
         writer.write_all(&bytes).unwrap();
         let digest = SnapshotDigest { zxid, version: DIGEST_VERSION, digest: self.tree.digest() };
         let file = writer.finish(SnapshotEnd { digest: Some(digest), last_zxid: Some(zxid) });
-        self.store().note_verified(&file.unwrap());
+        self.store().mark_verified(&file.unwrap());
         drop(self.tree.end_view(view));
         self.log.roll().unwrap();
     }
@@ -123,7 +127,7 @@ fn back_up(directories: &Directories, to: &Path) -> Pass {
 }
 
 fn build(backup: &Path, point: Point) -> Result<Restored, Failure> {
-    restore::build(&Directories::one(backup), point, false, &NumericCalendar)
+    restore::build(&Directories::single(backup), point, false, &NumericCalendar)
 }
 
 fn files(backup: &Path) -> Vec<String> {
@@ -141,7 +145,7 @@ fn files(backup: &Path) -> Vec<String> {
 fn a_backup_continues_after_a_restore_and_keeps_the_old_history() {
     let scratch = tempfile::tempdir().unwrap();
     let (data, backup) =
-        (Directories::one(scratch.path().join("data")), scratch.path().join("backup"));
+        (Directories::single(scratch.path().join("data")), scratch.path().join("backup"));
     let mut server = Server::start(&data, 0);
     for _ in 0..4 {
         server.create(25);
@@ -204,7 +208,7 @@ fn a_backup_continues_after_a_restore_and_keeps_the_old_history() {
 fn a_backup_follows_a_restore_in_place() {
     let scratch = tempfile::tempdir().unwrap();
     let (data, backup) =
-        (Directories::one(scratch.path().join("data")), scratch.path().join("backup"));
+        (Directories::single(scratch.path().join("data")), scratch.path().join("backup"));
     let mut server = Server::start(&data, 0);
     server.create(50);
     server.snapshot();
@@ -241,7 +245,7 @@ fn a_backup_follows_a_restore_in_place() {
 fn only_the_truncated_transactions_leave_the_backup() {
     let scratch = tempfile::tempdir().unwrap();
     let (data, backup) =
-        (Directories::one(scratch.path().join("data")), scratch.path().join("backup"));
+        (Directories::single(scratch.path().join("data")), scratch.path().join("backup"));
     let mut server = Server::start(&data, 0);
     server.create(20);
     server.snapshot();
@@ -295,7 +299,7 @@ fn only_the_truncated_transactions_leave_the_backup() {
 fn a_purge_while_the_backup_is_stopped_starts_no_new_history() {
     let scratch = tempfile::tempdir().unwrap();
     let (data, backup) =
-        (Directories::one(scratch.path().join("data")), scratch.path().join("backup"));
+        (Directories::single(scratch.path().join("data")), scratch.path().join("backup"));
     let mut server = Server::start(&data, 0);
     server.create(15);
     back_up(&data, &backup);
@@ -340,7 +344,7 @@ fn point_in_time_restore_is_refused_if_the_log_is_missing() {
         (&["log.1", "log.b", "log.100000001"], 15_500, [Zxid(10), Zxid(20)]),
     ] {
         let scratch = tempfile::tempdir().unwrap();
-        let data = Directories::one(scratch.path().join("data"));
+        let data = Directories::single(scratch.path().join("data"));
         let backup = scratch.path().join("backup");
         let mut server = Server::start(&data, 0);
         for last in [Zxid(0), Zxid(10), Zxid::new(1, 0)] {
@@ -361,7 +365,7 @@ fn point_in_time_restore_is_refused_if_the_log_is_missing() {
 #[test]
 fn point_in_time_restore_tolerates_a_clock_jump() {
     let scratch = tempfile::tempdir().unwrap();
-    let data = Directories::one(scratch.path().join("data"));
+    let data = Directories::single(scratch.path().join("data"));
     let mut server = Server::start(&data, 0);
     server.create(20);
     server.clock_error_ms = 5 * 3_600_000;
@@ -391,7 +395,7 @@ fn point_in_time_restore_tolerates_a_clock_jump() {
 #[test]
 fn a_time_before_the_first_transaction_restores_the_snapshot() {
     let scratch = tempfile::tempdir().unwrap();
-    let data = Directories::one(scratch.path().join("data"));
+    let data = Directories::single(scratch.path().join("data"));
     let mut server = Server::start(&data, 0);
     server.create(7);
     server.snapshot();
@@ -415,7 +419,7 @@ fn a_source_without_its_log_directory_is_refused() {
     let mut server = Server::start(&data, 0);
     server.create(5);
     server.snapshot();
-    let refused = Backup::open(Directories::one(&data.data), &scratch.path().join("backup"))
+    let refused = Backup::open(Directories::single(&data.data), &scratch.path().join("backup"))
         .err()
         .expect("its logs are elsewhere");
     assert!(
@@ -436,13 +440,13 @@ fn a_backup_notices_the_log_directory_of_a_new_server() {
     let scratch = tempfile::tempdir().unwrap();
     let (data, backup) = (separate(scratch.path()), scratch.path().join("backup"));
     let mut server = Server::start(&data, 0);
-    let refused = Backup::open(Directories::one(&data.data), &backup).err().unwrap().message;
+    let refused = Backup::open(Directories::single(&data.data), &backup).err().unwrap().message;
     assert!(refused.contains(&format!("dataLogDir={}", data.log.display())), "{refused}");
 
     // ZooKeeper keeps no record, and shows it only by snapshots without logs.
     server.create(5);
     fs::remove_file(data.snapshots().join(names::LOG_DIRECTORY)).unwrap();
-    let mut running = Backup::open(Directories::one(&data.data), &backup).unwrap();
+    let mut running = Backup::open(Directories::single(&data.data), &backup).unwrap();
     assert!(running.pass(None).unwrap().notes[0].contains("dataLogDir"));
     assert_eq!(running.pass(None).unwrap().notes, [""; 0]);
     for _ in 0..2 {
@@ -480,13 +484,13 @@ fn a_restore_without_the_log_directory_fails_in_the_tool_or_at_startup() {
     back_up(&data, &backup);
     let mut restored = build(&backup, Point::Zxid(Zxid(5))).unwrap();
     let (alone, aside) =
-        (Directories::one(&data.data), AllowedContent { state: true, epochs: false });
+        (Directories::single(&data.data), AllowedContent { state: true, epochs: false });
     let refused = restore::write(&mut restored, &alone, aside).unwrap_err().message;
     assert!(refused.contains(&format!("dataLogDir={}", data.log.display())), "{refused}");
     assert_eq!(files(&data.data), ["snapshot.0"]);
 
     // A dataDir in another place has nothing to do with those logs.
-    let moved = Directories::one(scratch.path().join("moved"));
+    let moved = Directories::single(scratch.path().join("moved"));
     fs::rename(&data.data, &moved.data).unwrap();
     restore::write(&mut restored, &moved, aside).unwrap();
     assert!(restored.notes.last().unwrap().contains("If the server has a dataLogDir"));
@@ -529,7 +533,7 @@ fn a_restore_handles_a_separate_log_directory() {
 fn compressed_snapshots_are_detected_by_content() {
     for compression in [Compression::Gz, Compression::Snappy] {
         let scratch = tempfile::tempdir().unwrap();
-        let data = Directories::one(scratch.path().join("data"));
+        let data = Directories::single(scratch.path().join("data"));
         let mut server = Server::start(&data, 0);
         server.create(9);
         let mut writer = server.store().snapshot_writer(Zxid(9), compression).unwrap();
@@ -555,14 +559,14 @@ struct RepairingServer<'a> {
     before_snapshot: &'a mut dyn FnMut(),
 }
 
-impl RepairedServer for RepairingServer<'_> {
+impl RepairHooks for RepairingServer<'_> {
     fn hold_writes(&mut self, _: bool) {}
     fn record_committed(&mut self) {}
     fn roll_log(&mut self) -> io::Result<()> {
         self.server.log.roll().unwrap();
         Ok(())
     }
-    fn settle(&mut self) -> io::Result<TreeState> {
+    fn wait_for_tree(&mut self) -> io::Result<TreeState> {
         Ok(TreeState::Serving(self.server.tree.last_zxid()))
     }
     fn take_snapshot(&mut self, _: TreeState) -> io::Result<()> {
@@ -584,7 +588,7 @@ fn logs_that_a_running_server_loses_stay_in_the_backup() {
     for (case, lose) in losses.into_iter().enumerate() {
         let scratch = tempfile::tempdir().unwrap();
         let (data, backup) =
-            (Directories::one(scratch.path().join("data")), scratch.path().join("backup"));
+            (Directories::single(scratch.path().join("data")), scratch.path().join("backup"));
         let mut server = Server::start(&data, 0);
         server.create(10);
         server.snapshot();

@@ -76,7 +76,7 @@ fn write_history(directory: &Path) {
 #[test]
 fn tools_read_a_large_log_in_bounded_memory() {
     let scratch = tempfile::tempdir().unwrap();
-    let source = Directories::one(scratch.path().join("data"));
+    let source = Directories::single(scratch.path().join("data"));
     write_history(&source.logs());
     let log = source.logs().join("log.1");
     let back_up = |name: &str| {
@@ -88,7 +88,7 @@ fn tools_read_a_large_log_in_bounded_memory() {
     );
     assert_eq!(assert_bounded_memory("its next run", || back_up("backup")).transactions, 0);
 
-    let from = Directories::one(scratch.path().join("backup"));
+    let from = Directories::single(scratch.path().join("backup"));
     let build = || restore::build(&from, Point::Time(RECORDS - 1), false, &NoCalendar);
     assert_eq!(assert_bounded_memory("a restore", build).unwrap().zxid, Zxid(RECORDS - 1));
 

@@ -223,7 +223,7 @@ impl Handle {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
         let poll = Poll::new()?;
-        let wakeup = Wakeup::of_poll(poll.registry(), WAKE)?;
+        let wakeup = Wakeup::for_poll(poll.registry(), WAKE)?;
         let inbox = Arc::new(Inbox { items: Mutex::default(), wakeup: Arc::clone(&wakeup) });
         let chroot = options.client.chroot.clone();
         let hosts = options.client.hosts.clone();
@@ -488,7 +488,7 @@ fn run(shared: &Shared, mut poll: Poll, mut sink: Box<dyn Sink>) {
         if is_over {
             return;
         }
-        let may_sleep = !turn.has_more && shared.wakeup.fall_asleep(|| shared.has_work());
+        let may_sleep = !turn.has_more && shared.wakeup.prepare_to_sleep(|| shared.has_work());
         let timeout = if may_sleep {
             timer_ms.map(|timer_ms| Duration::from_millis(timer_ms.saturating_sub(shared.now_ms())))
         } else {

@@ -70,7 +70,7 @@ impl Login {
                 if properties.is_true("zookeeper.fips-mode", false) {
                     return Err(LoginError::Fips);
                 }
-                let (user, password) = users.own().ok_or(LoginError::NoUser)?;
+                let (user, password) = users.own_credentials().ok_or(LoginError::NoUser)?;
                 Mechanism::Digest { user: user.to_owned(), password: password.to_owned() }
             }
             oxkeeper_sasl::Login::Kerberos(login) => {
@@ -117,7 +117,9 @@ impl Login {
                 let ServerName { service, host: fixed, realm } = &self.server;
                 let host = fixed.as_deref().unwrap_or(host);
                 let context = match realm {
-                    Some(realm) => tickets.context_of(&format!("{service}/{host}@{realm}")),
+                    Some(realm) => {
+                        tickets.context_for_principal(&format!("{service}/{host}@{realm}"))
+                    }
                     None => tickets.context(service, host),
                 };
                 Box::new(GssInitiator::new(context.map_err(|error| error.to_string())?))

@@ -2,7 +2,7 @@
 //! environment variables, and a properties file.
 
 use oxkeeper_java_text::properties::{self, PropertiesError, trim};
-use oxkeeper_java_text::{encoding, system, system_text};
+use oxkeeper_java_text::{encoding, os_error_text, system};
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
@@ -39,7 +39,7 @@ impl fmt::Display for PropertiesFileError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Error while processing {}: ", self.file.display())?;
         match self.cause {
-            PropertiesFileCause::Io(ref error) => f.write_str(&system_text(error)),
+            PropertiesFileCause::Io(ref error) => f.write_str(&os_error_text(error)),
             PropertiesFileCause::Utf16 => {
                 f.write_str("the file is only partly in UTF-16; save all of it as UTF-8")
             }
@@ -126,7 +126,7 @@ impl Properties {
             // Files that were joined have a byte order mark before a later name.
             let name = entry.key.trim_start_matches(properties::BYTE_ORDER_MARK);
             (
-                trim(name.trim_start_matches(encoding::MARK)).to_owned(),
+                trim(name.trim_start_matches(encoding::BYTE_ORDER_MARK)).to_owned(),
                 trim(&entry.value).to_owned(),
             )
         }));

@@ -3,8 +3,8 @@
 
 use crate::login::{Login, LoginError};
 use crate::properties::Properties;
+use oxkeeper_java_text::os_error_text;
 use oxkeeper_java_text::properties::trim;
-use oxkeeper_java_text::system_text;
 use oxkeeper_kerberos::{Kerberos, KerberosError, Settings};
 use oxkeeper_sasl::{JaasError, JaasFile, SectionError};
 use oxkeeper_tls::{Context, Family, OptionError, Options, Reload, Session, Side};
@@ -198,7 +198,7 @@ impl Security {
             std::fs::read(JaasFile::locate(path, &property, &|path| Path::new(path).exists()))
                 .map_err(|error| SecurityError::File {
                     path: owned(),
-                    cause: system_text(error),
+                    cause: os_error_text(error),
                 })?;
         let file = JaasFile::read(&bytes, &property)
             .map_err(|error| SecurityError::Jaas { path: owned(), error })?;
@@ -320,7 +320,7 @@ fn open_login(
             )),
         });
     }
-    let login = settings.complete(login);
+    let login = settings.with_login_defaults(login);
     if has_next {
         let checked = Kerberos::load().and_then(|kerberos| kerberos.checked_initiator(&login));
         checked.map_err(LoginError::Kerberos)?;

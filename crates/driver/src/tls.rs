@@ -1,6 +1,6 @@
 //! Client-side TLS: decrypts what the socket receives and encrypts what the client writes.
 
-use oxkeeper_java_text::system_text;
+use oxkeeper_java_text::os_error_text;
 use oxkeeper_net::{FlushOutcome, WriteBuffer};
 use oxkeeper_tls::{Phase, Session, SessionError};
 use std::io::{self, ErrorKind, Write};
@@ -97,6 +97,6 @@ pub(crate) fn reason(error: &io::Error) -> String {
             "the server aborted the TLS handshake with alert {alert}; see the server log for the \
              reason"
         ),
-        None => system_text(&text),
+        None => os_error_text(&text),
     }
 }

@@ -1,11 +1,11 @@
 //! Attributes history events to clients. Uses the recorded session metadata to find the address and
 //! identities behind a change, and who closed a session.
 
-use crate::entry::Moment;
+use crate::entry::TxnPosition;
 use crate::error::Error;
 use crate::files::{History, Source};
 use oxkeeper_proto::{SessionId, Zxid};
-use oxkeeper_store::session_notes::{Client, Fact, Note, NoteIndex};
+use oxkeeper_store::session_log::{Client, SessionActivity, SessionLogEntry, SessionLogIndex};
 use std::cell::RefCell;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ const MAX_CACHED: usize = 20_000;
 const NO_HORIZON: Zxid = Zxid(i64::MAX);
 
 pub(crate) struct Clients {
-    index: NoteIndex,
+    index: SessionLogIndex,
     /// For each file of the index, the last zxid in the directory of its server.
     horizons: Vec<Zxid>,
     /// Directories whose notes cannot be read, with the reason.
@@ -57,7 +57,7 @@ impl History<'_> {
             // They are beside the logs, unless those were moved to another directory.
             let mut directories = vec![(&source.snapshots, NO_HORIZON), (&source.logs, NO_HORIZON)];
             let (mut index, mut horizons, mut read_errors) =
-                (NoteIndex::default(), Vec::new(), Vec::new());
+                (SessionLogIndex::default(), Vec::new(), Vec::new());
             for directory in &source.notes {
                 let other = Source::new(directory.clone(), directory.clone());
                 let last = History::open(&other, self.budget).and_then(|other| other.last_zxid());
@@ -83,13 +83,13 @@ impl History<'_> {
 
     /// Returns the directories whose notes a search has failed to read, each with the reason. The
     /// search shows everything else.
-    pub fn unread_notes(&self) -> &[String] {
+    pub fn session_log_errors(&self) -> &[String] {
         self.clients.get().map_or(&[], |clients| &clients.read_errors)
     }
 }
 
 impl Clients {
-    pub fn notes(&self, session: SessionId) -> Vec<Note> {
+    pub fn notes(&self, session: SessionId) -> Vec<SessionLogEntry> {
         self.index.notes(session)
     }
 
@@ -112,12 +112,12 @@ impl Clients {
 
 impl SessionClients {
     /// Reads notes, each with the horizon of its server.
-    fn new(notes: impl IntoIterator<Item = (Note, Zxid)>) -> Self {
+    fn new(notes: impl IntoIterator<Item = (SessionLogEntry, Zxid)>) -> Self {
         let mut known = Self::default();
-        for (Note { time_ms, fact, .. }, horizon) in notes {
-            match fact {
-                Fact::Connected(client) => known.connect(time_ms, horizon, client),
-                Fact::Identified(client) => {
+        for (SessionLogEntry { time_ms, activity, .. }, horizon) in notes {
+            match activity {
+                SessionActivity::Connected(client) => known.connect(time_ms, horizon, client),
+                SessionActivity::Identified(client) => {
                     let address = client.address;
                     if known.open_connection(address).is_none() {
                         known.connect(time_ms, horizon, Client { address, identities: Vec::new() });
@@ -126,17 +126,17 @@ impl SessionClients {
                         connection.clients.push((time_ms, client.into()));
                     }
                 }
-                Fact::Disconnected(address) => {
+                SessionActivity::Disconnected(address) => {
                     if let Some(connection) = known.open_connection(address) {
                         connection.end_ms = Some(time_ms);
                     }
                 }
-                Fact::Ended { by } => {
+                SessionActivity::Ended { by } => {
                     known.ended_by = known.ended_by.filter(|name| !name.is_empty()).or(Some(by));
                 }
                 // A client's wish to close its session may get lost, so only the log tells a close
                 // from an expiry.
-                Fact::Closed => {}
+                SessionActivity::Closed => {}
             }
         }
         known
@@ -154,7 +154,7 @@ impl SessionClients {
 
     /// Returns the client whose connection had the session at a time, with the identities that it
     /// had by then. Outside the noted connections the session may have been on another server.
-    pub fn client_at(&self, Moment { zxid, time_ms }: Moment) -> Option<Arc<Client>> {
+    pub fn client_at(&self, TxnPosition { zxid, time_ms }: TxnPosition) -> Option<Arc<Client>> {
         let latest_ms = time_ms.saturating_add(CLOCK_TOLERANCE_MS);
         let started_count = self.connections.partition_point(|it| it.begin_ms <= latest_ms);
         let connection = &self.connections[started_count.checked_sub(1)?];
@@ -185,15 +185,19 @@ mod tests {
         };
         let (anonymous, alice, other) = (client(1, &[]), client(1, &["alice"]), client(2, &[]));
         let facts = [
-            (100, Fact::Connected(anonymous.clone())),
-            (150, Fact::Identified(alice.clone())),
-            (200, Fact::Disconnected(alice.address)),
-            (300, Fact::Connected(anonymous.clone())),
+            (100, SessionActivity::Connected(anonymous.clone())),
+            (150, SessionActivity::Identified(alice.clone())),
+            (200, SessionActivity::Disconnected(alice.address)),
+            (300, SessionActivity::Connected(anonymous.clone())),
             // The server notices late that a connection was replaced.
-            (400, Fact::Connected(other.clone())),
-            (450, Fact::Disconnected(anonymous.address)),
+            (400, SessionActivity::Connected(other.clone())),
+            (450, SessionActivity::Disconnected(anonymous.address)),
         ];
-        let notes = facts.map(|(time_ms, fact)| Note { session: SessionId(1), time_ms, fact });
+        let notes = facts.map(|(time_ms, activity)| SessionLogEntry {
+            session: SessionId(1),
+            time_ms,
+            activity,
+        });
         let known = SessionClients::new(notes.map(|note| (note, Zxid(7))));
         for (time_ms, expected) in [
             (90, None),
@@ -208,10 +212,10 @@ mod tests {
             (420, Some(&other)),
             (900, Some(&other)),
         ] {
-            let client = known.client_at(Moment { zxid: Zxid(7), time_ms });
+            let client = known.client_at(TxnPosition { zxid: Zxid(7), time_ms });
             assert_eq!(client.as_deref(), expected, "at {time_ms}");
         }
-        let beyond_the_logs = |time_ms| known.client_at(Moment { zxid: Zxid(8), time_ms });
+        let beyond_the_logs = |time_ms| known.client_at(TxnPosition { zxid: Zxid(8), time_ms });
         assert_eq!((beyond_the_logs(200).as_deref(), beyond_the_logs(900)), (Some(&alice), None));
     }
 }

@@ -1,7 +1,7 @@
 //! The results of a history search: changes, gaps in the transaction logs, and session metadata.
 
 use oxkeeper_proto::{AclList, ErrorCode, SessionId, Zxid};
-use oxkeeper_store::session_notes::{Client, Note};
+use oxkeeper_store::session_log::{Client, SessionLogEntry};
 use std::fmt;
 use std::sync::Arc;
 
@@ -13,12 +13,12 @@ pub enum Entry {
     /// Transactions that the files do not have.
     Gap(Gap),
     /// A note on the session that was asked for.
-    Note(Note),
+    SessionLogEntry(SessionLogEntry),
 }
 
 /// A transaction's place in the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Moment {
+pub struct TxnPosition {
     /// Its zxid.
     pub zxid: Zxid,
     /// Milliseconds since 1970, by the clock of the leader that made it.
@@ -73,14 +73,14 @@ pub enum Action {
     /// The server has deleted an empty container, or a znode whose time to live was over.
     Reap,
     /// An ephemeral znode went with its session.
-    DeleteWithSession(Ending),
+    DeleteWithSession(CloseReason),
     /// A session was opened.
     Open {
         /// Its timeout.
         timeout_ms: i32,
     },
     /// A session has ended.
-    End(Ending),
+    End(CloseReason),
     /// A write or a whole multi has failed. The log does not have the path.
     Refused(ErrorCode),
 }
@@ -117,7 +117,7 @@ pub enum Kind {
 
 /// Why a session has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ending {
+pub enum CloseReason {
     /// Its client has closed it.
     Closed,
     /// A resumed connection has closed it: that of its client, or that of `endsession`.
@@ -128,7 +128,7 @@ pub enum Ending {
     Operator(String),
 }
 
-impl Ending {
+impl CloseReason {
     /// Returns a word for it.
     pub fn name(&self) -> &'static str {
         match self {

@@ -39,7 +39,7 @@ pub struct Export {
     pub nodes: BTreeMap<String, Node>,
     /// A transaction that does not fit the znodes before it, so that some are probably missing from
     /// the logs.
-    pub misfit: Option<Zxid>,
+    pub inconsistent_zxid: Option<Zxid>,
 }
 
 impl History<'_> {
@@ -70,14 +70,14 @@ impl History<'_> {
         if let Some(wanted) = missing {
             return Err(Error::NoSuchZxid { wanted, below: zxid, above: next });
         }
-        let Subtree { nodes, misfit, .. } = subtree;
+        let Subtree { nodes, inconsistent_zxid, .. } = subtree;
         if !nodes.contains_key(path) {
             return Err(Error::NoNode(path.to_owned(), zxid));
         }
         if let Some((path, _)) = nodes.iter().find(|(_, node)| node.value.acl.is_none()) {
             return Err(Error::UnknownAcl(path.clone()));
         }
-        Ok(Export { zxid, time_ms, nodes, misfit })
+        Ok(Export { zxid, time_ms, nodes, inconsistent_zxid })
     }
 
     /// Finds the last transaction up to a time. All logs are read, since a clock may have stepped

@@ -2,7 +2,7 @@
 //! for reading them.
 
 use crate::clients::Clients;
-use crate::entry::Moment;
+use crate::entry::TxnPosition;
 use crate::error::Error;
 use crate::snapshot::Coverage;
 use crate::walk::Step;
@@ -97,7 +97,7 @@ impl<'a> History<'a> {
             for entry in entries {
                 let (name, label) = split_label(&entry.name);
                 // A log that a repair has given up is no history of its own.
-                if names::is_plain_log(name) && Gap::parse(&entry.name).is_none() {
+                if names::is_standard_log_name(name) && Gap::parse(&entry.name).is_none() {
                     aside.extend(label.map(str::to_owned));
                 }
                 if let Some(zxid) = parse(name).filter(|_| label == source.aside.as_deref()) {
@@ -110,14 +110,15 @@ impl<'a> History<'a> {
         // Snapshots come first. One that a running server wrote after the logs were listed would
         // show transactions that no log seems to have.
         let snapshots: Vec<Snapshot> = list(&source.snapshots, |name| {
-            names::snapshot_zxid(name).filter(|_| names::is_plain_snapshot(name))
+            names::snapshot_zxid(name).filter(|_| names::is_standard_snapshot_name(name))
         })?
         .map(|(zxid, name)| Snapshot { zxid, name, coverage: OnceCell::new() })
         .collect();
-        let logs: Vec<Log> =
-            list(&source.logs, |name| names::log_zxid(name).filter(|_| names::is_plain_log(name)))?
-                .map(|(zxid, name)| Log { zxid, name })
-                .collect();
+        let logs: Vec<Log> = list(&source.logs, |name| {
+            names::log_zxid(name).filter(|_| names::is_standard_log_name(name))
+        })?
+        .map(|(zxid, name)| Log { zxid, name })
+        .collect();
         if snapshots.is_empty() && logs.is_empty() {
             return Err(Error::Empty(source.snapshots.clone()));
         }
@@ -157,7 +158,7 @@ impl<'a> History<'a> {
     ///
     /// # Errors
     /// A log cannot be read, or the budget is spent.
-    pub fn beginning(&self) -> Result<Option<Moment>, Error> {
+    pub fn first_txn(&self) -> Result<Option<TxnPosition>, Error> {
         let mut first = None;
         self.walk(self.base_zxid(), |step| {
             let Step::Record(at, _) = step else { return Ok(ControlFlow::Continue(())) };
@@ -180,14 +181,14 @@ impl<'a> History<'a> {
     }
 
     /// Returns the highest zxid in the name of a file.
-    pub fn newest_name(&self) -> Zxid {
+    pub fn max_file_zxid(&self) -> Zxid {
         let log_zxid = self.logs.last().map(|log| log.zxid);
         log_zxid.max(self.snapshots.last().map(|snapshot| snapshot.zxid)).unwrap_or_default()
     }
 
     /// Returns the labels of the histories that restores and leaders have set aside here, for
     /// [`Source::aside`].
-    pub fn set_aside(&self) -> impl Iterator<Item = &str> {
+    pub fn aside_labels(&self) -> impl Iterator<Item = &str> {
         self.aside.iter().map(String::as_str)
     }
 
@@ -197,7 +198,7 @@ impl<'a> History<'a> {
         let recorded = self.record.as_ref().and_then(|record| record.last_committed);
         // Only a standalone server has epoch 0.
         zxid.epoch() == 0
-            || zxid.epoch() < self.newest_name().epoch()
+            || zxid.epoch() < self.max_file_zxid().epoch()
             || recorded.is_some_and(|committed| zxid <= committed.zxid)
             || self.snapshots.last().is_some_and(|snapshot| zxid <= snapshot.zxid)
     }

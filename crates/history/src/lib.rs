@@ -26,11 +26,11 @@ mod subtree;
 mod walk;
 
 pub use diff::{Line, difference};
-pub use entry::{Action, Cause, Data, Ending, Entry, Event, Gap, Kind, Moment, Value};
+pub use entry::{Action, Cause, CloseReason, Data, Entry, Event, Gap, Kind, TxnPosition, Value};
 pub use error::Error;
 pub use export::{Export, Point};
 pub use files::{Budget, History, Source};
-pub use oxkeeper_store::session_notes::{Client, Fact, Note};
+pub use oxkeeper_store::session_log::{Client, SessionActivity, SessionLogEntry};
 pub use page::Page;
 pub use query::{Bound, Detail, Query, Scope};
 pub use search::SearchSummary;

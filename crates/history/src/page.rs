@@ -1,6 +1,6 @@
 //! Lists the newest events first, a page at a time, for callers whose time and memory are bounded.
 
-use crate::entry::{Entry, Moment, Value};
+use crate::entry::{Entry, TxnPosition, Value};
 use crate::error::Error;
 use crate::files::History;
 use crate::query::{Bound, Query};
@@ -87,10 +87,10 @@ impl History<'_> {
         self.search(&Query { since, until, ..query.clone() }, |entry| {
             let is_wanted = match &entry {
                 Entry::Event(event) => {
-                    query.covers(Moment { zxid: event.zxid, time_ms: event.time_ms })
+                    query.covers(TxnPosition { zxid: event.zxid, time_ms: event.time_ms })
                 }
                 Entry::Gap(gap) => query.overlaps(gap),
-                Entry::Note(_) => false,
+                Entry::SessionLogEntry(_) => false,
             };
             if is_wanted {
                 newest.bytes += memory_bytes(&entry);
@@ -112,7 +112,7 @@ fn zxid_of(entry: &Entry) -> Zxid {
     match entry {
         Entry::Event(event) => event.zxid,
         Entry::Gap(gap) => Zxid(gap.after.0.saturating_add(1)),
-        Entry::Note(_) => unreachable!("a page has no notes"),
+        Entry::SessionLogEntry(_) => unreachable!("a page has no notes"),
     }
 }
 

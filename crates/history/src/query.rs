@@ -1,6 +1,6 @@
 //! The parameters of a history search: which znodes or session, which range, and how much detail.
 
-use crate::entry::{Gap, Moment};
+use crate::entry::{Gap, TxnPosition};
 use oxkeeper_proto::{SessionId, Zxid};
 
 /// The conditions of a search, all of which an event must meet.
@@ -81,7 +81,7 @@ impl Scope {
 }
 
 impl Query {
-    pub(crate) fn covers(&self, at: Moment) -> bool {
+    pub(crate) fn covers(&self, at: TxnPosition) -> bool {
         let compare = |bound| match bound {
             Bound::Zxid(zxid) => at.zxid.cmp(&zxid),
             Bound::Time(time_ms) => at.time_ms.cmp(&time_ms),

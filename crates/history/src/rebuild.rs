@@ -56,7 +56,10 @@ impl History<'_> {
                 }
                 // The logs may end before the last transaction of which the snapshot has a part.
                 if rebuilt.zxid >= exact_from || rebuilt.next.is_some() || last_change.is_some() {
-                    rebuilt.subtree.misfit.take_if(|misfit| *misfit <= exact_from);
+                    rebuilt
+                        .subtree
+                        .inconsistent_zxid
+                        .take_if(|inconsistent_zxid| *inconsistent_zxid <= exact_from);
                     return Ok(rebuilt);
                 }
             }

@@ -4,7 +4,7 @@
 //! snapshot only when it must show a znode that is older than that.
 
 use crate::clients::CLOCK_TOLERANCE_MS;
-use crate::entry::{Action, Ending, Entry, Event, Gap, Moment};
+use crate::entry::{Action, CloseReason, Entry, Event, Gap, TxnPosition};
 use crate::error::Error;
 use crate::files::History;
 use crate::query::{Bound, Detail, Query};
@@ -12,7 +12,7 @@ use crate::subtree::{Change, Retention, Subtree, session_end_reason, write_error
 use crate::walk::{Flow, Step};
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
 use oxkeeper_proto::{SessionId, Zxid};
-use oxkeeper_store::session_notes::{Fact, Note};
+use oxkeeper_store::session_log::{SessionActivity, SessionLogEntry};
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
@@ -20,9 +20,9 @@ use std::ops::ControlFlow;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SearchSummary {
     /// The last transaction that it has read.
-    pub last: Option<Moment>,
+    pub last: Option<TxnPosition>,
     /// Whether any transaction that it has read is in the range of the query.
-    pub has_range: bool,
+    pub has_txn_in_range: bool,
     /// Whether it has met the session of the query, in its range or not.
     pub has_session: bool,
 }
@@ -39,7 +39,7 @@ struct Search<'a, V> {
     /// A gap separates older snapshots from here.
     oldest_snapshot: Zxid,
     /// The notes on the session that are not reported yet.
-    notes: VecDeque<Note>,
+    notes: VecDeque<SessionLogEntry>,
     searched: SearchSummary,
 }
 
@@ -93,20 +93,20 @@ impl History<'_> {
 
 impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
     #[inline]
-    fn record(&mut self, at: Moment, payload: &[u8]) -> Flow {
+    fn record(&mut self, at: TxnPosition, payload: &[u8]) -> Flow {
         if matches!(self.query.until, Some(Bound::Zxid(until)) if at.zxid > until) {
             self.notes.retain(|note| note.time_ms < at.time_ms);
             return Ok(ControlFlow::Break(()));
         }
         self.searched.last = Some(at);
-        self.searched.has_range = self.searched.has_range || self.query.covers(at);
+        self.searched.has_txn_in_range = self.searched.has_txn_in_range || self.query.covers(at);
         if let Some(logged) = self.subtree.decode(at.zxid, payload, self.query.session)? {
             self.transaction(at, &logged)?;
         }
         Ok(self.flow)
     }
 
-    fn transaction(&mut self, at: Moment, logged: &LoggedTxn<'_>) -> Result<(), Error> {
+    fn transaction(&mut self, at: TxnPosition, logged: &LoggedTxn<'_>) -> Result<(), Error> {
         let session = SessionId(logged.header.client_id);
         let is_asked_for = self.query.session == Some(session);
         let is_shown = (is_asked_for || self.query.session.is_none()) && self.query.covers(at);
@@ -114,7 +114,12 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
             self.searched.has_session = true;
             if matches!(logged.txn, Txn::CloseSession(_)) {
                 // The event has what these say.
-                self.notes.retain(|note| !matches!(note.fact, Fact::Closed | Fact::Ended { .. }));
+                self.notes.retain(|note| {
+                    !matches!(
+                        note.activity,
+                        SessionActivity::Closed | SessionActivity::Ended { .. }
+                    )
+                });
             }
             if !matches!(logged.txn, Txn::CreateSession(_)) {
                 self.report_notes(at.zxid, at.time_ms);
@@ -138,7 +143,7 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
             if let Action::End(ending) | Action::DeleteWithSession(ending) = &mut action
                 && let Some(operator) = known.as_ref().and_then(|known| known.ended_by.clone())
             {
-                *ending = Ending::Operator(operator);
+                *ending = CloseReason::Operator(operator);
             }
             *flow = visit(Entry::Event(Event {
                 zxid: at.zxid,
@@ -199,15 +204,18 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
 
     /// Reports the notes up to a time. They have no zxid, and take the given one for the range.
     fn report_notes(&mut self, zxid: Zxid, until_ms: i64) {
-        let is_due = |note: &Note| match note.fact {
-            Fact::Connected(_) => note.time_ms <= until_ms.saturating_add(CLOCK_TOLERANCE_MS),
+        let is_due = |note: &SessionLogEntry| match note.activity {
+            SessionActivity::Connected(_) => {
+                note.time_ms <= until_ms.saturating_add(CLOCK_TOLERANCE_MS)
+            }
             _ => note.time_ms < until_ms,
         };
         while self.notes.front().is_some_and(is_due) {
             let note = self.notes.pop_front().expect("it has a front");
-            if self.flow.is_continue() && self.query.covers(Moment { zxid, time_ms: note.time_ms })
+            if self.flow.is_continue()
+                && self.query.covers(TxnPosition { zxid, time_ms: note.time_ms })
             {
-                self.flow = (self.visit)(Entry::Note(note));
+                self.flow = (self.visit)(Entry::SessionLogEntry(note));
             }
         }
     }

@@ -4,7 +4,7 @@
 //! far have told. Over a fuzzy snapshot it needs no rules of its own. A create replaces whatever is
 //! at its path, and all later changes of that znode follow in the log.
 
-use crate::entry::{Action, Data, Ending, Kind, Value};
+use crate::entry::{Action, CloseReason, Data, Kind, Value};
 use crate::error::Error;
 use crate::query::Scope;
 use oxkeeper_proto::records::{Acl, TxnHeader};
@@ -55,7 +55,7 @@ pub(crate) struct Subtree<'a> {
     /// Whether changes have the data of their transactions even if no values are held.
     pub reports_values: bool,
     /// The last transaction that has created a znode that existed, or changed one that did not.
-    pub misfit: Option<Zxid>,
+    pub inconsistent_zxid: Option<Zxid>,
     pub nodes: BTreeMap<String, Node>,
     ephemerals: BTreeSet<(SessionId, String)>,
     bytes: usize,
@@ -79,7 +79,7 @@ impl<'a> Subtree<'a> {
             keep,
             is_complete: false,
             reports_values: keep == Retention::All,
-            misfit: None,
+            inconsistent_zxid: None,
             nodes: BTreeMap::new(),
             ephemerals: BTreeSet::new(),
             bytes: 0,
@@ -149,7 +149,7 @@ impl<'a> Subtree<'a> {
         session: Option<SessionId>,
     ) -> Result<Option<LoggedTxn<'t>>, Error> {
         let undecodable = |reason: String| Error::Undecodable(zxid, reason);
-        let (header, parts) = txn::outline(payload).map_err(|e| undecodable(e.to_string()))?;
+        let (header, parts) = txn::summarize(payload).map_err(|e| undecodable(e.to_string()))?;
         let op = OpCode(header.kind);
         let mut is_wanted = session == Some(SessionId(header.client_id))
             || op == OpCode::CLOSE_SESSION
@@ -286,11 +286,11 @@ impl<'a> Subtree<'a> {
                 parent.next_sequence = parent.next_sequence.wrapping_add(1);
             }
             Some(parent) => parent.next_sequence = parent.next_sequence.max(parent_sequence),
-            None if self.scope.contains(parent.as_bytes()) => self.misfit = Some(zxid),
+            None if self.scope.contains(parent.as_bytes()) => self.inconsistent_zxid = Some(zxid),
             None => {}
         }
         if self.remove_with_descendants(path).is_some() {
-            self.misfit = Some(zxid);
+            self.inconsistent_zxid = Some(zxid);
         }
         let value = match self.reports_values {
             true => Value { data: Data::of(data), acl: Some(acl_of(new.acl)) },
@@ -329,7 +329,7 @@ impl<'a> Subtree<'a> {
         let mut value = Value::default();
         set(&mut value);
         if self.is_complete {
-            self.misfit = Some(zxid);
+            self.inconsistent_zxid = Some(zxid);
         } else if self.keep == Retention::All {
             let node = Node { value: value.clone(), kind: Kind::Persistent, next_sequence: 0 };
             self.insert(path, node);
@@ -350,7 +350,7 @@ impl<'a> Subtree<'a> {
         let removed = self.remove_with_descendants(path);
         // Java may list an ephemeral znode of a session that a client has just deleted.
         if removed.is_none() && !matches!(action, Action::DeleteWithSession(_)) {
-            self.misfit = Some(zxid);
+            self.inconsistent_zxid = Some(zxid);
         }
         let before = removed.filter(|_| self.keep == Retention::All).map(|node| node.value);
         report(Change { action, path, size: None, before, after: None });
@@ -384,11 +384,11 @@ pub(crate) fn write_error(txn: &Txn<'_>) -> Option<ErrorCode> {
 
 /// Returns why a session has ended, as far as its last transaction tells. A request of a client has
 /// a cxid, and an expiry is no request. Members assign negative cxids on a resumed connection.
-pub(crate) fn session_end_reason(header: &TxnHeader) -> Ending {
+pub(crate) fn session_end_reason(header: &TxnHeader) -> CloseReason {
     match header.cxid {
-        0 => Ending::Expired,
-        1.. => Ending::Closed,
-        ..0 => Ending::ClosedAfterResume,
+        0 => CloseReason::Expired,
+        1.. => CloseReason::Closed,
+        ..0 => CloseReason::ClosedAfterResume,
     }
 }
 

@@ -3,10 +3,10 @@
 //! Startup recovery rejects such logs. Here they are normal: a member that got a snapshot from its
 //! leader has a hole, and a running server purges, appends and truncates while its logs are read.
 
-use crate::entry::{Cause, Gap, Moment};
+use crate::entry::{Cause, Gap, TxnPosition};
 use crate::error::Error;
 use crate::files::{History, Log};
-use oxkeeper_proto::lineage::EpochBegin;
+use oxkeeper_proto::lineage::EpochStart;
 use oxkeeper_proto::{Mark, Zxid};
 use oxkeeper_store::format::log::{
     self as log_format, ERROR_TYPE, LogEnd, Record, Scan, scan_while,
@@ -19,7 +19,7 @@ use std::ops::ControlFlow;
 
 pub(crate) enum Step<'a> {
     /// A transaction and its bytes.
-    Record(Moment, &'a [u8]),
+    Record(TxnPosition, &'a [u8]),
     Gap(Gap),
 }
 
@@ -77,7 +77,7 @@ impl History<'_> {
     ///
     /// # Errors
     /// A log cannot be read, or the budget is spent.
-    pub fn timeline(&self, mut visit: impl FnMut(Moment)) -> Result<Vec<Gap>, Error> {
+    pub fn timeline(&self, mut visit: impl FnMut(TxnPosition)) -> Result<Vec<Gap>, Error> {
         let mut gaps = Vec::new();
         self.walk(self.base_zxid(), |step| {
             match step {
@@ -94,7 +94,7 @@ impl History<'_> {
     /// # Errors
     /// A log cannot be read, or the budget is spent.
     pub fn last_zxid(&self) -> Result<Zxid, Error> {
-        let mut last = self.newest_name();
+        let mut last = self.max_file_zxid();
         self.walk(last, |step| {
             if let Step::Record(at, _) = step {
                 last = last.max(at.zxid);
@@ -123,10 +123,14 @@ impl History<'_> {
     /// another epoch. The record counts only if it has that very transaction.
     fn has_epoch_between(&self, last: Zxid, next: &Record<'_>) -> bool {
         let Some(record) = &self.record else { return false };
-        let is_of_these_logs = matches!(record.begins.of_epoch(next.zxid.epoch()),
-            EpochBegin::At(begin) if begin.mark.is_same(Mark::of(next.payload)));
+        let is_of_these_logs = matches!(record.epoch_starts.start_of_epoch(next.zxid.epoch()),
+            EpochStart::At(begin) if begin.mark.is_same(Mark::of(next.payload)));
         is_of_these_logs
-            && record.begins.list().iter().any(|begin| last < begin.zxid && begin.zxid < next.zxid)
+            && record
+                .epoch_starts
+                .list()
+                .iter()
+                .any(|begin| last < begin.zxid && begin.zxid < next.zxid)
     }
 }
 
@@ -165,7 +169,7 @@ impl<V: FnMut(Step<'_>) -> Flow> Walk<'_, V> {
     fn record(&mut self, log: &Log, record: &Record<'_>) -> Flow {
         self.history.charge_bytes(record.payload.len())?;
         let time_ms = log_format::time_of(record.payload).expect("records have a header");
-        let at = Moment { zxid: record.zxid, time_ms };
+        let at = TxnPosition { zxid: record.zxid, time_ms };
         if record.zxid.0 != self.last.0.wrapping_add(1) {
             let cause = if record.zxid > self.last {
                 self.cause_before(record)?
@@ -207,7 +211,7 @@ impl<V: FnMut(Step<'_>) -> Flow> Walk<'_, V> {
         self.gap(None, cause).map(drop)
     }
 
-    fn gap(&mut self, next: Option<Moment>, cause: Cause) -> Flow {
+    fn gap(&mut self, next: Option<TxnPosition>, cause: Cause) -> Flow {
         (self.visit)(Step::Gap(Gap {
             after: self.last,
             before: next.map(|next| next.zxid),

@@ -26,7 +26,7 @@ impl CliOption {
     }
 
     /// Creates an option with a value.
-    pub const fn valued(name: &'static str, description: &'static str) -> Self {
+    pub const fn with_value(name: &'static str, description: &'static str) -> Self {
         Self::flag(name, description).value_name("arg")
     }
 
@@ -76,7 +76,7 @@ pub enum Exclusivity {
 
 impl OptionTable {
     /// Creates a table of options that may all be given.
-    pub const fn free(rows: &'static [CliOption]) -> Self {
+    pub const fn non_exclusive(rows: &'static [CliOption]) -> Self {
         Self { rows, exclusivity: Exclusivity::Free }
     }
 
@@ -323,11 +323,15 @@ mod tests {
     use super::*;
 
     const fn row(name: &'static str, has_value: bool) -> CliOption {
-        if has_value { CliOption::valued(name, "text") } else { CliOption::flag(name, "text") }
+        if has_value { CliOption::with_value(name, "text") } else { CliOption::flag(name, "text") }
     }
 
-    const TABLE: OptionTable =
-        OptionTable::free(&[row("s", false), row("w", false), row("v", true), row("add", true)]);
+    const TABLE: OptionTable = OptionTable::non_exclusive(&[
+        row("s", false),
+        row("w", false),
+        row("v", true),
+        row("add", true),
+    ]);
 
     fn tokens(line: &str) -> Vec<String> {
         line.split(' ').map(str::to_owned).collect()
@@ -421,7 +425,7 @@ mod tests {
         );
     }
 
-    const LONG: OptionTable = OptionTable::free(&[
+    const LONG: OptionTable = OptionTable::non_exclusive(&[
         row("d", false).long("dump"),
         row("v", false).long("verbose"),
         row("z", true).long("zxid"),
@@ -438,7 +442,7 @@ mod tests {
 
     #[test]
     fn missing_options_are_listed() {
-        const BOTH: OptionTable = OptionTable::free(&[
+        const BOTH: OptionTable = OptionTable::non_exclusive(&[
             row("l", true).long("left").value_name("LEFT").required(),
             row("r", true).required(),
         ]);

@@ -18,12 +18,12 @@ pub(crate) const GREGORIAN_CYCLE_SECONDS: i64 = 146_097 * 86_400;
 pub const MONTHS: [&str; 12] =
     ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
-/// Short names of the days, Sunday first, as in [`Civil::weekday`].
+/// Short names of the days, Sunday first, as in [`CivilDateTime::weekday`].
 pub const WEEKDAYS: [&str; 7] = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"];
 
 /// A date and time without a time zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Civil {
+pub struct CivilDateTime {
     /// Year, negative before year 0.
     pub year: i64,
     /// 1 to 12.
@@ -40,7 +40,7 @@ pub struct Civil {
     pub weekday: u32,
 }
 
-impl Civil {
+impl CivilDateTime {
     /// Converts from seconds since 1970-01-01 00:00.
     pub fn from_epoch_seconds(seconds: i64) -> Self {
         let (cycles, rest) = (
@@ -72,8 +72,8 @@ impl fmt::Display for JavaDate<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.epoch_ms.div_euclid(1000);
         let (offset_seconds, name) = self.zone.at(seconds);
-        let Civil { year, month, day, hour, minute, second, weekday } =
-            Civil::from_epoch_seconds(seconds + i64::from(offset_seconds));
+        let CivilDateTime { year, month, day, hour, minute, second, weekday } =
+            CivilDateTime::from_epoch_seconds(seconds + i64::from(offset_seconds));
         let (weekday, month) = (WEEKDAYS[weekday as usize], MONTHS[month as usize - 1]);
         write!(f, "{weekday} {month} {day:02} {hour:02}:{minute:02}:{second:02} {name} {year}")
     }
@@ -92,7 +92,8 @@ impl fmt::Display for JavaDateTime<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.at.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() as i64;
         let local = seconds + i64::from(self.zone.offset_seconds(seconds));
-        let Civil { year, month, day, hour, minute, second, .. } = Civil::from_epoch_seconds(local);
+        let CivilDateTime { year, month, day, hour, minute, second, .. } =
+            CivilDateTime::from_epoch_seconds(local);
         let (month, half) = (MONTHS[month as usize - 1], if hour < 12 { "AM" } else { "PM" });
         write!(f, "{month} {day}, {year}, {}:{minute:02}:{second:02} {half}", (hour + 11) % 12 + 1)
     }
@@ -132,9 +133,9 @@ mod tests {
 
     #[test]
     fn dates_are_consecutive_over_eight_centuries() {
-        let mut before = Civil::from_epoch_seconds(-86_400 * 200_000);
+        let mut before = CivilDateTime::from_epoch_seconds(-86_400 * 200_000);
         for day in -199_999..100_000 {
-            let next = Civil::from_epoch_seconds(day * 86_400);
+            let next = CivilDateTime::from_epoch_seconds(day * 86_400);
             assert_eq!(next.weekday, (before.weekday + 1) % 7);
             let same_month =
                 (next.year, next.month, next.day) == (before.year, before.month, before.day + 1);

@@ -5,7 +5,7 @@ use crate::properties::is_utf16;
 use std::borrow::Cow;
 
 /// The byte order mark. Files that were joined have it in their middle, too.
-pub const MARK: char = '\u{feff}';
+pub const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// Returns the text of a file in UTF-8 or UTF-16, without its byte order mark. Malformed sequences
 /// become U+FFFD.
@@ -21,7 +21,7 @@ pub fn decode(bytes: &[u8]) -> Cow<'_, str> {
         _ => char::REPLACEMENT_CHARACTER as u16,
     });
     let text = char::decode_utf16(units).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER));
-    text.skip_while(|&c| c == MARK).collect()
+    text.skip_while(|&c| c == BYTE_ORDER_MARK).collect()
 }
 
 /// Returns whether a file shows its encoding: by a byte order mark, or by the zeros of UTF-16.
@@ -37,7 +37,7 @@ mod tests {
     #[test]
     fn each_encoding_gives_the_same_text() {
         let text = "a\u{e4}\u{20ac}\u{1f600}\r\n";
-        for saved in [text.to_owned(), format!("{MARK}{text}")] {
+        for saved in [text.to_owned(), format!("{BYTE_ORDER_MARK}{text}")] {
             assert_eq!(decode(saved.as_bytes()), text);
             for order in [u16::to_le_bytes, u16::to_be_bytes] {
                 let bytes: Vec<u8> = saved.encode_utf16().flat_map(order).collect();

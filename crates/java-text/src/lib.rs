@@ -14,11 +14,11 @@ pub mod properties;
 pub mod system;
 pub mod zone;
 
-pub use date::{Civil, JavaDate, JavaDateTime};
+pub use date::{CivilDateTime, JavaDate, JavaDateTime};
 pub use zone::Zone;
 
 /// Returns the message of an error without the `(os error N)` that Rust appends and Java does not.
-pub fn system_text(error: impl std::fmt::Display) -> String {
+pub fn os_error_text(error: impl std::fmt::Display) -> String {
     let mut text = error.to_string();
     text.truncate(text.find(" (os error").unwrap_or(text.len()));
     text
@@ -30,7 +30,10 @@ mod tests {
 
     #[test]
     fn os_error_number_is_removed_from_messages() {
-        assert_eq!(system_text(std::io::Error::from_raw_os_error(2)), "No such file or directory");
-        assert_eq!(system_text("no number (really)"), "no number (really)");
+        assert_eq!(
+            os_error_text(std::io::Error::from_raw_os_error(2)),
+            "No such file or directory"
+        );
+        assert_eq!(os_error_text("no number (really)"), "no number (really)");
     }
 }

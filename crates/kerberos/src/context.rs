@@ -199,7 +199,10 @@ impl Initiator {
 
     /// As [`Self::context`], for a principal `service/host@REALM` that is taken as it is: no name
     /// server is asked about its host.
-    pub fn context_of(&self, principal: &str) -> Result<Box<dyn GssContext>, KerberosError> {
+    pub fn context_for_principal(
+        &self,
+        principal: &str,
+    ) -> Result<Box<dyn GssContext>, KerberosError> {
         self.context_with(Owned::name(self.library, principal, &PRINCIPAL_NAME_TYPE)?, None)
     }
 

@@ -113,7 +113,7 @@ impl Kerberos {
         let initiator = self.initiator(login)?;
         let ticket = || {
             let of_cache = self.initiator(&KerberosLogin { keytab: None, ..login.clone() })?;
-            of_cache.context_of("any/host").map(drop).map_err(|error| {
+            of_cache.context_for_principal("any/host").map(drop).map_err(|error| {
                 let KerberosError::Library(text) = error else { return error };
                 let cache =
                     login.ticket_cache.as_ref().map(|cache| format!("ticketCache={cache}: "));

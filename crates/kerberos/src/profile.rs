@@ -40,7 +40,7 @@ impl Profile {
     }
 
     /// Returns the first value of a key in `[libdefaults]`.
-    pub fn library_default(&self, key: &str) -> Option<&str> {
+    pub fn libdefaults_value(&self, key: &str) -> Option<&str> {
         let (mut is_inside, mut depth) = (false, 0_usize);
         self.lines.iter().find_map(|line| {
             if line.starts_with('[') {
@@ -136,7 +136,7 @@ mod tests {
         for text in [PLAIN.to_owned(), format!("# a\n\n{}", PLAIN.replace('\n', " \r\n  "))] {
             let profile = Profile::parse(text.as_bytes());
             assert_eq!(
-                (profile.rewritten(), profile.library_default("default_realm")),
+                (profile.rewritten(), profile.libdefaults_value("default_realm")),
                 (None, Some("A"))
             );
         }

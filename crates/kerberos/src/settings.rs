@@ -23,7 +23,7 @@ const DEFAULT_CLOCK_SKEW_S: u32 = 300;
 /// Returns how far a token's timestamp may be from this machine's clock, at most.
 pub(crate) fn clock_skew_s() -> u32 {
     // `Settings::apply` has put the library's files into the environment.
-    let value = Settings::of(&|_| None).library_default("clockskew");
+    let value = Settings::of(&|_| None).libdefaults_value("clockskew");
     value.and_then(|value| value.parse().ok()).unwrap_or(0).max(DEFAULT_CLOCK_SKEW_S)
 }
 
@@ -57,7 +57,7 @@ impl Settings {
     }
 
     /// Returns whether realm and KDC are given, so that no file is needed.
-    pub fn name_realm(&self) -> bool {
+    pub fn has_realm_and_kdc(&self) -> bool {
         self.realm.is_some() && self.kdc.is_some()
     }
 
@@ -80,28 +80,28 @@ impl Settings {
         if std::env::var(VARIABLE).as_deref().unwrap_or(SYSTEM_KRB5_CONF) == list {
             return true;
         }
-        let is_alone = oxkeeper_kernel::threads::is_alone();
+        let is_alone = oxkeeper_kernel::threads::is_single_threaded();
         if is_alone {
             // SAFETY: there is no other thread that could read the environment.
             unsafe { std::env::set_var(VARIABLE, list) };
         }
         let is_named = |file: &String| std::env::var(VARIABLE).is_ok_and(|named| named == *file);
-        is_alone || !self.name_realm() && self.file.as_ref().is_none_or(is_named)
+        is_alone || !self.has_realm_and_kdc() && self.file.as_ref().is_none_or(is_named)
     }
 
     /// Returns the default realm as Java finds it, without the library.
     pub fn default_realm(&self) -> Option<String> {
-        let given = self.realm.clone().filter(|_| self.name_realm());
-        given.or_else(|| self.library_default("default_realm"))
+        let given = self.realm.clone().filter(|_| self.has_realm_and_kdc());
+        given.or_else(|| self.libdefaults_value("default_realm"))
     }
 
     /// Returns a login with what Java adds to its module: the principal of
     /// `sun.security.krb5.principal`, and the default keytab.
-    pub fn complete(&self, login: &KerberosLogin) -> KerberosLogin {
+    pub fn with_login_defaults(&self, login: &KerberosLogin) -> KerberosLogin {
         let mut login = login.clone();
         login.principal = self.principal.clone().or(login.principal);
         if login.uses_default_keytab {
-            let names = self.library_default("default_keytab_name").unwrap_or_default();
+            let names = self.libdefaults_value("default_keytab_name").unwrap_or_default();
             let mut paths: Vec<String> =
                 names.split_whitespace().map(KerberosLogin::path).collect();
             if paths.is_empty() {
@@ -124,9 +124,9 @@ impl Settings {
         }
     }
 
-    fn library_default(&self, key: &str) -> Option<String> {
+    fn libdefaults_value(&self, key: &str) -> Option<String> {
         let value =
-            |file: &String| Some(Profile::read(file.as_ref())?.library_default(key)?.to_owned());
+            |file: &String| Some(Profile::read(file.as_ref())?.libdefaults_value(key)?.to_owned());
         self.files().iter().find_map(value)
     }
 

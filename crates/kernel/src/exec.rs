@@ -1,7 +1,7 @@
 //! System calls for a hot reload, in which the server executes a new binary and keeps its file
 //! descriptors.
 //!
-//! Without Linux's calls, [`memory_file`] and [`listen_for_callers`] fail with
+//! Without Linux's calls, [`memory_file`] and [`bind_control_socket`] fail with
 //! `ErrorKind::Unsupported`, and a server cannot be reloaded.
 
 use std::ffi::{CString, OsStr, OsString};
@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 ///
 /// `Command::exec` would not do: it restores the default for SIGPIPE even if it fails, and the
 /// other threads would continue with that.
-pub fn replace_program(
+pub fn execve(
     program: &Path,
     arguments: &[OsString],
     variables: &[OsString],
@@ -54,7 +54,7 @@ fn set_flags(number: RawFd, flags: libc::c_int) -> io::Result<()> {
     if done == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// Takes a descriptor that [`replace_program`] has kept. From now on no child inherits it. Call
+/// Takes a descriptor that [`execve`] has kept. From now on no child inherits it. Call
 /// this before there is another thread.
 ///
 /// # Errors
@@ -97,7 +97,7 @@ pub fn memory_file() -> io::Result<File> {
 
 /// Returns the path by which this program was started, after any search in `PATH`. Unlike
 /// `current_exe`, it has its symbolic links, and does not change when the file is replaced.
-pub fn started_as() -> Option<PathBuf> {
+pub fn invocation_path() -> Option<PathBuf> {
     #[cfg(linux_calls)]
     return Some(OsStr::from_bytes(rustix::param::linux_execfn().to_bytes()))
         .filter(|path| !path.is_empty())
@@ -108,13 +108,13 @@ pub fn started_as() -> Option<PathBuf> {
 
 /// Returns a path by which this process and its children can run an open program, even if its
 /// name has been given to another file since. `None` if the system has no such paths.
-pub fn path_of(file: &File) -> Option<PathBuf> {
+pub fn proc_fd_path(file: &File) -> Option<PathBuf> {
     let path = PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
     (cfg!(linux_calls) && path.exists()).then_some(path)
 }
 
-/// Returns whether [`path_of`] has made a path.
-pub fn is_path_of_file(path: &Path) -> bool {
+/// Returns whether [`proc_fd_path`] has made a path.
+pub fn is_proc_fd_path(path: &Path) -> bool {
     path.starts_with("/proc/self/fd")
 }
 
@@ -125,7 +125,7 @@ pub fn set_process_name(name: &OsStr) {
     }
 }
 
-/// Returns the address of a process for [`listen_for_callers`]. It is in no file system, so it
+/// Returns the address of a process for [`bind_control_socket`]. It is in no file system, so it
 /// ends with the process. The start time tells apart containers that share a network.
 #[cfg(linux_calls)]
 fn address_of(process: u32) -> io::Result<SocketAddr> {
@@ -143,21 +143,21 @@ fn address_of(_process: u32) -> io::Result<SocketAddr> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// Listens at an address that [`call`] finds by the id of this process.
+/// Listens at an address that [`connect_control_socket`] finds by the id of this process.
 ///
 /// # Errors
 /// Those of the system.
-pub fn listen_for_callers() -> io::Result<UnixListener> {
+pub fn bind_control_socket() -> io::Result<UnixListener> {
     UnixListener::bind_addr(&address_of(std::process::id())?)
 }
 
-/// Connects to a process that has called [`listen_for_callers`].
+/// Connects to a process that has called [`bind_control_socket`].
 ///
 /// # Errors
 /// `ConnectionRefused` if it has not, even if another process listens at its address.
-pub fn call(process: u32) -> io::Result<UnixStream> {
+pub fn connect_control_socket(process: u32) -> io::Result<UnixStream> {
     let stream = UnixStream::connect_addr(&address_of(process)?)?;
-    if peer_of(&stream)?.process != process {
+    if peer_credentials(&stream)?.process != process {
         return Err(io::ErrorKind::ConnectionRefused.into());
     }
     Ok(stream)
@@ -177,7 +177,7 @@ pub struct Peer {
 /// # Errors
 /// Those of the system.
 #[cfg(linux_calls)]
-pub fn peer_of(stream: &UnixStream) -> io::Result<Peer> {
+pub fn peer_credentials(stream: &UnixStream) -> io::Result<Peer> {
     let mut peer = libc::ucred { pid: 0, uid: 0, gid: 0 };
     let mut length = size_of::<libc::ucred>() as libc::socklen_t;
     let (socket, into) = (stream.as_raw_fd(), (&raw mut peer).cast());
@@ -195,7 +195,7 @@ pub fn peer_of(stream: &UnixStream) -> io::Result<Peer> {
 /// # Errors
 /// Always `Unsupported`.
 #[cfg(not(linux_calls))]
-pub fn peer_of(_stream: &UnixStream) -> io::Result<Peer> {
+pub fn peer_credentials(_stream: &UnixStream) -> io::Result<Peer> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
@@ -216,7 +216,7 @@ mod tests {
     #[test]
     fn a_failed_exec_restores_close_on_exec() {
         let file = tempfile::tempfile().unwrap();
-        let error = replace_program(Path::new("/nowhere"), &["x".into()], &[], &[file.as_raw_fd()]);
+        let error = execve(Path::new("/nowhere"), &["x".into()], &[], &[file.as_raw_fd()]);
         assert_eq!(error.kind(), io::ErrorKind::NotFound);
         assert_eq!(rustix::io::fcntl_getfd(&file), Ok(rustix::io::FdFlags::CLOEXEC));
     }
@@ -224,10 +224,10 @@ mod tests {
     #[test]
     fn the_control_socket_accepts_connections_only_while_bound() {
         let own = std::process::id();
-        assert!(call(own).is_err());
-        let listener = listen_for_callers();
-        assert_eq!(call(own).is_ok(), cfg!(linux_calls));
+        assert!(connect_control_socket(own).is_err());
+        let listener = bind_control_socket();
+        assert_eq!(connect_control_socket(own).is_ok(), cfg!(linux_calls));
         drop(listener);
-        assert!(call(own).is_err());
+        assert!(connect_control_socket(own).is_err());
     }
 }

@@ -7,7 +7,8 @@
 //! by itself.
 
 pub use calls::{
-    evict, in_memory, is_open_here_only, next_data, path_of, reports_errors_per_handle, write_back,
+    evict, in_memory, is_only_open_handle, next_data, path_of, reports_errors_per_handle,
+    write_back,
 };
 
 #[cfg(doc)]
@@ -89,7 +90,7 @@ mod calls {
 
     /// Whether this is the only open handle of a file in the whole system. Also `false` if that is
     /// unknown: the file belongs to another user, or its file system has no leases.
-    pub fn is_open_here_only(file: &File) -> bool {
+    pub fn is_only_open_handle(file: &File) -> bool {
         // SAFETY: the calls take a descriptor, which `file` keeps open, and numbers.
         unsafe {
             // If somebody opens the file while the lease is held, the system sends a signal. By
@@ -164,7 +165,7 @@ mod calls {
     }
 
     /// Returns `false`, since other handles are unknown.
-    pub fn is_open_here_only(_file: &File) -> bool {
+    pub fn is_only_open_handle(_file: &File) -> bool {
         false
     }
 
@@ -229,7 +230,7 @@ mod tests {
         std::thread::scope(|scope| {
             let opener = scope.spawn(|| (0..20_000).for_each(|_| drop(File::open(&path).unwrap())));
             while !opener.is_finished() {
-                is_open_here_only(&file);
+                is_only_open_handle(&file);
             }
         });
     }
@@ -240,11 +241,15 @@ mod tests {
         let path = directory.path().join("file");
         let file = File::create(&path).unwrap();
         let other = File::open(&path).unwrap();
-        assert!(!is_open_here_only(&file));
+        assert!(!is_only_open_handle(&file));
         drop(other);
         std::fs::remove_file(&path).unwrap();
         let is_known = cfg!(linux_calls);
-        assert_eq!(is_open_here_only(&file), is_known, "a temporary directory should know leases");
-        assert_eq!(is_open_here_only(&file), is_known, "the lease has been given back");
+        assert_eq!(
+            is_only_open_handle(&file),
+            is_known,
+            "a temporary directory should know leases"
+        );
+        assert_eq!(is_only_open_handle(&file), is_known, "the lease has been given back");
     }
 }

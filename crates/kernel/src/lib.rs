@@ -14,8 +14,8 @@ pub mod resources;
 pub mod sockets;
 pub mod threads;
 
-pub use files::is_open_here_only;
-pub use memory::{limit_arenas, provide_pages, return_freed_memory};
+pub use files::is_only_open_handle;
+pub use memory::{limit_arenas, prefault_pages, return_freed_memory};
 
 use std::fs;
 use std::path::Path;

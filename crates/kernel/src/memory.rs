@@ -24,7 +24,7 @@ pub(crate) fn collapse_to_huge_pages(start: usize, bytes: usize) -> io::Result<(
 /// Has the system provide pages for a part of an allocation, huge ones if there are some, so that
 /// its first use does not wait for them. Does nothing on kernels before 5.14.
 #[cfg(linux_calls)]
-pub fn provide_pages(part: &Range<usize>, allocation: &Range<usize>) {
+pub fn prefault_pages(part: &Range<usize>, allocation: &Range<usize>) {
     let page = rustix::param::page_size();
     let advise = |range: &Range<usize>, advice| {
         let (start, end) = (range.start.next_multiple_of(page), range.end / page * page);
@@ -40,7 +40,7 @@ pub fn provide_pages(part: &Range<usize>, allocation: &Range<usize>) {
 
 /// Does nothing: the first use of each page waits for it.
 #[cfg(not(linux_calls))]
-pub fn provide_pages(_part: &Range<usize>, _allocation: &Range<usize>) {}
+pub fn prefault_pages(_part: &Range<usize>, _allocation: &Range<usize>) {}
 
 /// Returns freed memory to the system. glibc may keep hundreds of megabytes below memory that is
 /// still in use. Other C libraries return it by themselves.
@@ -122,7 +122,7 @@ mod tests {
         let memory = vec![0; 64 * HUGE];
         let start = memory.as_ptr().addr();
         assert_eq!(resident(&memory[HUGE..]), 0);
-        provide_pages(&(start..start + 4 * HUGE), &(start..start + memory.len()));
+        prefault_pages(&(start..start + 4 * HUGE), &(start..start + memory.len()));
         // SAFETY: the range is empty. Kernels before 5.14 refuse the advice itself.
         let is_known =
             unsafe { libc::madvise(std::ptr::null_mut(), 0, libc::MADV_POPULATE_WRITE) } == 0;
@@ -132,8 +132,8 @@ mod tests {
         assert_eq!(resident(&memory[32 * HUGE..]), 0);
         assert!(memory[..8 * HUGE].iter().all(|byte| *byte == 0));
         // Nothing happens without memory, or with less than a page.
-        provide_pages(&(HUGE..2 * HUGE), &(HUGE..2 * HUGE));
-        provide_pages(&(start + 1..start + 2), &(start + 1..start + 2));
+        prefault_pages(&(HUGE..2 * HUGE), &(HUGE..2 * HUGE));
+        prefault_pages(&(start + 1..start + 2), &(start + 1..start + 2));
     }
 
     #[test]

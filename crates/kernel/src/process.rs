@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// Returns the processor time that all threads of this process have used.
-pub fn processor_time() -> Duration {
+pub fn cpu_time() -> Duration {
     clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap_or_default()
 }
 
@@ -51,7 +51,7 @@ pub struct Process {
     /// Its process id.
     pub id: u32,
     /// Its command line, with the program first.
-    pub words: Vec<String>,
+    pub arguments: Vec<String>,
     /// A path that leads to its working directory.
     pub directory: PathBuf,
 }
@@ -60,8 +60,9 @@ pub struct Process {
 pub fn all() -> impl Iterator<Item = Process> {
     linux_ids("/proc").into_iter().filter_map(|id| {
         let line = std::fs::read(format!("/proc/{id}/cmdline")).ok()?;
-        let words = String::from_utf8_lossy(&line).split_terminator('\0').map(Into::into).collect();
-        Some(Process { id, words, directory: format!("/proc/{id}/cwd").into() })
+        let arguments =
+            String::from_utf8_lossy(&line).split_terminator('\0').map(Into::into).collect();
+        Some(Process { id, arguments, directory: format!("/proc/{id}/cwd").into() })
     })
 }
 
@@ -109,7 +110,7 @@ mod tests {
 
     #[test]
     fn process_usage_is_reported_where_supported() {
-        assert!(processor_time() > Duration::ZERO);
+        assert!(cpu_time() > Duration::ZERO);
         let known = (start_time(), resident_bytes(), virtual_bytes());
         if cfg!(linux_calls) {
             let (Some(start), Some(resident), Some(all)) = known else { panic!("{known:?}") };
@@ -125,7 +126,7 @@ mod tests {
     fn the_process_list_includes_this_process_where_supported() {
         if cfg!(linux_calls) {
             let own = all().find(|process| process.id == std::process::id()).expect("this one");
-            assert_eq!(own.words, std::env::args().collect::<Vec<_>>());
+            assert_eq!(own.arguments, std::env::args().collect::<Vec<_>>());
             assert_eq!(own.directory.canonicalize().unwrap(), std::env::current_dir().unwrap());
         } else {
             assert_eq!(all().count(), 0);

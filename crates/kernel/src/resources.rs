@@ -14,16 +14,16 @@ const OPEN_MAX: u64 = 10_240;
 
 /// A part of a limited resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Share {
+pub struct ResourceUsage {
     /// What is in use.
     pub used: u64,
     /// What can be used at most. It is never 0.
-    pub most: u64,
+    pub max: u64,
 }
 
-impl Share {
-    fn new(used: u64, most: u64) -> Option<Self> {
-        (most > 0).then_some(Self { used, most })
+impl ResourceUsage {
+    fn new(used: u64, max: u64) -> Option<Self> {
+        (max > 0).then_some(Self { used, max })
     }
 }
 
@@ -33,9 +33,9 @@ pub struct Disk {
     /// The number of its device.
     pub device: u64,
     /// Its bytes, if it tells them. Those that only root may use are left out, as by `df`.
-    pub bytes: Option<Share>,
+    pub bytes: Option<ResourceUsage>,
     /// Its inodes, if their number is limited.
-    pub inodes: Option<Share>,
+    pub inodes: Option<ResourceUsage>,
 }
 
 /// Looks at the file system of a directory. This waits for as long as a remote one does not answer.
@@ -43,7 +43,10 @@ pub fn disk(directory: &Path) -> Option<Disk> {
     let stat = rustix::fs::statvfs(directory).ok()?;
     let share = |all: u64, free: u64, available: u64, unit: u64| {
         let used = all.saturating_sub(free);
-        Share::new(used.saturating_mul(unit), used.saturating_add(available).saturating_mul(unit))
+        ResourceUsage::new(
+            used.saturating_mul(unit),
+            used.saturating_add(available).saturating_mul(unit),
+        )
     };
     Some(Disk {
         device: fs::metadata(directory).ok()?.dev(),
@@ -53,8 +56,8 @@ pub fn disk(directory: &Path) -> Option<Disk> {
 }
 
 /// Counts the open descriptors; `None` if the system does not list them, or has no limit.
-pub fn descriptors() -> Option<Share> {
-    Share::new(open_descriptors()?, getrlimit(Resource::Nofile).current?)
+pub fn descriptors() -> Option<ResourceUsage> {
+    ResourceUsage::new(open_descriptors()?, getrlimit(Resource::Nofile).current?)
 }
 
 /// Returns the number of open descriptors, if the system lists them.
@@ -80,7 +83,7 @@ pub fn open_descriptors() -> Option<u64> {
 /// On macOS the hard limit is usually infinite, but the kernel has a bound of its own: it refuses
 /// a higher soft limit, or does not honour it. The process would stay at 256 files, or run out of
 /// descriptors while it believes that it has a reserve.
-pub fn highest_file_limit() -> Option<u64> {
+pub fn max_open_file_limit() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
     if cfg!(linux_calls) {
         return limit.maximum;
@@ -112,13 +115,13 @@ fn bytes_of(text: &str, key: &str) -> Option<u64> {
 /// Returns the memory of the control group of this process, or of the one above it that is nearest
 /// to its limit; `None` if none has a limit. Cached files do not count, since the kernel drops them
 /// before it kills a process.
-pub fn memory() -> Option<Share> {
+pub fn memory() -> Option<ResourceUsage> {
     memory_in(Path::new("/sys/fs/cgroup"), &linux_file("/proc/self/cgroup")?)
 }
 
 /// `groups` has a line `NUMBER:CONTROLLERS:PATH` for each hierarchy; that of version 2 names no
 /// controllers.
-fn memory_in(root: &Path, groups: &str) -> Option<Share> {
+fn memory_in(root: &Path, groups: &str) -> Option<ResourceUsage> {
     let mut shares = Vec::new();
     for line in groups.lines() {
         let [_, controllers, path] = line.splitn(3, ':').collect::<Vec<_>>()[..] else { continue };
@@ -133,13 +136,13 @@ fn memory_in(root: &Path, groups: &str) -> Option<Share> {
         let groups = Path::new(path.trim_start_matches('/')).ancestors();
         shares.extend(groups.filter_map(|group| memory_of(&mount.join(group), names)));
     }
-    let part = |share: &Share| share.used as f64 / share.most as f64;
+    let part = |share: &ResourceUsage| share.used as f64 / share.max as f64;
     shares.into_iter().max_by(|one, other| part(one).total_cmp(&part(other)))
 }
 
-fn memory_of(group: &Path, [limit, usage, prefix]: [&str; 3]) -> Option<Share> {
+fn memory_of(group: &Path, [limit, usage, prefix]: [&str; 3]) -> Option<ResourceUsage> {
     let number = |name| fs::read_to_string(group.join(name)).ok()?.trim().parse::<u64>().ok();
-    let most = number(limit).filter(|most| *most < NO_LIMIT_BYTES)?;
+    let max = number(limit).filter(|max| *max < NO_LIMIT_BYTES)?;
     let used = number(usage)?;
     let stat = fs::read_to_string(group.join("memory.stat")).unwrap_or_default();
     let cached = stat.lines().filter_map(|line| {
@@ -147,7 +150,7 @@ fn memory_of(group: &Path, [limit, usage, prefix]: [&str; 3]) -> Option<Share> {
         let is_cache = matches!(key, "active_file" | "inactive_file" | "slab_reclaimable");
         value.parse::<u64>().ok().filter(|_| is_cache)
     });
-    Share::new(cached.fold(used, u64::saturating_sub), most)
+    ResourceUsage::new(cached.fold(used, u64::saturating_sub), max)
 }
 
 #[cfg(test)]
@@ -167,7 +170,7 @@ mod tests {
 
     #[test]
     fn the_max_open_file_limit_can_be_set_and_is_not_below_the_current_one() {
-        let (limit, highest) = (getrlimit(Resource::Nofile), highest_file_limit());
+        let (limit, highest) = (getrlimit(Resource::Nofile), max_open_file_limit());
         let number = |files: Option<u64>| files.unwrap_or(u64::MAX);
         assert!(number(highest) >= number(limit.current).max(OPEN_MAX.min(number(limit.maximum))));
         let raised = rustix::process::Rlimit { current: highest, ..limit };
@@ -204,10 +207,14 @@ mod tests {
             ("memory/memory.usage_in_bytes", "900\n"),
         ];
         for (files, groups, expected) in [
-            (HOST, "0::/pod/a\n", Share::new(600, 1000)),
-            (HOST, "0::/pod/b\n", Share::new(90, 100)),
+            (HOST, "0::/pod/a\n", ResourceUsage::new(600, 1000)),
+            (HOST, "0::/pod/b\n", ResourceUsage::new(90, 100)),
             (HOST, "0::/\n", None),
-            (OLD_CONTAINER, "5:cpu:/x\n4:memory:/docker/a:b\n0::/\n", Share::new(850, 1000)),
+            (
+                OLD_CONTAINER,
+                "5:cpu:/x\n4:memory:/docker/a:b\n0::/\n",
+                ResourceUsage::new(850, 1000),
+            ),
             (UNLIMITED, "4:memory:/\n", None),
             (HOST, "nonsense\n", None),
         ] {

@@ -1,7 +1,8 @@
 //! Socket options and address types that are not portable.
 
 pub use calls::{
-    SEND_FLAGS, abstract_address, limit_backoff, limit_unsent, round_trip, set_tcp_user_timeout,
+    SEND_FLAGS, abstract_address, limit_backoff, limit_unsent, round_trip_time,
+    set_tcp_user_timeout,
 };
 
 #[cfg(linux_calls)]
@@ -56,7 +57,7 @@ mod calls {
     }
 
     /// Returns the round-trip time of a TCP connection, if the kernel has measured it.
-    pub fn round_trip(socket: impl AsFd) -> Option<Duration> {
+    pub fn round_trip_time(socket: impl AsFd) -> Option<Duration> {
         let mut length = size_of::<libc::tcp_info>() as libc::socklen_t;
         // SAFETY: the structure consists of integers, and the kernel writes at most `length` bytes
         // of it. If the call fails, they stay 0.
@@ -115,7 +116,7 @@ mod calls {
     }
 
     /// Returns no time.
-    pub fn round_trip(_socket: impl AsFd) -> Option<Duration> {
+    pub fn round_trip_time(_socket: impl AsFd) -> Option<Duration> {
         None
     }
 
@@ -172,8 +173,8 @@ mod tests {
     fn an_accepted_connection_has_a_round_trip_time() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let _client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        assert_eq!(round_trip(listener.accept().unwrap().0).is_some(), cfg!(linux_calls));
-        assert_eq!(round_trip(&listener), None);
+        assert_eq!(round_trip_time(listener.accept().unwrap().0).is_some(), cfg!(linux_calls));
+        assert_eq!(round_trip_time(&listener), None);
     }
 
     #[test]

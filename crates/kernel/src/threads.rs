@@ -44,7 +44,7 @@ pub struct Thread {
     /// The first 15 bytes of its name.
     pub name: String,
     /// The processor time that it has used.
-    pub processor_time: Duration,
+    pub cpu_time: Duration,
     /// Its state, and the purpose of the system call that it is in, in words for an operator.
     pub activity: String,
 }
@@ -60,7 +60,7 @@ pub fn all() -> Vec<Thread> {
 }
 
 /// Returns whether the calling thread is known to be the only one.
-pub fn is_alone() -> bool {
+pub fn is_single_threaded() -> bool {
     linux_ids(DIRECTORY).len() == 1
 }
 
@@ -95,8 +95,8 @@ fn parse(id: u32, stat: &str, call: &str) -> Option<Thread> {
         },
         None => state.to_owned(),
     };
-    let processor_time = ticks_to_duration(stat.number(14)? + stat.number(15)?);
-    Some(Thread { id, name: stat.name.to_owned(), processor_time, activity })
+    let cpu_time = ticks_to_duration(stat.number(14)? + stat.number(15)?);
+    Some(Thread { id, name: stat.name.to_owned(), cpu_time, activity })
 }
 
 #[cfg(test)]
@@ -115,9 +115,8 @@ mod tests {
             ("Watchdog", "S", String::new(), "sleeping"),
         ] {
             let stat = format!("7 ({name}) {state} 1 1 1 0 -1 4194368 10 0 0 0 123 4 0 0 20 0 9 0");
-            let processor_time = Duration::from_millis(1270);
-            let expected =
-                Thread { id: 7, name: name.into(), processor_time, activity: activity.into() };
+            let cpu_time = Duration::from_millis(1270);
+            let expected = Thread { id: 7, name: name.into(), cpu_time, activity: activity.into() };
             assert_eq!(parse(7, &stat, &call), Some(expected));
         }
         assert_eq!((parse(7, "", ""), parse(7, "7 (a) R 1", "")), (None, None));
@@ -125,7 +124,7 @@ mod tests {
 
     #[test]
     fn the_thread_list_includes_a_new_thread_where_supported() {
-        let look = || (is_alone(), all().iter().any(|thread| thread.name == "second"));
+        let look = || (is_single_threaded(), all().iter().any(|thread| thread.name == "second"));
         let second = std::thread::Builder::new().name("second".to_owned()).spawn(look).unwrap();
         assert_eq!(second.join().unwrap(), (false, cfg!(linux_calls)));
     }

@@ -124,7 +124,7 @@ impl Certificate {
 
     /// Whether the certificate names this host, which is a name or an address. Its common name
     /// counts only where no alternative name is a host or an address.
-    pub fn names_host(&self, host: &str) -> bool {
+    pub fn matches_host(&self, host: &str) -> bool {
         self.hosts.matches_host(host)
     }
 

@@ -114,7 +114,7 @@ fn read_key(
 
 fn blocks(bytes: &[u8]) -> Vec<Block> {
     // Without its zeros, ASCII in UTF-16 is ASCII. PowerShell's `>>` mixes both in one file.
-    let text = encoding::decode(bytes).replace(['\0', encoding::MARK], "");
+    let text = encoding::decode(bytes).replace(['\0', encoding::BYTE_ORDER_MARK], "");
     let upper = text.to_ascii_uppercase();
     let starts: Vec<usize> = upper.match_indices(BEGIN).map(|(at, _)| at).collect();
     let ends = starts.iter().skip(1).copied().chain([text.len()]);

@@ -25,7 +25,7 @@ pub enum NameKind {
 
 impl NameKind {
     /// Returns the kind with this number.
-    pub fn of_number(number: i64) -> Option<Self> {
+    pub fn from_number(number: i64) -> Option<Self> {
         [Self::Mail, Self::Dns, Self::Directory, Self::Uri, Self::Address, Self::Registered]
             .into_iter()
             .find(|&kind| kind as i64 == number)
@@ -52,10 +52,10 @@ pub struct SanIdentity {
     /// Only names of this kind count.
     pub kind: NameKind,
     /// Must be found in exactly one of them.
-    pub matching: Pattern,
+    pub match_pattern: Pattern,
     /// Is searched in that name.
-    pub extracting: Pattern,
-    /// The group of `extracting` that is the identity; 0 is all that it has matched.
+    pub extract_pattern: Pattern,
+    /// The group of `extract_pattern` that is the identity; 0 is all that it has matched.
     pub group: usize,
 }
 
@@ -87,12 +87,13 @@ impl SanIdentity {
             if name.contains(|c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}')) {
                 return Err(SanIdentityError::Unreadable);
             }
-            if self.matching.find(&name, 0).or(Err(SanIdentityError::Unreadable))?.is_some() {
+            if self.match_pattern.find(&name, 0).or(Err(SanIdentityError::Unreadable))?.is_some() {
                 matched.push(name);
             }
         }
         let [name] = &matched[..] else { return Err(SanIdentityError::Matches(matched.len())) };
-        let id = self.extracting.find(name, self.group).or(Err(SanIdentityError::Unreadable))?;
+        let id =
+            self.extract_pattern.find(name, self.group).or(Err(SanIdentityError::Unreadable))?;
         id.filter(|id| !id.is_empty()).map(str::to_owned).ok_or(SanIdentityError::Empty)
     }
 

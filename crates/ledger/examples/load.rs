@@ -7,10 +7,9 @@
 
 #![forbid(unsafe_code)]
 
-#[path = "../../tree/examples/shapes/mod.rs"]
 mod shapes;
 
-use oxkeeper_ledger::write_whole;
+use oxkeeper_ledger::write_tree_snapshot;
 use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_store::names::Compression;
 use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd};
@@ -47,7 +46,7 @@ fn main() {
     let directory = arguments.next().expect("a directory");
     let nodes = arguments.next().map_or(100_000, |text| text.parse().expect("a number of nodes"));
     for (name, shape) in SHAPES {
-        let directories = Directories::one(&directory);
+        let directories = Directories::single(&directory);
         let _ = std::fs::remove_dir_all(directories.snapshots());
         let disk = RealDisk::shared();
         let no_snapshot = |_: &mut _| Err::<(), _>("there is none".to_owned());
@@ -63,8 +62,12 @@ fn main() {
             digest: Some(SnapshotDigest { zxid, version: DIGEST_VERSION, digest }),
             last_zxid: Some(zxid),
         };
-        write_whole(&mut tree, store.snapshot_writer(zxid, Compression::None).expect("opens"), end)
-            .expect("there is room");
+        write_tree_snapshot(
+            &mut tree,
+            store.snapshot_writer(zxid, Compression::None).expect("opens"),
+            end,
+        )
+        .expect("there is room");
         drop((tree, store));
 
         let (resident, cpu_ms, start_time) = (resident_bytes(), cpu_time_ms(), Instant::now());

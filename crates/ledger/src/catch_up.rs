@@ -69,20 +69,20 @@ pub type TakeSnapshot<'a> = &'a mut dyn FnMut(Zxid) -> io::Result<SnapshotStream
 pub struct SyncResources<'a> {
     /// The longest part of the log that is sent, as a share of the newest snapshot; negative for
     /// none.
-    pub log_share: Option<f64>,
+    pub snapshot_size_factor: Option<f64>,
     /// Whether to return [`SyncError::TooEarly`] if the log ends too early, in place of taking a
     /// snapshot.
     pub waits_for_log: bool,
     /// Takes a snapshot if the log cannot serve. The learner may then get more than the job asks
-    /// for, see [`Served::last`].
+    /// for, see [`SyncOutcome::last`].
     pub take: Option<TakeSnapshot<'a>>,
     /// Why this learner must not get a snapshot.
-    pub snapshot_objection: Option<&'a str>,
+    pub snapshot_refusal: Option<&'a str>,
 }
 
 /// The outcome of a catch-up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Served {
+pub struct SyncOutcome {
     /// Its first step.
     pub plan: SyncPlan,
     /// The last transaction that was sent: [`SyncJob::through`], or the end of a later snapshot.
@@ -150,16 +150,19 @@ impl SyncWriter<'_> {
 ///
 /// # Errors
 /// When the files or the link fail. The learner must connect again.
-pub fn synchronise_within(
+pub fn sync_learner(
     store: &Mutex<Store>,
     job: &SyncJob,
     resources: SyncResources<'_>,
     send: &mut dyn FnMut(&[u8]) -> io::Result<()>,
-) -> Result<Served, SyncError> {
+) -> Result<SyncOutcome, SyncError> {
     let (piece, version) = (Vec::with_capacity(2 * PIECE_BYTES), job.reader.map(|it| it.version));
     let mut out = SyncWriter { piece, send, last: Zxid::ZERO, version };
-    let from_log =
-        if job.must_snap { Ok(None) } else { plan_by_log(store, job, resources.log_share) };
+    let from_log = if job.must_snap {
+        Ok(None)
+    } else {
+        plan_by_log(store, job, resources.snapshot_size_factor)
+    };
     let (plan, replay) = match from_log {
         Ok(Some((plan, replay))) => {
             let (kind, zxid) = match plan {
@@ -170,7 +173,7 @@ pub fn synchronise_within(
             // `one-history`: an Oxkeeper learner truncates only if it has the same transaction at
             // that zxid, so it gets our mark.
             let mark = || encode_milestones(&[Milestone { zxid, mark: lock(store).mark_at(zxid) }]);
-            let marks = (kind == PacketKind::TRUNC && job.begins.is_some()).then(mark);
+            let marks = (kind == PacketKind::TRUNC && job.epoch_starts.is_some()).then(mark);
             out.packet(kind, zxid, marks.as_deref())?;
             (plan, Some(replay))
         }
@@ -184,7 +187,7 @@ pub fn synchronise_within(
                     job.peer_last
                 );
             }
-            if let Some(objection) = resources.snapshot_objection {
+            if let Some(objection) = resources.snapshot_refusal {
                 return Err(SyncError::Files(objection.to_owned()));
             }
             (SyncPlan::Snap, send_snapshot(store, job, resources.take, &mut out)?)
@@ -203,17 +206,17 @@ pub fn synchronise_within(
         )));
     }
     out.flush()?;
-    Ok(Served { plan, last: out.last })
+    Ok(SyncOutcome { plan, last: out.last })
 }
 
 /// Plans a catch-up from the log alone; `None` if a snapshot is needed.
 fn plan_by_log(
     store: &Mutex<Store>,
     job: &SyncJob,
-    log_share: Option<f64>,
+    snapshot_size_factor: Option<f64>,
 ) -> Result<Option<(SyncPlan, Replay)>, SyncError> {
     let snapshot_bytes = lock(store).newest_snapshot_bytes()?;
-    let max_bytes = match log_share {
+    let max_bytes = match snapshot_size_factor {
         Some(share) if share < 0.0 => return Ok(None),
         Some(share) => (snapshot_bytes as f64 * share) as u64,
         None => MAX_LOG_BYTES.max(snapshot_bytes),
@@ -344,7 +347,7 @@ fn send_snapshot(
 fn announce_snapshot(zxid: Zxid, job: &SyncJob, out: &mut SyncWriter<'_>) -> Result<(), SyncError> {
     info!("Sending the snapshot {zxid} to a learner whose last zxid is {}", job.peer_last);
     out.last = zxid;
-    out.packet(PacketKind::SNAP, zxid, job.begins.as_deref())?;
+    out.packet(PacketKind::SNAP, zxid, job.epoch_starts.as_deref())?;
     out.flush()
 }
 

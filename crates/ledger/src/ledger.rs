@@ -3,7 +3,7 @@
 //! it is durable. After a failure the state of the files is unknown, and the process must exit.
 
 use crate::receive::Received;
-use crate::replay::{place, replay, write_whole};
+use crate::replay::{replay, set_snapshot_zxid, write_tree_snapshot};
 use log::{info, warn};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::{Milestone, Zxid, mutant};
@@ -89,7 +89,7 @@ impl Ledger {
     }
 
     /// Whether appends are to be ignored.
-    pub fn is_refusing(&self) -> bool {
+    pub fn is_ignoring_appends(&self) -> bool {
         self.ignores_until.is_some()
     }
 
@@ -216,7 +216,7 @@ impl Ledger {
     fn reopen_log(&mut self) -> Result<(), LedgerError> {
         let log = self.store().txn_log(self.options.log.clone()).map_err(LedgerError::new)?;
         self.log = Some(log);
-        let _ = self.log().hold_reserve();
+        let _ = self.log().create_reserve();
         Ok(())
     }
 
@@ -297,7 +297,7 @@ impl Ledger {
             None if zxid == Zxid::ZERO => {
                 let mut tree = Tree::new(self.options.tree);
                 let writer = self.store().staged_snapshot_writer(zxid).map_err(failed)?;
-                write_whole(&mut tree, writer, SnapshotEnd::default()).map_err(failed)?;
+                write_tree_snapshot(&mut tree, writer, SnapshotEnd::default()).map_err(failed)?;
                 tree
             }
             None => {
@@ -410,7 +410,7 @@ pub fn load_tree(store: &Store, options: TreeOptions) -> Result<Tree, LedgerErro
     })?;
     let mut tree = crate::load(&mut reader, options).map_err(LedgerError::new)?;
     let end = reader.finish().map_err(LedgerError::new)?;
-    place(&mut tree, zxid, end.digest);
+    set_snapshot_zxid(&mut tree, zxid, end.digest);
     let log = store.read_log(zxid).map_err(LedgerError::new)?;
     replay(
         &mut tree,
@@ -439,7 +439,7 @@ mod tests {
     fn a_member_without_a_history_survives_an_unfinished_snapshot() {
         let disk: DiskRef = Arc::new(SimDisk::new());
         let options = OpenOptions { autocreate_database: false, ..OpenOptions::default() };
-        let opened = Store::open(&disk, &Directories::one("/data"), &options, |_| {
+        let opened = Store::open(&disk, &Directories::single("/data"), &options, |_| {
             Err::<((), SnapshotEnd), _>("no snapshot".to_owned())
         })
         .expect("opens");
@@ -459,7 +459,8 @@ mod tests {
 
     fn open(disk: &DiskRef) -> oxkeeper_store::Opened<oxkeeper_tree::Tree> {
         let load = |reader: &mut _| oxkeeper_tree::snapshot::load(reader, TreeOptions::default());
-        Store::open(disk, &Directories::one("/data"), &OpenOptions::default(), load).expect("opens")
+        Store::open(disk, &Directories::single("/data"), &OpenOptions::default(), load)
+            .expect("opens")
     }
 
     /// The creation of session 1.
@@ -508,7 +509,8 @@ mod tests {
             assert!(matches!(ledger.step(step, None, Zxid::ZERO), Ok(StepOutcome::Unchanged)));
         }
         drop(ledger);
-        let epochs = crate::claims(&open(&disk).store, Sid(1), false).expect("valid files");
+        let epochs =
+            crate::load_durable_state(&open(&disk).store, Sid(1), false).expect("valid files");
         assert_eq!((epochs.accepted, epochs.current), (2, 2));
     }
 
@@ -516,7 +518,8 @@ mod tests {
         let options = LedgerOptions { tree: TreeOptions::default(), log: LogOptions::default() };
         let store = open(disk).store;
         let writer = store.snapshot_writer(Zxid::ZERO, Compression::None).expect("opens");
-        write_whole(&mut Tree::new(options.tree), writer, SnapshotEnd::default()).expect("writes");
+        write_tree_snapshot(&mut Tree::new(options.tree), writer, SnapshotEnd::default())
+            .expect("writes");
         let mut ledger = Ledger::new(Arc::new(Mutex::new(store)), options).expect("lists");
         ledger.step(DiskStep::SaveAccepted(1), None, Zxid::ZERO).expect("there is room");
         ledger.append(&[created(Zxid::new(1, 1))]).expect("there is room");
@@ -565,8 +568,8 @@ mod tests {
             let mut tree = Tree::new(TreeOptions::default());
             let writer =
                 opened.store.snapshot_writer(Zxid::ZERO, Compression::None).expect("opens");
-            write_whole(&mut tree, writer, SnapshotEnd::default()).expect("writes");
-            assert!(crate::claims(&opened.store, Sid(1), false).is_ok());
+            write_tree_snapshot(&mut tree, writer, SnapshotEnd::default()).expect("writes");
+            assert!(crate::load_durable_state(&opened.store, Sid(1), false).is_ok());
             let options =
                 LedgerOptions { tree: TreeOptions::default(), log: LogOptions::default() };
             let mut ledger =
@@ -585,12 +588,12 @@ mod tests {
             for step in [DiskStep::SaveAccepted(6), DiskStep::InstallSnapshot(Zxid::ZERO)] {
                 ledger.step(step, None, zxid).expect("there is room");
             }
-            sim.stop_before(nth);
+            sim.cut_power_before(nth);
             let outcome = ledger.step(DiskStep::CommitEpoch(6), None, Zxid::ZERO);
             drop(ledger);
             sim.power_cut(seed);
             let last = open(&disk).last_zxid;
-            let epochs = crate::claims(&open(&disk).store, Sid(1), false);
+            let epochs = crate::load_durable_state(&open(&disk).store, Sid(1), false);
             let epochs = epochs.unwrap_or_else(|corrupt| {
                 panic!("stopped before operation {nth}, seed {seed}: {}", corrupt.reason)
             });

@@ -1,6 +1,6 @@
 //! Connects the files of a server with its tree. [`Ledger`] owns a member's files and executes
-//! the core's disk steps, [`synchronise_within`] sends a learner what it lacks,
-//! [`SnapshotReceiver`] takes a leader's snapshot, and [`last_seen`] reads the ensemble's
+//! the core's disk steps, [`sync_learner`] sends a learner what it lacks,
+//! [`SnapshotReceiver`] takes a leader's snapshot, and [`restore_proposed_config`] reads the ensemble's
 //! configuration from the history.
 //!
 //! `store` does not know the tree, and `tree` knows no files. Nothing here has threads or sockets,
@@ -21,14 +21,16 @@ mod standing;
 mod stream;
 
 pub use catch_up::{
-    MAX_LOG_BYTES, Served, SyncError, SyncResources, TakeSnapshot, synchronise_within,
+    MAX_LOG_BYTES, SyncError, SyncOutcome, SyncResources, TakeSnapshot, sync_learner,
 };
 pub use ledger::{Ledger, LedgerError, LedgerOptions, StepOutcome, load_tree};
 pub use load::load;
-pub use members::{last_seen, show_members};
+pub use members::{restore_proposed_config, write_config_znode};
 pub use open::open;
-pub use reader::{Arrival, LinkReader};
+pub use reader::{Incoming, LinkReader};
 pub use receive::{Received, SnapshotReceiver};
-pub use replay::{Reached, Stop, place, replay, replay_to, write_whole};
-pub use standing::claims;
-pub use stream::{SharedTree, SnapshotStream, WaitForRoom};
+pub use replay::{
+    ReplayOutcome, ReplayTarget, replay, replay_to, set_snapshot_zxid, write_tree_snapshot,
+};
+pub use standing::load_durable_state;
+pub use stream::{SharedTree, SnapshotStream, WaitForCapacity};

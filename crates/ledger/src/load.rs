@@ -1,9 +1,9 @@
 //! Loads a tree from the body of a snapshot file. Several threads share the work for a large one.
 
-use oxkeeper_kernel::provide_pages;
+use oxkeeper_kernel::prefault_pages;
 use oxkeeper_store::snapshot::SnapshotReader;
 use oxkeeper_tree::snapshot::{Builder, Decoder, LoadError};
-use oxkeeper_tree::{Ahead, Tree, TreeOptions};
+use oxkeeper_tree::{PrefaultRange, Tree, TreeOptions};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread;
 
@@ -37,17 +37,18 @@ pub(crate) fn load_with_progress(
 
 /// Has a thread provide the memory that is announced. It begins with the first announcement, and
 /// ends with the result of this function.
-fn prefaulter() -> impl FnMut(Ahead) {
-    let mut thread: Option<SyncSender<Ahead>> = None;
+fn prefaulter() -> impl FnMut(PrefaultRange) {
+    let mut thread: Option<SyncSender<PrefaultRange>> = None;
     move |ahead| {
         let _ = thread.get_or_insert_with(prefault_queued).try_send(ahead);
     }
 }
 
-fn prefault_queued() -> SyncSender<Ahead> {
-    let (sender, announced) = sync_channel::<Ahead>(MAX_QUEUED_PREFAULTS);
-    let prefault =
-        move || announced.iter().for_each(|Ahead { next, block }| provide_pages(&next, &block));
+fn prefault_queued() -> SyncSender<PrefaultRange> {
+    let (sender, announced) = sync_channel::<PrefaultRange>(MAX_QUEUED_PREFAULTS);
+    let prefault = move || {
+        announced.iter().for_each(|PrefaultRange { next, block }| prefault_pages(&next, &block))
+    };
     // Without it, the memory is provided when it is used.
     let _ = thread::Builder::new().name("snapshot-memory".to_owned()).spawn(prefault);
     sender

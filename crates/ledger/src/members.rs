@@ -12,18 +12,18 @@ use oxkeeper_zab::{AddressMatch, Config, KnownConfigs, Sid};
 ///
 /// There are two sources: the file that the member wrote for the proposal, which `known.last_seen`
 /// has on entry, and `/zookeeper/config` in the tree. The later one that is valid wins.
-pub fn last_seen(me: Sid, known: &mut KnownConfigs, tree: &Tree, epoch: i64) {
+pub fn restore_proposed_config(me: Sid, known: &mut KnownConfigs, tree: &Tree, epoch: i64) {
     let proposed = known.last_seen.take();
     // An operator who lists members in zoo.cfg without a version overrides the tree, unless a file
     // shows that this member has seen a reconfiguration since.
-    if known.in_force.version == 0 && proposed.is_none() {
+    if known.active.version == 0 && proposed.is_none() {
         return;
     }
     let from_file =
         proposed.filter(|proposed| is_proposed_file_valid(proposed, known, tree, epoch));
     let newest_in_files =
-        known.in_force.version.max(from_file.as_ref().map_or(0, |config| config.version));
-    let from_tree = later_in_tree(me, &known.in_force, newest_in_files, tree, epoch);
+        known.active.version.max(from_file.as_ref().map_or(0, |config| config.version));
+    let from_tree = later_in_tree(me, &known.active, newest_in_files, tree, epoch);
     known.last_seen = from_tree.or(from_file);
 }
 
@@ -35,7 +35,7 @@ fn is_proposed_file_valid(
     epoch: i64,
 ) -> bool {
     // It is committed or superseded, wherever the history here ends.
-    if proposed.version <= known.in_force.version || known.copy.was_active(proposed) {
+    if proposed.version <= known.active.version || known.copy.was_active(proposed) {
         return true;
     }
     // `config-has-its-transaction`: the file lies beside zoo.cfg, and survives when the data
@@ -56,7 +56,7 @@ fn is_proposed_file_valid(
 /// the member has logged and acknowledged a reconfiguration, and had no disk space for its file.
 fn later_in_tree(
     me: Sid,
-    in_force: &Config,
+    active: &Config,
     version: u64,
     tree: &Tree,
     epoch: i64,
@@ -66,7 +66,7 @@ fn later_in_tree(
         return None;
     }
     // The data directory may be a copy from another ensemble, whose members we must not join.
-    is_same_ensemble(me, in_force, &config).then_some(config)
+    is_same_ensemble(me, active, &config).then_some(config)
 }
 
 /// Returns whether the history has reached a configuration. The version is the zxid of the
@@ -79,10 +79,12 @@ fn history_reaches(version: u64, tree: &Tree, epoch: i64) -> bool {
 
 /// Writes the active configuration into `/zookeeper/config`, unless the tree has a later one of the
 /// same ensemble.
-pub fn show_members(me: Sid, in_force: &Config, tree: &mut Tree, time_ms: i64) {
-    let (text, version) = (in_force.to_text(), Zxid(in_force.version.cast_signed()));
-    match config_in(tree).filter(|in_tree| !is_same_ensemble(me, in_force, in_tree)) {
-        None => tree.show_newer_config(&text, version, time_ms, &mut oxkeeper_tree::NoopSink),
+pub fn write_config_znode(me: Sid, active: &Config, tree: &mut Tree, time_ms: i64) {
+    let (text, version) = (active.to_text(), Zxid(active.version.cast_signed()));
+    match config_in(tree).filter(|in_tree| !is_same_ensemble(me, active, in_tree)) {
+        None => {
+            tree.set_config_node_if_newer(&text, version, time_ms, &mut oxkeeper_tree::NoopSink)
+        }
         Some(other) => {
             warn!(
                 "Ignoring configuration {:x} in /zookeeper/config: it lists this server at a \
@@ -90,7 +92,7 @@ pub fn show_members(me: Sid, in_force: &Config, tree: &mut Tree, time_ms: i64) {
                  the servers in the local configuration files",
                 other.version
             );
-            tree.show_config(&text, version, time_ms);
+            tree.set_config_node(&text, version, time_ms);
         }
     }
 }
@@ -105,13 +107,13 @@ fn config_in(tree: &Tree) -> Option<Config> {
 
 /// Returns whether a configuration from a tree belongs to our ensemble
 /// (`config-finds-me-here`).
-fn is_same_ensemble(me: Sid, in_force: &Config, in_tree: &Config) -> bool {
-    match in_force.compare_address(me, in_tree) {
+fn is_same_ensemble(me: Sid, active: &Config, in_tree: &Config) -> bool {
+    match active.compare_address(me, in_tree) {
         AddressMatch::Here => true,
         AddressMatch::Elsewhere => false,
         // Either this server was removed, or the tree is a copy from another ensemble. Such a copy
         // has no member in common with ours.
-        AddressMatch::Absent => in_force.shares_a_member(in_tree),
+        AddressMatch::Absent => active.shares_a_member(in_tree),
     }
 }
 
@@ -119,7 +121,7 @@ fn is_same_ensemble(me: Sid, in_force: &Config, in_tree: &Config) -> bool {
 mod tests {
     use super::*;
     use oxkeeper_tree::TreeOptions;
-    use oxkeeper_zab::ConfigCopy;
+    use oxkeeper_zab::MembershipRecord;
 
     const ME: Sid = Sid(1);
 
@@ -128,10 +130,10 @@ mod tests {
             .unwrap()
     }
 
-    fn known(in_force: u64, in_file: Option<u64>) -> KnownConfigs {
-        ConfigCopy::begin(
+    fn known(active: u64, in_file: Option<u64>) -> KnownConfigs {
+        MembershipRecord::begin(
             ME,
-            config("a", in_force),
+            config("a", active),
             in_file.map(|version| config("a", version)),
             None,
         )
@@ -139,14 +141,14 @@ mod tests {
 
     fn tree(in_tree: &Config, last: i64) -> Tree {
         let mut tree = Tree::new(TreeOptions::default());
-        tree.show_config(&in_tree.to_text(), Zxid(in_tree.version.cast_signed()), 0);
+        tree.set_config_node(&in_tree.to_text(), Zxid(in_tree.version.cast_signed()), 0);
         tree.set_last_zxid(Zxid(last));
         tree
     }
 
     #[test]
     fn an_acknowledged_configuration_without_a_file_is_found_in_the_history() {
-        for (in_force, in_file, in_tree, expected) in [
+        for (active, in_file, in_tree, expected) in [
             (2, None, 3, Some(3)),
             (2, Some(3), 4, Some(4)),
             (2, Some(4), 3, Some(4)),
@@ -156,16 +158,16 @@ mod tests {
             // There was no room for the first one that had a version either.
             (0, Some(2), 3, Some(3)),
         ] {
-            let mut known = known(in_force, in_file);
-            last_seen(ME, &mut known, &tree(&config("a", in_tree), 9), 0);
+            let mut known = known(active, in_file);
+            restore_proposed_config(ME, &mut known, &tree(&config("a", in_tree), 9), 0);
             assert_eq!(
                 known.last_seen.map(|config| config.version),
                 expected,
-                "{in_force} {in_file:?} {in_tree}"
+                "{active} {in_file:?} {in_tree}"
             );
         }
         let mut known = known(2, None);
-        last_seen(ME, &mut known, &Tree::new(TreeOptions::default()), 0);
+        restore_proposed_config(ME, &mut known, &Tree::new(TreeOptions::default()), 0);
         assert_eq!(known.last_seen, None, "a tree without the znode");
     }
 
@@ -181,7 +183,7 @@ mod tests {
             (EPOCH_5, 7, 4, false),
         ] {
             let mut known = known(1, Some(in_file));
-            last_seen(ME, &mut known, &tree(&config("a", 1), last), epoch);
+            restore_proposed_config(ME, &mut known, &tree(&config("a", 1), last), epoch);
             assert_eq!(known.last_seen.is_some(), is_valid, "{in_file:x} {last:x} {epoch}");
         }
     }
@@ -189,9 +191,9 @@ mod tests {
     #[test]
     fn a_new_tree_has_no_configuration_until_it_is_written() {
         let mut tree = Tree::new(TreeOptions::default());
-        tree.show_config("", Zxid::ZERO, 0);
+        tree.set_config_node("", Zxid::ZERO, 0);
         assert_eq!(config_in(&tree), None);
-        show_members(ME, &config("a", 0), &mut tree, 0);
+        write_config_znode(ME, &config("a", 0), &mut tree, 0);
         assert_eq!(config_in(&tree), Some(config("a", 0)));
     }
 
@@ -199,12 +201,12 @@ mod tests {
     fn a_config_znode_from_another_ensemble_does_not_change_the_members() {
         let mut tree = tree(&config("production", 9), 9);
         let mut known = known(2, None);
-        last_seen(ME, &mut known, &tree, 0);
+        restore_proposed_config(ME, &mut known, &tree, 0);
         assert_eq!(known.last_seen, None);
-        show_members(ME, &known.in_force, &mut tree, 0);
+        write_config_znode(ME, &known.active, &mut tree, 0);
         assert_eq!(config_in(&tree), Some(config("a", 2)));
         // A later one of our own stays.
-        show_members(ME, &config("a", 1), &mut tree, 0);
+        write_config_znode(ME, &config("a", 1), &mut tree, 0);
         assert_eq!(config_in(&tree), Some(config("a", 2)));
     }
 }

@@ -1,6 +1,6 @@
 //! Opens a data directory and loads its tree.
 
-use crate::replay::place;
+use crate::replay::set_snapshot_zxid;
 use log::warn;
 use oxkeeper_proto::txn::LoggedTxn;
 use oxkeeper_store::{Directories, DiskRef, OpenError, OpenOptions, Opened, Store};
@@ -59,7 +59,7 @@ pub fn open(
 fn is_foreign(opened: Opened<Tree>) -> Result<bool, OpenError> {
     let Some(snapshot) = opened.snapshot else { return Ok(false) };
     let mut tree = snapshot.state;
-    place(&mut tree, snapshot.zxid, snapshot.digest);
+    set_snapshot_zxid(&mut tree, snapshot.zxid, snapshot.digest);
     let mut records = opened.log.records();
     while let Some(record) = records.read_next()? {
         let Ok(txn) = LoggedTxn::read(record.payload) else { break };

@@ -11,7 +11,7 @@ use std::sync::Mutex;
 
 /// Something that has come in.
 #[derive(Debug)]
-pub enum Arrival {
+pub enum Incoming {
     /// A packet.
     Packet(Packet),
     /// The whole snapshot behind the last packet.
@@ -41,7 +41,7 @@ impl LinkReader {
         bytes: &[u8],
         max_length: usize,
         store: Option<&Mutex<Store>>,
-        mut arrived: impl FnMut(Arrival),
+        mut arrived: impl FnMut(Incoming),
     ) -> io::Result<()> {
         let remaining = self.receive(bytes, &mut arrived)?;
         self.input.extend_from_slice(remaining);
@@ -56,13 +56,13 @@ impl LinkReader {
                 && let Some(store) = store
             {
                 let receiver = SnapshotReceiver::new(&unpoisoned(store.lock()), packet.zxid)?;
-                arrived(Arrival::Packet(packet));
+                arrived(Incoming::Packet(packet));
                 self.receiving = Some(receiver);
                 let rest = self.input.split();
                 let remaining = self.receive(&rest, &mut arrived)?;
                 self.input.extend_from_slice(remaining);
             } else {
-                arrived(Arrival::Packet(packet));
+                arrived(Incoming::Packet(packet));
             }
         }
         if self.input.len() > max_length.saturating_mul(2).saturating_add(bytes.len()) {
@@ -79,12 +79,12 @@ impl LinkReader {
     fn receive<'a>(
         &mut self,
         bytes: &'a [u8],
-        arrived: &mut impl FnMut(Arrival),
+        arrived: &mut impl FnMut(Incoming),
     ) -> io::Result<&'a [u8]> {
         let Some(receiver) = &mut self.receiving else { return Ok(bytes) };
         let Some(end) = receiver.feed(bytes)? else { return Ok(&[]) };
         let receiver = self.receiving.take().expect("it was there just now");
-        arrived(Arrival::Snapshot(receiver.finish()));
+        arrived(Incoming::Snapshot(receiver.finish()));
         Ok(&bytes[end..])
     }
 }

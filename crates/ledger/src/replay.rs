@@ -14,7 +14,7 @@ use std::io::{self, Write as _};
 
 /// Sets the last zxid of a tree that was loaded from a snapshot. Java's snapshots are fuzzy: the
 /// digests in transactions must not be compared up to the zxid of the snapshot's own digest.
-pub fn place(tree: &mut Tree, zxid: Zxid, digest: Option<SnapshotDigest>) {
+pub fn set_snapshot_zxid(tree: &mut Tree, zxid: Zxid, digest: Option<SnapshotDigest>) {
     tree.set_last_zxid(zxid);
     if let Some(digest) =
         digest.filter(|digest| digest.version == DIGEST_VERSION && digest.zxid >= zxid)
@@ -35,12 +35,12 @@ pub fn replay(
     record: impl FnMut(Zxid, &[u8]),
     mismatch: impl FnMut(DigestMismatch),
 ) -> Result<bool, LedgerError> {
-    replay_until(tree, log, None, false, record, mismatch).map(|reached| reached.is_right)
+    replay_until(tree, log, None, false, record, mismatch).map(|reached| reached.digests_match)
 }
 
 /// Where the tree of the process before a reload has stopped.
 #[derive(Clone, Copy, Debug)]
-pub struct Stop {
+pub struct ReplayTarget {
     /// Its last transaction.
     pub at: Milestone,
     /// Whether the log may continue behind it. Only a member learns later what becomes of that
@@ -50,9 +50,9 @@ pub struct Stop {
 
 /// The outcome of [`replay_to`].
 #[derive(Debug)]
-pub struct Reached {
+pub struct ReplayOutcome {
     /// The result of [`replay`], for the transactions that were applied.
-    pub is_right: bool,
+    pub digests_match: bool,
     /// The transactions behind the stop, which were not applied. `None` if there was no stop or
     /// the files do not hold it, so that the whole log was applied.
     pub tail: Option<Tail>,
@@ -70,16 +70,16 @@ pub fn replay_to(
     tree: &mut Tree,
     store: &Store,
     log: &Replay,
-    stop: Option<Stop>,
+    stop: Option<ReplayTarget>,
     record: impl FnMut(Zxid, &[u8]),
     mismatch: impl FnMut(DigestMismatch),
-) -> Result<Reached, LedgerError> {
-    let last = store.logged().last;
+) -> Result<ReplayOutcome, LedgerError> {
+    let last = store.log_summary().last;
     let at =
         stop.filter(|stop| stop.may_have_tail || stop.at.zxid == last.zxid).map(|stop| stop.at);
     let mark_at = |zxid| if zxid == last.zxid { last.mark } else { store.mark_at(zxid) };
     // A directory that may have been lost ends with -1, and holds not even the empty history.
-    let is_at_stop = store.found().last == last.zxid
+    let is_at_stop = store.startup_findings().last == last.zxid
         && at.is_some_and(|at| at.zxid == tree.last_zxid() && !at.mark.differs(mark_at(at.zxid)));
     replay_until(tree, log, at, is_at_stop, record, mismatch)
 }
@@ -92,8 +92,8 @@ fn replay_until(
     is_at_stop: bool,
     mut record: impl FnMut(Zxid, &[u8]),
     mut mismatch: impl FnMut(DigestMismatch),
-) -> Result<Reached, LedgerError> {
-    let (mut is_right, mut tail) = (true, is_at_stop.then(Tail::new));
+) -> Result<ReplayOutcome, LedgerError> {
+    let (mut digests_match, mut tail) = (true, is_at_stop.then(Tail::new));
     for_each_record(log, |zxid, payload| {
         let txn = LoggedTxn::read(payload).map_err(|e| LedgerError {
             reason: format!("cannot decode transaction {zxid} in the log: {e}"),
@@ -105,7 +105,7 @@ fn replay_until(
         }
         let digest_mismatch = tree.apply(&txn, &mut NoopSink).digest_mismatch;
         if txn.digest.is_some() {
-            is_right = digest_mismatch.is_none();
+            digests_match = digest_mismatch.is_none();
         }
         if let Some(digest_mismatch) = digest_mismatch {
             mismatch(digest_mismatch);
@@ -115,14 +115,14 @@ fn replay_until(
         }
         Ok(())
     })?;
-    Ok(Reached { is_right, tail })
+    Ok(ReplayOutcome { digests_match, tail })
 }
 
 /// Writes a snapshot of the whole tree in one go.
 ///
 /// # Errors
 /// When it cannot be written.
-pub fn write_whole(
+pub fn write_tree_snapshot(
     tree: &mut Tree,
     mut writer: SnapshotWriter,
     end: SnapshotEnd,

@@ -2,9 +2,9 @@
 //! its files show data loss.
 
 use log::warn;
-use oxkeeper_proto::{Begins, Standing};
+use oxkeeper_proto::{EpochStarts, Standing};
 use oxkeeper_store::{Corrupt, StartupFindings, Store};
-use oxkeeper_zab::{Durable, Sid};
+use oxkeeper_zab::{DurableState, Sid};
 
 /// Classifies the files of the member `me` (see [`oxkeeper_store::recovery::standing`]), tells the
 /// operator if they are not as the member left them, and returns the state that consensus starts
@@ -16,8 +16,12 @@ use oxkeeper_zab::{Durable, Sid};
 ///
 /// # Errors
 /// When an epoch file is corrupt or cannot be written.
-pub fn claims(store: &Store, me: Sid, is_allowed_by_operator: bool) -> Result<Durable, Corrupt> {
-    let (found, logged) = (store.found(), store.logged());
+pub fn load_durable_state(
+    store: &Store,
+    me: Sid,
+    is_allowed_by_operator: bool,
+) -> Result<DurableState, Corrupt> {
+    let (found, logged) = (store.startup_findings(), store.log_summary());
     let epochs = store.epochs().load(
         StartupFindings { server: Some(me.0), is_allowed_by_operator, ..found },
         logged,
@@ -38,7 +42,7 @@ pub fn claims(store: &Store, me: Sid, is_allowed_by_operator: bool) -> Result<Du
         }
         Standing::New | Standing::Whole => {}
     }
-    Ok(Durable {
+    Ok(DurableState {
         last_zxid: found.last,
         accepted: epochs.accepted,
         current: epochs.current,
@@ -49,6 +53,10 @@ pub fn claims(store: &Store, me: Sid, is_allowed_by_operator: bool) -> Result<Du
         last_mark: logged.last.mark,
         last_committed: epochs.last_committed,
         // The record lists the epochs up to the snapshot, and the log shows those after it.
-        begins: Begins::joined(epochs.begins, logged.snapshot_zxid, logged.begins.clone()),
+        epoch_starts: EpochStarts::joined(
+            epochs.epoch_starts,
+            logged.snapshot_zxid,
+            logged.epoch_starts.clone(),
+        ),
     })
 }

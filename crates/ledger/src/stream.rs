@@ -27,7 +27,7 @@ pub trait SharedTree {
 }
 
 /// Waits briefly for the learner, and returns whether it can take another chunk.
-pub type WaitForRoom = Box<dyn Fn() -> bool>;
+pub type WaitForCapacity = Box<dyn Fn() -> bool>;
 
 /// The body of a snapshot that is produced while it is sent.
 pub struct SnapshotStream {
@@ -48,7 +48,7 @@ impl SnapshotStream {
         store: Arc<Mutex<Store>>,
         max_saved_bytes: usize,
         min_free_bytes: u64,
-        wait_for_room: WaitForRoom,
+        wait_for_room: WaitForCapacity,
     ) -> Self {
         let view = tree.with_tree_mut(Tree::begin_view);
         let zxid = view.zxid();
@@ -160,7 +160,7 @@ struct Chunks<T: SharedTree> {
     store: Arc<Mutex<Store>>,
     max_saved_bytes: usize,
     min_free_bytes: u64,
-    wait_for_room: WaitForRoom,
+    wait_for_room: WaitForCapacity,
     spill: Option<Spill>,
 }
 

@@ -1,6 +1,6 @@
 //! Loads snapshots that are large enough for a second thread.
 
-use oxkeeper_ledger::{load, write_whole};
+use oxkeeper_ledger::{load, write_tree_snapshot};
 use oxkeeper_proto::Zxid;
 use oxkeeper_proto::records::{CreateTxn, TxnHeader};
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
@@ -40,7 +40,7 @@ fn write_snapshot() -> (SimDisk, Tree) {
     disk.create_directories(Path::new(DIRECTORY)).expect("makes a directory");
     let writer = SnapshotWriter::create(&disk, Path::new(DIRECTORY), Zxid::ZERO, Compression::None)
         .expect("there is room");
-    write_whole(&mut tree, writer, SnapshotEnd::default()).expect("there is room");
+    write_tree_snapshot(&mut tree, writer, SnapshotEnd::default()).expect("there is room");
     (sim, tree)
 }
 
@@ -73,11 +73,11 @@ fn corruption_in_a_large_snapshot_fails_the_load() {
     // The highest byte of some length, a path's or the data's, or text that is no name of this
     // parent.
     for offset in (100_000..2_000_000).step_by(190_001) {
-        sim.rot(Path::new(FILE), offset, |byte| byte ^ 0xff);
+        sim.corrupt_byte(Path::new(FILE), offset, |byte| byte ^ 0xff);
         let mut reader = open(&sim);
         let loaded = load(&mut reader, TreeOptions::default());
         assert!(loaded.is_err() || reader.finish().is_err(), "damage at {offset}");
-        sim.rot(Path::new(FILE), offset, |byte| byte ^ 0xff);
+        sim.corrupt_byte(Path::new(FILE), offset, |byte| byte ^ 0xff);
     }
     assert!(load(&mut open(&sim), TreeOptions::default()).is_ok());
 }

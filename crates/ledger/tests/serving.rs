@@ -2,8 +2,9 @@
 //! allocator counts for the whole process, so the tests run one at a time.
 
 use oxkeeper_ledger::{
-    Ledger, LedgerOptions, MAX_LOG_BYTES, Served, SharedTree, SnapshotReceiver, SnapshotStream,
-    StepOutcome, Stop, SyncError, SyncResources, open, replay_to, synchronise_within, write_whole,
+    Ledger, LedgerOptions, MAX_LOG_BYTES, ReplayTarget, SharedTree, SnapshotReceiver,
+    SnapshotStream, StepOutcome, SyncError, SyncOutcome, SyncResources, open, replay_to,
+    sync_learner, write_tree_snapshot,
 };
 use oxkeeper_proto::records::{CreateTxn, DeleteTxn, TxnHeader};
 use oxkeeper_proto::txn::{LoggedTxn, Txn, encode};
@@ -50,7 +51,7 @@ fn job(peer_last: Zxid, last: Zxid) -> SyncJob {
         peer_last,
         is_oxkeeper: true,
         peer_mark: Mark::UNKNOWN,
-        begins: None,
+        epoch_starts: None,
         must_snap: false,
         wants_diff: false,
         files_through: last,
@@ -77,7 +78,7 @@ impl Leader {
         let shared: DiskRef = Arc::new(disk.clone());
         let load = |reader: &mut _| oxkeeper_tree::snapshot::load(reader, TreeOptions::default());
         let open = || {
-            Store::open(&shared, &Directories::one("/data"), &OpenOptions::default(), load)
+            Store::open(&shared, &Directories::single("/data"), &OpenOptions::default(), load)
                 .expect("opens")
                 .store
         };
@@ -102,8 +103,8 @@ impl Leader {
     fn serve(
         &self,
         peer_last: Zxid,
-        log_share: Option<f64>,
-    ) -> (Result<Served, SyncError>, usize, usize) {
+        snapshot_size_factor: Option<f64>,
+    ) -> (Result<SyncOutcome, SyncError>, usize, usize) {
         let job = job(peer_last, self.last);
         let (mut sent, mut snapshot_count) = (0, 0);
         let mut take = |through| {
@@ -114,12 +115,12 @@ impl Leader {
             Ok(SnapshotStream::buffered(&mut tree))
         };
         let resources = SyncResources {
-            log_share,
+            snapshot_size_factor,
             waits_for_log: false,
             take: Some(&mut take),
-            snapshot_objection: None,
+            snapshot_refusal: None,
         };
-        let served = synchronise_within(&self.store, &job, resources, &mut |piece| {
+        let served = sync_learner(&self.store, &job, resources, &mut |piece| {
             sent += piece.len();
             Ok(())
         });
@@ -130,13 +131,14 @@ impl Leader {
 /// Writes a snapshot of an empty tree as that of this zxid.
 fn take(store: &mut Store, zxid: Zxid) {
     let writer = store.snapshot_writer(zxid, Compression::None).expect("there is room");
-    let file = write_whole(&mut Tree::new(TreeOptions::default()), writer, SnapshotEnd::default())
-        .expect("there is room");
-    store.note_verified(&file);
+    let file =
+        write_tree_snapshot(&mut Tree::new(TreeOptions::default()), writer, SnapshotEnd::default())
+            .expect("there is room");
+    store.mark_verified(&file);
 }
 
-fn snap(leader: &Leader) -> Served {
-    Served { plan: SyncPlan::Snap, last: leader.last.next() }
+fn snap(leader: &Leader) -> SyncOutcome {
+    SyncOutcome { plan: SyncPlan::Snap, last: leader.last.next() }
 }
 
 #[test]
@@ -158,7 +160,7 @@ fn a_learner_too_far_behind_gets_a_new_snapshot() {
     assert!(read < 12 << 20, "{read} bytes were read for ten transactions");
     assert_eq!(
         (served.unwrap(), snapshot_count),
-        (Served { plan: SyncPlan::Diff { after: at(count - 10) }, last: leader.last }, 0)
+        (SyncOutcome { plan: SyncPlan::Diff { after: at(count - 10) }, last: leader.last }, 0)
     );
     assert!((200_000..220_000).contains(&sent), "{sent} bytes for ten transactions");
 }
@@ -168,11 +170,13 @@ fn a_learner_with_clients_from_before_a_reload_gets_a_long_diff() {
     let _serial = SERIAL.lock();
     let leader = Leader::new(900, 20_000);
     let diff = SyncPlan::Diff { after: at(3) };
-    for (log_share, expected) in [(None, diff), (Some(0.33), diff), (Some(-1.0), SyncPlan::Snap)] {
+    for (snapshot_size_factor, expected) in
+        [(None, diff), (Some(0.33), diff), (Some(-1.0), SyncPlan::Snap)]
+    {
         let job = SyncJob { wants_diff: true, ..job(at(3), leader.last) };
-        let resources = SyncResources { log_share, ..SyncResources::default() };
-        let served = synchronise_within(&leader.store, &job, resources, &mut |_| Ok(()));
-        assert_eq!(served.unwrap().plan, expected, "snapshotSizeFactor {log_share:?}");
+        let resources = SyncResources { snapshot_size_factor, ..SyncResources::default() };
+        let served = sync_learner(&leader.store, &job, resources, &mut |_| Ok(()));
+        assert_eq!(served.unwrap().plan, expected, "snapshotSizeFactor {snapshot_size_factor:?}");
     }
 }
 
@@ -194,11 +198,11 @@ fn replay_stops_only_at_a_transaction_that_is_in_the_files() {
         (of(7), true, 6, None),
         (Milestone { mark: of(5).mark, ..of(4) }, true, 6, None),
     ] {
-        let (directories, options) = (Directories::one("/data"), OpenOptions::default());
+        let (directories, options) = (Directories::single("/data"), OpenOptions::default());
         let opened = open(&disk, &directories, &options, TreeOptions::default()).expect("opens");
         let mut tree = opened.snapshot.expect("was taken").state;
         tree.set_last_zxid(at(3));
-        let stop = Some(Stop { at: stop, may_have_tail });
+        let stop = Some(ReplayTarget { at: stop, may_have_tail });
         let reached = replay_to(&mut tree, &opened.store, &opened.log, stop, |_, _| {}, |_| {});
         let found = reached.unwrap().tail.map(|tail| tail.len());
         assert_eq!((tree.last_zxid(), found), (at(end), tail), "{stop:?}");
@@ -214,13 +218,17 @@ fn a_learner_gets_a_snapshot_if_its_last_transaction_hash_cannot_be_verified() {
     {
         let job = SyncJob { peer_mark, ..job(at(3), leader.last) };
         let resources = SyncResources {
-            log_share: None,
+            snapshot_size_factor: None,
             waits_for_log: false,
             take: None,
-            snapshot_objection: None,
+            snapshot_refusal: None,
         };
-        let served = synchronise_within(&leader.store, &job, resources, &mut |_| Ok(()));
-        assert_eq!(served.unwrap(), Served { plan: expected, last: leader.last }, "{peer_mark:?}");
+        let served = sync_learner(&leader.store, &job, resources, &mut |_| Ok(()));
+        assert_eq!(
+            served.unwrap(),
+            SyncOutcome { plan: expected, last: leader.last },
+            "{peer_mark:?}"
+        );
     }
 }
 
@@ -251,7 +259,9 @@ fn a_learner_is_synchronised_despite_missing_or_corrupt_leader_files() {
     type Fault = fn(&Leader, &[String]);
     let cases: [(&str, Fault); 3] = [
         ("one byte of the log has changed", |leader, _| {
-            leader.disk.rot(&Path::new(DIRECTORY).join("log.100000001"), 900, |byte| byte ^ 1)
+            leader
+                .disk
+                .corrupt_byte(&Path::new(DIRECTORY).join("log.100000001"), 900, |byte| byte ^ 1)
         }),
         ("all is removed", |leader, names| {
             let disk: DiskRef = Arc::new(leader.disk.clone());
@@ -288,11 +298,11 @@ fn a_learner_is_synchronised_despite_missing_or_corrupt_leader_files() {
     let (mut sent, mut take) = (0, |_| Err(std::io::Error::other("the tree lags")));
     let resources = SyncResources { take: Some(&mut take), ..SyncResources::default() };
     let job = SyncJob { must_snap: true, ..job(Zxid::ZERO, leader.last) };
-    let served = synchronise_within(&leader.store, &job, resources, &mut |piece| {
+    let served = sync_learner(&leader.store, &job, resources, &mut |piece| {
         sent += piece.len();
         Ok(())
     });
-    assert_eq!(served.unwrap(), Served { plan: SyncPlan::Snap, last: leader.last });
+    assert_eq!(served.unwrap(), SyncOutcome { plan: SyncPlan::Snap, last: leader.last });
     assert!(sent > 40 * 100, "the log behind the leader's own snapshot");
 }
 
@@ -302,8 +312,8 @@ fn a_tree_that_may_hold_uncommitted_transactions_is_not_streamed() {
     let mut take = |_| panic!("the learner could not truncate this snapshot");
     let resources = SyncResources { take: Some(&mut take), ..SyncResources::default() };
     let job = SyncJob { must_snap: true, is_tree_committed: false, ..job(Zxid::ZERO, leader.last) };
-    let served = synchronise_within(&leader.store, &job, resources, &mut |_| Ok(()));
-    assert_eq!(served.unwrap(), Served { plan: SyncPlan::Snap, last: leader.last });
+    let served = sync_learner(&leader.store, &job, resources, &mut |_| Ok(()));
+    assert_eq!(served.unwrap(), SyncOutcome { plan: SyncPlan::Snap, last: leader.last });
 }
 
 #[test]
@@ -315,13 +325,13 @@ fn a_log_that_is_still_being_written_is_waited_for() {
         let job = job(peer_last, later);
         let mut take = |_| panic!("a snapshot costs more than patience");
         let resources = SyncResources {
-            log_share: None,
+            snapshot_size_factor: None,
             waits_for_log: true,
             take: Some(&mut take),
-            snapshot_objection: None,
+            snapshot_refusal: None,
         };
         let served =
-            synchronise_within(&leader.store, &job, resources, &mut |_| panic!("nothing is sent"));
+            sync_learner(&leader.store, &job, resources, &mut |_| panic!("nothing is sent"));
         assert!(matches!(served, Err(SyncError::TooEarly(_))), "{served:?}");
     }
 }
@@ -342,7 +352,7 @@ fn an_invalid_received_snapshot_is_refused_without_stopping_the_server() {
         .expect("nothing is in doubt");
     assert!(matches!(refused, StepOutcome::SnapshotRefused(_)));
     // What was to follow is passed over, until the core has given it up.
-    assert!(ledger.is_refusing());
+    assert!(ledger.is_ignoring_appends());
     assert!(matches!(
         ledger.step(DiskStep::CommitEpoch(7), None, leader.last),
         Ok(StepOutcome::Unchanged)
@@ -350,7 +360,7 @@ fn an_invalid_received_snapshot_is_refused_without_stopping_the_server() {
     let given_up =
         ledger.step(DiskStep::AbandonSnapshot, None, leader.last).expect("nothing is in doubt");
     assert!(matches!(given_up, StepOutcome::Replaced(tree) if tree.last_zxid() == leader.last));
-    assert!(!ledger.is_refusing());
+    assert!(!ledger.is_ignoring_appends());
     ledger.append(&[txn(leader.last.next(), 0)]).expect("the old history goes on");
     ledger.sync().expect("syncs");
 }
@@ -380,7 +390,7 @@ fn history(data: u8) -> (SimDisk, u64) {
     let open = || {
         oxkeeper_ledger::open(
             &shared,
-            &Directories::one("/data"),
+            &Directories::single("/data"),
             &OpenOptions::default(),
             TreeOptions::default(),
         )
@@ -390,10 +400,13 @@ fn history(data: u8) -> (SimDisk, u64) {
     let snapshot = |store: &mut Store, tree: &mut Tree, zxid| {
         let digest = SnapshotDigest { zxid, version: 2, digest: tree.digest() };
         let writer = store.snapshot_writer(zxid, Compression::None).expect("there is room");
-        let file =
-            write_whole(tree, writer, SnapshotEnd { digest: Some(digest), last_zxid: Some(zxid) })
-                .expect("there is room");
-        store.note_verified(&file);
+        let file = write_tree_snapshot(
+            tree,
+            writer,
+            SnapshotEnd { digest: Some(digest), last_zxid: Some(zxid) },
+        )
+        .expect("there is room");
+        store.mark_verified(&file);
     };
     snapshot(&mut store, &mut tree, Zxid::ZERO);
     let mut log = store
@@ -423,14 +436,14 @@ fn startup_skips_a_snapshot_of_another_history() {
         let shared: DiskRef = Arc::new(disk);
         let opened = oxkeeper_ledger::open(
             &shared,
-            &Directories::one("/data"),
+            &Directories::single("/data"),
             &OpenOptions::default(),
             TreeOptions::default(),
         )
         .expect("opens");
         let snapshot = opened.snapshot.expect("an older one");
         let mut tree = snapshot.state;
-        oxkeeper_ledger::place(&mut tree, snapshot.zxid, snapshot.digest);
+        oxkeeper_ledger::set_snapshot_zxid(&mut tree, snapshot.zxid, snapshot.digest);
         oxkeeper_ledger::replay(
             &mut tree,
             &opened.log,

@@ -16,7 +16,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use log::{Level, LevelFilter, Log, Metadata, Record};
 use oxkeeper_base::escape::{Escaped, Notation, is_unsafe};
 use oxkeeper_base::unpoisoned;
-use oxkeeper_java_text::{Civil, Zone};
+use oxkeeper_java_text::{CivilDateTime, Zone};
 
 /// Where and how the log is written.
 #[derive(Clone, Debug, Default)]
@@ -280,8 +280,8 @@ fn write_json(
     record: &Record<'_>,
 ) -> io::Result<()> {
     let since = at.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let Civil { year, month, day, hour, minute, second, .. } =
-        Civil::from_epoch_seconds(since.as_secs() as i64);
+    let CivilDateTime { year, month, day, hour, minute, second, .. } =
+        CivilDateTime::from_epoch_seconds(since.as_secs() as i64);
     write!(
         out,
         "{{\"time\":\"{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z\"",
@@ -348,7 +348,8 @@ impl fmt::Display for Timestamp<'_> {
         let since = self.0.duration_since(UNIX_EPOCH).unwrap_or_default();
         let seconds = since.as_secs() as i64;
         let local = seconds + i64::from(self.1.offset_seconds(seconds));
-        let Civil { year, month, day, hour, minute, second, .. } = Civil::from_epoch_seconds(local);
+        let CivilDateTime { year, month, day, hour, minute, second, .. } =
+            CivilDateTime::from_epoch_seconds(local);
         write!(
             formatter,
             "{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02},{:03}",
@@ -368,7 +369,7 @@ impl fmt::Display for EscapedField<'_> {
 
 /// Escapes a message. Tabs stay, since one of Java's messages has them.
 fn escaped(message: fmt::Arguments<'_>) -> impl fmt::Display {
-    Escaped::new(message, Notation::Rust).keeping(&['\t'])
+    Escaped::new(message, Notation::Rust).except(&['\t'])
 }
 
 #[cfg(test)]

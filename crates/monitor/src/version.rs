@@ -8,7 +8,7 @@
 //! `SOURCE_DATE_EPOCH` (seconds since 1970), and nothing else of its machine, so that it can be
 //! reproduced.
 
-use oxkeeper_java_text::Civil;
+use oxkeeper_java_text::CivilDateTime;
 
 /// The release of ZooKeeper whose behaviour this server has.
 pub const ZOOKEEPER: &str = "3.9.6";
@@ -40,7 +40,8 @@ fn text(revision: Option<&str>, built_epoch_seconds: Option<&str>) -> String {
     let built = built_epoch_seconds
         .and_then(|seconds| seconds.parse().ok())
         .unwrap_or(RELEASED_EPOCH_SECONDS);
-    let Civil { year, month, day, hour, minute, .. } = Civil::from_epoch_seconds(built);
+    let CivilDateTime { year, month, day, hour, minute, .. } =
+        CivilDateTime::from_epoch_seconds(built);
     format!(
         "{ZOOKEEPER}-{revision}, built on {year:04}-{month:02}-{day:02} {hour:02}:{minute:02} UTC"
     )

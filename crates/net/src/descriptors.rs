@@ -31,14 +31,14 @@ static LOWEST_ACCEPTED: AtomicU64 = AtomicU64::new(u64::MAX);
 
 /// How scarce descriptors were when a socket was accepted.
 #[derive(Clone, Copy, Debug)]
-pub struct DescriptorSupply {
+pub struct DescriptorHeadroom {
     limit: u64,
     reserve: u64,
     /// The numbers from that of the socket up to the limit.
     left: u64,
 }
 
-impl DescriptorSupply {
+impl DescriptorHeadroom {
     /// Judges by a socket that has just been accepted.
     pub fn at(socket: impl AsFd) -> Self {
         let number = u64::from(socket.as_fd().as_raw_fd().unsigned_abs());
@@ -58,7 +58,7 @@ impl DescriptorSupply {
     }
 
     /// Whether it may stay open for a four-letter command whose answer may be long.
-    pub fn admits_long_word(self) -> bool {
+    pub fn admits_long_command(self) -> bool {
         self.left > self.reserve / 2
     }
 
@@ -78,7 +78,7 @@ impl DescriptorSupply {
     }
 }
 
-impl fmt::Display for DescriptorSupply {
+impl fmt::Display for DescriptorHeadroom {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { limit, reserve, .. } = self;
         write!(
@@ -101,7 +101,7 @@ pub fn peek(socket: impl AsFd, into: &mut [u8]) -> Option<usize> {
 
 /// Lets reads of a socket return the end behind the bytes that have arrived, as if the peer had
 /// closed its side.
-pub fn end_input(socket: impl AsFd) {
+pub fn shutdown_read(socket: impl AsFd) {
     // It fails only if the connection has ended.
     let _ = rustix::net::shutdown(socket, Shutdown::Read);
 }
@@ -139,11 +139,11 @@ mod tests {
             (65_536, 20, [64_512, 65_024, 65_280], [64, 64]),
             (150, 140, [145, 148, 149], [18, 4]),
         ] {
-            let at = |number| DescriptorSupply::new(limit, own, number);
+            let at = |number| DescriptorHeadroom::new(limit, own, number);
             let admits = [
-                DescriptorSupply::admits_client,
-                DescriptorSupply::admits_long_word,
-                |supply: DescriptorSupply| !supply.is_exhausted(),
+                DescriptorHeadroom::admits_client,
+                DescriptorHeadroom::admits_long_command,
+                |supply: DescriptorHeadroom| !supply.is_exhausted(),
             ];
             assert_eq!(admits.map(|admits| (own..).find(|n| !admits(at(*n)))), bounds.map(Some));
             assert_eq!(

@@ -22,7 +22,7 @@ pub trait RecordLayer: Send {
     ///
     /// # Errors
     /// The peer has broken the rules. The connection has to end.
-    fn open(&mut self, bytes: &mut [u8]) -> io::Result<Opened>;
+    fn open(&mut self, bytes: &mut [u8]) -> io::Result<Decrypted>;
 
     /// Encrypts data, and appends the records.
     ///
@@ -31,12 +31,12 @@ pub trait RecordLayer: Send {
     fn seal(&mut self, data: &[u8], records: &mut Vec<u8>) -> io::Result<()>;
 
     /// Appends the message that nothing more will be sent.
-    fn seal_end(&mut self, records: &mut Vec<u8>);
+    fn seal_close_notify(&mut self, records: &mut Vec<u8>);
 }
 
 /// What [`RecordLayer::open`] has found.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Opened {
+pub struct Decrypted {
     /// Bytes of data, now at the beginning.
     pub data: usize,
     /// Bytes of an incomplete record, still at the end. They come again in front of the next ones.
@@ -132,7 +132,7 @@ impl Encrypted {
         // The end of the stream without a farewell is common among clients.
         self.has_ended = count == 0;
         let received = &mut buffer[..kept + count];
-        let Opened { data, incomplete, has_ended } = self.record_layer.open(received)?;
+        let Decrypted { data, incomplete, has_ended } = self.record_layer.open(received)?;
         self.has_ended |= has_ended;
         self.incomplete.clear();
         if incomplete > 0 {
@@ -198,7 +198,7 @@ impl Encrypted {
     /// Tells the peer that nothing more will be sent, if the socket takes that at once.
     pub fn end(&mut self, socket: &mut impl Write) {
         if self.sealed.is_empty() {
-            self.record_layer.seal_end(&mut self.sealed);
+            self.record_layer.seal_close_notify(&mut self.sealed);
             // The peer learns it from the end of the stream, too.
             let _ = self.send(socket);
         }
@@ -238,7 +238,7 @@ mod tests {
     struct DelimitedRecords;
 
     impl RecordLayer for DelimitedRecords {
-        fn open(&mut self, _bytes: &mut [u8]) -> io::Result<Opened> {
+        fn open(&mut self, _bytes: &mut [u8]) -> io::Result<Decrypted> {
             unreachable!("nothing is read")
         }
 
@@ -247,7 +247,7 @@ mod tests {
             Ok(())
         }
 
-        fn seal_end(&mut self, _records: &mut Vec<u8>) {}
+        fn seal_close_notify(&mut self, _records: &mut Vec<u8>) {}
     }
 
     #[test]

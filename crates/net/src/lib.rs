@@ -12,8 +12,8 @@ mod read;
 mod stream;
 mod write;
 
-pub use descriptors::{DescriptorSupply, end_input, peek, reserve_descriptors};
-pub use encrypted::{Opened, RecordLayer};
+pub use descriptors::{DescriptorHeadroom, peek, reserve_descriptors, shutdown_read};
+pub use encrypted::{Decrypted, RecordLayer};
 pub use limits::{Admission, ConnectionLimits, Refusal};
 pub use listener::{Listener, is_ipv4_only, set_backlog, set_ipv4_only, wait_for_connection};
 pub use queue::{Full, Queue, Wakeup};

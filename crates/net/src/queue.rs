@@ -27,12 +27,12 @@ enum Sleeper {
 impl Wakeup {
     /// For a thread that sleeps in the poll of this registry. Waking causes an event with this
     /// token. A poll can have one.
-    pub fn of_poll(registry: &Registry, token: Token) -> io::Result<Arc<Self>> {
+    pub fn for_poll(registry: &Registry, token: Token) -> io::Result<Arc<Self>> {
         Ok(Self::new(Sleeper::Poll(mio::Waker::new(registry, token)?)))
     }
 
     /// For a thread that sleeps in [`std::thread::park`].
-    pub fn of_thread(thread: Thread) -> Arc<Self> {
+    pub fn for_thread(thread: Thread) -> Arc<Self> {
         Self::new(Sleeper::Thread(thread))
     }
 
@@ -63,7 +63,7 @@ impl Wakeup {
     /// their locks, so that no item is missed. Returns false if there is work. Otherwise the thread
     /// sleeps, and calls [`Self::awake`] afterwards.
     #[must_use]
-    pub fn fall_asleep(&self, has_work: impl FnOnce() -> bool) -> bool {
+    pub fn prepare_to_sleep(&self, has_work: impl FnOnce() -> bool) -> bool {
         self.asleep.store(true, Ordering::SeqCst);
         let may_sleep = !has_work();
         if !may_sleep {
@@ -115,7 +115,7 @@ impl<T> Queue<T> {
     /// Appends all items under one lock, or none if there is no room for all. It does not wake the
     /// reader: the caller may hold a lock that the reader needs, and calls [`Self::wake`] after
     /// releasing it.
-    pub fn put_all(&self, batch: &mut Vec<T>) -> Result<(), Full<()>> {
+    pub fn push_all_without_wake(&self, batch: &mut Vec<T>) -> Result<(), Full<()>> {
         if batch.is_empty() {
             return Ok(());
         }

@@ -66,7 +66,7 @@ impl Stream {
     /// Encrypts the connection from now on. `received` are decrypted bytes that have not been read,
     /// and `incomplete` are those of a record that has not come completely.
     #[must_use]
-    pub fn protect(
+    pub fn into_encrypted(
         self,
         record_layer: Box<dyn RecordLayer>,
         received: Vec<u8>,
@@ -79,7 +79,7 @@ impl Stream {
     }
 
     /// Whether the connection is encrypted.
-    pub fn is_protected(&self) -> bool {
+    pub fn is_encrypted(&self) -> bool {
         matches!(self.stage, Stage::Encrypted(_))
     }
 

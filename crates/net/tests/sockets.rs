@@ -2,8 +2,8 @@
 
 use mio::{Events, Interest, Poll, Token};
 use oxkeeper_net::{
-    ConnectionLimits, FlushOutcome, Full, Listener, Opened, Prefix, Queue, ReadBuffer, ReadOutcome,
-    RecordLayer, Refusal, Stream, Wakeup, WriteBuffer, mio,
+    ConnectionLimits, Decrypted, FlushOutcome, Full, Listener, Prefix, Queue, ReadBuffer,
+    ReadOutcome, RecordLayer, Refusal, Stream, Wakeup, WriteBuffer, mio,
 };
 use std::io::{Read, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpStream};
@@ -349,29 +349,29 @@ fn connection_limits_are_enforced_and_released_on_drop() {
 #[test]
 fn the_queue_wakes_its_reader_only_when_asleep() {
     let mut poll = Poll::new().unwrap();
-    let wakeup = Wakeup::of_poll(poll.registry(), Token(7)).unwrap();
+    let wakeup = Wakeup::for_poll(poll.registry(), Token(7)).unwrap();
     let queue = Queue::new(3, wakeup.clone());
     let mut events = Events::with_capacity(4);
 
     queue.push(1).unwrap();
     poll.poll(&mut events, Some(Duration::ZERO)).unwrap();
     assert!(events.is_empty(), "the reader is awake");
-    assert!(!wakeup.fall_asleep(|| !queue.is_empty()), "there is work");
+    assert!(!wakeup.prepare_to_sleep(|| !queue.is_empty()), "there is work");
     let mut taken = Vec::new();
     queue.take(&mut taken);
     assert_eq!(taken, [1]);
     taken.clear();
 
-    assert!(wakeup.fall_asleep(|| !queue.is_empty()));
+    assert!(wakeup.prepare_to_sleep(|| !queue.is_empty()));
     queue.push(2).unwrap();
-    queue.put_all(&mut vec![3, 4]).unwrap();
+    queue.push_all_without_wake(&mut vec![3, 4]).unwrap();
     poll.poll(&mut events, TIMEOUT).unwrap();
     assert_eq!(events.iter().map(|event| event.token()).collect::<Vec<_>>(), [Token(7)]);
     wakeup.awake();
 
     assert_eq!(queue.push(5), Err(Full(5)));
     let mut too_many = vec![6];
-    assert_eq!(queue.put_all(&mut too_many), Err(Full(())));
+    assert_eq!(queue.push_all_without_wake(&mut too_many), Err(Full(())));
     assert_eq!(too_many, [6]);
     queue.take(&mut taken);
     assert_eq!(taken, [2, 3, 4]);
@@ -379,11 +379,11 @@ fn the_queue_wakes_its_reader_only_when_asleep() {
 
     // An item that is queued without a wake-up is seen before the reader sleeps, and else waits
     // until somebody wakes it.
-    queue.put_all(&mut vec![5]).unwrap();
-    assert!(!wakeup.fall_asleep(|| !queue.is_empty()), "there is work");
+    queue.push_all_without_wake(&mut vec![5]).unwrap();
+    assert!(!wakeup.prepare_to_sleep(|| !queue.is_empty()), "there is work");
     queue.take(&mut taken);
-    assert!(wakeup.fall_asleep(|| !queue.is_empty()) && wakeup.is_asleep());
-    queue.put_all(&mut vec![6]).unwrap();
+    assert!(wakeup.prepare_to_sleep(|| !queue.is_empty()) && wakeup.is_asleep());
+    queue.push_all_without_wake(&mut vec![6]).unwrap();
     poll.poll(&mut events, Some(Duration::ZERO)).unwrap();
     assert!(events.is_empty());
     queue.wake();
@@ -397,7 +397,7 @@ fn concurrent_pushes_lose_no_wakeup() {
     const EACH: usize = 20_000;
     let mut poll = Poll::new().unwrap();
     let mut events = Events::with_capacity(4);
-    let wakeup = Wakeup::of_poll(poll.registry(), Token(7)).unwrap();
+    let wakeup = Wakeup::for_poll(poll.registry(), Token(7)).unwrap();
     let queue = Queue::new(usize::MAX, wakeup.clone());
     let producers: Vec<_> = (0..3)
         .map(|_| {
@@ -407,7 +407,7 @@ fn concurrent_pushes_lose_no_wakeup() {
         .collect();
     let (mut seen, mut taken) = (0, Vec::new());
     while seen < 3 * EACH {
-        if wakeup.fall_asleep(|| !queue.is_empty()) {
+        if wakeup.prepare_to_sleep(|| !queue.is_empty()) {
             poll.poll(&mut events, TIMEOUT).unwrap();
             assert!(!events.is_empty(), "a waking was lost after {seen} items");
             wakeup.awake();
@@ -422,13 +422,13 @@ fn concurrent_pushes_lose_no_wakeup() {
 #[test]
 fn a_parked_thread_is_woken() {
     let sleeper = std::thread::spawn(|| {
-        let wakeup = Wakeup::of_thread(std::thread::current());
+        let wakeup = Wakeup::for_thread(std::thread::current());
         let queue = Queue::new(1, wakeup.clone());
         let producer = std::thread::spawn({
             let queue = queue.clone();
             move || queue.push("work").unwrap()
         });
-        while wakeup.fall_asleep(|| !queue.is_empty()) {
+        while wakeup.prepare_to_sleep(|| !queue.is_empty()) {
             std::thread::park();
         }
         producer.join().unwrap();
@@ -444,7 +444,7 @@ fn a_parked_thread_is_woken() {
 struct InvertedRecords;
 
 impl RecordLayer for InvertedRecords {
-    fn open(&mut self, bytes: &mut [u8]) -> std::io::Result<Opened> {
+    fn open(&mut self, bytes: &mut [u8]) -> std::io::Result<Decrypted> {
         let (mut at, mut data) = (0, 0);
         while let Some(length) =
             bytes[at..].first_chunk::<2>().map(|length| usize::from(u16::from_be_bytes(*length)))
@@ -459,7 +459,7 @@ impl RecordLayer for InvertedRecords {
             }
             at = end;
         }
-        Ok(Opened {
+        Ok(Decrypted {
             data,
             incomplete: bytes.len() - at,
             has_ended: bytes[..data].last() == Some(&9),
@@ -474,7 +474,7 @@ impl RecordLayer for InvertedRecords {
         Ok(())
     }
 
-    fn seal_end(&mut self, records: &mut Vec<u8>) {
+    fn seal_close_notify(&mut self, records: &mut Vec<u8>) {
         self.seal(&[9], records).unwrap();
     }
 }
@@ -491,7 +491,8 @@ fn an_encrypted_stream_reads_and_writes_like_a_plain_one() {
     let first = framed(&[b"first", b"second"]);
     let mut rest = Vec::new();
     InvertedRecords.seal(&first[12..], &mut rest).unwrap();
-    pair.local = local.protect(Box::new(InvertedRecords), first[..12].to_vec(), rest[..1].to_vec());
+    pair.local =
+        local.into_encrypted(Box::new(InvertedRecords), first[..12].to_vec(), rest[..1].to_vec());
     pair.remote.write_all(&rest[1..]).unwrap();
     assert_eq!(pair.input.read_prefix(&mut pair.local, 4).unwrap(), Prefix::Ready);
     pair.read(2, |_| Continue(()));
@@ -525,12 +526,12 @@ fn an_encrypted_stream_reads_and_writes_like_a_plain_one() {
     let mut records = reader.join().unwrap();
     let opened = InvertedRecords.open(&mut records).unwrap();
     assert!(
-        opened == Opened { data: sent.len() + 1, incomplete: 0, has_ended: true }
+        opened == Decrypted { data: sent.len() + 1, incomplete: 0, has_ended: true }
             && records.starts_with(&sent)
     );
     // The peer's farewell is the end of the stream, though the socket stays open.
     let mut end = Vec::new();
-    InvertedRecords.seal_end(&mut end);
+    InvertedRecords.seal_close_notify(&mut end);
     pair.remote.write_all(&end).unwrap();
     pair.wait();
     let mut buffer = [0; 10];

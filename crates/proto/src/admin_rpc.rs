@@ -1,7 +1,7 @@
 //! The wire format of admin requests about clients. They use the client port, so that
 //! its TLS and authentication apply.
 //!
-//! An admin request is a `whoAmI` request with a body: [`MARK`], then a JSON object. The reply has
+//! An admin request is a `whoAmI` request with a body: [`MAGIC`], then a JSON object. The reply has
 //! the same form. An operation of our own would make other servers close the connection, whereas
 //! they ignore this body and list the caller's identities, which never begin with the mark.
 //!
@@ -9,7 +9,7 @@
 //! overtake it.
 
 /// The beginning of an admin request and of its reply.
-pub const MARK: &[u8] = b"oxkeeper?";
+pub const MAGIC: &[u8] = b"oxkeeper?";
 
 /// The longest JSON text of an admin request.
 pub const MAX_BYTES: usize = 16 << 10;

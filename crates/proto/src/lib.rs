@@ -26,7 +26,7 @@ pub mod zxid;
 pub use acl::{AclEntry, AclList};
 pub use code::{ErrorCode, EventType, perms};
 pub use jute::{JuteError, Reader, Record, Write};
-pub use lineage::{Begins, Mark, Milestone, Standing};
+pub use lineage::{EpochStarts, Mark, Milestone, Standing};
 pub use mutant::Mutant;
 pub use op::{ControlKind, InternalKind, OpCode, OpKind, ReadKind, WriteKind};
 pub use session::SessionId;

@@ -5,7 +5,7 @@
 //! before it. That stops being true when an operator restores a backup, or copies a directory from
 //! another ensemble: both histories then count through the same zxids. So members also compare a
 //! hash of the transaction, its [`Mark`]. Equal zxids with different marks mean two histories. See
-//! `docs/internals/histories.md`.
+//! `docs/internals/lost-data.md`.
 
 use crate::txn::HEADER_LENGTH;
 use crate::zxid::Zxid;
@@ -87,11 +87,11 @@ pub enum Standing {
 /// empty, so that no epoch is missing from the list. A first entry with another zxid and no
 /// mark says that it began with a restored snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Begins(Vec<Milestone>);
+pub struct EpochStarts(Vec<Milestone>);
 
 /// The beginning of an epoch within a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EpochBegin {
+pub enum EpochStart {
     /// The epoch is older than those in the list.
     Unknown,
     /// The history has no transaction of this epoch.
@@ -100,17 +100,17 @@ pub enum EpochBegin {
     At(Milestone),
 }
 
-impl Begins {
+impl EpochStarts {
     /// Length of the longest list. The oldest epochs are removed first.
     const MAX_ENTRIES: usize = 256;
 
     /// Creates the list of an empty history, of which everything is known.
-    pub fn of_nothing() -> Self {
+    pub fn for_empty_history() -> Self {
         Self(vec![Milestone::default()])
     }
 
     /// Creates the list of a history that begins with a restored snapshot.
-    pub fn of_restore(snapshot: Zxid) -> Self {
+    pub fn for_restored_snapshot(snapshot: Zxid) -> Self {
         Self(vec![Milestone::unmarked(snapshot)])
     }
 
@@ -121,7 +121,7 @@ impl Begins {
     }
 
     /// Returns whether the history was restored, and has no later epoch.
-    pub fn is_only_restore(&self) -> bool {
+    pub fn is_freshly_restored(&self) -> bool {
         self.0.len() == 1 && self.restore_point().is_some()
     }
 
@@ -198,13 +198,13 @@ impl Begins {
     }
 
     /// Returns the beginning of an epoch.
-    pub fn of_epoch(&self, epoch: u32) -> EpochBegin {
+    pub fn start_of_epoch(&self, epoch: u32) -> EpochStart {
         if self.0.first().is_none_or(|oldest| oldest.zxid.epoch() > epoch) {
-            return EpochBegin::Unknown;
+            return EpochStart::Unknown;
         }
         let of_epoch =
             self.0.iter().find(|begin| begin.zxid.epoch() == epoch && begin.zxid != Zxid::ZERO);
-        of_epoch.map_or(EpochBegin::Absent, |begin| EpochBegin::At(*begin))
+        of_epoch.map_or(EpochStart::Absent, |begin| EpochStart::At(*begin))
     }
 }
 
@@ -239,22 +239,22 @@ mod tests {
     #[test]
     fn epoch_starts_distinguish_absent_from_unknown_epochs() {
         let z = Zxid::new;
-        let mut begins = Begins::of_nothing();
+        let mut begins = EpochStarts::for_empty_history();
         let mut last = Zxid::ZERO;
         for zxid in [z(0, 1), z(0, 2), z(2, 1), z(2, 2), z(5, 1)] {
             begins.note(last, zxid, &payload(zxid, 7));
             last = zxid;
         }
-        let at = |begins: &Begins, epoch| match begins.of_epoch(epoch) {
-            EpochBegin::At(begin) => Some(begin.zxid),
+        let at = |begins: &EpochStarts, epoch| match begins.start_of_epoch(epoch) {
+            EpochStart::At(begin) => Some(begin.zxid),
             _ => None,
         };
         assert_eq!(
             [0, 2, 5].map(|epoch| at(&begins, epoch)),
             [z(0, 1), z(2, 1), z(5, 1)].map(Some)
         );
-        assert_eq!([1, 3, 6].map(|epoch| begins.of_epoch(epoch)), [EpochBegin::Absent; 3]);
-        let log = Begins::new(vec![Milestone { zxid: z(6, 1), mark: Mark(1) }]);
+        assert_eq!([1, 3, 6].map(|epoch| begins.start_of_epoch(epoch)), [EpochStart::Absent; 3]);
+        let log = EpochStarts::new(vec![Milestone { zxid: z(6, 1), mark: Mark(1) }]);
         assert_eq!(begins.clone().joined(z(5, 3), log.clone()).list().len(), 5);
         assert_eq!(
             begins.clone().joined(z(7, 3), log.clone()),
@@ -262,15 +262,15 @@ mod tests {
             "epoch 7 was written by somebody else"
         );
         assert_eq!(
-            Begins::of_nothing().joined(z(0, 3), log.clone()),
+            EpochStarts::for_empty_history().joined(z(0, 3), log.clone()),
             log,
             "the first transaction was not written down"
         );
         begins.cut(z(2, 2));
-        assert_eq!(begins.of_epoch(5), EpochBegin::Absent);
-        let mut later = Begins::default();
+        assert_eq!(begins.start_of_epoch(5), EpochStart::Absent);
+        let mut later = EpochStarts::default();
         later.note(z(2, 9), z(3, 1), &payload(z(3, 1), 7));
-        assert_eq!((later.of_epoch(2), at(&later, 3)), (EpochBegin::Unknown, Some(z(3, 1))));
-        assert_eq!(Begins::default().of_epoch(0), EpochBegin::Unknown);
+        assert_eq!((later.start_of_epoch(2), at(&later, 3)), (EpochStart::Unknown, Some(z(3, 1))));
+        assert_eq!(EpochStarts::default().start_of_epoch(0), EpochStart::Unknown);
     }
 }

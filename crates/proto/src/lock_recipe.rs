@@ -28,14 +28,14 @@ enum Mode {
 
 /// What the name of a child says about its place in a lock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Ticket {
+pub struct LockNodeName {
     /// The sequence number, if the server can have appended it.
     pub sequence: Option<u64>,
     mode: Option<Mode>,
     is_unambiguous: bool,
 }
 
-impl Ticket {
+impl LockNodeName {
     /// Reads the name of a child. The Stat of its parent must not be older than the child.
     pub fn of(name: &str, parent: &Stat) -> Self {
         let Some((stem, number)) = split(name) else { return Self::default() };
@@ -102,9 +102,9 @@ fn mode_of(stem: &str) -> Option<Mode> {
     }
 }
 
-/// Assigns roles to the children of a lock, which it gets in the order of [`Ticket::rank`].
+/// Assigns roles to the children of a lock, which it gets in the order of [`LockNodeName::rank`].
 #[derive(Debug, Default)]
-pub struct Roles {
+pub struct LockRoles {
     has_reader: bool,
     has_writer: bool,
     has_unknown: bool,
@@ -112,9 +112,9 @@ pub struct Roles {
     writer: Option<(Option<u64>, Option<SessionId>)>,
 }
 
-impl Roles {
+impl LockRoles {
     /// Returns `holder` or `waiter`, or `owner` if the names support neither.
-    pub fn next(&mut self, ticket: Ticket, owner: Option<SessionId>) -> &'static str {
+    pub fn next(&mut self, ticket: LockNodeName, owner: Option<SessionId>) -> &'static str {
         let Some(mode) = ticket.mode else {
             self.has_unknown = true;
             return "owner";
@@ -170,11 +170,11 @@ mod tests {
             &["owner rs,16020,1790000000001", "owner rs,16020,1795405532000"],
             &["holder lock-0000000010", "owner lock-0000000011"],
         ] {
-            let ticket = |name: &str| Ticket::of(name, &parent(11));
+            let ticket = |name: &str| LockNodeName::of(name, &parent(11));
             let mut names: Vec<&str> =
                 expected.iter().rev().filter_map(|row| row.split(' ').nth(1)).collect();
             names.sort_by_key(|name| ticket(name).rank(0));
-            let mut roles = Roles::default();
+            let mut roles = LockRoles::default();
             let found: Vec<String> = names
                 .iter()
                 .map(|name| format!("{} {name}", roles.next(ticket(name), None)))
@@ -191,8 +191,9 @@ mod tests {
             ([(write, 1), (read, 2), ("c-__WRIT__0000000002", 1)], ["holder", "waiter", "waiter"]),
             ([("c-__READ__0000000000", 2), (write, 1), (read, 1)], ["holder", "waiter", "waiter"]),
         ] {
-            let mut roles = Roles::default();
-            let role = |(name, id)| roles.next(Ticket::of(name, &parent(11)), Some(SessionId(id)));
+            let mut roles = LockRoles::default();
+            let role =
+                |(name, id)| roles.next(LockNodeName::of(name, &parent(11)), Some(SessionId(id)));
             assert_eq!(children.map(role), expected);
         }
     }
@@ -200,7 +201,7 @@ mod tests {
     #[test]
     fn node_names_shared_with_queue_recipes_do_not_prove_a_lock() {
         let is_unambiguous =
-            |stem| Ticket::of(&format!("{stem}0000000001"), &parent(11)).is_unambiguous();
+            |stem| LockNodeName::of(&format!("{stem}0000000001"), &parent(11)).is_unambiguous();
         assert_eq!(
             ["lock-", "a__lock__", "LOCK-SHARED-", "a__READ__"].map(is_unambiguous),
             [true; 4]
@@ -221,8 +222,8 @@ mod tests {
             ("é123456789", i32::MAX, None),
             ("+123456789", i32::MAX, None),
         ] {
-            assert_eq!(Ticket::of(name, &parent(counter)).sequence, expected, "{name}");
+            assert_eq!(LockNodeName::of(name, &parent(counter)).sequence, expected, "{name}");
         }
-        assert!(Ticket::default().rank(1) < Ticket::default().rank(2));
+        assert!(LockNodeName::default().rank(1) < LockNodeName::default().rank(2));
     }
 }

@@ -248,7 +248,7 @@ impl Mutant {
 
     /// Those that members with files of another history show, which the simulator seldom makes:
     /// conversations of `zab` find them.
-    pub const OF_HISTORIES: &[(Self, &str)] = &[
+    pub const DIVERGED_HISTORY_MUTANTS: &[(Self, &str)] = &[
         (Self::CommittedGivenUp, "committed-stays"),
         (Self::HistoriesMixed, "one-history"),
         (Self::StrangerDeposes, "stranger-deposes-nobody"),
@@ -266,7 +266,7 @@ impl Mutant {
 
     /// Those that need a standstill of all members at once, or a fault in the moment after an
     /// election: `tests/zab/failure_detection.rs` of `zab` finds them.
-    pub const OF_TIMERS: &[(Self, &str)] = &[
+    pub const TIMER_MUTANTS: &[(Self, &str)] = &[
         (Self::StandstillCounts, "silence-while-awake"),
         (Self::AbandonedLeaderWaits, "nobody-waits-in-vain, the leader"),
         (Self::ResignedLeaderAwaited, "nobody-waits-in-vain, a learner"),

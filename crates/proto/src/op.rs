@@ -27,7 +27,7 @@ macro_rules! origin {
     };
 }
 
-macro_rules! is_keeper_extension {
+macro_rules! is_keepers {
     (keeper) => {
         true
     };
@@ -114,9 +114,9 @@ macro_rules! operations {
             /// Returns whether only Keeper's extensions have the operation. It is unknown to
             /// ZooKeeper, and on connections that do not support the extensions.
             #[inline]
-            pub const fn is_keeper_extension(self) -> bool {
+            pub const fn is_keepers(self) -> bool {
                 match self.0 {
-                    $($($code => is_keeper_extension!($since),)*)*
+                    $($($code => is_keepers!($since),)*)*
                     _ => false,
                 }
             }
@@ -215,7 +215,7 @@ mod tests {
     fn opcodes_round_trip_through_op_kind() {
         let codes: Vec<OpCode> = (-20..999).map(OpCode).filter(|op| op.kind().is_some()).collect();
         assert_eq!(codes.len(), 40);
-        assert!(codes.iter().all(|op| op.is_keeper_extension() == (497..=503).contains(&op.0)));
+        assert!(codes.iter().all(|op| op.is_keepers() == (497..=503).contains(&op.0)));
         for op in codes {
             if let Some(OpKind::Read(kind)) = op.kind() {
                 assert_eq!(OpCode::from(kind), op);

@@ -388,7 +388,7 @@ impl<'a> OpSummary<'a> {
 /// # Errors
 /// The bytes are no transaction.
 #[inline]
-pub fn outline(payload: &[u8]) -> Result<(TxnHeader, OpSummaries<'_>), JuteError> {
+pub fn summarize(payload: &[u8]) -> Result<(TxnHeader, OpSummaries<'_>), JuteError> {
     let mut r = Reader::with_max_length(payload, i32::MAX);
     let header = read_header(&mut r)?;
     let op = OpCode(header.kind);
@@ -635,7 +635,7 @@ mod tests {
         ]);
         let payload = encode(&header, &txn, Some(1));
         assert_eq!(LoggedTxn::read(&payload).unwrap().txn, txn);
-        let parts = outline(&payload).unwrap().1.map(Result::unwrap);
+        let parts = summarize(&payload).unwrap().1.map(Result::unwrap);
         let seen: Vec<_> = parts.map(|part| (part.op, part.effect, part.path)).collect();
         let expected = [
             (OpCode::DELETE, Effect::Delete, &b"/a"[..]),
@@ -648,7 +648,7 @@ mod tests {
     #[test]
     fn the_fast_create_decoder_matches_the_generated_one() {
         let payload = hex(LOGGED[1]);
-        let (header, mut parts) = outline(&payload).unwrap();
+        let (header, mut parts) = summarize(&payload).unwrap();
         assert_eq!((header.zxid, parts.is_multi()), (2, false));
         let part = parts.next().unwrap().unwrap();
         assert!(parts.next().is_none());
@@ -700,7 +700,7 @@ mod tests {
         ] {
             let payload =
                 encode(&TxnHeader { kind: txn.op().0, ..TxnHeader::default() }, &txn, Some(1));
-            let part = outline(&payload).unwrap().1.next().unwrap().unwrap();
+            let part = summarize(&payload).unwrap().1.next().unwrap().unwrap();
             let expected =
                 Creation { acl: Some(other.clone()), ephemeral, parent_c_version: 7, ttl };
             assert_eq!(part.creation(), Ok(expected));

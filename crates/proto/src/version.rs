@@ -31,7 +31,7 @@ impl ZooKeeperVersion {
 
     /// Returns the line of a version such as `3.4`, `3.4.14` or `3.4.5-cdh6.3.2--1`, if it is one
     /// of [`Self::ALL`].
-    pub fn of_release(release: &str) -> Option<Self> {
+    pub fn from_release(release: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|line| {
             let rest = release.strip_prefix(line.name());
             rest.is_some_and(|rest| !rest.starts_with(|next: char| next.is_ascii_digit()))
@@ -64,7 +64,7 @@ impl ZooKeeperVersion {
     /// Returns whether this line knows the types in a transaction. All lines ignore what follows
     /// the fields that they know: the digest, and the paths in a `closeSession`.
     pub fn can_read(self, payload: &[u8]) -> bool {
-        let Ok((header, parts)) = txn::outline(payload) else { return true };
+        let Ok((header, parts)) = txn::summarize(payload) else { return true };
         match parts.is_multi() {
             true => parts.map_while(Result::ok).all(|part| self.has_multi_part(part.op)),
             false => self.has_txn(OpCode(header.kind)),
@@ -117,7 +117,7 @@ mod tests {
             ("3.40.1", None),
             ("", None),
         ] {
-            assert_eq!(ZooKeeperVersion::of_release(release), line, "{release}");
+            assert_eq!(ZooKeeperVersion::from_release(release), line, "{release}");
         }
     }
 }

@@ -14,7 +14,7 @@ use oxkeeper_proto::records::{
 use oxkeeper_proto::{OpCode, Record, Write, Zxid, perms};
 use oxkeeper_replica::apply::{Commit, apply};
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output};
-use oxkeeper_replica::front::{Front, FrontOptions, Outlets};
+use oxkeeper_replica::front::{ConnectionOutputs, Front, FrontOptions};
 use oxkeeper_replica::inbox::FrontShared;
 use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::Now;
@@ -33,7 +33,7 @@ struct Sockets {
     sent: usize,
 }
 
-impl Outlets for Sockets {
+impl ConnectionOutputs for Sockets {
     fn out(&mut self, slot: u32) -> &mut Vec<u8> {
         &mut self.out[slot as usize]
     }

@@ -143,7 +143,7 @@ struct Answer {
 impl ChangeSink for Fronts<'_> {
     fn change(&mut self, zxid: Zxid, change: &Change<'_>) {
         if let (Some(session), Change::Deleted { path, .. }) = (self.closing, change) {
-            self.meter.ephemeral_gone(session, path);
+            self.meter.ephemeral_deleted(session, path);
         }
         // Watchers notified of each kind of event, over all fronts.
         let mut notified = [(EventType::NodeCreated, 0); 4];
@@ -255,7 +255,7 @@ pub fn apply(
             Outcome::AdmitWaiting => (0..fronts.shared.len())
                 .for_each(|front| fronts.push(front as u16, Item::AdmitWaiting)),
             Outcome::Config { version, ref text, time_ms } => {
-                tree.show_newer_config(text, version, time_ms, &mut fronts)
+                tree.set_config_node_if_newer(text, version, time_ms, &mut fronts)
             }
             Outcome::Synced { ref body } => {
                 if let Some(origin) = origin {
@@ -293,7 +293,7 @@ fn apply_txn(
     (zxid, payload, plan): (Zxid, &Bytes, Option<&Plan>),
     origin: Option<&Origin>,
 ) {
-    let (header, parts) = txn::outline(payload).expect(DECODE_INVARIANT);
+    let (header, parts) = txn::summarize(payload).expect(DECODE_INVARIANT);
     fronts.meter.applied(zxid, header.time);
     let needs_request = origin.is_some_and(|origin| origin.request.is_some());
     let Some(plan) = plan.filter(|plan| !needs_request && tree.can_apply_plan(plan, zxid)) else {
@@ -340,7 +340,7 @@ fn apply_in_full(
     origin: Option<&Origin>,
 ) {
     let txn = LoggedTxn::read(payload).expect(DECODE_INVARIANT);
-    let (header, parts) = txn::outline(payload).expect(DECODE_INVARIANT);
+    let (header, parts) = txn::summarize(payload).expect(DECODE_INVARIANT);
     fronts.answer = None;
     fronts.closing = matches!(txn.txn, Txn::CloseSession(_)).then_some(SessionId(header.client_id));
     let applied = tree.apply(&txn, fronts);
@@ -351,7 +351,7 @@ fn apply_in_full(
     }
     let Some(origin) = origin else { return };
     // A failed ClickHouse Keeper write gets an ordinary ZooKeeper error reply.
-    if origin.op.is_keeper_extension()
+    if origin.op.is_keepers()
         && let (Txn::Multi(txns), OpResult::Multi(results)) = (&txn.txn, &applied.result)
         && !txns.iter().any(|entry| matches!(entry, Txn::Error(_)))
     {
@@ -446,7 +446,7 @@ fn run_queued_reads(
     let index = usize::from(connection.front);
     let Fronts { shared, watch_locks, inbox, touched, meter, .. } = fronts;
     let watches = watch_locks.lock(index, || *inbox = None);
-    let (mut gaps, parent_cache) = (Vec::new(), RefCell::default());
+    let (mut shared_parts, parent_cache) = (Vec::new(), RefCell::default());
     for read in std::mem::take(&mut origin.before) {
         if watches.is_closed(connection.slot, connection.generation) {
             // The connection is closed. A watch set now would leak to the next user of its slot.
@@ -462,7 +462,7 @@ fn run_queued_reads(
             schemes,
             meter: *meter,
             parent_cache: &parent_cache,
-            gaps: &mut gaps,
+            shared_parts: &mut shared_parts,
             exceeded_limit: None,
         };
         let zxid = tree.last_zxid().0;
@@ -482,7 +482,7 @@ fn run_queued_reads(
                 .exceeded_limit
                 .map(|exceeded_limit| Item::ExceededLimit { connection, exceeded_limit }),
         );
-        inbox.gaps.extend(gaps.drain(..));
+        inbox.shared_parts.extend(shared_parts.drain(..));
     }
     if !watches.is_empty() {
         watch_locks.activate(index);

@@ -44,7 +44,7 @@ pub(crate) fn max_removal_bytes(max_length_bytes: usize) -> usize {
 /// Whether a server supports the extensions, and what its leader can execute. The core writes it,
 /// and the fronts read it when a client asks for the flags.
 #[derive(Debug, Default)]
-pub struct Dialect {
+pub struct KeeperExtensions {
     is_enabled: bool,
     /// The writes that the present or last leader knows. `None` before the first leader, and in
     /// read-only mode.
@@ -74,7 +74,7 @@ pub enum Restriction {
     Leader,
 }
 
-impl Dialect {
+impl KeeperExtensions {
     /// Creates the state of a server that has no leader yet.
     pub fn new(is_enabled: bool) -> Self {
         Self { is_enabled, ..Self::default() }

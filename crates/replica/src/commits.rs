@@ -71,5 +71,5 @@ fn weight(tree: &Tree, commit: &Commit) -> usize {
 }
 
 fn ephemerals(tree: &Tree, session: &[u8; 8]) -> usize {
-    tree.ephemerals_of(SessionId(i64::from_be_bytes(*session))).0
+    tree.ephemeral_count_and_bytes(SessionId(i64::from_be_bytes(*session))).0
 }

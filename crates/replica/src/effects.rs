@@ -30,7 +30,7 @@ pub trait Effects {
     fn apply(&mut self, commits: &mut Vec<Commit>);
 
     /// See [`Output::Front`].
-    fn tell_front(&mut self, front: u16, item: Item);
+    fn send_to_front(&mut self, front: u16, item: Item);
 
     /// See [`Output::Serve`].
     fn serve(&mut self, service: Service);
@@ -39,7 +39,7 @@ pub trait Effects {
     fn catch_up(&mut self);
 
     /// Executes all outputs. Call this before the next input of the core.
-    fn carry_out(&mut self) {
+    fn execute_outputs(&mut self) {
         while let Some(output) = self.core().poll() {
             match output {
                 Output::Append { zxid, payload } => self.append(zxid, payload),
@@ -50,7 +50,7 @@ pub trait Effects {
                     self.apply(&mut commits);
                     self.core().reuse(commits);
                 }
-                Output::Front { front, item } => self.tell_front(front, item),
+                Output::Front { front, item } => self.send_to_front(front, item),
                 Output::Serve(service) => self.serve(service),
                 Output::CatchUp => self.catch_up(),
             }

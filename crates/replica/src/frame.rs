@@ -1,5 +1,5 @@
 //! Encodes replies and watch events in ZooKeeper's client protocol: a length prefix, a reply header
-//! and a record. Large shared payloads can be left out as a [`Gap`] and sent without a copy.
+//! and a record. Large shared payloads can be left out as a [`SharedPart`] and sent without a copy.
 
 use oxkeeper_proto::code::STATE_SYNC_CONNECTED;
 use oxkeeper_proto::records::WatcherEvent;
@@ -20,11 +20,11 @@ pub const MAX_BYTES: usize = i32::MAX as usize;
 pub const MIN_SHARED_BYTES: usize = 8 << 10;
 
 /// A shared part of a frame, which is left out of a buffer: its position there, and its bytes.
-pub type Gap = (usize, Shared);
+pub type SharedPart = (usize, Shared);
 
 /// Copies shared parts into the buffer that has left them out. Their positions must ascend.
-pub fn fill_gaps(out: &mut Vec<u8>, gaps: &mut Vec<Gap>) {
-    for (at, part) in gaps.drain(..).rev() {
+pub fn inline_shared_parts(out: &mut Vec<u8>, shared_parts: &mut Vec<SharedPart>) {
+    for (at, part) in shared_parts.drain(..).rev() {
         out.splice(at..at, part.iter().copied());
     }
 }
@@ -52,14 +52,14 @@ pub fn begin(out: &mut Vec<u8>, xid: i32, zxid: i64, err: ErrorCode) -> usize {
 /// Ends a frame: writes its length.
 #[inline]
 pub fn end(out: &mut Vec<u8>, start: usize) {
-    end_with_gaps(out, start, 0);
+    end_with_shared_parts(out, start, 0);
 }
 
-/// Ends a reply of which `gap_bytes` are left out. One that is too long for a frame becomes a
+/// Ends a reply of which `shared_part_bytes` are left out. One that is too long for a frame becomes a
 /// MarshallingError without a body, and false is returned.
 #[inline]
-pub fn end_with_gaps(out: &mut Vec<u8>, start: usize, gap_bytes: usize) -> bool {
-    let Ok(length) = i32::try_from(out.len() - start - 4 + gap_bytes) else {
+pub fn end_with_shared_parts(out: &mut Vec<u8>, start: usize, shared_part_bytes: usize) -> bool {
+    let Ok(length) = i32::try_from(out.len() - start - 4 + shared_part_bytes) else {
         refuse(out, start);
         return false;
     };
@@ -107,11 +107,11 @@ mod tests {
 
     #[test]
     fn a_reply_above_2_gib_becomes_a_marshalling_error() {
-        let ended = |gap_bytes| {
+        let ended = |shared_part_bytes| {
             let mut out = vec![9];
             let start = begin(&mut out, 7, 8, ErrorCode::OK);
             out.int(5);
-            (end_with_gaps(&mut out, start, gap_bytes), out)
+            (end_with_shared_parts(&mut out, start, shared_part_bytes), out)
         };
         let (fits, longest) = ended(MAX_BYTES - 20);
         assert!(fits && longest[1..5] == i32::MAX.to_be_bytes());

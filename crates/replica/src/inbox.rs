@@ -2,7 +2,7 @@
 //! connections. Replies, watch events and control messages share it, so that clients see them in
 //! commit order.
 
-use crate::frame::Gap;
+use crate::frame::SharedPart;
 use crate::request::ConnId;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::{AclList, EventType, OpCode, SessionId};
@@ -147,7 +147,7 @@ pub struct Inbox {
     /// Frames of the replies.
     pub bytes: Vec<u8>,
     /// The shared payloads that read replies have left out of `bytes`, in order.
-    pub gaps: VecDeque<Gap>,
+    pub shared_parts: VecDeque<SharedPart>,
 }
 
 impl Inbox {

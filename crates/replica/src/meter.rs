@@ -21,7 +21,7 @@ pub trait Meter {
     fn applied(&mut self, _zxid: Zxid, _time_ms: i64) {}
 
     /// An ephemeral node was deleted with its session.
-    fn ephemeral_gone(&mut self, _session: SessionId, _path: &str) {}
+    fn ephemeral_deleted(&mut self, _session: SessionId, _path: &str) {}
 
     /// The batch has created and deleted this many nodes with a time to live.
     fn ttl_nodes(&mut self, _created: u64, _deleted: u64) {}
@@ -46,7 +46,7 @@ pub enum PathUse {
 /// A random sample of used paths, from which the server finds the busiest ones. It reuses its
 /// memory.
 #[derive(Clone, Debug, Default)]
-pub struct PathLog {
+pub struct PathSampler {
     /// One of this many uses is sampled on average; 0 for none.
     sample_interval: u32,
     /// Uses to skip before the next sample.
@@ -61,9 +61,9 @@ pub struct PathLog {
 /// Longer paths are truncated.
 const MAX_PATH_BYTES: usize = 512;
 
-impl PathLog {
+impl PathSampler {
     /// Sets the rate: on average one of this many uses is sampled, 1 for all, 0 for none.
-    pub fn note_one_of(&mut self, sample_interval: u32) {
+    pub fn set_sample_interval(&mut self, sample_interval: u32) {
         if self.sample_interval != sample_interval {
             (self.sample_interval, self.skip) = (sample_interval, 0);
         }
@@ -71,7 +71,7 @@ impl PathLog {
 
     /// Counts a use of this path.
     #[inline]
-    pub fn note(&mut self, path: &str, access: PathUse) {
+    pub fn record(&mut self, path: &str, access: PathUse) {
         if self.is_due() {
             self.push_sample(path, access);
         }
@@ -79,7 +79,7 @@ impl PathLog {
 
     /// Does the same for a path as a transaction has it.
     #[inline]
-    pub fn note_encoded(&mut self, path: &[u8], access: PathUse) {
+    pub fn record_encoded(&mut self, path: &[u8], access: PathUse) {
         if self.is_due() {
             self.push_sample(&java_string::decode(path), access);
         }
@@ -133,7 +133,7 @@ impl PathLog {
 /// Numbers of bytes by namespace that the metrics have not counted yet, in runs of equal ones. It
 /// reuses its memory.
 #[derive(Clone, Debug, Default)]
-pub struct NamespaceLog {
+pub struct NamespaceBytes {
     /// Each with a slash in front.
     names: String,
     /// Where the last namespace begins, which is usually the next one, too.
@@ -164,17 +164,17 @@ impl Head {
 
 #[derive(Clone, Copy, Debug)]
 struct Run {
-    /// Beginning and end of the namespace in [`NamespaceLog::names`].
+    /// Beginning and end of the namespace in [`NamespaceBytes::names`].
     name: (usize, usize),
     bytes: u64,
     count: u64,
 }
 
-impl NamespaceLog {
+impl NamespaceBytes {
     /// Records a request with this path and so many further bytes. As in Java, the length of the
     /// path counts, too.
     #[inline]
-    pub fn note(&mut self, path: &[u8], bytes: u64) {
+    pub fn record(&mut self, path: &[u8], bytes: u64) {
         let length = if java_string::is_ascii(path) {
             path.len()
         } else {
@@ -228,9 +228,9 @@ impl NamespaceLog {
 #[derive(Clone, Debug, Default)]
 pub struct ReadMetrics {
     /// Sample of whole paths.
-    pub paths: PathLog,
+    pub paths: PathSampler,
     /// Bytes read by namespace.
-    pub bytes: NamespaceLog,
+    pub bytes: NamespaceBytes,
 }
 
 /// Bytes that Java counts for the Stat of each read.
@@ -245,8 +245,8 @@ pub fn namespace(path: &str) -> Option<&str> {
 
 impl Meter for ReadMetrics {
     fn read(&mut self, path: &str, bytes: usize) {
-        self.paths.note(path, PathUse::Read);
-        self.bytes.note(path.as_bytes(), bytes as u64 + STAT_BYTES);
+        self.paths.record(path, PathUse::Read);
+        self.bytes.record(path.as_bytes(), bytes as u64 + STAT_BYTES);
     }
 }
 
@@ -307,7 +307,7 @@ mod tests {
             "/apples/1234567",
             "/apple",
         ];
-        paths.iter().for_each(|path| log.bytes.note(path.as_bytes(), 100 - path.len() as u64));
+        paths.iter().for_each(|path| log.bytes.record(path.as_bytes(), 100 - path.len() as u64));
         let mut seen = Vec::new();
         log.bytes.drain(|name, bytes, count| seen.push((name.to_owned(), bytes, count)));
         let expected = [("app", 2), ("application", 1), ("apple", 1), ("apples", 3), ("apple", 1)];
@@ -316,24 +316,24 @@ mod tests {
 
     #[test]
     fn paths_are_sampled_at_the_configured_interval() {
-        let mut log = PathLog::default();
-        log.note("/off", PathUse::Read);
+        let mut log = PathSampler::default();
+        log.record("/off", PathUse::Read);
         assert!(log.is_empty());
-        log.note_one_of(1);
+        log.set_sample_interval(1);
         let long = "ä".repeat(400);
-        log.note(&long, PathUse::Read);
-        log.note("/b", PathUse::Written);
+        log.record(&long, PathUse::Read);
+        log.record("/b", PathUse::Written);
         let mut seen = Vec::new();
         log.drain(|path, access, count| seen.push((path.to_owned(), access, count)));
         assert_eq!(
             seen,
             [("ä".repeat(256), PathUse::Read, 1), ("/b".to_owned(), PathUse::Written, 1)]
         );
-        log.note_one_of(16);
+        log.set_sample_interval(16);
         // With two alternating paths, every sixteenth use is of the same one.
         let mut sums = [0_u32; 2];
         for at in 0..160_000 {
-            log.note(["/a", "/b"][at % 2], PathUse::Read);
+            log.record(["/a", "/b"][at % 2], PathUse::Read);
         }
         log.drain(|path, _, count| sums[usize::from(path == "/b")] += count);
         assert!(sums.iter().all(|sum| (70_000..90_000).contains(sum)), "{sums:?}");

@@ -6,7 +6,7 @@
 //! its front, which ends the chains there without further work.
 
 use crate::rejections::RejectionReason;
-use oxkeeper_auth::Permissions;
+use oxkeeper_auth::PermissionCache;
 use oxkeeper_proto::collections::{HashMap, SeededState};
 use oxkeeper_proto::records::StatPersisted;
 use oxkeeper_proto::{AclList, SessionId, Zxid, acl, path};
@@ -24,7 +24,7 @@ pub struct OverQuota {
     /// Node that has the quota.
     pub root: String,
     /// Whether the limit is one of bytes, not of nodes.
-    pub of_bytes: bool,
+    pub is_byte_quota: bool,
     /// Whether the limit refuses the write.
     pub is_hard: bool,
     /// Usage including this write.
@@ -36,7 +36,7 @@ pub struct OverQuota {
 /// Java's text, which monitoring looks for.
 impl fmt::Display for OverQuota {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (unit, kind) = if self.of_bytes { ("bytes", "Byte") } else { ("count", "Count") };
+        let (unit, kind) = if self.is_byte_quota { ("bytes", "Byte") } else { ("count", "Count") };
         let strength = if self.is_hard { "hard" } else { "soft" };
         write!(
             f,
@@ -166,7 +166,7 @@ pub enum PendingOwner {
 /// All pending changes, and the digest that the tree will have after them.
 pub struct Overlay {
     /// The checks of permissions that the multi in preparation has made; `None` outside a multi.
-    pub(crate) permissions: Option<Permissions>,
+    pub(crate) permissions: Option<PermissionCache>,
     /// The changes, oldest first. They are numbered from 1 on.
     changes: VecDeque<Change>,
     /// Number of the first change in the queue.

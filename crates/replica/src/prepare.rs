@@ -10,7 +10,7 @@ pub use crate::overlay::OverQuota;
 use crate::overlay::{Overlay, PendingOwner, Record};
 use crate::rejections::RejectionReason;
 use crate::request::{CreateFields, CreateKind, Part, SetDataFields, WriteRequest, create_flags};
-use oxkeeper_auth::{Identity, Permissions, Schemes};
+use oxkeeper_auth::{Identity, PermissionCache, Schemes};
 use oxkeeper_proto::acl;
 use oxkeeper_proto::records::{
     Acl, CheckVersionRequest, CheckVersionTxn, CloseSessionTxn, DeleteRequest, DeleteTxn,
@@ -112,7 +112,7 @@ impl PrepareContext<'_> {
             WriteRequest::Check(request) => self.check(request),
             WriteRequest::Reconfig(request) => self.reconfig(request),
             WriteRequest::Multi(requests) => {
-                self.overlay.permissions = Some(Permissions::default());
+                self.overlay.permissions = Some(PermissionCache::default());
                 let prepared = self.multi(requests);
                 self.overlay.permissions = None;
                 prepared
@@ -419,14 +419,15 @@ impl PrepareContext<'_> {
             members: request.new_members.as_deref(),
             from_version: request.cur_config_id,
         };
-        let config = self.peer.plan(&change, self.zxid).map_err(|refusal| match refusal {
-            Refusal::Standalone => ErrorCode::UNIMPLEMENTED,
-            Refusal::InProgress => ErrorCode::RECONFIG_IN_PROGRESS,
-            Refusal::OtherVersion => ErrorCode::BAD_VERSION,
-            Refusal::BadArguments => ErrorCode::BAD_ARGUMENTS,
-            Refusal::Unreadable => ErrorCode::MARSHALLING_ERROR,
-            Refusal::NoQuorum => ErrorCode::NEW_CONFIG_NO_QUORUM,
-        })?;
+        let config =
+            self.peer.plan_reconfig(&change, self.zxid).map_err(|refusal| match refusal {
+                Refusal::Standalone => ErrorCode::UNIMPLEMENTED,
+                Refusal::InProgress => ErrorCode::RECONFIG_IN_PROGRESS,
+                Refusal::OtherVersion => ErrorCode::BAD_VERSION,
+                Refusal::BadArguments => ErrorCode::BAD_ARGUMENTS,
+                Refusal::Unreadable => ErrorCode::MARSHALLING_ERROR,
+                Refusal::NoQuorum => ErrorCode::NEW_CONFIG_NO_QUORUM,
+            })?;
         let mut node = self.record(path::CONFIG)?;
         self.check_permission(&node, perms::WRITE)?;
         let (text, before) = (config.to_text(), node.previous_state());
@@ -625,7 +626,7 @@ impl PrepareContext<'_> {
             (false, count_limit, usage.count().wrapping_add(count)),
             (true, byte_limit, usage.bytes().wrapping_add(bytes)),
         ];
-        for (of_bytes, limit, usage) in checks {
+        for (is_byte_quota, limit, usage) in checks {
             let Some(Limit { is_hard, value: limit }) = limit.filter(|limit| usage > limit.value)
             else {
                 continue;
@@ -633,7 +634,7 @@ impl PrepareContext<'_> {
             self.overlay.over_quota.push(OverQuota {
                 name: name.to_owned(),
                 root: root.to_string(),
-                of_bytes,
+                is_byte_quota,
                 is_hard,
                 usage,
                 limit,

@@ -4,13 +4,13 @@
 mod clickhouse;
 
 pub use crate::inbox::ExceededLimit;
-pub use clickhouse::{ReadPart, read_reads};
+pub use clickhouse::{ReadPart, decode_multi_read};
 
-use crate::frame::{self, Gap, MIN_SHARED_BYTES};
+use crate::frame::{self, MIN_SHARED_BYTES, SharedPart};
 use crate::inbox::FrontShared;
 use crate::meter::Meter;
 use crate::request::{Identities, MultiRequest, ReadRequest, read_multi};
-use oxkeeper_auth::{Identity, Permissions, Schemes, user_name};
+use oxkeeper_auth::{Identity, PermissionCache, Schemes, user_name};
 use oxkeeper_proto::acl::{is_open, to_records};
 use oxkeeper_proto::records::{
     AddWatchRequest, CheckWatchesRequest, ClientInfo, ErrorResponse, ExistsRequest, GetAclRequest,
@@ -60,7 +60,7 @@ pub struct ReadContext<'a> {
     /// The parent of the node that was read last.
     pub parent_cache: &'a RefCell<ParentCache>,
     /// Gets the large parts of the reply, which are left out of its buffer. Empty before each read.
-    pub gaps: &'a mut Vec<Gap>,
+    pub shared_parts: &'a mut Vec<SharedPart>,
     /// The limit that the reply has exceeded.
     pub exceeded_limit: Option<ExceededLimit>,
 }
@@ -126,8 +126,8 @@ impl<'a> ReadContext<'a> {
                 out[start..][frame::ERROR].copy_from_slice(&code.0.to_be_bytes())
             }
         }
-        if !frame::end_with_gaps(out, start, gap_bytes(self.gaps)) {
-            self.gaps.clear();
+        if !frame::end_with_shared_parts(out, start, shared_part_bytes(self.shared_parts)) {
+            self.shared_parts.clear();
             self.exceeded_limit = Some(ExceededLimit::Frame);
         }
     }
@@ -296,7 +296,7 @@ impl<'a> ReadContext<'a> {
     fn share_data(&mut self, node: Node<'a>, out: &mut Vec<u8>) {
         let Some(data) = node.shared_data() else { return out.buffer(node.data()) };
         out.int(data.len() as i32);
-        self.gaps.push((out.len(), data));
+        self.shared_parts.push((out.len(), data));
     }
 
     pub(crate) fn get_children(
@@ -315,7 +315,7 @@ impl<'a> ReadContext<'a> {
         };
         let (start, shared_bytes) = (out.len(), shared.as_ref().map_or(0, |list| list.len()));
         match shared {
-            Some(list) => self.gaps.push((start, list)),
+            Some(list) => self.shared_parts.push((start, list)),
             None => node.write_children(out),
         }
         // Only names count, without the length of the list and of each name.
@@ -333,10 +333,10 @@ impl<'a> ReadContext<'a> {
             MultiRequest::Reads(reads) => (reads, false),
             MultiRequest::Writes(writes) => (Vec::new(), !writes.is_empty()),
         };
-        let (begin, mut permissions) = (out.len(), Permissions::default());
+        let (begin, mut permissions) = (out.len(), PermissionCache::default());
         let mut shared_bytes = 0;
         for read in reads {
-            let (start, earlier_gaps) = (out.len(), self.gaps.len());
+            let (start, earlier_parts) = (out.len(), self.shared_parts.len());
             if start - begin + shared_bytes > MULTI_READ_LIMIT_BYTES {
                 self.exceeded_limit = Some(ExceededLimit::MultiRead);
                 let code = ErrorCode::THROTTLED_OP;
@@ -365,7 +365,7 @@ impl<'a> ReadContext<'a> {
                 }
                 Ok(())
             });
-            shared_bytes += gap_bytes(&self.gaps[earlier_gaps..]);
+            shared_bytes += shared_part_bytes(&self.shared_parts[earlier_parts..]);
             if let Err(ReadError::Empty(code) | ReadError::WithBody(code)) = result {
                 out.truncate(start);
                 MultiHeader { kind: OpCode::ERROR.0, done: false, err: code.0 }.write(out);
@@ -407,7 +407,7 @@ impl<'a> ReadContext<'a> {
             self.watches.with(|w| w.set_watches(tree, &request, watcher, Zxid(relative_zxid)));
         // As in ZooKeeper 3.9.6, an event that the client may not see uses up its watch, and a
         // deleted node has no ACL to ask.
-        let mut permissions = Permissions::default();
+        let mut permissions = PermissionCache::default();
         for event in missed {
             if tree.get(event.path).is_none_or(|node| {
                 permissions.permits(self.schemes, node.acl(), perms::READ, self.identities)
@@ -443,8 +443,8 @@ impl<'a> ReadContext<'a> {
 
 /// Returns the length of the parts that are left out.
 #[inline]
-pub(crate) fn gap_bytes(gaps: &[Gap]) -> usize {
-    if gaps.is_empty() { 0 } else { gaps.iter().map(|(_, part)| part.len()).sum() }
+pub(crate) fn shared_part_bytes(shared_parts: &[SharedPart]) -> usize {
+    if shared_parts.is_empty() { 0 } else { shared_parts.iter().map(|(_, part)| part.len()).sum() }
 }
 
 /// Cuts the first paths off the body of a SetWatches, about `part_bytes` of them, and returns them

@@ -127,7 +127,7 @@ impl RejectionLog {
             sessions.clear();
         }
         if sessions.len() == MAX_SESSIONS || sessions.contains(&session) {
-            limiter.leave_out(1);
+            limiter.add_suppressed(1);
             return None;
         }
         sessions.push(session);

@@ -1,7 +1,7 @@
 //! Hot reload: transfers sessions, connections and watches to a new server process, so that the
 //! binary can be replaced without disconnecting clients.
 //!
-//! 1. The old process calls [`Front::quiesce`], stops reading, and waits for [`Front::is_quiet`].
+//! 1. The old process calls [`Front::quiesce`], stops reading, and waits for [`Front::is_quiesced`].
 //! 2. [`export`] captures the sessions and connections in a [`State`], which [`State::encode`]
 //!    turns into bytes.
 //! 3. The new process recovers its tree up to [`State::applied`] and calls [`adopt`]. From there on
@@ -153,17 +153,17 @@ pub fn adopt(
 }
 
 /// Returns the content of `/zookeeper/config`.
-pub fn shown_config(tree: &Tree) -> String {
+pub fn config_node_text(tree: &Tree) -> String {
     let data = tree.get(path::CONFIG).and_then(|node| node.data());
     data.and_then(|data| str::from_utf8(data).ok()).unwrap_or_default().to_owned()
 }
 
 /// Fires the adopted watches on `/zookeeper/config`, which a start sets without a transaction.
-pub fn announce_config(tree: &mut Tree, fronts: &[Arc<FrontShared>], schemes: &Schemes) {
+pub fn fire_config_watches(tree: &mut Tree, fronts: &[Arc<FrontShared>], schemes: &Schemes) {
     let Some(stat) = tree.get(path::CONFIG).map(|node| node.stat()) else { return };
-    let (text, version, time_ms) = (shown_config(tree), Zxid(stat.mzxid), stat.mtime);
+    let (text, version, time_ms) = (config_node_text(tree), Zxid(stat.mzxid), stat.mtime);
     // Clears the znode first, because setting the same version again is otherwise ignored.
-    tree.show_config("", version, time_ms);
+    tree.set_config_node("", version, time_ms);
     let outcome = Outcome::Config { version, text, time_ms };
     apply(tree, fronts, &mut [Commit { outcome, origin: None, close: None }], schemes, 0, &mut ());
 }

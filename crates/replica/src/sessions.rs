@@ -55,9 +55,9 @@ impl RecentlyClosed {
 /// own cache line, since every request reads it.
 #[derive(Debug, Default)]
 #[repr(align(64))]
-pub struct Reports(AtomicU32);
+pub struct SessionReportCounter(AtomicU32);
 
-impl Reports {
+impl SessionReportCounter {
     /// Returns the number of reports so far.
     pub fn count(&self) -> u32 {
         self.0.load(Ordering::Relaxed)
@@ -89,7 +89,7 @@ pub struct Session {
     pub has_peer_closed: bool,
     /// The servers to which its client may be connected. Expiry waits while one of them is
     /// unreachable and may still hold a lease.
-    pub whereabouts: SessionLocation,
+    pub location: SessionLocation,
 }
 
 impl Session {
@@ -130,8 +130,8 @@ impl SessionTracker {
     /// Adds a session, or replaces it.
     pub fn open(&mut self, now_ms: u64, id: SessionId, timeout_ms: i32, owner: Option<Owner>) {
         let deadline = self.to_tracker_time(self.deadline(now_ms, timeout_ms));
-        let mut whereabouts = SessionLocation::default();
-        whereabouts.heard(now_ms, timeout_ms.unsigned_abs().into(), None);
+        let mut location = SessionLocation::default();
+        location.touch(now_ms, timeout_ms.unsigned_abs().into(), None);
         let session = Session {
             timeout_ms,
             resumed_ms: timeout_ms,
@@ -139,7 +139,7 @@ impl SessionTracker {
             closing: false,
             owner,
             has_peer_closed: false,
-            whereabouts,
+            location,
         };
         if let Some(old) = self.sessions.insert(id, session) {
             self.leave_bucket(id, old.deadline);
@@ -167,7 +167,7 @@ impl SessionTracker {
         if session.closing {
             return false;
         }
-        session.whereabouts.heard(now_ms, timeout_ms.unsigned_abs().into(), learner);
+        session.location.touch(now_ms, timeout_ms.unsigned_abs().into(), learner);
         // Reports of two connections may arrive in either order, so the deadline never moves back.
         if deadline > session.deadline {
             self.move_to(id, deadline_ms);
@@ -277,7 +277,7 @@ impl SessionTracker {
     pub fn restart_after_outage(&mut self, outage_ms: Range<u64>) {
         let restarted = |(id, session, deadline_ms): (SessionId, &Session, u64)| {
             let timeout_ms =
-                session.whereabouts.displaced_timeout_ms(outage_ms.clone(), self.tick_ms / 2)?;
+                session.location.timeout_ms_if_interrupted(outage_ms.clone(), self.tick_ms / 2)?;
             let restarted_ms = self.deadline(outage_ms.end + timeout_ms, 0);
             (!session.closing && restarted_ms > deadline_ms).then_some((id, restarted_ms))
         };

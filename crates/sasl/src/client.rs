@@ -6,20 +6,20 @@ use oxkeeper_auth::{Mechanism, MechanismStep};
 use std::sync::Arc;
 
 /// One client's conversation on the client port, for any mechanism.
-pub struct ClientLogin {
+pub struct ClientAuthenticator {
     acceptor: Box<dyn Acceptor>,
     scheme: Arc<SaslScheme>,
     failure: Option<String>,
 }
 
-impl ClientLogin {
+impl ClientAuthenticator {
     /// A new login. The scheme gives the identities.
     pub fn new(acceptor: Box<dyn Acceptor>, scheme: Arc<SaslScheme>) -> Self {
         Self { acceptor, scheme, failure: None }
     }
 }
 
-impl Mechanism for ClientLogin {
+impl Mechanism for ClientAuthenticator {
     fn step(&mut self, token: &[u8]) -> MechanismStep {
         let result = match self.acceptor.step(token) {
             Ok(Verdict::Continue(token)) => return MechanismStep::Continue(token),

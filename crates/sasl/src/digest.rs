@@ -108,7 +108,7 @@ impl DigestAcceptor {
         }
         Ok(Verdict::Done(Authenticated {
             name: user.into_owned(),
-            acts_as: directives
+            authorization_id: directives
                 .authzid
                 .as_deref()
                 .map(|name| java_string::decode(name).into_owned()),

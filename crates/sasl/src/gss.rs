@@ -62,7 +62,7 @@ impl GssAcceptor {
 
     fn finish(&mut self, token: &[u8]) -> Result<Verdict, Refusal> {
         let answer = self.context.unwrap(token)?;
-        let (choice, acts_as) = answer
+        let (choice, authorization_id) = answer
             .split_first_chunk::<4>()
             .ok_or(Refusal::Malformed("the security layer selection is too short"))?;
         if choice[0] != NO_LAYER {
@@ -70,10 +70,14 @@ impl GssAcceptor {
                 "the client selected a security layer that was not offered",
             ));
         }
-        let acts_as = std::str::from_utf8(acts_as)
+        let authorization_id = std::str::from_utf8(authorization_id)
             .map_err(|_| Refusal::Malformed("the authorization id is not valid UTF-8"))?;
-        let acts_as = Some(acts_as.to_owned()).filter(|name| !name.is_empty());
-        Ok(Verdict::Done(Authenticated { name: self.context.initiator()?, acts_as, token: None }))
+        let authorization_id = Some(authorization_id.to_owned()).filter(|name| !name.is_empty());
+        Ok(Verdict::Done(Authenticated {
+            name: self.context.initiator()?,
+            authorization_id,
+            token: None,
+        }))
     }
 }
 

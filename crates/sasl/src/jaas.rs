@@ -274,7 +274,7 @@ struct Words<'a> {
 /// Whether a character looks like a blank or like nothing, and comes from an editor or a web page.
 /// For Java it is a letter, which spoils the name beside it.
 fn is_invisible(c: char) -> bool {
-    matches!(c, '\u{a0}' | '\u{2000}'..='\u{200b}' | '\u{202f}' | encoding::MARK)
+    matches!(c, '\u{a0}' | '\u{2000}'..='\u{200b}' | '\u{202f}' | encoding::BYTE_ORDER_MARK)
 }
 
 fn is_digit(c: char) -> bool {

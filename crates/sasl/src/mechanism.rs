@@ -22,7 +22,7 @@ pub struct Authenticated {
     /// The authentication id: the user or principal that the mechanism has verified.
     pub name: String,
     /// The authorization id. It must equal the authentication id.
-    pub acts_as: Option<String>,
+    pub authorization_id: Option<String>,
     /// Token of the last reply; `None` is a null buffer on the wire.
     pub token: Option<Vec<u8>>,
 }
@@ -70,12 +70,12 @@ pub enum Refusal {
     )]
     WrongPassword(String),
     /// The authorization id differs from the authentication id.
-    #[error("{name:?} is not authorized to act as {acts_as:?}")]
+    #[error("{name:?} is not authorized to act as {authorization_id:?}")]
     ActsAsOther {
         /// The authentication id.
         name: String,
         /// The authorization id.
-        acts_as: String,
+        authorization_id: String,
     },
     /// The peer is authenticated, but not authorized.
     #[error(

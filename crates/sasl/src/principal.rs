@@ -52,7 +52,7 @@ pub enum NameError {
 /// Java uses the authorization id, which the client chooses freely and can abuse. With Java's own
 /// clients that is the whole principal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unmapped {
+pub enum UnmappedPolicy {
     /// Nobody: the login fails.
     Refused,
     /// The whole principal, `alice@OTHER`. This is also right for DIGEST-MD5, whose names are those
@@ -60,7 +60,7 @@ pub enum Unmapped {
     WholeName,
 }
 
-impl Unmapped {
+impl UnmappedPolicy {
     /// What a server does with these rules. Without any, principals are to stay as they are.
     pub fn with_rules(rules: &str) -> Self {
         if rules.trim().is_empty() { Self::WholeName } else { Self::Refused }
@@ -111,13 +111,17 @@ pub struct PrincipalRules {
     /// `kerberos.removeRealmFromPrincipal`
     pub removes_realm: bool,
     /// What happens where no rule applies.
-    pub unmapped: Unmapped,
+    pub unmapped: UnmappedPolicy,
 }
 
 impl PrincipalRules {
     /// Reads rules (`security.auth_to_local`, `DEFAULT` if it is not set). The realm is that of
     /// `krb5.conf`. Host and realm stay in ids unless the fields say otherwise.
-    pub fn parse(rules: &str, default_realm: &str, unmapped: Unmapped) -> Result<Self, RulesError> {
+    pub fn parse(
+        rules: &str,
+        default_realm: &str,
+        unmapped: UnmappedPolicy,
+    ) -> Result<Self, RulesError> {
         let mut rest = trim(rules);
         let mut parsed = Vec::new();
         while !rest.is_empty() {
@@ -152,8 +156,8 @@ impl PrincipalRules {
         let Some(realm) = principal.realm else { return Ok(name.to_owned()) };
         let Some(mut id) = self.short_name(&principal, realm, name)? else {
             return match self.unmapped {
-                Unmapped::WholeName => Ok(name.to_owned()),
-                Unmapped::Refused => Err(NameError::NoRule(name.to_owned())),
+                UnmappedPolicy::WholeName => Ok(name.to_owned()),
+                UnmappedPolicy::Refused => Err(NameError::NoRule(name.to_owned())),
             };
         };
         if let Some(host) = principal.host.filter(|_| !self.removes_host) {

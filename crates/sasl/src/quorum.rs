@@ -75,7 +75,7 @@ pub enum Progress {
     /// More bytes are needed.
     Waiting,
     /// The peer has proven who it is. An initiator learns no name.
-    LoggedIn(Option<String>),
+    Authenticated(Option<String>),
     /// The peer has not logged in, which is allowed; the text says why if it has tried.
     Anonymous(Option<Refusal>),
 }
@@ -94,8 +94,15 @@ impl Members {
     /// The authorization id must equal the authentication id, and a principal without a host is
     /// never a member (CVE-2023-44981).
     fn admit(&self, peer: &Authenticated) -> Result<(), Refusal> {
-        if let Some(acts_as) = peer.acts_as.as_ref().filter(|&acts_as| *acts_as != peer.name) {
-            return Err(Refusal::ActsAsOther { name: peer.name.clone(), acts_as: acts_as.clone() });
+        if let Some(authorization_id) = peer
+            .authorization_id
+            .as_ref()
+            .filter(|&authorization_id| *authorization_id != peer.name)
+        {
+            return Err(Refusal::ActsAsOther {
+                name: peer.name.clone(),
+                authorization_id: authorization_id.clone(),
+            });
         }
         let Self::Hosts(hosts) = self else { return Ok(()) };
         let parts: Vec<&str> = peer.name.split(['/', '@']).collect();
@@ -148,7 +155,7 @@ impl QuorumAcceptor {
                 Ok(Verdict::Continue(token)) => write(unsent, IN_PROGRESS, Some(&token)),
                 Ok(Verdict::Done(peer)) => {
                     write(unsent, SUCCESS, peer.token.as_deref());
-                    return Ok(Progress::LoggedIn(Some(peer.name)));
+                    return Ok(Progress::Authenticated(Some(peer.name)));
                 }
                 Err(refusal) => {
                     write(unsent, ERROR, Some(&[]));
@@ -193,10 +200,10 @@ impl QuorumInitiator {
         while let Some((status, token)) = read(received)? {
             self.rounds += 1;
             match status {
-                SUCCESS if self.is_proven => return Ok(Progress::LoggedIn(None)),
+                SUCCESS if self.is_proven => return Ok(Progress::Authenticated(None)),
                 SUCCESS => {
                     return match self.initiator.step(&token).map_err(QuorumError::Refused)? {
-                        InitiatorStep::Done => Ok(Progress::LoggedIn(None)),
+                        InitiatorStep::Done => Ok(Progress::Authenticated(None)),
                         _ => Err(QuorumError::Refused(Refusal::UnprovenServer)),
                     };
                 }

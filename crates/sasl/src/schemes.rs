@@ -2,7 +2,7 @@
 //! ACLs, and how both are matched.
 
 use crate::principal::{NameError, Principal, PrincipalRules};
-use oxkeeper_auth::{Identity, ProvenScheme};
+use oxkeeper_auth::{ExternalScheme, Identity};
 use oxkeeper_keystore::{Certificate, SanIdentity, SanIdentityError};
 
 /// Scheme `sasl`.
@@ -36,7 +36,7 @@ impl SaslScheme {
     }
 }
 
-impl ProvenScheme for SaslScheme {
+impl ExternalScheme for SaslScheme {
     fn is_valid(&self, id: &str) -> bool {
         SaslScheme::is_valid(id)
     }
@@ -93,7 +93,7 @@ impl X509Scheme {
     }
 }
 
-impl ProvenScheme for X509Scheme {
+impl ExternalScheme for X509Scheme {
     fn is_valid(&self, id: &str) -> bool {
         // A part of an alternative name may be any text.
         self.alternative.is_some() || X509Scheme::is_valid(id)

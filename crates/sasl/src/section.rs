@@ -283,7 +283,7 @@ impl Users {
     }
 
     /// Whether a user has a realm in its name, so that `security.auth_to_local` applies to it.
-    pub fn have_realms(&self) -> bool {
+    pub fn has_user_with_realm(&self) -> bool {
         self.passwords.keys().any(|name| name.contains('@'))
     }
 
@@ -301,7 +301,7 @@ impl Users {
     }
 
     /// User and password with which we log in to others.
-    pub fn own(&self) -> Option<(&str, &str)> {
+    pub fn own_credentials(&self) -> Option<(&str, &str)> {
         self.own_name.as_deref().zip(self.own_password.as_deref())
     }
 }

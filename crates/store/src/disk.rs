@@ -205,7 +205,7 @@ pub fn is_no_space(error: &io::Error) -> bool {
 }
 
 /// Returns whether an error is due to permissions, which says nothing about the file.
-pub fn is_denied(error: &io::Error) -> bool {
+pub fn is_permission_denied(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::PermissionDenied
 }
 
@@ -216,7 +216,7 @@ pub(crate) fn is_out_of_resources(error: &io::Error) -> bool {
 
 /// Returns whether creating a file can succeed later, when an operator has removed the cause.
 pub fn is_temporary(error: &io::Error) -> bool {
-    is_no_space(error) || is_denied(error) || is_out_of_resources(error)
+    is_no_space(error) || is_permission_denied(error) || is_out_of_resources(error)
 }
 
 /// Returns whether a file or its directory does not exist. NFS has its own error for that.

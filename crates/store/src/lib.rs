@@ -8,7 +8,7 @@
 //!
 //! 1. [`names`] and [`disk`]: file names, the file system and the data directories.
 //! 2. [`mod@format`]: the file formats.
-//! 3. [`txn_log`], [`snapshot`] and [`session_notes`]: reading and writing those files.
+//! 3. [`txn_log`], [`snapshot`] and [`session_log`]: reading and writing those files.
 //! 4. [`recovery`]: choosing the valid state at startup, and the epochs that it may claim.
 //! 5. [`store`]: the open directories of a running server, with purge, truncation and repair.
 
@@ -18,14 +18,14 @@ pub mod disk;
 pub mod format;
 pub mod names;
 pub mod recovery;
-pub mod session_notes;
+pub mod session_log;
 pub mod snapshot;
 pub mod store;
 pub mod txn_log;
 
 pub use disk::write_back::Pace;
 pub use disk::{Directories, Disk, DiskFile, DiskRef, FileRef, RealDisk};
-pub use recovery::epochs::{EpochFiles, Epochs, begin_as_new_member};
+pub use recovery::epochs::{EpochFiles, Epochs, mark_as_new_member};
 pub use recovery::standing::StartupFindings;
 pub use recovery::{Corrupt, LogSummary, OpenError, OpenOptions};
 pub use store::{Opened, Store};
@@ -35,16 +35,8 @@ pub use txn_log::{AppendError, LogOptions, SyncError, Synced, TxnLog};
 mod tests {
     #[test]
     fn modules_depend_only_on_lower_layers() {
-        let layers = [
-            "names",
-            "disk",
-            "format",
-            "txn_log",
-            "snapshot",
-            "session_notes",
-            "recovery",
-            "store",
-        ];
+        let layers =
+            ["names", "disk", "format", "txn_log", "snapshot", "session_log", "recovery", "store"];
         oxkeeper_testkit::assert_layers(env!("CARGO_MANIFEST_DIR"), &layers);
     }
 }

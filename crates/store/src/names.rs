@@ -22,17 +22,17 @@ pub const LOCK: &str = "oxkeeper.lock";
 /// The reserve, which is removed when the disk is full.
 pub const RESERVE: &str = "oxkeeper.reserve";
 /// The mark that the last log was closed.
-pub const CLEAN: &str = "oxkeeper.clean";
+pub const CLEAN_MARKER: &str = "oxkeeper.clean";
 /// The record of a member ([`crate::recovery::standing`]).
 pub const EPOCH_RECORD: &str = "oxkeeper.epochs";
 /// The record of the log directory that belongs here ([`crate::txn_log::directory`]).
 pub const LOG_DIRECTORY: &str = "oxkeeper.logdir";
-/// The newest notes on sessions, beside the logs ([`crate::session_notes`]).
+/// The newest notes on sessions, beside the logs ([`crate::session_log`]).
 pub const SESSIONS: &str = "oxkeeper.sessions";
 /// The notes before those.
 pub const OLD_SESSION_LOG: &str = "oxkeeper.sessions.old";
 /// The torn tail that the last start has cut off.
-pub const TORN: &str = "oxkeeper.torn";
+pub const TORN_TAIL: &str = "oxkeeper.torn";
 /// The prefix of unfinished files, which the next start removes.
 pub const TEMPORARY_PREFIX: &str = "oxkeeper.tmp.";
 /// The file that is prepared for the log.
@@ -114,12 +114,12 @@ pub fn snapshot_zxid(name: &str) -> Option<Zxid> {
 }
 
 /// Returns whether a log has a name that servers give, without an addition.
-pub fn is_plain_log(name: &str) -> bool {
+pub fn is_standard_log_name(name: &str) -> bool {
     log_zxid(name).is_some_and(|zxid| name == log_name(zxid))
 }
 
 /// Returns whether a snapshot has a name that servers give to finished ones.
-pub fn is_plain_snapshot(name: &str) -> bool {
+pub fn is_standard_snapshot_name(name: &str) -> bool {
     snapshot_zxid(name)
         .is_some_and(|zxid| name == snapshot_name(zxid, Compression::from_file_name(name)))
 }
@@ -164,7 +164,7 @@ mod tests {
         for (name, plain) in
             [("log.ff", true), ("log.FF", false), ("log.0ff", false), ("log.ff.gz", false)]
         {
-            assert_eq!(is_plain_log(name), plain, "{name}");
+            assert_eq!(is_standard_log_name(name), plain, "{name}");
         }
         for (name, plain) in [
             ("snapshot.0", true),
@@ -172,7 +172,7 @@ mod tests {
             ("snapshot.a.snappy", true),
             ("snapshot.a.tmp", false),
         ] {
-            assert_eq!(is_plain_snapshot(name), plain, "{name}");
+            assert_eq!(is_standard_snapshot_name(name), plain, "{name}");
         }
         assert_eq!(Compression::from_file_name("snapshot.5.gz"), Compression::Gz);
         assert_eq!(Compression::from_file_name("snapshot.5.snappy"), Compression::Snappy);

@@ -172,8 +172,9 @@ fn load_newest<T, E: fmt::Display>(
         .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry.name)))
         .collect();
     // The newest first, and of equal zxids a finished one.
-    candidates
-        .sort_by_key(|(zxid, name)| (std::cmp::Reverse(*zxid), !names::is_plain_snapshot(name)));
+    candidates.sort_by_key(|(zxid, name)| {
+        (std::cmp::Reverse(*zxid), !names::is_standard_snapshot_name(name))
+    });
     let mut snapshots = Snapshots { loaded: None, failed: Vec::new(), unfinished: Vec::new() };
     for (zxid, name) in candidates {
         let path = location.snapshots.join(&name);
@@ -211,7 +212,8 @@ fn load_newest<T, E: fmt::Display>(
             Err(reason) => {
                 notes.push(format!("problem reading snap file {}: {reason}", path.display()));
                 // Only the names of finished snapshots prove that there was one.
-                if names::is_plain_snapshot(&name) && snapshots.failed.last() != Some(&zxid) {
+                if names::is_standard_snapshot_name(&name) && snapshots.failed.last() != Some(&zxid)
+                {
                     snapshots.failed.push(zxid);
                     snapshots.unfinished.extend(
                         matches!(looks_complete(location.disk, &path), Ok(false)).then_some(zxid),
@@ -290,7 +292,7 @@ pub(crate) fn recover_in<T, E: fmt::Display>(
         .filter_map(|entry| Some((names::log_zxid(&entry.name)?, entry.name.as_str())));
     // Java also reads names with an addition, which no server gives.
     let (mut logs, mut odd_logs): (Vec<_>, Vec<_>) =
-        named.partition(|(_, name)| names::is_plain_log(name));
+        named.partition(|(_, name)| names::is_standard_log_name(name));
     logs.sort();
     if loaded.is_none() {
         if logs.is_empty() && odd_logs.is_empty() && failed.iter().all(|zxid| *zxid == Zxid::ZERO) {

@@ -152,7 +152,7 @@ impl Store {
             // A member must not continue either: with the old logs it would win the election, and
             // undo the restore on the others.
             Some(old @ Mismatch::Old { .. }) if !is_initialized => {
-                return Err(old.for_start().into());
+                return Err(old.to_startup_error().into());
             }
             Some(Mismatch::Missing { log, .. }) => Some(*log),
             _ => None,
@@ -187,7 +187,7 @@ impl Store {
                     last,
                     notes,
                     digest_at_base,
-                    begins,
+                    epoch_starts,
                     last_mark,
                     index_entries,
                     unfinished,
@@ -214,7 +214,7 @@ impl Store {
             },
             logged: LogSummary {
                 snapshot_zxid: base,
-                begins,
+                epoch_starts,
                 last: Milestone { zxid: last, mark: last_mark },
                 mismatch,
                 epochs,
@@ -334,7 +334,7 @@ impl Store {
             .disk
             .list(&directory)?
             .into_iter()
-            .filter(|entry| names::is_plain_snapshot(&entry.name) && is_included(entry))
+            .filter(|entry| names::is_standard_snapshot_name(&entry.name) && is_included(entry))
             .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry)))
             .collect();
         found.sort_by(|(left, one), (right, other)| (left, &one.name).cmp(&(right, &other.name)));
@@ -398,7 +398,7 @@ impl Store {
             let has_snapshot =
                 self.disk.list(&self.directories.snapshots()).map_err(io_error)?.iter().any(
                     |entry| {
-                        names::is_plain_snapshot(&entry.name)
+                        names::is_standard_snapshot_name(&entry.name)
                             && names::snapshot_zxid(&entry.name) == Some(peer)
                     },
                 );
@@ -430,7 +430,8 @@ impl Store {
         let is_missing = |zxid: Zxid| {
             zxid > after && zxid < replay.last() && zxid.counter() != 0 && !replay.contains(zxid)
         };
-        let mut snapshots = entries.iter().filter(|entry| names::is_plain_snapshot(&entry.name));
+        let mut snapshots =
+            entries.iter().filter(|entry| names::is_standard_snapshot_name(&entry.name));
         let has_hole =
             snapshots.any(|entry| names::snapshot_zxid(&entry.name).is_some_and(is_missing));
         Ok((!has_hole).then_some((after, replay)))
@@ -447,12 +448,12 @@ impl Store {
     }
 
     /// Returns what the start has found, for [`EpochFiles::load`].
-    pub fn found(&self) -> StartupFindings {
+    pub fn startup_findings(&self) -> StartupFindings {
         self.found
     }
 
     /// Returns what the start has found in the logs.
-    pub fn logged(&self) -> &LogSummary {
+    pub fn log_summary(&self) -> &LogSummary {
         &self.logged
     }
 
@@ -512,7 +513,7 @@ impl Store {
     /// When the directory cannot be read.
     pub fn log_bytes_from(&self, peer: Zxid) -> io::Result<u64> {
         let entries = self.disk.list(&self.directories.logs())?;
-        let logs = entries.iter().filter(|entry| names::is_plain_log(&entry.name));
+        let logs = entries.iter().filter(|entry| names::is_standard_log_name(&entry.name));
         let mut logs: Vec<(Zxid, u64)> =
             logs.filter_map(|entry| Some((names::log_zxid(&entry.name)?, entry.stored))).collect();
         logs.sort_unstable();
@@ -530,7 +531,7 @@ impl Store {
             .disk
             .list(&self.directories.logs())?
             .into_iter()
-            .filter(|entry| names::is_plain_log(&entry.name))
+            .filter(|entry| names::is_standard_log_name(&entry.name))
             .filter_map(|entry| Some((names::log_zxid(&entry.name)?, entry.name)))
             .collect();
         logs.sort();

@@ -73,7 +73,7 @@ fn a_large_log_is_processed_in_bounded_memory() {
     // there.
     let locations = [
         (shared(&sim), directories(), true),
-        (RealDisk::shared(), Directories::one(directory.path()), false),
+        (RealDisk::shared(), Directories::single(directory.path()), false),
     ];
     for (disk, directories, closes) in locations {
         fill(&disk, &directories, closes);

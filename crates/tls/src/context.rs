@@ -4,7 +4,7 @@ use crate::configurations::Configurations;
 use crate::error::{Cause, OptionError};
 use crate::files::WatchedFiles;
 use crate::key_selection::{KeyIndices, Keys};
-use crate::lifetime::{Lifetime, Part, now};
+use crate::lifetime::{CredentialKind, ValidityPeriod, now};
 use crate::options::{ClientAuth, Family, Options, StoreFile};
 use crate::revocation::Revocations;
 use crate::session::{PortMode, Session};
@@ -137,12 +137,12 @@ impl Context {
     }
 
     /// The dates of everything that handshakes depend on. Reads no file.
-    pub fn lifetimes(&self) -> Vec<Lifetime> {
+    pub fn lifetimes(&self) -> Vec<ValidityPeriod> {
         let current = self.current();
         let mut found = Vec::new();
         for chain in &current.own {
-            found.push(Lifetime::of(Part::Own, &chain[0]));
-            found.extend(Lifetime::latest_per_subject(Part::Issuer, &chain[1..]));
+            found.push(ValidityPeriod::of(CredentialKind::Own, &chain[0]));
+            found.extend(ValidityPeriod::latest_per_subject(CredentialKind::Issuer, &chain[1..]));
         }
         if let Some(trust) = &current.trust {
             found.extend(trust.lifetimes(&current.own));
@@ -168,13 +168,13 @@ impl Context {
 
     /// Says that our own certificate should have one of these names, of which the first one is the
     /// host.
-    pub fn expect_own_host(&self, names: Vec<String>) {
+    pub fn set_local_hostnames(&self, names: Vec<String>) {
         unpoisoned(self.own_hosts.lock()).push(names);
     }
 
     /// Our own certificates, and those of the members that were dialled, which do not name their
     /// hosts. There are none if `hostnameVerification` is false.
-    pub fn misfits(&self) -> Vec<HostnameMismatch> {
+    pub fn hostname_mismatches(&self) -> Vec<HostnameMismatch> {
         if !self.options.reports_hostname_mismatches {
             return Vec::new();
         }
@@ -182,7 +182,7 @@ impl Context {
         let current = self.current();
         for names in unpoisoned(self.own_hosts.lock()).iter() {
             let mut own = current.own.iter().map(|chain| &chain[0]);
-            let other = own.find(|own| !names.iter().any(|name| own.names_host(name)));
+            let other = own.find(|own| !names.iter().any(|name| own.matches_host(name)));
             found.extend(names.first().cloned().zip(other.map(Certificate::subject)));
         }
         found.into_iter().map(|(host, subject)| HostnameMismatch { host, subject }).collect()
@@ -204,7 +204,7 @@ impl Context {
     pub fn accept(&self, mode: PortMode, names: &[&str]) -> Session {
         let current = self.current();
         let configs = current.configurations.server.clone().expect("a context for accepting");
-        let names = expected_names(self.options.checks_client_name, names);
+        let names = expected_names(self.options.verifies_client_hostname, names);
         Session::accept(configs, current.trust.clone(), mode, names)
     }
 
@@ -222,10 +222,13 @@ impl Context {
         // Addresses are not sent, and neither are names that DNS does not allow.
         let host =
             host.unwrap_or_else(|| ServerName::from(std::net::IpAddr::from(Ipv4Addr::UNSPECIFIED)));
-        let session =
-            Session::dial(config, host, expected_names(self.options.checks_server_name, names));
+        let session = Session::dial(
+            config,
+            host,
+            expected_names(self.options.verifies_server_hostname, names),
+        );
         match expected_names(
-            self.options.family == Family::Quorum && !self.options.checks_server_name,
+            self.options.family == Family::Quorum && !self.options.verifies_server_hostname,
             names,
         ) {
             Some(names) => session.with_mismatch_report(names, Arc::clone(&self.peer_mismatches)),

@@ -31,7 +31,7 @@ mod verify;
 pub use context::{Context, HostnameMismatch, Reload, Side};
 pub use detect::{FirstBytes, first_bytes};
 pub use error::{Cause, OptionError};
-pub use lifetime::{Date, Lifetime, Part};
+pub use lifetime::{CredentialKind, Date, ValidityPeriod};
 pub use options::{ClientAuth, Family, Options};
 pub use oxkeeper_keystore::Certificate;
 pub use random::random;

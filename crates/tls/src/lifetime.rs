@@ -1,14 +1,14 @@
 //! The validity periods of certificates and CRLs. The `monitor` crate decides when to warn about
 //! expiry.
 
-use oxkeeper_java_text::Civil;
+use oxkeeper_java_text::CivilDateTime;
 use oxkeeper_keystore::Certificate;
 use std::fmt;
 use std::time::SystemTime;
 
 /// Something that handshakes depend on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum CredentialKind {
     /// The certificate that we present.
     Own,
     /// A certificate of a CA that we send along with it.
@@ -19,11 +19,11 @@ pub enum Part {
     RevocationList,
 }
 
-/// The validity of one [`Part`].
+/// The validity of one [`CredentialKind`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Lifetime {
+pub struct ValidityPeriod {
     /// What it is.
-    pub part: Part,
+    pub part: CredentialKind,
     /// The subject of a certificate, or the file of a list.
     pub name: String,
     /// Its first second, since 1970.
@@ -32,8 +32,8 @@ pub struct Lifetime {
     pub ends: i64,
 }
 
-impl Lifetime {
-    pub(crate) fn of(part: Part, certificate: &Certificate) -> Self {
+impl ValidityPeriod {
+    pub(crate) fn of(part: CredentialKind, certificate: &Certificate) -> Self {
         let (begins, ends) = (certificate.not_before(), certificate.not_after());
         Self { part, name: certificate.subject(), begins, ends }
     }
@@ -41,7 +41,7 @@ impl Lifetime {
     /// Returns one lifetime for each subject, so that a certificate does not count beside its
     /// renewal.
     pub(crate) fn latest_per_subject<'a>(
-        part: Part,
+        part: CredentialKind,
         certificates: impl IntoIterator<Item = &'a Certificate>,
     ) -> Vec<Self> {
         let mut all: Vec<Self> = certificates.into_iter().map(|one| Self::of(part, one)).collect();
@@ -64,8 +64,8 @@ pub struct Date(pub i64);
 
 impl fmt::Display for Date {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Civil { year, month, day, hour, minute, second, .. } =
-            Civil::from_epoch_seconds(self.0);
+        let CivilDateTime { year, month, day, hour, minute, second, .. } =
+            CivilDateTime::from_epoch_seconds(self.0);
         write!(f, "{year}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02} UTC")
     }
 }

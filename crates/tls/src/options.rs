@@ -74,11 +74,11 @@ pub struct Options {
     pub(crate) versions: Vec<&'static SupportedProtocolVersion>,
     pub(crate) suites: Vec<SupportedCipherSuite>,
     pub(crate) client_auth: ClientAuth,
-    pub(crate) checks_server_name: bool,
-    pub(crate) checks_client_name: bool,
+    pub(crate) verifies_server_hostname: bool,
+    pub(crate) verifies_client_hostname: bool,
     /// Whether certificates of other hosts are reported: `hostnameVerification` is not false.
     pub(crate) reports_hostname_mismatches: bool,
-    detection_ms: u64,
+    detection_timeout_ms: u64,
     remarks: Vec<String>,
 }
 
@@ -248,7 +248,7 @@ impl Options {
         let checks_names =
             texts.is_true("hostnameVerification", !(family == Family::Quorum && fips_mode))?;
         let versions = texts.versions(family, &mut remarks)?;
-        let detection_ms = texts
+        let detection_timeout_ms = texts
             .get("handshakeDetectionTimeoutMillis")
             .and_then(|text| text.parse().ok())
             .filter(|&ms| ms > 0);
@@ -260,12 +260,12 @@ impl Options {
             suites: texts.suites(&versions, &mut remarks)?,
             versions,
             client_auth,
-            checks_server_name: checks_names,
-            checks_client_name: texts
+            verifies_server_hostname: checks_names,
+            verifies_client_hostname: texts
                 .is_true("clientHostnameVerification", family == Family::Quorum)?
                 && checks_names,
             reports_hostname_mismatches: texts.is_true("hostnameVerification", true)?,
-            detection_ms: detection_ms.unwrap_or(5000),
+            detection_timeout_ms: detection_timeout_ms.unwrap_or(5000),
             remarks,
         })
     }
@@ -279,13 +279,13 @@ impl Options {
 
     /// Without the check that a client's certificate names its address.
     #[must_use]
-    pub fn without_client_names(self) -> Self {
-        Self { checks_client_name: false, ..self }
+    pub fn without_client_hostname_verification(self) -> Self {
+        Self { verifies_client_hostname: false, ..self }
     }
 
     /// Whether a client's certificate must name its address.
-    pub fn checks_client_name(&self) -> bool {
-        self.checks_client_name
+    pub fn verifies_client_hostname(&self) -> bool {
+        self.verifies_client_hostname
     }
 
     /// Whether clients must show a certificate.
@@ -300,8 +300,8 @@ impl Options {
 
     /// How long a port between servers waits for the first bytes before it takes a peer for a plain
     /// one.
-    pub fn detection_ms(&self) -> u64 {
-        self.detection_ms
+    pub fn detection_timeout_ms(&self) -> u64 {
+        self.detection_timeout_ms
     }
 
     /// Returns an error of the option with this name, which is given without the prefix.

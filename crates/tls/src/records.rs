@@ -5,7 +5,7 @@
 //! `docs/internals/tls.md` has the measurements and the rules that this file follows.
 
 use crate::session::SessionError;
-use oxkeeper_net::{Opened, RecordLayer};
+use oxkeeper_net::{Decrypted, RecordLayer};
 use rustls::client::ClientConnectionData;
 use rustls::crypto::cipher::{
     InboundOpaqueMessage, MessageDecrypter, MessageEncrypter, OutboundChunks, OutboundPlainMessage,
@@ -143,7 +143,7 @@ impl Records {
     /// event of its socket, and does not see that its TLS library holds another one of the same
     /// record.
     #[must_use]
-    pub fn by_frames(mut self) -> Self {
+    pub fn with_record_per_frame(mut self) -> Self {
         self.frames = Some(Frames::default());
         self
     }
@@ -260,7 +260,7 @@ enum Content {
 }
 
 impl RecordLayer for Records {
-    fn open(&mut self, bytes: &mut [u8]) -> io::Result<Opened> {
+    fn open(&mut self, bytes: &mut [u8]) -> io::Result<Decrypted> {
         let (mut at, mut data) = (0, 0);
         while let Some(header) = bytes[at..].first_chunk::<HEADER_BYTES>() {
             let length = usize::from(u16::from_be_bytes([header[3], header[4]]));
@@ -275,11 +275,11 @@ impl RecordLayer for Records {
                     data += length;
                 }
                 Content::Nothing => {}
-                Content::End => return Ok(Opened { data, incomplete: 0, has_ended: true }),
+                Content::End => return Ok(Decrypted { data, incomplete: 0, has_ended: true }),
             }
             at = end;
         }
-        Ok(Opened { data, incomplete: bytes.len() - at, has_ended: false })
+        Ok(Decrypted { data, incomplete: bytes.len() - at, has_ended: false })
     }
 
     fn seal(&mut self, data: &[u8], records: &mut Vec<u8>) -> io::Result<()> {
@@ -306,7 +306,7 @@ impl RecordLayer for Records {
         Ok(())
     }
 
-    fn seal_end(&mut self, records: &mut Vec<u8>) {
+    fn seal_close_notify(&mut self, records: &mut Vec<u8>) {
         // A peer that is not told notices the end of the stream.
         let _ = self.seal_record(ContentType::Alert, &CLOSE_NOTIFY, records);
     }
@@ -414,7 +414,7 @@ mod tests {
             }
             let mut records = Vec::new();
             server.seal(b"last", &mut records).unwrap();
-            server.seal_end(&mut records);
+            server.seal_close_notify(&mut records);
             // All but the last byte: the farewell has not come yet.
             let mut early = records[..records.len() - 1].to_vec();
             let opened = client.open(&mut early).unwrap();
@@ -427,7 +427,7 @@ mod tests {
             let mut rest = records[records.len() - 1 - opened.incomplete..].to_vec();
             assert_eq!(
                 client.open(&mut rest).unwrap(),
-                Opened { data: 0, incomplete: 0, has_ended: true }
+                Decrypted { data: 0, incomplete: 0, has_ended: true }
             );
         }
     }
@@ -435,7 +435,7 @@ mod tests {
     #[test]
     fn each_frame_starts_a_new_tls_record() {
         let (server, mut client) = pair("TLSv1.3");
-        let mut server = server.by_frames();
+        let mut server = server.with_record_per_frame();
         let frame = |length: usize| [&(length as u32).to_be_bytes()[..], &vec![7; length]].concat();
         let frames = [0, 1, 100, MAX_DATA, 3].map(frame).concat();
         // Wherever the caller cuts them.
@@ -477,7 +477,7 @@ mod tests {
             .unwrap();
         let (first, secrets) = client.keys.next_for_sending().unwrap();
         (client.sent, client.encrypter) = (first, encrypter(client.keys.suite(), secrets));
-        assert_eq!(server.open(&mut records).unwrap(), Opened::default());
+        assert_eq!(server.open(&mut records).unwrap(), Decrypted::default());
         assert!(server.owes_key_update);
         transfer(&mut server, &mut client, b"answer");
         transfer(&mut client, &mut server, b"question");

@@ -4,7 +4,7 @@
 //! into an outage, so a health check reports the stale CRL instead.
 
 use crate::error::{Cause, OptionError};
-use crate::lifetime::{Lifetime, Part};
+use crate::lifetime::{CredentialKind, ValidityPeriod};
 use crate::options::Options;
 use crate::refusal::Refusal;
 use crate::trust::{ParsedCertificate, TrustAnchors};
@@ -146,15 +146,15 @@ impl Revocations {
     }
 
     /// The dates of the newest list of each issuer and scope.
-    pub fn lifetimes(&self) -> Vec<Lifetime> {
+    pub fn lifetimes(&self) -> Vec<ValidityPeriod> {
         let mut newest = BTreeMap::new();
         for List { content, .. } in &self.lists {
             let Some(updates) = content.update_times() else { continue };
             let known = newest.entry((content.issuer(), content.scope())).or_insert(updates);
             *known = updates.max(*known);
         }
-        let lifetime = |(begins, ends)| Lifetime {
-            part: Part::RevocationList,
+        let lifetime = |(begins, ends)| ValidityPeriod {
+            part: CredentialKind::RevocationList,
             name: self.file.display().to_string(),
             begins,
             ends,

@@ -432,7 +432,7 @@ impl Session {
             return Err(SessionError::Dates { subject: peer.subject() });
         }
         let Some(names) = &self.names else { return Ok(()) };
-        let fits = names.iter().any(|name| peer.names_host(name));
+        let fits = names.iter().any(|name| peer.matches_host(name));
         let Some(mismatches) = &self.mismatches else {
             return if fits {
                 Ok(())

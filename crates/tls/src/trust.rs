@@ -4,7 +4,7 @@
 use crate::context::Side;
 use crate::error::{Cause, OptionError, SUPPORTED_KEYS_HINT};
 use crate::key_selection::Purpose;
-use crate::lifetime::{Lifetime, Part};
+use crate::lifetime::{CredentialKind, ValidityPeriod};
 use crate::options::Options;
 use crate::refusal::{Refusal, is_supported_signature};
 use crate::revocation::Revocations;
@@ -164,15 +164,17 @@ impl ChainValidator {
     }
 
     /// The dates of the trusted certificates and of the lists. `own` are our own chains.
-    pub fn lifetimes(&self, own: &[Vec<Certificate>]) -> Vec<Lifetime> {
+    pub fn lifetimes(&self, own: &[Vec<Certificate>]) -> Vec<ValidityPeriod> {
         let is_relevant = |anchor: &&Anchor| {
             self.anchors.all.len() <= MAX_REPORTED_ANCHORS
                 || anchor.is_used.load(Ordering::Relaxed)
                 || own.iter().flatten().any(|own| own.is_issued_by(&anchor.certificate.fields))
         };
         let trusted = self.anchors.all.iter().filter(is_relevant);
-        let mut found =
-            Lifetime::latest_per_subject(Part::Trusted, trusted.map(|it| &it.certificate.fields));
+        let mut found = ValidityPeriod::latest_per_subject(
+            CredentialKind::Trusted,
+            trusted.map(|it| &it.certificate.fields),
+        );
         found.extend(self.revocations.iter().flat_map(|lists| lists.lifetimes()));
         found
     }

@@ -6,7 +6,7 @@
 
 use crate::contents::{ModifiedStat, NewContent};
 use crate::digest::NodeDigest;
-use crate::outliers::{self, Measure};
+use crate::outliers::{self, OutlierKind};
 use crate::owners::{self, OwnerKind};
 use crate::parent_cache;
 use crate::plan::ChildKey;
@@ -484,7 +484,7 @@ impl Tree {
                 change(extra)
             }
             if outliers::is_near_overflow(cversion) {
-                self.record_outlier(Measure::Sequence, parent);
+                self.record_outlier(OutlierKind::Sequence, parent);
             }
         }
     }
@@ -600,13 +600,13 @@ impl Tree {
 
     /// Writes the configuration into `/zookeeper/config` without a transaction, as Java's members
     /// do at their start. The text may differ between servers, and digests do not cover this node.
-    pub fn show_config(&mut self, config: &str, version: Zxid, time_ms: i64) {
+    pub fn set_config_node(&mut self, config: &str, version: Zxid, time_ms: i64) {
         self.write_config(config, version, time_ms, &mut NoopSink);
     }
 
-    /// Works like [`Tree::show_config`], but notifies watchers, and does nothing if the node shows
+    /// Works like [`Tree::set_config_node`], but notifies watchers, and does nothing if the node shows
     /// this configuration or a later one.
-    pub fn show_newer_config(
+    pub fn set_config_node_if_newer(
         &mut self,
         config: &str,
         version: Zxid,
@@ -678,10 +678,10 @@ impl Tree {
             self.slots.add_to_ancestor_totals(self.slots.get(slot).parent, 0, difference);
         }
         if data.is_some_and(|data| data.len() >= self.options.large_data_bytes) {
-            self.record_outlier(Measure::Data, slot);
+            self.record_outlier(OutlierKind::Data, slot);
         }
         if outliers::is_near_overflow(new.version) {
-            self.record_outlier(Measure::Version, slot);
+            self.record_outlier(OutlierKind::Version, slot);
         }
         if self.quotas.has_any() {
             self.quota_changed(&path.text(), difference, 0);
@@ -710,7 +710,7 @@ impl Tree {
             self.change_stat(slot, path.as_bytes(), |extra| extra.aversion = version);
         }
         if outliers::is_near_overflow(version) {
-            self.record_outlier(Measure::Version, slot);
+            self.record_outlier(OutlierKind::Version, slot);
         }
         Ok(self.node(slot).stat())
     }

@@ -1,5 +1,5 @@
 //! Allocates memory in large blocks while a snapshot is loaded. Blocks need fewer system calls than
-//! single pages, can be backed by huge pages, and can be faulted in by another thread ([`Ahead`]).
+//! single pages, can be backed by huge pages, and can be faulted in by another thread ([`PrefaultRange`]).
 
 use bytes::BytesMut;
 use std::ops::Range;
@@ -11,7 +11,7 @@ const PREFAULT_PAGES: usize = 32;
 
 /// Memory that is used soon, as addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ahead {
+pub struct PrefaultRange {
     /// The next bytes.
     pub next: Range<usize>,
     /// The allocation that they belong to.
@@ -24,7 +24,7 @@ pub(crate) struct Blocks {
     blocks: Vec<Block>,
     /// Whether there may be further blocks.
     pub may_grow: bool,
-    pub ahead: Vec<Ahead>,
+    pub ahead: Vec<PrefaultRange>,
 }
 
 #[derive(Debug)]
@@ -48,7 +48,7 @@ impl Blocks {
         if self.may_grow && block.used.is_multiple_of(PREFAULT_PAGES) {
             let at = |page: usize| block.start + page.min(PAGES) * page_bytes;
             let first = if block.used == 0 { 0 } else { block.used + PREFAULT_PAGES };
-            self.ahead.push(Ahead {
+            self.ahead.push(PrefaultRange {
                 next: at(first)..at(block.used + 2 * PREFAULT_PAGES),
                 block: at(0)..at(PAGES),
             });
@@ -94,7 +94,7 @@ mod tests {
             let mine =
                 blocks.ahead.iter().filter(|ahead| ahead.next.contains(&start)).collect::<Vec<_>>();
             assert!(
-                matches!(mine[..], [Ahead { block, .. }] if block.contains(&start) && block.len() == PAGES * PAGE_BYTES),
+                matches!(mine[..], [PrefaultRange { block, .. }] if block.contains(&start) && block.len() == PAGES * PAGE_BYTES),
                 "{taken}"
             );
             pages.push((page, block));

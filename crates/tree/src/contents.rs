@@ -10,7 +10,7 @@
 
 mod compaction;
 
-use crate::blocks::{Ahead, Blocks};
+use crate::blocks::{Blocks, PrefaultRange};
 use crate::owners;
 use crate::shared::{Allocation, Shared};
 use crate::slab::Slab;
@@ -407,7 +407,10 @@ impl Contents {
 
     /// Takes memory in blocks from now on, if there is much, or no longer. Returns the memory that
     /// will be used soon.
-    pub fn set_block_allocation(&mut self, is_loading: bool) -> impl Iterator<Item = Ahead> {
+    pub fn set_block_allocation(
+        &mut self,
+        is_loading: bool,
+    ) -> impl Iterator<Item = PrefaultRange> {
         self.blocks.may_grow = is_loading && self.pages.len() >= MANY_PAGES;
         self.blocks.ahead.drain(..)
     }

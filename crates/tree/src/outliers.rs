@@ -20,7 +20,7 @@ const MAX_CANDIDATES: usize = 1024;
 
 /// A quantity of a node that has a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Measure {
+pub enum OutlierKind {
     /// Bytes of the reply that lists its children.
     ChildList,
     /// Bytes of its data.
@@ -31,7 +31,7 @@ pub enum Measure {
     Version,
 }
 
-impl Measure {
+impl OutlierKind {
     /// Every one.
     pub const ALL: [Self; 4] = [Self::ChildList, Self::Data, Self::Sequence, Self::Version];
 
@@ -74,14 +74,14 @@ pub(crate) struct OutlierSlots {
 impl Tree {
     /// Notes that the node in a slot has reached the bound of a measure.
     #[inline]
-    pub(crate) fn record_outlier(&mut self, measure: Measure, slot: u32) {
+    pub(crate) fn record_outlier(&mut self, measure: OutlierKind, slot: u32) {
         if self.outliers[measure as usize].last != Some(slot) {
             self.add_outlier(measure, slot);
         }
     }
 
     #[cold]
-    fn add_outlier(&mut self, measure: Measure, slot: u32) {
+    fn add_outlier(&mut self, measure: OutlierKind, slot: u32) {
         let mut candidates = std::mem::take(&mut self.outliers[measure as usize]);
         if candidates.slots.len() >= MAX_CANDIDATES {
             // A clean-up that finds nothing is repeated only after as many notes as it has cost.
@@ -100,11 +100,11 @@ impl Tree {
     }
 
     /// Returns the quantity of the node in a slot, if there is one and it reaches the bound.
-    fn outlier(&self, measure: Measure, slot: u32) -> Option<u64> {
+    fn outlier(&self, measure: OutlierKind, slot: u32) -> Option<u64> {
         let bound = match measure {
-            Measure::ChildList => LONG_REPLY_BYTES as u64,
-            Measure::Data => self.options.large_data_bytes as u64,
-            Measure::Sequence | Measure::Version => NEAR_OVERFLOW.into(),
+            OutlierKind::ChildList => LONG_REPLY_BYTES as u64,
+            OutlierKind::Data => self.options.large_data_bytes as u64,
+            OutlierKind::Sequence | OutlierKind::Version => NEAR_OVERFLOW.into(),
         };
         let is_used = slot < self.slots.len() && !self.slots.get(slot).is_vacant();
         is_used.then(|| measure.of(self.node(slot))).filter(|quantity| *quantity >= bound)
@@ -112,7 +112,7 @@ impl Tree {
 
     /// Returns the paths and quantities of at most `limit` nodes that are near the limit of a
     /// measure, the nearest first.
-    pub fn outliers(&self, measure: Measure, limit: usize) -> Vec<(String, u64)> {
+    pub fn outliers(&self, measure: OutlierKind, limit: usize) -> Vec<(String, u64)> {
         let slots = self.outliers[measure as usize].slots.iter();
         let mut found: Vec<(u32, u64)> =
             slots.filter_map(|slot| Some((*slot, self.outlier(measure, *slot)?))).collect();

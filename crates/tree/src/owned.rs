@@ -13,12 +13,12 @@ const PATH_BYTES_PER_NODE: usize = 16;
 /// How far a search for containers and TTL nodes has come. The tree may change between two steps:
 /// a node that stays is visited once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Search {
+pub struct ReapCursor {
     owner: i64,
     slot: u32,
 }
 
-impl Search {
+impl ReapCursor {
     /// The beginning of a search.
     pub const FIRST: Self = Self { owner: i64::MIN, slot: 0 };
 }
@@ -29,7 +29,7 @@ fn joined(above: &str, name: &[u8]) -> String {
 
 impl Tree {
     /// Returns the number of a session's ephemeral nodes, and the length of their paths in bytes.
-    pub fn ephemerals_of(&self, session: SessionId) -> (usize, usize) {
+    pub fn ephemeral_count_and_bytes(&self, session: SessionId) -> (usize, usize) {
         self.owners.of_session(session).map_or((0, 0), |o| (o.nodes.len(), o.path_bytes))
     }
 
@@ -115,17 +115,17 @@ impl Tree {
     /// end.
     pub fn search_reapable(
         &self,
-        from: Search,
+        from: ReapCursor,
         limit: usize,
         (now_ms, max_never_used_ms): (i64, i64),
         due: &mut Vec<String>,
-    ) -> Option<Search> {
+    ) -> Option<ReapCursor> {
         let mut work = 0;
         for owner in self.owners.containers_and_ttls_from(from.owner) {
             let first = if owner.raw == from.owner { from.slot } else { 0 };
             for slot in owner.nodes.ascending_from(first) {
                 if work >= limit {
-                    return Some(Search { owner: owner.raw, slot });
+                    return Some(ReapCursor { owner: owner.raw, slot });
                 }
                 work += 1;
                 // The sessions of servers with a high number have negative ids, too.

@@ -25,7 +25,7 @@ static VERIFIES_PLANS: AtomicBool = AtomicBool::new(cfg!(debug_assertions));
 
 /// Compares each plan with the tree from now on, as builds with debug assertions always do. A
 /// difference panics.
-pub fn compare_plans() {
+pub fn enable_plan_verification() {
     VERIFIES_PLANS.store(true, Ordering::Relaxed);
 }
 

@@ -3,7 +3,7 @@
 
 use crate::owners::OwnerKind;
 use crate::tree::{Node, ROOT, Tree};
-use crate::watches::cost_of_path;
+use crate::watches::path_visit_cost;
 use oxkeeper_proto::SessionId;
 
 /// How far a walk over all ephemeral nodes has come.
@@ -25,7 +25,7 @@ impl Tree {
     }
 
     /// Visits ephemeral nodes in the order of their owners, until `budget` is used up
-    /// ([`cost_of_path`]). Returns where the walk continues; `None` at its end. The tree may change
+    /// ([`path_visit_cost`]). Returns where the walk continues; `None` at its end. The tree may change
     /// between two calls: a node that stays is visited once.
     pub fn visit_all_ephemerals(
         &self,
@@ -44,7 +44,7 @@ impl Tree {
                     break;
                 };
                 let path = self.path_of(slot);
-                *budget = budget.saturating_sub(cost_of_path(&path));
+                *budget = budget.saturating_sub(path_visit_cost(&path));
                 visit(session, path);
             }
         }
@@ -52,7 +52,7 @@ impl Tree {
     }
 
     /// Returns the root and the nodes below it on the way to a path, as far as they exist.
-    pub fn nodes_along<'a>(&'a self, path: &'a str) -> impl Iterator<Item = Node<'a>> {
+    pub fn nodes_on_path<'a>(&'a self, path: &'a str) -> impl Iterator<Item = Node<'a>> {
         let mut names = path.strip_prefix('/').into_iter().flat_map(|rest| rest.split('/'));
         let next = move |slot: &u32| self.find_child(*slot, names.next()?.as_bytes());
         std::iter::successors(Some(ROOT), next).map(|slot| self.node(slot))
@@ -109,7 +109,7 @@ mod tests {
         let mut tree = Tree::new(TreeOptions::default());
         ["/a", "/a/b", "/a/b/c"].iter().for_each(|path| create(&mut tree, 0, path));
         for (path, nodes) in [("/", 1), ("/a/b", 3), ("/a/b/c/d", 4), ("/a/x/b", 2), ("a", 1)] {
-            assert_eq!(tree.nodes_along(path).count(), nodes, "{path}");
+            assert_eq!(tree.nodes_on_path(path).count(), nodes, "{path}");
         }
     }
 }

@@ -10,7 +10,7 @@ const SEGMENTS_IN_STEP: usize = 16;
 
 /// How far the shrinking of a tree has come. Any value is harmless for any tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shrinking(Step);
+pub struct ShrinkCursor(Step);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
@@ -21,7 +21,7 @@ enum Step {
     Table(usize),
 }
 
-impl Shrinking {
+impl ShrinkCursor {
     /// The first step.
     pub const FIRST: Self = Self(Step::Records(0));
 }
@@ -29,8 +29,8 @@ impl Shrinking {
 impl Tree {
     /// Takes one step, which copies 16 MiB at most and changes nothing that can be read. Returns
     /// the next step; `None` at the end.
-    pub fn shrink(&mut self, Shrinking(step): Shrinking) -> Option<Shrinking> {
-        Some(Shrinking(match step {
+    pub fn shrink(&mut self, ShrinkCursor(step): ShrinkCursor) -> Option<ShrinkCursor> {
+        Some(ShrinkCursor(match step {
             Step::Records(at) if self.slots.shrink_records(at) => Step::Records(at + 1),
             Step::Records(_) => Step::Extras(0),
             Step::Extras(at) if self.slots.shrink_extras(at) => Step::Extras(at + 1),

@@ -257,7 +257,7 @@ impl Slots {
     }
 }
 
-/// Steps that give memory back ([`crate::Shrinking`]). Each returns false behind its last part.
+/// Steps that give memory back ([`crate::ShrinkCursor`]). Each returns false behind its last part.
 impl Slots {
     /// Moves the contents of a segment's nodes out of sparse pages, and frees the segment if it has
     /// no node.

@@ -22,11 +22,11 @@
 //! So a duplicate path may go unnoticed until the index is built.
 
 use crate::acls;
-use crate::blocks::Ahead;
+use crate::blocks::PrefaultRange;
 use crate::contents::{Contents, NO_ADDRESS, NewContent};
 use crate::digest::{self, NodeDigest};
 use crate::id_table::TableBuilder;
-use crate::outliers::{self, Measure};
+use crate::outliers::{self, OutlierKind};
 use crate::owners::{NO_OWNER, OwnerKind};
 use crate::parent_cache;
 use crate::slots::NONE;
@@ -101,7 +101,7 @@ pub struct Piece {
     /// What these nodes add to [`Tree::approximate_data_size`].
     data_size: i64,
     /// The numbers of those nodes whose data or version is near its limit.
-    outliers: Vec<(Measure, u32)>,
+    outliers: Vec<(OutlierKind, u32)>,
 }
 
 impl Piece {
@@ -179,7 +179,7 @@ pub struct Decoder<A> {
     branch: Vec<(usize, Parent)>,
 }
 
-impl<A: FnMut(Ahead)> Decoder<A> {
+impl<A: FnMut(PrefaultRange)> Decoder<A> {
     /// Begins a body. `prefault` is told which memory a large tree uses next.
     pub fn new(options: TreeOptions, prefault: A) -> Self {
         let (last_path, branch) = (String::new(), Vec::new());
@@ -307,10 +307,10 @@ impl<A: FnMut(Ahead)> Decoder<A> {
             &NewContent::of(node.data, &stat, if owner == 0 { NO_OWNER } else { UNNUMBERED }),
         );
         if data_length as usize >= self.options.large_data_bytes {
-            piece.outliers.push((Measure::Data, self.nodes));
+            piece.outliers.push((OutlierKind::Data, self.nodes));
         }
         if outliers::is_near_overflow(stat.version) {
-            piece.outliers.push((Measure::Version, self.nodes));
+            piece.outliers.push((OutlierKind::Version, self.nodes));
         }
         let has_rare_fields = pzxid != czxid || cversion != 0 || aversion != 0 || owner != 0;
         if has_rare_fields {

@@ -9,7 +9,9 @@ use crate::acls::{self, Acls};
 use crate::contents::{Content, ModifiedStat, NewContent};
 use crate::digest::{self, NodeDigest};
 use crate::id_table::{IdTable, Vacancy};
-use crate::outliers::{self, CHILD_LIST_OVERHEAD_BYTES, LONG_REPLY_BYTES, Measure, OutlierSlots};
+use crate::outliers::{
+    self, CHILD_LIST_OVERHEAD_BYTES, LONG_REPLY_BYTES, OutlierKind, OutlierSlots,
+};
 use crate::owners::{OwnerKind, Owners};
 use crate::parent_cache::{self, ParentCache};
 use crate::plan::NodeId;
@@ -98,8 +100,8 @@ pub struct Tree {
     pub(crate) generation: u64,
     /// The parent of the node that was changed last.
     pub(crate) parent_cache: ParentCache,
-    /// The nodes near a limit, by [`Measure`].
-    pub(crate) outliers: [OutlierSlots; Measure::ALL.len()],
+    /// The nodes near a limit, by [`OutlierKind`].
+    pub(crate) outliers: [OutlierSlots; OutlierKind::ALL.len()],
     /// A snapshot is being loaded, whose contents come last.
     pub(crate) is_loading: bool,
     /// See [`Tree::keeper_flags_changes`].
@@ -463,7 +465,7 @@ impl Tree {
         let data_length = new.data.map_or(0, <[u8]>::len);
         self.slots.add_to_ancestor_totals(new.parent, 1, data_length as i64);
         if new.data.is_some() && data_length >= self.options.large_data_bytes {
-            self.record_outlier(Measure::Data, slot);
+            self.record_outlier(OutlierKind::Data, slot);
         }
         slot
     }
@@ -477,7 +479,7 @@ impl Tree {
             let names = &mut self.slots.extra_mut(new.parent).children;
             let name = names.insert(new.name);
             if names.bytes() >= LONG_REPLY_BYTES - CHILD_LIST_OVERHEAD_BYTES {
-                self.record_outlier(Measure::ChildList, new.parent);
+                self.record_outlier(OutlierKind::ChildList, new.parent);
             }
             name
         };
@@ -497,10 +499,10 @@ impl Tree {
             (extra.pzxid, extra.cversion, extra.aversion) =
                 (stat.pzxid, stat.cversion, stat.aversion);
             if outliers::is_near_overflow(stat.cversion) {
-                self.record_outlier(Measure::Sequence, slot);
+                self.record_outlier(OutlierKind::Sequence, slot);
             }
             if outliers::is_near_overflow(stat.aversion) {
-                self.record_outlier(Measure::Version, slot);
+                self.record_outlier(OutlierKind::Version, slot);
             }
         }
         if let Some(vacancy) = new.vacancy {
@@ -778,10 +780,7 @@ impl<'a> Node<'a> {
 
     /// Returns the names of some hundred children; `None` behind the last part. A child never
     /// changes its part: one that stays is found once, although the tree changes between two calls.
-    pub fn children_in_part(
-        &self,
-        number: usize,
-    ) -> Option<impl Iterator<Item = &'a str> + use<'a>> {
+    pub fn children_page(&self, number: usize) -> Option<impl Iterator<Item = &'a str> + use<'a>> {
         self.extra()?.children.part(number)
     }
 

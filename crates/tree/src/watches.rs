@@ -14,7 +14,7 @@ mod reports;
 
 pub use index::WatchIndex;
 pub use reload::WatchKinds;
-pub use reports::{WatchSummary, cost_of_path};
+pub use reports::{WatchSummary, path_visit_cost};
 
 use self::index::Kind;
 use crate::apply::Change;

@@ -4,7 +4,7 @@
 use oxkeeper_proto::ErrorCode;
 use oxkeeper_proto::records::{CreateTxn, DeleteTxn, TxnHeader};
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
-use oxkeeper_tree::{NoopSink, Shrinking, Tree, TreeOptions, snapshot};
+use oxkeeper_tree::{NoopSink, ShrinkCursor, Tree, TreeOptions, snapshot};
 use peak_alloc::PeakAlloc;
 
 #[global_allocator]
@@ -70,7 +70,7 @@ fn memory_is_freed_after_any_pattern_of_deletions() {
         for number in (0..NODES).rev().filter(|number| !is_kept(*number)) {
             apply(&mut tree, Txn::Delete(DeleteTxn { path: Some(path(number).into()) }));
         }
-        let (digest, mut next) = (tree.digest(), Some(Shrinking::FIRST));
+        let (digest, mut next) = (tree.digest(), Some(ShrinkCursor::FIRST));
         while let Some(step) = next {
             next = tree.shrink(step);
         }

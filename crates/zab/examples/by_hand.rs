@@ -3,11 +3,11 @@
 //! `cargo run -p oxkeeper-zab --example by_hand`.
 
 use bytes::Bytes;
-use oxkeeper_zab::{Config, DiskStep, Durable, Input, Member, Output, Peer, PeerOptions, Sid};
+use oxkeeper_zab::{Config, DiskStep, DurableState, Input, Member, Output, Peer, PeerOptions, Sid};
 
 fn main() {
     let config = Config::majority([(Sid(1), Member::participant("localhost", 2888, 3888))].into());
-    let mut peer = Peer::member(PeerOptions::new(Sid(1)), config, Durable::default(), 0);
+    let mut peer = Peer::member(PeerOptions::new(Sid(1)), config, DurableState::default(), 0);
 
     // An election ends when a vote has stood unchallenged for a while: only time has to pass.
     let mut now_ms = 0;

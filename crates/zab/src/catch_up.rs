@@ -11,7 +11,7 @@ use crate::peer::PeerOptions;
 use crate::shared::Shared;
 use bytes::Bytes;
 use log::info;
-use oxkeeper_proto::lineage::EpochBegin;
+use oxkeeper_proto::lineage::EpochStart;
 use oxkeeper_proto::{Mark, Milestone, Zxid, mutant};
 
 /// The byte after the epoch in ACKEPOCH by which a learner sets [`SyncJob::wants_diff`]. Leaders
@@ -41,7 +41,7 @@ pub struct SyncJob {
     pub peer_mark: Mark,
     /// The data of the SNAP packet for a learner that reads it: the first transaction of each
     /// epoch.
-    pub begins: Option<Bytes>,
+    pub epoch_starts: Option<Bytes>,
     /// Whether a snapshot is required. Otherwise [`plan_from_log`](crate::plan_from_log) decides.
     pub must_snap: bool,
     /// Whether a snapshot would disconnect clients that the learner has kept over a reload, so
@@ -109,10 +109,10 @@ pub(crate) fn plan(shared: &Shared, learner: &Learner, through: Zxid) -> Option<
     let learner_mark = last_mark(learner);
     let leader_mark = match (
         shared.history.lookup(learner.last),
-        shared.history.begins().of_epoch(learner.last.epoch()),
+        shared.history.epoch_starts().start_of_epoch(learner.last.epoch()),
     ) {
         (Lookup::At(mark), _) if mark != Mark::UNKNOWN => mark,
-        (_, EpochBegin::At(begin)) if begin.zxid == learner.last => begin.mark,
+        (_, EpochStart::At(begin)) if begin.zxid == learner.last => begin.mark,
         // A snapshot ends here, and only the log may tell what its last transaction was.
         (Lookup::At(_), _)
             if learner_mark != Mark::UNKNOWN && !shared.options.force_snapshot_sync =>
@@ -246,16 +246,16 @@ fn is_transaction(zxid: Zxid) -> bool {
 /// The mark of a learner's last transaction, if the learner has said it.
 fn last_mark(learner: &Learner) -> Mark {
     learner
-        .past
-        .filter(|past| past.last.zxid == learner.last)
-        .map_or(Mark::UNKNOWN, |past| past.last.mark)
+        .summary
+        .filter(|summary| summary.last.zxid == learner.last)
+        .map_or(Mark::UNKNOWN, |summary| summary.last.mark)
 }
 
 /// Sends a learner the history up to `through`, or asks for a [`SyncJob`] that does.
 pub(crate) fn begin(shared: &mut Shared, learner: &Learner, plan: Option<SyncPlan>, through: Zxid) {
     let Shared { history, outputs, counts, options, .. } = shared;
     let Learner { link, sid, last, is_oxkeeper, .. } = *learner;
-    let reads_marks = learner.past.is_some();
+    let reads_marks = learner.summary.is_some();
     let (kind, zxid, after) = match plan {
         Some(SyncPlan::Diff { after }) => (PacketKind::DIFF, through, after),
         Some(SyncPlan::Trunc { to }) => (PacketKind::TRUNC, to, to),
@@ -268,7 +268,7 @@ pub(crate) fn begin(shared: &mut Shared, learner: &Learner, plan: Option<SyncPla
                 peer_last: last,
                 is_oxkeeper,
                 peer_mark: last_mark(learner),
-                begins: reads_marks.then(|| encode_milestones(history.begins().list())),
+                epoch_starts: reads_marks.then(|| encode_milestones(history.epoch_starts().list())),
                 must_snap: plan.is_some(),
                 wants_diff: learner.wants_diff,
                 files_through: history.base().min(through),

@@ -24,14 +24,14 @@ pub enum ConfigFileStep {
         has_client_port: bool,
     },
     /// Remove the file with the proposed configuration, if there is one.
-    ForgetNext,
+    RemoveNext,
 }
 
 /// The versions in the files of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DynamicConfigFiles {
     me: Sid,
-    in_force: u64,
+    active: u64,
     last_seen: u64,
 }
 
@@ -42,25 +42,23 @@ impl DynamicConfigFiles {
     /// Records what the files hold at the start. Returns what to do first.
     pub fn new(
         me: Sid,
-        in_force: &Config,
+        active: &Config,
         last_seen: Option<&Config>,
     ) -> (Self, Option<ConfigFileStep>) {
-        let in_force = in_force.version;
+        let active = active.version;
         let files =
-            Self { me, in_force, last_seen: last_seen.map_or(in_force, |config| config.version) };
+            Self { me, active, last_seen: last_seen.map_or(active, |config| config.version) };
         (
             files,
-            last_seen
-                .filter(|config| config.version <= in_force)
-                .map(|_| ConfigFileStep::ForgetNext),
+            last_seen.filter(|config| config.version <= active).map(|_| ConfigFileStep::RemoveNext),
         )
     }
 
     /// Records a proposed configuration. If it is the active one, an earlier proposal has failed.
     pub fn propose(&mut self, config: &Config) -> ConfigFileStep {
         self.last_seen = config.version;
-        match config.version <= self.in_force {
-            true => ConfigFileStep::ForgetNext,
+        match config.version <= self.active {
+            true => ConfigFileStep::RemoveNext,
             false => ConfigFileStep::Replace {
                 suffix: Self::NEXT.to_owned(),
                 text: sorted(config, true),
@@ -83,8 +81,8 @@ impl DynamicConfigFiles {
     /// Records that the changes of [`DynamicConfigFiles::activate`] are done. Returns what remains
     /// to do.
     pub fn activated(&mut self, config: &Config) -> Option<ConfigFileStep> {
-        self.in_force = config.version;
-        (self.last_seen <= self.in_force).then_some(ConfigFileStep::ForgetNext)
+        self.active = config.version;
+        (self.last_seen <= self.active).then_some(ConfigFileStep::RemoveNext)
     }
 
     /// Returns the version in the name of a dynamic file: the hexadecimal number after the last
@@ -126,7 +124,7 @@ mod tests {
             text: format!("{text}\nversion=1f"),
         };
         assert_eq!(files.propose(&second), next);
-        assert_eq!(files.propose(&first), ConfigFileStep::ForgetNext);
+        assert_eq!(files.propose(&first), ConfigFileStep::RemoveNext);
         assert_eq!(files.propose(&second), next);
         let suffix = ".dynamic.1f".to_owned();
         let pointer = ConfigFileStep::Point { suffix: suffix.clone(), has_client_port: true };
@@ -134,13 +132,13 @@ mod tests {
             files.activate(&second),
             [ConfigFileStep::Replace { suffix, text: text.to_owned() }, pointer]
         );
-        assert_eq!(files.activated(&second), Some(ConfigFileStep::ForgetNext));
+        assert_eq!(files.activated(&second), Some(ConfigFileStep::RemoveNext));
         // A later one that was proposed meanwhile stays.
         files.propose(&Config { version: 0x20, ..second.clone() });
         assert_eq!(files.activated(&second), None);
         assert_eq!(
             DynamicConfigFiles::new(Sid(1), &second, Some(&second)).1,
-            Some(ConfigFileStep::ForgetNext)
+            Some(ConfigFileStep::RemoveNext)
         );
         assert_eq!(DynamicConfigFiles::new(Sid(1), &first, Some(&second)).1, None);
     }

@@ -85,7 +85,7 @@ pub enum ElectionOutput {
         election_epoch: i64,
     },
     /// A voter that has elected this server looks for a leader again.
-    VoterLooks {
+    VoterLooking {
         /// The voter.
         from: Sid,
     },
@@ -585,7 +585,7 @@ impl Election {
                 if is_looking && from != self.me {
                     self.send(from, vote.election_epoch);
                     if vote.leader == self.me && self.supporters.contains(&from) {
-                        self.outputs.push_back(ElectionOutput::VoterLooks { from });
+                        self.outputs.push_back(ElectionOutput::VoterLooking { from });
                     }
                     if self.is_withdrawal(&notification) {
                         self.supporters.remove(&from);

@@ -22,7 +22,7 @@ use crate::quorum::Sid;
 use crate::shared::{LEADER_TIMED_OUT, Reason, Shared};
 use bytes::Bytes;
 use log::warn;
-use oxkeeper_proto::{Begins, Milestone, SessionId, Zxid};
+use oxkeeper_proto::{EpochStarts, Milestone, SessionId, Zxid};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
@@ -93,7 +93,7 @@ pub(crate) struct Following {
     /// catch-up, since a snapshot replaces the list of these.
     begin: Option<Milestone>,
     /// The first transactions of the epochs of the snapshot that is arriving.
-    begins: Begins,
+    epoch_starts: EpochStarts,
     /// The end of the history in ACKEPOCH.
     reported: Zxid,
     /// The last transaction that is known to be in both histories. Set only while this learner has
@@ -140,7 +140,7 @@ impl Following {
             is_continued: false,
             wants_snapshot: shared.has_diverged,
             begin: None,
-            begins: Begins::default(),
+            epoch_starts: EpochStarts::default(),
             reported: Zxid::ZERO,
             common: None,
             committed: shared.history.last_committed(),
@@ -303,7 +303,9 @@ impl Following {
                 self.request_snapshot(now_ms, shared);
             }
             Input::Diverged { zxid, by } => return self.handle_digest_mismatch(shared, zxid, by),
-            Input::HandOver { to, .. } if to == Some(shared.me()) && self.may_lead_next() => {
+            Input::TransferLeadership { to, .. }
+                if to == Some(shared.me()) && self.may_lead_next() =>
+            {
                 self.send(
                     shared,
                     Packet::with_data(

@@ -6,7 +6,7 @@
 
 use crate::output::{DiskStep, Output};
 use bytes::Bytes;
-use oxkeeper_proto::{Begins, Mark, Milestone, Zxid, mutant};
+use oxkeeper_proto::{EpochStarts, Mark, Milestone, Zxid, mutant};
 use std::collections::VecDeque;
 
 /// The end of a history, from which it can be restored.
@@ -15,7 +15,7 @@ pub(crate) struct HistoryEnd {
     /// Its last transaction.
     pub at: Milestone,
     /// The first transaction of each epoch.
-    pub begins: Begins,
+    pub epoch_starts: EpochStarts,
 }
 
 /// The result of looking up a zxid in memory.
@@ -42,7 +42,7 @@ pub(crate) struct History {
     base: Zxid,
     base_mark: Mark,
     /// The first transaction of each epoch.
-    begins: Begins,
+    epoch_starts: EpochStarts,
     /// The last transaction that was committed and durable here when `are_commits_final` was last
     /// true.
     committed_on_disk: Option<Milestone>,
@@ -69,7 +69,7 @@ impl History {
             committed_bytes: 0,
             base: last,
             base_mark: Mark::UNKNOWN,
-            begins: Begins::default(),
+            epoch_starts: EpochStarts::default(),
             committed_on_disk: None,
             are_commits_final: false,
             last_final_commit: None,
@@ -118,8 +118,8 @@ impl History {
     }
 
     /// The first transaction of each epoch.
-    pub fn begins(&self) -> &Begins {
-        &self.begins
+    pub fn epoch_starts(&self) -> &EpochStarts {
+        &self.epoch_starts
     }
 
     /// Looks up a zxid in memory.
@@ -146,7 +146,10 @@ impl History {
             Lookup::At(mark) => mark,
             _ => Mark::UNKNOWN,
         };
-        HistoryEnd { at: Milestone { zxid: self.last_logged, mark }, begins: self.begins.clone() }
+        HistoryEnd {
+            at: Milestone { zxid: self.last_logged, mark },
+            epoch_starts: self.epoch_starts.clone(),
+        }
     }
 
     /// Sets the last committed transaction that the files name.
@@ -215,7 +218,7 @@ impl History {
     #[inline]
     pub fn add(&mut self, zxid: Zxid, payload: Bytes) {
         debug_assert!(zxid > self.last_logged);
-        self.begins.note(self.last_logged, zxid, &payload);
+        self.epoch_starts.note(self.last_logged, zxid, &payload);
         self.last_logged = zxid;
         self.tail.push_back((zxid, payload));
     }
@@ -289,7 +292,7 @@ impl History {
         if zxid < self.base {
             (self.base, self.base_mark) = (zxid, Mark::UNKNOWN);
         }
-        self.begins.cut(zxid);
+        self.epoch_starts.cut(zxid);
         self.last_logged = zxid;
         self.last_committed = self.last_committed.min(zxid);
         // `roles-do-not-overlap`: what is appended after the cut may have zxids that were durable
@@ -300,10 +303,15 @@ impl History {
     }
 
     /// Replaces the history by a snapshot of this zxid.
-    pub fn install(&mut self, zxid: Zxid, mut begins: Begins, outputs: &mut VecDeque<Output>) {
+    pub fn install(
+        &mut self,
+        zxid: Zxid,
+        mut epoch_starts: EpochStarts,
+        outputs: &mut VecDeque<Output>,
+    ) {
         // The leader also sends the epochs of the transactions after the snapshot.
-        begins.cut(zxid);
-        self.reset(&HistoryEnd { at: Milestone { zxid, mark: Mark::UNKNOWN }, begins });
+        epoch_starts.cut(zxid);
+        self.reset(&HistoryEnd { at: Milestone { zxid, mark: Mark::UNKNOWN }, epoch_starts });
         outputs.push_back(Output::Disk(DiskStep::InstallSnapshot(zxid)));
     }
 
@@ -313,7 +321,7 @@ impl History {
         let committed_on_disk = self.last_committed_on_disk();
         *self = Self {
             base_mark: end.at.mark,
-            begins: end.begins.clone(),
+            epoch_starts: end.epoch_starts.clone(),
             committed_on_disk,
             ..Self::new(end.at.zxid, self.cache_entries, self.cache_bytes)
         };

@@ -10,27 +10,27 @@
 
 use crate::history::{History, Lookup};
 use crate::packet::{HistoryMatch, HistorySummary};
-use oxkeeper_proto::lineage::EpochBegin;
-use oxkeeper_proto::{Begins, Mark, Milestone, Zxid};
+use oxkeeper_proto::lineage::EpochStart;
+use oxkeeper_proto::{EpochStarts, Mark, Milestone, Zxid};
 
 /// Returns the answer of the leader that has this history to a learner that sent this summary.
 pub(crate) fn compare_histories(
     history: &History,
-    past: &HistorySummary,
+    summary: &HistorySummary,
     is_established: bool,
 ) -> HistoryMatch {
     // An uncommitted tail may be missing here, but no other transaction can have its zxid.
-    if matches!(history.lookup(past.last.zxid), Lookup::At(leader_start) if leader_start.differs(past.last.mark))
+    if matches!(history.lookup(summary.last.zxid), Lookup::At(leader_start) if leader_start.differs(summary.last.mark))
     {
         return HistoryMatch::Lacks;
     }
-    if has_missed_restore(history, past) {
+    if has_missed_restore(history, summary) {
         return HistoryMatch::Lacks;
     }
-    let Some(committed) = past.last_committed else {
+    let Some(committed) = summary.last_committed else {
         // The learner has recorded no commit. It may still have acknowledged writes that were
         // committed, so it is not overwritten if its last epoch is provably of another history.
-        let is_other_history = epoch_began_differently(history, past.begin, past.last.zxid);
+        let is_other_history = epoch_began_differently(history, summary.begin, summary.last.zxid);
         return if is_other_history { HistoryMatch::Lacks } else { HistoryMatch::Unknown };
     };
     match history.lookup(committed.zxid) {
@@ -42,29 +42,30 @@ pub(crate) fn compare_histories(
         Lookup::Beyond if is_established => HistoryMatch::Lacks,
         Lookup::Beyond => HistoryMatch::Unknown,
         // One of the marks is unknown, or the transaction is no longer in memory.
-        Lookup::At(_) | Lookup::Earlier => compare_epochs(history, past.begin, committed.zxid),
+        Lookup::At(_) | Lookup::Earlier => compare_epochs(history, summary.begin, committed.zxid),
     }
 }
 
 /// Returns a learner's [`HistorySummary::begin`].
 pub(crate) fn identifying_epoch_start(
-    begins: &Begins,
+    epoch_starts: &EpochStarts,
     last: Zxid,
     committed: Option<Milestone>,
 ) -> Option<Milestone> {
     // The same backup may be restored twice, so only what followed identifies a restore.
-    if let Some(first) = uncovered_restore(begins, committed).and(begins.list().get(1)) {
+    if let Some(first) = uncovered_restore(epoch_starts, committed).and(epoch_starts.list().get(1))
+    {
         return Some(*first);
     }
-    match begins.of_epoch(committed.map_or(last, |at| at.zxid).epoch()) {
-        EpochBegin::At(begin) => Some(begin),
-        EpochBegin::Absent | EpochBegin::Unknown => None,
+    match epoch_starts.start_of_epoch(committed.map_or(last, |at| at.zxid).epoch()) {
+        EpochStart::At(begin) => Some(begin),
+        EpochStart::Absent | EpochStart::Unknown => None,
     }
 }
 
 /// Returns the restore point, unless `committed` is of a later epoch and so can be compared.
-fn uncovered_restore(begins: &Begins, committed: Option<Milestone>) -> Option<Zxid> {
-    begins
+fn uncovered_restore(epoch_starts: &EpochStarts, committed: Option<Milestone>) -> Option<Zxid> {
+    epoch_starts
         .restore_point()
         .filter(|point| committed.is_none_or(|at| at.zxid.epoch() <= point.epoch()))
 }
@@ -72,20 +73,20 @@ fn uncovered_restore(begins: &Begins, committed: Option<Milestone>) -> Option<Zx
 /// Returns whether this history begins with a restore, and the learner has other data
 /// (`restore-spares-others`). Its whole log counts as committed: after a crash its record is stale,
 /// and the members that acknowledged the last writes with it may be the restored ones.
-fn has_missed_restore(history: &History, past: &HistorySummary) -> bool {
-    let (begins, last) = (history.begins(), past.last.zxid);
-    let Some(point) = uncovered_restore(begins, past.last_committed) else { return false };
-    let has_served = past.was_member || past.last_committed.is_some();
+fn has_missed_restore(history: &History, summary: &HistorySummary) -> bool {
+    let (epoch_starts, last) = (history.epoch_starts(), summary.last.zxid);
+    let Some(point) = uncovered_restore(epoch_starts, summary.last_committed) else { return false };
+    let has_served = summary.was_member || summary.last_committed.is_some();
     let is_contained = last <= Zxid::ZERO
         || last == point
-        || matches!(history.lookup(last), Lookup::At(leader_start) if leader_start.is_same(past.last.mark));
-    let continues_restore = match past.begin {
-        Some(begin) if !begins.list().contains(&begin) => false,
+        || matches!(history.lookup(last), Lookup::At(leader_start) if leader_start.is_same(summary.last.mark));
+    let continues_restore = match summary.begin {
+        Some(begin) if !epoch_starts.list().contains(&begin) => false,
         Some(begin) if begin.mark != Mark::UNKNOWN => true,
         // Only a standalone server continues the restored epoch.
         begin if last.epoch() == point.epoch() => begin.is_some(),
         // A learner on 0.3.0, or with `forceSync=no`, may name no transaction after the restore.
-        _ => matches!(begins.of_epoch(last.epoch()), EpochBegin::At(_)),
+        _ => matches!(epoch_starts.start_of_epoch(last.epoch()), EpochStart::At(_)),
     };
     has_served && !is_contained && !continues_restore
 }
@@ -97,8 +98,8 @@ fn epoch_began_differently(
     learner_start: Option<Milestone>,
     zxid: Zxid,
 ) -> bool {
-    let (EpochBegin::At(leader_start), Some(learner_start)) =
-        (history.begins().of_epoch(zxid.epoch()), learner_start)
+    let (EpochStart::At(leader_start), Some(learner_start)) =
+        (history.epoch_starts().start_of_epoch(zxid.epoch()), learner_start)
     else {
         return false;
     };
@@ -112,10 +113,10 @@ pub(crate) fn compare_epochs(
     learner_start: Option<Milestone>,
     committed: Zxid,
 ) -> HistoryMatch {
-    let leader_start = match history.begins().of_epoch(committed.epoch()) {
-        EpochBegin::At(leader_start) => leader_start,
-        EpochBegin::Absent => return HistoryMatch::Lacks,
-        EpochBegin::Unknown => return HistoryMatch::Unknown,
+    let leader_start = match history.epoch_starts().start_of_epoch(committed.epoch()) {
+        EpochStart::At(leader_start) => leader_start,
+        EpochStart::Absent => return HistoryMatch::Lacks,
+        EpochStart::Unknown => return HistoryMatch::Unknown,
     };
     if epoch_began_differently(history, learner_start, committed) {
         return HistoryMatch::Lacks;
@@ -161,9 +162,9 @@ mod tests {
         let mut history = History::new(Zxid::ZERO, 0, 0);
         history.reset(&HistoryEnd {
             at: leader_start(7),
-            begins: Begins::new(vec![point, leader_start(5), leader_start(7)]),
+            epoch_starts: EpochStarts::new(vec![point, leader_start(5), leader_start(7)]),
         });
-        for (case, begins, last, committed, is_refused) in [
+        for (case, epoch_starts, last, committed, is_refused) in [
             ("before a bumped epoch", vec![other(2)], z(2, 9), Some(z(2, 9)), true),
             ("stale record", vec![other(3)], z(3, 9), Some(z(3, 2)), true),
             ("no record", vec![], z(3, 9), None, true),
@@ -182,14 +183,18 @@ mod tests {
             ("member on 0.3.0", vec![leader_start(5)], z(5, 9), Some(z(3, 4)), false),
         ] {
             let last_committed = committed.map(Milestone::unmarked);
-            let past = HistorySummary {
+            let summary = HistorySummary {
                 was_member: true,
                 current: 6,
                 last: Milestone::unmarked(last),
                 last_committed,
-                begin: identifying_epoch_start(&Begins::new(begins), last, last_committed),
+                begin: identifying_epoch_start(
+                    &EpochStarts::new(epoch_starts),
+                    last,
+                    last_committed,
+                ),
             };
-            let answer = compare_histories(&history, &past, true);
+            let answer = compare_histories(&history, &summary, true);
             assert_eq!(answer == HistoryMatch::Lacks, is_refused, "{case}");
         }
     }
@@ -200,8 +205,8 @@ mod tests {
     #[test]
     fn histories_are_compared_by_transaction_hashes() {
         let mut history = History::new(z(3, 4), 100, 10_000);
-        let begins = Begins::new(vec![milestone(z(2, 1), 1), milestone(z(3, 1), 1)]);
-        history.reset(&HistoryEnd { at: milestone(z(3, 4), 1), begins });
+        let epoch_starts = EpochStarts::new(vec![milestone(z(2, 1), 1), milestone(z(3, 1), 1)]);
+        history.reset(&HistoryEnd { at: milestone(z(3, 4), 1), epoch_starts });
         let mut outputs = VecDeque::new();
         for zxid in [z(3, 5), z(3, 6), z(5, 1), z(5, 2)] {
             history.append(zxid, payload(zxid, 1), &mut outputs);
@@ -234,7 +239,7 @@ mod tests {
                 z(last_committed.map_or(last.0, |last_committed| last_committed.zxid).epoch(), 1),
                 if case.contains("another life") { 2 } else { 1 },
             );
-            let past = HistorySummary {
+            let summary = HistorySummary {
                 was_member: true,
                 current: 5,
                 last: milestone(last.0, last.1),
@@ -244,7 +249,7 @@ mod tests {
             assert_eq!(
                 [true, false].map(|is_established| compare_histories(
                     &history,
-                    &past,
+                    &summary,
                     is_established
                 )),
                 expected,

@@ -12,7 +12,7 @@ pub struct LinkId(pub u64);
 
 impl LinkId {
     /// The bit that only the numbers of outgoing links have.
-    pub const DIALLED: u64 = 1 << 63;
+    pub const OUTGOING_BIT: u64 = 1 << 63;
 }
 
 /// A port on which a member accepts learners.
@@ -35,7 +35,7 @@ pub enum SyncOrigin {
 
 /// What a leader does after it has transferred leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Departure {
+pub enum AfterTransfer {
     /// It follows the next leader.
     Follow,
     /// The same, but it gives up the leadership even if no follower can take over.
@@ -138,9 +138,9 @@ pub enum Input {
     /// Asks an established leader to end its role as soon as everything that it has proposed is
     /// committed. While [`crate::Peer::is_draining`], nothing should be proposed. A follower
     /// that is to lead asks its leader.
-    HandOver {
+    TransferLeadership {
         /// What it does afterwards.
-        departure: Departure,
+        departure: AfterTransfer,
         /// The follower that is to lead; `None` for any.
         to: Option<Sid>,
     },
@@ -150,7 +150,7 @@ pub enum Input {
     /// whether one server may continue alone. Given whenever the answer may have changed.
     Oracle {
         /// The answer; `None` without an oracle.
-        says: Option<bool>,
+        answer: Option<bool>,
     },
     /// Time has passed; due at [`crate::Peer::next_timer_ms`].
     Tick,

@@ -28,7 +28,7 @@ use std::collections::BTreeMap;
 use syncs::PendingSyncs;
 
 pub(crate) use progress::StallCounter;
-pub use progress::stall_ms;
+pub use progress::stall_threshold_ms;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
@@ -215,7 +215,7 @@ impl Leading {
         }
     }
 
-    pub fn forget_proposal_sizes(&mut self) {
+    pub fn reset_proposal_sizes(&mut self) {
         self.proposal_sizes = None;
     }
 
@@ -257,7 +257,7 @@ impl Leading {
                 self.handle_own_probe(shared, &input)
             }
             // A cancelled probe may have connected just before.
-            Input::LinkUp { link } if self.is_standalone || link.0 & LinkId::DIALLED != 0 => {
+            Input::LinkUp { link } if self.is_standalone || link.0 & LinkId::OUTGOING_BIT != 0 => {
                 shared.outputs.push_back(Output::Peer(PeerStep::Close { link }))
             }
             Input::LinkUp { link } => self.learners.connect(now_ms, link),
@@ -285,7 +285,9 @@ impl Leading {
                 self.handle_barrier_done(now_ms, shared, step);
             }
             Input::Sync { origin } => self.sync(shared, origin),
-            Input::HandOver { departure, to } => self.begin_transfer(now_ms, shared, departure, to),
+            Input::TransferLeadership { departure, to } => {
+                self.begin_transfer(now_ms, shared, departure, to)
+            }
             Input::Tick => return self.tick(now_ms, shared),
             Input::SnapshotReceived { .. }
             | Input::TruncateRefused
@@ -438,7 +440,7 @@ mod tests {
     use super::*;
     use crate::config::{Config, Member};
     use crate::history::History;
-    use crate::peer::{Durable, PeerOptions};
+    use crate::peer::{DurableState, PeerOptions};
     use bytes::Bytes;
 
     /// Begins near the last counter, since a test cannot make four thousand million proposals.
@@ -451,7 +453,7 @@ mod tests {
             PeerOptions::new(Sid(1)),
             config,
             History::new(last, 500, 1000),
-            Durable { accepted: 3, current: 3, ..Durable::default() },
+            DurableState { accepted: 3, current: 3, ..DurableState::default() },
         );
         let mut leading =
             Leading { is_standalone: false, epoch: 3, ..Leading::standalone(&shared) };

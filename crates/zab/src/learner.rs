@@ -55,7 +55,7 @@ pub(crate) struct Learner {
     /// It runs ZooKeeper 3.4, the only line that sends no configuration version.
     pub is_3_4: bool,
     /// What it has said about its history; ZooKeeper servers say nothing.
-    pub past: Option<HistorySummary>,
+    pub summary: Option<HistorySummary>,
     /// It holds a lease if the leader grants one.
     pub supports_leases: bool,
     /// See [`LearnerInfo::supports_probes`].
@@ -97,7 +97,7 @@ impl Learner {
             is_observer: false,
             is_oxkeeper: false,
             is_3_4: false,
-            past: None,
+            summary: None,
             supports_leases: false,
             supports_probes: false,
             last: Zxid::ZERO,
@@ -357,11 +357,11 @@ impl Learners {
         let learner = &mut self.list[index];
         (learner.sid, learner.stage) = (sid, Stage::Registered);
         learner.is_observer = packet.kind == PacketKind::OBSERVERINFO;
-        (learner.is_oxkeeper, learner.past, learner.supports_leases) =
-            (info.is_oxkeeper, info.past, info.supports_leases);
+        (learner.is_oxkeeper, learner.summary, learner.supports_leases) =
+            (info.is_oxkeeper, info.summary, info.supports_leases);
         learner.supports_probes = info.supports_probes;
         learner.is_3_4 = info.config_version.is_none();
-        learner.was_member = info.past.is_some_and(|past| past.was_member);
+        learner.was_member = info.summary.is_some_and(|summary| summary.was_member);
         learner.accepted = epoch_of(packet.zxid);
         true
     }
@@ -409,7 +409,7 @@ impl Learners {
         let learner = &mut self.list[index];
         learner.stage = Stage::Informed;
         learner.heard_ms = now_ms;
-        let info = shared.leader_info(learner.past.as_ref(), is_established);
+        let info = shared.leader_info(learner.summary.as_ref(), is_established);
         if LeaderInfo::decode(Some(&info)).is_some_and(|info| info.answer == HistoryMatch::Lacks) {
             warn!(
                 "Server {} cannot join: its data diverges from this ensemble's or is ahead of it. \

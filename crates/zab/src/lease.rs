@@ -12,7 +12,7 @@
 //! - After T the session may expire.
 //!
 //! Even on a healthy server the base is up to two round trips and two heartbeats old, which can
-//! exceed a third of a short timeout. The first deadline is therefore at least [`MIN_ANSWER_MS`],
+//! exceed a third of a short timeout. The first deadline is therefore at least [`MIN_RESPONSE_WINDOW_MS`],
 //! and the other two shift by the same amount. That minimum is a constant, so that servers need not
 //! negotiate it.
 
@@ -29,16 +29,16 @@ use timeout::HEARTBEAT_MS;
 pub const UNLIMITED: u64 = u64::MAX;
 /// The minimum time after the base during which clients are answered. It allows for round trips of
 /// 400 ms.
-pub const MIN_ANSWER_MS: u64 = 1200;
+pub const MIN_RESPONSE_WINDOW_MS: u64 = 1200;
 
 /// Returns for how long from the base a client with this timeout is answered, milliseconds.
-pub fn answer_ms(timeout_ms: u64) -> u64 {
-    (timeout_ms / 3).max(MIN_ANSWER_MS)
+pub fn response_window_ms(timeout_ms: u64) -> u64 {
+    (timeout_ms / 3).max(MIN_RESPONSE_WINDOW_MS)
 }
 
 /// Returns how long after the base its connection is closed, milliseconds.
-pub fn close_ms(timeout_ms: u64) -> u64 {
-    answer_ms(timeout_ms) + timeout_ms / 3
+pub fn close_after_ms(timeout_ms: u64) -> u64 {
+    response_window_ms(timeout_ms) + timeout_ms / 3
 }
 
 /// Returns how long after the base an isolated server closes the connection, milliseconds.
@@ -46,15 +46,15 @@ pub fn close_ms(timeout_ms: u64) -> u64 {
 /// The rest of the timeout has to suffice for a failover. A Java client sleeps for up to a second
 /// before each attempt, and waits T/5 for one of five servers that does not answer. The reserve
 /// covers one failed attempt, but takes at most half of a short timeout.
-pub fn failover_ms(timeout_ms: u64) -> u64 {
+pub fn failover_after_ms(timeout_ms: u64) -> u64 {
     const TWO_SLEEPS_MS: u64 = 2000;
     let reserve_ms = (TWO_SLEEPS_MS + timeout_ms / 5).min(timeout_ms / 2);
-    (expiry_ms(timeout_ms) - reserve_ms).min(close_ms(timeout_ms))
+    (expiry_ms(timeout_ms) - reserve_ms).min(close_after_ms(timeout_ms))
 }
 
 /// Returns how long after the base its session expires at the earliest, milliseconds.
 pub fn expiry_ms(timeout_ms: u64) -> u64 {
-    answer_ms(timeout_ms) + (timeout_ms - timeout_ms / 3)
+    response_window_ms(timeout_ms) + (timeout_ms - timeout_ms / 3)
 }
 
 /// What a server with a stale lease knows about the others.
@@ -66,7 +66,7 @@ pub enum Outage {
     /// A quorum does not hear the leader either. New clients wait, since no server is better off.
     Shared,
     /// It hears neither a leader nor a quorum. It refuses new clients, and closes each
-    /// connection at [`failover_ms`].
+    /// connection at [`failover_after_ms`].
     Isolated,
 }
 
@@ -127,16 +127,16 @@ pub struct SessionLocation {
 impl SessionLocation {
     /// Returns the session's timeout if its client may have been connected when an outage began,
     /// and may have been disconnected by it. Learners report their clients every `report_ms`.
-    pub fn displaced_timeout_ms(&self, outage_ms: Range<u64>, report_ms: u64) -> Option<u64> {
+    pub fn timeout_ms_if_interrupted(&self, outage_ms: Range<u64>, report_ms: u64) -> Option<u64> {
         let was_connected = self.silent_ms + report_ms > outage_ms.start;
-        let closed_ms = outage_ms.start + failover_ms(self.timeout_ms);
+        let closed_ms = outage_ms.start + failover_after_ms(self.timeout_ms);
         // For a learner, the outage may begin two heartbeats earlier and end two later.
         (was_connected && closed_ms <= outage_ms.end + 4 * HEARTBEAT_MS).then_some(self.timeout_ms)
     }
 
     /// Records activity of the session, seen by the learner `through` or by the leader itself.
     #[inline]
-    pub fn heard(&mut self, now_ms: u64, timeout_ms: u64, through: Option<crate::Sid>) {
+    pub fn touch(&mut self, now_ms: u64, timeout_ms: u64, through: Option<crate::Sid>) {
         self.members |= through.map_or(0, member_bit);
         self.silent_ms = self.silent_ms.max(now_ms + timeout_ms - timeout_ms / 3);
         self.timeout_ms = self.timeout_ms.max(timeout_ms);
@@ -154,18 +154,18 @@ mod tests {
     #[test]
     fn lease_deadlines_keep_their_safety_margins_for_every_session_timeout() {
         for timeout_ms in (12..50_000).step_by(7) {
-            assert!(expiry_ms(timeout_ms) - close_ms(timeout_ms) >= timeout_ms / 3);
-            assert!(expiry_ms(timeout_ms) - answer_ms(timeout_ms) >= timeout_ms * 2 / 3);
+            assert!(expiry_ms(timeout_ms) - close_after_ms(timeout_ms) >= timeout_ms / 3);
+            assert!(expiry_ms(timeout_ms) - response_window_ms(timeout_ms) >= timeout_ms * 2 / 3);
             assert_eq!(expiry_ms(timeout_ms) == timeout_ms, timeout_ms >= 3600, "{timeout_ms}");
         }
     }
 
     #[test]
     fn an_isolated_server_leaves_its_clients_time_to_fail_over() {
-        assert_eq!([4000, 6000, 10_000, 30_000].map(failover_ms), [2000, 3000, 6000, 20_000]);
+        assert_eq!([4000, 6000, 10_000, 30_000].map(failover_after_ms), [2000, 3000, 6000, 20_000]);
         for timeout_ms in (12..50_000).step_by(7) {
-            let allowed_ms = answer_ms(timeout_ms)..=close_ms(timeout_ms);
-            assert!(allowed_ms.contains(&failover_ms(timeout_ms)), "{timeout_ms}");
+            let allowed_ms = response_window_ms(timeout_ms)..=close_after_ms(timeout_ms);
+            assert!(allowed_ms.contains(&failover_after_ms(timeout_ms)), "{timeout_ms}");
         }
     }
 

@@ -55,22 +55,22 @@ pub use catch_up::{SyncJob, SyncPlan, committed_packets, plan_from_log};
 pub use config::{AddressMatch, Config, ConfigError, HostPort, Member, MemberAddress, MemberRole};
 pub use config_files::{ConfigFileStep, DynamicConfigFiles};
 pub use election::{Candidate, Election, ElectionOptions, ElectionOutput};
-pub use leading::stall_ms;
+pub use leading::stall_threshold_ms;
 pub use lease::message::LeaseMessage;
 pub use lease::state::Leases;
-pub use membership_record::{ConfigCopy, CorruptMembershipRecord, KnownConfigs};
+pub use membership_record::{CorruptMembershipRecord, KnownConfigs, MembershipRecord};
 pub use notification::{
-    ANONYMOUS, InitialMessage, MAX_ADDRESS_BYTES, MAX_MESSAGE_BYTES, Notification, Suspicion,
+    ANONYMOUS_SID, InitialMessage, MAX_ADDRESS_BYTES, MAX_MESSAGE_BYTES, Notification, Suspicion,
     WireError, encode_notification,
 };
 pub use old_learners::{OldReader, SyncFailures};
 pub use output::{ClientEvent, ConfigStep, DiskStep, Output, PeerStep, RoleChange};
 pub use packet::{Packet, PacketError, PacketKind};
 pub use peer::{
-    Departure, Durable, ElectionCause, Input, LeaderView, LearnerPort, LearnerView, LinkId, Peer,
-    PeerCounts, PeerOptions, Role, ServingState, SyncOrigin, Tail,
+    AfterTransfer, DurableState, ElectionCause, Input, LeaderView, LearnerPort, LearnerView,
+    LinkId, Peer, PeerCounts, PeerOptions, Role, ServingState, SyncOrigin, Tail,
 };
 pub use quorum::{Hierarchy, Quorum, Sid};
 pub use reconfig::{Change, Refusal};
 pub use vote::{PeerState, Vote};
-pub use waiting::{Applicant, JoinStep, Obstacle, Waiting};
+pub use waiting::{JoinStep, JoiningServer, Obstacle, Waiting};

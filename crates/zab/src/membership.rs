@@ -24,7 +24,7 @@ pub use view::View;
 pub use wait::Wait;
 
 use crate::config::Config;
-use crate::membership_record::ConfigCopy;
+use crate::membership_record::MembershipRecord;
 use crate::quorum::Sid;
 use split_brain::SplitBrainCheck;
 use std::collections::BTreeSet;
@@ -45,9 +45,9 @@ const REACHABILITY_CHECKS: u32 = 3;
 pub fn recorded_membership(
     me: Sid,
     listed: &Config,
-    mut record: ConfigCopy,
+    mut record: MembershipRecord,
     discarded: Option<u64>,
-) -> Option<ConfigCopy> {
+) -> Option<MembershipRecord> {
     // `record-outranks-list`: a server that is listed alone may drop its peers only if they could
     // not commit without it, as when two shrink to one. Otherwise they may hold later writes.
     let is_in_every_quorum = |config: &Config| !config.quorum().is_reached(|sid| sid != me);

@@ -27,12 +27,12 @@ const CHECKSUM: &str = "checksum=";
 
 /// The record, as it is on the disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConfigCopy {
+pub struct MembershipRecord {
     /// Checksums of the earlier files next to zoo.cfg, the latest last.
     superseded: Vec<u64>,
-    in_force: Config,
+    active: Config,
     proposed: Option<Config>,
-    /// `in_force` with the hosts that were last known in place of its wildcards.
+    /// `active` with the hosts that were last known in place of its wildcards.
     resolved: Config,
 }
 
@@ -40,16 +40,16 @@ pub struct ConfigCopy {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KnownConfigs {
     /// The active configuration.
-    pub in_force: Config,
+    pub active: Config,
     /// The last proposed configuration, if it is later.
     pub last_seen: Option<Config>,
     /// The record to continue.
-    pub copy: ConfigCopy,
+    pub copy: MembershipRecord,
     /// Whether the record was later than the files next to zoo.cfg.
-    pub is_from_copy: bool,
+    pub is_from_record: bool,
 }
 
-/// Why the text of a [`ConfigCopy`] cannot be read.
+/// Why the text of a [`MembershipRecord`] cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CorruptMembershipRecord {
@@ -70,8 +70,8 @@ pub enum CorruptMembershipRecord {
     BadConfig(ConfigError),
 }
 
-/// Reads what [`ConfigCopy::to_text`] has written.
-impl FromStr for ConfigCopy {
+/// Reads what [`MembershipRecord::to_text`] has written.
+impl FromStr for MembershipRecord {
     type Err = CorruptMembershipRecord;
 
     fn from_str(text: &str) -> Result<Self, CorruptMembershipRecord> {
@@ -88,27 +88,27 @@ impl FromStr for ConfigCopy {
             .split_terminator(',')
             .map(|sum| u64::from_str_radix(sum, 16))
             .collect::<Result<_, _>>();
-        let (in_force, proposed) = configs
+        let (active, proposed) = configs
             .split_once(PROPOSED)
             .map_or((configs, None), |(first, second)| (first, Some(second)));
         let config = |text: &str| Config::parse(text).map_err(CorruptMembershipRecord::BadConfig);
-        let in_force = config(in_force)?;
+        let active = config(active)?;
         Ok(Self {
             superseded: superseded.map_err(CorruptMembershipRecord::BadFileList)?,
-            resolved: in_force.with_hosts_from(&[&config(&resolved.join("\n"))?]),
-            in_force,
+            resolved: active.with_hosts_from(&[&config(&resolved.join("\n"))?]),
+            active,
             proposed: proposed.map(config).transpose()?,
         })
     }
 }
 
-impl ConfigCopy {
+impl MembershipRecord {
     /// The name of the file in the snapshot directory.
     pub const NAME: &str = "oxkeeper.members";
 
     /// Returns the first record of a member, from the files next to zoo.cfg.
-    pub fn new(in_force: Config) -> Self {
-        Self { superseded: Vec::new(), resolved: in_force.clone(), in_force, proposed: None }
+    pub fn new(active: Config) -> Self {
+        Self { superseded: Vec::new(), resolved: active.clone(), active, proposed: None }
     }
 
     /// Returns a configuration with the hosts that were last known in place of its wildcards.
@@ -118,7 +118,7 @@ impl ConfigCopy {
 
     /// Returns the active configuration, and then the proposed one if there is one.
     pub fn configs(&self) -> impl Iterator<Item = &Config> {
-        [&self.in_force].into_iter().chain(&self.proposed)
+        [&self.active].into_iter().chain(&self.proposed)
     }
 
     /// The text of the file.
@@ -128,15 +128,12 @@ impl ConfigCopy {
             .resolved
             .members
             .iter()
-            .filter(|(sid, member)| self.in_force.members.get(sid) != Some(member));
+            .filter(|(sid, member)| self.active.members.get(sid) != Some(member));
         let resolved: Vec<String> =
             differing.map(|(sid, member)| format!("{RESOLVED}server.{sid}={member}\n")).collect();
         let resolved = resolved.concat();
-        let mut text = format!(
-            "{HEAD}{resolved}{SUPERSEDED}{}\n{}\n",
-            sums.join(","),
-            self.in_force.to_text()
-        );
+        let mut text =
+            format!("{HEAD}{resolved}{SUPERSEDED}{}\n{}\n", sums.join(","), self.active.to_text());
         if let Some(proposed) = &self.proposed {
             text.push_str(&format!("{PROPOSED}{}\n", proposed.to_text()));
         }
@@ -147,16 +144,15 @@ impl ConfigCopy {
     /// Records a proposed configuration. One that is not later than the active one withdraws an
     /// earlier proposal.
     pub fn propose(&mut self, config: &Config) {
-        self.proposed =
-            Some(config.clone()).filter(|config| config.version > self.in_force.version);
+        self.proposed = Some(config.clone()).filter(|config| config.version > self.active.version);
     }
 
     /// Records a configuration that is active. Files with the one before are out of date from now
     /// on.
     pub fn activate(&mut self, config: &Config) {
-        let before = checksum_of(&self.in_force.to_text());
+        let before = checksum_of(&self.active.to_text());
         self.supersede(before);
-        (self.in_force, self.resolved) = (config.clone(), self.with_known_hosts(config));
+        (self.active, self.resolved) = (config.clone(), self.with_known_hosts(config));
         self.proposed.take_if(|proposed| proposed.version <= config.version);
     }
 
@@ -177,7 +173,7 @@ impl ConfigCopy {
     /// Returns whether the configuration was active, and its transaction therefore committed, even
     /// if the history here ends before it.
     pub fn was_active(&self, config: &Config) -> bool {
-        self.in_force.version == config.version
+        self.active.version == config.version
     }
 
     /// Compares the files next to zoo.cfg with the record of an earlier run.
@@ -188,7 +184,7 @@ impl ConfigCopy {
     pub fn begin(me: Sid, files: Config, next: Option<Config>, copy: Option<Self>) -> KnownConfigs {
         let sum = checksum_of(&files.to_text());
         let is_known = |copy: &Self| {
-            copy.superseded.contains(&sum) || checksum_of(&copy.in_force.to_text()) == sum
+            copy.superseded.contains(&sum) || checksum_of(&copy.active.to_text()) == sum
         };
         // The hosts also count after an operator has edited the files, but not in another ensemble.
         let earlier = copy
@@ -198,27 +194,27 @@ impl ConfigCopy {
         let hosts: Vec<&Config> = [&files].into_iter().chain(&earlier).collect();
         let Some(mut copy) = copy.filter(is_known) else {
             let copy = Self { resolved: files.with_hosts_from(&hosts), ..Self::new(files.clone()) };
-            return KnownConfigs { copy, in_force: files, last_seen: next, is_from_copy: false };
+            return KnownConfigs { copy, active: files, last_seen: next, is_from_record: false };
         };
         let latest = |one: Option<Config>, other: Option<Config>| {
             one.into_iter().chain(other).max_by_key(|config| config.version)
         };
         let last_seen = latest(copy.proposed.clone(), next);
-        if copy.in_force.version <= files.version {
-            (copy.in_force, copy.resolved) = (files.clone(), files.with_hosts_from(&hosts));
-            return KnownConfigs { in_force: files, last_seen, copy, is_from_copy: false };
+        if copy.active.version <= files.version {
+            (copy.active, copy.resolved) = (files.clone(), files.with_hosts_from(&hosts));
+            return KnownConfigs { active: files, last_seen, copy, is_from_record: false };
         }
         // The same files may be there at each start.
         copy.supersede(sum);
-        copy.resolved = copy.in_force.with_hosts_from(&hosts);
-        let in_force = copy.in_force.clone();
-        match in_force.members.contains_key(&me) {
-            true => KnownConfigs { in_force, last_seen, copy, is_from_copy: true },
+        copy.resolved = copy.active.with_hosts_from(&hosts);
+        let active = copy.active.clone();
+        match active.members.contains_key(&me) {
+            true => KnownConfigs { active, last_seen, copy, is_from_record: true },
             false => KnownConfigs {
-                in_force: files,
-                last_seen: latest(Some(in_force), last_seen),
+                active: files,
+                last_seen: latest(Some(active), last_seen),
                 copy,
-                is_from_copy: true,
+                is_from_record: true,
             },
         }
     }
@@ -246,17 +242,17 @@ mod tests {
         me: i64,
         files: Config,
         next: Option<Config>,
-        copy: &ConfigCopy,
+        copy: &MembershipRecord,
     ) -> (u64, Option<u64>, bool) {
-        let copy = ConfigCopy::from_str(&copy.to_text()).unwrap();
-        let known = ConfigCopy::begin(Sid(me), files, next, Some(copy));
-        (known.in_force.version, known.last_seen.map(|config| config.version), known.is_from_copy)
+        let copy = MembershipRecord::from_str(&copy.to_text()).unwrap();
+        let known = MembershipRecord::begin(Sid(me), files, next, Some(copy));
+        (known.active.version, known.last_seen.map(|config| config.version), known.is_from_record)
     }
 
     #[test]
     fn a_newer_membership_record_overrides_only_superseded_config_files() {
         let first = config(0, &[1, 2, 3]);
-        let mut copy = ConfigCopy::new(first.clone());
+        let mut copy = MembershipRecord::new(first.clone());
         copy.propose(&config(0x10, &[3, 4, 5]));
         assert_eq!(begin(1, first.clone(), None, &copy), (0, Some(0x10), false));
         copy.activate(&config(0x10, &[3, 4, 5]));
@@ -291,7 +287,7 @@ mod tests {
             Config::parse(&format!("server.1=a:1:2\nserver.2={host}:1:2\n{more}")).unwrap()
         };
         let (first, leader_config) = (with("b", ""), with("0.0.0.0", "version=10"));
-        let mut copy = ConfigCopy::new(first.clone());
+        let mut copy = MembershipRecord::new(first.clone());
         copy.activate(&leader_config);
         let foreign = Config::parse("server.1=x:1:2\nserver.2=0:1:2").unwrap();
         for (files, host) in [
@@ -300,14 +296,14 @@ mod tests {
             (with("0", "server.3=c:1:2"), "b"),
             (foreign, "0.0.0.0"),
         ] {
-            let known = ConfigCopy::begin(
+            let known = MembershipRecord::begin(
                 Sid(1),
                 files,
                 None,
-                Some(ConfigCopy::from_str(&copy.to_text()).unwrap()),
+                Some(MembershipRecord::from_str(&copy.to_text()).unwrap()),
             );
             assert_eq!(
-                known.copy.with_known_hosts(&known.in_force).members[&Sid(2)].addresses[0].host,
+                known.copy.with_known_hosts(&known.active).members[&Sid(2)].addresses[0].host,
                 host
             );
         }
@@ -321,11 +317,11 @@ mod tests {
     #[test]
     fn config_files_that_are_reset_at_each_start_stay_superseded() {
         let first = config(0, &[1, 2]);
-        let mut copy = ConfigCopy::new(first.clone());
+        let mut copy = MembershipRecord::new(first.clone());
         for version in 1..500 {
             copy.activate(&config(version, &[1, 2]));
             if version % 50 == 0 {
-                copy = ConfigCopy::begin(Sid(1), first.clone(), None, Some(copy)).copy;
+                copy = MembershipRecord::begin(Sid(1), first.clone(), None, Some(copy)).copy;
             }
         }
         assert_eq!(begin(1, first, None, &copy), (499, None, true));
@@ -334,18 +330,22 @@ mod tests {
 
     #[test]
     fn a_corrupt_membership_record_is_rejected() {
-        let mut copy = ConfigCopy::new(config(1, &[1, 2]));
+        let mut copy = MembershipRecord::new(config(1, &[1, 2]));
         copy.activate(&config(2, &[1]));
         copy.propose(&config(3, &[1, 2]));
         let text = copy.to_text();
-        assert_eq!(ConfigCopy::from_str(&text), Ok(copy));
+        assert_eq!(MembershipRecord::from_str(&text), Ok(copy));
         for at in 0..text.len() {
             let mut bytes = text.clone().into_bytes();
             bytes[at] ^= 1;
             // The line's end after the checksum says nothing.
-            let is_refused = ConfigCopy::from_str(&String::from_utf8(bytes).unwrap()).is_err();
+            let is_refused =
+                MembershipRecord::from_str(&String::from_utf8(bytes).unwrap()).is_err();
             assert!(is_refused || at + 1 == text.len(), "{at}");
-            assert!(ConfigCopy::from_str(&text[..at]).is_err() || at + 1 == text.len(), "{at}");
+            assert!(
+                MembershipRecord::from_str(&text[..at]).is_err() || at + 1 == text.len(),
+                "{at}"
+            );
         }
     }
 }

@@ -14,7 +14,7 @@ pub const MAX_MESSAGE_BYTES: usize = 512 * 1024;
 /// The longest list of addresses in the initial message.
 pub const MAX_ADDRESS_BYTES: usize = 2048;
 /// The placeholder id of a server without one. The accepting server assigns it an id.
-pub const ANONYMOUS: Sid = Sid(i64::MAX);
+pub const ANONYMOUS_SID: Sid = Sid(i64::MAX);
 
 /// The initial message with one address.
 const VERSION_1: i64 = -65536;

@@ -3,7 +3,7 @@
 use crate::config::Config;
 use crate::quorum::Sid;
 use oxkeeper_proto::clickhouse::Features;
-use oxkeeper_proto::{Begins, Mark, Milestone, Standing, ZooKeeperVersion, Zxid};
+use oxkeeper_proto::{EpochStarts, Mark, Milestone, Standing, ZooKeeperVersion, Zxid};
 
 /// The options of a peer. Those in parentheses are ZooKeeper's names.
 #[derive(Clone, Debug)]
@@ -44,7 +44,7 @@ pub struct PeerOptions {
     pub observer_masters: bool,
     /// The pause between two attempts to connect to the leader
     /// (`zookeeper.leaderConnectDelayDuringRetryMs`), milliseconds.
-    pub dial_pause_ms: u64,
+    pub connect_retry_delay_ms: u64,
     /// `zookeeper.forceSnapshotSync`.
     pub force_snapshot_sync: bool,
     /// The number of learners that catch up from the files at a time before an observer is
@@ -74,7 +74,7 @@ pub struct PeerOptions {
     /// for no limit.
     pub bootstrap_timeout_ms: Option<u64>,
     /// Whether `oxkeeper.ensembleSizeFile` is set.
-    pub has_size_signal: bool,
+    pub has_ensemble_size_file: bool,
     /// `standaloneEnabled`: a reconfiguration must leave two voters at least.
     pub standalone_enabled: bool,
     /// `multiAddress.enabled`.
@@ -106,7 +106,7 @@ impl PeerOptions {
             observer_delay_ms: 200,
             reconnect_delay_ms: 0,
             observer_masters: false,
-            dial_pause_ms: 100,
+            connect_retry_delay_ms: 100,
             force_snapshot_sync: false,
             max_snap_syncs: 10,
             max_diff_syncs: 100,
@@ -118,7 +118,7 @@ impl PeerOptions {
             reconfig_enabled: false,
             listed_voters: None,
             bootstrap_timeout_ms: Some(300_000),
-            has_size_signal: false,
+            has_ensemble_size_file: false,
             standalone_enabled: true,
             multi_address_enabled: false,
             keeper_features: Features::NONE,
@@ -130,7 +130,7 @@ impl PeerOptions {
 
 /// What the disk holds at the start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Durable {
+pub struct DurableState {
     /// The last zxid of the history; all of it is durable.
     pub last_zxid: Zxid,
     /// The highest promised epoch (`acceptedEpoch`).
@@ -150,12 +150,12 @@ pub struct Durable {
     /// The last transaction that is known to be committed.
     pub last_committed: Option<Milestone>,
     /// The first transaction of each epoch of the history.
-    pub begins: Begins,
+    pub epoch_starts: EpochStarts,
 }
 
-impl Durable {
+impl DurableState {
     /// Handles a digest mismatch after recovery: the server may not vote, and requests a snapshot.
-    pub fn distrust_tree(&mut self) {
+    pub fn mark_diverged(&mut self) {
         (self.has_diverged, self.standing) = (true, Standing::Gap);
     }
 }

@@ -200,7 +200,7 @@ pub enum ClientEvent {
     },
     /// Learner: a session was resumed on another server, so a connection that it still has here
     /// must not write under the next leader.
-    Disowned {
+    ResumedElsewhere {
         /// The session.
         session: SessionId,
     },

@@ -221,7 +221,7 @@ pub struct LearnerInfo {
     /// Whether the learner is an Oxkeeper server, which says so after the bytes that Java reads.
     pub is_oxkeeper: bool,
     /// The history of an Oxkeeper server. Those that write format 1 do not send it.
-    pub past: Option<HistorySummary>,
+    pub summary: Option<HistorySummary>,
     /// Whether the learner holds a lease if its leader grants one. It says so after its history.
     pub supports_leases: bool,
     /// Whether it understands PROBE, MOVED and PROGRESS, as Oxkeeper does from 0.3.0 on.
@@ -439,7 +439,7 @@ impl LearnerInfo {
             protocol_version: version.unwrap_or(1),
             config_version: long(12),
             is_oxkeeper: added.is_some(),
-            past: added.and_then(HistorySummary::decode),
+            summary: added.and_then(HistorySummary::decode),
             supports_leases: flags & 1 != 0,
             supports_probes: flags & 2 != 0,
         }
@@ -454,8 +454,8 @@ impl LearnerInfo {
         if self.is_oxkeeper {
             out.extend_from_slice(EXTENSION_MAGIC);
         }
-        if let Some(past) = &self.past {
-            past.encode(&mut out);
+        if let Some(summary) = &self.summary {
+            summary.encode(&mut out);
             out.push(u8::from(self.supports_leases) | u8::from(self.supports_probes) << 1);
         }
         out.into()
@@ -564,7 +564,7 @@ mod tests {
             protocol_version: PROTOCOL_VERSION,
             config_version: Some(0),
             is_oxkeeper: false,
-            past: None,
+            summary: None,
             supports_leases: false,
             supports_probes: false,
         };
@@ -696,7 +696,7 @@ mod tests {
                 protocol_version: PROTOCOL_VERSION,
                 config_version: Some(5),
                 is_oxkeeper: false,
-                past: None,
+                summary: None,
                 supports_leases: false,
                 supports_probes: false,
             }
@@ -709,7 +709,7 @@ mod tests {
                     protocol_version: version,
                     config_version: config,
                     is_oxkeeper: false,
-                    past: None,
+                    summary: None,
                     supports_leases: false,
                     supports_probes: false
                 }

@@ -30,15 +30,15 @@ use bytes::Bytes;
 use lease::failure_detection::Suspicions;
 use lease::isolation::Isolation;
 use log::{info, warn};
-use oxkeeper_proto::{Begins, Milestone, OpCode, SessionId, Standing, Zxid, mutant};
+use oxkeeper_proto::{EpochStarts, Milestone, OpCode, SessionId, Standing, Zxid, mutant};
 use std::collections::VecDeque;
 
 pub(crate) use bootstrap::Bootstrap;
-pub use lease::isolation::WITHOUT_PROSPECT_MS;
+pub use lease::isolation::ISOLATION_GRACE_MS;
 pub use reload::{ServingState, Tail};
 
-pub use crate::input::{Departure, Input, LearnerPort, LinkId, SyncOrigin};
-pub use crate::options::{Durable, PeerOptions};
+pub use crate::input::{AfterTransfer, Input, LearnerPort, LinkId, SyncOrigin};
+pub use crate::options::{DurableState, PeerOptions};
 pub use crate::views::{ElectionCause, LeaderView, LearnerView, PeerCounts, Role};
 
 enum State {
@@ -89,10 +89,14 @@ impl Peer {
         let config = Config::majority([(me, Member::participant("localhost", 0, 0))].into());
         let mut history = History::new(last_zxid, 0, 0);
         if last_zxid == Zxid::ZERO {
-            history.reset(&HistoryEnd { begins: Begins::of_nothing(), ..HistoryEnd::default() });
+            history.reset(&HistoryEnd {
+                epoch_starts: EpochStarts::for_empty_history(),
+                ..HistoryEnd::default()
+            });
         }
         history.mark_commits_final();
-        let shared = Shared::new(options, config, history, Durable::default()).without_epochs();
+        let shared =
+            Shared::new(options, config, history, DurableState::default()).without_epochs();
         Self {
             state: State::Leading(Leading::standalone(&shared)),
             shared,
@@ -110,7 +114,12 @@ impl Peer {
     }
 
     /// Returns a member of an ensemble, which begins with an election.
-    pub fn member(options: PeerOptions, config: Config, durable: Durable, now_ms: u64) -> Self {
+    pub fn member(
+        options: PeerOptions,
+        config: Config,
+        durable: DurableState,
+        now_ms: u64,
+    ) -> Self {
         let election_options = ElectionOptions {
             finalize_wait_ms: options.finalize_wait_ms,
             min_notification_ms: options.min_notification_ms,
@@ -121,7 +130,7 @@ impl Peer {
             History::new(durable.last_zxid, options.cache_entries, options.cache_bytes);
         history.reset(&HistoryEnd {
             at: Milestone { zxid: durable.last_zxid, mark: durable.last_mark },
-            begins: durable.begins.clone(),
+            epoch_starts: durable.epoch_starts.clone(),
         });
         history.set_committed_on_disk(durable.last_committed);
         let mut shared = Shared::new(options, config, history, durable);
@@ -176,7 +185,9 @@ impl Peer {
             Input::TruncateRefused => self.shared.outputs.push_back(Output::Disk(DiskStep::Resume)),
             Input::Tick => self.shared.pause_tracker.tick(now_ms),
             Input::Stopping(is_stopping) => self.shared.is_stopping = is_stopping,
-            Input::HandOver { departure, .. } => self.is_retired |= departure == Departure::Stop,
+            Input::TransferLeadership { departure, .. } => {
+                self.is_retired |= departure == AfterTransfer::Stop
+            }
             _ => {}
         }
         let result = match &mut self.state {
@@ -272,10 +283,10 @@ impl Peer {
                     }
                 }
             }
-            (Input::Oracle { says }, election) => {
-                self.shared.oracle = says;
+            (Input::Oracle { answer }, election) => {
+                self.shared.oracle = answer;
                 if let Some(election) = election {
-                    election.set_oracle(says);
+                    election.set_oracle(answer);
                 }
             }
             (Input::ElectionLink { peer, is_up }, Some(election)) => {
@@ -337,20 +348,20 @@ impl Peer {
     }
 
     /// Returns what the storage layer should persist periodically: the last committed and durable
-    /// transaction ([`Durable::last_committed`]), and the first transaction of each epoch
-    /// ([`Durable::begins`]). `None` while a snapshot is replacing the history.
-    pub fn to_remember(&self) -> Option<(Milestone, Begins)> {
+    /// transaction ([`DurableState::last_committed`]), and the first transaction of each epoch
+    /// ([`DurableState::epoch_starts`]). `None` while a snapshot is replacing the history.
+    pub fn milestones_to_persist(&self) -> Option<(Milestone, EpochStarts)> {
         let history = &self.shared.history;
         // The record of a member with a gap names more than its history holds.
         let is_known = self.shared.standing != Standing::Gap && !self.shared.is_replacing();
         history
             .last_committed_on_disk()
             .filter(|_| is_known)
-            .map(|committed| (committed, history.begins().clone()))
+            .map(|committed| (committed, history.epoch_starts().clone()))
     }
 
     /// Returns the last zxid that was given to the tree, if a quorum is known to have committed it.
-    pub fn committed_tree(&self) -> Option<Zxid> {
+    pub fn committed_tree_zxid(&self) -> Option<Zxid> {
         let history = &self.shared.history;
         let is_known = self.shared.standing != Standing::Gap && !self.shared.is_replacing();
         (is_known && history.is_tree_committed()).then(|| history.last_committed())
@@ -358,7 +369,7 @@ impl Peer {
 
     /// Returns whether there is no output.
     #[inline]
-    pub fn is_done(&self) -> bool {
+    pub fn has_no_output(&self) -> bool {
         self.shared.outputs.is_empty()
     }
 
@@ -451,9 +462,9 @@ impl Peer {
     /// Tells the other learners that a session was resumed on the one with this
     /// [first link](Self::first_link), or on this leader. The next leader knows no owners, so each
     /// server has to know which of its connections are stale (`newest-home`).
-    pub fn announce_move(&mut self, session: SessionId, owner: Option<LinkId>) {
+    pub fn announce_session_move(&mut self, session: SessionId, owner: Option<LinkId>) {
         if let State::Leading(leading) = &self.state {
-            leading.announce_move(&mut self.shared, session, owner);
+            leading.announce_session_move(&mut self.shared, session, owner);
         }
     }
 
@@ -516,8 +527,8 @@ impl Peer {
         }
         self.shared.history.mark_all_durable();
         self.state = State::Looking;
-        self.shared.counts.lookings += 1;
-        self.shared.applicants.clear();
+        self.shared.counts.looking_count += 1;
+        self.shared.joining_servers.clear();
         self.looking_since_ms.get_or_insert(now_ms);
         // `gap-has-no-vote`: this server may have acknowledged writes that its files no longer
         // contain. With its vote, a quorum could elect a leader that lacks them.
@@ -708,7 +719,7 @@ impl Peer {
                     self.shared.outputs.push_back(Output::Peer(PeerStep::Notify { to, message }))
                 }
                 ElectionOutput::Elected { leader, .. } => self.begin_role(now_ms, leader),
-                ElectionOutput::VoterLooks { from } => {
+                ElectionOutput::VoterLooking { from } => {
                     let epoch_timeout_ms = self.shared.options.epoch_timeout_ms;
                     if let State::Leading(leading) = &self.state
                         && epoch_timeout_ms.is_some_and(|epoch_timeout_ms| {
@@ -752,7 +763,7 @@ mod tests {
         options.last_counter = 2;
         let config =
             Config::majority([(Sid(1), Member::participant("localhost", 2888, 3888))].into());
-        let durable = Durable::default();
+        let durable = DurableState::default();
         let mut peer = Peer::member(options, config, durable, 0);
         let (mut now_ms, mut led) = (0, 0);
         let mut appended = Vec::new();
@@ -831,7 +842,7 @@ mod tests {
                     outputs.extend(std::iter::from_fn(|| peer.poll()));
                 }
                 assert_eq!(peers[0].last_committed(), peers[1].last_committed());
-                assert_eq!(peers[0].to_remember(), peers[1].to_remember());
+                assert_eq!(peers[0].milestones_to_persist(), peers[1].milestones_to_persist());
             }
             assert_eq!(outputs[0], outputs[1], "{steps}");
             assert!(outputs[0].iter().any(|output| matches!(output, Output::Commit { .. })));

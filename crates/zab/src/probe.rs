@@ -78,7 +78,7 @@ impl Prober {
     #[inline]
     pub fn owns(&self, input: &Input) -> bool {
         let (Input::LinkUp { link } | Input::LinkDown { link }) = input else { return false };
-        self.dials.contains_key(link) || (self.is_listening() && link.0 & LinkId::DIALLED == 0)
+        self.dials.contains_key(link) || (self.is_listening() && link.0 & LinkId::OUTGOING_BIT == 0)
     }
 
     /// Handles the beginning or end of a connection. Returns the candidate that was reached.

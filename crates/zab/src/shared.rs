@@ -11,14 +11,14 @@ use crate::output::{ConfigStep, DiskStep, Output, PeerStep};
 use crate::packet::{
     HistoryMatch, HistorySummary, LeaderInfo, PROTOCOL_VERSION, Packet, PacketKind,
 };
-use crate::peer::{Bootstrap, Durable, LinkId, PeerCounts, PeerOptions};
+use crate::peer::{Bootstrap, DurableState, LinkId, PeerCounts, PeerOptions};
 use crate::quorum::{Quorum, Sid};
-use crate::waiting::{Applicant, Obstacle};
+use crate::waiting::{JoiningServer, Obstacle};
 use bytes::Bytes;
 use log::{info, warn};
 use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::txn::{self, LoggedTxn, Txn};
-use oxkeeper_proto::{Begins, Milestone, OpCode, Standing, Zxid, mutant};
+use oxkeeper_proto::{EpochStarts, Milestone, OpCode, Standing, Zxid, mutant};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -104,14 +104,14 @@ pub(crate) struct Shared {
     pub keeper_features: Features,
     /// See [`crate::Peer::is_stalled`].
     pub is_stalled: bool,
-    /// See [`crate::Peer::applicants`]. The members of the configuration bound it.
-    pub applicants: BTreeMap<Sid, Applicant>,
+    /// See [`crate::Peer::joining_servers`]. The members of the configuration bound it.
+    pub joining_servers: BTreeMap<Sid, JoiningServer>,
     /// See [`crate::Peer::sync_failures`].
     pub failing_learners: FailingLearners,
     /// See [`crate::Peer::is_upstream_3_4`].
     pub is_upstream_3_4: bool,
-    /// See [`crate::Peer::newer_txn`].
-    pub newer_txn: Option<Zxid>,
+    /// See [`crate::Peer::first_incompatible_txn`].
+    pub first_incompatible_txn: Option<Zxid>,
     /// Counters since the start.
     pub counts: PeerCounts,
     pub outputs: VecDeque<Output>,
@@ -120,7 +120,12 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub fn new(options: PeerOptions, config: Config, history: History, durable: Durable) -> Self {
+    pub fn new(
+        options: PeerOptions,
+        config: Config,
+        history: History,
+        durable: DurableState,
+    ) -> Self {
         Self {
             quorum: config.quorum(),
             proposed: None,
@@ -156,14 +161,14 @@ impl Shared {
             rejected_connections: None,
             keeper_features: Features::NONE,
             is_stalled: false,
-            applicants: BTreeMap::new(),
+            joining_servers: BTreeMap::new(),
             failing_learners: FailingLearners::default(),
             is_upstream_3_4: false,
-            newer_txn: None,
+            first_incompatible_txn: None,
             counts: PeerCounts::default(),
             outputs: VecDeque::new(),
             last_step: 0,
-            last_link: LinkId::DIALLED,
+            last_link: LinkId::OUTGOING_BIT,
         }
     }
 
@@ -184,7 +189,7 @@ impl Shared {
     /// Whether this member takes part in leases. Observers without an id cannot be told apart by
     /// their heartbeats.
     pub fn supports_leases(&self) -> bool {
-        self.options.silence_ms > 0 && self.me() != crate::ANONYMOUS
+        self.options.silence_ms > 0 && self.me() != crate::ANONYMOUS_SID
     }
 
     /// Returns the silence after which another server is suspected. A round trip is added, since
@@ -231,9 +236,9 @@ impl Shared {
     }
 
     /// Installs a snapshot, which replaces the history with [`Shared::commit_epoch`].
-    pub fn install(&mut self, zxid: Zxid, begins: Begins) {
+    pub fn install(&mut self, zxid: Zxid, epoch_starts: EpochStarts) {
         self.replaced.get_or_insert_with(|| self.history.end());
-        self.history.install(zxid, begins, &mut self.outputs);
+        self.history.install(zxid, epoch_starts, &mut self.outputs);
     }
 
     /// Whether a snapshot is about to replace the history.
@@ -360,8 +365,9 @@ impl Shared {
             .filter(|_| !self.is_allowed_by_operator && !is_founded())?;
         // An orchestrator that signals the size starts all servers, so waiting for them costs
         // little. Elsewhere a first start may leave a minority stopped, as ZooKeeper allows.
-        let is_stopped =
-            |sid: &Sid| !self.options.has_size_signal && self.leases.lock().has_refused(*sid);
+        let is_stopped = |sid: &Sid| {
+            !self.options.has_ensemble_size_file && self.leases.lock().has_refused(*sid)
+        };
         Some(BootstrapRule {
             listed: listed.clone(),
             stopped: listed.iter().copied().filter(is_stopped).collect(),
@@ -500,13 +506,13 @@ impl Shared {
 
     /// Whether this server was restored, and has not been part of an ensemble since.
     pub fn is_restored(&self) -> bool {
-        self.standing == Standing::New && self.history.begins().is_only_restore()
+        self.standing == Standing::New && self.history.epoch_starts().is_freshly_restored()
     }
 
     /// Returns what this server tells a leader about its history.
     pub fn history_summary(&self) -> HistorySummary {
         let (last, last_committed) = (self.history.end().at, self.history.last_committed_on_disk());
-        let begin = identifying_epoch_start(self.history.begins(), last.zxid, last_committed);
+        let begin = identifying_epoch_start(self.history.epoch_starts(), last.zxid, last_committed);
         HistorySummary {
             was_member: self.was_member(),
             current: self.current,
@@ -518,18 +524,18 @@ impl Shared {
 
     /// Returns the data of LEADERINFO, with more than Java's only for a learner that has sent its
     /// past.
-    pub fn leader_info(&self, past: Option<&HistorySummary>, is_established: bool) -> Bytes {
+    pub fn leader_info(&self, summary: Option<&HistorySummary>, is_established: bool) -> Bytes {
         const VERSION: [u8; 4] = PROTOCOL_VERSION.to_be_bytes();
-        let Some(past) = past else { return Bytes::from_static(&VERSION) };
+        let Some(summary) = summary else { return Bytes::from_static(&VERSION) };
         // A leader has every transaction of its own epoch, so a later one is of another ensemble.
         // That protects a learner that crashed before it recorded any commit.
-        let last = past.last.zxid;
+        let last = summary.last.zxid;
         let is_of_other_leader = is_established
             && epoch_of(last) == self.current
             && last > self.history.last_logged().max(epoch_zxid(self.current));
-        let answer = match is_of_other_leader && past.last_committed.is_none() {
+        let answer = match is_of_other_leader && summary.last_committed.is_none() {
             true => HistoryMatch::Lacks,
-            false => compare_histories(&self.history, past, is_established),
+            false => compare_histories(&self.history, summary, is_established),
         };
         let (was_member, keeper_features) = (self.was_member(), self.keeper_features);
         LeaderInfo { was_member, is_established, answer, keeper_features }.encode()

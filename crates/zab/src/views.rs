@@ -33,21 +33,21 @@ pub enum ElectionCause {
     /// The leader was silent, or this server led and no quorum answered.
     Silence,
     /// The leader has transferred leadership.
-    HandOver,
+    LeadershipTransfer,
     /// Everything else, such as a reconfiguration or the end of an epoch.
     Other,
 }
 
 impl ElectionCause {
-    /// All causes, in the order of [`PeerCounts::found_after`].
+    /// All causes, in the order of [`PeerCounts::leaders_found_by_cause`].
     pub const ALL: [Self; 5] =
-        [Self::Start, Self::LinkLost, Self::Silence, Self::HandOver, Self::Other];
+        [Self::Start, Self::LinkLost, Self::Silence, Self::LeadershipTransfer, Self::Other];
 
     pub(crate) fn of(reason: Reason) -> Self {
         match reason {
             LINK_BROKEN => Self::LinkLost,
             LEADER_SILENT | LEADER_TIMED_OUT | FOLLOWERS_LEFT | TOO_FEW_FOLLOWERS => Self::Silence,
-            LEADERSHIP_TRANSFERRED => Self::HandOver,
+            LEADERSHIP_TRANSFERRED => Self::LeadershipTransfer,
             _ => Self::Other,
         }
     }
@@ -58,7 +58,7 @@ impl ElectionCause {
             Self::Start => "start",
             Self::LinkLost => "link_lost",
             Self::Silence => "silence",
-            Self::HandOver => "hand_over",
+            Self::LeadershipTransfer => "hand_over",
             Self::Other => "other",
         }
     }
@@ -80,7 +80,7 @@ pub struct PeerCounts {
     /// Learners that have caught up from memory.
     pub diffs: u64,
     /// Searches for a leader that have begun.
-    pub lookings: u64,
+    pub looking_count: u64,
     /// Resignations because no quorum connected in time and a voter looked for a leader again.
     pub disloyal_voters: u64,
     /// Elections that have ended with a leader, without those of observers.
@@ -88,7 +88,7 @@ pub struct PeerCounts {
     /// Duration of the last of them, milliseconds.
     pub last_election_ms: u64,
     /// How often a leader was found, by the cause of the search ([`ElectionCause::ALL`]).
-    pub found_after: [u64; ElectionCause::ALL.len()],
+    pub leaders_found_by_cause: [u64; ElectionCause::ALL.len()],
     /// The time without a leader before it was found, in all and the last time, milliseconds.
     pub leaderless_ms: u64,
     pub last_leaderless_ms: u64,

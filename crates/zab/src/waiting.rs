@@ -34,7 +34,7 @@ pub enum Obstacle {
     /// A quorum needs this other voter, whose vote does not count for one of these two reasons.
     VoteUncounted(Sid),
     /// The history of the leader lacks what is committed here (`committed-stays`).
-    LeaderLacks {
+    LeaderLacksCommits {
         /// The leader.
         leader: Sid,
         /// The last transaction that is committed here.
@@ -43,7 +43,7 @@ pub enum Obstacle {
         epoch: i64,
     },
     /// This server has promised a later epoch than the leader's (`stranger-deposes-nobody`).
-    PromisedLater {
+    AcceptedLaterEpoch {
         /// The leader.
         leader: Sid,
         /// Its epoch.
@@ -61,7 +61,7 @@ pub enum Obstacle {
     /// The given server was elected, and its quorum port does not answer.
     Unreachable(Sid),
     /// This leader has closed several links in a row without an answer.
-    TurnedAway(Sid),
+    RejectedByLeader(Sid),
     /// A later configuration has this server at another address (`config-finds-me-here`).
     OtherAddress {
         /// The server that has the configuration.
@@ -79,17 +79,17 @@ impl Obstacle {
             // A restored server also waits for a member that has stopped.
             Self::Newcomer | Self::Gap | Self::Restored { .. } => None,
             Self::VoteUncounted(sid)
-            | Self::LeaderLacks { leader: sid, .. }
-            | Self::PromisedLater { leader: sid, .. }
+            | Self::LeaderLacksCommits { leader: sid, .. }
+            | Self::AcceptedLaterEpoch { leader: sid, .. }
             | Self::Unreachable(sid)
-            | Self::TurnedAway(sid)
+            | Self::RejectedByLeader(sid)
             | Self::OtherAddress { from: sid, .. } => Some(sid),
         }
     }
 
     /// Says what is wrong. The text begins in lower case and has no full stop.
     #[must_use]
-    pub fn what(self) -> String {
+    pub fn problem(self) -> String {
         match self {
             Self::Newcomer => "this server's vote does not count yet: its data directory is new, \
                  and a missing voter may have newer writes"
@@ -101,11 +101,11 @@ impl Obstacle {
                 "the vote of server {sid} does not count, since its files are new, copied or \
                  incomplete, and there is no quorum without it"
             ),
-            Self::LeaderLacks { leader, last_committed, epoch } => format!(
+            Self::LeaderLacksCommits { leader, last_committed, epoch } => format!(
                 "this server cannot join: it has committed {last_committed} (epoch {epoch}), which the \
                  ensemble led by {leader} lacks. Its data is unchanged"
             ),
-            Self::PromisedLater { leader, offered, promised } => format!(
+            Self::AcceptedLaterEpoch { leader, offered, promised } => format!(
                 "this server cannot join: leader {leader}'s epoch, {offered:x}, is lower than the \
                  accepted epoch {promised:x}. It waits for a higher epoch"
             ),
@@ -116,7 +116,7 @@ impl Obstacle {
             Self::Unreachable(sid) => {
                 format!("server {sid} won the election, but its quorum port does not answer")
             }
-            Self::TurnedAway(sid) => {
+            Self::RejectedByLeader(sid) => {
                 format!(
                     "server {sid} closes every quorum connection from this server without a reply"
                 )
@@ -150,13 +150,13 @@ impl Obstacle {
                 "start the missing voters. Only if they are permanently lost: {INITIALIZE} of \
                  server {sid}, and restart that server"
             ),
-            Self::LeaderLacks { .. } => format!(
+            Self::LeaderLacksCommits { .. } => format!(
                 "if the ensemble has the correct data, {ASIDE}. If this server has the correct \
                  data, stop all servers, move the version-2 directories of the others aside, keep \
                  them, start this server, wait until it has loaded its data, and then start the \
                  others as described in docs/runbooks/cannot-join.md"
             ),
-            Self::PromisedLater { .. } => {
+            Self::AcceptedLaterEpoch { .. } => {
                 format!("if its files come from another ensemble or an earlier deployment, {ASIDE}")
             }
             Self::Restored { .. } => format!(
@@ -167,7 +167,7 @@ impl Obstacle {
                 "correct the host and the first port in the line server.{sid}, and open that port \
                  in the firewalls between all members"
             ),
-            Self::TurnedAway(sid) => format!(
+            Self::RejectedByLeader(sid) => format!(
                 "see the log of server {sid} for the reason. Give each server a unique id in \
                  myid, and use the same quorum TLS and SASL options on all"
             ),
@@ -184,7 +184,7 @@ impl Obstacle {
 /// Both texts as sentences, for the log.
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [mut what, mut remedy] = [self.what(), self.remedy()];
+        let [mut what, mut remedy] = [self.problem(), self.remedy()];
         what[..1].make_ascii_uppercase();
         remedy[..1].make_ascii_uppercase();
         write!(f, "{what}. {remedy}.")
@@ -193,7 +193,7 @@ impl fmt::Display for Obstacle {
 
 /// A member that has asked for a leader, and has not caught up with this server since.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Applicant {
+pub struct JoiningServer {
     /// When it asked first, milliseconds on the clock of [`crate::Peer::handle`].
     pub first_ms: u64,
     /// When it asked last.

@@ -142,7 +142,7 @@ impl Handshake {
     /// The handshake is not complete.
     pub fn encrypt(self, stream: Stream) -> io::Result<Stream> {
         let established = self.session.into_records().map_err(io::Error::other)?;
-        Ok(stream.protect(Box::new(established.records), self.plain, established.incomplete))
+        Ok(stream.into_encrypted(Box::new(established.records), self.plain, established.incomplete))
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::{MAX_LENGTH, RECORD_FACTOR, assert_bounded_memory};
 use oxkeeper_proto::clickhouse::{FLAGS_PATH, FilteredListRequest};
 use oxkeeper_proto::{OpCode, Reader, Record, Write};
-use oxkeeper_replica::read::read_reads;
+use oxkeeper_replica::read::decode_multi_read;
 use oxkeeper_replica::request::KeeperWrite;
 
 /// The bit of a control byte that lets a connection read the flags before its frame.
@@ -25,7 +25,7 @@ pub fn decode(frame: &[u8]) {
     assert_bounded_memory(frame.get(8..).unwrap_or_default(), RECORD_FACTOR, |body| {
         let reader = || Reader::with_max_length(body, MAX_LENGTH);
         drop(FilteredListRequest::read(&mut reader()));
-        drop(read_reads(&mut reader()));
+        drop(decode_multi_read(&mut reader()));
         for op in [
             OpCode::CHECK_NOT_EXISTS,
             OpCode::CREATE_IF_NOT_EXISTS,

@@ -7,13 +7,13 @@ mod clickhouse;
 mod reload_state;
 mod replies;
 mod security;
-mod session_notes;
+mod session_log;
 
 pub use reload_state::reload_state;
 pub use security::{
     certificate, digest_login, jaas, kerberos_token, key_store, krb5_conf, quorum_login, rules, tls,
 };
-pub use session_notes::session_notes;
+pub use session_log::session_log;
 
 use oxkeeper_auth::{SchemeOptions, Schemes};
 use oxkeeper_config as config;
@@ -26,9 +26,9 @@ use oxkeeper_proto::records::{
 use oxkeeper_proto::txn::{self, LoggedTxn};
 use oxkeeper_proto::{Reader, Record, SessionId, Zxid, java_string};
 use oxkeeper_replica::apply::{Commit, apply};
-use oxkeeper_replica::clickhouse::Dialect;
+use oxkeeper_replica::clickhouse::KeeperExtensions;
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output};
-use oxkeeper_replica::front::{Flow, Front, FrontOptions, Outlets};
+use oxkeeper_replica::front::{Flow, Front, FrontOptions, ConnectionOutputs};
 use oxkeeper_replica::inbox::FrontShared;
 use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::{Now, read_multi};
@@ -320,7 +320,7 @@ struct Sockets {
     closing: Vec<u32>,
 }
 
-impl Outlets for Sockets {
+impl ConnectionOutputs for Sockets {
     fn out(&mut self, slot: u32) -> &mut Vec<u8> {
         let at = slot as usize;
         if at >= self.out.len() {
@@ -389,9 +389,9 @@ impl ServerHarness {
         };
         let mut front =
             Front::new(0, shared.clone(), schemes.clone(), options, Arc::new(AtomicUsize::new(0)));
-        let dialect = Arc::new(Dialect::new(true));
-        core.set_dialect(dialect.clone());
-        front.set_dialect(dialect);
+        let extensions = Arc::new(KeeperExtensions::new(true));
+        core.set_keeper_extensions(extensions.clone());
+        front.set_keeper_extensions(extensions);
         Self {
             now,
             tree,
@@ -537,7 +537,7 @@ impl ServerHarness {
                 };
                 if self.front.has_backlog(slot) {
                     self.check_output(at);
-                    self.front.answer_backlog(self.now, &self.tree, slot, &mut self.sockets);
+                    self.front.run_backlog(self.now, &self.tree, slot, &mut self.sockets);
                     has_finished_work = true;
                 }
                 if self.sockets.closing.contains(&slot) {

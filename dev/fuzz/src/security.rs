@@ -9,7 +9,7 @@ use oxkeeper_keystore::{Certificate, NameKind, SanIdentity, is_distinguished_nam
 use oxkeeper_sasl::{
     Acceptor, DigestAcceptor, DigestInitiator, GssAcceptor, Initiator, InitiatorStep, JaasFile,
     KerberosLogin, Login, Members, PrincipalRules, Progress, QuorumAcceptor, QuorumInitiator,
-    Refusal, Service, Unmapped, Users, Verdict,
+    Refusal, Service, UnmappedPolicy, Users, Verdict,
 };
 use oxkeeper_tls::{Context, Family, FirstBytes, Options, Phase, PortMode, Side, first_bytes};
 use sha1::{Digest, Sha1};
@@ -99,7 +99,7 @@ fn quoted(text: &str) -> String {
 /// text and replacement. Quoted, it must match itself.
 pub fn rules(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
-    if let Ok(rules) = PrincipalRules::parse(&text, "R", Unmapped::Refused) {
+    if let Ok(rules) = PrincipalRules::parse(&text, "R", UnmappedPolicy::Refused) {
         let _ = (rules.id("alice@R"), rules.id("zk/host.example@OTHER"));
     }
     if let Ok(pattern) = Pattern::new(&text) {
@@ -114,7 +114,7 @@ pub fn rules(bytes: &[u8]) {
 /// A `krb5.conf`, without the files that it includes.
 pub fn krb5_conf(bytes: &[u8]) {
     let profile = assert_bounded_memory(bytes, 128, Profile::parse);
-    let _ = profile.library_default("default_realm");
+    let _ = profile.libdefaults_value("default_realm");
     assert!(profile.rewritten().is_none_or(|text| !text.contains('\r')));
 }
 
@@ -186,10 +186,10 @@ pub fn certificate(bytes: &[u8]) {
         static ANY: LazyLock<Pattern> = LazyLock::new(|| Pattern::new(".*").expect("a pattern"));
         for kind in (0..=8).filter_map(NameKind::of_number) {
             let choice =
-                SanIdentity { kind, matching: ANY.clone(), extracting: ANY.clone(), group: 0 };
+                SanIdentity { kind, match_pattern: ANY.clone(), extract_pattern: ANY.clone(), group: 0 };
             assert_ne!(choice.of(&certificate).as_deref(), Ok(""));
         }
-        let _ = (certificate.names_host("localhost"), certificate.names_host("127.0.0.1"));
+        let _ = (certificate.matches_host("localhost"), certificate.matches_host("127.0.0.1"));
     }
     let _ = is_distinguished_name(&String::from_utf8_lossy(bytes));
 }
@@ -243,14 +243,14 @@ pub fn quorum_login(bytes: &[u8]) {
                 break;
             }
         }
-        assert!(!matches!(progress, Ok(Progress::LoggedIn(_))));
+        assert!(!matches!(progress, Ok(Progress::Authenticated(_))));
         (progress, unsent)
     };
     let whole = assert_bounded_memory(bytes, 8, |bytes| accept(bytes.len().max(1)));
     assert_eq!(accept(1 + usize::from(control >> 1)), whole);
     let digest = DigestInitiator::new(Service::Servers, "bob", "guess", Some("bob"), [7; 30]);
     let (mut client, mut unsent) = (QuorumInitiator::new(Box::new(digest)), Vec::new());
-    assert!(!matches!(client.receive(&mut bytes.to_vec(), &mut unsent), Ok(Progress::LoggedIn(_))));
+    assert!(!matches!(client.receive(&mut bytes.to_vec(), &mut unsent), Ok(Progress::Authenticated(_))));
 }
 
 /// A client's first token for Kerberos, as the system's library gets it. The keytab opens the

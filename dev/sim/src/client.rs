@@ -122,7 +122,7 @@ pub struct Client {
     /// What it has read, and the events of its watches.
     pub observations: Observations,
     /// Set if it also speaks ClickHouse Keeper's dialect.
-    dialect: Option<clickhouse::DialectClient>,
+    extensions: Option<clickhouse::KeeperClient>,
     /// Whether its server has no leader and serves reads only. What the client reads there is not
     /// compared with anything.
     is_read_only: bool,
@@ -165,7 +165,7 @@ impl Client {
             has_ended: false,
             seen_zxid: 0,
             observations: Observations::new(index),
-            dialect: None,
+            extensions: None,
             is_read_only: false,
             probe_target: None,
             can_be_read_only,
@@ -178,8 +178,8 @@ impl Client {
     }
 
     /// Lets it speak ClickHouse Keeper's dialect, if it is to in the run of this seed.
-    pub fn with_dialect_for_seed(self, seed: u64) -> Self {
-        Self { dialect: clickhouse::DialectClient::draw(seed, self.index), ..self }
+    pub fn with_extensions_for_seed(self, seed: u64) -> Self {
+        Self { extensions: clickhouse::KeeperClient::draw(seed, self.index), ..self }
     }
 
     /// When [`Client::tick`] is due.
@@ -208,8 +208,8 @@ impl Client {
         self.readable = true;
         self.last = self.connect_target.take();
         self.has_been_answered = false;
-        if let Some(dialect) = &mut self.dialect {
-            dialect.begin_connection(&mut self.observations);
+        if let Some(extensions) = &mut self.extensions {
+            extensions.begin_connection(&mut self.observations);
         }
         let events = self.handle(now_ms, Input::LinkUp);
         assert_eq!(events, [], "a connection alone shows nothing");
@@ -286,8 +286,8 @@ impl Client {
     /// When an answer is wrong or out of order.
     pub fn receive(&mut self, now_ms: u64, bytes: &[u8]) -> Vec<ClientEvent> {
         let end = self.find_close_reply(bytes);
-        if let Some(dialect) = &mut self.dialect {
-            dialect.receive(bytes, &mut self.observations);
+        if let Some(extensions) = &mut self.extensions {
+            extensions.receive(bytes, &mut self.observations);
         }
         // The state machine gets the bytes in two pieces.
         let (first, second) = bytes.split_at(bytes.len() / 2);

@@ -51,7 +51,7 @@ use crate::session_timeouts::{ActivityReport, SessionTimeoutChecker};
 use crate::torn_checksum::is_torn_checksum;
 use crate::trace::trace;
 use bytes::Bytes;
-use oxkeeper_ledger::{Arrival, LinkReader, Served, SyncResources, synchronise_within};
+use oxkeeper_ledger::{Incoming, LinkReader, SyncOutcome, SyncResources, sync_learner};
 use oxkeeper_proto::lineage::Standing;
 use oxkeeper_proto::records::TxnHeader;
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
@@ -508,12 +508,12 @@ impl Cluster {
                 if interrupts_truncation
                     || (member.has_work() && power_cut_phases.remove(member.phase))
                 {
-                    disk.stop_before(self.random.below(3));
+                    disk.cut_power_before(self.random.below(3));
                 }
                 match pending_disk_fault.take_if(|_| member.is_disk_step_next()) {
                     Some(FaultKind::FsyncError) => disk.fail_sync(self.random.below(4)),
                     Some(FaultKind::WriteError) => disk.fail_write(self.random.below(4)),
-                    Some(_) => disk.stop_before(self.random.below(16)),
+                    Some(_) => disk.cut_power_before(self.random.below(16)),
                     // Truncations are rare, and one that fails would be rarer still.
                     None if self.faults.mean_interval(FaultKind::FsyncError) > 0
                         && member.is_truncation_next()
@@ -526,7 +526,7 @@ impl Cluster {
                 member.run_log_thread(now)
             }
             68..78 => {
-                let was_transferring = member.peer().is_handing_over();
+                let was_transferring = member.peer().is_transferring_leadership();
                 member.tick(now);
                 if self.random.one_in(2) {
                     member.reap(now);
@@ -559,7 +559,7 @@ impl Cluster {
 
     /// Ends a member whose power has failed, or whose process has exited.
     fn stop_if_failed(&mut self, host: usize, outcome: Result<(), ExitReason>) {
-        if self.hosts[host].disk.stopped_before().is_some() {
+        if self.hosts[host].disk.interrupted_operation().is_some() {
             let power_cut = Some(self.random.bits());
             self.stop_server(host, power_cut);
             return;
@@ -632,7 +632,7 @@ impl Cluster {
         let Some(oracle_voter) = self.oracle_voter else { return };
         let oracle_answer = Some(oracle_voter == host && self.oracle_permits);
         if std::mem::replace(&mut self.hosts[host].oracle_answer, oracle_answer) != oracle_answer {
-            self.deliver_inputs(host, vec![Input::Oracle { says: oracle_answer }]);
+            self.deliver_inputs(host, vec![Input::Oracle { answer: oracle_answer }]);
         }
     }
 

@@ -1,11 +1,13 @@
 //! A member's configuration files: zoo.cfg, the dynamic files, and the copy in the data directory.
-//! Executes the steps of `DynamicConfigFiles` and `ConfigCopy` as `server` does.
+//! Executes the steps of `DynamicConfigFiles` and `MembershipRecord` as `server` does.
 
 use oxkeeper_store::DiskRef;
 use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::disk::{Disk, OpenMode};
 use oxkeeper_zab::membership::recorded_membership;
-use oxkeeper_zab::{Config, ConfigCopy, ConfigFileStep, DynamicConfigFiles, KnownConfigs, Sid};
+use oxkeeper_zab::{
+    Config, ConfigFileStep, DynamicConfigFiles, KnownConfigs, MembershipRecord, Sid,
+};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -22,7 +24,7 @@ pub struct ConfigFiles {
     pub listed: Config,
     pub disk: DiskRef,
     dynamic: DynamicConfigFiles,
-    copy: ConfigCopy,
+    copy: MembershipRecord,
     is_read_only: bool,
 }
 
@@ -65,7 +67,7 @@ impl ConfigFiles {
         };
         let next = config_path_with(DynamicConfigFiles::NEXT);
         let last_seen = disk.exists(&next).unwrap_or(false).then(|| parse(&text(&next)));
-        let copy = Path::new(SNAPSHOTS).join(ConfigCopy::NAME);
+        let copy = Path::new(SNAPSHOTS).join(MembershipRecord::NAME);
         // Like the server, ignores a corrupt copy.
         let copy =
             disk.read(&copy).ok().and_then(|bytes| std::str::from_utf8(&bytes).ok()?.parse().ok());
@@ -73,9 +75,9 @@ impl ConfigFiles {
             true => copy.and_then(|copy| recorded_membership(me, &config, copy, None)),
             false => copy,
         };
-        let known = ConfigCopy::begin(me, config.clone(), last_seen, copy);
+        let known = MembershipRecord::begin(me, config.clone(), last_seen, copy);
         let (dynamic, first_step) =
-            DynamicConfigFiles::new(me, &known.in_force, known.last_seen.as_ref());
+            DynamicConfigFiles::new(me, &known.active, known.last_seen.as_ref());
         let is_read_only = disk.exists(Path::new(READ_ONLY)).unwrap_or(false);
         let mut files = Self {
             listed: config,
@@ -86,8 +88,8 @@ impl ConfigFiles {
         };
         // An old file that remains does no harm.
         let _ = first_step.map(|step| files.execute(step));
-        if known.is_from_copy && known.copy.was_active(&known.in_force) {
-            let _ = files.activate_dynamic_file(&known.in_force);
+        if known.is_from_record && known.copy.was_active(&known.active) {
+            let _ = files.activate_dynamic_file(&known.active);
         }
         (files, known)
     }
@@ -119,7 +121,7 @@ impl ConfigFiles {
     }
 
     fn write_copy(&self) -> io::Result<()> {
-        self.replace(&Path::new(SNAPSHOTS).join(ConfigCopy::NAME), &self.copy.to_text())
+        self.replace(&Path::new(SNAPSHOTS).join(MembershipRecord::NAME), &self.copy.to_text())
     }
 
     fn execute(&self, step: ConfigFileStep) -> io::Result<()> {
@@ -134,7 +136,7 @@ impl ConfigFiles {
                 Path::new(CONFIG_FILE),
                 &format!("{POINTER}{}", config_path_with(&suffix).display()),
             ),
-            ConfigFileStep::ForgetNext => {
+            ConfigFileStep::RemoveNext => {
                 match self.disk.remove(&config_path_with(DynamicConfigFiles::NEXT)) {
                     Err(failure) if failure.kind() != io::ErrorKind::NotFound => Err(failure),
                     _ => Ok(()),

@@ -4,7 +4,7 @@
 use oxkeeper_store::Directories;
 use oxkeeper_store::disk::Disk;
 use oxkeeper_store::disk::sim::SimDisk;
-use oxkeeper_store::names::{CLEAN, RESERVE, TORN};
+use oxkeeper_store::names::{CLEAN_MARKER, RESERVE, TORN_TAIL};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -39,8 +39,8 @@ pub fn data_directories(disk: &dyn Disk) -> BTreeSet<PathBuf> {
 /// Returns the path at which the server looks for a file of this name.
 pub fn path_of(disk: &dyn Disk, name: &str) -> PathBuf {
     let directories = directories(disk);
-    let is_in_log_directory =
-        name.split('.').any(|part| part == "log") || [CLEAN, RESERVE, TORN].contains(&name);
+    let is_in_log_directory = name.split('.').any(|part| part == "log")
+        || [CLEAN_MARKER, RESERVE, TORN_TAIL].contains(&name);
     if is_in_log_directory { directories.logs() } else { directories.snapshots() }.join(name)
 }
 

@@ -280,7 +280,7 @@ fn supervise(options: &Options) -> std::io::Result<bool> {
 }
 
 fn main() -> ExitCode {
-    oxkeeper_tree::compare_plans();
+    oxkeeper_tree::enable_plan_verification();
     let Some(options) = parse_options(std::env::args().skip(1)) else {
         eprintln!("usage: {USAGE}");
         return ExitCode::from(2);

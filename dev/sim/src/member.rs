@@ -16,19 +16,20 @@ use crate::trace::trace;
 use bytes::Bytes;
 use oxkeeper_auth::Schemes;
 use oxkeeper_ledger::{
-    Ledger, LedgerOptions, Received, StepOutcome, Stop, last_seen, show_members,
+    Ledger, LedgerOptions, Received, ReplayTarget, StepOutcome, restore_proposed_config,
+    write_config_znode,
 };
 use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::{SessionId, Standing, Zxid};
 use oxkeeper_replica::apply::{Commit, Outcome, apply};
-use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Slices};
+use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, SliceLimits};
 use oxkeeper_replica::effects::Effects;
 use oxkeeper_replica::front::Flow;
 use oxkeeper_replica::inbox::{Item, Service};
 use oxkeeper_replica::reload::State;
 use oxkeeper_replica::request::Now;
 use oxkeeper_store::{AppendError, DiskRef, LogOptions, OpenOptions, Store};
-use oxkeeper_tree::{Search, Shrinking, Tree};
+use oxkeeper_tree::{ReapCursor, ShrinkCursor, Tree};
 use oxkeeper_zab::{
     Config, ConfigStep, DiskStep, LinkId, PacketKind, Peer, PeerOptions, PeerStep, Role, Sid,
 };
@@ -68,7 +69,7 @@ pub struct MemberOptions {
     /// Whether it speaks ClickHouse Keeper's dialect. This one differs between members.
     pub clickhouse_enabled: bool,
     /// How much the core does at a time.
-    pub slices: Slices,
+    pub slices: SliceLimits,
     /// The seed of its [`Overload`], if it has one.
     pub overload: Option<u64>,
 }
@@ -165,7 +166,7 @@ pub struct Member {
     snapshot: Option<SnapshotTask>,
     /// Containers and TTL nodes that are due.
     due: Vec<String>,
-    shrinking: Shrinking,
+    shrinking: ShrinkCursor,
     received: Option<Received>,
     /// The epoch in LEADERINFO.
     proposed_epoch: i64,
@@ -214,20 +215,23 @@ impl Member {
         let (store, mut tree, mut recovery) = server_parts::open_until(
             disk,
             &OpenOptions { autocreate_database: !disables_autocreate, ..OpenOptions::default() },
-            handoff.and_then(State::applied).map(|at| Stop { at, may_have_tail: true }),
+            handoff.and_then(State::applied).map(|at| ReplayTarget { at, may_have_tail: true }),
         )?;
         let start = |error: &dyn std::fmt::Display| ExitReason::Recovery(error.to_string());
-        let mut durable = oxkeeper_ledger::claims(&store, sid, false).map_err(|corruption| {
-            match corruption.to_string() {
-                // A start may have to write.
-                reason if reason.contains("injected") || reason.contains("cannot be written") => {
-                    ExitReason::Recovery(reason)
+        let mut durable =
+            oxkeeper_ledger::load_durable_state(&store, sid, false).map_err(|corruption| {
+                match corruption.to_string() {
+                    // A start may have to write.
+                    reason
+                        if reason.contains("injected") || reason.contains("cannot be written") =>
+                    {
+                        ExitReason::Recovery(reason)
+                    }
+                    reason => ExitReason::Corrupt(reason),
                 }
-                reason => ExitReason::Corrupt(reason),
-            }
-        })?;
+            })?;
         if !recovery.digest_matches {
-            durable.distrust_tree();
+            durable.mark_diverged();
         }
         let is_whole = recovery.mismatches == 0 && !recovery.has_orphans;
         assert!(
@@ -236,9 +240,9 @@ impl Member {
             recovery.mismatches
         );
         if options.reconfig_enabled {
-            last_seen(sid, &mut known, &tree, durable.current);
+            restore_proposed_config(sid, &mut known, &tree, durable.current);
         }
-        let (config, last_seen) = (known.in_force, known.last_seen);
+        let (config, last_seen) = (known.active, known.last_seen);
         let peer_options = PeerOptions {
             // Like Java, a server that the configuration does not name follows as long as the
             // leader takes it.
@@ -261,7 +265,7 @@ impl Member {
             .map_err(|error| start(&error))?;
         let schemes = schemes(options.reconfig_enabled);
         if options.reconfig_enabled {
-            show_members(sid, &config, &mut tree, now.wall_ms);
+            write_config_znode(sid, &config, &mut tree, now.wall_ms);
         }
         let mut core_options = CoreOptions {
             local_sessions: options.local_sessions,
@@ -278,9 +282,9 @@ impl Member {
         );
         reactors.set_lease(peer.leases());
         let mut core = Core::member(core_options, schemes.clone(), peer, &tree, now);
-        reactors.set_dialect(&mut core, options.clickhouse_enabled);
+        reactors.set_keeper_extensions(&mut core, options.clickhouse_enabled);
         core.keep_clients(now, options.keep_clients_ms);
-        core.set_slices(options.slices);
+        core.set_slice_limits(options.slices);
         if let Some(state) = handoff {
             recovery.adopted = reactors.adopt(now, &tree, &mut core, state, recovery.tail.clone());
         }
@@ -296,7 +300,7 @@ impl Member {
             catches_up: false,
             snapshot: None,
             due: Vec::new(),
-            shrinking: Shrinking::FIRST,
+            shrinking: ShrinkCursor::FIRST,
             received: None,
             proposed_epoch: 0,
             was_truncated: false,
@@ -443,7 +447,7 @@ impl Member {
     /// another leader.
     pub fn kept_and_resubmitted(&self) -> (u64, u64) {
         let counts = self.core.counts();
-        (counts.kept, counts.handed_on)
+        (counts.kept, counts.resubmitted)
     }
 
     /// Inputs of clients that have waited for their turn.
@@ -475,7 +479,7 @@ impl Member {
     pub fn awaits_lease(&self, now: Now, session: SessionId) -> bool {
         let known = self.core.sessions().and_then(|all| all.get(session));
         known.is_some_and(|known| {
-            self.peer().leases().earliest_expiry_ms(&known.whereabouts) > now.mono_ms
+            self.peer().leases().earliest_expiry_ms(&known.location) > now.mono_ms
         })
     }
 
@@ -520,7 +524,7 @@ impl Member {
                 }
                 self.core.handle(now, &self.tree, input);
             }
-            self.carry_out();
+            self.execute_outputs();
             self.apply_commits();
             if !std::mem::take(&mut self.catches_up) {
                 return;
@@ -605,7 +609,11 @@ impl Member {
             }
         }
         if !entries.is_empty() {
-            return if self.ledger.is_refusing() { Ok(()) } else { self.write(now, entries) };
+            return if self.ledger.is_ignoring_appends() {
+                Ok(())
+            } else {
+                self.write(now, entries)
+            };
         }
         match self.work.pop_front() {
             Some(Work::Step(step)) => self.step(now, step),
@@ -640,7 +648,7 @@ impl Member {
             now,
             vec![Input::Applied { through: self.tree.last_zxid() }, Input::LogSynced { through }],
         );
-        if let Some(work) = self.ledger.log().prepare_ahead() {
+        if let Some(work) = self.ledger.log().preallocate() {
             let _ = work.run();
         }
         Ok(())
@@ -662,14 +670,19 @@ impl Member {
         let received =
             if matches!(step, DiskStep::InstallSnapshot(_)) { self.received.take() } else { None };
         // Behind a refused truncation nothing is executed until the core resumes.
-        let is_skipped = self.ledger.is_refusing();
+        let is_skipped = self.ledger.is_ignoring_appends();
         match self.ledger.step(step, received, self.tree.last_zxid()) {
             Ok(StepOutcome::Unchanged) => {}
             Ok(StepOutcome::Replaced(_)) if mutants::keeps_tree(step) => {}
             Ok(StepOutcome::Replaced(tree)) => {
                 self.tree = *tree;
                 if self.reconfig_enabled {
-                    show_members(self.core.peer().me(), &self.members, &mut self.tree, now.wall_ms);
+                    write_config_znode(
+                        self.core.peer().me(),
+                        &self.members,
+                        &mut self.tree,
+                        now.wall_ms,
+                    );
                 }
                 let (zxid, digest) = (self.tree.last_zxid(), self.tree.digest());
                 self.events.push(match step {
@@ -734,7 +747,7 @@ impl Member {
     /// Gives some memory back, and lets a leader search for containers and TTL nodes that are due,
     /// or remove one.
     pub fn reap(&mut self, now: Now) {
-        self.shrinking = self.tree.shrink(self.shrinking).unwrap_or(Shrinking::FIRST);
+        self.shrinking = self.tree.shrink(self.shrinking).unwrap_or(ShrinkCursor::FIRST);
         self.core.shrink(&self.tree);
         if !self.is_serving || self.core.peer().role() != Role::Leading {
             return;
@@ -742,7 +755,7 @@ impl Member {
         match self.due.pop() {
             Some(path) => self.handle(now, vec![Input::Reap { path, max_never_used_ms: 0 }]),
             None => {
-                let mut next = Some(Search::FIRST);
+                let mut next = Some(ReapCursor::FIRST);
                 while let Some(from) = next {
                     next = self.tree.search_reapable(from, 2, (now.wall_ms, 0), &mut self.due);
                 }
@@ -752,10 +765,15 @@ impl Member {
 
     /// Records the last committed transaction. Returns whether there was space for it.
     pub fn record_last_commit(&self) -> bool {
-        let Some((committed, begins)) = self.core.peer().to_remember() else { return false };
+        let Some((committed, begins)) = self.core.peer().milestones_to_persist() else {
+            return false;
+        };
         let store = self.lock();
         let lost_log = store.lost_log().unwrap_or_default();
-        store.epochs().remember(Some(self.core.peer().me().0), committed, &begins, lost_log).is_ok()
+        store
+            .epochs()
+            .record_committed(Some(self.core.peer().me().0), committed, &begins, lost_log)
+            .is_ok()
     }
 
     /// Removes old snapshots and logs.
@@ -809,7 +827,7 @@ impl Effects for Member {
         self.commits.append(commits);
     }
 
-    fn tell_front(&mut self, front: u16, item: Item) {
+    fn send_to_front(&mut self, front: u16, item: Item) {
         self.reactors.put(usize::from(front), item);
     }
 

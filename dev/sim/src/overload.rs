@@ -47,7 +47,7 @@ impl Overload {
         let mut random = Random::new(seed);
         let fronts = if random.one_in(50) { 64 } else { [1, 1, 3, 8][random.below(4) as usize] };
         let mut limits = Limits::default();
-        limits.unsent = Budget::miniature(18 + random.below(4) as u32);
+        limits.unsent = Budget::scaled_down(18 + random.below(4) as u32);
         let mut overload = Self {
             random,
             fronts,
@@ -94,7 +94,7 @@ impl Overload {
             Subject::Address { address: Ipv4Addr::LOCALHOST.into(), bits: 8 }
         };
         let [reads, writes, bytes] = [4, 4, 1000].map(|max| NonZeroU64::new(random.below(max)));
-        let rule = Rule { subject, reads, writes, bytes, only_counts: false };
+        let rule = Rule { subject, reads, writes, bytes, is_count_only: false };
         self.limits.rates.replace(random.one_in(2).then_some(rule).as_slice());
     }
 }

@@ -16,7 +16,7 @@ use oxkeeper_auth::Schemes;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::apply::{Commit, apply};
 use oxkeeper_replica::commits::Commits;
-use oxkeeper_replica::core::{Core, Input, Slices};
+use oxkeeper_replica::core::{Core, Input, SliceLimits};
 use oxkeeper_replica::effects::Effects;
 use oxkeeper_replica::front::Flow;
 use oxkeeper_replica::inbox::{Item, Service};
@@ -48,7 +48,7 @@ pub struct Process {
     reactors: Reactors,
     waiting: Vec<Entry>,
     commits: Commits,
-    slices: Slices,
+    slices: SliceLimits,
     applied: Zxid,
     snapshot: Option<SnapshotTask>,
     zeros: Option<ZeroAhead>,
@@ -62,7 +62,11 @@ impl Process {
     ///
     /// # Errors
     /// The reason why the server exits.
-    pub fn start(disk: &DiskRef, now: Now, slices: Slices) -> Result<(Self, Recovery), ExitReason> {
+    pub fn start(
+        disk: &DiskRef,
+        now: Now,
+        slices: SliceLimits,
+    ) -> Result<(Self, Recovery), ExitReason> {
         let (store, tree, start) = server_parts::open(disk, &OpenOptions::default())?;
         let log_options = LogOptions {
             pre_alloc_bytes: PRE_ALLOC_BYTES,
@@ -72,12 +76,12 @@ impl Process {
         };
         let mut log =
             store.txn_log(log_options).map_err(|error| ExitReason::Recovery(error.to_string()))?;
-        let _ = log.hold_reserve();
+        let _ = log.create_reserve();
         let schemes = schemes(false);
         let core_options = core_options(TICK_MS, 1);
         let reactors = Reactors::new(&schemes, &core_options, false, 1000, None);
         let mut core = Core::standalone(core_options, schemes.clone(), &tree, now);
-        core.set_slices(slices);
+        core.set_slice_limits(slices);
         let process = Self {
             reactors,
             schemes,
@@ -98,8 +102,8 @@ impl Process {
     }
 
     /// Switches ClickHouse Keeper's dialect on or off.
-    pub fn set_dialect(&mut self, is_enabled: bool) {
-        self.reactors.set_dialect(&mut self.core, is_enabled);
+    pub fn set_keeper_extensions(&mut self, is_enabled: bool) {
+        self.reactors.set_keeper_extensions(&mut self.core, is_enabled);
     }
 
     /// The committed tree.
@@ -108,8 +112,8 @@ impl Process {
     }
 
     /// Whether writes are refused for lack of space.
-    pub fn out_of_space(&self) -> bool {
-        self.core.out_of_space()
+    pub fn is_disk_full(&self) -> bool {
+        self.core.is_disk_full()
     }
 
     /// Accepts a connection. Returns its slot.
@@ -152,7 +156,7 @@ impl Process {
         for input in inputs {
             self.core.handle(now, &self.tree, input);
         }
-        self.carry_out();
+        self.execute_outputs();
         while !self.commits.is_empty() {
             let mut commits = Vec::new();
             self.commits.take(&self.tree, self.slices.slice, &mut commits);
@@ -202,7 +206,7 @@ impl Process {
         );
         self.applied = through;
         if self.zeros.is_none() {
-            self.zeros = self.log.prepare_ahead();
+            self.zeros = self.log.preallocate();
         }
         Ok(())
     }
@@ -267,7 +271,7 @@ impl Effects for Process {
         self.commits.append(commits);
     }
 
-    fn tell_front(&mut self, front: u16, item: Item) {
+    fn send_to_front(&mut self, front: u16, item: Item) {
         self.reactors.put(usize::from(front), item);
     }
 

@@ -6,8 +6,8 @@ use oxkeeper_auth::Schemes;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions};
 use oxkeeper_replica::flow::{Action, Eviction, Output, OutputAccount, Retained, SendAttempt};
-use oxkeeper_replica::frame::Gap;
-use oxkeeper_replica::front::{Flow, Front, FrontOptions, Outlets};
+use oxkeeper_replica::frame::SharedPart;
+use oxkeeper_replica::front::{ConnectionOutputs, Flow, Front, FrontOptions};
 use oxkeeper_replica::inbox::{FrontShared, Item};
 use oxkeeper_replica::reload::{self, State};
 use oxkeeper_replica::request::{ConnId, Now};
@@ -64,14 +64,14 @@ impl Outputs {
     }
 }
 
-impl Outlets for Outputs {
+impl ConnectionOutputs for Outputs {
     fn out(&mut self, slot: u32) -> &mut Vec<u8> {
         self.output(slot).0.tail()
     }
 
-    fn splice(&mut self, slot: u32, gaps: &mut Vec<Gap>) {
+    fn splice(&mut self, slot: u32, shared_parts: &mut Vec<SharedPart>) {
         let (output, ledger) = self.output(slot);
-        output.splice(gaps.drain(..), ledger);
+        output.splice(shared_parts.drain(..), ledger);
     }
 
     fn pending_bytes(&mut self, slot: u32) -> usize {
@@ -109,13 +109,13 @@ impl Reactor {
             let mut bytes = Vec::new();
             if is_held || is_full {
                 output.settle(0, ledger);
-                front.output_waits(now, slot, offered_bytes, is_full);
+                front.record_unsent_output(now, slot, offered_bytes, is_full);
             } else {
                 output.send(&mut bytes, usize::MAX, usize::MAX, ledger).expect("it is memory");
             }
             let (sent_bytes, has_progressed) = (bytes.len(), !bytes.is_empty());
             if overload.is_some() && !is_held {
-                front.tried_to_send(
+                front.record_send_attempt(
                     now,
                     slot,
                     SendAttempt { offered_bytes, sent_bytes, has_progressed },
@@ -128,7 +128,7 @@ impl Reactor {
     /// Executes a review, and checks the reason of each eviction.
     fn review(&mut self, now: Now, overload: &Overload, events: &mut Vec<ConnectionEvent>) {
         let (Self { front, outputs, .. }, budget) = (self, &overload.limits.unsent);
-        front.balance(&mut outputs.ledger);
+        front.sync_budget(&mut outputs.ledger);
         front.review(now, outputs);
         while let Some((slot, action)) = front.poll_action(now) {
             match action {
@@ -141,11 +141,11 @@ impl Reactor {
                         Eviction::Stalled => is_over(1) && overload.is_socket_full(slot),
                         Eviction::Lagging => is_over(2) && outputs.pending_bytes(slot) > 0,
                         Eviction::Ceiling => is_over(3) && outputs.pending_bytes(slot) > 0,
-                        Eviction::Unverifiable => !front.is_answered(slot),
+                        Eviction::Unverifiable => !front.is_idle(slot),
                     };
                     assert!(is_justified, "a healthy connection is closed as {reason:?}");
                     outputs.clear(slot);
-                    front.balance(&mut outputs.ledger);
+                    front.sync_budget(&mut outputs.ledger);
                     events.push(ConnectionEvent::Evicted(slot, reason));
                 }
             }
@@ -191,7 +191,7 @@ impl Reactors {
                 in_flight.clone(),
             );
             if overload.is_some() {
-                front.use_clock(overload::clock_us);
+                front.set_clock(overload::clock_us);
             }
             Reactor {
                 front,
@@ -221,17 +221,17 @@ impl Reactors {
             overload.begin_turn(now.mono_ms);
             let Reactor { front, outputs, .. } = &mut self.all[0];
             outputs.background.settle(overload.background_bytes, &mut outputs.ledger);
-            front.balance(&mut outputs.ledger);
+            front.sync_budget(&mut outputs.ledger);
         }
         let Reactor { front, outputs, .. } = &mut self.all[front];
         let Some(overload) = &mut self.overload else { return front.drain(now, tree, outputs) };
-        front.balance(&mut outputs.ledger);
-        front.follow_rates(outputs);
+        front.sync_budget(&mut outputs.ledger);
+        front.refresh_rate_limits(outputs);
         front.drain(now, tree, outputs);
         for slot in 0..front.slot_count() {
             if front.has_backlog(slot) && !overload.skips_slice() {
                 front.begin_slice(overload::clock_us());
-                front.answer_backlog(now, tree, slot, outputs);
+                front.run_backlog(now, tree, slot, outputs);
             }
         }
     }
@@ -288,15 +288,16 @@ impl Reactors {
         self.begin_turn(now, tree, front);
         let reactor = &mut self.all[front];
         let out = reactor.outputs.out(slot);
-        let flow = reactor.front.frame_with_gaps(now, tree, slot, (bytes, now.mono_ms), out);
-        reactor.outputs.splice(slot, reactor.front.gaps());
+        let flow =
+            reactor.front.frame_with_shared_parts(now, tree, slot, (bytes, now.mono_ms), out);
+        reactor.outputs.splice(slot, reactor.front.shared_parts());
         (flow, self.take_inputs(front))
     }
 
     /// Notes that bytes have come in on a connection that is not read. Returns inputs for the core.
     pub fn note_unread_bytes(&mut self, now: Now, front: usize, slot: u32) -> Vec<Input> {
         let reactor = &mut self.all[front];
-        reactor.front.heard(now, slot);
+        reactor.front.record_unread_input(now, slot);
         self.take_inputs(front)
     }
 
@@ -322,17 +323,23 @@ impl Reactors {
     }
 
     /// Switches ClickHouse Keeper's dialect on or off, in the reactors and their core.
-    pub fn set_dialect(&mut self, core: &mut oxkeeper_replica::core::Core, is_enabled: bool) {
-        let dialect = Arc::new(oxkeeper_replica::clickhouse::Dialect::new(is_enabled));
-        self.all.iter_mut().for_each(|reactor| reactor.front.set_dialect(dialect.clone()));
-        core.set_dialect(dialect);
+    pub fn set_keeper_extensions(
+        &mut self,
+        core: &mut oxkeeper_replica::core::Core,
+        is_enabled: bool,
+    ) {
+        let extensions = Arc::new(oxkeeper_replica::clickhouse::KeeperExtensions::new(is_enabled));
+        self.all
+            .iter_mut()
+            .for_each(|reactor| reactor.front.set_keeper_extensions(extensions.clone()));
+        core.set_keeper_extensions(extensions);
     }
 
     /// Returns whether a front has to be drained before anything is sent.
     pub fn is_due(&self, now: Now, front: usize) -> bool {
         let front = &self.all[front].front;
         let has_timer = || front.next_timer_ms().is_some_and(|at_ms| at_ms <= now.mono_ms);
-        front.is_lease_due(|| now.mono_ms) || (self.overload.is_some() && has_timer())
+        front.is_lease_check_due(|| now.mono_ms) || (self.overload.is_some() && has_timer())
     }
 
     /// Takes what a reactor has for its clients.
@@ -360,7 +367,8 @@ impl Reactors {
 
     /// Returns the longest pause that all clients bear.
     pub fn tolerance_ms(&self, core: &Core, tree: &Tree) -> Option<u64> {
-        let tolerances = self.all.iter().filter_map(|reactor| reactor.front.tolerance(core, tree));
+        let tolerances =
+            self.all.iter().filter_map(|reactor| reactor.front.pause_limit(core, tree));
         tolerances.min().map(|tolerance| tolerance.pause_ms)
     }
 
@@ -376,7 +384,7 @@ impl Reactors {
             if let Some(output) =
                 self.all[usize::from(id.front)].outputs.by_slot.get(id.slot as usize)
             {
-                (connection.unsent, connection.gaps) = output.export();
+                (connection.unsent, connection.shared_parts) = output.export();
             }
             connection.extra = [&[id.front as u8][..], &id.slot.to_be_bytes()].concat();
             true
@@ -399,7 +407,7 @@ impl Reactors {
             if let Some(id) = id {
                 let outputs = &mut self.all[usize::from(id.front)].outputs;
                 outputs.out(id.slot).clone_from(&connection.unsent);
-                outputs.splice(id.slot, &mut connection.gaps.clone());
+                outputs.splice(id.slot, &mut connection.shared_parts.clone());
             }
         }
         ids

@@ -5,10 +5,12 @@ use crate::layout;
 use crate::random::Random;
 use bytes::Bytes;
 use oxkeeper_auth::{SchemeOptions, Schemes};
-use oxkeeper_ledger::{Reached, Stop, place, replay_to, write_whole};
+use oxkeeper_ledger::{
+    ReplayOutcome, ReplayTarget, replay_to, set_snapshot_zxid, write_tree_snapshot,
+};
 use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::DIGEST_VERSION;
-use oxkeeper_replica::core::{CoreOptions, LocalSessions, Slices};
+use oxkeeper_replica::core::{CoreOptions, LocalSessions, SliceLimits};
 use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::ConnId;
 use oxkeeper_store::disk::sim::SimDisk;
@@ -89,7 +91,7 @@ pub fn open(disk: &DiskRef, options: &OpenOptions) -> Result<(Store, Tree, Recov
 pub fn open_until(
     disk: &DiskRef,
     options: &OpenOptions,
-    stop: Option<Stop>,
+    stop: Option<ReplayTarget>,
 ) -> Result<(Store, Tree, Recovery), ExitReason> {
     let opened =
         oxkeeper_ledger::open(disk, &layout::directories(&**disk), options, tree_options())
@@ -100,12 +102,12 @@ pub fn open_until(
     let mut tree = match opened.snapshot {
         Some(snapshot) => {
             let mut tree: Tree = snapshot.state;
-            place(&mut tree, snapshot.zxid, snapshot.digest);
+            set_snapshot_zxid(&mut tree, snapshot.zxid, snapshot.digest);
             tree
         }
         None => Tree::new(tree_options()),
     };
-    let is_incomplete = opened.store.found().unfinished.is_some();
+    let is_incomplete = opened.store.startup_findings().unfinished.is_some();
     let mut start = Recovery {
         is_incomplete,
         has_orphans: false,
@@ -118,7 +120,7 @@ pub fn open_until(
         mismatches: 0,
     };
     let (records, mismatches) = (&mut start.records, &mut start.mismatches);
-    let Reached { is_right, tail } = replay_to(
+    let ReplayOutcome { digests_match, tail } = replay_to(
         &mut tree,
         &opened.store,
         &opened.log,
@@ -130,7 +132,7 @@ pub fn open_until(
     if tail.is_none() {
         tree.set_last_zxid(opened.last_zxid);
     }
-    (start.digest_matches, start.tail) = (is_right, tail);
+    (start.digest_matches, start.tail) = (digests_match, tail);
     start.has_orphans = !tree.orphaned_owners().is_empty();
     let mut store = opened.store;
     if opened.needs_snapshot {
@@ -147,8 +149,8 @@ pub fn open_until(
 pub fn write_snapshot(store: &mut Store, tree: &mut Tree) -> std::io::Result<()> {
     let (zxid, digest) = (tree.last_zxid(), tree.digest());
     let writer = store.snapshot_writer(zxid, Compression::None)?;
-    let file = write_whole(tree, writer, end(zxid, digest))?;
-    store.note_verified(&file);
+    let file = write_tree_snapshot(tree, writer, end(zxid, digest))?;
+    store.mark_verified(&file);
     Ok(())
 }
 
@@ -188,13 +190,13 @@ pub fn schemes(skip_acl: bool) -> Arc<Schemes> {
 
 /// Returns how much a core does at a time. The simulated writes are short, so a quarter of the runs
 /// count them as heavy.
-pub fn draw_slices(seed: u64) -> Slices {
+pub fn draw_slices(seed: u64) -> SliceLimits {
     let mut random = Random::new(seed ^ 0x0051_1ce5);
     if !random.one_in(4) {
-        return Slices::DEFAULT;
+        return SliceLimits::DEFAULT;
     }
     let mut draw = |min, max| (min + random.below(max - min + 1)) as usize;
-    Slices { heavy: draw(0, 3), slice: draw(1, 6), window: draw(1, 12) }
+    SliceLimits { heavy: draw(0, 3), slice: draw(1, 6), window: draw(1, 12) }
 }
 
 pub fn core_options(tick_ms: u64, sid: u8) -> CoreOptions {
@@ -252,7 +254,7 @@ impl SnapshotTask {
         let Some(Ok(file)) = writer.map(|writer| writer.finish(end(zxid, digest))) else {
             return false;
         };
-        store.note_verified(&file);
+        store.mark_verified(&file);
         true
     }
 

@@ -95,7 +95,7 @@ impl SessionTimeoutChecker {
     pub fn note_lease(&mut self, now_ms: u64, base_ms: u64, ticked_base_ms: u64) -> bool {
         let base_ms = base_ms.min(ticked_base_ms);
         let before_ms = std::mem::replace(&mut self.lease_base_ms, base_ms);
-        now_ms.saturating_sub(before_ms.min(base_ms)) >= oxkeeper_zab::lease::MIN_ANSWER_MS
+        now_ms.saturating_sub(before_ms.min(base_ms)) >= oxkeeper_zab::lease::MIN_RESPONSE_WINDOW_MS
     }
 
     /// Notes that a session may live longer.

@@ -121,7 +121,7 @@ impl Standalone {
             faults: faults.unwrap_or(drawn),
             clients: (0..CLIENTS)
                 .map(|index| {
-                    Client::new(index, 1, random.bits(), false).with_dialect_for_seed(seed)
+                    Client::new(index, 1, random.bits(), false).with_extensions_for_seed(seed)
                 })
                 .collect(),
             random,
@@ -222,7 +222,7 @@ impl Standalone {
             self.disk.set_capacity(self.is_full.then(|| self.disk.used_bytes() + room));
             let now = self.now;
             if let Some(process) =
-                self.process.as_mut().filter(|process| !self.is_full && process.out_of_space())
+                self.process.as_mut().filter(|process| !self.is_full && process.is_disk_full())
             {
                 process.note_space_available(now);
                 self.deliver_replies();
@@ -249,10 +249,9 @@ impl Standalone {
             match Process::start(&disk, self.now, draw_slices(self.seed)) {
                 Ok((mut process, start)) => {
                     let incarnation = self.report.starts as u64;
-                    process.set_dialect(crate::client::clickhouse::is_enabled_in_process(
-                        self.seed,
-                        incarnation,
-                    ));
+                    process.set_keeper_extensions(
+                        crate::client::clickhouse::is_enabled_in_process(self.seed, incarnation),
+                    );
                     self.oracle.check_recovery(&start, process.tree());
                     self.process = Some(process);
                     self.report.starts += 1;

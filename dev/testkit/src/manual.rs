@@ -17,7 +17,7 @@ pub struct Page {
 #[derive(Debug)]
 pub struct Block {
     /// `PATH:LINE`, for messages.
-    pub place: String,
+    pub location: String,
     /// The last `##` heading before the block.
     pub section: String,
     pub language: String,
@@ -49,7 +49,7 @@ impl Page {
                 let body = lines.by_ref().take_while(|(line, _)| line.trim() != "```");
                 let body = body.map(|(line, _)| line.strip_prefix(indentation).unwrap_or(line));
                 page.blocks.push(Block {
-                    place: format!("{path}:{number}"),
+                    location: format!("{path}:{number}"),
                     section: section.to_owned(),
                     language: language.to_owned(),
                     directive: directive.take(),
@@ -124,7 +124,7 @@ mod tests {
             "## Edit `zoo.cfg`\n<!-- test: skip -->\n```sh\n## no\n```\n  ```sh\n  a\n    b\n  ```";
         let page = Page::parse("page", text);
         let found: Vec<_> =
-            page.examples("sh").map(|it| [&it.place, &it.section, &it.text]).collect();
+            page.examples("sh").map(|it| [&it.location, &it.section, &it.text]).collect();
         assert_eq!(found, [["page:6", "Edit `zoo.cfg`", "a\n  b\n"]]);
         assert!(page.has_anchor("edit-zoocfg") && !page.has_anchor("no"));
     }

@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::arch::{Arch, add_rust_target};
 use crate::clients::target;
 use crate::dependencies::UNOPTIMISED;
 use crate::prerequisites::is_in_path;
 use crate::process::{cargo, execute, text};
-use crate::processor::{Processor, add_rust_target};
 use crate::sysroot;
 
 /// The options that [`Build::take_option`] reads.
@@ -21,7 +21,7 @@ const LIBRARY: &str = "library";
 
 /// What is built, and what has been given or built already.
 pub struct Build {
-    pub processor: Processor,
+    pub arch: Arch,
     pub is_debug: bool,
     /// Whether to link against the old glibc of [`sysroot`] instead of this machine's.
     pub uses_sysroot: bool,
@@ -31,23 +31,23 @@ pub struct Build {
 }
 
 /// The arguments behind an option.
-pub type Rest<'a> = std::slice::Iter<'a, String>;
+pub type RemainingArgs<'a> = std::slice::Iter<'a, String>;
 
 /// Takes the value of an option.
-pub fn value<'a>(option: &str, rest: &mut Rest<'a>) -> Result<&'a str, String> {
+pub fn value<'a>(option: &str, rest: &mut RemainingArgs<'a>) -> Result<&'a str, String> {
     let value = rest.next().filter(|value| !value.starts_with("--"));
     value.map(String::as_str).ok_or(format!("{option} needs a value"))
 }
 
 /// Takes the value of an option as an absolute path.
-pub fn path(option: &str, rest: &mut Rest<'_>) -> Result<PathBuf, String> {
+pub fn path(option: &str, rest: &mut RemainingArgs<'_>) -> Result<PathBuf, String> {
     std::path::absolute(value(option, rest)?).map_err(|error| format!("{option}: {error}"))
 }
 
 impl Build {
     pub fn new() -> Self {
         Self {
-            processor: Processor::NATIVE,
+            arch: Arch::NATIVE,
             is_debug: false,
             uses_sysroot: false,
             program: None,
@@ -56,9 +56,13 @@ impl Build {
     }
 
     /// Reads one of the options of [`USAGE`].
-    pub fn take_option(&mut self, option: &str, rest: &mut Rest<'_>) -> Result<(), String> {
+    pub fn take_option(
+        &mut self,
+        option: &str,
+        rest: &mut RemainingArgs<'_>,
+    ) -> Result<(), String> {
         match option {
-            "--target" => self.processor = Processor::parse(value(option, rest)?)?,
+            "--target" => self.arch = Arch::parse(value(option, rest)?)?,
             "--program" => self.program = Some(path(option, rest)?),
             "--libraries" => self.libraries = Some(path(option, rest)?),
             "--debug" => self.is_debug = true,
@@ -73,7 +77,7 @@ impl Build {
             Some(program) => program,
             None => self.compile(root, "release", &["oxkeeper"], &["oxkeeper"])?.join("oxkeeper"),
         };
-        self.processor.check_file(&program)?;
+        self.arch.check_file(&program)?;
         Ok(self.program.insert(program).clone())
     }
 
@@ -88,7 +92,7 @@ impl Build {
                 self.compile(root, LIBRARY, &packages.each_ref().map(String::as_str), &binaries)?
             }
         };
-        self.processor.check_file(&libraries.join("libzookeeper_mt.so"))?;
+        self.arch.check_file(&libraries.join("libzookeeper_mt.so"))?;
         Ok(self.libraries.insert(libraries).clone())
     }
 
@@ -102,15 +106,15 @@ impl Build {
     /// installed or can be. Otherwise it takes the static glibc, which resolves names by files and
     /// DNS only (since 2.34).
     pub fn static_program(&self, root: &Path) -> Result<PathBuf, String> {
-        let processor = self.processor;
-        let musl = format!("{}-unknown-linux-musl", processor.0);
+        let arch = self.arch;
+        let musl = format!("{}-unknown-linux-musl", arch.0);
         // AWS-LC calls the C library, so it must be compiled with the headers of musl.
         let variable = compiler_variable(&musl);
-        let usual = [format!("{}-linux-musl-gcc", processor.0), processor.tool("musl-gcc")];
+        let candidates = [format!("{}-linux-musl-gcc", arch.0), arch.tool("musl-gcc")];
         let compiler =
-            std::env::var(&variable).ok().or(usual.into_iter().find(|name| is_in_path(name)));
+            std::env::var(&variable).ok().or(candidates.into_iter().find(|name| is_in_path(name)));
         let compiler = compiler.filter(|_| add_rust_target(&musl).is_ok());
-        let triple = if compiler.is_some() { musl } else { processor.triple()? };
+        let triple = if compiler.is_some() { musl } else { arch.triple()? };
         println!("the static program is built for {triple}");
 
         // Other flags in the usual directory would replace the dynamically linked program.
@@ -134,7 +138,7 @@ impl Build {
         let triple = self.explicit_triple()?;
         let mut build = self.cargo(root, profile, triple.as_deref())?;
         if let Some(triple) = triple.filter(|_| self.uses_sysroot) {
-            let compiler = sysroot::compiler(self.processor)?;
+            let compiler = sysroot::compiler(self.arch)?;
             build.env(linker_variable(&triple), &compiler);
             build.env(compiler_variable(&triple), &compiler);
             build.arg("--target-dir").arg(sysroot::target_directory());
@@ -154,12 +158,12 @@ impl Build {
         build.args(["build", "--locked", "--profile", if self.is_debug { "dev" } else { profile }]);
         build.envs(commit(root).filter(|_| !self.is_debug).map(|it| ("OXKEEPER_COMMIT", it)));
         if let Some(triple) = triple {
-            self.processor.check_tools()?;
+            self.arch.check_tools()?;
             add_rust_target(triple)?;
             build.args(["--target", triple]);
             let linker = linker_variable(triple);
-            if !self.processor.is_native() && std::env::var_os(&linker).is_none() {
-                build.env(linker, self.processor.tool("gcc"));
+            if !self.arch.is_native() && std::env::var_os(&linker).is_none() {
+                build.env(linker, self.arch.tool("gcc"));
             }
         }
         Ok(build)
@@ -167,8 +171,8 @@ impl Build {
 
     /// Returns the value of cargo's `--target`, unless this is an ordinary build for this machine.
     fn explicit_triple(&self) -> Result<Option<String>, String> {
-        let is_cross = self.uses_sysroot || !self.processor.is_native();
-        is_cross.then(|| self.processor.triple()).transpose()
+        let is_cross = self.uses_sysroot || !self.arch.is_native();
+        is_cross.then(|| self.arch.triple()).transpose()
     }
 
     /// Returns where cargo puts what it builds with a profile.

@@ -21,7 +21,7 @@ pub fn install(root: &Path, arguments: &[String]) -> Result<(), String> {
     let parts = ["c-library", "c-programs"].map(String::from);
     let mut request = Request::parse(&[&parts, arguments].concat())?;
     request.run(root)?;
-    if request.build.is_debug && request.build.processor.is_native() {
+    if request.build.is_debug && request.build.arch.is_native() {
         install_for_races(root, &request.layout.libraries().path("races"))?;
     }
     println!("installed below {}", request.layout.stage("").0.display());

@@ -47,7 +47,7 @@ const NOT_MEASURED: &[&str] = &["/disk/sim.rs"];
 const ALL: &str = "*";
 
 /// Acts as cargo's compiler wrapper if this program was started as one, and returns the exit code.
-pub fn compile() -> Option<i32> {
+pub fn run_as_rustc_wrapper() -> Option<i32> {
     std::env::var_os(IS_COMPILER)?;
     let arguments: Vec<_> = std::env::args_os().skip(1).collect();
     let (compiler, arguments) = arguments.split_first()?;

@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_choice_of_an_expression_must_be_allowed_as_a_whole() {
+    fn licence_expression_needs_one_fully_allowed_alternative() {
         for (expression, expected) in [
             ("MIT/Apache-2.0", true),
             ("MIT OR LGPL-2.1-or-later", true),

@@ -6,12 +6,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::arch::Arch;
 use crate::build::{self, Build};
 use crate::clients::target;
 use crate::install::{Layout, Request};
 use crate::process::{output, text};
-use crate::processor::Processor;
-use crate::stage::{self, Stage, failed, names_in};
+use crate::stage::{self, StagingDir, names_in, path_error};
 
 mod image;
 mod packages;
@@ -24,7 +24,7 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 const RELEASED_EPOCH_SECONDS: u64 = 1_798_502_400;
 /// Version of ZooKeeper that the packages provide. It is above every 3.8 and 3.9 of Debian and Red
 /// Hat.
-pub const ZOOKEEPER: &str = "3.9.6";
+pub const ZOOKEEPER_VERSION: &str = "3.9.6";
 
 pub const USAGE: &str = "\
 kinds; without one, all:
@@ -128,8 +128,8 @@ fn run_for_one_target(root: &Path, arguments: &[String]) -> Result<(), String> {
 
 impl Dist {
     /// Returns an empty directory in which one kind is put together.
-    fn stage(&self, name: &str) -> Result<Stage, String> {
-        Stage::empty(self.out.join("stage").join(name))
+    fn stage(&self, name: &str) -> Result<StagingDir, String> {
+        StagingDir::empty(self.out.join("stage").join(name))
     }
 
     fn static_program(&mut self) -> Result<Option<PathBuf>, String> {
@@ -146,17 +146,14 @@ impl Dist {
         layout: Layout,
         program: &Path,
     ) -> Result<(), String> {
-        let (processor, program) = (self.build.processor, Some(program.to_owned()));
-        let build = Build { processor, program, ..Build::new() };
-        Request { parts: parts.to_vec(), layout, build, strips: true }.run(&self.root)
+        let (arch, program) = (self.build.arch, Some(program.to_owned()));
+        let build = Build { arch, program, ..Build::new() };
+        Request { parts: parts.to_vec(), layout, build, should_strip: true }.run(&self.root)
     }
 
     fn tarball(&mut self) -> Result<(), String> {
         let program = self.build.program(&self.root)?;
-        self.tarball_of(
-            &program,
-            &format!("oxkeeper-{VERSION}-bin{}", suffix(self.build.processor)),
-        )
+        self.tarball_of(&program, &format!("oxkeeper-{VERSION}-bin{}", suffix(self.build.arch)))
     }
 
     fn static_tarball(&mut self) -> Result<(), String> {
@@ -164,7 +161,7 @@ impl Dist {
             println!("skipped: there is no static program");
             return Ok(());
         };
-        self.tarball_of(&program, &format!("oxkeeper-{VERSION}-static-{}", self.build.processor.0))
+        self.tarball_of(&program, &format!("oxkeeper-{VERSION}-static-{}", self.build.arch.0))
     }
 
     fn tarball_of(&self, program: &Path, name: &str) -> Result<(), String> {
@@ -174,23 +171,23 @@ impl Dist {
         self.install(&["program", "man", "manual", "scripts"], layout, program)?;
         // Its name in Apache's tarball.
         let licence = stage.path(name).join("LICENSE");
-        fs::rename(&licence, licence.with_extension("txt")).map_err(failed(&licence))?;
+        fs::rename(&licence, licence.with_extension("txt")).map_err(path_error(&licence))?;
         self.publish(&stage, &format!("{name}.tar.gz"))
     }
 
     /// Packs the content of a stage into the output directory.
-    fn publish(&self, stage: &Stage, name: &str) -> Result<(), String> {
+    fn publish(&self, stage: &StagingDir, name: &str) -> Result<(), String> {
         self.pack(stage, &self.out.join(name))?;
         println!("{}", self.out.join(name).display());
         Ok(())
     }
 
     /// Writes a tar archive, compressed as its name says.
-    fn pack(&self, stage: &Stage, archive: &Path) -> Result<(), String> {
+    fn pack(&self, stage: &StagingDir, archive: &Path) -> Result<(), String> {
         let mut tar = Command::new("tar");
         tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--format=gnu"]);
         tar.arg(format!("--mtime=@{}", self.epoch_seconds));
-        match (archive.extension().and_then(|ending| ending.to_str()), self.is_quick) {
+        match (archive.extension().and_then(|extension| extension.to_str()), self.is_quick) {
             (Some("gz"), false) => tar.args(["-I", "gzip -9n"]),
             (Some("gz"), true) => tar.args(["-I", "gzip -1n"]),
             (Some("xz"), false) => tar.args(["-I", "xz -6 -T1"]),
@@ -214,8 +211,8 @@ impl Dist {
 }
 
 /// Returns what tells a file for a foreign processor from that for this machine's.
-fn suffix(processor: Processor) -> String {
-    if processor.is_native() { String::new() } else { format!("-{}", processor.0) }
+fn suffix(arch: Arch) -> String {
+    if arch.is_native() { String::new() } else { format!("-{}", arch.0) }
 }
 
 #[cfg(test)]
@@ -233,7 +230,7 @@ mod tests {
             ("packaging/helm/oxkeeper/Chart.yaml", format!("\nappVersion: \"{VERSION}\"")),
             ("packaging/kubernetes/oxkeeper.yaml", format!("oxkeeper:{VERSION}\"")),
             ("crates/monitor/src/version.rs", format!("= {RELEASED_EPOCH_SECONDS};")),
-            ("crates/monitor/src/version.rs", format!("ZOOKEEPER: &str = \"{ZOOKEEPER}\"")),
+            ("crates/monitor/src/version.rs", format!("ZOOKEEPER: &str = \"{ZOOKEEPER_VERSION}\"")),
         ];
         // Rust writes long numbers with underscores.
         let text = |file: &str| stage::read(&workspace().join(file)).unwrap().replace('_', "");

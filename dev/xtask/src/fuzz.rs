@@ -28,7 +28,7 @@ const TARGETS: &[(&str, u32, &[&str])] = &[
             "compat-tests/vectors/store/3.9.5-snappy",
         ],
     ),
-    ("session_notes", 2048, &[]),
+    ("session_log", 2048, &[]),
     ("reload_state", 2048, &["crates/replica/tests/vectors"]),
     ("config", 4096, &["compat-tests/vectors/config"]),
     ("java_string", 64, &[]),
@@ -174,7 +174,7 @@ fn log_of(fuzz: &Path, name: &str) -> PathBuf {
 fn start(
     root: &Path,
     host: &str,
-    (name, most_bytes, seeds): &Target,
+    (name, max_bytes, seeds): &Target,
     Options { seconds, seed }: Options,
 ) -> Result<Child, String> {
     let fuzz = root.join("dev/fuzz");
@@ -187,7 +187,7 @@ fn start(
         .args(seeds.iter().map(|seed| root.join(seed)));
     command
         .arg(format!("-max_total_time={seconds}"))
-        .arg(format!("-max_len={most_bytes}"))
+        .arg(format!("-max_len={max_bytes}"))
         .arg(format!("-seed={seed}"));
     command.arg(format!("-artifact_prefix={}/{name}-", fuzz.join("artifacts").display()));
     // The inputs are small, so more memory or time is a defect, even on a busy machine.

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use crate::build::{self, Build};
 use crate::process::output;
-use crate::stage::{self, Stage, fill, names_in, read};
+use crate::stage::{self, StagingDir, fill, names_in, read};
 
 mod archive;
 mod c_library;
@@ -31,7 +31,7 @@ options:
   --strip                 remove the debug symbols";
 
 /// What the manual's commands leave in `examples`.
-pub const BUILT_EXAMPLES: &[&str] = &["build", "lock", "__pycache__", ".ruff_cache"];
+pub const EXAMPLE_BUILD_OUTPUTS: &[&str] = &["build", "lock", "__pycache__", ".ruff_cache"];
 
 type Part = fn(&mut Request, &Path) -> Result<(), String>;
 
@@ -64,16 +64,16 @@ impl Layout {
     }
 
     /// Returns where a directory is written, which is absolute or relative to the prefix.
-    pub fn stage(&self, directory: impl AsRef<Path>) -> Stage {
+    pub fn stage(&self, directory: impl AsRef<Path>) -> StagingDir {
         let installed = self.prefix.join(directory);
-        Stage(self.destdir.join(installed.strip_prefix("/").expect("the prefix is absolute")))
+        StagingDir(self.destdir.join(installed.strip_prefix("/").expect("the prefix is absolute")))
     }
 
-    pub fn libraries(&self) -> Stage {
+    pub fn libraries(&self) -> StagingDir {
         self.stage(&self.libdir)
     }
 
-    pub fn documents(&self) -> Stage {
+    pub fn documents(&self) -> StagingDir {
         self.stage(self.docdir)
     }
 }
@@ -83,7 +83,7 @@ pub struct Request {
     pub parts: Vec<&'static str>,
     pub layout: Layout,
     pub build: Build,
-    pub strips: bool,
+    pub should_strip: bool,
 }
 
 /// Runs `cargo xtask install`.
@@ -109,14 +109,14 @@ impl Request {
     pub fn parse(arguments: &[String]) -> Result<Self, String> {
         let mut layout = Layout::new(Path::new("/"), "/usr/local");
         let mut destdir = PathBuf::from(std::env::var_os("DESTDIR").unwrap_or_default());
-        let (mut parts, mut build, mut strips) = (Vec::new(), Build::new(), false);
+        let (mut parts, mut build, mut should_strip) = (Vec::new(), Build::new(), false);
         let mut rest = arguments.iter();
         while let Some(argument) = rest.next() {
             match argument.as_str() {
                 "--destdir" => destdir = build::value(argument, &mut rest)?.into(),
                 "--prefix" => layout.prefix = build::path(argument, &mut rest)?,
                 "--libdir" => layout.libdir = build::value(argument, &mut rest)?.into(),
-                "--strip" => strips = true,
+                "--strip" => should_strip = true,
                 other => match PARTS.iter().find(|(name, ..)| *name == other) {
                     Some((name, ..)) => parts.push(*name),
                     None => build.take_option(other, &mut rest)?,
@@ -129,14 +129,15 @@ impl Request {
             if steps.any(|step| step == Component::ParentDir) {
                 return Err("`..` could lead out of DESTDIR; write the paths without it".to_owned());
             }
-            layout.destdir = std::path::absolute(&destdir).map_err(stage::failed(&destdir))?;
+            layout.destdir = std::path::absolute(&destdir).map_err(stage::path_error(&destdir))?;
         }
         // Without a slash at its end, since it is written into files.
         layout.prefix = layout.prefix.components().collect();
         if parts.is_empty() {
-            parts.extend(PARTS.iter().filter(|(.., is_usual)| *is_usual).map(|(name, ..)| name));
+            parts
+                .extend(PARTS.iter().filter(|(.., is_default)| *is_default).map(|(name, ..)| name));
         }
-        Ok(Self { parts, layout, build, strips })
+        Ok(Self { parts, layout, build, should_strip })
     }
 
     /// Builds what is needed, and only then writes the first file.
@@ -152,7 +153,7 @@ impl Request {
     }
 
     fn compile(&mut self, root: &Path) -> Result<(), String> {
-        self.build.processor.check_tools()?;
+        self.build.arch.check_tools()?;
         if self.parts.contains(&"program") || self.parts.contains(&"man") {
             self.build.program(root)?;
         }
@@ -163,13 +164,13 @@ impl Request {
     }
 
     /// Copies compiled code. `how` is the option of `strip` that suits it.
-    fn binary(&self, from: &Path, to: &Stage, name: &str, how: &str) -> Result<(), String> {
+    fn binary(&self, from: &Path, to: &StagingDir, name: &str, how: &str) -> Result<(), String> {
         let mode = 0o755;
-        if !self.strips {
+        if !self.should_strip {
             return to.copy(from, name, mode);
         }
         to.make(name, |path| {
-            let mut strip = Command::new(self.build.processor.tool("strip"));
+            let mut strip = Command::new(self.build.arch.tool("strip"));
             output(strip.args([how, "-o"]).arg(path).arg(from))?;
             stage::set_mode(path, mode)
         })
@@ -177,7 +178,7 @@ impl Request {
 
     fn program(&mut self, root: &Path) -> Result<(), String> {
         let program = self.build.program(root)?;
-        let mut notices = Notices::of(root, notices::PROGRAM, self.build.processor)?;
+        let mut notices = Notices::of(root, notices::PROGRAM, self.build.arch)?;
         notices.add_static_libc(&program)?;
         notices.install(root, &self.layout.documents())?;
         self.binary(&program, &self.layout.stage("bin"), "oxkeeper", "--strip-all")
@@ -186,15 +187,15 @@ impl Request {
     /// Installs the manual pages and shell completions, which the program generates.
     fn man(&mut self, root: &Path) -> Result<(), String> {
         let (program, share) = (self.build.program(root)?, self.layout.stage("share"));
-        let oxkeeper = || self.build.processor.run(&program);
-        let pages = Stage::empty(share.path("man/oxkeeper.new"))?;
+        let oxkeeper = || self.build.arch.run(&program);
+        let pages = StagingDir::empty(share.path("man/oxkeeper.new"))?;
         output(oxkeeper().args(["man", "--to"]).arg(&pages.0))?;
         for name in names_in(&pages.0)? {
             let packed = output(Command::new("gzip").arg("-9nc").arg(pages.path(&name)))?;
             let section = name.rsplit('.').next().unwrap_or_default();
             share.put(&format!("man/man{section}/{name}.gz"), packed, 0o644)?;
         }
-        std::fs::remove_dir_all(&pages.0).map_err(stage::failed(&pages.0))?;
+        std::fs::remove_dir_all(&pages.0).map_err(stage::path_error(&pages.0))?;
         for (shell, name) in [
             ("bash", "bash-completion/completions/oxkeeper"),
             ("zsh", "zsh/site-functions/_oxkeeper"),
@@ -267,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_arguments_are_named() {
+    fn errors_name_the_invalid_argument() {
         for (line, expected) in [
             ("--prefix", "--prefix needs a value"),
             ("--prefix --strip", "--prefix needs a value"),

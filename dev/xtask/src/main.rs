@@ -5,6 +5,7 @@
 use std::path::Path;
 use std::process::ExitCode;
 
+mod arch;
 mod bench;
 mod build;
 mod capi;
@@ -19,7 +20,6 @@ mod jute;
 mod macos;
 mod prerequisites;
 mod process;
-mod processor;
 mod real;
 mod secure_c;
 mod stage;
@@ -54,7 +54,7 @@ const COMMANDS: &[(&str, &str, Command)] = &[
     (
         "sim",
         "SEED [option...]: repeats one run of the simulator, with options of oxkeeper-sim",
-        |_, arguments| test::seed(arguments),
+        |_, arguments| test::simulate_seed(arguments),
     ),
     (
         "prerequisites",
@@ -131,10 +131,10 @@ const COMMANDS: &[(&str, &str, Command)] = &[
 ];
 
 fn main() -> ExitCode {
-    if let Some(code) = coverage::compile() {
+    if let Some(code) = coverage::run_as_rustc_wrapper() {
         return ExitCode::from(u8::try_from(code).unwrap_or(1));
     }
-    if let Err(reason) = process::leave_package() {
+    if let Err(reason) = process::reexec_without_cargo_variables() {
         eprintln!("{reason}");
         return ExitCode::FAILURE;
     }

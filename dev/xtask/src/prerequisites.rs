@@ -7,11 +7,11 @@ use crate::process::{execute, output};
 use crate::{capi, clients, secure_c};
 
 /// A prerequisite of tests.
-pub struct Need {
+pub struct Prerequisite {
     /// Its name in `cargo xtask prerequisites NAME`.
     pub name: &'static str,
     /// What must be installed before it.
-    builds_on: &'static [&'static Need],
+    depends_on: &'static [&'static Prerequisite],
     /// Debian's packages.
     packages: &'static [&'static str],
     /// Downloads or builds the rest, unless it is there.
@@ -21,47 +21,52 @@ pub struct Need {
 }
 
 struct Optional {
-    is_there: fn() -> bool,
+    is_available: fn() -> bool,
     /// What is not tested without it.
-    lack: &'static str,
+    skip_reason: &'static str,
 }
 
-impl Need {
+impl Prerequisite {
     const fn packages(name: &'static str, packages: &'static [&'static str]) -> Self {
-        Self { name, builds_on: &[], packages, fetch: || Ok(()), optional: None }
+        Self { name, depends_on: &[], packages, fetch: || Ok(()), optional: None }
     }
 
     /// If it is optional and missing, says what is therefore not tested.
-    pub fn lack(&self) -> Option<&'static str> {
-        self.optional.as_ref().filter(|optional| !(optional.is_there)()).map(|it| it.lack)
+    pub fn skip_reason(&self) -> Option<&'static str> {
+        self.optional
+            .as_ref()
+            .filter(|optional| !(optional.is_available)())
+            .map(|it| it.skip_reason)
     }
 }
 
 /// `kill` and `ps`.
-pub static KILL: Need = Need::packages("kill", &["procps"]);
+pub static KILL: Prerequisite = Prerequisite::packages("kill", &["procps"]);
 /// For the C programs of the tests, and the engine of the fuzzers.
-pub static COMPILERS: Need = Need::packages("compilers", &["gcc", "g++", "binutils"]);
+pub static COMPILERS: Prerequisite =
+    Prerequisite::packages("compilers", &["gcc", "g++", "binutils"]);
 /// Namespaces with links that can be cut; Python delays packets on them.
-pub static NETWORK: Need = Need::packages("network", &["iproute2", "iptables", "python3"]);
+pub static NETWORK: Prerequisite =
+    Prerequisite::packages("network", &["iproute2", "iptables", "python3"]);
 /// Makes certificates, and speaks HTTPS.
-pub static TLS_TOOLS: Need = Need::packages("tls-tools", &["openssl", "curl"]);
+pub static TLS_TOOLS: Prerequisite = Prerequisite::packages("tls-tools", &["openssl", "curl"]);
 /// Shows that no reply comes before its fsync, and lets system calls fail.
-pub static STRACE: Need = Need::packages("strace", &["strace"]);
+pub static STRACE: Prerequisite = Prerequisite::packages("strace", &["strace"]);
 /// Counts instructions, and checks the C library's use of memory.
-pub static VALGRIND: Need = Need::packages("valgrind", &["valgrind", "libc6-dbg"]);
+pub static VALGRIND: Prerequisite = Prerequisite::packages("valgrind", &["valgrind", "libc6-dbg"]);
 /// Checks our metrics and alerts.
-pub static PROMETHEUS: Need = Need::packages("prometheus", &["prometheus"]);
+pub static PROMETHEUS: Prerequisite = Prerequisite::packages("prometheus", &["prometheus"]);
 /// The library that the product loads for Kerberos.
-pub static GSSAPI: Need = Need::packages("gssapi", &["libgssapi-krb5-2"]);
+pub static GSSAPI: Prerequisite = Prerequisite::packages("gssapi", &["libgssapi-krb5-2"]);
 /// A Kerberos server with its tools, and Kerberos for the C client.
-pub static KDC: Need = Need::packages(
+pub static KDC: Prerequisite = Prerequisite::packages(
     "kdc",
     &["krb5-kdc", "krb5-admin-server", "krb5-user", "libsasl2-modules-gssapi-mit"],
 );
 /// Builds, checks and installs our packages and images.
-pub static PACKAGING: Need = Need {
-    builds_on: &[&EXAMPLES],
-    ..Need::packages(
+pub static PACKAGING: Prerequisite = Prerequisite {
+    depends_on: &[&EXAMPLES],
+    ..Prerequisite::packages(
         "packaging",
         &[
             "busybox-static",
@@ -76,141 +81,151 @@ pub static PACKAGING: Need = Need {
     )
 };
 /// Builds and lints the examples.
-static EXAMPLES: Need = Need {
-    builds_on: &[&COMPILERS, &GO],
+static EXAMPLES: Prerequisite = Prerequisite {
+    depends_on: &[&COMPILERS, &GO],
     fetch: capi::fetch_linter,
-    ..Need::packages("examples", &["cmake", "make", "pkg-config", "python3-venv"])
+    ..Prerequisite::packages("examples", &["cmake", "make", "pkg-config", "python3-venv"])
 };
 /// Builds the static program with musl.
-pub static MUSL: Need = Need::packages("musl", &["musl-tools"]);
+pub static MUSL: Prerequisite = Prerequisite::packages("musl", &["musl-tools"]);
 /// Builds programs for arm64, and runs them.
-pub static ARM64: Need = Need {
-    fetch: || crate::processor::add_rust_target("aarch64-unknown-linux-gnu"),
-    ..Need::packages("arm64", &["gcc-aarch64-linux-gnu", "libc6-dev-arm64-cross", "qemu-user"])
+pub static ARM64: Prerequisite = Prerequisite {
+    fetch: || crate::arch::add_rust_target("aarch64-unknown-linux-gnu"),
+    ..Prerequisite::packages(
+        "arm64",
+        &["gcc-aarch64-linux-gnu", "libc6-dev-arm64-cross", "qemu-user"],
+    )
 };
 /// The reference servers: Debian's 3.8.0 with its scripts, and the jars of 3.9.6.
-pub static JAVA: Need = Need {
+pub static JAVA: Prerequisite = Prerequisite {
     fetch: fetch_reference,
-    ..Need::packages(
+    ..Prerequisite::packages(
         "java",
         &["libzookeeper-java", "zookeeper", "openjdk-17-jdk-headless", "maven"],
     )
 };
 /// The server of ZooKeeper 3.4.14, the one old release that CI runs.
-pub static JAVA_3_4: Need = Need {
-    builds_on: &[&JAVA],
+pub static JAVA_3_4: Prerequisite = Prerequisite {
+    depends_on: &[&JAVA],
     fetch: || fetch_old_release("3.4.14"),
-    ..Need::packages("java-3.4", &[])
+    ..Prerequisite::packages("java-3.4", &[])
 };
 /// The old releases in `compat-tests/src/subject.rs`.
 pub const OLD_RELEASES: [&str; 5] = ["3.4.6", "3.4.14", "3.5.10", "3.6.4", "3.7.2"];
 /// Their servers.
-pub static OLD_JAVA: Need = Need {
-    builds_on: &[&JAVA],
+pub static OLD_JAVA: Prerequisite = Prerequisite {
+    depends_on: &[&JAVA],
     fetch: || OLD_RELEASES.into_iter().try_for_each(fetch_old_release),
-    ..Need::packages("old-java", &[])
+    ..Prerequisite::packages("old-java", &[])
 };
 /// The Java clients of 3.8 and 3.9, and Curator.
-pub static JAVA_CLIENTS: Need = Need {
-    builds_on: &[&JAVA],
+pub static JAVA_CLIENTS: Prerequisite = Prerequisite {
+    depends_on: &[&JAVA],
     fetch: clients::fetch_java_clients,
-    ..Need::packages("java-clients", &[])
+    ..Prerequisite::packages("java-clients", &[])
 };
 /// The Python client. Its part for Kerberos is compiled.
-pub static KAZOO: Need = Need {
-    builds_on: &[&COMPILERS],
+pub static KAZOO: Prerequisite = Prerequisite {
+    depends_on: &[&COMPILERS],
     fetch: clients::fetch_kazoo,
-    ..Need::packages("kazoo", &["python3-venv", "python3-dev", "libkrb5-dev"])
+    ..Prerequisite::packages("kazoo", &["python3-venv", "python3-dev", "libkrb5-dev"])
 };
 /// ClickHouse within a Python process.
-pub static CHDB: Need =
-    Need { fetch: clients::fetch_chdb, ..Need::packages("chdb", &["python3-venv"]) };
-pub static NODE: Need =
-    Need { fetch: || clients::fetch_modules("node"), ..Need::packages("node", &["nodejs", "npm"]) };
-/// For the console's test, with the library that controls it.
-pub static BROWSER: Need = Need {
-    fetch: || clients::fetch_modules("console"),
-    ..Need::packages("browser", &["chromium", "nodejs", "npm"])
+pub static CHDB: Prerequisite = Prerequisite {
+    fetch: clients::fetch_chdb,
+    ..Prerequisite::packages("chdb", &["python3-venv"])
 };
-pub static GO: Need = Need { fetch: clients::fetch_go, ..Need::packages("go", &["golang-go"]) };
+pub static NODE: Prerequisite = Prerequisite {
+    fetch: || clients::fetch_modules("node"),
+    ..Prerequisite::packages("node", &["nodejs", "npm"])
+};
+/// For the console's test, with the library that controls it.
+pub static BROWSER: Prerequisite = Prerequisite {
+    fetch: || clients::fetch_modules("console"),
+    ..Prerequisite::packages("browser", &["chromium", "nodejs", "npm"])
+};
+pub static GO: Prerequisite =
+    Prerequisite { fetch: clients::fetch_go, ..Prerequisite::packages("go", &["golang-go"]) };
 /// The linearizability checker.
-pub static PORCUPINE: Need =
-    Need { fetch: build_porcupine, ..Need::packages("porcupine", &["golang-go"]) };
-pub static RUST_CLIENT: Need =
-    Need { fetch: clients::fetch_rust, ..Need::packages("rust-client", &[]) };
+pub static PORCUPINE: Prerequisite =
+    Prerequisite { fetch: build_porcupine, ..Prerequisite::packages("porcupine", &["golang-go"]) };
+pub static RUST_CLIENT: Prerequisite =
+    Prerequisite { fetch: clients::fetch_rust, ..Prerequisite::packages("rust-client", &[]) };
 /// Debian's C client, with its headers and programs.
-pub static C_CLIENT: Need = Need {
-    builds_on: &[&COMPILERS],
+pub static C_CLIENT: Prerequisite = Prerequisite {
+    depends_on: &[&COMPILERS],
     fetch: capi::unpack_original,
-    ..Need::packages(
+    ..Prerequisite::packages(
         "c-client",
         &["libzookeeper-mt2", "zookeeper-bin", "libssl-dev", "libsasl2-modules"],
     )
 };
 /// The same with TLS and SASL.
-pub static SECURE_C_CLIENT: Need = Need {
-    builds_on: &[&JAVA, &C_CLIENT],
+pub static SECURE_C_CLIENT: Prerequisite = Prerequisite {
+    depends_on: &[&JAVA, &C_CLIENT],
     fetch: secure_c::build,
-    ..Need::packages("secure-c-client", &[])
+    ..Prerequisite::packages("secure-c-client", &[])
 };
 /// The sources of other languages' bindings to the C library.
-pub static BINDINGS: Need = Need {
-    builds_on: &[&C_CLIENT, &KAZOO, &NODE],
+pub static BINDINGS: Prerequisite = Prerequisite {
+    depends_on: &[&C_CLIENT, &KAZOO, &NODE],
     fetch: capi::fetch_bindings,
-    ..Need::packages("bindings", &[])
+    ..Prerequisite::packages("bindings", &[])
 };
-pub static HELM: Need = Need {
+pub static HELM: Prerequisite = Prerequisite {
     fetch: fetch_helm,
     optional: Some(Optional {
-        is_there: has_helm,
-        lack: "helm is missing, so the tests of the chart are ignored",
+        is_available: has_helm,
+        skip_reason: "helm is missing, so the tests of the chart are ignored",
     }),
-    ..Need::packages("helm", &[])
+    ..Prerequisite::packages("helm", &[])
 };
 /// The scripts of ZooKeeper 3.9.
-pub static LATER_SCRIPTS: Need =
-    Need { fetch: unpack_later_scripts, ..Need::packages("later-scripts", &[]) };
-pub static EXT4: Need = Need::packages("ext4", &["e2fsprogs"]);
-pub static XFS: Need = Need {
+pub static ZOOKEEPER_39_SCRIPTS: Prerequisite = Prerequisite {
+    fetch: unpack_zookeeper_39_scripts,
+    ..Prerequisite::packages("later-scripts", &[])
+};
+pub static EXT4: Prerequisite = Prerequisite::packages("ext4", &["e2fsprogs"]);
+pub static XFS: Prerequisite = Prerequisite {
     optional: Some(Optional {
-        is_there: || {
+        is_available: || {
             std::fs::read_to_string("/proc/filesystems").is_ok_and(|it| it.contains("xfs"))
         },
-        lack: "the kernel has not loaded XFS, so the test of a full XFS is ignored",
+        skip_reason: "the kernel has not loaded XFS, so the test of a full XFS is ignored",
     }),
-    ..Need::packages("xfs", &["xfsprogs"])
+    ..Prerequisite::packages("xfs", &["xfsprogs"])
 };
 /// Tests install the API server of Kubernetes, and an old glibc, with micromamba.
-pub static MICROMAMBA: Need = Need {
+pub static MICROMAMBA: Prerequisite = Prerequisite {
     optional: Some(Optional {
-        is_there: || is_in_path("micromamba"),
-        lack: "micromamba is missing, so the tests with Kubernetes and glibc 2.17 are ignored",
+        is_available: || is_in_path("micromamba"),
+        skip_reason: "micromamba is missing, so the tests with Kubernetes and glibc 2.17 are ignored",
     }),
-    ..Need::packages("micromamba", &[])
+    ..Prerequisite::packages("micromamba", &[])
 };
 /// A one-node cluster.
-pub static KUBERNETES: Need = Need {
-    builds_on: &[&GSSAPI, &KDC, &NETWORK, &TLS_TOOLS],
+pub static KUBERNETES: Prerequisite = Prerequisite {
+    depends_on: &[&GSSAPI, &KDC, &NETWORK, &TLS_TOOLS],
     fetch: crate::real::kubernetes::tools::fetch,
-    ..Need::packages("kubernetes", &["busybox-static", "libseccomp2", "nftables"])
+    ..Prerequisite::packages("kubernetes", &["busybox-static", "libseccomp2", "nftables"])
 };
-pub static KAFKA: Need = Need {
-    builds_on: &[&JAVA],
+pub static KAFKA: Prerequisite = Prerequisite {
+    depends_on: &[&JAVA],
     fetch: || clients::fetch_jars("kafka", "kafka", &[]),
-    ..Need::packages("kafka", &[])
+    ..Prerequisite::packages("kafka", &[])
 };
-pub static HBASE: Need = Need {
-    builds_on: &[&JAVA],
+pub static HBASE: Prerequisite = Prerequisite {
+    depends_on: &[&JAVA],
     fetch: || {
         fetch_old_release("3.5.10")?;
         clients::fetch_jars("hbase", "hbase", &[])?;
         clients::fetch_jars("hbase-kerberos", "hbase-kerberos", &[])
     },
-    ..Need::packages("hbase", &[])
+    ..Prerequisite::packages("hbase", &[])
 };
 
 /// All that `cargo xtask test` needs.
-pub static FOR_CI: &[&Need] = &[
+pub static FOR_CI: &[&Prerequisite] = &[
     &KILL,
     &COMPILERS,
     &NETWORK,
@@ -236,12 +251,12 @@ pub static FOR_CI: &[&Need] = &[
     &SECURE_C_CLIENT,
     &BINDINGS,
     &HELM,
-    &LATER_SCRIPTS,
+    &ZOOKEEPER_39_SCRIPTS,
     &EXT4,
 ];
 
 /// What only the soak needs besides.
-static FOR_SOAK: &[&Need] =
+static FOR_SOAK: &[&Prerequisite] =
     &[&ARM64, &MUSL, &KAFKA, &HBASE, &OLD_JAVA, &XFS, &MICROMAMBA, &KUBERNETES];
 
 /// Packages that are not needed if their program has been installed in another way.
@@ -280,11 +295,11 @@ pub fn run(names: &[String]) -> Result<(), String> {
 ///
 /// # Errors
 /// The command that failed, unless the prerequisite is optional.
-pub fn install(needs: &[&'static Need]) -> Result<(), String> {
-    let needs = in_order(needs.iter().copied());
+pub fn install(needs: &[&'static Prerequisite]) -> Result<(), String> {
+    let needs = in_dependency_order(needs.iter().copied());
     install_packages(&needs.iter().flat_map(|need| need.packages).copied().collect::<Vec<_>>())?;
     for need in needs {
-        match persist(need.name, need.fetch) {
+        match fetch_with_retries(need.name, need.fetch) {
             Ok(()) => {}
             Err(reason) if need.optional.is_some() => {
                 println!("cannot install {}, which is optional: {reason}", need.name);
@@ -297,7 +312,10 @@ pub fn install(needs: &[&'static Need]) -> Result<(), String> {
 
 /// Fetches a prerequisite, and begins again after a failure. The package managers keep what they
 /// have downloaded, so one lost connection among hundreds costs little and does not end the run.
-fn persist(name: &str, mut fetch: impl FnMut() -> Result<(), String>) -> Result<(), String> {
+fn fetch_with_retries(
+    name: &str,
+    mut fetch: impl FnMut() -> Result<(), String>,
+) -> Result<(), String> {
     println!("{name}");
     for _ in 1..FETCH_ATTEMPTS {
         match fetch() {
@@ -309,10 +327,12 @@ fn persist(name: &str, mut fetch: impl FnMut() -> Result<(), String>) -> Result<
 }
 
 /// Returns each of these once, behind all that it builds on.
-pub fn in_order(needs: impl Iterator<Item = &'static Need>) -> Vec<&'static Need> {
-    fn add(need: &'static Need, ordered: &mut Vec<&'static Need>) {
+pub fn in_dependency_order(
+    needs: impl Iterator<Item = &'static Prerequisite>,
+) -> Vec<&'static Prerequisite> {
+    fn add(need: &'static Prerequisite, ordered: &mut Vec<&'static Prerequisite>) {
         if ordered.iter().all(|known| known.name != need.name) {
-            need.builds_on.iter().for_each(|base| add(base, ordered));
+            need.depends_on.iter().for_each(|base| add(base, ordered));
             ordered.push(need);
         }
     }
@@ -403,7 +423,7 @@ fn fetch_helm() -> Result<(), String> {
 }
 
 /// Unpacks the scripts of 3.9 from the package of a later Debian release, without installing it.
-fn unpack_later_scripts() -> Result<(), String> {
+fn unpack_zookeeper_39_scripts() -> Result<(), String> {
     let wanted =
         std::path::absolute(clients::target().join(SCRIPTS)).map_err(|error| error.to_string())?;
     if wanted.join("zkServer.sh").exists() {
@@ -469,8 +489,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_need_comes_once_and_behind_its_base() {
-        let ordered = in_order([&SECURE_C_CLIENT, &JAVA, &KAZOO].into_iter());
+    fn prerequisites_are_deduplicated_and_follow_their_dependencies() {
+        let ordered = in_dependency_order([&SECURE_C_CLIENT, &JAVA, &KAZOO].into_iter());
         let names: Vec<&str> = ordered.iter().map(|need| need.name).collect();
         assert_eq!(names, ["java", "compilers", "c-client", "secure-c-client", "kazoo"]);
     }
@@ -481,7 +501,7 @@ mod tests {
             [(0, 1, Ok(())), (2, 3, Ok(())), (9, 3, Err("lost 3".to_owned()))]
         {
             let mut made = 0;
-            let fetched = persist("jars", || {
+            let fetched = fetch_with_retries("jars", || {
                 made += 1;
                 if made <= failures { Err(format!("lost {made}")) } else { Ok(()) }
             });
@@ -492,6 +512,6 @@ mod tests {
     #[test]
     fn names_are_unique() {
         let all = FOR_CI.iter().chain(FOR_SOAK).copied();
-        assert_eq!(in_order(all.clone()).len(), all.count());
+        assert_eq!(in_dependency_order(all.clone()).len(), all.count());
     }
 }

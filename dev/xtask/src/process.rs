@@ -10,21 +10,21 @@ use std::process::{Command, Stdio};
 ///
 /// # Errors
 /// It cannot be started.
-pub fn leave_package() -> Result<(), String> {
-    let told = std::env::vars_os().map(|(name, _)| name);
-    let told: Vec<_> = told
+pub fn reexec_without_cargo_variables() -> Result<(), String> {
+    let variables = std::env::vars_os().map(|(name, _)| name);
+    let variables: Vec<_> = variables
         .filter(|name| {
             ["CARGO_PKG_", "CARGO_MANIFEST_"]
                 .iter()
-                .any(|of| name.to_string_lossy().starts_with(of))
+                .any(|prefix| name.to_string_lossy().starts_with(prefix))
         })
         .collect();
-    if told.is_empty() {
+    if variables.is_empty() {
         return Ok(());
     }
     let program = std::env::current_exe().map_err(|error| format!("xtask: {error}"))?;
     let mut command = Command::new(&program);
-    told.iter().for_each(|name| {
+    variables.iter().for_each(|name| {
         command.env_remove(name);
     });
     Err(format!("{}: {}", program.display(), command.args(std::env::args_os().skip(1)).exec()))

@@ -5,13 +5,13 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 /// A directory that is being filled. Missing parents of its files are created.
-pub struct Stage(pub PathBuf);
+pub struct StagingDir(pub PathBuf);
 
-impl Stage {
+impl StagingDir {
     /// Creates the directory, and removes what an earlier run has left in it.
     pub fn empty(path: PathBuf) -> Result<Self, String> {
         let _ = fs::remove_dir_all(&path);
-        fs::create_dir_all(&path).map_err(failed(&path))?;
+        fs::create_dir_all(&path).map_err(path_error(&path))?;
         Ok(Self(path))
     }
 
@@ -19,13 +19,13 @@ impl Stage {
         self.0.join(name)
     }
 
-    pub fn below(&self, name: &str) -> Self {
+    pub fn subdirectory(&self, name: &str) -> Self {
         Self(self.path(name))
     }
 
     pub fn directory(&self, name: &str, mode: u32) -> Result<(), String> {
         let path = self.path(name);
-        fs::create_dir_all(&path).map_err(failed(&path))?;
+        fs::create_dir_all(&path).map_err(path_error(&path))?;
         set_mode(&path, mode)
     }
 
@@ -38,10 +38,10 @@ impl Stage {
     ) -> Result<(), String> {
         let (path, temporary) = (self.path(name), self.path(&format!("{name}.new")));
         let parent = path.parent().expect("below the stage");
-        fs::create_dir_all(parent).map_err(failed(parent))?;
+        fs::create_dir_all(parent).map_err(path_error(parent))?;
         let _ = fs::remove_file(&temporary);
-        let made =
-            write(&temporary).and_then(|()| fs::rename(&temporary, &path).map_err(failed(&path)));
+        let made = write(&temporary)
+            .and_then(|()| fs::rename(&temporary, &path).map_err(path_error(&path)));
         if made.is_err() {
             let _ = fs::remove_file(&temporary);
         }
@@ -50,7 +50,7 @@ impl Stage {
 
     pub fn put(&self, name: &str, bytes: impl AsRef<[u8]>, mode: u32) -> Result<(), String> {
         self.make(name, |path| {
-            fs::write(path, bytes).map_err(failed(path))?;
+            fs::write(path, bytes).map_err(path_error(path))?;
             set_mode(path, mode)
         })
     }
@@ -69,7 +69,7 @@ impl Stage {
     }
 
     pub fn link(&self, to: impl AsRef<Path>, name: &str) -> Result<(), String> {
-        self.make(name, |path| symlink(to, path).map_err(failed(path)))
+        self.make(name, |path| symlink(to, path).map_err(path_error(path)))
     }
 }
 
@@ -79,16 +79,16 @@ pub fn reset_umask() {
 }
 
 pub fn set_mode(path: &Path, mode: u32) -> Result<(), String> {
-    fs::set_permissions(path, fs::Permissions::from_mode(mode)).map_err(failed(path))
+    fs::set_permissions(path, fs::Permissions::from_mode(mode)).map_err(path_error(path))
 }
 
 /// Adds a path to an error.
-pub fn failed(path: &Path) -> impl Fn(std::io::Error) -> String {
+pub fn path_error(path: &Path) -> impl Fn(std::io::Error) -> String {
     move |error| format!("{}: {error}", path.display())
 }
 
 pub fn read(path: &Path) -> Result<String, String> {
-    Ok(String::from_utf8_lossy(&fs::read(path).map_err(failed(path))?).into_owned())
+    Ok(String::from_utf8_lossy(&fs::read(path).map_err(path_error(path))?).into_owned())
 }
 
 /// Replaces the first text of each pair by the second.
@@ -99,8 +99,9 @@ pub fn fill(template: &str, values: &[(&str, &str)]) -> String {
 /// Lists the entries of a directory, sorted.
 pub fn names_in(directory: &Path) -> Result<Vec<String>, String> {
     let mut names = Vec::new();
-    for entry in fs::read_dir(directory).map_err(failed(directory))? {
-        names.push(entry.map_err(failed(directory))?.file_name().to_string_lossy().into_owned());
+    for entry in fs::read_dir(directory).map_err(path_error(directory))? {
+        names
+            .push(entry.map_err(path_error(directory))?.file_name().to_string_lossy().into_owned());
     }
     names.sort();
     Ok(names)

@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::arch::Arch;
 use crate::clients::target;
 use crate::process::{execute, text};
-use crate::processor::Processor;
-use crate::stage::Stage;
+use crate::stage::StagingDir;
 
 /// The version of Red Hat 7, and the oldest that Rust's standard library supports.
 const GLIBC: &str = "2.17";
@@ -19,11 +19,11 @@ pub fn target_directory() -> PathBuf {
 
 /// Returns a C compiler that compiles and links against the sysroot. The first call installs the
 /// sysroot from conda-forge.
-pub fn compiler(processor: Processor) -> Result<PathBuf, String> {
-    let prefix = Stage(target_directory().join(format!("sysroot-{}", processor.0)));
+pub fn compiler(arch: Arch) -> Result<PathBuf, String> {
+    let prefix = StagingDir(target_directory().join(format!("sysroot-{}", arch.0)));
     // The script is written last, so an interrupted installation is repeated.
     if !prefix.path("cc").exists() {
-        install(processor, &prefix.0)?;
+        install(arch, &prefix.0)?;
     }
     // Debian's gcc searches its own directories before those of `--sysroot`, hence `-B` and
     // `-isystem`. Its libgcc_s refers to a newer glibc, but is not shipped: at run time, the
@@ -35,15 +35,15 @@ root="${{0%/*}}/{}-conda-linux-gnu/sysroot"
 exec {} --sysroot="$root" -B "$root/usr/lib64" -isystem "$root/usr/include" \
     -Wl,--allow-shlib-undefined,-z,defs "$@"
 "#,
-        processor.0,
-        processor.tool("gcc")
+        arch.0,
+        arch.tool("gcc")
     );
     prefix.text("cc", &script)?;
     Ok(prefix.path("cc"))
 }
 
-fn install(processor: Processor, prefix: &Path) -> Result<(), String> {
-    let platform = if processor.0 == "x86_64" { "64" } else { processor.0 };
+fn install(arch: Arch, prefix: &Path) -> Result<(), String> {
+    let platform = if arch.0 == "x86_64" { "64" } else { arch.0 };
     let package = format!("sysroot_linux-{platform}={GLIBC}");
     let _ = std::fs::remove_dir_all(prefix);
     let mut create = Command::new("micromamba");

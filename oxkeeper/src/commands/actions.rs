@@ -93,7 +93,7 @@ pub(super) fn four_letter_command(matches: &ArgMatches) -> Result<u8, Failure> {
     // characters, which a terminal would act on.
     let response = four_letter::send_command(&host, port, command, wait(matches))?;
     let response = Escaped::new(response, Notation::Placeholder('\u{fffd}'))
-        .keeping(&['\n', '\t'])
+        .except(&['\n', '\t'])
         .controls_only(!io::stdout().is_terminal())
         .to_string();
     let end = if response.ends_with('\n') || response.is_empty() { "" } else { "\n" };

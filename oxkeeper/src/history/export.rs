@@ -22,7 +22,7 @@ pub fn print(
     let mut out = output::buffered_stdout();
     writeln!(out, "{}", export::header(root))?;
     let (mut count, mut left_out) = (0, 0);
-    for (path, node) in nodes.filter(|(path, _)| !export::is_left_out(root, path)) {
+    for (path, node) in nodes.filter(|(path, _)| !export::is_system_znode(root, path)) {
         let kind = match node.kind {
             Kind::Persistent => export::Kind::Persistent,
             Kind::Container => export::Kind::Container,
@@ -56,7 +56,7 @@ pub fn print(
          znodes.",
         exported_state.zxid
     )];
-    remarks.extend(exported_state.misfit.map(|zxid| {
+    remarks.extend(exported_state.inconsistent_zxid.map(|zxid| {
         format!(
             "Transaction {zxid} is inconsistent with the preceding state; a log is probably \
              missing. Compare with another server or a backup."

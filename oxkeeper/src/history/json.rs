@@ -6,8 +6,8 @@ use super::{Printer, masked};
 use crate::calendar::LocalZone;
 use oxkeeper_cli::{escape_controls, export};
 use oxkeeper_history::{
-    Action, Cause, Client, Data, Ending, Entry, Event, Fact, Gap, Kind, Line, Moment, Note,
-    difference,
+    Action, Cause, Client, CloseReason, Data, Entry, Event, Gap, Kind, Line, SessionActivity,
+    SessionLogEntry, TxnPosition, difference,
 };
 use serde_json::{Value, json};
 use std::io::{self, Write};
@@ -35,7 +35,7 @@ impl<W: Write> JsonLines<'_, W> {
     }
 
     /// Begins an object with its type and place. Members that are unknown are null.
-    fn object(&self, kind: &str, at: Option<Moment>) -> Value {
+    fn object(&self, kind: &str, at: Option<TxnPosition>) -> Value {
         json!({
             "type": kind,
             "zxid": at.map(|at| at.zxid.to_string()),
@@ -45,7 +45,7 @@ impl<W: Write> JsonLines<'_, W> {
     }
 
     fn event(&self, event: &Event) -> Value {
-        let at = Moment { zxid: event.zxid, time_ms: event.time_ms };
+        let at = TxnPosition { zxid: event.zxid, time_ms: event.time_ms };
         let mut object = self.object("change", Some(at));
         object["operation"] = event.action.name().into();
         object["path"] = json!(Some(&event.path).filter(|path| !path.is_empty()));
@@ -64,7 +64,7 @@ impl<W: Write> JsonLines<'_, W> {
             Action::Open { timeout_ms } => object["timeoutMs"] = (*timeout_ms).into(),
             Action::End(ending) | Action::DeleteWithSession(ending) => {
                 object["sessionEnd"] = ending.name().into();
-                if let Ending::Operator(name) = ending {
+                if let CloseReason::Operator(name) = ending {
                     object["operator"] = name.as_str().into();
                 }
             }
@@ -84,35 +84,35 @@ impl<W: Write> JsonLines<'_, W> {
         object
     }
 
-    fn note(&self, Note { session, time_ms, fact }: &Note) -> Value {
+    fn note(&self, SessionLogEntry { session, time_ms, activity }: &SessionLogEntry) -> Value {
         let mut object = json!({
             "type": "note",
             "session": session.to_string(),
             "time": self.local.format_iso(*time_ms),
             "timeMs": time_ms,
         });
-        match fact {
-            Fact::Connected(client) | Fact::Identified(client) => {
+        match activity {
+            SessionActivity::Connected(client) | SessionActivity::Identified(client) => {
                 add_client(&mut object, Some(client))
             }
-            Fact::Disconnected(address) => object["client"] = address.to_string().into(),
-            Fact::Closed => {}
-            Fact::Ended { by } => object["operator"] = by.as_str().into(),
+            SessionActivity::Disconnected(address) => object["client"] = address.to_string().into(),
+            SessionActivity::Closed => {}
+            SessionActivity::Ended { by } => object["operator"] = by.as_str().into(),
         }
-        object["operation"] = super::text::event_name(fact).into();
+        object["operation"] = super::text::event_name(activity).into();
         object
     }
 }
 
 impl<W: Write> Printer for JsonLines<'_, W> {
-    fn begin(&mut self, first: Option<Moment>) -> io::Result<()> {
+    fn begin(&mut self, first: Option<TxnPosition>) -> io::Result<()> {
         self.print(&self.object("begin", first))
     }
 
     fn entry(&mut self, entry: &Entry) -> io::Result<()> {
         self.print(&match entry {
             Entry::Event(event) => self.event(event),
-            Entry::Note(note) => self.note(note),
+            Entry::SessionLogEntry(note) => self.note(note),
             Entry::Gap(gap) => of_gap(gap),
         })
     }
@@ -121,7 +121,7 @@ impl<W: Write> Printer for JsonLines<'_, W> {
         writeln!(self.out, "{}", remark(message))
     }
 
-    fn end(&mut self, last: Option<Moment>, events: u64) -> io::Result<()> {
+    fn end(&mut self, last: Option<TxnPosition>, events: u64) -> io::Result<()> {
         let mut object = self.object("end", last);
         object["changes"] = events.into();
         self.print(&object)
@@ -155,11 +155,11 @@ fn add_client(object: &mut Value, client: Option<&Client>) {
 fn add_value(object: &mut Value, value: &oxkeeper_history::Value) {
     if value.data != Data::Unknown {
         let bytes = value.data.bytes().filter(|_| value.data != Data::Null);
-        let (key, data) = export::data_member(bytes, false);
+        let (key, data) = export::data_json_field(bytes, false);
         object[key] = data;
     }
     if let Some(acl) = &value.acl {
-        object["acl"] = export::acl_value(&masked(acl));
+        object["acl"] = export::acl_json(&masked(acl));
     }
 }
 

@@ -5,7 +5,7 @@ use crate::commands::directories_of;
 use clap::ArgMatches;
 use oxkeeper_datadir::{Failure, earlier};
 use oxkeeper_history::{Error, History, Source};
-use oxkeeper_java_text::system_text;
+use oxkeeper_java_text::os_error_text;
 use oxkeeper_store::names::VERSION_DIRECTORY;
 use oxkeeper_store::txn_log::directory::{LogDirectory, Mismatch};
 use oxkeeper_store::{Directories, RealDisk};
@@ -26,13 +26,13 @@ impl Location {
                 let data = strip_version_dir(from.expect("one of them is required"))?;
                 match path("log-dir") {
                     Some(log) => Directories { data, log: strip_version_dir(log)? },
-                    None => with_recorded_logs(Directories::one(data)),
+                    None => with_recorded_logs(Directories::single(data)),
                 }
             }
         };
         let others = matches.get_many::<PathBuf>("clients-from").into_iter().flatten();
         let notes = others.map(|other| {
-            Ok(files_of(&with_recorded_logs(Directories::one(strip_version_dir(other)?)).log))
+            Ok(files_of(&with_recorded_logs(Directories::single(strip_version_dir(other)?)).log))
         });
         let source = Source {
             aside: matches.get_one::<String>("aside").cloned(),
@@ -46,14 +46,14 @@ impl Location {
     pub fn explain_error(&self, error: &Error) -> Failure {
         match (error, &self.source.aside) {
             (Error::Empty(_), Some(label)) => no_such_label(label),
-            _ => Failure::unexpected(system_text(error)),
+            _ => Failure::unexpected(os_error_text(error)),
         }
     }
 
     /// Refuses a label that only a snapshot has, which a truncation has set aside.
     pub fn check_label(&self, history: &History<'_>) -> Result<(), Failure> {
         match &self.source.aside {
-            Some(label) if !history.set_aside().any(|known| known == label) => {
+            Some(label) if !history.aside_labels().any(|known| known == label) => {
                 Err(no_such_label(label))
             }
             _ => Ok(()),
@@ -89,7 +89,7 @@ impl Location {
             ));
         }
         let labels =
-            history.set_aside().filter(|label| self.source.aside.as_deref() != Some(label));
+            history.aside_labels().filter(|label| self.source.aside.as_deref() != Some(label));
         let options = labels.map(|label| format!("--aside {label}"));
         let backups = earlier::directories(&self.directories.data).into_iter();
         let options = options.chain(backups.map(|path| format!("--from {}", path.display())));
@@ -131,7 +131,8 @@ fn files_of(directory: &Path) -> PathBuf {
 /// Adds the dataLogDir that the server of a dataDir has recorded. In a copy of a dataDir the record
 /// names the logs of the original, which may have diverged since.
 fn with_recorded_logs(named: Directories) -> Directories {
-    let record = LogDirectory::new(&RealDisk::shared(), &named).unnamed().ok().flatten();
+    let record =
+        LogDirectory::new(&RealDisk::shared(), &named).unconfigured_log_directory().ok().flatten();
     let is_original = |recorded: &Directories| {
         fs::canonicalize(&recorded.data)
             .is_ok_and(|path| fs::canonicalize(&named.data).is_ok_and(|named| named == path))

@@ -17,7 +17,7 @@ use oxkeeper_cli::progress::Progress;
 use oxkeeper_datadir::Failure;
 use oxkeeper_driver::Acl;
 use oxkeeper_history::{
-    Bound, Budget, Cause, Detail, Entry, Error, Gap, History, Moment, Point, Query, Scope,
+    Bound, Budget, Cause, Detail, Entry, Error, Gap, History, Point, Query, Scope, TxnPosition,
 };
 use oxkeeper_proto::{AclEntry, SessionId, Zxid, path};
 use std::io::{self, BufWriter, Write};
@@ -27,12 +27,12 @@ use std::ops::ControlFlow;
 /// terminal.
 trait Printer {
     /// Reports where the retained history starts.
-    fn begin(&mut self, first: Option<Moment>) -> io::Result<()>;
+    fn begin(&mut self, first: Option<TxnPosition>) -> io::Result<()>;
     fn entry(&mut self, entry: &Entry) -> io::Result<()>;
     /// Says something of the list as a whole.
     fn remark(&mut self, remark: &str) -> io::Result<()>;
     /// Says how far the logs were read.
-    fn end(&mut self, last: Option<Moment>, events: u64) -> io::Result<()>;
+    fn end(&mut self, last: Option<TxnPosition>, events: u64) -> io::Result<()>;
 }
 
 pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
@@ -63,7 +63,7 @@ fn execute(matches: &ArgMatches) -> Result<(), Failure> {
     let history =
         History::open(&location.source, budget).map_err(|e| location.explain_error(&e))?;
     location.check_label(&history)?;
-    let first = history.beginning().map_err(|error| location.explain_error(&error))?;
+    let first = history.first_txn().map_err(|error| location.explain_error(&error))?;
     let search =
         Search { matches, path, location, history, first, local: LocalZone::new(), progress };
     if matches.get_flag("export") { search.export() } else { search.list() }
@@ -74,7 +74,7 @@ struct Search<'a> {
     path: &'a str,
     location: Location,
     history: History<'a>,
-    first: Option<Moment>,
+    first: Option<TxnPosition>,
     local: LocalZone,
     progress: &'a Progress,
 }
@@ -84,7 +84,7 @@ impl Search<'_> {
         let Some(argument) = self.matches.get_one::<String>(option) else { return Ok(None) };
         // An unreadable log is reported by the search itself.
         let zxids = || {
-            let last = self.history.last_zxid().unwrap_or(self.history.newest_name());
+            let last = self.history.last_zxid().unwrap_or(self.history.max_file_zxid());
             self.first.map_or(last, |first| first.zxid)..=last
         };
         point_in_time::parse_bound(argument, &self.local, point_in_time::now_ms(), zxids)
@@ -150,14 +150,15 @@ impl Search<'_> {
                 Entry::Gap(gap @ Gap { cause: Cause::Corrupt { .. }, .. }) => {
                     corruption.get_or_insert_with(|| gap.to_string());
                 }
-                Entry::Gap(_) | Entry::Note(_) => {}
+                Entry::Gap(_) | Entry::SessionLogEntry(_) => {}
             }
             printed = printer.entry(&entry);
             if printed.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
         printed?;
         let searched = searched.map_err(|error| self.failure(&error.to_string()))?;
-        if !searched.has_range && query.until.is_some_and(|until| self.is_before_logs(until)) {
+        if !searched.has_txn_in_range && query.until.is_some_and(|until| self.is_before_logs(until))
+        {
             return Err(self.failure(&format!("--until: {}", Error::BeforeHistory)));
         }
         // A caller that polls asks for the zxid after the last one.
@@ -185,7 +186,7 @@ impl Search<'_> {
                 .push("--since is earlier than the oldest transaction in these files.".to_owned());
         }
         remarks.extend(newest.and_then(|zxid| self.uncommitted_warning(zxid)));
-        let unread = self.history.unread_notes().iter();
+        let unread = self.history.session_log_errors().iter();
         remarks
             .extend(unread.map(|reason| format!("Cannot read the session records in {reason}.")));
         for remark in remarks.into_iter().chain(self.location.hints(&self.history)) {

@@ -6,7 +6,8 @@ use crate::calendar::LocalZone;
 use oxkeeper_base::escape::{Escaped, Notation, is_unsafe};
 use oxkeeper_cli::{export, permissions};
 use oxkeeper_history::{
-    Action, Client, Data, Ending, Entry, Event, Fact, Kind, Line, Moment, Note, Value, difference,
+    Action, Client, CloseReason, Data, Entry, Event, Kind, Line, SessionActivity, SessionLogEntry,
+    TxnPosition, Value, difference,
 };
 use oxkeeper_proto::{AclEntry, SessionId};
 use std::borrow::Cow;
@@ -146,7 +147,7 @@ impl<'a, W: Write> Table<'a, W> {
     }
 
     fn data(&mut self, sign: char, data: &Data) -> io::Result<()> {
-        let (key, value) = export::data_member(data.bytes(), false);
+        let (key, value) = export::data_json_field(data.bytes(), false);
         let text = value.as_str().unwrap_or_default();
         self.lines(sign, &if key == "data" { text.into() } else { format!("(base64) {text}") })
     }
@@ -156,33 +157,35 @@ impl<'a, W: Write> Table<'a, W> {
         lines.try_for_each(|line| writeln!(self.out, "    {sign} {}", escaped(line, true)))
     }
 
-    fn note(&mut self, note: &Note) -> io::Result<()> {
-        let (client, remark) = match &note.fact {
-            Fact::Connected(client) | Fact::Identified(client) => {
+    fn note(&mut self, note: &SessionLogEntry) -> io::Result<()> {
+        let (client, remark) = match &note.activity {
+            SessionActivity::Connected(client) | SessionActivity::Identified(client) => {
                 (Some(client.clone()), identities(client))
             }
-            Fact::Disconnected(address) => {
+            SessionActivity::Disconnected(address) => {
                 (Some(Client { address: *address, identities: Vec::new() }), None)
             }
-            Fact::Closed => (None, Some(ending(&Ending::Closed))),
-            Fact::Ended { by } => (None, Some(ending(&Ending::Operator(by.clone())))),
+            SessionActivity::Closed => (None, Some(ending(&CloseReason::Closed))),
+            SessionActivity::Ended { by } => {
+                (None, Some(ending(&CloseReason::Operator(by.clone()))))
+            }
         };
         let who = (note.session, client.map(Arc::new));
-        self.begin_row((note.time_ms, None), event_name(&note.fact), who)?;
+        self.begin_row((note.time_ms, None), event_name(&note.activity), who)?;
         let remark = remark.map_or(String::new(), |remark| format!("  ({})", escape_line(&remark)));
         writeln!(self.out, "  {:>SIZE$}  -{remark}", "-")
     }
 }
 
 impl<W: Write> Printer for Table<'_, W> {
-    fn begin(&mut self, first: Option<Moment>) -> io::Result<()> {
+    fn begin(&mut self, first: Option<TxnPosition>) -> io::Result<()> {
         writeln!(self.out, "{}", describe_history_start(first, self.local))
     }
 
     fn entry(&mut self, entry: &Entry) -> io::Result<()> {
         match entry {
             Entry::Event(event) => self.event(event),
-            Entry::Note(note) => self.note(note),
+            Entry::SessionLogEntry(note) => self.note(note),
             Entry::Gap(gap) => {
                 let time = |time_ms: Option<i64>| {
                     time_ms.map_or("?".into(), |ms| self.local.format_iso(ms))
@@ -197,32 +200,34 @@ impl<W: Write> Printer for Table<'_, W> {
         writeln!(self.out, "{}", escape_line(remark))
     }
 
-    fn end(&mut self, last: Option<Moment>, events: u64) -> io::Result<()> {
+    fn end(&mut self, last: Option<TxnPosition>, events: u64) -> io::Result<()> {
         let found = match events {
             0 => "No changes".to_owned(),
             1 => "1 change".to_owned(),
             _ => format!("{events} changes"),
         };
-        let Some(Moment { zxid, time_ms }) = last else { return writeln!(self.out, "{found}.") };
+        let Some(TxnPosition { zxid, time_ms }) = last else {
+            return writeln!(self.out, "{found}.");
+        };
         writeln!(self.out, "{found} up to zxid {zxid} ({}).", self.local.format_iso(time_ms))
     }
 }
 
 /// Reports where the retained history starts.
-pub fn describe_history_start(first: Option<Moment>, local: &LocalZone) -> String {
+pub fn describe_history_start(first: Option<TxnPosition>, local: &LocalZone) -> String {
     first.map_or("No history available: the logs contain no transactions.".to_owned(), |first| {
         format!("History starts at zxid {} ({}).", first.zxid, local.format_iso(first.time_ms))
     })
 }
 
 /// Returns the word for a note in the place of an operation.
-pub fn event_name(fact: &Fact) -> &'static str {
-    match fact {
-        Fact::Connected(_) => "connected",
-        Fact::Identified(_) => "identified",
-        Fact::Disconnected(_) => "disconnected",
-        Fact::Closed => "closing",
-        Fact::Ended { .. } => "ending",
+pub fn event_name(activity: &SessionActivity) -> &'static str {
+    match activity {
+        SessionActivity::Connected(_) => "connected",
+        SessionActivity::Identified(_) => "identified",
+        SessionActivity::Disconnected(_) => "disconnected",
+        SessionActivity::Closed => "closing",
+        SessionActivity::Ended { .. } => "ending",
     }
 }
 
@@ -257,21 +262,23 @@ fn identities(client: &Client) -> Option<String> {
     (!client.identities.is_empty()).then(|| format!("as {}", client.identities.join(", ")))
 }
 
-fn ending(reason: &Ending) -> String {
+fn ending(reason: &CloseReason) -> String {
     match reason {
-        Ending::Closed => "closed by its client".to_owned(),
-        Ending::ClosedAfterResume => "closed by a reconnected client or an operator".to_owned(),
-        Ending::Expired => "expired: no heartbeat within the session timeout".to_owned(),
-        Ending::Operator(name) if name.is_empty() => "closed by an operator".to_owned(),
-        Ending::Operator(name) => format!("closed by operator {name}"),
+        CloseReason::Closed => "closed by its client".to_owned(),
+        CloseReason::ClosedAfterResume => {
+            "closed by a reconnected client or an operator".to_owned()
+        }
+        CloseReason::Expired => "expired: no heartbeat within the session timeout".to_owned(),
+        CloseReason::Operator(name) if name.is_empty() => "closed by an operator".to_owned(),
+        CloseReason::Operator(name) => format!("closed by operator {name}"),
     }
 }
 
-fn short_ending(reason: &Ending) -> &'static str {
+fn short_ending(reason: &CloseReason) -> &'static str {
     match reason {
-        Ending::Closed | Ending::ClosedAfterResume => "was closed",
-        Ending::Expired => "expired",
-        Ending::Operator(_) => "was closed by an operator",
+        CloseReason::Closed | CloseReason::ClosedAfterResume => "was closed",
+        CloseReason::Expired => "expired",
+        CloseReason::Operator(_) => "was closed by an operator",
     }
 }
 
@@ -293,5 +300,5 @@ fn escaped(text: &str, keeps_tabs: bool) -> Cow<'_, str> {
         return text.into();
     }
     let kept: &[char] = if keeps_tabs { &['\t'] } else { &[] };
-    Escaped::new(text, Notation::Json).keeping(kept).to_string().into()
+    Escaped::new(text, Notation::Json).except(kept).to_string().into()
 }

@@ -39,7 +39,7 @@ const NO_JVM: &str = "there is no JVM";
 /// JVM arguments, and where they were found.
 struct Source {
     origin: String,
-    words: Vec<String>,
+    arguments: Vec<String>,
 }
 
 /// Returns a warning for each JVM feature that is lost. `definitions` are the `-D` flags of the
@@ -47,13 +47,13 @@ struct Source {
 pub fn warnings(zoo_cfg: &Path, definitions: &[String]) -> Vec<String> {
     let mut sources = vec![Source {
         origin: "command line".to_owned(),
-        words: definitions.iter().map(|definition| format!("-D{definition}")).collect(),
+        arguments: definitions.iter().map(|definition| format!("-D{definition}")).collect(),
     }];
     sources.push(from_zoo_cfg(zoo_cfg));
     sources.extend(from_environment(|name| std::env::var(name).ok()));
     sources.extend(scripts_of(zoo_cfg).iter().filter_map(|file| {
-        let words = words_of_script(&String::from_utf8_lossy(&fs::read(file).ok()?));
-        Some(Source { origin: file.display().to_string(), words })
+        let arguments = words_of_script(&String::from_utf8_lossy(&fs::read(file).ok()?));
+        Some(Source { origin: file.display().to_string(), arguments })
     }));
     sources.extend(from_running_servers(process::all(), zoo_cfg));
     collect_warnings(&sources)
@@ -62,8 +62,8 @@ pub fn warnings(zoo_cfg: &Path, definitions: &[String]) -> Vec<String> {
 /// Names each thing once, with the first place that has it.
 fn collect_warnings(sources: &[Source]) -> Vec<String> {
     let (mut seen, mut warnings) = (Vec::new(), Vec::new());
-    for Source { origin, words } in sources {
-        for (setting, reason) in words.iter().filter_map(|word| ignored_setting(word)) {
+    for Source { origin, arguments } in sources {
+        for (setting, reason) in arguments.iter().filter_map(|word| ignored_setting(word)) {
             if !seen.contains(&setting) {
                 warnings.push(format!("{origin}: {setting} is ignored: {reason}"));
                 seen.push(setting);
@@ -122,20 +122,20 @@ fn is_ignored_class(option: &str) -> bool {
 /// ZooKeeper makes the property `zookeeper.<key>` of each key that names a class.
 fn from_zoo_cfg(zoo_cfg: &Path) -> Source {
     let entries = fs::read(zoo_cfg).ok().and_then(|bytes| properties::parse(&bytes).ok());
-    let words = entries.iter().flatten().map(|entry| {
+    let arguments = entries.iter().flatten().map(|entry| {
         format!("-Dzookeeper.{}={}", properties::trim(&entry.key), properties::trim(&entry.value))
     });
-    Source { origin: zoo_cfg.display().to_string(), words: words.collect() }
+    Source { origin: zoo_cfg.display().to_string(), arguments: arguments.collect() }
 }
 
 fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<Source> {
     let from_flags = FLAG_VARIABLES.iter().filter_map(|name| {
-        Some(Source { origin: (*name).to_owned(), words: words_of_script(&variable(name)?) })
+        Some(Source { origin: (*name).to_owned(), arguments: words_of_script(&variable(name)?) })
     });
     let others =
         OTHER_VARIABLES.iter().filter_map(|name| Some(format!("{name}={}", variable(name)?)));
     let others = others.flat_map(|assignment| words_of_script(&assignment)).collect();
-    from_flags.chain([Source { origin: "environment".to_owned(), words: others }]).collect()
+    from_flags.chain([Source { origin: "environment".to_owned(), arguments: others }]).collect()
 }
 
 /// Returns the files that ZooKeeper's scripts and packages read for a server with this zoo.cfg.
@@ -153,28 +153,28 @@ fn scripts_of(zoo_cfg: &Path) -> Vec<PathBuf> {
 fn words_of_script(text: &str) -> Vec<String> {
     let text = text.replace("\\\n", " ").replace(['"', '\'', '\u{feff}'], "");
     let lines = text.lines().filter(|line| !line.contains("CLIENT_JVMFLAGS="));
-    let words =
+    let arguments =
         lines.flat_map(|line| line.split_whitespace().take_while(|word| !word.starts_with('#')));
     let flag = |word: &str| match word.split_once("=-") {
         Some((variable, flag)) if !variable.starts_with('-') => format!("-{flag}"),
         _ => word.to_owned(),
     };
-    words.map(flag).collect()
+    arguments.map(flag).collect()
 }
 
 /// Returns the command lines of the JVMs that run with this zoo.cfg. They also show what a unit of
 /// systemd or a script of the user's own has added.
 fn from_running_servers(processes: impl Iterator<Item = Process>, zoo_cfg: &Path) -> Vec<Source> {
     let Ok(zoo_cfg) = fs::canonicalize(zoo_cfg) else { return Vec::new() };
-    let from_process = |Process { id, mut words, directory }| {
-        let [executable, .., main, file] = words.as_slice() else { return None };
+    let from_process = |Process { id, mut arguments, directory }| {
+        let [executable, .., main, file] = arguments.as_slice() else { return None };
         if !Path::new(executable).ends_with("java")
             || fs::canonicalize(directory.join(file)).ok()? != zoo_cfg
         {
             return None;
         }
-        words.push(format!("ZOOMAIN={main}"));
-        Some(Source { origin: format!("the running server (process {id})"), words })
+        arguments.push(format!("ZOOMAIN={main}"));
+        Some(Source { origin: format!("the running server (process {id})"), arguments })
     };
     processes.filter_map(from_process).collect()
 }
@@ -184,8 +184,12 @@ mod tests {
     use super::*;
 
     fn ignored_settings_in(script: &str) -> Vec<String> {
-        let words = words_of_script(script);
-        words.iter().filter_map(|word| ignored_setting(word)).map(|(setting, _)| setting).collect()
+        let arguments = words_of_script(script);
+        arguments
+            .iter()
+            .filter_map(|word| ignored_setting(word))
+            .map(|(setting, _)| setting)
+            .collect()
     }
 
     #[test]
@@ -244,7 +248,7 @@ mod tests {
         ]
         .map(|(id, line)| Process {
             id,
-            words: line.split(' ').map(str::to_owned).collect(),
+            arguments: line.split(' ').map(str::to_owned).collect(),
             directory: directory.path().to_owned(),
         });
         let expected = [

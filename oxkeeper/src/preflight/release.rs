@@ -20,7 +20,7 @@ impl Release {
 
     /// Returns the value of `oxkeeper.compatibleWith` for this release, if there is one.
     pub fn compatible_with_value(self) -> Option<ZooKeeperVersion> {
-        ZooKeeperVersion::of_release(&self.to_string())
+        ZooKeeperVersion::from_release(&self.to_string())
     }
 
     /// Whether its quorum protocol predates the one that Oxkeeper speaks.

@@ -45,8 +45,10 @@ fn only_member_certificates_have_host_names() {
     let ca = certificate(&path.join("ca.pem"));
     let member = certificate(&path.join("member-zk1.example.org.pem"));
     let client = certificate(&path.join("client-zk2.pem"));
-    assert!(["zk1.example.org", "10.0.0.1", "fd00::1"].iter().all(|host| member.names_host(host)));
-    assert!(!member.names_host("zk2") && !client.names_host("zk2"));
+    assert!(
+        ["zk1.example.org", "10.0.0.1", "fd00::1"].iter().all(|host| member.matches_host(host))
+    );
+    assert!(!member.matches_host("zk2") && !client.matches_host("zk2"));
     assert_eq!(client.subject(), "CN=zk2");
     assert_eq!(member.not_after() - member.not_before(), 2 * 86_400 + 3600);
     assert!(ca.is_ca() && !member.is_ca() && !client.is_ca());

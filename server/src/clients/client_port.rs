@@ -7,7 +7,7 @@ use crate::clients::fd_reserve::{Arrival, FdReserve};
 use crate::dispatch::services::Services;
 use log::{debug, error, info, warn};
 use oxkeeper_config::ServerConfig;
-use oxkeeper_kernel::sockets::{limit_unsent, round_trip};
+use oxkeeper_kernel::sockets::{limit_unsent, round_trip_time};
 use oxkeeper_monitor::four_letter::JavaAddress;
 use oxkeeper_monitor::metrics::{Counter, Recorder};
 use oxkeeper_net::mio::event::Source;
@@ -173,7 +173,7 @@ impl ClientPort {
         };
         let is_on_secure_port = self.handshake_limits.is_some();
         let limits_after_handshake = is_on_secure_port.then(|| self.limits.clone());
-        if round_trip(&stream).is_some_and(|time| time <= MAX_LOCAL_ROUND_TRIP) {
+        if round_trip_time(&stream).is_some_and(|time| time <= MAX_LOCAL_ROUND_TRIP) {
             // The connection works without the limit, which some sandboxed kernels lack.
             let _ = limit_unsent(&stream, MAX_KERNEL_UNSENT_BYTES);
         }

@@ -8,7 +8,7 @@
 use log::warn;
 use oxkeeper_monitor::four_letter::{Command, has_long_response};
 use oxkeeper_monitor::log_limiter::SharedLogLimiter;
-use oxkeeper_net::{DescriptorSupply, Listener, Stream, end_input, peek};
+use oxkeeper_net::{DescriptorHeadroom, Listener, Stream, peek, shutdown_read};
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
@@ -36,7 +36,7 @@ pub struct FdReserve {
 struct Unclassified {
     stream: Stream,
     peer: SocketAddr,
-    supply: DescriptorSupply,
+    supply: DescriptorHeadroom,
     until_ms: u64,
 }
 
@@ -57,7 +57,7 @@ impl FdReserve {
                 return Ok(decided);
             }
             let Some((stream, peer)) = listener.accept()? else { return Ok(Arrival::Nothing) };
-            let supply = DescriptorSupply::at(&stream);
+            let supply = DescriptorHeadroom::at(&stream);
             if supply.admits_client() {
                 return Ok(Arrival::Connection(stream, peer));
             }
@@ -91,13 +91,13 @@ impl FdReserve {
         })?;
         let classified = self.waiting.remove(at)?;
         if command.is_none_or(|command| {
-            has_long_response(command) && !classified.supply.admits_long_word()
+            has_long_response(command) && !classified.supply.admits_long_command()
         }) {
             return Some(classified.refuse());
         }
         // A reactor waits for the peer to close after an answer. A collector that never does would
         // hold a descriptor of the reserve.
-        end_input(&classified.stream);
+        shutdown_read(&classified.stream);
         Some(Arrival::Connection(classified.stream, classified.peer))
     }
 }

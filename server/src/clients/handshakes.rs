@@ -81,7 +81,7 @@ impl Handshakes {
         for index in 1..=tasks.len() {
             let poll = Poll::new().map_err(Failure::with_context("epoll"))?;
             let wakeup =
-                Wakeup::of_poll(poll.registry(), WAKE).map_err(Failure::with_context("epoll"))?;
+                Wakeup::for_poll(poll.registry(), WAKE).map_err(Failure::with_context("epoll"))?;
             let queue = Queue::new(MAX_HANDSHAKES, wakeup.clone());
             let thread = Handshaker::new(
                 services.clone(),
@@ -237,8 +237,9 @@ impl Handshaker {
             let timeout = self.deadlines.next_ms().map(|at_ms| {
                 Duration::from_millis(at_ms.saturating_sub(self.timeout_clock_ms()).max(1))
             });
-            let may_sleep =
-                self.wakeup.fall_asleep(|| !self.queue.is_empty() || self.services.is_stopping());
+            let may_sleep = self
+                .wakeup
+                .prepare_to_sleep(|| !self.queue.is_empty() || self.services.is_stopping());
             let has_time = may_sleep && self.not_started.is_empty();
             let polled =
                 self.poll.poll(&mut events, if has_time { timeout } else { Some(Duration::ZERO) });
@@ -385,8 +386,8 @@ impl Handshaker {
             info!("Authenticated Id '{}' for Scheme 'x509'", identity.id);
         }
         let established = session.into_records().map_err(|error| error.to_string())?;
-        let stream = stream.protect(
-            Box::new(established.records.by_frames()),
+        let stream = stream.into_encrypted(
+            Box::new(established.records.with_record_per_frame()),
             plain,
             established.incomplete,
         );

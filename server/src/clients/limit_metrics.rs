@@ -18,7 +18,7 @@ pub fn families(limits: &Limits) -> Vec<Family> {
     let rules = limits.rates.rules();
     let by_rule = |value: fn(&Limit) -> f64| {
         let sample = |limit: &Limit| {
-            let mode = if limit.rule.only_counts { "count" } else { "delay" };
+            let mode = if limit.rule.is_count_only { "count" } else { "delay" };
             let labels = vec![("rule", limit.rule.subject.to_string()), ("mode", mode.to_owned())];
             Sample { suffix: "", labels, value: value(limit) }
         };

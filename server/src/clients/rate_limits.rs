@@ -86,7 +86,7 @@ fn report(rates: &Rates, reports: &mut Vec<Report>) {
         if exceeded == before || now_ms < due_ms {
             continue;
         }
-        let (consequence, remedy) = match limit.rule.only_counts {
+        let (consequence, remedy) = match limit.rule.is_count_only {
             true => ("were counted but not delayed", "Remove mode=count to delay such requests"),
             false => ("were delayed", "Raise the limit if this load is expected"),
         };

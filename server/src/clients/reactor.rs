@@ -45,7 +45,7 @@ use oxkeeper_net::mio::event::{Event, Source};
 use oxkeeper_net::mio::{Events, Interest, Poll, Registry, Token};
 use oxkeeper_net::{Prefix, ReadOutcome};
 use oxkeeper_proto::SessionId;
-use oxkeeper_replica::front::{AnsweredRun, Flow, Front, FrontStats, Outlets, Sizes};
+use oxkeeper_replica::front::{AnsweredRun, ConnectionOutputs, Flow, Front, FrontStats, Sizes};
 use oxkeeper_replica::request::Now;
 use ready::ReadyQueues;
 use std::collections::VecDeque;
@@ -217,8 +217,8 @@ impl Reactor {
         if late_ms > u64::from(self.services.config.tick_time_ms) / 2 {
             self.delayed_ms = now.mono_ms;
         }
-        front.balance(&mut self.outputs.account);
-        front.follow_rates(&mut self.outputs);
+        front.sync_budget(&mut self.outputs.account);
+        front.refresh_rate_limits(&mut self.outputs);
         let mut count = 0;
         for event in events {
             count += 1;
@@ -261,7 +261,7 @@ impl Reactor {
         }
         // Closed connections have inputs for the core, too.
         self.submit(now, front);
-        front.balance(&mut self.outputs.account);
+        front.sync_budget(&mut self.outputs.account);
         self.front_timer_ms = front.next_timer_ms();
         self.record(now, front);
     }
@@ -277,14 +277,14 @@ impl Reactor {
             connection.is_readable = true;
             connection.is_closed_by_peer |= is_closed;
             if is_closed {
-                front.left(slot);
+                front.mark_peer_closed(slot);
             }
             self.ready.enqueue(connection, slot);
             let arrival = &mut self.ready.arrivals[slot as usize];
             arrival.event_ms = arrival.event_ms.min(now.mono_ms);
             let is_unread = !front.may_read(slot, self.outputs.pending_bytes(slot));
             if is_unread && may_have_pings(now, front, slot, connection) {
-                front.heard(now, slot);
+                front.record_unread_input(now, slot);
             }
         }
         if event.is_writable() && connection.is_blocked {
@@ -342,7 +342,7 @@ impl Reactor {
         let all: u64 = self.writers.iter().map(|(_, bytes)| bytes).sum();
         for (slot, bytes) in self.writers.drain(..) {
             // As a difference of sums, so that no fraction of a microsecond is lost.
-            front.count_time(slot, lap_us * (before + bytes) / all - lap_us * before / all);
+            front.add_cpu_time(slot, lap_us * (before + bytes) / all - lap_us * before / all);
             before += bytes;
         }
     }

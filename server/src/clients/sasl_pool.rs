@@ -32,7 +32,7 @@ pub fn start(
     services: &Services,
     tasks: &TaskQueues,
 ) -> Result<Option<Sender<Step>>, Failure> {
-    if !services.schemes.sasl().is_some_and(|sasl| sasl.logins.may_block()) {
+    if !services.schemes.sasl().is_some_and(|sasl| sasl.mechanism_factory.may_block()) {
         return Ok(None);
     }
     let (sender, steps) = channel();

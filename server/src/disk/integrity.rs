@@ -8,11 +8,11 @@ use crate::dispatch::dispatcher::Dispatcher;
 use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use log::{info, warn};
-use oxkeeper_ledger::write_whole;
+use oxkeeper_ledger::write_tree_snapshot;
 use oxkeeper_monitor::health::{DirectoryProblem, FileCorruption, Repair};
 use oxkeeper_store::Store;
 use oxkeeper_store::disk::DirectoryWarning;
-use oxkeeper_store::store::integrity::{Damage, verify};
+use oxkeeper_store::store::integrity::{Corruption, verify};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -79,7 +79,7 @@ impl IntegrityChecker {
         Ok(())
     }
 
-    fn find(&self, depth: CheckDepth) -> io::Result<Vec<Damage>> {
+    fn find(&self, depth: CheckDepth) -> io::Result<Vec<Corruption>> {
         match depth {
             CheckDepth::Quick => self.store().check(),
             CheckDepth::Full => verify(&self.dispatcher.services.store),
@@ -121,12 +121,12 @@ impl IntegrityChecker {
 }
 
 /// Runs the quick check. An inconclusive one finds nothing.
-pub fn find_corruption(dispatcher: &Dispatcher) -> Option<Damage> {
+pub fn find_corruption(dispatcher: &Dispatcher) -> Option<Corruption> {
     unpoisoned(dispatcher.services.store.lock()).check().ok()?.into_iter().next()
 }
 
 /// Reports corruption in the log and in health.
-pub fn report(dispatcher: &Dispatcher, corruption: &Damage) -> FileCorruption {
+pub fn report(dispatcher: &Dispatcher, corruption: &Corruption) -> FileCorruption {
     let health = &dispatcher.services.health;
     let earlier = health.file_corruption().filter(|it| it.repair != Repair::Done);
     let since_ms = earlier.as_ref().map_or(clock::now_ms(), |earlier| earlier.since_ms);
@@ -146,7 +146,7 @@ pub fn write_rescue_snapshot(dispatcher: &Dispatcher) -> String {
     let mut tree = dispatcher.tree_for_writing();
     let zxid = tree.last_zxid();
     let end = config.snapshot_end(zxid, tree.digest());
-    match store.rescue(zxid, |writer| write_whole(&mut tree, writer, end)) {
+    match store.rescue(zxid, |writer| write_tree_snapshot(&mut tree, writer, end)) {
         Ok(path) => format!(
             "The in-memory data was saved as {}, which is not loaded at startup. Restore it if no \
              other copy exists",

@@ -14,21 +14,22 @@ pub fn record(dispatcher: &Dispatcher, last: Option<Milestone>) -> Option<Milest
     if !services.config.storage.force_sync {
         return None;
     }
-    let to_remember = dispatcher.core().peer().to_remember();
-    let Some((committed, begins)) = to_remember.filter(|(committed, _)| Some(*committed) != last)
+    let milestones_to_persist = dispatcher.core().peer().milestones_to_persist();
+    let Some((committed, begins)) =
+        milestones_to_persist.filter(|(committed, _)| Some(*committed) != last)
     else {
         return last;
     };
     let store = unpoisoned(services.store.lock());
     // The data directory was replaced. Writing our record into it would make a restored backup
     // appear to have lost transactions.
-    if store.is_displaced(services.config.ensemble.is_some()) {
+    if store.has_foreign_history(services.config.ensemble.is_some()) {
         return last;
     }
     let (epochs, lost_log) = (store.epochs(), store.lost_log().unwrap_or_default());
     drop(store);
     let server = services.config.ensemble.as_ref().map(|ensemble| ensemble.my_id.0);
-    match epochs.remember(server, committed, &begins, lost_log) {
+    match epochs.record_committed(server, committed, &begins, lost_log) {
         Ok(()) => Some(committed),
         Err(error) => {
             warn!("Cannot record the last committed zxid in oxkeeper.epochs: {error}");

@@ -38,11 +38,11 @@ fn verify_and_remove(dispatcher: &Dispatcher) -> io::Result<()> {
         false => Ok(pacer.pause(PAUSE_PERCENT)),
     };
     loop {
-        let Some(unread) = store().unread(keep)? else { break };
+        let Some(unread) = store().next_unverified_snapshot(keep)? else { break };
         let outcome = read_back(&disk, &unread.path, &mut || pause().map(drop));
         // An interrupted verification says nothing about the file.
         pause()?;
-        store().note_read(unread, outcome.map(drop));
+        store().record_verification(unread, outcome.map(drop));
     }
     let obsolete = store().obsolete(keep)?;
     let zone = Zone::local();

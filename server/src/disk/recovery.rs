@@ -8,7 +8,7 @@ use crate::dispatch::dispatcher::prepare_tree;
 use crate::system::failure::Failure;
 use log::{error, info, warn};
 use oxkeeper_config::{EXIT_UNABLE_TO_ACCESS_DATADIR, ServerConfig};
-use oxkeeper_ledger::{Reached, Stop};
+use oxkeeper_ledger::{ReplayOutcome, ReplayTarget};
 use oxkeeper_monitor::metrics::{Metrics, Recorder, Summary};
 use oxkeeper_proto::{Milestone, ZooKeeperVersion, Zxid};
 use oxkeeper_replica::request::Now;
@@ -145,7 +145,7 @@ fn load(
             );
             snapshot_zxid = Some(snapshot.zxid);
             let mut tree: Tree = snapshot.state;
-            oxkeeper_ledger::place(&mut tree, snapshot.zxid, snapshot.digest);
+            oxkeeper_ledger::set_snapshot_zxid(&mut tree, snapshot.zxid, snapshot.digest);
             tree
         }
         None => Tree::new(config.tree_options()),
@@ -162,11 +162,11 @@ fn load(
         replayed.txns += 1;
         replayed.bytes += payload.len() as u64;
     };
-    let stop = applied.map(|at| Stop { at, may_have_tail: config.ensemble.is_some() });
-    let Reached { is_right, tail } =
+    let stop = applied.map(|at| ReplayTarget { at, may_have_tail: config.ensemble.is_some() });
+    let ReplayOutcome { digests_match, tail } =
         oxkeeper_ledger::replay_to(&mut tree, &opened.store, &opened.log, stop, count, report)
             .map_err(|failure| Failure::unexpected(failure.reason))?;
-    replayed.has_diverged = !is_right;
+    replayed.has_diverged = !digests_match;
     // As in ZooKeeper, an empty database has loaded nothing.
     if snapshot_zxid.is_some() {
         recorder.observe(Summary::StartupTxnsLoadTime, started.elapsed().as_millis() as i64);
@@ -185,8 +185,9 @@ fn write_first_snapshot(
     let (zxid, digest) = (tree.last_zxid(), tree.digest());
     info!("Snapshotting: {zxid} to {}", config.snapshot_path(zxid).display());
     let writer = store.snapshot_writer(zxid, config.compression())?;
-    let file = oxkeeper_ledger::write_whole(tree, writer, config.snapshot_end(zxid, digest))?;
-    store.note_verified(&file);
+    let file =
+        oxkeeper_ledger::write_tree_snapshot(tree, writer, config.snapshot_end(zxid, digest))?;
+    store.mark_verified(&file);
     recorder.observe(Summary::SnapshotTime, started.elapsed().as_millis() as i64);
     recovered.snapshot_zxid = Some(zxid);
     recovered.replayed = ReplayStats::default();

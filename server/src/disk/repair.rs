@@ -6,7 +6,7 @@ use crate::disk::transaction_writer::PausedWriter;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::system::locks::unpoisoned;
 use oxkeeper_store::TxnLog;
-use oxkeeper_store::store::integrity::{RepairedServer, TreeState, repair};
+use oxkeeper_store::store::integrity::{RepairHooks, TreeState, repair};
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -32,7 +32,7 @@ struct Server<'a> {
     paused: Option<PausedWriter>,
 }
 
-impl RepairedServer for Server<'_> {
+impl RepairHooks for Server<'_> {
     fn hold_writes(&mut self, is_held: bool) {
         self.dispatcher.services.log_gate.set_held(is_held);
     }
@@ -52,7 +52,7 @@ impl RepairedServer for Server<'_> {
         record(self.dispatcher, None);
     }
 
-    fn settle(&mut self) -> io::Result<TreeState> {
+    fn wait_for_tree(&mut self) -> io::Result<TreeState> {
         let dispatcher = self.dispatcher;
         if self.log.is_none() {
             let through = unpoisoned(dispatcher.services.store.lock()).last_synced();
@@ -63,7 +63,7 @@ impl RepairedServer for Server<'_> {
             }
             self.paused = Some(PausedWriter::acquire(dispatcher, TIMEOUT).ok_or_else(stalled)?);
         }
-        let committed = dispatcher.core().peer().committed_tree();
+        let committed = dispatcher.core().peer().committed_tree_zxid();
         Ok(committed.map_or(TreeState::Uncommitted, TreeState::Committed))
     }
 

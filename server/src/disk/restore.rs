@@ -67,7 +67,7 @@ impl RestoreRequest {
 /// The snapshot is invalid, the upload timed out, the server is stopping, or the disk failed.
 pub fn stage(services: &Services, from: &mut dyn Read) -> io::Result<StagedSnapshot> {
     // The restart that installs the snapshot opens the configured paths.
-    services.data.check_in_place()?;
+    services.data.check_not_moved()?;
     // An upload that has stalled may still have its file when the next one comes.
     static UPLOADS: AtomicU64 = AtomicU64::new(0);
     let number = UPLOADS.fetch_add(1, Ordering::Relaxed);
@@ -127,7 +127,7 @@ fn check(services: &Services, path: PathBuf) -> io::Result<StagedSnapshot> {
         )));
     }
     // An upload can take long.
-    services.data.check_in_place()?;
+    services.data.check_not_moved()?;
     let bytes = fs::metadata(&path)?.len();
     info!(
         "Received snapshot {zxid} for restore: {bytes} bytes, {} znodes, {} sessions",

@@ -7,9 +7,11 @@ use crate::system::clock;
 use log::warn;
 use oxkeeper_auth::{Identity, user_name};
 use oxkeeper_proto::SessionId;
-use oxkeeper_replica::front::is_closer;
+use oxkeeper_replica::front::is_operator_identity;
 use oxkeeper_replica::front::session_listener::{SessionEvent, SessionListener};
-use oxkeeper_store::session_notes::{Client, FILE_BYTES, Fact, Note, Queue, Writer};
+use oxkeeper_store::session_log::{
+    Client, FILE_BYTES, Queue, SessionActivity, SessionLogEntry, Writer,
+};
 use oxkeeper_store::{DiskRef, names};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -32,7 +34,7 @@ impl SessionListener for SessionRecorder {
         identities: &[Identity],
     ) {
         // `endsession` closes a session over an internal connection, which is not its client.
-        if identities.iter().any(is_closer) {
+        if identities.iter().any(is_operator_identity) {
             return;
         }
         let address = SocketAddr::new(peer.ip().to_canonical(), peer.port());
@@ -41,13 +43,13 @@ impl SessionListener for SessionRecorder {
             let names = authenticated.map(|id| format!("{}:{}", id.scheme, user_name(id)));
             Client { address, identities: names.take(Client::MAX_IDENTITIES).collect() }
         };
-        let fact = match what {
-            SessionEvent::Connected => Fact::Connected(client()),
-            SessionEvent::Identified => Fact::Identified(client()),
-            SessionEvent::Closed => Fact::Closed,
-            SessionEvent::Disconnected => Fact::Disconnected(address),
+        let activity = match what {
+            SessionEvent::Connected => SessionActivity::Connected(client()),
+            SessionEvent::Identified => SessionActivity::Identified(client()),
+            SessionEvent::Closed => SessionActivity::Closed,
+            SessionEvent::Disconnected => SessionActivity::Disconnected(address),
         };
-        self.0.push(&Note { session, time_ms: clock::now().wall_ms, fact });
+        self.0.push(&SessionLogEntry { session, time_ms: clock::now().wall_ms, activity });
     }
 }
 
@@ -58,7 +60,7 @@ pub fn last_logged_ms(directory: &Path) -> Option<i64> {
     /// The kernel stamps files with a clock that lags by up to a tick.
     const TICK_MS: i64 = 10;
     let logs = std::fs::read_dir(directory).ok()?.flatten();
-    let logs = logs.filter(|log| log.file_name().to_str().is_some_and(names::is_plain_log));
+    let logs = logs.filter(|log| log.file_name().to_str().is_some_and(names::is_standard_log_name));
     let newest = logs.filter_map(|log| log.metadata().ok()?.modified().ok()).max()?;
     Some(newest.duration_since(UNIX_EPOCH).ok()?.as_millis() as i64 + TICK_MS)
 }
@@ -71,7 +73,8 @@ pub fn run(dispatcher: &Dispatcher) {
     let mut writer = Writer::new(&(services.data.clone() as DiskRef), &directory, FILE_BYTES);
     let is_open = |session| dispatcher.tree().session_timeout_ms(session).is_some();
     let mut has_warned = false;
-    let mut ends = services.earlier_connections_end_ms.map(|end_ms| writer.missing_ends(end_ms));
+    let mut ends =
+        services.earlier_connections_end_ms.map(|end_ms| writer.missing_disconnects(end_ms));
     while let Some(lines) =
         ends.take().filter(|ends| !ends.is_empty()).or_else(|| services.session_notes.take())
     {

@@ -254,8 +254,8 @@ impl SnapshotThread {
             writer.set_pace(rest(WRITE_THROTTLE_PERCENT)?);
         }
         let mut rest = || rest(READ_THROTTLE_PERCENT).map(drop);
-        let file = writer.finish_resting(config.snapshot_end(zxid, digest), &mut rest)?;
-        unpoisoned(store.lock()).note_verified(&file);
+        let file = writer.finish_throttled(config.snapshot_end(zxid, digest), &mut rest)?;
+        unpoisoned(store.lock()).mark_verified(&file);
         Ok(file)
     }
 }

@@ -2,7 +2,7 @@
 //! tree, so the leader does not have to write a snapshot file first.
 
 use crate::dispatch::dispatcher::Dispatcher;
-use oxkeeper_ledger::{SharedTree, SnapshotStream, WaitForRoom};
+use oxkeeper_ledger::{SharedTree, SnapshotStream, WaitForCapacity};
 use oxkeeper_proto::Zxid;
 use oxkeeper_tree::Tree;
 use std::io;
@@ -32,7 +32,7 @@ impl SharedTree for Dispatcher {
 pub fn begin(
     dispatcher: &Arc<Dispatcher>,
     through: Zxid,
-    wait: WaitForRoom,
+    wait: WaitForCapacity,
 ) -> io::Result<SnapshotStream> {
     let services = &dispatcher.services;
     let started = Instant::now();

@@ -144,12 +144,12 @@ impl TransactionWriter {
         let mut pace = self.begin_pace();
         let mut work: Vec<LogWork> = Vec::new();
         let mut entries: Vec<LogEntry> = Vec::new();
-        let _ = self.ledger.log().hold_reserve();
+        let _ = self.ledger.log().create_reserve();
         loop {
             let has_work = || !dispatcher.log.is_empty() || dispatcher.services.is_stopping();
             // Only a pause leaves work behind.
             if work.is_empty() {
-                if self.wakeup.fall_asleep(has_work) {
+                if self.wakeup.prepare_to_sleep(has_work) {
                     std::thread::park();
                     self.wakeup.awake();
                 }
@@ -182,7 +182,7 @@ impl TransactionWriter {
             if let Some(pause) = pause {
                 self.pause(&pause, &mut work, &mut pace);
             }
-            if let Some(work) = self.ledger.log().prepare_for(pace.txns_left()) {
+            if let Some(work) = self.ledger.log().preallocate_for(pace.txns_left()) {
                 // If the helper is busy, the log extends its file itself, which is slower.
                 let _ = self.preallocations.try_send(work);
             }
@@ -219,7 +219,7 @@ impl TransactionWriter {
         entries: &mut Vec<LogEntry>,
         pace: &mut SnapshotSchedule,
     ) -> Result<(), Stopped> {
-        if entries.is_empty() || self.ledger.is_refusing() {
+        if entries.is_empty() || self.ledger.is_ignoring_appends() {
             entries.clear();
             return Ok(());
         }

@@ -30,7 +30,7 @@ use oxkeeper_net::Queue;
 use oxkeeper_proto::{Zxid, path};
 use oxkeeper_replica::apply::apply;
 use oxkeeper_replica::commits::Commits;
-use oxkeeper_replica::core::{Core, Input, Slices};
+use oxkeeper_replica::core::{Core, Input, SliceLimits};
 use oxkeeper_replica::effects::Effects as _;
 use oxkeeper_replica::inbox::{FrontShared, Service};
 use oxkeeper_replica::meter::namespace;
@@ -53,7 +53,7 @@ const MAX_UNWRITTEN_BYTES: usize = 32 << 20;
 /// would delay the next log fsync for longer than waking the reactors does.
 const MAX_DIRECT_REPLIES: u32 = 4;
 /// Work per acquisition of the core or tree lock, in znodes.
-const SLICE: usize = Slices::DEFAULT.slice;
+const SLICE: usize = SliceLimits::DEFAULT.slice;
 
 pub type CoreGuard<'a> = Timed<MutexGuard<'a, RecordedCore>>;
 
@@ -168,8 +168,8 @@ impl Dispatcher {
     ) -> Arc<Self> {
         lock_profile::enable_if_requested();
         let now_ms = clock::now_ms();
-        core.set_heard_through(now_ms);
-        core.set_dialect(services.dialect.clone());
+        core.set_input_watermark(now_ms);
+        core.set_keeper_extensions(services.extensions.clone());
         let ack_sample_interval = services
             .config
             .ensemble
@@ -339,7 +339,7 @@ impl Dispatcher {
             let end = core.work() + SLICE as u64;
             for input in inputs {
                 if count == 0 {
-                    after.is_reactor = input.is_of_front();
+                    after.is_reactor = input.is_from_front();
                 }
                 requests += u64::from(matches!(input, Input::Write(_) | Input::OpenSession { .. }));
                 count += 1;
@@ -362,7 +362,7 @@ impl Dispatcher {
             &mut preparation.log_work,
             after,
         )
-        .carry_out();
+        .execute_outputs();
         if after.has_commits && self.links.is_some() {
             let _ = self.committed_ms.compare_exchange(
                 0,
@@ -379,7 +379,7 @@ impl Dispatcher {
         after.wakes_log = !preparation.log_work.is_empty();
         if after.wakes_log {
             self.log
-                .put_all(&mut preparation.log_work)
+                .push_all_without_wake(&mut preparation.log_work)
                 .unwrap_or_else(|_| unreachable!("the credits bound the log's queue"));
         }
         has_more
@@ -417,7 +417,7 @@ impl Dispatcher {
             !(waiting.commits.is_empty() || is_reactor && waiting.is_claimed)
         };
         let now = if commits.len() as u64 > MIN_TIMED_INPUTS { clock::now_from(now) } else { now };
-        paths.note_one_of(services.busy_paths.sample_interval());
+        paths.set_sample_interval(services.busy_paths.sample_interval());
         let status = services.status.get();
         let since_ms = || self.committed_ms.swap(0, Ordering::Relaxed);
         let round = self.links.is_some().then(|| {
@@ -642,10 +642,12 @@ pub fn prepare_tree(
 ) {
     let Some((me, members)) = members else { return };
     match reconfig_enabled {
-        true => oxkeeper_ledger::show_members(me, members, tree, now.wall_ms),
-        false => {
-            tree.show_config(&members.to_text(), Zxid(members.version.cast_signed()), now.wall_ms)
-        }
+        true => oxkeeper_ledger::write_config_znode(me, members, tree, now.wall_ms),
+        false => tree.set_config_node(
+            &members.to_text(),
+            Zxid(members.version.cast_signed()),
+            now.wall_ms,
+        ),
     }
 }
 
@@ -682,7 +684,7 @@ mod tests {
         let reactor =
             ReactorHandle::new(0, &Poll::new().expect("a poll"), &services, front, &Arc::default())
                 .expect("a waker");
-        let log = Queue::new(usize::MAX, Wakeup::of_thread(std::thread::current()));
+        let log = Queue::new(usize::MAX, Wakeup::for_thread(std::thread::current()));
         Dispatcher::new(services, vec![reactor], log, None, core, tree)
     }
 

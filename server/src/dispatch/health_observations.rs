@@ -123,9 +123,9 @@ impl HealthObservations {
                 .filter(|_| matches!(peer.role(), Role::Following | Role::Observing)),
             contacts: unpoisoned(self.contacts.lock()).clone(),
             learners: peer.learners(),
-            applicants: peer.applicants().clone(),
+            joining_servers: peer.joining_servers().clone(),
             sync_failures: peer.sync_failures().clone(),
-            newer_txn: peer.newer_txn(),
+            first_incompatible_txn: peer.first_incompatible_txn(),
             waiting: peer.waiting(now_ms),
             is_stalled: peer.is_stalled(),
             is_isolated: peer.is_isolated(),
@@ -214,7 +214,7 @@ impl HealthObservations {
     fn leader_found(&self, epoch: i64, cause: ElectionCause, now_ms: u64) {
         let mut service = unpoisoned(self.service.lock());
         let is_another = service.epoch.replace(epoch).is_some_and(|before| before != epoch);
-        if is_another && cause != ElectionCause::HandOver {
+        if is_another && cause != ElectionCause::LeadershipTransfer {
             if service.leader_changes_ms.len() >= MAX_LEADER_CHANGES {
                 service.leader_changes_ms.remove(0);
             }
@@ -250,7 +250,7 @@ impl HealthObservations {
     pub fn record_peer_inputs(&self, now_ms: u64, inputs: &[Input]) {
         for input in inputs {
             match input {
-                Input::Packet { link, .. } if link.0 & LinkId::DIALLED != 0 => {
+                Input::Packet { link, .. } if link.0 & LinkId::OUTGOING_BIT != 0 => {
                     // Only one thread writes this. After a pause of this process or of the network,
                     // the packets of that time come first.
                     let before_ms = self.last_leader_contact_ms.load(Ordering::Relaxed);
@@ -403,9 +403,10 @@ mod tests {
 
     #[test]
     fn only_elections_after_a_leader_failure_are_counted() {
-        use ElectionCause::{HandOver, LinkLost, Silence, Start};
+        use ElectionCause::{LeadershipTransfer, LinkLost, Silence, Start};
         let monitor = HealthObservations::new(0, false);
-        let found = [(1, Start), (1, LinkLost), (2, HandOver), (3, Silence), (3, Silence)];
+        let found =
+            [(1, Start), (1, LinkLost), (2, LeadershipTransfer), (3, Silence), (3, Silence)];
         for (at_ms, (epoch, cause)) in (0..).zip(found) {
             monitor.leader_found(epoch, cause, at_ms);
         }
@@ -416,7 +417,7 @@ mod tests {
     fn delayed_transactions_are_excluded_from_the_clock_skew_estimate() {
         let monitor = HealthObservations::new(START.mono_ms, true);
         let packet = oxkeeper_zab::Packet::new(oxkeeper_zab::PacketKind::PING, Zxid(1));
-        let inputs = [Input::Packet { link: LinkId(LinkId::DIALLED), packet }];
+        let inputs = [Input::Packet { link: LinkId(LinkId::OUTGOING_BIT), packet }];
         for (at_ms, ahead_ms) in [(15_000, None), (17_000, None), (19_000, Some(15_000))] {
             if at_ms == 15_000 {
                 monitor.record_peer_inputs(START.mono_ms, &inputs);

@@ -6,7 +6,7 @@ use crate::dispatch::dispatcher::Dispatcher;
 use crate::system::locks::unpoisoned;
 use log::{info, warn};
 use oxkeeper_replica::core::Input;
-use oxkeeper_zab::{Departure, Role};
+use oxkeeper_zab::{AfterTransfer, Role};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -38,15 +38,17 @@ pub fn request(dispatcher: &Dispatcher, requested: RequestedRole) -> bool {
             return true;
         }
         let to = (requested == RequestedRole::Lead).then(|| peer.me());
-        if !peer.may_hand_over(to) {
+        if !peer.can_transfer_leadership(to) {
             return false;
         }
         to
     };
     let direction = if requested == RequestedRole::Lead { "to" } else { "away from" };
     info!("Requesting a leadership transfer {direction} this server");
-    dispatcher
-        .handle(dispatcher.services.now(), [Input::HandOver { departure: Departure::Follow, to }]);
+    dispatcher.handle(
+        dispatcher.services.now(),
+        [Input::TransferLeadership { departure: AfterTransfer::Follow, to }],
+    );
     true
 }
 
@@ -78,7 +80,7 @@ pub fn before_stop(dispatcher: &Dispatcher) {
     if leads() {
         dispatcher.handle(
             dispatcher.services.now(),
-            [Input::HandOver { departure: Departure::Stop, to: None }],
+            [Input::TransferLeadership { departure: AfterTransfer::Stop, to: None }],
         );
         if !wait_until(TRANSFER_TIMEOUT, || !leads()) {
             warn!("Leadership transfer timed out; shutting down while still the leader");

@@ -5,7 +5,7 @@
 use crate::dispatch::dispatcher::Dispatcher;
 use log::warn;
 use oxkeeper_replica::core::Input;
-use oxkeeper_zab::{Departure, Role};
+use oxkeeper_zab::{AfterTransfer, Role};
 use std::sync::atomic::Ordering;
 
 /// The limit while the log disk is full or the log is lost.
@@ -25,7 +25,7 @@ pub fn resign_if_behind(dispatcher: &Dispatcher) {
     let must_resign = {
         let core = dispatcher.core();
         let peer = core.peer();
-        peer.role() == Role::Leading && peer.is_serving() && !peer.is_handing_over()
+        peer.role() == Role::Leading && peer.is_serving() && !peer.is_transferring_leadership()
     };
     if must_resign {
         warn!(
@@ -33,7 +33,7 @@ pub fn resign_if_behind(dispatcher: &Dispatcher) {
              local transaction log",
             bytes >> 20
         );
-        let resign = Input::HandOver { departure: Departure::Resign, to: None };
+        let resign = Input::TransferLeadership { departure: AfterTransfer::Resign, to: None };
         dispatcher.handle(services.now(), [resign]);
     }
 }

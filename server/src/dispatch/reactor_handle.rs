@@ -56,7 +56,7 @@ impl ReactorHandle {
         options: FrontOptions,
         in_flight: &Arc<AtomicUsize>,
     ) -> io::Result<Self> {
-        let wakeup = Wakeup::of_poll(poll.registry(), WAKE)?;
+        let wakeup = Wakeup::for_poll(poll.registry(), WAKE)?;
         let shared = Arc::new(FrontShared::default());
         let (schemes, limits) = (services.schemes.clone(), options.limits.clone());
         let mut front =
@@ -64,10 +64,10 @@ impl ReactorHandle {
         if services.audit.is_some() {
             front.enable_audit();
         }
-        front.set_dialect(services.dialect.clone());
-        front.use_clock(clock::now_us);
+        front.set_keeper_extensions(services.extensions.clone());
+        front.set_clock(clock::now_us);
         if let Some(latency_ms) = services.config.operator.slow_request_ms {
-            front.note_slower_than(latency_ms.into());
+            front.set_slow_request_threshold(latency_ms.into());
         }
         Ok(Self {
             shared,

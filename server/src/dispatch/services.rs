@@ -10,10 +10,10 @@ use oxkeeper_config::ServerConfig;
 use oxkeeper_monitor::audit::AuditLog;
 use oxkeeper_monitor::four_letter::TRACE_MASK_DEFAULT;
 use oxkeeper_monitor::metrics::{BusyPaths, Exporter, Metrics};
-use oxkeeper_replica::clickhouse::Dialect;
-use oxkeeper_replica::meter::PathLog;
+use oxkeeper_replica::clickhouse::KeeperExtensions;
+use oxkeeper_replica::meter::PathSampler;
 use oxkeeper_replica::request::Now;
-use oxkeeper_replica::sessions::Reports;
+use oxkeeper_replica::sessions::SessionReportCounter;
 use oxkeeper_store::Store;
 use oxkeeper_store::disk::DataDirectories;
 use oxkeeper_zab::membership::Membership;
@@ -33,7 +33,7 @@ pub struct Services {
     /// The way to every file in the data directories, which may have been moved since startup.
     pub data: Arc<DataDirectories>,
     /// Records for `oxkeeper history` being written to disk.
-    pub session_notes: Arc<oxkeeper_store::session_notes::Queue>,
+    pub session_notes: Arc<oxkeeper_store::session_log::Queue>,
     /// When the connections of the previous process count as ended. `None` after a reload, which
     /// keeps them, and for a standalone server, whose sessions cannot move.
     pub earlier_connections_end_ms: Option<i64>,
@@ -43,9 +43,9 @@ pub struct Services {
     /// [`ServerConfig::former_member_id`] at the start: a health check must not wait for the disk.
     pub former_member_id: Option<i64>,
     /// Counted by the core and read by the fronts.
-    pub reports: Arc<Reports>,
+    pub reports: Arc<SessionReportCounter>,
     /// Which flags of the ClickHouse Keeper extensions are offered.
-    pub dialect: Arc<Dialect>,
+    pub extensions: Arc<KeeperExtensions>,
     /// Set by `stmk` and printed by `gtmk`, without another effect.
     pub trace_mask: AtomicI64,
     /// The client port, also when the system has chosen it.
@@ -89,7 +89,7 @@ impl Services {
             health: HealthObservations::new(now_ms, config.ensemble.is_none()),
             former_member_id: config.former_member_id(),
             reports: Arc::default(),
-            dialect: Arc::new(Dialect::new(config.clients.clickhouse_enabled)),
+            extensions: Arc::new(KeeperExtensions::new(config.clients.clickhouse_enabled)),
             trace_mask: AtomicI64::new(TRACE_MASK_DEFAULT),
             client_port: AtomicU16::new(0),
             secure_client_port: None,
@@ -150,7 +150,7 @@ impl Services {
     }
 
     /// Moves paths from a log to the statistics of the busiest ones.
-    pub fn record_paths(&self, now: Now, paths: &mut PathLog) {
+    pub fn record_paths(&self, now: Now, paths: &mut PathSampler) {
         if !paths.is_empty() {
             self.busy_paths.record(now.mono_ms, |add_sample| paths.drain(add_sample));
         }

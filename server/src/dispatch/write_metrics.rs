@@ -10,7 +10,7 @@ use oxkeeper_monitor::metrics::{Counter, CounterSet, Recorder, Summary, SummaryS
 use oxkeeper_proto::{EventType, SessionId, Zxid};
 use oxkeeper_replica::apply::Commit;
 use oxkeeper_replica::core::{Core, CoreCounts};
-use oxkeeper_replica::meter::{Meter, NamespaceLog, PathLog, PathUse, STAT_BYTES, namespace};
+use oxkeeper_replica::meter::{Meter, NamespaceBytes, PathSampler, PathUse, STAT_BYTES, namespace};
 use oxkeeper_zab::{Peer, PeerCounts, Role};
 
 /// Smaller batches finish within the clock's resolution, so they are not timed.
@@ -162,14 +162,14 @@ impl PreparationRecorder {
             }
             let is_repeated = self.quota_warning.as_ref().is_some_and(|warning| {
                 warning.path == excess.root
-                    && warning.is_byte_quota == excess.of_bytes
+                    && warning.is_byte_quota == excess.is_byte_quota
                     && now_ms < warning.at_ms + QUOTA_WARNING_INTERVAL_MS
             });
             if !is_repeated {
                 warn!("{excess}");
                 self.quota_warning = Some(QuotaWarning {
                     path: excess.root,
-                    is_byte_quota: excess.of_bytes,
+                    is_byte_quota: excess.is_byte_quota,
                     at_ms: now_ms,
                 });
             }
@@ -195,7 +195,7 @@ fn record_peer(recorder: &Recorder, before: &PeerCounts, after: &PeerCounts) {
         .add(Counter::LearnerCommitReceivedCount, after.commits_received - before.commits_received);
     recorder.add(Counter::RevalidateCount, after.revalidations - before.revalidations);
     recorder.add(Counter::DiffCount, after.diffs - before.diffs);
-    recorder.add(Counter::LookingCount, after.lookings - before.lookings);
+    recorder.add(Counter::LookingCount, after.looking_count - before.looking_count);
     recorder.add(
         Counter::QuitLeadingDueToDisloyalVoter,
         after.disloyal_voters - before.disloyal_voters,
@@ -214,8 +214,8 @@ fn record_peer(recorder: &Recorder, before: &PeerCounts, after: &PeerCounts) {
 /// Records transactions while they are applied. Used under the tree's lock.
 pub struct ApplyRecorder {
     pub recorder: Recorder,
-    pub paths: PathLog,
-    pub written: NamespaceLog,
+    pub paths: PathSampler,
+    pub written: NamespaceBytes,
     /// A reusable buffer for the commits being applied; empty between batches.
     pub commits: Vec<Commit>,
 }
@@ -224,8 +224,8 @@ impl ApplyRecorder {
     pub fn new(recorder: Recorder) -> Self {
         Self {
             recorder,
-            paths: PathLog::default(),
-            written: NamespaceLog::default(),
+            paths: PathSampler::default(),
+            written: NamespaceBytes::default(),
             commits: Vec::new(),
         }
     }
@@ -234,9 +234,9 @@ impl ApplyRecorder {
 /// The [`Meter`] of one batch of transactions.
 pub struct ApplyMeter<'a> {
     pub recorder: &'a Recorder,
-    pub paths: &'a mut PathLog,
+    pub paths: &'a mut PathSampler,
     /// Bytes of the writes.
-    pub written: &'a mut NamespaceLog,
+    pub written: &'a mut NamespaceBytes,
     /// The latest propagation delay, and how many consecutive transactions had it.
     pub delays: (i64, u64),
     /// Unix time.
@@ -281,7 +281,7 @@ impl ApplyMeter<'_> {
 
 impl Meter for ApplyMeter<'_> {
     fn read(&mut self, path: &str, bytes: usize) {
-        self.paths.note(path, PathUse::Read);
+        self.paths.record(path, PathUse::Read);
         if let Some(name) = namespace(path) {
             let value = java_length(path) + bytes + STAT_BYTES as usize;
             self.recorder.observe_for_key(SummarySet::ReadPerNamespace, name, value as i64);
@@ -293,8 +293,8 @@ impl Meter for ApplyMeter<'_> {
     }
 
     fn written_encoded(&mut self, path: &[u8], bytes: usize) {
-        self.paths.note_encoded(path, PathUse::Written);
-        self.written.note(path, bytes as u64);
+        self.paths.record_encoded(path, PathUse::Written);
+        self.written.record(path, bytes as u64);
     }
 
     fn applied(&mut self, zxid: Zxid, time_ms: i64) {
@@ -313,7 +313,7 @@ impl Meter for ApplyMeter<'_> {
         self.delays.1 += 1;
     }
 
-    fn ephemeral_gone(&mut self, session: SessionId, path: &str) {
+    fn ephemeral_deleted(&mut self, session: SessionId, path: &str) {
         if let Some(deleted) = &mut self.deleted_ephemerals {
             deleted.push((session, path.to_owned()));
         }

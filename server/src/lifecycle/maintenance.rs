@@ -13,7 +13,7 @@ use log::warn;
 use oxkeeper_config::ContainerReaping;
 use oxkeeper_replica::core::Input;
 use oxkeeper_replica::request::Now;
-use oxkeeper_tree::Search;
+use oxkeeper_tree::ReapCursor;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -43,7 +43,7 @@ struct Reaper {
     /// Paths to delete, in reverse order.
     due: Vec<String>,
     /// Where the search continues when these are deleted.
-    search: Option<Search>,
+    search: Option<ReapCursor>,
     next_search_ms: u64,
     next_deletion_ms: f64,
 }
@@ -113,7 +113,7 @@ impl Maintenance {
         let (work_ms, deadline_ms) = {
             let mut core = dispatcher.core();
             dispatcher.services.health.sample_write_progress(&core, now.mono_ms);
-            core.set_heard_through(watermark_ms);
+            core.set_input_watermark(watermark_ms);
             (core.next_work_ms(), core.next_deadline_ms())
         };
         let mut sleep_ms = MAX_SLEEP_MS;
@@ -170,7 +170,7 @@ impl Reaper {
                 && dispatcher.orders_writes()
             {
                 self.next_search_ms = now.mono_ms + self.search_interval_ms;
-                self.search = Some(Search::FIRST);
+                self.search = Some(ReapCursor::FIRST);
             }
             if let Some(from) = self.search {
                 let times = (now.wall_ms, max_never_used_ms);

@@ -54,7 +54,7 @@ use oxkeeper_replica::core::Core;
 use oxkeeper_replica::request::Now;
 use oxkeeper_store::{Corrupt, Store};
 use oxkeeper_tree::Tree;
-use oxkeeper_zab::{Durable, Peer, Tail};
+use oxkeeper_zab::{DurableState, Peer, Tail};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -365,7 +365,7 @@ impl Opened {
             }
         };
         let log_wakeup =
-            Wakeup::of_thread(threads.spawn(ShutdownStage::Log, "SyncThread:0", run_writer)?);
+            Wakeup::for_thread(threads.spawn(ShutdownStage::Log, "SyncThread:0", run_writer)?);
         let sockets = match &services.config.ensemble {
             Some(ensemble) => Some(
                 PeerSockets::open(ensemble, link_security, &services.metrics)
@@ -564,22 +564,25 @@ fn open_peer(
 ) -> Result<Option<Peer>, Failure> {
     let unexpected = |corrupt: Corrupt| Failure::unexpected(corrupt.to_string());
     let Some(ensemble) = &mut config.ensemble else {
-        store.epochs().load_alone(store.found(), store.logged()).map_err(unexpected)?;
+        store
+            .epochs()
+            .load_standalone(store.startup_findings(), store.log_summary())
+            .map_err(unexpected)?;
         return Ok(None);
     };
-    let mut durable: Durable =
-        oxkeeper_ledger::claims(store, ensemble.my_id, config.storage.new_member_votes)
+    let mut durable: DurableState =
+        oxkeeper_ledger::load_durable_state(store, ensemble.my_id, config.storage.new_member_votes)
             .map_err(unexpected)?;
     if replayed.has_diverged {
         warn!(
             "Digest mismatch after recovery: this server will not vote until it has received a \
              snapshot from the leader"
         );
-        durable.distrust_tree();
+        durable.mark_diverged();
     }
     if config.reconfig_enabled {
         let mut known = ensemble.known_configs();
-        oxkeeper_ledger::last_seen(ensemble.my_id, &mut known, tree, durable.current);
+        oxkeeper_ledger::restore_proposed_config(ensemble.my_id, &mut known, tree, durable.current);
         ensemble.last_seen = known.last_seen;
     }
     info!(
@@ -652,7 +655,7 @@ fn raise_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     let format_limit =
         |files: Option<u64>| files.map_or("unlimited".to_owned(), |files| files.to_string());
-    let highest = oxkeeper_kernel::resources::highest_file_limit();
+    let highest = oxkeeper_kernel::resources::max_open_file_limit();
     if limit.current == highest {
         return;
     }

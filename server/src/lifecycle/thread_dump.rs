@@ -97,7 +97,7 @@ fn dump() -> String {
     text
 }
 
-fn describe(Thread { id, name, processor_time, activity }: &Thread) -> String {
+fn describe(Thread { id, name, cpu_time, activity }: &Thread) -> String {
     let name = if *id == process::id() { "main" } else { name };
     let purpose = match name {
         "main" => "starts the server, then waits for a shutdown or reload signal",
@@ -106,7 +106,7 @@ fn describe(Thread { id, name, processor_time, activity }: &Thread) -> String {
             .find(|(prefix, _)| name.starts_with(prefix))
             .map_or("helper thread", |(_, purpose)| purpose),
     };
-    let seconds = processor_time.as_secs_f64();
+    let seconds = cpu_time.as_secs_f64();
     format!("\n\"{name}\" tid={id} cpu={seconds:.2}s {activity}\n    {purpose}\n")
 }
 
@@ -123,8 +123,8 @@ mod tests {
             (other, "unknown", "unknown", "helper thread\n"),
             (own, "oxkeeper", "main", "starts the server"),
         ] {
-            let (processor_time, activity) = (Duration::from_millis(1270), "running".to_owned());
-            let described = describe(&Thread { id, name: name.into(), processor_time, activity });
+            let (cpu_time, activity) = (Duration::from_millis(1270), "running".to_owned());
+            let described = describe(&Thread { id, name: name.into(), cpu_time, activity });
             let expected = format!("\n\"{shown}\" tid={id} cpu=1.27s running\n    {purpose}");
             assert!(described.starts_with(&expected), "{described}");
         }

@@ -4,7 +4,7 @@
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::system::clock;
-use oxkeeper_tree::{Shrinking, Tree};
+use oxkeeper_tree::{ShrinkCursor, Tree};
 
 /// Interval between checks of the tree's size.
 const INTERVAL_MS: u64 = 1000;
@@ -22,7 +22,7 @@ pub struct MemoryTrimmer {
     next_check_ms: u64,
     /// The peak size since the last trim. `None` forces a trim.
     peak_bytes: Option<u64>,
-    shrinking: Option<Shrinking>,
+    shrinking: Option<ShrinkCursor>,
     /// A snapshot was being written when memory was returned. It keeps copies of the deleted znodes
     /// until it is finished.
     awaits_snapshot: bool,
@@ -67,7 +67,7 @@ impl MemoryTrimmer {
             self.next_check_ms = now_ms + INTERVAL_MS;
             let has_lost = |peak| peak - bytes >= MIN_LOSS_BYTES.max(peak / MIN_LOSS_DIVISOR);
             if self.peak_bytes.is_none_or(has_lost) {
-                (self.peak_bytes, self.shrinking) = (Some(bytes), Some(Shrinking::FIRST));
+                (self.peak_bytes, self.shrinking) = (Some(bytes), Some(ShrinkCursor::FIRST));
                 self.awaits_snapshot = has_view;
             }
         }

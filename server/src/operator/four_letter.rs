@@ -171,7 +171,7 @@ impl FourLetterCommands {
             Command::Srst => {
                 self.dispatcher.services.metrics.reset();
                 crate::system::lock_profile::reset();
-                self.dispatcher.core().forget_proposal_sizes();
+                self.dispatcher.core().reset_proposal_sizes();
             }
             Command::Crst => self.views.reset_connections(),
             Command::Stmk => {

@@ -84,7 +84,7 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
         has_newer_znodes,
         hostname_mismatches: tls::active_contexts()
             .iter()
-            .flat_map(|context| context.misfits())
+            .flat_map(|context| context.hostname_mismatches())
             .collect(),
     });
     Health { ports: super::ports::list(services), wanted_voters, ..health }
@@ -108,7 +108,7 @@ pub fn describe_election(leader: Sid, counts: &PeerCounts) -> String {
         ElectionCause::Start => "this server was started",
         ElectionCause::LinkLost => "the connection to the leader was lost",
         ElectionCause::Silence => "heartbeats timed out",
-        ElectionCause::HandOver => "leadership was transferred",
+        ElectionCause::LeadershipTransfer => "leadership was transferred",
         ElectionCause::Other => "the ensemble changed",
     };
     format!(
@@ -148,7 +148,7 @@ impl HealthReporter {
             let peer = core.peer();
             (peer.upstream().filter(|_| peer.is_serving()), peer.role(), core.counts().peer)
         };
-        let leaders = counts.found_after.iter().sum();
+        let leaders = counts.leaders_found_by_cause.iter().sum();
         if let Some(leader) = leader.filter(|_| leaders != self.leaders) {
             self.leaders = leaders;
             // It begins with ZooKeeper's wording.

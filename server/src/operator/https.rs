@@ -47,7 +47,7 @@ fn open(
     // `ssl.quorum.hostnameVerification=true` is meant for members. The certificates of operators
     // seldom name their addresses.
     let options = if family == Family::Quorum && config.security.fips_mode {
-        options.without_client_names()
+        options.without_client_hostname_verification()
     } else {
         options
     };

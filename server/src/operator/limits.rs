@@ -7,12 +7,12 @@ use crate::dispatch::health_observations::Resources;
 use crate::dispatch::services::Services;
 use oxkeeper_auth::{Identity, Schemes};
 use oxkeeper_config::ServerConfig;
-use oxkeeper_kernel::resources::{self, Disk, Share};
+use oxkeeper_kernel::resources::{self, Disk, ResourceUsage};
 use oxkeeper_monitor::health::{Limit, Usage};
 use oxkeeper_proto::acl::AclEntry;
 use oxkeeper_proto::{OpCode, perms};
-use oxkeeper_replica::front::LongFrame;
-use oxkeeper_tree::{CLIENT_LIMIT_BYTES, LONG_REPLY_BYTES, Measure, Tree};
+use oxkeeper_replica::front::LargeFrame;
+use oxkeeper_tree::{CLIENT_LIMIT_BYTES, LONG_REPLY_BYTES, OutlierKind, Tree};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -59,7 +59,7 @@ impl Audience<'_> {
 /// znode itself may be missing: the ACL of a deleted parent may have hidden the name.
 pub fn can_read_path(services: &Services, tree: &Tree, ids: &[Identity], path: &str) -> bool {
     let schemes = &services.schemes;
-    let readable = tree.nodes_along(path).try_fold(0, |count, node| {
+    let readable = tree.nodes_on_path(path).try_fold(0, |count, node| {
         schemes.permits(node.acl(), perms::READ, ids).then_some(count + 1)
     });
     readable.is_some_and(|count| count >= path.matches('/').count() || bypasses_acls(schemes, ids))
@@ -113,14 +113,14 @@ pub fn usages(dispatcher: &Dispatcher, audience: Audience<'_>, now_ms: u64) -> V
     let buffer_bytes = u64::from(services.config.jute_max_buffer_bytes).max(1);
     // Assume that a raised `jute.maxbuffer` was also raised on the clients.
     let reply_bytes = buffer_bytes.max(CLIENT_LIMIT_BYTES as u64);
-    let frames = services.health.limits.long_frames(now_ms);
+    let frames = services.health.limits.large_frames(now_ms);
     let tree = dispatcher.tree();
-    for measure in Measure::ALL {
+    for measure in OutlierKind::ALL {
         let (limit, max) = match measure {
-            Measure::ChildList => (Limit::ChildList, reply_bytes),
-            Measure::Data => (Limit::Data, buffer_bytes),
-            Measure::Sequence => (Limit::Sequence, i32::MAX as u64),
-            Measure::Version => (Limit::Version, i32::MAX as u64),
+            OutlierKind::ChildList => (Limit::ChildList, reply_bytes),
+            OutlierKind::Data => (Limit::Data, buffer_bytes),
+            OutlierKind::Sequence => (Limit::Sequence, i32::MAX as u64),
+            OutlierKind::Version => (Limit::Version, i32::MAX as u64),
         };
         usages.extend(tree.outliers(measure, MAX_REPORTED).into_iter().map(|(path, used)| {
             let is_visible = audience.sees_path(services, &tree, &path);
@@ -128,7 +128,7 @@ pub fn usages(dispatcher: &Dispatcher, audience: Audience<'_>, now_ms: u64) -> V
         }));
     }
     for (limit, max) in [(Limit::Reply, reply_bytes), (Limit::Request, buffer_bytes)] {
-        let counts = |frame: &&LongFrame| {
+        let counts = |frame: &&LargeFrame| {
             frame.is_request == (limit == Limit::Request) && could_recur(frame, &tree)
         };
         usages.extend(frames.iter().filter(counts).take(MAX_REPORTED).map(|frame| {
@@ -160,20 +160,20 @@ pub fn disk_usages(disks: &[(PathBuf, Disk)]) -> impl Iterator<Item = Usage> {
         .flatten()
 }
 
-fn usage(limit: Limit, subject: &str, share: Option<Share>) -> Option<Usage> {
-    let Share { used, most: max } = share?;
+fn usage(limit: Limit, subject: &str, share: Option<ResourceUsage>) -> Option<Usage> {
+    let ResourceUsage { used, max } = share?;
     Some(Usage { limit, subject: subject.to_owned(), is_visible: true, used, max })
 }
 
 /// Returns false if the znode that has caused a long reply has shrunk since, or is gone.
-fn could_recur(frame: &LongFrame, tree: &Tree) -> bool {
+fn could_recur(frame: &LargeFrame, tree: &Tree) -> bool {
     /// What a reply has beside the data: a header, their length, and a Stat.
     const REPLY_OVERHEAD_BYTES: u64 = 16 + 4 + 68;
     let Some(path) = &frame.path else { return true };
     tree.get(path).is_some_and(|node| {
         let bytes = match frame.op {
-            OpCode::GET_DATA => Measure::Data.of(node) + REPLY_OVERHEAD_BYTES,
-            _ => Measure::ChildList.of(node),
+            OpCode::GET_DATA => OutlierKind::Data.of(node) + REPLY_OVERHEAD_BYTES,
+            _ => OutlierKind::ChildList.of(node),
         };
         bytes >= LONG_REPLY_BYTES as u64
     })
@@ -181,7 +181,7 @@ fn could_recur(frame: &LongFrame, tree: &Tree) -> bool {
 
 /// Names the operation and the client. The port is left out: a client that refuses a reply connects
 /// again and again, and that is one finding.
-fn describe(LongFrame { op, path, peer, session, .. }: &LongFrame) -> String {
+fn describe(LargeFrame { op, path, peer, session, .. }: &LargeFrame) -> String {
     let (op, host) = (op.name().unwrap_or("(unknown operation)"), peer.ip().to_canonical());
     let path = path.as_ref().map_or(String::new(), |path| format!(" {path}"));
     format!("{op}{path} from {host} (session {session})")

@@ -21,7 +21,7 @@ use oxkeeper_monitor::admin::http::Response;
 use oxkeeper_proto::{ErrorCode, path};
 use oxkeeper_replica::core::Input;
 use oxkeeper_zab::membership::{self, Action, Answers, STOP_TIMEOUT_MS, View, Wait};
-use oxkeeper_zab::{Config, Departure, Sid};
+use oxkeeper_zab::{AfterTransfer, Config, Sid};
 use size_file::SizeFile;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex};
@@ -144,7 +144,10 @@ impl Context {
                     answers = Some(polls::query_status(self, &servers, probes))
                 }
                 Action::Transfer(to) => {
-                    let transfer = Input::HandOver { departure: Departure::Follow, to: Some(to) };
+                    let transfer = Input::TransferLeadership {
+                        departure: AfterTransfer::Follow,
+                        to: Some(to),
+                    };
                     self.dispatcher.handle(services.now(), [transfer]);
                 }
                 Action::Reconfigure(next) => {

@@ -26,7 +26,7 @@ use oxkeeper_monitor::four_letter::{
 use oxkeeper_monitor::metrics::{Family, Gauge, GaugeSet, GaugeValues, prometheus};
 use oxkeeper_proto::{Zxid, path};
 use oxkeeper_replica::sessions::SessionTracker;
-use oxkeeper_tree::watches::cost_of_path;
+use oxkeeper_tree::watches::path_visit_cost;
 use oxkeeper_zab::{LearnerView, Role};
 use std::cell::LazyCell;
 use std::sync::atomic::Ordering;
@@ -243,7 +243,7 @@ impl Views {
                 .collect();
         }
         if needs.keeper_features {
-            view.keeper_features = services.dialect.offer(&dispatcher.tree()).features;
+            view.keeper_features = services.extensions.offer(&dispatcher.tree()).features;
         }
         if needs.watch_summary {
             view.watch_summary = self.watch_summary();
@@ -353,7 +353,7 @@ impl Views {
                 if *budget == 0 {
                     return Some(root.to_owned());
                 }
-                *budget = budget.saturating_sub(QUOTA_COST * cost_of_path(root));
+                *budget = budget.saturating_sub(QUOTA_COST * path_visit_cost(root));
                 let (Some(quota), Some(name)) = (tree.quota(root), path::components(root).next())
                 else {
                     continue;

@@ -25,7 +25,7 @@ use oxkeeper_net::mio::event::Event;
 use oxkeeper_net::mio::{Registry, Token};
 use oxkeeper_net::{FlushOutcome, Wakeup, WriteBuffer};
 use oxkeeper_zab::{
-    ANONYMOUS, Config, HostPort, InitialMessage, LeaseMessage, MAX_ADDRESS_BYTES,
+    ANONYMOUS_SID, Config, HostPort, InitialMessage, LeaseMessage, MAX_ADDRESS_BYTES,
     MAX_MESSAGE_BYTES, Sid,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -719,7 +719,7 @@ impl ElectionLinks {
         now_ms: u64,
     ) {
         let InitialMessage { mut sid, addresses } = initial_message;
-        if sid == ANONYMOUS {
+        if sid == ANONYMOUS_SID {
             sid = Sid(self.next_anonymous);
             self.next_anonymous = self.next_anonymous.checked_sub(1).unwrap_or(-1);
             info!("Assigned id {sid} to an observer without a server id");

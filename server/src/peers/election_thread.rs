@@ -34,7 +34,7 @@ impl SharedElection {
     ) -> io::Result<(Arc<Self>, Poll)> {
         let poll = Poll::new()?;
         let (registry, wakeup) =
-            (poll.registry().try_clone()?, Wakeup::of_poll(poll.registry(), WAKE)?);
+            (poll.registry().try_clone()?, Wakeup::for_poll(poll.registry(), WAKE)?);
         let links = Mutex::new(open(&registry, &wakeup));
         Ok((Arc::new(Self { links, registry, wakeup, rpc: RpcState::default() }), poll))
     }
@@ -75,17 +75,16 @@ impl ElectionThread {
             // Read the clock after the heartbeats, so that a grant never appears to arrive before
             // it was requested.
             let now_ms = self.host.now().mono_ms;
-            let answers = links
-                .take_heartbeats()
-                .into_iter()
-                .filter_map(|(from, heartbeat)| self.leases.hear(now_ms, from, heartbeat));
+            let answers = links.take_heartbeats().into_iter().filter_map(|(from, heartbeat)| {
+                self.leases.handle_heartbeat(now_ms, from, heartbeat)
+            });
             for heartbeat in answers.chain(self.leases.tick(now_ms)) {
                 links.send_heartbeat(registry, &heartbeat, now_ms);
             }
             links
                 .take_refusing_peers()
                 .into_iter()
-                .for_each(|sid| self.leases.refused(now_ms, sid));
+                .for_each(|sid| self.leases.record_refusal(now_ms, sid));
             self.election.rpc.handle_frames(&mut links, registry, now_ms);
             let has_events = links.has_events();
             drop(links);
@@ -98,7 +97,7 @@ impl ElectionThread {
     /// Waits for an event or the next timer.
     fn sleep(&mut self, events: &mut Events) {
         let mut wait_ms = 0;
-        let may_sleep = self.election.wakeup.fall_asleep(|| {
+        let may_sleep = self.election.wakeup.prepare_to_sleep(|| {
             let links = self.election.lock();
             let next_ms =
                 links.next_timer_ms().unwrap_or(u64::MAX).min(self.leases.next_timer_ms());

@@ -10,7 +10,7 @@ use super::listen::warn_evicted;
 use super::security::LinkSecurity;
 use super::stages::{CancelHandle, Established, Handshake, HandshakeFailure, Preamble};
 use oxkeeper_net::mio::Registry;
-use oxkeeper_net::{DescriptorSupply, Queue, Wakeup, peek};
+use oxkeeper_net::{DescriptorHeadroom, Queue, Wakeup, peek};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -166,7 +166,7 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
         &mut self,
         registry: &Registry,
         connection: Connection,
-        supply: DescriptorSupply,
+        supply: DescriptorHeadroom,
         now_ms: u64,
     ) {
         let descriptors =

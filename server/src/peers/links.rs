@@ -9,7 +9,7 @@ use super::progress::{Progress, progress_packet};
 use crate::system::locks::unpoisoned;
 use log::{info, warn};
 use oxkeeper_ledger::{
-    Received, Served, SnapshotStream, SyncError, SyncResources, WaitForRoom, synchronise_within,
+    Received, SnapshotStream, SyncError, SyncOutcome, SyncResources, WaitForCapacity, sync_learner,
 };
 use oxkeeper_monitor::metrics::{Counter, Metrics};
 use oxkeeper_net::{Queue, Wakeup};
@@ -40,7 +40,7 @@ pub enum Task {
 }
 
 /// Begins a snapshot of the running tree that reaches a zxid.
-pub type Snapshotter = dyn Fn(Zxid, WaitForRoom) -> io::Result<SnapshotStream> + Send + Sync;
+pub type Snapshotter = dyn Fn(Zxid, WaitForCapacity) -> io::Result<SnapshotStream> + Send + Sync;
 
 /// Returns the path of a container or TTL node in the running tree.
 pub type ContainerSearch = dyn Fn() -> Option<String> + Send + Sync;
@@ -118,7 +118,7 @@ impl Links {
 
     /// Disconnects from the leader. Returns the link if there was one.
     pub fn drop_leader(&self) -> Option<LinkId> {
-        let id = self.lock().keys().copied().find(|id| id.0 & LinkId::DIALLED != 0)?;
+        let id = self.lock().keys().copied().find(|id| id.0 & LinkId::OUTGOING_BIT != 0)?;
         self.submit(Task::Failed(id));
         Some(id)
     }
@@ -138,15 +138,20 @@ impl Links {
         id: LinkId,
         job: SyncJob,
         store: &Arc<Mutex<Store>>,
-        log_share: Option<f64>,
+        snapshot_size_factor: Option<f64>,
     ) {
         let Some(link) = self.get(id) else { return };
         if link.can_report_progress() {
             link.push(&progress_packet());
         }
         link.begin_synchronisation();
-        let synchronisation =
-            Synchronisation { links: self.clone(), link, job, store: store.clone(), log_share };
+        let synchronisation = Synchronisation {
+            links: self.clone(),
+            link,
+            job,
+            store: store.clone(),
+            snapshot_size_factor,
+        };
         let name = format!("LearnerHandler-{}", synchronisation.link.peer);
         if let Err(error) =
             std::thread::Builder::new().name(name).spawn(move || synchronisation.run())
@@ -163,7 +168,7 @@ struct Synchronisation {
     job: SyncJob,
     store: Arc<Mutex<Store>>,
     /// `snapshotSizeFactor`.
-    log_share: Option<f64>,
+    snapshot_size_factor: Option<f64>,
 }
 
 impl Synchronisation {
@@ -176,7 +181,7 @@ impl Synchronisation {
             Err(reason) => Err(SyncError::Files(reason.to_string())),
         });
         match outcome {
-            Ok(Served { plan, .. }) => {
+            Ok(SyncOutcome { plan, .. }) => {
                 let (kind, at) = match plan {
                     SyncPlan::Diff { after } => (PacketKind::DIFF, after),
                     SyncPlan::Trunc { to } => (PacketKind::TRUNC, to),
@@ -214,7 +219,7 @@ impl Synchronisation {
         ))
     }
 
-    fn send(&self) -> Result<Served, SyncError> {
+    fn send(&self) -> Result<SyncOutcome, SyncError> {
         let refusal = self.snapshot_refusal();
         let progress = Progress::local(&self.links, self.link.id);
         let mut send = |bytes: &[u8]| {
@@ -232,12 +237,12 @@ impl Synchronisation {
         let mut attempts = LOG_ATTEMPTS;
         loop {
             let resources = SyncResources {
-                log_share: self.log_share,
+                snapshot_size_factor: self.snapshot_size_factor,
                 waits_for_log: attempts > 0,
                 take: Some(&mut take),
-                snapshot_objection: refusal.as_deref(),
+                snapshot_refusal: refusal.as_deref(),
             };
-            match synchronise_within(&self.store, &self.job, resources, &mut send) {
+            match sync_learner(&self.store, &self.job, resources, &mut send) {
                 Err(SyncError::TooEarly(_)) if attempts > 0 => {
                     attempts -= 1;
                     std::thread::sleep(LOG_RETRY_INTERVAL);

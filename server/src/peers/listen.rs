@@ -7,7 +7,7 @@ use log::warn;
 use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 use oxkeeper_net::mio::event::Source;
 use oxkeeper_net::mio::{Interest, Registry, Token};
-use oxkeeper_net::{DescriptorSupply, Listener};
+use oxkeeper_net::{DescriptorHeadroom, Listener};
 use oxkeeper_zab::HostPort;
 use std::io;
 use std::net::SocketAddr;
@@ -191,7 +191,7 @@ impl Listeners {
         &mut self,
         registry: &Registry,
         now_ms: u64,
-    ) -> Vec<(Connection, DescriptorSupply)> {
+    ) -> Vec<(Connection, DescriptorHeadroom)> {
         static NOT_ACCEPTED: SharedLogLimiter = SharedLogLimiter::new();
         let mut accepted = Vec::new();
         let (mut count, mut max) = (0, usize::MAX);
@@ -207,7 +207,7 @@ impl Listeners {
                 }
                 match listener.accept() {
                     Ok(Some((stream, address))) => {
-                        let supply = DescriptorSupply::at(&stream);
+                        let supply = DescriptorHeadroom::at(&stream);
                         count += 1;
                         max = max.min(supply.max_unidentified(self.options.max_unidentified) / 4);
                         match Connection::register(

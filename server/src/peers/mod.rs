@@ -108,7 +108,7 @@ impl PeerSockets {
         metrics: &Metrics,
     ) -> io::Result<Self> {
         let poll = Poll::new()?;
-        let links = Links::new(Wakeup::of_poll(poll.registry(), WAKE)?, metrics.clone());
+        let links = Links::new(Wakeup::for_poll(poll.registry(), WAKE)?, metrics.clone());
         let (election, election_poll) = SharedElection::open(|registry, wakeup| {
             let mut election = ElectionLinks::open(ensemble, registry);
             security
@@ -270,7 +270,7 @@ impl Peers {
         };
         let has_task = || !self.links.tasks.is_empty() || self.host.is_stopping() || has_finished();
         let may_sleep =
-            !self.readers.has_work() && wait_ms > 0 && self.links.wakeup.fall_asleep(has_task);
+            !self.readers.has_work() && wait_ms > 0 && self.links.wakeup.prepare_to_sleep(has_task);
         let polled = self
             .poll
             .poll(events, Some(Duration::from_millis(if may_sleep { wait_ms } else { 0 })));
@@ -548,7 +548,7 @@ impl Peers {
                 Err(error) => warn!("The oracle {} cannot be read: {error}", path.display()),
             }
             self.oracle.decision = decision;
-            self.inputs.push(Input::Oracle { says: decision });
+            self.inputs.push(Input::Oracle { answer: decision });
         }
     }
 }

@@ -7,7 +7,7 @@ use super::listen::warn_evicted;
 use super::progress::Progress;
 use crate::system::locks::unpoisoned;
 use log::debug;
-use oxkeeper_ledger::{Arrival, LinkReader};
+use oxkeeper_ledger::{Incoming, LinkReader};
 use oxkeeper_net::mio::event::{Event, Source};
 use oxkeeper_net::mio::{Registry, Token};
 use oxkeeper_replica::core::Input;
@@ -106,7 +106,7 @@ impl Readers {
             .readers
             .values()
             .filter(|Reader { link, .. }| {
-                link.id.0 & LinkId::DIALLED == 0 && link.learner().is_none()
+                link.id.0 & LinkId::OUTGOING_BIT == 0 && link.learner().is_none()
             })
             .map(|reader| (reader.link.id, reader.link.peer))
             .collect();
@@ -155,7 +155,7 @@ impl Readers {
         let Some(reader) = self.readers.get_mut(&id).filter(|_| !received.is_empty()) else {
             return;
         };
-        let store = (id.0 & LinkId::DIALLED != 0).then_some(&*self.store);
+        let store = (id.0 & LinkId::OUTGOING_BIT != 0).then_some(&*self.store);
         let longest = if store.is_some() { self.max_packet_bytes } else { UNIDENTIFIED_BYTES };
         let links = &self.links;
         if let Err(error) = reader.input.feed(received, longest, store, |arrival| {
@@ -170,7 +170,7 @@ impl Readers {
         self.is_leader_paused = false;
         for _ in 0..self.ready.len() {
             let Some(id) = self.ready.pop_front() else { break };
-            if id.0 & LinkId::DIALLED != 0 && host.is_log_behind() {
+            if id.0 & LinkId::OUTGOING_BIT != 0 && host.is_log_behind() {
                 self.is_leader_paused = true;
                 // Its packets wait unread, so it is not silent.
                 inputs.push(Input::Progress { link: id });
@@ -188,7 +188,7 @@ impl Readers {
     fn read(&mut self, id: LinkId, inputs: &mut Vec<Input>) -> io::Result<ReadOutcome> {
         let Some(reader) = self.readers.get_mut(&id) else { return Ok(ReadOutcome::Empty) };
         // Only a leader sends snapshots, and the link to it was dialled.
-        let store = (id.0 & LinkId::DIALLED != 0).then_some(&*self.store);
+        let store = (id.0 & LinkId::OUTGOING_BIT != 0).then_some(&*self.store);
         let is_unidentified = store.is_none() && reader.link.learner().is_none();
         let longest = if is_unidentified { UNIDENTIFIED_BYTES } else { self.max_packet_bytes };
         let links = &self.links;
@@ -272,17 +272,17 @@ fn arrived(
     links: &Arc<Links>,
     link: &Link,
     progress: &mut Option<Progress>,
-    arrival: Arrival,
+    arrival: Incoming,
     inputs: &mut Vec<Input>,
 ) {
     match arrival {
-        Arrival::Packet(packet) => {
+        Incoming::Packet(packet) => {
             link.count_received(packet.kind);
             match packet.kind {
                 PacketKind::FOLLOWERINFO | PacketKind::OBSERVERINFO => {
                     link.identify(LearnerInfo::decode(packet.data.as_deref()), &links.metrics)
                 }
-                PacketKind::PROGRESS if link.id.0 & LinkId::DIALLED != 0 => {
+                PacketKind::PROGRESS if link.id.0 & LinkId::OUTGOING_BIT != 0 => {
                     *progress = Some(Progress::to_leader(links, link.id));
                     return;
                 }
@@ -300,7 +300,7 @@ fn arrived(
                     .map(|packet| Input::Packet { link: link.id, packet }),
             );
         }
-        Arrival::Snapshot(mut received) => {
+        Incoming::Snapshot(mut received) => {
             let progress = progress.clone().unwrap_or_else(|| Progress::local(links, link.id));
             received.on_progress = Box::new(move || progress.report());
             *unpoisoned(links.received_snapshot.lock()) = Some(received);

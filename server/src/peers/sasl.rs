@@ -165,7 +165,9 @@ impl QuorumSasl {
                 let host =
                     if configured == ANY_HOST { host.to_lowercase() } else { configured.clone() };
                 Box::new(GssInitiator::new(match realm {
-                    Some(realm) => login.context_of(&format!("{service}/{host}@{realm}"))?,
+                    Some(realm) => {
+                        login.context_for_principal(&format!("{service}/{host}@{realm}"))?
+                    }
                     None => login.context(service, &host)?,
                 }))
             }
@@ -202,14 +204,14 @@ impl Sections<'_> {
     fn initiator(&self, section: &str, service_principal: &str) -> Result<Initiator, Failure> {
         let initiator = self.open(section, |login| match login {
             Login::Digest(users) => {
-                let (user, password) = users.own().ok_or(InitiatorError::NoUser)?;
+                let (user, password) = users.own_credentials().ok_or(InitiatorError::NoUser)?;
                 Ok(Some(Initiator::Digest { user: user.to_owned(), password: password.to_owned() }))
             }
             Login::Kerberos(login) => {
                 let Some(target) = ServicePrincipal::parse(service_principal) else {
                     return Ok(None);
                 };
-                let login = kerberos_settings(self.config).complete(login);
+                let login = kerberos_settings(self.config).with_login_defaults(login);
                 Kerberos::load()
                     .and_then(|kerberos| kerberos.checked_initiator(&login))
                     .map(|login| Some(Initiator::Kerberos { login, target }))

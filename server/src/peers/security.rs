@@ -73,12 +73,12 @@ impl LinkTls {
                 .into_iter()
                 .flatten()
                 .map(|address| address.ip().to_string());
-            context.expect_own_host([own.host.clone()].into_iter().chain(addresses).collect());
+            context.set_local_hostnames([own.host.clone()].into_iter().chain(addresses).collect());
         }
-        context.misfits().iter().for_each(|mismatch| {
+        context.hostname_mismatches().iter().for_each(|mismatch| {
             log::warn!("{}: {}", hostname_mismatch_text(mismatch), HOSTNAME_REMEDY)
         });
-        let detection_timeout = Duration::from_millis(context.options().detection_ms());
+        let detection_timeout = Duration::from_millis(context.options().detection_timeout_ms());
         let mode = if options.port_unification { PortMode::Either } else { PortMode::Tls };
         Ok(Some(Self { context, is_used_outbound: options.ssl_quorum, mode, detection_timeout }))
     }

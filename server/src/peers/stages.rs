@@ -320,7 +320,7 @@ impl Handshake {
                 format!("Failed to authenticate using SASL: {error}")
             })? {
                 Progress::Waiting => {}
-                Progress::LoggedIn(name) => {
+                Progress::Authenticated(name) => {
                     info!(
                         "Successfully completed the authentication using SASL. learner addr: \
                          {address}, as {}",

@@ -171,14 +171,15 @@ impl<A: Acceptor> Acceptor for RecordingAcceptor<A> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use oxkeeper_sasl::{JaasFile, Login, PrincipalRules, Unmapped};
+    use oxkeeper_sasl::{JaasFile, Login, PrincipalRules, UnmappedPolicy};
 
     fn sasl_registry(
         credentials: CredentialSource,
         removes_host: bool,
         super_users: &[&str],
     ) -> Arc<SaslRegistry> {
-        let mut rules = PrincipalRules::parse("DEFAULT", "A", Unmapped::WholeName).expect("valid");
+        let mut rules =
+            PrincipalRules::parse("DEFAULT", "A", UnmappedPolicy::WholeName).expect("valid");
         rules.removes_host = removes_host;
         let super_users = super_users.iter().map(|&id| id.to_owned()).collect();
         SaslRegistry::new(credentials, Arc::new(SaslScheme { rules, super_users, anybody: None }))

@@ -88,7 +88,7 @@ impl Node {
         {
             links.enable_security(
                 security,
-                Wakeup::of_poll(poll.registry(), Token(usize::MAX)).unwrap(),
+                Wakeup::for_poll(poll.registry(), Token(usize::MAX)).unwrap(),
             );
         }
         let mut node =

@@ -44,7 +44,7 @@ fn stat(stat: &Stat) -> String {
     )
 }
 
-fn told<T>(what: &str, result: Result<T, Error>, show: impl Fn(&T) -> String) -> Option<T> {
+fn print_result<T>(what: &str, result: Result<T, Error>, show: impl Fn(&T) -> String) -> Option<T> {
     match result {
         Ok(value) => {
             println!("{what} -> {}", show(&value));
@@ -58,7 +58,7 @@ fn told<T>(what: &str, result: Result<T, Error>, show: impl Fn(&T) -> String) ->
 }
 
 fn plainly<T: Debug>(what: &str, result: Result<T, Error>) {
-    told(what, result, |value| format!("{value:?}"));
+    print_result(what, result, |value| format!("{value:?}"));
 }
 
 fn sorted(names: &[String]) -> String {
@@ -121,10 +121,10 @@ async fn plain(client: &Client) {
     let created = |(stat_, sequence): &(Stat, zookeeper_client::CreateSequence)| {
         format!("{} {}", stat(stat_), sequence.into_i64())
     };
-    told("create", client.create("/z", b"one", &open).await, created);
-    told("create again", client.create("/z", b"one", &open).await, created);
-    told("create below nothing", client.create("/none/x", b"", &open).await, created);
-    told("bad path", client.create("/z/", b"", &open).await, created);
+    print_result("create", client.create("/z", b"one", &open).await, created);
+    print_result("create again", client.create("/z", b"one", &open).await, created);
+    print_result("create below nothing", client.create("/none/x", b"", &open).await, created);
+    print_result("bad path", client.create("/z/", b"", &open).await, created);
     for mode in [
         CreateMode::Persistent,
         CreateMode::PersistentSequential,
@@ -133,30 +133,30 @@ async fn plain(client: &Client) {
         CreateMode::Container,
     ] {
         let path = format!("/z/{mode:?}-");
-        told(&path, client.create(&path, b"x", &mode.with_acls(Acls::anyone_all())).await, created);
+        print_result(&path, client.create(&path, b"x", &mode.with_acls(Acls::anyone_all())).await, created);
     }
     let ttl =
         CreateMode::Persistent.with_acls(Acls::anyone_all()).with_ttl(Duration::from_secs(3600));
-    told("ttl", client.create("/z/ttl", b"", &ttl).await, created);
-    told("below an ephemeral", client.create("/z/Ephemeral-/x", b"", &open).await, created);
+    print_result("ttl", client.create("/z/ttl", b"", &ttl).await, created);
+    print_result("below an ephemeral", client.create("/z/Ephemeral-/x", b"", &open).await, created);
     plainly("mkdir", client.mkdir("/z/a/b", &open).await);
-    told("stat", client.check_stat("/z/ttl").await, |s| s.as_ref().map_or("none".into(), stat));
-    told("stat of nothing", client.check_stat("/none").await, |s| {
+    print_result("stat", client.check_stat("/z/ttl").await, |s| s.as_ref().map_or("none".into(), stat));
+    print_result("stat of nothing", client.check_stat("/none").await, |s| {
         s.as_ref().map_or("none".into(), stat)
     });
     let data =
         |(data, s): &(Vec<u8>, Stat)| format!("{} {}", String::from_utf8_lossy(data), stat(s));
-    told("get", client.get_data("/z").await, data);
-    told("get of nothing", client.get_data("/none").await, data);
-    told("set", client.set_data("/z", b"two", Some(0)).await, stat);
-    told("set wrong version", client.set_data("/z", b"two", Some(0)).await, stat);
-    told("list", client.list_children("/z").await, |names| sorted(names));
-    told("children", client.get_children("/z").await, |(names, s)| sorted(names) + &stat(s));
-    told("children of nothing", client.list_children("/none").await, |names| sorted(names));
+    print_result("get", client.get_data("/z").await, data);
+    print_result("get of nothing", client.get_data("/none").await, data);
+    print_result("set", client.set_data("/z", b"two", Some(0)).await, stat);
+    print_result("set wrong version", client.set_data("/z", b"two", Some(0)).await, stat);
+    print_result("list", client.list_children("/z").await, |names| sorted(names));
+    print_result("children", client.get_children("/z").await, |(names, s)| sorted(names) + &stat(s));
+    print_result("children of nothing", client.list_children("/none").await, |names| sorted(names));
     plainly("descendants", client.count_descendants_number("/z").await);
-    told("ephemerals", client.list_ephemerals("/z").await, |names| sorted(names));
+    print_result("ephemerals", client.list_ephemerals("/z").await, |names| sorted(names));
     plainly("sync", client.sync("/z").await);
-    told("config", client.get_config().await, data);
+    print_result("config", client.get_config().await, data);
     plainly("delete a parent", client.delete("/z", None).await);
     plainly("delete wrong version", client.delete("/z/ttl", Some(4)).await);
     plainly("delete", client.delete("/z/ttl", Some(0)).await);
@@ -201,20 +201,20 @@ async fn access_control(client: &Client, other: &Client) {
             .await
             .map(|_| ()),
     );
-    told("get as anyone", client.get_data("/acl").await, data);
+    print_result("get as anyone", client.get_data("/acl").await, data);
     plainly("auth", client.auth("digest", b"joe:secret").await);
     plainly("who", client.list_auth_users().await);
-    told("get as joe", client.get_data("/acl").await, data);
-    told("acl", client.get_acl("/acl").await, acls);
+    print_result("get as joe", client.get_data("/acl").await, data);
+    print_result("acl", client.get_acl("/acl").await, acls);
     let shared = [
         Acl::new(Permission::ALL, AuthId::new("auth", "")),
         Acl::new(Permission::READ, AuthId::anyone()),
     ];
-    told("set acl", client.set_acl("/acl", &shared, Some(0)).await, stat);
-    told("acl", client.get_acl("/acl").await, acls);
-    told("get as another", other.get_data("/acl").await, data);
-    told("set as another", other.set_data("/acl", b"2", None).await, stat);
-    told("acl as another", other.get_acl("/acl").await, acls);
+    print_result("set acl", client.set_acl("/acl", &shared, Some(0)).await, stat);
+    print_result("acl", client.get_acl("/acl").await, acls);
+    print_result("get as another", other.get_data("/acl").await, data);
+    print_result("set as another", other.set_data("/acl", b"2", None).await, stat);
+    print_result("acl as another", other.get_acl("/acl").await, acls);
     plainly("delete", client.delete("/acl", None).await);
 }
 
@@ -351,7 +351,7 @@ async fn restart(client: &Client, other: &Client) {
     let owner =
         other.check_stat("/r/e").await.expect("stat").expect("the ephemeral").ephemeral_owner;
     println!("owner {}", owner != 0);
-    told("set", other.set_data("/r", b"2", Some(0)).await, stat);
+    print_result("set", other.set_data("/r", b"2", Some(0)).await, stat);
     once(data, EventType::NodeDataChanged).await;
     // The library also reports session events to persistent watchers.
     loop {
@@ -387,7 +387,7 @@ async fn moved(client: &Client, server: &str) {
     })
     .await;
     let second = Client::connector().with_session(session).connect(server).await.expect("attach");
-    told("ephemerals", second.list_ephemerals("/").await, |names| sorted(names));
+    print_result("ephemerals", second.list_ephemerals("/").await, |names| sorted(names));
     let (_, watcher) = client.check_and_watch_stat("/mine").await.expect("watch");
     drop(second);
     once(watcher, EventType::NodeDeleted).await;

@@ -2,7 +2,7 @@
 //! ensembles must give the same results.
 
 use crate::clickhouse::OPTION;
-use crate::clickhouse::dialect::{TextReplies as _, connect_plain, exists};
+use crate::clickhouse::extensions::{TextReplies as _, connect_plain, exists};
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
 use oxkeeper_compat_tests::subject::Subject::{self, Java39, Oxkeeper};
@@ -110,7 +110,7 @@ fn received(server: &Server) -> u64 {
 
 /// Starts a server on which ClickHouse may create znodes only below `/clickhouse`.
 fn start_shared(subject: Subject, is_on: bool) -> Server {
-    let server = Server::start(subject, &Options::usual().line(OPTION, &is_on.to_string()));
+    let server = Server::start(subject, &Options::test_defaults().line(OPTION, &is_on.to_string()));
     let mut client = connect_plain(server.address());
     client.create(&["/clickhouse"]);
     client.expect(request::set_acl("/", &[acl(1, "world", "anyone")], -1), "v0");
@@ -168,7 +168,7 @@ cases!(queries_succeed_on_a_standalone_server, run_on_standalone_server, {
 fn run_on_ensemble(name: &str, second: Subject, kills: bool, is_on: bool) {
     let plan = Plan::new(&[Oxkeeper, second, Oxkeeper], &[]).line(OPTION, &is_on.to_string());
     let mut ensemble = Ensemble::new(name, &plan);
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     // ClickHouse takes the first that answers: the leader, and after its end a follower.
     let servers = [2, 0, 1].map(|member| ensemble.address(member));
     run_loads(&servers, is_on, |moment, _| match moment {
@@ -176,7 +176,7 @@ fn run_on_ensemble(name: &str, second: Subject, kills: bool, is_on: bool) {
         "end" => ensemble.start_all(),
         _ => {}
     });
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }
 
 cases!(queries_succeed_on_an_ensemble, run_on_ensemble, {

@@ -1,12 +1,12 @@
 //! The dialect in ensembles: Java's members apply its writes, it is withdrawn under a leader that
 //! lacks it, and an election repeats none of its writes. A reload keeps it.
 
-use crate::clickhouse::dialect::*;
+use crate::clickhouse::extensions::*;
 use crate::clickhouse::operations::create_long_children;
 use crate::clickhouse::operator::enabled_feature_flags;
 use crate::clickhouse::{OPTION, plan, start};
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::ensemble::{Ensemble, Synchronisation, difference, tree_of};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Synchronisation, difference, read_tree};
 use oxkeeper_compat_tests::reload::reload;
 use oxkeeper_compat_tests::subject::Subject::{self, Java39, Oxkeeper};
 use oxkeeper_compat_tests::subject::{Options, applied_zxid};
@@ -40,7 +40,7 @@ fn write_everything(ensemble: &Ensemble, member: usize, root: &str) {
     create_long_children(&mut client, &at("large"), 500);
     client.expect(remove_recursive(&at("large"), 10_000), "ok");
     client.expect(filtered_list(root, LIST_EPHEMERAL, false), "[e] of 2");
-    client.expect(request::bare(op::CLOSE_SESSION), "ok");
+    client.expect(request::without_body(op::CLOSE_SESSION), "ok");
 }
 
 fn restart_java_follower(name: &str, takes_snapshot: bool) {
@@ -48,15 +48,15 @@ fn restart_java_follower(name: &str, takes_snapshot: bool) {
     const LEADER: usize = 2;
     let plan = plan(&[Oxkeeper, Java39, Oxkeeper], &[Oxkeeper]);
     let mut ensemble = Ensemble::new(name, &plan);
-    ensemble.start_led_by(LEADER);
-    let empty = ensemble.assert_same_everywhere();
+    ensemble.start_with_leader(LEADER);
+    let empty = ensemble.assert_same_tree_on_all();
     let mut watcher = connect_plain(ensemble.address(JAVA));
     watcher.expect(request::read(op::EXISTS, "/follower/a/b", true), "-101");
     write_everything(&ensemble, 0, "/follower");
     write_everything(&ensemble, LEADER, "/leader");
     write_everything(&ensemble, 3, "/observer");
     assert_eq!(watcher.events_after_sync(), ["created /follower/a/b"]);
-    assert_eq!(ensemble.assert_same_everywhere(), empty + 9);
+    assert_eq!(ensemble.assert_same_tree_on_all(), empty + 9);
 
     // It replays its own log, or starts empty, and gets what it has missed.
     ensemble.kill(JAVA);
@@ -68,15 +68,15 @@ fn restart_java_follower(name: &str, takes_snapshot: bool) {
     ensemble.start(JAVA);
     let expected = if takes_snapshot { Synchronisation::Snap } else { Synchronisation::Diff };
     assert_eq!(ensemble.synchronisation(LEADER, JAVA, &mark), expected);
-    assert_eq!(ensemble.assert_same_everywhere(), empty + 12);
+    assert_eq!(ensemble.assert_same_tree_on_all(), empty + 12);
     if takes_snapshot {
         // Alone, Java has nothing but the files that our member has written.
-        let tree = tree_of(ensemble.address(0));
+        let tree = read_tree(ensemble.address(0));
         ensemble.terminate(0);
         let mut java = ensemble.standalone(0, Java39);
         java.spawn();
         java.wait_until_serving();
-        let found = tree_of(java.address());
+        let found = read_tree(java.address());
         assert_eq!(difference(&tree, &found), None);
     }
 }
@@ -100,9 +100,9 @@ fn elect(ensemble: &mut Ensemble, next: usize) {
 }
 
 fn elect_plain_leader(name: &str, other: Subject) {
-    let plan = plan(&[Oxkeeper, other, Oxkeeper], &[]).own_line(1, OPTION, "false");
+    let plan = plan(&[Oxkeeper, other, Oxkeeper], &[]).member_line(1, OPTION, "false");
     let mut ensemble = Ensemble::new(name, &plan);
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let member = ensemble.address(0);
     let mut clickhouse_client = connect_as_clickhouse(member);
     let mut plain = connect_plain(member);
@@ -132,7 +132,7 @@ fn elect_plain_leader(name: &str, other: Subject) {
     connect_expecting_flags(ensemble.address(2), READ_ONLY_FLAGS).create(&["/a/c"]);
     elect(&mut ensemble, 2);
     connect_as_clickhouse(member).expect(remove_recursive("/a", 3), "ok");
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }
 
 cases!(write_flags_are_disabled_under_a_leader_without_the_dialect, elect_plain_leader, {
@@ -191,7 +191,7 @@ fn write_through_an_election(ensemble: &mut Ensemble, root: &str) -> bool {
     }
     ensemble.wait_for_leader();
     ensemble.start(leader);
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
     let entries = connect_plain(member).call_text(&request::read(
         op::CHILDREN,
         &format!("{root}/log"),
@@ -225,7 +225,7 @@ cases!(writes_are_applied_once_across_elections, write_through_elections, {
 
 #[test]
 fn a_reload_keeps_clickhouse_connections_unless_the_option_is_disabled() {
-    let mut server = start(Options::usual());
+    let mut server = start(Options::test_defaults());
     let mut clickhouse_client = connect_as_clickhouse(server.address());
     let mut plain = connect_plain(server.address());
     clickhouse_client.expect(create_if_absent("/a", ""), "/a");

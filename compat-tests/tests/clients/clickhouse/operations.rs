@@ -1,11 +1,11 @@
 //! The operations of flags 0 to 5 on one server. The expected replies are those of ClickHouse
 //! Keeper, with ZooKeeper's rules for ACLs and quotas.
 
-use crate::clickhouse::dialect::*;
+use crate::clickhouse::extensions::*;
 use crate::clickhouse::start;
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::ensemble::{difference, tree_of};
+use oxkeeper_compat_tests::ensemble::{difference, read_tree};
 use oxkeeper_compat_tests::subject::{Options, TemporaryDirectory};
 use oxkeeper_compat_tests::wire::{Request, acl, op, open, request};
 
@@ -19,7 +19,7 @@ fn create_without_permission(path: &str, permission: i32) -> Request {
 
 #[test]
 fn filtered_list_selects_persistent_or_ephemeral_children() {
-    let server = start(Options::usual().line("extendedTypesEnabled", "true"));
+    let server = start(Options::test_defaults().line("extendedTypesEnabled", "true"));
     let mut client = connect_as_clickhouse(server.address());
     client.create(&["/a", "/a/p"]);
     client.expect(request::create_flags("/a/e", 1), "/a/e");
@@ -38,7 +38,7 @@ fn filtered_list_selects_persistent_or_ephemeral_children() {
 
 #[test]
 fn an_oversized_request_is_rejected_and_its_limit_is_logged() {
-    let server = start(Options::usual());
+    let server = start(Options::test_defaults());
     for (length, code, limit) in [
         (2 << 20, op::SET_DATA, "greater than jute.maxbuffer=1048575"),
         (33 << 20, op::MULTI_READ, "greater than 33554432, the limit for a ClickHouse multi-read"),
@@ -53,7 +53,7 @@ fn an_oversized_request_is_rejected_and_its_limit_is_logged() {
 
 #[test]
 fn each_multi_read_operation_has_its_own_result() {
-    let server = start(Options::usual());
+    let server = start(Options::test_defaults());
     let mut client = connect_as_clickhouse(server.address());
     client.create(&["/a", "/a/b"]);
     let of = |path: &str| {
@@ -80,11 +80,11 @@ fn each_multi_read_operation_has_its_own_result() {
 
 #[test]
 fn check_not_exists_fails_only_for_a_matching_znode() {
-    let server = start(Options::usual());
+    let server = start(Options::test_defaults());
     let mut client = connect_as_clickhouse(server.address());
     client.create(&["/a"]);
     client.expect(set("/a", "1"), "v1");
-    let before = tree_of(server.address());
+    let before = read_tree(server.address());
     for (path, version, expected) in [
         ("/none", -1, "ok"),
         ("/none/below", 3, "ok"),
@@ -97,16 +97,16 @@ fn check_not_exists_fails_only_for_a_matching_znode() {
         let part = if expected == "ok" { "501" } else { "error" };
         client.expect(multi(&[check_not_exists(path, version)]), &format!("{part} {expected}"));
     }
-    assert_eq!(difference(&before, &tree_of(server.address())), None);
+    assert_eq!(difference(&before, &read_tree(server.address())), None);
 }
 
 #[test]
 fn create_if_not_exists_leaves_an_existing_znode_unchanged() {
-    let server = start(Options::usual());
+    let server = start(Options::test_defaults());
     let mut client = connect_as_clickhouse(server.address());
     client.expect(create_if_absent("/a", "first"), "/a");
     client.expect(create_if_absent_with_flags("/a/e", "", 1), "/a/e");
-    let before = tree_of(server.address());
+    let before = read_tree(server.address());
     for (path, flags, expected) in [
         ("/a", 0, "/a"),
         ("/a", 1, "/a"),
@@ -124,20 +124,20 @@ fn create_if_not_exists_leaves_an_existing_znode_unchanged() {
             &format!("{part} {expected}"),
         );
     }
-    assert_eq!(difference(&before, &tree_of(server.address())), None);
+    assert_eq!(difference(&before, &read_tree(server.address())), None);
     client.expect(get("/a"), "'first' v0");
-    client.expect(request::bare(op::CLOSE_SESSION), "ok");
+    client.expect(request::without_body(op::CLOSE_SESSION), "ok");
     connect_plain(server.address()).expect(exists("/a/e"), "-101");
 }
 
 #[test]
 fn remove_recursive_is_atomic() {
-    let server = start(Options::usual());
+    let server = start(Options::test_defaults());
     let mut client = connect_as_clickhouse(server.address());
     let mut other = connect_plain(server.address());
     client.create(&["/a", "/a/b", "/a/b/c", "/ab"]);
     other.expect(request::create_flags("/a/e", 1), "/a/e");
-    let before = tree_of(server.address());
+    let before = read_tree(server.address());
     for (path, limit, expected) in [
         ("/a", 3, "-111"),
         ("/a/b", 1, "-111"),
@@ -151,12 +151,12 @@ fn remove_recursive_is_atomic() {
         let part = if expected == "ok" { "503" } else { "error" };
         client.expect(multi(&[remove_recursive(path, limit)]), &format!("{part} {expected}"));
     }
-    assert_eq!(difference(&before, &tree_of(server.address())), None);
+    assert_eq!(difference(&before, &read_tree(server.address())), None);
     client.expect(remove_recursive("/a", 4), "ok");
     client.expect(filtered_list("/", LIST_ALL, false), "[ab zookeeper] of 2");
     // The end of its former owner's session must not take the new znode along.
     client.create(&["/a", "/a/e"]);
-    other.expect(request::bare(op::CLOSE_SESSION), "ok");
+    other.expect(request::without_body(op::CLOSE_SESSION), "ok");
     client.expect(exists("/a/e"), "v0");
     // The limit has no sign.
     client.expect(remove_recursive("/a", u32::MAX), "ok");
@@ -165,7 +165,7 @@ fn remove_recursive_is_atomic() {
 
 #[test]
 fn multi_operations_see_earlier_ones_and_fail_together() {
-    let server = start(Options::usual());
+    let server = start(Options::test_defaults());
     let mut client = connect_as_clickhouse(server.address());
     client.create(&["/a", "/a/old", "/a/old/leaf"]);
     let parts = [
@@ -182,11 +182,11 @@ fn multi_operations_see_earlier_ones_and_fail_together() {
         set("/a", "set"),
         check_not_exists("/a", 0),
     ];
-    let before = tree_of(server.address());
+    let before = read_tree(server.address());
     let failing = [&parts[..], &[check_not_exists("/a", 1), create_if_absent("/b", "")]].concat();
     let errors = format!("{}error -110, error -2", "error 0, ".repeat(parts.len()));
     client.expect(multi(&failing), &errors);
-    assert_eq!(difference(&before, &tree_of(server.address())), None);
+    assert_eq!(difference(&before, &read_tree(server.address())), None);
     client.expect(
         multi(&parts),
         "502 /a, 502 /a/new, 502 /a/new, 1 /a/new/leaf, 2 ok, 13 ok, 503 ok, 501 ok, 503 ok, \
@@ -205,7 +205,7 @@ fn multi_operations_see_earlier_ones_and_fail_together() {
 
 #[test]
 fn pipelined_requests_see_earlier_uncommitted_writes() {
-    let server = start(Options::usual().line("forceSync", "yes"));
+    let server = start(Options::test_defaults().line("forceSync", "yes"));
     let mut client = connect_as_clickhouse(server.address());
     let round = [
         (create_if_absent("/a", ""), "/a"),
@@ -227,7 +227,7 @@ fn pipelined_requests_see_earlier_uncommitted_writes() {
 }
 
 fn check_acls(_name: &str, eager: &str) {
-    let server = start(Options::usual().property("zookeeper.enableEagerACLCheck", eager));
+    let server = start(Options::test_defaults().property("zookeeper.enableEagerACLCheck", eager));
     let mut client = connect_as_clickhouse(server.address());
     client.create(&["/a", "/b", "/closed", "/closed/there"]);
     client.expect(create_without_permission("/a/secret", READ), "/a/secret");
@@ -244,7 +244,7 @@ fn check_acls(_name: &str, eager: &str) {
     for list in lists {
         client.expect(list, "-102");
     }
-    let before = tree_of(server.address());
+    let before = read_tree(server.address());
     client.expect(create_if_absent("/closed/there", ""), "/closed/there");
     client.expect(multi(&[create_if_absent("/closed/there", "")]), "502 /closed/there");
     client.expect(check_not_exists("/a/secret", -1), "-110");
@@ -258,7 +258,7 @@ fn check_acls(_name: &str, eager: &str) {
         client.expect(request.clone(), "-102");
         client.expect(multi(&[create_if_absent("/c", ""), request]), "error 0, error -102");
     }
-    assert_eq!(difference(&before, &tree_of(server.address())), None);
+    assert_eq!(difference(&before, &read_tree(server.address())), None);
 
     // As for a delete, only the parent's ACL counts.
     client.expect(create_without_permission("/b/leaf", DELETE), "/b/leaf");
@@ -279,7 +279,7 @@ cases!(acls_are_enforced, check_acls, {
 
 #[test]
 fn quotas_are_enforced() {
-    let server = start(Options::usual().line("enforceQuota", "true"));
+    let server = start(Options::test_defaults().line("enforceQuota", "true"));
     let mut client = connect_as_clickhouse(server.address());
     let limits = "/zookeeper/quota/q/zookeeper_limits";
     let usage = "/zookeeper/quota/q/zookeeper_stats";
@@ -303,7 +303,7 @@ fn quotas_are_enforced() {
 
 #[test]
 fn reads_set_watches_and_writes_fire_them() {
-    let server = start(Options::usual());
+    let server = start(Options::test_defaults());
     let [mut writer, mut watcher] = [0; 2].map(|_| connect_as_clickhouse(server.address()));
     writer.create(&["/a", "/b", "/c", "/d", "/e", "/f", "/unwatched"]);
     let watch = |code, path| request::read(code, path, true);
@@ -355,7 +355,7 @@ fn reads_set_watches_and_writes_fire_them() {
 
 #[test]
 fn clickhouse_writes_appear_in_the_audit_log() {
-    let mut server = start(Options::usual().line("audit.enable", "true"));
+    let mut server = start(Options::test_defaults().line("audit.enable", "true"));
     let mut client = connect_as_clickhouse(server.address());
     for request in [
         create_if_absent("/a", ""),
@@ -408,7 +408,7 @@ pub fn create_long_children(client: &mut Client, parent: &str, count: usize) {
 
 #[test]
 fn transactions_and_replies_are_bounded() {
-    let server = start(Options::usual());
+    let server = start(Options::test_defaults());
     let mut client = connect_as_clickhouse(server.address());
     // Each of these removals fits into a transaction, and both together do not.
     create_long_children(&mut client, "/a", 400);
@@ -438,7 +438,7 @@ fn transactions_and_replies_are_bounded() {
 
 #[test]
 fn only_clickhouse_multi_reads_may_exceed_jute_maxbuffer() {
-    let server = start(Options::usual());
+    let server = start(Options::test_defaults());
     let path = format!("/{}", "x".repeat(1000));
     let long = multi_read(&vec![get(&path); 10_000]);
     connect_as_clickhouse(server.address())
@@ -457,8 +457,9 @@ fn rate_limits_count_each_multi_operation_and_removed_znode() {
     let paths = ["/lists", "/reads", "/checks", "/creates", "/removals"];
     let rules = paths.map(|path| format!("path {path} reads=20 writes=20 mode=count\n"));
     std::fs::write(&file, rules.concat()).expect("writable");
-    let mut server =
-        start(Options::usual().line("oxkeeper.rateLimitsFile", &file.display().to_string()));
+    let mut server = start(
+        Options::test_defaults().line("oxkeeper.rateLimitsFile", &file.display().to_string()),
+    );
     let mut client = connect_as_clickhouse(server.address());
     client.create(&["/removals"]);
     let children: Vec<Request> =
@@ -485,9 +486,9 @@ fn rate_limits_count_each_multi_operation_and_removed_znode() {
 
 #[test]
 fn a_truncated_request_changes_nothing() {
-    let server = start(Options::usual());
+    let server = start(Options::test_defaults());
     connect_plain(server.address()).create(&["/a"]);
-    let before = tree_of(server.address());
+    let before = read_tree(server.address());
     for whole in [
         filtered_list("/a", LIST_ALL, false),
         check_not_exists("/b", -1),
@@ -505,12 +506,12 @@ fn a_truncated_request_changes_nothing() {
     connect_as_clickhouse(server.address()).expect(multi_read(&[remove_recursive("/a", 1)]), "-5");
     connect_as_clickhouse(server.address())
         .expect(multi(&[remove_recursive("/a", 1), filtered_list("/a", LIST_ALL, false)]), "-5");
-    assert_eq!(difference(&before, &tree_of(server.address())), None);
+    assert_eq!(difference(&before, &read_tree(server.address())), None);
 }
 
 #[test]
 fn unsupported_keeper_operations_return_unimplemented() {
-    let server = start(Options::usual());
+    let server = start(Options::test_defaults());
     for code in (497..=499).chain(504..=508).chain([997]) {
         let mut client = connect_as_clickhouse(server.address());
         client.expect(Request { op: code, ..request::delete("/a", -1) }, "-6");

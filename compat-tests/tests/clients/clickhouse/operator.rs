@@ -1,11 +1,11 @@
 //! What an operator sees: the command `ftfl`, and the warnings about a tree that was copied from
 //! ClickHouse Keeper.
 
-use crate::clickhouse::dialect::*;
+use crate::clickhouse::extensions::*;
 use crate::clickhouse::{OPTION, start};
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, four_letter};
-use oxkeeper_compat_tests::tools::{Outcome, run_ours};
+use oxkeeper_compat_tests::tools::{Outcome, run_oxkeeper};
 use oxkeeper_compat_tests::wire::request;
 use std::net::SocketAddr;
 
@@ -22,7 +22,7 @@ pub fn enabled_feature_flags(address: SocketAddr) -> String {
 #[track_caller]
 fn run(server: &Server, command: &str) -> Outcome {
     let command = command.replace("SERVER", &server.address().to_string());
-    let outcome = run_ours(&command.split(' ').collect::<Vec<_>>(), &server.directory);
+    let outcome = run_oxkeeper(&command.split(' ').collect::<Vec<_>>(), &server.directory);
     assert_eq!(outcome.code, Some(0), "{command}: {outcome:?}");
     outcome
 }
@@ -47,12 +47,12 @@ fn ftfl_lists_the_feature_flags_if_whitelisted() {
     assert_eq!(refusal, "ftfl is not executed because it is not in the whitelist.\n");
     let off = Server::start(Subject::Oxkeeper, &Options::default());
     assert_eq!(four_letter(off.address(), b"ftfl").expect("a close"), "");
-    let outcome = run_ours(&["4lw", "ftfl", &off.address().to_string()], &off.directory);
+    let outcome = run_oxkeeper(&["4lw", "ftfl", &off.address().to_string()], &off.directory);
     assert!(outcome.errors.contains(OPTION), "{outcome:?}");
 }
 
 fn create_keeper_znodes(_name: &str, value: &str) {
-    let options = Options::usual().line("preAllocSize", "64").line(OPTION, value);
+    let options = Options::test_defaults().line("preAllocSize", "64").line(OPTION, value);
     let mut server = Server::start(Subject::Oxkeeper, &options);
     let is_reported =
         |text: &str, path| text.lines().any(|line| line.contains(path) && line.contains(REMEDY));
@@ -90,7 +90,7 @@ cases!(copied_keeper_znodes_are_reported, create_keeper_znodes, {
 
 #[test]
 fn a_stored_feature_flags_znode_disables_the_clickhouse_dialect() {
-    let server = start(Options::usual());
+    let server = start(Options::test_defaults());
     let mut clickhouse_client = connect_as_clickhouse(server.address());
     let mut plain = connect_plain(server.address());
     plain.create(&["/keeper", FEATURE_FLAGS_PATH]);
@@ -105,7 +105,7 @@ fn a_stored_feature_flags_znode_disables_the_clickhouse_dialect() {
 
 #[test]
 fn import_warns_about_keeper_znodes_and_can_skip_them() {
-    let server = start(Options::usual());
+    let server = start(Options::test_defaults());
     let mut client = connect_plain(server.address());
     client.create(&["/old", "/old/keeper", "/old/keeper/feature_flags", "/old/keeper/api_version"]);
     client.create(&["/old/keepers", "/old/tables", "/old/tables/keeper"]);
@@ -142,7 +142,8 @@ fn the_documented_setup_works_without_a_warning() {
     let page = oxkeeper_testkit::manual::Page::read("docs/operate/clickhouse.md");
     let example = page.examples("properties").next().expect("the setup");
     let settings = example.text.lines().filter_map(|line| line.split_once('='));
-    let options = settings.fold(Options::usual(), |options, (key, value)| options.line(key, value));
+    let options =
+        settings.fold(Options::test_defaults(), |options, (key, value)| options.line(key, value));
     let server = Server::start(oxkeeper_compat_tests::subject::Subject::Oxkeeper, &options);
     let flags = run(&server, "4lw ftfl SERVER").output;
     assert_eq!(flags.lines().filter(|line| line.ends_with("\t1")).count(), 6, "{flags}");

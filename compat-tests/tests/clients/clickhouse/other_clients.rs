@@ -1,10 +1,12 @@
 //! What clients other than ClickHouse notice: nothing, whether the option is off or on.
 
-use crate::clickhouse::dialect::*;
+use crate::clickhouse::extensions::*;
 use crate::clickhouse::{OPTION, start};
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::connection::{Connect, Connected, Connection, ReceiveError};
-use oxkeeper_compat_tests::conversation::{Conversation, differences};
+use oxkeeper_compat_tests::connection::{
+    ConnectRequest, ConnectResponse, Connection, ReceiveError,
+};
+use oxkeeper_compat_tests::script_runner::{ScriptRunner, differences};
 use oxkeeper_compat_tests::scripts::{self, Setup};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, four_letter};
 use oxkeeper_compat_tests::wire::{Request, op, request};
@@ -12,10 +14,10 @@ use oxkeeper_testkit::TIMEOUT;
 
 /// Sends the requests of the dialect, each on a connection of its own, with or without reading the
 /// flags first.
-fn record_dialect_requests(server: &Server, reads_flags: bool) -> Vec<String> {
-    let mut client = Conversation::begin(server.address());
+fn record_extension_requests(server: &Server, reads_flags: bool) -> Vec<String> {
+    let mut client = ScriptRunner::begin(server.address());
     client.connect("a");
-    client.ask("a", &request::create("/a", ""));
+    client.call("a", &request::create("/a", ""));
     let alone = [
         filtered_list("/a", LIST_ALL, true),
         check_not_exists("/b", -1),
@@ -40,12 +42,12 @@ fn record_dialect_requests(server: &Server, reads_flags: bool) -> Vec<String> {
         let name = format!("c{number}");
         client.connect(&name);
         if reads_flags {
-            client.ask(&name, &get(FEATURE_FLAGS_PATH));
+            client.call(&name, &get(FEATURE_FLAGS_PATH));
         }
-        if client.ask(&name, request).is_some_and(|reply| reply.header.error == -6) {
+        if client.call(&name, request).is_some_and(|reply| reply.header.error == -6) {
             client.expect_close(&name);
         } else {
-            client.ask("a", &set("/a", "no watch fires"));
+            client.call("a", &set("/a", "no watch fires"));
             client.drain(&name);
         }
     }
@@ -56,23 +58,26 @@ fn record_dialect_requests(server: &Server, reads_flags: bool) -> Vec<String> {
         request::delete("/keeper", -1),
         request::delete("/a", -1),
     ] {
-        client.ask("a", &request);
+        client.call("a", &request);
     }
     client.finish();
-    assert!(!client.is_lost());
+    assert!(!client.is_unresponsive());
     client.transcript
 }
 
 #[test]
 fn clickhouse_operations_fail_as_on_java_unless_negotiated() {
     let [java, off] =
-        [Subject::Java39, Subject::Oxkeeper].map(|it| Server::start(it, &Options::usual()));
-    let on = start(Options::usual());
-    let expected = record_dialect_requests(&java, false);
-    assert_eq!(differences(&expected, &record_dialect_requests(&on, false)), [""; 0]);
-    assert_eq!(differences(&expected, &record_dialect_requests(&off, false)), [""; 0]);
+        [Subject::Java39, Subject::Oxkeeper].map(|it| Server::start(it, &Options::test_defaults()));
+    let on = start(Options::test_defaults());
+    let expected = record_extension_requests(&java, false);
+    assert_eq!(differences(&expected, &record_extension_requests(&on, false)), [""; 0]);
+    assert_eq!(differences(&expected, &record_extension_requests(&off, false)), [""; 0]);
     assert_eq!(
-        differences(&record_dialect_requests(&java, true), &record_dialect_requests(&off, true)),
+        differences(
+            &record_extension_requests(&java, true),
+            &record_extension_requests(&off, true)
+        ),
         [""; 0]
     );
     // Both take the command for the length of a frame. Java may close with a reset.
@@ -92,7 +97,7 @@ fn compare_scripts(_name: &str, setup: Setup) {
     let mut servers = launch();
     for script in scripts::all().into_iter().filter(|script| script.setup == setup) {
         let [off, on] = servers.each_ref().map(|server| {
-            let mut client = Conversation::begin(server.address());
+            let mut client = ScriptRunner::begin(server.address());
             (script.run)(&mut client);
             client.finish();
             client.transcript
@@ -108,7 +113,7 @@ cases!(the_option_changes_no_reply_to_the_protocol_scripts, compare_scripts, {
     #[ignore = "soak"]
     empty_tree(Setup::EmptyTree),
     #[ignore = "soak"]
-    standard_options(Setup::Usual),
+    standard_options(Setup::Standard),
     #[ignore = "soak"]
     extended_types(Setup::ExtendedTypes),
     #[ignore = "soak"]
@@ -141,17 +146,19 @@ cases!(the_option_changes_no_reply_to_the_protocol_scripts, compare_scripts, {
 });
 
 fn connect_with_newer_versions(_name: &str, is_on: bool) {
-    let options = Options::usual().line(OPTION, &is_on.to_string());
+    let options = Options::test_defaults().line(OPTION, &is_on.to_string());
     let server = Server::start(Subject::Oxkeeper, &options);
     for (protocol_version, setting) in
         [(10, "use_compression"), (11, "use_xid_64"), (12, "pass_opentelemetry_tracing_context")]
     {
-        let connect = Connect { protocol_version, read_only: Some(1), ..Connect::default() };
+        let connect =
+            ConnectRequest { protocol_version, read_only: Some(1), ..ConnectRequest::default() };
         let mut connection = Connection::open(server.address()).expect("a socket");
         // From version 11 on, bytes follow that the length of the frame does not count.
         connection.send(&[connect.frame(), vec![0; protocol_version as usize - 10]].concat());
         let response = connection.receive(TIMEOUT);
-        let version = response.map(|it| Connected::parse(&it).expect("readable").protocol_version);
+        let version =
+            response.map(|it| ConnectResponse::parse(&it).expect("readable").protocol_version);
         let is_refused = is_on && protocol_version > 10;
         assert_eq!(version, if is_refused { Err(ReceiveError::Closed) } else { Ok(0) });
         let message = format!("requested protocol version {protocol_version},");

@@ -8,15 +8,15 @@ use std::fs;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, ours, tree_of};
-use oxkeeper_compat_tests::guide::{MIGRATE, ROLL_BACK, Site};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, read_tree, server_under_test};
+use oxkeeper_compat_tests::guide::{Deployment, MIGRATE, ROLL_BACK};
 use oxkeeper_compat_tests::subject::{OldRelease, Subject, copy_directory, four_letter, free_port};
 use oxkeeper_testkit::Wait;
 
 use super::cluster::{Cluster, Settings, settings};
 use super::{ROLES, common_settings};
 
-use oxkeeper_compat_tests::quorum_security::{KEYTAB, Protection, Secrets, names_of};
+use oxkeeper_compat_tests::quorum_security::{KEYTAB, QuorumSecurity, Secrets, subject_alt_names};
 
 const REALM: &str = "TEST.LOCAL";
 const SECURE_PORT: u16 = 2281;
@@ -40,14 +40,14 @@ fn prepare_ensemble(subject: Subject) -> (Ensemble, Secrets) {
         .line("kerberos.removeHostFromPrincipal", "true")
         .line("kerberos.removeRealmFromPrincipal", "true");
     let (mut ensemble, secrets) =
-        Secrets::prepare("under secure HBase", plan, Protection::Kerberos);
-    secrets.make_authority("ca");
+        Secrets::prepare("under secure HBase", plan, QuorumSecurity::Kerberos);
+    secrets.make_ca("ca");
     secrets.make_key_store("ca", "client", "DNS:localhost");
     for principal in ["zookeeper/localhost", "hdfs/localhost", "HTTP/localhost", "hbase/localhost"]
     {
         secrets.add_principal(principal);
     }
-    secrets.protect(&mut ensemble, Protection::Kerberos);
+    secrets.require_security(&mut ensemble, QuorumSecurity::Kerberos);
     for index in ensemble.all_members() {
         renew_certificate(&ensemble, &secrets, index);
         let (host, store) = (
@@ -74,7 +74,7 @@ fn renew_certificate(ensemble: &Ensemble, secrets: &Secrets, index: usize) {
     secrets.make_key_store(
         "ca",
         &format!("member{}", index + 1),
-        &names_of(&ensemble.address(index).ip().to_string()),
+        &subject_alt_names(&ensemble.address(index).ip().to_string()),
     );
 }
 
@@ -289,7 +289,7 @@ fn renew_certificates(ensemble: &Ensemble, secrets: &Secrets) {
 #[test]
 #[ignore = "needs HBase and HDFS: cargo xtask real hbase-kerberos"]
 fn secure_hbase_survives_new_certificates_and_lost_servers() {
-    let (mut ensemble, secrets) = prepare_ensemble(ours());
+    let (mut ensemble, secrets) = prepare_ensemble(server_under_test());
     ensemble.start_all();
     let mut cluster = start_cluster(&ensemble, &secrets);
     let mut killed = None;
@@ -313,13 +313,13 @@ fn secure_hbase_survives_new_certificates_and_lost_servers() {
     ensemble.start(killed.expect("the leader was killed"));
     // Strangers read what HBase shows to its clients, with an ACL behind the data, and nothing of
     // the election.
-    let tree = tree_of(ensemble.address(0));
+    let tree = read_tree(ensemble.address(0));
     assert!(
         String::from_utf8_lossy(&tree["/hbase"]).contains("sasl\0\0\0\u{5}hbase"),
         "/hbase has no ACL for hbase"
     );
     assert!(tree[ELECTION].is_empty(), "{ELECTION} is open");
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }
 
 /// Returns the ephemeral znodes on a server, each with the session that owns it.
@@ -340,7 +340,7 @@ fn ephemerals(address: SocketAddr) -> BTreeSet<(String, String)> {
 #[ignore = "needs HBase and HDFS: cargo xtask real hbase-kerberos"]
 fn secure_hbase_keeps_rows_and_sessions_through_migration_and_rollback() {
     let (ensemble, secrets) = prepare_ensemble(Subject::Old(OldRelease::V3_5_10));
-    let site = Site::start(&ensemble);
+    let deployment = Deployment::start(&ensemble);
     let mut cluster = start_cluster(&ensemble, &secrets);
     let mut before = BTreeSet::new();
     cluster.run_client("MigrationLoad", &["migrate", "roll-back"], |_, action| {
@@ -355,8 +355,8 @@ fn secure_hbase_keeps_rows_and_sessions_through_migration_and_rollback() {
             "roll-back" => (ROLL_BACK, "3.5.10"),
             other => panic!("the client asks for {other:?}"),
         };
-        site.on_each_member(section, || {});
-        site.assert_versions(version);
+        deployment.on_each_member(section, || {});
+        deployment.assert_versions(version);
         for address in ensemble.addresses() {
             assert_eq!(ephemerals(address), before, "on {address} after {action}");
         }

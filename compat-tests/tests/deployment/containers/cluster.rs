@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::network::Network;
-use oxkeeper_compat_tests::subject::{TemporaryDirectory, oxkeeper_program};
+use oxkeeper_compat_tests::subject::{TemporaryDirectory, oxkeeper_binary};
 use oxkeeper_testkit::{ChildGuard, Wait};
 use serde_json::Value;
 
@@ -48,7 +48,7 @@ impl Cluster {
     pub fn new() -> Self {
         let (network, directory) = (Network::new(MAX_PODS), TemporaryDirectory::new());
         let image = directory.path.join("image");
-        let binary = oxkeeper_program();
+        let binary = oxkeeper_binary();
         let libraries = Command::new("ldd").arg(&binary).output().expect("ldd runs").stdout;
         let libraries = String::from_utf8_lossy(&libraries);
         let libraries = libraries.split_whitespace().filter_map(|field| field.strip_prefix('/'));

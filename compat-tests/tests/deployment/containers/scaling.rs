@@ -163,9 +163,9 @@ fn run(_case: &str, steps: &[Step]) {
                 // pause writes.
                 OldChart(members) => cluster.apply(&from_chart_0_1_0(members), |_| ()),
                 Lead(ordinal) => POLL.until(format!("pod {ordinal} leads"), || {
-                    let ask = |command| four_letter(cluster.address(ordinal, 2181), command);
-                    let _ = ask(b"rqld");
-                    ask(b"srvr").is_ok_and(|response| response.contains("Mode: leader"))
+                    let call = |command| four_letter(cluster.address(ordinal, 2181), command);
+                    let _ = call(b"rqld");
+                    call(b"srvr").is_ok_and(|response| response.contains("Mode: leader"))
                 }),
                 Kill(ordinal) => cluster.kill(ordinal),
                 WipeVolume(ordinal) => drop(fs::remove_dir_all(cluster.volume("data", ordinal))),

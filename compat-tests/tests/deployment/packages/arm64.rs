@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::c_library::{
-    Implementation, Threading, compile, on, output, output_within,
+    Implementation, Threading, command_with_library, compile, output, output_within,
 };
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, workspace};
 use oxkeeper_testkit::ChildGuard;
@@ -49,7 +49,7 @@ fn assert_fits_large_pages(file: &Path) {
 /// Starts a program as a server.
 fn serve(program: &Path, directory: &Path) -> (Server, ChildGuard) {
     assert_fits_large_pages(program);
-    let options = Options::usual().property("zookeeper.extendedTypesEnabled", "true");
+    let options = Options::test_defaults().property("zookeeper.extendedTypesEnabled", "true");
     let server = Server::prepare(Subject::Oxkeeper, &options, directory);
     let log = File::create(server.log_path()).expect("writable");
     let mut command = emulated(program);
@@ -127,8 +127,11 @@ fn c_library_works(unpacked: &Path, threading: Threading, server: &Server) {
         command.env("LD_LIBRARY_PATH", &libraries);
         command
     };
-    let native = compile("api.c", threading, Implementation::Ours, &[]);
-    let expected = output_of(on(&native.path, threading, Implementation::Ours), &["exact"]);
+    let native = compile("api.c", threading, Implementation::Oxkeeper, &[]);
+    let expected = output_of(
+        command_with_library(&native.path, threading, Implementation::Oxkeeper),
+        &["exact"],
+    );
     assert!(expected.lines().count() > 300, "{expected}");
     assert_eq!(output_of(arm64_command("api.c"), &["exact"]), expected, "{threading:?}");
     let checks = output_of(arm64_command("beyond.c"), &[]);

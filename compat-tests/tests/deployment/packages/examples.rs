@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use oxkeeper_compat_tests::c_library::{output, prepared};
+use oxkeeper_compat_tests::c_library::{binding_source, output};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
 use oxkeeper_testkit::{ChildGuard, Wait};
 
@@ -127,7 +127,7 @@ fn lock_examples_pass_linters_and_acquire_the_lock_in_order() {
     }
     let shell = |script: &str| shell_in_sysroot(&directory.path, script);
     output(&mut shell(&documented_commands("cp -r /usr/")[0].replace(" /usr/", " usr/")));
-    let ruff = prepared("ruff").join("bin/ruff");
+    let ruff = binding_source("ruff").join("bin/ruff");
     for lint in [
         "cd examples/c; cc -fsyntax-only -Wall -Wextra -Werror lock.c $(pkg-config --cflags \
          libzookeeper_mt)",
@@ -136,6 +136,6 @@ fn lock_examples_pass_linters_and_acquire_the_lock_in_order() {
     ] {
         output(shell(lint).env("RUFF", &ruff));
     }
-    let mut server = Server::start(Subject::Oxkeeper, &Options::usual());
+    let mut server = Server::start(Subject::Oxkeeper, &Options::test_defaults());
     build_and_run_lock_examples(shell, &server.address().to_string(), || server.kill());
 }

@@ -4,7 +4,7 @@
 
 use std::cell::Cell;
 
-use oxkeeper_compat_tests::subject::{TemporaryDirectory, oxkeeper_program};
+use oxkeeper_compat_tests::subject::{TemporaryDirectory, oxkeeper_binary};
 
 use super::root::{DebianRoot, Network};
 use super::{build_into, entries, text};
@@ -56,7 +56,7 @@ struct Machine {
 impl Machine {
     fn boot() -> Self {
         let out = TemporaryDirectory::new();
-        build_into(&out.path, &["deb", "rpm", "--program", text(&oxkeeper_program())]);
+        build_into(&out.path, &["deb", "rpm", "--program", text(&oxkeeper_binary())]);
         let mut root = DebianRoot::create();
         root.copy_in(&[entries(&out.path, ".deb"), entries(&out.path, ".rpm")].concat());
         root.run_ok(

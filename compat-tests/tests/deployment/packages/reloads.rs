@@ -48,7 +48,8 @@ impl Service<'_> {
         let state = four_letter(self.address, b"srvr").expect("an answer");
         let received = state.lines().find_map(|line| line.strip_prefix("Received: "));
         let is_new = received.expect("a counter").parse::<u64>().expect("a number") < 1000;
-        let is_kept = client.try_call_all(&[ping, request::bare(op::CLOSE_SESSION)]).is_ok();
+        let is_kept =
+            client.try_call_all(&[ping, request::without_body(op::CLOSE_SESSION)]).is_ok();
         let effect = match (root.service_property("MainPID") == process, is_kept, is_new) {
             (true, true, false) => Effect::None,
             (true, true, true) => Effect::Reload,

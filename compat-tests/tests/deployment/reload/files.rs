@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::ensemble::Ensemble;
-use oxkeeper_compat_tests::reload::{BROKEN, reload, try_reload};
+use oxkeeper_compat_tests::reload::{EXIT_INVALID, reload, try_reload};
 use oxkeeper_compat_tests::small_disk::SmallDisk;
 use oxkeeper_compat_tests::subject::{Server, TemporaryDirectory, four_letter};
 use oxkeeper_compat_tests::wire::{op, request};
@@ -68,7 +68,7 @@ fn reloads_and_writes_are_refused_while_files_cannot_be_repaired() {
     fs::remove_file(files.join("log.1")).expect("the open log");
 
     let outcome = try_reload(server.process_id());
-    assert!(outcome.code == Some(BROKEN) && outcome.errors.contains("ffff"), "{outcome:?}");
+    assert!(outcome.code == Some(EXIT_INVALID) && outcome.errors.contains("ffff"), "{outcome:?}");
     assert!(health(server).contains("a restart would lose data"));
     writer.send(&request::create("/refused", ""));
     assert!(receive_unless_closed(&mut writer).is_none_or(|reply| !reply.is_ok()));
@@ -86,7 +86,7 @@ fn reloads_and_writes_are_refused_while_files_cannot_be_repaired() {
 fn members_keep_their_clients_and_votes_when_all_lose_their_files() {
     let files = TemporaryDirectory::new();
     let mut ensemble = Ensemble::new("reload repairs", &plan(&files.path, &[OXKEEPER; 3], &[]));
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     for (index, member) in ensemble.members.iter().enumerate() {
         let mut client = connect(member.server.address());
         let data = member.server.data_directory();
@@ -112,7 +112,7 @@ fn members_keep_their_clients_and_votes_when_all_lose_their_files() {
 fn members_wait_in_an_election_until_a_replacement_directory_is_removed() {
     let files = TemporaryDirectory::new();
     let mut ensemble = Ensemble::new("replaced directory", &plan(&files.path, &[OXKEEPER; 3], &[]));
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     connect(ensemble.address(0)).call_ok(&request::create("/before", ""));
     ensemble.wait_until_logged(1, b"/before");
     let directory = ensemble.members[1].server.data_directory().join("version-2");
@@ -152,7 +152,7 @@ fn swapping_a_live_data_directory_for_a_backup_preserves_both() {
     server.resume();
 
     let outcome = try_reload(server.process_id());
-    assert_eq!(outcome.code, Some(BROKEN));
+    assert_eq!(outcome.code, Some(EXIT_INVALID));
     assert!(
         outcome.errors.contains("was moved") && !outcome.errors.contains("estart"),
         "{outcome:?}"
@@ -175,7 +175,7 @@ fn swapping_a_live_data_directory_for_a_backup_preserves_both() {
 fn members_repair_their_logs_in_an_election() {
     let files = TemporaryDirectory::new();
     let mut ensemble = Ensemble::new("election repairs", &plan(&files.path, &[OXKEEPER; 3], &[]));
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let [first, second] = [0, 1].map(|index| &ensemble.members[index].server);
     let mut client = connect(second.address());
     client.call_ok(&request::create("/before", ""));
@@ -205,7 +205,7 @@ fn members_repair_their_logs_in_an_election() {
     // A snapshot does not help against a foreign epoch.
     let snapshots = files_named(server, "snapshot.").len();
     fs::write(server.data_directory().join("version-2/acceptedEpoch"), "77").expect("writable");
-    assert_eq!(try_reload(server.process_id()).code, Some(BROKEN));
+    assert_eq!(try_reload(server.process_id()).code, Some(EXIT_INVALID));
     assert_eq!(files_named(server, "snapshot.").len(), snapshots);
 }
 
@@ -237,7 +237,7 @@ fn removing_the_logs_of_a_full_disk_makes_room_for_the_repair() {
 fn a_leader_that_cannot_log_gives_up_the_leadership() {
     let files = TemporaryDirectory::new();
     let mut ensemble = Ensemble::new("blocked leader", &plan(&files.path, &[OXKEEPER; 3], &[]));
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let leader = &ensemble.members[2].server;
     let mut client = connect(ensemble.members[0].server.address());
     client.call_ok(&request::create("/large", ""));
@@ -247,7 +247,7 @@ fn a_leader_that_cannot_log_gives_up_the_leadership() {
     for log in files_named(leader, "log.") {
         fs::remove_file(log).expect("a log");
     }
-    assert_eq!(try_reload(leader.process_id()).code, Some(BROKEN));
+    assert_eq!(try_reload(leader.process_id()).code, Some(EXIT_INVALID));
 
     let value = "x".repeat(1_000_000);
     for n in 0..34 {

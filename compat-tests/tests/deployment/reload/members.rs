@@ -3,8 +3,10 @@
 use std::fs;
 
 use oxkeeper_compat_tests::ensemble::Ensemble;
-use oxkeeper_compat_tests::reload::{BROKEN, EXIT_NO_RESULT, Installation, reload, try_reload};
-use oxkeeper_compat_tests::subject::{TemporaryDirectory, free_port, oxkeeper_program};
+use oxkeeper_compat_tests::reload::{
+    EXIT_INVALID, EXIT_NO_RESULT, Installation, reload, try_reload,
+};
+use oxkeeper_compat_tests::subject::{TemporaryDirectory, free_port, oxkeeper_binary};
 use oxkeeper_compat_tests::wire::{op, request};
 
 use crate::reload::pause::PausedReload;
@@ -28,7 +30,7 @@ fn a_reload_rejects_wrong_server_lines_and_applies_valid_ones() {
     const CONFIG: &str = "/zookeeper/config";
     let files = TemporaryDirectory::new();
     let mut ensemble = Ensemble::new("reload members", &plan(&files.path, &[OXKEEPER; 3], &[]));
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let server = &ensemble.members[2].server;
     let mut watcher = connect(server.address());
     let valid = fs::read_to_string(server.configuration()).expect("written");
@@ -41,12 +43,15 @@ fn a_reload_rejects_wrong_server_lines_and_applies_valid_ones() {
     ] {
         fs::write(server.configuration(), wrong).expect("writable");
         let outcome = try_reload(server.process_id());
-        assert!(outcome.code == Some(BROKEN) && outcome.errors.contains(reason), "{outcome:?}");
+        assert!(
+            outcome.code == Some(EXIT_INVALID) && outcome.errors.contains(reason),
+            "{outcome:?}"
+        );
     }
 
     watcher.call_ok(&request::read(op::DATA, CONFIG, true));
     let larger = format!("{valid}\nserver.4=127.0.0.1:{}:{}:observer\n", port(), port());
-    let binary = oxkeeper_program().canonicalize().expect("built");
+    let binary = oxkeeper_binary().canonicalize().expect("built");
     let running = format!("{} from {}\n", env!("CARGO_PKG_VERSION"), binary.display());
     for (config, events) in
         [(valid, vec![]), (larger, vec![(NODE_DATA_CHANGED, CONFIG.to_owned())])]
@@ -64,7 +69,7 @@ fn a_member_that_does_not_rejoin_reports_a_failure() {
     let files = TemporaryDirectory::new();
     let mut ensemble = Ensemble::new("reload outside", &plan(&files.path, &[OXKEEPER; 3], &[]));
     let installation = Installation::of(&mut ensemble.members[0].server);
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let _client = connect(ensemble.address(0));
     let pause = PausedReload::begin(&ensemble.members[0].server, &installation);
     for other in 1..3 {

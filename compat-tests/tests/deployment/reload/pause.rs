@@ -10,7 +10,7 @@ use std::process::Command;
 use std::thread::JoinHandle;
 
 use oxkeeper_compat_tests::reload::{Installation, try_reload};
-use oxkeeper_compat_tests::subject::{Server, TemporaryDirectory, oxkeeper_program};
+use oxkeeper_compat_tests::subject::{Server, TemporaryDirectory, oxkeeper_binary};
 use oxkeeper_compat_tests::tools::Outcome;
 
 pub struct PausedReload {
@@ -29,13 +29,13 @@ impl PausedReload {
         let script = format!(
             "#!/bin/bash\nif [ $$ = {process} ]; then : >{reached:?}; read -r _ <{fifo:?}; fi\n\
              exec -a \"$0\" {:?} \"$@\"\n",
-            oxkeeper_program()
+            oxkeeper_binary()
         );
         installation.write(script.as_bytes(), 0o755);
         let command = std::thread::spawn(move || try_reload(process));
         server.wait_until("the pause", || reached.exists() || command.is_finished());
         assert!(reached.exists(), "{:?}\n{}", command.join(), server.log_tail());
-        installation.link(&oxkeeper_program());
+        installation.link(&oxkeeper_binary());
         PausedReload { fifo, command, _directory: directory }
     }
 

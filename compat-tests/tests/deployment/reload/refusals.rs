@@ -10,9 +10,9 @@ use oxkeeper_compat_tests::connection::ReceiveError;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Mode};
 use oxkeeper_compat_tests::load::{Load, wait_for_replies};
 use oxkeeper_compat_tests::reload::{
-    BROKEN, EXIT_NO_RESULT, EXIT_RESTART_REQUIRED, Installation, reload, try_reload,
+    EXIT_INVALID, EXIT_NO_RESULT, EXIT_RESTART_REQUIRED, Installation, reload, try_reload,
 };
-use oxkeeper_compat_tests::subject::{Server, TemporaryDirectory, oxkeeper_program};
+use oxkeeper_compat_tests::subject::{Server, TemporaryDirectory, oxkeeper_binary};
 use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_testkit::{TIMEOUT, is_soak, seed};
 
@@ -63,11 +63,15 @@ fn a_broken_configuration_leaves_the_old_server_running() {
     let valid = server.options.clone();
     type Lines<'a> = &'a [(&'a str, &'a str)];
     let cases: &[(Lines, i32, &str)] = &[
-        (&[("tickTime", "abc")], BROKEN, "tickTime"),
-        (&[("clientPort", &taken_port)], BROKEN, &taken_port),
-        (&[("secureClientPort", "0"), ("ssl.keyStore.location", "/none.pem")], BROKEN, "/none.pem"),
+        (&[("tickTime", "abc")], EXIT_INVALID, "tickTime"),
+        (&[("clientPort", &taken_port)], EXIT_INVALID, &taken_port),
+        (
+            &[("secureClientPort", "0"), ("ssl.keyStore.location", "/none.pem")],
+            EXIT_INVALID,
+            "/none.pem",
+        ),
         (&[("dataDir", &elsewhere)], EXIT_RESTART_REQUIRED, "dataDir"),
-        (&[("dataLogDir", &elsewhere)], BROKEN, "move the files"),
+        (&[("dataLogDir", &elsewhere)], EXIT_INVALID, "move the files"),
     ];
     for (lines, code, reason) in cases {
         configure(server, lines);
@@ -76,11 +80,11 @@ fn a_broken_configuration_leaves_the_old_server_running() {
     }
     assert!(!Path::new(&elsewhere).exists(), "the check has made a directory");
     fs::remove_file(server.configuration()).expect("written");
-    probe.assert_reload_refused(server, BROKEN, "zoo.cfg");
+    probe.assert_reload_refused(server, EXIT_INVALID, "zoo.cfg");
     server.write_configuration();
     let jaas = server.directory.join("server.jaas");
     fs::write(&jaas, "Server {").expect("writable");
-    probe.assert_reload_refused(server, BROKEN, "server.jaas");
+    probe.assert_reload_refused(server, EXIT_INVALID, "server.jaas");
     fs::write(&jaas, oxkeeper_compat_tests::client_security::JAAS).expect("writable");
     reload(server);
     probe.assert_served();
@@ -90,7 +94,7 @@ fn a_broken_configuration_leaves_the_old_server_running() {
 fn a_broken_binary_leaves_the_old_server_running() {
     let Standalone { server, installation, .. } = &Standalone::start(|options| options);
     let mut probe = Probe::of(server);
-    let binary = fs::read(oxkeeper_program()).expect("built");
+    let binary = fs::read(oxkeeper_binary()).expect("built");
     let mut cases: Vec<(&[u8], u32)> = vec![
         (b"", 0o755),
         (b"\x00\x01garbage", 0o755),
@@ -109,11 +113,11 @@ fn a_broken_binary_leaves_the_old_server_running() {
     for (content, mode) in cases {
         println!("{:o}: {}", mode, content[..content.len().min(80)].escape_ascii());
         installation.write(content, mode);
-        probe.assert_reload_refused(server, BROKEN, "bin/oxkeeper");
+        probe.assert_reload_refused(server, EXIT_INVALID, "bin/oxkeeper");
     }
     fs::remove_file(&installation.path).expect("written");
-    probe.assert_reload_refused(server, BROKEN, "bin/oxkeeper");
-    installation.link(&oxkeeper_program());
+    probe.assert_reload_refused(server, EXIT_INVALID, "bin/oxkeeper");
+    installation.link(&oxkeeper_binary());
     reload(server);
     probe.assert_served();
 }
@@ -122,11 +126,11 @@ fn a_broken_binary_leaves_the_old_server_running() {
 fn a_refused_reload_causes_no_leader_change() {
     let files = TemporaryDirectory::new();
     let mut ensemble = Ensemble::new("reload refused", &plan(&files.path, &[OXKEEPER; 3], &[]));
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     let leader = &mut ensemble.members[2].server;
     let mut probe = Probe::of(leader);
     configure(leader, &[("syncLimit", "abc")]);
-    probe.assert_reload_refused(leader, BROKEN, "syncLimit");
+    probe.assert_reload_refused(leader, EXIT_INVALID, "syncLimit");
     assert_eq!(ensemble.mode(2), Some(Mode::Leader));
 }
 
@@ -141,7 +145,7 @@ fn a_reload_is_refused_if_a_session_would_time_out() {
     server.wait_until("a refusal while the session lives", || {
         let mut short = Client::with_session_timeout(server.address(), 3);
         let outcome = try_reload(server.process_id());
-        let has_lived = short.try_call(&request::bare(op::CLOSE_SESSION)).is_ok();
+        let has_lived = short.try_call(&request::without_body(op::CLOSE_SESSION)).is_ok();
         let is_refused = outcome.code == Some(EXIT_RESTART_REQUIRED)
             && ["pause", "session timeout"].iter().all(|text| outcome.errors.contains(text));
         assert!(is_refused || !has_lived, "{outcome:?}");

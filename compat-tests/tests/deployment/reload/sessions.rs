@@ -32,7 +32,7 @@ pub fn connect_with_digest(address: SocketAddr, credentials: &str) -> Client {
 
 pub fn connect_with_sasl(address: SocketAddr, user: &str, password: &str) -> Client {
     let mut client = connect(address);
-    client_security::log_in(&mut client.connection, user, password);
+    client_security::authenticate_with_sasl(&mut client.connection, user, password);
     client
 }
 

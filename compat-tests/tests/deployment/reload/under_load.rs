@@ -8,7 +8,7 @@ use oxkeeper_compat_tests::background::BackgroundClient;
 use oxkeeper_compat_tests::c_library::Implementation;
 use oxkeeper_compat_tests::client::Client;
 use oxkeeper_compat_tests::client_security::identities;
-use oxkeeper_compat_tests::ensemble::{Ensemble, tree_of};
+use oxkeeper_compat_tests::ensemble::{Ensemble, read_tree};
 use oxkeeper_compat_tests::reload::reload;
 use oxkeeper_compat_tests::subject::{TemporaryDirectory, serves};
 use oxkeeper_compat_tests::tools::raise_open_file_limit;
@@ -27,7 +27,7 @@ const RELOAD_ORDER: [usize; 3] = [0, 2, 1];
 
 fn start(name: &str, files: &TemporaryDirectory) -> Ensemble {
     let mut ensemble = Ensemble::new(name, &plan(&files.path, &[OXKEEPER; 3], &[]));
-    ensemble.start_led_by(2);
+    ensemble.start_with_leader(2);
     ensemble
 }
 
@@ -156,7 +156,7 @@ fn a_rolling_reload_keeps_a_thousand_clients_connected() {
         }
     });
     load.check();
-    ensemble.assert_same_everywhere();
+    ensemble.assert_same_tree_on_all();
 }
 
 /// Each client knows one member only, and together they are on all three.
@@ -169,8 +169,8 @@ fn client_libraries_stay_connected_during_a_rolling_reload() {
         BackgroundClient::java("java-3.9", &on(2)),
         BackgroundClient::curator(&on(0)),
         BackgroundClient::kazoo(&on(1)),
-        BackgroundClient::c(Implementation::Original, &on(2)),
-        BackgroundClient::c(Implementation::Ours, &on(1)),
+        BackgroundClient::c(Implementation::Apache, &on(2)),
+        BackgroundClient::c(Implementation::Oxkeeper, &on(1)),
     ];
     if is_soak() {
         clients.push(BackgroundClient::java("java-3.8", &on(0)));
@@ -187,7 +187,7 @@ fn client_libraries_stay_connected_during_a_rolling_reload() {
         let report = client.end();
         assert_eq!(report.violations(&name), [""; 0], "{report:?}");
         assert!(report.disconnections == 0 && report.errors.is_empty(), "{name}: {report:?}");
-        let tree = tree_of(ensemble.address(0));
+        let tree = read_tree(ensemble.address(0));
         assert!(report.acknowledged.iter().all(|path| tree.contains_key(path)), "{name}");
     }
 }

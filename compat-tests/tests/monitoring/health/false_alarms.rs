@@ -46,7 +46,7 @@ fn disturb(
             addresses.iter().map(|address| scope.spawn(|| watch(*address))).collect();
         let over = SetOnDrop(&is_over);
         disturbance(&mut cluster.ensemble);
-        cluster.ensemble.assert_same_everywhere();
+        cluster.ensemble.assert_same_tree_on_all();
         // A finding about the clock would end with the next write, so there is none.
         for monitored in &cluster.servers {
             monitored.expect("it is over", &[(Hlth, " all")], || {});
@@ -65,12 +65,12 @@ fn disturb(
 fn pauses_and_restarts_raise_no_false_alarm() {
     // The link of a paused follower has to survive, and no real sync may be slow.
     let plan = Plan::new(&[Subject::Oxkeeper; 3], &[Subject::Oxkeeper])
-        .with_sample_times()
+        .with_sample_config_timeouts()
         .with_admin()
         .line("syncLimit", "20")
         .line("forceSync", "no");
     let mut cluster = MonitoredEnsemble::unstarted(Ensemble::new("health: false alarms", &plan));
-    cluster.ensemble.start_led_by(2);
+    cluster.ensemble.start_with_leader(2);
     cluster.servers.iter().for_each(MonitoredServer::wait_until_healthy);
     disturb(&mut cluster, &[0, 3], &[], |ensemble| {
         ensemble.pause(0);
@@ -79,7 +79,7 @@ fn pauses_and_restarts_raise_no_false_alarm() {
         std::thread::sleep(CLOCK_SKEW_AGE);
         ensemble.resume(0);
         ensemble.start(3);
-        let samples = &ensemble.monitor(3)["cnt_commit_propagation_latency"];
+        let samples = &ensemble.mntr(3)["cnt_commit_propagation_latency"];
         assert_eq!(samples, "0", "replayed transactions have no latency");
     });
     for index in [0, 1, 2] {

@@ -26,7 +26,7 @@ fn low_disk_space_and_inodes_cause_warnings() {
     let disk = SmallDisk::mount(directory.path.join("small"));
     disk.limit_inodes(100);
     let data = disk.path.join("data").display().to_string();
-    let options = Options::usual().line("preAllocSize", "64").line("dataDir", &data);
+    let options = Options::test_defaults().line("preAllocSize", "64").line("dataDir", &data);
     let (server, monitored) = start_standalone(&directory, options);
     // The first session makes the server reserve the room for its log.
     drop(Client::connect(server.address()));
@@ -40,12 +40,12 @@ fn low_disk_space_and_inodes_cause_warnings() {
     let expected =
         [(Readyz, &*format!("the disk of {data} is 8")), (Readyz, "at the current rate")];
     monitored.expect("the path and the time", &expected, || {});
-    let mut preflight = Command::new(oxkeeper_compat_tests::subject::oxkeeper_program());
+    let mut preflight = Command::new(oxkeeper_compat_tests::subject::oxkeeper_binary());
     let response =
         preflight.arg("preflight").arg(server.configuration()).output().expect("it runs");
     let warning = format!("the disk of {data} is 8");
     assert!(String::from_utf8_lossy(&response.stdout).contains(&warning), "{response:?}");
-    disk.make_room();
+    disk.free_space();
     (0..80).for_each(|number| fs::write(junk.join(number.to_string()), "").expect("a file"));
     monitored.expect_limit_warning("inodes-low", "the disk of /");
     fs::remove_dir_all(junk).expect("a directory");
@@ -55,7 +55,7 @@ fn low_disk_space_and_inodes_cause_warnings() {
 #[test]
 fn nearing_the_descriptor_limit_causes_a_warning() {
     let directory = TemporaryDirectory::new();
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .line("maxClientCnxns", "0")
         .property("zookeeper.nio.sessionlessCnxnTimeout", "600000");
     let (server, monitored) = start_standalone(&directory, options);
@@ -77,7 +77,7 @@ fn nearing_the_descriptor_limit_causes_a_warning() {
 #[test]
 fn nearing_the_cgroup_memory_limit_causes_a_warning() {
     let directory = TemporaryDirectory::new();
-    let (mut server, monitored) = start_standalone(&directory, Options::usual());
+    let (mut server, monitored) = start_standalone(&directory, Options::test_defaults());
     server.terminate();
     let groups = directory.path.join("groups");
     fs::create_dir_all(groups.join("memory")).expect("a directory");
@@ -92,7 +92,7 @@ fn nearing_the_cgroup_memory_limit_causes_a_warning() {
     let _server = ChildGuard::spawn(
         Command::new("unshare")
             .args(["-m", "sh", "-c", r#"mount --bind "$0" /sys/fs/cgroup && exec "$@""#])
-            .args([groups.clone(), oxkeeper_program(), server.configuration()])
+            .args([groups.clone(), oxkeeper_binary(), server.configuration()])
             .envs(server.options.environment.iter().cloned())
             .stderr(fs::File::options().append(true).open(server.log_path()).expect("a log")),
     );
@@ -104,7 +104,7 @@ fn nearing_the_cgroup_memory_limit_causes_a_warning() {
 #[test]
 fn long_child_list_causes_a_warning() {
     let directory = TemporaryDirectory::new();
-    let (server, monitored) = start_standalone(&directory, Options::usual());
+    let (server, monitored) = start_standalone(&directory, Options::test_defaults());
     let mut session = Client::connect(server.address());
     let path = |number: usize| format!("/many/{number:09996}");
     let creates = |numbers: std::ops::Range<usize>| -> Vec<Request> {
@@ -130,7 +130,7 @@ fn long_child_list_causes_a_warning() {
 fn large_znodes_and_requests_cause_warnings() {
     let directory = TemporaryDirectory::new();
     let (server, monitored) =
-        start_standalone(&directory, Options::usual().property("jute.maxbuffer", "10000"));
+        start_standalone(&directory, Options::test_defaults().property("jute.maxbuffer", "10000"));
     let mut session = Client::connect(server.address());
     let set = |bytes: usize| request::set_data("/secret", Some(&vec![0; bytes]), -1);
     session.call_all_ok(&[request::create("/secret", ""), set(8000)]);
@@ -155,7 +155,7 @@ fn nearing_the_ephemeral_limit_causes_a_warning() {
     const EPHEMERAL: i32 = 1;
     const QUOTA_EXCEEDED: i32 = -125;
     let directory = TemporaryDirectory::new();
-    let options = Options::usual()
+    let options = Options::test_defaults()
         .property("jute.maxbuffer", "10000")
         .property("zookeeper.jute.maxbuffer.extrasize", "10000");
     let (server, monitored) = start_standalone(&directory, options);
@@ -169,7 +169,7 @@ fn nearing_the_ephemeral_limit_causes_a_warning() {
     monitored.expect_limit_warning("ephemerals", "the ephemeral znode paths");
     // The warning is about the limit that is really enforced.
     assert_eq!(session.call_all(&creates[16..]).last().expect("replies").error, QUOTA_EXCEEDED);
-    session.call_all_ok(&[request::bare(op::CLOSE_SESSION)]);
+    session.call_all_ok(&[request::without_body(op::CLOSE_SESSION)]);
     monitored.wait_until_healthy();
 }
 
@@ -197,7 +197,7 @@ fn log_of(txns: Vec<(i32, Writer)>) -> Vec<u8> {
 fn sequence_and_version_counters_warn_before_overflow() {
     const HIGH: i32 = 2_000_000_000;
     let directory = TemporaryDirectory::new();
-    let (mut server, monitored) = start_standalone(&directory, Options::usual());
+    let (mut server, monitored) = start_standalone(&directory, Options::test_defaults());
     server.terminate();
     let create = |path: &str, cversion: i32| {
         let record = Writer::new().string(path).buffer(None).acls(&open()).boolean(false);

@@ -23,10 +23,10 @@ fn new_cluster(name: &str, plan: &Plan) -> MonitoredEnsemble {
 impl MonitoredEnsemble {
     /// Lets the three voters commit some writes, and stops them. Returns the paths.
     fn write_and_stop(&mut self) -> Vec<String> {
-        self.ensemble.start_led_by(2);
+        self.ensemble.start_with_leader(2);
         let mut writer = SequentialWriter::open(&self.ensemble, 2, "past");
         writer.write(3);
-        self.ensemble.assert_same_everywhere();
+        self.ensemble.assert_same_tree_on_all();
         self.stop(&[0, 1, 2]);
         writer.acknowledged
     }
@@ -261,13 +261,13 @@ fn changed_member_address_is_reported() {
 
 /// Starts three voters and an observer, of which one has its log on a disk that is then filled.
 fn with_full_disk(name: &str, index: usize, disk: &SmallDisk) -> MonitoredEnsemble {
-    let plan = plan_with(1).line("preAllocSize", "64").own_line(
+    let plan = plan_with(1).line("preAllocSize", "64").member_line(
         index,
         "dataLogDir",
         &disk.path.join("log").display().to_string(),
     );
     let mut cluster = new_cluster(name, &plan);
-    cluster.ensemble.start_led_by(2);
+    cluster.ensemble.start_with_leader(2);
     let mut session = Client::connect(cluster.ensemble.address(2));
     session.call(&request::create("/a", ""));
     disk.fill();
@@ -292,7 +292,7 @@ fn full_leader_disk_and_dead_follower_are_reported_as_stalled_writes() {
     for index in [1, 3] {
         cluster.servers[index].wait_until_healthy();
     }
-    disk.make_room();
+    disk.free_space();
     cluster.wait_until_healthy();
 }
 
@@ -310,14 +310,14 @@ fn follower_with_a_full_disk_reports_that_it_cannot_vote() {
     let only = [(Hlth, "critical none disk-full awaiting-disk.")];
     cluster.servers[0].expect("nobody else is blamed", &only, || {});
     cluster.servers[1].expect("the others go on", &[(Quorumz, "200 ")], || {});
-    disk.make_room();
+    disk.free_space();
     cluster.wait_until_healthy();
 }
 
 #[test]
 fn hanging_fsync_is_reported_as_stalled_writes() {
     let directory = TemporaryDirectory::new();
-    let (server, monitored) = start_standalone(&directory, Options::usual());
+    let (server, monitored) = start_standalone(&directory, Options::test_defaults());
     let mut session = Client::connect(server.address());
     let hang = Strace::delay_syncs(server.process_id(), Duration::from_secs(600));
     std::thread::scope(|scope| {

@@ -4,7 +4,7 @@ use crate::file_formats::stores::{STORE_DIRECTORY, openssl};
 use crate::file_formats::{encoding_variants, write_file};
 use oxkeeper_compat_tests::kdc::{Kdc, REALM};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port};
-use oxkeeper_compat_tests::tools::{run, run_ours};
+use oxkeeper_compat_tests::tools::{run, run_oxkeeper};
 use std::process::Command;
 
 const JAAS_FILE: &str = "java.security.auth.login.config";
@@ -15,7 +15,7 @@ fn shell(port: u16, properties: &[(&str, &str)], command: &str) -> String {
     arguments.extend(properties.iter().map(|(name, value)| format!("-D{name}={value}")));
     arguments.extend(["-server".to_owned(), format!("localhost:{port}")]);
     arguments.extend(command.split(' ').map(str::to_owned));
-    let outcome = run_ours(
+    let outcome = run_oxkeeper(
         &arguments.iter().map(String::as_str).collect::<Vec<_>>(),
         STORE_DIRECTORY.as_ref(),
     );

@@ -4,13 +4,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use oxkeeper_compat_tests::c_library::{Implementation, Threading, installed, on};
+use oxkeeper_compat_tests::c_library::{
+    Implementation, Threading, command_with_library, install_prefix,
+};
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::kdc::{Kdc, REALM};
 use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory, target_directory, workspace};
 
 use super::BOTH;
-use oxkeeper_compat_tests::client_security::{SecureServer, output, store};
+use oxkeeper_compat_tests::client_security::{SecureServer, key_store_path, output};
 
 const CERTIFICATE: &str = "x509:CN=client,O=Acme,C=DE";
 /// The sources of a Java program below `clients`, and its libraries below the target directory.
@@ -75,8 +77,8 @@ fn run_java(
             "-Dzookeeper.client.secure=true",
             "-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty",
         ]);
-        java.arg(format!("-Dzookeeper.ssl.keyStore.location={}", store("client.pem")));
-        java.arg(format!("-Dzookeeper.ssl.trustStore.location={}", store("ca.pem")));
+        java.arg(format!("-Dzookeeper.ssl.keyStore.location={}", key_store_path("client.pem")));
+        java.arg(format!("-Dzookeeper.ssl.trustStore.location={}", key_store_path("ca.pem")));
     }
     ids(java.arg("-cp").arg(class_path).args(["WhoAmI", address]))
 }
@@ -167,7 +169,7 @@ fn go_client_authenticates_with_x509_and_resumes_tls_sessions() {
         let address = format!("localhost:{}", secure.tls_port);
         let found = ids(Command::new(&program)
             .arg(address)
-            .args(["ca.pem", "client.crt", "client.key"].map(store)));
+            .args(["ca.pem", "client.crt", "client.key"].map(key_store_path)));
         // Java makes new keys for its tickets with each connection.
         let second = format!("resumed {}", subject == Subject::Oxkeeper);
         assert_eq!(found, ["resumed false", &second, CERTIFICATE, CERTIFICATE], "{subject}");
@@ -206,7 +208,7 @@ fn apache_c_client_authenticates_with_x509_and_sasl() {
         let run = |arguments: &[&str]| {
             ids(Command::new(&program).args(arguments).env("LD_LIBRARY_PATH", &original))
         };
-        let certificates = ["ca.pem", "client.crt", "client.key"].map(store).join(",");
+        let certificates = ["ca.pem", "client.crt", "client.key"].map(key_store_path).join(",");
         assert_eq!(
             run(&["ssl", &format!("localhost:{}", secure.tls_port), &certificates]),
             [CERTIFICATE],
@@ -228,7 +230,7 @@ fn c_shells_support_tls_and_sasl(_case: &str, subject: Subject) {
         fs::write(&path, password).expect("a file");
         path.display().to_string()
     });
-    let certificates = ["ca.pem", "client.crt", "client.key"].map(store).join(",");
+    let certificates = ["ca.pem", "client.crt", "client.key"].map(key_store_path).join(",");
     let secure = SecureServer::start(subject, |options| {
         options.line("enforce.auth.enabled", "true").line("enforce.auth.schemes", "sasl,x509")
     });
@@ -293,7 +295,11 @@ fn c_shells_support_tls_and_sasl(_case: &str, subject: Subject) {
         [("bin/cli_mt", Threading::Multi), ("bin/cli_st", Threading::Single)]
     {
         for (arguments, is_served) in cases {
-            let mut shell = on(&installed().join(program), threading, Implementation::Ours);
+            let mut shell = command_with_library(
+                &install_prefix().join(program),
+                threading,
+                Implementation::Oxkeeper,
+            );
             let text = output(shell.args(arguments).args(["--cmd", "ls /zookeeper"]));
             assert_eq!(
                 text.contains("quota"),
@@ -322,10 +328,10 @@ fn kazoo_and_c_clients_authenticate_with_kerberos() {
     ];
     let (alice, mechanism) = (format!("sasl:alice@{REALM}"), "mechanism=GSSAPI".to_owned());
     let tls = [("ca", "ca.pem"), ("cert", "client.crt"), ("key", "client.key")]
-        .map(|(name, file)| format!("{name}={}", store(file)));
+        .map(|(name, file)| format!("{name}={}", key_store_path(file)));
     let libraries = [
         prepared("capi-secure"),
-        Implementation::Ours.library(Threading::Multi).with_file_name(""),
+        Implementation::Oxkeeper.library(Threading::Multi).with_file_name(""),
     ];
     for subject in BOTH {
         let secure = SecureServer::start(subject, |options| {

@@ -5,12 +5,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 
-use oxkeeper_compat_tests::ensemble::Site;
+use oxkeeper_compat_tests::ensemble::MemberHosts;
 use oxkeeper_compat_tests::tools::Outcome;
 use oxkeeper_testkit::TemporaryDirectory;
 
 use crate::drills::machine::Machine;
-use crate::drills::oracle::{Contents, Loss, Oracle};
+use crate::drills::oracle::{BackupContents, Loss, Oracle};
 use crate::drills::plan::{Files, Layout, Method};
 use crate::drills::workload::Workload;
 
@@ -21,7 +21,7 @@ pub struct Cluster {
     pub machines: Vec<Machine>,
     pub workload: Workload,
     pub oracle: Oracle,
-    backup: Option<(PathBuf, Contents)>,
+    backup: Option<(PathBuf, BackupContents)>,
     journal: Vec<String>,
     /// Last, so that it is deleted after its disks are unmounted.
     directory: TemporaryDirectory,
@@ -30,7 +30,7 @@ pub struct Cluster {
 impl Cluster {
     pub fn new(layout: Layout, binary: &Path) -> Cluster {
         let directory = TemporaryDirectory::new();
-        let hosts = Site::loopback(layout.servers).hosts;
+        let hosts = MemberHosts::loopback(layout.servers).hosts;
         let machines: Vec<Machine> = (1..=layout.servers)
             .map(|id| Machine::new(id, layout, &hosts, &directory.path, binary))
             .collect();
@@ -46,7 +46,7 @@ impl Cluster {
     pub fn stop(&mut self, index: usize) {
         if self.machines[index].is_running {
             let server = &mut self.machines[index].server;
-            let status = server.ended().unwrap_or_else(|| server.terminate());
+            let status = server.exit_status().unwrap_or_else(|| server.terminate());
             self.record_exit(index, Some(status));
         }
     }
@@ -65,7 +65,7 @@ impl Cluster {
     /// Notices the servers that have exited by themselves.
     pub fn reap(&mut self) {
         for index in self.indices() {
-            if self.machines[index].server.ended().is_some() {
+            if self.machines[index].server.exit_status().is_some() {
                 self.stop(index);
             }
         }
@@ -86,12 +86,13 @@ impl Cluster {
         let path = self.backup_path();
         let outcome = machine.back_up(method, &path);
         if is_intact && outcome.code == Some(0) {
-            self.backup = Some((path, Contents { includes, end: self.workload.next_write() }));
+            self.backup =
+                Some((path, BackupContents { includes, end: self.workload.next_write() }));
         }
         outcome
     }
 
-    pub fn latest_backup(&self) -> (PathBuf, Contents) {
+    pub fn latest_backup(&self) -> (PathBuf, BackupContents) {
         self.backup.clone().expect("a drill begins with a backup")
     }
 
@@ -142,7 +143,7 @@ impl Cluster {
         fs::create_dir_all(path.join("version-2")).expect("mkdir");
         fs::copy(file, copy).expect("cp");
         let includes = self.oracle.on_every_server(&self.workload.acknowledged());
-        self.backup = Some((path, Contents { includes, end: self.workload.next_write() }));
+        self.backup = Some((path, BackupContents { includes, end: self.workload.next_write() }));
         self.note("  saved the rescue snapshot");
     }
 

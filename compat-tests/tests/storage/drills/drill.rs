@@ -169,7 +169,7 @@ impl Drill {
         }
         let Some(mut client) = client else { return };
         for _ in 0..MAX_LARGE_WRITES {
-            if !workload::grow_log(&mut client) || machine.reports(&["disk-full"]) {
+            if !workload::grow_log(&mut client) || machine.has_failed_check(&["disk-full"]) {
                 break;
             }
         }
@@ -178,7 +178,7 @@ impl Drill {
     fn reload(&mut self, index: usize, is_healthy: bool) {
         let machine = &self.cluster.machines[index];
         let outcome = try_reload(machine.server.process_id());
-        if machine.is_moved || machine.is_wiped || machine.is_locked_out() {
+        if machine.is_moved || machine.is_wiped || machine.is_access_denied() {
             let is_refused = !matches!(outcome.code, Some(0 | EXIT_RESTART_REQUIRED));
             assert!(is_refused, "expected a refusal without advice to restart: {outcome:?}");
         }
@@ -212,9 +212,9 @@ impl Drill {
 
     fn check_health(&self) {
         for machine in &self.cluster.machines {
-            if machine.is_moved || machine.is_wiped || machine.is_locked_out() {
+            if machine.is_moved || machine.is_wiped || machine.is_access_denied() {
                 POLL.until(format!("server {} to report its directory", machine.id), || {
-                    !machine.serves() || machine.reports(&["files-damaged"])
+                    !machine.serves() || machine.has_failed_check(&["files-damaged"])
                 });
             }
         }

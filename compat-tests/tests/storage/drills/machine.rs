@@ -7,11 +7,11 @@ use std::process::ExitStatus;
 
 use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, four_letter, serves};
-use oxkeeper_compat_tests::tools::{Outcome, run_ours};
+use oxkeeper_compat_tests::tools::{Outcome, run_oxkeeper};
 use serde_json::Value;
 
 use crate::drills::plan::{Access, Files, Layout, Method, RestoreOptions, Volumes, Wipe};
-use crate::drills::volume::{USER, Volume};
+use crate::drills::volume::{SERVER_UID, Volume};
 
 const REPAIRED: &str = "Data files are intact again";
 
@@ -32,7 +32,7 @@ pub struct Machine {
 impl Machine {
     pub fn new(id: usize, layout: Layout, hosts: &[Ipv4Addr], root: &Path, binary: &Path) -> Self {
         let host = hosts[id - 1];
-        let mut options = Options { host: Some(host), ..Options::usual() }
+        let mut options = Options { host: Some(host), ..Options::test_defaults() }
             .line("tickTime", "2000")
             .line("initLimit", "10")
             .line("syncLimit", "5")
@@ -52,8 +52,8 @@ impl Machine {
             }
         }
         let mut server = Server::prepare(Subject::Oxkeeper, &options, &root.join(id.to_string()));
-        server.program = Some(binary.to_owned());
-        server.user = Some(USER);
+        server.binary = Some(binary.to_owned());
+        server.user = Some(SERVER_UID);
         let names = ["data"].into_iter().chain(layout.has_log_disk.then_some("log"));
         let volumes = names.map(|name| Volume::mount(server.directory.join(name))).collect();
         let mut machine = Machine {
@@ -66,7 +66,7 @@ impl Machine {
             deleted_at: None,
         };
         machine.write_configuration();
-        machine.ensure_id();
+        machine.ensure_myid();
         machine
     }
 
@@ -79,7 +79,7 @@ impl Machine {
         self.is_running = true;
         POLL.until(format!("the start of server {}", self.id), || {
             let has_loaded = |checks: Vec<Value>| checks.iter().all(|it| it["kind"] != "starting");
-            self.server.ended().is_some() || self.health().is_some_and(has_loaded)
+            self.server.exit_status().is_some() || self.health().is_some_and(has_loaded)
         });
     }
 
@@ -93,11 +93,11 @@ impl Machine {
             assert!(files.concat().is_empty(), "server {} undid a wipe: {files:?}", self.id);
         }
         // Exit code 0 reports intact files, unless the server could not look at them.
-        let is_verified = status.is_some_and(|status| status.success()) && !self.is_locked_out();
+        let is_verified = status.is_some_and(|status| status.success()) && !self.is_access_denied();
         let is_unrepaired = self.awaits_repair() && !is_verified;
         // The server does not rewrite `myid` in a moved directory. The next start asks for it.
         if self.is_moved {
-            self.ensure_id();
+            self.ensure_myid();
         }
         self.is_running = false;
         self.is_moved = false;
@@ -116,7 +116,7 @@ impl Machine {
         serde_json::from_str::<Value>(&response).ok()?["findings"].as_array().cloned()
     }
 
-    pub fn reports(&self, kinds: &[&str]) -> bool {
+    pub fn has_failed_check(&self, kinds: &[&str]) -> bool {
         self.health().iter().flatten().any(|it| kinds.iter().any(|kind| it["kind"] == *kind))
     }
 
@@ -124,7 +124,7 @@ impl Machine {
         self.deleted_at.is_some_and(|offset| !self.server.log()[offset..].contains(REPAIRED))
     }
 
-    pub fn is_locked_out(&self) -> bool {
+    pub fn is_access_denied(&self) -> bool {
         self.volumes.iter().any(|volume| volume.restriction == Some(Access::Denied))
     }
 
@@ -164,7 +164,7 @@ impl Machine {
         for volume in &mut self.volumes {
             volume.wipe(wipe);
         }
-        self.ensure_id();
+        self.ensure_myid();
         self.is_wiped = self.is_running;
         self.deleted_at = None;
     }
@@ -201,7 +201,7 @@ impl Machine {
     /// Restores a stopped server as the backup guide says.
     pub fn restore(&mut self, backup: &Path, options: RestoreOptions) {
         self.free();
-        self.ensure_id();
+        self.ensure_myid();
         let from = backup.to_str().expect("UTF-8");
         let mut arguments = vec!["restore", "--config", "zoo.cfg", "--from", from];
         if options.new_machine {
@@ -222,7 +222,7 @@ impl Machine {
 
     /// Runs a subcommand of `oxkeeper` as root, beside `zoo.cfg`.
     pub fn run(&self, arguments: &[&str]) -> Outcome {
-        run_ours(arguments, &self.server.directory)
+        run_oxkeeper(arguments, &self.server.directory)
     }
 
     fn write_configuration(&mut self) {
@@ -235,7 +235,7 @@ impl Machine {
         self.server.write_configuration();
     }
 
-    fn ensure_id(&self) {
+    fn ensure_myid(&self) {
         let path = self.volumes[0].directory.join("myid");
         if !path.exists() {
             self.volumes[0].free();

@@ -17,7 +17,7 @@ pub enum Loss {
 
 /// What is known about the contents of a backup.
 #[derive(Clone)]
-pub struct Contents {
+pub struct BackupContents {
     pub includes: Writes,
     /// The first write that was sent after the backup.
     pub end: u64,
@@ -47,7 +47,7 @@ impl Oracle {
     pub fn record_loss(&mut self, index: usize, loss: Loss, next_write: u64) {
         self.losses[index] = self.losses[index].max(Some(loss));
         if loss == Loss::Unrepaired {
-            // A limit in histories.md: it can elect a server that never had the latest writes.
+            // A limit in lost-data.md: it can elect a server that never had the latest writes.
             self.required_from = next_write;
         }
     }
@@ -63,7 +63,7 @@ impl Oracle {
     }
 
     /// Records that the stopped ensemble continues with a backup.
-    pub fn record_restore(&mut self, backup: &Contents, next_write: u64) {
+    pub fn record_restore(&mut self, backup: &BackupContents, next_write: u64) {
         self.record_rebuild(next_write);
         self.replicated = backup.includes.clone();
         self.undone = backup.end..next_write;
@@ -133,7 +133,7 @@ mod tests {
     }
 
     fn restore(oracle: &mut Oracle) {
-        oracle.record_restore(&Contents { includes: [0].into(), end: 1 }, 2);
+        oracle.record_restore(&BackupContents { includes: [0].into(), end: 1 }, 2);
     }
 
     #[test]

@@ -87,7 +87,7 @@ fn needs_resynchronisation(cluster: &Cluster, index: usize) -> bool {
         machine.id
     );
     let may_diverge = has_lost || cluster.oracle.has_unrepaired_loss();
-    let is_stuck = !machine.is_running || (may_diverge && machine.reports(DIVERGED));
+    let is_stuck = !machine.is_running || (may_diverge && machine.has_failed_check(DIVERGED));
     is_stuck && cluster.machines.iter().all(|other| other.serves() == (other.id != machine.id))
 }
 

@@ -11,7 +11,7 @@ use oxkeeper_testkit::wait_until;
 use crate::drills::plan::{Access, Files, Wipe};
 
 /// The servers run as `nobody`, because permissions do not bind root.
-pub const USER: u32 = 65534;
+pub const SERVER_UID: u32 = 65534;
 /// Enough that only the operator fills a disk.
 const DISK_MIB: u32 = 128;
 
@@ -38,7 +38,7 @@ impl Volume {
 
     pub fn free(&self) {
         if self.disk.is_filled() {
-            self.disk.make_room();
+            self.disk.free_space();
         }
     }
 
@@ -50,7 +50,7 @@ impl Volume {
 
     pub fn set_restriction(&mut self, restriction: Option<Access>) {
         self.restriction = restriction;
-        let owner = if restriction.is_some() { 0 } else { USER };
+        let owner = if restriction.is_some() { 0 } else { SERVER_UID };
         let mode = if restriction == Some(Access::Denied) { "o=" } else { "o=rX" };
         run_until_success(
             Command::new("chown").args(["-R", &format!("{owner}:{owner}")]).arg(&self.directory),
@@ -106,7 +106,7 @@ impl Volume {
 
     fn create_directory(&mut self) {
         fs::create_dir_all(&self.directory).expect("mkdir");
-        chown(&self.directory, Some(USER), Some(USER)).expect("chown");
+        chown(&self.directory, Some(SERVER_UID), Some(SERVER_UID)).expect("chown");
         self.restriction = None;
     }
 

@@ -7,7 +7,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use oxkeeper_compat_tests::client::{Client, Reply};
-use oxkeeper_compat_tests::connection::Connect;
+use oxkeeper_compat_tests::connection::ConnectRequest;
 use oxkeeper_compat_tests::wire::{Request, op, request};
 
 use crate::drills::oracle::Writes;
@@ -85,7 +85,7 @@ impl Shared {
 
 /// Opens a session whose requests time out soon.
 pub fn try_connect(address: SocketAddr) -> Option<Client> {
-    let client = Client::try_handshake(address, &Connect::default(), RESPONSE_TIMEOUT)?;
+    let client = Client::try_handshake(address, &ConnectRequest::default(), RESPONSE_TIMEOUT)?;
     client.connection.writer().ok()?.set_write_timeout(Some(RESPONSE_TIMEOUT)).ok()?;
     Some(client)
 }

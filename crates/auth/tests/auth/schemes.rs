@@ -1,8 +1,8 @@
 //! Auth packets, the superuser and the options of the schemes.
 
 use oxkeeper_auth::{
-    AuthOutcome, Ensemble, Identity, MAX_IDENTITIES, NameCheck, NameObserver, Permissions,
-    ProvenScheme, SchemeOptions, Schemes, user_name,
+    AuthOutcome, Ensemble, EnsembleNameCheck, EnsembleNameObserver, ExternalScheme, Identity,
+    MAX_IDENTITIES, PermissionCache, SchemeOptions, Schemes, user_name,
 };
 use oxkeeper_proto::acl::{self, AclEntry, AclList};
 use oxkeeper_proto::records::{Acl, Id};
@@ -74,9 +74,9 @@ fn auth_packets_are_accepted_or_rejected_by_scheme() {
 #[test]
 fn ensemble_name_checks_notify_the_observer() {
     #[derive(Debug, Default)]
-    struct Seen(Mutex<Vec<NameCheck>>);
-    impl NameObserver for Seen {
-        fn checked(&self, check: NameCheck) {
+    struct Seen(Mutex<Vec<EnsembleNameCheck>>);
+    impl EnsembleNameObserver for Seen {
+        fn checked(&self, check: EnsembleNameCheck) {
             self.0.lock().unwrap().push(check);
         }
     }
@@ -90,7 +90,12 @@ fn ensemble_name_checks_notify_the_observer() {
     }
     assert_eq!(
         *seen.0.lock().unwrap(),
-        [NameCheck::Same, NameCheck::Other, NameCheck::Skipped, NameCheck::Skipped]
+        [
+            EnsembleNameCheck::Same,
+            EnsembleNameCheck::Other,
+            EnsembleNameCheck::Skipped,
+            EnsembleNameCheck::Skipped
+        ]
     );
 }
 
@@ -235,7 +240,7 @@ fn permission_checks_stay_correct_with_long_acls_and_many_identities() {
         scheme: "digest".into(),
         id: digest(number).into(),
     });
-    let mut permissions = Permissions::default();
+    let mut permissions = PermissionCache::default();
     for (scheme, id, applies) in [
         ("digest", "u57:h", true),
         ("digest", "u57:i", false),
@@ -265,7 +270,7 @@ fn permission_checks_stay_correct_with_long_acls_and_many_identities() {
 fn a_long_acl_is_evaluated_once_for_many_operations() {
     #[derive(Debug, Default)]
     struct Counted(AtomicUsize);
-    impl ProvenScheme for Counted {
+    impl ExternalScheme for Counted {
         fn is_valid(&self, _: &str) -> bool {
             true
         }
@@ -276,7 +281,7 @@ fn a_long_acl_is_evaluated_once_for_many_operations() {
         }
     }
     let counted = Arc::new(Counted::default());
-    let schemes = with(|o| o.proven = vec![("sasl", counted.clone())]);
+    let schemes = with(|o| o.external_schemes = vec![("sasl", counted.clone())]);
     let acl: AclList = (0..100)
         .map(|number| AclEntry {
             perms: perms::ALL,
@@ -284,7 +289,7 @@ fn a_long_acl_is_evaluated_once_for_many_operations() {
             id: number.to_string().into(),
         })
         .collect();
-    let (ids, mut permissions) = ([Identity::new("sasl", "99")], Permissions::default());
+    let (ids, mut permissions) = ([Identity::new("sasl", "99")], PermissionCache::default());
     assert!((0..50).all(|_| permissions.permits(&schemes, &acl, perms::READ, &ids)));
     assert_eq!(counted.0.load(Ordering::Relaxed), 100);
 }

@@ -1,7 +1,7 @@
 //! Commands for ACLs and identities: `getAcl`, `setAcl`, `addauth` and `whoami`.
 
 use super::{Arguments, Context, walk};
-use crate::export::acl_value;
+use crate::export::acl_json;
 use crate::failure::{CallError, Failure};
 use crate::text;
 use oxkeeper_driver::{Acl, ZooKeeper};
@@ -25,7 +25,7 @@ pub(super) fn get_acl(context: &Context<'_>, arguments: Arguments) -> Result<(),
         lines.join("\n")
     };
     context
-        .print_result(text, || context.object(json!({"path": path, "acl": acl_value(&acl)}), stat));
+        .print_result(text, || context.object(json!({"path": path, "acl": acl_json(&acl)}), stat));
     Ok(())
 }
 

@@ -3,12 +3,12 @@
 
 use super::Context;
 use crate::failure::Failure;
-use oxkeeper_admin_api::on_call::{Connection, Inquiry};
+use oxkeeper_admin_api::client_admin::{ClientAdminRequest, Connection};
 use oxkeeper_admin_api::{ErrorResponse, MissingMember, OnMember, to_line};
 use oxkeeper_base::duration;
 use oxkeeper_base::escape::{Escaped, Notation};
 use oxkeeper_driver::client::Operation;
-use oxkeeper_proto::admin_rpc::{MARK, MAX_BYTES};
+use oxkeeper_proto::admin_rpc::{MAGIC, MAX_BYTES};
 use oxkeeper_proto::{ErrorCode, OpCode};
 use serde::de::DeserializeOwned;
 use std::fmt::Display;
@@ -17,20 +17,20 @@ use unicode_width::UnicodeWidthStr as _;
 /// Returns the server's answer or its refusal. `None`: it runs ZooKeeper or Oxkeeper 0.1.0.
 pub(super) fn send<T: DeserializeOwned>(
     context: &Context<'_>,
-    request: &Inquiry,
+    request: &ClientAdminRequest,
 ) -> Result<Option<Result<T, ErrorResponse>>, Failure> {
     let text = to_line(request);
     if text.len() > MAX_BYTES {
         return Err(Failure::refused("The argument is too long."));
     }
-    let body = [MARK, text.as_bytes()].concat();
+    let body = [MAGIC, text.as_bytes()].concat();
     let operation = Operation::Raw { op: OpCode::WHO_AM_I, body: &body, watch: None };
     let read = |text: &[u8]| match serde_json::from_slice(text) {
         Ok(refusal) => Ok(Err(refusal)),
         Err(_) => serde_json::from_slice(text).map(Ok),
     };
     match context.session.call_unchecked("", |zk| zk.call(&operation)) {
-        Ok(reply) => reply.strip_prefix(MARK).map(read).transpose().map_err(|error| {
+        Ok(reply) => reply.strip_prefix(MAGIC).map(read).transpose().map_err(|error| {
             Failure::refused(format!("Invalid JSON response from the server: {error}"))
         }),
         // ZooKeeper before 3.7.

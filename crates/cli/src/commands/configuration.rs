@@ -3,7 +3,7 @@
 use super::{Arguments, Context};
 use crate::failure::Failure;
 use crate::{membership, text};
-use oxkeeper_java_text::system_text;
+use oxkeeper_java_text::os_error_text;
 use oxkeeper_proto::path::CONFIG;
 use serde_json::json;
 use std::fs;
@@ -74,6 +74,6 @@ pub(super) fn reconfig(context: &Context<'_>, arguments: Arguments) -> Result<()
 fn read_members(file: &str) -> Result<String, Failure> {
     let invalid = |message: &str| Failure::refused(format!("Error processing {file}{message}"));
     let bytes =
-        fs::read(file).map_err(|error| invalid(&format!("{file} ({})", system_text(&error))))?;
+        fs::read(file).map_err(|error| invalid(&format!("{file} ({})", os_error_text(&error))))?;
     membership::from_file(&bytes).map_err(|error| invalid(&error.to_string()))
 }

@@ -4,7 +4,7 @@
 use super::admin_rpc::{self, client_cells, format_duration, table};
 use super::{Arguments, Context};
 use crate::failure::Failure;
-use oxkeeper_admin_api::on_call::{HasEnded, Inquiry, Stopped};
+use oxkeeper_admin_api::client_admin::{ClientAdminRequest, ClosedConnections, HasEnded};
 use oxkeeper_admin_api::to_value;
 use serde::de::DeserializeOwned;
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn send_request<T: DeserializeOwned>(
     context: &Context<'_>,
-    request: &Inquiry,
+    request: &ClientAdminRequest,
 ) -> Result<T, Failure> {
     let unsupported = "This server runs ZooKeeper or Oxkeeper 0.1.0, which does not support this \
                   command. Connect to a server that runs Oxkeeper 0.2.0 or later.";
@@ -24,7 +24,7 @@ fn send_request<T: DeserializeOwned>(
 }
 
 /// Returns the lines that name the closed connections.
-fn closed(response: &Stopped) -> Vec<String> {
+fn closed(response: &ClosedConnections) -> Vec<String> {
     let mut lines = vec![format!("Connections closed: {}.", response.closed_count)];
     if !response.closed.is_empty() {
         let titles = ["SESSION", "ADDRESS", "IDENTITY", "MEMBER", "CONNECTED"];
@@ -35,16 +35,18 @@ fn closed(response: &Stopped) -> Vec<String> {
 }
 
 pub(super) fn disconnect(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let response =
-        send_request(context, &Inquiry::Disconnect { target: arguments.operand(1).to_owned() })?;
+    let response = send_request(
+        context,
+        &ClientAdminRequest::Disconnect { target: arguments.operand(1).to_owned() },
+    )?;
     context.print_result(|| closed(&response).join("\n"), || to_value(&response));
     Ok(())
 }
 
 pub(super) fn end_session(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let (target, now) = (arguments.operand(1), arguments.parsed.has("f"));
-    let mut response: Stopped =
-        send_request(context, &Inquiry::End { target: target.to_owned(), now })?;
+    let mut response: ClosedConnections =
+        send_request(context, &ClientAdminRequest::End { target: target.to_owned(), now })?;
     let mut lines = closed(&response);
     let ending =
         response.ending.as_mut().ok_or(Failure::refused("Incomplete response from the server."))?;
@@ -75,7 +77,7 @@ pub(super) fn end_session(context: &Context<'_>, arguments: Arguments) -> Result
         }
         std::thread::sleep(INTERVAL);
         // The server continues to close the session while this client reconnects.
-        match send_request(context, &Inquiry::HasEnded { target: target.to_owned() }) {
+        match send_request(context, &ClientAdminRequest::HasEnded { target: target.to_owned() }) {
             Ok(HasEnded { has_ended }) => ending.has_ended = has_ended,
             Err(failure) if !context.session.is_alive() => return Err(failure),
             Err(_) => {}

@@ -9,7 +9,7 @@ use crate::text;
 use base64::engine::general_purpose::STANDARD;
 use base64::{DecodeError, Engine};
 use oxkeeper_driver::Acl;
-use oxkeeper_java_text::system_text;
+use oxkeeper_java_text::os_error_text;
 use serde_json::Value;
 use std::io::Read;
 
@@ -109,7 +109,7 @@ pub fn read_nodes(
 ) -> Result<(), Failure> {
     let unreadable = |error| match error {
         ReadError::Io(error) => {
-            Failure::refused(format!("Cannot read {name}: {}", system_text(&error)))
+            Failure::refused(format!("Cannot read {name}: {}", os_error_text(&error)))
         }
         ReadError::Invalid(line, fault) => {
             Failure::refused(format!("{name}, line {line}: {fault}"))

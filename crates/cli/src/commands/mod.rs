@@ -222,7 +222,7 @@ impl Command {
         let count = arguments.parsed.operands.len() + usize::from(arguments.has_switch("file"));
         let fits = match self.arity {
             Arity::Ignored | Arity::Any => true,
-            Arity::AtLeast(least) => count >= least,
+            Arity::AtLeast(min) => count >= min,
             Arity::Exactly(exactly) => count == exactly,
         };
         if fits { (self.run)(context, arguments) } else { Err(arguments.usage()) }
@@ -234,7 +234,7 @@ const fn flag(name: &'static str, description: &'static str) -> CliOption {
 }
 
 const fn value(name: &'static str, description: &'static str) -> CliOption {
-    CliOption::valued(name, description)
+    CliOption::with_value(name, description)
 }
 
 const fn command(
@@ -249,7 +249,7 @@ const fn command(
         name,
         about,
         arguments,
-        options: OptionTable::free(options),
+        options: OptionTable::non_exclusive(options),
         switches: &[],
         arity,
         explains_options: false,

@@ -2,7 +2,7 @@
 //! `version`.
 
 use super::{Arguments, Context, walk};
-use crate::export::data_member;
+use crate::export::data_json_field;
 use crate::failure::{CallError, Failure};
 use crate::session::sort;
 use crate::text;
@@ -78,7 +78,7 @@ pub(super) fn get(context: &Context<'_>, mut arguments: Arguments) -> Result<(),
         }
         text
     };
-    let (key, value) = data_member(data.as_deref(), arguments.parsed.has("b"));
+    let (key, value) = data_json_field(data.as_deref(), arguments.parsed.has("b"));
     context.print_result(text, || context.object(json!({"path": path, key: value}), stat));
     Ok(())
 }

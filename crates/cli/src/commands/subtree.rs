@@ -20,7 +20,7 @@ use crate::progress::Progress;
 use crate::{path, text};
 use oxkeeper_driver::client::{Operation, reply, wire_text};
 use oxkeeper_driver::{Acl, Pending};
-use oxkeeper_java_text::system_text;
+use oxkeeper_java_text::os_error_text;
 use oxkeeper_proto::ErrorCode;
 use oxkeeper_proto::records::Stat;
 use serde_json::json;
@@ -113,7 +113,7 @@ pub(super) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     };
     walk::visit(context.session, root, false, &mut |path| {
         progress.add(1);
-        if export::is_left_out(root, path) { Ok(()) } else { exporter.request_znode(path) }
+        if export::is_system_znode(root, path) { Ok(()) } else { exporter.request_znode(path) }
     })?;
     while !exporter.in_flight.is_empty() {
         exporter.take()?;
@@ -269,7 +269,7 @@ impl Exporter<'_> {
 }
 
 fn file_failure(what: &str, file: &str, error: &io::Error) -> Failure {
-    Failure::refused(format!("Cannot {what} {file}: {}", system_text(error)))
+    Failure::refused(format!("Cannot {what} {file}: {}", os_error_text(error)))
 }
 
 /// Returns the path that an exported znode gets.

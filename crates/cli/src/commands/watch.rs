@@ -3,7 +3,7 @@
 
 use super::{Arguments, Context};
 use crate::console::event_json;
-use crate::export::data_member;
+use crate::export::data_json_field;
 use crate::failure::Failure;
 use crate::text;
 use oxkeeper_driver::Event;
@@ -159,7 +159,7 @@ impl Reporter<'_> {
             let mut value = event_json(event);
             value["timeMs"] = now_ms.into();
             if let Some(data) = data {
-                let (key, data) = data_member(data.as_deref(), false);
+                let (key, data) = data_json_field(data.as_deref(), false);
                 value[key] = data;
             }
             console.value(&value);

@@ -7,10 +7,10 @@ use super::admin_rpc::{
 use super::{Arguments, Context};
 use crate::failure::{CallError, Failure};
 use crate::path;
-use oxkeeper_admin_api::on_call::{Inquiry, Owner, Watcher, Who};
+use oxkeeper_admin_api::client_admin::{ClientAdminRequest, Owner, Watcher, Who};
 use oxkeeper_admin_api::{ErrorResponse, Session, to_value};
 use oxkeeper_driver::client::{Operation, reply, wire_text};
-use oxkeeper_proto::lock_recipe::{Roles, Ticket};
+use oxkeeper_proto::lock_recipe::{LockNodeName, LockRoles};
 use oxkeeper_proto::records::Stat;
 use oxkeeper_proto::{ErrorCode, SessionId};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -28,7 +28,7 @@ pub(super) fn who(context: &Context<'_>, arguments: Arguments) -> Result<(), Fai
     let whole =
         if path == "/" && !chroot.is_empty() { chroot.clone() } else { chroot.clone() + path };
     let refused = |code| Failure::from(CallError::Keeper(code, Some(path.to_owned())));
-    let mut response = match admin_rpc::send(context, &Inquiry::Who { path: whole })? {
+    let mut response = match admin_rpc::send(context, &ClientAdminRequest::Who { path: whole })? {
         Some(Err(ErrorResponse { status: Some(404), .. })) => {
             return Err(refused(ErrorCode::NO_NODE));
         }
@@ -61,7 +61,7 @@ fn without_chroot(mut response: Who, chroot: &str) -> Who {
 fn from_tree(context: &Context<'_>, path: &str) -> Result<Who, Failure> {
     let session = context.session;
     let (names, stat) = session.call(path, |zk| zk.children(path, false))?;
-    let ticket = |name: &str| Ticket::of(name, &stat);
+    let ticket = |name: &str| LockNodeName::of(name, &stat);
     // A Stat is `None` if the ACL hides it.
     let mut owned: Vec<(&str, Option<Stat>)> = vec![("", Some(stat))];
     for names in names.chunks(WINDOW) {
@@ -92,7 +92,7 @@ fn from_tree(context: &Context<'_>, path: &str) -> Result<Who, Failure> {
     owned.sort_by_key(|(name, stat)| ticket(name).rank(stat.as_ref().map_or(0, |stat| stat.czxid)));
     let now_ms =
         SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
-    let mut roles = Roles::default();
+    let mut roles = LockRoles::default();
     let row = |(name, stat): &(&str, Option<Stat>)| Owner {
         role: if name.is_empty() { "holder" } else { roles.next(ticket(name), owner(stat)) }
             .to_owned(),

@@ -6,7 +6,7 @@ use crate::{path, text};
 use oxkeeper_driver::client::reply::{self, MultiResult};
 use oxkeeper_driver::client::{CreateMode, MultiOp, Operation, wire_text};
 use oxkeeper_driver::{Acl, Pending};
-use oxkeeper_java_text::system_text;
+use oxkeeper_java_text::os_error_text;
 use oxkeeper_proto::ErrorCode;
 use serde_json::json;
 use std::collections::VecDeque;
@@ -112,7 +112,9 @@ fn read_data(name: &str) -> Result<Vec<u8>, Failure> {
         _ => File::open(name).and_then(|mut file| read(&mut file)),
     };
     match done {
-        Err(error) => Err(Failure::refused(format!("Cannot read {name}: {}", system_text(&error)))),
+        Err(error) => {
+            Err(Failure::refused(format!("Cannot read {name}: {}", os_error_text(&error))))
+        }
         Ok(length) if length as u64 > MAX_FILE_BYTES => Err(Failure::refused(format!(
             "{name} is too large for a znode: over {} MiB",
             MAX_FILE_BYTES >> 20

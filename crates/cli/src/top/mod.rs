@@ -27,15 +27,15 @@ use std::time::{Duration, Instant};
 pub const ARGUMENTS: &str = "[-i seconds] [-n count] [-b] [-a port] [-s order]";
 
 /// The options.
-pub const OPTIONS: OptionTable = OptionTable::free(&[
-    CliOption::valued(
+pub const OPTIONS: OptionTable = OptionTable::non_exclusive(&[
+    CliOption::with_value(
         "a",
         "Port of the AdminServer, or a port for each server, separated by commas; \
                       default 8080",
     ),
-    CliOption::valued("i", "Refresh interval in seconds, default 2"),
-    CliOption::valued("n", "Exit after this many refreshes"),
-    CliOption::valued(
+    CliOption::with_value("i", "Refresh interval in seconds, default 2"),
+    CliOption::with_value("n", "Exit after this many refreshes"),
+    CliOption::with_value(
         "s",
         "Sort the clients by cpu (default), requests, in, out, unsent, watches or ephemerals",
     ),

@@ -8,7 +8,7 @@ use oxkeeper_admin_api::clients::{self, Clients};
 use oxkeeper_admin_api::commands::{Connection, Connections, WatchSummary};
 use oxkeeper_admin_api::console::Overview;
 use oxkeeper_admin_api::routes::Route;
-use oxkeeper_java_text::system_text;
+use oxkeeper_java_text::os_error_text;
 use serde_json::Value;
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, HashMap};
@@ -175,7 +175,7 @@ pub fn poll_all(servers: &mut [Server]) {
         for server in servers {
             scope.spawn(|| {
                 let sample = poll(&server.name, &server.admin, &mut server.unanswered)
-                    .map_err(|error| system_text(&error));
+                    .map_err(|error| os_error_text(&error));
                 if sample.is_err() {
                     server.unanswered.clear();
                 }

@@ -17,7 +17,7 @@ impl Loader {
             return None;
         }
         let number = self.get(rows::CERTIFICATE_ID_KIND);
-        let kind = NameKind::of_number(number);
+        let kind = NameKind::from_number(number);
         if kind.is_none() {
             self.problems.push(format!(
                 "{}: {}={number}: this SAN type has no text form; allowed: 1, 2, 4, 6, 7, 8",
@@ -25,19 +25,19 @@ impl Loader {
                 rows::CERTIFICATE_ID_KIND.name
             ));
         }
-        let matching = self.pattern(rows::CERTIFICATE_ID_MATCH);
-        let extracting = self.pattern(rows::CERTIFICATE_ID_EXTRACT)?;
+        let match_pattern = self.pattern(rows::CERTIFICATE_ID_MATCH);
+        let extract_pattern = self.pattern(rows::CERTIFICATE_ID_EXTRACT)?;
         let group = usize::try_from(self.get(rows::CERTIFICATE_ID_GROUP)).unwrap_or(usize::MAX);
-        if group > extracting.groups() {
+        if group > extract_pattern.groups() {
             self.problems.push(format!(
                 "{}: {}={group}: {} has no such group; allowed: 0 to {}",
                 self.origin(rows::CERTIFICATE_ID_GROUP),
                 rows::CERTIFICATE_ID_GROUP.name,
                 rows::CERTIFICATE_ID_EXTRACT.name,
-                extracting.groups()
+                extract_pattern.groups()
             ));
         }
-        Some(SanIdentity { kind: kind?, matching: matching?, extracting, group })
+        Some(SanIdentity { kind: kind?, match_pattern: match_pattern?, extract_pattern, group })
     }
 
     fn pattern(&mut self, key: Key<String>) -> Option<Pattern> {

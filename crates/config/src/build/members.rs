@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use oxkeeper_java_text::properties;
-use oxkeeper_zab::{Config, ConfigCopy, Member, Sid};
+use oxkeeper_zab::{Config, Member, MembershipRecord, Sid};
 
 use super::Loader;
 use super::values::likely_cause;
@@ -75,7 +75,7 @@ impl Loader {
     ) -> Config {
         let (version, files_directory) =
             (files.version, dynamic::directory_of(config_file).to_owned());
-        let path = data_dir.join("version-2").join(ConfigCopy::NAME);
+        let path = data_dir.join("version-2").join(MembershipRecord::NAME);
         let copy = dynamic::read_recorded_membership(&path).unwrap_or_else(|reason| {
             self.warn(format!(
                 "{}: {reason}; using the configuration files next to {}",
@@ -84,8 +84,8 @@ impl Loader {
             ));
             None
         });
-        let known = ConfigCopy::begin(me, files, self.last_seen.take(), copy);
-        if known.is_from_copy {
+        let known = MembershipRecord::begin(me, files, self.last_seen.take(), copy);
+        if known.is_from_record {
             self.warn(format!(
                 "{} has the outdated configuration version {version:x}; using the newer one in \
                  {}. To roll back to {}, stop all servers and move the newer file aside on each",
@@ -102,8 +102,8 @@ impl Loader {
                 path.display()
             ));
         }
-        let in_force = known.in_force.clone();
-        if known.is_from_copy && in_force.members.get(&me).is_some_and(|own| own.client.is_some()) {
+        let active = known.active.clone();
+        if known.is_from_record && active.members.get(&me).is_some_and(|own| own.client.is_some()) {
             // A reconfiguration has moved them to the server's own line, as in a zoo.cfg that could
             // be written.
             for name in [rows::CLIENT_PORT.name, rows::CLIENT_PORT_ADDRESS.name] {
@@ -112,7 +112,7 @@ impl Loader {
             }
         }
         self.known = Some(known);
-        in_force
+        active
     }
 
     /// Returns whether the members form an ensemble, with Java's checks of their list.
@@ -216,14 +216,14 @@ impl Loader {
             ));
         }
         let known = self.known.take().unwrap_or_else(|| {
-            ConfigCopy::begin(my_id, config.clone(), self.last_seen.take(), None)
+            MembershipRecord::begin(my_id, config.clone(), self.last_seen.take(), None)
         });
         Some(EnsembleConfig {
             my_id,
             config,
             last_seen: known.last_seen,
             copy: known.copy,
-            is_from_copy: known.is_from_copy,
+            is_from_record: known.is_from_record,
             dynamic_config_file: self.dynamic_file.clone(),
             is_observer,
             has_client_port: true,

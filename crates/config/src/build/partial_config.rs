@@ -126,7 +126,7 @@ impl Loader {
             && let Some(files) = self.read_members()
         {
             let members = self.latest_members(files, me, &self.file.clone(), data_dir);
-            if self.known.as_ref().is_some_and(|known| known.is_from_copy) {
+            if self.known.as_ref().is_some_and(|known| known.is_from_record) {
                 let client = members.members.get(&me)?.client.clone()?;
                 let source = PortSource::DynamicLine;
                 return Some(ClientPort { host: Some(client.host), port: client.port, source });

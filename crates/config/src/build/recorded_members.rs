@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use oxkeeper_zab::{Config, ConfigCopy, KnownConfigs, Sid};
+use oxkeeper_zab::{Config, KnownConfigs, MembershipRecord, Sid};
 
 use super::Loader;
 use crate::{auto_reconfig, rows};
@@ -21,15 +21,15 @@ impl Loader {
         let discarded = self.discarded_version();
         let copy = auto_reconfig::load_membership(me, &listed, &snap_dir, discarded)
             .unwrap_or_else(|reason| {
-                let path = snap_dir.join(ConfigCopy::NAME);
+                let path = snap_dir.join(MembershipRecord::NAME);
                 self.warn(format!("{}: {reason}; using the server.N lines", path.display()));
                 None
             });
-        let known = ConfigCopy::begin(me, listed, None, copy);
-        let in_force = known.in_force.clone();
-        // With `is_from_copy`, the server would bring zoo.cfg up to date.
-        self.known = Some(KnownConfigs { is_from_copy: false, ..known });
-        in_force
+        let known = MembershipRecord::begin(me, listed, None, copy);
+        let active = known.active.clone();
+        // With `is_from_record`, the server would bring zoo.cfg up to date.
+        self.known = Some(KnownConfigs { is_from_record: false, ..known });
+        active
     }
 
     fn discarded_version(&mut self) -> Option<u64> {

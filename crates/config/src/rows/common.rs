@@ -118,7 +118,7 @@ options! {
     /// (Oxkeeper only.)
     "oxkeeper.compatibleWith" => {
         scope: FileOrProperty, kind: Choice(&ZooKeeperVersion::NAMES),
-        status: Supported(Set(|c, v| c.compatible_with = ZooKeeperVersion::of_release(v.text()))),
+        status: Supported(Set(|c, v| c.compatible_with = ZooKeeperVersion::from_release(v.text()))),
     }
 
     /// How many snapshots a purge retains. A value below 3 is raised to 3 with a warning.

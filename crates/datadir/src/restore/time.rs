@@ -4,7 +4,7 @@
 use super::{Attempt, EarlierHistory, Log, replay, restore_from, with_notes};
 use crate::snapshot::latest_change;
 use crate::{Calendar, Failure, OnProgress};
-use oxkeeper_history::{Budget, Cause, Gap, History, Moment, Source};
+use oxkeeper_history::{Budget, Cause, Gap, History, Source, TxnPosition};
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::recovery::follows;
 use oxkeeper_store::{Directories, DiskRef, snapshot};
@@ -21,8 +21,8 @@ pub(super) struct Timeline<'a> {
     calendar: &'a dyn Calendar,
     time_ms: i64,
     /// The last transaction up to the time, and the one after it in the logs.
-    last: Option<Moment>,
-    next: Option<Moment>,
+    last: Option<TxnPosition>,
+    next: Option<TxnPosition>,
     /// Earlier candidates for `last`, each with the later time that followed it.
     clock_jumps: Vec<(Zxid, i64)>,
     gaps: Vec<Gap>,
@@ -39,11 +39,11 @@ impl<'a> Timeline<'a> {
         time_ms: i64,
         calendar: &'a dyn Calendar,
     ) -> Result<Self, Failure> {
-        let mut last: Option<Moment> = None;
+        let mut last: Option<TxnPosition> = None;
         let mut next = None;
         let mut clock_jumps = Vec::new();
         let mut times = BTreeMap::new();
-        let visit = |at: Moment| {
+        let visit = |at: TxnPosition| {
             if snapshots.binary_search_by_key(&at.zxid, |file| file.zxid).is_ok() {
                 times.insert(at.zxid, at.time_ms);
             }
@@ -79,7 +79,7 @@ impl<'a> Timeline<'a> {
                 date(*time_ms)
             ));
         }
-        let is_before_gap = |last: &Moment| self.gaps.iter().any(|gap| gap.after == last.zxid);
+        let is_before_gap = |last: &TxnPosition| self.gaps.iter().any(|gap| gap.after == last.zxid);
         let Some(last) = self.last.filter(|last| !is_before_gap(last)) else {
             return self.select_snapshot(earlier, notes).map(Some);
         };

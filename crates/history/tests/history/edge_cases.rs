@@ -4,10 +4,10 @@
 use crate::server::{Server, Write};
 use crate::{events, query, search};
 use oxkeeper_history::{
-    Action, Bound, Budget, Cause, Client, Detail, Ending, Entry, Error, Fact, Gap, History, Kind,
-    Note, Point, Query, Scope, Source,
+    Action, Bound, Budget, Cause, Client, CloseReason, Detail, Entry, Error, Gap, History, Kind,
+    Point, Query, Scope, SessionActivity, SessionLogEntry, Source,
 };
-use oxkeeper_proto::lineage::{Begins, Milestone};
+use oxkeeper_proto::lineage::{EpochStarts, Milestone};
 use oxkeeper_proto::{ErrorCode, SessionId, Zxid};
 use oxkeeper_store::format::epoch_record::EpochRecord;
 use oxkeeper_store::format::log::decode_log;
@@ -124,19 +124,22 @@ fn logs_of_diverged_histories_are_reported_as_a_fork() {
 /// No snapshot and no zxid shows that the log of a whole epoch is gone.
 #[test]
 fn the_epoch_record_reveals_a_missing_epoch_and_the_committed_zxid() {
-    let (mut server, mut begins) = (Server::new(), Vec::new());
+    let (mut server, mut epoch_starts) = (Server::new(), Vec::new());
     for _ in 0..3 {
         server.elect(&mut Rng::with_seed(0));
         server.roll();
         let zxid = set(&mut server, b"first");
         let log = fs::read(server.path(&names::log_name(zxid))).unwrap();
-        begins.push(Milestone::of(zxid, decode_log(&log).0[0].payload));
+        epoch_starts.push(Milestone::of(zxid, decode_log(&log).0[0].payload));
     }
     let tail = set(&mut server, b"proposed");
-    fs::remove_file(server.path(&names::log_name(begins[1].zxid))).unwrap();
-    let (last_committed, committed) = (Some(begins[2]), begins[2].zxid);
-    let record =
-        EpochRecord { last_committed, begins: Begins::new(begins), ..EpochRecord::default() };
+    fs::remove_file(server.path(&names::log_name(epoch_starts[1].zxid))).unwrap();
+    let (last_committed, committed) = (Some(epoch_starts[2]), epoch_starts[2].zxid);
+    let record = EpochRecord {
+        last_committed,
+        epoch_starts: EpochStarts::new(epoch_starts),
+        ..EpochRecord::default()
+    };
     fs::write(server.path(names::EPOCH_RECORD), record.to_text()).unwrap();
     let history = open(&server);
     assert_eq!(outline(&search(&history, &root())).1[0].before, Some(committed));
@@ -202,7 +205,7 @@ fn a_search_that_exceeds_its_budget_continues_on_the_next_page() {
 fn a_history_that_a_restore_has_set_aside_can_be_read() {
     let mut server = three_logs(10);
     server.restore(&mut Rng::with_seed(1));
-    let aside = open(&server).set_aside().next().map(str::to_owned);
+    let aside = open(&server).aside_labels().next().map(str::to_owned);
     let history = History::open(&Source { aside, ..server.source() }, Budget::UNLIMITED).unwrap();
     assert_eq!(outline(&search(&history, &root())), ((1..=9).collect(), vec![]));
     assert_eq!(history.export("/", Point::End).unwrap().zxid, Zxid(9));
@@ -212,7 +215,7 @@ fn a_history_that_a_restore_has_set_aside_can_be_read() {
 fn a_lost_log_is_not_offered_as_a_history() {
     let server = three_logs(10);
     std::fs::write(server.path("oxkeeper.aside.log.1.lost-3"), "").unwrap();
-    assert_eq!(open(&server).set_aside().count(), 0);
+    assert_eq!(open(&server).aside_labels().count(), 0);
 }
 
 #[test]
@@ -232,27 +235,27 @@ fn a_session_search_lists_connections_failed_writes_and_the_close() {
         };
         search(&open(server), &query).into_iter().map(line).collect()
     };
-    let actions = |ending: Ending| {
+    let actions = |ending: CloseReason| {
         let (create, refused) = (Kind::Ephemeral(session), ErrorCode::NO_NODE);
         let gone = Action::DeleteWithSession(ending.clone());
         [Action::Create(create), Action::Refused(refused), gone, Action::End(ending)]
     };
-    let without_notes = actions(Ending::Expired).map(|action| Ok((action, None)));
+    let without_notes = actions(CloseReason::Expired).map(|action| Ok((action, None)));
     assert_eq!(session_events(&server, 1, true), without_notes);
-    assert_eq!(session_events(&server, 2, true), [Ok((Action::End(Ending::Closed), None))]);
+    assert_eq!(session_events(&server, 2, true), [Ok((Action::End(CloseReason::Closed), None))]);
 
     let client = |port| Client { address: ([10, 0, 0, 7], port).into(), identities: Vec::new() };
     let notes = [
-        (900, Fact::Connected(client(1))),
-        (1500, Fact::Connected(client(2))),
-        (2900, Fact::Ended { by: "digest:root".to_owned() }),
+        (900, SessionActivity::Connected(client(1))),
+        (1500, SessionActivity::Connected(client(2))),
+        (2900, SessionActivity::Ended { by: "digest:root".to_owned() }),
     ]
-    .map(|(time_ms, fact)| Note { session, time_ms, fact });
+    .map(|(time_ms, activity)| SessionLogEntry { session, time_ms, activity });
     let mut file = Vec::new();
     notes.iter().for_each(|note| note.encode(&mut file));
     fs::write(server.path(names::SESSIONS), file).unwrap();
-    let [create, refused, gone, end] = actions(Ending::Operator("digest:root".to_owned()));
-    let [first, second, _] = notes.map(|note| Err(Box::new(Entry::Note(note))));
+    let [create, refused, gone, end] = actions(CloseReason::Operator("digest:root".to_owned()));
+    let [first, second, _] = notes.map(|note| Err(Box::new(Entry::SessionLogEntry(note))));
     let later = [refused, gone, end].map(|action| Ok((action, Some(2))));
     let expected = [first, Ok((create, Some(1))), second].into_iter().chain(later);
     assert_eq!(session_events(&server, 1, true), Vec::from_iter(expected));
@@ -260,6 +263,6 @@ fn a_session_search_lists_connections_failed_writes_and_the_close() {
 
     // Only the member that received `endsession` has a note.
     server.replace_session(i32::MIN + 1, true);
-    let unattributed = Action::End(Ending::ClosedAfterResume);
+    let unattributed = Action::End(CloseReason::ClosedAfterResume);
     assert_eq!(session_events(&server, 3, true).pop(), Some(Ok((unattributed, None))));
 }

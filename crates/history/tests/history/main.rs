@@ -45,7 +45,7 @@ fn check_exports(server: &Server, history: &History<'_>, root: &str) -> usize {
         let wanted: Vec<_> = wanted.map(|(path, node)| (path.clone(), node.exported())).collect();
         match (history.export(root, Point::Zxid(*zxid)), server.has_state(*zxid)) {
             (Ok(export), true) => {
-                assert_eq!((export.zxid, export.misfit), (*zxid, None));
+                assert_eq!((export.zxid, export.inconsistent_zxid), (*zxid, None));
                 assert_eq!(Vec::from_iter(export.nodes), wanted, "{root} at {zxid}");
                 count += 1;
             }

@@ -331,7 +331,7 @@ impl Server {
             return;
         }
         let zxid = known[random.usize(..known.len())];
-        let directories = Directories::one(self.directory.path());
+        let directories = Directories::single(self.directory.path());
         let mut restored =
             restore::build(&directories, restore::Point::Zxid(zxid), false, &NoCalendar);
         let found = restore::AllowedContent { epochs: true, state: true };

@@ -73,7 +73,8 @@ fn hostname_verification_matches_zookeeper() {
     assert!(certificates.len() > 80);
     for (der, expected) in certificates {
         let certificate = Certificate::from_der(&bytes(der)).unwrap();
-        let named: Vec<_> = hosts.split(' ').filter(|host| certificate.names_host(host)).collect();
+        let named: Vec<_> =
+            hosts.split(' ').filter(|host| certificate.matches_host(host)).collect();
         assert_eq!(named.join(" "), expected, "{der}");
     }
 }

@@ -14,7 +14,7 @@ pub use wire::Body;
 
 use crate::log_limiter::SharedLogLimiter;
 use oxkeeper_admin_api::routes::Query;
-use oxkeeper_net::DescriptorSupply;
+use oxkeeper_net::DescriptorHeadroom;
 use pause::RequestGuard;
 use slots::{Priority, Slot, Slots};
 use std::fs::File;
@@ -25,7 +25,7 @@ use std::time::{Duration, Instant, SystemTime};
 use wire::{HttpStream, reason_phrase, serve_requests};
 
 use log::{debug, warn};
-use oxkeeper_java_text::date::{Civil, MONTHS, WEEKDAYS};
+use oxkeeper_java_text::date::{CivilDateTime, MONTHS, WEEKDAYS};
 use oxkeeper_tls::{Certificate, Context, Phase, PortMode, Session};
 
 /// Operators, health checks and metrics need few connections.
@@ -214,7 +214,7 @@ pub fn serve(
             }
         };
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-        let max_connections = DescriptorSupply::at(&stream).max_unidentified(MAX_CONNECTIONS);
+        let max_connections = DescriptorHeadroom::at(&stream).max_unidentified(MAX_CONNECTIONS);
         let slot = slots.acquire(&stream, peer, max_connections);
         let connection = Arc::new(Connection {
             stream,

@@ -12,7 +12,9 @@ use super::{certificates, clickhouse};
 use oxkeeper_base::duration::precise as duration;
 use oxkeeper_proto::Zxid;
 use oxkeeper_tls::HostnameMismatch;
-use oxkeeper_zab::{JoinStep, LearnerView, Member, MemberAddress, MemberRole, Role, Sid, stall_ms};
+use oxkeeper_zab::{
+    JoinStep, LearnerView, Member, MemberAddress, MemberRole, Role, Sid, stall_threshold_ms,
+};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -339,7 +341,7 @@ fn presence(
         // It has time to connect after an election, its start, or a pause. Observers may learn from
         // another member.
         Some(contact) if is_leader && is_voter => {
-            let asked_ms = ensemble.applicants.get(&sid).map_or(0, |one| one.first_ms);
+            let asked_ms = ensemble.joining_servers.get(&sid).map_or(0, |one| one.first_ms);
             let since_ms = facts.service.since_ms.max(contact.changed_ms).max(asked_ms);
             match waited_ms(facts, since_ms) > grace_period_ms {
                 true => (MemberState::Missing, None),
@@ -389,7 +391,7 @@ fn has_same_voters(contact: &PeerContact, ensemble: &EnsembleFacts) -> Option<bo
 fn writes(facts: &Facts) -> Option<DraftFinding> {
     let (service, ensemble) = (&facts.service, facts.ensemble.as_ref());
     // The leader, which looks twice in a tick, notices a stall within the same time.
-    let longest_ms = stall_ms(facts.tick_ms) * 3 / 2;
+    let longest_ms = stall_threshold_ms(facts.tick_ms) * 3 / 2;
     let since_ms = facts
         .write_pending_since_ms
         .map(|since_ms| since_ms.max(service.since_ms).max(facts.unpaused_since_ms))
@@ -595,7 +597,7 @@ fn missing_member(facts: &Facts, ensemble: &EnsembleFacts, member: &MemberHealth
     let (sid, address) = (member.sid, &member.address);
     let is_connected = ensemble.contacts.get(&sid).is_some_and(|contact| contact.is_connected);
     let is_requesting_leader = ensemble
-        .applicants
+        .joining_servers
         .get(&sid)
         .is_some_and(|one| age_ms(facts, one.last_ms) < MAX_NOTIFICATION_INTERVAL_MS);
     if ensemble.role == Role::Leading && is_connected && is_requesting_leader {
@@ -759,9 +761,9 @@ mod tests {
             } else {
                 Vec::new()
             },
-            applicants: BTreeMap::new(),
+            joining_servers: BTreeMap::new(),
             sync_failures: BTreeMap::new(),
-            newer_txn: None,
+            first_incompatible_txn: None,
             waiting: (role == Role::Looking)
                 .then_some(Waiting { step: JoinStep::Electing, obstacle: None }),
             is_stalled: false,
@@ -815,10 +817,15 @@ mod tests {
     #[test]
     fn standalone_health_covers_reactors_disk_clock_and_certificates() {
         let certificate = |days: i64| {
-            let (part, not_after) = (oxkeeper_tls::Part::Own, NOW.wall_ms / 1000 + days * 86_400);
+            let (part, not_after) =
+                (oxkeeper_tls::CredentialKind::Own, NOW.wall_ms / 1000 + days * 86_400);
             let (name, not_before) = ("CN=zk".to_owned(), not_after - 180 * 86_400);
-            let lifetimes =
-                vec![oxkeeper_tls::Lifetime { part, name, begins: not_before, ends: not_after }];
+            let lifetimes = vec![oxkeeper_tls::ValidityPeriod {
+                part,
+                name,
+                begins: not_before,
+                ends: not_after,
+            }];
             certificates::CertificateStatus { purpose: "clients", lifetimes, problems: Vec::new() }
         };
         let cases: [(Facts, Option<(Kind, Severity)>); 18] = [

@@ -4,7 +4,7 @@
 //! anything from hours to decades.
 
 use super::Severity;
-use oxkeeper_tls::{Cause, Date, Lifetime, OptionError, Part};
+use oxkeeper_tls::{Cause, CredentialKind, Date, OptionError, ValidityPeriod};
 
 const DAY: i64 = 86_400;
 
@@ -27,7 +27,7 @@ pub struct CertificateStatus {
     /// What they are used for, such as the client port.
     pub purpose: &'static str,
     /// The dates of what is in use.
-    pub lifetimes: Vec<Lifetime>,
+    pub lifetimes: Vec<ValidityPeriod>,
     /// Why files cannot be used at present.
     pub problems: Vec<OptionError>,
 }
@@ -65,12 +65,16 @@ pub fn check_certificates(all: &[CertificateStatus], now_ms: i64) -> Vec<Certifi
     findings
 }
 
-fn check_validity(purpose: &str, lifetime: &Lifetime, now: i64) -> Option<CertificateFinding> {
-    let &Lifetime { part, ref name, begins: not_before, ends: not_after } = lifetime;
+fn check_validity(
+    purpose: &str,
+    lifetime: &ValidityPeriod,
+    now: i64,
+) -> Option<CertificateFinding> {
+    let &ValidityPeriod { part, ref name, begins: not_before, ends: not_after } = lifetime;
     let is_within = |threshold: Threshold| {
         not_after - now < ((not_after - not_before) / threshold.divisor).min(threshold.longest)
     };
-    if part == Part::RevocationList {
+    if part == CredentialKind::RevocationList {
         let (severity, state) = match now > not_after {
             true => (Severity::Critical, "has expired"),
             false if is_within(CRL_WARNING) => (Severity::Warning, "expires soon"),
@@ -93,19 +97,19 @@ fn check_validity(purpose: &str, lifetime: &Lifetime, now: i64) -> Option<Certif
         return None;
     };
     let (noun, worst, remedy) = match part {
-        Part::Own => (
+        CredentialKind::Own => (
             "certificate",
             Severity::Critical,
             "renew it; changed files are reloaded without a restart",
         ),
-        Part::Issuer => (
+        CredentialKind::Issuer => (
             "CA certificate",
             Severity::Critical,
             "put a renewed chain in the key store, or remove this certificate if peers do not \
              need it",
         ),
         // Oxkeeper and Java still trust it, but peers with OpenSSL or Go do not.
-        Part::Trusted | Part::RevocationList => (
+        CredentialKind::Trusted | CredentialKind::RevocationList => (
             "trusted certificate",
             Severity::Warning,
             "renew it, also in the trust stores of peers, or remove it if it is not needed",
@@ -140,36 +144,40 @@ mod tests {
     /// 2026-12-23 16:15:00 UTC.
     const NOW: i64 = 1_798_042_500;
 
-    fn credentials(part: Part, validity: i64, remaining: i64) -> CertificateStatus {
+    fn credentials(part: CredentialKind, validity: i64, remaining: i64) -> CertificateStatus {
         let (not_before, not_after) = (NOW + remaining - validity, NOW + remaining);
-        let lifetimes =
-            vec![Lifetime { part, name: "CN=zk".to_owned(), begins: not_before, ends: not_after }];
+        let lifetimes = vec![ValidityPeriod {
+            part,
+            name: "CN=zk".to_owned(),
+            begins: not_before,
+            ends: not_after,
+        }];
         CertificateStatus { purpose: "the client port", lifetimes, problems: Vec::new() }
     }
 
     #[test]
     fn expiry_severity_depends_on_the_remaining_fraction_of_validity() {
         for (part, validity, remaining, expected) in [
-            (Part::Own, DAY, DAY - 300, None),
-            (Part::Own, DAY, 4 * 3600, None),
-            (Part::Own, DAY, 4 * 3600 - 1, Some(Warning)),
-            (Part::Own, DAY, 600, Some(Critical)),
-            (Part::Own, 90 * DAY, 29 * DAY, None),
-            (Part::Own, 90 * DAY, 9 * DAY, Some(Warning)),
-            (Part::Own, 3650 * DAY, 91 * DAY, None),
-            (Part::Own, 3650 * DAY, 8 * DAY, Some(Warning)),
-            (Part::Own, 3650 * DAY, 6 * DAY, Some(Critical)),
-            (Part::Own, DAY, -1, Some(Critical)),
-            (Part::Own, DAY, DAY + 1, Some(Critical)),
-            (Part::Own, -DAY, -1, Some(Critical)),
-            (Part::Issuer, 365 * DAY, 30 * DAY, Some(Warning)),
-            (Part::Issuer, 365 * DAY, -1, Some(Critical)),
-            (Part::Trusted, 365 * DAY, 100 * DAY, None),
-            (Part::Trusted, 365 * DAY, -1, Some(Warning)),
-            (Part::RevocationList, DAY, 3 * 3600, None),
-            (Part::RevocationList, DAY, DAY + 60, None),
-            (Part::RevocationList, DAY, 3600, Some(Warning)),
-            (Part::RevocationList, DAY, -1, Some(Critical)),
+            (CredentialKind::Own, DAY, DAY - 300, None),
+            (CredentialKind::Own, DAY, 4 * 3600, None),
+            (CredentialKind::Own, DAY, 4 * 3600 - 1, Some(Warning)),
+            (CredentialKind::Own, DAY, 600, Some(Critical)),
+            (CredentialKind::Own, 90 * DAY, 29 * DAY, None),
+            (CredentialKind::Own, 90 * DAY, 9 * DAY, Some(Warning)),
+            (CredentialKind::Own, 3650 * DAY, 91 * DAY, None),
+            (CredentialKind::Own, 3650 * DAY, 8 * DAY, Some(Warning)),
+            (CredentialKind::Own, 3650 * DAY, 6 * DAY, Some(Critical)),
+            (CredentialKind::Own, DAY, -1, Some(Critical)),
+            (CredentialKind::Own, DAY, DAY + 1, Some(Critical)),
+            (CredentialKind::Own, -DAY, -1, Some(Critical)),
+            (CredentialKind::Issuer, 365 * DAY, 30 * DAY, Some(Warning)),
+            (CredentialKind::Issuer, 365 * DAY, -1, Some(Critical)),
+            (CredentialKind::Trusted, 365 * DAY, 100 * DAY, None),
+            (CredentialKind::Trusted, 365 * DAY, -1, Some(Warning)),
+            (CredentialKind::RevocationList, DAY, 3 * 3600, None),
+            (CredentialKind::RevocationList, DAY, DAY + 60, None),
+            (CredentialKind::RevocationList, DAY, 3600, Some(Warning)),
+            (CredentialKind::RevocationList, DAY, -1, Some(Critical)),
         ] {
             let found = check_certificates(&[credentials(part, validity, remaining)], NOW * 1000);
             let found: Vec<_> = found.iter().map(|finding| finding.severity).collect();
@@ -181,7 +189,7 @@ mod tests {
     fn each_certificate_finding_is_reported_once_with_its_date() {
         let problem = |cause| OptionError { option: "ssl.x".to_owned(), file: None, cause };
         let problems = vec![problem(Cause::NotYetValid(NOW + 8)), problem(Cause::OtherKey)];
-        let one = CertificateStatus { problems, ..credentials(Part::Own, DAY, -60) };
+        let one = CertificateStatus { problems, ..credentials(CredentialKind::Own, DAY, -60) };
         let other = CertificateStatus { purpose: "the AdminServer", ..one.clone() };
         let found = check_certificates(&[one, other], NOW * 1000);
         assert_eq!(

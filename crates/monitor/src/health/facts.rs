@@ -7,7 +7,7 @@ use oxkeeper_config::security_settings::SecuritySetting;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::request::Now;
 use oxkeeper_tls::HostnameMismatch;
-use oxkeeper_zab::{Applicant, Config, LearnerView, Role, Sid, SyncFailures, Waiting};
+use oxkeeper_zab::{Config, JoiningServer, LearnerView, Role, Sid, SyncFailures, Waiting};
 use std::collections::BTreeMap;
 
 /// Files that a start needs were found missing or corrupt.
@@ -136,11 +136,11 @@ pub struct EnsembleFacts {
     /// The learners, on a leader.
     pub learners: Vec<LearnerView>,
     /// The members that have asked for a leader, and have not joined this one.
-    pub applicants: BTreeMap<Sid, Applicant>,
+    pub joining_servers: BTreeMap<Sid, JoiningServer>,
     /// The learners on ZooKeeper whose last catch-up has failed.
     pub sync_failures: BTreeMap<Sid, SyncFailures>,
     /// A received transaction that the version in `oxkeeper.compatibleWith` cannot read.
-    pub newer_txn: Option<Zxid>,
+    pub first_incompatible_txn: Option<Zxid>,
     /// Why this member does not serve.
     pub waiting: Option<Waiting>,
     /// The leader has found that it cannot commit.

@@ -374,13 +374,13 @@ fn limits(headroom: &[Headroom]) -> [Family; 4] {
 /// noticed.
 #[must_use]
 pub fn elections(counts: &CoreCounts) -> Vec<Family> {
-    let CoreCounts { kept, handed_on, peer: counts, .. } = counts;
+    let CoreCounts { kept, resubmitted, peer: counts, .. } = counts;
     let mut found = Family::new(
         "oxkeeper_leader_found_total",
         "counter",
         "Times this server found a leader, by the cause of the election.",
     );
-    for (cause, count) in ElectionCause::ALL.iter().zip(counts.found_after) {
+    for (cause, count) in ElectionCause::ALL.iter().zip(counts.leaders_found_by_cause) {
         found.push("", &[("cause", cause.name())], count as f64);
     }
     let seconds = |ms: u64| ms as f64 / 1000.0;
@@ -411,7 +411,7 @@ pub fn elections(counts: &CoreCounts) -> Vec<Family> {
             "counter",
             "Pending client requests resubmitted to a new leader.",
         )
-        .plain(*handed_on as f64),
+        .plain(*resubmitted as f64),
     ]
 }
 
@@ -426,7 +426,7 @@ pub fn process() -> Vec<Family> {
             families.push(Family::new(name, kind, help).plain(value));
         }
     };
-    let cpu = Some(process::processor_time().as_millis() as f64 / 1000.0);
+    let cpu = Some(process::cpu_time().as_millis() as f64 / 1000.0);
     add(
         "process_cpu_seconds_total",
         "counter",

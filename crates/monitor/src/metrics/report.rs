@@ -202,15 +202,15 @@ pub fn report_oxkeeper_keys<E>(
     each("oxkeeper_disk_full", i64::from(health.finding(Kind::DiskFull).is_some()))?;
     each("oxkeeper_missing_members", health.missing_member_count() as i64)?;
     each("oxkeeper_findings", findings as i64)?;
-    let Some(CoreCounts { kept, handed_on, peer, .. }) = elections else { return Ok(()) };
-    for (cause, count) in ElectionCause::ALL.iter().zip(peer.found_after) {
+    let Some(CoreCounts { kept, resubmitted, peer, .. }) = elections else { return Ok(()) };
+    for (cause, count) in ElectionCause::ALL.iter().zip(peer.leaders_found_by_cause) {
         each(&format!("oxkeeper_leader_found_{}", cause.name()), count as i64)?;
     }
     each("oxkeeper_leaderless_ms", peer.leaderless_ms as i64)?;
     each("oxkeeper_last_leaderless_ms", peer.last_leaderless_ms as i64)?;
     each("oxkeeper_last_election_ms", peer.last_election_ms as i64)?;
     each("oxkeeper_kept_connections", *kept as i64)?;
-    each("oxkeeper_requests_handed_on", *handed_on as i64)
+    each("oxkeeper_requests_handed_on", *resubmitted as i64)
 }
 
 fn report_summary<E>(

@@ -3,7 +3,7 @@
 
 use super::{Core, Role};
 use crate::apply::Origin;
-use crate::clickhouse::{Dialect, Restriction};
+use crate::clickhouse::{KeeperExtensions, Restriction};
 use crate::request::KeeperWrite;
 use log::{info, warn};
 use oxkeeper_proto::clickhouse::Features;
@@ -15,16 +15,16 @@ impl Core {
     /// Gives the core the state of the extensions, which it shares with the fronts. Without this
     /// call the extensions are off. A member also needs
     /// [`oxkeeper_zab::PeerOptions::keeper_features`].
-    pub fn set_dialect(&mut self, dialect: Arc<Dialect>) {
-        self.dialect = dialect;
-        self.dialect.set_leader_features(self.leader_features());
+    pub fn set_keeper_extensions(&mut self, extensions: Arc<KeeperExtensions>) {
+        self.extensions = extensions;
+        self.extensions.set_leader_features(self.leader_features());
     }
 
     /// Publishes what the leader of a new role can execute. The fronts read it when they are told
     /// to serve.
     pub(super) fn update_leader_features(&self, tree: &Tree) {
-        self.dialect.set_leader_features(self.leader_features());
-        if self.dialect.offer(tree).restriction == Some(Restriction::Leader) {
+        self.extensions.set_leader_features(self.leader_features());
+        if self.extensions.offer(tree).restriction == Some(Restriction::Leader) {
             warn!(
                 "Offering ClickHouse only the feature flags for reads: server {} does not support \
                  the ClickHouse Keeper extensions. Run Oxkeeper with \
@@ -36,7 +36,7 @@ impl Core {
 
     fn leader_features(&self) -> Option<Features> {
         match self.role {
-            Role::Leading(_) if self.dialect.is_enabled() => Some(Features::WRITES),
+            Role::Leading(_) if self.extensions.is_enabled() => Some(Features::WRITES),
             Role::Leading(_) => Some(Features::NONE),
             Role::Learning(_) => Some(self.zab.keeper_features()),
             Role::Looking | Role::ReadOnly | Role::Elected(_) | Role::Rejoining => None,

@@ -25,7 +25,7 @@ impl EphemeralBudgets {
             Self { limit, remaining_bytes: HashMap::default(), near_limit: BTreeSet::new() };
         if limit.is_some() {
             for (session, _) in tree.ephemeral_owners() {
-                let (count, path_bytes) = tree.ephemerals_of(session);
+                let (count, path_bytes) = tree.ephemeral_count_and_bytes(session);
                 budgets.set(session, bytes.saturating_sub(path_bytes + count * LENGTH_BYTES));
             }
         }

@@ -15,7 +15,7 @@ use crate::sessions::SessionTracker;
 use log::info;
 use oxkeeper_proto::{SessionId, mutant};
 use oxkeeper_tree::Tree;
-use oxkeeper_zab::lease::MIN_ANSWER_MS;
+use oxkeeper_zab::lease::MIN_RESPONSE_WINDOW_MS;
 use oxkeeper_zab::{Peer, Sid};
 use std::collections::VecDeque;
 
@@ -45,7 +45,7 @@ pub(super) struct Expiry {
 impl Expiry {
     /// Returns the latest deadline at which sessions may expire (`no-expiry-without-quorum`).
     fn max_deadline_ms(&self) -> u64 {
-        self.confirmed_ms.map_or(u64::MAX, |confirmed_ms| confirmed_ms + MIN_ANSWER_MS)
+        self.confirmed_ms.map_or(u64::MAX, |confirmed_ms| confirmed_ms + MIN_RESPONSE_WINDOW_MS)
     }
 
     /// Touches up to `slice` reported sessions. Returns their number.
@@ -79,7 +79,7 @@ impl Expiry {
         let before_ms = self.confirmed_ms.unwrap_or(base_ms);
         // A revoked lease has the base 0.
         self.confirmed_ms = Some(before_ms.max(base_ms));
-        if base_ms >= before_ms + MIN_ANSWER_MS {
+        if base_ms >= before_ms + MIN_RESPONSE_WINDOW_MS {
             tracker.restart_after_outage(before_ms..now.mono_ms);
         }
     }
@@ -87,7 +87,7 @@ impl Expiry {
 
 /// The monotonic clock for session expiry, adjusted for process pauses and unread heartbeats.
 pub(super) struct SessionClock {
-    /// See [`Core::set_heard_through`].
+    /// See [`Core::set_input_watermark`].
     input_watermark_ms: u64,
     /// Pauses of this process up to here have been added to the session deadlines.
     postponed_until_ms: u64,
@@ -138,7 +138,7 @@ impl Core {
     /// Declares that everything which clients and learners sent up to this time has reached the
     /// core. Sessions with later deadlines do not expire yet. If this is never called, the current
     /// time is used.
-    pub fn set_heard_through(&mut self, through_ms: u64) {
+    pub fn set_input_watermark(&mut self, through_ms: u64) {
         self.clock.input_watermark_ms = through_ms;
     }
 
@@ -206,14 +206,14 @@ impl Core {
                 self.role.leading().sessions.next_expired(through_ms)
         {
             work += 1;
-            if self.out_of_space() {
+            if self.is_disk_full() {
                 self.role.leading().sessions.reopen(now.mono_ms, session);
                 continue;
             }
             let earliest_ms = self
                 .role
                 .session(session)
-                .map_or(0, |known| self.zab.leases().earliest_expiry_ms(&known.whereabouts));
+                .map_or(0, |known| self.zab.leases().earliest_expiry_ms(&known.location));
             if earliest_ms > now.mono_ms {
                 // A member may still be answering the client. Its next report may decide that
                 // before its lease has run out.
@@ -243,6 +243,6 @@ impl Core {
     /// pending.
     pub(super) fn ephemeral_count(&self, tree: &Tree, session: SessionId) -> usize {
         let pending = self.role.leader().map(|leader| leader.preparer.pending_ephemerals(session));
-        tree.ephemerals_of(session).0 + pending.unwrap_or(0)
+        tree.ephemeral_count_and_bytes(session).0 + pending.unwrap_or(0)
     }
 }

@@ -27,7 +27,7 @@ use log::info;
 use oxkeeper_proto::records::{CreateSessionTxn, SyncRequest, TxnHeader};
 use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record as _, SessionId, Zxid, mutant};
 use oxkeeper_tree::Tree;
-use oxkeeper_zab::peer::WITHOUT_PROSPECT_MS;
+use oxkeeper_zab::peer::ISOLATION_GRACE_MS;
 use oxkeeper_zab::{DiskStep, ElectionCause, ServingState};
 use std::collections::BTreeMap;
 
@@ -36,7 +36,7 @@ const MAX_RESUBMITTED_BYTES: usize = 64 << 10;
 /// How long clients wait after a reload while no leader or election quorum is reachable. It is
 /// longer than usual because the new process must first resolve names, connect to its peers and
 /// authenticate.
-const RELOAD_ISOLATION_TIMEOUT_MS: u64 = 5 * WITHOUT_PROSPECT_MS;
+const RELOAD_ISOLATION_TIMEOUT_MS: u64 = 5 * ISOLATION_GRACE_MS;
 
 /// A request that waits for a leader, or for its front to confirm that the client is still
 /// connected.
@@ -91,7 +91,7 @@ impl Failover {
     /// Whether the role has ended with a leadership transfer. Clients are then kept whatever
     /// `limit_ms` says.
     fn is_transfer(&self) -> bool {
-        self.cause == Some(ElectionCause::HandOver) && !mutant!(TransferDropsClients)
+        self.cause == Some(ElectionCause::LeadershipTransfer) && !mutant!(TransferDropsClients)
     }
 }
 
@@ -101,8 +101,8 @@ impl Core {
     /// ones wait for as long. With 0, the end of a role disconnects them, as in ZooKeeper.
     pub fn keep_clients(&mut self, now: Now, limit_ms: u64) {
         (self.failover.limit_ms, self.failover.isolation_timeout_ms) =
-            (limit_ms, WITHOUT_PROSPECT_MS);
-        self.zab.limit_isolation(limit_ms);
+            (limit_ms, ISOLATION_GRACE_MS);
+        self.zab.set_isolation_limit(limit_ms);
         if limit_ms > 0 && matches!(self.role, Role::Looking) {
             self.failover.until_ms = Some(now.mono_ms + limit_ms);
             self.outputs.push_back(Output::Serve(Service::Waiting));
@@ -110,11 +110,11 @@ impl Core {
     }
 
     /// Keeps the clients of the process before a reload, as if its role had just ended.
-    pub(super) fn keep_reloaded_clients(&mut self, tenure: ServingState) {
+    pub(super) fn keep_reloaded_clients(&mut self, serving_state: ServingState) {
         self.failover.is_reloaded = true;
-        self.failover.until_ms = Some(tenure.confirmed_ms + self.zab.sync_limit_ms());
+        self.failover.until_ms = Some(serving_state.confirmed_ms + self.zab.sync_limit_ms());
         self.failover.isolation_timeout_ms = RELOAD_ISOLATION_TIMEOUT_MS;
-        self.failover.epoch = tenure.epoch;
+        self.failover.epoch = serving_state.epoch;
         self.failover.committed = self.zab.last_committed();
     }
 
@@ -129,7 +129,8 @@ impl Core {
     }
 
     pub(super) fn next_disconnect_ms(&self) -> Option<u64> {
-        let next_ms = self.failover.until_ms.map(|until_ms| until_ms.min(self.zab.next_watch_ms()));
+        let next_ms =
+            self.failover.until_ms.map(|until_ms| until_ms.min(self.zab.next_isolation_check_ms()));
         next_ms.into_iter().chain(self.failover.disconnect_deadlines.keys().next().copied()).min()
     }
 
@@ -153,7 +154,7 @@ impl Core {
             self.disconnect_all(Service::None);
         }
         let is_isolated = |_: &mut u64| {
-            self.zab.without_prospect_ms(now.mono_ms) >= self.failover.isolation_timeout_ms
+            self.zab.isolated_for_ms(now.mono_ms) >= self.failover.isolation_timeout_ms
                 && !mutant!(WaitsWithoutProspect)
         };
         if self.failover.until_ms.take_if(is_isolated).is_some() {
@@ -487,7 +488,7 @@ impl Core {
         // still owns its sessions.
         if is_same_leader
             && !self.failover.used_observer_master
-            && self.zab.settles_by_sync()
+            && self.zab.sync_reveals_request_outcomes()
             && !self.are_outcomes_known()
         {
             self.role = Role::Rejoining;
@@ -531,7 +532,7 @@ impl Core {
         // quorum has the history of a later epoch, nothing more of d can be committed. Before that,
         // the old leader may still commit the request, and resubmitting it would execute it twice.
         let is_later_epoch = self.zab.epoch() > self.failover.epoch;
-        (is_later_epoch && self.zab.settles_requests()) || mutant!(SettledEarly)
+        (is_later_epoch && self.zab.knows_request_outcomes()) || mutant!(SettledEarly)
     }
 
     /// Serves the kept clients again.
@@ -543,7 +544,7 @@ impl Core {
         );
         self.failover.until_ms = None;
         self.failover.disconnect_deadlines.clear();
-        self.failover.isolation_timeout_ms = WITHOUT_PROSPECT_MS;
+        self.failover.isolation_timeout_ms = ISOLATION_GRACE_MS;
         self.outputs.push_back(Output::Serve(Service::Full));
         self.admit_waiting();
         self.failover.is_reloaded = false;
@@ -609,7 +610,7 @@ impl Core {
         // requests.
         let was_resubmitted = entry.was_resubmitted && !mutant!(HandedOnAgain);
         let (may_resubmit, is_suspect) = match self.failover.cause {
-            Some(ElectionCause::HandOver) if !mutant!(TransferBlamesRequests) => {
+            Some(ElectionCause::LeadershipTransfer) if !mutant!(TransferBlamesRequests) => {
                 (true, was_resubmitted)
             }
             Some(ElectionCause::Silence) => (!was_resubmitted, true),
@@ -672,7 +673,7 @@ impl Core {
             match held {
                 Held::Write { write, is_resubmitted, is_suspect } => {
                     self.cxids.set_resubmitted(is_resubmitted);
-                    self.counts.handed_on += u64::from(is_resubmitted);
+                    self.counts.resubmitted += u64::from(is_resubmitted);
                     let before = self.in_flight.len();
                     self.write_by_role(now, tree, write);
                     self.in_flight

@@ -5,10 +5,12 @@ use crate::apply::Commit;
 use crate::inbox::{Item, Service};
 use crate::prepare::PrepareOptions;
 use crate::request::{ConnId, Write};
-use crate::sessions::Reports;
+use crate::sessions::SessionReportCounter;
 use bytes::Bytes;
 use oxkeeper_proto::{SessionId, ZooKeeperVersion, Zxid};
-use oxkeeper_zab::{ConfigStep, Departure, DiskStep, LinkId, Packet, PeerCounts, PeerStep, Sid};
+use oxkeeper_zab::{
+    AfterTransfer, ConfigStep, DiskStep, LinkId, Packet, PeerCounts, PeerStep, Sid,
+};
 use std::sync::Arc;
 
 /// Configuration of the core.
@@ -37,7 +39,7 @@ pub struct CoreOptions {
     /// (`readonlymode.enabled`).
     pub read_only_after_ms: Option<u64>,
     /// Counts the session reports sent to the leader. Shared with the fronts.
-    pub reports: Arc<Reports>,
+    pub reports: Arc<SessionReportCounter>,
 }
 
 /// Whether new sessions are local: known to the server of the client only, and opened and closed
@@ -191,9 +193,9 @@ pub enum Input {
     },
     /// Starts a leadership transfer. A follower that is the target asks its leader for it. Requests
     /// that need a transaction wait until the transfer is over.
-    HandOver {
+    TransferLeadership {
         /// What this server does after the transfer.
-        departure: Departure,
+        departure: AfterTransfer,
         /// The follower that is to lead; `None` for any.
         to: Option<Sid>,
     },
@@ -202,14 +204,14 @@ pub enum Input {
     /// The oracle of an ensemble of two was read.
     Oracle {
         /// Its verdict; `None` if it could not be read.
-        says: Option<bool>,
+        answer: Option<bool>,
     },
 }
 
 impl Input {
     /// Returns whether a front submits such inputs.
     #[inline]
-    pub fn is_of_front(&self) -> bool {
+    pub fn is_from_front(&self) -> bool {
         matches!(
             self,
             Self::OpenSession { .. }
@@ -267,7 +269,7 @@ pub struct CoreCounts {
     /// Connections of clients that were kept when a role ended.
     pub kept: u64,
     /// Requests that were resubmitted to another leader.
-    pub handed_on: u64,
+    pub resubmitted: u64,
     /// Client inputs that the scheduler for heavy writes has delayed.
     pub delayed: u64,
     /// Changes of nodes prepared.

@@ -179,7 +179,7 @@ impl Core {
             }
             Some(OpKind::Write(_)) => match self.check_forwarded_session(link, session) {
                 Err(error) => self.propose_error(now, session, cxid, error, None),
-                Ok(()) if op.is_keeper_extension() && !self.leader_supports(op, body) => {
+                Ok(()) if op.is_keepers() && !self.leader_supports(op, body) => {
                     self.propose_error(now, session, cxid, ErrorCode::UNIMPLEMENTED, None)
                 }
                 Ok(()) => {
@@ -266,7 +266,7 @@ impl Core {
 /// Sessions.
 impl Core {
     pub(super) fn open_session(&mut self, now: Now, connection: ConnId, timeout_ms: i32) {
-        if self.out_of_space() {
+        if self.is_disk_full() {
             self.log_disk_full(now, SessionId::NONE);
             return self.close(connection);
         }
@@ -310,7 +310,7 @@ impl Core {
     /// before.
     fn transfer_session(&mut self, session: SessionId, owner: Owner) {
         let link = if let Owner::Link(link) = owner { Some(link) } else { None };
-        self.zab.announce_move(session, link);
+        self.zab.announce_session_move(session, link);
         if let Some(Owner::Connection(old)) =
             self.role.leading().sessions.attach(session, Some(owner)).filter(|old| *old != owner)
         {
@@ -381,7 +381,7 @@ impl Core {
     pub(super) fn write(&mut self, now: Now, tree: &Tree, write: Write) {
         debug_assert!(!self.must_wait(&write), "newest-home: the connection is not confirmed open");
         let Write { connection, session, xid, op, body, identities, before, received_ms } = write;
-        let request = op.is_keeper_extension().then(|| Box::new(body.clone()));
+        let request = op.is_keepers().then(|| Box::new(body.clone()));
         let origin = Origin { connection, session, xid, op, before, received_ms, request };
         match self.role.session(session).or_else(|| self.local.get(session)) {
             Some(s) if s.owner != Some(Owner::Connection(connection)) => {
@@ -399,7 +399,7 @@ impl Core {
                 None => return,
             },
         };
-        if self.out_of_space() && op != OpCode::SYNC {
+        if self.is_disk_full() && op != OpCode::SYNC {
             let close = op == OpCode::CLOSE_SESSION;
             self.log_disk_full(now, session);
             self.answer(ErrorCode::SYSTEM_ERROR, origin);
@@ -498,7 +498,7 @@ impl Core {
 
     /// Deletes a container or TTL node that is due, unless it has changed since it was found.
     pub(super) fn reap(&mut self, now: Now, tree: &Tree, path: &str, max_never_used_ms: i64) {
-        if self.out_of_space() {
+        if self.is_disk_full() {
             return;
         }
         let (preparer, next) = self.next_txn(now, SessionId::NONE, 0);

@@ -152,7 +152,7 @@ impl Core {
     pub(super) fn forward(&mut self, now: Now, tree: &Tree, write: Write) {
         debug_assert!(!self.must_wait(&write), "newest-home: the connection is not confirmed open");
         let Write { connection, session, xid, op, body, identities, before, received_ms } = write;
-        let request = op.is_keeper_extension().then(|| Box::new(body.clone()));
+        let request = op.is_keepers().then(|| Box::new(body.clone()));
         let origin = Origin { connection, session, xid, op, before, received_ms, request };
         let attached = match self.local.get(session) {
             Some(local) => local.connection(),
@@ -163,7 +163,7 @@ impl Core {
             self.answer(ErrorCode::SESSION_MOVED, origin);
             return self.close(connection);
         }
-        if op.is_keeper_extension() && !self.leader_supports(op, &body) {
+        if op.is_keepers() && !self.leader_supports(op, &body) {
             return self.reject_unsupported(origin);
         }
         if !can_be_decoded(op, &body, self.options.max_length) {
@@ -186,7 +186,7 @@ impl Core {
         awaits: Awaits,
     ) {
         debug_assert!(
-            !origin.op.is_keeper_extension() || self.leader_supports(origin.op, &body),
+            !origin.op.is_keepers() || self.leader_supports(origin.op, &body),
             "only-to-speakers: the leader does not support {:?}",
             origin.op
         );

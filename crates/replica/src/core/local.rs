@@ -79,7 +79,7 @@ impl Core {
             return Some(origin);
         }
         if self.options.local_sessions == LocalSessions::Upgraded {
-            if self.out_of_space() {
+            if self.is_disk_full() {
                 // The upgrade would need a transaction, so the session stays local.
                 self.log_disk_full(now, session);
                 self.answer(ErrorCode::SYSTEM_ERROR, origin);

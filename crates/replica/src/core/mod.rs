@@ -53,7 +53,7 @@ mod role;
 mod scheduler;
 
 pub use interface::{CoreCounts, CoreOptions, Input, LocalSessions, Output};
-pub use scheduler::Slices;
+pub use scheduler::SliceLimits;
 
 use self::clients::Clients;
 use self::cxids::Cxids;
@@ -89,7 +89,7 @@ pub struct Core {
     clients: Clients,
     failover: Failover,
     cxids: Cxids,
-    dialect: Arc<crate::clickhouse::Dialect>,
+    extensions: Arc<crate::clickhouse::KeeperExtensions>,
     /// Sessions of this server's clients that no other server knows.
     local: SessionTracker,
     /// When reads are served if no leader is found before, in monotonic milliseconds.
@@ -101,7 +101,7 @@ pub struct Core {
     /// Requests that wait for the end of a leadership transfer. The back-pressure on connections
     /// bounds them, too.
     held: Vec<Held>,
-    slices: Slices,
+    slices: SliceLimits,
     scheduler: WriteScheduler,
     clock: SessionClock,
     /// [`Core::work`], without the part that the current leader's preparer counts.
@@ -146,13 +146,13 @@ impl Core {
             clients: Clients::default(),
             failover: Failover::default(),
             cxids: Cxids::default(),
-            dialect: Arc::default(),
+            extensions: Arc::default(),
             local: SessionTracker::new(options.tick_ms),
             read_only_at_ms: None,
             next_session: SessionId::first(options.sid, now.wall_ms as u64),
             in_flight: VecDeque::new(),
             held: Vec::new(),
-            slices: Slices::DEFAULT,
+            slices: SliceLimits::DEFAULT,
             scheduler: WriteScheduler::default(),
             clock: SessionClock::default(),
             work: 0,
@@ -172,9 +172,9 @@ impl Core {
         self.checks_acls_eagerly = on;
     }
 
-    /// Replaces [`Slices::DEFAULT`]. With small slices, the short writes of a test exercise the
+    /// Replaces [`SliceLimits::DEFAULT`]. With small slices, the short writes of a test exercise the
     /// code for heavy ones.
-    pub fn set_slices(&mut self, slices: Slices) {
+    pub fn set_slice_limits(&mut self, slices: SliceLimits) {
         self.slices = slices;
     }
 
@@ -251,13 +251,13 @@ impl Core {
     }
 
     /// Resets the sizes of proposals, as `srst` does: see [`oxkeeper_zab::LeaderView`].
-    pub fn forget_proposal_sizes(&mut self) {
-        self.zab.forget_proposal_sizes();
+    pub fn reset_proposal_sizes(&mut self) {
+        self.zab.reset_proposal_sizes();
     }
 
     /// Returns whether writes are refused because the disk is full.
     #[inline]
-    pub fn out_of_space(&self) -> bool {
+    pub fn is_disk_full(&self) -> bool {
         self.role.leader().is_some_and(|leader| leader.is_disk_full)
     }
 }
@@ -412,10 +412,10 @@ impl Core {
             Input::TruncateRefused => self.zab.handle(at, Zab::TruncateRefused),
             Input::Diverged { zxid, by } => self.zab.handle(at, Zab::Diverged { zxid, by }),
             Input::LinkDown { link } => self.zab.handle(at, Zab::LinkDown { link }),
-            Input::Oracle { says } => self.zab.handle(at, Zab::Oracle { says }),
+            Input::Oracle { answer } => self.zab.handle(at, Zab::Oracle { answer }),
             Input::Stopping(is_stopping) => self.zab.handle(at, Zab::Stopping(is_stopping)),
-            Input::HandOver { departure, to } => {
-                self.zab.handle(at, Zab::HandOver { departure, to })
+            Input::TransferLeadership { departure, to } => {
+                self.zab.handle(at, Zab::TransferLeadership { departure, to })
             }
         }
     }
@@ -546,7 +546,7 @@ impl Core {
     #[inline]
     fn poll_zab(&mut self, now: Now, tree: &Tree) {
         // After most writes of a standalone server there is nothing to do.
-        if self.zab.is_done() && matches!(self.role, Role::Leading(_)) {
+        if self.zab.has_no_output() && matches!(self.role, Role::Leading(_)) {
             return self.answer_ready();
         }
         self.execute_zab_outputs(now, tree);
@@ -580,7 +580,7 @@ impl Core {
                 Zab::Peer(step) => self.outputs.push_back(Output::Peer(step)),
                 Zab::Config(step) => {
                     if matches!(step, ConfigStep::Activate(_)) {
-                        self.show_config(now);
+                        self.set_config_node(now);
                     }
                     self.outputs.push_back(Output::Config(step));
                 }
@@ -618,7 +618,7 @@ impl Core {
                     self.learner_request(now, tree, LearnerRequest::Touch(from, sessions));
                 }
             },
-            ClientEvent::Disowned { session } => self.clients.mark_moved(session),
+            ClientEvent::ResumedElsewhere { session } => self.clients.mark_moved(session),
             ClientEvent::Moved { session } => self.session_moved(session),
             ClientEvent::Revalidate { link, session, timeout_ms } => {
                 self.learner_request(
@@ -660,7 +660,7 @@ impl Core {
 
     /// Shows the active configuration in `/zookeeper/config`. An election or a leader may have
     /// changed it without a transaction.
-    fn show_config(&mut self, now: Now) {
+    fn set_config_node(&mut self, now: Now) {
         let config = self.zab.config();
         let (version, text) = (Zxid(config.version.cast_signed()), config.to_text());
         let outcome = Outcome::Config { version, text, time_ms: now.wall_ms };

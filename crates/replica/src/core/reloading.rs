@@ -19,7 +19,7 @@ use oxkeeper_zab::{ServingState, Tail};
 /// The old process.
 impl Core {
     /// Returns the longest reload pause that this session tolerates.
-    pub(crate) fn tolerance(
+    pub(crate) fn pause_limit(
         &self,
         tree: &Tree,
         session: SessionId,
@@ -77,12 +77,12 @@ impl Core {
             Role::Looking if self.clients.len() == 0 && self.local.is_empty() => {
                 Ok(Serving::NotServing)
             }
-            Role::Leading(_) | Role::Learning(_) if !self.zab.is_handing_over() => {
-                let tenure = self.zab.tenure(now.mono_ms).ok_or(Busy::Election)?;
+            Role::Leading(_) | Role::Learning(_) if !self.zab.is_transferring_leadership() => {
+                let serving_state = self.zab.serving_state(now.mono_ms).ok_or(Busy::Election)?;
                 // With a fresh lease no output is withheld, and no front has an expired lease left
                 // to act on.
-                let is_fresh = tenure.is_fresh(now.mono_ms);
-                is_fresh.then_some(Serving::Member(tenure)).ok_or(Busy::NoQuorumContact)
+                let is_fresh = serving_state.is_fresh(now.mono_ms);
+                is_fresh.then_some(Serving::Member(serving_state)).ok_or(Busy::NoQuorumContact)
             }
             Role::Looking
             | Role::Elected(_)
@@ -120,10 +120,10 @@ impl Core {
         connection.since = self.clients.since(session).unwrap_or(self.zab.last_logged());
         connection.is_superseded = self.clients.is_superseded(session);
         connection.is_resumed = self.cxids.is_resumed(id);
-        if let (Serving::Member(tenure), None) = (state.serving, self.local.get(session)) {
+        if let (Serving::Member(serving_state), None) = (state.serving, self.local.get(session)) {
             let timeout_ms = shorter_timeout_ms(tree, session, connection.timeout_ms);
-            connection.deadline_ms = deadline_ms(tenure, state.stopped_ms, timeout_ms)
-                .min(tenure.confirmed_ms + self.zab.sync_limit_ms());
+            connection.deadline_ms = deadline_ms(serving_state, state.stopped_ms, timeout_ms)
+                .min(serving_state.confirmed_ms + self.zab.sync_limit_ms());
         }
         self.is_attached(session, id)
             || self.role.session(session).is_some_and(|known| known.connection() == Some(id))
@@ -158,12 +158,12 @@ impl Core {
             .inspect_err(|reason| warn!("Closing client connections after the reload: {reason}"))
             .ok()??;
         match state.serving {
-            Serving::Member(mut tenure) => {
+            Serving::Member(mut serving_state) => {
                 if mutant!(LeaseBegunAnew) {
-                    tenure.base_ms = tenure.base_ms.max(now.mono_ms);
+                    serving_state.base_ms = serving_state.base_ms.max(now.mono_ms);
                 }
-                self.zab.restore_tenure(tenure);
-                self.keep_reloaded_clients(tenure);
+                self.zab.restore_serving_state(serving_state);
+                self.keep_reloaded_clients(serving_state);
                 self.clients.restore_touched(state.touched_sessions.iter().copied().collect());
             }
             Serving::ReadOnly => {
@@ -241,12 +241,12 @@ impl Core {
             _ if self.local.get(session).is_some() => {
                 self.local.attach(session, Some(Owner::Connection(id)));
             }
-            Serving::Member(tenure) => {
+            Serving::Member(serving_state) => {
                 self.clients.attach(session, id, connection.since, timeout_ms);
                 // The first report names all kept sessions, as after an election.
                 self.clients.touch(session, timeout_ms);
                 self.clients.restore_superseded(session, connection.is_superseded);
-                if tenure.base_ms == UNLIMITED {
+                if serving_state.base_ms == UNLIMITED {
                     self.set_disconnect_deadline(session, connection.deadline_ms);
                 }
             }
@@ -267,13 +267,15 @@ fn shorter_timeout_ms(tree: &Tree, session: SessionId, connection_timeout_ms: i3
 }
 
 /// Returns when the connection of a global session has to be closed if no leader is found.
-fn deadline_ms(tenure: ServingState, stopped_ms: u64, timeout_ms: i32) -> u64 {
+fn deadline_ms(serving_state: ServingState, stopped_ms: u64, timeout_ms: i32) -> u64 {
     let timeout_ms = u64::from(timeout_ms.unsigned_abs());
-    match tenure.base_ms {
+    match serving_state.base_ms {
         // Without a lease the leader keeps counting the timeout, so the client needs the remaining
         // time to fail over.
-        UNLIMITED => (stopped_ms + timeout_ms / 3).min(tenure.confirmed_ms + timeout_ms * 2 / 3),
-        base_ms => base_ms + lease::close_ms(timeout_ms),
+        UNLIMITED => {
+            (stopped_ms + timeout_ms / 3).min(serving_state.confirmed_ms + timeout_ms * 2 / 3)
+        }
+        base_ms => base_ms + lease::close_after_ms(timeout_ms),
     }
 }
 

@@ -29,7 +29,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Batch sizes, in znodes. A znode takes about a microsecond in each stage of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Slices {
+pub struct SliceLimits {
     /// A write of this weight is heavy.
     pub heavy: usize,
     /// The work of one hold of the core or the tree. The last transaction may exceed it.
@@ -39,7 +39,7 @@ pub struct Slices {
     pub window: usize,
 }
 
-impl Slices {
+impl SliceLimits {
     /// The production values.
     pub const DEFAULT: Self = Self { heavy: 16, slice: 2048, window: 16_384 };
 }

@@ -41,7 +41,7 @@ pub enum Pressure {
 #[derive(Debug)]
 pub struct Budget {
     max_bytes: usize,
-    /// See [`Self::miniature`].
+    /// See [`Self::scaled_down`].
     shift: u32,
     pub(super) account: Arc<MemoryAccount>,
     /// Pending runs of events, by the hash of their content.
@@ -81,7 +81,7 @@ impl Budget {
 
     /// Creates the default budget with all sizes divided by `2^shift`, so that the short messages
     /// of a simulation reach its limits.
-    pub fn miniature(shift: u32) -> Self {
+    pub fn scaled_down(shift: u32) -> Self {
         Self { shift, ..Self::new(DEFAULT_BYTES >> shift) }
     }
 

@@ -1,7 +1,7 @@
 //! Estimates the cost of a request before it runs: the paths that it touches, and the size of its
 //! reply given the current tree. Rate limits and the output memory budget use these estimates.
 
-use crate::read::read_reads;
+use crate::read::decode_multi_read;
 use crate::request::KeeperWrite;
 use crate::request::{MultiRequest, ReadRequest, read_multi};
 use oxkeeper_proto::{OpCode, OpKind, ReadKind, Reader, SessionId};
@@ -27,7 +27,7 @@ pub(super) fn for_each_weighted_operation(
     mut each: impl FnMut(OpCode, &str, usize),
 ) {
     let reader = || Reader::with_max_length(body, i32::MAX);
-    if op.is_keeper_extension()
+    if op.is_keepers()
         && op.is_write()
         && let Ok(write) = KeeperWrite::read(op, &mut reader())
     {
@@ -36,7 +36,7 @@ pub(super) fn for_each_weighted_operation(
             each(op, part.path().unwrap_or_default(), znodes);
         }
     } else if op == OpCode::KEEPER_MULTI_READ
-        && let Ok(reads) = read_reads(&mut reader())
+        && let Ok(reads) = decode_multi_read(&mut reader())
         && !reads.is_empty()
     {
         reads.iter().for_each(|read| each(read.op, read.path.as_deref().unwrap_or_default(), 1));
@@ -136,7 +136,7 @@ pub(super) fn exact_reply_bytes(tree: &Tree, session: SessionId, op: OpCode, bod
         ReplyPayload::None => 0,
         ReplyPayload::Ephemerals => {
             // All of them are looked at, whatever the prefix selects.
-            let (count, path_bytes) = tree.ephemerals_of(session);
+            let (count, path_bytes) = tree.ephemeral_count_and_bytes(session);
             4 * count + path_bytes
         }
         // Each short path may bring an event.

@@ -453,7 +453,7 @@ impl FlowControl {
 impl FlowControl {
     /// Adopts changed rules, and calls `wake` for each connection with delayed requests.
     #[inline]
-    pub(crate) fn follow_rates(&mut self, wake: impl FnMut(u32)) {
+    pub(crate) fn refresh_rate_limits(&mut self, wake: impl FnMut(u32)) {
         if self.throttle.is_outdated() {
             self.apply_new_rate_limits(wake);
         }

@@ -3,7 +3,7 @@
 //! such buffers to the server-wide budget.
 
 use super::Budget;
-use crate::frame::Gap;
+use crate::frame::SharedPart;
 use oxkeeper_tree::shared::{MemoryAccount, Shared};
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, IoSlice, Write};
@@ -112,18 +112,17 @@ impl Output {
     }
 
     /// Returns a copy of its own unsent bytes, and the shared parts as [`Self::splice`] takes them.
-    pub fn export(&self) -> (Vec<u8>, Vec<Gap>) {
-        let (mut own, mut gaps) = (Vec::new(), Vec::new());
+    pub fn export(&self) -> (Vec<u8>, Vec<SharedPart>) {
+        let (mut own, mut shared_parts) = (Vec::new(), Vec::new());
         for (piece, unsent) in self.pieces.iter().zip(self.slices()) {
             match piece {
                 Piece::Own(_) => own.extend_from_slice(unsent),
-                Piece::Shared(part) => {
-                    gaps.extend(part.skip(part.len() - unsent.len()).map(|rest| (own.len(), rest)))
-                }
+                Piece::Shared(part) => shared_parts
+                    .extend(part.skip(part.len() - unsent.len()).map(|rest| (own.len(), rest))),
             }
         }
         own.extend_from_slice(&self.tail);
-        (own, gaps)
+        (own, shared_parts)
     }
 
     fn slices(&self) -> impl Iterator<Item = &[u8]> {
@@ -147,7 +146,7 @@ impl Output {
     }
 
     /// Inserts shared parts at these positions of the tail, which must ascend.
-    pub fn splice(&mut self, parts: impl Iterator<Item = Gap>, account: &mut OutputAccount) {
+    pub fn splice(&mut self, parts: impl Iterator<Item = SharedPart>, account: &mut OutputAccount) {
         let mut from = 0;
         for (at, part) in parts {
             self.push_own(self.tail[from..at].to_vec(), account);
@@ -323,8 +322,8 @@ mod tests {
                 output.send(&mut socket, max_write_bytes, 2000, &mut account).expect("no failure");
                 output.settle(round, &mut account);
                 assert_eq!(output.pending_bytes(), expected.len() - socket.taken.len());
-                let (mut exported, mut gaps) = output.export();
-                crate::frame::fill_gaps(&mut exported, &mut gaps);
+                let (mut exported, mut shared_parts) = output.export();
+                crate::frame::inline_shared_parts(&mut exported, &mut shared_parts);
                 assert!(exported == expected[socket.taken.len()..]);
             }
             socket.room = usize::MAX;

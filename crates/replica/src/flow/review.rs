@@ -69,7 +69,13 @@ impl FlowControl {
     }
 
     /// Records output that could not be sent yet, and whether the socket refuses it.
-    pub(crate) fn output_waits(&mut self, now_ms: u64, slot: u32, bytes: usize, is_blocked: bool) {
+    pub(crate) fn record_unsent_output(
+        &mut self,
+        now_ms: u64,
+        slot: u32,
+        bytes: usize,
+        is_blocked: bool,
+    ) {
         let flow = &mut self.connections[slot as usize];
         let stall = flow.stall.get_or_insert_with(|| Box::new(Stall::new(now_ms)));
         stall.update(now_ms, bytes, is_blocked);
@@ -78,7 +84,12 @@ impl FlowControl {
 
     /// Records an attempt to send. Returns whether it keeps the session alive in place of pings.
     #[inline]
-    pub(crate) fn tried_to_send(&mut self, now_ms: u64, slot: u32, attempt: SendAttempt) -> bool {
+    pub(crate) fn record_send_attempt(
+        &mut self,
+        now_ms: u64,
+        slot: u32,
+        attempt: SendAttempt,
+    ) -> bool {
         let is_ordinary =
             self.connections[slot as usize].stall.is_none() && self.has_room(attempt.offered_bytes);
         !is_ordinary && self.record_progress(now_ms, slot, attempt)

@@ -10,20 +10,20 @@ use crate::inbox::{AnsweredRequest, FrontShared, Item};
 use crate::request::{ConnId, Identities, Now};
 use core::net::SocketAddr;
 use oxkeeper_auth::Identity;
-use oxkeeper_proto::admin_rpc::{MARK, MAX_BYTES};
+use oxkeeper_proto::admin_rpc::{MAGIC, MAX_BYTES};
 use oxkeeper_proto::{ErrorCode, OpCode, SessionId};
 use std::collections::BTreeMap;
 
-/// The scheme of [`closer`]. No client can authenticate with it.
+/// The scheme of [`operator_identity`]. No client can authenticate with it.
 const OPERATOR_SCHEME: &str = "operator";
 
 /// Returns the identity with which the server itself resumes a banned session, to close it.
-pub fn closer() -> Identity {
+pub fn operator_identity() -> Identity {
     Identity::new(OPERATOR_SCHEME, "")
 }
 
-/// Returns whether this is the identity of [`closer`].
-pub fn is_closer(identity: &Identity) -> bool {
+/// Returns whether this is the identity of [`operator_identity`].
+pub fn is_operator_identity(identity: &Identity) -> bool {
     &*identity.scheme == OPERATOR_SCHEME
 }
 
@@ -58,7 +58,7 @@ impl AdminRequest {
         let mut inbox = front.lock_inbox();
         inbox.reply(connection, answered, |out| {
             frame::reply(out, xid, 0, |out| {
-                out.extend_from_slice(MARK);
+                out.extend_from_slice(MAGIC);
                 out.extend_from_slice(text);
             });
         });
@@ -94,7 +94,7 @@ impl Front {
     #[cold]
     pub(super) fn is_admin_request(&self, slot: u32, body: &[u8]) -> bool {
         let is_first = self.flow.pipeline(slot).len() == 0;
-        body.starts_with(MARK) && self.admin.handler.is_some() && is_first
+        body.starts_with(MAGIC) && self.admin.handler.is_some() && is_first
     }
 
     #[cold]
@@ -104,7 +104,7 @@ impl Front {
         xid: i32,
         body: &[u8],
     ) -> Flow {
-        let (slot, text) = (context.slot, &body[MARK.len()..]);
+        let (slot, text) = (context.slot, &body[MAGIC.len()..]);
         self.touch(context.now, slot);
         let id = self.id(slot);
         let connection = &mut self.connections[slot as usize];
@@ -161,7 +161,7 @@ impl Front {
         let connection = &self.connections[context.slot as usize];
         let is_banned = ban.until_ms > context.now.mono_ms
             && context.tree.session_timeout_ms(session).is_some()
-            && !connection.identities.iter().any(is_closer);
+            && !connection.identities.iter().any(is_operator_identity);
         ban.has_reconnected |= is_banned;
         is_banned
     }

@@ -2,7 +2,7 @@
 //! client certificate. SASL steps that may block are passed to another thread while their
 //! connection is paused.
 
-use super::{Context, Flow, Front, HEADER_BYTES, Outlets, Stage};
+use super::{ConnectionOutputs, Context, Flow, Front, HEADER_BYTES, Stage};
 use crate::frame;
 use crate::java_address::JavaAddress;
 use crate::request::ConnId;
@@ -72,7 +72,7 @@ impl SaslStep {
 
 impl Front {
     /// Adds identities that the connection has proven before its first frame.
-    pub fn identify(&mut self, slot: u32, identities: Vec<Identity>) {
+    pub fn add_identities(&mut self, slot: u32, identities: Vec<Identity>) {
         let known = Arc::make_mut(&mut self.connections[slot as usize].identities);
         identities.into_iter().for_each(|identity| add_identity(known, identity));
         self.notify_session_listener(slot, super::session_listener::SessionEvent::Identified);
@@ -173,7 +173,9 @@ impl Front {
             );
             return Flow::Drop;
         };
-        let Some(logins) = self.schemes.sasl().map(|sasl| sasl.logins.clone()) else {
+        let Some(mechanism_factory) =
+            self.schemes.sasl().map(|sasl| sasl.mechanism_factory.clone())
+        else {
             // As a Java server without a JAAS section, which adds no identity either.
             return self.send_sasl_token(context.out, slot, xid, None);
         };
@@ -181,9 +183,9 @@ impl Front {
             .sasl_exchanges
             .by_slot
             .entry(slot)
-            .or_insert_with(|| SaslExchange::Open(logins.begin()));
+            .or_insert_with(|| SaslExchange::Open(mechanism_factory.begin()));
         match std::mem::replace(exchange, SaslExchange::Finished) {
-            SaslExchange::Open(mechanism) if logins.may_block() => {
+            SaslExchange::Open(mechanism) if mechanism_factory.may_block() => {
                 *exchange = SaslExchange::Offloaded;
                 let connection = self.id(slot);
                 let step = SaslStep {
@@ -215,15 +217,15 @@ impl Front {
     }
 
     /// Replies to the client after another thread has run a step, and resumes reading.
-    pub fn finish_sasl_step(&mut self, step: SaslStep, outlets: &mut impl Outlets) {
+    pub fn finish_sasl_step(&mut self, step: SaslStep, outputs: &mut impl ConnectionOutputs) {
         let SaslStep { connection: id, xid, mechanism, result, .. } = step;
         if self.connection(id).is_none_or(|connection| connection.stage != Stage::Open) {
             return;
         }
         self.flow.set_authenticating(id.slot, false);
-        match self.handle_sasl_result(outlets.out(id.slot), id.slot, xid, mechanism, result) {
-            Flow::Continue => outlets.resume(id.slot),
-            Flow::Pause | Flow::Drop | Flow::Close => outlets.close(id.slot),
+        match self.handle_sasl_result(outputs.out(id.slot), id.slot, xid, mechanism, result) {
+            Flow::Continue => outputs.resume(id.slot),
+            Flow::Pause | Flow::Drop | Flow::Close => outputs.close(id.slot),
         }
     }
 
@@ -244,7 +246,7 @@ impl Front {
                 let session = self.connections[slot as usize].session;
                 let name = identities.first().map_or("", |identity| &identity.id);
                 info!("Session {session}: adding SASL authorization for authorizationID: {name}");
-                self.identify(slot, identities);
+                self.add_identities(slot, identities);
                 self.sasl_exchanges.by_slot.insert(slot, SaslExchange::Finished);
                 token
             }
@@ -260,7 +262,7 @@ impl Front {
         let connection = &mut self.connections[slot as usize];
         warn!("Client {} failed to SASL authenticate: {reason}", JavaAddress(connection.peer));
         let is_required = self.schemes.enforces("sasl");
-        if !is_required && self.schemes.sasl().is_some_and(|sasl| sasl.keeps_failed) {
+        if !is_required && self.schemes.sasl().is_some_and(|sasl| sasl.allows_failed_clients) {
             warn!("Maintaining client connection despite SASL authentication failure.");
             return self.send_sasl_token(out, slot, xid, None);
         }

@@ -1,7 +1,7 @@
 //! Runs the requests that [flow control](crate::flow) has deferred: queued reads, and requests that
 //! a rate limit has delayed.
 
-use super::{Context, Flow, Front, Outlets, Stage};
+use super::{ConnectionOutputs, Context, Flow, Front, Stage};
 use crate::flow::time_slice::BYTES_PER_COST_UNIT;
 use crate::flow::{DelayedRequest, Wait};
 use crate::request::Now;
@@ -11,7 +11,7 @@ use oxkeeper_tree::Tree;
 
 impl Front {
     /// Returns whether deferred requests wait only for a slice of the connection, or until it has
-    /// sent earlier replies. [`Front::answer_backlog`] runs them.
+    /// sent earlier replies. [`Front::run_backlog`] runs them.
     #[inline]
     pub fn has_backlog(&self, slot: u32) -> bool {
         (self.flow.pipeline(slot).has_runnable_reads() || self.flow.has_runnable_delayed(slot))
@@ -20,29 +20,35 @@ impl Front {
 
     /// Runs more of a backlog. The caller holds the tree for reading, and has called
     /// [`Front::drain`] since it took it.
-    pub fn answer_backlog(&mut self, now: Now, tree: &Tree, slot: u32, outlets: &mut impl Outlets) {
+    pub fn run_backlog(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        slot: u32,
+        outputs: &mut impl ConnectionOutputs,
+    ) {
         if self.is_open(slot) && self.flow.pipeline(slot).has_runnable_reads() {
-            self.answer_queued_reads(now, tree, slot, outlets);
-            self.flow.resume_paused(|slot| outlets.resume(slot));
+            self.answer_queued_reads(now, tree, slot, outputs);
+            self.flow.resume_paused(|slot| outputs.resume(slot));
         }
         if self.has_runnable_delayed(slot) {
-            self.run_delayed(now, tree, slot, outlets);
+            self.run_delayed(now, tree, slot, outputs);
         }
-        outlets.out(slot);
+        outputs.out(slot);
         self.flow.assert_invariants();
     }
 
-    /// Leaves the queued reads to [`Front::answer_backlog`]. No new request may overtake them.
-    pub(super) fn defer_queued_reads(&mut self, slot: u32, outlets: &mut impl Outlets) {
+    /// Leaves the queued reads to [`Front::run_backlog`]. No new request may overtake them.
+    pub(super) fn defer_queued_reads(&mut self, slot: u32, outputs: &mut impl ConnectionOutputs) {
         self.flow.pause(slot);
         // The caller looks for a backlog on the connections with output.
-        outlets.out(slot);
+        outputs.out(slot);
     }
 
     /// Adopts changed rate limits, which also apply to the delayed requests.
     #[inline]
-    pub fn follow_rates(&mut self, outlets: &mut impl Outlets) {
-        self.flow.follow_rates(|slot| _ = outlets.out(slot));
+    pub fn refresh_rate_limits(&mut self, outputs: &mut impl ConnectionOutputs) {
+        self.flow.refresh_rate_limits(|slot| _ = outputs.out(slot));
     }
 
     /// Handles a request while there are rate limits. Pings overtake, as their xid allows.
@@ -63,9 +69,15 @@ impl Front {
         self.flow.has_runnable_delayed(slot) && self.is_open(slot)
     }
 
-    fn run_delayed(&mut self, now: Now, tree: &Tree, slot: u32, outlets: &mut impl Outlets) {
+    fn run_delayed(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        slot: u32,
+        outputs: &mut impl ConnectionOutputs,
+    ) {
         while self.has_runnable_delayed(slot)
-            && self.flow.has_room(outlets.pending_bytes(slot))
+            && self.flow.has_room(outputs.pending_bytes(slot))
             && !self.time_slice.is_over()
             && let Some((request, has_tokens)) = self.flow.next_delayed(now.mono_ms, slot)
         {
@@ -74,18 +86,18 @@ impl Front {
                 break;
             }
             let DelayedRequest { frame, arrived_ms } = request;
-            let (out, wait) = (outlets.out(slot), Wait::RateLimit);
+            let (out, wait) = (outputs.out(slot), Wait::RateLimit);
             let flow =
                 self.request(&mut Context { now, tree, slot, out, arrived_ms, wait }, &frame);
-            self.hand_gaps(slot, outlets);
+            self.splice_shared_parts(slot, outputs);
             self.time_slice.spend(1 + frame.len() / BYTES_PER_COST_UNIT);
             if matches!(flow, Flow::Drop | Flow::Close) {
                 self.connections[slot as usize].stage = Stage::Closing;
-                return outlets.close(slot);
+                return outputs.close(slot);
             }
         }
         if self.is_open(slot) && !self.is_paused(slot) {
-            outlets.resume(slot);
+            outputs.resume(slot);
         }
     }
 

@@ -5,8 +5,8 @@
 //! ClickHouse reads the flags once per connection, so the connection is closed if one of them
 //! becomes unavailable.
 
-use super::{Context, Front, Outlets, Stage};
-use crate::clickhouse::{Dialect, MAX_MULTI_READ_BYTES, has_flags_znode};
+use super::{ConnectionOutputs, Context, Front, Stage};
+use crate::clickhouse::{KeeperExtensions, MAX_MULTI_READ_BYTES, has_flags_znode};
 use crate::java_address::JavaAddress;
 use crate::request::KeeperWrite;
 use log::{info, warn};
@@ -27,7 +27,7 @@ const FIRST_WITHOUT_FALLBACK: i32 = 11;
 
 #[derive(Default)]
 pub(super) struct KeeperState {
-    dialect: Arc<Dialect>,
+    extensions: Arc<KeeperExtensions>,
     /// One for each of [`VERSIONS`], and one for all others.
     log_limiters: [LogLimiter; VERSIONS.len() + 1],
 }
@@ -35,8 +35,8 @@ pub(super) struct KeeperState {
 impl Front {
     /// Gives the front the state of the extensions, which it shares with the core. Without this
     /// call the extensions are off.
-    pub fn set_dialect(&mut self, dialect: Arc<Dialect>) {
-        self.keeper.dialect = dialect;
+    pub fn set_keeper_extensions(&mut self, extensions: Arc<KeeperExtensions>) {
+        self.keeper.extensions = extensions;
     }
 
     /// Returns the flags that a connection has read.
@@ -67,7 +67,7 @@ impl Front {
     /// serving begins.
     #[must_use]
     pub fn restore_keeper_features(&mut self, tree: &Tree, slot: u32, features: Features) -> bool {
-        let is_enabled = self.keeper.dialect.is_enabled() && !has_flags_znode(tree);
+        let is_enabled = self.keeper.extensions.is_enabled() && !has_flags_znode(tree);
         let is_kept = features.is_empty() || (is_enabled && Features::ALL.contains(features));
         if is_kept {
             self.connections[slot as usize].keeper = features;
@@ -81,7 +81,7 @@ impl Front {
         match op {
             OpCode::GET_DATA => body == FLAGS_REQUEST,
             OpCode::MULTI | OpCode::MULTI_READ => !self.keeper_features(slot).is_empty(),
-            _ => op.is_keeper_extension(),
+            _ => op.is_keepers(),
         }
     }
 
@@ -97,7 +97,7 @@ impl Front {
         if op != OpCode::GET_DATA {
             return self.internal_op(context.slot, op, body);
         }
-        let features = self.keeper.dialect.offer(context.tree).features;
+        let features = self.keeper.extensions.offer(context.tree).features;
         if features.is_empty() {
             return Some(op);
         }
@@ -119,27 +119,27 @@ impl Front {
             }
             OpCode::FILTERED_LIST => has(Features::FILTERED_LIST).then_some(op),
             OpCode::KEEPER_FLAGS | OpCode::KEEPER_MULTI_READ | OpCode::KEEPER_MULTI => None,
-            _ if op.is_keeper_extension() => has(KeeperWrite::features(op, body)).then_some(op),
+            _ if op.is_keepers() => has(KeeperWrite::features(op, body)).then_some(op),
             _ => Some(op),
         }
     }
 
     /// Closes the connections with flags that the new leader does not support.
-    pub(super) fn close_unsupported_by_leader(&mut self, outlets: &mut impl Outlets) {
-        let kept = self.keeper.dialect.available_features();
+    pub(super) fn close_unsupported_by_leader(&mut self, outputs: &mut impl ConnectionOutputs) {
+        let kept = self.keeper.extensions.available_features();
         self.close_if_features_exceed(
             kept,
             "the new leader does not support the ClickHouse Keeper extensions",
-            outlets,
+            outputs,
         );
     }
 
     /// Closes all connections that have read the flags, since the extensions are off from now on.
-    pub(super) fn close_extension_users(&mut self, outlets: &mut impl Outlets) {
+    pub(super) fn close_extension_users(&mut self, outputs: &mut impl ConnectionOutputs) {
         self.close_if_features_exceed(
             Features::NONE,
             "a real znode /keeper/feature_flags now exists",
-            outlets,
+            outputs,
         );
     }
 
@@ -147,13 +147,13 @@ impl Front {
         &mut self,
         kept: Features,
         reason: &str,
-        outlets: &mut impl Outlets,
+        outputs: &mut impl ConnectionOutputs,
     ) {
         let mut count = 0;
         for (connection, slot) in self.connections.iter_mut().zip(0..) {
             if connection.stage == Stage::Open && !kept.contains(connection.keeper) {
                 (connection.stage, connection.is_closed_by_server) = (Stage::Closing, true);
-                outlets.close(slot);
+                outputs.close(slot);
                 count += 1;
             }
         }
@@ -206,6 +206,6 @@ impl Front {
                 JavaAddress(connection.peer)
             );
         }
-        !(lacks_fallback && self.keeper.dialect.is_enabled())
+        !(lacks_fallback && self.keeper.extensions.is_enabled())
     }
 }

@@ -3,7 +3,7 @@
 //! when its client disconnects or its session timeout passes.
 
 use super::lease::Admission;
-use super::{Context, Flow, Front, Outlets, Stage, Wait};
+use super::{ConnectionOutputs, Context, Flow, Front, Stage, Wait};
 use crate::inbox::{Item, Service};
 use crate::request::{ConnId, Now};
 use oxkeeper_base::unpoisoned;
@@ -72,15 +72,20 @@ impl Front {
     /// Handles a batch of the connect requests that waited for a leader. Those over the connection
     /// throttle wait longer instead of being rejected, since the server itself caused the burst.
     #[inline]
-    pub(super) fn admit_waiting(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
+    pub(super) fn admit_waiting(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        outputs: &mut impl ConnectionOutputs,
+    ) {
         self.connect_queue.throttled_until_ms = None;
         if !self.connect_queue.waiting.is_empty() {
-            self.admit_batch(now, tree, outlets);
+            self.admit_batch(now, tree, outputs);
         }
     }
 
     #[inline(never)]
-    fn admit_batch(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
+    fn admit_batch(&mut self, now: Now, tree: &Tree, outputs: &mut impl ConnectionOutputs) {
         if !self.connect_queue.is_open
             || self.flow.is_quiescing()
             || !matches!(self.service, Service::Full | Service::ReadOnly)
@@ -114,12 +119,12 @@ impl Front {
             };
             (connection.stage, connection.is_admitted) = (Stage::Connect, true);
             self.stats.token_deficits.push(deficit);
-            let (slot, out) = (id.slot, outlets.out(id.slot));
+            let (slot, out) = (id.slot, outputs.out(id.slot));
             let mut context =
                 Context { now, tree, slot, out, arrived_ms: now.mono_ms, wait: Wait::Turn };
             if matches!(self.connect(&mut context, &request), Flow::Drop | Flow::Close) {
                 self.connections[id.slot as usize].stage = Stage::Closing;
-                outlets.close(id.slot);
+                outputs.close(id.slot);
             }
             count += 1;
             if count == ADMIT_BATCH {
@@ -138,11 +143,11 @@ impl Front {
 
     /// Closes the connections whose clients gave up while the last leader was asked for their
     /// sessions. Asking the next one would take the sessions from their new connections.
-    pub(super) fn close_abandoned(&mut self, outlets: &mut impl Outlets) {
+    pub(super) fn close_abandoned(&mut self, outputs: &mut impl ConnectionOutputs) {
         for (connection, slot) in self.connections.iter_mut().zip(0..) {
             if connection.stage == Stage::Opening && connection.has_peer_closed {
                 (connection.stage, connection.is_closed_by_server) = (Stage::Closing, true);
-                outlets.close(slot);
+                outputs.close(slot);
             }
         }
     }

@@ -45,7 +45,7 @@ pub(super) struct Connection {
     pub supports_read_only: bool,
     /// Whether it only waits for the peer to close it, see [`super::Front::hide`].
     pub is_hidden: bool,
-    pub is_by_secure_port: bool,
+    pub uses_secure_port: bool,
     /// Whether the server has ended it. Nothing more is sent.
     pub is_closed_by_server: bool,
     /// Whether the client has closed its side. What it has sent before may be unread.
@@ -99,7 +99,7 @@ impl Connections {
             timeout_ms: 0,
             supports_read_only: false,
             is_hidden: false,
-            is_by_secure_port: false,
+            uses_secure_port: false,
             is_closed_by_server: false,
             has_peer_closed: false,
             keeper: Default::default(),

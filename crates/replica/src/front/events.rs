@@ -10,9 +10,9 @@
 //! chunking). The chunks then do not depend on how the events were batched, and are interned.
 
 use super::statistics::Sizes;
-use super::{Front, LENGTH_BYTES, Outlets, Stage};
+use super::{ConnectionOutputs, Front, LENGTH_BYTES, Stage};
 use crate::frame::{self, MIN_SHARED_BYTES};
-use oxkeeper_auth::Permissions;
+use oxkeeper_auth::PermissionCache;
 use oxkeeper_proto::collections::{HashMap, SeededState};
 use oxkeeper_proto::{AclList, EventType, perms};
 use std::hash::BuildHasher as _;
@@ -47,7 +47,7 @@ pub(super) struct EventBatches {
     /// Reusable buffer for the frames of the next batch.
     spare: Vec<u8>,
     /// By slot. One multi can cause thousands of events of a node with a long ACL.
-    permissions: HashMap<u32, Permissions>,
+    permissions: HashMap<u32, PermissionCache>,
     /// Whether the current drain has had an event.
     pub has_events: bool,
 }
@@ -59,7 +59,7 @@ impl Front {
         (kind, path, zxid): (EventType, &str, i64),
         acl: AclList,
         watchers: Arc<[u32]>,
-        outlets: &mut impl Outlets,
+        outputs: &mut impl ConnectionOutputs,
     ) {
         self.event_batches.has_events = true;
         let fits = |batch: &EventBatch| {
@@ -67,9 +67,9 @@ impl Front {
                 && (Arc::ptr_eq(&batch.watchers, &watchers) || batch.watchers == watchers)
         };
         let at = self.event_batches.open.iter().position(fits).unwrap_or_else(|| {
-            self.flush_batches(|others| intersects(others, &watchers), outlets);
+            self.flush_batches(|others| intersects(others, &watchers), outputs);
             if self.event_batches.open.len() == MAX_OPEN {
-                self.flush_batch(0, outlets);
+                self.flush_batch(0, outputs);
             }
             let (frames, sizes) = (
                 std::mem::take(&mut self.event_batches.spare),
@@ -100,35 +100,39 @@ impl Front {
                 || batch.watchers.len() <= MANY_WATCHERS
                 || hash % MANY_WATCHERS_CHUNK_BYTES < last
             {
-                self.flush_batch(at, outlets);
+                self.flush_batch(at, outputs);
             }
         }
     }
 
     /// Sends the events that a connection has to get before its next frame.
     #[inline(never)]
-    pub(super) fn send_events_of(&mut self, slot: u32, outlets: &mut impl Outlets) {
-        self.flush_batches(|watchers| watchers.binary_search(&slot).is_ok(), outlets);
+    pub(super) fn send_events_of(&mut self, slot: u32, outputs: &mut impl ConnectionOutputs) {
+        self.flush_batches(|watchers| watchers.binary_search(&slot).is_ok(), outputs);
     }
 
     /// Sends all events.
     #[inline(never)]
-    pub(super) fn send_events(&mut self, outlets: &mut impl Outlets) {
-        self.flush_batches(|_| true, outlets);
+    pub(super) fn send_events(&mut self, outputs: &mut impl ConnectionOutputs) {
+        self.flush_batches(|_| true, outputs);
         (self.event_batches.permissions, self.event_batches.has_events) =
             (HashMap::default(), false);
     }
 
-    fn flush_batches(&mut self, is_chosen: impl Fn(&[u32]) -> bool, outlets: &mut impl Outlets) {
+    fn flush_batches(
+        &mut self,
+        is_chosen: impl Fn(&[u32]) -> bool,
+        outputs: &mut impl ConnectionOutputs,
+    ) {
         while let Some(at) =
             self.event_batches.open.iter().position(|batch| is_chosen(&batch.watchers))
         {
-            self.flush_batch(at, outlets);
+            self.flush_batch(at, outputs);
         }
     }
 
     /// Sends a batch to those of its watchers that may read its nodes.
-    fn flush_batch(&mut self, at: usize, outlets: &mut impl Outlets) {
+    fn flush_batch(&mut self, at: usize, outputs: &mut impl ConnectionOutputs) {
         let EventBatch { watchers, acl, mut frames, count, sizes, has_chunk_boundary } =
             self.event_batches.open.remove(at);
         let (budget, mut shared) = (&self.options.limits.unsent, None);
@@ -137,7 +141,7 @@ impl Front {
         for &slot in &*watchers {
             let connection = &mut self.connections[slot as usize];
             let ids = &connection.identities;
-            let mut may_read = || match Permissions::is_cheap(&acl, ids) {
+            let mut may_read = || match PermissionCache::is_cheap(&acl, ids) {
                 true => self.schemes.permits(&acl, perms::READ, ids),
                 false => {
                     let permissions = self.event_batches.permissions.entry(slot).or_default();
@@ -150,7 +154,7 @@ impl Front {
             }
             connection.stats.sent += count;
             notified += 1;
-            let out = outlets.out(slot);
+            let out = outputs.out(slot);
             let ends_chunk = has_chunk_boundary && out.len() + frames.len() >= MIN_CHUNK_BYTES;
             let chunk = if is_costly_to_copy || (ends_chunk && out.is_empty()) {
                 shared.get_or_insert_with(|| budget.intern(&frames)).clone()
@@ -161,8 +165,8 @@ impl Front {
                 }
                 budget.intern(out.drain(..).as_slice())
             };
-            self.scratch.gaps.push((out.len(), chunk));
-            outlets.splice(slot, &mut self.scratch.gaps);
+            self.scratch.shared_parts.push((out.len(), chunk));
+            outputs.splice(slot, &mut self.scratch.shared_parts);
         }
         if notified > 0 {
             self.stats.sent += notified * count;

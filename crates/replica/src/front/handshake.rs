@@ -3,7 +3,7 @@
 //! `ConnectResponse`.
 
 use super::lease::Admission;
-use super::{Context, Flow, Front, Outlets, Stage, Wait};
+use super::{ConnectionOutputs, Context, Flow, Front, Stage, Wait};
 use crate::core::Input;
 use crate::frame;
 use crate::inbox::{AnsweredRequest, Service};
@@ -196,7 +196,7 @@ impl Front {
         now: Now,
         id: ConnId,
         answer: SessionAnswer,
-        outlets: &mut impl Outlets,
+        outputs: &mut impl ConnectionOutputs,
     ) {
         let SessionAnswer { session, timeout_ms, created_ms } = answer;
         let (tick_ms, is_valid) = (self.options.tick_ms, session != SessionId::NONE);
@@ -209,7 +209,7 @@ impl Front {
             return;
         };
         write_connect_response(
-            outlets.out(id.slot),
+            outputs.out(id.slot),
             session,
             password,
             timeout_ms,
@@ -227,7 +227,7 @@ impl Front {
             // touch it.
             connection.last_touch.valid_until_ms =
                 if mutant!(OpeningCounts) { now.mono_ms + tick_ms } else { 0 };
-            outlets.resume(id.slot);
+            outputs.resume(id.slot);
             self.notify_session_listener(id.slot, super::session_listener::SessionEvent::Connected);
         } else {
             info!(
@@ -237,7 +237,7 @@ impl Front {
             );
             connection.session = SessionId::NONE;
             connection.stage = Stage::Closing;
-            outlets.close(id.slot);
+            outputs.close(id.slot);
         }
         match created_ms {
             Some(received_ms) => {

@@ -8,7 +8,7 @@
 //! A fresh lease costs one comparison per event loop iteration. With a stale one, all connections
 //! are checked every few milliseconds.
 
-use super::{Front, Outlets, Stage};
+use super::{ConnectionOutputs, Front, Stage};
 use crate::inbox::Service;
 use crate::request::Now;
 use log::warn;
@@ -16,7 +16,7 @@ use oxkeeper_proto::mutant;
 use oxkeeper_proto::records::ConnectRequest;
 use oxkeeper_proto::{Reader, Record as _};
 use oxkeeper_tree::Tree;
-use oxkeeper_zab::lease::{self, Lease, MIN_ANSWER_MS, Outage, UNLIMITED};
+use oxkeeper_zab::lease::{self, Lease, MIN_RESPONSE_WINDOW_MS, Outage, UNLIMITED};
 use std::sync::Arc;
 
 /// Polling interval for a stale lease.
@@ -95,7 +95,7 @@ impl LeaseView {
 
     /// Returns whether a client with this timeout may be answered until the lease is read again.
     fn covers(&self, now: Now, timeout_ms: i32) -> bool {
-        self.age_ms(now) < lease::answer_ms(timeout_ms.unsigned_abs().into())
+        self.age_ms(now) < lease::response_window_ms(timeout_ms.unsigned_abs().into())
     }
 
     /// Returns whether a client that the outage has disconnected is best off waiting here.
@@ -105,7 +105,7 @@ impl LeaseView {
     /// in which it would miss the end of the outage.
     fn is_last_resort(&self, now: Now, timeout_ms: i32) -> bool {
         let timeout_ms = timeout_ms.unsigned_abs().into();
-        let ages_ms = lease::expiry_ms(timeout_ms)..lease::close_ms(timeout_ms) + timeout_ms;
+        let ages_ms = lease::expiry_ms(timeout_ms)..lease::close_after_ms(timeout_ms) + timeout_ms;
         // A revoked lease has the base 0.
         self.base_ms != 0 && ages_ms.contains(&self.age_ms(now))
     }
@@ -140,11 +140,11 @@ impl Front {
     /// only in an ensemble. It must read the clock afresh, since the event loop iteration may have
     /// begun long ago.
     #[inline]
-    pub fn is_lease_due(&self, now_ms: impl FnOnce() -> u64) -> bool {
+    pub fn is_lease_check_due(&self, now_ms: impl FnOnce() -> u64) -> bool {
         self.lease.due_ms != u64::MAX && now_ms() >= self.lease.due_ms
     }
 
-    /// Returns whether the output of a connection must not be sent. [`Outlets::out`] is called when
+    /// Returns whether the output of a connection must not be sent. [`ConnectionOutputs::out`] is called when
     /// it may be again. If the connection is closed before, the output is dropped.
     #[inline]
     pub fn is_held(&self, slot: u32) -> bool {
@@ -158,21 +158,26 @@ impl Front {
 
     /// Reads the lease if that is due, and holds, releases or closes connections.
     #[inline]
-    pub(super) fn enforce_lease(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
+    pub(super) fn enforce_lease(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        outputs: &mut impl ConnectionOutputs,
+    ) {
         if now.mono_ms >= self.lease.due_ms {
-            self.read_lease(now, tree, outlets);
+            self.read_lease(now, tree, outputs);
         }
     }
 
     #[inline(never)]
-    fn read_lease(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
+    fn read_lease(&mut self, now: Now, tree: &Tree, outputs: &mut impl ConnectionOutputs) {
         let view = &mut self.lease;
         let Some((base_ms, lapse_ms)) = view.lease.as_deref().map(Lease::read) else { return };
         // Without these services there are no connections of global sessions.
         view.base_ms =
             if matches!(self.service, Service::Full | Service::Kept) { base_ms } else { UNLIMITED };
         let age_ms = view.age_ms(now);
-        let is_stale = age_ms >= MIN_ANSWER_MS;
+        let is_stale = age_ms >= MIN_RESPONSE_WINDOW_MS;
         view.outage =
             view.lease.as_deref().filter(|_| is_stale).map(Lease::outage).unwrap_or_default();
         // The renewal follows a round trip after the leader is heard again, or after a pause of
@@ -185,11 +190,11 @@ impl Front {
             + if is_stale {
                 STALE_INTERVAL_MS
             } else {
-                FRESH_INTERVAL_MS.min(MIN_ANSWER_MS - age_ms)
+                FRESH_INTERVAL_MS.min(MIN_RESPONSE_WINDOW_MS - age_ms)
             };
         if !std::mem::replace(&mut view.was_stale, is_stale)
             && !is_stale
-            && lapse_ms < MIN_ANSWER_MS
+            && lapse_ms < MIN_RESPONSE_WINDOW_MS
         {
             return;
         }
@@ -216,24 +221,25 @@ impl Front {
                 connection.timeout_ms.min(logged_ms.unwrap_or(i32::MAX)).unsigned_abs().into();
             // A lease that expired and was renewed between two polls counts as expired: the leader
             // may have closed the session meanwhile.
-            let has_expired = age_ms.max(lapse_ms) >= lease::close_ms(timeout_ms);
+            let has_expired = age_ms.max(lapse_ms) >= lease::close_after_ms(timeout_ms);
             // Output stops earlier, since the close may never reach the client. The client then
             // gives up by its own timer, 2T/3 after the last byte, before the session can expire.
-            let must_stop_sending = age_ms >= lease::answer_ms(timeout_ms);
+            let must_stop_sending = age_ms >= lease::response_window_ms(timeout_ms);
             // `silence-keeps-clients`. A client that is still connecting loses nothing by trying
             // another server at once.
             let must_fail_over = is_isolated
-                && (connection.stage != Stage::Open || age_ms >= lease::failover_ms(timeout_ms))
+                && (connection.stage != Stage::Open
+                    || age_ms >= lease::failover_after_ms(timeout_ms))
                 && !mutant!(KeptTooLongToFailOver);
             if (has_expired || must_fail_over) && !mutant!(ServedWithoutLease) {
                 (connection.stage, connection.is_closed_by_server) = (Stage::Closing, true);
                 self.flow.hold(slot, true);
-                outlets.close(slot);
+                outputs.close(slot);
                 closed += 1;
             } else if must_stop_sending && !mutant!(AnsweredUntilClose) {
                 self.flow.hold(slot, true);
             } else if self.flow.hold(slot, false) {
-                outlets.out(slot);
+                outputs.out(slot);
             }
         }
         if closed > 0 {

@@ -22,7 +22,7 @@ pub(super) struct LastTouch {
 
 impl Front {
     /// Keeps a session alive because bytes have arrived that cannot be read yet.
-    pub fn heard(&mut self, now: Now, slot: u32) {
+    pub fn record_unread_input(&mut self, now: Now, slot: u32) {
         self.flow.received(now.mono_ms, slot);
         self.presume_alive(now, slot);
     }

@@ -11,9 +11,9 @@
 //!    [`Front::may_read`] and until [`Front::is_slice_over`]. The returned [`Flow`] decides what
 //!    happens next.
 //! 4. Move [`Front::submissions`] to the core, in order.
-//! 5. Send the bytes in [`Outlets::out`], unless [`Front::is_held`]. If [`Front::is_lease_due`],
+//! 5. Send the bytes in [`ConnectionOutputs::out`], unless [`Front::is_held`]. If [`Front::is_lease_check_due`],
 //!    [`Front::drain`] comes first.
-//! 6. [`Front::answer_backlog`] once they are sent, if [`Front::has_backlog`].
+//! 6. [`Front::run_backlog`] once they are sent, if [`Front::has_backlog`].
 //! 7. [`Front::review`] when it is due.
 //! 8. [`Front::closed`] for a connection that is gone.
 //!
@@ -27,9 +27,9 @@ mod connect_queue;
 mod connections;
 mod events;
 mod handshake;
+mod large_frames;
 mod lease;
 mod liveness;
-mod long_frames;
 mod reloading;
 mod replies;
 mod requests;
@@ -38,9 +38,9 @@ pub mod session_listener;
 mod slow_requests;
 mod statistics;
 
-pub use admin::{AdminRequest, closer, is_closer};
+pub use admin::{AdminRequest, is_operator_identity, operator_identity};
 pub use authentication::SaslStep;
-pub use long_frames::LongFrame;
+pub use large_frames::LargeFrame;
 pub use slow_requests::SlowRequest;
 pub use statistics::{AnsweredRun, ConnectionInfo, ConnectionStats, FrontStats, Latency, Sizes};
 
@@ -49,11 +49,11 @@ use crate::blocks::BumpAllocator;
 use crate::core::Input;
 use crate::flow::time_slice::{self, TimeSlice};
 use crate::flow::{FlowControl, Retained, Wait};
-use crate::frame::{self, Gap};
+use crate::frame::{self, SharedPart};
 use crate::inbox::{FrontShared, Inbox, Service};
 use crate::limits::Limits;
 use crate::request::{ConnId, Now};
-use crate::sessions::Reports;
+use crate::sessions::SessionReportCounter;
 use authentication::SaslExchanges;
 use connect_queue::ConnectQueue;
 use connections::{Connection, Connections, Stage};
@@ -91,7 +91,7 @@ pub struct FrontOptions {
     /// Throttle of new sessions and budgets of large requests.
     pub limits: Arc<Limits>,
     /// Reports of active sessions to the leader, which the core counts.
-    pub reports: Arc<Reports>,
+    pub reports: Arc<SessionReportCounter>,
     /// Whether clients are served from the start. A member of an ensemble waits for
     /// [`Item::Serve`](crate::inbox::Item::Serve).
     pub serves: bool,
@@ -101,7 +101,7 @@ pub struct FrontOptions {
 }
 
 /// The reactor's side of the connections.
-pub trait Outlets {
+pub trait ConnectionOutputs {
     /// Returns the buffer of bytes to send on a connection.
     fn out(&mut self, slot: u32) -> &mut Vec<u8>;
     /// Closes the connection once its buffer is sent.
@@ -109,10 +109,10 @@ pub trait Outlets {
     /// Resumes reading from the connection.
     fn resume(&mut self, slot: u32);
 
-    /// Takes the shared parts that belong at these positions of [`Outlets::out`]. Unless the
+    /// Takes the shared parts that belong at these positions of [`ConnectionOutputs::out`]. Unless the
     /// implementation can send them as they are, they are copied there.
-    fn splice(&mut self, slot: u32, gaps: &mut Vec<Gap>) {
-        frame::fill_gaps(self.out(slot), gaps);
+    fn splice(&mut self, slot: u32, shared_parts: &mut Vec<SharedPart>) {
+        frame::inline_shared_parts(self.out(slot), shared_parts);
     }
 
     /// Returns the size of the connection's output, shared parts included.
@@ -132,7 +132,7 @@ pub trait Outlets {
 pub enum Flow {
     /// Read the next frame.
     Continue,
-    /// Read nothing until [`Outlets::resume`].
+    /// Read nothing until [`ConnectionOutputs::resume`].
     Pause,
     /// Close the connection at once.
     Drop,
@@ -179,7 +179,7 @@ struct Scratch {
     /// An empty inbox.
     spare: Inbox,
     /// The shared parts of the current reply.
-    gaps: Vec<Gap>,
+    shared_parts: Vec<SharedPart>,
     /// The parent of the znode that was read last.
     parent_cache: RefCell<ParentCache>,
 }
@@ -257,10 +257,10 @@ impl Front {
         &mut self.stats
     }
 
-    /// Returns what [`Front::frame_with_gaps`] has left out of its reply.
+    /// Returns what [`Front::frame_with_shared_parts`] has left out of its reply.
     #[inline]
-    pub fn gaps(&mut self) -> &mut Vec<Gap> {
-        &mut self.scratch.gaps
+    pub fn shared_parts(&mut self) -> &mut Vec<SharedPart> {
+        &mut self.scratch.shared_parts
     }
 
     /// Enables the audit log.
@@ -295,7 +295,7 @@ impl Front {
 
     /// Gives the front the monotonic clock in microseconds, so that it works in slices. The caller
     /// must then serve [`Front::has_backlog`].
-    pub fn use_clock(&mut self, clock: fn() -> u64) {
+    pub fn set_clock(&mut self, clock: fn() -> u64) {
         self.time_slice = TimeSlice::new(clock);
     }
 
@@ -328,15 +328,15 @@ impl Front {
         bytes: &[u8],
         out: &mut Vec<u8>,
     ) -> Flow {
-        let flow = self.frame_with_gaps(now, tree, slot, (bytes, now.mono_ms), out);
-        frame::fill_gaps(out, &mut self.scratch.gaps);
+        let flow = self.frame_with_shared_parts(now, tree, slot, (bytes, now.mono_ms), out);
+        frame::inline_shared_parts(out, &mut self.scratch.shared_parts);
         flow
     }
 
     /// Like [`Front::frame`] for a frame that may have arrived earlier, and copies nothing large.
-    /// The caller passes [`Front::gaps`] to [`Outlets::splice`] if there are any.
+    /// The caller passes [`Front::shared_parts`] to [`ConnectionOutputs::splice`] if there are any.
     #[inline(always)]
-    pub fn frame_with_gaps(
+    pub fn frame_with_shared_parts(
         &mut self,
         now: Now,
         tree: &Tree,
@@ -358,7 +358,7 @@ impl Front {
     }
 
     /// Records that the client has closed its side.
-    pub fn left(&mut self, slot: u32) {
+    pub fn mark_peer_closed(&mut self, slot: u32) {
         self.connections[slot as usize].has_peer_closed = true;
     }
 
@@ -392,7 +392,7 @@ impl Front {
     }
 
     /// Returns whether the connection has a session and no request without an answer.
-    pub fn is_answered(&self, slot: u32) -> bool {
+    pub fn is_idle(&self, slot: u32) -> bool {
         self.is_open(slot) && self.flow.queued(slot) == 0
     }
 
@@ -439,7 +439,7 @@ impl Front {
                 established_ms: c.established_ms,
                 queued: self.flow.queued(slot),
                 reading: !self.is_paused(slot),
-                is_by_secure_port: c.is_by_secure_port,
+                uses_secure_port: c.uses_secure_port,
                 unsent_bytes: self.flow.unsent_bytes(slot),
                 identities: c.identities.clone(),
                 stats: c.stats.clone(),
@@ -448,8 +448,8 @@ impl Front {
     }
 
     /// Records that a connection has connected to the secure client port.
-    pub fn note_secure_port(&mut self, slot: u32) {
-        self.connections[slot as usize].is_by_secure_port = true;
+    pub fn mark_secure_port(&mut self, slot: u32) {
+        self.connections[slot as usize].uses_secure_port = true;
     }
 
     /// Excludes a connection from [`Front::connections`]. The reactor calls this after answering a
@@ -471,9 +471,9 @@ impl Front {
 
     /// Passes the shared parts of the last reply on.
     #[inline]
-    fn hand_gaps(&mut self, slot: u32, outlets: &mut impl Outlets) {
-        if !self.scratch.gaps.is_empty() {
-            outlets.splice(slot, &mut self.scratch.gaps);
+    fn splice_shared_parts(&mut self, slot: u32, outputs: &mut impl ConnectionOutputs) {
+        if !self.scratch.shared_parts.is_empty() {
+            outputs.splice(slot, &mut self.scratch.shared_parts);
         }
     }
 

@@ -5,7 +5,7 @@
 //! identities, watches, statistics and unprocessed requests. The new process rebuilds the
 //! connections from these.
 
-use super::{Connection, ConnectionStats, Front, LENGTH_BYTES, Latency, Outlets, Stage};
+use super::{Connection, ConnectionOutputs, ConnectionStats, Front, LENGTH_BYTES, Latency, Stage};
 use crate::core::{Core, Input};
 use crate::frame;
 use crate::inbox::Service;
@@ -19,21 +19,21 @@ use std::sync::Arc;
 /// The old process.
 impl Front {
     /// Returns the session that tolerates the shortest pause; `None` if there is no session.
-    pub fn tolerance(&self, core: &Core, tree: &Tree) -> Option<PauseLimit> {
+    pub fn pause_limit(&self, core: &Core, tree: &Tree) -> Option<PauseLimit> {
         let open = self.connections.iter().filter(|connection| connection.stage == Stage::Open);
-        open.map(|open| core.tolerance(tree, open.session, open.timeout_ms)).min()
+        open.map(|open| core.pause_limit(tree, open.session, open.timeout_ms)).min()
     }
 
     /// Stops starting deferred requests: rate-limited ones, and connect requests that wait for a
     /// leader. The caller stops reading. `false` resumes them.
-    pub fn quiesce(&mut self, is_on: bool, outlets: &mut impl Outlets) {
+    pub fn quiesce(&mut self, is_on: bool, outputs: &mut impl ConnectionOutputs) {
         self.flow.quiesce(is_on);
         if is_on {
             return;
         }
         self.connect_queue.wake();
         for slot in (0..self.slot_count()).filter(|slot| self.has_runnable_delayed(*slot)) {
-            outlets.out(slot);
+            outputs.out(slot);
         }
     }
 
@@ -44,7 +44,7 @@ impl Front {
     }
 
     /// Returns whether no request is in flight and every connection can be exported.
-    pub fn is_quiet(&self) -> bool {
+    pub fn is_quiesced(&self) -> bool {
         self.connections.iter().zip(0..).all(|(connection, slot)| {
             connection.stage == Stage::Free
                 || connection.is_hidden
@@ -72,7 +72,7 @@ impl Front {
         let has_session = |connection: &Connection| connection.stage == Stage::Open;
         let is_done = self.shared.lock_inbox().is_empty()
             && self.submissions.iter().all(is_harmless)
-            && !self.is_lease_due(|| now.mono_ms)
+            && !self.is_lease_check_due(|| now.mono_ms)
             && !(state.serving == Serving::NotServing && self.connections.iter().any(has_session));
         if is_done { Ok(()) } else { Err(Busy::Work) }
     }
@@ -114,7 +114,7 @@ impl Front {
             session,
             timeout_ms,
             supports_read_only,
-            is_by_secure_port,
+            uses_secure_port,
             has_peer_closed,
             keeper,
             ref request,
@@ -127,10 +127,10 @@ impl Front {
             is_admitted: _,
             bodies: _,
         } = self.connections[slot as usize];
-        let (parked, delayed) = self.flow.export(slot);
+        let (queued_reads, delayed) = self.flow.export(slot);
         let mut stats = stats.clone();
         let unread = unprocessed_frames(request.as_deref().into_iter().chain(delayed), &mut stats);
-        let parked = parked.map(|read| ExportedRead {
+        let queued_reads = queued_reads.map(|read| ExportedRead {
             xid: read.xid,
             op: read.op.into(),
             body: read.body.clone(),
@@ -143,7 +143,7 @@ impl Front {
             deadline_ms: u64::MAX,
             since: Zxid::ZERO,
             established_ms,
-            is_by_secure_port,
+            uses_secure_port,
             supports_read_only,
             has_peer_closed,
             is_sasl_finished: self.sasl_exchanges.is_finished(slot),
@@ -153,10 +153,10 @@ impl Front {
             identities: identities.to_vec(),
             watches: Vec::new(),
             statistics: encode_stats(&stats),
-            parked: parked.collect(),
+            queued_reads: queued_reads.collect(),
             unread,
             unsent: Vec::new(),
-            gaps: Vec::new(),
+            shared_parts: Vec::new(),
             extra: Vec::new(),
         }
     }
@@ -217,7 +217,7 @@ impl Front {
             let (body, identities) = (read.body.clone(), identities.clone());
             Some(QueuedRead { xid: read.xid, op, body, identities, received_ms: read.received_ms })
         };
-        let parked = exported.parked.iter().map(queue_read).collect::<Option<_>>()?;
+        let queued_reads = exported.queued_reads.iter().map(queue_read).collect::<Option<_>>()?;
         let slot = self.accept(now, exported.peer);
         if !self.restore_keeper_features(tree, slot, features) {
             self.closed(slot);
@@ -230,12 +230,12 @@ impl Front {
         connection.session = exported.session;
         connection.timeout_ms = exported.timeout_ms;
         connection.established_ms = exported.established_ms;
-        connection.is_by_secure_port = exported.is_by_secure_port;
+        connection.uses_secure_port = exported.uses_secure_port;
         connection.supports_read_only = exported.supports_read_only;
         connection.has_peer_closed = exported.has_peer_closed;
         connection.identities = identities;
         connection.stats = decode_stats(&exported.statistics);
-        self.flow.adopt(now.mono_ms, slot, parked);
+        self.flow.adopt(now.mono_ms, slot, queued_reads);
         if exported.is_sasl_finished {
             self.sasl_exchanges.set_finished(slot);
         }

@@ -2,11 +2,11 @@
 //! threads have queued, then answers the reads that waited for those replies.
 
 use super::handshake::SessionAnswer;
-use super::{Front, Outlets, Stage, Wait};
+use super::{ConnectionOutputs, Front, Stage, Wait};
 use crate::core::Input;
-use crate::frame::{self, Gap};
+use crate::frame::{self, SharedPart};
 use crate::inbox::{AnsweredRequest, Item, Service};
-use crate::read::gap_bytes;
+use crate::read::shared_part_bytes;
 use crate::request::{ConnId, Now};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::{OpCode, SessionId};
@@ -20,20 +20,20 @@ const SPARE_BYTES: usize = 1 << 20;
 impl Front {
     /// Delivers the items of the inbox, and then answers the reads that waited for them. The caller
     /// holds the tree for reading.
-    pub fn drain(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
+    pub fn drain(&mut self, now: Now, tree: &Tree, outputs: &mut impl ConnectionOutputs) {
         let mut inbox = std::mem::take(&mut self.scratch.spare);
         std::mem::swap(&mut inbox, &mut unpoisoned(self.shared.inbox.lock()));
         for item in inbox.items.drain(..) {
-            self.deliver(now, item, &inbox.bytes, &mut inbox.gaps, outlets);
+            self.deliver(now, item, &inbox.bytes, &mut inbox.shared_parts, outputs);
         }
         if self.event_batches.has_events {
-            self.send_events(outlets);
+            self.send_events(outputs);
         }
-        self.enforce_lease(now, tree, outlets);
+        self.enforce_lease(now, tree, outputs);
         // Reads come last, because the tree may be ahead of events in the inbox. Ended connections
         // get none: after a change of role the tree may be an older one.
         if let Some(slots) = self.flow.take_runnable() {
-            self.answer_runnable(now, tree, &slots, outlets);
+            self.answer_runnable(now, tree, &slots, outputs);
         }
         inbox.bytes.clear();
         inbox.bytes.shrink_to(SPARE_BYTES);
@@ -42,10 +42,10 @@ impl Front {
             self.connections.recycle(&self.shared, &mut self.time_slice);
         }
         while let Some(slot) = self.flow.poll_timer(now.mono_ms) {
-            outlets.out(slot);
+            outputs.out(slot);
         }
-        self.admit_waiting(now, tree, outlets);
-        self.flow.resume_paused(|slot| outlets.resume(slot));
+        self.admit_waiting(now, tree, outputs);
+        self.flow.resume_paused(|slot| outputs.resume(slot));
         self.flow.assert_invariants();
     }
 
@@ -55,7 +55,7 @@ impl Front {
         now: Now,
         tree: &Tree,
         slots: &[u32],
-        outlets: &mut impl Outlets,
+        outputs: &mut impl ConnectionOutputs,
     ) {
         self.time_slice.restart();
         for &slot in slots {
@@ -66,9 +66,9 @@ impl Front {
             // A long reply is made in the connection's own slice. This thread may even be the
             // transaction writer, which stands in for the reactor.
             if pipeline.must_drain() && self.time_slice.has_clock() {
-                self.defer_queued_reads(slot, outlets);
+                self.defer_queued_reads(slot, outputs);
             } else {
-                self.answer_queued_reads(now, tree, slot, outlets);
+                self.answer_queued_reads(now, tree, slot, outputs);
             }
         }
         if self.time_slice.is_over() {
@@ -82,25 +82,25 @@ impl Front {
         now: Now,
         item: Item,
         bytes: &[u8],
-        gaps: &mut VecDeque<Gap>,
-        outlets: &mut impl Outlets,
+        shared_parts: &mut VecDeque<SharedPart>,
+        outputs: &mut impl ConnectionOutputs,
     ) {
         if self.event_batches.has_events {
             match &item {
                 Item::Event { .. } => {}
-                Item::Reply { connection, .. } => self.send_events_of(connection.slot, outlets),
-                _ => self.send_events(outlets),
+                Item::Reply { connection, .. } => self.send_events_of(connection.slot, outputs),
+                _ => self.send_events(outputs),
             }
         }
         match item {
             Item::Reply { connection: id, bytes: range, answered } => {
-                if !gaps.is_empty() {
-                    self.take_gaps(gaps, &range);
+                if !shared_parts.is_empty() {
+                    self.take_shared_parts(shared_parts, &range);
                 }
-                self.reply(now, id, &bytes[range], answered, outlets)
+                self.reply(now, id, &bytes[range], answered, outputs)
             }
             Item::Event { kind, path, zxid, acl, watchers } => {
-                self.add_event((kind, &path, zxid), acl, watchers, outlets)
+                self.add_event((kind, &path, zxid), acl, watchers, outputs)
             }
             Item::ExceededLimit { connection: id, exceeded_limit } => {
                 if self.connection(id).is_some() {
@@ -115,7 +115,7 @@ impl Front {
                     now,
                     id,
                     SessionAnswer { session, timeout_ms, created_ms },
-                    outlets,
+                    outputs,
                 );
             }
             Item::EarlierWritesApplied { connection: id } => {
@@ -128,7 +128,7 @@ impl Front {
                     audit.record_txn(id, payload);
                 }
             }
-            Item::FlagsZnodeCreated => self.close_extension_users(outlets),
+            Item::FlagsZnodeCreated => self.close_extension_users(outputs),
             Item::AdmitWaiting => self.connect_queue.set_open(true),
             Item::AskIfOpen { connection: id } => {
                 let Some(connection) =
@@ -138,14 +138,14 @@ impl Front {
                 };
                 if connection.has_peer_closed {
                     (connection.stage, connection.is_closed_by_server) = (Stage::Closing, true);
-                    return outlets.close(id.slot);
+                    return outputs.close(id.slot);
                 }
                 self.submissions.push(Input::StillOpen { connection: id });
             }
             Item::Close { connection: id } => {
                 if let Some(connection) = self.connection(id) {
                     (connection.stage, connection.is_closed_by_server) = (Stage::Closing, true);
-                    outlets.close(id.slot);
+                    outputs.close(id.slot);
                 }
             }
             Item::WritesAbandoned { writes } => {
@@ -153,16 +153,18 @@ impl Front {
             }
             Item::Serve(service) => {
                 self.lease.begin_service(now);
-                self.serve(service, outlets);
+                self.serve(service, outputs);
             }
         }
     }
 
-    /// Moves the gaps of one reply to [`Front::gaps`], with positions from its beginning.
+    /// Moves the gaps of one reply to [`Front::shared_parts`], with positions from its beginning.
     #[inline(never)]
-    fn take_gaps(&mut self, gaps: &mut VecDeque<Gap>, reply: &Range<usize>) {
-        let count = gaps.iter().take_while(|(at, _)| *at <= reply.end).count();
-        self.scratch.gaps.extend(gaps.drain(..count).map(|(at, part)| (at - reply.start, part)));
+    fn take_shared_parts(&mut self, shared_parts: &mut VecDeque<SharedPart>, reply: &Range<usize>) {
+        let count = shared_parts.iter().take_while(|(at, _)| *at <= reply.end).count();
+        self.scratch
+            .shared_parts
+            .extend(shared_parts.drain(..count).map(|(at, part)| (at - reply.start, part)));
     }
 
     /// Sends the reply of the core to a request.
@@ -172,7 +174,7 @@ impl Front {
         id: ConnId,
         bytes: &[u8],
         answered: AnsweredRequest,
-        outlets: &mut impl Outlets,
+        outputs: &mut impl ConnectionOutputs,
     ) {
         if answered.write {
             self.flow.writes_finished(1);
@@ -184,16 +186,16 @@ impl Front {
         // come first.
         if self.connection(id).is_none_or(|connection| connection.is_closed_by_server) {
             self.stats.stale_replies += 1;
-            self.scratch.gaps.clear();
+            self.scratch.shared_parts.clear();
             return;
         }
-        let out = outlets.out(id.slot);
+        let out = outputs.out(id.slot);
         let (start, mut length) = (out.len(), bytes.len());
         out.extend_from_slice(bytes);
-        if !self.scratch.gaps.is_empty() {
-            length += gap_bytes(&self.scratch.gaps);
-            self.scratch.gaps.iter_mut().for_each(|(at, _)| *at += start);
-            outlets.splice(id.slot, &mut self.scratch.gaps);
+        if !self.scratch.shared_parts.is_empty() {
+            length += shared_part_bytes(&self.scratch.shared_parts);
+            self.scratch.shared_parts.iter_mut().for_each(|(at, _)| *at += start);
+            outputs.splice(id.slot, &mut self.scratch.shared_parts);
         }
         let request = self.connections[id.slot as usize].bodies.pop_front();
         let request = request.as_deref().unwrap_or_default();
@@ -206,22 +208,22 @@ impl Front {
         }
         if answered.op == OpCode::CLOSE_SESSION {
             connection.session = SessionId::NONE;
-            outlets.close(id.slot);
+            outputs.close(id.slot);
         }
         self.flow.answered(id.slot, answered.write);
     }
 
     /// Changes which clients are served. Without a leader that ends the connections which have or
     /// request a session, unless they are kept; later ones are rejected by their connect request.
-    fn serve(&mut self, service: Service, outlets: &mut impl Outlets) {
+    fn serve(&mut self, service: Service, outputs: &mut impl ConnectionOutputs) {
         // Those who wait are admitted when the new leader's history is applied.
         self.service = service;
         self.connect_queue.set_open(false);
         let ends_waiting = match service {
             Service::None => true,
             Service::Waiting => false,
-            Service::Full => return self.close_unsupported_by_leader(outlets),
-            Service::Kept => return self.close_abandoned(outlets),
+            Service::Full => return self.close_unsupported_by_leader(outputs),
+            Service::Kept => return self.close_abandoned(outputs),
             Service::ReadOnly => return,
         };
         for (slot, connection) in self.connections.iter_mut().enumerate() {
@@ -229,7 +231,7 @@ impl Front {
                 matches!(connection.stage, Stage::Opening | Stage::Open | Stage::Closing);
             if is_served || (ends_waiting && connection.stage == Stage::Waiting) {
                 (connection.stage, connection.is_closed_by_server) = (Stage::Closing, true);
-                outlets.close(slot as u32);
+                outputs.close(slot as u32);
             }
         }
     }

@@ -4,14 +4,14 @@
 //! therefore queued; if another write follows, the core receives the queued reads with it and
 //! answers them in between.
 
-use super::{Context, Flow, Front, HEADER_BYTES, Outlets, Stage};
+use super::{ConnectionOutputs, Context, Flow, Front, HEADER_BYTES, Stage};
 use crate::core::Input;
 use crate::flow::time_slice::{BYTES_PER_COST_UNIT, CLOCK_CHECK_COST};
 use crate::flow::{Pressure, cost};
 use crate::frame;
 use crate::inbox::{AnsweredRequest, Service};
 use crate::java_address::JavaAddress;
-use crate::read::{ReadContext, WatchesAccess, gap_bytes, split_off_watches};
+use crate::read::{ReadContext, WatchesAccess, shared_part_bytes, split_off_watches};
 use crate::request::{Identities, Now, QueuedRead, Write};
 use bytes::Bytes;
 use log::warn;
@@ -172,7 +172,7 @@ impl Front {
             schemes: &self.schemes,
             meter: &mut self.stats.reads,
             parent_cache: &self.scratch.parent_cache,
-            gaps: &mut self.scratch.gaps,
+            shared_parts: &mut self.scratch.shared_parts,
             exceeded_limit: None,
         }
     }
@@ -193,7 +193,7 @@ impl Front {
         if let Some(exceeded_limit) = reading.exceeded_limit {
             self.log_exceeded_limit(now, slot, exceeded_limit);
         }
-        let bytes = out.len() - start + gap_bytes(&self.scratch.gaps);
+        let bytes = out.len() - start + shared_part_bytes(&self.scratch.shared_parts);
         // These cost time in proportion to their replies.
         let is_plain = matches!(
             op,
@@ -320,15 +320,15 @@ impl Front {
         now: Now,
         tree: &Tree,
         slot: u32,
-        outlets: &mut impl Outlets,
+        outputs: &mut impl ConnectionOutputs,
     ) {
-        while self.flow.has_room(outlets.pending_bytes(slot)) && !self.time_slice.is_over() {
+        while self.flow.has_room(outputs.pending_bytes(slot)) && !self.time_slice.is_over() {
             let client = self.connections[slot as usize].client(slot);
             let Some((mut read, wait)) = self.flow.next_queued_read(now.mono_ms, tree, client)
             else {
                 break;
             };
-            let (out, arrived_ms) = (outlets.out(slot), read.received_ms);
+            let (out, arrived_ms) = (outputs.out(slot), read.received_ms);
             let part_bytes = WATCHES_PART_BYTES.max(read.body.len() / MAX_WATCHES_PARTS);
             if self.has_parts(read.op, &read.body)
                 && let Some(part) = split_off_watches(read.op, &mut read.body, part_bytes)
@@ -345,10 +345,10 @@ impl Front {
                 ReadRequest { xid: read.xid, op: read.op, body: &read.body },
                 Some(&read.identities),
             );
-            self.hand_gaps(slot, outlets);
+            self.splice_shared_parts(slot, outputs);
         }
         if !self.flow.finish_queued_reads(slot) {
-            self.defer_queued_reads(slot, outlets);
+            self.defer_queued_reads(slot, outputs);
         }
     }
 }

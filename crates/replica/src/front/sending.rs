@@ -1,7 +1,7 @@
 //! Connects a reactor's sockets with [flow control](crate::flow): the reactor reports the progress
 //! of its output, and executes the actions of each review.
 
-use super::{Front, Outlets};
+use super::{ConnectionOutputs, Front};
 use crate::flow::{Action, Eviction, OutputAccount, SendAttempt};
 use crate::java_address::JavaAddress;
 use crate::request::Now;
@@ -10,31 +10,31 @@ use log::warn;
 impl Front {
     /// Reports a reactor's memory to the budget, and adopts the pressure of the whole server.
     #[inline]
-    pub fn balance(&mut self, account: &mut OutputAccount) {
+    pub fn sync_budget(&mut self, account: &mut OutputAccount) {
         account.report();
         self.flow.refresh_pressure();
     }
 
-    /// Records an attempt to send. [`Front::output_waits`] follows if output is left.
+    /// Records an attempt to send. [`Front::record_unsent_output`] follows if output is left.
     #[inline]
-    pub fn tried_to_send(&mut self, now: Now, slot: u32, attempt: SendAttempt) {
+    pub fn record_send_attempt(&mut self, now: Now, slot: u32, attempt: SendAttempt) {
         self.connections[slot as usize].stats.sent_bytes += attempt.sent_bytes as u64;
-        if self.flow.tried_to_send(now.mono_ms, slot, attempt) {
+        if self.flow.record_send_attempt(now.mono_ms, slot, attempt) {
             self.presume_alive(now, slot);
         }
     }
 
     /// Records output that could not be sent yet, and whether the socket refuses it.
-    pub fn output_waits(&mut self, now: Now, slot: u32, bytes: usize, is_blocked: bool) {
-        self.flow.output_waits(now.mono_ms, slot, bytes, is_blocked);
+    pub fn record_unsent_output(&mut self, now: Now, slot: u32, bytes: usize, is_blocked: bool) {
+        self.flow.record_unsent_output(now.mono_ms, slot, bytes, is_blocked);
     }
 
     /// Reviews the waiting connections, when
     /// [`FlowControl::next_review_ms`](crate::flow::FlowControl::next_review_ms) has come. The
-    /// caller then executes each [`Front::poll_action`], with a [`Front::balance`] after a close.
-    pub fn review(&mut self, now: Now, outlets: &mut impl Outlets) {
+    /// caller then executes each [`Front::poll_action`], with a [`Front::sync_budget`] after a close.
+    pub fn review(&mut self, now: Now, outputs: &mut impl ConnectionOutputs) {
         let timeout_ms = |slot: u32| self.connections[slot as usize].client(slot).timeout_ms;
-        self.flow.review(now.mono_ms, timeout_ms, |slot| outlets.retained(slot));
+        self.flow.review(now.mono_ms, timeout_ms, |slot| outputs.retained(slot));
     }
 
     /// Returns the next action of the last review.

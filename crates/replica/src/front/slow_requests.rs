@@ -31,7 +31,7 @@ pub struct SlowRequest {
 
 impl Front {
     /// Records requests that take longer than this in [`FrontStats::slowest`](super::FrontStats).
-    pub fn note_slower_than(&mut self, latency_ms: u64) {
+    pub fn set_slow_request_threshold(&mut self, latency_ms: u64) {
         self.logs.slow_threshold_ms = latency_ms;
     }
 

@@ -1,6 +1,6 @@
 //! Statistics of the connections, for the four-letter commands and the metrics.
 
-use super::{Front, LENGTH_BYTES, LongFrame, SlowRequest, Wait};
+use super::{Front, LENGTH_BYTES, LargeFrame, SlowRequest, Wait};
 use crate::inbox::AnsweredRequest;
 use crate::meter::ReadMetrics;
 use crate::request::{ConnId, Identities, Now};
@@ -128,8 +128,8 @@ pub struct FrontStats {
     /// updated.
     pub token_deficits: Vec<u64>,
     /// Frames that were nearly too long, since the metrics were last updated.
-    pub long_frames: Vec<LongFrame>,
-    /// See [`Front::note_slower_than`].
+    pub large_frames: Vec<LargeFrame>,
+    /// See [`Front::set_slow_request_threshold`].
     pub slowest: Option<SlowRequest>,
 }
 
@@ -187,7 +187,7 @@ pub struct ConnectionInfo {
     /// Whether back-pressure allows reading from it.
     pub reading: bool,
     /// Whether it has connected to the secure client port.
-    pub is_by_secure_port: bool,
+    pub uses_secure_port: bool,
     /// Size of the replies and events that the socket has not taken yet.
     pub unsent_bytes: usize,
     /// Its `ip` identity and those that it has authenticated with.
@@ -217,7 +217,7 @@ impl Front {
 
     /// Counts time that the reactor has worked for a connection.
     #[inline]
-    pub fn count_time(&mut self, slot: u32, us: u64) {
+    pub fn add_cpu_time(&mut self, slot: u32, us: u64) {
         self.connections[slot as usize].stats.cpu_ns += us * 1000;
     }
 

@@ -89,7 +89,7 @@ pub struct Rule {
     /// Rate of the bytes of requests and replies.
     pub bytes: Option<NonZeroU64>,
     /// Whether requests above a rate are counted and not delayed.
-    pub only_counts: bool,
+    pub is_count_only: bool,
 }
 
 /// What a request uses of a rule's rates.
@@ -139,7 +139,7 @@ impl Limit {
         session: SessionId,
         max_wait_ms: u64,
     ) -> u64 {
-        let Rule { reads, writes, bytes, only_counts, .. } = self.rule;
+        let Rule { reads, writes, bytes, is_count_only, .. } = self.rule;
         let now_ns = now_ms * NS_PER_MS;
         let rates = [(reads, usage.reads), (writes, usage.writes), (bytes, usage.bytes)];
         let mut wait_ms = 0;
@@ -152,7 +152,7 @@ impl Limit {
                 debt_ns = ahead_ns.saturating_sub(BURST_NS);
                 // A rule that only counts keeps no debt, since nothing would pay it off. Its count
                 // is then that of the requests above the rate.
-                (!only_counts || debt_ns < NS_PER_MS)
+                (!is_count_only || debt_ns < NS_PER_MS)
                     .then(|| now_ns + ahead_ns.min(BURST_NS + MAX_DEBT_NS))
             });
             wait_ms = wait_ms.max(debt_ns / NS_PER_MS);
@@ -163,7 +163,7 @@ impl Limit {
         }
         self.exceeded.fetch_add(1, Relaxed);
         self.last_session.store(session.0, Relaxed);
-        let wait_ms = if only_counts { 0 } else { wait_ms.min(max_wait_ms) };
+        let wait_ms = if is_count_only { 0 } else { wait_ms.min(max_wait_ms) };
         self.delayed_ms.fetch_add(wait_ms, Relaxed);
         wait_ms
     }

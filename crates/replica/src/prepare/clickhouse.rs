@@ -5,7 +5,7 @@ use super::subtree::RemovalBudget;
 use super::{PrepareContext, deletable_parent, valid_path};
 use crate::rejections::RejectionReason;
 use crate::request::{KeeperWrite, NO_EFFECT, Part, WriteRequest, create_flags};
-use oxkeeper_auth::Permissions;
+use oxkeeper_auth::PermissionCache;
 use oxkeeper_proto::clickhouse::RemoveRecursiveRequest;
 use oxkeeper_proto::records::{CheckVersionRequest, CheckVersionTxn, DeleteRequest};
 use oxkeeper_proto::{ErrorCode, OpCode, Record as _, Write as _, perms, txn};
@@ -18,7 +18,7 @@ impl PrepareContext<'_> {
             return Err(ErrorCode::MARSHALLING_ERROR);
         }
         let (start, budget) = (self.out.len(), *self.ephemeral_budget);
-        self.overlay.permissions = Some(Permissions::default());
+        self.overlay.permissions = Some(PermissionCache::default());
         let prepared = self.keeper_parts(&request.parts);
         self.overlay.permissions = None;
         // Without a plan the transaction is applied in full, where its reply is made.

@@ -1,9 +1,9 @@
 //! Executes ClickHouse Keeper's reads: the feature flags, child lists filtered by znode type, and a
 //! multiRead that also allows `exists` and watches.
 
-use super::{ExceededLimit, MULTI_READ_LIMIT_BYTES, ReadContext, ReadError, gap_bytes};
+use super::{ExceededLimit, MULTI_READ_LIMIT_BYTES, ReadContext, ReadError, shared_part_bytes};
 use crate::frame;
-use oxkeeper_auth::Permissions;
+use oxkeeper_auth::PermissionCache;
 use oxkeeper_proto::clickhouse::{FilteredListRequest, list_kind};
 use oxkeeper_proto::records::{GetDataResponse, MultiHeader, Stat};
 use oxkeeper_proto::{ErrorCode, JuteError, OpCode, Reader, Record, Write as _, perms};
@@ -51,7 +51,7 @@ impl<'a> ReadPart<'a> {
 ///
 /// # Errors
 /// A header or record cannot be decoded, an operation is not allowed, or there are too many.
-pub fn read_reads<'a>(r: &mut Reader<'a>) -> Result<Vec<ReadPart<'a>>, JuteError> {
+pub fn decode_multi_read<'a>(r: &mut Reader<'a>) -> Result<Vec<ReadPart<'a>>, JuteError> {
     let mut parts = Vec::new();
     loop {
         let header = MultiHeader::read(r)?;
@@ -68,7 +68,7 @@ pub fn read_reads<'a>(r: &mut Reader<'a>) -> Result<Vec<ReadPart<'a>>, JuteError
 /// What the parts of one request share.
 #[derive(Default)]
 struct MultiReadState {
-    permissions: Permissions,
+    permissions: PermissionCache,
     /// What counts in [`MULTI_READ_LIMIT_BYTES`] and is not in the buffer of the reply.
     other_bytes: usize,
 }
@@ -104,8 +104,8 @@ impl<'a> ReadContext<'a> {
         out: &mut Vec<u8>,
     ) -> Result<(), ReadError> {
         let (begin, mut state) = (out.len(), MultiReadState::default());
-        for part in read_reads(r)? {
-            let (start, earlier_gaps) = (out.len(), self.gaps.len());
+        for part in decode_multi_read(r)? {
+            let (start, earlier_parts) = (out.len(), self.shared_parts.len());
             let header = |err: ErrorCode| MultiHeader { kind: part.op.0, done: false, err: err.0 };
             if start - begin + state.other_bytes > MULTI_READ_LIMIT_BYTES {
                 self.exceeded_limit = Some(ExceededLimit::MultiRead);
@@ -121,7 +121,7 @@ impl<'a> ReadContext<'a> {
             }
             // The tree holds shared data anyway. A shared list may be built for this reply.
             if part.op != OpCode::GET_DATA {
-                state.other_bytes += gap_bytes(&self.gaps[earlier_gaps..]);
+                state.other_bytes += shared_part_bytes(&self.shared_parts[earlier_parts..]);
             }
         }
         super::end_multi(out);

@@ -73,7 +73,7 @@ impl State {
         }
         let mut state = input.state(version)?;
         if version > 1 {
-            input.gaps(&mut state.connections)?;
+            input.shared_parts(&mut state.connections)?;
         }
         if input.0.is_empty() { Ok(state) } else { Err(FormatError::Invalid("end")) }
     }
@@ -89,12 +89,12 @@ impl<W: FnMut(&[u8])> Encoder<W> {
             Serving::NotServing => self.u8(0),
             Serving::Standalone => self.u8(1),
             Serving::ReadOnly => self.u8(2),
-            Serving::Member(tenure) => {
+            Serving::Member(serving_state) => {
                 self.u8(3);
-                self.i64(tenure.epoch);
-                self.u64(tenure.confirmed_ms);
-                self.u64(tenure.base_ms);
-                self.flags([tenure.is_leased]);
+                self.i64(serving_state.epoch);
+                self.u64(serving_state.confirmed_ms);
+                self.u64(serving_state.base_ms);
+                self.flags([serving_state.is_leased]);
             }
         }
         self.i64(state.last.zxid.0);
@@ -120,15 +120,15 @@ impl<W: FnMut(&[u8])> Encoder<W> {
         (0..state.paths.count()).for_each(|index| self.bytes(state.paths.get(index).as_bytes()));
         self.list(&state.connections, Self::connection);
         self.bytes(&state.extra);
-        self.gaps(&state.connections);
+        self.shared_parts(&state.connections);
     }
 
     /// Shared parts are numbered in order, and only their first mention has the bytes.
-    fn gaps(&mut self, connections: &[Connection]) {
+    fn shared_parts(&mut self, connections: &[Connection]) {
         let mut numbers = HashMap::default();
-        for Connection { gaps, .. } in connections {
-            self.u64(gaps.len() as u64);
-            for (at, part) in gaps {
+        for Connection { shared_parts, .. } in connections {
+            self.u64(shared_parts.len() as u64);
+            for (at, part) in shared_parts {
                 let (whole, next) = (part.allocation(), numbers.len() as u32);
                 let number = *numbers.entry(whole.as_ptr()).or_insert(next);
                 self.u64(*at as u64);
@@ -149,7 +149,7 @@ impl<W: FnMut(&[u8])> Encoder<W> {
         self.i64(connection.since.0);
         self.i64(connection.established_ms);
         self.flags([
-            connection.is_by_secure_port,
+            connection.uses_secure_port,
             connection.supports_read_only,
             connection.has_peer_closed,
             connection.is_sasl_finished,
@@ -166,7 +166,7 @@ impl<W: FnMut(&[u8])> Encoder<W> {
             out.u8(kinds.bits());
         });
         self.list(&connection.statistics, |out, number| out.u64(*number));
-        self.list(&connection.parked, |out, read| {
+        self.list(&connection.queued_reads, |out, read| {
             out.i32(read.xid);
             out.i32(read.op.0);
             out.bytes(&read.body);
@@ -300,7 +300,7 @@ impl<'a> Decoder<'a> {
         let (deadline_ms, since, established_ms) =
             (self.time_or_never()?, Zxid(self.i64()?), self.i64()?);
         let [
-            is_by_secure_port,
+            uses_secure_port,
             supports_read_only,
             has_peer_closed,
             is_sasl_finished,
@@ -314,7 +314,7 @@ impl<'a> Decoder<'a> {
             deadline_ms,
             since,
             established_ms,
-            is_by_secure_port,
+            uses_secure_port,
             supports_read_only,
             has_peer_closed,
             is_sasl_finished,
@@ -327,7 +327,7 @@ impl<'a> Decoder<'a> {
                 Ok((path, kinds.ok_or(FormatError::Invalid("watch type"))?))
             })?,
             statistics: self.list(Self::u64)?,
-            parked: self.list(|input| {
+            queued_reads: self.list(|input| {
                 Ok(ExportedRead {
                     xid: input.i32()?,
                     op: OpCode(input.i32()?),
@@ -337,16 +337,16 @@ impl<'a> Decoder<'a> {
             })?,
             unread: self.bytes()?.to_vec(),
             unsent: self.bytes()?.to_vec(),
-            gaps: Vec::new(),
+            shared_parts: Vec::new(),
             extra: self.bytes()?.to_vec(),
         })
     }
 
-    fn gaps(&mut self, connections: &mut [Connection]) -> Decoded<()> {
+    fn shared_parts(&mut self, connections: &mut [Connection]) -> Decoded<()> {
         let mut parts = Vec::new();
-        for Connection { unsent, gaps, .. } in connections {
+        for Connection { unsent, shared_parts, .. } in connections {
             let mut last = 0;
-            *gaps = self.list(|input| {
+            *shared_parts = self.list(|input| {
                 let (at, sent, number) = (input.u64()?, input.u64()?, input.u32()? as usize);
                 if number == parts.len() {
                     parts.push(Shared::new(input.bytes()?.to_vec()));

@@ -1,7 +1,7 @@
 //! The sessions and connections that a reloading server passes to its new process. Unless a field
 //! says otherwise, times are milliseconds on the monotonic clock, which both processes share.
 
-use crate::frame::Gap;
+use crate::frame::SharedPart;
 use core::net::SocketAddr;
 use oxkeeper_auth::Identity;
 use oxkeeper_proto::collections::HashSet;
@@ -43,8 +43,11 @@ impl State {
     /// Returns the size of all unsent output, with each shared part once.
     pub fn unsent_bytes(&self) -> usize {
         let mut seen = HashSet::default();
-        let parts =
-            self.connections.iter().flat_map(|it| &it.gaps).map(|(_, part)| part.allocation());
+        let parts = self
+            .connections
+            .iter()
+            .flat_map(|it| &it.shared_parts)
+            .map(|(_, part)| part.allocation());
         let own = self.connections.iter().map(|it| &it.unsent[..]);
         parts.filter(|part| seen.insert(part.as_ptr())).chain(own).map(<[u8]>::len).sum()
     }
@@ -139,7 +142,7 @@ pub struct Connection {
     /// When it was accepted, milliseconds since 1970.
     pub established_ms: i64,
     /// Whether it has connected to the secure client port.
-    pub is_by_secure_port: bool,
+    pub uses_secure_port: bool,
     /// Whether the client's protocol has the flag for read-only servers.
     pub supports_read_only: bool,
     /// Whether the client has closed its side.
@@ -159,14 +162,14 @@ pub struct Connection {
     /// Its statistics, in an order that only the front knows.
     pub statistics: Vec<u64>,
     /// Reads that are answered before anything else is read.
-    pub parked: Vec<ExportedRead>,
+    pub queued_reads: Vec<ExportedRead>,
     /// Bytes that come before those in the socket: whole frames that the front has received and
     /// not handled, and behind them what the caller has buffered.
     pub unread: Vec<u8>,
     /// Bytes that the socket has not taken. The caller fills them in.
     pub unsent: Vec<u8>,
     /// The shared parts that `unsent` leaves out.
-    pub gaps: Vec<Gap>,
+    pub shared_parts: Vec<SharedPart>,
     /// Whatever the caller adds, such as the descriptor.
     pub extra: Vec<u8>,
 }

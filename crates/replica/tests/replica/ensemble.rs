@@ -10,15 +10,16 @@ use oxkeeper_proto::records::{
 };
 use oxkeeper_proto::{OpCode, Reader, Record, SessionId, Zxid};
 use oxkeeper_replica::apply::{Commit, apply};
-use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output, Slices};
-use oxkeeper_replica::front::{Front, FrontOptions, Outlets};
+use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output, SliceLimits};
+use oxkeeper_replica::front::{ConnectionOutputs, Front, FrontOptions};
 use oxkeeper_replica::inbox::{FrontShared, Item, Service};
 use oxkeeper_replica::limits::Limits;
 use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::Now;
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_zab::{
-    Config, Departure, DiskStep, Durable, LinkId, Packet, Peer, PeerOptions, PeerStep, Role, Sid,
+    AfterTransfer, Config, DiskStep, DurableState, LinkId, Packet, Peer, PeerOptions, PeerStep,
+    Role, Sid,
 };
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -35,7 +36,7 @@ struct Sockets {
     closed: Vec<u32>,
 }
 
-impl Outlets for Sockets {
+impl ConnectionOutputs for Sockets {
     fn out(&mut self, slot: u32) -> &mut Vec<u8> {
         if self.out.len() <= slot as usize {
             self.out.resize(slot as usize + 1, Vec::new());
@@ -200,8 +201,8 @@ impl Ensemble {
     }
 
     /// Sets how much all members do at a time.
-    pub fn set_slices(&mut self, slices: Slices) {
-        self.members.iter_mut().for_each(|member| member.core.set_slices(slices));
+    pub fn set_slice_limits(&mut self, slices: SliceLimits) {
+        self.members.iter_mut().for_each(|member| member.core.set_slice_limits(slices));
     }
 
     /// Kills a member. The others notice it by their links.
@@ -224,7 +225,7 @@ impl Ensemble {
 
     /// Asks a leader to transfer its leadership and become a follower.
     pub fn transfer_leadership(&mut self, at: usize) {
-        self.handle(at, Input::HandOver { departure: Departure::Follow, to: None });
+        self.handle(at, Input::TransferLeadership { departure: AfterTransfer::Follow, to: None });
     }
 
     /// Resets the links of a member. What stalled members have not read of them is lost.
@@ -257,7 +258,7 @@ impl Ensemble {
 
     /// Returns how many requests of a member's clients were resubmitted to another leader.
     pub fn resubmitted_count(&self, at: usize) -> u64 {
-        self.members[at].core.counts().handed_on
+        self.members[at].core.counts().resubmitted
     }
 
     /// Makes all writes of a stalled log durable.
@@ -549,7 +550,7 @@ fn member(
     let core = Core::member(
         options,
         schemes.clone(),
-        Peer::member(peer_options, config, Durable::default(), now.mono_ms),
+        Peer::member(peer_options, config, DurableState::default(), now.mono_ms),
         &tree,
         now,
     );

@@ -11,8 +11,8 @@ use oxkeeper_replica::request::{ConnId, Now};
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_zab::packet::{self, LearnerInfo, PROTOCOL_VERSION, RequestData};
 use oxkeeper_zab::{
-    Config, DiskStep, Durable, LinkId, Packet, PacketKind, Peer, PeerOptions, PeerState, PeerStep,
-    Sid, encode_notification,
+    Config, DiskStep, DurableState, LinkId, Packet, PacketKind, Peer, PeerOptions, PeerState,
+    PeerStep, Sid, encode_notification,
 };
 use std::sync::Arc;
 
@@ -52,7 +52,7 @@ impl Leader {
         let config =
             Config::parse("server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6")
                 .expect("members");
-        let durable = Durable::default();
+        let durable = DurableState::default();
         let peer = Peer::member(PeerOptions::new(Sid(3)), config, durable, now.mono_ms);
         let schemes =
             Arc::new(Schemes::new(&SchemeOptions::default()).expect("the default schemes exist"));
@@ -69,7 +69,7 @@ impl Leader {
             protocol_version: PROTOCOL_VERSION,
             config_version: Some(0),
             is_oxkeeper: false,
-            past: None,
+            summary: None,
             supports_leases: false,
             supports_probes: false,
         };

@@ -11,7 +11,7 @@ use oxkeeper_replica::inbox::{Item, Service};
 use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::{ConnId, Now, Write};
 use oxkeeper_tree::{Tree, TreeOptions};
-use oxkeeper_zab::{Config, Durable, Peer, PeerOptions, PeerStep, Sid};
+use oxkeeper_zab::{Config, DurableState, Peer, PeerOptions, PeerStep, Sid};
 use std::sync::Arc;
 
 const CONNECTION: ConnId = ConnId { front: 0, slot: 0, generation: 0 };
@@ -61,7 +61,7 @@ impl World {
         let config =
             Config::parse("server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6")
                 .expect("members");
-        let durable = Durable::default();
+        let durable = DurableState::default();
         let peer = Peer::member(PeerOptions::new(Sid(sid)), config, durable, now.mono_ms);
         let core =
             Core::member(options(LocalSessions::On, Some(2000)), schemes(), peer, &tree, now);

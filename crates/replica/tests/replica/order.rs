@@ -12,7 +12,7 @@ use oxkeeper_proto::records::{
 use oxkeeper_proto::{ErrorCode, EventType, OpCode, Reader, Record, SessionId, Write, Zxid, perms};
 use oxkeeper_replica::apply::{Commit, apply};
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output};
-use oxkeeper_replica::front::{Flow, Front, FrontOptions, Outlets, Sizes};
+use oxkeeper_replica::front::{ConnectionOutputs, Flow, Front, FrontOptions, Sizes};
 use oxkeeper_replica::inbox::{FrontShared, Item, Service};
 use oxkeeper_replica::limits::Limits;
 use oxkeeper_replica::meter::Meter;
@@ -31,7 +31,7 @@ struct Sockets {
     resumed: Vec<u32>,
 }
 
-impl Outlets for Sockets {
+impl ConnectionOutputs for Sockets {
     fn out(&mut self, slot: u32) -> &mut Vec<u8> {
         let at = slot as usize;
         if self.out.len() <= at {
@@ -1042,7 +1042,7 @@ fn an_abandoned_reconnect_attempt_is_closed_when_the_leader_is_lost() {
     for slot in [abandoned, waiting] {
         world.front.frame(world.now, &world.tree, slot, &request.to_bytes(), &mut Vec::new());
     }
-    world.front.left(abandoned);
+    world.front.mark_peer_closed(abandoned);
     world.shared.inbox.lock().unwrap().items.push(Item::Serve(Service::Kept));
     world.front.drain(world.now, &world.tree, &mut world.sockets);
     assert_eq!(world.sockets.closed, [abandoned]);

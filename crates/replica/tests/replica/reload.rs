@@ -9,7 +9,7 @@ use oxkeeper_proto::records::{
 use oxkeeper_proto::{Mark, Milestone, OpCode, Reader, Record, SessionId, Write as _, Zxid};
 use oxkeeper_replica::apply::apply;
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output};
-use oxkeeper_replica::front::{Front, FrontOptions, Outlets};
+use oxkeeper_replica::front::{ConnectionOutputs, Front, FrontOptions};
 use oxkeeper_replica::inbox::FrontShared;
 use oxkeeper_replica::limits::Limits;
 use oxkeeper_replica::limits::rates::{Rule, Subject};
@@ -40,7 +40,7 @@ fn test_vector_state() -> State {
         deadline_ms: 93_920,
         since: Zxid::new(4, 3),
         established_ms: 1_700_000_000_000,
-        is_by_secure_port: false,
+        uses_secure_port: false,
         supports_read_only: true,
         has_peer_closed: false,
         is_sasl_finished: true,
@@ -50,7 +50,7 @@ fn test_vector_state() -> State {
         identities: vec![Identity::new("ip", "10.0.0.7"), Identity::new("sasl", "zoë")],
         watches: vec![(paths.push("/a"), kinds(0x03)), (paths.push("/b"), kinds(0x1c))],
         statistics: vec![5, 6],
-        parked: vec![ExportedRead {
+        queued_reads: vec![ExportedRead {
             xid: 9,
             op: OpCode::GET_DATA,
             body: b"body".to_vec(),
@@ -58,7 +58,7 @@ fn test_vector_state() -> State {
         }],
         unread: b"in".to_vec(),
         unsent: b"out".to_vec(),
-        gaps: Vec::new(),
+        shared_parts: Vec::new(),
         extra: b"fd".to_vec(),
     };
     let second = Connection {
@@ -68,7 +68,7 @@ fn test_vector_state() -> State {
         deadline_ms: u64::MAX,
         since: Zxid::ZERO,
         established_ms: 1_700_000_000_001,
-        is_by_secure_port: true,
+        uses_secure_port: true,
         supports_read_only: false,
         has_peer_closed: true,
         is_sasl_finished: false,
@@ -78,10 +78,10 @@ fn test_vector_state() -> State {
         identities: Vec::new(),
         watches: Vec::new(),
         statistics: Vec::new(),
-        parked: Vec::new(),
+        queued_reads: Vec::new(),
         unread: Vec::new(),
         unsent: Vec::new(),
-        gaps: Vec::new(),
+        shared_parts: Vec::new(),
         extra: Vec::new(),
     };
     State {
@@ -123,13 +123,13 @@ fn each_state_format_version_matches_its_test_vector() {
 fn output_that_connections_share_is_transferred_once_and_stays_shared() {
     let (mut state, part) =
         (test_vector_state(), oxkeeper_tree::shared::Shared::new([1, 2, 3, 4].repeat(2500)));
-    state.connections[0].gaps = vec![(1, part.clone()), (3, part.clone())];
-    state.connections[1].gaps = vec![(0, part.skip(7).unwrap())];
+    state.connections[0].shared_parts = vec![(1, part.clone()), (3, part.clone())];
+    state.connections[1].shared_parts = vec![(0, part.skip(7).unwrap())];
     assert!(state.encode().len() < VERSION_2.len() + 10_100);
     let decoded = State::decode(&state.encode()).unwrap();
     assert_eq!((&decoded, decoded.unsent_bytes()), (&state, 10_003));
     for at in [0, 4] {
-        state.connections[0].gaps[1].0 = at;
+        state.connections[0].shared_parts[1].0 = at;
         assert_eq!(State::decode(&state.encode()), Err(FormatError::Invalid("output")));
     }
 }
@@ -168,7 +168,7 @@ struct Sockets {
     is_full: bool,
 }
 
-impl Outlets for Sockets {
+impl ConnectionOutputs for Sockets {
     fn out(&mut self, slot: u32) -> &mut Vec<u8> {
         self.out.entry(slot).or_default()
     }
@@ -373,7 +373,7 @@ fn connections_keep_identities_statistics_and_each_kind_of_watch() {
     let writer = server.accept();
     server.open(writer, 6000);
     server.send(writer, &create(1, "/a"));
-    server.fronts[0].0.identify(writer.slot, vec![Identity::new("digest", "user:hash")]);
+    server.fronts[0].0.add_identities(writer.slot, vec![Identity::new("digest", "user:hash")]);
     for (frame, _) in &watches {
         let watcher = server.accept();
         server.open(watcher, 6000);
@@ -415,15 +415,15 @@ fn a_reload_waits_for_writes_and_preserves_queued_reads() {
     let mut server = Server::new(LocalSessions::Off);
     let client = server.accept();
     let session = server.open(client, 6000);
-    let tolerance = server.fronts[0].0.tolerance(&server.core, &server.tree).unwrap();
+    let tolerance = server.fronts[0].0.pause_limit(&server.core, &server.tree).unwrap();
     assert_eq!((tolerance.session, tolerance.pause_ms), (session, 2000));
     server.is_log_stalled = true;
     server.send(client, &create(1, "/a"));
     server.send(client, &watch(2, OpCode::GET_DATA, "/a"));
-    assert_eq!((server.fronts[0].0.is_quiet(), server.export()), (false, Err(Busy::Requests)));
+    assert_eq!((server.fronts[0].0.is_quiesced(), server.export()), (false, Err(Busy::Requests)));
     (server.is_log_stalled, server.fronts[0].1.is_full) = (false, true);
     server.work();
-    assert_eq!((server.fronts[0].0.is_quiet(), server.received(client)), (true, vec![(1, 0)]));
+    assert_eq!((server.fronts[0].0.is_quiesced(), server.received(client)), (true, vec![(1, 0)]));
     let (mut server, ids) = server.reload(500, LocalSessions::Off);
     let client = ids[0].unwrap();
     assert!(server.fronts[0].0.is_paused(client.slot), "nothing overtakes the read");
@@ -439,10 +439,10 @@ fn rate_limited_requests_survive_a_reload() {
     let client = server.accept();
     server.open(client, 40_000);
     let (subject, writes) = (Subject::Path("/".to_owned()), std::num::NonZeroU64::new(1));
-    let rule = Rule { subject, reads: None, writes, bytes: None, only_counts: false };
+    let rule = Rule { subject, reads: None, writes, bytes: None, is_count_only: false };
     server.limits.rates.replace(&[rule]);
     let (front, sockets) = &mut server.fronts[0];
-    front.follow_rates(sockets);
+    front.refresh_rate_limits(sockets);
     let frames = [create(1, "/a"), set(2, "/a"), set(3, "/a")];
     frames.iter().for_each(|frame| server.send(client, frame));
     assert_eq!(server.received(client), [(1, 0)]);

@@ -5,7 +5,7 @@ use crate::ensemble::{Ensemble, TICK_MS, close, create, get, ping, set};
 use oxkeeper_proto::records::{ErrorTxn, TxnHeader};
 use oxkeeper_proto::txn::{self, Txn};
 use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record as _, SessionId};
-use oxkeeper_replica::core::{LocalSessions, Slices};
+use oxkeeper_replica::core::{LocalSessions, SliceLimits};
 use oxkeeper_zab::{Packet, PacketKind};
 
 /// Returns the header of the transaction in a packet.
@@ -201,7 +201,7 @@ fn pauses_shorter_than_the_timeout_expire_no_session() {
 #[test]
 fn a_session_report_processed_in_slices_keeps_all_its_sessions_alive() {
     let mut world = Ensemble::new([0, 700, 1300]);
-    world.set_slices(Slices { slice: 4, ..Slices::DEFAULT });
+    world.set_slice_limits(SliceLimits { slice: 4, ..SliceLimits::DEFAULT });
     let (leader, [follower, _]) = (world.leader(), world.followers());
     let clients: Vec<_> = (0..60).map(|_| world.client(follower, 4000)).collect();
     let (silent, pinging) = clients.split_first().expect("there are some");
@@ -223,7 +223,7 @@ fn a_follower_limits_its_outstanding_heavy_writes() {
         world.send(*owner, &create(1, &format!("/{number}"), 1));
     }
     // Each close weighs 3.
-    world.set_slices(Slices { heavy: 3, slice: 100, window: 6 });
+    world.set_slice_limits(SliceLimits { heavy: 3, slice: 100, window: 6 });
     followers.into_iter().for_each(|at| world.members[at].is_log_stalled = true);
     let logged = world.members[leader].logged.len();
     owners.iter().for_each(|owner| world.send(*owner, &close(2)));

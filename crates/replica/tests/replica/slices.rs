@@ -10,14 +10,14 @@ use oxkeeper_proto::records::{
 use oxkeeper_proto::{OpCode, Record as _, SessionId};
 use oxkeeper_replica::apply::apply;
 use oxkeeper_replica::commits::Commits;
-use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output, Slices};
+use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output, SliceLimits};
 use oxkeeper_replica::inbox::FrontShared;
 use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::{ConnId, Now, Write};
 use oxkeeper_tree::{Tree, TreeOptions};
 use std::sync::Arc;
 
-const SLICES: Slices = Slices { heavy: 16, slice: 100, window: 400 };
+const SLICES: SliceLimits = SliceLimits { heavy: 16, slice: 100, window: 400 };
 const EPHEMERALS: usize = 20;
 const MAX_LENGTH: i32 = 4096;
 const TIMEOUT_MS: i32 = 4000;
@@ -66,7 +66,7 @@ impl Server {
         let schemes = Arc::new(Schemes::new(&SchemeOptions::default()).unwrap());
         let now = Now { mono_ms: 1_000_000, wall_ms: 1_700_000_000_000 };
         let mut core = Core::standalone(options(close_session_txn), schemes.clone(), &tree, now);
-        core.set_slices(SLICES);
+        core.set_slice_limits(SLICES);
         let commits = Commits::default();
         Self {
             now,
@@ -278,12 +278,12 @@ fn a_queued_write_is_rejected_if_its_session_has_moved() {
 fn no_session_expires_while_its_heartbeats_may_be_unread() {
     let mut server = Server::new(true);
     let [(_, alive), (_, dead)] = [(); 2].map(|()| server.client());
-    server.core.set_heard_through(server.now.mono_ms);
+    server.core.set_input_watermark(server.now.mono_ms);
     server.now.mono_ms += 3 * TIMEOUT_MS as u64;
     server.handle(Input::Tick);
     assert_eq!((server.core.counts().expired, server.core.next_timer_ms()), (0, None));
     server.handle(Input::Touch { session: alive, timeout_ms: TIMEOUT_MS });
-    server.core.set_heard_through(server.now.mono_ms);
+    server.core.set_input_watermark(server.now.mono_ms);
     server.finish();
     assert_eq!(
         [alive, dead].map(|id| server.tree.session_timeout_ms(id)),

@@ -2,10 +2,10 @@
 
 use oxkeeper_auth::{Identity, Mechanism, MechanismStep};
 use oxkeeper_sasl::{
-    Acceptor, ClientLogin, DigestAcceptor, DigestInitiator, GssAcceptor, GssContext, GssInitiator,
-    GssStep, Initiator, InitiatorStep, JaasFile, Login, Members, PrincipalRules, Progress,
-    QuorumAcceptor, QuorumError, QuorumInitiator, Refusal, SaslScheme, Service, Unmapped, Users,
-    Verdict, X509Scheme,
+    Acceptor, ClientAuthenticator, DigestAcceptor, DigestInitiator, GssAcceptor, GssContext,
+    GssInitiator, GssStep, Initiator, InitiatorStep, JaasFile, Login, Members, PrincipalRules,
+    Progress, QuorumAcceptor, QuorumError, QuorumInitiator, Refusal, SaslScheme, Service,
+    UnmappedPolicy, Users, Verdict, X509Scheme,
 };
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ fn users(section: &str) -> Arc<Users> {
     }
 }
 
-fn scheme(unmapped: Unmapped) -> Arc<SaslScheme> {
+fn scheme(unmapped: UnmappedPolicy) -> Arc<SaslScheme> {
     let rules = PrincipalRules::parse("DEFAULT", "TEST.LOCAL", unmapped).unwrap();
     Arc::new(SaslScheme {
         rules,
@@ -45,7 +45,7 @@ fn jaas_section_selects_the_login_mechanism() {
         (Some("zookeeper/host@REALM"), Some("/etc/zk.keytab"))
     );
     assert!(!kerberos.uses_ticket_cache);
-    assert_eq!(users("QuorumLearner").own(), Some(("test", "mypassword")));
+    assert_eq!(users("QuorumLearner").own_credentials(), Some(("test", "mypassword")));
     let file = JaasFile::parse(FILE, &|_| None).unwrap();
     for (section, expected) in [
         ("Client", "there is no section \"Client\""),
@@ -156,7 +156,7 @@ fn auth_to_local_error_names_the_invalid_part() {
         (r"RULE:[1:$1]s/a[b//", ": `[b` is not closed"),
     ] {
         let error =
-            PrincipalRules::parse(&format!("DEFAULT {rule} DEFAULT"), "R", Unmapped::Refused);
+            PrincipalRules::parse(&format!("DEFAULT {rule} DEFAULT"), "R", UnmappedPolicy::Refused);
         let error = error.unwrap_err().to_string();
         assert!(error.starts_with(&format!("Invalid rule: {rule}{part}")), "{error}");
     }
@@ -222,9 +222,9 @@ fn authenticated_client_gets_its_sasl_identities() {
          response=25471624689b976df603d2d6bbaa3929,qop=auth"
     );
     let new = || {
-        ClientLogin::new(
+        ClientAuthenticator::new(
             Box::new(DigestAcceptor::new(Service::Clients, users("Server"), random)),
-            scheme(Unmapped::Refused),
+            scheme(UnmappedPolicy::Refused),
         )
     };
     let mut login = new();
@@ -328,7 +328,10 @@ fn kerberos_works_with_and_without_mutual_authentication() {
                 Verdict::Done(who) => break who,
             }
         };
-        assert_eq!((who.name.as_str(), who.acts_as, who.token), ("zk/h@TEST.LOCAL", None, None));
+        assert_eq!(
+            (who.name.as_str(), who.authorization_id, who.token),
+            ("zk/h@TEST.LOCAL", None, None)
+        );
         assert!(server.step(b"").is_err() && client.step(b"").is_err());
     }
 }
@@ -337,12 +340,14 @@ fn kerberos_works_with_and_without_mutual_authentication() {
 #[test]
 fn client_cannot_choose_its_identity_with_an_authorization_id() {
     for (principal, unmapped, expected) in [
-        ("alice@TEST.LOCAL", Unmapped::Refused, Some("alice@TEST.LOCAL")),
-        ("alice@OTHER", Unmapped::Refused, None),
-        ("alice@OTHER", Unmapped::WholeName, Some("alice@OTHER")),
+        ("alice@TEST.LOCAL", UnmappedPolicy::Refused, Some("alice@TEST.LOCAL")),
+        ("alice@OTHER", UnmappedPolicy::Refused, None),
+        ("alice@OTHER", UnmappedPolicy::WholeName, Some("alice@OTHER")),
     ] {
-        let mut login =
-            ClientLogin::new(Box::new(GssAcceptor::new(mock_context("", false))), scheme(unmapped));
+        let mut login = ClientAuthenticator::new(
+            Box::new(GssAcceptor::new(mock_context("", false))),
+            scheme(unmapped),
+        );
         assert_eq!(
             login.step(principal.as_bytes()),
             MechanismStep::Continue(b"wrapped\x01\x01\0\0".to_vec())
@@ -374,7 +379,7 @@ fn principals_are_unchanged_without_auth_to_local_rules() {
         ("DEFAULT", "alice@OTHER", None),
     ] {
         let mut rules =
-            PrincipalRules::parse(rules, "TEST.LOCAL", Unmapped::with_rules(rules)).unwrap();
+            PrincipalRules::parse(rules, "TEST.LOCAL", UnmappedPolicy::with_rules(rules)).unwrap();
         assert_eq!(rules.id(name).ok().as_deref(), expected);
         (rules.removes_host, rules.removes_realm) = (true, true);
         assert_eq!(
@@ -433,7 +438,8 @@ fn client_rejects_gssapi_security_layers() {
 #[test]
 fn super_user_must_match_the_full_id() {
     let identities = |super_user: &str, removes: bool| {
-        let mut rules = PrincipalRules::parse("DEFAULT", "TEST.LOCAL", Unmapped::Refused).unwrap();
+        let mut rules =
+            PrincipalRules::parse("DEFAULT", "TEST.LOCAL", UnmappedPolicy::Refused).unwrap();
         (rules.removes_host, rules.removes_realm) = (removes, removes);
         SaslScheme { rules, super_users: vec![super_user.to_owned()], anybody: None }
             .identities("zk/h@TEST.LOCAL")
@@ -480,7 +486,7 @@ fn quorum_peers_authenticate_each_other() {
     let (mut server, mut client) = digest_pair("mypassword", true);
     assert_eq!(
         exchange(&mut server, &mut client),
-        (Ok(Progress::LoggedIn(Some("test".to_owned()))), Ok(Progress::LoggedIn(None)))
+        (Ok(Progress::Authenticated(Some("test".to_owned()))), Ok(Progress::Authenticated(None)))
     );
     let refusal = Refusal::WrongPassword("test".to_owned());
     let (mut server, mut client) = digest_pair("wrong", true);
@@ -585,7 +591,7 @@ fn x509_and_sasl_acls_match_only_the_named_identity() {
             && x509.matches("CN=root", "CN=a")
             && !x509.matches("CN=a", "cn=a")
     );
-    let sasl = scheme(Unmapped::Refused);
+    let sasl = scheme(UnmappedPolicy::Refused);
     assert!(
         sasl.matches("alice", "alice")
             && sasl.matches("alice", "any")

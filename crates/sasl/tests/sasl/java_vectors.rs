@@ -5,7 +5,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use oxkeeper_sasl::{
     Acceptor, DigestAcceptor, DigestInitiator, Initiator, InitiatorStep, JaasFile, Login,
-    NameError, PrincipalRules, SaslScheme, Service, Unmapped, Verdict,
+    NameError, PrincipalRules, SaslScheme, Service, UnmappedPolicy, Verdict,
 };
 use std::sync::Arc;
 
@@ -142,7 +142,7 @@ fn digest_md5_exchanges_match_the_jdk() {
 fn auth_to_local_rules_are_validated_as_in_java() {
     for line in lines("rules", 20) {
         let rules = text(line[0]);
-        match PrincipalRules::parse(&rules, "TEST.LOCAL", Unmapped::Refused) {
+        match PrincipalRules::parse(&rules, "TEST.LOCAL", UnmappedPolicy::Refused) {
             Ok(_) => assert_eq!(line[1], "taken", "{rules:?}"),
             Err(error) => assert_eq!((line[1], error.to_string()), ("refused", text(line[2]))),
         }
@@ -154,7 +154,7 @@ fn principals_map_to_the_same_ids_as_in_java() {
     for line in lines("principal", 1000) {
         let (rules, name, expected) = (text(line[0]), text(line[2]), text(line[3]));
         let mut rules_read =
-            PrincipalRules::parse(&rules, "TEST.LOCAL", Unmapped::Refused).unwrap();
+            PrincipalRules::parse(&rules, "TEST.LOCAL", UnmappedPolicy::Refused).unwrap();
         rules_read.removes_host = matches!(line[1], "1" | "3");
         rules_read.removes_realm = matches!(line[1], "2" | "3");
         let id = match rules_read.id(&name) {
@@ -164,7 +164,7 @@ fn principals_map_to_the_same_ids_as_in_java() {
         };
         assert_eq!(id, expected, "{rules:?} {} {name:?}", line[1]);
         if id == "unmapped" {
-            rules_read.unmapped = Unmapped::WholeName;
+            rules_read.unmapped = UnmappedPolicy::WholeName;
             assert_eq!(rules_read.id(&name), Ok(name));
         }
     }

@@ -61,7 +61,7 @@ impl DataDirectories {
     }
 
     /// Fails unless a start with the configured paths would open these directories.
-    pub fn check_in_place(&self) -> io::Result<()> {
+    pub fn check_not_moved(&self) -> io::Result<()> {
         self.check_present()?;
         self.warning().map_or(Ok(()), |warning| Err(io::Error::other(warning.to_string())))
     }

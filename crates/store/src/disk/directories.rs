@@ -14,7 +14,7 @@ pub struct Directories {
 
 impl Directories {
     /// Returns one directory for both.
-    pub fn one(data: impl Into<PathBuf>) -> Self {
+    pub fn single(data: impl Into<PathBuf>) -> Self {
         let data = data.into();
         Self { log: data.clone(), data }
     }

@@ -2,7 +2,7 @@
 //! tell it from a deletion.
 
 use super::real::OpenDirectory;
-use super::{Disk as _, DiskRef, RealDisk, is_denied, is_missing};
+use super::{Disk as _, DiskRef, RealDisk, is_missing, is_permission_denied};
 use crate::names::VERSION_DIRECTORY;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_kernel::files::path_of;
@@ -103,7 +103,7 @@ impl HeldDirectory {
         let access = |flags| accessat(&self.directory().file, ".", wanted, flags);
         // The plain call ignores capabilities, and old sandboxes reject the other.
         match access(AtFlags::empty()).or_else(|_| access(AtFlags::EACCESS)) {
-            Err(error) if is_denied(&error.into()) => Err(error.into()),
+            Err(error) if is_permission_denied(&error.into()) => Err(error.into()),
             _ => Ok(()),
         }
     }

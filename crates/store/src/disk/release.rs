@@ -40,7 +40,7 @@ pub(super) fn release(file: File) {
     // A backup or a catch-up may still read the file.
     if is_unlinked
         && allocated_bytes(&file) >= LARGE_FILE_BYTES
-        && oxkeeper_kernel::is_open_here_only(&file)
+        && oxkeeper_kernel::is_only_open_handle(&file)
     {
         PENDING.fetch_add(1, Ordering::Relaxed);
         if QUEUE.try_send(file).is_err() {

@@ -52,7 +52,7 @@ struct State {
     /// with a dot.
     power_cut_at_rename: Option<String>,
     /// The power has failed, right before this operation.
-    stopped_before: Option<String>,
+    interrupted_operation: Option<String>,
 }
 
 /// Counters of operations.
@@ -304,7 +304,7 @@ impl SimDisk {
             counts: state.counts,
             operations_until_power_cut: None,
             power_cut_at_rename: None,
-            stopped_before: None,
+            interrupted_operation: None,
         })))
     }
 
@@ -315,8 +315,11 @@ impl SimDisk {
         state.generation += 1;
         state.locks.clear();
         state.faults.clear();
-        (state.operations_until_power_cut, state.power_cut_at_rename, state.stopped_before) =
-            (None, None, None);
+        (
+            state.operations_until_power_cut,
+            state.power_cut_at_rename,
+            state.interrupted_operation,
+        ) = (None, None, None);
     }
 
     /// Cuts the power. The seed chooses which part of the data that was not fsynced is left.
@@ -371,20 +374,20 @@ impl SimDisk {
 
     /// Cuts the power right before the `nth` next operation that changes something (0 is the next).
     /// That one and all later ones fail, and [`SimDisk::power_cut`] finds the state from before.
-    pub fn stop_before(&self, nth: u64) {
+    pub fn cut_power_before(&self, nth: u64) {
         self.state().operations_until_power_cut = Some(nth);
     }
 
     /// Does the same before the next rename to this name, or to any name with this beginning if it
     /// ends with a dot.
-    pub fn stop_before_rename(&self, name: &str) {
+    pub fn cut_power_before_rename(&self, name: &str) {
         self.state().power_cut_at_rename = Some(name.to_owned());
     }
 
     /// Returns the operation before which the power has failed: `write`, `sync`, `remove` or
     /// `rename`, and the name of the file.
-    pub fn stopped_before(&self) -> Option<String> {
-        self.state().stopped_before.clone()
+    pub fn interrupted_operation(&self) -> Option<String> {
+        self.state().interrupted_operation.clone()
     }
 
     /// Limits the bytes of data on the disk (holes cost nothing); `None` for no limit.
@@ -403,7 +406,7 @@ impl SimDisk {
     }
 
     /// Corrupts a byte of a file, in both halves.
-    pub fn rot(&self, path: &Path, offset: u64, change: impl Fn(u8) -> u8) {
+    pub fn corrupt_byte(&self, path: &Path, offset: u64, change: impl Fn(u8) -> u8) {
         let mut state = self.state();
         let inode = state.visible[path];
         let inode = state.files.get_mut(&inode).expect("a named file exists");
@@ -467,7 +470,7 @@ impl State {
 
     /// Begins an operation that changes something, and fails if the power has failed.
     fn begin(&mut self, operation: &str, path: &Path) -> io::Result<()> {
-        if self.stopped_before.is_none() {
+        if self.interrupted_operation.is_none() {
             if self.operations_until_power_cut.is_none() && self.power_cut_at_rename.is_none() {
                 return Ok(());
             }
@@ -485,13 +488,13 @@ impl State {
             if !is_due {
                 return Ok(());
             }
-            self.stopped_before = Some(format!("{operation} {name}"));
+            self.interrupted_operation = Some(format!("{operation} {name}"));
         }
         Err(io::Error::other("injected: the power is gone"))
     }
 
     fn begin_in(&mut self, operation: &str, inode: u64) -> io::Result<()> {
-        if self.operations_until_power_cut.is_none() && self.stopped_before.is_none() {
+        if self.operations_until_power_cut.is_none() && self.interrupted_operation.is_none() {
             return Ok(());
         }
         let path = self

@@ -20,7 +20,7 @@ impl CleanMarker {
     }
 
     pub(crate) fn read(disk: &DiskRef, directory: &Path) -> Option<Self> {
-        let text = String::from_utf8(disk.read(&directory.join(names::CLEAN)).ok()?).ok()?;
+        let text = String::from_utf8(disk.read(&directory.join(names::CLEAN_MARKER)).ok()?).ok()?;
         let mut fields = text.strip_suffix('\n')?.split(' ');
         let mark = Self {
             log: fields.next()?.to_owned(),

@@ -1,7 +1,7 @@
 //! The formats of `oxkeeper.epochs`, `acceptedEpoch` and `currentEpoch`.
 
 use super::checksum;
-use oxkeeper_proto::lineage::{Begins, Mark, Milestone};
+use oxkeeper_proto::lineage::{EpochStarts, Mark, Milestone};
 use oxkeeper_proto::zxid::Zxid;
 use std::fmt::Write;
 
@@ -23,7 +23,7 @@ pub struct EpochRecord {
     /// is `held`.
     pub last_committed: Option<Milestone>,
     /// The first transaction of each epoch.
-    pub begins: Begins,
+    pub epoch_starts: EpochStarts,
     /// First zxid of a log that was removed while the server was running, until a snapshot covers
     /// it.
     pub lost_log: Option<Zxid>,
@@ -48,7 +48,7 @@ impl EpochRecord {
             return Some(Self { accepted, current, next, ..Self::default() });
         };
         let mut record = Self::default();
-        let mut begins = Vec::new();
+        let mut epoch_starts = Vec::new();
         for line in lines.lines().filter(|line| !line.is_empty()) {
             let (key, value) = line.split_once(' ')?;
             match key {
@@ -59,18 +59,18 @@ impl EpochRecord {
                 "standing" => record.is_new = value == "new",
                 "held" => record.last_committed = Some(parse_milestone(value)?),
                 "lost" => record.lost_log = Some(Zxid(i64::from_str_radix(value, 16).ok()?)),
-                "begin" => begins.push(parse_milestone(value)?),
+                "begin" => epoch_starts.push(parse_milestone(value)?),
                 // Written by a later version.
                 _ => {}
             }
         }
-        record.begins = Begins::new(begins);
+        record.epoch_starts = EpochStarts::new(epoch_starts);
         Some(record)
     }
 
     /// Whether the files were restored, and have not been part of an ensemble since.
     pub(crate) fn is_restored(&self) -> bool {
-        self.is_new && self.begins.is_only_restore()
+        self.is_new && self.epoch_starts.is_freshly_restored()
     }
 
     /// Returns the text of the file.
@@ -92,7 +92,7 @@ impl EpochRecord {
         if let Some(log) = self.lost_log {
             line("lost", format!("{log:x}"));
         }
-        for begin in self.begins.list() {
+        for begin in self.epoch_starts.list() {
             line("begin", milestone(begin));
         }
         let sum = checksum(&text);

@@ -32,7 +32,7 @@ impl BackgroundCopy {
     /// Begins to copy the last log if it is large and was not closed.
     pub fn begin(disk: &DiskRef, logs: &Path) -> Option<Self> {
         let entries = disk.list(logs).ok()?;
-        let plain = entries.iter().filter(|entry| names::is_plain_log(&entry.name));
+        let plain = entries.iter().filter(|entry| names::is_standard_log_name(&entry.name));
         let name = &plain.max_by_key(|entry| names::log_zxid(&entry.name))?.name;
         if CleanMarker::read(disk, logs).is_some_and(|mark| mark.log == *name) {
             return None;
@@ -156,7 +156,7 @@ mod tests {
         crate::disk::atomic_file::write_atomically(
             &disk,
             logs,
-            names::CLEAN,
+            names::CLEAN_MARKER,
             mark.text().as_bytes(),
         )
         .unwrap();

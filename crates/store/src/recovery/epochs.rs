@@ -16,7 +16,7 @@ use crate::recovery::standing::{Classification, EpochNumbers, StartupFindings, c
 use crate::recovery::{Corrupt, LogSummary};
 use crate::txn_log::directory::LogDirectory;
 use oxkeeper_base::unpoisoned;
-use oxkeeper_proto::lineage::{Begins, Mark, Milestone, Standing};
+use oxkeeper_proto::lineage::{EpochStarts, Mark, Milestone, Standing};
 use oxkeeper_proto::zxid::Zxid;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -42,7 +42,7 @@ pub struct Epochs {
     /// The last transaction that is known to be committed.
     pub last_committed: Option<Milestone>,
     /// The first transaction of each epoch, as far as the record lists them.
-    pub begins: Begins,
+    pub epoch_starts: EpochStarts,
 }
 
 /// Looks for a hole in the committed history that zxids alone do not show. Any epoch may follow any
@@ -59,7 +59,9 @@ fn find_hole(logged: &LogSummary, record: &EpochRecord) -> Option<Zxid> {
         return Some(log);
     }
     // The record lists an epoch whose first transaction is in no log.
-    if let Some(first) = record.begins.missing_in(logged.snapshot_zxid, &logged.begins, committed) {
+    if let Some(first) =
+        record.epoch_starts.missing_in(logged.snapshot_zxid, &logged.epoch_starts, committed)
+    {
         return Some(first);
     }
     // The logs skip the last committed transaction itself.
@@ -72,7 +74,7 @@ fn note_restore(record: &mut EpochRecord, logged: &LogSummary) {
     let is_only_snapshot = logged.snapshot_zxid > Zxid::ZERO
         && logged.last == Milestone::unmarked(logged.snapshot_zxid);
     if record.is_new && record.last_committed.is_none() && is_only_snapshot {
-        record.begins = Begins::of_restore(logged.snapshot_zxid);
+        record.epoch_starts = EpochStarts::for_restored_snapshot(logged.snapshot_zxid);
     }
 }
 
@@ -146,9 +148,9 @@ impl EpochFiles {
         );
 
         // If the files do not match the record, its list of epochs may describe another history.
-        let begins = match &record {
-            Some(record) if reason.is_empty() => record.begins.clone(),
-            _ => Begins::default(),
+        let epoch_starts = match &record {
+            Some(record) if reason.is_empty() => record.epoch_starts.clone(),
+            _ => EpochStarts::default(),
         };
         // An announcement is left by a catch-up that did not finish. The record must still explain
         // the epoch that `currentEpoch` was about to become.
@@ -164,12 +166,12 @@ impl EpochFiles {
             next,
             is_new: standing == Standing::New,
             last_committed,
-            begins,
+            epoch_starts,
             lost_log: None,
         };
         note_restore(&mut new, logged);
         if new.is_restored() && (found.is_initialized || found.is_allowed_by_operator) {
-            new.begins = Begins::default();
+            new.epoch_starts = EpochStarts::default();
         }
 
         // With a gap nothing is written. The old record is the evidence, and each start must find
@@ -188,7 +190,7 @@ impl EpochFiles {
             has_hole: found.missing.is_some()
                 || (standing == Standing::Gap && found.missing_log.is_some()),
             last_committed,
-            begins: new.begins,
+            epoch_starts: new.epoch_starts,
         })
     }
 
@@ -242,7 +244,11 @@ impl EpochFiles {
     ///
     /// # Errors
     /// When the directory once had more transactions than now, or the record cannot be written.
-    pub fn load_alone(&self, found: StartupFindings, logged: &LogSummary) -> Result<(), Corrupt> {
+    pub fn load_standalone(
+        &self,
+        found: StartupFindings,
+        logged: &LogSummary,
+    ) -> Result<(), Corrupt> {
         let _changing = self.lock();
         let mut record = self.record_or_files();
         note_restore(&mut record, logged);
@@ -250,7 +256,7 @@ impl EpochFiles {
         // No leader can supply what a standalone server has lost. So it refuses to start on any
         // sign of loss, unless the operator has accepted the loss with the file `initialize`.
         if let Some(mismatch) = logged.mismatch.as_ref().filter(|_| !found.is_initialized) {
-            return Err(mismatch.for_start());
+            return Err(mismatch.to_startup_error());
         }
         if let Some(zxid) = found.unfinished.filter(|_| !found.is_initialized) {
             return Err(Corrupt {
@@ -305,7 +311,9 @@ impl EpochFiles {
             is_new: true,
             lost_log: None,
             last_committed,
-            begins: record.begins.joined(logged.snapshot_zxid, logged.begins.clone()),
+            epoch_starts: record
+                .epoch_starts
+                .joined(logged.snapshot_zxid, logged.epoch_starts.clone()),
             ..record
         };
         // The records come before the removal of `initialize`. In the other order a crash would
@@ -386,7 +394,7 @@ impl EpochFiles {
 
     /// Returns whether Java would start on a history that ends with `last`. It refuses one that is
     /// ahead of `currentEpoch`, unless the epoch was announced.
-    pub fn suit_java(&self, last: Zxid) -> bool {
+    pub fn can_zookeeper_start(&self, last: Zxid) -> bool {
         let reaches = |name| {
             self.read(name).ok().flatten().is_some_and(|epoch| epoch >= i64::from(last.epoch()))
         };
@@ -429,11 +437,11 @@ impl EpochFiles {
     ///
     /// # Errors
     /// When the disk fails. The earlier record stays, which claims less.
-    pub fn remember(
+    pub fn record_committed(
         &self,
         server: Option<i64>,
         last_committed: Milestone,
-        begins: &Begins,
+        epoch_starts: &EpochStarts,
         lost_log: Option<Zxid>,
     ) -> io::Result<()> {
         let _changing = self.lock();
@@ -442,7 +450,11 @@ impl EpochFiles {
             .read_record()
             .unwrap_or_else(|| EpochRecord { is_new: is_standalone, ..self.record_of_files() });
         // A standalone server passes only the epochs that it has begun itself.
-        record.begins = if is_standalone { record.begins.extended(begins) } else { begins.clone() };
+        record.epoch_starts = if is_standalone {
+            record.epoch_starts.extended(epoch_starts)
+        } else {
+            epoch_starts.clone()
+        };
         // The mark is unknown if only a snapshot has the transaction. Do not lose a known one.
         let would_lose_mark = last_committed.mark == Mark::UNKNOWN
             && record.last_committed.is_some_and(|known| known.zxid == last_committed.zxid);
@@ -470,7 +482,7 @@ impl EpochFiles {
             current,
             next: current,
             last_committed: None,
-            begins: Begins::default(),
+            epoch_starts: EpochStarts::default(),
             ..record
         })
     }
@@ -480,7 +492,9 @@ impl EpochFiles {
     pub(crate) fn clear_restore_point(&self) -> io::Result<()> {
         let _changing = self.lock();
         match self.read_record().filter(EpochRecord::is_restored) {
-            Some(record) => self.write_record(&EpochRecord { begins: Begins::default(), ..record }),
+            Some(record) => {
+                self.write_record(&EpochRecord { epoch_starts: EpochStarts::default(), ..record })
+            }
             None => Ok(()),
         }
     }
@@ -593,7 +607,7 @@ impl EpochFiles {
 ///
 /// # Errors
 /// When the disk fails.
-pub fn begin_as_new_member(disk: &DiskRef, version_directory: &Path) -> io::Result<()> {
+pub fn mark_as_new_member(disk: &DiskRef, version_directory: &Path) -> io::Result<()> {
     disk.create_directories(version_directory)?;
     EpochFiles::new(disk, version_directory, None).reset()
 }

@@ -6,7 +6,7 @@ use crate::format::log::{ERROR_TYPE, LogEnd, Record, Scan, follows, known_record
 use crate::format::log_bytes::LogBytes as _;
 use crate::txn_log::index::{IndexEntry, LogIndex};
 use crate::txn_log::reader::{LogFile, LogWindow};
-use oxkeeper_proto::lineage::{Begins, Mark};
+use oxkeeper_proto::lineage::{EpochStarts, Mark};
 use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn};
 use oxkeeper_proto::zxid::Zxid;
 use std::io;
@@ -39,7 +39,7 @@ pub struct History {
     /// The offsets of some records, some megabytes apart.
     pub(crate) index_entries: Vec<IndexEntry>,
     /// The first transaction of each epoch.
-    pub begins: Begins,
+    pub epoch_starts: EpochStarts,
     /// The mark of the last record; unknown without one.
     pub last_mark: Mark,
     /// The last file with records.
@@ -86,12 +86,13 @@ const REMEDY_LOG: &str = "If the other servers have a quorum: move the version-2
 /// window.
 pub fn validate_logs(base: Zxid, failed: &[Zxid], logs: &[LogFile]) -> Result<History, OpenError> {
     let mut history = History::default();
-    let begins = if base == Zxid::ZERO { Begins::of_nothing() } else { Begins::default() };
+    let epoch_starts =
+        if base == Zxid::ZERO { EpochStarts::for_empty_history() } else { EpochStarts::default() };
     let mut chain = Chain {
         base,
         last: base,
         epochs: Vec::new(),
-        begins,
+        epoch_starts,
         index_entries: Vec::new(),
         last_mark: Mark::default(),
         digest_at_base: None,
@@ -126,8 +127,8 @@ pub fn validate_logs(base: Zxid, failed: &[Zxid], logs: &[LogFile]) -> Result<Hi
         }
     }
     history.last = chain.last;
-    (history.begins, history.last_mark, history.digest_at_base) =
-        (chain.begins, chain.last_mark, chain.digest_at_base);
+    (history.epoch_starts, history.last_mark, history.digest_at_base) =
+        (chain.epoch_starts, chain.last_mark, chain.digest_at_base);
     let epochs = chain.epochs;
     for zxid in failed {
         if !covers_snapshot(&epochs, *zxid) {
@@ -287,7 +288,7 @@ struct Chain {
     last: Zxid,
     /// First and last zxid of each epoch.
     epochs: Vec<(Zxid, Zxid)>,
-    begins: Begins,
+    epoch_starts: EpochStarts,
     index_entries: Vec<IndexEntry>,
     last_mark: Mark,
     digest_at_base: Option<u64>,
@@ -348,7 +349,7 @@ impl Chain {
             Some((first, end)) if first.epoch() == zxid.epoch() => *end = zxid,
             _ => self.epochs.push((zxid, zxid)),
         }
-        self.begins.note(last, zxid, record.payload);
+        self.epoch_starts.note(last, zxid, record.payload);
         let last_offset = self
             .index_entries
             .last()

@@ -1,7 +1,7 @@
 //! A summary of the recovered logs, which startup compares with the epoch record.
 
 use crate::txn_log::directory::Mismatch;
-use oxkeeper_proto::lineage::{Begins, Milestone};
+use oxkeeper_proto::lineage::{EpochStarts, Milestone};
 use oxkeeper_proto::zxid::Zxid;
 
 /// What a start has found in the logs after the loaded snapshot.
@@ -10,7 +10,7 @@ pub struct LogSummary {
     /// The zxid of that snapshot, or 0 without one.
     pub snapshot_zxid: Zxid,
     /// The first transaction of each epoch in these logs.
-    pub begins: Begins,
+    pub epoch_starts: EpochStarts,
     /// The last transaction of the history.
     pub last: Milestone,
     /// Why these are not the logs that belong to the data directory.

@@ -65,7 +65,7 @@ fn rewrite_log(
     // The torn tail is saved for the operator first, since no start after a crash would find it
     // again once the log is replaced. The server does not need it, so a failure is ignored.
     if tail.data_end > tail.end {
-        let _ = rewrite(disk, logs, names::TORN, |to| copy(file, tail.end..tail.data_end, to));
+        let _ = rewrite(disk, logs, names::TORN_TAIL, |to| copy(file, tail.end..tail.data_end, to));
     }
 
     // The copy is made durable under a temporary name, and then renamed over the log. A crash

@@ -6,7 +6,7 @@
 //! (`oxkeeper.epochs`). Java ignores the record and may have run here since. So the files may be
 //! ahead of the record, but they must never be behind it.
 //!
-//! Nothing here touches the disk; [`crate::recovery::epochs`] does. `docs/internals/histories.md`
+//! Nothing here touches the disk; [`crate::recovery::epochs`] does. `docs/internals/lost-data.md`
 //! has the rules as a table.
 
 use crate::format::epoch_record::EpochRecord;
@@ -231,7 +231,7 @@ fn data_loss_reason(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use oxkeeper_proto::Begins;
+    use oxkeeper_proto::EpochStarts;
 
     const fn z(epoch: u32, counter: u32) -> Zxid {
         Zxid::new(epoch, counter)
@@ -249,7 +249,7 @@ mod tests {
         }
     }
 
-    fn found() -> StartupFindings {
+    fn startup_findings() -> StartupFindings {
         StartupFindings {
             last: z(5, 9),
             server: Some(1),
@@ -272,66 +272,67 @@ mod tests {
             last: Zxid::ZERO,
             is_empty: true,
             mark_at_last_committed: Mark::UNKNOWN,
-            ..found()
+            ..startup_findings()
         };
-        let unmarked = StartupFindings { mark_at_last_committed: Mark::UNKNOWN, ..found() };
+        let unmarked =
+            StartupFindings { mark_at_last_committed: Mark::UNKNOWN, ..startup_findings() };
         let initialized =
             |found: StartupFindings| StartupFindings { is_initialized: true, ..found };
         let none_committed = EpochRecord { last_committed: None, ..record() };
         let alone = EpochRecord { is_new: true, ..record() };
         let first = EpochRecord { accepted: 7, next: 7, ..alone.clone() };
         for (case, numbers, record, found, expected) in [
-            ("as it was left", FILES, Some(record()), found(), (Whole, 6, 5, true)),
+            ("as it was left", FILES, Some(record()), startup_findings(), (Whole, 6, 5, true)),
             (
                 "Java has followed a later leader",
                 files(8, 8),
                 Some(record()),
-                StartupFindings { last: z(8, 1), ..found() },
+                StartupFindings { last: z(8, 1), ..startup_findings() },
                 (Whole, 8, 8, true),
             ),
             (
                 "Java has finished what was promised",
                 files(6, 6),
                 Some(record()),
-                found(),
+                startup_findings(),
                 (Whole, 6, 5, true),
             ),
             (
                 "the same, with writes",
                 files(6, 6),
                 Some(record()),
-                StartupFindings { last: z(6, 1), ..found() },
+                StartupFindings { last: z(6, 1), ..startup_findings() },
                 (Whole, 6, 6, true),
             ),
             (
                 "a digit of currentEpoch has changed after Java",
                 files(7, 9),
                 Some(record()),
-                found(),
+                startup_findings(),
                 (Whole, 9, 5, true),
             ),
             (
                 "a digit of acceptedEpoch has changed after Java",
                 files(6, 8),
                 Some(record()),
-                found(),
+                startup_findings(),
                 (Whole, 8, 5, true),
             ),
             (
                 "a digit of currentEpoch has changed",
                 files(6, 1),
                 Some(record()),
-                found(),
+                startup_findings(),
                 (Whole, 6, 5, true),
             ),
             (
                 "currentEpoch is gone",
                 EpochNumbers { current: None, ..FILES },
                 Some(record()),
-                found(),
+                startup_findings(),
                 (Whole, 6, 5, true),
             ),
-            ("only Java was here", FILES, None, found(), (Whole, 6, 5, false)),
+            ("only Java was here", FILES, None, startup_findings(), (Whole, 6, 5, false)),
             // Others' files, or older ones.
             (
                 "epoch files of a backup",
@@ -344,21 +345,21 @@ mod tests {
                 "acceptedEpoch is gone",
                 EpochNumbers { accepted: None, ..FILES },
                 Some(record()),
-                found(),
+                startup_findings(),
                 (New, 6, 5, true),
             ),
             (
                 "of another server",
                 FILES,
                 Some(record()),
-                StartupFindings { server: Some(2), ..found() },
+                StartupFindings { server: Some(2), ..startup_findings() },
                 (New, 6, 5, true),
             ),
             (
                 "another life's log",
                 FILES,
                 Some(record()),
-                StartupFindings { mark_at_last_committed: Mark(8), ..found() },
+                StartupFindings { mark_at_last_committed: Mark(8), ..startup_findings() },
                 (New, 6, 5, false),
             ),
             ("all but the record is gone", NONE, Some(record()), empty, (New, 6, 0, false)),
@@ -366,7 +367,7 @@ mod tests {
                 "a later history, by hand",
                 files(6, 5),
                 Some(record()),
-                StartupFindings { last: z(9, 1), ..found() },
+                StartupFindings { last: z(9, 1), ..startup_findings() },
                 (New, 9, 9, true),
             ),
             // More was there.
@@ -374,14 +375,14 @@ mod tests {
                 "the log is shorter",
                 FILES,
                 Some(record()),
-                StartupFindings { last: z(5, 6), ..found() },
+                StartupFindings { last: z(5, 6), ..startup_findings() },
                 (Gap, 6, 5, true),
             ),
             (
                 "the same, and all there is",
                 FILES,
                 Some(record()),
-                initialized(StartupFindings { last: z(5, 6), ..found() }),
+                initialized(StartupFindings { last: z(5, 6), ..startup_findings() }),
                 (New, 6, 5, false),
             ),
             (
@@ -396,14 +397,14 @@ mod tests {
                 "Java was taking in a snapshot",
                 FILES,
                 None,
-                StartupFindings { unfinished: Some(z(5, 20)), ..found() },
+                StartupFindings { unfinished: Some(z(5, 20)), ..startup_findings() },
                 (Gap, 6, 5, false),
             ),
             (
                 "a log between others is gone",
                 FILES,
                 Some(record()),
-                StartupFindings { missing: Some(z(4, 1)), ..found() },
+                StartupFindings { missing: Some(z(4, 1)), ..startup_findings() },
                 (Gap, 6, 5, true),
             ),
             (
@@ -415,21 +416,39 @@ mod tests {
             ),
             // New ones.
             ("an empty directory", NONE, None, empty, (New, 0, 0, false)),
-            ("a restored one, or a single server's", NONE, None, found(), (New, 5, 5, false)),
-            ("it ran alone since", FILES, Some(alone.clone()), found(), (New, 6, 5, true)),
-            ("and then Java was a member", files(7, 7), Some(alone), found(), (Whole, 7, 7, true)),
+            (
+                "a restored one, or a single server's",
+                NONE,
+                None,
+                startup_findings(),
+                (New, 5, 5, false),
+            ),
+            (
+                "it ran alone since",
+                FILES,
+                Some(alone.clone()),
+                startup_findings(),
+                (New, 6, 5, true),
+            ),
+            (
+                "and then Java was a member",
+                files(7, 7),
+                Some(alone),
+                startup_findings(),
+                (Whole, 7, 7, true),
+            ),
             (
                 "a crash while its first epoch became current",
                 files(7, 7),
                 Some(first),
-                found(),
+                startup_findings(),
                 (Whole, 7, 7, true),
             ),
             (
                 "a new one of version 1",
                 files(0, 0),
                 Some(EpochRecord::default()),
-                StartupFindings { last: Zxid::ZERO, ..found() },
+                StartupFindings { last: Zxid::ZERO, ..startup_findings() },
                 (Whole, 0, 0, false),
             ),
         ] {
@@ -446,11 +465,11 @@ mod tests {
 
     #[test]
     fn the_epoch_record_round_trips_and_detects_corruption() {
-        let begins = Begins::new(vec![
+        let epoch_starts = EpochStarts::new(vec![
             Milestone::default(),
             Milestone { zxid: z(5, 1), mark: Mark(u64::MAX) },
         ]);
-        let record = EpochRecord { begins, is_new: true, next: 6, ..record() };
+        let record = EpochRecord { epoch_starts, is_new: true, next: 6, ..record() };
         let text = record.to_text();
         assert_eq!(EpochRecord::parse(text.as_bytes()), Some(record));
         for at in 0..text.len() {

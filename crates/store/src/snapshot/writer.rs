@@ -77,12 +77,12 @@ impl SnapshotWriter {
     /// file durable under its name. Java readers with default settings want both sections, neither,
     /// or the digest only.
     pub fn finish(self, end: SnapshotEnd) -> io::Result<SnapshotFile> {
-        self.finish_resting(end, &mut || Ok(()))
+        self.finish_throttled(end, &mut || Ok(()))
     }
 
     /// Does the same as [`SnapshotWriter::finish`], and calls `rest` after every verified piece.
     /// The callback can pause, or end the verification with an error.
-    pub fn finish_resting(
+    pub fn finish_throttled(
         mut self,
         end: SnapshotEnd,
         rest: &mut dyn FnMut() -> io::Result<()>,

@@ -17,7 +17,7 @@ use crate::disk::DiskRef;
 use crate::disk::atomic_file::write_atomically;
 use crate::format::log::scan_bytes;
 use crate::names::{self, Compression};
-use crate::recovery::epochs::begin_as_new_member;
+use crate::recovery::epochs::mark_as_new_member;
 use crate::store::{Directories, Store};
 use crate::txn_log::directory::{LogDirectory, LogState};
 use crate::txn_log::reader::LogFile;
@@ -67,7 +67,7 @@ impl Store {
         // The old snapshots are set aside, and the new one was received and loaded.
         let entries = self.disk.list(&self.directories.snapshots())?.into_iter();
         self.own = entries
-            .filter(|entry| names::is_plain_snapshot(&entry.name))
+            .filter(|entry| names::is_standard_snapshot_name(&entry.name))
             .map(|entry| (entry.name, entry.size))
             .collect();
         let base = self.own.first().map(|(name, _)| name.clone());
@@ -124,7 +124,7 @@ pub fn replace_history(
 
     // The record comes before the plan. After a crash in the other order it would name a last
     // committed transaction that the restored history lacks, and the start would report a gap.
-    begin_as_new_member(disk, &directories.snapshots())?;
+    mark_as_new_member(disk, &directories.snapshots())?;
     adopt(disk, directories, zxid, GIVEN_UP)
 }
 

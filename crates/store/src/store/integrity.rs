@@ -16,11 +16,11 @@ mod verify;
 
 pub use gap::Gap;
 pub(crate) use inventory::Inventory;
-pub use repair::{RepairedServer, TreeState, repair};
+pub use repair::{RepairHooks, TreeState, repair};
 pub use verify::{verify, verify_unopened};
 
 use crate::disk::state_files::StateFile;
-use crate::disk::{DirectoryWarning, is_denied, is_missing, is_out_of_resources};
+use crate::disk::{DirectoryWarning, is_missing, is_out_of_resources, is_permission_denied};
 use crate::names;
 use crate::store::Store;
 use crate::txn_log::known::KnownLog;
@@ -31,7 +31,7 @@ use std::{fmt, io};
 
 /// A file that a start needs and could not use.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Damage {
+pub struct Corruption {
     /// The file or directory.
     pub path: PathBuf,
     /// What is wrong with it.
@@ -39,7 +39,7 @@ pub struct Damage {
     part: Part,
 }
 
-impl Damage {
+impl Corruption {
     /// Returns whether transactions may be lost with the file. A state file holds none.
     pub fn affects_history(&self) -> bool {
         !matches!(self.part, Part::State(_))
@@ -71,14 +71,14 @@ impl Defect {
         match is_intact {
             Ok(is_intact) => Ok((!is_intact).then_some(Self::Changed)),
             Err(error) if is_out_of_resources(&error) => Err(error),
-            Err(error) if is_denied(&error) => Ok(None),
+            Err(error) if is_permission_denied(&error) => Ok(None),
             Err(error) if is_missing(&error) => Ok(Some(Self::Missing)),
             Err(error) => Ok(Some(Self::Invalid(error.to_string()))),
         }
     }
 }
 
-impl fmt::Display for Damage {
+impl fmt::Display for Corruption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let path = self.path.display();
         match &self.defect {
@@ -95,15 +95,15 @@ impl Store {
     ///
     /// # Errors
     /// The process is out of descriptors or memory, so the state of the files is unknown.
-    pub fn check(&self) -> io::Result<Vec<Damage>> {
+    pub fn check(&self) -> io::Result<Vec<Corruption>> {
         let mut found = Vec::new();
         let mut earlier = unpoisoned(self.inventory.last_found.lock());
         for (part, path, is_intact) in self.inventory.needed_files() {
             // A permission error must not hide a loss that is already known.
-            if is_intact.as_ref().is_err_and(is_denied) {
+            if is_intact.as_ref().is_err_and(is_permission_denied) {
                 found.extend(earlier.iter().find(|corruption| corruption.part == part).cloned());
             }
-            found.extend(Defect::of(is_intact)?.map(|defect| Damage { path, defect, part }));
+            found.extend(Defect::of(is_intact)?.map(|defect| Corruption { path, defect, part }));
         }
         earlier.clone_from(&found);
         found.extend_from_slice(&self.inventory.corrupt);
@@ -114,7 +114,7 @@ impl Store {
     pub fn warning(&self) -> Option<DirectoryWarning> {
         self.inventory.directories.warning().or_else(|| {
             self.inventory.needed_files().into_iter().find_map(|(_, path, is_intact)| {
-                let error = is_intact.err().filter(is_denied)?;
+                let error = is_intact.err().filter(is_permission_denied)?;
                 Some(DirectoryWarning::Inaccessible(path, error.to_string()))
             })
         })
@@ -125,7 +125,9 @@ impl Store {
         self.inventory.directories.check_permissions()?;
         let files = self.inventory.needed_files().into_iter();
         let mut history = files.filter(|(part, ..)| !matches!(part, Part::State(_)));
-        history.find_map(|(.., is_intact)| is_intact.err().filter(is_denied)).map_or(Ok(()), Err)
+        history
+            .find_map(|(.., is_intact)| is_intact.err().filter(is_permission_denied))
+            .map_or(Ok(()), Err)
     }
 
     /// Returns whether a log is open for appending, and is not known to be lost.
@@ -136,7 +138,7 @@ impl Store {
     }
 
     /// Returns whether this corruption includes the log that is open for appending.
-    fn affects_open_log(&self, corruption: &[Damage]) -> bool {
+    fn affects_open_log(&self, corruption: &[Corruption]) -> bool {
         let open = self.inventory.logs.newest().filter(KnownLog::is_open);
         open.is_some_and(|log| corruption.iter().any(|it| it.part == Part::Log(log.first)))
     }

@@ -29,7 +29,7 @@ pub struct ObsoleteFiles {
 
 impl Store {
     /// Notes that a snapshot is whole, because it was just written and read back.
-    pub fn note_verified(&mut self, file: &snapshot::SnapshotFile) {
+    pub fn mark_verified(&mut self, file: &snapshot::SnapshotFile) {
         self.read_back.insert((file.name.clone(), file.size_bytes), Some(true));
         self.own.insert((file.name.clone(), file.size_bytes));
         self.set_base_snapshot(&file.name);
@@ -40,13 +40,16 @@ impl Store {
     ///
     /// # Errors
     /// When the directory cannot be read.
-    pub fn unread(&mut self, retain: usize) -> io::Result<Option<UnverifiedSnapshot>> {
+    pub fn next_unverified_snapshot(
+        &mut self,
+        retain: usize,
+    ) -> io::Result<Option<UnverifiedSnapshot>> {
         let found = self.snapshots()?;
         Ok(self.oldest_retained(&found, retain).err())
     }
 
-    /// Notes the outcome of verifying a snapshot that [`Store::unread`] has returned.
-    pub fn note_read(&mut self, unread: UnverifiedSnapshot, outcome: io::Result<()>) {
+    /// Notes the outcome of verifying a snapshot that [`Store::next_unverified_snapshot`] has returned.
+    pub fn record_verification(&mut self, unread: UnverifiedSnapshot, outcome: io::Result<()>) {
         if let Err(error) = &outcome {
             log::warn!("invalid snapshot {}: {error}", unread.path.display());
         }
@@ -75,7 +78,8 @@ impl Store {
         retain: usize,
     ) -> Result<Option<Zxid>, UnverifiedSnapshot> {
         let mut retained = Vec::new();
-        for (zxid, entry) in found.iter().filter(|(_, entry)| names::is_plain_snapshot(&entry.name))
+        for (zxid, entry) in
+            found.iter().filter(|(_, entry)| names::is_standard_snapshot_name(&entry.name))
         {
             if retained.len() == retain.max(MIN_RETAINED) {
                 break;
@@ -108,9 +112,9 @@ impl Store {
     /// Returns the files that [`Store::purge`] would remove. To avoid a long lock, remove them one
     /// at a time with [`Store::remove_obsolete`].
     pub fn obsolete(&mut self, retain: usize) -> io::Result<ObsoleteFiles> {
-        while let Some(unread) = self.unread(retain)? {
+        while let Some(unread) = self.next_unverified_snapshot(retain)? {
             let outcome = snapshot::read_back(&self.disk, &unread.path, &mut || Ok(())).map(drop);
-            self.note_read(unread, outcome);
+            self.record_verification(unread, outcome);
         }
         let (snapshots, logs) = (self.directories.snapshots(), self.directories.logs());
         let found = self.snapshots()?;

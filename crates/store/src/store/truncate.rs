@@ -1,7 +1,7 @@
 //! Truncates the transaction logs and snapshots to a zxid when the leader sends TRUNC
 //! (`truncated-everywhere`).
 
-use crate::disk::{OpenMode, is_denied};
+use crate::disk::{OpenMode, is_permission_denied};
 use crate::format::log::scan_bytes;
 use crate::recovery::{Corrupt, OpenError};
 use crate::store::Store;
@@ -106,7 +106,7 @@ impl Store {
             .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry.name)))
             .partition(|(at, _)| *at > zxid && !mutant!(SnapshotNotCut));
         later_snapshots.sort();
-        earlier.retain(|(_, name)| names::is_plain_snapshot(name));
+        earlier.retain(|(_, name)| names::is_standard_snapshot_name(name));
         earlier.sort();
 
         // The remaining history needs an intact snapshot to start from. The leader is waiting, so
@@ -121,7 +121,7 @@ impl Store {
             self.logs().map_err(log_error)?.into_iter().partition(|(first, _)| *first <= zxid);
         let is_read_only = |log: &str| {
             let opened = self.disk.open(&self.directories.logs().join(log), OpenMode::ReadWrite);
-            opened.is_err_and(|error| is_denied(&error))
+            opened.is_err_and(|error| is_permission_denied(&error))
         };
         let last_record = match earlier_logs.last() {
             Some((_, log)) if is_read_only(log) => return refuse("the log is not writable"),

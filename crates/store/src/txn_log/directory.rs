@@ -181,7 +181,7 @@ impl fmt::Display for Mismatch {
 
 impl Mismatch {
     /// Adds the remedy for somebody who wants to start a server.
-    pub fn for_start(&self) -> Corrupt {
+    pub fn to_startup_error(&self) -> Corrupt {
         let remedy = match self {
             Self::Missing { .. } | Self::Empty { .. } => {
                 "Check that dataLogDir is configured and its disk is mounted. If dataLogDir was \
@@ -269,7 +269,7 @@ impl LogDirectory {
     ///
     /// # Errors
     /// When the directory cannot be read.
-    pub fn unnamed(&self) -> io::Result<Option<LogDirectoryRecord>> {
+    pub fn unconfigured_log_directory(&self) -> io::Result<Option<LogDirectoryRecord>> {
         let record =
             self.record().filter(|record| record.directories.data != record.directories.log);
         if record.is_none() || self.is_separate() || !self.logs()?.is_empty() {
@@ -284,7 +284,7 @@ impl LogDirectory {
     /// When the directory cannot be read. One that does not exist has no logs.
     pub fn logs(&self) -> io::Result<Vec<Zxid>> {
         let entries = self.list(&self.directories.logs())?;
-        let plain = entries.iter().filter(|entry| names::is_plain_log(&entry.name));
+        let plain = entries.iter().filter(|entry| names::is_standard_log_name(&entry.name));
         let mut logs: Vec<Zxid> = plain.filter_map(|entry| names::log_zxid(&entry.name)).collect();
         logs.sort_unstable();
         Ok(logs)

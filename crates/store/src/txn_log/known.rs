@@ -1,7 +1,9 @@
 //! What this process knows of a log that it has written or loaded.
 
 use crate::disk::kept_file::{Fingerprint, KeptFile};
-use crate::disk::{DiskFile, DiskRef, FileRef, Identity, OpenMode, is_denied, read_full};
+use crate::disk::{
+    DiskFile, DiskRef, FileRef, Identity, OpenMode, is_permission_denied, read_full,
+};
 use crate::format::log::END_OF_RECORD;
 use oxkeeper_proto::Zxid;
 use std::io;
@@ -56,7 +58,7 @@ impl KnownLog {
         let file = match (disk.open(path, OpenMode::Read), &writer) {
             (Ok(file), _) => file,
             // Our own descriptor needs no permission, and can still prove a loss.
-            (Err(error), Some(writer)) if is_denied(&error) => {
+            (Err(error), Some(writer)) if is_permission_denied(&error) => {
                 let is_lost = writer.is_unlinked() || !self.is_complete(&**writer)?;
                 return if is_lost { Ok(false) } else { Err(error) };
             }

@@ -177,7 +177,7 @@ struct OpenLog {
     /// The length of the file.
     size: u64,
     fill_state: Arc<Mutex<FillState>>,
-    /// Before this position [`TxnLog::prepare_ahead`] has nothing to do.
+    /// Before this position [`TxnLog::preallocate`] has nothing to do.
     prepared_until: u64,
     /// The records before this position have been dropped from the page cache.
     evicted_until: u64,
@@ -613,7 +613,7 @@ impl TxnLog {
 
     /// Makes the reserve file if there is none. To be called at the start and when there is space
     /// again. `Ok(false)`: there is not enough space.
-    pub fn hold_reserve(&mut self) -> io::Result<bool> {
+    pub fn create_reserve(&mut self) -> io::Result<bool> {
         if self.has_reserve || self.options.reserve_bytes == 0 {
             return Ok(true);
         }
@@ -676,9 +676,12 @@ impl TxnLog {
         {
             let name = current.path.file_name().unwrap_or_default().to_string_lossy();
             let mark = CleanMarker { log: name.into_owned(), end: current.position, last };
-            if let Err(error) =
-                write_atomically(&self.disk, &self.directory, names::CLEAN, mark.text().as_bytes())
-            {
+            if let Err(error) = write_atomically(
+                &self.disk,
+                &self.directory,
+                names::CLEAN_MARKER,
+                mark.text().as_bytes(),
+            ) {
                 log::warn!(
                     "Cannot write the clean shutdown marker for the transaction log: {error}"
                 );

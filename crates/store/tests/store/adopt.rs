@@ -89,7 +89,7 @@ fn found_by_java(disk: &SimDisk) -> (Zxid, Vec<Vec<u8>>) {
 fn oxkeeper_and_zookeeper_start_after_a_crash_at_any_step() {
     // The new history begins later, at the end of the old one (where both have a snapshot of that
     // name), or before.
-    for (begins, snapshots) in [
+    for (epoch_starts, snapshots) in [
         (Zxid::new(2, 7), &[10][..]),
         (Zxid(OLD_END), &[10, OLD_END]),
         (Zxid(5), &[10]),
@@ -99,24 +99,24 @@ fn oxkeeper_and_zookeeper_start_after_a_crash_at_any_step() {
         for step in 0.. {
             let disk = old_history(snapshots);
             let mut opened = open(&disk).unwrap();
-            stage(&opened.store, begins);
-            disk.stop_before(step);
-            let new_end = Zxid(begins.0 + 2);
+            stage(&opened.store, epoch_starts);
+            disk.cut_power_before(step);
+            let new_end = Zxid(epoch_starts.0 + 2);
             let adopted = opened.store.adopt_staged(new_end);
             drop(opened);
             disk.power_cut(step);
             let (last, kinds) = found_by_java(&disk);
-            assert!(kinds.len() < 2, "{begins}, step {step}: a mixture up to {last}");
+            assert!(kinds.len() < 2, "{epoch_starts}, step {step}: a mixture up to {last}");
             assert!(
-                last <= Zxid(OLD_END) || (begins..=new_end).contains(&last),
-                "{begins}, step {step}: {last}"
+                last <= Zxid(OLD_END) || (epoch_starts..=new_end).contains(&last),
+                "{epoch_starts}, step {step}: {last}"
             );
             let opened = open(&disk).unwrap();
-            let is_new = opened.snapshot.as_ref().unwrap().zxid == begins
+            let is_new = opened.snapshot.as_ref().unwrap().zxid == epoch_starts
                 && history(&opened).iter().all(|(_, payload)| payload.ends_with(b"new"));
             assert!(
                 is_new && opened.last_zxid == new_end || opened.last_zxid == Zxid(OLD_END),
-                "{begins}, step {step}: {}",
+                "{epoch_starts}, step {step}: {}",
                 opened.last_zxid
             );
             if adopted.is_ok() {
@@ -124,20 +124,20 @@ fn oxkeeper_and_zookeeper_start_after_a_crash_at_any_step() {
                 break;
             }
         }
-        assert!(adopted_whole, "{begins}");
+        assert!(adopted_whole, "{epoch_starts}");
     }
 }
 
 #[test]
 fn data_that_zookeeper_wrote_after_a_crash_is_kept() {
-    let begins = Zxid::new(2, 7);
+    let epoch_starts = Zxid::new(2, 7);
     let mut continued = 0;
     for step in 0.. {
         let disk = old_history(&[10]);
         let mut opened = open(&disk).unwrap();
-        stage(&opened.store, begins);
-        disk.stop_before(step);
-        let adopted = opened.store.adopt_staged(Zxid(begins.0 + 2));
+        stage(&opened.store, epoch_starts);
+        disk.cut_power_before(step);
+        let adopted = opened.store.adopt_staged(Zxid(epoch_starts.0 + 2));
         drop(opened);
         disk.crash();
         if adopted.is_ok() {
@@ -166,11 +166,11 @@ fn data_that_zookeeper_wrote_after_a_crash_is_kept() {
 /// What a development build before 0.1.0 leaves when the power goes between two of its steps.
 #[test]
 fn a_snapshot_install_interrupted_in_an_older_release_is_finished() {
-    let begins = Zxid::new(2, 7);
+    let epoch_starts = Zxid::new(2, 7);
     for mark in ["1\n", "2\n"] {
         let disk = old_history(&[10]);
         let opened = open(&disk).unwrap();
-        stage(&opened.store, begins);
+        stage(&opened.store, epoch_starts);
         drop(opened);
         disk.crash();
         if mark == "2\n" {
@@ -189,7 +189,7 @@ fn a_snapshot_install_interrupted_in_an_older_release_is_finished() {
         let opened = open(&disk).unwrap();
         assert_eq!(
             (opened.snapshot.as_ref().unwrap().zxid, opened.last_zxid),
-            (begins, Zxid(begins.0 + 2)),
+            (epoch_starts, Zxid(epoch_starts.0 + 2)),
             "{mark}"
         );
         assert_eq!(history(&opened).len(), 2);
@@ -202,14 +202,14 @@ fn set_aside(disk: &SimDisk) -> Vec<String> {
 
 #[test]
 fn purge_keeps_abandoned_data_and_deletes_superseded_data() {
-    for (restored, begins, stays) in
+    for (restored, epoch_starts, stays) in
         [(true, Zxid(OLD_END), true), (false, Zxid(OLD_END), false), (false, Zxid(5), true)]
     {
         let disk = old_history(&[10]);
         let mut opened = open(&disk).unwrap();
-        let end = Zxid(begins.0 + 2);
+        let end = Zxid(epoch_starts.0 + 2);
         let rename_into_place = |store: &mut Store| {
-            stage(store, begins);
+            stage(store, epoch_starts);
             if restored { store.adopt_restored(end) } else { store.adopt_staged(end) }.unwrap();
         };
         rename_into_place(&mut opened.store);
@@ -240,7 +240,7 @@ fn purge_keeps_abandoned_data_and_deletes_superseded_data() {
         assert_eq!(
             exists,
             if stays { 4 } else { 0 },
-            "restored {restored}, from {begins}: {:?}",
+            "restored {restored}, from {epoch_starts}: {:?}",
             names(&disk)
         );
     }

@@ -32,7 +32,7 @@ pub fn options() -> LogOptions {
 }
 
 pub fn directories() -> Directories {
-    Directories::one("/data")
+    Directories::single("/data")
 }
 
 pub fn shared(disk: &SimDisk) -> DiskRef {
@@ -60,7 +60,7 @@ pub fn write_snapshot(
     writer.write_all(&body(zxid, size))?;
     let digest = SnapshotDigest { zxid, version: 2, digest: 0x51c6_d660 };
     let file = writer.finish(SnapshotEnd { digest: Some(digest), last_zxid: Some(zxid) })?;
-    store.note_verified(&file);
+    store.mark_verified(&file);
     Ok(())
 }
 

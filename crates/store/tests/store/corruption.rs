@@ -326,7 +326,7 @@ fn irregular_logs_left_by_zookeeper_are_accepted() {
             assert_eq!(read(&repaired).unwrap().2.len(), count, "{case}");
             let last = repaired
                 .iter()
-                .filter(|(name, _)| oxkeeper_store::names::is_plain_log(name))
+                .filter(|(name, _)| oxkeeper_store::names::is_standard_log_name(name))
                 .max_by_key(|(name, _)| oxkeeper_store::names::log_zxid(name))
                 .unwrap();
             let scan = oxkeeper_store::format::log::decode_log(&last.1).1;
@@ -360,7 +360,7 @@ fn a_corrupt_epoch_file_is_detected_or_harmless() {
         for at in 0..bytes.len() {
             for change in [|byte: u8| byte ^ 1, |byte: u8| byte ^ 0x80, |_| 0, |_| b'9', |_| b'0'] {
                 let disk = disk.fork();
-                disk.rot(&Path::new("/data/version-2").join(name), at as u64, change);
+                disk.corrupt_byte(&Path::new("/data/version-2").join(name), at as u64, change);
                 is_harmless(&disk, &format!("{name} {at}"));
             }
         }

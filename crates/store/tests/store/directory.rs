@@ -3,13 +3,13 @@
 use crate::common;
 
 use crate::common::{directories, history, open, options, payload, shared};
-use oxkeeper_proto::{Begins, Mark, Milestone, Standing, Zxid};
+use oxkeeper_proto::{EpochStarts, Mark, Milestone, Standing, Zxid};
 use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::Compression;
 use oxkeeper_store::recovery::read_opaque_body;
 use oxkeeper_store::{
     Directories, EpochFiles, LogSummary, OpenError, OpenOptions, StartupFindings, Store,
-    begin_as_new_member,
+    mark_as_new_member,
 };
 use std::collections::BTreeSet;
 use std::io::Write as _;
@@ -147,7 +147,7 @@ fn a_log_with_a_gap_covered_by_a_snapshot_is_not_sent_to_learners() {
 fn purge_keeps_good_snapshots_and_the_logs_they_need() {
     let disk = filled_directory(&[5, 12, 18, 25, 28]);
     // The newest is corrupt, and so pushes none out.
-    disk.rot(&Path::new(DIRECTORY).join("snapshot.1c"), 40, |byte| byte ^ 1);
+    disk.corrupt_byte(&Path::new(DIRECTORY).join("snapshot.1c"), 40, |byte| byte ^ 1);
     disk.crash();
     let mut opened = open(&disk).unwrap();
     let removed = opened.store.purge(1).unwrap();
@@ -177,7 +177,12 @@ fn a_purge_stops_when_the_history_changes_under_it() {
     let only_snapshot = Path::new(DIRECTORY).join("snapshot.5");
     assert!(obsolete.files.contains(&only_snapshot));
     assert!(store.remove_obsolete(&obsolete, &only_snapshot).is_err());
-    assert!(store.unread(3).unwrap().is_some_and(|unread| unread.path == only_snapshot));
+    assert!(
+        store
+            .next_unverified_snapshot(3)
+            .unwrap()
+            .is_some_and(|unread| unread.path == only_snapshot)
+    );
 }
 
 /// The history of a leader: a snapshot, and one record behind it.
@@ -245,7 +250,9 @@ fn files_that_were_moved_aside_are_not_recovered() {
         (leaders, leaders.next())
     );
     drop(opened);
-    disk.rot(&Path::new(DIRECTORY).join(format!("snapshot.{leaders:x}")), 40, |byte| byte ^ 1);
+    disk.corrupt_byte(&Path::new(DIRECTORY).join(format!("snapshot.{leaders:x}")), 40, |byte| {
+        byte ^ 1
+    });
     assert!(matches!(open(&disk), Err(OpenError::Corrupt(_))));
 }
 
@@ -272,7 +279,7 @@ fn an_empty_directory_is_an_empty_database_only_with_autocreate_or_initialize() 
     let store = Store::open_with_reader(&shared(&disk), &directories(), &options, read_opaque_body)
         .unwrap()
         .store;
-    store.epochs().load_alone(store.found(), store.logged()).unwrap();
+    store.epochs().load_standalone(store.startup_findings(), store.log_summary()).unwrap();
     drop(store);
     disk.power_cut(7);
     assert_eq!(start(&disk, false), (Zxid(-1), false), "the mark is used up");
@@ -390,7 +397,7 @@ fn a_current_epoch_that_was_never_accepted_is_ignored() {
     epochs.set_current(1).unwrap();
     epochs.set_accepted(3).unwrap();
     let (last, current) = (Zxid::new(1, 5), Path::new("/data/version-2/currentEpoch"));
-    disk.rot(current, 0, |byte| byte ^ 2);
+    disk.corrupt_byte(current, 0, |byte| byte ^ 2);
     assert_eq!(shared(&disk).read(current).unwrap(), b"3");
     for seed in 0..20 {
         let disk = disk.fork();
@@ -417,7 +424,7 @@ fn the_epoch_record_written_at_startup_detects_later_corruption() {
     let last = Zxid::new(1, 5);
     assert_eq!(load_epochs(&epochs, last), (3, 1, Standing::Whole));
     disk.power_cut(1);
-    disk.rot(Path::new("/data/version-2/currentEpoch"), 0, |byte| byte ^ 2);
+    disk.corrupt_byte(Path::new("/data/version-2/currentEpoch"), 0, |byte| byte ^ 2);
     let epochs = open(&disk).unwrap().store.epochs();
     assert_eq!(load_epochs(&epochs, last), (3, 1, Standing::Whole));
 }
@@ -433,7 +440,7 @@ fn a_crash_while_updating_current_epoch_leaves_the_old_or_new_epoch() {
     for operation in 0..40 {
         let disk = disk.fork();
         let epochs = open(&disk).unwrap().store.epochs();
-        disk.stop_before(operation);
+        disk.cut_power_before(operation);
         let _ = epochs.set_current(2);
         disk.crash();
         disk.power_cut(operation);
@@ -453,26 +460,27 @@ fn a_member_with_another_servers_files_still_counts_as_new_after_a_crash() {
     epochs.set_accepted(1).unwrap();
     epochs.set_current(1).unwrap();
     epochs
-        .remember(
+        .record_committed(
             Some(2),
             Milestone { zxid: Zxid(30), mark: Mark::UNKNOWN },
-            &Begins::default(),
+            &EpochStarts::default(),
             None,
         )
         .unwrap();
     let load = |disk: &SimDisk| {
         let store = open(disk).unwrap().store;
-        let found = StartupFindings { server: Some(1), ..store.found() };
-        store.epochs().load(found, store.logged(), |_| Mark::UNKNOWN)
+        let found = StartupFindings { server: Some(1), ..store.startup_findings() };
+        store.epochs().load(found, store.log_summary(), |_| Mark::UNKNOWN)
     };
     let mut failures = 0;
     for operation in 0..30 {
         let disk = disk.fork();
         let store = open(&disk).unwrap().store;
-        disk.stop_before(operation);
-        let found = StartupFindings { server: Some(1), ..store.found() };
-        failures +=
-            usize::from(store.epochs().load(found, store.logged(), |_| Mark::UNKNOWN).is_err());
+        disk.cut_power_before(operation);
+        let found = StartupFindings { server: Some(1), ..store.startup_findings() };
+        failures += usize::from(
+            store.epochs().load(found, store.log_summary(), |_| Mark::UNKNOWN).is_err(),
+        );
         disk.crash();
         disk.power_cut(operation);
         assert_eq!(load(&disk).unwrap().standing, Standing::New, "before operation {operation}");
@@ -511,8 +519,8 @@ fn the_last_committed_transaction_is_known_until_a_restore() {
         store
             .epochs()
             .load(
-                StartupFindings { server: Some(server), ..store.found() },
-                store.logged(),
+                StartupFindings { server: Some(server), ..store.startup_findings() },
+                store.log_summary(),
                 |zxid| store.mark_at(zxid),
             )
             .unwrap()
@@ -521,17 +529,22 @@ fn the_last_committed_transaction_is_known_until_a_restore() {
     let epochs = open(&disk).unwrap().store.epochs();
     epochs.set_accepted(1).unwrap();
     epochs.set_current(1).unwrap();
-    epochs.remember(Some(1), committed, &Begins::of_nothing(), None).unwrap();
+    epochs.record_committed(Some(1), committed, &EpochStarts::for_empty_history(), None).unwrap();
     let loaded = load(&disk, 1);
     assert_eq!(
-        (loaded.standing, loaded.last_committed, loaded.begins),
-        (Standing::Whole, Some(committed), Begins::of_nothing())
+        (loaded.standing, loaded.last_committed, loaded.epoch_starts),
+        (Standing::Whole, Some(committed), EpochStarts::for_empty_history())
     );
     // Other files are put there.
     let other = disk.fork();
     let epochs = open(&other).unwrap().store.epochs();
     epochs
-        .remember(Some(1), Milestone { mark: Mark(7), ..committed }, &Begins::default(), None)
+        .record_committed(
+            Some(1),
+            Milestone { mark: Mark(7), ..committed },
+            &EpochStarts::default(),
+            None,
+        )
         .unwrap();
     let loaded = load(&other, 1);
     assert_eq!(
@@ -547,12 +560,17 @@ fn the_last_committed_transaction_is_known_until_a_restore() {
         .unwrap()
         .store
         .epochs()
-        .remember(Some(1), Milestone { zxid: Zxid(40), ..committed }, &Begins::default(), None)
+        .record_committed(
+            Some(1),
+            Milestone { zxid: Zxid(40), ..committed },
+            &EpochStarts::default(),
+            None,
+        )
         .unwrap();
     assert_eq!(load(&shorter, 1).standing, Standing::Gap);
     let alone = |disk: &SimDisk| {
         let store = open(disk).unwrap().store;
-        store.epochs().load_alone(store.found(), store.logged())
+        store.epochs().load_standalone(store.startup_findings(), store.log_summary())
     };
     assert!(alone(&shorter).is_err());
     // A server that has run alone is new when it joins others, and remembers its last committed
@@ -563,7 +581,12 @@ fn the_last_committed_transaction_is_known_until_a_restore() {
         .unwrap()
         .store
         .epochs()
-        .remember(None, Milestone { mark: Mark::UNKNOWN, ..committed }, &Begins::default(), None)
+        .record_committed(
+            None,
+            Milestone { mark: Mark::UNKNOWN, ..committed },
+            &EpochStarts::default(),
+            None,
+        )
         .unwrap();
     let loaded = load(&single, 1);
     assert_eq!((loaded.standing, loaded.last_committed), (Standing::New, Some(committed)));
@@ -576,7 +599,7 @@ fn the_last_committed_transaction_is_known_until_a_restore() {
         loaded.reason
     );
     // `oxkeeper restore --member` says so before it puts files there.
-    begin_as_new_member(&shared(&disk), Path::new(DIRECTORY)).unwrap();
+    mark_as_new_member(&shared(&disk), Path::new(DIRECTORY)).unwrap();
     let loaded = load(&disk, 1);
     assert_eq!((loaded.standing, loaded.last_committed, loaded.accepted), (Standing::New, None, 1));
 }
@@ -590,14 +613,14 @@ fn a_restore_point_is_recorded_until_a_leader_replaces_the_history() {
     for name in ["acceptedEpoch", "currentEpoch"] {
         disk.put(&Path::new(DIRECTORY).join(name), b"2000");
     }
-    begin_as_new_member(&shared(&disk), Path::new(DIRECTORY)).unwrap();
+    mark_as_new_member(&shared(&disk), Path::new(DIRECTORY)).unwrap();
     common::write_snapshot(&mut store, point, Compression::None, 40).unwrap();
     drop(store);
     let start = |disk: &SimDisk, is_allowed_by_operator| {
         let store = open(disk).unwrap().store;
-        let found = StartupFindings { is_allowed_by_operator, ..store.found() };
-        let loaded = store.epochs().load(found, store.logged(), |_| Mark::UNKNOWN).unwrap();
-        loaded.begins.restore_point()
+        let found = StartupFindings { is_allowed_by_operator, ..store.startup_findings() };
+        let loaded = store.epochs().load(found, store.log_summary(), |_| Mark::UNKNOWN).unwrap();
+        loaded.epoch_starts.restore_point()
     };
     assert_eq!([false, true, false].map(|it| start(&disk, it)), [Some(point), None, Some(point)]);
 
@@ -630,13 +653,18 @@ fn a_last_committed_transaction_that_java_has_dropped_is_forgotten() {
     epochs.set_accepted(1).unwrap();
     epochs.set_current(1).unwrap();
     epochs
-        .remember(Some(1), Milestone { zxid: Zxid(31), mark: Mark(7) }, &Begins::default(), None)
+        .record_committed(
+            Some(1),
+            Milestone { zxid: Zxid(31), mark: Mark(7) },
+            &EpochStarts::default(),
+            None,
+        )
         .unwrap();
     let load_epochs = |disk: &SimDisk| {
         let store = open(disk).unwrap().store;
-        let found = StartupFindings { server: Some(1), ..store.found() };
+        let found = StartupFindings { server: Some(1), ..store.startup_findings() };
         let loaded =
-            store.epochs().load(found, store.logged(), |zxid| store.mark_at(zxid)).unwrap();
+            store.epochs().load(found, store.log_summary(), |zxid| store.mark_at(zxid)).unwrap();
         (loaded.standing, loaded.last_committed.map(|committed| committed.zxid))
     };
     assert_eq!(load_epochs(&disk.fork()), (Standing::Gap, Some(Zxid(31))), "only ours was here");
@@ -659,17 +687,27 @@ fn a_member_with_an_unfinished_snapshot_starts_but_cannot_vote() {
     };
     let opened = put("snapshot.100000005");
     assert_eq!(
-        (opened.last_zxid, opened.store.found().unfinished),
+        (opened.last_zxid, opened.store.startup_findings().unfinished),
         (Zxid(30), Some(Zxid::new(1, 5)))
     );
     assert!(
-        opened.store.epochs().load_alone(opened.store.found(), opened.store.logged()).is_err(),
+        opened
+            .store
+            .epochs()
+            .load_standalone(opened.store.startup_findings(), opened.store.log_summary())
+            .is_err(),
         "nobody else has the rest"
     );
     // One of the server's own is proven by the log.
     let opened = put("snapshot.19");
-    assert_eq!((opened.last_zxid, opened.store.found().unfinished), (Zxid(30), None));
-    assert!(opened.store.epochs().load_alone(opened.store.found(), opened.store.logged()).is_ok());
+    assert_eq!((opened.last_zxid, opened.store.startup_findings().unfinished), (Zxid(30), None));
+    assert!(
+        opened
+            .store
+            .epochs()
+            .load_standalone(opened.store.startup_findings(), opened.store.log_summary())
+            .is_ok()
+    );
 }
 
 #[test]
@@ -677,14 +715,14 @@ fn the_initialize_file_applies_to_one_start_only() {
     for seed in 0..20 {
         let disk = SimDisk::new();
         disk.put(Path::new("/data/initialize"), b"");
-        assert!(open(&disk).unwrap().store.found().is_initialized);
+        assert!(open(&disk).unwrap().store.startup_findings().is_initialized);
         disk.power_cut(seed);
         let store = open(&disk).unwrap().store;
-        assert!(store.found().is_initialized, "seed {seed}: nothing has come of it yet");
-        store.epochs().load_alone(store.found(), store.logged()).unwrap();
+        assert!(store.startup_findings().is_initialized, "seed {seed}: nothing has come of it yet");
+        store.epochs().load_standalone(store.startup_findings(), store.log_summary()).unwrap();
         drop(store);
         disk.power_cut(seed);
-        assert!(!open(&disk).unwrap().store.found().is_initialized, "seed {seed}");
+        assert!(!open(&disk).unwrap().store.startup_findings().is_initialized, "seed {seed}");
     }
 }
 
@@ -693,7 +731,7 @@ fn a_standalone_server_starts_on_a_full_disk() {
     let disk = filled_directory(&[20]);
     let alone = |disk: &SimDisk| {
         let store = open(disk).unwrap().store;
-        store.epochs().load_alone(store.found(), store.logged())
+        store.epochs().load_standalone(store.startup_findings(), store.log_summary())
     };
     let full = disk.fork();
     full.set_capacity(Some(0));
@@ -702,7 +740,7 @@ fn a_standalone_server_starts_on_a_full_disk() {
     let epochs = open(&disk).unwrap().store.epochs();
     // A lost log that a snapshot covers would be forgotten.
     let committed = Milestone { zxid: Zxid(10), mark: Mark(1) };
-    epochs.remember(None, committed, &Begins::default(), Some(Zxid(5))).unwrap();
+    epochs.record_committed(None, committed, &EpochStarts::default(), Some(Zxid(5))).unwrap();
     disk.set_capacity(Some(0));
     let record = Path::new(DIRECTORY).join("oxkeeper.epochs");
     let before = shared(&disk).read(&record).unwrap();
@@ -720,9 +758,11 @@ fn a_deleted_log_is_reported_as_lost_until_a_snapshot_covers_it() {
         let store = open(disk).unwrap().store;
         store
             .epochs()
-            .load(StartupFindings { server: Some(1), ..store.found() }, store.logged(), |zxid| {
-                store.mark_at(zxid)
-            })
+            .load(
+                StartupFindings { server: Some(1), ..store.startup_findings() },
+                store.log_summary(),
+                |zxid| store.mark_at(zxid),
+            )
             .unwrap()
             .standing
     };
@@ -744,7 +784,10 @@ fn a_deleted_log_is_reported_as_lost_until_a_snapshot_covers_it() {
     let lost = store.lost_log().unwrap();
     assert_eq!(lost, Some(Zxid(11)));
     let committed = Milestone { zxid: next, mark: store.mark_at(next) };
-    store.epochs().remember(Some(1), committed, &Begins::of_nothing(), lost).unwrap();
+    store
+        .epochs()
+        .record_committed(Some(1), committed, &EpochStarts::for_empty_history(), lost)
+        .unwrap();
     let complete = disk.fork();
     drop((store, log));
     disk.crash();

@@ -32,7 +32,7 @@ fn a_failed_fsync_during_preallocation_fails_the_log() {
     let mut log = begin(&disk);
     log.append(&[payload(1, b"one")]).expect("space");
     log.sync().expect("syncs");
-    let helper = log.prepare_ahead().expect("there is space to fill");
+    let helper = log.preallocate().expect("there is space to fill");
     log.append(&[payload(2, b"two")]).expect("space");
     // The disk fails while the helper syncs: what the log has written is as lost as the zeros.
     disk.fail_sync(0);
@@ -49,7 +49,7 @@ fn only_the_writer_syncs_the_log_on_an_old_kernel() {
     disk.report_errors_once();
     let mut log = begin(&disk);
     log.append(&[payload(1, b"one")]).expect("space");
-    assert!(log.prepare_ahead().is_none());
+    assert!(log.preallocate().is_none());
 }
 
 #[test]

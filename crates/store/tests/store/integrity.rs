@@ -8,9 +8,7 @@ use oxkeeper_store::disk::DirectoryWarning;
 use oxkeeper_store::names::Compression;
 use oxkeeper_store::recovery::read_opaque_body;
 use oxkeeper_store::snapshot::SnapshotEnd;
-use oxkeeper_store::store::integrity::{
-    RepairedServer, TreeState, repair, verify, verify_unopened,
-};
+use oxkeeper_store::store::integrity::{RepairHooks, TreeState, repair, verify, verify_unopened};
 use oxkeeper_store::txn_log::directory::LogDirectory;
 use oxkeeper_store::{Directories, OpenOptions, RealDisk, Store, TxnLog};
 use std::fs::{self, File};
@@ -94,7 +92,7 @@ impl RunningStore {
     fn crash_and_start(self) -> (Store, TempDir) {
         drop((self.store, self.log));
         let store = open(&self.root);
-        store.epochs().load_alone(store.found(), store.logged()).unwrap();
+        store.epochs().load_standalone(store.startup_findings(), store.log_summary()).unwrap();
         (store, self.root)
     }
 }
@@ -106,7 +104,7 @@ struct Server<'a> {
     is_held: bool,
 }
 
-impl RepairedServer for Server<'_> {
+impl RepairHooks for Server<'_> {
     fn hold_writes(&mut self, is_held: bool) {
         self.is_held = is_held;
     }
@@ -117,7 +115,7 @@ impl RepairedServer for Server<'_> {
 
     fn record_committed(&mut self) {}
 
-    fn settle(&mut self) -> io::Result<TreeState> {
+    fn wait_for_tree(&mut self) -> io::Result<TreeState> {
         Ok(self.state)
     }
 
@@ -163,7 +161,11 @@ fn each_kind_of_corruption_is_detected_and_repaired() {
             let is_kept = files.any(|file| fs::read(file.unwrap().path()).ok() == evidence);
             assert!(is_kept || evidence.is_none(), "{name} {description}");
             assert_eq!(fs::read(server.path("acceptedEpoch")).unwrap(), b"1");
-            assert_eq!(server.crash_and_start().0.found().last, LAST, "{name} {description}");
+            assert_eq!(
+                server.crash_and_start().0.startup_findings().last,
+                LAST,
+                "{name} {description}"
+            );
         }
     }
 }
@@ -263,7 +265,7 @@ fn deleted_files_are_restored_from_open_descriptors() {
         server.try_repair(TreeState::Uncommitted).0.unwrap();
         assert!(read() == before && verify(&server.store).unwrap().is_empty());
     }
-    assert_eq!(server.crash_and_start().0.found().last, LAST);
+    assert_eq!(server.crash_and_start().0.startup_findings().last, LAST);
 }
 
 #[test]
@@ -286,9 +288,9 @@ fn a_backup_that_is_copied_over_the_open_log_is_not_repaired() {
     assert!(obstacle.contains("did not write") && obstacle.contains(OPEN), "{obstacle}");
 
     // A member goes on with its record, unless that was removed for the restore.
-    assert!(!server.store().is_displaced(true));
+    assert!(!server.store().has_foreign_history(true));
     fs::remove_file(server.path("oxkeeper.epochs")).unwrap();
-    assert!(server.store().is_displaced(true));
+    assert!(server.store().has_foreign_history(true));
 }
 
 #[test]
@@ -308,7 +310,7 @@ fn a_complete_copy_of_the_open_log_blocks_no_repair() {
     server.repair();
     server.log.append(&[payload(LAST.0 + 1, &[7; 50])]).unwrap();
     server.log.sync().unwrap();
-    assert_eq!(server.crash_and_start().0.found().last, Zxid(LAST.0 + 1));
+    assert_eq!(server.crash_and_start().0.startup_findings().last, Zxid(LAST.0 + 1));
 }
 
 #[test]
@@ -354,7 +356,7 @@ fn new_files_follow_a_moved_directory() {
         server.shell(&format!("rmdir {data}; test ! -e {log}; mv a {data}; mv b {log}"));
         assert_eq!(server.store().warning(), None);
         assert_eq!(fs::read(server.path("acceptedEpoch")).unwrap(), b"2");
-        assert_eq!(server.crash_and_start().0.found().last, Zxid(LAST.0 + 1));
+        assert_eq!(server.crash_and_start().0.startup_findings().last, Zxid(LAST.0 + 1));
     }
 }
 
@@ -363,7 +365,7 @@ fn files_that_are_moved_back_into_a_new_parent_are_intact() {
     let server = RunningStore::start();
     server.shell("mv data old; mkdir data; mv old/* data; rmdir old");
     assert_eq!(server.store().check().unwrap(), []);
-    server.store().data_directories().check_in_place().unwrap();
+    server.store().data_directories().check_not_moved().unwrap();
 }
 
 #[test]
@@ -389,7 +391,7 @@ fn without_its_directory_a_server_writes_only_a_rescue_snapshot() {
         assert!(is_held && obstacle.contains(reason), "{script}: {obstacle}");
         assert_eq!(fs::read_dir(server.path("")).map_or(0, Iterator::count), 0, "{script}");
 
-        server.store().data_directories().check_in_place().unwrap_err();
+        server.store().data_directories().check_not_moved().unwrap_err();
         let saved = server.store().rescue(LAST, |mut writer| {
             writer.write_all(&common::body(LAST, 200))?;
             writer.finish(SnapshotEnd::default())

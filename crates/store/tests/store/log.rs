@@ -65,7 +65,7 @@ fn preallocation_never_overwrites_a_record() {
     let mut expected = Vec::new();
     for zxid in 1..=60 {
         let transaction = payload(zxid, &vec![zxid as u8; 10_000]);
-        let helper = log.prepare_ahead();
+        let helper = log.preallocate();
         log.append(std::slice::from_ref(&transaction)).unwrap();
         expected.push((Zxid(zxid), transaction));
         if let Some(helper) = helper {
@@ -95,7 +95,7 @@ fn preallocation_stays_ahead_of_the_records_and_stops_near_a_planned_roll() {
         let transaction = payload(zxid, &vec![1; if zxid < 100 { 100 } else { 10_000 }]);
         written += transaction.len() as u64;
         log.append(&[transaction]).unwrap();
-        while let Some(helper) = log.prepare_for((TXNS - zxid) as u64) {
+        while let Some(helper) = log.preallocate_for((TXNS - zxid) as u64) {
             helper.run().unwrap();
         }
         assert!(filled() > written + (128 << 10), "{} bytes for {written}", filled());
@@ -121,7 +121,7 @@ fn a_saturated_log_is_not_zero_filled_and_is_evicted_from_the_page_cache() {
             log.sync().unwrap();
             expected.extend(batch);
             let before = disk.counts().writes;
-            while let Some(helper) = log.prepare_ahead() {
+            while let Some(helper) = log.preallocate() {
                 helper.run().unwrap();
             }
             writes += disk.counts().writes - before;
@@ -151,7 +151,7 @@ fn the_next_file_is_prepared_while_a_long_one_is_written() {
         log.append(std::slice::from_ref(&transaction)).unwrap();
         log.sync().unwrap();
         expected.push((Zxid(zxid), transaction));
-        while let Some(helper) = log.prepare_ahead() {
+        while let Some(helper) = log.preallocate() {
             helper.run().unwrap();
         }
         let exists = shared(&disk).exists(&prepared).unwrap();
@@ -177,7 +177,7 @@ fn a_crash_after_renaming_a_preallocated_log_leaves_a_valid_header() {
     let first = payload(1, &[1; 20_000]);
     log.append(std::slice::from_ref(&first)).unwrap();
     log.sync().unwrap();
-    while let Some(helper) = log.prepare_ahead() {
+    while let Some(helper) = log.preallocate() {
         helper.run().unwrap();
     }
     let directory = Path::new(DIRECTORY);
@@ -255,7 +255,7 @@ fn the_open_log_continues_if_the_next_cannot_be_created() {
     let opened = open(&disk).unwrap();
     assert_eq!(opened.last_zxid, Zxid(3));
     assert_eq!(
-        [1, 2, 3].map(|first| opened.store.logged().has_log(Zxid(first))),
+        [1, 2, 3].map(|first| opened.store.log_summary().has_log(Zxid(first))),
         [true, false, true]
     );
 }
@@ -280,7 +280,7 @@ fn after_a_failed_sync_nothing_is_written_or_synced_again() {
         assert!(matches!(log.append(&[payload(9, b"x")]), Err(AppendError::Fatal(_))));
         assert!(log.sync().is_err());
         assert!(log.roll().is_err());
-        assert!(log.prepare_ahead().is_none());
+        assert!(log.preallocate().is_none());
         assert!(log.close().is_err());
         assert_eq!(disk.counts(), before, "the disk was touched after a failed sync");
     }
@@ -354,15 +354,15 @@ fn probing_for_free_space_does_not_change_the_log() {
 fn deleting_the_reserve_file_frees_space() {
     let disk = SimDisk::new();
     let mut log = started(&disk, LogOptions { reserve_bytes: 1 << 20, ..options() });
-    assert!(log.hold_reserve().unwrap());
+    assert!(log.create_reserve().unwrap());
     disk.set_capacity(Some(disk.used_bytes()));
     assert_eq!(log.append(&[payload(1, b"x")]), Err(AppendError::NoSpace));
     assert!(log.release_reserve().unwrap());
     log.append(&[payload(1, b"x")]).unwrap();
     assert_eq!(log.sync().unwrap().through, Some(Zxid(1)));
-    assert!(!log.hold_reserve().unwrap(), "there is no space for it");
+    assert!(!log.create_reserve().unwrap(), "there is no space for it");
     disk.set_capacity(None);
-    assert!(log.hold_reserve().unwrap());
+    assert!(log.create_reserve().unwrap());
 }
 
 #[test]
@@ -406,7 +406,7 @@ fn bulk_writes_take_one_fsync_for_8_mib() {
     let mut before = disk.counts().syncs;
     let mut syncs = || disk.counts().syncs - std::mem::replace(&mut before, disk.counts().syncs);
 
-    log.prepare_ahead().unwrap().run().unwrap();
+    log.preallocate().unwrap().run().unwrap();
     assert_eq!(syncs(), 1, "zeros");
 
     // Eight of these fit into the window that recovery tolerates, and nine do not.

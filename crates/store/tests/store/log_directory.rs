@@ -4,7 +4,7 @@
 use crate::common;
 
 use crate::common::{payload, shared, write_snapshot};
-use oxkeeper_proto::{Begins, Milestone, Standing, Zxid};
+use oxkeeper_proto::{EpochStarts, Milestone, Standing, Zxid};
 use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::{self, Compression};
 use oxkeeper_store::recovery::read_opaque_body;
@@ -44,18 +44,20 @@ fn open(disk: &SimDisk, at: &Directories) -> Outcome<Store> {
 /// Starts a standalone server.
 fn start(disk: &SimDisk, at: &Directories) -> Outcome<Store> {
     let store = open(disk, at)?;
-    store.epochs().load_alone(store.found(), store.logged())?;
+    store.epochs().load_standalone(store.startup_findings(), store.log_summary())?;
     Ok(store)
 }
 
 /// Returns the last zxid of a start on a copy of the disk, or its refusal.
 fn last(disk: &SimDisk, at: &Directories) -> Result<i64, String> {
-    start(&disk.fork(), at).map(|store| store.found().last.0).map_err(|error| error.to_string())
+    start(&disk.fork(), at)
+        .map(|store| store.startup_findings().last.0)
+        .map_err(|error| error.to_string())
 }
 
 fn standing(store: &Store) -> Outcome<Standing> {
-    let found = StartupFindings { server: Some(1), ..store.found() };
-    Ok(store.epochs().load(found, store.logged(), |zxid| store.mark_at(zxid))?.standing)
+    let found = StartupFindings { server: Some(1), ..store.startup_findings() };
+    Ok(store.epochs().load(found, store.log_summary(), |zxid| store.mark_at(zxid))?.standing)
 }
 
 fn write(store: &Store, zxids: impl Iterator<Item = i64>, force_sync: bool) -> Outcome<TxnLog> {
@@ -116,7 +118,7 @@ fn missing_logs_are_noticed_after_any_kind_of_stop() {
             &["log.1", "dataLogDir=/logs", "mounted"],
         );
         // The line of dataLogDir is lost.
-        assert_refused(last(&disk, &Directories::one("/data")), &["dataLogDir=/logs"]);
+        assert_refused(last(&disk, &Directories::single("/data")), &["dataLogDir=/logs"]);
 
         // A refusal leaves the evidence, and the directories can still be brought together.
         assert!(
@@ -153,13 +155,13 @@ fn data_and_log_directories_may_be_moved_merged_and_split() {
     assert_eq!(LogDirectory::new(&shared(&disk), &moved).record().unwrap().directories, moved);
 
     move_files(&disk, "/new/logs/version-2", "log.", "/new/data/version-2");
-    let one = Directories::one("/new/data");
+    let one = Directories::single("/new/data");
     write(&start(&disk, &one).unwrap(), 21..=30, true).unwrap();
     assert_eq!(LogDirectory::new(&shared(&disk), &one).record(), None);
 
     move_files(&disk, "/new/data/version-2", "log.", LOGS);
     let divided = directories_at("/new/data", "/logs");
-    assert_eq!(start(&disk, &divided).unwrap().found().last, Zxid(30));
+    assert_eq!(start(&disk, &divided).unwrap().startup_findings().last, Zxid(30));
     move_files(&disk, LOGS, "", "/away");
     assert_refused(last(&disk, &divided), &["log.15"]);
 }
@@ -226,7 +228,14 @@ fn an_earlier_release_may_replace_the_history() {
 fn a_missing_logdir_file_is_created_at_startup() {
     let disk = killed();
     let epochs = open(&disk, &default_directories()).unwrap().epochs();
-    epochs.remember(None, Milestone::unmarked(Zxid(10)), &Begins::of_nothing(), None).unwrap();
+    epochs
+        .record_committed(
+            None,
+            Milestone::unmarked(Zxid(10)),
+            &EpochStarts::for_empty_history(),
+            None,
+        )
+        .unwrap();
     move_files(&disk, DATA, names::LOG_DIRECTORY, "/away");
 
     let unmounted = disk.fork();
@@ -236,7 +245,7 @@ fn a_missing_logdir_file_is_created_at_startup() {
         LogDirectory::new(&shared(&unmounted), &default_directories()).check().unwrap().is_some()
     );
 
-    assert_eq!(start(&disk, &default_directories()).unwrap().found().last, Zxid(10));
+    assert_eq!(start(&disk, &default_directories()).unwrap().startup_findings().last, Zxid(10));
     assert!(LogDirectory::new(&shared(&disk), &default_directories()).record().is_some());
 }
 
@@ -265,9 +274,9 @@ fn adopt(store: &mut Store, zxid: Zxid) -> Outcome<()> {
 fn at_each_crash(disk: &SimDisk, work: fn(&SimDisk) -> Outcome<()>, check: fn(&SimDisk, bool)) {
     for step in 1.. {
         let disk = disk.fork();
-        disk.stop_before(step);
+        disk.cut_power_before(step);
         let outcome = work(&disk);
-        let is_finished = disk.stopped_before().is_none();
+        let is_finished = disk.interrupted_operation().is_none();
         disk.power_cut(step);
         check(&disk, is_finished);
         if is_finished {
@@ -288,7 +297,7 @@ fn a_member_without_its_logs_cannot_vote_until_it_gets_a_snapshot() {
     };
     at_each_crash(&disk, catch_up, |disk, is_finished| {
         let store = open(disk, &default_directories()).unwrap();
-        let has_caught_up = store.found().last == Zxid(30);
+        let has_caught_up = store.startup_findings().last == Zxid(30);
         assert!(has_caught_up || !is_finished);
         let expected = if has_caught_up { Standing::Whole } else { Standing::Gap };
         assert_eq!(standing(&store).unwrap(), expected);
@@ -338,7 +347,7 @@ fn the_initialize_override_survives_a_crash_at_any_step() {
 /// Leaves a snapshot as a restore does that knows nothing of the dataLogDir.
 fn restore(disk: &SimDisk, zxid: i64, time_ms: i64) {
     move_files(disk, DATA, "", "/away");
-    let one = Directories::one("/data");
+    let one = Directories::single("/data");
     write_snapshot(&mut open(disk, &one).unwrap(), Zxid(zxid), Compression::None, 8).unwrap();
     LogDirectory::new(&shared(disk), &one).record_restore(Zxid(zxid), time_ms).unwrap();
 }

@@ -72,7 +72,7 @@ fn run_server(
                 opened.store.purge(3).expect("purges");
             }
             10 => {
-                if let Some(helper) = log.prepare_ahead() {
+                if let Some(helper) = log.preallocate() {
                     helper.run().expect("space");
                 }
             }

@@ -6,7 +6,9 @@ use crate::common;
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::format::log::{FILE_HEADER, decode_log, write_record};
-use oxkeeper_store::names::{Compression, is_plain_log, is_plain_snapshot, snapshot_zxid};
+use oxkeeper_store::names::{
+    Compression, is_standard_log_name, is_standard_snapshot_name, snapshot_zxid,
+};
 use oxkeeper_store::recovery::{read_opaque_body, recover};
 use oxkeeper_store::snapshot::{
     SnapshotDigest, SnapshotEnd, SnapshotReader, TERMINATOR, decode_snapshot_framing, verify,
@@ -71,7 +73,7 @@ fn logs_are_written_byte_for_byte_as_java_writes_them() {
         for state in ["once", "twice", "plain", "rolled"] {
             for (name, bytes) in files(&format!("{version}-{state}"))
                 .into_iter()
-                .filter(|(name, _)| is_plain_log(name))
+                .filter(|(name, _)| is_standard_log_name(name))
             {
                 let (records, scan) = decode_log(&bytes);
                 let mut written = FILE_HEADER.to_vec();
@@ -96,7 +98,7 @@ fn snapshots_are_written_byte_for_byte_as_java_writes_them() {
             let directory = vectors().join(format!("{version}-{state}"));
             for (name, bytes) in files(&format!("{version}-{state}"))
                 .into_iter()
-                .filter(|(name, _)| is_plain_snapshot(name))
+                .filter(|(name, _)| is_standard_snapshot_name(name))
             {
                 let (body, end) = SnapshotReader::open(&RealDisk::shared(), &directory.join(&name))
                     .and_then(read_opaque_body)
@@ -121,7 +123,7 @@ fn snapshots_are_written_byte_for_byte_as_java_writes_them() {
                     store.snapshot_writer(snapshot_zxid(&name).unwrap(), compression).unwrap();
                 writer.write_all(&body).unwrap();
                 let file = writer.finish(end).unwrap();
-                store.note_verified(&file);
+                store.mark_verified(&file);
                 assert_eq!(file.name, name);
                 let written = disk.read(&Path::new("/data/version-2").join(&name)).unwrap();
                 if compression == Compression::None {

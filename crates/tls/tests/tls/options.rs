@@ -218,7 +218,7 @@ fn ignored_settings_produce_warnings() {
     ] {
         assert!(remarks.contains(word), "{remarks}");
     }
-    assert_eq!((context.remarks().len(), context.options().detection_ms()), (4, 5000));
+    assert_eq!((context.remarks().len(), context.options().detection_timeout_ms()), (4, 5000));
 }
 
 #[test]

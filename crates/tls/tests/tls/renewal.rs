@@ -3,7 +3,7 @@
 use crate::common;
 
 use crate::common::issued::{Files, LONG_VALIDITY, TestCertificate};
-use oxkeeper_tls::{Cause, Context, Part, Reload, Side};
+use oxkeeper_tls::{Cause, Context, CredentialKind, Reload, Side};
 
 /// 2026-12-23 16:15:00 UTC.
 const START: i64 = 1_798_042_500;
@@ -81,14 +81,14 @@ fn validity_periods_of_relevant_certificates_are_reported() {
         lifetimes.map(|it| (it.part, it.name, it.ends)).collect::<Vec<_>>()
     };
     let mut expected = vec![
-        (Part::Own, "CN=own".to_owned(), LONG_VALIDITY.end),
-        (Part::Issuer, "CN=middle".to_owned(), LONG_VALIDITY.end - 1),
-        (Part::Trusted, "CN=root".to_owned(), LONG_VALIDITY.end),
+        (CredentialKind::Own, "CN=own".to_owned(), LONG_VALIDITY.end),
+        (CredentialKind::Issuer, "CN=middle".to_owned(), LONG_VALIDITY.end - 1),
+        (CredentialKind::Trusted, "CN=root".to_owned(), LONG_VALIDITY.end),
     ];
     // Neither a predecessor counts, nor what a large bundle has besides.
     assert_eq!(found(ended("root") + &root.pem()), expected);
     let bundle: String = (0..20).map(|number| ended(&format!("public {number}"))).collect();
     assert_eq!(found(bundle + &root.pem()), expected);
-    expected.push((Part::Trusted, "CN=second".to_owned(), LONG_VALIDITY.start + 1));
+    expected.push((CredentialKind::Trusted, "CN=second".to_owned(), LONG_VALIDITY.start + 1));
     assert_eq!(found(ended("second") + &root.pem()), expected);
 }

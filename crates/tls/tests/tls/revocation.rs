@@ -2,7 +2,7 @@
 
 use crate::common::handshake;
 use crate::common::issued::{Files, TestCertificate, connect};
-use oxkeeper_tls::{Context, Part, Reload, Side};
+use oxkeeper_tls::{Context, CredentialKind, Reload, Side};
 use rustls::HandshakeKind;
 
 const CRL_OPTIONS: [(&str, &str); 1] = [("ssl.revocationList.location", "lists")];
@@ -125,7 +125,7 @@ fn new_crl_stops_session_resumption_even_if_the_key_store_is_broken() {
         assert!(matches!(server.reload(), Reload::Failed(_)));
         assert!(kind().unwrap_err().contains("has been revoked"));
         let list = server.lifetimes().pop().unwrap();
-        assert_eq!((list.part, list.ends), (Part::RevocationList, 4_102_444_800));
+        assert_eq!((list.part, list.ends), (CredentialKind::RevocationList, 4_102_444_800));
         // The list stays in force without its file.
         std::fs::remove_file(files.path("lists")).unwrap();
         assert!(matches!(server.reload(), Reload::Failed(_)));

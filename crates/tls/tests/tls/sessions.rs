@@ -197,7 +197,7 @@ fn quorum_hostnames_are_verified_if_enabled_or_without_fips_mode() {
             4096,
         );
         assert_eq!(
-            (result.is_ok(), !context.misfits().is_empty()),
+            (result.is_ok(), !context.hostname_mismatches().is_empty()),
             (is_taken, is_reported),
             "{fips_mode} {option} {host}"
         );

@@ -18,7 +18,7 @@ pub struct WatchSummary {
 }
 
 /// Returns what it costs to visit and copy a path, in the unit of the budgets of slices.
-pub fn cost_of_path(path: &str) -> usize {
+pub fn path_visit_cost(path: &str) -> usize {
     1 + path.len() / 64
 }
 
@@ -36,7 +36,7 @@ impl Watches {
     }
 
     /// Returns a watcher's share of [`Self::watch_count`].
-    pub fn count_of(&self, watcher: u32) -> usize {
+    pub fn watch_count_of(&self, watcher: u32) -> usize {
         self.watchers
             .get(watcher as usize)
             .map_or(0, |watcher_paths| watcher_paths.count() as usize)
@@ -68,8 +68,8 @@ impl Watches {
     }
 
     /// Returns paths of a watcher in both tables, after a look at no more than `limit`. Some of
-    /// those may have fired, so fewer may be returned although [`Self::count_of`] has more.
-    pub fn some_paths_of(&self, watcher: u32, limit: usize) -> impl Iterator<Item = &str> {
+    /// those may have fired, so fewer may be returned although [`Self::watch_count_of`] has more.
+    pub fn sample_paths_of(&self, watcher: u32, limit: usize) -> impl Iterator<Item = &str> {
         let ids = self
             .watchers
             .get(watcher as usize)
@@ -98,7 +98,7 @@ impl Watches {
                 return Some(id);
             }
             let watched = self.paths.get(id);
-            *budget = budget.saturating_sub(cost_of_path(&watched.path));
+            *budget = budget.saturating_sub(path_visit_cost(&watched.path));
             if watched.is_in(Table::Data, watcher) {
                 visit(&watched.path);
             }
@@ -121,7 +121,7 @@ impl Watches {
             }
             let watched = self.paths.get(id);
             watched.watchers(Table::Data, &mut watchers);
-            *budget = budget.saturating_sub(cost_of_path(&watched.path) + watchers.len() / 4);
+            *budget = budget.saturating_sub(path_visit_cost(&watched.path) + watchers.len() / 4);
             if !watchers.is_empty() {
                 visit(&watched.path, &watchers);
             }

@@ -11,7 +11,8 @@ use oxkeeper_proto::records::{
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
 use oxkeeper_proto::{AclList, ErrorCode, SessionId, Write as _, Zxid, acl};
 use oxkeeper_tree::{
-    Change, ChangeSink, NoopSink, ParentCache, Shrinking, Tree, TreeOptions, View, digest, snapshot,
+    Change, ChangeSink, NoopSink, ParentCache, ShrinkCursor, Tree, TreeOptions, View, digest,
+    snapshot,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -289,7 +290,7 @@ impl Model {
             ephemerals += own.len();
             assert_eq!(own, self.owned(owner));
             let path_bytes = own.iter().map(String::len).sum();
-            assert_eq!(tree.ephemerals_of(SessionId(owner)), (own.len(), path_bytes));
+            assert_eq!(tree.ephemeral_count_and_bytes(SessionId(owner)), (own.len(), path_bytes));
             let is_orphan = !own.is_empty() && !self.sessions.contains_key(&owner);
             assert_eq!(tree.orphaned_owners().contains(&SessionId(owner)), is_orphan);
         }
@@ -475,7 +476,7 @@ fn run(seed: u64, steps: u32, random_txn: fn(&mut Rng, &Model, bool) -> Txn<'sta
     let mut model = Model::new();
     let mut tree = Tree::new(OPTIONS);
     let mut overlapping = [None, None];
-    let (mut views, mut shrinking) = (0, Shrinking::FIRST);
+    let (mut views, mut shrinking) = (0, ShrinkCursor::FIRST);
     for step in 1..=steps {
         let header = TxnHeader {
             client_id: 1 + r.u64(..5) as i64,
@@ -509,7 +510,7 @@ fn run(seed: u64, steps: u32, random_txn: fn(&mut Rng, &Model, bool) -> Txn<'sta
         let root_data = |m: &Model| m.nodes[""].data.as_ref().map_or(0, Vec::len) as i64;
         // Java counts the data of the root only once in a running server.
         assert_eq!(tree.approximate_data_size(), model.size(), "root {}", root_data(&model));
-        shrinking = tree.shrink(shrinking).unwrap_or(Shrinking::FIRST);
+        shrinking = tree.shrink(shrinking).unwrap_or(ShrinkCursor::FIRST);
         if step % 97 == 0 {
             model.compare(&tree);
         }

@@ -8,8 +8,8 @@ use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn, Txn};
 use oxkeeper_proto::{ErrorCode, OpCode, Record as _, SessionId, Write as _, Zxid, acl};
 use oxkeeper_tree::snapshot::{self, LoadError};
 use oxkeeper_tree::{
-    Applied, DigestMismatch, LONG_REPLY_BYTES, Measure, NoopSink, OpResult, Search, StatsTrack,
-    Tree, TreeOptions,
+    Applied, DigestMismatch, LONG_REPLY_BYTES, NoopSink, OpResult, OutlierKind, ReapCursor,
+    StatsTrack, Tree, TreeOptions,
 };
 
 fn tree() -> Tree {
@@ -65,7 +65,7 @@ fn load(mut bytes: &[u8]) -> Result<Tree, LoadError> {
 
 /// Searches in steps of one node.
 fn reapable(tree: &Tree, now_ms: i64, max_never_used_ms: i64) -> Vec<String> {
-    let (mut due, mut next) = (Vec::new(), Some(Search::FIRST));
+    let (mut due, mut next) = (Vec::new(), Some(ReapCursor::FIRST));
     while let Some(from) = next {
         let before = due.len();
         next = tree.search_reapable(from, 1, (now_ms, max_never_used_ms), &mut due);
@@ -643,7 +643,7 @@ fn acls_keep_their_ids_and_unknown_ones_grant_nothing() {
 fn the_config_node_is_set_without_a_transaction_and_added_to_old_snapshots() {
     let mut tree = tree();
     let digest = tree.digest();
-    tree.show_config("server.1=x", Zxid(3), 77);
+    tree.set_config_node("server.1=x", Zxid(3), 77);
     let stat = tree.get("/zookeeper/config").unwrap().stat();
     assert_eq!(
         (stat.version, stat.mzxid, stat.mtime, stat.data_length, tree.digest()),
@@ -656,7 +656,7 @@ fn the_config_node_is_set_without_a_transaction_and_added_to_old_snapshots() {
 }
 
 /// Returns the outliers, which a tree from a snapshot of this one must have, too.
-fn outliers(tree: &mut Tree, measure: Measure) -> Vec<(String, u64)> {
+fn outliers(tree: &mut Tree, measure: OutlierKind) -> Vec<(String, u64)> {
     let (mut view, mut body) = (tree.begin_view(), Vec::new());
     assert!(view.next_chunk(tree, &mut body, usize::MAX));
     drop(tree.end_view(view));
@@ -677,9 +677,9 @@ fn a_child_list_near_the_packet_limit_is_reported() {
     }
     for (length, expected) in [(771, vec![]), (772, vec![("/p".into(), LONG_REPLY_BYTES as u64)])] {
         apply(&mut tree, 1000, create(&last(length), b""));
-        assert_eq!(outliers(&mut tree, Measure::ChildList), expected);
+        assert_eq!(outliers(&mut tree, OutlierKind::ChildList), expected);
         apply(&mut tree, 1001, Txn::Delete(DeleteTxn { path: Some(last(length).into()) }));
-        assert_eq!(outliers(&mut tree, Measure::ChildList), []);
+        assert_eq!(outliers(&mut tree, OutlierKind::ChildList), []);
     }
 }
 
@@ -691,12 +691,12 @@ fn large_znodes_are_still_reported_after_thousands_were_deleted() {
         apply(&mut tree, 1, create(&path, b"1234"));
         apply(&mut tree, 1, set(&path, b"123"));
     }
-    assert_eq!(outliers(&mut tree, Measure::Data), []);
+    assert_eq!(outliers(&mut tree, OutlierKind::Data), []);
     apply(&mut tree, 2, create("/created", b"1234"));
     apply(&mut tree, 3, set("/", b"12345"));
-    assert_eq!(outliers(&mut tree, Measure::Data), [("/".into(), 5), ("/created".into(), 4)]);
+    assert_eq!(outliers(&mut tree, OutlierKind::Data), [("/".into(), 5), ("/created".into(), 4)]);
     apply(&mut tree, 4, Txn::Delete(DeleteTxn { path: Some("/created".into()) }));
-    assert_eq!(outliers(&mut tree, Measure::Data), [("/".into(), 5)]);
+    assert_eq!(outliers(&mut tree, OutlierKind::Data), [("/".into(), 5)]);
 }
 
 #[test]
@@ -711,17 +711,17 @@ fn counters_are_reported_near_and_after_overflow() {
         let path = || Some("/p".into());
         let mut changes = vec![
             (
-                Measure::Version,
+                OutlierKind::Version,
                 Txn::SetData(SetDataTxn { path: path(), data: None, version: counter }),
             ),
             (
-                Measure::Version,
+                OutlierKind::Version,
                 Txn::SetAcl(SetAclTxn { path: path(), acl: None, version: counter }),
             ),
         ];
         // The counter of a parent only grows.
         changes.extend(
-            (counter > 0).then(|| (Measure::Sequence, Txn::Create(new("/p/c", b"", counter)))),
+            (counter > 0).then(|| (OutlierKind::Sequence, Txn::Create(new("/p/c", b"", counter)))),
         );
         for (measure, txn) in changes {
             let mut tree = tree();

@@ -199,11 +199,11 @@ fn random_watches_fire_as_in_the_model() {
             assert_eq!(summary.connections, listed.len());
             assert_eq!(watches.is_listed(watcher), listed.contains(&watcher));
             let own = || model.0.keys().filter(|k| k.2 == watcher);
-            assert_eq!(watches.count_of(watcher), own().count());
+            assert_eq!(watches.watch_count_of(watcher), own().count());
             let data_paths: Vec<&str> = own().filter(|k| !k.0).map(|k| &*k.1).collect();
             assert_eq!(paths_of(&watches, watcher), data_paths);
             assert_eq!(
-                watches.some_paths_of(watcher, 100).collect::<BTreeSet<_>>(),
+                watches.sample_paths_of(watcher, 100).collect::<BTreeSet<_>>(),
                 own().map(|k| &*k.1).collect()
             );
             let of_path = || model.0.iter().filter(|(k, _)| !k.0 && k.1 == path);
@@ -450,7 +450,7 @@ fn many_watches_are_listed_and_removed_in_slices() {
         let name = if number % 10 == 0 { &long } else { "" };
         watches.add(&format!("/{number}{name}"), 3, Mode::Standard, Table::Data);
     }
-    assert_eq!((watches.summary().paths, watches.count_of(3)), (20_000, 20_000));
+    assert_eq!((watches.summary().paths, watches.watch_count_of(3)), (20_000, 20_000));
     for by_path in [false, true] {
         let (mut seen, mut next) = (0, Some(0));
         while let Some(from) = next {

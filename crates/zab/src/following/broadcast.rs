@@ -48,7 +48,7 @@ impl Following {
                 let id = packet.data.as_deref().and_then(<[u8]>::first_chunk);
                 let session =
                     SessionId(i64::from_be_bytes(*id.ok_or("MOVED packet without a session id")?));
-                shared.outputs.push_back(Output::Client(ClientEvent::Disowned { session }));
+                shared.outputs.push_back(Output::Client(ClientEvent::ResumedElsewhere { session }));
             }
             PacketKind::REVALIDATE => match packet::decode_revalidated(packet.data.as_ref()) {
                 Some((session, is_valid)) => match &mut self.observer_master {
@@ -120,7 +120,7 @@ impl Following {
             shared.record_proposed_config(config);
         }
         if shared.options.compatible_with.is_some_and(|version| !version.can_read(&payload)) {
-            shared.newer_txn.get_or_insert(zxid);
+            shared.first_incompatible_txn.get_or_insert(zxid);
         }
         shared.append(zxid, payload);
         Ok(())

@@ -12,7 +12,7 @@ use crate::packet::{self, HistoryMatch, LeaderFlags, Packet, PacketKind};
 use crate::peer::LearnerPort;
 use crate::shared::{Reason, Shared, epoch_zxid};
 use log::{info, warn};
-use oxkeeper_proto::{Begins, Mark, Milestone, Standing, Zxid, mutant};
+use oxkeeper_proto::{EpochStarts, Mark, Milestone, Standing, Zxid, mutant};
 
 impl Following {
     /// Handles DIFF, TRUNC or SNAP.
@@ -51,7 +51,7 @@ impl Following {
                 if self.reported != last {
                     // The leader sends its whole history from the first transaction on, in place of
                     // a snapshot.
-                    shared.install(Zxid::ZERO, Begins::of_nothing());
+                    shared.install(Zxid::ZERO, EpochStarts::for_empty_history());
                 }
                 self.begin_transactions(now_ms, shared);
             }
@@ -110,7 +110,7 @@ impl Following {
                     return Err("a snapshot without a zxid");
                 }
                 self.common = None;
-                self.begins = Begins::new(milestones());
+                self.epoch_starts = EpochStarts::new(milestones());
                 self.stage = Stage::Receiving { zxid: packet.zxid };
             }
             _ => return Err("expected DIFF, TRUNC or SNAP from the leader"),
@@ -190,7 +190,7 @@ impl Following {
         let Stage::Receiving { zxid } = self.stage else {
             return Err("received a snapshot without a SNAP packet");
         };
-        shared.install(zxid, std::mem::take(&mut self.begins));
+        shared.install(zxid, std::mem::take(&mut self.epoch_starts));
         self.begin_transactions(now_ms, shared);
         Ok(())
     }

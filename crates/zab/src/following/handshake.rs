@@ -13,10 +13,10 @@ use oxkeeper_proto::{Standing, Zxid, mutant};
 /// Attempts to connect, which take at least as long as Java's five.
 const CONNECT_ATTEMPTS: u32 = 9;
 /// The pause before the second attempt, milliseconds; it is doubled up to
-/// [`PeerOptions::dial_pause_ms`]. Both sides decide an election at the same moment, so the leader
+/// [`PeerOptions::connect_retry_delay_ms`]. Both sides decide an election at the same moment, so the leader
 /// may begin to listen a moment later.
 ///
-/// [`PeerOptions::dial_pause_ms`]: crate::PeerOptions::dial_pause_ms
+/// [`PeerOptions::connect_retry_delay_ms`]: crate::PeerOptions::dial_pause_ms
 const FIRST_PAUSE_MS: u64 = 10;
 /// This many consecutive connections closed before LEADERINFO mean that the leader refuses this
 /// server. One or two also occur when the leader steps down.
@@ -81,7 +81,8 @@ impl Following {
         self.link = None;
         match self.stage {
             Stage::Connecting { attempts, .. } if attempts < CONNECT_ATTEMPTS => {
-                let pause_ms = (FIRST_PAUSE_MS << (attempts - 1)).min(shared.options.dial_pause_ms);
+                let pause_ms =
+                    (FIRST_PAUSE_MS << (attempts - 1)).min(shared.options.connect_retry_delay_ms);
                 self.stage = Stage::Connecting { attempts, retry_ms: now_ms + pause_ms };
                 Ok(())
             }
@@ -95,7 +96,7 @@ impl Following {
                 let links = before.map_or(1, |(_, links)| links.saturating_add(1));
                 shared.rejected_connections = Some((sid, links));
                 if links == REJECTION_THRESHOLD {
-                    shared.report_obstacle(Obstacle::TurnedAway(sid));
+                    shared.report_obstacle(Obstacle::RejectedByLeader(sid));
                 }
                 Err(LINK_BROKEN)
             }
@@ -110,14 +111,14 @@ impl Following {
         self.extend_deadline(now_ms, shared);
         let kind =
             if self.is_observer { PacketKind::OBSERVERINFO } else { PacketKind::FOLLOWERINFO };
-        let past = shared.history_summary();
-        self.begin = past.begin;
+        let summary = shared.history_summary();
+        self.begin = summary.begin;
         let info = LearnerInfo {
             sid: Some(shared.me().0),
             protocol_version: PROTOCOL_VERSION,
             config_version: Some(shared.config.version.cast_signed()),
             is_oxkeeper: true,
-            past: Some(past),
+            summary: Some(summary),
             supports_leases: shared.supports_leases(),
             supports_probes: true,
         };
@@ -135,7 +136,7 @@ impl Following {
         }
         // These obstacles show again at once if they are still there.
         shared.obstacle.take_if(|obstacle| {
-            matches!(obstacle, Obstacle::TurnedAway(_) | Obstacle::PromisedLater { .. })
+            matches!(obstacle, Obstacle::RejectedByLeader(_) | Obstacle::AcceptedLaterEpoch { .. })
         });
         shared.rejected_connections = None;
         self.epoch = epoch_of(packet.zxid);
@@ -151,7 +152,7 @@ impl Following {
         // could lock it out, since no leader raises its epoch for an observer.
         let is_bound = !self.is_observer || self.epoch < shared.current;
         if self.epoch < shared.accepted && is_bound {
-            shared.report_obstacle(Obstacle::PromisedLater {
+            shared.report_obstacle(Obstacle::AcceptedLaterEpoch {
                 leader: self.upstream.sid,
                 offered: self.epoch,
                 promised: shared.accepted,
@@ -188,7 +189,7 @@ impl Following {
             .history
             .last_committed_on_disk()
             .map_or(shared.history.last_logged(), |committed| committed.zxid);
-        shared.report_obstacle(Obstacle::LeaderLacks {
+        shared.report_obstacle(Obstacle::LeaderLacksCommits {
             leader: self.leader,
             last_committed: at,
             epoch: shared.current,

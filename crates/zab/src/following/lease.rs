@@ -78,7 +78,9 @@ impl Following {
             (Some(heartbeat), Some(observer_master)) if heartbeat.to != shared.me() => {
                 observer_master.forward_to_observer(shared, heartbeat.to, packet)
             }
-            (Some(heartbeat), _) => drop(shared.leases.lock().hear(now_ms, heartbeat, false)),
+            (Some(heartbeat), _) => {
+                drop(shared.leases.lock().handle_heartbeat(now_ms, heartbeat, false))
+            }
             (None, _) => {}
         }
     }

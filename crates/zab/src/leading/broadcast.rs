@@ -219,8 +219,13 @@ impl Leading {
         self.learners.iter().filter(has_logged).max_by_key(|l| l.durable).map_or(me, |l| l.sid)
     }
 
-    /// See [`crate::Peer::announce_move`].
-    pub fn announce_move(&self, shared: &mut Shared, session: SessionId, owner: Option<LinkId>) {
+    /// See [`crate::Peer::announce_session_move`].
+    pub fn announce_session_move(
+        &self,
+        shared: &mut Shared,
+        session: SessionId,
+        owner: Option<LinkId>,
+    ) {
         let others = self.learners.iter().filter(|learner| Some(learner.first_link) != owner);
         for learner in others.filter(|l| l.supports_probes && l.stage == Stage::Serving) {
             let data = Bytes::copy_from_slice(&session.0.to_be_bytes());

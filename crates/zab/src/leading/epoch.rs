@@ -73,12 +73,12 @@ impl Leading {
         // epoch, and would be unable to join after an election, too. So a leader that serves
         // resigns only for a learner that has described its history, and whose history fits this
         // one.
-        let is_of_this_history = |past: &HistorySummary| {
-            past.current <= self.epoch
-                && compare_histories(&shared.history, past, true) != HistoryMatch::Lacks
+        let is_of_this_history = |summary: &HistorySummary| {
+            summary.current <= self.epoch
+                && compare_histories(&shared.history, summary, true) != HistoryMatch::Lacks
         };
         !self.is_established()
-            || learner.past.as_ref().is_some_and(is_of_this_history)
+            || learner.summary.as_ref().is_some_and(is_of_this_history)
             || mutant!(StrangerDeposes)
     }
 
@@ -163,7 +163,7 @@ impl Leading {
         learner.last = packet.zxid;
         learner.wants_diff = crate::catch_up::wants_diff(packet);
         learner.stage = Stage::Promised;
-        learner.was_member |= learner.past.is_none() && current > 0;
+        learner.was_member |= learner.summary.is_none() && current > 0;
         if self.phase != Phase::Promises {
             self.start_pending_catch_ups(now_ms, shared);
             return Ok(());
@@ -215,7 +215,7 @@ impl Leading {
         }
         // A member also answers with -1 if it had promised this epoch before.
         let is_uncounted = |learner: &&Learner| {
-            let is_new = learner.past.is_some_and(|past| !past.was_member);
+            let is_new = learner.summary.is_some_and(|summary| !summary.was_member);
             learner.stage == Stage::Promised && is_new && !learner.has_promised
         };
         let mut voters = self.learners.iter().filter(|learner| shared.quorum.is_voter(learner.sid));
@@ -299,7 +299,7 @@ impl Leading {
             learner.backlog_end = self.last_proposed;
         }
         learner.unacknowledged.restart(now_ms);
-        shared.applicants.remove(&self.learners[index].sid);
+        shared.joining_servers.remove(&self.learners[index].sid);
         shared.failing_learners.record_success(self.learners[index].sid);
         if self.is_established() {
             self.update_leases(now_ms, shared);

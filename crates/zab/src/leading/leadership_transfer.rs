@@ -8,7 +8,7 @@
 
 use super::Leading;
 use super::reachability::ReachabilityCheck;
-use crate::input::{Departure, Input};
+use crate::input::{AfterTransfer, Input};
 use crate::learner::{Learner, Stage};
 use crate::packet::{LeaderFlags, Packet, PacketKind};
 use crate::probe::Probe;
@@ -42,7 +42,7 @@ enum Step {
 
 /// A transfer that has begun.
 pub(super) struct LeadershipTransfer {
-    departure: Departure,
+    departure: AfterTransfer,
     /// The follower that the operator has chosen.
     to: Option<Sid>,
     step: Step,
@@ -60,7 +60,7 @@ impl LeadershipTransfer {
 }
 
 impl Leading {
-    pub fn is_handing_over(&self) -> bool {
+    pub fn is_transferring_leadership(&self) -> bool {
         self.transfer.is_some()
     }
 
@@ -84,11 +84,11 @@ impl Leading {
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
-        departure: Departure,
+        departure: AfterTransfer,
         to: Option<Sid>,
     ) {
         let is_under_way = self.transfer.as_ref().is_some_and(|it| {
-            it.departure != Departure::Follow || (it.departure, it.to) == (departure, to)
+            it.departure != AfterTransfer::Follow || (it.departure, it.to) == (departure, to)
         });
         if !self.is_established()
             || self.is_standalone
@@ -97,7 +97,7 @@ impl Leading {
         {
             return;
         }
-        if departure == Departure::Follow && !self.may_hand_over(shared, to) {
+        if departure == AfterTransfer::Follow && !self.can_transfer_leadership(shared, to) {
             return warn!("Leadership transfer failed: no eligible follower");
         }
         info!(
@@ -154,7 +154,7 @@ impl Leading {
             return Ok(());
         }
         transfer.reachability.prober.close(shared);
-        if transfer.step == Step::Announced || transfer.departure != Departure::Follow {
+        if transfer.step == Step::Announced || transfer.departure != AfterTransfer::Follow {
             // Without a successor the others hold an election, as when a ZooKeeper leader stops.
             return Err(LEADERSHIP_TRANSFERRED);
         }
@@ -191,7 +191,7 @@ impl Leading {
             .candidates(shared, it.to)
             .filter(|l| self.is_eligible(shared, it, l, accepts_unprobed))
             .collect();
-        let must_leave = it.departure != Departure::Follow;
+        let must_leave = it.departure != AfterTransfer::Follow;
         let is_hopeless =
             now_ms >= it.deadline_ms || !self.may_have_successor(shared, it.departure);
         if it.step == Step::Probing && (!eligible.is_empty() || (must_leave && is_hopeless)) {
@@ -216,9 +216,9 @@ impl Leading {
 
     /// Returns whether a follower could take over, or `to` if that is one, while this server
     /// continues as a follower.
-    pub fn may_hand_over(&self, shared: &Shared, to: Option<Sid>) -> bool {
+    pub fn can_transfer_leadership(&self, shared: &Shared, to: Option<Sid>) -> bool {
         self.candidates(shared, to).next().is_some()
-            && self.may_have_successor(shared, Departure::Follow)
+            && self.may_have_successor(shared, AfterTransfer::Follow)
     }
 
     fn candidates(&self, shared: &Shared, to: Option<Sid>) -> impl Iterator<Item = &Learner> {
@@ -247,14 +247,14 @@ impl Leading {
         };
         follows(candidate)
             && shared.is_quorum(|sid| match sid == shared.me() {
-                true => transfer.departure == Departure::Follow && has_reached(sid),
+                true => transfer.departure == AfterTransfer::Follow && has_reached(sid),
                 false => self.learners.iter().any(|l| l.sid == sid && follows(l)),
             })
     }
 
     /// Returns whether those that accept a named successor are a quorum.
-    fn may_have_successor(&self, shared: &Shared, departure: Departure) -> bool {
-        let stays = departure == Departure::Follow;
+    fn may_have_successor(&self, shared: &Shared, departure: AfterTransfer) -> bool {
+        let stays = departure == AfterTransfer::Follow;
         shared.is_quorum(|sid| {
             (stays && sid == shared.me())
                 || self.learners.iter().any(|l| l.sid == sid && supports_transfer(l))
@@ -275,7 +275,7 @@ impl Leading {
 
 /// Returns whether the learner is notified of the successor.
 fn is_notified(learner: &Learner) -> bool {
-    learner.stage == Stage::Serving && learner.past.is_some()
+    learner.stage == Stage::Serving && learner.summary.is_some()
 }
 
 /// Returns whether a follower accepts the successor that this leader names.

@@ -125,7 +125,7 @@ impl Leading {
         packet: &Packet,
     ) {
         let answer = LeaseMessage::from_packet(packet)
-            .and_then(|heartbeat| shared.leases.lock().hear(now_ms, heartbeat, false));
+            .and_then(|heartbeat| shared.leases.lock().handle_heartbeat(now_ms, heartbeat, false));
         if let Some(answer) = answer {
             shared.send(self.learners[index].link, answer.to_packet());
         }
@@ -151,7 +151,7 @@ impl Leading {
         LeaderFlags {
             grants_leases: self.is_leased() && learner.supports_leases,
             supports_transfer: shared.oracle.is_none()
-                && self.all_voters(shared, |l| l.past.is_some()),
+                && self.all_voters(shared, |l| l.summary.is_some()),
             asks_for_sessions,
             is_stalled: shared.is_stalled,
             ..LeaderFlags::default()
@@ -166,7 +166,7 @@ impl Leading {
         learner: &Learner,
         asks_for_sessions: bool,
     ) -> Packet {
-        match learner.past {
+        match learner.summary {
             None => Packet::new(PacketKind::PING, self.last_proposed),
             Some(_) => Packet::with_data(
                 PacketKind::PING,

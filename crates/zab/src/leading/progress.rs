@@ -15,7 +15,7 @@ const MIN_STALL_MS: u64 = 1000;
 
 /// Returns how long work may wait without any progress until it counts as stalled, milliseconds.
 #[must_use]
-pub fn stall_ms(tick_ms: u64) -> u64 {
+pub fn stall_threshold_ms(tick_ms: u64) -> u64 {
     tick_ms.max(MIN_STALL_MS)
 }
 
@@ -38,7 +38,7 @@ impl StallCounter {
     }
 
     fn is_stall(self, tick_ms: u64) -> bool {
-        self.duration_ms(tick_ms) >= stall_ms(tick_ms)
+        self.duration_ms(tick_ms) >= stall_threshold_ms(tick_ms)
     }
 }
 

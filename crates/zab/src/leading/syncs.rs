@@ -5,7 +5,7 @@ use super::Leading;
 use crate::learner::Stage;
 use crate::output::{ClientEvent, Output};
 use crate::packet::{self, Packet, PacketKind, WANTS_TO_LEAD};
-use crate::peer::{Departure, SyncOrigin};
+use crate::peer::{AfterTransfer, SyncOrigin};
 use crate::shared::{Shared, epoch_zxid};
 use oxkeeper_proto::Zxid;
 use std::collections::VecDeque;
@@ -176,7 +176,7 @@ impl Leading {
             return self.begin_transfer(
                 now_ms,
                 shared,
-                Departure::Follow,
+                AfterTransfer::Follow,
                 Some(self.learners[index].sid),
             );
         }

@@ -80,7 +80,7 @@ impl Grants {
     /// would keep the sessions from ever expiring.
     pub fn grant(&mut self, now_ms: u64, to: Sid, via: Sid, since_ms: u64, echo_ms: u64) -> bool {
         let is_carried = self.learners.contains(&via)
-            && (via == to || now_ms < self.granted_ms(via) + lease::MIN_ANSWER_MS);
+            && (via == to || now_ms < self.granted_ms(via) + lease::MIN_RESPONSE_WINDOW_MS);
         if !is_carried || (self.holders.len() >= MAX_HOLDERS && !self.holders.contains_key(&to)) {
             return false;
         }

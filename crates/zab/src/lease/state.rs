@@ -117,16 +117,21 @@ impl Leases {
     }
 
     /// Handles a heartbeat from the election connection with `from`. Returns the answer.
-    pub fn hear(&self, now_ms: u64, from: Sid, heartbeat: LeaseMessage) -> Option<LeaseMessage> {
+    pub fn handle_heartbeat(
+        &self,
+        now_ms: u64,
+        from: Sid,
+        heartbeat: LeaseMessage,
+    ) -> Option<LeaseMessage> {
         // `Reported` proves that a session report has arrived only if it follows that report on the
         // quorum connection, so it is ignored here.
         let is_fit =
             heartbeat.from == from && !matches!(heartbeat.body, LeaseMessageKind::Reported { .. });
-        is_fit.then(|| self.lock().hear(now_ms, heartbeat, true)).flatten()
+        is_fit.then(|| self.lock().handle_heartbeat(now_ms, heartbeat, true)).flatten()
     }
 
     /// Records that a server has refused an election connection.
-    pub fn refused(&self, now_ms: u64, by: Sid) {
+    pub fn record_refusal(&self, now_ms: u64, by: Sid) {
         let mut state = self.lock();
         if state.quorums.iter().any(|quorum| quorum.is_voter(by)) {
             state.refused_ms.insert(by, now_ms);
@@ -312,7 +317,7 @@ impl State {
 impl State {
     /// Handles a heartbeat from an election connection (`is_direct`) or from a link. Returns the
     /// answer.
-    pub fn hear(
+    pub fn handle_heartbeat(
         &mut self,
         now_ms: u64,
         heartbeat: LeaseMessage,

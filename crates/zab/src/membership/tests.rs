@@ -167,7 +167,7 @@ fn the_membership_record_applies_unless_unlisted_peers_cannot_have_later_writes(
         ("1", "123", None, Some(7), false),
         ("1", "123", None, Some(6), true),
     ] {
-        let mut record = ConfigCopy::new(members(active));
+        let mut record = MembershipRecord::new(members(active));
         proposed.inspect(|next| record.propose(&Config { version: 8, ..members(next) }));
         let found = recorded_membership(Sid(1), &members(listed), record, discarded);
         assert_eq!(found.is_some(), applies, "{listed} {active} {proposed:?} {discarded:?}");

@@ -43,9 +43,11 @@ impl View {
             config: config.clone(),
             proposed: (last_seen.version != config.version).then(|| last_seen.clone()),
             bootstrap_wait: peer.bootstrap_wait(),
-            is_transferring: peer.is_handing_over(),
+            is_transferring: peer.is_transferring_leadership(),
             followers: followers().collect(),
-            successors: followers().filter(|sid| peer.may_hand_over(Some(*sid))).collect(),
+            successors: followers()
+                .filter(|sid| peer.can_transfer_leadership(Some(*sid)))
+                .collect(),
         }
     }
 

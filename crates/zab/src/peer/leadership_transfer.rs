@@ -22,16 +22,16 @@ impl Peer {
     }
 
     /// Whether this server leads, and a leadership transfer is in progress.
-    pub fn is_handing_over(&self) -> bool {
-        matches!(&self.state, State::Leading(leading) if leading.is_handing_over())
+    pub fn is_transferring_leadership(&self) -> bool {
+        matches!(&self.state, State::Leading(leading) if leading.is_transferring_leadership())
     }
 
-    /// Returns whether [`crate::Input::HandOver`] can succeed while this server keeps running.
+    /// Returns whether [`crate::Input::TransferLeadership`] can succeed while this server keeps running.
     /// ZooKeeper voters, and Oxkeeper voters without leadership transfer, may prevent that.
-    pub fn may_hand_over(&self, to: Option<Sid>) -> bool {
+    pub fn can_transfer_leadership(&self, to: Option<Sid>) -> bool {
         match &self.state {
             State::Leading(leading) => {
-                leading.is_established() && leading.may_hand_over(&self.shared, to)
+                leading.is_established() && leading.can_transfer_leadership(&self.shared, to)
             }
             State::Following(following) => to == Some(self.me()) && following.may_lead_next(),
             State::Ending { .. } | State::Pausing { .. } | State::Looking => false,
@@ -49,7 +49,7 @@ impl Peer {
         self.update_isolation(now_ms);
         let ms = now_ms.saturating_sub(since_ms);
         let counts = &mut self.shared.counts;
-        counts.found_after[cause as usize] += 1;
+        counts.leaders_found_by_cause[cause as usize] += 1;
         counts.leaderless_ms += ms;
         (counts.last_leaderless_ms, counts.last_cause) = (ms, cause);
         if self.election.is_some() {

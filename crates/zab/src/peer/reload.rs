@@ -5,7 +5,7 @@
 
 use super::{Peer, State};
 use crate::history::Lookup;
-use crate::lease::{MIN_ANSWER_MS, UNLIMITED};
+use crate::lease::{MIN_RESPONSE_WINDOW_MS, UNLIMITED};
 use bytes::Bytes;
 use oxkeeper_proto::{Mark, Milestone, Zxid};
 
@@ -28,13 +28,13 @@ pub struct ServingState {
 impl ServingState {
     /// Returns whether every client may be answered at this time, whatever its timeout.
     pub fn is_fresh(&self, now_ms: u64) -> bool {
-        self.base_ms == UNLIMITED || now_ms.saturating_sub(self.base_ms) < MIN_ANSWER_MS
+        self.base_ms == UNLIMITED || now_ms.saturating_sub(self.base_ms) < MIN_RESPONSE_WINDOW_MS
     }
 }
 
 impl Peer {
     /// Returns the current epoch and lease; `None` unless the server is serving.
-    pub fn tenure(&self, now_ms: u64) -> Option<ServingState> {
+    pub fn serving_state(&self, now_ms: u64) -> Option<ServingState> {
         let (confirmed_ms, is_leased) = self.confirmation(now_ms)?;
         let base_ms = self.lease_base_ms();
         Some(ServingState { epoch: self.epoch(), confirmed_ms, base_ms, is_leased })
@@ -91,12 +91,12 @@ impl Peer {
 
     /// Tells a new peer that clients of an earlier process are still connected. Their lease
     /// continues from its old base, and the leader is asked to avoid a snapshot.
-    pub fn restore_tenure(&mut self, tenure: ServingState) {
-        self.shared.confirmed_ms = tenure.confirmed_ms;
+    pub fn restore_serving_state(&mut self, serving_state: ServingState) {
+        self.shared.confirmed_ms = serving_state.confirmed_ms;
         self.shared.wants_diff = true;
-        self.shared.leases.lock().restore(tenure.base_ms);
+        self.shared.leases.lock().restore(serving_state.base_ms);
         // Without a lease this stays unset, so that the way back to the same leader counts as a
         // prospect. The deadline of each connection bounds it.
-        self.served = tenure.is_leased.then_some((tenure.epoch, true));
+        self.served = serving_state.is_leased.then_some((serving_state.epoch, true));
     }
 }

@@ -43,15 +43,15 @@ impl Peer {
     /// Whether synchronising with the current leader has determined the outcome of all requests
     /// sent to earlier leaders (`settled-first`). False behind an observer master, and with a
     /// quorum oracle.
-    pub fn settles_requests(&self) -> bool {
+    pub fn knows_request_outcomes(&self) -> bool {
         self.shared.oracle.is_none() && !self.uses_observer_master()
     }
 
     /// Whether the reply to a `sync` determines the outcome of requests that were sent to the same
     /// leader on an earlier connection. An Oxkeeper leader stops reading the old connection;
     /// ZooKeeper may not.
-    pub fn settles_by_sync(&self) -> bool {
-        self.settles_requests()
+    pub fn sync_reveals_request_outcomes(&self) -> bool {
+        self.knows_request_outcomes()
             && matches!(&self.state, State::Following(following) if following.is_upstream_oxkeeper())
     }
 
@@ -74,8 +74,8 @@ impl Peer {
 
     /// The first transaction since the start that a leader has sent although the version in
     /// [`crate::PeerOptions::compatible_with`] cannot read it.
-    pub fn newer_txn(&self) -> Option<Zxid> {
-        self.shared.newer_txn
+    pub fn first_incompatible_txn(&self) -> Option<Zxid> {
+        self.shared.first_incompatible_txn
     }
 
     /// Returns the first connection in this term of the learner on `link`. The leader uses it as
@@ -179,7 +179,7 @@ impl Peer {
     ///
     /// # Errors
     /// Why it may not be proposed now.
-    pub fn plan(&self, change: &Change<'_>, zxid: Zxid) -> Result<Config, Refusal> {
+    pub fn plan_reconfig(&self, change: &Change<'_>, zxid: Zxid) -> Result<Config, Refusal> {
         let last_seen = self.shared.last_seen();
         if self.election.is_none() {
             return Err(Refusal::Standalone);
@@ -251,9 +251,9 @@ impl Peer {
     }
 
     /// Resets the sizes in [`LeaderView`], as `srst` does.
-    pub fn forget_proposal_sizes(&mut self) {
+    pub fn reset_proposal_sizes(&mut self) {
         if let State::Leading(leading) = &mut self.state {
-            leading.forget_proposal_sizes();
+            leading.reset_proposal_sizes();
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{Peer, State};
 use crate::quorum::Sid;
-use crate::waiting::{Applicant, JoinStep, Obstacle, Waiting};
+use crate::waiting::{JoinStep, JoiningServer, Obstacle, Waiting};
 use oxkeeper_proto::Standing;
 use std::collections::BTreeMap;
 
@@ -23,10 +23,9 @@ impl Peer {
         // A running sync shows that earlier obstacles are gone. The exception is missing committed
         // data, which with a ZooKeeper leader is detected only at the end.
         let is_advancing = matches!(step, JoinStep::Receiving(_) | JoinStep::Synchronising);
-        let earlier = self
-            .shared
-            .obstacle
-            .filter(|obstacle| !is_advancing || matches!(obstacle, Obstacle::LeaderLacks { .. }));
+        let earlier = self.shared.obstacle.filter(|obstacle| {
+            !is_advancing || matches!(obstacle, Obstacle::LeaderLacksCommits { .. })
+        });
         let obstacle = self.obstacle_of_role(now_ms).or(earlier).or_else(election_obstacle);
         Some(Waiting { step, obstacle })
     }
@@ -61,14 +60,14 @@ impl Peer {
     /// Records that a server has asked for a leader.
     pub(super) fn record_joining_server(&mut self, now_ms: u64, sid: Sid) {
         if self.shared.config.members.contains_key(&sid) {
-            let first = Applicant { first_ms: now_ms, last_ms: now_ms };
-            self.shared.applicants.entry(sid).or_insert(first).last_ms = now_ms;
+            let first = JoiningServer { first_ms: now_ms, last_ms: now_ms };
+            self.shared.joining_servers.entry(sid).or_insert(first).last_ms = now_ms;
         }
     }
 
     /// The members that have asked for a leader since this server's last election began, and have
     /// not caught up with it. They tell a leader which of the missing members run.
-    pub fn applicants(&self) -> &BTreeMap<Sid, Applicant> {
-        &self.shared.applicants
+    pub fn joining_servers(&self) -> &BTreeMap<Sid, JoiningServer> {
+        &self.shared.joining_servers
     }
 }

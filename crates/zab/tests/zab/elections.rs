@@ -174,7 +174,7 @@ impl Cluster {
                     server.review_at_ms = Some(self.now_ms + QUORUM_TIMEOUT_MS)
                 }
                 // This test has no leaders' time limits.
-                ElectionOutput::VoterLooks { .. } => {}
+                ElectionOutput::VoterLooking { .. } => {}
                 ElectionOutput::NewerConfig { .. } => panic!("there is only one configuration"),
             }
         }

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use oxkeeper_proto::mutant::{self, Mutant};
 use oxkeeper_zab::packet::{LeaderFlags, LearnerInfo};
 use oxkeeper_zab::{
-    ClientEvent, Config, Departure, DiskStep, Durable, ElectionCause, Input, LeaseMessage, LinkId,
-    Member, Output, PacketKind, Peer, PeerOptions, PeerState, PeerStep, Role, Sid,
+    AfterTransfer, ClientEvent, Config, DiskStep, DurableState, ElectionCause, Input, LeaseMessage,
+    LinkId, Member, Output, PacketKind, Peer, PeerOptions, PeerState, PeerStep, Role, Sid,
     encode_notification,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -63,7 +63,7 @@ impl Cluster {
                 sync_limit: SYNC_LIMIT,
                 ..PeerOptions::new(Sid(sid))
             };
-            Peer::member(options, config.clone(), Durable::default(), 0)
+            Peer::member(options, config.clone(), DurableState::default(), 0)
         };
         let mut cluster = Self {
             peers: (1..=3).map(peer).collect(),
@@ -94,8 +94,8 @@ impl Cluster {
     }
 
     /// How often each member has found a leader for this reason.
-    fn found_after(&self, cause: ElectionCause) -> Vec<u64> {
-        self.peers.iter().map(|peer| peer.counts().found_after[cause as usize]).collect()
+    fn leaders_found_by_cause(&self, cause: ElectionCause) -> Vec<u64> {
+        self.peers.iter().map(|peer| peer.counts().leaders_found_by_cause[cause as usize]).collect()
     }
 
     fn run(&mut self, ms: u64) {
@@ -123,7 +123,9 @@ impl Cluster {
             let sender = Sid(from as i64 + 1);
             Some((
                 to,
-                arrives.then(|| self.peers[to].leases().hear(self.now_ms, sender, heartbeat))??,
+                arrives.then(|| {
+                    self.peers[to].leases().handle_heartbeat(self.now_ms, sender, heartbeat)
+                })??,
             ))
         };
         for at in (0..3).filter(|at| !self.paused.contains(at)) {
@@ -273,7 +275,7 @@ fn one_bad_link_or_a_short_pause_causes_no_election() {
         cluster.muted.extend(muted);
         cluster.run(10_000);
         assert_eq!(
-            (cluster.roles(), cluster.found_after(ElectionCause::Silence)),
+            (cluster.roles(), cluster.leaders_found_by_cause(ElectionCause::Silence)),
             (serving.to_vec(), vec![0; 3]),
             "{muted:?}"
         );
@@ -287,7 +289,7 @@ fn one_bad_link_or_a_short_pause_causes_no_election() {
             cluster.run(300);
         }
         assert_eq!(
-            (cluster.roles(), cluster.found_after(ElectionCause::Silence)),
+            (cluster.roles(), cluster.leaders_found_by_cause(ElectionCause::Silence)),
             (serving.to_vec(), vec![0; 3]),
             "{paused:?}"
         );
@@ -302,7 +304,7 @@ fn a_pause_of_all_members_causes_no_election() {
     assert!(!cluster.peers.iter().any(Peer::is_isolated));
     cluster.run(3000);
     assert_eq!(cluster.roles(), [Role::Following, Role::Following, Role::Leading]);
-    assert_eq!(cluster.found_after(ElectionCause::Silence), [0; 3]);
+    assert_eq!(cluster.leaders_found_by_cause(ElectionCause::Silence), [0; 3]);
 }
 
 #[test]
@@ -314,8 +316,8 @@ fn each_injected_timer_bug_is_detected() {
         a_learner_leaves_a_leader_that_has_given_up,
         a_leader_that_reconnects_last_after_an_outage_is_not_replaced,
     ];
-    assert_eq!(tests.len(), Mutant::OF_TIMERS.len());
-    for ((bug, _), test) in Mutant::OF_TIMERS.iter().zip(tests) {
+    assert_eq!(tests.len(), Mutant::TIMER_MUTANTS.len());
+    for ((bug, _), test) in Mutant::TIMER_MUTANTS.iter().zip(tests) {
         mutant::select(Some(*bug));
         let outcome = std::panic::catch_unwind(test);
         mutant::select(None);
@@ -469,8 +471,10 @@ fn a_leadership_transfer_prefers_followers_that_can_be_probed() {
         cluster.reset_links();
         cluster.run(1000);
         cluster.blocked.extend(blocked);
-        cluster.peers[2]
-            .handle(cluster.now_ms, Input::HandOver { departure: Departure::Follow, to: None });
+        cluster.peers[2].handle(
+            cluster.now_ms,
+            Input::TransferLeadership { departure: AfterTransfer::Follow, to: None },
+        );
         cluster.run(500);
         assert_eq!(cluster.roles()[successor], Role::Leading, "{blocked:?}");
     }
@@ -481,14 +485,16 @@ fn a_leader_stays_if_no_follower_can_take_over() {
     let mut cluster = Cluster::new(None);
     cluster.blocked.insert(0);
     cluster.peers[1].handle(cluster.now_ms, Input::Stopping(true));
-    cluster.peers[2]
-        .handle(cluster.now_ms, Input::HandOver { departure: Departure::Follow, to: None });
+    cluster.peers[2].handle(
+        cluster.now_ms,
+        Input::TransferLeadership { departure: AfterTransfer::Follow, to: None },
+    );
     cluster.run(500);
     assert!(cluster.listens[0] && !cluster.peers[2].is_draining(), "writes continue");
     cluster.run(1500);
     assert_eq!(cluster.roles(), [Role::Following, Role::Following, Role::Leading]);
     assert_eq!(
-        (cluster.listens, cluster.peers[2].is_handing_over()),
+        (cluster.listens, cluster.peers[2].is_transferring_leadership()),
         ([false, false, true], false)
     );
 }
@@ -508,7 +514,7 @@ fn a_zookeeper_voter_disables_fast_failure_detection() {
 fn a_leader_resigns_with_or_without_a_successor() {
     for java in [None, Some(1)] {
         let mut cluster = Cluster::new(java);
-        let resign = Input::HandOver { departure: Departure::Resign, to: None };
+        let resign = Input::TransferLeadership { departure: AfterTransfer::Resign, to: None };
         cluster.peers[2].handle(cluster.now_ms, resign);
         // Without a successor it leaves at once. Its log works here, so it may be elected again.
         if java.is_none() {
@@ -522,15 +528,15 @@ fn a_leader_resigns_with_or_without_a_successor() {
 
 #[test]
 fn a_leadership_transfer_waits_until_all_proposals_are_committed() {
-    let departures = [Departure::Follow, Departure::Stop];
+    let departures = [AfterTransfer::Follow, AfterTransfer::Stop];
     for (departure, to) in departures
         .into_iter()
         .flat_map(|departure| [None, Some(Sid(1)), Some(Sid(2))].map(|to| (departure, to)))
     {
         let mut cluster = Cluster::new(None);
         cluster.propose(2);
-        cluster.peers[2].handle(cluster.now_ms, Input::HandOver { departure, to });
-        assert!(cluster.peers[2].is_handing_over(), "a proposal is not committed");
+        cluster.peers[2].handle(cluster.now_ms, Input::TransferLeadership { departure, to });
+        assert!(cluster.peers[2].is_transferring_leadership(), "a proposal is not committed");
         cluster.run(INTERVAL_MS);
         let found = cluster.roles().iter().position(|role| *role == Role::Leading);
         let leader = found.unwrap_or_else(|| panic!("{departure:?} {to:?}: {:?}", cluster.roles()));
@@ -540,7 +546,7 @@ fn a_leadership_transfer_waits_until_all_proposals_are_committed() {
         );
         let mut roles = [Role::Following; 3];
         roles[leader] = Role::Leading;
-        if departure == Departure::Stop {
+        if departure == AfterTransfer::Stop {
             roles[2] = Role::Looking;
         }
         assert_eq!(cluster.roles(), roles, "{departure:?} {to:?}");
@@ -550,7 +556,7 @@ fn a_leadership_transfer_waits_until_all_proposals_are_committed() {
                 .iter()
                 .all(|peer| peer.last_committed() == cluster.peers[0].last_committed())
         );
-        assert_eq!(cluster.found_after(ElectionCause::HandOver)[..2], [1, 1]);
+        assert_eq!(cluster.leaders_found_by_cause(ElectionCause::LeadershipTransfer)[..2], [1, 1]);
         cluster.run(5000);
         assert_eq!(cluster.roles(), roles, "and so it stays");
     }
@@ -559,14 +565,22 @@ fn a_leadership_transfer_waits_until_all_proposals_are_committed() {
 #[test]
 fn a_follower_may_ask_to_lead() {
     let mut cluster = Cluster::new(None);
-    assert!(cluster.peers[0].may_hand_over(Some(Sid(1))) && !cluster.peers[0].may_hand_over(None));
-    cluster.peers[0]
-        .handle(cluster.now_ms, Input::HandOver { departure: Departure::Follow, to: Some(Sid(1)) });
+    assert!(
+        cluster.peers[0].can_transfer_leadership(Some(Sid(1)))
+            && !cluster.peers[0].can_transfer_leadership(None)
+    );
+    cluster.peers[0].handle(
+        cluster.now_ms,
+        Input::TransferLeadership { departure: AfterTransfer::Follow, to: Some(Sid(1)) },
+    );
     cluster.run(INTERVAL_MS);
     assert_eq!(cluster.roles(), [Role::Leading, Role::Following, Role::Following]);
 
     let cluster = Cluster::new(Some(1));
-    assert!(!cluster.peers[0].may_hand_over(Some(Sid(1))), "Java's server would not follow");
+    assert!(
+        !cluster.peers[0].can_transfer_leadership(Some(Sid(1))),
+        "Java's server would not follow"
+    );
 }
 
 /// The successor dies in the moment in which it is named.
@@ -575,8 +589,9 @@ fn a_leadership_transfer_to_a_dead_successor_falls_back_to_an_election() {
     let mut cluster = Cluster::new(None);
     cluster.dies_when_named = true;
     let to = Some(Sid(2));
-    cluster.peers[2].handle(cluster.now_ms, Input::HandOver { departure: Departure::Follow, to });
+    cluster.peers[2]
+        .handle(cluster.now_ms, Input::TransferLeadership { departure: AfterTransfer::Follow, to });
     cluster.run(5000);
     assert_eq!((cluster.roles()[0], cluster.roles()[2]), (Role::Following, Role::Leading));
-    assert_eq!(cluster.found_after(ElectionCause::HandOver), [1, 0, 1]);
+    assert_eq!(cluster.leaders_found_by_cause(ElectionCause::LeadershipTransfer), [1, 0, 1]);
 }

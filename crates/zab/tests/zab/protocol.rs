@@ -13,7 +13,7 @@ use oxkeeper_zab::packet::{
     encode_milestones,
 };
 use oxkeeper_zab::{
-    ClientEvent, Config, ConfigStep, DiskStep, Durable, Input, LearnerPort, LinkId, Member,
+    ClientEvent, Config, ConfigStep, DiskStep, DurableState, Input, LearnerPort, LinkId, Member,
     MemberRole, Output, Packet, PacketKind, Peer, PeerOptions, PeerState, PeerStep, Role,
     RoleChange, Sid, SyncOrigin, encode_notification,
 };
@@ -51,7 +51,7 @@ impl Server {
         Self { peer, now_ms, step: 0, dialled: LinkId(0) }
     }
 
-    fn member(me: i64, config: &Config, durable: Durable, cache_entries: usize) -> Self {
+    fn member(me: i64, config: &Config, durable: DurableState, cache_entries: usize) -> Self {
         Self::member_with(
             config,
             durable,
@@ -60,7 +60,7 @@ impl Server {
     }
 
     /// Returns a member with the ticks and limits of these tests.
-    fn member_with(config: &Config, durable: Durable, options: PeerOptions) -> Self {
+    fn member_with(config: &Config, durable: DurableState, options: PeerOptions) -> Self {
         let options = PeerOptions {
             tick_ms: TICK_MS,
             init_limit: INIT_LIMIT,
@@ -150,7 +150,9 @@ impl Server {
                 Output::Client(ClientEvent::Revalidated { session, is_valid }) => {
                     format!("revalidated {} {is_valid}", session.0)
                 }
-                Output::Client(ClientEvent::Disowned { session }) => format!("disowned {session}"),
+                Output::Client(ClientEvent::ResumedElsewhere { session }) => {
+                    format!("disowned {session}")
+                }
                 Output::Client(ClientEvent::Moved { session }) => format!("moved {}", session.0),
                 Output::Client(ClientEvent::Synced) => "synced".to_owned(),
                 Output::Client(ClientEvent::SyncDone { ticket }) => format!("sync {ticket} done"),
@@ -257,16 +259,16 @@ fn three() -> Config {
     )
 }
 
-fn durable(last_zxid: Zxid, accepted: i64, current: i64) -> Durable {
-    Durable { last_zxid, accepted, current, ..Durable::default() }
+fn durable(last_zxid: Zxid, accepted: i64, current: i64) -> DurableState {
+    DurableState { last_zxid, accepted, current, ..DurableState::default() }
 }
 
 /// Returns server 1 with an open link to its leader, server 3.
-fn learner(durable: Durable) -> Server {
+fn learner(durable: DurableState) -> Server {
     learner_with(durable, PeerOptions::new(Sid(1)))
 }
 
-fn learner_with(durable: Durable, options: PeerOptions) -> Server {
+fn learner_with(durable: DurableState, options: PeerOptions) -> Server {
     let accepted = durable.accepted;
     let mut server = Server::member_with(&three(), durable, options);
     assert_eq!(server.take_outputs(), NOTHING);
@@ -450,7 +452,7 @@ fn a_follower_answers_leaderinfo_according_to_its_accepted_epoch() {
         ),
         (2, 2, true, 5, vec!["accept 5", "barrier", "ACKEPOCH 2:3 -1"]),
     ] {
-        let mut server = learner(Durable {
+        let mut server = learner(DurableState {
             standing: if has_gap { Standing::Gap } else { Standing::Whole },
             ..durable(z(2, 3), accepted, current)
         });
@@ -670,11 +672,11 @@ fn an_observer_accepts_a_leader_below_its_accepted_epoch_but_not_its_current_epo
 // --- The leader ---
 
 /// Returns server 3, which was elected.
-fn elected(durable: Durable, cache_entries: usize) -> Server {
+fn elected(durable: DurableState, cache_entries: usize) -> Server {
     elected_in(&three(), durable, cache_entries)
 }
 
-fn elected_in(config: &Config, durable: Durable, cache_entries: usize) -> Server {
+fn elected_in(config: &Config, durable: DurableState, cache_entries: usize) -> Server {
     let (last_zxid, current) = (durable.last_zxid, durable.current);
     let mut server = Server::member(3, config, durable, cache_entries);
     server.take_outputs();
@@ -690,7 +692,7 @@ fn info(kind: PacketKind, sid: i64, accepted: u32) -> Packet {
         protocol_version: PROTOCOL_VERSION,
         config_version: Some(0),
         is_oxkeeper: false,
-        past: None,
+        summary: None,
         supports_leases: false,
         supports_probes: false,
     };
@@ -761,7 +763,7 @@ fn a_leader_reports_its_counters_and_its_state() {
     assert_eq!((view.since_ms, view.pending_syncs, view.proposal_sizes), (server.now_ms, 0, None));
     let counts = server.peer.counts();
     assert_eq!(
-        (counts.lookings, counts.elections, counts.diffs, counts.proposals, counts.commits),
+        (counts.looking_count, counts.elections, counts.diffs, counts.proposals, counts.commits),
         (1, 1, 1, 0, 0)
     );
     assert_eq!(counts.last_election_ms, 200, "a winning vote stands for so long");
@@ -790,7 +792,7 @@ fn a_leader_reports_its_counters_and_its_state() {
         ),
     );
     assert_eq!(server.peer.counts().revalidations, 1);
-    server.peer.forget_proposal_sizes();
+    server.peer.reset_proposal_sizes();
     assert_eq!(server.peer.leading().and_then(|view| view.proposal_sizes), None);
     server.handle(Input::LinkDown { link: LinkId(1) });
     while server.peer.role() == Role::Leading {
@@ -798,7 +800,7 @@ fn a_leader_reports_its_counters_and_its_state() {
     }
     assert_eq!(server.peer.leading(), None);
     server.done();
-    assert_eq!(server.peer.counts().lookings, 2);
+    assert_eq!(server.peer.counts().looking_count, 2);
 }
 
 #[test]
@@ -954,7 +956,7 @@ fn an_oxkeeper_learner_is_truncated_across_epochs() {
         protocol_version: PROTOCOL_VERSION,
         config_version: Some(0),
         is_oxkeeper: true,
-        past: None,
+        summary: None,
         supports_leases: false,
         supports_probes: false,
     };
@@ -978,8 +980,8 @@ fn a_learner_with_a_diverged_history_gets_a_snapshot() {
         (Mark::UNKNOWN, Mark(7), "1> job 2:3 snap=false files=2:3 cached=[] through=2:3"),
     ] {
         let mut server =
-            elected(Durable { last_mark: oxkeeper_info, ..durable(z(2, 3), 2, 2) }, 500);
-        let past = HistorySummary {
+            elected(DurableState { last_mark: oxkeeper_info, ..durable(z(2, 3), 2, 2) }, 500);
+        let summary = HistorySummary {
             was_member: true,
             current: 2,
             last: Milestone { zxid: z(2, 3), mark },
@@ -990,7 +992,7 @@ fn a_learner_with_a_diverged_history_gets_a_snapshot() {
             protocol_version: PROTOCOL_VERSION,
             config_version: Some(0),
             is_oxkeeper: true,
-            past: Some(past),
+            summary: Some(summary),
             supports_leases: false,
             supports_probes: false,
         };
@@ -1011,7 +1013,7 @@ fn trunc_carries_the_hash_of_the_last_kept_transaction() {
         (Milestone { zxid: z(2, 3), mark: Mark(7) }, &["truncate 2:1"]),
         (Milestone { zxid: z(2, 3), mark: Mark(8) }, &["close", "dial 3"]),
     ] {
-        let mut server = learner(Durable { last_mark: Mark(7), ..durable(z(2, 3), 2, 2) });
+        let mut server = learner(DurableState { last_mark: Mark(7), ..durable(z(2, 3), 2, 2) });
         server.accept_epoch(5);
         assert_eq!(
             server.leader_sends(Packet::with_data(
@@ -1038,7 +1040,11 @@ fn each_injected_history_check_bug_is_detected() {
     ];
     assert_eq!(
         tests.map(|(bug, _)| bug),
-        [Mutant::OF_HISTORIES[0].0, Mutant::OF_HISTORIES[1].0, Mutant::OF_HISTORIES[2].0]
+        [
+            Mutant::DIVERGED_HISTORY_MUTANTS[0].0,
+            Mutant::DIVERGED_HISTORY_MUTANTS[1].0,
+            Mutant::DIVERGED_HISTORY_MUTANTS[2].0
+        ]
     );
     for (bug, test) in tests {
         mutant::select(Some(bug));
@@ -1177,7 +1183,7 @@ fn learners_that_violate_the_protocol_are_dropped() {
         protocol_version: PROTOCOL_VERSION,
         config_version: Some(1),
         is_oxkeeper: false,
-        past: None,
+        summary: None,
         supports_leases: false,
         supports_probes: false,
     };
@@ -1186,7 +1192,7 @@ fn learners_that_violate_the_protocol_are_dropped() {
         protocol_version: 1,
         config_version: Some(0),
         is_oxkeeper: false,
-        past: None,
+        summary: None,
         supports_leases: false,
         supports_probes: false,
     };
@@ -1254,13 +1260,13 @@ fn a_follower_ahead_of_the_leader_does_not_count_towards_its_quorum() {
 
 #[test]
 fn a_member_that_accepted_a_later_epoch_triggers_an_election() {
-    let promised = |sid, past| {
+    let promised = |sid, summary| {
         let info = LearnerInfo {
             sid: Some(sid),
             protocol_version: PROTOCOL_VERSION,
             config_version: Some(0),
             is_oxkeeper: true,
-            past,
+            summary,
             supports_leases: false,
             supports_probes: false,
         };
@@ -1335,7 +1341,7 @@ fn leader_info_with(epoch: u32, reply: LeaderInfo) -> Packet {
 fn newcomer(leader_vote: (Zxid, i64)) -> Server {
     let mut server = Server::member_with(
         &three(),
-        Durable { standing: Standing::New, ..Durable::default() },
+        DurableState { standing: Standing::New, ..DurableState::default() },
         PeerOptions::new(Sid(1)),
     );
     server.notification(3, PeerState::Looking, 3, leader_vote.0, leader_vote.1);
@@ -1400,8 +1406,11 @@ fn a_new_server_waits_for_voters_that_may_have_newer_data() {
     server.leader_sends(leader_info_for(true, true));
     assert_eq!(server.done(), ["ACKEPOCH 0:0 -1"]);
     // The operator has confirmed that server 2 is gone permanently.
-    let durable =
-        Durable { standing: Standing::New, is_allowed_by_operator: true, ..Durable::default() };
+    let durable = DurableState {
+        standing: Standing::New,
+        is_allowed_by_operator: true,
+        ..DurableState::default()
+    };
     let mut server = Server::member_with(&three(), durable, PeerOptions::new(Sid(1)));
     server.notification(3, PeerState::Looking, 3, z(2, 3), 2);
     server.sleep();
@@ -1412,10 +1421,10 @@ fn a_new_server_waits_for_voters_that_may_have_newer_data() {
 
 #[test]
 fn a_new_server_as_leader_waits_for_voters_that_may_have_newer_data() {
-    let new = Durable { standing: Standing::New, ..durable(z(2, 3), 2, 2) };
+    let new = DurableState { standing: Standing::New, ..durable(z(2, 3), 2, 2) };
     for (was_member, established) in [(false, true), (true, false)] {
         let mut server = elected(new.clone(), 500);
-        let past = HistorySummary {
+        let summary = HistorySummary {
             was_member,
             current: 2,
             last: Milestone { zxid: z(2, 3), mark: Mark::UNKNOWN },
@@ -1426,7 +1435,7 @@ fn a_new_server_as_leader_waits_for_voters_that_may_have_newer_data() {
             protocol_version: PROTOCOL_VERSION,
             config_version: Some(0),
             is_oxkeeper: true,
-            past: Some(past),
+            summary: Some(summary),
             supports_leases: false,
             supports_probes: false,
         };
@@ -1451,10 +1460,14 @@ fn a_new_server_as_leader_waits_for_voters_that_may_have_newer_data() {
 }
 
 /// Returns a new server with `oxkeeper.autoReconfig`.
-fn bootstrapping_server(me: i64, durable: Durable, bootstrap_timeout_ms: Option<u64>) -> Server {
+fn bootstrapping_server(
+    me: i64,
+    durable: DurableState,
+    bootstrap_timeout_ms: Option<u64>,
+) -> Server {
     let listed_voters = Some(three().voters().collect());
     let options = PeerOptions { listed_voters, bootstrap_timeout_ms, ..PeerOptions::new(Sid(me)) };
-    Server::member_with(&three(), Durable { standing: Standing::New, ..durable }, options)
+    Server::member_with(&three(), DurableState { standing: Standing::New, ..durable }, options)
 }
 
 #[test]
@@ -1468,7 +1481,7 @@ fn only_empty_servers_wait_for_all_voters() {
     ] {
         let mut server = bootstrapping_server(
             1,
-            Durable { is_allowed_by_operator, ..Durable::default() },
+            DurableState { is_allowed_by_operator, ..DurableState::default() },
             timeout_ms,
         );
         for voter in voters {
@@ -1481,7 +1494,7 @@ fn only_empty_servers_wait_for_all_voters() {
 
 #[test]
 fn an_empty_leader_waits_for_its_own_bootstrap_timeout() {
-    let mut server = bootstrapping_server(2, Durable::default(), Some(3 * TICK_MS));
+    let mut server = bootstrapping_server(2, DurableState::default(), Some(3 * TICK_MS));
     let deadline_ms = server.now_ms + 3 * TICK_MS;
     server.notification(1, PeerState::Following, 2, Zxid::ZERO, 0);
     server.handle(Input::LinkUp { link: LinkId(1) });
@@ -1499,9 +1512,10 @@ fn an_empty_leader_waits_for_its_own_bootstrap_timeout() {
     assert_eq!(lines[0], "accept 1");
 }
 
-fn restored(last: Zxid) -> Durable {
-    let (epoch, begins) = (last.epoch().into(), oxkeeper_proto::Begins::of_restore(last));
-    Durable { standing: Standing::New, begins, ..durable(last, epoch, epoch) }
+fn restored(last: Zxid) -> DurableState {
+    let (epoch, epoch_starts) =
+        (last.epoch().into(), oxkeeper_proto::EpochStarts::for_restored_snapshot(last));
+    DurableState { standing: Standing::New, epoch_starts, ..durable(last, epoch, epoch) }
 }
 
 #[test]
@@ -1513,7 +1527,7 @@ fn restored_servers_wait_until_the_last_member_is_restored() {
     server.handle(Input::ElectionLink { peer: Sid(1), is_up: false });
     assert_eq!(server.sleep(), NOTHING);
     let obstacle = |server: &Server| server.peer.waiting(server.now_ms).unwrap().obstacle;
-    assert!(obstacle(&server).unwrap().what().contains("server 1 was not"));
+    assert!(obstacle(&server).unwrap().problem().contains("server 1 was not"));
     assert_eq!(server.notification(1, PeerState::Looking, 3, bumped, 0), ["listen true"]);
     assert_eq!(obstacle(&server), None);
 }
@@ -1538,7 +1552,7 @@ fn an_empty_server_does_not_elect_a_member_that_is_behind_a_restored_one() {
 #[test]
 fn a_learner_never_discards_committed_transactions() {
     let last_committed = Some(Milestone { zxid: z(2, 3), mark: Mark(7) });
-    let member = || Durable { last_committed, ..durable(z(2, 3), 2, 2) };
+    let member = || DurableState { last_committed, ..durable(z(2, 3), 2, 2) };
     let cannot_join =
         ["close", "look: the leader lacks transactions that this server has committed", "barrier"];
     let mut server = learner(member());
@@ -1575,7 +1589,7 @@ fn an_observer_keeps_its_commits_under_a_leader_that_was_not_established() {
     config.members.insert(Sid(4), member);
     let last_committed = Some(Milestone { zxid: z(2, 3), mark: Mark(7) });
     let mut server =
-        Server::member(4, &config, Durable { last_committed, ..durable(z(2, 3), 2, 2) }, 500);
+        Server::member(4, &config, DurableState { last_committed, ..durable(z(2, 3), 2, 2) }, 500);
     server.find_leader();
     server.link_up();
     let (answer, keeper_features) = (HistoryMatch::Unknown, Features::NONE);
@@ -1595,13 +1609,14 @@ fn a_learner_ahead_in_the_leaders_own_epoch_is_treated_as_foreign() {
     for (last, is_refused) in [(z(3, 9), true), (z(3, 0), false), (z(2, 9), false)] {
         let mut server = established(500);
         let mut hello = info(PacketKind::FOLLOWERINFO, 2, 3);
-        let past = HistorySummary { last: Milestone::unmarked(last), ..HistorySummary::default() };
+        let summary =
+            HistorySummary { last: Milestone::unmarked(last), ..HistorySummary::default() };
         let learner = LearnerInfo {
             sid: Some(2),
             protocol_version: PROTOCOL_VERSION,
             config_version: Some(0),
             is_oxkeeper: true,
-            past: Some(past),
+            summary: Some(summary),
             supports_leases: false,
             supports_probes: false,
         };
@@ -1968,7 +1983,7 @@ fn an_observer_master_offers_only_keeper_features_shared_with_its_leader() {
 
         let zookeeper_info = info(PacketKind::OBSERVERINFO, 9, 2);
         let mut oxkeeper_info = LearnerInfo::decode(zookeeper_info.data.as_deref());
-        (oxkeeper_info.sid, oxkeeper_info.is_oxkeeper, oxkeeper_info.past) =
+        (oxkeeper_info.sid, oxkeeper_info.is_oxkeeper, oxkeeper_info.summary) =
             (Some(8), true, Some(HistorySummary::default()));
         let oxkeeper_info = Packet { data: Some(oxkeeper_info.encode()), ..zookeeper_info.clone() };
         for (link, hello, bytes) in
@@ -2139,7 +2154,7 @@ fn one_of_two_voters_continues_alone_only_with_a_quorum_oracle() {
     let two = Config::majority(
         (1..=2).map(|sid| (Sid(sid), Member::participant("localhost", 2888, 3888))).collect(),
     );
-    for says in [None, Some(false), Some(true)] {
+    for answer in [None, Some(false), Some(true)] {
         let mut server = Server::member(2, &two, durable(z(2, 3), 2, 2), 500);
         server.notification(1, PeerState::Looking, 2, z(2, 3), 2);
         server.sleep();
@@ -2148,7 +2163,7 @@ fn one_of_two_voters_continues_alone_only_with_a_quorum_oracle() {
         server.learner_sends(1, ack_epoch(z(2, 3), 2));
         server.done();
         assert_eq!(server.learner_sends_plain(1, PacketKind::ACK, z(3, 0))[0], "lead 3");
-        server.handle(Input::Oracle { says });
+        server.handle(Input::Oracle { answer });
         server.propose();
         assert_eq!(
             server.handle(Input::LogSynced { through: z(3, 1) }),
@@ -2161,7 +2176,7 @@ fn one_of_two_voters_continues_alone_only_with_a_quorum_oracle() {
                 lines.extend(server.sleep());
             }
         }
-        match says {
+        match answer {
             Some(true) => assert_eq!(lines, ["commit 3:1"]),
             _ => assert_eq!(
                 lines,
@@ -2183,7 +2198,7 @@ fn a_server_outside_the_configuration_is_recognised_after_a_reconnect() {
             protocol_version: PROTOCOL_VERSION,
             config_version: Some(0),
             is_oxkeeper: true,
-            past: None,
+            summary: None,
             supports_leases: false,
             supports_probes: false,
         };
@@ -2226,7 +2241,7 @@ fn the_quorum_oracle_does_not_apply_to_a_proposed_configuration() {
         Input::Propose { zxid: z(3, 2), payload: reconfiguration(z(3, 2), &[2, 3, 4]) },
     );
     kinds(&mut server.peer);
-    server.handle(Input::Oracle { says: Some(true) });
+    server.handle(Input::Oracle { answer: Some(true) });
     server.handle(Input::LogSynced { through: z(3, 2) });
     let mut lines = server.handle(Input::LinkDown { link: LinkId(2) });
     (0..3).for_each(|_| lines.extend(server.sleep()));

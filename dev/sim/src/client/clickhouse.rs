@@ -50,7 +50,7 @@ enum Flags {
 }
 
 /// The state of the dialect in one client.
-pub struct DialectClient {
+pub struct KeeperClient {
     random: Random,
     flags: Flags,
     /// The requests of this connection that have no reply yet, by xid.
@@ -59,7 +59,7 @@ pub struct DialectClient {
     watches: Observations,
 }
 
-impl DialectClient {
+impl KeeperClient {
     /// Returns the state for all clients but one in a run with the dialect.
     pub fn draw(seed: u64, client: usize) -> Option<Self> {
         (is_enabled_in_run(seed) && client != 0).then(|| Self {
@@ -123,12 +123,12 @@ impl DialectClient {
     }
 
     fn write(&mut self, data: &[u8]) -> (i32, Vec<SubRequest>) {
-        const DIALECT_OPS: [i32; 3] =
+        const EXTENSION_OPS: [i32; 3] =
             [op::CHECK_NOT_EXISTS, op::CREATE_IF_NOT_EXISTS, op::REMOVE_RECURSIVE];
         const ZOOKEEPER_OPS: [i32; 4] = [op::CREATE, op::DELETE, op::SET_DATA, op::CHECK];
         match self.random.below(3) {
             0 => {
-                let op = self.pick(&DIALECT_OPS);
+                let op = self.pick(&EXTENSION_OPS);
                 (op, vec![self.write_part(op, data)])
             }
             // A znode with all its ancestors, as ClickHouse creates them.
@@ -146,7 +146,7 @@ impl DialectClient {
                     let op = if self.random.one_in(3) {
                         self.pick(&ZOOKEEPER_OPS)
                     } else {
-                        self.pick(&DIALECT_OPS)
+                        self.pick(&EXTENSION_OPS)
                     };
                     self.write_part(op, data)
                 });

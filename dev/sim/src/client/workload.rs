@@ -11,7 +11,7 @@ impl Client {
         }
         self.number += 1;
         let number = self.number;
-        if number > 1 && self.submit_dialect_request(now_ms) {
+        if number > 1 && self.submit_extension_request(now_ms) {
             return;
         }
         let (index, node) = (self.index, random.below(12));
@@ -82,12 +82,14 @@ impl Client {
     }
 
     /// Makes a request of ClickHouse Keeper's dialect, and returns whether one was drawn.
-    fn submit_dialect_request(&mut self, now_ms: u64) -> bool {
+    fn submit_extension_request(&mut self, now_ms: u64) -> bool {
         // The flags are those of one connection, so no request may wait for the next.
-        let dialect =
-            self.dialect.as_mut().filter(|_| matches!(self.connection, ConnectionState::Up { .. }));
+        let extensions = self
+            .extensions
+            .as_mut()
+            .filter(|_| matches!(self.connection, ConnectionState::Up { .. }));
         let request =
-            dialect.and_then(|it| it.request(self.next_xid, &numbered_data(self.number, 10)));
+            extensions.and_then(|it| it.request(self.next_xid, &numbered_data(self.number, 10)));
         let Some((code, body)) = request else { return false };
         let read = PendingRead { path: String::new(), kind: ReadKind::Keeper, watch: false };
         let operation = Operation::Raw { op: OpCode(code), body: &body, watch: None };

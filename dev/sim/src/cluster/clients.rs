@@ -162,7 +162,7 @@ impl Cluster {
                 frames.push_back((connection.session, frame.to_vec()));
             }
             frames.append(&mut socket.unread);
-            (socket.unread, socket.is_read) = (frames, connection.parked.is_empty());
+            (socket.unread, socket.is_read) = (frames, connection.queued_reads.is_empty());
             socket.last_active_ms = self.now.mono_ms;
         }
         for (client, _) in

@@ -65,7 +65,8 @@ impl Cluster {
             Some(peer.lease_base_ms()).filter(|ms| *ms > 0).unwrap_or(contact.base_ms);
         let was_serving = std::mem::replace(&mut contact.was_serving, member.is_serving);
         let has_ended = was_serving && !member.is_serving;
-        let has_failed = has_ended && peer.election_cause() != Some(ElectionCause::HandOver);
+        let has_failed =
+            has_ended && peer.election_cause() != Some(ElectionCause::LeadershipTransfer);
         if has_ended {
             let wait_ms = if peer.was_leased() { AFTER_RESET_MS } else { 0 };
             let is_silent = now_ms.saturating_sub(contact.base_ms) >= SILENT_MS;
@@ -91,7 +92,10 @@ impl Cluster {
             (contact.release_ms.is_some_and(|at_ms| now_ms >= at_ms), "no leader after a reset"),
             (has_failed && options.keep_clients_ms == 0, "clients are not kept over elections"),
             (events.iter().any(replaces_tree), "the tree is replaced"),
-            (is_rejoining && (!peer.settles_requests() || self.had_java), "requests are unsettled"),
+            (
+                is_rejoining && (!peer.knows_request_outcomes() || self.had_java),
+                "requests are unsettled",
+            ),
             (
                 is_rejoining && crate::client::clickhouse::is_mixed_run(self.scenario.seed),
                 "other features",

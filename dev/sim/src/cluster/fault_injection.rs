@@ -1,7 +1,7 @@
 //! Draws faults and injects them into the ensemble.
 
 use super::*;
-use oxkeeper_zab::Departure;
+use oxkeeper_zab::AfterTransfer;
 
 impl Cluster {
     pub(super) fn draw_faults(&mut self) {
@@ -43,7 +43,7 @@ impl Cluster {
         match kind {
             FaultKind::PowerCut => self.stop_server(host, Some(random.bits())),
             FaultKind::PowerCutDuringIo if random.one_in(3) => {
-                self.hosts[host].disk.stop_before(random.below(60))
+                self.hosts[host].disk.cut_power_before(random.below(60))
             }
             FaultKind::PowerCutAll => {
                 (0..self.hosts.len()).for_each(|host| self.stop_server(host, Some(random.bits())))
@@ -99,7 +99,7 @@ impl Cluster {
                         .hosts
                         .iter_mut()
                         .for_each(|host| host.cuts_power_after_truncation = true),
-                    CrashPoint::Rename(name) => self.hosts[host].disk.stop_before_rename(name),
+                    CrashPoint::Rename(name) => self.hosts[host].disk.cut_power_before_rename(name),
                 }
             }
             FaultKind::Isolation => self.isolates_next_leader = true,
@@ -109,7 +109,7 @@ impl Cluster {
                 self.last_transfer_step = self.report.steps;
                 self.deliver_inputs(
                     host,
-                    vec![Input::HandOver { departure: Departure::Follow, to }],
+                    vec![Input::TransferLeadership { departure: AfterTransfer::Follow, to }],
                 );
             }
             FaultKind::StuckRequests => self.begin_stuck_requests(random),
@@ -304,7 +304,7 @@ impl Cluster {
         let bit = 1 << random.below(8);
         let offset = random.below(used.max(1) as u64);
         trace!("{host}: byte {offset} of {name} rots");
-        disk.rot(path, offset, |byte| byte ^ bit);
+        disk.corrupt_byte(path, offset, |byte| byte ^ bit);
         self.hosts[host].is_corrupt = true;
     }
 }

@@ -233,7 +233,7 @@ impl Cluster {
         member.repairs.is_reported = false;
         *has_deleted_files = true;
         if random.one_in(2) {
-            disk.stop_before(random.below(60));
+            disk.cut_power_before(random.below(60));
             member.repair_files();
             member.phase = if member.repairs.is_reported { "after a repair" } else { "repair" };
             self.stop_server(host, Some(random.bits()));
@@ -247,7 +247,7 @@ impl Cluster {
         };
         member
             .peer()
-            .to_remember()
+            .milestones_to_persist()
             .is_some_and(|(committed, _)| committed.zxid == member.peer().last_logged())
     }
 

@@ -128,7 +128,7 @@ impl Cluster {
         let mut heartbeats = Vec::new();
         for ((_, from), queue) in self.heartbeats.range_mut((host, 0)..(host + 1, 0)) {
             while let Some(heartbeat) = queue.take(now_ms) {
-                heartbeats.extend(leases.hear(local_ms, sid_of(*from), heartbeat));
+                heartbeats.extend(leases.handle_heartbeat(local_ms, sid_of(*from), heartbeat));
             }
         }
         heartbeats.extend(leases.tick(local_ms));

@@ -27,7 +27,7 @@ impl Cluster {
         if power_cut.is_some() {
             let phase = member.as_ref().map_or("down", |member| member.phase).to_owned();
             *self.report.power_cuts_by_phase.entry(phase).or_default() += 1;
-            if let Some(operation) = self.hosts[host].disk.stopped_before() {
+            if let Some(operation) = self.hosts[host].disk.interrupted_operation() {
                 *self.report.power_cuts_by_phase.entry(without_zxid(&operation)).or_default() += 1;
             }
         }
@@ -123,7 +123,7 @@ impl Cluster {
                 disables_autocreate,
                 handoff.as_ref(),
             );
-            if self.hosts[host].disk.stopped_before().is_some() {
+            if self.hosts[host].disk.interrupted_operation().is_some() {
                 let power_cut = Some(self.random.bits());
                 self.stop_server(host, power_cut);
                 continue;
@@ -216,7 +216,7 @@ impl Cluster {
         };
         let seed = self.scenario.seed;
         assert!(
-            store.epochs().suit_java(recovery.last),
+            store.epochs().can_zookeeper_start(recovery.last),
             "seed {seed}: Java does not start on what member {host} has left at {}",
             recovery.last
         );

@@ -171,7 +171,7 @@ impl Cluster {
         for arrival in arrivals {
             let Some(member) = self.hosts[host].member.as_mut() else { return };
             match arrival {
-                Arrival::Packet(packet) => {
+                Incoming::Packet(packet) => {
                     let packet =
                         if involves_java { strip_extensions(packet, is_leader) } else { packet };
                     self.report.trace = self
@@ -185,7 +185,7 @@ impl Cluster {
                         self.note_learner_report(host, id, &packet);
                     }
                 }
-                Arrival::Snapshot(received) => {
+                Incoming::Snapshot(received) => {
                     member.handle(now, vec![Input::Progress { link: number }]);
                     member.receive(now, number, received);
                 }
@@ -297,12 +297,12 @@ impl Cluster {
         // The fallback to a snapshot file and its log is also what a leader on 0.2.0 sends.
         let take = (self.random.one_in(2) || !job.is_tree_committed).then_some(&mut take as _);
         let resources = SyncResources { take, ..SyncResources::default() };
-        let outcome = synchronise_within(&store, job, resources, &mut |piece| {
+        let outcome = sync_learner(&store, job, resources, &mut |piece| {
             pieces.push(piece.to_vec());
             Ok(())
         });
         match outcome {
-            Ok(Served { plan, last }) => {
+            Ok(SyncOutcome { plan, last }) => {
                 assert_eq!(last, job.through, "nothing is committed while a learner is served");
                 self.count_sync(plan);
                 for piece in pieces {

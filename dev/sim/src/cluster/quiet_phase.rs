@@ -3,7 +3,7 @@
 //! leader is replaced, and how long a leadership transfer takes.
 
 use super::*;
-use oxkeeper_zab::Departure;
+use oxkeeper_zab::AfterTransfer;
 
 /// The length of an interval while times are measured.
 pub(super) const INTERVAL_MS: u64 = 10;
@@ -193,14 +193,14 @@ impl Cluster {
         }
         // These are on their way when the leader is told.
         self.submit_writes();
-        let departure = if random.one_in(2) { Departure::Follow } else { Departure::Stop };
-        self.deliver_inputs(leader, vec![Input::HandOver { departure, to: None }]);
+        let departure = if random.one_in(2) { AfterTransfer::Follow } else { AfterTransfer::Stop };
+        self.deliver_inputs(leader, vec![Input::TransferLeadership { departure, to: None }]);
         self.run_fairly_for(TRANSFER_BOUND_MS, INTERVAL_MS)?;
-        if departure == Departure::Stop {
+        if departure == AfterTransfer::Stop {
             self.stop_server(leader, None);
         }
         // Where the others elect before they hear of the chosen one, a leader that stays may win.
-        let excluded = (departure == Departure::Stop).then_some(leader);
+        let excluded = (departure == AfterTransfer::Stop).then_some(leader);
         self.assert_successor(excluded, "the leader has handed over");
         self.await_answers()?;
         if self.options.observer_masters || self.options.local_sessions != LocalSessions::Off {
@@ -338,7 +338,8 @@ impl Cluster {
             let outcome = member.run_log_thread(now);
             (0..member.reactors().count()).for_each(|front| member.drain(now, front));
             self.process_outputs(host);
-            let is_aborted = outcome.is_err() || self.hosts[host].disk.stopped_before().is_some();
+            let is_aborted =
+                outcome.is_err() || self.hosts[host].disk.interrupted_operation().is_some();
             if is_aborted {
                 self.stop_if_failed(host, outcome);
                 return Err(Aborted);

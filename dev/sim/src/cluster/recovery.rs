@@ -93,7 +93,9 @@ impl Cluster {
         };
         let peer = self.hosts[leader].member.as_ref().map(Member::peer);
         serves(leader)
-            && peer.is_some_and(|peer| peer.role() == Role::Leading && !peer.is_handing_over())
+            && peer.is_some_and(|peer| {
+                peer.role() == Role::Leading && !peer.is_transferring_leadership()
+            })
             && is_quorum_of(self.oracle.config(), |sid| {
                 let host = sid.0 as usize - 1;
                 host == leader || (serves(host) && is_linked(host))

@@ -10,7 +10,7 @@ use super::*;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::reload::{Connection, State};
 use oxkeeper_replica::request::ConnId;
-use oxkeeper_zab::Departure;
+use oxkeeper_zab::AfterTransfer;
 
 /// The mean number of steps between two reloads.
 const STEPS_BETWEEN: u64 = 100;
@@ -109,11 +109,11 @@ impl Cluster {
 
     fn transfer_before_reload(&mut self, host: usize) {
         let member = self.hosts[host].member.as_ref();
-        if member.is_some_and(|member| member.peer().may_hand_over(None)) {
+        if member.is_some_and(|member| member.peer().can_transfer_leadership(None)) {
             self.last_transfer_step = self.report.steps;
             self.deliver_inputs(
                 host,
-                vec![Input::HandOver { departure: Departure::Follow, to: None }],
+                vec![Input::TransferLeadership { departure: AfterTransfer::Follow, to: None }],
             );
         }
     }
@@ -283,7 +283,7 @@ impl Cluster {
         // A leader may be elected again, and is then reloaded as it is.
         let serves = |cluster: &mut Self| {
             let member = cluster.hosts[host].member.as_ref();
-            member.is_some_and(|it| it.is_serving && !it.peer().is_handing_over())
+            member.is_some_and(|it| it.is_serving && !it.peer().is_transferring_leadership())
         };
         self.transfer_before_reload(host);
         self.load_until("serves after its hand-over", random, watched, serves)?;

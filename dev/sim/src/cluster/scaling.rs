@@ -8,7 +8,7 @@
 mod replacements;
 
 use super::*;
-use oxkeeper_zab::Departure;
+use oxkeeper_zab::AfterTransfer;
 use oxkeeper_zab::membership::{Action, Answer, Answers, Membership, View};
 
 const MAX_PODS: usize = 7;
@@ -304,7 +304,8 @@ impl Scaling {
             Action::Poll { .. } => panic!("pod {host} polls again instead of using the answers"),
             Action::Transfer(to) => {
                 cluster.last_transfer_step = cluster.report.steps;
-                let transfer = Input::HandOver { departure: Departure::Follow, to: Some(to) };
+                let transfer =
+                    Input::TransferLeadership { departure: AfterTransfer::Follow, to: Some(to) };
                 cluster.deliver_inputs(host, vec![transfer]);
             }
             // The server uses a session of its own. Any client is as good, and adds delay.

@@ -71,8 +71,8 @@ impl Cluster {
             return;
         }
         // A leader that transfers leadership leaves the expiry to the next one.
-        timeout_checker.note_transfer(running_ms, member.peer().is_handing_over());
-        if member.peer().is_handing_over() {
+        timeout_checker.note_transfer(running_ms, member.peer().is_transferring_leadership());
+        if member.peer().is_transferring_leadership() {
             return;
         }
         // `no-expiry-without-quorum`: timeouts may begin again when a quorum is back.

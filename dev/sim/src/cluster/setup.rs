@@ -1,7 +1,7 @@
 //! Draws an ensemble from a seed: its members, their options and their first files.
 
 use super::*;
-use oxkeeper_replica::core::Slices;
+use oxkeeper_replica::core::SliceLimits;
 
 fn draw_options(
     random: &mut Random,
@@ -24,7 +24,7 @@ fn draw_options(
         keep_clients_ms: 0,
         silence_ms: 700,
         clickhouse_enabled: false,
-        slices: Slices::DEFAULT,
+        slices: SliceLimits::DEFAULT,
         overload: None,
     };
     if random.one_in(6) {
@@ -145,7 +145,7 @@ impl Cluster {
                         random.bits(),
                         options.read_only_after_ms.is_some() && index % 2 == 0,
                     )
-                    .with_dialect_for_seed(scenario_seed)
+                    .with_extensions_for_seed(scenario_seed)
                 })
                 .collect(),
             random,

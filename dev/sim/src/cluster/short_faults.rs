@@ -3,7 +3,7 @@
 
 use super::quiet_phase::{Aborted, FAILOVER_BOUND_MS, INTERVAL_MS};
 use super::*;
-use oxkeeper_zab::Departure;
+use oxkeeper_zab::AfterTransfer;
 
 const COARSE_INTERVAL_MS: u64 = 50;
 /// A server that reaches nobody knows it by then.
@@ -39,7 +39,7 @@ impl Cluster {
         }
         let mut displaced = idle_clients;
         displaced.retain(|idle_client| {
-            let due_ms = lease::failover_ms(idle_client.timeout_ms).max(ISOLATED_MS);
+            let due_ms = lease::failover_after_ms(idle_client.timeout_ms).max(ISOLATED_MS);
             is_affected(idle_client.host) && outage_ms > due_ms + COARSE_INTERVAL_MS
         });
         for idle_client in &displaced {
@@ -137,7 +137,7 @@ impl Cluster {
         for _ in 0..6 {
             self.deliver_inputs(
                 leader,
-                vec![Input::HandOver { departure: Departure::Follow, to: None }],
+                vec![Input::TransferLeadership { departure: AfterTransfer::Follow, to: None }],
             );
             self.run_fairly_for(random.below(5) * INTERVAL_MS, INTERVAL_MS)?;
             if let Some(writer) = idle_clients.get(random.below(2 * CLIENTS as u64) as usize)

@@ -3,7 +3,7 @@
 use super::Member;
 use crate::server_parts;
 use crate::trace::trace;
-use oxkeeper_store::store::integrity::{RepairedServer, TreeState, repair};
+use oxkeeper_store::store::integrity::{RepairHooks, TreeState, repair};
 use std::io;
 
 /// The state of a member's file repair.
@@ -32,7 +32,7 @@ impl Member {
     }
 }
 
-impl RepairedServer for Member {
+impl RepairHooks for Member {
     fn hold_writes(&mut self, is_held: bool) {
         self.repairs.holds_writes = is_held;
     }
@@ -46,12 +46,12 @@ impl RepairedServer for Member {
     }
 
     /// Cannot wait for commits, so it behaves like a server whose wait has timed out.
-    fn settle(&mut self) -> io::Result<TreeState> {
+    fn wait_for_tree(&mut self) -> io::Result<TreeState> {
         let applied = self.tree.last_zxid();
         if self.is_serving && Some(applied) >= self.lock().last_synced() {
             return Ok(TreeState::Serving(applied));
         }
-        Ok(self.peer().committed_tree().map_or(TreeState::Uncommitted, TreeState::Committed))
+        Ok(self.peer().committed_tree_zxid().map_or(TreeState::Uncommitted, TreeState::Committed))
     }
 
     fn take_snapshot(&mut self, state: TreeState) -> io::Result<()> {

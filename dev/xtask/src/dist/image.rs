@@ -11,11 +11,11 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use super::{Dist, VERSION, suffix};
+use crate::arch::Arch;
 use crate::build::commit;
 use crate::install::Layout;
 use crate::process::{output, text};
-use crate::processor::Processor;
-use crate::stage::{Stage, failed, names_in, read};
+use crate::stage::{StagingDir, names_in, path_error, read};
 
 const ENVIRONMENT: &[&str] = &[
     "PATH=/usr/bin:/bin",
@@ -57,8 +57,8 @@ pub fn plain(dist: &mut Dist) -> Result<(), String> {
 /// Builds the image with Debian's busybox and bash, for people who debug and for manifests that run
 /// scripts.
 pub fn with_shell(dist: &mut Dist) -> Result<(), String> {
-    if !dist.build.processor.is_native() {
-        println!("skipped: the shell is this machine's, so build it on {}", dist.build.processor.0);
+    if !dist.build.arch.is_native() {
+        println!("skipped: the shell is this machine's, so build it on {}", dist.build.arch.0);
         return Ok(());
     }
     if !Path::new(BUSYBOX).exists() {
@@ -79,13 +79,13 @@ pub fn with_shell(dist: &mut Dist) -> Result<(), String> {
 /// It works with a read-only root, because the server keeps tickets and the replay cache in memory.
 /// The user mounts `krb5.conf` and the keytab.
 pub fn with_kerberos(dist: &mut Dist) -> Result<(), String> {
-    let processor = dist.build.processor;
-    if !processor.is_native() {
-        println!("skipped: the libraries are this machine's, so build it on {}", processor.0);
+    let arch = dist.build.arch;
+    if !arch.is_native() {
+        println!("skipped: the libraries are this machine's, so build it on {}", arch.0);
         return Ok(());
     }
     // The loader searches this directory by default, so the image needs no ld.so.cache.
-    let libraries = KERBEROS_LIBRARIES.map(|name| format!("/lib/{}-linux-gnu/{name}", processor.0));
+    let libraries = KERBEROS_LIBRARIES.map(|name| format!("/lib/{}-linux-gnu/{name}", arch.0));
     if let Some(missing) = libraries.iter().find(|library| !Path::new(library).exists()) {
         println!("skipped: {missing} does not exist; install Debian's package libgssapi-krb5-2");
         return Ok(());
@@ -103,7 +103,7 @@ pub fn with_kerberos(dist: &mut Dist) -> Result<(), String> {
 fn default_program(dist: &mut Dist) -> Result<PathBuf, String> {
     match dist.static_program()? {
         Some(program) => Ok(program),
-        None if dist.build.processor.is_native() => dist.build.program(&dist.root),
+        None if dist.build.arch.is_native() => dist.build.program(&dist.root),
         None => Err("a foreign image needs --static-program or --build-static".to_owned()),
     }
 }
@@ -116,15 +116,15 @@ fn shared_libraries(binary: &Path) -> Vec<PathBuf> {
 
 /// Creates the files of an image: the binary, links with the names of the scripts, and `extras`,
 /// which are binaries or libraries of this machine.
-fn files(dist: &Dist, program: &Path, shell: &str, extras: &[&str]) -> Result<Stage, String> {
+fn files(dist: &Dist, program: &Path, shell: &str, extras: &[&str]) -> Result<StagingDir, String> {
     let stage = dist.stage("image")?;
     dist.install(&["program"], Layout::new(&stage.0, "/usr"), program)?;
     for name in ["docker-entrypoint.sh", "usr/bin/zkServer.sh", "usr/bin/zkCli.sh"] {
         stage.link("/usr/bin/oxkeeper", name)?;
     }
-    let mut borrowed: BTreeSet<PathBuf> = extras.iter().map(PathBuf::from).collect();
-    borrowed.extend(extras.iter().map(Path::new).chain([program]).flat_map(shared_libraries));
-    borrow(&stage, &borrowed)?;
+    let mut host_files: BTreeSet<PathBuf> = extras.iter().map(PathBuf::from).collect();
+    host_files.extend(extras.iter().map(Path::new).chain([program]).flat_map(shared_libraries));
+    copy_from_host(&stage, &host_files)?;
 
     let users =
         format!("root:x:0:0:root:/:{shell}\nzookeeper:x:1000:1000:ZooKeeper:/data:{shell}\n");
@@ -145,7 +145,7 @@ fn files(dist: &Dist, program: &Path, shell: &str, extras: &[&str]) -> Result<St
 }
 
 /// Copies programs and shared libraries of this machine, with the notices of their Debian packages.
-fn borrow(stage: &Stage, files: &BTreeSet<PathBuf>) -> Result<(), String> {
+fn copy_from_host(stage: &StagingDir, files: &BTreeSet<PathBuf>) -> Result<(), String> {
     let copy = |file: &Path, mode| stage.copy(file, &file.to_string_lossy()[1..], mode);
     if files.is_empty() {
         return Ok(());
@@ -155,7 +155,7 @@ fn borrow(stage: &Stage, files: &BTreeSet<PathBuf>) -> Result<(), String> {
     for file in files {
         copy(file, 0o755)?;
         // dpkg knows a file either below /usr or without it.
-        let file = file.canonicalize().map_err(failed(file))?;
+        let file = file.canonicalize().map_err(path_error(file))?;
         search.arg(format!("*{}", file.to_string_lossy().trim_start_matches("/usr")));
     }
     for line in text(&mut search)?.lines().filter(|line| !line.contains("diversion ")) {
@@ -171,10 +171,10 @@ fn borrow(stage: &Stage, files: &BTreeSet<PathBuf>) -> Result<(), String> {
     names_in(licences)?.iter().try_for_each(|name| copy(&licences.join(name), 0o644))
 }
 
-fn publish(dist: &Dist, files: &Stage, tag: &str) -> Result<(), String> {
-    let processor = dist.build.processor;
-    let place = |processor: Processor| format!("image-{tag}-{}", processor.0);
-    let image = dist.stage(&place(processor))?;
+fn publish(dist: &Dist, files: &StagingDir, tag: &str) -> Result<(), String> {
+    let arch = dist.build.arch;
+    let place = |arch: Arch| format!("image-{tag}-{}", arch.0);
+    let image = dist.stage(&place(arch))?;
     let layer = image.path("layer.tar");
     dist.pack(files, &layer)?;
     let configuration = configuration(dist, &digest(&layer)?)?;
@@ -183,8 +183,8 @@ fn publish(dist: &Dist, files: &Stage, tag: &str) -> Result<(), String> {
 
     let mut images = Vec::new();
     let labels = |configuration: &Value| configuration["config"]["Labels"].clone();
-    for other in Processor::all() {
-        let image = Stage(image.0.with_file_name(place(other)));
+    for other in Arch::all() {
+        let image = StagingDir(image.0.with_file_name(place(other)));
         let Ok(text) = read(&image.path(CONFIGURATION)) else { continue };
         if serde_json::from_str(&text).is_ok_and(|theirs| labels(&theirs) == labels(&configuration))
         {
@@ -194,10 +194,10 @@ fn publish(dist: &Dist, files: &Stage, tag: &str) -> Result<(), String> {
         }
     }
     archive(dist, &images, tag, &format!("oxkeeper-{tag}-image"))?;
-    if processor.is_native() {
+    if arch.is_native() {
         return Ok(());
     }
-    archive(dist, &[(processor, image)], tag, &format!("oxkeeper-{tag}-image{}", suffix(processor)))
+    archive(dist, &[(arch, image)], tag, &format!("oxkeeper-{tag}-image{}", suffix(arch)))
 }
 
 /// Returns the image's configuration. `layer` is the digest of the uncompressed layer.
@@ -212,7 +212,7 @@ fn configuration(dist: &Dist, layer: &str) -> Result<Value, String> {
     }
     Ok(json!({
         "created": created,
-        "architecture": dist.build.processor.debian_name(),
+        "architecture": dist.build.arch.debian_name(),
         "os": "linux",
         "config": {
             "Env": ENVIRONMENT,
@@ -234,14 +234,14 @@ fn configuration(dist: &Dist, layer: &str) -> Result<Value, String> {
 /// `docker load`, too; its format has no processors, so it names only the first image.
 fn archive(
     dist: &Dist,
-    images: &[(Processor, Stage)],
+    images: &[(Arch, StagingDir)],
     tag: &str,
     name: &str,
 ) -> Result<(), String> {
-    let layout = Stage::empty(dist.out.join(name))?;
+    let layout = StagingDir::empty(dist.out.join(name))?;
     let media_type = |kind: &str| format!("application/vnd.oci.image.{kind}");
     let blob = |file: &Path, kind: &str| {
-        let (sum, size) = (digest(file)?, fs::metadata(file).map_err(failed(file))?.len());
+        let (sum, size) = (digest(file)?, fs::metadata(file).map_err(path_error(file))?.len());
         layout.copy(file, &format!("blobs/sha256/{sum}"), 0o644)?;
         let digest = format!("sha256:{sum}");
         Ok::<_, String>(json!({ "mediaType": media_type(kind), "digest": digest, "size": size }))
@@ -260,7 +260,7 @@ fn archive(
     };
 
     let mut manifests = Vec::new();
-    for (processor, image) in images {
+    for (arch, image) in images {
         let configuration = blob(&image.path(CONFIGURATION), "config.v1+json")?;
         let layer = blob(&image.path(LAYER), "layer.v1.tar+gzip")?;
         if manifests.is_empty() {
@@ -279,7 +279,7 @@ fn archive(
             "layers": [layer],
         });
         let mut manifest = json_blob(manifest, kind)?;
-        manifest["platform"] = json!({ "architecture": processor.debian_name(), "os": "linux" });
+        manifest["platform"] = json!({ "architecture": arch.debian_name(), "os": "linux" });
         manifests.push(manifest);
     }
     // A tag names one entry of `index.json`, so several images need an index of their own.

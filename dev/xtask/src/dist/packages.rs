@@ -4,20 +4,20 @@
 use std::fs;
 use std::process::Command;
 
-use super::{Dist, VERSION, ZOOKEEPER};
+use super::{Dist, VERSION, ZOOKEEPER_VERSION};
 use crate::install::notices::{self, Notices};
 use crate::prerequisites::is_in_path;
 use crate::process::output;
-use crate::stage::{Stage, failed, files_below, fill, names_in, read};
+use crate::stage::{StagingDir, files_below, fill, names_in, path_error, read};
 
 /// The spec, in the repository and in the source tarball.
 pub const SPEC: &str = "packaging/rpm/oxkeeper.spec";
 
 /// Writes the directory `debian`.
-pub fn write_debian(dist: &Dist, to: &Stage) -> Result<(), String> {
-    let (from, debian) = (dist.root.join("packaging/deb"), to.below("debian"));
+pub fn write_debian(dist: &Dist, to: &StagingDir) -> Result<(), String> {
+    let (from, debian) = (dist.root.join("packaging/deb"), to.subdirectory("debian"));
     for name in files_below(&from, &["environment", "zkEnv.sh"])? {
-        let text = fill(&read(&from.join(&name))?, &[("@ZOOKEEPER@", ZOOKEEPER)]);
+        let text = fill(&read(&from.join(&name))?, &[("@ZOOKEEPER@", ZOOKEEPER_VERSION)]);
         // debhelper looks for a package's `postinst` in `debian/PACKAGE.postinst`.
         debian.text(&name.replace("oxkeeper/", "oxkeeper."), &text)?;
     }
@@ -30,13 +30,13 @@ pub fn write_debian(dist: &Dist, to: &Stage) -> Result<(), String> {
 }
 
 /// Writes the spec, with this version and the licences of what is linked.
-pub fn write_spec(dist: &Dist, to: &Stage) -> Result<(), String> {
+pub fn write_spec(dist: &Dist, to: &StagingDir) -> Result<(), String> {
     let licences = |package| {
-        Notices::of(&dist.root, package, dist.build.processor).map(|notices| notices.expression())
+        Notices::of(&dist.root, package, dist.build.arch).map(|notices| notices.expression())
     };
     let values = [
         ("@VERSION@", VERSION),
-        ("@ZOOKEEPER@", ZOOKEEPER),
+        ("@ZOOKEEPER@", ZOOKEEPER_VERSION),
         ("@DATE@", &dist.date("+%a %b %d %Y")?),
         ("@PROGRAM_LICENCES@", &licences(notices::PROGRAM)?),
         ("@LIBRARY_LICENCES@", &licences(notices::C_LIBRARY)?),
@@ -46,7 +46,7 @@ pub fn write_spec(dist: &Dist, to: &Stage) -> Result<(), String> {
 
 pub fn deb(dist: &mut Dist) -> Result<(), String> {
     let (stage, mut command) = prepare(dist, "dpkg-buildpackage", ("dh", "debhelper"))?;
-    let tree = stage.below(TREE);
+    let tree = stage.subdirectory(TREE);
     write_debian(dist, &tree)?;
     if dist.build.uses_sysroot {
         tree.text("debian/shlibs.local", &crate::sysroot::debian_dependencies())?;
@@ -55,8 +55,8 @@ pub fn deb(dist: &mut Dist) -> Result<(), String> {
     command.env("DEB_BUILD_OPTIONS", "noautodbgsym");
     command.env("DPKG_DEB_COMPRESSOR_TYPE", if dist.is_quick { "gzip" } else { "xz" });
     command.env("DPKG_DEB_COMPRESSOR_LEVEL", if dist.is_quick { "1" } else { "6" });
-    if !dist.build.processor.is_native() {
-        command.args(["--host-arch", dist.build.processor.debian_name()]);
+    if !dist.build.arch.is_native() {
+        command.args(["--host-arch", dist.build.arch.debian_name()]);
     }
     if !tree.path("libraries").exists() {
         command.arg("--build-profiles=pkg.oxkeeper.nocapi");
@@ -67,7 +67,7 @@ pub fn deb(dist: &mut Dist) -> Result<(), String> {
 
 pub fn rpm(dist: &mut Dist) -> Result<(), String> {
     let (stage, mut command) = prepare(dist, "rpmbuild", ("rpmbuild", "rpm"))?;
-    let tree = stage.below(TREE);
+    let tree = stage.subdirectory(TREE);
     write_spec(dist, &tree)?;
     command.args(["-bb", "--build-in-place", "--nodeps", SPEC]);
     for (name, value) in [
@@ -81,8 +81,8 @@ pub fn rpm(dist: &mut Dist) -> Result<(), String> {
     ] {
         command.arg("--define").arg(format!("{name} {value}"));
     }
-    if !dist.build.processor.is_native() {
-        command.args(["--target", &format!("{}-linux", dist.build.processor.0)]);
+    if !dist.build.arch.is_native() {
+        command.args(["--target", &format!("{}-linux", dist.build.arch.0)]);
     }
     if !tree.path("libraries").exists() {
         command.args(["--without", "capi"]);
@@ -100,12 +100,12 @@ fn prepare(
     dist: &mut Dist,
     tool: &str,
     (needed, package): (&str, &str),
-) -> Result<(Stage, Command), String> {
+) -> Result<(StagingDir, Command), String> {
     if !is_in_path(needed) {
         return Err(format!("{needed} is missing; Debian has it in the package {package}"));
     }
     let stage = dist.stage(tool)?;
-    let tree = stage.below(TREE);
+    let tree = stage.subdirectory(TREE);
     tree.link(std::env::current_exe().map_err(|error| format!("xtask: {error}"))?, "xtask")?;
     tree.link(dist.build.program(&dist.root)?, "program")?;
     let libraries = match dist.is_prebuilt {
@@ -124,10 +124,10 @@ fn prepare(
 }
 
 /// Moves the finished packages to the output directory.
-fn collect(dist: &Dist, stage: &Stage, ending: &str) -> Result<(), String> {
-    for name in names_in(&stage.0)?.iter().filter(|name| name.ends_with(ending)) {
+fn collect(dist: &Dist, stage: &StagingDir, extension: &str) -> Result<(), String> {
+    for name in names_in(&stage.0)?.iter().filter(|name| name.ends_with(extension)) {
         let package = dist.out.join(name);
-        fs::rename(stage.path(name), &package).map_err(failed(&package))?;
+        fs::rename(stage.path(name), &package).map_err(path_error(&package))?;
         println!("{}", package.display());
     }
     Ok(())

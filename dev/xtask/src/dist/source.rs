@@ -8,9 +8,9 @@ use std::process::Command;
 use serde_json::Value;
 
 use super::{Dist, VERSION, packages};
-use crate::install::BUILT_EXAMPLES;
+use crate::install::EXAMPLE_BUILD_OUTPUTS;
 use crate::process::{cargo, output, text};
-use crate::stage::{Stage, failed, files_below, names_in, read};
+use crate::stage::{StagingDir, files_below, names_in, path_error, read};
 
 /// How the directories of crates begin that `Cargo.lock` names, but that no build for Unix
 /// compiles. They are a large part of all bytes, and contain compiled code.
@@ -36,23 +36,23 @@ pub fn tarball(dist: &mut Dist) -> Result<(), String> {
         return Ok(());
     }
     let (stage, name) = (dist.stage("source")?, format!("oxkeeper-{VERSION}"));
-    let tree = stage.below(&name);
+    let tree = stage.subdirectory(&name);
     for file in files(dist)? {
         let from = root.join(&file);
         if let Ok(to) = fs::read_link(&from) {
             tree.link(to, &file)?;
         } else {
-            let mode = fs::metadata(&from).map_err(failed(&from))?.permissions().mode();
+            let mode = fs::metadata(&from).map_err(path_error(&from))?.permissions().mode();
             tree.copy(&from, &file, if mode & 0o100 == 0 { 0o644 } else { 0o755 })?;
         }
     }
 
-    let vendor = tree.below("vendor");
+    let vendor = tree.subdirectory("vendor");
     let mut download = cargo(root);
     download.args(["vendor", "--locked", "--versioned-dirs", "--respect-source-config"]);
     output(download.arg(&vendor.0))?;
     for name in names_in(&vendor.0)? {
-        let directory = vendor.below(&name);
+        let directory = vendor.subdirectory(&name);
         if UNUSED_CRATES.iter().any(|start| name.starts_with(start)) {
             // Cargo needs the manifest of every crate, but the code only of those that it compiles.
             remove_files(&directory, |file| file != "Cargo.toml")?;
@@ -82,7 +82,8 @@ fn files(dist: &Dist) -> Result<Vec<String>, String> {
         listed.split_terminator('\0').map(String::from).collect()
     } else {
         let mut files = files_below(root, &["target", "node_modules", "__pycache__"])?;
-        let is_built = |file: &str| file.split('/').any(|step| BUILT_EXAMPLES.contains(&step));
+        let is_built =
+            |file: &str| file.split('/').any(|step| EXAMPLE_BUILD_OUTPUTS.contains(&step));
         files.retain(|file| !(file.starts_with("examples/") && is_built(file)));
         files.retain(|file| !file.starts_with("data/") && !root.join(file).starts_with(&dist.out));
         files
@@ -93,12 +94,12 @@ fn files(dist: &Dist) -> Result<Vec<String>, String> {
 }
 
 /// Removes files of a vendored crate, also from the list of those that cargo verifies.
-fn remove_files(directory: &Stage, is_unwanted: impl Fn(&str) -> bool) -> Result<(), String> {
+fn remove_files(directory: &StagingDir, is_unwanted: impl Fn(&str) -> bool) -> Result<(), String> {
     let list = ".cargo-checksum.json";
     let mut sums: Value = serde_json::from_str(&read(&directory.path(list))?)
         .map_err(|error| format!("{}: {error}", directory.path(list).display()))?;
     for file in files_below(&directory.0, &[list])?.iter().filter(|file| is_unwanted(file)) {
-        fs::remove_file(directory.path(file)).map_err(failed(&directory.path(file)))?;
+        fs::remove_file(directory.path(file)).map_err(path_error(&directory.path(file)))?;
         sums["files"].as_object_mut().map(|files| files.remove(file));
     }
     directory.text(list, &sums.to_string())

@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
+use crate::arch::Arch;
 use crate::process::{output, text};
-use crate::processor::Processor;
 
 /// Only weakly referenced, so that the shared libraries leave it out: see `capi/src/linked.c`.
 const STATIC_ONLY: &str = "oxkeeper_static_openssl";
 
 /// Links `from` into one object, makes its other symbols local, and archives it as `to`.
-pub fn prelink(processor: Processor, from: &Path, to: &Path, strips: bool) -> Result<(), String> {
-    let tool = |name| Command::new(processor.tool(name));
+pub fn prelink(arch: Arch, from: &Path, to: &Path, should_strip: bool) -> Result<(), String> {
+    let tool = |name| Command::new(arch.tool(name));
     let symbols = text(tool("readelf").args(["--wide", "--symbols"]).arg(from))?;
     let api: BTreeSet<&str> = symbols.lines().filter_map(exported_name).collect();
     if !api.contains("zookeeper_init") {
@@ -27,7 +27,7 @@ pub fn prelink(processor: Processor, from: &Path, to: &Path, strips: bool) -> Re
     // ones, which break the link of a library that has the same weak references.
     link.args(["--relocatable", "--force-group-allocation"]);
     link.args(api.iter().chain([&STATIC_ONLY]).map(|name| format!("--undefined={name}")));
-    link.args(strips.then_some("--strip-debug")).arg("-o").arg(&object).arg(from);
+    link.args(should_strip.then_some("--strip-debug")).arg("-o").arg(&object).arg(from);
 
     let mut hide = tool("objcopy");
     hide.args(api.iter().map(|name| format!("--keep-global-symbol={name}")));

@@ -6,7 +6,7 @@ use std::process::Command;
 use super::archive::prelink;
 use super::notices::{self, Notices};
 use super::{Layout, Request};
-use crate::dist::ZOOKEEPER;
+use crate::dist::ZOOKEEPER_VERSION;
 use crate::process::execute;
 use crate::stage::{fill, names_in, read, set_mode};
 
@@ -26,12 +26,12 @@ const PROGRAMS: &[(&str, &str, &[&str])] = &[
 pub fn install(request: &mut Request, root: &Path) -> Result<(), String> {
     let built = request.build.libraries(root)?;
     let (layout, lib) = (&request.layout, request.layout.libraries());
-    let notices = Notices::of(root, notices::C_LIBRARY, request.build.processor)?;
+    let notices = Notices::of(root, notices::C_LIBRARY, request.build.arch)?;
     notices.install(root, &layout.stage("share/doc/liboxkeeper"))?;
 
     let template = |name: &str| {
         let text = read(&root.join("capi/templates").join(name))?;
-        Ok::<_, String>(fill(&text, &[("@VERSION@", ZOOKEEPER)]))
+        Ok::<_, String>(fill(&text, &[("@VERSION@", ZOOKEEPER_VERSION)]))
     };
     let (libdir, includedir) = directories(layout);
     // pkg-config splits its flags at blanks.
@@ -43,7 +43,7 @@ pub fn install(request: &mut Request, root: &Path) -> Result<(), String> {
         lib.link(&file, &shared)?;
         let archive = built.join(format!("lib{name}_static.a"));
         lib.make(&format!("lib{name}.a"), |path| {
-            prelink(request.build.processor, &archive, path, request.strips)?;
+            prelink(request.build.arch, &archive, path, request.should_strip)?;
             set_mode(path, 0o644)
         })?;
         let values = [
@@ -81,10 +81,10 @@ fn directories(layout: &Layout) -> (PathBuf, PathBuf) {
 }
 
 pub fn install_programs(request: &mut Request, root: &Path) -> Result<(), String> {
-    let (layout, processor) = (&request.layout, request.build.processor);
+    let (layout, arch) = (&request.layout, request.build.arch);
     for (program, source, flags) in PROGRAMS {
         layout.stage("bin").make(program, |path| {
-            let compiler = processor.tool(if processor.is_native() { "cc" } else { "gcc" });
+            let compiler = arch.tool(if arch.is_native() { "cc" } else { "gcc" });
             let mut compile = Command::new(compiler);
             compile.args(["-O2", "-Wall", "-Wextra", "-o"]).arg(path);
             // A new warning of a user's compiler must not stop an installation.

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::stage::{Stage, files_below, names_in};
+use crate::stage::{StagingDir, files_below, names_in};
 
 /// The manual with its images, and the examples, manifests, alerts and dashboards it describes.
 const DIRECTORIES: &[&str] = &[
@@ -16,7 +16,7 @@ const DIRECTORIES: &[&str] = &[
     "packaging/prometheus",
 ];
 
-pub fn install(root: &Path, to: &Stage) -> Result<(), String> {
+pub fn install(root: &Path, to: &StagingDir) -> Result<(), String> {
     pages(root)?.iter().try_for_each(|page| to.copy(&root.join(page), page, 0o644))
 }
 
@@ -24,7 +24,7 @@ pub fn install(root: &Path, to: &Stage) -> Result<(), String> {
 fn pages(root: &Path) -> Result<Vec<String>, String> {
     let mut pages = Vec::new();
     for directory in DIRECTORIES {
-        let files = files_below(&root.join(directory), super::BUILT_EXAMPLES)?;
+        let files = files_below(&root.join(directory), super::EXAMPLE_BUILD_OUTPUTS)?;
         pages.extend(files.iter().map(|name| format!("{directory}/{name}")));
     }
     for directory in ["", "capi/", "compat-tests/clients/", "packaging/"] {
@@ -51,7 +51,7 @@ mod tests {
     impl Installed {
         fn new() -> Self {
             let directory = tempfile::tempdir().unwrap();
-            install(manual::root(), &Stage(directory.path().into())).unwrap();
+            install(manual::root(), &StagingDir(directory.path().into())).unwrap();
             let files = files_below(directory.path(), &[]).unwrap();
             Self(files.into_iter().map(|path| (path.clone(), Page::read(&path))).collect())
         }

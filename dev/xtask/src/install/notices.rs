@@ -9,9 +9,9 @@ use std::process::Command;
 
 use serde_json::Value;
 
+use crate::arch::Arch;
 use crate::process::{cargo, output, text};
-use crate::processor::Processor;
-use crate::stage::{Stage, files_below, read};
+use crate::stage::{StagingDir, files_below, read};
 
 /// The package of the program.
 pub const PROGRAM: &str = "oxkeeper";
@@ -45,8 +45,8 @@ pub struct Notices {
 
 impl Notices {
     /// Collects the notices of what is linked into a package of the workspace.
-    pub fn of(root: &Path, package: &str, processor: Processor) -> Result<Self, String> {
-        let triple = processor.triple()?;
+    pub fn of(root: &Path, package: &str, arch: Arch) -> Result<Self, String> {
+        let triple = arch.triple()?;
         // `cargo metadata` knows where crates lie, but also lists those that only tests use.
         let mut tree = cargo(root);
         tree.args(["tree", "--locked", "--edges=normal,no-proc-macro", "--prefix=none"]);
@@ -165,7 +165,7 @@ impl Notices {
     }
 
     /// Writes `NOTICES`, and our own `LICENSE` beside it.
-    pub fn install(&self, root: &Path, to: &Stage) -> Result<(), String> {
+    pub fn install(&self, root: &Path, to: &StagingDir) -> Result<(), String> {
         to.copy(&root.join("LICENSE"), "LICENSE", 0o644)?;
         to.put("NOTICES", self.render(), 0o644)
     }
@@ -193,7 +193,7 @@ mod tests {
     use crate::stage::names_in;
 
     fn notices(package: &str) -> Notices {
-        Notices::of(&workspace(), package, Processor::NATIVE).unwrap()
+        Notices::of(&workspace(), package, Arch::NATIVE).unwrap()
     }
 
     fn names(notices: &Notices) -> BTreeSet<&str> {
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn each_linked_crate_has_a_text_and_no_other_is_named() {
+    fn notices_list_exactly_the_linked_crates() {
         let notices = notices(PROGRAM);
         for name in names(&notices) {
             let mut places = notices.texts.iter().flat_map(|(places, _)| places);
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn one_list_covers_all_forms_of_the_c_library() {
+    fn one_notice_covers_all_c_library_variants() {
         let (all, other) = (notices(C_LIBRARY), notices("oxkeeper-capi-st-static"));
         assert!(names(&all).is_superset(&names(&other)) && names(&other).len() > 1);
     }

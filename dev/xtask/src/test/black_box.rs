@@ -6,14 +6,14 @@ use super::step::{Lane, Step};
 use crate::clients::target;
 use crate::prerequisites::{
     BINDINGS, BROWSER, C_CLIENT, CHDB, COMPILERS, EXT4, GO, HELM, JAVA, JAVA_3_4, JAVA_CLIENTS,
-    KAZOO, KDC, KILL, LATER_SCRIPTS, NETWORK, NODE, Need, PACKAGING, PORCUPINE, PROMETHEUS,
-    RUST_CLIENT, SECURE_C_CLIENT, STRACE, TLS_TOOLS, VALGRIND,
+    KAZOO, KDC, KILL, NETWORK, NODE, PACKAGING, PORCUPINE, PROMETHEUS, Prerequisite, RUST_CLIENT,
+    SECURE_C_CLIENT, STRACE, TLS_TOOLS, VALGRIND, ZOOKEEPER_39_SCRIPTS,
 };
 
 pub const PACKAGE: &str = "oxkeeper-compat-tests";
 
 /// The longest modules take a few minutes.
-const LIMIT_MINUTES: u64 = 20;
+const TIMEOUT_MINUTES: u64 = 20;
 
 /// How a module runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,7 +42,7 @@ use Property::{
 
 /// Each module with its prerequisites. All ensemble tests have [`JAVA`], because
 /// `OXKEEPER_ENSEMBLE_SUBJECT` can run them on ZooKeeper.
-static MODULES: &[(&str, &[&Need], &[Property])] = &[
+static MODULES: &[(&str, &[&Prerequisite], &[Property])] = &[
     ("availability::chaos", &[&JAVA, &NETWORK, &PORCUPINE], &[Sequential, Alone]),
     ("availability::failover", &[&JAVA_CLIENTS, &KAZOO, &C_CLIENT], &[CLibrary, Alone]),
     ("availability::failure_detection", &[&JAVA, &NETWORK, &PORCUPINE], &[Alone]),
@@ -133,7 +133,7 @@ static MODULES: &[(&str, &[&Need], &[Property])] = &[
     ("tools::guides", &[&NETWORK], &[Background]),
     ("tools::history", &[&JAVA], &[Background]),
     ("tools::session_admin", &[&JAVA, &JAVA_CLIENTS, &KAZOO], &[]),
-    ("tools::zkserver", &[&JAVA, &LATER_SCRIPTS], &[]),
+    ("tools::zkserver", &[&JAVA, &ZOOKEEPER_39_SCRIPTS], &[]),
 ];
 
 /// Returns the steps that CI runs.
@@ -145,18 +145,18 @@ pub fn ci_steps() -> Vec<Step> {
             step = with_debug_server(step);
         }
         if has(module, Background) {
-            step = step.lane(Lane::Waiting);
+            step = step.lane(Lane::IoBound);
         }
-        step.is_alone = has(module, Alone);
+        step.runs_alone = has(module, Alone);
         if has(module, DebugCLibrary) {
             let debug = step.clone().env("OXKEEPER_CAPI", target().join("capi-debug"));
             steps.push(debug.named(&format!("{module}, debug")).after(&[DEBUG_C_LIBRARY]));
         }
         steps.push(step);
     }
-    steps.push(ignored("helm", "deployment::containers", "helm").only_with(&HELM));
-    steps.sort_by_key(|step| step.is_alone);
-    steps.into_iter().map(|step| step.limit_minutes(LIMIT_MINUTES)).collect()
+    steps.push(ignored("helm", "deployment::containers", "helm").skip_without(&HELM));
+    steps.sort_by_key(|step| step.runs_alone);
+    steps.into_iter().map(|step| step.timeout_minutes(TIMEOUT_MINUTES)).collect()
 }
 
 /// Returns each module as `BINARY::MODULE`.

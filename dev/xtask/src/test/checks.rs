@@ -87,8 +87,8 @@ fn table() -> Vec<Step> {
 
     let mut steps = vec![
         release_build(),
-        Step::new("format", &["cargo", "fmt", "--all", "--check"]).limit_minutes(10),
-        Step::xtask("licences", &["licences"]).limit_minutes(10),
+        Step::new("format", &["cargo", "fmt", "--all", "--check"]).timeout_minutes(10),
+        Step::xtask("licences", &["licences"]).timeout_minutes(10),
         debug_build(),
         unit_tests("unit tests"),
         unit_tests("unit tests with Kerberos")
@@ -116,7 +116,7 @@ fn table() -> Vec<Step> {
                 .args(&[&lint_directory]),
             Step::xtask("oldest Rust", &["oldest-rust"]),
         ]
-        .map(Step::when_idle),
+        .map(Step::at_idle_priority),
     );
     steps
 }
@@ -124,7 +124,7 @@ fn table() -> Vec<Step> {
 /// Link-time optimisation keeps one processor busy for minutes, so this has a lane of its own.
 fn release_build() -> Step {
     Step::new(RELEASE_BUILD, &["cargo", "build", "--release", "-p", "oxkeeper"])
-        .lane(Lane::Computing)
+        .lane(Lane::CpuBound)
         .build()
 }
 
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_run_has_each_step_once_and_behind_its_builds() {
+    fn a_full_run_has_each_step_once_and_after_its_builds() {
         let steps = all();
         for (index, step) in steps.iter().enumerate() {
             let earlier = names_of(&steps[..index]);

@@ -6,18 +6,18 @@ const MAX_CHARACTERS: usize = 400;
 
 /// Returns what the failed tests of a step have printed. If it names none, because the step is no
 /// test or was killed, returns its last lines.
-pub fn in_output(output: &str) -> String {
-    let found = of_tests(output);
-    if found.is_empty() { last_of(&output.lines().collect::<Vec<_>>()) } else { found }
+pub fn excerpt(output: &str) -> String {
+    let found = failed_test_output(output);
+    if found.is_empty() { tail(&output.lines().collect::<Vec<_>>()) } else { found }
 }
 
-fn last_of(lines: &[&str]) -> String {
+fn tail(lines: &[&str]) -> String {
     let last = lines[lines.len().saturating_sub(MAX_LINES)..].iter();
     last.flat_map(|line| line.chars().take(MAX_CHARACTERS).chain(['\n'])).collect()
 }
 
 /// Returns the last lines that each failed test has printed.
-fn of_tests(output: &str) -> String {
+fn failed_test_output(output: &str) -> String {
     let mut found = String::new();
     let mut lines = output.lines().peekable();
     while let Some(title) = lines.next() {
@@ -32,7 +32,7 @@ fn of_tests(output: &str) -> String {
         }
         found += title;
         found.push('\n');
-        found += &last_of(&printed);
+        found += &tail(&printed);
     }
     found
 }
@@ -49,19 +49,19 @@ mod tests {
              ----\n{many}\n---- two stdout ----\n{}\n\nfailures:\n    one\n",
             "x".repeat(1000)
         );
-        let found = of_tests(&output);
+        let found = failed_test_output(&output);
         assert!(found.starts_with("---- one stdout ----\nline 1\n"), "{found}");
         assert!(found.contains("line 39\n\n---- two stdout ----\nxxx"), "{found}");
         assert!(
             found.lines().all(|line| line.len() <= MAX_CHARACTERS) && !found.contains("failures:"),
             "{found}"
         );
-        assert_eq!(of_tests("test result: ok. 10 passed"), "");
+        assert_eq!(failed_test_output("test result: ok. 10 passed"), "");
     }
 
     #[test]
     fn without_a_failed_test_the_last_lines_are_found() {
-        let found = in_output(&format!("{}test hangs ... ", "line\n".repeat(100)));
+        let found = excerpt(&format!("{}test hangs ... ", "line\n".repeat(100)));
         assert!(found.lines().count() == MAX_LINES && found.ends_with("hangs ... \n"), "{found}");
     }
 }

@@ -8,7 +8,7 @@
 //! | `soak` | the long forms of the steps |
 //! | `runner` | runs steps, and reports how they ended |
 //! | `libtest` | selects tests by path, and counts their results |
-//! | `group` | the processes of one step |
+//! | `process_group` | the processes of one step |
 //! | `failures` | finds what failed tests have printed |
 
 use std::path::Path;
@@ -19,8 +19,8 @@ use crate::process::execute;
 mod black_box;
 mod checks;
 mod failures;
-mod group;
 pub mod libtest;
+mod process_group;
 mod runner;
 pub mod soak;
 mod step;
@@ -89,7 +89,7 @@ pub fn script(root: &Path, arguments: &[String]) -> Result<(), String> {
 ///
 /// # Errors
 /// If the run violates an invariant.
-pub fn seed(arguments: &[String]) -> Result<(), String> {
+pub fn simulate_seed(arguments: &[String]) -> Result<(), String> {
     let [seed, options @ ..] = arguments else {
         return Err("usage: cargo xtask sim SEED [option...]".to_owned());
     };

@@ -16,17 +16,17 @@ use std::time::{Duration, Instant};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 
 use super::failures;
-use super::group::Group;
 use super::libtest::Totals;
+use super::process_group::ProcessGroup;
 use super::step::{Lane, Step};
 use crate::clients::target;
-use crate::prerequisites::{self, Need};
+use crate::prerequisites::{self, Prerequisite};
 
 /// Name of the step that installs what the others need.
 const PREREQUISITES: &str = "prerequisites";
 
 /// Time between two looks at the running steps.
-const POLL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Installs what the steps need, runs them, and prints a report.
 ///
@@ -39,19 +39,21 @@ pub fn run(root: &Path, mut steps: Vec<Step>) -> Result<(), String> {
         signal_hook::flag::register(signal, Arc::clone(&is_interrupted))
             .map_err(|error| format!("cannot handle signal {signal}: {error}"))?;
     }
-    let needs = prerequisites::in_order(steps.iter().flat_map(|step| step.needs.iter().copied()));
+    let needs = prerequisites::in_dependency_order(
+        steps.iter().flat_map(|step| step.needs.iter().copied()),
+    );
     add_installation(&mut steps, &needs);
     let logs = target().join("steps");
     fs::create_dir_all(&logs).map_err(|error| format!("{}: {error}", logs.display()))?;
 
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let ended = run_lanes(&steps, root, &logs, &is_interrupted);
-    print!("{}", report(&ended, begun.elapsed(), &needs));
+    print!("{}", report(&ended, started_at.elapsed(), &needs));
     verdict(&ended, steps.len())
 }
 
 /// Adds one step that installs the needs of all others, and lets those wait for it.
-fn add_installation(steps: &mut Vec<Step>, needs: &[&Need]) {
+fn add_installation(steps: &mut Vec<Step>, needs: &[&Prerequisite]) {
     if needs.is_empty() {
         return;
     }
@@ -61,7 +63,7 @@ fn add_installation(steps: &mut Vec<Step>, needs: &[&Need]) {
     let has_lanes = steps.iter().any(|step| step.lane != Lane::Main);
     let names: Vec<&str> = needs.iter().map(|need| need.name).collect();
     let step = Step::xtask(PREREQUISITES, &["prerequisites"]).args(&names).build();
-    steps.insert(0, step.lane(if has_lanes { Lane::Waiting } else { Lane::Main }));
+    steps.insert(0, step.lane(if has_lanes { Lane::IoBound } else { Lane::Main }));
 }
 
 /// Runs the steps, and returns them in the order in which they ended. Those that have not ended
@@ -71,78 +73,86 @@ fn run_lanes<'a>(
     root: &Path,
     logs: &Path,
     is_interrupted: &AtomicBool,
-) -> Vec<Ended<'a>> {
+) -> Vec<StepResult<'a>> {
     let mut waiting: Vec<&Step> = steps.iter().collect();
-    let mut running: Vec<Running<'a>> = Vec::new();
-    let mut ended: Vec<Ended<'a>> = Vec::new();
-    let has_failed_build =
-        |ended: &[Ended<'_>]| ended.iter().any(|one| one.step.is_build && one.has_failed());
+    let mut running: Vec<RunningStep<'a>> = Vec::new();
+    let mut ended: Vec<StepResult<'a>> = Vec::new();
+    let has_failed_build = |ended: &[StepResult<'_>]| {
+        ended.iter().any(|other| other.step.is_build && other.has_failed())
+    };
     while !is_interrupted.load(Ordering::Relaxed) && !has_failed_build(&ended) {
         if let Some(index) = next_to_start(&waiting, &running, &ended) {
             let step = waiting.remove(index);
-            let unstarted = |outcome| Ended {
+            let unstarted = |outcome| StepResult {
                 step,
                 outcome,
                 duration: Duration::ZERO,
-                processor: Duration::ZERO,
+                cpu_time: Duration::ZERO,
             };
-            if step.only_with.and_then(Need::lack).is_some() {
+            if step.skip_without.and_then(Prerequisite::skip_reason).is_some() {
                 ended.push(unstarted(Outcome::Skipped));
                 continue;
             }
-            match Running::start(step, root, logs) {
+            match RunningStep::start(step, root, logs) {
                 Ok(started) => running.push(started),
                 Err(error) => {
                     let reason = format!("cannot start {:?}: {error}", step.command[0]);
                     ended.push(unstarted(Outcome::Failed { reason, details: String::new() }));
                 }
             }
-        } else if let Some(index) = running.iter().position(Running::is_over) {
+        } else if let Some(index) = running.iter().position(RunningStep::is_finished) {
             ended.push(running.remove(index).finish());
-            if let Some(main) = running.iter().find(|one| one.step.lane == Lane::Main) {
+            if let Some(main) = running.iter().find(|other| other.step.lane == Lane::Main) {
                 println!("== {}, continued", main.step.name);
             }
         } else if running.is_empty() {
             break;
         } else {
-            running.iter_mut().filter(|one| one.step.lane == Lane::Main).for_each(Running::show);
-            std::thread::sleep(POLL);
+            running
+                .iter_mut()
+                .filter(|other| other.step.lane == Lane::Main)
+                .for_each(RunningStep::show);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
     ended
 }
 
 /// Finds a step that is the first of an idle lane, and whose builds have ended.
-fn next_to_start(waiting: &[&Step], running: &[Running<'_>], ended: &[Ended<'_>]) -> Option<usize> {
-    let has_ended = |build: &&str| ended.iter().any(|one| one.step.name == *build);
-    let mut unfinished = waiting.iter().copied().chain(running.iter().map(|one| one.step));
-    let has_company = unfinished.any(|step| step.lane == Lane::Waiting);
+fn next_to_start(
+    waiting: &[&Step],
+    running: &[RunningStep<'_>],
+    ended: &[StepResult<'_>],
+) -> Option<usize> {
+    let has_exited = |build: &&str| ended.iter().any(|other| other.step.name == *build);
+    let mut unfinished = waiting.iter().copied().chain(running.iter().map(|other| other.step));
+    let has_background_steps = unfinished.any(|step| step.lane == Lane::IoBound);
     (0..waiting.len()).find(|&index| {
-        let Step { lane, after, is_alone, .. } = waiting[index];
-        running.iter().all(|one| one.step.lane != *lane)
+        let Step { lane, after, runs_alone, .. } = waiting[index];
+        running.iter().all(|other| other.step.lane != *lane)
             && waiting[..index].iter().all(|earlier| earlier.lane != *lane)
-            && after.iter().all(has_ended)
-            && !(*is_alone && has_company)
+            && after.iter().all(has_exited)
+            && !(*runs_alone && has_background_steps)
     })
 }
 
 /// A step that has been started. Dropping the value ends its processes.
-struct Running<'a> {
+struct RunningStep<'a> {
     step: &'a Step,
-    group: Group,
-    begun: Instant,
+    process_group: ProcessGroup,
+    started_at: Instant,
     /// The file with its output, which stays after the run.
     log: PathBuf,
     /// The same file, read as far as it has been shown.
-    unshown: File,
+    log_reader: File,
 }
 
-impl<'a> Running<'a> {
+impl<'a> RunningStep<'a> {
     fn start(step: &'a Step, root: &Path, logs: &Path) -> io::Result<Self> {
         let words: Vec<&str> = step.name.split([' ', ':', ',']).filter(|w| !w.is_empty()).collect();
         let log = logs.join(format!("{}.log", words.join("-")));
         fs::write(&log, "")?;
-        let unshown = File::open(&log)?;
+        let log_reader = File::open(&log)?;
         let mut command = Command::new(&step.command[0]);
         // The place of a panic is enough, and a trace hides what was printed before.
         command.args(&step.command[1..]).current_dir(root).env("RUST_BACKTRACE", "0");
@@ -150,26 +160,27 @@ impl<'a> Running<'a> {
         if step.lane == Lane::Main {
             println!("== {}", step.name);
         }
-        let group = Group::start(&mut command, File::options().append(true).open(&log)?)?;
-        Ok(Self { step, group, begun: Instant::now(), log, unshown })
+        let process_group =
+            ProcessGroup::start(&mut command, File::options().append(true).open(&log)?)?;
+        Ok(Self { step, process_group, started_at: Instant::now(), log, log_reader })
     }
 
-    fn is_over(&self) -> bool {
-        self.group.has_ended() || self.begun.elapsed() >= self.step.limit
+    fn is_finished(&self) -> bool {
+        self.process_group.has_exited() || self.started_at.elapsed() >= self.step.timeout
     }
 
     /// Prints the output that has not been shown yet.
     fn show(&mut self) {
         let mut bytes = Vec::new();
-        let _ = self.unshown.read_to_end(&mut bytes);
+        let _ = self.log_reader.read_to_end(&mut bytes);
         let _ = io::stdout().write_all(&bytes).and_then(|()| io::stdout().flush());
     }
 
-    fn finish(mut self) -> Ended<'a> {
+    fn finish(mut self) -> StepResult<'a> {
         let step = self.step;
-        let is_in_time = self.group.has_ended();
-        let processor = self.group.processor_time().unwrap_or_default();
-        let status = self.group.end();
+        let is_in_time = self.process_group.has_exited();
+        let cpu_time = self.process_group.cpu_time().unwrap_or_default();
+        let status = self.process_group.terminate();
         if step.lane != Lane::Main {
             println!("== {}, in the background", step.name);
         }
@@ -180,7 +191,7 @@ impl<'a> Running<'a> {
         let totals = Totals::parse(&output);
         let ran_no_test = step.expects_tests && totals.passed == 0;
         let failure = match status {
-            _ if !is_in_time => Some(format!("killed after {} s", step.limit.as_secs())),
+            _ if !is_in_time => Some(format!("killed after {} s", step.timeout.as_secs())),
             Err(error) => Some(error.to_string()),
             Ok(status) if !status.success() => Some(status.to_string()),
             Ok(_) if ran_no_test && totals.ignored == 0 => Some("no test ran".to_owned()),
@@ -190,18 +201,18 @@ impl<'a> Running<'a> {
         let outcome = failure.map_or(success, |reason| {
             println!("== {} FAILED: {reason}", step.name);
             let reason = format!("{reason}; its output is in {}", self.log.display());
-            Outcome::Failed { reason, details: failures::in_output(&output) }
+            Outcome::Failed { reason, details: failures::excerpt(&output) }
         });
-        Ended { step, outcome, duration: self.begun.elapsed(), processor }
+        StepResult { step, outcome, duration: self.started_at.elapsed(), cpu_time }
     }
 }
 
-struct Ended<'a> {
+struct StepResult<'a> {
     step: &'a Step,
     outcome: Outcome,
     duration: Duration,
     /// The processor time of all its processes.
-    processor: Duration,
+    cpu_time: Duration,
 }
 
 enum Outcome {
@@ -214,18 +225,18 @@ enum Outcome {
     },
 }
 
-impl Ended<'_> {
+impl StepResult<'_> {
     fn has_failed(&self) -> bool {
         matches!(self.outcome, Outcome::Failed { .. })
     }
 }
 
 /// The end of a run's output: durations, what was not tested, and what failed.
-fn report(ended: &[Ended<'_>], total: Duration, needs: &[&Need]) -> String {
+fn report(ended: &[StepResult<'_>], total: Duration, needs: &[&Prerequisite]) -> String {
     let (mut durations, mut printed, mut failed) = (String::new(), String::new(), String::new());
-    for Ended { step, outcome, duration, processor } in ended {
+    for StepResult { step, outcome, duration, cpu_time } in ended {
         let lane = if step.lane == Lane::Main { "" } else { ", in the background" };
-        let word = match outcome {
+        let label = match outcome {
             Outcome::Passed => "ok",
             Outcome::Skipped => "skipped",
             Outcome::Failed { reason, details } => {
@@ -234,15 +245,15 @@ fn report(ended: &[Ended<'_>], total: Duration, needs: &[&Need]) -> String {
                 "FAILED"
             }
         };
-        let (seconds, used, name) = (duration.as_secs_f64(), processor.as_secs(), &step.name);
-        let _ = writeln!(durations, "{seconds:8.1} s {used:5} s  {word:7}  {name}{lane}");
+        let (seconds, cpu_seconds, name) = (duration.as_secs_f64(), cpu_time.as_secs(), &step.name);
+        let _ = writeln!(durations, "{seconds:8.1} s {cpu_seconds:5} s  {label:7}  {name}{lane}");
     }
     let mut text = format!(
         "== durations and processor times\n{durations}{:8.1} s  total\n",
         total.as_secs_f64()
     );
-    for lack in needs.iter().filter_map(|need| need.lack()) {
-        let _ = writeln!(text, "== {lack}");
+    for skip_reason in needs.iter().filter_map(|need| need.skip_reason()) {
+        let _ = writeln!(text, "== {skip_reason}");
     }
     text += &printed;
     if !failed.is_empty() {
@@ -252,9 +263,12 @@ fn report(ended: &[Ended<'_>], total: Duration, needs: &[&Need]) -> String {
 }
 
 /// A run passes only if every one of its steps has ended, and none has failed.
-fn verdict(ended: &[Ended<'_>], planned: usize) -> Result<(), String> {
-    let failed: Vec<&str> =
-        ended.iter().filter(|one| one.has_failed()).map(|one| one.step.name.as_str()).collect();
+fn verdict(ended: &[StepResult<'_>], planned: usize) -> Result<(), String> {
+    let failed: Vec<&str> = ended
+        .iter()
+        .filter(|other| other.has_failed())
+        .map(|other| other.step.name.as_str())
+        .collect();
     let mut reasons = Vec::new();
     if !failed.is_empty() {
         reasons.push(format!("failed: {}", failed.join("; ")));
@@ -271,12 +285,12 @@ mod tests {
     use oxkeeper_testkit::wait_until;
 
     /// Steps run in a directory of their own.
-    struct Place {
+    struct Fixture {
         directory: tempfile::TempDir,
         is_interrupted: AtomicBool,
     }
 
-    impl Place {
+    impl Fixture {
         fn new() -> Self {
             Self { directory: tempfile::tempdir().unwrap(), is_interrupted: AtomicBool::new(false) }
         }
@@ -304,79 +318,82 @@ mod tests {
     const SLEEPER: &str = "trap '' TERM; sleep 300 & trap - TERM; echo $! > pid";
 
     fn shell(name: &str, script: &str) -> Step {
-        Step::new(name, &["sh", "-c", script]).limit_minutes(1)
+        Step::new(name, &["sh", "-c", script]).timeout_minutes(1)
     }
 
     #[test]
-    fn failed_steps_run_once_and_the_run_goes_on() {
-        let place = Place::new();
+    fn failed_steps_are_not_retried_and_the_run_continues() {
+        let fixture = Fixture::new();
         let steps = [
             shell("one", "echo one >> ran; false"),
             Step::new("two", &["/no/such/program"]),
             shell("three", "echo three >> ran"),
         ];
-        assert_eq!(place.run(&steps), Err("failed: one; two".to_owned()));
-        assert_eq!(place.read("ran"), "one\nthree\n");
+        assert_eq!(fixture.run(&steps), Err("failed: one; two".to_owned()));
+        assert_eq!(fixture.read("ran"), "one\nthree\n");
     }
 
     #[test]
     fn a_failed_build_ends_the_run_with_all_its_processes() {
-        let place = Place::new();
+        let fixture = Fixture::new();
         let steps = [
             shell("build", "until test -s pid; do sleep 0.01; done; false").build(),
-            shell("beside", &format!("{SLEEPER}; wait")).lane(Lane::Computing),
+            shell("beside", &format!("{SLEEPER}; wait")).lane(Lane::CpuBound),
             shell("later", "echo later > ran"),
         ];
-        assert_eq!(place.run(&steps).unwrap_err(), "failed: build; stopped with 2 of 3 steps left");
-        assert_eq!(place.read("ran"), "");
-        place.expect_no_sleeper();
+        assert_eq!(
+            fixture.run(&steps).unwrap_err(),
+            "failed: build; stopped with 2 of 3 steps left"
+        );
+        assert_eq!(fixture.read("ran"), "");
+        fixture.expect_no_sleeper();
     }
 
     #[test]
     fn a_step_that_passes_leaves_no_process() {
-        let place = Place::new();
-        assert_eq!(place.run(&[shell("forgetful", SLEEPER)]), Ok(()));
-        place.expect_no_sleeper();
+        let fixture = Fixture::new();
+        assert_eq!(fixture.run(&[shell("forgetful", SLEEPER)]), Ok(()));
+        fixture.expect_no_sleeper();
     }
 
     #[test]
-    fn a_step_fails_at_its_limit_even_if_it_then_reports_success() {
+    fn a_timed_out_step_fails_even_if_it_exits_with_zero() {
         let step = shell("hanging", "trap 'exit 0' TERM; sleep 300 & wait");
-        let steps = [Step { limit: Duration::from_millis(200), ..step }];
-        assert_eq!(Place::new().run(&steps), Err("failed: hanging".to_owned()));
+        let steps = [Step { timeout: Duration::from_millis(200), ..step }];
+        assert_eq!(Fixture::new().run(&steps), Err("failed: hanging".to_owned()));
     }
 
     #[test]
     fn a_signal_ends_the_steps() {
-        let place = Place::new();
+        let fixture = Fixture::new();
         let outcome = std::thread::scope(|scope| {
             scope.spawn(|| {
-                wait_until("the step to start", || place.read("pid").ends_with('\n'));
-                place.is_interrupted.store(true, Ordering::Relaxed);
+                wait_until("the step to start", || fixture.read("pid").ends_with('\n'));
+                fixture.is_interrupted.store(true, Ordering::Relaxed);
             });
-            place.run(&[shell("long", &format!("{SLEEPER}; wait"))])
+            fixture.run(&[shell("long", &format!("{SLEEPER}; wait"))])
         });
         assert_eq!(outcome.unwrap_err(), "stopped with 1 of 1 steps left");
-        place.expect_no_sleeper();
+        fixture.expect_no_sleeper();
     }
 
     #[test]
-    fn a_lane_goes_on_while_another_is_busy_and_waits_for_its_builds() {
-        let place = Place::new();
+    fn lanes_run_concurrently_and_steps_wait_for_their_builds() {
+        let fixture = Fixture::new();
         let steps = [
             shell("build", "until test -e second; do sleep 0.01; done; touch built").build(),
-            shell("first", "touch first").lane(Lane::Computing),
-            shell("second", "cp first second").lane(Lane::Computing),
-            shell("user", "test -e built").lane(Lane::Waiting).after(&["build"]),
+            shell("first", "touch first").lane(Lane::CpuBound),
+            shell("second", "cp first second").lane(Lane::CpuBound),
+            shell("user", "test -e built").lane(Lane::IoBound).after(&["build"]),
         ];
-        assert_eq!(place.run(&steps), Ok(()));
+        assert_eq!(fixture.run(&steps), Ok(()));
     }
 
     #[test]
-    fn a_step_that_runs_alone_waits_for_the_waiting_lane_only() {
-        let patient = shell("patient", "true").lane(Lane::Waiting).after(&["build"]);
-        let idle = shell("idle", "true").lane(Lane::Computing).after(&["build"]);
-        let alone = Step { is_alone: true, ..shell("alone", "true") };
+    fn an_exclusive_step_waits_only_for_io_bound_steps() {
+        let patient = shell("patient", "true").lane(Lane::IoBound).after(&["build"]);
+        let idle = shell("idle", "true").lane(Lane::CpuBound).after(&["build"]);
+        let alone = Step { runs_alone: true, ..shell("alone", "true") };
         assert_eq!(next_to_start(&[&alone, &patient], &[], &[]), None);
         assert_eq!(next_to_start(&[&alone, &idle], &[], &[]), Some(0));
     }
@@ -389,11 +406,11 @@ mod tests {
             ("test result: ok. 0 passed; 0 failed; 2 ignored;", "skipped"),
             ("test result: ok. 10 passed; 0 failed; 2 ignored;", "ok"),
         ] {
-            let place = Place::new();
+            let fixture = Fixture::new();
             let steps =
                 [Step { expects_tests: true, ..shell("step", &format!("echo '{summary}'")) }];
-            let path = place.directory.path();
-            let ended = run_lanes(&steps, path, path, &place.is_interrupted);
+            let path = fixture.directory.path();
+            let ended = run_lanes(&steps, path, path, &fixture.is_interrupted);
             let report = report(&ended, Duration::ZERO, &[]);
             assert!(report.contains(&format!("{expected:7}  step")), "{summary}: {report}");
             assert_eq!(verdict(&ended, 1).is_err(), expected == "FAILED", "{summary}");

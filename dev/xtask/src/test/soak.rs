@@ -8,14 +8,14 @@ use std::path::Path;
 use super::black_box::with_debug_server;
 use super::step::Step;
 use super::{black_box, checks, runner};
+use crate::arch::Arch;
 use crate::clients::target;
 use crate::prerequisites::{
     ARM64, COMPILERS, HBASE, HELM, KAFKA, KDC, MICROMAMBA, MUSL, OLD_JAVA, OLD_RELEASES, PACKAGING,
     XFS,
 };
-use crate::processor::Processor;
 
-const LIMIT_MINUTES: u64 = 12 * 60;
+const TIMEOUT_MINUTES: u64 = 12 * 60;
 
 /// Variables that lengthen the tests of the black box.
 const LENGTHS: &[(&str, &str)] = &[
@@ -118,10 +118,10 @@ fn steps(root: &Path, seed: u32) -> Vec<Step> {
         SEPARATE_STEPS.iter().map(|(name, module, filter)| separate_step(name, module, filter)),
     );
     let kubernetes = Step::xtask("kubernetes", &["real", "kubernetes"]);
-    steps.push(kubernetes.needs(&[&MUSL]).only_with(&MICROMAMBA));
+    steps.push(kubernetes.needs(&[&MUSL]).skip_without(&MICROMAMBA));
     steps.extend(under_qemu(root));
     let seeded = steps.into_iter().map(|step| step.env("OXKEEPER_SEED", &seed));
-    seeded.map(|step| step.limit_minutes(LIMIT_MINUTES)).collect()
+    seeded.map(|step| step.timeout_minutes(TIMEOUT_MINUTES)).collect()
 }
 
 fn long(step: Step) -> Step {
@@ -146,13 +146,13 @@ fn module_step(module: &str) -> Option<Step> {
 fn separate_step(name: &str, module: &str, filter: &str) -> Step {
     let step = black_box::ignored(name, module, filter);
     match name {
-        "helm" => long(step).only_with(&HELM),
-        "kubernetes_accepts" => long(step).only_with(&MICROMAMBA),
-        "xfs" => long(step).only_with(&XFS),
+        "helm" => long(step).skip_without(&HELM),
+        "kubernetes_accepts" => long(step).skip_without(&MICROMAMBA),
+        "xfs" => long(step).skip_without(&XFS),
         "static program" => with_debug_server(without_builds(step)).needs(&[&MUSL]),
         "arm64 packages" => with_debug_server(step).needs(&[&ARM64]),
         "package migration" => with_debug_server(without_builds(step)),
-        "old_glibc" => without_builds(step).needs(&[&PACKAGING]).only_with(&MICROMAMBA),
+        "old_glibc" => without_builds(step).needs(&[&PACKAGING]).skip_without(&MICROMAMBA),
         _ => without_builds(step),
     }
 }
@@ -164,7 +164,7 @@ fn without_builds(step: Step) -> Step {
 
 /// Returns the steps that run tests on programs for arm64, which qemu emulates.
 fn under_qemu(root: &Path) -> [Step; 3] {
-    let (triple, emulator) = ("aarch64-unknown-linux-gnu", Processor::ARM64.emulator().join(" "));
+    let (triple, emulator) = ("aarch64-unknown-linux-gnu", Arch::ARM64.emulator().join(" "));
     let emulated = |name, path| {
         without_builds(black_box::step(path))
             .named(name)
@@ -179,7 +179,7 @@ fn under_qemu(root: &Path) -> [Step; 3] {
             .args(&[format!("target.{triple}.runner = '{emulator}'")])
             .args(&["--"])
             .args(&NOT_EMULATED.iter().map(|test| format!("--skip={test}")).collect::<Vec<_>>())
-            .env("CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER", Processor::ARM64.tool("gcc"))
+            .env("CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER", Arch::ARM64.tool("gcc"))
             .needs(&[&ARM64]),
         // Not those with reloads, in which the server starts a program.
         emulated("arm64 conversations", "protocol::scripts")
@@ -198,7 +198,7 @@ mod tests {
     use crate::clients::workspace;
 
     #[test]
-    fn the_real_systems_get_their_jars_and_all_steps_the_seed() {
+    fn soak_installs_hbase_and_kafka_and_seeds_every_step() {
         let steps = steps(&workspace(), 4711);
         for jars in [&HBASE, &KAFKA] {
             let step = steps.iter().find(|step| step.name.ends_with(jars.name)).expect(jars.name);
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn the_whole_black_box_runs_all_its_cases() {
+    fn soak_runs_the_long_form_of_every_black_box_module() {
         let all = ("OXKEEPER_SOAK", "1".into());
         for step in steps(&workspace(), 1) {
             let is_black_box = black_box::module_of(&step.name).is_some();

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use crate::prerequisites::Need;
+use crate::prerequisites::Prerequisite;
 
 /// Time limit of a step that names none. Limits only end what hangs, so each is several times what
 /// a slow machine needs.
-const DEFAULT_LIMIT_MINUTES: u64 = 45;
+const DEFAULT_TIMEOUT_MINUTES: u64 = 45;
 
 /// Lanes run at the same time. The steps of one lane run one after the other, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,9 +17,9 @@ pub enum Lane {
     /// Its output is shown as it comes. That of the other lanes is shown when a step has ended.
     Main,
     /// Steps that often wait, for downloads, servers or disks, and can bear being slowed down.
-    Waiting,
+    IoBound,
     /// Steps that need nothing but a processor.
-    Computing,
+    CpuBound,
 }
 
 /// A command of a run.
@@ -30,19 +30,19 @@ pub struct Step {
     pub environment: Vec<(&'static str, OsString)>,
     pub lane: Lane,
     /// After this time its processes are killed, and it has failed.
-    pub limit: Duration,
+    pub timeout: Duration,
     /// What must be installed before it starts.
-    pub needs: Vec<&'static Need>,
+    pub needs: Vec<&'static Prerequisite>,
     /// Builds that must have ended before it starts.
     pub after: Vec<&'static str>,
-    /// Whether it starts only when [`Lane::Waiting`] has nothing left to do.
-    pub is_alone: bool,
+    /// Whether it starts only when [`Lane::IoBound`] has nothing left to do.
+    pub runs_alone: bool,
     /// Whether other steps use what it makes, so that its failure ends the run.
     pub is_build: bool,
     /// Whether it fails if it selects no test, and is skipped if all its tests are ignored.
     pub expects_tests: bool,
     /// A prerequisite that not every machine can get. Without it the step is skipped.
-    pub only_with: Option<&'static Need>,
+    pub skip_without: Option<&'static Prerequisite>,
 }
 
 impl Step {
@@ -52,13 +52,13 @@ impl Step {
             command: command.iter().map(OsString::from).collect(),
             environment: Vec::new(),
             lane: Lane::Main,
-            limit: Duration::from_secs(DEFAULT_LIMIT_MINUTES * 60),
+            timeout: Duration::from_secs(DEFAULT_TIMEOUT_MINUTES * 60),
             needs: Vec::new(),
             after: Vec::new(),
-            is_alone: false,
+            runs_alone: false,
             is_build: false,
             expects_tests: false,
-            only_with: None,
+            skip_without: None,
         }
     }
 
@@ -93,7 +93,7 @@ impl Step {
         self
     }
 
-    pub fn needs(mut self, needs: &[&'static Need]) -> Self {
+    pub fn needs(mut self, needs: &[&'static Prerequisite]) -> Self {
         self.needs.extend(needs);
         self
     }
@@ -103,8 +103,8 @@ impl Step {
         self
     }
 
-    pub fn only_with(self, need: &'static Need) -> Self {
-        Self { only_with: Some(need), ..self.needs(&[need]) }
+    pub fn skip_without(self, need: &'static Prerequisite) -> Self {
+        Self { skip_without: Some(need), ..self.needs(&[need]) }
     }
 
     pub fn build(self) -> Self {
@@ -115,14 +115,14 @@ impl Step {
         Self { lane, ..self }
     }
 
-    pub fn limit_minutes(self, minutes: u64) -> Self {
-        Self { limit: Duration::from_secs(minutes * 60), ..self }
+    pub fn timeout_minutes(self, minutes: u64) -> Self {
+        Self { timeout: Duration::from_secs(minutes * 60), ..self }
     }
 
     /// Lets it use only the processor time that the other lanes leave, since the servers of the
     /// black box have timers to keep.
-    pub fn when_idle(mut self) -> Self {
+    pub fn at_idle_priority(mut self) -> Self {
         self.command.splice(0..0, ["nice", "-n", "19"].map(OsString::from));
-        self.lane(Lane::Computing)
+        self.lane(Lane::CpuBound)
     }
 }

@@ -54,8 +54,9 @@ fn every_configuration_example_loads_without_a_warning() {
     let examples: Vec<_> = pages.iter().flat_map(|page| page.examples("properties")).collect();
     let mut faults = Vec::new();
     for example in &examples {
-        faults
-            .extend(diagnostics(&example.text).iter().map(|it| format!("{}: {it}", example.place)));
+        faults.extend(
+            diagnostics(&example.text).iter().map(|it| format!("{}: {it}", example.location)),
+        );
     }
     assert!(faults.is_empty(), "{faults:#?}");
     assert!(examples.len() >= 10, "only {} examples were found", examples.len());

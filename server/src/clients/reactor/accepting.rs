@@ -61,10 +61,10 @@ impl Reactor {
     pub(super) fn serve(&mut self, now: Now, front: &mut Front, mut accepted: Accepted) {
         let slot = front.accept(now, accepted.peer);
         if !accepted.identities.is_empty() {
-            front.identify(slot, std::mem::take(&mut accepted.identities));
+            front.add_identities(slot, std::mem::take(&mut accepted.identities));
         }
         if accepted.is_on_secure_port {
-            front.note_secure_port(slot);
+            front.mark_secure_port(slot);
         }
         self.install(now, front, slot, accepted);
     }

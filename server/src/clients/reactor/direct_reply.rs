@@ -37,7 +37,7 @@ impl Reactor {
         self.stopwatch.is_on_other_thread = true;
         self.send_outputs(now, &mut front);
         self.stopwatch.is_on_other_thread = false;
-        front.balance(&mut self.outputs.account);
+        front.sync_budget(&mut self.outputs.account);
         self.can_stay_asleep(&mut front)
     }
 

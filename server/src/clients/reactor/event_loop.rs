@@ -73,7 +73,7 @@ impl SharedReactor {
             }
             let has_work =
                 || !self.tasks.is_empty() || handle.has_inbox_items() || services.is_stopping();
-            is_asleep = timeout != Some(Duration::ZERO) && handle.wakeup.fall_asleep(has_work);
+            is_asleep = timeout != Some(Duration::ZERO) && handle.wakeup.prepare_to_sleep(has_work);
             let is_full = events.iter().count() == EVENTS_PER_TURN;
             dispatcher.watermarks.finish_reactor_turn(self.index, now.mono_ms, is_full);
             handle.set_turn_start(None);

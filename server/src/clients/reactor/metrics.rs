@@ -34,11 +34,11 @@ impl Reactor {
                 stats.token_deficits.drain(..).map(|deficit| deficit as i64),
             );
         }
-        if !stats.long_frames.is_empty() {
+        if !stats.large_frames.is_empty() {
             self.services
                 .health
                 .limits
-                .record_long_frames(now.mono_ms, stats.long_frames.drain(..));
+                .record_long_frames(now.mono_ms, stats.large_frames.drain(..));
         }
         if !stats.answered.is_empty() {
             self.record_answered(now, stats);
@@ -54,7 +54,7 @@ impl Reactor {
         let Some(slowest) = stats.slowest.take() else { return };
         let SlowRequest { op, path, session, peer, latency_ms, wait, others } = slowest;
         let now_ms = clock::now_ms();
-        self.slow_log_limiter.leave_out(others);
+        self.slow_log_limiter.add_suppressed(others);
         let Some(suppressed) = self.slow_log_limiter.pass(now_ms) else { return };
         let heavy = self.last_heavy.filter(|(.., at_ms)| at_ms + latency_ms >= now_ms);
         let sync_ms = self.services.slow_sync.delay_caused_ms(now_ms, latency_ms);
@@ -109,7 +109,7 @@ impl Reactor {
             recorder.count_operations(op, count);
         }
         self.services.record_paths(now, &mut stats.reads.paths);
-        stats.reads.paths.note_one_of(self.services.busy_paths.sample_interval());
+        stats.reads.paths.set_sample_interval(self.services.busy_paths.sample_interval());
         stats.reads.bytes.drain(|name, bytes, times| {
             recorder.observe_repeated_for_key(
                 SummarySet::ReadPerNamespace,

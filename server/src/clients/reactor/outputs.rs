@@ -2,8 +2,8 @@
 //! the accounting against `oxkeeper.maxUnsentBytes`.
 
 use oxkeeper_replica::flow::{Budget, Output, OutputAccount, Retained};
-use oxkeeper_replica::frame::Gap;
-use oxkeeper_replica::front::Outlets;
+use oxkeeper_replica::frame::SharedPart;
+use oxkeeper_replica::front::ConnectionOutputs;
 use std::collections::VecDeque;
 
 /// The output buffer of a connection slot. The flags outlive a connection because its queue entries
@@ -66,7 +66,7 @@ impl Outputs {
     }
 }
 
-impl Outlets for Outputs {
+impl ConnectionOutputs for Outputs {
     #[inline]
     fn out(&mut self, slot: u32) -> &mut Vec<u8> {
         self.mark_dirty(slot);
@@ -82,8 +82,8 @@ impl Outlets for Outputs {
         self.resumes.push(slot);
     }
 
-    fn splice(&mut self, slot: u32, gaps: &mut Vec<Gap>) {
-        self.slots[slot as usize].output.splice(gaps.drain(..), &mut self.account);
+    fn splice(&mut self, slot: u32, shared_parts: &mut Vec<SharedPart>) {
+        self.slots[slot as usize].output.splice(shared_parts.drain(..), &mut self.account);
     }
 
     fn pending_bytes(&mut self, slot: u32) -> usize {

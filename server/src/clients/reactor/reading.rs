@@ -77,7 +77,7 @@ impl Reactor {
         let is_alive = self.read(now, front, slot, &mut connection, tree);
         tree.yield_to_writers();
         let lap_us = self.stopwatch.lap();
-        front.count_time(slot, lap_us);
+        front.add_cpu_time(slot, lap_us);
         if front.submissions().len() > submitted {
             let size = |input: &Input| match input {
                 Input::Write(write) => WRITE_BYTES + write.body.len() as u64,
@@ -99,7 +99,7 @@ impl Reactor {
             self.outputs.slots[slot as usize]
                 .output
                 .settle(connection.stream.sealed_bytes(), &mut self.outputs.account);
-            front.balance(&mut self.outputs.account);
+            front.sync_budget(&mut self.outputs.account);
         }
         if connection.phase == Phase::Handshake {
             self.begin_handshake(front, slot, *connection);
@@ -132,7 +132,7 @@ impl Reactor {
                     drain_in_slice(now, front, tree, &mut self.outputs, &mut self.stopwatch);
                 }
             });
-            front.answer_backlog(now, tree, slot, &mut self.outputs);
+            front.run_backlog(now, tree, slot, &mut self.outputs);
             return true;
         }
         if connection.is_closed_by_peer && front.is_waiting(slot) {
@@ -184,13 +184,13 @@ impl Reactor {
                         oversize = Some(frame.len() as i32);
                         return ControlFlow::Break(());
                     }
-                    front.note_long_request(slot, frame);
+                    front.record_large_request(slot, frame);
                 }
                 let out = &mut outputs.slots[slot as usize].output;
                 let frame = (frame, arrival.get().read_ms);
-                flow = front.frame_with_gaps(now, tree, slot, frame, out.tail());
-                if !front.gaps().is_empty() {
-                    out.splice(front.gaps().drain(..), &mut outputs.account);
+                flow = front.frame_with_shared_parts(now, tree, slot, frame, out.tail());
+                if !front.shared_parts().is_empty() {
+                    out.splice(front.shared_parts().drain(..), &mut outputs.account);
                 }
                 // One read may bring thousands of requests with answers of a megabyte each.
                 let continues = flow == Flow::Continue
@@ -311,7 +311,7 @@ impl Reactor {
             // limit.
             let is_tls = first_bytes(&prefix) != FirstBytes::Plain
                 && self.services.config.security.client_port_unification;
-            if is_tls && !connection.stream.is_protected() {
+            if is_tls && !connection.stream.is_encrypted() {
                 connection.phase = Phase::Handshake;
                 return DetectedProtocol::Wait;
             }
@@ -364,7 +364,7 @@ impl Reactor {
     /// Counts a plaintext connection, but only if TLS is configured: ZooKeeper counts them only
     /// with Netty, which it needs for TLS.
     fn count_plain(&self, connection: &Connection) {
-        if self.services.config.security.accepts_tls_clients() && !connection.stream.is_protected()
+        if self.services.config.security.accepts_tls_clients() && !connection.stream.is_encrypted()
         {
             let is_local = connection.peer.ip().to_canonical().is_loopback();
             self.services.metrics.increment_lifetime_counter(if is_local {

@@ -5,7 +5,7 @@
 use super::*;
 use crate::clients::tasks::{PendingWork, ReloadStep};
 use oxkeeper_net::ReadBuffer;
-use oxkeeper_replica::frame::Gap;
+use oxkeeper_replica::frame::SharedPart;
 use oxkeeper_replica::reload;
 use oxkeeper_tree::Tree;
 use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd, RawFd};
@@ -28,7 +28,7 @@ pub struct InheritedConnection {
     pub start_ms: u64,
     pub unread: Vec<u8>,
     pub unsent: Vec<u8>,
-    pub gaps: Vec<Gap>,
+    pub shared_parts: Vec<SharedPart>,
 }
 
 impl Reactor {
@@ -48,7 +48,7 @@ impl Reactor {
             self.resume();
         }
         let mut pending_work =
-            PendingWork { requests: !front.is_quiet(), ..PendingWork::default() };
+            PendingWork { requests: !front.is_quiesced(), ..PendingWork::default() };
         for (slot, connection) in (0..).zip(&mut self.connections) {
             let Some(connection) = connection else { continue };
             if step == ReloadStep::Resume {
@@ -62,14 +62,14 @@ impl Reactor {
             pending_work.sasl_steps |= is_authenticating;
             pending_work.four_letter_commands |=
                 matches!(connection.phase, Phase::FourLetterCommand | Phase::Responding);
-            if !connection.stream.is_protected() || !connection.phase.reads_requests() {
+            if !connection.stream.is_encrypted() || !connection.phase.reads_requests() {
                 continue;
             }
             // TLS state cannot survive the exec. Close the connection when it has no outstanding or
             // unread request; once reading has stopped, only outstanding requests count.
             pending_work.tls = true;
             let has_unread = connection.is_readable || !connection.input.is_empty();
-            if front.is_answered(slot) && !is_authenticating && (self.is_quiesced || !has_unread) {
+            if front.is_idle(slot) && !is_authenticating && (self.is_quiesced || !has_unread) {
                 connection.phase = Phase::Responding;
                 self.outputs.mark_dirty(slot);
             }
@@ -123,7 +123,7 @@ impl Reactor {
             fd: stream.as_fd().as_raw_fd(),
             peer: *peer,
             start_ms: times.start_ms,
-            survives_reload: phase.reads_requests() && !stream.is_protected(),
+            survives_reload: phase.reads_requests() && !stream.is_encrypted(),
             is_closing: phase.is_closing(),
         })
     }
@@ -138,7 +138,7 @@ impl Reactor {
             to.unread.extend_from_slice(connection.input.prefix());
             let outputs::OutputSlot { output, is_dirty: _, is_queued: _ } =
                 &self.outputs.slots[slot as usize];
-            (to.unsent, to.gaps) = output.export();
+            (to.unsent, to.shared_parts) = output.export();
         }
     }
 
@@ -154,7 +154,7 @@ impl Reactor {
     /// the backlog until [`ReloadStep::Resume`].
     pub fn adopt(&mut self, now: Now, front: &mut Front, connections: Vec<InheritedConnection>) {
         self.is_accepting = false;
-        for InheritedConnection { slot, accepted, start_ms, unread, unsent, mut gaps } in
+        for InheritedConnection { slot, accepted, start_ms, unread, unsent, mut shared_parts } in
             connections
         {
             let Some(connection) = self.install(now, front, slot, accepted) else { continue };
@@ -163,9 +163,9 @@ impl Reactor {
                 // Without a session the time since then is limited, and the pause must not count.
                 (connection.phase, connection.times.start_ms) = (Phase::Requests, start_ms);
             }
-            if !unsent.is_empty() || !gaps.is_empty() {
+            if !unsent.is_empty() || !shared_parts.is_empty() {
                 *self.outputs.out(slot) = unsent;
-                self.outputs.splice(slot, &mut gaps);
+                self.outputs.splice(slot, &mut shared_parts);
             }
         }
     }

@@ -22,7 +22,7 @@ const MIN_SEALED_BYTES: usize = 16 << 10;
 impl Reactor {
     /// Sends new output, and ends the connections that were waiting for that.
     pub(super) fn send_outputs(&mut self, now: Now, front: &mut Front) {
-        if front.is_lease_due(clock::now_ms) {
+        if front.is_lease_check_due(clock::now_ms) {
             self.drain(clock::now_from(now), front);
         }
         if self.services.is_draining() {
@@ -94,7 +94,7 @@ impl Reactor {
         let until_us = self.stopwatch.now_us + SENDING_US;
         // Stop at a lease deadline. The next turn handles it before sending anything.
         while self.stopwatch.now_us < until_us
-            && !front.is_lease_due(|| self.stopwatch.now_us / 1000)
+            && !front.is_lease_check_due(|| self.stopwatch.now_us / 1000)
             && let Some(slot) = self.outputs.queue.pop_front()
         {
             self.outputs.slots[slot as usize].is_queued = false;
@@ -102,7 +102,7 @@ impl Reactor {
                 self.hold_output(now, front, slot);
             } else {
                 self.send_output(now, front, slot);
-                front.balance(&mut self.outputs.account);
+                front.sync_budget(&mut self.outputs.account);
             }
         }
     }
@@ -113,13 +113,18 @@ impl Reactor {
         let Some(connection) = self.connections[slot as usize].as_deref() else { return };
         let output_slot = &mut self.outputs.slots[slot as usize];
         output_slot.output.settle(connection.stream.sealed_bytes(), &mut self.outputs.account);
-        front.output_waits(now, slot, output_slot.output.pending_bytes(), connection.is_blocked);
+        front.record_unsent_output(
+            now,
+            slot,
+            output_slot.output.pending_bytes(),
+            connection.is_blocked,
+        );
     }
 
     /// Has the front review the waiting connections, and executes its decisions.
     #[inline(never)]
     pub(super) fn review(&mut self, now: Now, front: &mut Front) {
-        front.balance(&mut self.outputs.account);
+        front.sync_budget(&mut self.outputs.account);
         front.review(now, &mut self.outputs);
         while let Some((slot, action)) = front.poll_action(now) {
             let Some(connection) = self.connections[slot as usize].as_deref_mut() else { continue };
@@ -133,7 +138,7 @@ impl Reactor {
                 Action::Close(_) => {
                     self.recorder.add(Counter::ConnectionDropCount, 1);
                     self.close(front, slot);
-                    front.balance(&mut self.outputs.account);
+                    front.sync_budget(&mut self.outputs.account);
                 }
             }
         }
@@ -146,7 +151,7 @@ impl Reactor {
         let output_slot = &mut self.outputs.slots[slot as usize];
         let (pending, sealed) =
             (output_slot.output.pending_bytes(), connection.stream.sealed_bytes());
-        let max_write_bytes = match (connection.stream.is_protected(), front.flow().pressure()) {
+        let max_write_bytes = match (connection.stream.is_encrypted(), front.flow().pressure()) {
             (false, _) => SHARE_BYTES,
             (true, Pressure::Low) => SEALED_BYTES,
             (true, _) => MIN_SEALED_BYTES,
@@ -167,10 +172,10 @@ impl Reactor {
             connection.times.last_active_ms = now.mono_ms;
         }
         if pending > 0 {
-            front.count_time(slot, self.stopwatch.lap());
+            front.add_cpu_time(slot, self.stopwatch.lap());
         }
         connection.is_blocked = matches!(sent, Ok(Sent::WouldBlock));
-        front.tried_to_send(
+        front.record_send_attempt(
             now,
             slot,
             SendAttempt { offered_bytes: pending, sent_bytes, has_progressed },

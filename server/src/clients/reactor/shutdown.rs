@@ -13,7 +13,7 @@ impl Reactor {
         for (slot, connection) in (0..).zip(&mut self.connections) {
             if let Some(connection) = connection
                 && connection.phase == Phase::Requests
-                && front.is_answered(slot)
+                && front.is_idle(slot)
             {
                 connection.phase = Phase::Responding;
                 self.outputs.mark_dirty(slot);

@@ -78,7 +78,7 @@ impl TransactionWriter {
 
     /// Returns false if nothing was done. A later transaction begins a new file, as after a start.
     fn write_and_close(&mut self, entries: &[&LogEntry]) -> bool {
-        if self.ledger.is_refusing() || self.ledger.is_staging() {
+        if self.ledger.is_ignoring_appends() || self.ledger.is_staging() {
             return false;
         }
         match self.ledger.append(entries) {

@@ -103,12 +103,12 @@ impl Effects for CoreEffects<'_> {
                 services
                     .metrics
                     .record(|recorder| recorder.observe(Summary::InflightSnapCount, running));
-                let log_share = services
+                let snapshot_size_factor = services
                     .config
                     .ensemble
                     .as_ref()
                     .and_then(|own| own.options.snapshot_size_factor);
-                links.synchronise(link, job, &services.store, log_share);
+                links.synchronise(link, job, &services.store, snapshot_size_factor);
             }
             PeerStep::Close { link } => links.close(link),
             step => links.submit(Task::Step(step)),
@@ -128,7 +128,7 @@ impl Effects for CoreEffects<'_> {
         waiting.is_claimed |= !self.after.is_reactor;
     }
 
-    fn tell_front(&mut self, front: u16, item: Item) {
+    fn send_to_front(&mut self, front: u16, item: Item) {
         self.after.fronts |= 1 << front;
         unpoisoned(self.dispatcher.reactors[usize::from(front)].shared.inbox.lock())
             .items
@@ -143,7 +143,7 @@ impl Effects for CoreEffects<'_> {
         let service =
             self.dispatcher.change_service(service, self.core.peer().role(), self.handled.mono_ms);
         for front in 0..self.dispatcher.reactors.len() {
-            self.tell_front(front as u16, Item::Serve(service));
+            self.send_to_front(front as u16, Item::Serve(service));
         }
     }
 

@@ -2,8 +2,8 @@
 //! descriptor and memory usage, and recent requests or responses close to `jute.maxbuffer`.
 
 use crate::system::locks::unpoisoned;
-use oxkeeper_kernel::resources::{Disk, Share};
-use oxkeeper_replica::front::LongFrame;
+use oxkeeper_kernel::resources::{Disk, ResourceUsage};
+use oxkeeper_replica::front::LargeFrame;
 use std::path::PathBuf;
 use std::sync::Mutex;
 
@@ -17,15 +17,15 @@ const MAX_FRAMES: usize = 32;
 pub struct Resources {
     /// Each file system with data, and a directory on it.
     pub disks: Vec<(PathBuf, Disk)>,
-    pub descriptors: Option<Share>,
-    pub memory: Option<Share>,
+    pub descriptors: Option<ResourceUsage>,
+    pub memory: Option<ResourceUsage>,
 }
 
 #[derive(Default)]
 pub struct LimitObservations {
     resources: Mutex<Resources>,
     /// The last long frame of each kind, path and client's host, and when it was seen.
-    frames: Mutex<Vec<(LongFrame, u64)>>,
+    frames: Mutex<Vec<(LargeFrame, u64)>>,
 }
 
 impl LimitObservations {
@@ -38,13 +38,13 @@ impl LimitObservations {
     }
 
     /// Returns the long frames of the last minutes, the longest first.
-    pub fn long_frames(&self, now_ms: u64) -> Vec<LongFrame> {
+    pub fn large_frames(&self, now_ms: u64) -> Vec<LargeFrame> {
         let mut frames = unpoisoned(self.frames.lock());
         frames.retain(|(_, at_ms)| now_ms < at_ms + FRAME_RETENTION_MS);
         frames.iter().map(|(frame, _)| frame.clone()).collect()
     }
 
-    pub fn record_long_frames(&self, now_ms: u64, new: impl Iterator<Item = LongFrame>) {
+    pub fn record_long_frames(&self, now_ms: u64, new: impl Iterator<Item = LargeFrame>) {
         let mut frames = unpoisoned(self.frames.lock());
         for new in new {
             frames.retain(|(old, _)| {

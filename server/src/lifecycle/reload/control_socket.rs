@@ -104,7 +104,7 @@ impl ControlSocket {
     /// Greets callers from now on. `inherited` are the previous binary's socket and callers.
     pub fn listen(inherited: Option<(UnixListener, Vec<UnixStream>)>) -> Self {
         let (listener, waiting) = inherited.unzip();
-        let listener = listener.or_else(|| exec::listen_for_callers().ok()).map(Arc::new);
+        let listener = listener.or_else(|| exec::bind_control_socket().ok()).map(Arc::new);
         let waiting = Arc::new(Mutex::new(waiting.unwrap_or_default()));
         let listener = listener.filter(|listener| {
             let (listener, waiting) = (listener.clone(), waiting.clone());
@@ -137,7 +137,7 @@ fn greet(listener: &UnixListener, waiting: &Mutex<Vec<UnixStream>>) {
         };
         // Anybody can connect, and the reason for a refusal may quote the configuration.
         let users = [0, geteuid().as_raw()];
-        if !exec::peer_of(&stream).is_ok_and(|peer| users.contains(&peer.user)) {
+        if !exec::peer_credentials(&stream).is_ok_and(|peer| users.contains(&peer.user)) {
             let text = "Permission denied: run this as root or as the server's user".to_owned();
             send_outcome(vec![stream], &Outcome::no_process(text));
             continue;
@@ -217,7 +217,7 @@ pub fn request_reload(process: u32, check_only: bool, timeout: Duration) -> Outc
 /// Returns `None` if the connection ends without a greeting, as it may during another reload.
 fn call(pid: Pid, check_only: bool, timeout: Duration) -> io::Result<Option<Outcome>> {
     let process = pid.as_raw_nonzero().get().unsigned_abs();
-    let stream = exec::call(process)?;
+    let stream = exec::connect_control_socket(process)?;
     stream.set_read_timeout(Some(timeout.max(RETRY_PAUSE)))?;
     let (mut reader, mut line) = (BufReader::new(stream), String::new());
     match reader.read_line(&mut line) {

@@ -25,7 +25,7 @@ use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::Front;
 use oxkeeper_replica::reload::{Busy, PauseLimit};
 use oxkeeper_replica::request::ConnId;
-use oxkeeper_zab::peer::WITHOUT_PROSPECT_MS;
+use oxkeeper_zab::peer::ISOLATION_GRACE_MS;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -206,9 +206,9 @@ impl RunningServer {
     }
 
     /// Returns the session that tolerates the shortest pause.
-    fn tolerance(&self) -> Option<PauseLimit> {
+    fn pause_limit(&self) -> Option<PauseLimit> {
         let dispatcher = &self.dispatcher;
-        let of_front = |front: &Front| front.tolerance(&dispatcher.core(), &dispatcher.tree());
+        let of_front = |front: &Front| front.pause_limit(&dispatcher.core(), &dispatcher.tree());
         dispatcher.reactors.iter().filter_map(|it| of_front(&unpoisoned(it.front.lock()))).min()
     }
 
@@ -218,7 +218,7 @@ impl RunningServer {
         let is_settled = || {
             services.status.get().is_serving()
                 || services.config.read_only_mode_enabled
-                || self.tolerance().is_none()
+                || self.pause_limit().is_none()
         };
         wait_until(signal_requests, (ENSEMBLE_TIMEOUT, 10 * INTERVAL), is_settled).map(drop)
     }
@@ -247,26 +247,26 @@ impl RunningServer {
                 load.nodes, backlog.txns
             )))
         };
-        let tolerance = self.tolerance();
-        if let Some(PauseLimit { pause_ms: most_ms, session, timeout_ms }) = tolerance
-            && pause_ms > most_ms
+        let pause_limit = self.pause_limit();
+        if let Some(PauseLimit { pause_ms: max_pause_ms, session, timeout_ms }) = pause_limit
+            && pause_ms > max_pause_ms
         {
             return refuse(format!(
                 "That is too long for the shortest session timeout: session {session} has a \
-                 timeout of {timeout_ms} ms, which allows a pause of {most_ms} ms"
+                 timeout of {timeout_ms} ms, which allows a pause of {max_pause_ms} ms"
             ));
         }
         if !has_quorum_without_self {
-            if pause_ms > WITHOUT_PROSPECT_MS {
+            if pause_ms > ISOLATION_GRACE_MS {
                 return refuse(format!(
                     "The quorum depends on this server, and the others disconnect their clients \
-                     after {WITHOUT_PROSPECT_MS} ms without a quorum. Start the missing servers \
+                     after {ISOLATION_GRACE_MS} ms without a quorum. Start the missing servers \
                      first"
                 ));
             }
             warn!("Reload: the quorum depends on this server, so the whole ensemble will pause");
         }
-        let spare_ms = tolerance.map_or(u64::MAX, |tolerance| tolerance.pause_ms - pause_ms);
+        let spare_ms = pause_limit.map_or(u64::MAX, |pause_limit| pause_limit.pause_ms - pause_ms);
         Ok(Duration::from_millis(spare_ms.clamp(QUIESCING_MS.0, QUIESCING_MS.1)))
     }
 
@@ -296,7 +296,7 @@ impl RunningServer {
         }
         let follows = || {
             // A transfer fails while all followers are in reloads of their own.
-            if !dispatcher.core().peer().is_handing_over() {
+            if !dispatcher.core().peer().is_transferring_leadership() {
                 leadership_transfer::request(dispatcher, RequestedRole::Follow);
             }
             status().is_serving() && !status().leads_ensemble()

@@ -24,13 +24,13 @@ use oxkeeper_monitor::admin::http::pause::Pause;
 use oxkeeper_monitor::four_letter::JavaAddress;
 use oxkeeper_monitor::health::{FileCorruption, Repair};
 use oxkeeper_monitor::service_manager::{self, Notifier};
-use oxkeeper_net::{Admission, DescriptorSupply, Refusal, Stream, mio};
+use oxkeeper_net::{Admission, DescriptorHeadroom, Refusal, Stream, mio};
 use oxkeeper_proto::{Milestone, SessionId};
 use oxkeeper_replica::core::Core;
 use oxkeeper_replica::front::Front;
 use oxkeeper_replica::reload::{self, State};
 use oxkeeper_replica::request::ConnId;
-use oxkeeper_store::session_notes::{Fact, Note};
+use oxkeeper_store::session_log::{SessionActivity, SessionLogEntry};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::Tail;
 use std::fs::File;
@@ -221,8 +221,9 @@ impl InheritedState {
     ) -> InstalledConnections {
         let Self { mut state, sockets, admissions, mut pending_reload, .. } = self;
         let now = clock::now();
-        let mut is_denied = admissions.iter().map(Option::is_none);
-        let denied = state.connections.extract_if(.., |_| is_denied.next() == Some(true));
+        let mut is_permission_denied = admissions.iter().map(Option::is_none);
+        let denied =
+            state.connections.extract_if(.., |_| is_permission_denied.next() == Some(true));
         let mut denied = denied.collect::<Vec<_>>().into_iter();
         let mut fronts: Vec<_> = reactors.iter().map(|it| unpoisoned(it.front.lock())).collect();
         let mut fronts: Vec<&mut Front> = fronts.iter_mut().map(|front| &mut **front).collect();
@@ -230,9 +231,10 @@ impl InheritedState {
         // A member gets what it lacks from its leader.
         pending_reload.has_lost_state = !is_member && tail.is_none();
         let ids = reload::adopt(now, tree, core, &mut fronts, &state, tail);
-        if is_member && pending_reload.handoff_state.members != Some(reload::shown_config(tree)) {
+        if is_member && pending_reload.handoff_state.members != Some(reload::config_node_text(tree))
+        {
             let shared: Vec<_> = reactors.iter().map(|reactor| reactor.shared.clone()).collect();
-            reload::announce_config(tree, &shared, &services.schemes);
+            reload::fire_config_watches(tree, &shared, &services.schemes);
         }
         state.connections.iter_mut().for_each(|it| it.watches = Vec::new());
         let mut admitted = state.connections.into_iter().zip(ids);
@@ -294,7 +296,7 @@ impl InstalledConnections {
                 pending_reload.kept.push((id, session));
             }
             // The reserve is sized by the lowest number that a connection has had.
-            DescriptorSupply::at(&socket);
+            DescriptorHeadroom::at(&socket);
             let stream = Stream::from(mio::net::TcpStream::from_std(socket));
             let _ = stream.set_client_options(services.config.clients.client_tcp_keep_alive);
             let (limits_after_handshake, is_on_secure_port, identities) = (None, false, Vec::new());
@@ -311,14 +313,18 @@ impl InstalledConnections {
                 start_ms: start_ms(&connection),
                 unread: connection.unread,
                 unsent: connection.unsent,
-                gaps: connection.gaps,
+                shared_parts: connection.shared_parts,
             });
         }
         for (_, session, peer) in
             pending_reload.closed.iter().filter(|closed| closed.1 != SessionId::NONE)
         {
-            let fact = Fact::Disconnected(*peer);
-            services.session_notes.push(&Note { session: *session, time_ms: now.wall_ms, fact });
+            let activity = SessionActivity::Disconnected(*peer);
+            services.session_notes.push(&SessionLogEntry {
+                session: *session,
+                time_ms: now.wall_ms,
+                activity,
+            });
         }
         (adopted, pending_reload)
     }

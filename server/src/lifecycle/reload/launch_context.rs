@@ -35,10 +35,10 @@ impl LaunchContext {
     /// which mean nothing to another binary.
     pub fn capture() -> Self {
         let state_fd = std::env::var(STATE_VARIABLE).ok().and_then(|number| number.parse().ok());
-        let started_as = exec::started_as();
+        let started_as = exec::invocation_path();
         let first = state_fd.and_then(|_| std::env::var_os(PATH_VARIABLE)).map(PathBuf::from);
         if let Some(name) = first.as_deref().and_then(Path::file_name)
-            && started_as.as_deref().is_some_and(exec::is_path_of_file)
+            && started_as.as_deref().is_some_and(exec::is_proc_fd_path)
         {
             // The kernel has named the process after the descriptor.
             exec::set_process_name(name);
@@ -75,7 +75,7 @@ impl LaunchContext {
                 .map_err(|_| io::Error::other("not an executable file"))?;
             // A script may locate other files relative to its own path, so it must be run by that
             // path.
-            let runs_as = exec::path_of(&file).filter(|_| magic == *b"\x7fELF");
+            let runs_as = exec::proc_fd_path(&file).filter(|_| magic == *b"\x7fELF");
             let runs_as = runs_as.unwrap_or_else(|| Path::new(".").join(path));
             Ok(Executable {
                 launch_context: self,
@@ -141,6 +141,6 @@ impl Executable<'_> {
         let variables: Vec<OsString> =
             self.launch_context.variables.iter().chain(&own).map(assign).collect();
         let kept_fds = [kept_fds, &[state_fd]].concat();
-        exec::replace_program(&self.runs_as, &self.launch_context.arguments, &variables, &kept_fds)
+        exec::execve(&self.runs_as, &self.launch_context.arguments, &variables, &kept_fds)
     }
 }

@@ -103,7 +103,7 @@ impl<'a> Revalidator<'a> {
         {
             return Some("the new configuration has no SASL authProvider");
         }
-        let refuses_failed = |sasl: &oxkeeper_auth::Sasl| !sasl.keeps_failed;
+        let refuses_failed = |sasl: &oxkeeper_auth::Sasl| !sasl.allows_failed_clients;
         if is_sasl_finished && !has_sasl_identity && self.schemes.sasl().is_some_and(refuses_failed)
         {
             return Some("its SASL authentication failed, and allowSaslFailedClients is disabled");

@@ -58,11 +58,11 @@ pub fn caller_identities(
     let (services, peer) = (&attached.services, request.peer.ip());
     let config = &services.config;
     let rules = tls::options(config, Family::Client).ok();
-    let checks_name = rules.as_ref().is_none_or(tls::Options::checks_client_name);
+    let checks_name = rules.as_ref().is_none_or(tls::Options::verifies_client_hostname);
     let certificate = request
         .certificate
         .as_ref()
-        .filter(|shown| !checks_name || shown.names_host(&peer.to_string()));
+        .filter(|shown| !checks_name || shown.matches_host(&peer.to_string()));
     let certified = certificate
         .filter(|_| https::shares_client_trust_store(config))
         .and_then(|shown| https::identities(config, shown));
@@ -171,7 +171,7 @@ fn has_on_root(
     let root = tree.get("/").ok_or((500, "Error occurred during auth"))?;
     let has = |perm| {
         if requires_identity {
-            schemes.names(root.acl(), perm, ids)
+            schemes.grants_explicitly(root.acl(), perm, ids)
         } else {
             schemes.permits(root.acl(), perm, ids)
         }

@@ -3,7 +3,7 @@
 //! the caller's connection.
 
 use super::{ClientAdmin, EndAction, Operator, Refusal, parse_session};
-use oxkeeper_admin_api::on_call::{HasEnded, Inquiry as Request};
+use oxkeeper_admin_api::client_admin::{ClientAdminRequest as Request, HasEnded};
 use oxkeeper_admin_api::{ErrorResponse, to_line};
 use oxkeeper_replica::front::AdminRequest;
 

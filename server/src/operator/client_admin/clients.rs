@@ -71,7 +71,7 @@ impl ClientAdmin {
             let owner = answers.iter().find(|answer| answer.response.client.is_some());
             let tree = dispatcher.tree();
             let timeout_ms = tree.session_timeout_ms(session);
-            let (ephemeral_count, _) = tree.ephemerals_of(session);
+            let (ephemeral_count, _) = tree.ephemeral_count_and_bytes(session);
             let mut ephemerals: Vec<String> = limit_paths(tree.ephemerals(session)).collect();
             drop(tree);
             if timeout_ms.is_none() && owner.is_none() {

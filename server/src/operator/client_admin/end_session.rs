@@ -17,12 +17,12 @@ use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use log::{info, warn};
 use oxkeeper_admin_api::Session;
+use oxkeeper_admin_api::client_admin::{self as api, ClosedConnections};
 use oxkeeper_admin_api::members::{Close, Disconnect, DisconnectResponse};
-use oxkeeper_admin_api::on_call::{self as api, Stopped};
 use oxkeeper_auth::Identity;
 use oxkeeper_proto::SessionId;
-use oxkeeper_replica::front::closer;
-use oxkeeper_store::session_notes::{Fact, Note};
+use oxkeeper_replica::front::operator_identity;
+use oxkeeper_store::session_log::{SessionActivity, SessionLogEntry};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -88,13 +88,13 @@ impl DisconnectTracker {
     /// Processes the responses of a round that finished at `now_ms`.
     fn record_responses(&mut self, now_ms: u64, answers: &[MemberResponse], is_complete: bool) {
         let responses = || answers.iter().map(|answer| &answer.response);
-        if responses().any(|responses| responses.count != 0) {
+        if responses().any(|response| response.count != 0) {
             // An attempt in the same round may have come before this connection was made.
             let timeouts =
-                responses().filter_map(|responses| u64::try_from(responses.timeout_ms).ok());
+                responses().filter_map(|response| u64::try_from(response.timeout_ms).ok());
             *self = Self::begin(now_ms, timeouts.fold(self.timeout_ms, u64::max));
         } else {
-            self.has_returned |= responses().any(|responses| responses.has_returned);
+            self.has_returned |= responses().any(|response| response.has_returned);
         }
         self.is_complete &= is_complete;
     }
@@ -153,11 +153,11 @@ pub fn unknown_session(session: SessionId, fan_out: &FanOut<'_>) -> Refusal {
 }
 
 /// Builds the response, which lists the closed connections.
-fn report(answers: &[MemberResponse], fan_out: &FanOut<'_>) -> Stopped {
+fn report(answers: &[MemberResponse], fan_out: &FanOut<'_>) -> ClosedConnections {
     let closed = answers.iter().flat_map(|answer| {
         answer.response.closed.iter().map(|client| answer.with_member(client.clone()))
     });
-    Stopped {
+    ClosedConnections {
         closed: closed.collect(),
         closed_count: answers.iter().map(|answer| answer.response.count).sum(),
         missing: fan_out.missing(),
@@ -181,7 +181,7 @@ impl ClientAdmin {
         admission: Result<(), Refusal>,
         action: EndAction,
         target: &str,
-    ) -> Result<Stopped, Refusal> {
+    ) -> Result<ClosedConnections, Refusal> {
         let services = &self.dispatcher.services;
         let outcome = admission.and_then(|()| self.authorize(operator.ids)).and_then(|()| {
             if !services.config.operator.end_session_enabled {
@@ -216,7 +216,11 @@ impl ClientAdmin {
         outcome
     }
 
-    fn disconnect(&self, operator: &Operator<'_>, target: &str) -> Result<Stopped, Refusal> {
+    fn disconnect(
+        &self,
+        operator: &Operator<'_>,
+        target: &str,
+    ) -> Result<ClosedConnections, Refusal> {
         let (address, session) = (address_of(target), session_of(target));
         if address.is_none() && session.is_none() {
             let text = "Invalid target: expected a session id (0x100000a2b3c0001), a client \
@@ -252,7 +256,7 @@ impl ClientAdmin {
         operator: &Operator<'_>,
         session: SessionId,
         action: EndAction,
-    ) -> Result<Stopped, Refusal> {
+    ) -> Result<ClosedConnections, Refusal> {
         if !self.dispatcher.services.status.get().is_serving() {
             return Err(Refusal::new(503, "This server has no leader: try another server."));
         }
@@ -361,8 +365,12 @@ impl ClientAdmin {
 
     fn record_termination(&self, session: SessionId, requested_by: &str) {
         let services = &self.dispatcher.services;
-        let fact = Fact::Ended { by: requested_by.into() };
-        services.session_notes.push(&Note { session, time_ms: services.now().wall_ms, fact });
+        let activity = SessionActivity::Ended { by: requested_by.into() };
+        services.session_notes.push(&SessionLogEntry {
+            session,
+            time_ms: services.now().wall_ms,
+            activity,
+        });
         info!("Closed session {session} at the request of {requested_by}");
     }
 
@@ -421,7 +429,8 @@ pub fn close_session(client_admin: &ClientAdmin, session: SessionId) -> Result<(
     let schemes = &client_admin.dispatcher.services.schemes;
     // The internal connection must satisfy `enforce.auth.schemes`.
     let enforced = ["digest", "sasl", "x509"].into_iter().filter(|name| schemes.enforces(name));
-    let identities = enforced.map(|scheme| Identity::new(scheme, "")).chain([closer()]).collect();
+    let identities =
+        enforced.map(|scheme| Identity::new(scheme, "")).chain([operator_identity()]).collect();
     let password = schemes.session_password(session);
     loopback::close_session(&client_admin.tasks, identities, session, &password).map_err(|error| {
         match error {

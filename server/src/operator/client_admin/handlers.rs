@@ -8,12 +8,12 @@ use super::{ClientAdmin, end_session, truncate};
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::peers::rpc::RpcRequest;
 use crate::system::locks::unpoisoned;
+use oxkeeper_admin_api::client_admin::Connection;
 use oxkeeper_admin_api::clients::{Clients, Watch};
 use oxkeeper_admin_api::members::{
     Client, ClientResponse, Close, CloseResponse, Disconnect, DisconnectResponse, Heaviest, Lock,
     LockResponse, LockWatcher, Request,
 };
-use oxkeeper_admin_api::on_call::Connection;
 use oxkeeper_admin_api::{Session, to_line};
 use oxkeeper_auth::{Identity, user_name};
 use oxkeeper_monitor::clients::Selection;
@@ -173,7 +173,7 @@ fn client(client_admin: &ClientAdmin, request: &Client) -> ClientResponse {
                     kinds: own.map(|(_, name)| (*name).to_owned()).collect(),
                 }
             };
-            let paths = limit_paths(watches.some_paths_of(info.slot, MAX_PATHS));
+            let paths = limit_paths(watches.sample_paths_of(info.slot, MAX_PATHS));
             found = Some(paths.map(watch).collect::<Vec<_>>());
         }
     });

@@ -9,11 +9,11 @@ use super::fan_out::{FanOut, MemberResponse};
 use super::handlers::MAX_WATCHERS;
 use super::{ClientAdmin, Refusal, truncate};
 use crate::peers::rpc::CHUNK_BYTES;
+use oxkeeper_admin_api::client_admin::{Connection, Owner, Watcher, Who};
 use oxkeeper_admin_api::members::{self, LockResponse, LockWatcher};
-use oxkeeper_admin_api::on_call::{Connection, Owner, Watcher, Who};
 use oxkeeper_admin_api::{OnMember, Session};
-use oxkeeper_auth::{Identity, Permissions};
-use oxkeeper_proto::lock_recipe::{Roles, Ticket};
+use oxkeeper_auth::{Identity, PermissionCache};
+use oxkeeper_proto::lock_recipe::{LockNodeName, LockRoles};
 use oxkeeper_proto::{SessionId, path, perms};
 use oxkeeper_tree::{Node, OwnerKind};
 use std::collections::{BTreeMap, BinaryHeap};
@@ -35,7 +35,7 @@ struct OwnedNode {
     rank: (u64, i64),
     /// Empty for the znode that was asked for.
     name: String,
-    ticket: Ticket,
+    ticket: LockNodeName,
     /// `None` if the znode is not ephemeral, or the caller may not see the Stat.
     owner: Option<SessionId>,
     /// `None` if the caller may not see the Stat.
@@ -95,7 +95,7 @@ struct Caller<'a> {
     ids: &'a [Identity],
     session: SessionId,
     /// Caches ACL checks, because many children may share one long ACL.
-    permissions: Permissions,
+    permissions: PermissionCache,
 }
 
 pub fn child_path(parent: &str, name: &str) -> String {
@@ -129,7 +129,7 @@ impl Caller<'_> {
         self.permissions.permits(schemes, node.acl(), permission, self.ids)
     }
 
-    fn owned(&mut self, node: &Node<'_>, name: &str, ticket: Ticket) -> Option<OwnedNode> {
+    fn owned(&mut self, node: &Node<'_>, name: &str, ticket: LockNodeName) -> Option<OwnedNode> {
         let is_admin = self.permits(node, perms::ADMIN);
         let stat = (is_admin || self.permits(node, perms::READ)).then(|| node.stat());
         let owner = match (&stat, node.owner_kind()) {
@@ -160,14 +160,14 @@ impl Caller<'_> {
             is_admin = self.permits(&node, perms::ADMIN);
             let mut keep = |owned| candidates.offer(owned);
             if part == 0 {
-                self.owned(&node, "", Ticket::default()).into_iter().for_each(&mut keep);
+                self.owned(&node, "", LockNodeName::default()).into_iter().for_each(&mut keep);
             }
-            let Some(names) = node.children_in_part(part) else { break };
+            let Some(names) = node.children_page(part) else { break };
             let parent = node.stat();
             for name in names {
                 let child = tree.get(&child_path(path, name));
                 child
-                    .and_then(|child| self.owned(&child, name, Ticket::of(name, &parent)))
+                    .and_then(|child| self.owned(&child, name, LockNodeName::of(name, &parent)))
                     .into_iter()
                     .for_each(&mut keep);
             }
@@ -228,7 +228,7 @@ impl Caller<'_> {
         watchers.sort_by_cached_key(|(rank, row)| {
             (*rank, row.client.item.session.map(|session| session.0.to_string()))
         });
-        let mut roles = Roles::default();
+        let mut roles = LockRoles::default();
         let row = |owned: &OwnedNode| {
             let session = owned.owner;
             let client = session.and_then(|session| owners.get(&session));

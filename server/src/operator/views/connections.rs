@@ -78,8 +78,8 @@ impl Views {
                     bytes_out: info.stats.sent_bytes,
                     unsent_bytes: info.unsent_bytes as u64,
                     delayed_ms: info.stats.delayed_ms,
-                    watches: watches.count_of(info.slot) as u64,
-                    ephemerals: tree.ephemerals_of(info.session).0 as u64,
+                    watches: watches.watch_count_of(info.slot) as u64,
+                    ephemerals: tree.ephemeral_count_and_bytes(info.session).0 as u64,
                 }));
             }
         }
@@ -106,7 +106,7 @@ pub(super) fn connection_view(info: &ConnectionInfo) -> ConnectionView {
     ConnectionView {
         address: info.peer,
         interest_ops: u32::from(info.session != SessionId::NONE && info.reading),
-        is_on_secure_port: info.is_by_secure_port,
+        is_on_secure_port: info.uses_secure_port,
         queued: info.queued as u64,
         received: stats.received,
         sent: stats.sent,

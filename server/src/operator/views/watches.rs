@@ -6,7 +6,7 @@ use crate::operator::slices;
 use oxkeeper_monitor::four_letter::{Entry, Listing, WatchSummary};
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::ConnectionInfo;
-use oxkeeper_tree::watches::{Watches, cost_of_path};
+use oxkeeper_tree::watches::{Watches, path_visit_cost};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::fmt;
@@ -142,7 +142,7 @@ impl Views {
                         return Some(at);
                     }
                     let count = watches.data_watcher_count(path);
-                    *budget = budget.saturating_sub(cost_of_path(path) + count / 4);
+                    *budget = budget.saturating_sub(path_visit_cost(path) + count / 4);
                     *total += count as u64;
                 }
                 None

@@ -657,8 +657,8 @@ pub(super) fn reason_phrase(status: u16) -> &'static str {
 /// Shows a time as `Mon, 23 Nov 2026 04:43:36 GMT`.
 fn http_date(at: SystemTime) -> String {
     let seconds = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs() as i64;
-    let Civil { year, month, day, weekday, hour, minute, second } =
-        Civil::from_epoch_seconds(seconds);
+    let CivilDateTime { year, month, day, weekday, hour, minute, second } =
+        CivilDateTime::from_epoch_seconds(seconds);
     let (weekday, month) = (WEEKDAYS[weekday as usize], MONTHS[month as usize - 1]);
     format!("{weekday}, {day:02} {month} {year:04} {hour:02}:{minute:02}:{second:02} GMT")
 }

@@ -42,7 +42,8 @@ pub(super) fn findings(facts: &Facts, members: &[MemberHealth]) -> Vec<DraftFind
     let obstacle = ensemble.waiting.and_then(|waiting| waiting.obstacle);
     if let Some(obstacle) = obstacle.filter(|obstacle| !obstacle.member().is_some_and(may_be_gone))
     {
-        let draft = DraftFinding::new(kind(obstacle), severity, obstacle.what(), obstacle.remedy());
+        let draft =
+            DraftFinding::new(kind(obstacle), severity, obstacle.problem(), obstacle.remedy());
         drafts.push(DraftFinding { member: obstacle.member(), ..draft });
     }
     if drafts.is_empty() {
@@ -58,10 +59,10 @@ fn kind(obstacle: Obstacle) -> Kind {
         Obstacle::Newcomer => Kind::VoteWaits,
         Obstacle::Gap => Kind::HistoryGap,
         Obstacle::VoteUncounted(_) => Kind::VoteUncounted,
-        Obstacle::LeaderLacks { .. } => Kind::HistoryDiffers,
-        Obstacle::PromisedLater { .. } | Obstacle::Restored { .. } => Kind::EpochPromised,
+        Obstacle::LeaderLacksCommits { .. } => Kind::HistoryDiffers,
+        Obstacle::AcceptedLaterEpoch { .. } | Obstacle::Restored { .. } => Kind::EpochPromised,
         Obstacle::Unreachable(_) => Kind::LeaderUnreachable,
-        Obstacle::TurnedAway(_) => Kind::LinkRefused,
+        Obstacle::RejectedByLeader(_) => Kind::LinkRefused,
         Obstacle::OtherAddress { .. } => Kind::AddressDiffers,
     }
 }

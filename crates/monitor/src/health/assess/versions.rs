@@ -43,15 +43,16 @@ pub(super) fn newer_data(facts: &Facts) -> impl Iterator<Item = DraftFinding> {
             "replace them with persistent znodes before a rollback; the log names one at each start",
         )
     });
-    let txn = facts.ensemble.as_ref().and_then(|ensemble| ensemble.newer_txn).map(|zxid| {
-        draft(
-            "log",
-            format!(
-                "the leader has sent transaction {zxid}, which the version in \
+    let txn =
+        facts.ensemble.as_ref().and_then(|ensemble| ensemble.first_incompatible_txn).map(|zxid| {
+            draft(
+                "log",
+                format!(
+                    "the leader has sent transaction {zxid}, which the version in \
                  oxkeeper.compatibleWith cannot read"
-            ),
-            "set the option on all Oxkeeper servers, then restart this one before a rollback",
-        )
-    });
+                ),
+                "set the option on all Oxkeeper servers, then restart this one before a rollback",
+            )
+        });
     znodes.into_iter().chain(txn)
 }

@@ -10,7 +10,7 @@ use oxkeeper_proto::clickhouse::{FLAGS_PATH, Features};
 use oxkeeper_proto::records::{Acl, MultiHeader, Stat};
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
 use oxkeeper_proto::{Write as _, perms};
-use oxkeeper_replica::clickhouse::Dialect;
+use oxkeeper_replica::clickhouse::KeeperExtensions;
 use oxkeeper_tree::NoopSink;
 
 const PERSISTENT: i32 = 0;
@@ -165,21 +165,21 @@ impl Ensemble {
     fn with_extensions(
         is_on: [bool; 3],
         change: impl Fn(&mut CoreOptions),
-    ) -> (Self, [Arc<Dialect>; 3]) {
-        let dialects = is_on.map(|is_on| Arc::new(Dialect::new(is_on)));
+    ) -> (Self, [Arc<KeeperExtensions>; 3]) {
+        let all_extensions = is_on.map(|is_on| Arc::new(KeeperExtensions::new(is_on)));
         let start = |at: usize| {
             let mut member = member(at, 0, LocalSessions::Off, |core, peer| {
                 change(core);
                 peer.keeper_features = if is_on[at] { Features::WRITES } else { Features::NONE };
             });
-            member.core.set_dialect(dialects[at].clone());
-            member.front.set_dialect(dialects[at].clone());
+            member.core.set_keeper_extensions(all_extensions[at].clone());
+            member.front.set_keeper_extensions(all_extensions[at].clone());
             member
         };
         let mut world = Self::of((0..3).map(start).collect());
         world.keep_clients();
         assert_eq!(world.leader(), 2);
-        (world, dialects)
+        (world, all_extensions)
     }
 
     fn all_with_extensions() -> Self {

@@ -4,7 +4,7 @@
 use super::*;
 use oxkeeper_replica::flow::Wait;
 use oxkeeper_replica::flow::{Action, Eviction, Output, OutputAccount};
-use oxkeeper_replica::frame::Gap;
+use oxkeeper_replica::frame::SharedPart;
 use oxkeeper_replica::limits::rates::{Rule, Subject};
 use std::cell::Cell;
 use std::num::NonZeroU64;
@@ -51,23 +51,27 @@ impl World {
     }
 
     /// Returns the shared part of a reply.
-    fn shared_part(&mut self, slot: u32, frame: &[u8]) -> Gap {
+    fn shared_part(&mut self, slot: u32, frame: &[u8]) -> SharedPart {
         let (frame, mut out) = ((frame, self.now.mono_ms), Vec::new());
-        self.front.frame_with_gaps(self.now, &self.tree, slot, frame, &mut out);
-        assert!(out.len() < 100 && self.front.gaps().len() == 1, "{} bytes are copied", out.len());
-        self.front.gaps().remove(0)
+        self.front.frame_with_shared_parts(self.now, &self.tree, slot, frame, &mut out);
+        assert!(
+            out.len() < 100 && self.front.shared_parts().len() == 1,
+            "{} bytes are copied",
+            out.len()
+        );
+        self.front.shared_parts().remove(0)
     }
 
     /// Lets time pass, and gives the connection slices until it has no backlog. Returns their
     /// number.
     fn work(&mut self, ms: u64, slot: u32) -> usize {
         self.now.mono_ms += ms;
-        self.front.follow_rates(&mut self.sockets);
+        self.front.refresh_rate_limits(&mut self.sockets);
         self.front.drain(self.now, &self.tree, &mut self.sockets);
         let mut slices = 0;
         while self.front.has_backlog(slot) {
             self.front.begin_slice(CLOCK_US.get());
-            self.front.answer_backlog(self.now, &self.tree, slot, &mut self.sockets);
+            self.front.run_backlog(self.now, &self.tree, slot, &mut self.sockets);
             slices += 1;
         }
         self.submit();
@@ -77,7 +81,7 @@ impl World {
 
     fn limit(&mut self, rules: &[Rule]) -> Arc<Limits> {
         self.limits.rates.replace(rules);
-        self.front.follow_rates(&mut self.sockets);
+        self.front.refresh_rate_limits(&mut self.sockets);
         self.limits.clone()
     }
 }
@@ -130,7 +134,7 @@ fn under_pressure(children: i32, used_mib: usize) -> (World, u32, Output) {
     let mut account = OutputAccount::new(&world.limits.unsent);
     let mut ballast = Output::default();
     ballast.settle(used_mib << 20, &mut account);
-    world.front.balance(&mut account);
+    world.front.sync_budget(&mut account);
     (world, slot, ballast)
 }
 
@@ -171,8 +175,8 @@ fn large_child_lists_are_paced_above_twice_the_output_budget() {
 #[test]
 fn a_slow_read_is_reported_with_its_processing_time() {
     let (mut world, slot) = World::with_children(20);
-    world.front.use_clock(slow_clock);
-    world.front.note_slower_than(1);
+    world.front.set_clock(slow_clock);
+    world.front.set_slow_request_threshold(1);
     world.front.begin_slice(CLOCK_US.get());
     (0..10).for_each(|_| _ = world.frame(slot, &get(100, "/q", false)));
     assert!(!world.front.is_slice_over(), "cheap reads do not look at the clock");
@@ -190,7 +194,7 @@ fn a_slow_read_is_reported_with_its_processing_time() {
 #[test]
 fn many_watches_are_registered_and_removed_in_time_slices() {
     let (mut world, slot) = World::with_children(0);
-    world.front.use_clock(slow_clock);
+    world.front.set_clock(slow_clock);
     let paths = |kind: &str| (0..3000).map(|at| format!("/{kind}/{at:020}")).collect::<Vec<_>>();
     // The znodes of the first list are gone, and those of the second are not there yet.
     let frame = request(-8, OpCode::SET_WATCHES, |out| {
@@ -253,7 +257,7 @@ fn events_of_overlapping_watchers_keep_their_order() {
 
 fn rule(subject: Subject, [reads, writes, bytes]: [u64; 3]) -> Rule {
     let [reads, writes, bytes] = [reads, writes, bytes].map(NonZeroU64::new);
-    Rule { subject, reads, writes, bytes, only_counts: false }
+    Rule { subject, reads, writes, bytes, is_count_only: false }
 }
 
 fn below_q() -> Subject {
@@ -282,7 +286,7 @@ fn rate_limited_requests_wait_in_order_and_pings_bypass_them() {
     world.limit(&[]);
     world.work(0, slot);
     assert_eq!(world.data(slot), ["4"]);
-    assert!(world.front.is_answered(slot));
+    assert!(world.front.is_idle(slot));
 }
 
 #[test]
@@ -327,7 +331,7 @@ fn rate_limits_count_multi_operations_and_reply_bytes() {
 #[test]
 fn a_count_only_rate_limit_delays_nothing() {
     let (mut world, slot) = World::with_children(0);
-    let limits = world.limit(&[Rule { only_counts: true, ..rule(below_q(), [3, 0, 0]) }]);
+    let limits = world.limit(&[Rule { is_count_only: true, ..rule(below_q(), [3, 0, 0]) }]);
     (100..110).for_each(|xid| _ = world.frame(slot, &get(xid, "/q", false)));
     assert_eq!(world.replies(slot).len(), 10);
     let limit = &limits.rates.rules()[0];

@@ -1,7 +1,7 @@
 //! Copies removed files back from descriptors that were kept open. The history stays exactly what
 //! it was, so unlike a snapshot this needs no knowledge of what is committed.
 
-use super::{Damage, Defect, Part};
+use super::{Corruption, Defect, Part};
 use crate::disk::kept_file::KeptFile;
 use crate::store::Store;
 use std::io;
@@ -11,7 +11,7 @@ impl Store {
     /// must have been rolled.
     pub(super) fn copy_back(&mut self) -> io::Result<()> {
         // The oldest log comes first and the snapshot last, so a crash hides no loss from a start.
-        for Damage { path, defect, part } in self.check()? {
+        for Corruption { path, defect, part } in self.check()? {
             match (defect, part) {
                 (Defect::Missing, Part::Log(first)) => {
                     let mut log = self.inventory.logs.find(first).unwrap_or_default();

@@ -14,7 +14,7 @@ use std::path::PathBuf;
 impl Store {
     /// Returns whether another history has taken the place of ours, so that our record of what is
     /// committed does not belong there.
-    pub fn is_displaced(&self, is_member: bool) -> bool {
+    pub fn has_foreign_history(&self, is_member: bool) -> bool {
         let record = self.directories.snapshots().join(names::EPOCH_RECORD);
         // A member must not forget what it has acknowledged while its own record is still there.
         !(is_member && self.disk.exists(&record).unwrap_or(true))

@@ -5,7 +5,7 @@
 //! original. Only the open log must be the same inode, because appends go there.
 
 use super::gap::Gap;
-use super::{Damage, Part};
+use super::{Corruption, Part};
 use crate::disk::kept_file::{Fingerprint, KeptFile};
 use crate::disk::state_files::Content;
 use crate::disk::{DataDirectories, Disk as _, DiskRef, OpenMode};
@@ -48,9 +48,9 @@ pub(crate) struct Inventory {
     /// The birth time of each snapshot that was found or written, where the file system has one.
     pub snapshots: BTreeMap<PathBuf, Option<SystemTime>>,
     /// The files that the last verification has rejected.
-    pub(super) corrupt: Vec<Damage>,
+    pub(super) corrupt: Vec<Corruption>,
     /// The result of the last quick check.
-    pub(super) last_found: Mutex<Vec<Damage>>,
+    pub(super) last_found: Mutex<Vec<Corruption>>,
     pub(super) gap: Option<Gap>,
     /// The snapshots after the base that we have begun, or that the start could not load.
     later_snapshots: Mutex<BTreeSet<Zxid>>,
@@ -130,7 +130,7 @@ impl Store {
         }
         let found = || found.iter().map(String::as_str);
         self.inventory.later_snapshots().extend(found().filter_map(names::snapshot_zxid));
-        for name in found().filter(|name| names::is_plain_snapshot(name)) {
+        for name in found().filter(|name| names::is_standard_snapshot_name(name)) {
             self.inventory.record_snapshot(self.directories.snapshots().join(name));
         }
         base.into_iter().for_each(|name| self.set_base_snapshot(name));
@@ -139,7 +139,8 @@ impl Store {
         self.inventory.gap =
             found().filter_map(Gap::parse).filter(|it| it.covered_by <= base).max();
 
-        let logs = found().filter(|name| names::is_plain_log(name)).filter_map(names::log_zxid);
+        let logs =
+            found().filter(|name| names::is_standard_log_name(name)).filter_map(names::log_zxid);
         let logs: BTreeSet<Zxid> = logs.collect();
         let first_needed = names::first_needed_log_index(logs.iter().copied(), base);
         for (at, first) in logs.iter().copied().enumerate() {

@@ -1,7 +1,7 @@
 //! Writes lost or corrupt files again, from memory or from open descriptors. No step deletes data.
 //! The server and the simulator both run [`repair`].
 
-use super::{Damage, Gap, Part};
+use super::{Corruption, Gap, Part};
 use crate::disk::atomic_file::set_aside_corrupt;
 use crate::disk::state_files::StateFile;
 use crate::disk::{OpenMode, is_no_space};
@@ -14,7 +14,7 @@ use std::io;
 use std::sync::Mutex;
 
 /// What a repair needs from the server. The store is not locked during these calls.
-pub trait RepairedServer {
+pub trait RepairHooks {
     /// Suspends or resumes appending to the log.
     fn hold_writes(&mut self, is_held: bool);
     /// Closes the open log, so that the next append begins another.
@@ -23,7 +23,7 @@ pub trait RepairedServer {
     fn record_committed(&mut self);
     /// Waits until a serving tree has reached [`Store::last_synced`]. Without a quorum, keeps the
     /// log and the tree unchanged for the rest of the repair instead.
-    fn settle(&mut self) -> io::Result<TreeState>;
+    fn wait_for_tree(&mut self) -> io::Result<TreeState>;
     /// Writes a snapshot of the tree, which must still be in this state.
     fn take_snapshot(&mut self, state: TreeState) -> io::Result<()>;
 }
@@ -43,14 +43,14 @@ pub enum TreeState {
 ///
 /// # Errors
 /// The files are still missing or corrupt. Writes stay held unless they would be durable.
-pub fn repair(store: &Mutex<Store>, server: &mut impl RepairedServer) -> io::Result<()> {
+pub fn repair(store: &Mutex<Store>, server: &mut impl RepairHooks) -> io::Result<()> {
     let lock = || unpoisoned(store.lock());
     let corruption = lock().check()?;
     if lock().affects_open_log(&corruption) {
         server.hold_writes(true);
         server.roll_log()?;
     }
-    let has_lost_history = corruption.iter().any(Damage::affects_history);
+    let has_lost_history = corruption.iter().any(Corruption::affects_history);
     let reclaimed = lock().reclaim_directories();
     let must_hold = reclaimed.is_err() && has_lost_history && !lock().can_log();
     server.hold_writes(must_hold);
@@ -61,7 +61,7 @@ pub fn repair(store: &Mutex<Store>, server: &mut impl RepairedServer) -> io::Res
         // lost. A failure must not prevent the snapshot, and is reported by the second attempt.
         let _ = lock().restore_state_files(|file| !file.declares_data_complete());
         server.record_committed();
-        let state = server.settle()?;
+        let state = server.wait_for_tree()?;
         let replaced = replace_history(store, server, state);
         // Without a committed tree, our descriptors are the only way to get the files back.
         if replaced.as_ref().is_err_and(is_no_space) && lock().snapshot_zxid(state).is_some() {
@@ -73,7 +73,7 @@ pub fn repair(store: &Mutex<Store>, server: &mut impl RepairedServer) -> io::Res
         server.record_committed();
     }
     let mut store = lock();
-    let is_complete = !store.check()?.iter().any(Damage::affects_history);
+    let is_complete = !store.check()?.iter().any(Corruption::affects_history);
     let is_due = |file: StateFile| is_complete || !file.declares_data_complete();
     match store.restore_state_files(is_due) {
         Err(error) if is_no_space(&error) && is_complete => {
@@ -87,7 +87,7 @@ pub fn repair(store: &Mutex<Store>, server: &mut impl RepairedServer) -> io::Res
 /// Replaces the lost snapshot and logs.
 fn replace_history(
     store: &Mutex<Store>,
-    server: &mut impl RepairedServer,
+    server: &mut impl RepairHooks,
     state: TreeState,
 ) -> io::Result<()> {
     let mut locked = unpoisoned(store.lock());
@@ -95,7 +95,7 @@ fn replace_history(
         locked.copy_back()?;
     }
     let corruption = locked.check()?;
-    if corruption.iter().any(Damage::affects_history) {
+    if corruption.iter().any(Corruption::affects_history) {
         let zxid = locked.snapshot_zxid(state);
         let zxid =
             zxid.ok_or_else(|| io::Error::other("cannot take a snapshot without a quorum"))?;
@@ -145,7 +145,7 @@ impl Store {
     /// copied back afterwards.
     pub(super) fn release_space(&mut self) {
         let _ = self.disk.remove(&self.directories.logs().join(names::RESERVE));
-        for Damage { part, .. } in self.check().unwrap_or_default() {
+        for Corruption { part, .. } in self.check().unwrap_or_default() {
             match (part, &mut self.inventory.base) {
                 (Part::Log(first), _) => drop(self.inventory.logs.take_kept_file(first)),
                 (Part::Snapshot(_), Some(base)) => base.kept_file = None,
@@ -161,8 +161,8 @@ impl Store {
     }
 
     /// Prepares for a snapshot of a tree that has reached `applied`.
-    fn distrust_snapshot(&mut self, corruption: &[Damage], applied: Zxid) -> io::Result<()> {
-        for Damage { path, part, .. } in corruption {
+    fn distrust_snapshot(&mut self, corruption: &[Corruption], applied: Zxid) -> io::Result<()> {
+        for Corruption { path, part, .. } in corruption {
             let Part::Snapshot(zxid) = *part else { continue };
             // Neither a purge nor a learner may rely on it.
             self.read_back.retain(|(name, _), _| !path.ends_with(name));
@@ -176,9 +176,9 @@ impl Store {
     }
 
     /// Takes the lost logs that the newest snapshot covers out of the history.
-    fn set_aside_logs(&mut self, corruption: &[Damage]) -> io::Result<()> {
+    fn set_aside_logs(&mut self, corruption: &[Corruption]) -> io::Result<()> {
         let (covered_by, directory) = (self.inventory.base_zxid(), self.directories.logs());
-        for Damage { path, part, .. } in corruption {
+        for Corruption { path, part, .. } in corruption {
             let Part::Log(log) = *part else { continue };
             if self
                 .inventory

@@ -1,7 +1,7 @@
 //! The full integrity check: reads the snapshot and logs of a running server as recovery would,
 //! including their checksums.
 
-use super::{Damage, Defect, Part};
+use super::{Corruption, Defect, Part};
 use crate::disk::DiskRef;
 use crate::recovery::epochs::EpochFiles;
 use crate::recovery::{History, OpenError, validate_logs};
@@ -19,7 +19,7 @@ use std::sync::Mutex;
 ///
 /// # Errors
 /// A start would load a file that somebody else has put there, or the check is inconclusive.
-pub fn verify(store: &Mutex<Store>) -> io::Result<Vec<Damage>> {
+pub fn verify(store: &Mutex<Store>) -> io::Result<Vec<Corruption>> {
     let lock = || unpoisoned(store.lock());
     loop {
         let mut locked = lock();
@@ -37,7 +37,7 @@ pub fn verify(store: &Mutex<Store>) -> io::Result<Vec<Damage>> {
 
         let mut corrupt = Vec::new();
         if let Some(defect) = Defect::of(snapshot::verify(&disk, &base.path).map(|_| true))? {
-            corrupt.push(Damage { path: base.path, defect, part: Part::Snapshot(base.zxid) });
+            corrupt.push(Corruption { path: base.path, defect, part: Part::Snapshot(base.zxid) });
         }
         let (known, newest) = (index.needed_after(base.zxid), index.newest().unwrap_or_default());
         let mut logs = needed_logs(&disk, &directories, base.zxid)?;
@@ -55,7 +55,7 @@ pub fn verify(store: &Mutex<Store>) -> io::Result<Vec<Damage>> {
         });
         // A start needs these logs as one chain, so they are replaced together.
         if let Some(defect) = Defect::of(is_complete)? {
-            corrupt.extend(logs.into_iter().map(|log| Damage {
+            corrupt.extend(logs.into_iter().map(|log| Corruption {
                 path: directories.logs().join(names::log_name(log)),
                 defect: defect.clone(),
                 part: Part::Log(log),

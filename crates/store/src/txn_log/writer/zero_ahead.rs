@@ -173,13 +173,13 @@ impl Drop for FillTask {
 impl TxnLog {
     /// Returns work for a helper thread if more space should be prepared. To be called after each
     /// append; costs nothing otherwise.
-    pub fn prepare_ahead(&mut self) -> Option<ZeroAhead> {
-        self.prepare_for(u64::MAX)
+    pub fn preallocate(&mut self) -> Option<ZeroAhead> {
+        self.preallocate_for(u64::MAX)
     }
 
-    /// As [`TxnLog::prepare_ahead`], for a caller that will roll the log after so many further
+    /// As [`TxnLog::preallocate`], for a caller that will roll the log after so many further
     /// transactions. Zeros behind them would take the disk's time and space for nothing.
-    pub fn prepare_for(&mut self, txns: u64) -> Option<ZeroAhead> {
+    pub fn preallocate_for(&mut self, txns: u64) -> Option<ZeroAhead> {
         if self.backlog_bytes >= SATURATED_BYTES {
             return self.prepare_cache();
         }

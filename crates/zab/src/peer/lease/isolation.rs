@@ -16,7 +16,7 @@ use log::info;
 use oxkeeper_proto::mutant;
 
 /// How long clients wait at a member without a prospect, milliseconds.
-pub const WITHOUT_PROSPECT_MS: u64 = 1000;
+pub const ISOLATION_GRACE_MS: u64 = 1000;
 
 /// Times are milliseconds.
 #[derive(Default)]
@@ -35,13 +35,13 @@ pub(in crate::peer) struct Isolation {
 impl Peer {
     /// Limits how long an isolated server keeps its clients. With 0 the limit is `syncLimit`, for
     /// which ZooKeeper also keeps them.
-    pub fn limit_isolation(&mut self, limit_ms: u64) {
+    pub fn set_isolation_limit(&mut self, limit_ms: u64) {
         self.isolation.limit_ms = Some(limit_ms).filter(|limit_ms| *limit_ms > 0);
     }
 
     /// Returns for how long this process has run without a reason to keep its clients.
-    /// It is measured by [`crate::Input::Tick`], which is due at [`Self::next_watch_ms`] for that.
-    pub fn without_prospect_ms(&self, now_ms: u64) -> u64 {
+    /// It is measured by [`crate::Input::Tick`], which is due at [`Self::next_isolation_check_ms`] for that.
+    pub fn isolated_for_ms(&self, now_ms: u64) -> u64 {
         let Isolation { leader_expected_ms, silent_ms, .. } = self.isolation;
         self.shared.pause_tracker.silence_ms(leader_expected_ms.max(silent_ms), now_ms)
     }
@@ -80,7 +80,7 @@ impl Peer {
     }
 
     /// When the next tick is due while clients wait for a leader, milliseconds.
-    pub fn next_watch_ms(&self) -> u64 {
+    pub fn next_isolation_check_ms(&self) -> u64 {
         self.shared.pause_tracker.next_tick_ms()
     }
 
@@ -140,7 +140,7 @@ impl Peer {
         if has_heartbeat_timed_out {
             self.record_quorum_silence(now_ms, unanswered_ms);
         }
-        let expects_leader = unanswered_ms < WITHOUT_PROSPECT_MS;
+        let expects_leader = unanswered_ms < ISOLATION_GRACE_MS;
         let is_silent = has_heartbeat_timed_out || self.is_in_silent_outage(now_ms);
         if is_silent {
             self.isolation.silent_ms = now_ms;

@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::server_parts;
-use oxkeeper_store::{OpenOptions, begin_as_new_member};
+use oxkeeper_store::{OpenOptions, mark_as_new_member};
 
 /// How long servers that must wait are watched. It is shorter than the bootstrap timeout.
 const WATCH_MS: u64 = 20_000;
@@ -84,7 +84,7 @@ impl Scaling {
         let disk = &self.cluster.hosts[host].disk;
         file_faults::remove_files(disk, file_faults::is_log_or_snapshot);
         let shared: DiskRef = Arc::new(disk.clone());
-        begin_as_new_member(&shared, &layout::directories(disk).snapshots()).expect("no faults");
+        mark_as_new_member(&shared, &layout::directories(disk).snapshots()).expect("no faults");
         file_faults::put_files(disk, &file_faults::read_files(&staging), |name| name == snapshot);
         self.cluster.oracle.note_files_replaced(host);
     }

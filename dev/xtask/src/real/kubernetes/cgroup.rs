@@ -6,7 +6,7 @@ use std::{fs, io};
 
 use oxkeeper_testkit::Wait;
 
-use crate::stage::{failed, read};
+use crate::stage::{path_error, read};
 
 /// Dropping the value kills its processes and removes it.
 pub struct Cgroup(PathBuf);
@@ -21,20 +21,20 @@ impl Cgroup {
         let groups = read(Path::new("/proc/self/cgroup"))?;
         let own = groups.lines().find_map(|line| line.strip_prefix("0::/")).unwrap_or_default();
         let path = Path::new(mount).join(own).join(format!("oxkeeper-{}", std::process::id()));
-        fs::create_dir(&path).map_err(failed(&path))?;
+        fs::create_dir(&path).map_err(path_error(&path))?;
         let group = Self(path);
         if !group.0.join("cgroup.kill").exists() {
             return Err("cgroup.kill is missing, which needs Linux 5.14".to_owned());
         }
         for name in ["", "cgroup.procs", "cgroup.subtree_control", "cgroup.threads"] {
             let file = group.0.join(name);
-            chown(&file, Some(owner), Some(owner)).map_err(failed(&file))?;
+            chown(&file, Some(owner), Some(owner)).map_err(path_error(&file))?;
         }
         Ok(group)
     }
 
     pub fn add(&self, pid: u32) -> Result<(), String> {
-        fs::write(self.0.join("cgroup.procs"), pid.to_string()).map_err(failed(&self.0))
+        fs::write(self.0.join("cgroup.procs"), pid.to_string()).map_err(path_error(&self.0))
     }
 }
 

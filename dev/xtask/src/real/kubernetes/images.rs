@@ -5,11 +5,11 @@ use std::process::Command;
 
 use serde_json::json;
 
+use crate::arch::Arch;
 use crate::clients::target;
 use crate::dist;
 use crate::process::{cargo, execute};
-use crate::processor::Processor;
-use crate::stage::Stage;
+use crate::stage::StagingDir;
 
 const PREVIOUS_VERSION: &str = "0.2.0";
 const PREVIOUS_COMMIT: &str = "bc7a10deecf287176e08f7374783ccb98bc4540f";
@@ -21,8 +21,8 @@ pub struct Previous {
 }
 
 /// Runs `dist`, and returns the plain image and the one with Kerberos.
-pub fn current(root: &Path, out: &Stage, options: &[String]) -> Result<[PathBuf; 2], String> {
-    let out = Stage::empty(out.path("dist"))?;
+pub fn current(root: &Path, out: &StagingDir, options: &[String]) -> Result<[PathBuf; 2], String> {
+    let out = StagingDir::empty(out.path("dist"))?;
     let fixed = ["image", "kerberos-image", "--quick", "--out", &out.0.to_string_lossy()]
         .map(str::to_owned);
     dist::run(root, &[&fixed, options].concat())?;
@@ -32,7 +32,7 @@ pub fn current(root: &Path, out: &Stage, options: &[String]) -> Result<[PathBuf;
 
 /// Unpacks the previous release from the history, and runs its own `dist`, unoptimised.
 pub fn previous(root: &Path, program: Option<&Path>) -> Result<Previous, String> {
-    let sources = Stage(target().join("released").join(PREVIOUS_VERSION));
+    let sources = StagingDir(target().join("released").join(PREVIOUS_VERSION));
     sources.directory("", 0o755)?;
     let mut archive = Command::new("git");
     archive.args(["archive", PREVIOUS_COMMIT, "--output"]).arg(sources.path("source.tar"));
@@ -53,14 +53,14 @@ pub fn previous(root: &Path, program: Option<&Path>) -> Result<Previous, String>
 }
 
 /// Builds the image whose process holds the namespaces of each pod, in the format of `docker save`.
-pub fn pause(out: &Stage) -> Result<PathBuf, String> {
-    let stage = Stage::empty(out.path("pause"))?;
+pub fn pause(out: &StagingDir) -> Result<PathBuf, String> {
+    let stage = StagingDir::empty(out.path("pause"))?;
     let tar =
         |arguments: &[&str]| execute(Command::new("tar").args(arguments).current_dir(&stage.0));
     tar(&["-cf", "layer.tar", "-C", "/bin", "busybox"])?;
     let layer = format!("sha256:{}", dist::digest(&stage.path("layer.tar"))?);
     let configuration = json!({
-        "architecture": Processor::NATIVE.debian_name(),
+        "architecture": Arch::NATIVE.debian_name(),
         "os": "linux",
         "config": { "Entrypoint": ["/busybox", "sleep", "365d"] },
         "rootfs": { "type": "layers", "diff_ids": [layer] },

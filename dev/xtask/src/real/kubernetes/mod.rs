@@ -13,7 +13,7 @@ use crate::build;
 use crate::clients::target;
 use crate::prerequisites::{self, KUBERNETES};
 use crate::process::{cargo, execute, text};
-use crate::stage::{self, Stage};
+use crate::stage::{self, StagingDir};
 use sandbox::Sandbox;
 use sysctls::Sysctls;
 
@@ -63,7 +63,7 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     }
     prerequisites::install(&[&KUBERNETES])?;
     stage::reset_umask();
-    let out = Stage(target().join("kubernetes"));
+    let out = StagingDir(target().join("kubernetes"));
     let current = images::current(root, &out, &options.for_dist)?;
     let previous = images::previous(root, options.previous_binary.as_deref())?;
     let pause = images::pause(&out)?;
@@ -71,8 +71,8 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     // The sandbox's users may be unable to enter the workspace, so they get copies of all inputs.
     let sandbox = Sandbox::new()?;
     let directory = TemporaryDirectory::new();
-    let inputs = Stage(directory.path.clone());
-    tools::copy_to(&inputs.below("bin"))?;
+    let inputs = StagingDir(directory.path.clone());
+    tools::copy_to(&inputs.subdirectory("bin"))?;
     inputs.copy(&tests, "scenarios", 0o755)?;
     for (index, image) in current.iter().chain([&previous.image, &pause]).enumerate() {
         inputs.copy(image, &format!("images/{index}.tar"), 0o644)?;
@@ -89,7 +89,7 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     let sysctls = Sysctls::read()?;
     let outcome = sandbox.run(&inputs.0, &command);
     let unchanged = sysctls.check_unchanged();
-    let logs = Stage::empty(out.path("logs"))?;
+    let logs = StagingDir::empty(out.path("logs"))?;
     copy_tree(&inputs.path("log/kept"), &logs.0)?;
     println!("the logs of the cluster and of all pods are in {}", logs.0.display());
     unchanged.and(outcome)

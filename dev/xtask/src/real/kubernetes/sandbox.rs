@@ -17,7 +17,7 @@ use oxkeeper_testkit::{ChildGuard, TemporaryDirectory, Wait};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 use super::cgroup::Cgroup;
-use crate::stage::failed;
+use crate::stage::path_error;
 
 /// The host's id of the sandbox's root. It is above the ranges that useradd and systemd assign.
 const FIRST_ID: u32 = 2_000_000_000;
@@ -64,7 +64,7 @@ impl Sandbox {
     /// Gives `directory` to the sandbox, and runs the command there. No process outlives the call.
     pub fn run(&self, directory: &Path, command: &[&str]) -> Result<(), String> {
         let cgroup = Cgroup::delegated_to(FIRST_ID)?;
-        chown(directory, Some(FIRST_ID), Some(FIRST_ID)).map_err(failed(directory))?;
+        chown(directory, Some(FIRST_ID), Some(FIRST_ID)).map_err(path_error(directory))?;
         let mut unshare = Command::new("unshare");
         unshare.args(["--user", "sh", "-c", ENTER, "enter"]).args(command);
         unshare.uid(FIRST_ID).gid(FIRST_ID).current_dir(directory).stdin(Stdio::piped());
@@ -82,9 +82,9 @@ impl Sandbox {
         }
         cgroup.add(child.id())?;
         for map in ["uid_map", "gid_map"].map(|name| process.join(name)) {
-            fs::write(&map, format!("0 {FIRST_ID} {IDS}")).map_err(failed(&map))?;
+            fs::write(&map, format!("0 {FIRST_ID} {IDS}")).map_err(path_error(&map))?;
         }
-        writeln!(child.stdin.take().expect("piped")).map_err(failed(&process))?;
+        writeln!(child.stdin.take().expect("piped")).map_err(path_error(&process))?;
 
         while child.is_running() {
             if self.is_interrupted.load(Ordering::Relaxed) {

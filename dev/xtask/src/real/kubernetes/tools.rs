@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::clients::directory;
 use crate::process::{execute, output};
-use crate::stage::{Stage, names_in};
+use crate::stage::{StagingDir, names_in};
 
 const CONDA_PACKAGES: [&str; 6] = [
     "kubernetes-server=1.34",
@@ -28,7 +28,7 @@ pub fn fetch() -> Result<(), String> {
     if fs::read_to_string(directory("cluster/made-from")).is_ok_and(|made| made == wanted) {
         return Ok(());
     }
-    let tools = Stage::empty(directory("cluster"))?;
+    let tools = StagingDir::empty(directory("cluster"))?;
     execute(Command::new("apt-get").args(["-qq", "update"]))?;
     output(Command::new("apt-get").arg("download").args(DEBIAN_PACKAGES).current_dir(&tools.0))?;
     for package in names_in(&tools.0)? {
@@ -41,7 +41,7 @@ pub fn fetch() -> Result<(), String> {
 }
 
 /// Puts all binaries into one directory, as hard links where the file system allows it.
-pub fn copy_to(bin: &Stage) -> Result<(), String> {
+pub fn copy_to(bin: &StagingDir) -> Result<(), String> {
     bin.directory("", 0o755)?;
     for source in BINARY_DIRECTORIES.map(|name| directory("cluster").join(name)) {
         for name in names_in(&source)? {

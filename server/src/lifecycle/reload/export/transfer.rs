@@ -145,7 +145,7 @@ impl Exec<'_> {
         handoff_state.closed_count =
             before.clients.difference(&ids.iter().copied().collect()).count();
         handoff_state.was_serving |= before.was_serving;
-        handoff_state.members = Some(reload::shown_config(tree));
+        handoff_state.members = Some(reload::config_node_text(tree));
         state.extra = handoff_state.encode();
         let kept_fds: Vec<RawFd> =
             kept_fds.into_iter().chain(handoff_state.descriptors()).collect();

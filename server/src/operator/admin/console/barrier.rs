@@ -9,7 +9,7 @@
 use crate::system::locks::unpoisoned;
 use oxkeeper_auth::Identity;
 use oxkeeper_history::{
-    Action, Bound, Detail, Entry, Error, Event, Gap, History, Moment, Query, Scope,
+    Action, Bound, Detail, Entry, Error, Event, Gap, History, Query, Scope, TxnPosition,
 };
 use oxkeeper_proto::{AclList, Zxid, perms};
 use std::collections::VecDeque;
@@ -66,7 +66,7 @@ pub struct CacheKey {
     pub path: String,
     pub ids: Vec<Identity>,
     /// The first transaction in the logs. It changes when a restore replaces them.
-    pub history_start: Option<Moment>,
+    pub history_start: Option<TxnPosition>,
 }
 
 /// A cache of recent searches. Each page scans only the additional logs, and a search that timed
@@ -184,6 +184,6 @@ fn barrier_of(
             hides_all_through: end_of(gap).min(last),
             ..VisibilityBarrier::default()
         },
-        Entry::Event(_) | Entry::Note(_) => VisibilityBarrier::default(),
+        Entry::Event(_) | Entry::SessionLogEntry(_) => VisibilityBarrier::default(),
     }
 }

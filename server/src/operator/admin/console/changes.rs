@@ -71,7 +71,7 @@ pub fn respond(
             Budget { memory_bytes: SEARCH_BYTES + LARGEST_ZNODES * largest, proceed: &proceed };
         let failed = |error: Error| reader.explain(&error);
         let history = History::open(&source, budget).map_err(failed)?;
-        let history_start = history.beginning().map_err(failed)?;
+        let history_start = history.first_txn().map_err(failed)?;
         // The end of the log may not be committed.
         let until = until.map_or(reader.last, |until| until.min(reader.last));
         let query = Query {
@@ -126,7 +126,7 @@ fn zxid_of(entry: &Entry) -> Option<Zxid> {
     match entry {
         Entry::Event(event) => Some(event.zxid),
         Entry::Gap(gap) => Some(end_of(gap)),
-        Entry::Note(_) => None,
+        Entry::SessionLogEntry(_) => None,
     }
 }
 
@@ -162,7 +162,7 @@ impl<'a> Reader<'a> {
     ) -> Result<Self, Refusal> {
         let (schemes, tree) = (&*attached.services.schemes, attached.dispatcher.tree());
         let nodes: Vec<_> =
-            tree.nodes_along(path).map(|node| (node.acl().clone(), node.stat())).collect();
+            tree.nodes_on_path(path).map(|node| (node.acl().clone(), node.stat())).collect();
         let (czxid, last) = (tree.get(path).map(|node| Zxid(node.stat().czxid)), tree.last_zxid());
         drop(tree);
         let nearest = nodes.last().filter(|(acl, _)| schemes.permits(acl, perms::READ, ids));
@@ -237,7 +237,7 @@ impl<'a> Reader<'a> {
                 Entry::Gap(gap) if end_of(gap) >= barrier.zxid() => {
                     changes.push(ChangeOrGap::Gap { gap: gap.to_string() });
                 }
-                Entry::Gap(_) | Entry::Note(_) => {}
+                Entry::Gap(_) | Entry::SessionLogEntry(_) => {}
             }
         }
         changes

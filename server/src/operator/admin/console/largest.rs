@@ -7,7 +7,7 @@ use crate::system::locks::unpoisoned;
 use oxkeeper_admin_api::console as api;
 use oxkeeper_auth::Identity;
 use oxkeeper_proto::perms;
-use oxkeeper_tree::watches::cost_of_path;
+use oxkeeper_tree::watches::path_visit_cost;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Mutex;
@@ -87,12 +87,12 @@ fn search(attached: &AttachedServer) -> SearchResult {
             let parent = open.last_mut().filter(|last| !is_above_root || !last.names.is_empty())?;
             path.truncate(parent.path_bytes);
             let Some(name) = parent.names.pop() else {
-                *budget = budget.saturating_sub(VISIT_COST * cost_of_path(&path));
-                match tree.get(&path).and_then(|node| node.children_in_part(parent.part)) {
+                *budget = budget.saturating_sub(VISIT_COST * path_visit_cost(&path));
+                match tree.get(&path).and_then(|node| node.children_page(parent.part)) {
                     Some(names) => {
                         parent.names.extend(names.map(Box::from));
                         parent.part += 1;
-                        let cost = parent.names.iter().map(|name| cost_of_path(name)).sum();
+                        let cost = parent.names.iter().map(|name| path_visit_cost(name)).sum();
                         *budget = budget.saturating_sub(cost);
                     }
                     None => drop(open.pop()),
@@ -101,7 +101,7 @@ fn search(attached: &AttachedServer) -> SearchResult {
             };
             path.push('/');
             path.push_str(&name);
-            *budget = budget.saturating_sub(VISIT_COST * cost_of_path(&path));
+            *budget = budget.saturating_sub(VISIT_COST * path_visit_cost(&path));
             let Some(node) = tree
                 .get(&path)
                 .filter(|node| attached.services.schemes.permits(node.acl(), perms::READ, &[]))

@@ -95,7 +95,7 @@ pub fn overview(
             last_ms: counts.peer.last_election_ms,
             last_leaderless_ms: counts.peer.last_leaderless_ms,
             kept: counts.kept,
-            handed_on: counts.handed_on,
+            handed_on: counts.resubmitted,
         }),
     })
 }

@@ -55,7 +55,7 @@ impl PageRequest<'_> {
                 break;
             };
             for _ in 0..CHUNKS_PER_SLICE {
-                let Some(names) = node.children_in_part(part) else { break 'all };
+                let Some(names) = node.children_page(part) else { break 'all };
                 self.add(&mut page, names);
                 part += 1;
             }

@@ -91,7 +91,7 @@ fn other_clients_see_no_flags_and_have_their_own_keeper_subtree() {
 
 #[test]
 fn a_real_feature_flags_znode_disables_the_extensions() {
-    let (mut world, dialects) = Ensemble::with_extensions([true; 3], |_| {});
+    let (mut world, all_extensions) = Ensemble::with_extensions([true; 3], |_| {});
     let marked = [0, 1, 2].map(|at| world.clickhouse(at));
     let java = world.client(0, 30_000);
     world.ask(java, Op::create("/keeper"));
@@ -100,7 +100,7 @@ fn a_real_feature_flags_znode_disables_the_extensions() {
     let Member { tree, front, .. } = &mut world.members[0];
     let expected =
         FeatureOffer { features: Features::NONE, restriction: Some(Restriction::FlagsZnodeExists) };
-    assert_eq!(dialects[0].offer(tree), expected);
+    assert_eq!(all_extensions[0].offer(tree), expected);
     assert!(!front.restore_keeper_features(tree, java.slot, Features::READS));
 
     let client = world.client(0, 30_000);
@@ -131,8 +131,8 @@ fn a_reload_restores_feature_flags_only_if_the_extensions_are_enabled() {
 
 #[test]
 fn only_read_features_are_offered_under_a_leader_without_the_extensions() {
-    let (mut world, dialects) = Ensemble::with_extensions([true, true, false], |_| {});
-    let offers = [0, 2].map(|at| dialects[at].offer(&world.members[at].tree).restriction);
+    let (mut world, all_extensions) = Ensemble::with_extensions([true, true, false], |_| {});
+    let offers = [0, 2].map(|at| all_extensions[at].offer(&world.members[at].tree).restriction);
     assert_eq!(offers, [Some(Restriction::Leader), Some(Restriction::Disabled)]);
     let reader = world.clickhouse_with(0, Features::READS);
     for op in &single_keeper_ops()[1..] {
@@ -156,19 +156,19 @@ fn only_read_features_are_offered_under_a_leader_without_the_extensions() {
 
 #[test]
 fn only_read_features_are_offered_in_read_only_mode() {
-    let (mut world, dialects) =
+    let (mut world, all_extensions) =
         Ensemble::with_extensions([true; 3], |core| core.read_only_after_ms = Some(2000));
     world.kill(1);
     world.kill(2);
     let mut now = world.now(0);
     let Member { core, tree, .. } = &mut world.members[0];
-    assert_eq!(dialects[0].offer(tree).features, Features::ALL, "during an election");
+    assert_eq!(all_extensions[0].offer(tree).features, Features::ALL, "during an election");
     now.mono_ms += 2000;
     core.handle(now, tree, Input::Tick);
     assert!(core.is_read_only());
     let expected =
         FeatureOffer { features: Features::READS, restriction: Some(Restriction::NoLeader) };
-    assert_eq!(dialects[0].offer(tree), expected);
+    assert_eq!(all_extensions[0].offer(tree), expected);
 }
 
 /// Each of them has another answer if it is executed a second time, or out of order.

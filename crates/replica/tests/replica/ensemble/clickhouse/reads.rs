@@ -154,10 +154,10 @@ fn rate_limits_count_each_multi_operation_and_each_removed_znode() {
         world.create_all(client, ["/a"]);
         world.create_all(client, (0..100).map(|number| format!("/a/{number}")));
         let (subject, rate) = (Subject::Path("/a".to_owned()), NonZeroU64::new(50));
-        let rule = Rule { subject, reads: rate, writes: rate, bytes: None, only_counts: false };
+        let rule = Rule { subject, reads: rate, writes: rate, bytes: None, is_count_only: false };
         let Member { limits, front, sockets, .. } = &mut world.members[0];
         limits.rates.replace(&[rule]);
-        front.follow_rates(sockets);
+        front.refresh_rate_limits(sockets);
         world.send(client, &op.frame());
         assert_eq!(world.replies(client).is_empty(), is_delayed, "operation {}", op.0);
     }

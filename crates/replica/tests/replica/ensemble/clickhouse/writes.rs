@@ -359,7 +359,7 @@ fn remove_recursive_is_scheduled_by_subtree_size() {
                 world.create_all(client, [root]);
                 world.create_all(client, (0..40).map(|number| format!("{root}/{number}")));
             }
-            world.set_slices(Slices { heavy: 16, slice: 32, window: 32 });
+            world.set_slice_limits(SliceLimits { heavy: 16, slice: 32, window: 32 });
             let (other, light) = (world.clickhouse(client.member), world.clickhouse(client.member));
             let logged = |world: &Ensemble| world.members[2].logged.len();
             let before = logged(world);

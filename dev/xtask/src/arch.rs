@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::process::{execute, text};
-use crate::stage::failed;
+use crate::stage::path_error;
 
 /// Processors that `--target` takes: Rust's name, that of Debian and OCI, and the number in ELF
 /// headers. Others can be built for on a machine of their own.
@@ -15,9 +15,9 @@ const KNOWN: &[(&str, &str, u16)] = &[("x86_64", "amd64", 62), ("aarch64", "arm6
 
 /// A processor, by Rust's name for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Processor(pub &'static str);
+pub struct Arch(pub &'static str);
 
-impl Processor {
+impl Arch {
     pub const NATIVE: Self = Self(std::env::consts::ARCH);
     pub const ARM64: Self = Self("aarch64");
 
@@ -35,7 +35,7 @@ impl Processor {
     /// Returns the processors that `--target` takes, this machine's first.
     pub fn all() -> impl Iterator<Item = Self> {
         let known = KNOWN.iter().map(|(rust, ..)| Self(rust));
-        std::iter::once(Self::NATIVE).chain(known.filter(|processor| !processor.is_native()))
+        std::iter::once(Self::NATIVE).chain(known.filter(|arch| !arch.is_native()))
     }
 
     pub fn is_native(self) -> bool {
@@ -95,8 +95,8 @@ impl Processor {
     /// Fails if a program or shared library was not built for this processor.
     pub fn check_file(self, path: &Path) -> Result<(), String> {
         let mut header = Vec::new();
-        let file = File::open(path).map_err(failed(path))?;
-        file.take(20).read_to_end(&mut header).map_err(failed(path))?;
+        let file = File::open(path).map_err(path_error(path))?;
+        file.take(20).read_to_end(&mut header).map_err(path_error(path))?;
         let number = KNOWN.iter().find(|(rust, ..)| *rust == self.0).map(|(.., number)| number);
         if header.starts_with(b"\x7fELF")
             && number.is_none_or(|number| header.get(18..) == Some(&number.to_le_bytes()))
@@ -126,22 +126,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn targets_have_several_names() {
+    fn architecture_aliases_are_parsed() {
         for name in ["aarch64", "arm64", "aarch64-unknown-linux-gnu"] {
-            assert_eq!(Processor::parse(name), Ok(Processor::ARM64));
+            assert_eq!(Arch::parse(name), Ok(Arch::ARM64));
         }
         for name in ["", "arm", "aarch64-apple-darwin"] {
-            assert!(Processor::parse(name).is_err(), "{name}");
+            assert!(Arch::parse(name).is_err(), "{name}");
         }
     }
 
     #[test]
-    fn a_file_for_another_processor_is_refused() {
+    fn a_binary_for_another_architecture_is_rejected() {
         let program = std::env::current_exe().unwrap();
-        for processor in Processor::all() {
-            assert_eq!(processor.check_file(&program).is_ok(), processor.is_native());
+        for arch in Arch::all() {
+            assert_eq!(arch.check_file(&program).is_ok(), arch.is_native());
         }
         let text = Path::new(env!("CARGO_MANIFEST_DIR")).join("Cargo.toml");
-        assert!(Processor::NATIVE.check_file(&text).is_err());
+        assert!(Arch::NATIVE.check_file(&text).is_err());
     }
 }

@@ -1,6 +1,6 @@
 //! Prints the memory of a znode beside its name and data, for two shapes of tree:
 //!
-//!     cargo run --release -p oxkeeper-tree --example memory [nodes]
+//!     cargo run --release -p oxkeeper-ledger --example memory [nodes]
 //!
 //! The allocated bytes are exact. The resident ones also contain what the allocator and the kernel
 //! add; they need a million nodes to be right.

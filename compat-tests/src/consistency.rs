@@ -7,12 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::chronicle::{Action, Event, History, Op, Outcome, Stat};
 use crate::porcupine;
+use crate::recorded_load::{Action, Event, History, Op, Outcome, Stat};
 
 /// What a read after a sync must return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Syncs {
+pub enum SyncGuarantee {
     /// Everything that was acknowledged before the read was sent.
     Linearizable,
     /// No more than a plain read, as in Java: a replaced leader that has not noticed it may answer.
@@ -20,7 +20,7 @@ pub enum Syncs {
 }
 
 /// Describes every violation, up to 50.
-pub fn find_violations(history: &History, syncs: Syncs) -> Vec<String> {
+pub fn find_violations(history: &History, syncs: SyncGuarantee) -> Vec<String> {
     let mut violations: Vec<String> =
         history.summaries.iter().flat_map(|summary| summary.violations.clone()).collect();
     for summary in &history.summaries {
@@ -46,7 +46,7 @@ struct AppliedWrite<'a> {
 }
 
 /// Checks that the order of zxids explains all replies.
-pub fn check_zxid_order(history: &History, syncs: Syncs) -> Vec<String> {
+pub fn check_zxid_order(history: &History, syncs: SyncGuarantee) -> Vec<String> {
     let mut violations = real_time(history);
     for register in 0..history.registers {
         violations.extend(register_by_zxid(history, register, syncs));
@@ -129,7 +129,7 @@ fn writes_of<'a>(
 }
 
 /// Checks the versions, values and reads of one register.
-fn register_by_zxid(history: &History, register: u32, syncs: Syncs) -> Vec<String> {
+fn register_by_zxid(history: &History, register: u32, syncs: SyncGuarantee) -> Vec<String> {
     let mut violations = Vec::new();
     let (effects, unknown) = writes_of(history, register, &mut violations);
     // Each write increments the version, so a gap stands for writes without a reply.
@@ -186,7 +186,7 @@ fn register_by_zxid(history: &History, register: u32, syncs: Syncs) -> Vec<Strin
                 }
                 *last = mzxid.max(*last);
                 observed.push((event.ended, mzxid));
-                if *is_synced && syncs == Syncs::Linearizable {
+                if *is_synced && syncs == SyncGuarantee::Linearizable {
                     reads.push((event, mzxid));
                 }
             }

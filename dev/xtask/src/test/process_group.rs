@@ -12,12 +12,12 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, wa
 const GRACE: Duration = Duration::from_secs(3);
 
 /// A command and all that it starts. Dropping the value ends them.
-pub struct Group {
+pub struct ProcessGroup {
     leader: Child,
     status: Option<ExitStatus>,
 }
 
-impl Group {
+impl ProcessGroup {
     /// Starts the command, with both of its outputs in the file. A pipe would not do: its reader
     /// waits for as long as any forgotten process holds the other end.
     pub fn start(command: &mut Command, output: File) -> io::Result<Self> {
@@ -30,14 +30,14 @@ impl Group {
     ///
     /// This leaves it a zombie. Its process id is the id of the group, and the kernel could give
     /// that to a stranger as soon as the command has been waited for.
-    pub fn has_ended(&self) -> bool {
+    pub fn has_exited(&self) -> bool {
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         !matches!(waitid(WaitId::Pid(self.id()), options), Ok(None))
     }
 
     /// The processor time of the command and of the processes that it has waited for. It is known
-    /// only before [`end`](Self::end).
-    pub fn processor_time(&self) -> Option<Duration> {
+    /// only before [`terminate`](Self::end).
+    pub fn cpu_time(&self) -> Option<Duration> {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.leader.id())).ok()?;
         // The fields `utime`, `stime`, `cutime` and `cstime` count hundredths of a second.
         let fields = stat.rsplit_once(") ")?.1.split(' ').skip(11).take(4);
@@ -46,14 +46,14 @@ impl Group {
     }
 
     /// Ends all processes that are left, and returns the status of the command.
-    pub fn end(&mut self) -> io::Result<ExitStatus> {
+    pub fn terminate(&mut self) -> io::Result<ExitStatus> {
         if let Some(status) = self.status {
             return Ok(status);
         }
         // These calls fail only if no process is left.
         let _ = kill_process_group(self.id(), Signal::TERM);
         let deadline = Instant::now() + GRACE;
-        while !self.has_ended() && Instant::now() < deadline {
+        while !self.has_exited() && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(10));
         }
         let _ = kill_process_group(self.id(), Signal::KILL);
@@ -65,8 +65,8 @@ impl Group {
     }
 }
 
-impl Drop for Group {
+impl Drop for ProcessGroup {
     fn drop(&mut self) {
-        let _ = self.end();
+        let _ = self.terminate();
     }
 }

@@ -1,7 +1,7 @@
 //! Looks up a session's recorded addresses and identities in the `oxkeeper.sessions` files of one
 //! or more servers.
 
-use super::{Note, lines, session_of};
+use super::{SessionLogEntry, lines, session_of};
 use crate::disk::DiskRef;
 use crate::names;
 use oxkeeper_proto::SessionId;
@@ -13,13 +13,13 @@ const MAX_NOTES: usize = 10_000;
 
 /// Files of notes in memory. A line is decoded only when its session is asked for.
 #[derive(Debug, Default)]
-pub struct NoteIndex {
+pub struct SessionLogIndex {
     files: Vec<Vec<u8>>,
     /// Session, file and offset of each line, sorted.
     index: Vec<(SessionId, u32, u32)>,
 }
 
-impl NoteIndex {
+impl SessionLogIndex {
     /// Adds the files of a `version-2` directory, if it has any.
     ///
     /// # Errors
@@ -53,20 +53,20 @@ impl NoteIndex {
     }
 
     /// Returns the notes of a session, oldest first.
-    pub fn notes(&self, session: SessionId) -> Vec<Note> {
+    pub fn notes(&self, session: SessionId) -> Vec<SessionLogEntry> {
         self.entries_with_files(session).into_iter().map(|(note, _)| note).collect()
     }
 
     /// Returns the same, each with the index of the first file that has it.
-    pub fn entries_with_files(&self, session: SessionId) -> Vec<(Note, usize)> {
+    pub fn entries_with_files(&self, session: SessionId) -> Vec<(SessionLogEntry, usize)> {
         let from = self.index.partition_point(|entry| entry.0 < session);
         let to = self.index.partition_point(|entry| entry.0 <= session);
         let decode = |&(_, file, at): &(SessionId, u32, u32)| {
             let (_, line) = lines(&self.files[file as usize][at as usize..]).next()?;
-            Some((Note::decode(line)?, file as usize))
+            Some((SessionLogEntry::decode(line)?, file as usize))
         };
         let entries = &self.index[from.max(to.saturating_sub(MAX_NOTES))..to];
-        let mut notes: Vec<(Note, usize)> = Vec::new();
+        let mut notes: Vec<(SessionLogEntry, usize)> = Vec::new();
         let mut found: Vec<_> = entries.iter().filter_map(decode).collect();
         found.sort_by_key(|(note, _)| note.time_ms);
         for (note, file) in found {

@@ -2,11 +2,11 @@
 
 use crate::assert_bounded_memory;
 use oxkeeper_proto::SessionId;
-use oxkeeper_store::session_notes::{Note, NoteIndex};
+use oxkeeper_store::session_log::{SessionLogEntry, SessionLogIndex};
 
 /// A file of notes as it is, and with the right checksum before each line. Whatever is decoded is
 /// written as one line, which is decoded to the same note.
-pub fn session_notes(bytes: &[u8]) {
+pub fn session_log(bytes: &[u8]) {
     let mut repaired = Vec::new();
     for line in bytes.split(|byte| *byte == b'\n') {
         let rest = line.get(9..).unwrap_or_default();
@@ -16,16 +16,16 @@ pub fn session_notes(bytes: &[u8]) {
     }
     for file in [bytes, &repaired] {
         assert_bounded_memory(file, 32, |file| {
-            let mut book = NoteIndex::default();
+            let mut book = SessionLogIndex::default();
             book.add(file.to_vec());
             book.notes(SessionId(1));
-            for note in file.split(|byte| *byte == b'\n').filter_map(Note::decode) {
+            for note in file.split(|byte| *byte == b'\n').filter_map(SessionLogEntry::decode) {
                 book.notes(note.session);
                 let mut line = Vec::new();
                 note.encode(&mut line);
                 assert_eq!(line.pop(), Some(b'\n'));
                 assert!(!line.contains(&b'\n'), "a note is one line");
-                assert_eq!(Note::decode(&line), Some(note));
+                assert_eq!(SessionLogEntry::decode(&line), Some(note));
             }
         });
     }

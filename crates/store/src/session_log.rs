@@ -4,7 +4,7 @@
 //! The notes lie beside the logs, in [`names::SESSIONS`] and its predecessor
 //! [`names::OLD_SESSION_LOG`]. A server never depends on them, so they are not fsynced, and one
 //! that cannot be written is lost. This file has the format. [`Queue`] and [`Writer`] write it,
-//! [`NoteIndex`] reads it, and [`mirror`] copies it into a backup.
+//! [`SessionLogIndex`] reads it, and [`mirror`] copies it into a backup.
 //!
 //! ```text
 //! oxkeeper.sessions 1 <a number that no other file has>
@@ -19,7 +19,7 @@
 mod index;
 mod writer;
 
-pub use index::NoteIndex;
+pub use index::SessionLogIndex;
 pub use writer::{FILE_BYTES, Queue, Writer, mirror};
 
 use oxkeeper_proto::SessionId;
@@ -34,18 +34,18 @@ const SESSION_BYTES: usize = 16;
 
 /// Something that has happened to a session on one server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Note {
+pub struct SessionLogEntry {
     /// The session.
     pub session: SessionId,
     /// Milliseconds since 1970, by the clock of that server.
     pub time_ms: i64,
     /// What has happened.
-    pub fact: Fact,
+    pub activity: SessionActivity,
 }
 
-/// See [`Note::fact`].
+/// See [`SessionLogEntry::activity`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fact {
+pub enum SessionActivity {
     /// A connection has opened or resumed the session.
     Connected(Client),
     /// The connection has proved a further identity. All of them are listed.
@@ -75,30 +75,30 @@ impl Client {
     pub const MAX_IDENTITIES: usize = 8;
 }
 
-impl Note {
+impl SessionLogEntry {
     /// Appends the note as a line.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let start = out.len();
-        let Self { session, time_ms, fact } = self;
+        let Self { session, time_ms, activity } = self;
         // Writing to a vector cannot fail.
         let _ = write!(out, "00000000 {:016x} {time_ms} ", session.0);
-        let _ = match fact {
-            Fact::Connected(client) => write!(out, "connected {}", client.address),
-            Fact::Identified(client) => write!(out, "identified {}", client.address),
-            Fact::Closed => write!(out, "closed"),
-            Fact::Disconnected(address) => write!(out, "disconnected {address}"),
-            Fact::Ended { .. } => write!(out, "ended"),
+        let _ = match activity {
+            SessionActivity::Connected(client) => write!(out, "connected {}", client.address),
+            SessionActivity::Identified(client) => write!(out, "identified {}", client.address),
+            SessionActivity::Closed => write!(out, "closed"),
+            SessionActivity::Disconnected(address) => write!(out, "disconnected {address}"),
+            SessionActivity::Ended { .. } => write!(out, "ended"),
         };
-        match fact {
-            Fact::Connected(client) | Fact::Identified(client) => {
+        match activity {
+            SessionActivity::Connected(client) | SessionActivity::Identified(client) => {
                 client
                     .identities
                     .iter()
                     .take(Client::MAX_IDENTITIES)
                     .for_each(|id| push_field(out, id));
             }
-            Fact::Ended { by } => push_field(out, by),
-            Fact::Closed | Fact::Disconnected(_) => {}
+            SessionActivity::Ended { by } => push_field(out, by),
+            SessionActivity::Closed | SessionActivity::Disconnected(_) => {}
         }
         let sum = simd_adler32::adler32(&&out[start + SUM_BYTES..]);
         let _ = write!(&mut out[start..], "{sum:08x}");
@@ -113,20 +113,24 @@ impl Note {
         }
         let mut fields = rest.split(' ').skip(1);
         let time_ms = fields.next()?.parse().ok()?;
-        let fact = match fields.next()? {
+        let activity = match fields.next()? {
             name @ ("connected" | "identified") => {
                 let address = fields.next()?.parse().ok()?;
                 let identities =
                     fields.take(Client::MAX_IDENTITIES).map(field).collect::<Option<_>>()?;
                 let client = Client { address, identities };
-                if name == "connected" { Fact::Connected(client) } else { Fact::Identified(client) }
+                if name == "connected" {
+                    SessionActivity::Connected(client)
+                } else {
+                    SessionActivity::Identified(client)
+                }
             }
-            "closed" => Fact::Closed,
-            "disconnected" => Fact::Disconnected(fields.next()?.parse().ok()?),
-            "ended" => Fact::Ended { by: field(fields.next()?)? },
+            "closed" => SessionActivity::Closed,
+            "disconnected" => SessionActivity::Disconnected(fields.next()?.parse().ok()?),
+            "ended" => SessionActivity::Ended { by: field(fields.next()?)? },
             _ => return None,
         };
-        Some(Self { session: session_of(line)?, time_ms, fact })
+        Some(Self { session: session_of(line)?, time_ms, activity })
     }
 }
 
@@ -178,8 +182,8 @@ mod tests {
         Client { address: "[fe80::1%2]:40000".parse().unwrap(), identities }
     }
 
-    fn line(fact: Fact) -> (Note, Vec<u8>) {
-        let note = Note { session: SessionId(-2), time_ms: 1_795_405_532_000, fact };
+    fn line(activity: SessionActivity) -> (SessionLogEntry, Vec<u8>) {
+        let note = SessionLogEntry { session: SessionId(-2), time_ms: 1_795_405_532_000, activity };
         let mut line = Vec::new();
         note.encode(&mut line);
         assert_eq!(line.pop(), Some(b'\n'));
@@ -188,21 +192,28 @@ mod tests {
 
     #[test]
     fn entries_escape_special_characters_and_detect_corruption() {
-        for fact in [
-            Fact::Connected(client(&[])),
-            Fact::Identified(client(&["x509:CN=a b,O=ü", "digest:\n00 %41\t\u{1b}[2J", "super:"])),
-            Fact::Closed,
-            Fact::Disconnected(client(&[]).address),
-            Fact::Ended { by: String::new() },
-            Fact::Ended { by: "digest:root from 10.0.0.7".to_owned() },
+        for activity in [
+            SessionActivity::Connected(client(&[])),
+            SessionActivity::Identified(client(&[
+                "x509:CN=a b,O=ü",
+                "digest:\n00 %41\t\u{1b}[2J",
+                "super:",
+            ])),
+            SessionActivity::Closed,
+            SessionActivity::Disconnected(client(&[]).address),
+            SessionActivity::Ended { by: String::new() },
+            SessionActivity::Ended { by: "digest:root from 10.0.0.7".to_owned() },
         ] {
-            let (note, line) = line(fact);
+            let (note, line) = line(activity);
             assert!(line.iter().all(|byte| *byte >= b' '));
-            assert_eq!(Note::decode(&line), Some(note));
+            assert_eq!(SessionLogEntry::decode(&line), Some(note));
             for at in 0..line.len() {
                 let mut changed = line.clone();
                 changed[at] ^= 1;
-                assert_eq!((Note::decode(&changed), Note::decode(&line[..at])), (None, None));
+                assert_eq!(
+                    (SessionLogEntry::decode(&changed), SessionLogEntry::decode(&line[..at])),
+                    (None, None)
+                );
             }
         }
     }
@@ -210,9 +221,9 @@ mod tests {
     #[test]
     fn oversized_identity_lists_are_truncated() {
         let long = format!("a{}", "ü".repeat(5000));
-        let (_, line) = line(Fact::Identified(client(&[long.as_str(); 100])));
-        let expected = Fact::Identified(client(&[&long[..255]; Client::MAX_IDENTITIES]));
-        assert_eq!(Note::decode(&line).map(|note| note.fact), Some(expected));
+        let (_, line) = line(SessionActivity::Identified(client(&[long.as_str(); 100])));
+        let expected = SessionActivity::Identified(client(&[&long[..255]; Client::MAX_IDENTITIES]));
+        assert_eq!(SessionLogEntry::decode(&line).map(|note| note.activity), Some(expected));
     }
 
     /// Later versions must read these bytes.
@@ -221,8 +232,14 @@ mod tests {
         let line =
             b"232410fb 0100001234560000 1795405532000 identified 10.0.0.7:51000 digest:a%20b";
         let address = "10.0.0.7:51000".parse().unwrap();
-        let fact = Fact::Identified(Client { address, identities: vec!["digest:a b".to_owned()] });
+        let activity = SessionActivity::Identified(Client {
+            address,
+            identities: vec!["digest:a b".to_owned()],
+        });
         let session = SessionId(0x0100_0012_3456_0000);
-        assert_eq!(Note::decode(line), Some(Note { session, time_ms: 1_795_405_532_000, fact }));
+        assert_eq!(
+            SessionLogEntry::decode(line),
+            Some(SessionLogEntry { session, time_ms: 1_795_405_532_000, activity })
+        );
     }
 }

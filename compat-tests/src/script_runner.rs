@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use oxkeeper_testkit::Wait;
 
-use crate::connection::{Connect, Connected, Connection, ReceiveError};
-use crate::mask::{Names, session_password};
+use crate::connection::{ConnectRequest, ConnectResponse, Connection, ReceiveError};
+use crate::mask::{Masks, session_password};
 use crate::subject::applied_zxid;
 use crate::wire::{self, ReplyHeader, Request, hex, op, op_name, render_reply, request};
 
@@ -30,13 +30,13 @@ pub struct OpenConnection {
 }
 
 /// One server as a script uses it.
-pub struct Conversation {
+pub struct ScriptRunner {
     pub address: SocketAddr,
     /// The leader, if the server is a learner. Java's leader checks requests against the old ACL
     /// until it has applied a setACL, which may be after the learner has replied, so the next
     /// request waits for that.
     pub leader: Option<SocketAddr>,
-    pub names: Names,
+    pub names: Masks,
     pub transcript: Vec<String>,
     pub connections: BTreeMap<String, OpenConnection>,
     /// Runs whenever bytes have been sent on an open connection, before the replies are read.
@@ -56,13 +56,13 @@ pub struct Reply {
     pub frame: Vec<u8>,
 }
 
-impl Conversation {
+impl ScriptRunner {
     /// Finds the zxid that the transcript counts from, by opening and closing a session.
-    pub fn begin(address: SocketAddr) -> Conversation {
-        let mut conversation = Conversation {
+    pub fn begin(address: SocketAddr) -> ScriptRunner {
+        let mut script_runner = ScriptRunner {
             address,
             leader: None,
-            names: Names::new(0),
+            names: Masks::new(0),
             transcript: Vec::new(),
             connections: BTreeMap::new(),
             after_send: Box::new(|| {}),
@@ -70,13 +70,13 @@ impl Conversation {
             open_sessions: Vec::new(),
             missing_replies: 0,
         };
-        conversation.connect("probe");
-        let reply = conversation.ask("probe", &request::bare(op::CLOSE_SESSION));
+        script_runner.connect("probe");
+        let reply = script_runner.call("probe", &request::without_body(op::CLOSE_SESSION));
         let base = reply.map_or(0, |reply| reply.header.zxid);
-        conversation.connections.clear();
-        conversation.transcript.clear();
-        conversation.names = Names::new(base);
-        conversation
+        script_runner.connections.clear();
+        script_runner.transcript.clear();
+        script_runner.names = Masks::new(base);
+        script_runner
     }
 
     /// Adds a label to the transcript, which locates a difference in a table of cases.
@@ -85,17 +85,21 @@ impl Conversation {
     }
 
     /// Returns true after too many missing replies: the rest of the transcript has no meaning.
-    pub fn is_lost(&self) -> bool {
+    pub fn is_unresponsive(&self) -> bool {
         self.missing_replies >= MAX_MISSING_REPLIES
     }
 
     /// Opens a session with the default timeout of 30 s.
     pub fn connect(&mut self, name: &str) {
-        self.connect_with(name, &Connect::default());
+        self.connect_with(name, &ConnectRequest::default());
     }
 
     /// Sends a custom connect request. A session that it opens gets the connection's name.
-    pub fn connect_with(&mut self, name: &str, connect: &Connect) -> Option<Connected> {
+    pub fn connect_with(
+        &mut self,
+        name: &str,
+        connect: &ConnectRequest,
+    ) -> Option<ConnectResponse> {
         let mut connection = match Connection::open(self.address) {
             Ok(connection) => connection,
             // The server accepted and closed before this side was ready, which equals a close a
@@ -120,7 +124,7 @@ impl Conversation {
     }
 
     /// Waits for the response to a connect request that has been sent.
-    pub fn accept(&mut self, name: &str, mut connection: Connection) -> Option<Connected> {
+    pub fn accept(&mut self, name: &str, mut connection: Connection) -> Option<ConnectResponse> {
         match connection.receive(REPLY_TIMEOUT) {
             Err(failure) => {
                 self.note(format!("< {name} {failure:?} instead of a connect response"));
@@ -130,7 +134,7 @@ impl Conversation {
                 None
             }
             Ok(payload) => {
-                let Ok(connected) = Connected::parse(&payload) else {
+                let Ok(connected) = ConnectResponse::parse(&payload) else {
                     self.note(format!("< {name} unreadable connect response {}", hex(&payload)));
                     return None;
                 };
@@ -168,7 +172,7 @@ impl Conversation {
 
     /// Moves the session of connection `from`, or the one kept under that name, to a new
     /// connection.
-    pub fn reconnect(&mut self, name: &str, from: &str) -> Option<Connected> {
+    pub fn reconnect(&mut self, name: &str, from: &str) -> Option<ConnectResponse> {
         let (session, password) = match (self.connections.get(from), self.saved_sessions.get(from))
         {
             (Some(open), _) => (open.session, open.password.clone()),
@@ -177,7 +181,7 @@ impl Conversation {
         };
         self.connect_with(
             name,
-            &Connect { session, password: Some(password), ..Connect::default() },
+            &ConnectRequest { session, password: Some(password), ..ConnectRequest::default() },
         )
     }
 
@@ -186,14 +190,14 @@ impl Conversation {
         self.connections.remove(name);
     }
 
-    /// Closes the socket and keeps the session for [`Conversation::reconnect`].
-    pub fn disconnect_and_keep(&mut self, name: &str, saved_as: &str) {
+    /// Closes the socket and keeps the session for [`ScriptRunner::reconnect`].
+    pub fn disconnect_and_save_session(&mut self, name: &str, saved_as: &str) {
         if let Some(open) = self.connections.remove(name) {
             self.saved_sessions.insert(saved_as.to_owned(), (open.session, open.password));
         }
     }
 
-    /// As [`Conversation::disconnect_and_keep`], and waits until the server has closed its side.
+    /// As [`ScriptRunner::disconnect_and_save_session`], and waits until the server has closed its side.
     pub fn half_close_and_save_session(&mut self, name: &str, saved_as: &str) {
         if let Some(open) = self.connections.get_mut(name) {
             self.saved_sessions.insert(saved_as.to_owned(), (open.session, open.password.clone()));
@@ -207,7 +211,7 @@ impl Conversation {
         self.transcript.push("(end)".to_owned());
         let mark = self.transcript.len();
         // A server that has stopped answering on some connections may still answer on new ones.
-        if self.is_lost() {
+        if self.is_unresponsive() {
             self.connections.clear();
         }
         let missed = std::mem::take(&mut self.missing_replies);
@@ -223,9 +227,12 @@ impl Conversation {
             let name = holder.unwrap_or_else(|| "finish".to_owned());
             if name == "finish" {
                 let password = Some(session_password(session).to_vec());
-                self.connect_with("finish", &Connect { session, password, ..Connect::default() });
+                self.connect_with(
+                    "finish",
+                    &ConnectRequest { session, password, ..ConnectRequest::default() },
+                );
             }
-            self.ask(&name, &request::bare(op::CLOSE_SESSION));
+            self.call(&name, &request::without_body(op::CLOSE_SESSION));
             self.connections.remove(&name);
         }
         self.missing_replies += missed;
@@ -256,12 +263,12 @@ impl Conversation {
 
     /// Sends a request with the connection's next xid and waits for its reply. Earlier events go to
     /// the transcript first.
-    pub fn ask(&mut self, name: &str, request: &Request) -> Option<Reply> {
+    pub fn call(&mut self, name: &str, request: &Request) -> Option<Reply> {
         self.pipeline(name, std::slice::from_ref(request)).pop().flatten()
     }
 
-    /// As [`Conversation::ask`], with a chosen xid.
-    pub fn ask_as(&mut self, name: &str, xid: i32, request: &Request) -> Option<Reply> {
+    /// As [`ScriptRunner::call`], with a chosen xid.
+    pub fn call_with_xid(&mut self, name: &str, xid: i32, request: &Request) -> Option<Reply> {
         self.pipeline_with_xids(name, &[(xid, request.clone())]).pop().flatten()
     }
 
@@ -276,7 +283,7 @@ impl Conversation {
         self.pipeline_with_xids(name, &numbered)
     }
 
-    /// As [`Conversation::pipeline`], with chosen xids.
+    /// As [`ScriptRunner::pipeline`], with chosen xids.
     pub fn pipeline_with_xids(
         &mut self,
         name: &str,
@@ -382,10 +389,10 @@ impl Conversation {
     /// Receives pending events by sending a ping: every event that has happened precedes the ping's
     /// reply.
     pub fn drain(&mut self, name: &str) {
-        self.ask_as(name, -2, &request::ping());
+        self.call_with_xid(name, -2, &request::ping());
     }
 
-    /// As [`Conversation::drain`], after the end of a session. Java deletes its ephemerals in the
+    /// As [`ScriptRunner::drain`], after the end of a session. Java deletes its ephemerals in the
     /// order of a hash set, so their events are sorted (`mask`, rule 6).
     pub fn receive_sorted_events(&mut self, name: &str) {
         let from = self.transcript.len() + 1;
@@ -416,7 +423,7 @@ impl Conversation {
                     return;
                 }
                 Err(ReceiveError::Closed) => {
-                    let rest = hex(open.connection.leftover());
+                    let rest = hex(open.connection.incomplete_frame());
                     self.note(format!("< {name} Closed {rest}"));
                     self.connections.remove(name);
                     return;
@@ -425,15 +432,15 @@ impl Conversation {
         }
     }
 
-    /// Authenticates as the super user of `Options::usual`.
-    pub fn become_super(&mut self, name: &str) {
-        self.ask_as(name, -4, &request::auth("digest", b"super:secret"));
+    /// Authenticates as the super user of `Options::test_defaults`.
+    pub fn add_superuser_auth(&mut self, name: &str) {
+        self.call_with_xid(name, -4, &request::auth("digest", b"super:secret"));
     }
 
     /// Authenticates as the super user if the server has one. A server without one closes the
     /// connection, which is then reopened.
     pub fn try_superuser_auth(&mut self, name: &str) {
-        self.become_super(name);
+        self.add_superuser_auth(name);
         self.drain(name);
         if !self.connections.contains_key(name) {
             self.connect(name);
@@ -448,7 +455,7 @@ impl Conversation {
     }
 
     fn remove_below(&mut self, name: &str, path: &str) {
-        let Some(reply) = self.ask(name, &request::read(op::CHILDREN, path, false)) else {
+        let Some(reply) = self.call(name, &request::read(op::CHILDREN, path, false)) else {
             return;
         };
         if reply.header.error != 0 {
@@ -462,7 +469,7 @@ impl Conversation {
             let child = String::from_utf8_lossy(child);
             self.remove_below(name, &format!("{path}/{child}"));
         }
-        self.ask(name, &request::delete(path, -1));
+        self.call(name, &request::delete(path, -1));
     }
 }
 

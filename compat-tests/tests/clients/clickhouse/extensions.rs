@@ -9,8 +9,8 @@
 //! | a failed part in ZooKeeper's form: type -1, and the error again as the body | `error -101` |
 
 use oxkeeper_compat_tests::client::Client;
-use oxkeeper_compat_tests::connection::{Connect, ReceiveError};
-use oxkeeper_compat_tests::wire::{Reader, Request, Short, Writer, op, open, request};
+use oxkeeper_compat_tests::connection::{ConnectRequest, ReceiveError};
+use oxkeeper_compat_tests::wire::{Reader, Request, Truncated, Writer, op, open, request};
 use oxkeeper_testkit::TIMEOUT;
 use std::net::SocketAddr;
 
@@ -73,8 +73,11 @@ pub fn multi_read(parts: &[Request]) -> Request {
 
 /// Opens a session as ZooKeeper's clients do.
 pub fn connect_plain(address: SocketAddr) -> Client {
-    let request =
-        Connect { timeout_ms: super::SESSION_TIMEOUT_MS, read_only: Some(1), ..Connect::default() };
+    let request = ConnectRequest {
+        timeout_ms: super::SESSION_TIMEOUT_MS,
+        read_only: Some(1),
+        ..ConnectRequest::default()
+    };
     Client::try_handshake(address, &request, TIMEOUT).expect("a session")
 }
 
@@ -148,7 +151,7 @@ impl TextReplies for Client {
     }
 }
 
-fn body(code: i32, error: i32, reader: &mut Reader) -> Result<String, Short> {
+fn body(code: i32, error: i32, reader: &mut Reader) -> Result<String, Truncated> {
     Ok(match code {
         _ if error != 0 => error.to_string(),
         op::CREATE | CREATE_IF_NOT_EXISTS | op::SYNC => string(reader)?,
@@ -183,18 +186,18 @@ fn body(code: i32, error: i32, reader: &mut Reader) -> Result<String, Short> {
     })
 }
 
-fn string(reader: &mut Reader) -> Result<String, Short> {
-    Ok(String::from_utf8_lossy(reader.buffer()?.ok_or(Short)?).into_owned())
+fn string(reader: &mut Reader) -> Result<String, Truncated> {
+    Ok(String::from_utf8_lossy(reader.buffer()?.ok_or(Truncated)?).into_owned())
 }
 
-fn names(reader: &mut Reader) -> Result<String, Short> {
+fn names(reader: &mut Reader) -> Result<String, Truncated> {
     let mut names = (0..reader.int()?).map(|_| string(reader)).collect::<Result<Vec<_>, _>>()?;
     names.sort();
     Ok(format!("[{}]", names.join(" ")))
 }
 
 /// Returns the version and the number of children of a Stat.
-fn stat(reader: &mut Reader) -> Result<(i32, i32), Short> {
+fn stat(reader: &mut Reader) -> Result<(i32, i32), Truncated> {
     let stat = reader.take(68)?;
     Ok((Reader::new(&stat[32..]).int()?, Reader::new(&stat[56..]).int()?))
 }

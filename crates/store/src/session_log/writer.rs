@@ -1,7 +1,7 @@
 //! Queues session metadata from the client threads, appends it to `oxkeeper.sessions` with rotation
 //! between two files, and copies these into backups.
 
-use super::{Fact, Note, lines};
+use super::{SessionActivity, SessionLogEntry, lines};
 use crate::disk::{DiskRef, FileRef, OpenMode, read_full};
 use crate::names::{OLD_SESSION_LOG, SESSIONS};
 use oxkeeper_base::unpoisoned;
@@ -40,7 +40,7 @@ struct Waiting {
 
 impl Queue {
     /// Adds a note, or drops it if the disk is far behind. Never waits for the disk.
-    pub fn push(&self, note: &Note) {
+    pub fn push(&self, note: &SessionLogEntry) {
         let mut waiting = self.lock();
         if waiting.lines.len() < QUEUE_BYTES {
             note.encode(&mut waiting.lines);
@@ -154,8 +154,9 @@ impl Writer {
     /// as a reason to carry them on again, so that a session is forgotten at last.
     fn still_needed(&self, is_open: impl Fn(SessionId) -> bool) -> Vec<u8> {
         let (older, newer) = (self.read(OLD_SESSION_LOG), self.read(SESSIONS));
-        let is_connection =
-            |note: &Note| matches!(note.fact, Fact::Connected(_) | Fact::Identified(_));
+        let is_connection = |note: &SessionLogEntry| {
+            matches!(note.activity, SessionActivity::Connected(_) | SessionActivity::Identified(_))
+        };
         let sessions = |are_connections: bool| -> HashSet<SessionId> {
             let of_kind = notes(&newer).filter(|note| is_connection(note) == are_connections);
             of_kind.map(|note| note.session).collect()
@@ -166,14 +167,14 @@ impl Writer {
         let older = notes(&older).map(|note| (note, true));
         for (note, is_older) in older.chain(notes(&newer).map(|note| (note, false))) {
             let has_room = |quarters| (kept.len() as u64) < self.file_bytes / 4 * quarters;
-            match &note.fact {
-                Fact::Connected(client) | Fact::Identified(client)
+            match &note.activity {
+                SessionActivity::Connected(client) | SessionActivity::Identified(client)
                     if is_older && has_room(2) && is_needed(note.session) =>
                 {
                     carried.insert((note.session, client.address));
                     note.encode(&mut kept);
                 }
-                Fact::Disconnected(address)
+                SessionActivity::Disconnected(address)
                     if has_room(3) && carried.remove(&(note.session, *address)) =>
                 {
                     note.encode(&mut kept)
@@ -186,24 +187,28 @@ impl Writer {
 
     /// Returns lines that end the connections which the files show as open, at `end_ms` or at
     /// their last note. A process that is killed notes no ends.
-    pub fn missing_ends(&self, end_ms: i64) -> Vec<u8> {
+    pub fn missing_disconnects(&self, end_ms: i64) -> Vec<u8> {
         let (older, newer) = (self.read(OLD_SESSION_LOG), self.read(SESSIONS));
         let (mut open, mut closed) = (BTreeMap::new(), HashSet::default());
-        for Note { session, time_ms, fact } in notes(&older).chain(notes(&newer)) {
-            match fact {
-                Fact::Connected(client) | Fact::Identified(client) => {
+        for SessionLogEntry { session, time_ms, activity } in notes(&older).chain(notes(&newer)) {
+            match activity {
+                SessionActivity::Connected(client) | SessionActivity::Identified(client) => {
                     open.insert((session, client.address), time_ms.max(end_ms));
                 }
-                Fact::Disconnected(address) => drop(open.remove(&(session, address))),
-                Fact::Closed => drop(closed.insert(session)),
-                Fact::Ended { .. } => {}
+                SessionActivity::Disconnected(address) => drop(open.remove(&(session, address))),
+                SessionActivity::Closed => drop(closed.insert(session)),
+                SessionActivity::Ended { .. } => {}
             }
         }
         let mut disconnects = Vec::new();
         for ((session, address), time_ms) in open {
             if !closed.contains(&session) {
-                Note { session, time_ms, fact: Fact::Disconnected(address) }
-                    .encode(&mut disconnects);
+                SessionLogEntry {
+                    session,
+                    time_ms,
+                    activity: SessionActivity::Disconnected(address),
+                }
+                .encode(&mut disconnects);
             }
         }
         disconnects
@@ -214,8 +219,8 @@ impl Writer {
     }
 }
 
-fn notes(file: &[u8]) -> impl Iterator<Item = Note> {
-    lines(file).filter_map(|(_, line)| Note::decode(line))
+fn notes(file: &[u8]) -> impl Iterator<Item = SessionLogEntry> {
+    lines(file).filter_map(|(_, line)| SessionLogEntry::decode(line))
 }
 
 /// Copies what is new in the notes of one `version-2` directory to another one, which then has the
@@ -233,7 +238,7 @@ pub fn mirror(disk: &DiskRef, from: &Path, to: &Path) -> io::Result<()> {
         let count = read_full(&*file, &mut first, 0)?;
         Ok(lines(&first[..count]).next().map(|(_, title)| (title.to_vec(), file)))
     };
-    // As in `NoteIndex::add_directory`, the newer one is opened first so that a rename hides none.
+    // As in `SessionLogIndex::add_directory`, the newer one is opened first so that a rename hides none.
     let newer = open(from.join(SESSIONS), OpenMode::Read)?;
     let older = open(from.join(OLD_SESSION_LOG), OpenMode::Read)?;
     for (title, source) in older.into_iter().chain(newer) {
@@ -264,27 +269,35 @@ pub fn mirror(disk: &DiskRef, from: &Path, to: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
     use crate::RealDisk;
-    use crate::session_notes::{Client, NoteIndex};
+    use crate::session_log::{Client, SessionLogIndex};
 
     const SMALL_FILE_BYTES: u64 = 2000;
 
-    fn connected(session: i64) -> Note {
+    fn connected(session: i64) -> SessionLogEntry {
         let client = Client { address: ([10, 0, 0, 7], 1).into(), identities: Vec::new() };
-        Note { session: SessionId(session), time_ms: session, fact: Fact::Connected(client) }
+        SessionLogEntry {
+            session: SessionId(session),
+            time_ms: session,
+            activity: SessionActivity::Connected(client),
+        }
     }
 
-    fn closed(session: i64) -> Note {
-        Note { session: SessionId(session), time_ms: 1 << 40, fact: Fact::Closed }
+    fn closed(session: i64) -> SessionLogEntry {
+        SessionLogEntry {
+            session: SessionId(session),
+            time_ms: 1 << 40,
+            activity: SessionActivity::Closed,
+        }
     }
 
-    fn append(writer: &mut Writer, note: &Note, open: &[i64]) {
+    fn append(writer: &mut Writer, note: &SessionLogEntry, open: &[i64]) {
         let mut line = Vec::new();
         note.encode(&mut line);
         writer.append(&line, |session| open.contains(&session.0)).unwrap();
     }
 
-    fn notes(directory: &Path, session: i64) -> Vec<Note> {
-        let mut index = NoteIndex::default();
+    fn notes(directory: &Path, session: i64) -> Vec<SessionLogEntry> {
+        let mut index = SessionLogIndex::default();
         index.add_directory(&RealDisk::shared(), directory).unwrap();
         index.notes(SessionId(session))
     }
@@ -324,11 +337,12 @@ mod tests {
         for note in [connected(1), connected(2), closed(2)] {
             append(&mut writer, &note, &[1]);
         }
-        let disconnects = writer.missing_ends(50);
+        let disconnects = writer.missing_disconnects(50);
         writer.append(&disconnects, |_| true).unwrap();
-        assert_eq!(writer.missing_ends(60), b"");
-        let fact = Fact::Disconnected(([10, 0, 0, 7], 1).into());
-        let expected = [connected(1), Note { session: SessionId(1), time_ms: 50, fact }];
+        assert_eq!(writer.missing_disconnects(60), b"");
+        let activity = SessionActivity::Disconnected(([10, 0, 0, 7], 1).into());
+        let expected =
+            [connected(1), SessionLogEntry { session: SessionId(1), time_ms: 50, activity }];
         assert_eq!(super::notes(&disconnects).collect::<Vec<_>>(), expected[1..]);
         for session in 3..300 {
             append(&mut writer, &connected(session), if session < 150 { &[1] } else { &[] });

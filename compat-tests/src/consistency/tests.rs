@@ -3,13 +3,13 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use super::{Syncs, check_zxid_order, find_violations};
-use crate::chronicle::{
-    Action, BAD_VERSION, Event, History, NO_NODE, Op, Outcome, RecordedLoad, Shape, Stat,
-    missing_on,
-};
-use crate::ensemble::{Ensemble, Plan, ours};
+use super::{SyncGuarantee, check_zxid_order, find_violations};
+use crate::ensemble::{Ensemble, Plan, server_under_test};
 use crate::porcupine;
+use crate::recorded_load::{
+    Action, BAD_VERSION, Event, History, LoadOptions, NO_NODE, Op, Outcome, RecordedLoad, Stat,
+    lost_writes_on_server,
+};
 
 const SET: Op = Op::SetData { version: None };
 const DELETE: Op = Op::Delete { sequence: 0 };
@@ -65,14 +65,14 @@ fn history(before: &[Event], last: Event) -> History {
 
 /// A name, the start of a history, a valid last event, and an invalid one.
 type Case<'a> = (&'a str, &'a [Event], Event, Event);
-type Checker = fn(&History, Syncs) -> Vec<String>;
+type Checker = fn(&History, SyncGuarantee) -> Vec<String>;
 
 fn assert_detected(checkers: &[Checker], cases: &[Case]) {
     for (name, before, valid, invalid) in cases {
-        let wrong = find_violations(&history(before, valid.clone()), Syncs::Linearizable);
+        let wrong = find_violations(&history(before, valid.clone()), SyncGuarantee::Linearizable);
         assert!(wrong.is_empty(), "{name}: {wrong:?}");
         for (index, check) in checkers.iter().enumerate() {
-            let wrong = check(&history(before, invalid.clone()), Syncs::Linearizable);
+            let wrong = check(&history(before, invalid.clone()), SyncGuarantee::Linearizable);
             assert!(!wrong.is_empty(), "checker {index} accepts: {name}");
         }
     }
@@ -125,13 +125,18 @@ fn porcupine_rejects_wrong_creates_deletes_and_multis() {
 fn an_unacknowledged_write_cannot_apply_after_a_later_write() {
     for (fence, violations) in [(1, 1), (5, 0), (u64::MAX, 0)] {
         let late = history(&[unknown(0..fence, 2, &[SET]), set(2..3, 1, 1)], read(6..7, 2, 2, 0));
-        assert_eq!(find_violations(&late, Syncs::Linearizable).len(), violations, "{fence}");
+        assert_eq!(
+            find_violations(&late, SyncGuarantee::Linearizable).len(),
+            violations,
+            "{fence}"
+        );
     }
 }
 
 #[test]
 fn a_read_may_be_stale_without_a_sync_or_on_java() {
-    for (is_synced, syncs) in [(false, Syncs::Linearizable), (true, Syncs::AsJava)] {
+    for (is_synced, syncs) in [(false, SyncGuarantee::Linearizable), (true, SyncGuarantee::AsJava)]
+    {
         let stale = Event { action: Action::Read { is_synced }, ..read(2..3, 0, 0, 0) };
         assert_eq!(find_violations(&history(&[set(0..1, 1, 1)], stale), syncs), [""; 0]);
     }
@@ -169,13 +174,14 @@ fn porcupine_finishes_despite_many_unacknowledged_writes() {
 
 #[test]
 fn a_lost_write_is_found_in_a_recorded_history() {
-    let mut ensemble = Ensemble::new("recorded history", &Plan::new(&[ours(); 3], &[]));
-    ensemble.start_led_by(2);
-    let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
+    let mut ensemble =
+        Ensemble::new("recorded history", &Plan::new(&[server_under_test(); 3], &[]));
+    ensemble.start_with_leader(2);
+    let load = RecordedLoad::begin(&ensemble.addresses(), &LoadOptions::default());
     load.wait_for(500, "all members serve");
     let recorded = load.end();
-    assert_eq!(find_violations(&recorded, Syncs::AsJava), [""; 0]);
-    assert_eq!(missing_on(ensemble.address(0), &recorded), [""; 0]);
+    assert_eq!(find_violations(&recorded, SyncGuarantee::AsJava), [""; 0]);
+    assert_eq!(lost_writes_on_server(ensemble.address(0), &recorded), [""; 0]);
     let kinds: [fn(&[Op]) -> bool; 4] = [
         |ops| ops == [SET],
         |ops| ops == [Op::Create],
@@ -190,12 +196,12 @@ fn a_lost_write_is_found_in_a_recorded_history() {
         // One more write is acknowledged, of which the servers have no trace.
         let mut history = recorded.clone();
         history.events.insert(at, recorded.events[at].clone());
-        let wrong = porcupine::check(&history, Syncs::AsJava);
+        let wrong = porcupine::check(&history, SyncGuarantee::AsJava);
         let line = format!("remaining: {:?}", recorded.events[at]);
         assert!(matches!(&wrong[..], [report] if report.contains(&line)), "{wrong:?}");
     }
     // No later request reveals the loss of a last write, but the tree does.
     let mut history = recorded;
     history.events.push(create(0..1, 1, i32::MAX));
-    assert_eq!(missing_on(ensemble.address(0), &history).len(), 1);
+    assert_eq!(lost_writes_on_server(ensemble.address(0), &history).len(), 1);
 }

@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 /// A request on the client port; see [`oxkeeper_proto::admin_rpc`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "ask", rename_all = "snake_case")]
-pub enum Inquiry {
+pub enum ClientAdminRequest {
     /// Returns [`Who`].
     Who { path: String },
-    /// Closes the connections of a session or an address. Returns [`Stopped`].
+    /// Closes the connections of a session or an address. Returns [`ClosedConnections`].
     Disconnect { target: String },
-    /// Closes a session. Returns [`Stopped`].
+    /// Closes a session. Returns [`ClosedConnections`].
     End {
         target: String,
         /// Whether to do so without waiting until the client has noticed.
@@ -91,7 +91,7 @@ pub struct Connection {
 /// The connections that were closed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Stopped {
+pub struct ClosedConnections {
     pub closed: Vec<OnMember<Connection>>,
     pub closed_count: u64,
     pub missing: Vec<MissingMember>,

@@ -1,5 +1,5 @@
 //! Runs a load on an ensemble and records every request and reply in a `History`. Its clients
-//! write, read and move between members with their sessions, as real clients do. `verdict` checks
+//! write, read and move between members with their sessions, as real clients do. `consistency` checks
 //! the history; `ensemble` controls the members.
 //!
 //! The clients share a few registers: znodes whose data is set, each value once, and whose
@@ -16,9 +16,9 @@ use std::time::{Duration, Instant};
 use oxkeeper_testkit::{Rng, Wait};
 
 use crate::client::{Client, Session};
-use crate::connection::{Connect, Connected, Connection};
+use crate::connection::{ConnectRequest, ConnectResponse, Connection};
 use crate::ensemble::{POLL, Tree};
-use crate::wire::{Reader, ReplyHeader, Request, Short, hex, op, open, reply_header, request};
+use crate::wire::{Reader, ReplyHeader, Request, Truncated, hex, op, open, reply_header, request};
 
 pub(crate) const NO_NODE: i32 = -101;
 pub(crate) const BAD_VERSION: i32 = -103;
@@ -30,7 +30,7 @@ pub const REGISTERS: &str = "/registers";
 
 /// Size and speed of a load.
 #[derive(Clone, Debug)]
-pub struct Shape {
+pub struct LoadOptions {
     pub clients: usize,
     pub registers: u32,
     pub seed: u64,
@@ -42,9 +42,9 @@ pub struct Shape {
     pub pause: Duration,
 }
 
-impl Default for Shape {
-    fn default() -> Shape {
-        Shape {
+impl Default for LoadOptions {
+    fn default() -> LoadOptions {
+        LoadOptions {
             clients: 6,
             registers: 4,
             seed: 1,
@@ -177,7 +177,7 @@ struct Shared {
     stop: AtomicBool,
     acknowledged: AtomicU64,
     next_value: AtomicU64,
-    shape: Shape,
+    shape: LoadOptions,
 }
 
 /// A running load.
@@ -191,7 +191,7 @@ impl RecordedLoad {
     ///
     /// # Panics
     /// If the registers cannot be created in time.
-    pub fn begin(addresses: &[SocketAddr], shape: &Shape) -> RecordedLoad {
+    pub fn begin(addresses: &[SocketAddr], shape: &LoadOptions) -> RecordedLoad {
         make_registers(addresses, shape);
         let shared = Arc::new(Shared {
             addresses: Mutex::new(addresses.to_vec()),
@@ -255,7 +255,7 @@ impl Drop for RecordedLoad {
     }
 }
 
-fn make_registers(addresses: &[SocketAddr], shape: &Shape) {
+fn make_registers(addresses: &[SocketAddr], shape: &LoadOptions) {
     let mut paths = vec![REGISTERS.to_owned(), "/ephemeral".to_owned()];
     paths.extend((0..shape.registers).map(register_path));
     let mut next = 0;
@@ -267,7 +267,7 @@ fn make_registers(addresses: &[SocketAddr], shape: &Shape) {
             let error = client.try_call(&request::create(path, "0")).ok()?.error;
             assert!(error == 0 || error == NODE_EXISTS, "{path}: {error}");
         }
-        let _ = client.try_call(&request::bare(op::CLOSE_SESSION));
+        let _ = client.try_call(&request::without_body(op::CLOSE_SESSION));
         Some(())
     });
 }
@@ -366,18 +366,18 @@ impl Worker {
             addresses[self.next_member % addresses.len()]
         };
         let mut connection = Connection::open(address).map_err(|_| ConnectionLoss)?;
-        let request = Connect {
+        let request = ConnectRequest {
             timeout_ms: self.shared.shape.session_timeout_ms,
             session: self.session.as_ref().map_or(0, |session| session.id),
             password: Some(
                 self.session.as_ref().map_or(vec![0; 16], |session| session.password.clone()),
             ),
             last_zxid_seen: self.last_zxid,
-            ..Connect::default()
+            ..ConnectRequest::default()
         };
         connection.send(&request.frame());
         let payload = connection.receive(self.shared.shape.timeout).map_err(|_| ConnectionLoss)?;
-        let response = Connected::parse(&payload).map_err(|Short| ConnectionLoss)?;
+        let response = ConnectResponse::parse(&payload).map_err(|Truncated| ConnectionLoss)?;
         if response.session == 0 {
             // The server reports the session as expired.
             if let Some(session) = self.session.take() {
@@ -424,7 +424,7 @@ impl Worker {
     }
 
     /// Sends requests at once and takes their answers; the header's zxid and error, and the body.
-    fn ask(&mut self, requests: &[Request]) -> Result<Vec<(i64, i32, Vec<u8>)>, ConnectionLoss> {
+    fn call(&mut self, requests: &[Request]) -> Result<Vec<(i64, i32, Vec<u8>)>, ConnectionLoss> {
         let first = self.xid + 1;
         self.xid += requests.len() as i32;
         let frames: Vec<u8> =
@@ -482,7 +482,7 @@ impl Worker {
     /// through any outage without adding unknown outcomes.
     fn fence(&mut self) -> Result<(), ConnectionLoss> {
         let Some(index) = self.unfenced else { return Ok(()) };
-        let error = self.ask(&[request::set_data(REGISTERS, Some(b"fence"), -1)])?[0].1;
+        let error = self.call(&[request::set_data(REGISTERS, Some(b"fence"), -1)])?[0].1;
         if error != 0 {
             self.report(format!("error {error} for a fence"));
             return Err(ConnectionLoss);
@@ -496,7 +496,7 @@ impl Worker {
         let session = self.session.as_ref().map_or(0, |session| session.id);
         let path = format!("/ephemeral/{}-{session:x}", self.index);
         let response =
-            self.ask(&[request::create_as(op::CREATE, &path, Some(b"e"), &open(), 1)])?;
+            self.call(&[request::create_as(op::CREATE, &path, Some(b"e"), &open(), 1)])?;
         match response[0] {
             (zxid, 0, _) => self.summary.ephemeral = Some((path, zxid)),
             // The answer to an earlier try was lost; this one's zxid is later.
@@ -514,16 +514,17 @@ impl Worker {
         let value = self.shared.next_value.fetch_add(1, Ordering::Relaxed);
         let action = Action::Write { value, ops: ops.to_vec() };
         let started = self.shared.started.elapsed();
-        let outcome = self.ask(&[write_request(register, value, ops)]).ok().and_then(|responses| {
-            let (zxid, error, body) = &responses[0];
-            write_outcome(ops, *zxid, *error, body).or_else(|| {
-                self.report(format!(
-                    "unexpected reply to {action:?}: zxid {zxid:#x}, error {error}, body {}",
-                    hex(body)
-                ));
-                None
-            })
-        });
+        let outcome =
+            self.call(&[write_request(register, value, ops)]).ok().and_then(|responses| {
+                let (zxid, error, body) = &responses[0];
+                write_outcome(ops, *zxid, *error, body).or_else(|| {
+                    self.report(format!(
+                        "unexpected reply to {action:?}: zxid {zxid:#x}, error {error}, body {}",
+                        hex(body)
+                    ));
+                    None
+                })
+            });
         self.record(register, started, action, outcome.clone().unwrap_or(Outcome::Unknown));
         outcome.map(drop).ok_or(ConnectionLoss)
     }
@@ -535,7 +536,7 @@ impl Worker {
         if is_synced {
             requests.insert(0, request::path(op::SYNC, &path));
         }
-        let responses = self.ask(&requests)?;
+        let responses = self.call(&requests)?;
         let action = Action::Read { is_synced };
         for (_, error, body) in &responses {
             if *error != 0 {
@@ -613,7 +614,7 @@ fn write_outcome(ops: &[Op], zxid: i64, mut error: i32, body: &[u8]) -> Option<O
     }
 }
 
-fn stat_of(reader: &mut Reader) -> Result<Stat, Short> {
+fn stat_of(reader: &mut Reader) -> Result<Stat, Truncated> {
     reader.long()?; // czxid
     let mzxid = reader.long()?;
     reader.take(16)?; // ctime, mtime
@@ -630,12 +631,12 @@ fn stat_of(reader: &mut Reader) -> Result<Stat, Short> {
 ///
 /// # Errors
 /// All that is missing or wrong, in words.
-pub fn missing_on(address: SocketAddr, history: &History) -> Vec<String> {
-    missing_in(address, &crate::ensemble::tree_of(address), history)
+pub fn lost_writes_on_server(address: SocketAddr, history: &History) -> Vec<String> {
+    lost_writes_in_tree(address, &crate::ensemble::read_tree(address), history)
 }
 
-/// As [`missing_on`], with a tree that was already read from that member.
-pub fn missing_in(address: SocketAddr, tree: &Tree, history: &History) -> Vec<String> {
+/// As [`lost_writes_on_server`], with a tree that was already read from that member.
+pub fn lost_writes_in_tree(address: SocketAddr, tree: &Tree, history: &History) -> Vec<String> {
     let mut errors = wrong_children(address, tree, history);
     // Of each register: the last acknowledged write, and what else may be there.
     let mut last: BTreeMap<u32, (i64, u64)> = BTreeMap::new();

@@ -15,7 +15,7 @@ const MAX_RECORDED: usize = 16;
 
 /// A request or a reply that is nearly too long.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LongFrame {
+pub struct LargeFrame {
     /// Whether the client has sent it.
     pub is_request: bool,
     /// The operation.
@@ -34,7 +34,7 @@ impl Front {
     /// Records a request that is nearly as long as `jute.maxbuffer` allows. Writes of one node's
     /// data are left out: the tree reports those for as long as it holds them.
     #[cold]
-    pub fn note_long_request(&mut self, slot: u32, frame: &[u8]) {
+    pub fn record_large_request(&mut self, slot: u32, frame: &[u8]) {
         const SINGLE_NODE_WRITES: [OpCode; 6] = [
             OpCode::CREATE,
             OpCode::CREATE_IF_NOT_EXISTS,
@@ -116,8 +116,8 @@ impl Front {
     ) {
         let connection = &self.connections[slot as usize];
         let (peer, session) = (connection.peer, connection.session);
-        if self.stats.long_frames.len() < MAX_RECORDED {
-            self.stats.long_frames.push(LongFrame { is_request, op, path, bytes, peer, session });
+        if self.stats.large_frames.len() < MAX_RECORDED {
+            self.stats.large_frames.push(LargeFrame { is_request, op, path, bytes, peer, session });
         }
     }
 }
