@@ -6,17 +6,17 @@
 /// the case's arguments. CI runs the cases that are not ignored.
 ///
 /// ```text
-/// cases!(kills_lose_no_write, kill_each_member, {
+/// cases!(kills_lose_no_write, kill_each_member, [
 ///     oxkeeper_leader([Java39, Java39, server_under_test()]),
 ///     #[ignore = "soak"]
 ///     java39_leader([server_under_test(), server_under_test(), Java39]),
-/// });
+/// ]);
 /// ```
 #[macro_export]
 macro_rules! cases {
-    ($module:ident, $run:ident, {
+    ($module:ident, $run:ident, [
         $($(#[$attribute:meta])* $case:ident($($argument:expr),* $(,)?)),+ $(,)?
-    }) => {
+    ]) => {
         mod $module {
             use super::*;
             $(

@@ -10,10 +10,10 @@ use std::fmt::Display;
 use std::fs;
 use std::net::SocketAddr;
 use std::process::ExitStatus;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 pub use oxkeeper_testkit::launcher::Mode;
-use oxkeeper_testkit::{Rng, Wait, launcher, seed};
+use oxkeeper_testkit::{Wait, launcher};
 
 pub use self::logs::{
     LogPositions, Synchronisation, received_synchronisations, sent_synchronisations,
@@ -356,54 +356,4 @@ pub fn server_under_test() -> Subject {
         Ok("java396") => Subject::Java39,
         Ok(other) => panic!("OXKEEPER_ENSEMBLE_SUBJECT: no subject {other:?}"),
     }
-}
-
-/// Runs `count` of the cases, drawn from the seed. `OXKEEPER_CASES=all` runs every case,
-/// `OXKEEPER_CASES=<text>` those whose name contains the text.
-///
-/// # Panics
-/// If a case panics, or if no name contains the text.
-pub fn run_cases<T>(
-    what: &str,
-    cases: Vec<(String, T)>,
-    count: usize,
-    mut run: impl FnMut(&str, T),
-) {
-    let seed = seed();
-    let mut random = Rng::with_seed(seed);
-    let wanted = std::env::var("OXKEEPER_CASES").ok();
-    let (all, mut left) = (cases.len(), cases);
-    let is_drawn = wanted.is_none();
-    if let Some(text) = wanted.filter(|text| text != "all") {
-        left.retain(|(name, _)| name.contains(&text));
-    }
-    let mut done = 0;
-    while !left.is_empty() && (!is_drawn || done < count) {
-        let at = if is_drawn { random.usize(..left.len()) } else { 0 };
-        let (name, case) = left.remove(at);
-        let since = Instant::now();
-        println!("{what}: {name}");
-        run(&name, case);
-        done += 1;
-        println!("{what}: {name}: {:.1} s", since.elapsed().as_secs_f64());
-    }
-    println!("{what}: {done} of {all} cases, seed {seed}");
-    assert!(done > 0, "no {what} has a matching name");
-}
-
-/// As [`run_cases`], but without `OXKEEPER_CASES` it runs exactly the cases named in `usual`.
-///
-/// # Panics
-/// As [`run_cases`], or if one of these names has no case.
-pub fn run_fixed_cases<T>(
-    what: &str,
-    mut cases: Vec<(String, T)>,
-    usual: &[&str],
-    run: impl FnMut(&str, T),
-) {
-    if std::env::var_os("OXKEEPER_CASES").is_none() {
-        cases.retain(|(name, _)| usual.contains(&name.as_str()));
-        assert_eq!(cases.len(), usual.len(), "each of {usual:?} names one case");
-    }
-    run_cases(what, cases, usual.len(), run);
 }

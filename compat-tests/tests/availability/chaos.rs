@@ -136,122 +136,126 @@ fn cut_links(name: &str, links: &[(usize, usize)]) {
     assert_consistent(&mut ensemble, load);
 }
 
-cases!(a_connected_majority_commits_whichever_links_are_cut, cut_links, {
-    cut_1to2(&[(1, 2)]),
-    cut_1to2_2to1(&[(1, 2), (2, 1)]),
-    cut_1to3_2to3(&[(1, 3), (2, 3)]),
-    cut_2to1_2to3(&[(2, 1), (2, 3)]),
-    cut_1to2_1to3_2to1_2to3(&[(1, 2), (1, 3), (2, 1), (2, 3)]),
-    cut_1to3_3to2(&[(1, 3), (3, 2)]),
-    cut_1to2_2to1_3to2(&[(1, 2), (2, 1), (3, 2)]),
-    cut_1to3_2to3_3to2(&[(1, 3), (2, 3), (3, 2)]),
-    cut_3to1_3to2(&[(3, 1), (3, 2)]),
-    cut_1to3_3to1_3to2(&[(1, 3), (3, 1), (3, 2)]),
-    cut_1to2_1to3_3to1_3to2(&[(1, 2), (1, 3), (3, 1), (3, 2)]),
-    cut_1to2_1to3_2to1_3to1_3to2(&[(1, 2), (1, 3), (2, 1), (3, 1), (3, 2)]),
-    #[ignore = "soak"]
-    cut_1to3(&[(1, 3)]),
-    #[ignore = "soak"]
-    cut_1to2_1to3(&[(1, 2), (1, 3)]),
-    #[ignore = "soak"]
-    cut_2to1(&[(2, 1)]),
-    #[ignore = "soak"]
-    cut_1to3_2to1(&[(1, 3), (2, 1)]),
-    #[ignore = "soak"]
-    cut_1to2_1to3_2to1(&[(1, 2), (1, 3), (2, 1)]),
-    #[ignore = "soak"]
-    cut_2to3(&[(2, 3)]),
-    #[ignore = "soak"]
-    cut_1to2_2to3(&[(1, 2), (2, 3)]),
-    #[ignore = "soak"]
-    cut_1to2_1to3_2to3(&[(1, 2), (1, 3), (2, 3)]),
-    #[ignore = "soak"]
-    cut_1to2_2to1_2to3(&[(1, 2), (2, 1), (2, 3)]),
-    #[ignore = "soak"]
-    cut_1to3_2to1_2to3(&[(1, 3), (2, 1), (2, 3)]),
-    #[ignore = "soak"]
-    cut_3to1(&[(3, 1)]),
-    #[ignore = "soak"]
-    cut_1to2_3to1(&[(1, 2), (3, 1)]),
-    #[ignore = "soak"]
-    cut_1to3_3to1(&[(1, 3), (3, 1)]),
-    #[ignore = "soak"]
-    cut_1to2_1to3_3to1(&[(1, 2), (1, 3), (3, 1)]),
-    #[ignore = "soak"]
-    cut_2to1_3to1(&[(2, 1), (3, 1)]),
-    #[ignore = "soak"]
-    cut_1to2_2to1_3to1(&[(1, 2), (2, 1), (3, 1)]),
-    #[ignore = "soak"]
-    cut_1to3_2to1_3to1(&[(1, 3), (2, 1), (3, 1)]),
-    #[ignore = "soak"]
-    cut_1to2_1to3_2to1_3to1(&[(1, 2), (1, 3), (2, 1), (3, 1)]),
-    #[ignore = "soak"]
-    cut_2to3_3to1(&[(2, 3), (3, 1)]),
-    #[ignore = "soak"]
-    cut_1to2_2to3_3to1(&[(1, 2), (2, 3), (3, 1)]),
-    #[ignore = "soak"]
-    cut_1to3_2to3_3to1(&[(1, 3), (2, 3), (3, 1)]),
-    #[ignore = "soak"]
-    cut_1to2_1to3_2to3_3to1(&[(1, 2), (1, 3), (2, 3), (3, 1)]),
-    #[ignore = "soak"]
-    cut_2to1_2to3_3to1(&[(2, 1), (2, 3), (3, 1)]),
-    #[ignore = "soak"]
-    cut_1to2_2to1_2to3_3to1(&[(1, 2), (2, 1), (2, 3), (3, 1)]),
-    #[ignore = "soak"]
-    cut_1to3_2to1_2to3_3to1(&[(1, 3), (2, 1), (2, 3), (3, 1)]),
-    #[ignore = "soak"]
-    cut_1to2_1to3_2to1_2to3_3to1(&[(1, 2), (1, 3), (2, 1), (2, 3), (3, 1)]),
-    #[ignore = "soak"]
-    cut_3to2(&[(3, 2)]),
-    #[ignore = "soak"]
-    cut_1to2_3to2(&[(1, 2), (3, 2)]),
-    #[ignore = "soak"]
-    cut_1to2_1to3_3to2(&[(1, 2), (1, 3), (3, 2)]),
-    #[ignore = "soak"]
-    cut_2to1_3to2(&[(2, 1), (3, 2)]),
-    #[ignore = "soak"]
-    cut_1to3_2to1_3to2(&[(1, 3), (2, 1), (3, 2)]),
-    #[ignore = "soak"]
-    cut_1to2_1to3_2to1_3to2(&[(1, 2), (1, 3), (2, 1), (3, 2)]),
-    #[ignore = "soak"]
-    cut_2to3_3to2(&[(2, 3), (3, 2)]),
-    #[ignore = "soak"]
-    cut_1to2_2to3_3to2(&[(1, 2), (2, 3), (3, 2)]),
-    #[ignore = "soak"]
-    cut_1to2_1to3_2to3_3to2(&[(1, 2), (1, 3), (2, 3), (3, 2)]),
-    #[ignore = "soak"]
-    cut_2to1_2to3_3to2(&[(2, 1), (2, 3), (3, 2)]),
-    #[ignore = "soak"]
-    cut_1to2_2to1_2to3_3to2(&[(1, 2), (2, 1), (2, 3), (3, 2)]),
-    #[ignore = "soak"]
-    cut_1to3_2to1_2to3_3to2(&[(1, 3), (2, 1), (2, 3), (3, 2)]),
-    #[ignore = "soak"]
-    cut_1to2_1to3_2to1_2to3_3to2(&[(1, 2), (1, 3), (2, 1), (2, 3), (3, 2)]),
-    #[ignore = "soak"]
-    cut_1to2_3to1_3to2(&[(1, 2), (3, 1), (3, 2)]),
-    #[ignore = "soak"]
-    cut_2to1_3to1_3to2(&[(2, 1), (3, 1), (3, 2)]),
-    #[ignore = "soak"]
-    cut_1to2_2to1_3to1_3to2(&[(1, 2), (2, 1), (3, 1), (3, 2)]),
-    #[ignore = "soak"]
-    cut_1to3_2to1_3to1_3to2(&[(1, 3), (2, 1), (3, 1), (3, 2)]),
-    #[ignore = "soak"]
-    cut_2to3_3to1_3to2(&[(2, 3), (3, 1), (3, 2)]),
-    #[ignore = "soak"]
-    cut_1to2_2to3_3to1_3to2(&[(1, 2), (2, 3), (3, 1), (3, 2)]),
-    #[ignore = "soak"]
-    cut_1to3_2to3_3to1_3to2(&[(1, 3), (2, 3), (3, 1), (3, 2)]),
-    #[ignore = "soak"]
-    cut_1to2_1to3_2to3_3to1_3to2(&[(1, 2), (1, 3), (2, 3), (3, 1), (3, 2)]),
-    #[ignore = "soak"]
-    cut_2to1_2to3_3to1_3to2(&[(2, 1), (2, 3), (3, 1), (3, 2)]),
-    #[ignore = "soak"]
-    cut_1to2_2to1_2to3_3to1_3to2(&[(1, 2), (2, 1), (2, 3), (3, 1), (3, 2)]),
-    #[ignore = "soak"]
-    cut_1to3_2to1_2to3_3to1_3to2(&[(1, 3), (2, 1), (2, 3), (3, 1), (3, 2)]),
-    #[ignore = "soak"]
-    cut_1to2_1to3_2to1_2to3_3to1_3to2(&[(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)]),
-});
+cases!(
+    a_connected_majority_commits_whichever_links_are_cut,
+    cut_links,
+    [
+        cut_1to2(&[(1, 2)]),
+        cut_1to2_2to1(&[(1, 2), (2, 1)]),
+        cut_1to3_2to3(&[(1, 3), (2, 3)]),
+        cut_2to1_2to3(&[(2, 1), (2, 3)]),
+        cut_1to2_1to3_2to1_2to3(&[(1, 2), (1, 3), (2, 1), (2, 3)]),
+        cut_1to3_3to2(&[(1, 3), (3, 2)]),
+        cut_1to2_2to1_3to2(&[(1, 2), (2, 1), (3, 2)]),
+        cut_1to3_2to3_3to2(&[(1, 3), (2, 3), (3, 2)]),
+        cut_3to1_3to2(&[(3, 1), (3, 2)]),
+        cut_1to3_3to1_3to2(&[(1, 3), (3, 1), (3, 2)]),
+        cut_1to2_1to3_3to1_3to2(&[(1, 2), (1, 3), (3, 1), (3, 2)]),
+        cut_1to2_1to3_2to1_3to1_3to2(&[(1, 2), (1, 3), (2, 1), (3, 1), (3, 2)]),
+        #[ignore = "soak"]
+        cut_1to3(&[(1, 3)]),
+        #[ignore = "soak"]
+        cut_1to2_1to3(&[(1, 2), (1, 3)]),
+        #[ignore = "soak"]
+        cut_2to1(&[(2, 1)]),
+        #[ignore = "soak"]
+        cut_1to3_2to1(&[(1, 3), (2, 1)]),
+        #[ignore = "soak"]
+        cut_1to2_1to3_2to1(&[(1, 2), (1, 3), (2, 1)]),
+        #[ignore = "soak"]
+        cut_2to3(&[(2, 3)]),
+        #[ignore = "soak"]
+        cut_1to2_2to3(&[(1, 2), (2, 3)]),
+        #[ignore = "soak"]
+        cut_1to2_1to3_2to3(&[(1, 2), (1, 3), (2, 3)]),
+        #[ignore = "soak"]
+        cut_1to2_2to1_2to3(&[(1, 2), (2, 1), (2, 3)]),
+        #[ignore = "soak"]
+        cut_1to3_2to1_2to3(&[(1, 3), (2, 1), (2, 3)]),
+        #[ignore = "soak"]
+        cut_3to1(&[(3, 1)]),
+        #[ignore = "soak"]
+        cut_1to2_3to1(&[(1, 2), (3, 1)]),
+        #[ignore = "soak"]
+        cut_1to3_3to1(&[(1, 3), (3, 1)]),
+        #[ignore = "soak"]
+        cut_1to2_1to3_3to1(&[(1, 2), (1, 3), (3, 1)]),
+        #[ignore = "soak"]
+        cut_2to1_3to1(&[(2, 1), (3, 1)]),
+        #[ignore = "soak"]
+        cut_1to2_2to1_3to1(&[(1, 2), (2, 1), (3, 1)]),
+        #[ignore = "soak"]
+        cut_1to3_2to1_3to1(&[(1, 3), (2, 1), (3, 1)]),
+        #[ignore = "soak"]
+        cut_1to2_1to3_2to1_3to1(&[(1, 2), (1, 3), (2, 1), (3, 1)]),
+        #[ignore = "soak"]
+        cut_2to3_3to1(&[(2, 3), (3, 1)]),
+        #[ignore = "soak"]
+        cut_1to2_2to3_3to1(&[(1, 2), (2, 3), (3, 1)]),
+        #[ignore = "soak"]
+        cut_1to3_2to3_3to1(&[(1, 3), (2, 3), (3, 1)]),
+        #[ignore = "soak"]
+        cut_1to2_1to3_2to3_3to1(&[(1, 2), (1, 3), (2, 3), (3, 1)]),
+        #[ignore = "soak"]
+        cut_2to1_2to3_3to1(&[(2, 1), (2, 3), (3, 1)]),
+        #[ignore = "soak"]
+        cut_1to2_2to1_2to3_3to1(&[(1, 2), (2, 1), (2, 3), (3, 1)]),
+        #[ignore = "soak"]
+        cut_1to3_2to1_2to3_3to1(&[(1, 3), (2, 1), (2, 3), (3, 1)]),
+        #[ignore = "soak"]
+        cut_1to2_1to3_2to1_2to3_3to1(&[(1, 2), (1, 3), (2, 1), (2, 3), (3, 1)]),
+        #[ignore = "soak"]
+        cut_3to2(&[(3, 2)]),
+        #[ignore = "soak"]
+        cut_1to2_3to2(&[(1, 2), (3, 2)]),
+        #[ignore = "soak"]
+        cut_1to2_1to3_3to2(&[(1, 2), (1, 3), (3, 2)]),
+        #[ignore = "soak"]
+        cut_2to1_3to2(&[(2, 1), (3, 2)]),
+        #[ignore = "soak"]
+        cut_1to3_2to1_3to2(&[(1, 3), (2, 1), (3, 2)]),
+        #[ignore = "soak"]
+        cut_1to2_1to3_2to1_3to2(&[(1, 2), (1, 3), (2, 1), (3, 2)]),
+        #[ignore = "soak"]
+        cut_2to3_3to2(&[(2, 3), (3, 2)]),
+        #[ignore = "soak"]
+        cut_1to2_2to3_3to2(&[(1, 2), (2, 3), (3, 2)]),
+        #[ignore = "soak"]
+        cut_1to2_1to3_2to3_3to2(&[(1, 2), (1, 3), (2, 3), (3, 2)]),
+        #[ignore = "soak"]
+        cut_2to1_2to3_3to2(&[(2, 1), (2, 3), (3, 2)]),
+        #[ignore = "soak"]
+        cut_1to2_2to1_2to3_3to2(&[(1, 2), (2, 1), (2, 3), (3, 2)]),
+        #[ignore = "soak"]
+        cut_1to3_2to1_2to3_3to2(&[(1, 3), (2, 1), (2, 3), (3, 2)]),
+        #[ignore = "soak"]
+        cut_1to2_1to3_2to1_2to3_3to2(&[(1, 2), (1, 3), (2, 1), (2, 3), (3, 2)]),
+        #[ignore = "soak"]
+        cut_1to2_3to1_3to2(&[(1, 2), (3, 1), (3, 2)]),
+        #[ignore = "soak"]
+        cut_2to1_3to1_3to2(&[(2, 1), (3, 1), (3, 2)]),
+        #[ignore = "soak"]
+        cut_1to2_2to1_3to1_3to2(&[(1, 2), (2, 1), (3, 1), (3, 2)]),
+        #[ignore = "soak"]
+        cut_1to3_2to1_3to1_3to2(&[(1, 3), (2, 1), (3, 1), (3, 2)]),
+        #[ignore = "soak"]
+        cut_2to3_3to1_3to2(&[(2, 3), (3, 1), (3, 2)]),
+        #[ignore = "soak"]
+        cut_1to2_2to3_3to1_3to2(&[(1, 2), (2, 3), (3, 1), (3, 2)]),
+        #[ignore = "soak"]
+        cut_1to3_2to3_3to1_3to2(&[(1, 3), (2, 3), (3, 1), (3, 2)]),
+        #[ignore = "soak"]
+        cut_1to2_1to3_2to3_3to1_3to2(&[(1, 2), (1, 3), (2, 3), (3, 1), (3, 2)]),
+        #[ignore = "soak"]
+        cut_2to1_2to3_3to1_3to2(&[(2, 1), (2, 3), (3, 1), (3, 2)]),
+        #[ignore = "soak"]
+        cut_1to2_2to1_2to3_3to1_3to2(&[(1, 2), (2, 1), (2, 3), (3, 1), (3, 2)]),
+        #[ignore = "soak"]
+        cut_1to3_2to1_2to3_3to1_3to2(&[(1, 3), (2, 1), (2, 3), (3, 1), (3, 2)]),
+        #[ignore = "soak"]
+        cut_1to2_1to3_2to1_2to3_3to1_3to2(&[(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)]),
+    ]
+);
 
 /// Applies random disturbances, some at the same time.
 fn inject_random_faults(name: &str, seed: u64) {
@@ -303,46 +307,50 @@ fn inject_random_faults(name: &str, seed: u64) {
     assert_consistent(&mut ensemble, load);
 }
 
-cases!(history_is_linearizable_under_random_faults, inject_random_faults, {
-    seed_10(10),
-    seed_13(13),
-    #[ignore = "soak"]
-    seed_00(0),
-    #[ignore = "soak"]
-    seed_01(1),
-    #[ignore = "soak"]
-    seed_02(2),
-    #[ignore = "soak"]
-    seed_03(3),
-    #[ignore = "soak"]
-    seed_04(4),
-    #[ignore = "soak"]
-    seed_05(5),
-    #[ignore = "soak"]
-    seed_06(6),
-    #[ignore = "soak"]
-    seed_07(7),
-    #[ignore = "soak"]
-    seed_08(8),
-    #[ignore = "soak"]
-    seed_09(9),
-    #[ignore = "soak"]
-    seed_11(11),
-    #[ignore = "soak"]
-    seed_12(12),
-    #[ignore = "soak"]
-    seed_14(14),
-    #[ignore = "soak"]
-    seed_15(15),
-    #[ignore = "soak"]
-    seed_16(16),
-    #[ignore = "soak"]
-    seed_17(17),
-    #[ignore = "soak"]
-    seed_18(18),
-    #[ignore = "soak"]
-    seed_19(19),
-});
+cases!(
+    history_is_linearizable_under_random_faults,
+    inject_random_faults,
+    [
+        seed_10(10),
+        seed_13(13),
+        #[ignore = "soak"]
+        seed_00(0),
+        #[ignore = "soak"]
+        seed_01(1),
+        #[ignore = "soak"]
+        seed_02(2),
+        #[ignore = "soak"]
+        seed_03(3),
+        #[ignore = "soak"]
+        seed_04(4),
+        #[ignore = "soak"]
+        seed_05(5),
+        #[ignore = "soak"]
+        seed_06(6),
+        #[ignore = "soak"]
+        seed_07(7),
+        #[ignore = "soak"]
+        seed_08(8),
+        #[ignore = "soak"]
+        seed_09(9),
+        #[ignore = "soak"]
+        seed_11(11),
+        #[ignore = "soak"]
+        seed_12(12),
+        #[ignore = "soak"]
+        seed_14(14),
+        #[ignore = "soak"]
+        seed_15(15),
+        #[ignore = "soak"]
+        seed_16(16),
+        #[ignore = "soak"]
+        seed_17(17),
+        #[ignore = "soak"]
+        seed_18(18),
+        #[ignore = "soak"]
+        seed_19(19),
+    ]
+);
 
 /// A leader that resumes after a long pause must not answer from its old state.
 #[test]
@@ -442,7 +450,8 @@ fn fill_disk(name: &str, is_leader: bool) {
     drop(disk);
 }
 
-cases!(a_member_with_a_full_disk_does_not_stop_the_others, fill_disk, {
-    follower(false),
-    leader(true),
-});
+cases!(
+    a_member_with_a_full_disk_does_not_stop_the_others,
+    fill_disk,
+    [follower(false), leader(true),]
+);

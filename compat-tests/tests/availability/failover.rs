@@ -127,13 +127,17 @@ fn kill_leader_under_load(name: &str, voters: &[Subject]) {
     );
 }
 
-cases!(clients_of_followers_stay_connected_when_the_leader_is_killed, kill_leader_under_load, {
-    all_oxkeeper(&[Oxkeeper; 3]),
-    oxkeeper_led_by_java39(&[Oxkeeper, Oxkeeper, Java39]),
-    oxkeeper_led_by_java38(&[Oxkeeper, Oxkeeper, Java38]),
-    oxkeeper_java39_led_by_oxkeeper(&[Oxkeeper, Java39, Oxkeeper]),
-    oxkeeper_java38_led_by_oxkeeper(&[Oxkeeper, Java38, Oxkeeper]),
-});
+cases!(
+    clients_of_followers_stay_connected_when_the_leader_is_killed,
+    kill_leader_under_load,
+    [
+        all_oxkeeper(&[Oxkeeper; 3]),
+        oxkeeper_led_by_java39(&[Oxkeeper, Oxkeeper, Java39]),
+        oxkeeper_led_by_java38(&[Oxkeeper, Oxkeeper, Java38]),
+        oxkeeper_java39_led_by_oxkeeper(&[Oxkeeper, Java39, Oxkeeper]),
+        oxkeeper_java38_led_by_oxkeeper(&[Oxkeeper, Java38, Oxkeeper]),
+    ]
+);
 
 /// All clients know only server 1, whose own exit they must notice: otherwise they would count
 /// nothing.

@@ -83,14 +83,18 @@ fn silence_leader(name: &str, cut: Option<&[(usize, usize)]>) {
     assert_consistent(&ensemble, load);
 }
 
-cases!(an_unresponsive_leader_is_replaced_before_sync_limit, silence_leader, {
-    all_packets_dropped(Some(&[(2, 0), (2, 1), (0, 2), (1, 2)])),
-    outbound_packets_dropped(Some(&[(2, 0), (2, 1)])),
-    #[ignore = "soak"]
-    process_paused(None),
-    #[ignore = "soak"]
-    inbound_packets_dropped(Some(&[(0, 2), (1, 2)])),
-});
+cases!(
+    an_unresponsive_leader_is_replaced_before_sync_limit,
+    silence_leader,
+    [
+        all_packets_dropped(Some(&[(2, 0), (2, 1), (0, 2), (1, 2)])),
+        outbound_packets_dropped(Some(&[(2, 0), (2, 1)])),
+        #[ignore = "soak"]
+        process_paused(None),
+        #[ignore = "soak"]
+        inbound_packets_dropped(Some(&[(0, 2), (1, 2)])),
+    ]
+);
 
 /// The follower asks the other one, which still hears the leader.
 #[test]
@@ -177,16 +181,21 @@ fn stop_leader(name: &str, voters: &[Subject], expects_transfer: bool) {
     assert_consistent(&ensemble, load);
 }
 
-cases!(a_planned_stop_of_the_leader_loses_no_write, stop_leader, {
-    transfer_all_oxkeeper(&[Oxkeeper; 3], true),
-    transfer_with_one_java39_among_five_voters(
-        &[Oxkeeper, Oxkeeper, Java39, Oxkeeper, Oxkeeper], true
-    ),
-    election_java39_oxkeeper_led_by_oxkeeper(&[Java39, Oxkeeper, Oxkeeper], false),
-    election_oxkeeper_led_by_java39(&[Oxkeeper, Oxkeeper, Java39], false),
-    #[ignore = "soak"]
-    election_java39_led_by_oxkeeper(&[Java39, Java39, Oxkeeper], false),
-});
+cases!(
+    a_planned_stop_of_the_leader_loses_no_write,
+    stop_leader,
+    [
+        transfer_all_oxkeeper(&[Oxkeeper; 3], true),
+        transfer_with_one_java39_among_five_voters(
+            &[Oxkeeper, Oxkeeper, Java39, Oxkeeper, Oxkeeper],
+            true
+        ),
+        election_java39_oxkeeper_led_by_oxkeeper(&[Java39, Oxkeeper, Oxkeeper], false),
+        election_oxkeeper_led_by_java39(&[Oxkeeper, Oxkeeper, Java39], false),
+        #[ignore = "soak"]
+        election_java39_led_by_oxkeeper(&[Java39, Java39, Oxkeeper], false),
+    ]
+);
 
 #[test]
 fn rqld_and_ydld_transfer_the_leadership() {

@@ -9,12 +9,16 @@ use oxkeeper_compat_tests::subject::{TemporaryDirectory, oxkeeper_binary};
 
 const MIN_TIMEOUT_MS: u64 = 30_000;
 
-cases!(sessions_and_locks_survive_common_faults, run_scenario, {
-    leader_killed("kill-leader-permanent", &[BYSTANDER, FOLLOWER]),
-    idle_follower_partitioned("idle-silence-follower-permanent", &[BYSTANDER, LEADER]),
-    all_members_partitioned_for_3s("silence-all-3s", &[BYSTANDER, FOLLOWER, LEADER]),
-    leader_offline_for_3s("offline-leader-3s", &[BYSTANDER, FOLLOWER, LEADER]),
-});
+cases!(
+    sessions_and_locks_survive_common_faults,
+    run_scenario,
+    [
+        leader_killed("kill-leader-permanent", &[BYSTANDER, FOLLOWER]),
+        idle_follower_partitioned("idle-silence-follower-permanent", &[BYSTANDER, LEADER]),
+        all_members_partitioned_for_3s("silence-all-3s", &[BYSTANDER, FOLLOWER, LEADER]),
+        leader_offline_for_3s("offline-leader-3s", &[BYSTANDER, FOLLOWER, LEADER]),
+    ]
+);
 
 /// `connected` lists the servers whose clients must stay connected.
 fn run_scenario(_case: &str, name: &str, connected: &[usize]) {

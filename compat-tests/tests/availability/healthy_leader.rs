@@ -248,37 +248,53 @@ fn writes_resume_after_the_quorum_connections_stall() {
     println!("  elections: {}", epoch_everywhere(&ensemble) - epoch);
 }
 
-cases!(a_1_mb_write_causes_no_election, large_write, {
-    to_leader_with_400_ms_round_trip(LEADER, |network| network.set_round_trip(400)),
-    #[ignore = "soak"]
-    to_leader_with_150_ms_round_trip(LEADER, |network| network.set_round_trip(150)),
-    #[ignore = "soak"]
-    to_leader_with_300_ms_round_trip(LEADER, |network| network.set_round_trip(300)),
-    #[ignore = "soak"]
-    to_leader_at_16_mbit_per_second(LEADER, |network| network.set_bandwidth(16)),
-    #[ignore = "soak"]
-    to_follower_with_150_ms_round_trip(FOLLOWER, |network| network.set_round_trip(150)),
-    #[ignore = "soak"]
-    to_follower_with_300_ms_round_trip(FOLLOWER, |network| network.set_round_trip(300)),
-    #[ignore = "soak"]
-    to_follower_with_400_ms_round_trip(FOLLOWER, |network| network.set_round_trip(400)),
-    #[ignore = "soak"]
-    to_follower_at_16_mbit_per_second(FOLLOWER, |network| network.set_bandwidth(16)),
-});
+cases!(
+    a_1_mb_write_causes_no_election,
+    large_write,
+    [
+        to_leader_with_400_ms_round_trip(LEADER, |network| network.set_round_trip(400)),
+        #[ignore = "soak"]
+        to_leader_with_150_ms_round_trip(LEADER, |network| network.set_round_trip(150)),
+        #[ignore = "soak"]
+        to_leader_with_300_ms_round_trip(LEADER, |network| network.set_round_trip(300)),
+        #[ignore = "soak"]
+        to_leader_at_16_mbit_per_second(LEADER, |network| network.set_bandwidth(16)),
+        #[ignore = "soak"]
+        to_follower_with_150_ms_round_trip(FOLLOWER, |network| network.set_round_trip(150)),
+        #[ignore = "soak"]
+        to_follower_with_300_ms_round_trip(FOLLOWER, |network| network.set_round_trip(300)),
+        #[ignore = "soak"]
+        to_follower_with_400_ms_round_trip(FOLLOWER, |network| network.set_round_trip(400)),
+        #[ignore = "soak"]
+        to_follower_at_16_mbit_per_second(FOLLOWER, |network| network.set_bandwidth(16)),
+    ]
+);
 
-cases!(deleting_a_million_ephemerals_causes_no_election, close_or_expire_sessions, {
-    sessions_are_closed(1000, false),
-    #[ignore = "soak"]
-    sessions_expire(1000, true),
-});
+cases!(
+    deleting_a_million_ephemerals_causes_no_election,
+    close_or_expire_sessions,
+    [
+        sessions_are_closed(1000, false),
+        #[ignore = "soak"]
+        sessions_expire(1000, true),
+    ]
+);
 
-cases!(expensive_reads_cause_no_election, long_reads, {
-    pipeline_of_300(300),
-    #[ignore = "soak"]
-    pipeline_of_1000(1000),
-});
+cases!(
+    expensive_reads_cause_no_election,
+    long_reads,
+    [
+        pipeline_of_300(300),
+        #[ignore = "soak"]
+        pipeline_of_1000(1000),
+    ]
+);
 
-cases!(wchs_causes_no_election, watch_report, {
-    #[ignore = "soak"]
-    with_1_500_000_watches(1_500_000),
-});
+cases!(
+    wchs_causes_no_election,
+    watch_report,
+    [
+        #[ignore = "soak"]
+        with_1_500_000_watches(1_500_000),
+    ]
+);

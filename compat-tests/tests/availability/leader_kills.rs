@@ -40,16 +40,20 @@ fn kill_leaders(name: &str, voters: &[Subject]) {
     assert_consistent(&ensemble, load);
 }
 
-cases!(history_is_linearizable_across_repeated_leader_kills, kill_leaders, {
-    oxkeeper_led_by_java39(&[Oxkeeper, Oxkeeper, Java39]),
-    oxkeeper_java39_led_by_oxkeeper(&[Oxkeeper, Java39, Oxkeeper]),
-    oxkeeper_java38_led_by_oxkeeper(&[Oxkeeper, Java38, Oxkeeper]),
-    #[ignore = "soak"]
-    all_oxkeeper(&[Oxkeeper; 3]),
-    #[ignore = "soak"]
-    oxkeeper_led_by_java38(&[Oxkeeper, Oxkeeper, Java38]),
-    #[ignore = "soak"]
-    oxkeeper_java39_led_by_java38(&[Oxkeeper, Java39, Java38]),
-    #[ignore = "soak"]
-    java39_oxkeeper_led_by_oxkeeper(&[Java39, Oxkeeper, Oxkeeper]),
-});
+cases!(
+    history_is_linearizable_across_repeated_leader_kills,
+    kill_leaders,
+    [
+        oxkeeper_led_by_java39(&[Oxkeeper, Oxkeeper, Java39]),
+        oxkeeper_java39_led_by_oxkeeper(&[Oxkeeper, Java39, Oxkeeper]),
+        oxkeeper_java38_led_by_oxkeeper(&[Oxkeeper, Java38, Oxkeeper]),
+        #[ignore = "soak"]
+        all_oxkeeper(&[Oxkeeper; 3]),
+        #[ignore = "soak"]
+        oxkeeper_led_by_java38(&[Oxkeeper, Oxkeeper, Java38]),
+        #[ignore = "soak"]
+        oxkeeper_java39_led_by_java38(&[Oxkeeper, Java39, Java38]),
+        #[ignore = "soak"]
+        java39_oxkeeper_led_by_oxkeeper(&[Java39, Oxkeeper, Oxkeeper]),
+    ]
+);

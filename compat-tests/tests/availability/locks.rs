@@ -338,101 +338,179 @@ fn cut_under_locks(
     assert!(violations.is_empty(), "{name}: these locks had two holders: {violations:#?}");
 }
 
-cases!(a_lock_never_has_two_holders, cut_under_locks, {
-    leader_and_follower_isolated(
-        Servers::AllOxkeeper, FIVE_VOTERS, Isolated(&[Leader, Follower]), Fault::DropAll
-    ),
-    follower_partitioned(Servers::AllOxkeeper, THREE_VOTERS, Minority(&[Follower]), Fault::DropAll),
-    leader_and_observer_reset(
-        Servers::AllOxkeeper, THREE_WITH_OBSERVER, Isolated(&[Leader, Observer]), Fault::Reset
-    ),
-    observer_and_its_master_partitioned(
-        Servers::AllOxkeeper,
-        THREE_WITH_OBSERVER_MASTER,
-        Minority(&[Master, Observer]),
-        Fault::DropAll
-    ),
-    all_java39_leader_partitioned(
-        Servers::AllJava, THREE_VOTERS, Minority(&[Leader]), Fault::DropAll
-    ),
-    #[ignore = "soak"]
-    leader_partitioned_with_one_java39_follower(
-        Servers::OneJavaFollower, THREE_VOTERS, Minority(&[Leader]), Fault::DropAll
-    ),
-    #[ignore = "soak"]
-    leader_reset_with_one_java39_follower(
-        Servers::OneJavaFollower, THREE_VOTERS, Minority(&[Leader]), Fault::Reset
-    ),
-    #[ignore = "soak"]
-    follower_partitioned_with_one_java39_follower(
-        Servers::OneJavaFollower, THREE_VOTERS, Minority(&[Follower]), Fault::DropAll
-    ),
-    #[ignore = "soak"]
-    follower_reset_with_one_java39_follower(
-        Servers::OneJavaFollower, THREE_VOTERS, Minority(&[Follower]), Fault::Reset
-    ),
-    #[ignore = "soak"]
-    leader_and_follower_isolated_with_one_java39_follower(
-        Servers::OneJavaFollower, FIVE_VOTERS, Isolated(&[Leader, Follower]), Fault::DropAll
-    ),
-    #[ignore = "soak"]
-    leader_and_follower_reset_with_one_java39_follower(
-        Servers::OneJavaFollower, FIVE_VOTERS, Isolated(&[Leader, Follower]), Fault::Reset
-    ),
-    #[ignore = "soak"]
-    leader_partitioned_with_one_java39_leader(
-        Servers::OneJavaLeader, THREE_VOTERS, Minority(&[Leader]), Fault::DropAll
-    ),
-    #[ignore = "soak"]
-    leader_reset_with_one_java39_leader(
-        Servers::OneJavaLeader, THREE_VOTERS, Minority(&[Leader]), Fault::Reset
-    ),
-    #[ignore = "soak"]
-    follower_partitioned_with_one_java39_leader(
-        Servers::OneJavaLeader, THREE_VOTERS, Minority(&[Follower]), Fault::DropAll
-    ),
-    #[ignore = "soak"]
-    follower_reset_with_one_java39_leader(
-        Servers::OneJavaLeader, THREE_VOTERS, Minority(&[Follower]), Fault::Reset
-    ),
-    #[ignore = "soak"]
-    leader_and_follower_isolated_with_one_java39_leader(
-        Servers::OneJavaLeader, FIVE_VOTERS, Isolated(&[Leader, Follower]), Fault::DropAll
-    ),
-    #[ignore = "soak"]
-    leader_and_follower_reset_with_one_java39_leader(
-        Servers::OneJavaLeader, FIVE_VOTERS, Isolated(&[Leader, Follower]), Fault::Reset
-    ),
-    #[ignore = "soak"]
-    leader_partitioned_with_leases_disabled(
-        Servers::LeasesDisabled, THREE_VOTERS, Minority(&[Leader]), Fault::DropAll
-    ),
-    #[ignore = "soak"]
-    leader_reset_with_leases_disabled(
-        Servers::LeasesDisabled, THREE_VOTERS, Minority(&[Leader]), Fault::Reset
-    ),
-    #[ignore = "soak"]
-    follower_partitioned_with_leases_disabled(
-        Servers::LeasesDisabled, THREE_VOTERS, Minority(&[Follower]), Fault::DropAll
-    ),
-    #[ignore = "soak"]
-    follower_reset_with_leases_disabled(
-        Servers::LeasesDisabled, THREE_VOTERS, Minority(&[Follower]), Fault::Reset
-    ),
-    #[ignore = "soak"]
-    leader_and_follower_isolated_with_leases_disabled(
-        Servers::LeasesDisabled, FIVE_VOTERS, Isolated(&[Leader, Follower]), Fault::DropAll
-    ),
-    #[ignore = "soak"]
-    leader_and_follower_reset_with_leases_disabled(
-        Servers::LeasesDisabled, FIVE_VOTERS, Isolated(&[Leader, Follower]), Fault::Reset
-    ),
-    #[ignore = "soak"]
-    leader_and_observer_isolated_with_one_java39_observer(
-        Servers::OneJavaObserver, THREE_WITH_OBSERVER, Isolated(&[Leader, Observer]), Fault::DropAll
-    ),
-    #[ignore = "soak"]
-    leader_and_observer_reset_with_one_java39_observer(
-        Servers::OneJavaObserver, THREE_WITH_OBSERVER, Isolated(&[Leader, Observer]), Fault::Reset
-    ),
-});
+cases!(
+    a_lock_never_has_two_holders,
+    cut_under_locks,
+    [
+        leader_and_follower_isolated(
+            Servers::AllOxkeeper,
+            FIVE_VOTERS,
+            Isolated(&[Leader, Follower]),
+            Fault::DropAll
+        ),
+        follower_partitioned(
+            Servers::AllOxkeeper,
+            THREE_VOTERS,
+            Minority(&[Follower]),
+            Fault::DropAll
+        ),
+        leader_and_observer_reset(
+            Servers::AllOxkeeper,
+            THREE_WITH_OBSERVER,
+            Isolated(&[Leader, Observer]),
+            Fault::Reset
+        ),
+        observer_and_its_master_partitioned(
+            Servers::AllOxkeeper,
+            THREE_WITH_OBSERVER_MASTER,
+            Minority(&[Master, Observer]),
+            Fault::DropAll
+        ),
+        all_java39_leader_partitioned(
+            Servers::AllJava,
+            THREE_VOTERS,
+            Minority(&[Leader]),
+            Fault::DropAll
+        ),
+        #[ignore = "soak"]
+        leader_partitioned_with_one_java39_follower(
+            Servers::OneJavaFollower,
+            THREE_VOTERS,
+            Minority(&[Leader]),
+            Fault::DropAll
+        ),
+        #[ignore = "soak"]
+        leader_reset_with_one_java39_follower(
+            Servers::OneJavaFollower,
+            THREE_VOTERS,
+            Minority(&[Leader]),
+            Fault::Reset
+        ),
+        #[ignore = "soak"]
+        follower_partitioned_with_one_java39_follower(
+            Servers::OneJavaFollower,
+            THREE_VOTERS,
+            Minority(&[Follower]),
+            Fault::DropAll
+        ),
+        #[ignore = "soak"]
+        follower_reset_with_one_java39_follower(
+            Servers::OneJavaFollower,
+            THREE_VOTERS,
+            Minority(&[Follower]),
+            Fault::Reset
+        ),
+        #[ignore = "soak"]
+        leader_and_follower_isolated_with_one_java39_follower(
+            Servers::OneJavaFollower,
+            FIVE_VOTERS,
+            Isolated(&[Leader, Follower]),
+            Fault::DropAll
+        ),
+        #[ignore = "soak"]
+        leader_and_follower_reset_with_one_java39_follower(
+            Servers::OneJavaFollower,
+            FIVE_VOTERS,
+            Isolated(&[Leader, Follower]),
+            Fault::Reset
+        ),
+        #[ignore = "soak"]
+        leader_partitioned_with_one_java39_leader(
+            Servers::OneJavaLeader,
+            THREE_VOTERS,
+            Minority(&[Leader]),
+            Fault::DropAll
+        ),
+        #[ignore = "soak"]
+        leader_reset_with_one_java39_leader(
+            Servers::OneJavaLeader,
+            THREE_VOTERS,
+            Minority(&[Leader]),
+            Fault::Reset
+        ),
+        #[ignore = "soak"]
+        follower_partitioned_with_one_java39_leader(
+            Servers::OneJavaLeader,
+            THREE_VOTERS,
+            Minority(&[Follower]),
+            Fault::DropAll
+        ),
+        #[ignore = "soak"]
+        follower_reset_with_one_java39_leader(
+            Servers::OneJavaLeader,
+            THREE_VOTERS,
+            Minority(&[Follower]),
+            Fault::Reset
+        ),
+        #[ignore = "soak"]
+        leader_and_follower_isolated_with_one_java39_leader(
+            Servers::OneJavaLeader,
+            FIVE_VOTERS,
+            Isolated(&[Leader, Follower]),
+            Fault::DropAll
+        ),
+        #[ignore = "soak"]
+        leader_and_follower_reset_with_one_java39_leader(
+            Servers::OneJavaLeader,
+            FIVE_VOTERS,
+            Isolated(&[Leader, Follower]),
+            Fault::Reset
+        ),
+        #[ignore = "soak"]
+        leader_partitioned_with_leases_disabled(
+            Servers::LeasesDisabled,
+            THREE_VOTERS,
+            Minority(&[Leader]),
+            Fault::DropAll
+        ),
+        #[ignore = "soak"]
+        leader_reset_with_leases_disabled(
+            Servers::LeasesDisabled,
+            THREE_VOTERS,
+            Minority(&[Leader]),
+            Fault::Reset
+        ),
+        #[ignore = "soak"]
+        follower_partitioned_with_leases_disabled(
+            Servers::LeasesDisabled,
+            THREE_VOTERS,
+            Minority(&[Follower]),
+            Fault::DropAll
+        ),
+        #[ignore = "soak"]
+        follower_reset_with_leases_disabled(
+            Servers::LeasesDisabled,
+            THREE_VOTERS,
+            Minority(&[Follower]),
+            Fault::Reset
+        ),
+        #[ignore = "soak"]
+        leader_and_follower_isolated_with_leases_disabled(
+            Servers::LeasesDisabled,
+            FIVE_VOTERS,
+            Isolated(&[Leader, Follower]),
+            Fault::DropAll
+        ),
+        #[ignore = "soak"]
+        leader_and_follower_reset_with_leases_disabled(
+            Servers::LeasesDisabled,
+            FIVE_VOTERS,
+            Isolated(&[Leader, Follower]),
+            Fault::Reset
+        ),
+        #[ignore = "soak"]
+        leader_and_observer_isolated_with_one_java39_observer(
+            Servers::OneJavaObserver,
+            THREE_WITH_OBSERVER,
+            Isolated(&[Leader, Observer]),
+            Fault::DropAll
+        ),
+        #[ignore = "soak"]
+        leader_and_observer_reset_with_one_java39_observer(
+            Servers::OneJavaObserver,
+            THREE_WITH_OBSERVER,
+            Isolated(&[Leader, Observer]),
+            Fault::Reset
+        ),
+    ]
+);

@@ -360,10 +360,11 @@ fn leave_monitoring_sockets_open(_case: &str, subject: Subject) {
     );
 }
 
-cases!(a_finished_four_letter_command_frees_its_connection_slot, leave_monitoring_sockets_open, {
-    java39(Java39),
-    oxkeeper(server_under_test()),
-});
+cases!(
+    a_finished_four_letter_command_frees_its_connection_slot,
+    leave_monitoring_sockets_open,
+    [java39(Java39), oxkeeper(server_under_test()),]
+);
 
 /// The server closes the connection of a silent client, here of one whose session was resumed at
 /// another member.
@@ -457,7 +458,8 @@ fn write_after_session_moved(name: &str, subject: Subject) {
     );
 }
 
-cases!(a_write_on_the_old_connection_of_a_moved_session_closes_it, write_after_session_moved, {
-    java39(Java39),
-    oxkeeper(server_under_test()),
-});
+cases!(
+    a_write_on_the_old_connection_of_a_moved_session_closes_it,
+    write_after_session_moved,
+    [java39(Java39), oxkeeper(server_under_test()),]
+);

@@ -615,10 +615,11 @@ fn c_api_is_clean_under_valgrind(_case: &str, threading: Threading) {
     assert_eq!(code, 0, "{threading:?}:\n{text}");
 }
 
-cases!(c_api_is_clean_under_valgrind, c_api_is_clean_under_valgrind, {
-    multi_threaded(Threading::Multi),
-    single_threaded(Threading::Single),
-});
+cases!(
+    c_api_is_clean_under_valgrind,
+    c_api_is_clean_under_valgrind,
+    [multi_threaded(Threading::Multi), single_threaded(Threading::Single),]
+);
 
 /// Runs every function, and `beyond.c` with its threads and fork, under ThreadSanitizer in program
 /// and library. `OXKEEPER_RACE_ROUNDS` sets the number of rounds.
@@ -639,10 +640,11 @@ fn thread_sanitizer_finds_no_race(_case: &str, source: &str, arguments: &[&str])
     }
 }
 
-cases!(thread_sanitizer_finds_no_race, thread_sanitizer_finds_no_race, {
-    standard_api("api.c", &["exact"]),
-    extensions("beyond.c", &[]),
-});
+cases!(
+    thread_sanitizer_finds_no_race,
+    thread_sanitizer_finds_no_race,
+    [standard_api("api.c", &["exact"]), extensions("beyond.c", &[]),]
+);
 
 /// Runs every function under AddressSanitizer: no double free, use after free, or leak.
 fn c_api_is_clean_under_address_sanitizer(_case: &str, threading: Threading) {
@@ -660,7 +662,8 @@ fn c_api_is_clean_under_address_sanitizer(_case: &str, threading: Threading) {
     assert!(!text.contains("runtime error"), "{threading:?}:\n{text}");
 }
 
-cases!(c_api_is_clean_under_address_sanitizer, c_api_is_clean_under_address_sanitizer, {
-    multi_threaded(Threading::Multi),
-    single_threaded(Threading::Single),
-});
+cases!(
+    c_api_is_clean_under_address_sanitizer,
+    c_api_is_clean_under_address_sanitizer,
+    [multi_threaded(Threading::Multi), single_threaded(Threading::Single),]
+);

@@ -509,10 +509,11 @@ fn clients_reconnect_to_a_restarted_server(_case: &str, subject: Subject) {
     });
 }
 
-cases!(clients_reconnect_to_a_restarted_server, clients_reconnect_to_a_restarted_server, {
-    java39(Subject::Java39),
-    oxkeeper(Subject::Oxkeeper),
-});
+cases!(
+    clients_reconnect_to_a_restarted_server,
+    clients_reconnect_to_a_restarted_server,
+    [java39(Subject::Java39), oxkeeper(Subject::Oxkeeper),]
+);
 
 fn session_expiry_and_auth_failure_are_reported(_case: &str, subject: Subject) {
     let server = Server::start(subject, &options());
@@ -538,10 +539,11 @@ fn session_expiry_and_auth_failure_are_reported(_case: &str, subject: Subject) {
     assert_eq!(next(&third_events).state, State::AuthFailed);
 }
 
-cases!(session_expiry_and_auth_failure_are_reported, session_expiry_and_auth_failure_are_reported, {
-    java39(Subject::Java39),
-    oxkeeper(Subject::Oxkeeper),
-});
+cases!(
+    session_expiry_and_auth_failure_are_reported,
+    session_expiry_and_auth_failure_are_reported,
+    [java39(Subject::Java39), oxkeeper(Subject::Oxkeeper),]
+);
 
 /// Runs one client while servers are killed: it always has requests in flight, and a watch that
 /// must report every change. Returns the numbers of successful requests, of those lost with the

@@ -86,19 +86,23 @@ fn follow_the_guide(name: &str, subject: Subject) {
     }
 }
 
-cases!(documented_commands_migrate_and_roll_back, follow_the_guide, {
-    v3_4_14(Subject::Old(OldRelease::V3_4_14)),
-    #[ignore = "soak"]
-    v3_4_6(Subject::Old(OldRelease::V3_4_6)),
-    #[ignore = "soak"]
-    v3_5_10(Subject::Old(OldRelease::V3_5_10)),
-    #[ignore = "soak"]
-    v3_6_4(Subject::Old(OldRelease::V3_6_4)),
-    #[ignore = "soak"]
-    v3_7_2(Subject::Old(OldRelease::V3_7_2)),
-    #[ignore = "soak"]
-    v3_9_6(Subject::Java39),
-});
+cases!(
+    documented_commands_migrate_and_roll_back,
+    follow_the_guide,
+    [
+        v3_4_14(Subject::Old(OldRelease::V3_4_14)),
+        #[ignore = "soak"]
+        v3_4_6(Subject::Old(OldRelease::V3_4_6)),
+        #[ignore = "soak"]
+        v3_5_10(Subject::Old(OldRelease::V3_5_10)),
+        #[ignore = "soak"]
+        v3_6_4(Subject::Old(OldRelease::V3_6_4)),
+        #[ignore = "soak"]
+        v3_7_2(Subject::Old(OldRelease::V3_7_2)),
+        #[ignore = "soak"]
+        v3_9_6(Subject::Java39),
+    ]
+);
 
 fn preflight(server: &Server) -> Outcome {
     run_oxkeeper(&["preflight", "zoo.cfg"], &server.directory)
@@ -218,7 +222,8 @@ fn check_split_brain(name: &str, subject: Subject) {
     assert_outcome(status(&addresses), 0, "leader");
 }
 
-cases!(status_fails_on_members_with_different_leaders, check_split_brain, {
-    oxkeeper(Oxkeeper),
-    v3_9_6(Subject::Java39),
-});
+cases!(
+    status_fails_on_members_with_different_leaders,
+    check_split_brain,
+    [oxkeeper(Oxkeeper), v3_9_6(Subject::Java39),]
+);

@@ -127,39 +127,51 @@ fn migrate(name: &str, old: OldRelease, security: Option<QuorumSecurity>) {
     assert_consistent(&ensemble, load);
 }
 
-cases!(migration_and_rollback_lose_no_write, migrate, {
-    v3_4_14(V3_4_14, None),
-    #[ignore = "soak"]
-    v3_4_6(V3_4_6, None),
-    #[ignore = "soak"]
-    v3_5_10(V3_5_10, None),
-    #[ignore = "soak"]
-    v3_6_4(V3_6_4, None),
-    #[ignore = "soak"]
-    v3_7_2(V3_7_2, None),
-});
+cases!(
+    migration_and_rollback_lose_no_write,
+    migrate,
+    [
+        v3_4_14(V3_4_14, None),
+        #[ignore = "soak"]
+        v3_4_6(V3_4_6, None),
+        #[ignore = "soak"]
+        v3_5_10(V3_5_10, None),
+        #[ignore = "soak"]
+        v3_6_4(V3_6_4, None),
+        #[ignore = "soak"]
+        v3_7_2(V3_7_2, None),
+    ]
+);
 
-cases!(migration_and_rollback_work_with_digest_md5, migrate, {
-    #[ignore = "soak"]
-    v3_4_14(V3_4_14, Some(QuorumSecurity::Digest)),
-    #[ignore = "soak"]
-    v3_5_10(V3_5_10, Some(QuorumSecurity::Digest)),
-    #[ignore = "soak"]
-    v3_6_4(V3_6_4, Some(QuorumSecurity::Digest)),
-    #[ignore = "soak"]
-    v3_7_2(V3_7_2, Some(QuorumSecurity::Digest)),
-});
+cases!(
+    migration_and_rollback_work_with_digest_md5,
+    migrate,
+    [
+        #[ignore = "soak"]
+        v3_4_14(V3_4_14, Some(QuorumSecurity::Digest)),
+        #[ignore = "soak"]
+        v3_5_10(V3_5_10, Some(QuorumSecurity::Digest)),
+        #[ignore = "soak"]
+        v3_6_4(V3_6_4, Some(QuorumSecurity::Digest)),
+        #[ignore = "soak"]
+        v3_7_2(V3_7_2, Some(QuorumSecurity::Digest)),
+    ]
+);
 
-cases!(migration_and_rollback_work_with_kerberos, migrate, {
-    #[ignore = "soak"]
-    v3_4_14(V3_4_14, Some(QuorumSecurity::Kerberos)),
-    #[ignore = "soak"]
-    v3_5_10(V3_5_10, Some(QuorumSecurity::Kerberos)),
-    #[ignore = "soak"]
-    v3_6_4(V3_6_4, Some(QuorumSecurity::Kerberos)),
-    #[ignore = "soak"]
-    v3_7_2(V3_7_2, Some(QuorumSecurity::Kerberos)),
-});
+cases!(
+    migration_and_rollback_work_with_kerberos,
+    migrate,
+    [
+        #[ignore = "soak"]
+        v3_4_14(V3_4_14, Some(QuorumSecurity::Kerberos)),
+        #[ignore = "soak"]
+        v3_5_10(V3_5_10, Some(QuorumSecurity::Kerberos)),
+        #[ignore = "soak"]
+        v3_6_4(V3_6_4, Some(QuorumSecurity::Kerberos)),
+        #[ignore = "soak"]
+        v3_7_2(V3_7_2, Some(QuorumSecurity::Kerberos)),
+    ]
+);
 
 /// A follower and an observer catch up after a short absence, and with empty directories.
 fn catch_up(name: &str, old: OldRelease, leader: Subject, learner: Subject) {
@@ -201,31 +213,39 @@ fn catch_up(name: &str, old: OldRelease, leader: Subject, learner: Subject) {
     ensemble.assert_same_tree_on_all();
 }
 
-cases!(old_leader_sends_diff_and_snap, catch_up, {
-    #[ignore = "soak"]
-    v3_4_6(V3_4_6, Old(V3_4_6), Oxkeeper),
-    #[ignore = "soak"]
-    v3_4_14(V3_4_14, Old(V3_4_14), Oxkeeper),
-    #[ignore = "soak"]
-    v3_5_10(V3_5_10, Old(V3_5_10), Oxkeeper),
-    #[ignore = "soak"]
-    v3_6_4(V3_6_4, Old(V3_6_4), Oxkeeper),
-    #[ignore = "soak"]
-    v3_7_2(V3_7_2, Old(V3_7_2), Oxkeeper),
-});
+cases!(
+    old_leader_sends_diff_and_snap,
+    catch_up,
+    [
+        #[ignore = "soak"]
+        v3_4_6(V3_4_6, Old(V3_4_6), Oxkeeper),
+        #[ignore = "soak"]
+        v3_4_14(V3_4_14, Old(V3_4_14), Oxkeeper),
+        #[ignore = "soak"]
+        v3_5_10(V3_5_10, Old(V3_5_10), Oxkeeper),
+        #[ignore = "soak"]
+        v3_6_4(V3_6_4, Old(V3_6_4), Oxkeeper),
+        #[ignore = "soak"]
+        v3_7_2(V3_7_2, Old(V3_7_2), Oxkeeper),
+    ]
+);
 
-cases!(old_learner_accepts_diff_and_snap, catch_up, {
-    #[ignore = "soak"]
-    v3_4_6(V3_4_6, Oxkeeper, Old(V3_4_6)),
-    #[ignore = "soak"]
-    v3_4_14(V3_4_14, Oxkeeper, Old(V3_4_14)),
-    #[ignore = "soak"]
-    v3_5_10(V3_5_10, Oxkeeper, Old(V3_5_10)),
-    #[ignore = "soak"]
-    v3_6_4(V3_6_4, Oxkeeper, Old(V3_6_4)),
-    #[ignore = "soak"]
-    v3_7_2(V3_7_2, Oxkeeper, Old(V3_7_2)),
-});
+cases!(
+    old_learner_accepts_diff_and_snap,
+    catch_up,
+    [
+        #[ignore = "soak"]
+        v3_4_6(V3_4_6, Oxkeeper, Old(V3_4_6)),
+        #[ignore = "soak"]
+        v3_4_14(V3_4_14, Oxkeeper, Old(V3_4_14)),
+        #[ignore = "soak"]
+        v3_5_10(V3_5_10, Oxkeeper, Old(V3_5_10)),
+        #[ignore = "soak"]
+        v3_6_4(V3_6_4, Oxkeeper, Old(V3_6_4)),
+        #[ignore = "soak"]
+        v3_7_2(V3_7_2, Oxkeeper, Old(V3_7_2)),
+    ]
+);
 
 fn truncate(name: &str, old: OldRelease, leader: Subject, learner: Subject) {
     let plan =
@@ -242,31 +262,39 @@ fn truncate(name: &str, old: OldRelease, leader: Subject, learner: Subject) {
     ensemble.assert_same_tree_on_all();
 }
 
-cases!(old_leader_sends_trunc, truncate, {
-    #[ignore = "soak"]
-    v3_4_6(V3_4_6, Old(V3_4_6), Oxkeeper),
-    #[ignore = "soak"]
-    v3_4_14(V3_4_14, Old(V3_4_14), Oxkeeper),
-    #[ignore = "soak"]
-    v3_5_10(V3_5_10, Old(V3_5_10), Oxkeeper),
-    #[ignore = "soak"]
-    v3_6_4(V3_6_4, Old(V3_6_4), Oxkeeper),
-    #[ignore = "soak"]
-    v3_7_2(V3_7_2, Old(V3_7_2), Oxkeeper),
-});
+cases!(
+    old_leader_sends_trunc,
+    truncate,
+    [
+        #[ignore = "soak"]
+        v3_4_6(V3_4_6, Old(V3_4_6), Oxkeeper),
+        #[ignore = "soak"]
+        v3_4_14(V3_4_14, Old(V3_4_14), Oxkeeper),
+        #[ignore = "soak"]
+        v3_5_10(V3_5_10, Old(V3_5_10), Oxkeeper),
+        #[ignore = "soak"]
+        v3_6_4(V3_6_4, Old(V3_6_4), Oxkeeper),
+        #[ignore = "soak"]
+        v3_7_2(V3_7_2, Old(V3_7_2), Oxkeeper),
+    ]
+);
 
-cases!(old_learner_accepts_trunc, truncate, {
-    #[ignore = "soak"]
-    v3_4_6(V3_4_6, Oxkeeper, Old(V3_4_6)),
-    #[ignore = "soak"]
-    v3_4_14(V3_4_14, Oxkeeper, Old(V3_4_14)),
-    #[ignore = "soak"]
-    v3_5_10(V3_5_10, Oxkeeper, Old(V3_5_10)),
-    #[ignore = "soak"]
-    v3_6_4(V3_6_4, Oxkeeper, Old(V3_6_4)),
-    #[ignore = "soak"]
-    v3_7_2(V3_7_2, Oxkeeper, Old(V3_7_2)),
-});
+cases!(
+    old_learner_accepts_trunc,
+    truncate,
+    [
+        #[ignore = "soak"]
+        v3_4_6(V3_4_6, Oxkeeper, Old(V3_4_6)),
+        #[ignore = "soak"]
+        v3_4_14(V3_4_14, Oxkeeper, Old(V3_4_14)),
+        #[ignore = "soak"]
+        v3_5_10(V3_5_10, Oxkeeper, Old(V3_5_10)),
+        #[ignore = "soak"]
+        v3_6_4(V3_6_4, Oxkeeper, Old(V3_6_4)),
+        #[ignore = "soak"]
+        v3_7_2(V3_7_2, Oxkeeper, Old(V3_7_2)),
+    ]
+);
 
 /// A leader without a transaction in its epoch sends a snapshot whose zxid is in no log.
 fn rejoin_after_idle_snapshot(name: &str, old: OldRelease) {
@@ -288,18 +316,22 @@ fn rejoin_after_idle_snapshot(name: &str, old: OldRelease) {
     ensemble.assert_same_tree_on_all();
 }
 
-cases!(follower_rejoins_after_snap_from_an_idle_old_leader, rejoin_after_idle_snapshot, {
-    #[ignore = "soak"]
-    v3_4_6(V3_4_6),
-    #[ignore = "soak"]
-    v3_4_14(V3_4_14),
-    #[ignore = "soak"]
-    v3_5_10(V3_5_10),
-    #[ignore = "soak"]
-    v3_6_4(V3_6_4),
-    #[ignore = "soak"]
-    v3_7_2(V3_7_2),
-});
+cases!(
+    follower_rejoins_after_snap_from_an_idle_old_leader,
+    rejoin_after_idle_snapshot,
+    [
+        #[ignore = "soak"]
+        v3_4_6(V3_4_6),
+        #[ignore = "soak"]
+        v3_4_14(V3_4_14),
+        #[ignore = "soak"]
+        v3_5_10(V3_5_10),
+        #[ignore = "soak"]
+        v3_6_4(V3_6_4),
+        #[ignore = "soak"]
+        v3_7_2(V3_7_2),
+    ]
+);
 
 /// The option is set on a server whose files the old one cannot read, and overrides other options.
 fn start_on_earlier_files(_: &str, old: OldRelease) {
@@ -327,18 +359,22 @@ fn start_on_earlier_files(_: &str, old: OldRelease) {
     assert!(!old.log().contains("problem reading snap file"), "{}", old.log_tail());
 }
 
-cases!(setting_compatible_with_makes_existing_data_readable, start_on_earlier_files, {
-    #[ignore = "soak"]
-    v3_4_6(V3_4_6),
-    #[ignore = "soak"]
-    v3_4_14(V3_4_14),
-    #[ignore = "soak"]
-    v3_5_10(V3_5_10),
-    #[ignore = "soak"]
-    v3_6_4(V3_6_4),
-    #[ignore = "soak"]
-    v3_7_2(V3_7_2),
-});
+cases!(
+    setting_compatible_with_makes_existing_data_readable,
+    start_on_earlier_files,
+    [
+        #[ignore = "soak"]
+        v3_4_6(V3_4_6),
+        #[ignore = "soak"]
+        v3_4_14(V3_4_14),
+        #[ignore = "soak"]
+        v3_5_10(V3_5_10),
+        #[ignore = "soak"]
+        v3_6_4(V3_6_4),
+        #[ignore = "soak"]
+        v3_7_2(V3_7_2),
+    ]
+);
 
 /// A follower that cannot read a transaction is reported, and returns once the option is set.
 fn report_follower(name: &str, old: OldRelease) {
@@ -382,11 +418,15 @@ fn report_follower(name: &str, old: OldRelease) {
     ensemble.assert_same_tree_on_all();
 }
 
-cases!(incompatible_follower_is_reported, report_follower, {
-    v3_4_14(V3_4_14),
-    #[ignore = "soak"]
-    v3_4_6(V3_4_6),
-});
+cases!(
+    incompatible_follower_is_reported,
+    report_follower,
+    [
+        v3_4_14(V3_4_14),
+        #[ignore = "soak"]
+        v3_4_6(V3_4_6),
+    ]
+);
 
 /// A leader whose followers all fail has no quorum, and names them. The option repairs that.
 fn recover_quorum(name: &str, old: OldRelease) {
@@ -405,12 +445,16 @@ fn recover_quorum(name: &str, old: OldRelease) {
     ensemble.assert_same_tree_on_all();
 }
 
-cases!(setting_compatible_with_restores_the_quorum, recover_quorum, {
-    #[ignore = "soak"]
-    v3_4_6(V3_4_6),
-    #[ignore = "soak"]
-    v3_4_14(V3_4_14),
-});
+cases!(
+    setting_compatible_with_restores_the_quorum,
+    recover_quorum,
+    [
+        #[ignore = "soak"]
+        v3_4_6(V3_4_6),
+        #[ignore = "soak"]
+        v3_4_14(V3_4_14),
+    ]
+);
 
 /// An Oxkeeper follower sends a 3.4 leader nothing that would make it close the link.
 fn forward_without_option(name: &str, old: OldRelease) {
@@ -422,12 +466,16 @@ fn forward_without_option(name: &str, old: OldRelease) {
     ensemble.assert_same_tree_on_all();
 }
 
-cases!(follower_forwards_only_requests_that_an_old_leader_knows, forward_without_option, {
-    #[ignore = "soak"]
-    v3_4_6(V3_4_6),
-    #[ignore = "soak"]
-    v3_4_14(V3_4_14),
-});
+cases!(
+    follower_forwards_only_requests_that_an_old_leader_knows,
+    forward_without_option,
+    [
+        #[ignore = "soak"]
+        v3_4_6(V3_4_6),
+        #[ignore = "soak"]
+        v3_4_14(V3_4_14),
+    ]
+);
 
 /// 3.4 gets no snapshot with a container, since it would delete that with its children.
 fn withhold_containers(name: &str, old: OldRelease) {
@@ -462,9 +510,13 @@ fn withhold_containers(name: &str, old: OldRelease) {
     ensemble.assert_same_tree_on_all();
 }
 
-cases!(old_follower_gets_no_snapshot_with_containers, withhold_containers, {
-    #[ignore = "soak"]
-    v3_4_6(V3_4_6),
-    #[ignore = "soak"]
-    v3_4_14(V3_4_14),
-});
+cases!(
+    old_follower_gets_no_snapshot_with_containers,
+    withhold_containers,
+    [
+        #[ignore = "soak"]
+        v3_4_6(V3_4_6),
+        #[ignore = "soak"]
+        v3_4_14(V3_4_14),
+    ]
+);

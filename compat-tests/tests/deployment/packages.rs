@@ -444,11 +444,15 @@ fn postinst_opens_no_port_and_keeps_settings(
     }
 }
 
-cases!(postinst_opens_no_port_and_keeps_settings, postinst_opens_no_port_and_keeps_settings, {
-    replacing_zookeeper("conf_mine", &["configure"], true),
-    upgrading_oxkeeper("conf_mine", &["configure", "0.1.0"], false),
-    fresh_install("conf_oxkeeper", &["configure"], false),
-});
+cases!(
+    postinst_opens_no_port_and_keeps_settings,
+    postinst_opens_no_port_and_keeps_settings,
+    [
+        replacing_zookeeper("conf_mine", &["configure"], true),
+        upgrading_oxkeeper("conf_mine", &["configure", "0.1.0"], false),
+        fresh_install("conf_oxkeeper", &["configure"], false),
+    ]
+);
 
 /// Files on the machine, the configuration to start with, and what speaks against it.
 #[test]

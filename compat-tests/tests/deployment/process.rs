@@ -281,10 +281,11 @@ fn an_exceeded_quota_causes_a_warning(_case: &str, subject: Subject) {
     }
 }
 
-cases!(an_exceeded_quota_causes_a_warning, an_exceeded_quota_causes_a_warning, {
-    java39(Subject::Java39),
-    oxkeeper(Subject::Oxkeeper),
-});
+cases!(
+    an_exceeded_quota_causes_a_warning,
+    an_exceeded_quota_causes_a_warning,
+    [java39(Subject::Java39), oxkeeper(Subject::Oxkeeper),]
+);
 
 /// Lists the ports on which a process listens.
 fn listening_ports(process: u32) -> Vec<u16> {
@@ -407,10 +408,11 @@ fn leave_replies_unread(_case: &str, subject: Subject) {
     drop(client);
 }
 
-cases!(unread_connection_is_closed_when_its_session_expires, leave_replies_unread, {
-    java39(Subject::Java39),
-    oxkeeper(Subject::Oxkeeper),
-});
+cases!(
+    unread_connection_is_closed_when_its_session_expires,
+    leave_replies_unread,
+    [java39(Subject::Java39), oxkeeper(Subject::Oxkeeper),]
+);
 
 /// Its socket takes only a part of some reply, and the rest must come before the next one.
 #[test]
@@ -471,14 +473,18 @@ fn start_with_arguments(_case: &str, subject: Subject, more: &[&str]) {
     assert!(data.join("version-2").exists());
 }
 
-cases!(server_accepts_port_and_data_directory_as_arguments, start_with_arguments, {
-    java39(Subject::Java39, &[]),
-    java39_with_tick_time(Subject::Java39, &["700"]),
-    java39_with_connection_limit(Subject::Java39, &["700", "5"]),
-    oxkeeper(Subject::Oxkeeper, &[]),
-    oxkeeper_with_tick_time(Subject::Oxkeeper, &["700"]),
-    oxkeeper_with_connection_limit(Subject::Oxkeeper, &["700", "5"]),
-});
+cases!(
+    server_accepts_port_and_data_directory_as_arguments,
+    start_with_arguments,
+    [
+        java39(Subject::Java39, &[]),
+        java39_with_tick_time(Subject::Java39, &["700"]),
+        java39_with_connection_limit(Subject::Java39, &["700", "5"]),
+        oxkeeper(Subject::Oxkeeper, &[]),
+        oxkeeper_with_tick_time(Subject::Oxkeeper, &["700"]),
+        oxkeeper_with_connection_limit(Subject::Oxkeeper, &["700", "5"]),
+    ]
+);
 
 #[test]
 fn unreadable_data_directory_fails_startup() {

@@ -339,12 +339,16 @@ fn reload_members(name: &str, voters: &[Subject], observers: &[Subject], reloade
     }
 }
 
-cases!(reloading_a_member_preserves_client_state, reload_members, {
-    follower_observer_and_leader(&[OXKEEPER; 3], &[OXKEEPER], &[0, 3, 2]),
-    beside_a_java_follower(&[OXKEEPER, Subject::Java39, OXKEEPER], &[], &[0, 2]),
-    #[ignore = "soak"]
-    five_voters(&[OXKEEPER; 5], &[], &[4, 0]),
-});
+cases!(
+    reloading_a_member_preserves_client_state,
+    reload_members,
+    [
+        follower_observer_and_leader(&[OXKEEPER; 3], &[OXKEEPER], &[0, 3, 2]),
+        beside_a_java_follower(&[OXKEEPER, Subject::Java39, OXKEEPER], &[], &[0, 2]),
+        #[ignore = "soak"]
+        five_voters(&[OXKEEPER; 5], &[], &[4, 0]),
+    ]
+);
 
 /// `OXKEEPER_0_2_0_BIN` names a binary to take in place of building one.
 #[test]
@@ -409,11 +413,15 @@ fn reload_learners(name: &str, java: Subject) {
     }
 }
 
-cases!(a_reload_under_a_java_leader_keeps_readers_and_drops_stale_writes, reload_learners, {
-    java39(Subject::Java39),
-    #[ignore = "soak"]
-    java38(Subject::Java38),
-});
+cases!(
+    a_reload_under_a_java_leader_keeps_readers_and_drops_stale_writes,
+    reload_learners,
+    [
+        java39(Subject::Java39),
+        #[ignore = "soak"]
+        java38(Subject::Java38),
+    ]
+);
 
 /// With a plain signal, and with a binary in another file.
 #[test]

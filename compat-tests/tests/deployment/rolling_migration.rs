@@ -184,10 +184,11 @@ fn migrate_and_roll_back(name: &str, java: Subject) {
     );
 }
 
-cases!(migration_and_rollback_lose_no_write_or_session, migrate_and_roll_back, {
-    java39(Java39),
-    java38(Java38),
-});
+cases!(
+    migration_and_rollback_lose_no_write_or_session,
+    migrate_and_roll_back,
+    [java39(Java39), java38(Java38),]
+);
 
 /// Writes through a server and returns the paths.
 fn write(server: &Server, prefix: &str) -> Vec<String> {
@@ -266,20 +267,60 @@ fn grow_and_shrink(name: &str, subjects: [Subject; 5]) {
     }
 }
 
-cases!(standalone_data_moves_to_an_ensemble_and_back, grow_and_shrink, {
-    java38_to_mixed_ensemble_to_oxkeeper([Java38, server_under_test(), Java38, Java39, server_under_test()]),
-    oxkeeper_to_mixed_ensemble_to_java39([server_under_test(), Java38, server_under_test(), Java39, Java39]),
-    #[ignore = "soak"]
-    all_oxkeeper([server_under_test(); 5]),
-    #[ignore = "soak"]
-    java39_to_oxkeeper_ensemble_to_java39([Java39, server_under_test(), server_under_test(), server_under_test(), Java39]),
-    #[ignore = "soak"]
-    oxkeeper_to_java39_ensemble_to_oxkeeper([server_under_test(), Java39, Java39, Java39, server_under_test()]),
-    #[ignore = "soak"]
-    java39_to_mixed_ensemble_to_oxkeeper([Java39, Java39, server_under_test(), server_under_test(), server_under_test()]),
-    #[ignore = "soak"]
-    java38_to_oxkeeper_ensemble_to_java38([Java38, server_under_test(), server_under_test(), server_under_test(), Java38]),
-});
+cases!(
+    standalone_data_moves_to_an_ensemble_and_back,
+    grow_and_shrink,
+    [
+        java38_to_mixed_ensemble_to_oxkeeper([
+            Java38,
+            server_under_test(),
+            Java38,
+            Java39,
+            server_under_test()
+        ]),
+        oxkeeper_to_mixed_ensemble_to_java39([
+            server_under_test(),
+            Java38,
+            server_under_test(),
+            Java39,
+            Java39
+        ]),
+        #[ignore = "soak"]
+        all_oxkeeper([server_under_test(); 5]),
+        #[ignore = "soak"]
+        java39_to_oxkeeper_ensemble_to_java39([
+            Java39,
+            server_under_test(),
+            server_under_test(),
+            server_under_test(),
+            Java39
+        ]),
+        #[ignore = "soak"]
+        oxkeeper_to_java39_ensemble_to_oxkeeper([
+            server_under_test(),
+            Java39,
+            Java39,
+            Java39,
+            server_under_test()
+        ]),
+        #[ignore = "soak"]
+        java39_to_mixed_ensemble_to_oxkeeper([
+            Java39,
+            Java39,
+            server_under_test(),
+            server_under_test(),
+            server_under_test()
+        ]),
+        #[ignore = "soak"]
+        java38_to_oxkeeper_ensemble_to_java38([
+            Java38,
+            server_under_test(),
+            server_under_test(),
+            server_under_test(),
+            Java38
+        ]),
+    ]
+);
 
 /// The procedure of `docs/operate/backup.md`: all members are restored from one backup, and clients
 /// that have seen later states can connect.

@@ -266,15 +266,28 @@ fn compare(name: &str, members: Members, upgrading: bool) {
     subject.assert_same_tree_on_all();
 }
 
-cases!(local_sessions_match_zookeeper, compare, {
-    all_oxkeeper_with_upgrading([server_under_test(); 4], true),
-    oxkeeper_java39_led_by_java39_without_upgrading([server_under_test(), Java39, Java39, server_under_test()], false),
-    #[ignore = "soak"]
-    all_oxkeeper_without_upgrading([server_under_test(); 4], false),
-    #[ignore = "soak"]
-    oxkeeper_java39_led_by_java39_with_upgrading([server_under_test(), Java39, Java39, server_under_test()], true),
-    #[ignore = "soak"]
-    java39_led_by_oxkeeper_with_upgrading([Java39, Java39, server_under_test(), Java39], true),
-    #[ignore = "soak"]
-    java39_led_by_oxkeeper_without_upgrading([Java39, Java39, server_under_test(), Java39], false),
-});
+cases!(
+    local_sessions_match_zookeeper,
+    compare,
+    [
+        all_oxkeeper_with_upgrading([server_under_test(); 4], true),
+        oxkeeper_java39_led_by_java39_without_upgrading(
+            [server_under_test(), Java39, Java39, server_under_test()],
+            false
+        ),
+        #[ignore = "soak"]
+        all_oxkeeper_without_upgrading([server_under_test(); 4], false),
+        #[ignore = "soak"]
+        oxkeeper_java39_led_by_java39_with_upgrading(
+            [server_under_test(), Java39, Java39, server_under_test()],
+            true
+        ),
+        #[ignore = "soak"]
+        java39_led_by_oxkeeper_with_upgrading([Java39, Java39, server_under_test(), Java39], true),
+        #[ignore = "soak"]
+        java39_led_by_oxkeeper_without_upgrading(
+            [Java39, Java39, server_under_test(), Java39],
+            false
+        ),
+    ]
+);

@@ -85,109 +85,236 @@ fn kill_members_under_load(name: &str, voters: &[Subject], observers: &[Subject]
     assert_consistent(&ensemble, load);
 }
 
-cases!(kills_under_load_lose_no_write, kill_members_under_load, {
-    all_oxkeeper_without_observer(&[server_under_test(); 3], &[]),
-    java39_led_by_oxkeeper_without_observer(&[Java39, Java39, server_under_test()], &[]),
-    oxkeeper_java39_led_by_java39_with_oxkeeper_observer(&[server_under_test(), Java39, Java39], &[server_under_test()]),
-    oxkeeper_led_by_java39_with_oxkeeper_observer(&[server_under_test(), server_under_test(), Java39], &[server_under_test()]),
-    oxkeeper_java38_led_by_java38_with_java39_observer(&[server_under_test(), Java38, Java38], &[Java39]),
-    #[ignore = "soak"]
-    all_oxkeeper_with_java39_observer(&[server_under_test(); 3], &[Java39]),
-    #[ignore = "soak"]
-    all_oxkeeper_with_oxkeeper_observer(&[server_under_test(); 3], &[server_under_test()]),
-    #[ignore = "soak"]
-    java39_led_by_oxkeeper_with_java39_observer(&[Java39, Java39, server_under_test()], &[Java39]),
-    #[ignore = "soak"]
-    java39_led_by_oxkeeper_with_oxkeeper_observer(&[Java39, Java39, server_under_test()], &[server_under_test()]),
-    #[ignore = "soak"]
-    oxkeeper_java39_led_by_java39_without_observer(&[server_under_test(), Java39, Java39], &[]),
-    #[ignore = "soak"]
-    oxkeeper_java39_led_by_java39_with_java39_observer(&[server_under_test(), Java39, Java39], &[Java39]),
-    #[ignore = "soak"]
-    java39_oxkeeper_led_by_java39_without_observer(&[Java39, server_under_test(), Java39], &[]),
-    #[ignore = "soak"]
-    java39_oxkeeper_led_by_java39_with_java39_observer(&[Java39, server_under_test(), Java39], &[Java39]),
-    #[ignore = "soak"]
-    java39_oxkeeper_led_by_java39_with_oxkeeper_observer(&[Java39, server_under_test(), Java39], &[server_under_test()]),
-    #[ignore = "soak"]
-    java39_oxkeeper_led_by_oxkeeper_without_observer(&[Java39, server_under_test(), server_under_test()], &[]),
-    #[ignore = "soak"]
-    java39_oxkeeper_led_by_oxkeeper_with_java39_observer(&[Java39, server_under_test(), server_under_test()], &[Java39]),
-    #[ignore = "soak"]
-    java39_oxkeeper_led_by_oxkeeper_with_oxkeeper_observer(&[Java39, server_under_test(), server_under_test()], &[server_under_test()]),
-    #[ignore = "soak"]
-    oxkeeper_java39_led_by_oxkeeper_without_observer(&[server_under_test(), Java39, server_under_test()], &[]),
-    #[ignore = "soak"]
-    oxkeeper_java39_led_by_oxkeeper_with_java39_observer(&[server_under_test(), Java39, server_under_test()], &[Java39]),
-    #[ignore = "soak"]
-    oxkeeper_java39_led_by_oxkeeper_with_oxkeeper_observer(&[server_under_test(), Java39, server_under_test()], &[server_under_test()]),
-    #[ignore = "soak"]
-    oxkeeper_led_by_java39_without_observer(&[server_under_test(), server_under_test(), Java39], &[]),
-    #[ignore = "soak"]
-    oxkeeper_led_by_java39_with_java39_observer(&[server_under_test(), server_under_test(), Java39], &[Java39]),
-    #[ignore = "soak"]
-    java38_led_by_oxkeeper_without_observer(&[Java38, Java38, server_under_test()], &[]),
-    #[ignore = "soak"]
-    java38_led_by_oxkeeper_with_java39_observer(&[Java38, Java38, server_under_test()], &[Java39]),
-    #[ignore = "soak"]
-    java38_led_by_oxkeeper_with_oxkeeper_observer(&[Java38, Java38, server_under_test()], &[server_under_test()]),
-    #[ignore = "soak"]
-    oxkeeper_java38_led_by_java38_without_observer(&[server_under_test(), Java38, Java38], &[]),
-    #[ignore = "soak"]
-    oxkeeper_java38_led_by_java38_with_oxkeeper_observer(&[server_under_test(), Java38, Java38], &[server_under_test()]),
-    #[ignore = "soak"]
-    java38_oxkeeper_led_by_java38_without_observer(&[Java38, server_under_test(), Java38], &[]),
-    #[ignore = "soak"]
-    java38_oxkeeper_led_by_java38_with_java39_observer(&[Java38, server_under_test(), Java38], &[Java39]),
-    #[ignore = "soak"]
-    java38_oxkeeper_led_by_java38_with_oxkeeper_observer(&[Java38, server_under_test(), Java38], &[server_under_test()]),
-    #[ignore = "soak"]
-    java38_oxkeeper_led_by_oxkeeper_without_observer(&[Java38, server_under_test(), server_under_test()], &[]),
-    #[ignore = "soak"]
-    java38_oxkeeper_led_by_oxkeeper_with_java39_observer(&[Java38, server_under_test(), server_under_test()], &[Java39]),
-    #[ignore = "soak"]
-    java38_oxkeeper_led_by_oxkeeper_with_oxkeeper_observer(&[Java38, server_under_test(), server_under_test()], &[server_under_test()]),
-    #[ignore = "soak"]
-    oxkeeper_java38_led_by_oxkeeper_without_observer(&[server_under_test(), Java38, server_under_test()], &[]),
-    #[ignore = "soak"]
-    oxkeeper_java38_led_by_oxkeeper_with_java39_observer(&[server_under_test(), Java38, server_under_test()], &[Java39]),
-    #[ignore = "soak"]
-    oxkeeper_java38_led_by_oxkeeper_with_oxkeeper_observer(&[server_under_test(), Java38, server_under_test()], &[server_under_test()]),
-    #[ignore = "soak"]
-    oxkeeper_led_by_java38_without_observer(&[server_under_test(), server_under_test(), Java38], &[]),
-    #[ignore = "soak"]
-    oxkeeper_led_by_java38_with_java39_observer(&[server_under_test(), server_under_test(), Java38], &[Java39]),
-    #[ignore = "soak"]
-    oxkeeper_led_by_java38_with_oxkeeper_observer(&[server_under_test(), server_under_test(), Java38], &[server_under_test()]),
-});
+cases!(
+    kills_under_load_lose_no_write,
+    kill_members_under_load,
+    [
+        all_oxkeeper_without_observer(&[server_under_test(); 3], &[]),
+        java39_led_by_oxkeeper_without_observer(&[Java39, Java39, server_under_test()], &[]),
+        oxkeeper_java39_led_by_java39_with_oxkeeper_observer(
+            &[server_under_test(), Java39, Java39],
+            &[server_under_test()]
+        ),
+        oxkeeper_led_by_java39_with_oxkeeper_observer(
+            &[server_under_test(), server_under_test(), Java39],
+            &[server_under_test()]
+        ),
+        oxkeeper_java38_led_by_java38_with_java39_observer(
+            &[server_under_test(), Java38, Java38],
+            &[Java39]
+        ),
+        #[ignore = "soak"]
+        all_oxkeeper_with_java39_observer(&[server_under_test(); 3], &[Java39]),
+        #[ignore = "soak"]
+        all_oxkeeper_with_oxkeeper_observer(&[server_under_test(); 3], &[server_under_test()]),
+        #[ignore = "soak"]
+        java39_led_by_oxkeeper_with_java39_observer(
+            &[Java39, Java39, server_under_test()],
+            &[Java39]
+        ),
+        #[ignore = "soak"]
+        java39_led_by_oxkeeper_with_oxkeeper_observer(
+            &[Java39, Java39, server_under_test()],
+            &[server_under_test()]
+        ),
+        #[ignore = "soak"]
+        oxkeeper_java39_led_by_java39_without_observer(&[server_under_test(), Java39, Java39], &[]),
+        #[ignore = "soak"]
+        oxkeeper_java39_led_by_java39_with_java39_observer(
+            &[server_under_test(), Java39, Java39],
+            &[Java39]
+        ),
+        #[ignore = "soak"]
+        java39_oxkeeper_led_by_java39_without_observer(&[Java39, server_under_test(), Java39], &[]),
+        #[ignore = "soak"]
+        java39_oxkeeper_led_by_java39_with_java39_observer(
+            &[Java39, server_under_test(), Java39],
+            &[Java39]
+        ),
+        #[ignore = "soak"]
+        java39_oxkeeper_led_by_java39_with_oxkeeper_observer(
+            &[Java39, server_under_test(), Java39],
+            &[server_under_test()]
+        ),
+        #[ignore = "soak"]
+        java39_oxkeeper_led_by_oxkeeper_without_observer(
+            &[Java39, server_under_test(), server_under_test()],
+            &[]
+        ),
+        #[ignore = "soak"]
+        java39_oxkeeper_led_by_oxkeeper_with_java39_observer(
+            &[Java39, server_under_test(), server_under_test()],
+            &[Java39]
+        ),
+        #[ignore = "soak"]
+        java39_oxkeeper_led_by_oxkeeper_with_oxkeeper_observer(
+            &[Java39, server_under_test(), server_under_test()],
+            &[server_under_test()]
+        ),
+        #[ignore = "soak"]
+        oxkeeper_java39_led_by_oxkeeper_without_observer(
+            &[server_under_test(), Java39, server_under_test()],
+            &[]
+        ),
+        #[ignore = "soak"]
+        oxkeeper_java39_led_by_oxkeeper_with_java39_observer(
+            &[server_under_test(), Java39, server_under_test()],
+            &[Java39]
+        ),
+        #[ignore = "soak"]
+        oxkeeper_java39_led_by_oxkeeper_with_oxkeeper_observer(
+            &[server_under_test(), Java39, server_under_test()],
+            &[server_under_test()]
+        ),
+        #[ignore = "soak"]
+        oxkeeper_led_by_java39_without_observer(
+            &[server_under_test(), server_under_test(), Java39],
+            &[]
+        ),
+        #[ignore = "soak"]
+        oxkeeper_led_by_java39_with_java39_observer(
+            &[server_under_test(), server_under_test(), Java39],
+            &[Java39]
+        ),
+        #[ignore = "soak"]
+        java38_led_by_oxkeeper_without_observer(&[Java38, Java38, server_under_test()], &[]),
+        #[ignore = "soak"]
+        java38_led_by_oxkeeper_with_java39_observer(
+            &[Java38, Java38, server_under_test()],
+            &[Java39]
+        ),
+        #[ignore = "soak"]
+        java38_led_by_oxkeeper_with_oxkeeper_observer(
+            &[Java38, Java38, server_under_test()],
+            &[server_under_test()]
+        ),
+        #[ignore = "soak"]
+        oxkeeper_java38_led_by_java38_without_observer(&[server_under_test(), Java38, Java38], &[]),
+        #[ignore = "soak"]
+        oxkeeper_java38_led_by_java38_with_oxkeeper_observer(
+            &[server_under_test(), Java38, Java38],
+            &[server_under_test()]
+        ),
+        #[ignore = "soak"]
+        java38_oxkeeper_led_by_java38_without_observer(&[Java38, server_under_test(), Java38], &[]),
+        #[ignore = "soak"]
+        java38_oxkeeper_led_by_java38_with_java39_observer(
+            &[Java38, server_under_test(), Java38],
+            &[Java39]
+        ),
+        #[ignore = "soak"]
+        java38_oxkeeper_led_by_java38_with_oxkeeper_observer(
+            &[Java38, server_under_test(), Java38],
+            &[server_under_test()]
+        ),
+        #[ignore = "soak"]
+        java38_oxkeeper_led_by_oxkeeper_without_observer(
+            &[Java38, server_under_test(), server_under_test()],
+            &[]
+        ),
+        #[ignore = "soak"]
+        java38_oxkeeper_led_by_oxkeeper_with_java39_observer(
+            &[Java38, server_under_test(), server_under_test()],
+            &[Java39]
+        ),
+        #[ignore = "soak"]
+        java38_oxkeeper_led_by_oxkeeper_with_oxkeeper_observer(
+            &[Java38, server_under_test(), server_under_test()],
+            &[server_under_test()]
+        ),
+        #[ignore = "soak"]
+        oxkeeper_java38_led_by_oxkeeper_without_observer(
+            &[server_under_test(), Java38, server_under_test()],
+            &[]
+        ),
+        #[ignore = "soak"]
+        oxkeeper_java38_led_by_oxkeeper_with_java39_observer(
+            &[server_under_test(), Java38, server_under_test()],
+            &[Java39]
+        ),
+        #[ignore = "soak"]
+        oxkeeper_java38_led_by_oxkeeper_with_oxkeeper_observer(
+            &[server_under_test(), Java38, server_under_test()],
+            &[server_under_test()]
+        ),
+        #[ignore = "soak"]
+        oxkeeper_led_by_java38_without_observer(
+            &[server_under_test(), server_under_test(), Java38],
+            &[]
+        ),
+        #[ignore = "soak"]
+        oxkeeper_led_by_java38_with_java39_observer(
+            &[server_under_test(), server_under_test(), Java38],
+            &[Java39]
+        ),
+        #[ignore = "soak"]
+        oxkeeper_led_by_java38_with_oxkeeper_observer(
+            &[server_under_test(), server_under_test(), Java38],
+            &[server_under_test()]
+        ),
+    ]
+);
 
-cases!(kills_in_large_ensembles_lose_no_write, kill_members_under_load, {
-    seven_oxkeeper_voters(&[server_under_test(); 7], &[]),
-    #[ignore = "soak"]
-    five_oxkeeper_voters(&[server_under_test(); 5], &[Java39]),
-    #[ignore = "soak"]
-    five_voters_of_two_versions_led_by_oxkeeper(&[Java39, server_under_test(), Java39, server_under_test(), server_under_test()], &[]),
-    #[ignore = "soak"]
-    five_voters_of_two_versions_led_by_java39(&[server_under_test(), server_under_test(), Java39, server_under_test(), Java39], &[server_under_test()]),
-    #[ignore = "soak"]
-    five_voters_of_three_versions_led_by_oxkeeper(&[Java38, Java39, server_under_test(), Java39, server_under_test()], &[]),
-    #[ignore = "soak"]
-    five_voters_of_three_versions_led_by_java38(
-        &[server_under_test(), Java39, Java39, Java38, Java38], &[server_under_test()]
-    ),
-    #[ignore = "soak"]
-    seven_voters_of_two_versions_led_by_oxkeeper(
-        &[Java39, server_under_test(), Java39, server_under_test(), Java39, server_under_test(), server_under_test()], &[server_under_test()]
-    ),
-    #[ignore = "soak"]
-    seven_voters_of_two_versions_led_by_java39(
-        &[server_under_test(), Java39, server_under_test(), Java39, server_under_test(), server_under_test(), Java39], &[]
-    ),
-    #[ignore = "soak"]
-    seven_voters_of_three_versions_led_by_oxkeeper(
-        &[Java39, Java39, server_under_test(), Java38, Java39, Java38, server_under_test()], &[]
-    ),
-});
+cases!(
+    kills_in_large_ensembles_lose_no_write,
+    kill_members_under_load,
+    [
+        seven_oxkeeper_voters(&[server_under_test(); 7], &[]),
+        #[ignore = "soak"]
+        five_oxkeeper_voters(&[server_under_test(); 5], &[Java39]),
+        #[ignore = "soak"]
+        five_voters_of_two_versions_led_by_oxkeeper(
+            &[Java39, server_under_test(), Java39, server_under_test(), server_under_test()],
+            &[]
+        ),
+        #[ignore = "soak"]
+        five_voters_of_two_versions_led_by_java39(
+            &[server_under_test(), server_under_test(), Java39, server_under_test(), Java39],
+            &[server_under_test()]
+        ),
+        #[ignore = "soak"]
+        five_voters_of_three_versions_led_by_oxkeeper(
+            &[Java38, Java39, server_under_test(), Java39, server_under_test()],
+            &[]
+        ),
+        #[ignore = "soak"]
+        five_voters_of_three_versions_led_by_java38(
+            &[server_under_test(), Java39, Java39, Java38, Java38],
+            &[server_under_test()]
+        ),
+        #[ignore = "soak"]
+        seven_voters_of_two_versions_led_by_oxkeeper(
+            &[
+                Java39,
+                server_under_test(),
+                Java39,
+                server_under_test(),
+                Java39,
+                server_under_test(),
+                server_under_test()
+            ],
+            &[server_under_test()]
+        ),
+        #[ignore = "soak"]
+        seven_voters_of_two_versions_led_by_java39(
+            &[
+                server_under_test(),
+                Java39,
+                server_under_test(),
+                Java39,
+                server_under_test(),
+                server_under_test(),
+                Java39
+            ],
+            &[]
+        ),
+        #[ignore = "soak"]
+        seven_voters_of_three_versions_led_by_oxkeeper(
+            &[Java39, Java39, server_under_test(), Java38, Java39, Java38, server_under_test()],
+            &[]
+        ),
+    ]
+);
 
 /// What happens while a learner is stopped.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -307,84 +434,132 @@ fn synchronise_former_leader(
     ensemble.assert_same_tree_on_all();
 }
 
-cases!(follower_gets_diff_after_short_outage, synchronise_after_outage, {
-    java39_to_oxkeeper([Java39, server_under_test()], Mode::Follower, Outage::Short),
-    oxkeeper_to_java39([server_under_test(), Java39], Mode::Follower, Outage::Short),
-    oxkeeper_to_oxkeeper([server_under_test(), server_under_test()], Mode::Follower, Outage::Short),
-    #[ignore = "soak"]
-    java38_to_oxkeeper([Java38, server_under_test()], Mode::Follower, Outage::Short),
-    #[ignore = "soak"]
-    oxkeeper_to_java38([server_under_test(), Java38], Mode::Follower, Outage::Short),
-});
+cases!(
+    follower_gets_diff_after_short_outage,
+    synchronise_after_outage,
+    [
+        java39_to_oxkeeper([Java39, server_under_test()], Mode::Follower, Outage::Short),
+        oxkeeper_to_java39([server_under_test(), Java39], Mode::Follower, Outage::Short),
+        oxkeeper_to_oxkeeper(
+            [server_under_test(), server_under_test()],
+            Mode::Follower,
+            Outage::Short
+        ),
+        #[ignore = "soak"]
+        java38_to_oxkeeper([Java38, server_under_test()], Mode::Follower, Outage::Short),
+        #[ignore = "soak"]
+        oxkeeper_to_java38([server_under_test(), Java38], Mode::Follower, Outage::Short),
+    ]
+);
 
-cases!(observer_gets_diff_after_short_outage, synchronise_after_outage, {
-    oxkeeper_to_java38([server_under_test(), Java38], Mode::Observer, Outage::Short),
-    oxkeeper_to_oxkeeper([server_under_test(), server_under_test()], Mode::Observer, Outage::Short),
-    #[ignore = "soak"]
-    java39_to_oxkeeper([Java39, server_under_test()], Mode::Observer, Outage::Short),
-    #[ignore = "soak"]
-    oxkeeper_to_java39([server_under_test(), Java39], Mode::Observer, Outage::Short),
-    #[ignore = "soak"]
-    java38_to_oxkeeper([Java38, server_under_test()], Mode::Observer, Outage::Short),
-});
+cases!(
+    observer_gets_diff_after_short_outage,
+    synchronise_after_outage,
+    [
+        oxkeeper_to_java38([server_under_test(), Java38], Mode::Observer, Outage::Short),
+        oxkeeper_to_oxkeeper(
+            [server_under_test(), server_under_test()],
+            Mode::Observer,
+            Outage::Short
+        ),
+        #[ignore = "soak"]
+        java39_to_oxkeeper([Java39, server_under_test()], Mode::Observer, Outage::Short),
+        #[ignore = "soak"]
+        oxkeeper_to_java39([server_under_test(), Java39], Mode::Observer, Outage::Short),
+        #[ignore = "soak"]
+        java38_to_oxkeeper([Java38, server_under_test()], Mode::Observer, Outage::Short),
+    ]
+);
 
-cases!(follower_catches_up_across_epochs, synchronise_after_outage, {
-    oxkeeper_to_oxkeeper([server_under_test(), server_under_test()], Mode::Follower, Outage::Long),
-    #[ignore = "soak"]
-    java39_to_oxkeeper([Java39, server_under_test()], Mode::Follower, Outage::Long),
-    #[ignore = "soak"]
-    oxkeeper_to_java39([server_under_test(), Java39], Mode::Follower, Outage::Long),
-    #[ignore = "soak"]
-    java38_to_oxkeeper([Java38, server_under_test()], Mode::Follower, Outage::Long),
-    #[ignore = "soak"]
-    oxkeeper_to_java38([server_under_test(), Java38], Mode::Follower, Outage::Long),
-});
+cases!(
+    follower_catches_up_across_epochs,
+    synchronise_after_outage,
+    [
+        oxkeeper_to_oxkeeper(
+            [server_under_test(), server_under_test()],
+            Mode::Follower,
+            Outage::Long
+        ),
+        #[ignore = "soak"]
+        java39_to_oxkeeper([Java39, server_under_test()], Mode::Follower, Outage::Long),
+        #[ignore = "soak"]
+        oxkeeper_to_java39([server_under_test(), Java39], Mode::Follower, Outage::Long),
+        #[ignore = "soak"]
+        java38_to_oxkeeper([Java38, server_under_test()], Mode::Follower, Outage::Long),
+        #[ignore = "soak"]
+        oxkeeper_to_java38([server_under_test(), Java38], Mode::Follower, Outage::Long),
+    ]
+);
 
-cases!(empty_follower_gets_snap, synchronise_after_outage, {
-    oxkeeper_to_oxkeeper([server_under_test(), server_under_test()], Mode::Follower, Outage::DataLoss),
-    #[ignore = "soak"]
-    java39_to_oxkeeper([Java39, server_under_test()], Mode::Follower, Outage::DataLoss),
-    #[ignore = "soak"]
-    oxkeeper_to_java39([server_under_test(), Java39], Mode::Follower, Outage::DataLoss),
-    #[ignore = "soak"]
-    java38_to_oxkeeper([Java38, server_under_test()], Mode::Follower, Outage::DataLoss),
-    #[ignore = "soak"]
-    oxkeeper_to_java38([server_under_test(), Java38], Mode::Follower, Outage::DataLoss),
-});
+cases!(
+    empty_follower_gets_snap,
+    synchronise_after_outage,
+    [
+        oxkeeper_to_oxkeeper(
+            [server_under_test(), server_under_test()],
+            Mode::Follower,
+            Outage::DataLoss
+        ),
+        #[ignore = "soak"]
+        java39_to_oxkeeper([Java39, server_under_test()], Mode::Follower, Outage::DataLoss),
+        #[ignore = "soak"]
+        oxkeeper_to_java39([server_under_test(), Java39], Mode::Follower, Outage::DataLoss),
+        #[ignore = "soak"]
+        java38_to_oxkeeper([Java38, server_under_test()], Mode::Follower, Outage::DataLoss),
+        #[ignore = "soak"]
+        oxkeeper_to_java38([server_under_test(), Java38], Mode::Follower, Outage::DataLoss),
+    ]
+);
 
-cases!(empty_observer_gets_snap, synchronise_after_outage, {
-    java38_to_oxkeeper([Java38, server_under_test()], Mode::Observer, Outage::DataLoss),
-    oxkeeper_to_oxkeeper([server_under_test(), server_under_test()], Mode::Observer, Outage::DataLoss),
-    #[ignore = "soak"]
-    java39_to_oxkeeper([Java39, server_under_test()], Mode::Observer, Outage::DataLoss),
-    #[ignore = "soak"]
-    oxkeeper_to_java39([server_under_test(), Java39], Mode::Observer, Outage::DataLoss),
-    #[ignore = "soak"]
-    oxkeeper_to_java38([server_under_test(), Java38], Mode::Observer, Outage::DataLoss),
-});
+cases!(
+    empty_observer_gets_snap,
+    synchronise_after_outage,
+    [
+        java38_to_oxkeeper([Java38, server_under_test()], Mode::Observer, Outage::DataLoss),
+        oxkeeper_to_oxkeeper(
+            [server_under_test(), server_under_test()],
+            Mode::Observer,
+            Outage::DataLoss
+        ),
+        #[ignore = "soak"]
+        java39_to_oxkeeper([Java39, server_under_test()], Mode::Observer, Outage::DataLoss),
+        #[ignore = "soak"]
+        oxkeeper_to_java39([server_under_test(), Java39], Mode::Observer, Outage::DataLoss),
+        #[ignore = "soak"]
+        oxkeeper_to_java38([server_under_test(), Java38], Mode::Observer, Outage::DataLoss),
+    ]
+);
 
-cases!(former_leader_gets_trunc, synchronise_former_leader, {
-    oxkeeper_to_oxkeeper([server_under_test(), server_under_test()], 0),
-    #[ignore = "soak"]
-    java39_to_oxkeeper([Java39, server_under_test()], 0),
-    #[ignore = "soak"]
-    oxkeeper_to_java39([server_under_test(), Java39], 0),
-    #[ignore = "soak"]
-    java38_to_oxkeeper([Java38, server_under_test()], 0),
-    #[ignore = "soak"]
-    oxkeeper_to_java38([server_under_test(), Java38], 0),
-});
+cases!(
+    former_leader_gets_trunc,
+    synchronise_former_leader,
+    [
+        oxkeeper_to_oxkeeper([server_under_test(), server_under_test()], 0),
+        #[ignore = "soak"]
+        java39_to_oxkeeper([Java39, server_under_test()], 0),
+        #[ignore = "soak"]
+        oxkeeper_to_java39([server_under_test(), Java39], 0),
+        #[ignore = "soak"]
+        java38_to_oxkeeper([Java38, server_under_test()], 0),
+        #[ignore = "soak"]
+        oxkeeper_to_java38([server_under_test(), Java38], 0),
+    ]
+);
 
-cases!(former_leader_rejoins_after_new_writes, synchronise_former_leader, {
-    oxkeeper_to_java38([server_under_test(), Java38], 20),
-    oxkeeper_to_oxkeeper([server_under_test(), server_under_test()], 20),
-    #[ignore = "soak"]
-    java39_to_oxkeeper([Java39, server_under_test()], 20),
-    #[ignore = "soak"]
-    oxkeeper_to_java39([server_under_test(), Java39], 20),
-    #[ignore = "soak"]
-    java38_to_oxkeeper([Java38, server_under_test()], 20),
-});
+cases!(
+    former_leader_rejoins_after_new_writes,
+    synchronise_former_leader,
+    [
+        oxkeeper_to_java38([server_under_test(), Java38], 20),
+        oxkeeper_to_oxkeeper([server_under_test(), server_under_test()], 20),
+        #[ignore = "soak"]
+        java39_to_oxkeeper([Java39, server_under_test()], 20),
+        #[ignore = "soak"]
+        oxkeeper_to_java39([server_under_test(), Java39], 20),
+        #[ignore = "soak"]
+        java38_to_oxkeeper([Java38, server_under_test()], 20),
+    ]
+);
 
 /// Returns the digests that a server lists, by zxid.
 fn digests(ensemble: &Ensemble, index: usize) -> Vec<String> {
@@ -434,8 +609,12 @@ fn run_shadow_observer(name: &str, java: Subject) {
     assert_eq!(counts(3), counts(0));
 }
 
-cases!(an_unlisted_observer_follows_a_zookeeper_ensemble, run_shadow_observer, {
-    java38(Java38),
-    #[ignore = "soak"]
-    java39(Java39),
-});
+cases!(
+    an_unlisted_observer_follows_a_zookeeper_ensemble,
+    run_shadow_observer,
+    [
+        java38(Java38),
+        #[ignore = "soak"]
+        java39(Java39),
+    ]
+);

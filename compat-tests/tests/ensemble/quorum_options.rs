@@ -127,15 +127,19 @@ fn run_with_non_serving_leader(name: &str, voters: [Subject; 3]) {
     assert_consistent_among(&ensemble, load, &[2, 1 - leader]);
 }
 
-cases!(leader_refuses_clients_if_leader_serves_is_off, run_with_non_serving_leader, {
-    java39_led_by_oxkeeper([Java39, Java39, server_under_test()]),
-    #[ignore = "soak"]
-    all_oxkeeper([server_under_test(); 3]),
-    #[ignore = "soak"]
-    oxkeeper_java39_led_by_java39([server_under_test(), Java39, Java39]),
-    #[ignore = "soak"]
-    java39_oxkeeper_led_by_oxkeeper([Java39, server_under_test(), server_under_test()]),
-});
+cases!(
+    leader_refuses_clients_if_leader_serves_is_off,
+    run_with_non_serving_leader,
+    [
+        java39_led_by_oxkeeper([Java39, Java39, server_under_test()]),
+        #[ignore = "soak"]
+        all_oxkeeper([server_under_test(); 3]),
+        #[ignore = "soak"]
+        oxkeeper_java39_led_by_java39([server_under_test(), Java39, Java39]),
+        #[ignore = "soak"]
+        java39_oxkeeper_led_by_oxkeeper([Java39, server_under_test(), server_under_test()]),
+    ]
+);
 
 // --- The oracle ---
 
@@ -192,13 +196,17 @@ fn run_with_oracle(name: &str, voters: [Subject; 2]) {
     ensemble.assert_same_tree_on_all();
 }
 
-cases!(one_of_two_members_serves_with_the_oracle, run_with_oracle, {
-    java39_led_by_oxkeeper([Java39, server_under_test()]),
-    #[ignore = "soak"]
-    all_oxkeeper([server_under_test(); 2]),
-    #[ignore = "soak"]
-    oxkeeper_led_by_java39([server_under_test(), Java39]),
-});
+cases!(
+    one_of_two_members_serves_with_the_oracle,
+    run_with_oracle,
+    [
+        java39_led_by_oxkeeper([Java39, server_under_test()]),
+        #[ignore = "soak"]
+        all_oxkeeper([server_under_test(); 2]),
+        #[ignore = "soak"]
+        oxkeeper_led_by_java39([server_under_test(), Java39]),
+    ]
+);
 
 // --- Observer masters ---
 
@@ -276,17 +284,30 @@ fn run_with_observer_masters(name: &str, voters: [Subject; 3], observers: &[Subj
     assert_consistent(&ensemble, load);
 }
 
-cases!(observers_follow_observer_masters, run_with_observer_masters, {
-    java39_voters([Java39; 3], &[server_under_test()]),
-    #[ignore = "soak"]
-    oxkeeper_led_by_java39([server_under_test(), server_under_test(), Java39], &[Java39, server_under_test()]),
-    #[ignore = "soak"]
-    java39_led_by_oxkeeper([Java39, Java39, server_under_test()], &[server_under_test(), Java39]),
-    #[ignore = "soak"]
-    oxkeeper_voters([server_under_test(); 3], &[server_under_test(), Java39]),
-    #[ignore = "soak"]
-    oxkeeper_java39_led_by_oxkeeper([server_under_test(), Java39, server_under_test()], &[server_under_test(), Java39]),
-});
+cases!(
+    observers_follow_observer_masters,
+    run_with_observer_masters,
+    [
+        java39_voters([Java39; 3], &[server_under_test()]),
+        #[ignore = "soak"]
+        oxkeeper_led_by_java39(
+            [server_under_test(), server_under_test(), Java39],
+            &[Java39, server_under_test()]
+        ),
+        #[ignore = "soak"]
+        java39_led_by_oxkeeper(
+            [Java39, Java39, server_under_test()],
+            &[server_under_test(), Java39]
+        ),
+        #[ignore = "soak"]
+        oxkeeper_voters([server_under_test(); 3], &[server_under_test(), Java39]),
+        #[ignore = "soak"]
+        oxkeeper_java39_led_by_oxkeeper(
+            [server_under_test(), Java39, server_under_test()],
+            &[server_under_test(), Java39]
+        ),
+    ]
+);
 
 // --- Reports about observers ---
 
@@ -352,11 +373,15 @@ fn compare_observer_reports(name: &str, has_observer_masters: bool) {
     assert_eq!(report(server_under_test()), report(Java39));
 }
 
-cases!(observers_command_matches_zookeeper, compare_observer_reports, {
-    on_an_observer_master(true),
-    #[ignore = "soak"]
-    on_the_leader(false),
-});
+cases!(
+    observers_command_matches_zookeeper,
+    compare_observer_reports,
+    [
+        on_an_observer_master(true),
+        #[ignore = "soak"]
+        on_the_leader(false),
+    ]
+);
 
 // --- Options of synchronisation ---
 
@@ -382,33 +407,62 @@ fn synchronise_with_option(
     ensemble.assert_same_tree_on_all();
 }
 
-cases!(options_select_diff_or_snap, synchronise_with_option, {
-    negative_size_factor_on_oxkeeper(
-        server_under_test(), ("snapshotSizeFactor", "-1"), 700, Synchronisation::Snap
-    ),
-    #[ignore = "soak"]
-    forced_snapshot_on_java39(Java39, ("forceSnapshotSync", "true"), 20, Synchronisation::Snap),
-    #[ignore = "soak"]
-    forced_snapshot_on_oxkeeper(server_under_test(), ("forceSnapshotSync", "true"), 20, Synchronisation::Snap),
-    #[ignore = "soak"]
-    unforced_snapshot_on_java39(Java39, ("forceSnapshotSync", "false"), 20, Synchronisation::Diff),
-    #[ignore = "soak"]
-    unforced_snapshot_on_oxkeeper(
-        server_under_test(), ("forceSnapshotSync", "false"), 20, Synchronisation::Diff
-    ),
-    #[ignore = "soak"]
-    negative_size_factor_on_java39(
-        Java39, ("snapshotSizeFactor", "-1"), 700, Synchronisation::Snap
-    ),
-    #[ignore = "soak"]
-    large_size_factor_on_java39(
-        Java39, ("snapshotSizeFactor", "1000000"), 700, Synchronisation::Diff
-    ),
-    #[ignore = "soak"]
-    large_size_factor_on_oxkeeper(
-        server_under_test(), ("snapshotSizeFactor", "1000000"), 700, Synchronisation::Diff
-    ),
-});
+cases!(
+    options_select_diff_or_snap,
+    synchronise_with_option,
+    [
+        negative_size_factor_on_oxkeeper(
+            server_under_test(),
+            ("snapshotSizeFactor", "-1"),
+            700,
+            Synchronisation::Snap
+        ),
+        #[ignore = "soak"]
+        forced_snapshot_on_java39(Java39, ("forceSnapshotSync", "true"), 20, Synchronisation::Snap),
+        #[ignore = "soak"]
+        forced_snapshot_on_oxkeeper(
+            server_under_test(),
+            ("forceSnapshotSync", "true"),
+            20,
+            Synchronisation::Snap
+        ),
+        #[ignore = "soak"]
+        unforced_snapshot_on_java39(
+            Java39,
+            ("forceSnapshotSync", "false"),
+            20,
+            Synchronisation::Diff
+        ),
+        #[ignore = "soak"]
+        unforced_snapshot_on_oxkeeper(
+            server_under_test(),
+            ("forceSnapshotSync", "false"),
+            20,
+            Synchronisation::Diff
+        ),
+        #[ignore = "soak"]
+        negative_size_factor_on_java39(
+            Java39,
+            ("snapshotSizeFactor", "-1"),
+            700,
+            Synchronisation::Snap
+        ),
+        #[ignore = "soak"]
+        large_size_factor_on_java39(
+            Java39,
+            ("snapshotSizeFactor", "1000000"),
+            700,
+            Synchronisation::Diff
+        ),
+        #[ignore = "soak"]
+        large_size_factor_on_oxkeeper(
+            server_under_test(),
+            ("snapshotSizeFactor", "1000000"),
+            700,
+            Synchronisation::Diff
+        ),
+    ]
+);
 
 // --- Several addresses ---
 
@@ -427,13 +481,17 @@ fn run_with_unreachable_addresses(name: &str, voters: [Subject; 3]) {
     assert_consistent(&ensemble, load);
 }
 
-cases!(multi_address_skips_an_unreachable_address, run_with_unreachable_addresses, {
-    java39_oxkeeper_led_by_java39([Java39, server_under_test(), Java39]),
-    #[ignore = "soak"]
-    all_oxkeeper([server_under_test(); 3]),
-    #[ignore = "soak"]
-    oxkeeper_java39_led_by_oxkeeper([server_under_test(), Java39, server_under_test()]),
-});
+cases!(
+    multi_address_skips_an_unreachable_address,
+    run_with_unreachable_addresses,
+    [
+        java39_oxkeeper_led_by_java39([Java39, server_under_test(), Java39]),
+        #[ignore = "soak"]
+        all_oxkeeper([server_under_test(); 3]),
+        #[ignore = "soak"]
+        oxkeeper_java39_led_by_oxkeeper([server_under_test(), Java39, server_under_test()]),
+    ]
+);
 
 /// Occupies a port so that it neither accepts nor refuses connections: its queue is full until the
 /// result is dropped.
@@ -470,11 +528,15 @@ fn run_with_unresponsive_address(name: &str, voters: [Subject; 2]) {
     assert_consistent(&ensemble, load);
 }
 
-cases!(multi_address_skips_an_unresponsive_address, run_with_unresponsive_address, {
-    all_java39([Java39; 2]),
-    all_oxkeeper([server_under_test(); 2]),
-    oxkeeper_led_by_java39([server_under_test(), Java39]),
-});
+cases!(
+    multi_address_skips_an_unresponsive_address,
+    run_with_unresponsive_address,
+    [
+        all_java39([Java39; 2]),
+        all_oxkeeper([server_under_test(); 2]),
+        oxkeeper_led_by_java39([server_under_test(), Java39]),
+    ]
+);
 
 /// A member returns with another address, as in Kubernetes. The name server is slow and the old
 /// address silent, so a server that waits for it would not find the next leader. Java's servers may
@@ -604,13 +666,23 @@ fn roll_over(name: &str, voters: &[Subject]) {
     ensemble.assert_same_tree_on_all();
 }
 
-cases!(zxid_rollover_under_load_loses_no_write, roll_over, {
-    five_oxkeeper_voters(&[server_under_test(); 5]),
-    #[ignore = "soak"]
-    five_voters_of_two_versions_led_by_oxkeeper(&[Java39, server_under_test(), Java39, server_under_test(), server_under_test()]),
-    #[ignore = "soak"]
-    seven_oxkeeper_voters(&[server_under_test(); 7]),
-});
+cases!(
+    zxid_rollover_under_load_loses_no_write,
+    roll_over,
+    [
+        five_oxkeeper_voters(&[server_under_test(); 5]),
+        #[ignore = "soak"]
+        five_voters_of_two_versions_led_by_oxkeeper(&[
+            Java39,
+            server_under_test(),
+            Java39,
+            server_under_test(),
+            server_under_test()
+        ]),
+        #[ignore = "soak"]
+        seven_oxkeeper_voters(&[server_under_test(); 7]),
+    ]
+);
 
 // --- Ports ---
 
@@ -673,10 +745,14 @@ fn check_listening_addresses(name: &str, voters: [Subject; 2]) {
     assert!(!is_reached(ports[0][1]), "{} has its own address", voters[0]);
 }
 
-cases!(quorum_listen_on_all_ips_binds_the_wildcard, check_listening_addresses, {
-    java39_led_by_oxkeeper([Java39, server_under_test()]),
-    oxkeeper_led_by_java39([server_under_test(), Java39]),
-});
+cases!(
+    quorum_listen_on_all_ips_binds_the_wildcard,
+    check_listening_addresses,
+    [
+        java39_led_by_oxkeeper([Java39, server_under_test()]),
+        oxkeeper_led_by_java39([server_under_test(), Java39]),
+    ]
+);
 
 /// A follower stops trying to reach a leader after the configured number of ticks, long before
 /// initLimit. A waiting leader gives up when that follower starts another election.
@@ -705,10 +781,11 @@ fn run_with_unresponsive_quorum_port(name: &str, subject: Subject) {
     }
 }
 
-cases!(connect_and_epoch_timeouts_restart_the_election, run_with_unresponsive_quorum_port, {
-    java39(Java39),
-    oxkeeper(server_under_test()),
-});
+cases!(
+    connect_and_epoch_timeouts_restart_the_election,
+    run_with_unresponsive_quorum_port,
+    [java39(Java39), oxkeeper(server_under_test()),]
+);
 
 // --- The last packets of a link ---
 
@@ -798,10 +875,11 @@ fn check_message_tracker(name: &str, subject: Subject) {
     }
 }
 
-cases!(message_tracker_logs_the_last_packets_of_a_link, check_message_tracker, {
-    java39(Java39),
-    oxkeeper(server_under_test()),
-});
+cases!(
+    message_tracker_logs_the_last_packets_of_a_link,
+    check_message_tracker,
+    [java39(Java39), oxkeeper(server_under_test()),]
+);
 
 // --- Early ACL checks ---
 
@@ -850,8 +928,12 @@ fn compare_eager_acl_checks(name: &str, voters: [Subject; 3]) {
     ensemble.assert_same_tree_on_all();
 }
 
-cases!(eager_acl_check_matches_zookeeper, compare_eager_acl_checks, {
-    java39_oxkeeper_led_by_java39([Java39, server_under_test(), Java39]),
-    #[ignore = "soak"]
-    oxkeeper_java39_led_by_oxkeeper([server_under_test(), Java39, server_under_test()]),
-});
+cases!(
+    eager_acl_check_matches_zookeeper,
+    compare_eager_acl_checks,
+    [
+        java39_oxkeeper_led_by_java39([Java39, server_under_test(), Java39]),
+        #[ignore = "soak"]
+        oxkeeper_java39_led_by_oxkeeper([server_under_test(), Java39, server_under_test()]),
+    ]
+);

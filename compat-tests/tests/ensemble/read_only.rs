@@ -385,15 +385,25 @@ fn compare(name: &str, members: Members, local_sessions: bool) {
     assert!(found.is_empty(), "{name}\n{}", found.concat());
 }
 
-cases!(read_only_mode_matches_zookeeper, compare, {
-    oxkeeper_java39_led_by_java39_with_local_sessions([server_under_test(), Java39, Java39], true),
-    #[ignore = "soak"]
-    all_oxkeeper_with_local_sessions([server_under_test(); 3], true),
-    #[ignore = "soak"]
-    all_oxkeeper_with_global_sessions([server_under_test(); 3], false),
-    #[ignore = "soak"]
-    oxkeeper_java39_led_by_java39_with_global_sessions([server_under_test(), Java39, Java39], false),
-});
+cases!(
+    read_only_mode_matches_zookeeper,
+    compare,
+    [
+        oxkeeper_java39_led_by_java39_with_local_sessions(
+            [server_under_test(), Java39, Java39],
+            true
+        ),
+        #[ignore = "soak"]
+        all_oxkeeper_with_local_sessions([server_under_test(); 3], true),
+        #[ignore = "soak"]
+        all_oxkeeper_with_global_sessions([server_under_test(); 3], false),
+        #[ignore = "soak"]
+        oxkeeper_java39_led_by_java39_with_global_sessions(
+            [server_under_test(), Java39, Java39],
+            false
+        ),
+    ]
+);
 
 /// Returns the lines of a client's output. They are sorted, since one thread prints events while
 /// another prints the rest.

@@ -825,15 +825,25 @@ fn compare_with_java(name: &str, comparison: &Comparison, members: Members) {
     assert_eq!(actual.len(), expected.len());
 }
 
-cases!(invalid_reconfigs_are_refused_as_in_zookeeper, compare_with_java, {
-    oxkeeper_led_by_java39(&INVALID, [server_under_test(), server_under_test(), Java39, server_under_test()]),
-    #[ignore = "soak"]
-    all_oxkeeper(&INVALID, [server_under_test(); 4]),
-    #[ignore = "soak"]
-    java39_led_by_oxkeeper(&INVALID, [Java39, Java39, server_under_test(), Java39]),
-    #[ignore = "soak"]
-    java39_oxkeeper_led_by_java39(&INVALID, [Java39, server_under_test(), Java39, server_under_test()]),
-});
+cases!(
+    invalid_reconfigs_are_refused_as_in_zookeeper,
+    compare_with_java,
+    [
+        oxkeeper_led_by_java39(
+            &INVALID,
+            [server_under_test(), server_under_test(), Java39, server_under_test()]
+        ),
+        #[ignore = "soak"]
+        all_oxkeeper(&INVALID, [server_under_test(); 4]),
+        #[ignore = "soak"]
+        java39_led_by_oxkeeper(&INVALID, [Java39, Java39, server_under_test(), Java39]),
+        #[ignore = "soak"]
+        java39_oxkeeper_led_by_java39(
+            &INVALID,
+            [Java39, server_under_test(), Java39, server_under_test()]
+        ),
+    ]
+);
 
 #[test]
 fn members_agree_on_the_configuration_after_kills_during_a_reconfig() {
@@ -856,59 +866,115 @@ fn remove_leader(name: &str, members: Members) {
     scenario.wait_for(LEADER, Mode::Follower);
 }
 
-cases!(a_removed_leader_is_replaced_before_init_limit, remove_leader, {
-    oxkeeper_java39_led_by_oxkeeper([server_under_test(), Java39, server_under_test(), server_under_test()]),
-    oxkeeper_led_by_java39([server_under_test(), server_under_test(), Java39, server_under_test()]),
-    #[ignore = "soak"]
-    java39_oxkeeper_led_by_java39([Java39, server_under_test(), Java39, server_under_test()]),
-    #[ignore = "soak"]
-    oxkeeper_java39_led_by_java39([server_under_test(), Java39, Java39, server_under_test()]),
-    #[ignore = "soak"]
-    java39_oxkeeper_led_by_oxkeeper([Java39, server_under_test(), server_under_test(), server_under_test()]),
-    #[ignore = "soak"]
-    all_oxkeeper([server_under_test(); 4]),
-    #[ignore = "soak"]
-    java38_oxkeeper_led_by_java38([Java38, server_under_test(), Java38, server_under_test()]),
-});
+cases!(
+    a_removed_leader_is_replaced_before_init_limit,
+    remove_leader,
+    [
+        oxkeeper_java39_led_by_oxkeeper([
+            server_under_test(),
+            Java39,
+            server_under_test(),
+            server_under_test()
+        ]),
+        oxkeeper_led_by_java39([
+            server_under_test(),
+            server_under_test(),
+            Java39,
+            server_under_test()
+        ]),
+        #[ignore = "soak"]
+        java39_oxkeeper_led_by_java39([Java39, server_under_test(), Java39, server_under_test()]),
+        #[ignore = "soak"]
+        oxkeeper_java39_led_by_java39([server_under_test(), Java39, Java39, server_under_test()]),
+        #[ignore = "soak"]
+        java39_oxkeeper_led_by_oxkeeper([
+            Java39,
+            server_under_test(),
+            server_under_test(),
+            server_under_test()
+        ]),
+        #[ignore = "soak"]
+        all_oxkeeper([server_under_test(); 4]),
+        #[ignore = "soak"]
+        java38_oxkeeper_led_by_java38([Java38, server_under_test(), Java38, server_under_test()]),
+    ]
+);
 
-cases!(zk_cli_reconfigures_an_ensemble, compare_with_java, {
-    oxkeeper_led_by_java39(&ZK_CLI, [server_under_test(), server_under_test(), Java39, server_under_test()]),
-    #[ignore = "soak"]
-    all_oxkeeper(&ZK_CLI, [server_under_test(); 4]),
-    #[ignore = "soak"]
-    java39_led_by_oxkeeper(&ZK_CLI, [Java39, Java39, server_under_test(), Java39]),
-    #[ignore = "soak"]
-    java39_oxkeeper_led_by_java39(&ZK_CLI, [Java39, server_under_test(), Java39, server_under_test()]),
-});
+cases!(
+    zk_cli_reconfigures_an_ensemble,
+    compare_with_java,
+    [
+        oxkeeper_led_by_java39(
+            &ZK_CLI,
+            [server_under_test(), server_under_test(), Java39, server_under_test()]
+        ),
+        #[ignore = "soak"]
+        all_oxkeeper(&ZK_CLI, [server_under_test(); 4]),
+        #[ignore = "soak"]
+        java39_led_by_oxkeeper(&ZK_CLI, [Java39, Java39, server_under_test(), Java39]),
+        #[ignore = "soak"]
+        java39_oxkeeper_led_by_java39(
+            &ZK_CLI,
+            [Java39, server_under_test(), Java39, server_under_test()]
+        ),
+    ]
+);
 
-cases!(groups_and_weights_need_a_non_incremental_reconfig, compare_with_java, {
-    #[ignore = "soak"]
-    all_oxkeeper(&GROUPS, [server_under_test(); 4]),
-    #[ignore = "soak"]
-    java39_led_by_oxkeeper(&GROUPS, [Java39, Java39, server_under_test(), Java39]),
-    #[ignore = "soak"]
-    oxkeeper_led_by_java39(&GROUPS, [server_under_test(), server_under_test(), Java39, server_under_test()]),
-    #[ignore = "soak"]
-    java39_oxkeeper_led_by_java39(&GROUPS, [Java39, server_under_test(), Java39, server_under_test()]),
-});
+cases!(
+    groups_and_weights_need_a_non_incremental_reconfig,
+    compare_with_java,
+    [
+        #[ignore = "soak"]
+        all_oxkeeper(&GROUPS, [server_under_test(); 4]),
+        #[ignore = "soak"]
+        java39_led_by_oxkeeper(&GROUPS, [Java39, Java39, server_under_test(), Java39]),
+        #[ignore = "soak"]
+        oxkeeper_led_by_java39(
+            &GROUPS,
+            [server_under_test(), server_under_test(), Java39, server_under_test()]
+        ),
+        #[ignore = "soak"]
+        java39_oxkeeper_led_by_java39(
+            &GROUPS,
+            [Java39, server_under_test(), Java39, server_under_test()]
+        ),
+    ]
+);
 
-cases!(the_c_library_reconfigures_an_ensemble, compare_with_java, {
-    java38_oxkeeper_led_by_java38(&C_LIBRARY, [Java38, server_under_test(), Java38, server_under_test()]),
-    #[ignore = "soak"]
-    all_oxkeeper(&C_LIBRARY, [server_under_test(); 4]),
-    #[ignore = "soak"]
-    all_java38(&C_LIBRARY, [Java38; 4]),
-});
+cases!(
+    the_c_library_reconfigures_an_ensemble,
+    compare_with_java,
+    [
+        java38_oxkeeper_led_by_java38(
+            &C_LIBRARY,
+            [Java38, server_under_test(), Java38, server_under_test()]
+        ),
+        #[ignore = "soak"]
+        all_oxkeeper(&C_LIBRARY, [server_under_test(); 4]),
+        #[ignore = "soak"]
+        all_java38(&C_LIBRARY, [Java38; 4]),
+    ]
+);
 
-cases!(reconfigs_match_zookeeper_and_lose_no_write, compare_with_java, {
-    oxkeeper_led_by_java39(&CHANGES, [server_under_test(), server_under_test(), Java39, server_under_test()]),
-    #[ignore = "soak"]
-    all_oxkeeper(&CHANGES, [server_under_test(); 4]),
-    #[ignore = "soak"]
-    java39_led_by_oxkeeper(&CHANGES, [Java39, Java39, server_under_test(), Java39]),
-    #[ignore = "soak"]
-    java39_oxkeeper_led_by_java39(&CHANGES, [Java39, server_under_test(), Java39, server_under_test()]),
-});
+cases!(
+    reconfigs_match_zookeeper_and_lose_no_write,
+    compare_with_java,
+    [
+        oxkeeper_led_by_java39(
+            &CHANGES,
+            [server_under_test(), server_under_test(), Java39, server_under_test()]
+        ),
+        #[ignore = "soak"]
+        all_oxkeeper(&CHANGES, [server_under_test(); 4]),
+        #[ignore = "soak"]
+        java39_led_by_oxkeeper(&CHANGES, [Java39, Java39, server_under_test(), Java39]),
+        #[ignore = "soak"]
+        java39_oxkeeper_led_by_java39(
+            &CHANGES,
+            [Java39, server_under_test(), Java39, server_under_test()]
+        ),
+    ]
+);
 
 #[test]
 fn ack_metrics_follow_a_role_change() {

@@ -340,23 +340,33 @@ fn compare(name: &str, members: Members, member: usize) {
     subject.assert_same_tree_on_all();
 }
 
-cases!(replies_match_the_same_role_in_zookeeper, compare, {
-    oxkeeper_follower_of_oxkeeper([server_under_test(); 4], FOLLOWER),
-    #[ignore = "soak"]
-    oxkeeper_follower_of_java39([server_under_test(), Java39, Java39, server_under_test()], FOLLOWER),
-    #[ignore = "soak"]
-    oxkeeper_observer_of_java39([server_under_test(), Java39, Java39, server_under_test()], OBSERVER),
-    #[ignore = "soak"]
-    java39_follower_of_oxkeeper([Java39, Java39, server_under_test(), Java39], FOLLOWER),
-    #[ignore = "soak"]
-    oxkeeper_leader_of_java39([Java39, Java39, server_under_test(), Java39], LEADER),
-    #[ignore = "soak"]
-    java39_observer_of_oxkeeper([Java39, Java39, server_under_test(), Java39], OBSERVER),
-    #[ignore = "soak"]
-    oxkeeper_leader_of_oxkeeper([server_under_test(); 4], LEADER),
-    #[ignore = "soak"]
-    oxkeeper_observer_of_oxkeeper([server_under_test(); 4], OBSERVER),
-});
+cases!(
+    replies_match_the_same_role_in_zookeeper,
+    compare,
+    [
+        oxkeeper_follower_of_oxkeeper([server_under_test(); 4], FOLLOWER),
+        #[ignore = "soak"]
+        oxkeeper_follower_of_java39(
+            [server_under_test(), Java39, Java39, server_under_test()],
+            FOLLOWER
+        ),
+        #[ignore = "soak"]
+        oxkeeper_observer_of_java39(
+            [server_under_test(), Java39, Java39, server_under_test()],
+            OBSERVER
+        ),
+        #[ignore = "soak"]
+        java39_follower_of_oxkeeper([Java39, Java39, server_under_test(), Java39], FOLLOWER),
+        #[ignore = "soak"]
+        oxkeeper_leader_of_java39([Java39, Java39, server_under_test(), Java39], LEADER),
+        #[ignore = "soak"]
+        java39_observer_of_oxkeeper([Java39, Java39, server_under_test(), Java39], OBSERVER),
+        #[ignore = "soak"]
+        oxkeeper_leader_of_oxkeeper([server_under_test(); 4], LEADER),
+        #[ignore = "soak"]
+        oxkeeper_observer_of_oxkeeper([server_under_test(); 4], OBSERVER),
+    ]
+);
 
 fn check_statistics_reset(name: &str, subject: Subject) {
     const WRITES: usize = 2000;
@@ -374,10 +384,11 @@ fn check_statistics_reset(name: &str, subject: Subject) {
     assert!(now < WRITES, "{subject}: {now} packets without any request");
 }
 
-cases!(statistics_are_reset_after_an_election, check_statistics_reset, {
-    java39(Java39),
-    oxkeeper(server_under_test()),
-});
+cases!(
+    statistics_are_reset_after_an_election,
+    check_statistics_reset,
+    [java39(Java39), oxkeeper(server_under_test()),]
+);
 
 /// Reports and writes need the same locks on the tree and the quorum state, and must not deadlock.
 fn monitor_under_load(name: &str, subject: Subject) {
@@ -424,7 +435,8 @@ fn monitor_under_load(name: &str, subject: Subject) {
     ensemble.assert_same_tree_on_all();
 }
 
-cases!(monitoring_commands_do_not_deadlock_with_writes, monitor_under_load, {
-    java39(Java39),
-    oxkeeper(server_under_test()),
-});
+cases!(
+    monitoring_commands_do_not_deadlock_with_writes,
+    monitor_under_load,
+    [java39(Java39), oxkeeper(server_under_test()),]
+);

@@ -367,10 +367,14 @@ fn server_starts_from_a_streamed_snapshot(_case: &str, from: Subject, to: Subjec
     );
 }
 
-cases!(server_starts_from_a_streamed_snapshot, server_starts_from_a_streamed_snapshot, {
-    oxkeeper_to_java39(Subject::Oxkeeper, Subject::Java39),
-    java39_to_oxkeeper(Subject::Java39, Subject::Oxkeeper),
-});
+cases!(
+    server_starts_from_a_streamed_snapshot,
+    server_starts_from_a_streamed_snapshot,
+    [
+        oxkeeper_to_java39(Subject::Oxkeeper, Subject::Java39),
+        java39_to_oxkeeper(Subject::Java39, Subject::Oxkeeper),
+    ]
+);
 
 /// The ACL of `/` controls access to snapshots.
 fn root_acl_controls_access_to_snapshots(_case: &str, subject: Subject) {
@@ -413,10 +417,11 @@ fn root_acl_controls_access_to_snapshots(_case: &str, subject: Subject) {
     }
 }
 
-cases!(root_acl_controls_access_to_snapshots, root_acl_controls_access_to_snapshots, {
-    java39(Subject::Java39),
-    oxkeeper(Subject::Oxkeeper),
-});
+cases!(
+    root_acl_controls_access_to_snapshots,
+    root_acl_controls_access_to_snapshots,
+    [java39(Subject::Java39), oxkeeper(Subject::Oxkeeper),]
+);
 
 /// A port in use fails the start with the same exit code and message.
 fn occupied_admin_port_fails_startup(_case: &str, subject: Subject) {
@@ -434,10 +439,11 @@ fn occupied_admin_port_fails_startup(_case: &str, subject: Subject) {
     );
 }
 
-cases!(occupied_admin_port_fails_startup, occupied_admin_port_fails_startup, {
-    java39(Subject::Java39),
-    oxkeeper(Subject::Oxkeeper),
-});
+cases!(
+    occupied_admin_port_fails_startup,
+    occupied_admin_port_fails_startup,
+    [java39(Subject::Java39), oxkeeper(Subject::Oxkeeper),]
+);
 
 /// Slow clients cannot block others, and requests that are too long or invalid are refused.
 #[test]
@@ -888,11 +894,15 @@ fn snapshots_are_restored(_case: &str, from: Subject, to: Subject) {
     }
 }
 
-cases!(snapshots_are_restored, snapshots_are_restored, {
-    java39_to_oxkeeper(Subject::Java39, Subject::Oxkeeper),
-    oxkeeper_to_java39(Subject::Oxkeeper, Subject::Java39),
-    oxkeeper_to_oxkeeper(Subject::Oxkeeper, Subject::Oxkeeper),
-});
+cases!(
+    snapshots_are_restored,
+    snapshots_are_restored,
+    [
+        java39_to_oxkeeper(Subject::Java39, Subject::Oxkeeper),
+        oxkeeper_to_java39(Subject::Oxkeeper, Subject::Java39),
+        oxkeeper_to_oxkeeper(Subject::Oxkeeper, Subject::Oxkeeper),
+    ]
+);
 
 #[test]
 fn shedding_closes_connections_and_keeps_their_sessions() {

@@ -366,10 +366,11 @@ fn metrics_http_server_behaves_as_in_java(_case: &str, subject: Subject) {
     assert_eq!(keys, ["zk_version", "zk_server_state"], "{subject}");
 }
 
-cases!(metrics_http_server_behaves_as_in_java, metrics_http_server_behaves_as_in_java, {
-    java39(Subject::Java39),
-    oxkeeper(Subject::Oxkeeper),
-});
+cases!(
+    metrics_http_server_behaves_as_in_java,
+    metrics_http_server_behaves_as_in_java,
+    [java39(Subject::Java39), oxkeeper(Subject::Oxkeeper),]
+);
 
 #[test]
 fn operations_and_ttl_nodes_are_counted() {
@@ -542,10 +543,11 @@ fn poll_under_load(_case: &str, subject: Subject) {
     load.verify(address);
 }
 
-cases!(monitoring_under_load_does_not_block_requests, poll_under_load, {
-    java39(Subject::Java39),
-    oxkeeper(Subject::Oxkeeper),
-});
+cases!(
+    monitoring_under_load_does_not_block_requests,
+    poll_under_load,
+    [java39(Subject::Java39), oxkeeper(Subject::Oxkeeper),]
+);
 
 /// The metrics of mntr that count insecure connections and ensemble authentication.
 const SECURITY_COUNTERS: [&str; 6] = [

@@ -27,13 +27,17 @@ fn reactor_count_is_configurable(
     assert!(log.contains(&format!("with {expected} reactors")), "{option:?}, {variable:?}: {log}");
 }
 
-cases!(reactor_count_is_configurable, reactor_count_is_configurable, {
-    by_option(Some("3"), "", 3),
-    option_overrides_variable(Some("3"), "5", 3),
-    by_variable(None, "5", 5),
-    variable_with_numeric_suffix(None, "4/2", 4),
-    variable_with_any_suffix(None, "4/any", 4),
-});
+cases!(
+    reactor_count_is_configurable,
+    reactor_count_is_configurable,
+    [
+        by_option(Some("3"), "", 3),
+        option_overrides_variable(Some("3"), "5", 3),
+        by_variable(None, "5", 5),
+        variable_with_numeric_suffix(None, "4/2", 4),
+        variable_with_any_suffix(None, "4/any", 4),
+    ]
+);
 
 /// Nobody reads the log here, so the reactor blocks in one of its lines while it holds neither the
 /// core nor the tree.

@@ -40,10 +40,11 @@ fn send_bursts(_name: &str, reactors: &str) {
     }
 }
 
-cases!(a_burst_is_answered_without_further_requests, send_bursts, {
-    one_reactor("1"),
-    four_reactors("4"),
-});
+cases!(
+    a_burst_is_answered_without_further_requests,
+    send_bursts,
+    [one_reactor("1"), four_reactors("4"),]
+);
 
 #[test]
 fn a_new_log_starts_after_each_snapshot() {

@@ -67,11 +67,11 @@ fn read_shared_data_slowly(_name: &str, reactors: &str) {
     server.wait_until("an empty budget", || metric(admin, "oxkeeper_unsent_bytes ") == 0.0);
 }
 
-cases!(shared_data_counts_as_unsent_only_after_it_is_replaced, read_shared_data_slowly, {
-    with_1_reactor("1"),
-    with_8_reactors("8"),
-    with_64_reactors("64"),
-});
+cases!(
+    shared_data_counts_as_unsent_only_after_it_is_replaced,
+    read_shared_data_slowly,
+    [with_1_reactor("1"), with_8_reactors("8"), with_64_reactors("64"),]
+);
 
 fn stall_one_watcher(_name: &str, reactors: &str) {
     let (server, admin) =
@@ -110,11 +110,11 @@ fn stall_one_watcher(_name: &str, reactors: &str) {
     healthy.call_ok(&request::read(op::EXISTS, "/", false));
 }
 
-cases!(only_a_stalled_watcher_is_disconnected, stall_one_watcher, {
-    with_1_reactor("1"),
-    with_8_reactors("8"),
-    with_64_reactors("64"),
-});
+cases!(
+    only_a_stalled_watcher_is_disconnected,
+    stall_one_watcher,
+    [with_1_reactor("1"), with_8_reactors("8"), with_64_reactors("64"),]
+);
 
 fn queue_events_for_slow_watchers(_name: &str, reactors: &str) {
     let (server, admin) = start(reactors, Options::test_defaults());
@@ -141,11 +141,11 @@ fn queue_events_for_slow_watchers(_name: &str, reactors: &str) {
     }
 }
 
-cases!(slow_watchers_share_event_buffers, queue_events_for_slow_watchers, {
-    with_1_reactor("1"),
-    with_8_reactors("8"),
-    with_64_reactors("64"),
-});
+cases!(
+    slow_watchers_share_event_buffers,
+    queue_events_for_slow_watchers,
+    [with_1_reactor("1"), with_8_reactors("8"), with_64_reactors("64"),]
+);
 
 /// The client pings behind 20 MB of delayed requests. Two silent sessions in a row expire
 /// meanwhile, which shows that its own timeout has passed twice.
@@ -192,8 +192,8 @@ fn exceed_rate_limit(_name: &str, reactors: &str) {
     sender.join().expect("no panic");
 }
 
-cases!(a_rate_limited_client_keeps_its_session_while_rules_change, exceed_rate_limit, {
-    with_1_reactor("1"),
-    with_8_reactors("8"),
-    with_64_reactors("64"),
-});
+cases!(
+    a_rate_limited_client_keeps_its_session_while_rules_change,
+    exceed_rate_limit,
+    [with_1_reactor("1"), with_8_reactors("8"), with_64_reactors("64"),]
+);

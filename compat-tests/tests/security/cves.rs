@@ -60,10 +60,11 @@ fn check_default_whitelist(_case: &str, subject: Subject) {
     );
 }
 
-cases!(cve_2017_5637_expensive_commands_are_off_by_default, check_default_whitelist, {
-    java39(Subject::Java39),
-    oxkeeper(Subject::Oxkeeper),
-});
+cases!(
+    cve_2017_5637_expensive_commands_are_off_by_default,
+    check_default_whitelist,
+    [java39(Subject::Java39), oxkeeper(Subject::Oxkeeper),]
+);
 
 #[test]
 fn cve_2019_0201_get_acl_hides_hashes() {
@@ -284,10 +285,11 @@ fn resume_with_passwords(_case: &str, subject: Subject) {
     );
 }
 
-cases!(session_resumes_only_with_the_derived_password, resume_with_passwords, {
-    java39(Subject::Java39),
-    oxkeeper(Subject::Oxkeeper),
-});
+cases!(
+    session_resumes_only_with_the_derived_password,
+    resume_with_passwords,
+    [java39(Subject::Java39), oxkeeper(Subject::Oxkeeper),]
+);
 
 /// ZOOKEEPER-4306: closeSession lists all ephemerals of a session in one transaction. An unreadable
 /// one would prevent every later start.
@@ -370,10 +372,11 @@ fn ttl_node_updated_before_deletion(_case: &str, subject: Subject) {
     }
 }
 
-cases!(ttl_node_updated_before_deletion, ttl_node_updated_before_deletion, {
-    is_deleted_by_java39(Subject::Java39),
-    is_kept_by_oxkeeper(Subject::Oxkeeper),
-});
+cases!(
+    ttl_node_updated_before_deletion,
+    ttl_node_updated_before_deletion,
+    [is_deleted_by_java39(Subject::Java39), is_kept_by_oxkeeper(Subject::Oxkeeper),]
+);
 
 /// Control characters from clients must not create log lines.
 #[test]
@@ -471,11 +474,15 @@ fn connection_limits_match_java(_case: &str, options: Options, served: usize) {
     }
 }
 
-cases!(connection_limits_match_java, connection_limits_match_java, {
-    by_default(Options::default(), 60),
-    max_client_cnxns(Options::default().line("maxClientCnxns", "7"), 7),
-    max_cnxns(Options::default().line("maxCnxns", "5"), 5),
-});
+cases!(
+    connection_limits_match_java,
+    connection_limits_match_java,
+    [
+        by_default(Options::default(), 60),
+        max_client_cnxns(Options::default().line("maxClientCnxns", "7"), 7),
+        max_cnxns(Options::default().line("maxCnxns", "5"), 5),
+    ]
+);
 
 fn connect_requests_are_throttled_as_in_java(_case: &str, subject: Subject) {
     let options = Options::test_defaults()
@@ -498,10 +505,11 @@ fn connect_requests_are_throttled_as_in_java(_case: &str, subject: Subject) {
     assert!(counts.lines().any(|line| line == "zk_connection_rejected\t3"), "{subject}: {counts}");
 }
 
-cases!(connect_requests_are_throttled_as_in_java, connect_requests_are_throttled_as_in_java, {
-    java39(Subject::Java39),
-    oxkeeper(Subject::Oxkeeper),
-});
+cases!(
+    connect_requests_are_throttled_as_in_java,
+    connect_requests_are_throttled_as_in_java,
+    [java39(Subject::Java39), oxkeeper(Subject::Oxkeeper),]
+);
 
 #[test]
 fn large_requests_are_limited_as_in_java() {

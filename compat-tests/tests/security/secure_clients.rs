@@ -100,10 +100,11 @@ fn send_commands_over_tls(_case: &str, subject: Subject) {
     }
 }
 
-cases!(four_letter_commands_work_over_tls_1_2_and_1_3, send_commands_over_tls, {
-    java39(Subject::Java39),
-    oxkeeper(Subject::Oxkeeper),
-});
+cases!(
+    four_letter_commands_work_over_tls_1_2_and_1_3,
+    send_commands_over_tls,
+    [java39(Subject::Java39), oxkeeper(Subject::Oxkeeper),]
+);
 
 fn client_auth_setting_is_enforced(
     _case: &str,
@@ -142,14 +143,18 @@ fn client_auth_setting_is_enforced(
     }
 }
 
-cases!(client_auth_setting_is_enforced, client_auth_setting_is_enforced, {
-    java39_need(Subject::Java39, "need", false),
-    java39_want(Subject::Java39, "want", true),
-    java39_none(Subject::Java39, "none", true),
-    oxkeeper_need(Subject::Oxkeeper, "need", false),
-    oxkeeper_want(Subject::Oxkeeper, "want", true),
-    oxkeeper_none(Subject::Oxkeeper, "none", true),
-});
+cases!(
+    client_auth_setting_is_enforced,
+    client_auth_setting_is_enforced,
+    [
+        java39_need(Subject::Java39, "need", false),
+        java39_want(Subject::Java39, "want", true),
+        java39_none(Subject::Java39, "none", true),
+        oxkeeper_need(Subject::Oxkeeper, "need", false),
+        oxkeeper_want(Subject::Oxkeeper, "want", true),
+        oxkeeper_none(Subject::Oxkeeper, "none", true),
+    ]
+);
 
 fn unified_port_accepts_plaintext_and_tls(_case: &str, subject: Subject) {
     let secure =
@@ -167,10 +172,11 @@ fn unified_port_accepts_plaintext_and_tls(_case: &str, subject: Subject) {
     }
 }
 
-cases!(unified_port_accepts_plaintext_and_tls, unified_port_accepts_plaintext_and_tls, {
-    java39(Subject::Java39),
-    oxkeeper(Subject::Oxkeeper),
-});
+cases!(
+    unified_port_accepts_plaintext_and_tls,
+    unified_port_accepts_plaintext_and_tls,
+    [java39(Subject::Java39), oxkeeper(Subject::Oxkeeper),]
+);
 
 #[test]
 fn zkcli_and_kazoo_authenticate_with_digest_md5_over_tls() {
@@ -341,14 +347,19 @@ fn failed_sasl_auth_is_handled_as_in_java(_case: &str, lines: &[(&str, &str)]) {
     );
 }
 
-cases!(failed_sasl_auth_is_handled_as_in_java, failed_sasl_auth_is_handled_as_in_java, {
-    by_default(&[]),
-    failed_clients_allowed(&[("allowSaslFailedClients", "true")]),
-    sasl_required(&[("sessionRequireClientSASLAuth", "true")]),
-    failed_clients_allowed_but_sasl_required(
-        &[("allowSaslFailedClients", "true"), ("sessionRequireClientSASLAuth", "true")],
-    ),
-});
+cases!(
+    failed_sasl_auth_is_handled_as_in_java,
+    failed_sasl_auth_is_handled_as_in_java,
+    [
+        by_default(&[]),
+        failed_clients_allowed(&[("allowSaslFailedClients", "true")]),
+        sasl_required(&[("sessionRequireClientSASLAuth", "true")]),
+        failed_clients_allowed_but_sasl_required(&[
+            ("allowSaslFailedClients", "true"),
+            ("sessionRequireClientSASLAuth", "true")
+        ],),
+    ]
+);
 
 fn java_client_authenticates_with_kerberos(_case: &str, lines: &[(&str, &str)], expected: String) {
     let kdc = Kdc::start();
@@ -378,10 +389,17 @@ fn java_client_authenticates_with_kerberos(_case: &str, lines: &[(&str, &str)], 
     }
 }
 
-cases!(java_client_authenticates_with_kerberos, java_client_authenticates_with_kerberos, {
-    keeping_the_realm(&[], format!("sasl: alice@{REALM}")),
-    removing_the_realm(&[("kerberos.removeRealmFromPrincipal", "true")], "sasl: alice".to_owned()),
-});
+cases!(
+    java_client_authenticates_with_kerberos,
+    java_client_authenticates_with_kerberos,
+    [
+        keeping_the_realm(&[], format!("sasl: alice@{REALM}")),
+        removing_the_realm(
+            &[("kerberos.removeRealmFromPrincipal", "true")],
+            "sasl: alice".to_owned()
+        ),
+    ]
+);
 
 /// A client counts from the end of its handshake on, so that silent ones lock out nobody. The
 /// AdminServer lists clients by their ports.
@@ -418,10 +436,11 @@ fn check_tls_connection_limit(_case: &str, subject: Subject) {
     drop(silent);
 }
 
-cases!(connections_over_tls_are_counted_after_their_handshakes, check_tls_connection_limit, {
-    java39(Subject::Java39),
-    oxkeeper(Subject::Oxkeeper),
-});
+cases!(
+    connections_over_tls_are_counted_after_their_handshakes,
+    check_tls_connection_limit,
+    [java39(Subject::Java39), oxkeeper(Subject::Oxkeeper),]
+);
 
 #[test]
 fn stalled_tls_handshakes_do_not_block_other_clients() {

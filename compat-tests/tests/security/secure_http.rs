@@ -79,12 +79,16 @@ fn admin_server_serves_https(_case: &str, subject: Subject, option: &str) {
     assert!(!text.contains("Strict-Transport-Security"), "{subject} {option}: {text}");
 }
 
-cases!(admin_server_serves_https, admin_server_serves_https, {
-    java39_forced(Subject::Java39, "admin.forceHttps"),
-    java39_unified_port(Subject::Java39, "admin.portUnification"),
-    oxkeeper_forced(Subject::Oxkeeper, "admin.forceHttps"),
-    oxkeeper_unified_port(Subject::Oxkeeper, "admin.portUnification"),
-});
+cases!(
+    admin_server_serves_https,
+    admin_server_serves_https,
+    [
+        java39_forced(Subject::Java39, "admin.forceHttps"),
+        java39_unified_port(Subject::Java39, "admin.portUnification"),
+        oxkeeper_forced(Subject::Oxkeeper, "admin.forceHttps"),
+        oxkeeper_unified_port(Subject::Oxkeeper, "admin.portUnification"),
+    ]
+);
 
 /// Without four-letter commands, `top` gets all figures from the AdminServer.
 fn top_queries_an_https_only_admin_server(_case: &str, subject: Subject) {
@@ -120,10 +124,11 @@ fn top_queries_an_https_only_admin_server(_case: &str, subject: Subject) {
     );
 }
 
-cases!(top_queries_an_https_only_admin_server, top_queries_an_https_only_admin_server, {
-    java39(Subject::Java39),
-    oxkeeper(Subject::Oxkeeper),
-});
+cases!(
+    top_queries_an_https_only_admin_server,
+    top_queries_an_https_only_admin_server,
+    [java39(Subject::Java39), oxkeeper(Subject::Oxkeeper),]
+);
 
 #[test]
 fn admin_server_authenticates_with_client_certificates() {
@@ -194,16 +199,20 @@ fn invalid_admin_tls_setting_fails_startup(_case: &str, line: &str, value: &str,
     assert!(found == 1 && !log.contains("swordfish"), "{line}: {log}");
 }
 
-cases!(invalid_admin_tls_setting_fails_startup, invalid_admin_tls_setting_fails_startup, {
-    wrong_password("ssl.quorum.keyStore.password", "swordfish", ["keytool17.p12", "password"]),
-    missing_key_store(
-        "ssl.quorum.keyStore.location",
-        "/nonexistent/node.p12",
-        ["/nonexistent/node.p12", "no such file"],
-    ),
-    client_auth_without_https(
-        "admin.forceHttps",
-        "false",
-        ["admin.needClientAuth=true", "add admin.forceHttps=true"],
-    ),
-});
+cases!(
+    invalid_admin_tls_setting_fails_startup,
+    invalid_admin_tls_setting_fails_startup,
+    [
+        wrong_password("ssl.quorum.keyStore.password", "swordfish", ["keytool17.p12", "password"]),
+        missing_key_store(
+            "ssl.quorum.keyStore.location",
+            "/nonexistent/node.p12",
+            ["/nonexistent/node.p12", "no such file"],
+        ),
+        client_auth_without_https(
+            "admin.forceHttps",
+            "false",
+            ["admin.needClientAuth=true", "add admin.forceHttps=true"],
+        ),
+    ]
+);

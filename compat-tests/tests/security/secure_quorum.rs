@@ -81,55 +81,121 @@ fn synchronise(name: &str, security: QuorumSecurity, voters: [Subject; 3], obser
     assert_consistent(&ensemble, load);
 }
 
-cases!(secured_members_synchronise_and_fail_over, synchronise, {
-    digest_all_oxkeeper(QuorumSecurity::Digest, [server_under_test(); 3], server_under_test()),
-    kerberos_java39_led_by_oxkeeper(QuorumSecurity::Kerberos, [Java39, Java39, server_under_test()], Java39),
-    kerberos_java39_oxkeeper_led_by_java39(QuorumSecurity::Kerberos, [Java39, server_under_test(), Java39], server_under_test()),
-    #[ignore = "soak"]
-    digest_java39_led_by_oxkeeper(QuorumSecurity::Digest, [Java39, Java39, server_under_test()], Java39),
-    #[ignore = "soak"]
-    digest_oxkeeper_led_by_java39(QuorumSecurity::Digest, [server_under_test(), server_under_test(), Java39], server_under_test()),
-    #[ignore = "soak"]
-    digest_oxkeeper_java39_led_by_oxkeeper(QuorumSecurity::Digest, [server_under_test(), Java39, server_under_test()], server_under_test()),
-    #[ignore = "soak"]
-    digest_java39_oxkeeper_led_by_java39(QuorumSecurity::Digest, [Java39, server_under_test(), Java39], server_under_test()),
-    #[ignore = "soak"]
-    tls_java39_led_by_oxkeeper(QuorumSecurity::Tls, [Java39, Java39, server_under_test()], Java39),
-    #[ignore = "soak"]
-    tls_oxkeeper_led_by_java39(QuorumSecurity::Tls, [server_under_test(), server_under_test(), Java39], server_under_test()),
-    #[ignore = "soak"]
-    tls_oxkeeper_java39_led_by_oxkeeper(QuorumSecurity::Tls, [server_under_test(), Java39, server_under_test()], server_under_test()),
-    #[ignore = "soak"]
-    tls_java39_oxkeeper_led_by_java39(QuorumSecurity::Tls, [Java39, server_under_test(), Java39], server_under_test()),
-    #[ignore = "soak"]
-    tls_all_oxkeeper(QuorumSecurity::Tls, [server_under_test(); 3], server_under_test()),
-    #[ignore = "soak"]
-    kerberos_oxkeeper_led_by_java39(QuorumSecurity::Kerberos, [server_under_test(), server_under_test(), Java39], server_under_test()),
-    #[ignore = "soak"]
-    kerberos_oxkeeper_java39_led_by_oxkeeper(
-        QuorumSecurity::Kerberos, [server_under_test(), Java39, server_under_test()], server_under_test()
-    ),
-    #[ignore = "soak"]
-    kerberos_all_oxkeeper(QuorumSecurity::Kerberos, [server_under_test(); 3], server_under_test()),
-    #[ignore = "soak"]
-    tls_and_digest_java39_led_by_oxkeeper(
-        QuorumSecurity::TlsAndDigest, [Java39, Java39, server_under_test()], Java39
-    ),
-    #[ignore = "soak"]
-    tls_and_digest_oxkeeper_led_by_java39(
-        QuorumSecurity::TlsAndDigest, [server_under_test(), server_under_test(), Java39], server_under_test()
-    ),
-    #[ignore = "soak"]
-    tls_and_digest_oxkeeper_java39_led_by_oxkeeper(
-        QuorumSecurity::TlsAndDigest, [server_under_test(), Java39, server_under_test()], server_under_test()
-    ),
-    #[ignore = "soak"]
-    tls_and_digest_java39_oxkeeper_led_by_java39(
-        QuorumSecurity::TlsAndDigest, [Java39, server_under_test(), Java39], server_under_test()
-    ),
-    #[ignore = "soak"]
-    tls_and_digest_all_oxkeeper(QuorumSecurity::TlsAndDigest, [server_under_test(); 3], server_under_test()),
-});
+cases!(
+    secured_members_synchronise_and_fail_over,
+    synchronise,
+    [
+        digest_all_oxkeeper(QuorumSecurity::Digest, [server_under_test(); 3], server_under_test()),
+        kerberos_java39_led_by_oxkeeper(
+            QuorumSecurity::Kerberos,
+            [Java39, Java39, server_under_test()],
+            Java39
+        ),
+        kerberos_java39_oxkeeper_led_by_java39(
+            QuorumSecurity::Kerberos,
+            [Java39, server_under_test(), Java39],
+            server_under_test()
+        ),
+        #[ignore = "soak"]
+        digest_java39_led_by_oxkeeper(
+            QuorumSecurity::Digest,
+            [Java39, Java39, server_under_test()],
+            Java39
+        ),
+        #[ignore = "soak"]
+        digest_oxkeeper_led_by_java39(
+            QuorumSecurity::Digest,
+            [server_under_test(), server_under_test(), Java39],
+            server_under_test()
+        ),
+        #[ignore = "soak"]
+        digest_oxkeeper_java39_led_by_oxkeeper(
+            QuorumSecurity::Digest,
+            [server_under_test(), Java39, server_under_test()],
+            server_under_test()
+        ),
+        #[ignore = "soak"]
+        digest_java39_oxkeeper_led_by_java39(
+            QuorumSecurity::Digest,
+            [Java39, server_under_test(), Java39],
+            server_under_test()
+        ),
+        #[ignore = "soak"]
+        tls_java39_led_by_oxkeeper(
+            QuorumSecurity::Tls,
+            [Java39, Java39, server_under_test()],
+            Java39
+        ),
+        #[ignore = "soak"]
+        tls_oxkeeper_led_by_java39(
+            QuorumSecurity::Tls,
+            [server_under_test(), server_under_test(), Java39],
+            server_under_test()
+        ),
+        #[ignore = "soak"]
+        tls_oxkeeper_java39_led_by_oxkeeper(
+            QuorumSecurity::Tls,
+            [server_under_test(), Java39, server_under_test()],
+            server_under_test()
+        ),
+        #[ignore = "soak"]
+        tls_java39_oxkeeper_led_by_java39(
+            QuorumSecurity::Tls,
+            [Java39, server_under_test(), Java39],
+            server_under_test()
+        ),
+        #[ignore = "soak"]
+        tls_all_oxkeeper(QuorumSecurity::Tls, [server_under_test(); 3], server_under_test()),
+        #[ignore = "soak"]
+        kerberos_oxkeeper_led_by_java39(
+            QuorumSecurity::Kerberos,
+            [server_under_test(), server_under_test(), Java39],
+            server_under_test()
+        ),
+        #[ignore = "soak"]
+        kerberos_oxkeeper_java39_led_by_oxkeeper(
+            QuorumSecurity::Kerberos,
+            [server_under_test(), Java39, server_under_test()],
+            server_under_test()
+        ),
+        #[ignore = "soak"]
+        kerberos_all_oxkeeper(
+            QuorumSecurity::Kerberos,
+            [server_under_test(); 3],
+            server_under_test()
+        ),
+        #[ignore = "soak"]
+        tls_and_digest_java39_led_by_oxkeeper(
+            QuorumSecurity::TlsAndDigest,
+            [Java39, Java39, server_under_test()],
+            Java39
+        ),
+        #[ignore = "soak"]
+        tls_and_digest_oxkeeper_led_by_java39(
+            QuorumSecurity::TlsAndDigest,
+            [server_under_test(), server_under_test(), Java39],
+            server_under_test()
+        ),
+        #[ignore = "soak"]
+        tls_and_digest_oxkeeper_java39_led_by_oxkeeper(
+            QuorumSecurity::TlsAndDigest,
+            [server_under_test(), Java39, server_under_test()],
+            server_under_test()
+        ),
+        #[ignore = "soak"]
+        tls_and_digest_java39_oxkeeper_led_by_java39(
+            QuorumSecurity::TlsAndDigest,
+            [Java39, server_under_test(), Java39],
+            server_under_test()
+        ),
+        #[ignore = "soak"]
+        tls_and_digest_all_oxkeeper(
+            QuorumSecurity::TlsAndDigest,
+            [server_under_test(); 3],
+            server_under_test()
+        ),
+    ]
+);
 
 /// A former leader has writes that nobody else has.
 fn truncate(name: &str, security: QuorumSecurity, leader: Subject, learner: Subject) {
@@ -144,23 +210,35 @@ fn truncate(name: &str, security: QuorumSecurity, leader: Subject, learner: Subj
     ensemble.assert_same_tree_on_all();
 }
 
-cases!(secured_former_leader_gets_trunc, truncate, {
-    kerberos_oxkeeper_to_java39(QuorumSecurity::Kerberos, server_under_test(), Java39),
-    #[ignore = "soak"]
-    digest_java39_to_oxkeeper(QuorumSecurity::Digest, Java39, server_under_test()),
-    #[ignore = "soak"]
-    digest_oxkeeper_to_java39(QuorumSecurity::Digest, server_under_test(), Java39),
-    #[ignore = "soak"]
-    tls_java39_to_oxkeeper(QuorumSecurity::Tls, Java39, server_under_test()),
-    #[ignore = "soak"]
-    tls_oxkeeper_to_java39(QuorumSecurity::Tls, server_under_test(), Java39),
-    #[ignore = "soak"]
-    kerberos_java39_to_oxkeeper(QuorumSecurity::Kerberos, Java39, server_under_test()),
-    #[ignore = "soak"]
-    tls_and_digest_java39_to_oxkeeper(QuorumSecurity::TlsAndDigest, Java39, server_under_test()),
-    #[ignore = "soak"]
-    tls_and_digest_oxkeeper_to_java39(QuorumSecurity::TlsAndDigest, server_under_test(), Java39),
-});
+cases!(
+    secured_former_leader_gets_trunc,
+    truncate,
+    [
+        kerberos_oxkeeper_to_java39(QuorumSecurity::Kerberos, server_under_test(), Java39),
+        #[ignore = "soak"]
+        digest_java39_to_oxkeeper(QuorumSecurity::Digest, Java39, server_under_test()),
+        #[ignore = "soak"]
+        digest_oxkeeper_to_java39(QuorumSecurity::Digest, server_under_test(), Java39),
+        #[ignore = "soak"]
+        tls_java39_to_oxkeeper(QuorumSecurity::Tls, Java39, server_under_test()),
+        #[ignore = "soak"]
+        tls_oxkeeper_to_java39(QuorumSecurity::Tls, server_under_test(), Java39),
+        #[ignore = "soak"]
+        kerberos_java39_to_oxkeeper(QuorumSecurity::Kerberos, Java39, server_under_test()),
+        #[ignore = "soak"]
+        tls_and_digest_java39_to_oxkeeper(
+            QuorumSecurity::TlsAndDigest,
+            Java39,
+            server_under_test()
+        ),
+        #[ignore = "soak"]
+        tls_and_digest_oxkeeper_to_java39(
+            QuorumSecurity::TlsAndDigest,
+            server_under_test(),
+            Java39
+        ),
+    ]
+);
 
 /// A change of lines that all members make one after the other.
 type Step = Vec<(&'static str, &'static str)>;
@@ -217,25 +295,47 @@ fn toggle_security(name: &str, security: QuorumSecurity, voters: [Subject; 3]) {
     assert_consistent(&ensemble, load);
 }
 
-cases!(rolling_restarts_enable_and_disable_security, toggle_security, {
-    digest_all_oxkeeper(QuorumSecurity::Digest, [server_under_test(); 3]),
-    #[ignore = "soak"]
-    tls_java39_oxkeeper_led_by_oxkeeper(QuorumSecurity::Tls, [Java39, server_under_test(), server_under_test()]),
-    #[ignore = "soak"]
-    tls_oxkeeper_java39_led_by_java39(QuorumSecurity::Tls, [server_under_test(), Java39, Java39]),
-    #[ignore = "soak"]
-    tls_all_oxkeeper(QuorumSecurity::Tls, [server_under_test(); 3]),
-    #[ignore = "soak"]
-    digest_java39_oxkeeper_led_by_oxkeeper(QuorumSecurity::Digest, [Java39, server_under_test(), server_under_test()]),
-    #[ignore = "soak"]
-    digest_oxkeeper_java39_led_by_java39(QuorumSecurity::Digest, [server_under_test(), Java39, Java39]),
-    #[ignore = "soak"]
-    kerberos_java39_oxkeeper_led_by_oxkeeper(QuorumSecurity::Kerberos, [Java39, server_under_test(), server_under_test()]),
-    #[ignore = "soak"]
-    kerberos_oxkeeper_java39_led_by_java39(QuorumSecurity::Kerberos, [server_under_test(), Java39, Java39]),
-    #[ignore = "soak"]
-    kerberos_all_oxkeeper(QuorumSecurity::Kerberos, [server_under_test(); 3]),
-});
+cases!(
+    rolling_restarts_enable_and_disable_security,
+    toggle_security,
+    [
+        digest_all_oxkeeper(QuorumSecurity::Digest, [server_under_test(); 3]),
+        #[ignore = "soak"]
+        tls_java39_oxkeeper_led_by_oxkeeper(
+            QuorumSecurity::Tls,
+            [Java39, server_under_test(), server_under_test()]
+        ),
+        #[ignore = "soak"]
+        tls_oxkeeper_java39_led_by_java39(
+            QuorumSecurity::Tls,
+            [server_under_test(), Java39, Java39]
+        ),
+        #[ignore = "soak"]
+        tls_all_oxkeeper(QuorumSecurity::Tls, [server_under_test(); 3]),
+        #[ignore = "soak"]
+        digest_java39_oxkeeper_led_by_oxkeeper(
+            QuorumSecurity::Digest,
+            [Java39, server_under_test(), server_under_test()]
+        ),
+        #[ignore = "soak"]
+        digest_oxkeeper_java39_led_by_java39(
+            QuorumSecurity::Digest,
+            [server_under_test(), Java39, Java39]
+        ),
+        #[ignore = "soak"]
+        kerberos_java39_oxkeeper_led_by_oxkeeper(
+            QuorumSecurity::Kerberos,
+            [Java39, server_under_test(), server_under_test()]
+        ),
+        #[ignore = "soak"]
+        kerberos_oxkeeper_java39_led_by_java39(
+            QuorumSecurity::Kerberos,
+            [server_under_test(), Java39, Java39]
+        ),
+        #[ignore = "soak"]
+        kerberos_all_oxkeeper(QuorumSecurity::Kerberos, [server_under_test(); 3]),
+    ]
+);
 
 /// With a secret in `oxkeeper.session.secretFile`, a session moves between the members, and its id
 /// is not enough to take it over.
@@ -302,10 +402,11 @@ fn connect_without_tls(name: &str, subject: Subject) {
     assert!(answer.is_empty(), "{subject}: {answer:?}");
 }
 
-cases!(connections_without_tls_are_blocked_and_logged, connect_without_tls, {
-    java39(Java39),
-    oxkeeper(server_under_test()),
-});
+cases!(
+    connections_without_tls_are_blocked_and_logged,
+    connect_without_tls,
+    [java39(Java39), oxkeeper(server_under_test()),]
+);
 
 /// What is wrong about a member.
 #[derive(Clone, Copy, Debug)]
@@ -388,25 +489,29 @@ fn join_with_fault(name: &str, fault: Fault, voters: [Subject; 2]) {
     assert_consistent(&ensemble, load);
 }
 
-cases!(a_member_with_invalid_credentials_is_refused, join_with_fault, {
-    wrong_password_in_mixed_ensemble(Fault::WrongPassword, [Java39, server_under_test()]),
-    untrusted_ca_in_oxkeeper_ensemble(Fault::UntrustedCa, [server_under_test(); 2]),
-    wrong_host_in_oxkeeper_ensemble(Fault::WrongHost, [server_under_test(); 2]),
-    #[ignore = "soak"]
-    wrong_password_in_oxkeeper_ensemble(Fault::WrongPassword, [server_under_test(); 2]),
-    #[ignore = "soak"]
-    no_tls_in_oxkeeper_ensemble(Fault::NoTls, [server_under_test(); 2]),
-    #[ignore = "soak"]
-    no_tls_in_mixed_ensemble(Fault::NoTls, [Java39, server_under_test()]),
-    #[ignore = "soak"]
-    untrusted_ca_in_mixed_ensemble(Fault::UntrustedCa, [Java39, server_under_test()]),
-    #[ignore = "soak"]
-    wrong_host_in_mixed_ensemble(Fault::WrongHost, [Java39, server_under_test()]),
-    #[ignore = "soak"]
-    unknown_principal_in_oxkeeper_ensemble(Fault::UnknownPrincipal, [server_under_test(); 2]),
-    #[ignore = "soak"]
-    unknown_principal_in_mixed_ensemble(Fault::UnknownPrincipal, [Java39, server_under_test()]),
-});
+cases!(
+    a_member_with_invalid_credentials_is_refused,
+    join_with_fault,
+    [
+        wrong_password_in_mixed_ensemble(Fault::WrongPassword, [Java39, server_under_test()]),
+        untrusted_ca_in_oxkeeper_ensemble(Fault::UntrustedCa, [server_under_test(); 2]),
+        wrong_host_in_oxkeeper_ensemble(Fault::WrongHost, [server_under_test(); 2]),
+        #[ignore = "soak"]
+        wrong_password_in_oxkeeper_ensemble(Fault::WrongPassword, [server_under_test(); 2]),
+        #[ignore = "soak"]
+        no_tls_in_oxkeeper_ensemble(Fault::NoTls, [server_under_test(); 2]),
+        #[ignore = "soak"]
+        no_tls_in_mixed_ensemble(Fault::NoTls, [Java39, server_under_test()]),
+        #[ignore = "soak"]
+        untrusted_ca_in_mixed_ensemble(Fault::UntrustedCa, [Java39, server_under_test()]),
+        #[ignore = "soak"]
+        wrong_host_in_mixed_ensemble(Fault::WrongHost, [Java39, server_under_test()]),
+        #[ignore = "soak"]
+        unknown_principal_in_oxkeeper_ensemble(Fault::UnknownPrincipal, [server_under_test(); 2]),
+        #[ignore = "soak"]
+        unknown_principal_in_mixed_ensemble(Fault::UnknownPrincipal, [Java39, server_under_test()]),
+    ]
+);
 
 fn reload_with_fault(name: &str, fault: Fault, leader: Subject) {
     let (mut ensemble, secrets) = prepare_for(name, fault, [server_under_test(), leader]);
@@ -419,17 +524,21 @@ fn reload_with_fault(name: &str, fault: Fault, leader: Subject) {
     assert_eq!(ensemble.mode(2), Some(Mode::Follower));
 }
 
-cases!(a_reload_with_invalid_credentials_is_refused, reload_with_fault, {
-    #[ignore = "soak"]
-    wrong_password_with_oxkeeper_leader(Fault::WrongPassword, server_under_test()),
-    #[ignore = "soak"]
-    wrong_password_with_java39_leader(Fault::WrongPassword, Java39),
-    #[ignore = "soak"]
-    untrusted_ca_with_oxkeeper_leader(Fault::UntrustedCa, server_under_test()),
-    #[ignore = "soak"]
-    untrusted_ca_with_java39_leader(Fault::UntrustedCa, Java39),
-    #[ignore = "soak"]
-    unknown_principal_with_oxkeeper_leader(Fault::UnknownPrincipal, server_under_test()),
-    #[ignore = "soak"]
-    unknown_principal_with_java39_leader(Fault::UnknownPrincipal, Java39),
-});
+cases!(
+    a_reload_with_invalid_credentials_is_refused,
+    reload_with_fault,
+    [
+        #[ignore = "soak"]
+        wrong_password_with_oxkeeper_leader(Fault::WrongPassword, server_under_test()),
+        #[ignore = "soak"]
+        wrong_password_with_java39_leader(Fault::WrongPassword, Java39),
+        #[ignore = "soak"]
+        untrusted_ca_with_oxkeeper_leader(Fault::UntrustedCa, server_under_test()),
+        #[ignore = "soak"]
+        untrusted_ca_with_java39_leader(Fault::UntrustedCa, Java39),
+        #[ignore = "soak"]
+        unknown_principal_with_oxkeeper_leader(Fault::UnknownPrincipal, server_under_test()),
+        #[ignore = "soak"]
+        unknown_principal_with_java39_leader(Fault::UnknownPrincipal, Java39),
+    ]
+);

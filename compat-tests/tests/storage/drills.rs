@@ -29,12 +29,16 @@ fn run_pinned(_name: &str, seed: u64, cause: &str) {
     run_concurrently(std::iter::once(seed), 1);
 }
 
-cases!(pinned_drills_pass, run_pinned, {
-    stop_on_full_disks(305_618, "OnAll(Fill(Log)), OnAll(Stop)"),
-    move_a_live_directory(161_037, "On(1, Move(Both)), AwaitFileCheck"),
-    restore_one_member(226_790, "bump_epoch: true, expire_sessions: false })), OnAll(Kill)"),
-    chown_live_directories(11_375, "OnAll(Chown(Both, Denied)), AwaitFileCheck"),
-});
+cases!(
+    pinned_drills_pass,
+    run_pinned,
+    [
+        stop_on_full_disks(305_618, "OnAll(Fill(Log)), OnAll(Stop)"),
+        move_a_live_directory(161_037, "On(1, Move(Both)), AwaitFileCheck"),
+        restore_one_member(226_790, "bump_epoch: true, expire_sessions: false })), OnAll(Kill)"),
+        chown_live_directories(11_375, "OnAll(Chown(Both, Denied)), AwaitFileCheck"),
+    ]
+);
 
 /// Runs the drill of `OXKEEPER_SEED`, and starts the following ones for `OXKEEPER_DRILL_MINUTES`.
 #[test]

@@ -457,9 +457,8 @@ fn fail_fsync(_name: &str, when: u64) {
     server.kill();
 }
 
-cases!(a_failed_fsync_stops_the_server_before_it_acknowledges, fail_fsync, {
-    first_call(1),
-    second_call(2),
-    seventh_call(7),
-    fortieth_call(40),
-});
+cases!(
+    a_failed_fsync_stops_the_server_before_it_acknowledges,
+    fail_fsync,
+    [first_call(1), second_call(2), seventh_call(7), fortieth_call(40),]
+);

@@ -111,10 +111,11 @@ fn rejoin_with_old_data(name: &str, subject: Subject) {
     }
 }
 
-cases!(a_member_of_an_earlier_ensemble_cannot_join, rejoin_with_old_data, {
-    oxkeeper(server_under_test()),
-    java39(Subject::Java39),
-});
+cases!(
+    a_member_of_an_earlier_ensemble_cannot_join,
+    rejoin_with_old_data,
+    [oxkeeper(server_under_test()), java39(Subject::Java39),]
+);
 
 /// Member 2 lacks writes that members 1 and 3 have acknowledged, and member 3 has lost its files.
 #[test]
@@ -174,10 +175,11 @@ fn remove_files_and_restart(name: &str, subject: Subject) {
     assert_present(&ensemble, &writer.acknowledged);
 }
 
-cases!(files_removed_from_running_members_are_written_again, remove_files_and_restart, {
-    oxkeeper(server_under_test()),
-    java39(Subject::Java39),
-});
+cases!(
+    files_removed_from_running_members_are_written_again,
+    remove_files_and_restart,
+    [oxkeeper(server_under_test()), java39(Subject::Java39),]
+);
 
 /// A member has lost its logs but not its epoch files, and another one has missed the last epoch.
 #[test]

@@ -933,10 +933,11 @@ fn export_and_import_masked_acl(_case: &str, subject: Subject) {
     assert!(captured.code == Some(0) && captured.err.is_empty(), "{subject}: {captured:?}");
 }
 
-cases!(masked_acl_hashes_are_neither_exported_nor_imported, export_and_import_masked_acl, {
-    oxkeeper(Subject::Oxkeeper),
-    java39(Subject::Java39),
-});
+cases!(
+    masked_acl_hashes_are_neither_exported_nor_imported,
+    export_and_import_masked_acl,
+    [oxkeeper(Subject::Oxkeeper), java39(Subject::Java39),]
+);
 
 #[test]
 fn an_import_names_the_znode_that_is_too_long() {

@@ -144,21 +144,29 @@ fn compare_file_dumps(_case: &str, implementation: Subject, state_name: &str) {
     report.assert_no_difference();
 }
 
-cases!(dumps_of_java_files_match_java_tools, compare_file_dumps, {
-    many_snapshots_and_logs(Subject::Java39, "many snapshots and logs"),
-    undecodable_writes(Subject::Java39, "undecodable writes"),
-    gz_snapshots(Subject::Java39, "gz snapshots"),
-    snappy_snapshots(Subject::Java39, "snappy snapshots"),
-    large_data(Subject::Java39, "big"),
-    several_epochs(Subject::Java39, "several epochs"),
-    without_digests(Subject::Java39, "without digests"),
-});
+cases!(
+    dumps_of_java_files_match_java_tools,
+    compare_file_dumps,
+    [
+        many_snapshots_and_logs(Subject::Java39, "many snapshots and logs"),
+        undecodable_writes(Subject::Java39, "undecodable writes"),
+        gz_snapshots(Subject::Java39, "gz snapshots"),
+        snappy_snapshots(Subject::Java39, "snappy snapshots"),
+        large_data(Subject::Java39, "big"),
+        several_epochs(Subject::Java39, "several epochs"),
+        without_digests(Subject::Java39, "without digests"),
+    ]
+);
 
-cases!(dumps_of_oxkeeper_files_match_java_tools, compare_file_dumps, {
-    many_snapshots_and_logs(Subject::Oxkeeper, "many snapshots and logs"),
-    counters_at_their_limits(Subject::Oxkeeper, "counters at their ends"),
-    gz_snapshots(Subject::Oxkeeper, "gz snapshots"),
-});
+cases!(
+    dumps_of_oxkeeper_files_match_java_tools,
+    compare_file_dumps,
+    [
+        many_snapshots_and_logs(Subject::Oxkeeper, "many snapshots and logs"),
+        counters_at_their_limits(Subject::Oxkeeper, "counters at their ends"),
+        gz_snapshots(Subject::Oxkeeper, "gz snapshots"),
+    ]
+);
 
 /// Creates a directory with several snapshots and logs, with our server since it starts faster.
 fn create_snapshots_and_logs(directory: &Path) {

@@ -196,10 +196,11 @@ fn purge_and_restore(_name: &str, subject: Subject, compression: &str) {
     model.check(&[&data], since);
 }
 
-cases!(exports_match_the_model_across_purges_and_restores, purge_and_restore, {
-    oxkeeper(Subject::Oxkeeper, "snappy"),
-    java39(Subject::Java39, "gz"),
-});
+cases!(
+    exports_match_the_model_across_purges_and_restores,
+    purge_and_restore,
+    [oxkeeper(Subject::Oxkeeper, "snappy"), java39(Subject::Java39, "gz"),]
+);
 
 fn change_leaders(name: &str, subject: Subject) {
     let mut plan = Plan::new(&[subject; 3], &[]);
@@ -224,11 +225,15 @@ fn change_leaders(name: &str, subject: Subject) {
     }
 }
 
-cases!(exports_match_the_model_across_leader_changes, change_leaders, {
-    oxkeeper(Subject::Oxkeeper),
-    #[ignore = "soak"]
-    java39(Subject::Java39),
-});
+cases!(
+    exports_match_the_model_across_leader_changes,
+    change_leaders,
+    [
+        oxkeeper(Subject::Oxkeeper),
+        #[ignore = "soak"]
+        java39(Subject::Java39),
+    ]
+);
 
 /// Returns the objects of `history --json` that have this type.
 fn objects(server: &Server, arguments: &str, kind: &str) -> Vec<serde_json::Value> {
@@ -552,7 +557,8 @@ fn query_sessions_and_invalid_input(_name: &str, subject: Subject) {
     assert!(listed.contains("--- gap from "), "{listed}");
 }
 
-cases!(history_explains_sessions_and_rejects_invalid_input, query_sessions_and_invalid_input, {
-    oxkeeper(Subject::Oxkeeper),
-    java39(Subject::Java39),
-});
+cases!(
+    history_explains_sessions_and_rejects_invalid_input,
+    query_sessions_and_invalid_input,
+    [oxkeeper(Subject::Oxkeeper), java39(Subject::Java39),]
+);

@@ -22,12 +22,12 @@ macro_rules! partitions {
         }
     };
     (@fault $module:ident, $layout:expr, $partition:expr, $fault:expr) => {
-        cases!($module, cut_under_locks, {
+        cases!($module, cut_under_locks, [
             #[ignore = "soak"]
             oxkeeper(Servers::AllOxkeeper, $layout, $partition, $fault),
             #[ignore = "soak"]
             java39(Servers::AllJava, $layout, $partition, $fault),
-        });
+        ]);
     };
 }
 

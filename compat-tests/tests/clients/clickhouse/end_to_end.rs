@@ -135,12 +135,16 @@ fn run_large_loads(_name: &str, is_on: bool) {
     });
 }
 
-cases!(large_tables_return_the_expected_rows, run_large_loads, {
-    #[ignore = "soak"]
-    option_off(false),
-    #[ignore = "soak"]
-    option_on(true),
-});
+cases!(
+    large_tables_return_the_expected_rows,
+    run_large_loads,
+    [
+        #[ignore = "soak"]
+        option_off(false),
+        #[ignore = "soak"]
+        option_on(true),
+    ]
+);
 
 fn run_on_standalone_server(_name: &str, subject: Subject, is_on: bool) {
     let server = start_shared(subject, is_on);
@@ -157,12 +161,16 @@ fn run_on_standalone_server(_name: &str, subject: Subject, is_on: bool) {
     });
 }
 
-cases!(queries_succeed_on_a_standalone_server, run_on_standalone_server, {
-    option_off(Oxkeeper, false),
-    option_on(Oxkeeper, true),
-    #[ignore = "soak"]
-    java39(Java39, false),
-});
+cases!(
+    queries_succeed_on_a_standalone_server,
+    run_on_standalone_server,
+    [
+        option_off(Oxkeeper, false),
+        option_on(Oxkeeper, true),
+        #[ignore = "soak"]
+        java39(Java39, false),
+    ]
+);
 
 /// With a Java member and kills, Java leads at times, and ClickHouse has to do with fewer flags.
 fn run_on_ensemble(name: &str, second: Subject, kills: bool, is_on: bool) {
@@ -179,17 +187,21 @@ fn run_on_ensemble(name: &str, second: Subject, kills: bool, is_on: bool) {
     ensemble.assert_same_tree_on_all();
 }
 
-cases!(queries_succeed_on_an_ensemble, run_on_ensemble, {
-    #[ignore = "soak"]
-    leader_kills_option_off(Oxkeeper, true, false),
-    #[ignore = "soak"]
-    leader_kills_option_on(Oxkeeper, true, true),
-    #[ignore = "soak"]
-    java_follower_option_off(Java39, false, false),
-    #[ignore = "soak"]
-    java_follower_option_on(Java39, false, true),
-    #[ignore = "soak"]
-    java_member_and_leader_kills_option_off(Java39, true, false),
-    #[ignore = "soak"]
-    java_member_and_leader_kills_option_on(Java39, true, true),
-});
+cases!(
+    queries_succeed_on_an_ensemble,
+    run_on_ensemble,
+    [
+        #[ignore = "soak"]
+        leader_kills_option_off(Oxkeeper, true, false),
+        #[ignore = "soak"]
+        leader_kills_option_on(Oxkeeper, true, true),
+        #[ignore = "soak"]
+        java_follower_option_off(Java39, false, false),
+        #[ignore = "soak"]
+        java_follower_option_on(Java39, false, true),
+        #[ignore = "soak"]
+        java_member_and_leader_kills_option_off(Java39, true, false),
+        #[ignore = "soak"]
+        java_member_and_leader_kills_option_on(Java39, true, true),
+    ]
+);

@@ -81,11 +81,15 @@ fn restart_java_follower(name: &str, takes_snapshot: bool) {
     }
 }
 
-cases!(a_java_follower_applies_the_writes, restart_java_follower, {
-    diff_sync(false),
-    #[ignore = "soak"]
-    snap_sync_and_data_directory(true),
-});
+cases!(
+    a_java_follower_applies_the_writes,
+    restart_java_follower,
+    [
+        diff_sync(false),
+        #[ignore = "soak"]
+        snap_sync_and_data_directory(true),
+    ]
+);
 
 /// Kills the leader once the members 0 and `next` have the same history, so that `next` wins by its
 /// higher number.
@@ -135,11 +139,15 @@ fn elect_plain_leader(name: &str, other: Subject) {
     ensemble.assert_same_tree_on_all();
 }
 
-cases!(write_flags_are_disabled_under_a_leader_without_the_dialect, elect_plain_leader, {
-    oxkeeper_with_option_off(Oxkeeper),
-    #[ignore = "soak"]
-    java39(Java39),
-});
+cases!(
+    write_flags_are_disabled_under_a_leader_without_the_dialect,
+    elect_plain_leader,
+    [
+        oxkeeper_with_option_off(Oxkeeper),
+        #[ignore = "soak"]
+        java39(Java39),
+    ]
+);
 
 /// Returns a write of an endless series, with its reply. A repeated, lost or overtaken write makes
 /// a later one fail, or shows in the sequential children of `root`.
@@ -217,11 +225,15 @@ fn write_through_elections(name: &str, wanted: usize) {
     assert_eq!(kept.count(), wanted, "elections that a connection has outlasted");
 }
 
-cases!(writes_are_applied_once_across_elections, write_through_elections, {
-    one_election(1),
-    #[ignore = "soak"]
-    ten_elections(10),
-});
+cases!(
+    writes_are_applied_once_across_elections,
+    write_through_elections,
+    [
+        one_election(1),
+        #[ignore = "soak"]
+        ten_elections(10),
+    ]
+);
 
 #[test]
 fn a_reload_keeps_clickhouse_connections_unless_the_option_is_disabled() {

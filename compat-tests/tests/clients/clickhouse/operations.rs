@@ -272,10 +272,7 @@ fn check_acls(_name: &str, eager: &str) {
     client.expect(multi(&refused), "501 ok, 502 /closed/new, 503 ok, 503 ok");
 }
 
-cases!(acls_are_enforced, check_acls, {
-    default_acl_check("false"),
-    eager_acl_check("true"),
-});
+cases!(acls_are_enforced, check_acls, [default_acl_check("false"), eager_acl_check("true"),]);
 
 #[test]
 fn quotas_are_enforced() {

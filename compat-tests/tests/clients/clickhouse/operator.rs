@@ -83,10 +83,11 @@ fn create_keeper_znodes(_name: &str, value: &str) {
     assert!(!run(&server, "preflight zoo.cfg").output.contains(REMEDY));
 }
 
-cases!(copied_keeper_znodes_are_reported, create_keeper_znodes, {
-    option_off("false"),
-    option_on("true"),
-});
+cases!(
+    copied_keeper_znodes_are_reported,
+    create_keeper_znodes,
+    [option_off("false"), option_on("true"),]
+);
 
 #[test]
 fn a_stored_feature_flags_znode_disables_the_clickhouse_dialect() {

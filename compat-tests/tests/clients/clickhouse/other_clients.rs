@@ -109,41 +109,45 @@ fn compare_scripts(_name: &str, setup: Setup) {
     }
 }
 
-cases!(the_option_changes_no_reply_to_the_protocol_scripts, compare_scripts, {
-    #[ignore = "soak"]
-    empty_tree(Setup::EmptyTree),
-    #[ignore = "soak"]
-    standard_options(Setup::Standard),
-    #[ignore = "soak"]
-    extended_types(Setup::ExtendedTypes),
-    #[ignore = "soak"]
-    ttl_nodes_of_3_5_3(Setup::Emulate353),
-    enforce_quota(Setup::EnforceQuota),
-    #[ignore = "soak"]
-    skip_acl(Setup::SkipAcl),
-    #[ignore = "soak"]
-    server_defaults(Setup::Defaults),
-    #[ignore = "soak"]
-    small_limits(Setup::Limits),
-    #[ignore = "soak"]
-    reconfig_enabled(Setup::Reconfig),
-    #[ignore = "soak"]
-    eager_acl_check(Setup::EagerAcl),
-    #[ignore = "soak"]
-    digest_sha256(Setup::DigestSha256),
-    #[ignore = "soak"]
-    no_digest_scheme(Setup::NoDigestScheme),
-    #[ignore = "soak"]
-    plain_transactions(Setup::PlainTransactions),
-    #[ignore = "soak"]
-    container_expiry(Setup::ContainerExpiry),
-    #[ignore = "soak"]
-    unused_container_expiry(Setup::UnusedContainerExpiry),
-    #[ignore = "soak"]
-    large_frames(Setup::LargeFrames),
-    #[ignore = "soak"]
-    counters_near_overflow(Setup::NearOverflow),
-});
+cases!(
+    the_option_changes_no_reply_to_the_protocol_scripts,
+    compare_scripts,
+    [
+        #[ignore = "soak"]
+        empty_tree(Setup::EmptyTree),
+        #[ignore = "soak"]
+        standard_options(Setup::Standard),
+        #[ignore = "soak"]
+        extended_types(Setup::ExtendedTypes),
+        #[ignore = "soak"]
+        ttl_nodes_of_3_5_3(Setup::Emulate353),
+        enforce_quota(Setup::EnforceQuota),
+        #[ignore = "soak"]
+        skip_acl(Setup::SkipAcl),
+        #[ignore = "soak"]
+        server_defaults(Setup::Defaults),
+        #[ignore = "soak"]
+        small_limits(Setup::Limits),
+        #[ignore = "soak"]
+        reconfig_enabled(Setup::Reconfig),
+        #[ignore = "soak"]
+        eager_acl_check(Setup::EagerAcl),
+        #[ignore = "soak"]
+        digest_sha256(Setup::DigestSha256),
+        #[ignore = "soak"]
+        no_digest_scheme(Setup::NoDigestScheme),
+        #[ignore = "soak"]
+        plain_transactions(Setup::PlainTransactions),
+        #[ignore = "soak"]
+        container_expiry(Setup::ContainerExpiry),
+        #[ignore = "soak"]
+        unused_container_expiry(Setup::UnusedContainerExpiry),
+        #[ignore = "soak"]
+        large_frames(Setup::LargeFrames),
+        #[ignore = "soak"]
+        counters_near_overflow(Setup::NearOverflow),
+    ]
+);
 
 fn connect_with_newer_versions(_name: &str, is_on: bool) {
     let options = Options::test_defaults().line(OPTION, &is_on.to_string());
@@ -168,7 +172,8 @@ fn connect_with_newer_versions(_name: &str, is_on: bool) {
     }
 }
 
-cases!(unsupported_protocol_versions_are_logged, connect_with_newer_versions, {
-    option_off(false),
-    option_on(true),
-});
+cases!(
+    unsupported_protocol_versions_are_logged,
+    connect_with_newer_versions,
+    [option_off(false), option_on(true),]
+);

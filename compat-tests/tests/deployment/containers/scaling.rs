@@ -52,41 +52,71 @@ fn all_resizes(before_each: impl Fn(usize, usize) -> Vec<Step>) -> Vec<Step> {
     [Members(3)].into_iter().chain(steps.flatten()).collect()
 }
 
-cases!(helm_scaling_loses_no_write, run, {
-    #[ignore = "needs helm"]
-    up_and_down_removing_the_leader(&[Members(3), Members(5), Lead(4), Members(3), Members(4)]),
-});
+cases!(
+    helm_scaling_loses_no_write,
+    run,
+    [
+        #[ignore = "needs helm"]
+        up_and_down_removing_the_leader(&[Members(3), Members(5), Lead(4), Members(3), Members(4)]),
+    ]
+);
 
-cases!(helm_scaling_loses_no_write_soak, run, {
-    #[ignore = "soak; needs helm"]
-    onto_old_volumes_with_the_last_pod_leading(&all_resizes(|from, _| vec![Lead(from - 1)])),
-    #[ignore = "soak; needs helm"]
-    onto_empty_volumes_with_the_leader_replaced_first(&all_resizes(|from, to| {
-        (from..to).map(WipeVolume).chain([Lead(from.min(to) - 1)]).collect()
-    })),
-    #[ignore = "soak; needs helm"]
-    with_a_failed_surplus_pod(
-        &[Members(5), Lead(0), Kill(4), Members(3), Members(5), Kill(4), Members(4)],
-    ),
-    #[ignore = "soak; needs helm"]
-    when_two_of_five_lose_their_disks(
-        &[Members(3), Members(5), Kill(0), Kill(1), WipeVolume(0), WipeVolume(1), Members(5)],
-    ),
-    #[ignore = "soak; needs helm"]
-    down_to_one_member_and_back(
-        &[Members(3), BelowThree(2), BelowThree(1), BelowThree(2), Members(3)],
-    ),
-    #[ignore = "soak; needs helm"]
-    after_upgrading_five_members(&[OldChart(5), Lead(3), Members(5), Members(3)]),
-    #[ignore = "soak; needs helm"]
-    after_upgrade_rollback_and_upgrade(
-        &[OldChart(3), Members(3), OldChart(3), Members(3), Members(5)],
-    ),
-    #[ignore = "soak; needs helm"]
-    with_fully_qualified_names(
-        &[Members(4), MembersWith(4, "clusterDomain=cluster.local"), Members(3)],
-    ),
-});
+cases!(
+    helm_scaling_loses_no_write_soak,
+    run,
+    [
+        #[ignore = "soak; needs helm"]
+        onto_old_volumes_with_the_last_pod_leading(&all_resizes(|from, _| vec![Lead(from - 1)])),
+        #[ignore = "soak; needs helm"]
+        onto_empty_volumes_with_the_leader_replaced_first(&all_resizes(|from, to| {
+            (from..to).map(WipeVolume).chain([Lead(from.min(to) - 1)]).collect()
+        })),
+        #[ignore = "soak; needs helm"]
+        with_a_failed_surplus_pod(&[
+            Members(5),
+            Lead(0),
+            Kill(4),
+            Members(3),
+            Members(5),
+            Kill(4),
+            Members(4)
+        ],),
+        #[ignore = "soak; needs helm"]
+        when_two_of_five_lose_their_disks(&[
+            Members(3),
+            Members(5),
+            Kill(0),
+            Kill(1),
+            WipeVolume(0),
+            WipeVolume(1),
+            Members(5)
+        ],),
+        #[ignore = "soak; needs helm"]
+        down_to_one_member_and_back(&[
+            Members(3),
+            BelowThree(2),
+            BelowThree(1),
+            BelowThree(2),
+            Members(3)
+        ],),
+        #[ignore = "soak; needs helm"]
+        after_upgrading_five_members(&[OldChart(5), Lead(3), Members(5), Members(3)]),
+        #[ignore = "soak; needs helm"]
+        after_upgrade_rollback_and_upgrade(&[
+            OldChart(3),
+            Members(3),
+            OldChart(3),
+            Members(3),
+            Members(5)
+        ],),
+        #[ignore = "soak; needs helm"]
+        with_fully_qualified_names(&[
+            Members(4),
+            MembersWith(4, "clusterDomain=cluster.local"),
+            Members(3)
+        ],),
+    ]
+);
 
 fn render(members: usize, more: &str) -> Manifests {
     let values = format!("members: {members}\noptions: {{4lw.commands.whitelist: [srvr, rqld]}}");

@@ -40,12 +40,16 @@ fn change_files_and_reload(_name: &str, change: fn(&Path) -> std::io::Result<()>
     assert_znodes_exist(server, &["/before", "/after"]);
 }
 
-cases!(a_reload_repairs_the_files_first, change_files_and_reload, {
-    corrupt_log(|files| {
-        File::options().write(true).open(files.join("log.1"))?.write_all_at(b"wrong", 120)
-    }),
-    deleted_directory(|files| fs::remove_dir_all(files)),
-});
+cases!(
+    a_reload_repairs_the_files_first,
+    change_files_and_reload,
+    [
+        corrupt_log(|files| {
+            File::options().write(true).open(files.join("log.1"))?.write_all_at(b"wrong", 120)
+        }),
+        deleted_directory(|files| fs::remove_dir_all(files)),
+    ]
+);
 
 #[test]
 fn shutdown_saves_the_writes_of_a_deleted_log() {

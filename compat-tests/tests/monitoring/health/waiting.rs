@@ -127,10 +127,11 @@ fn member_without_its_logs_reports_a_history_gap() {
     assert_present(&cluster.ensemble, &paths);
 }
 
-cases!(diverged_history_is_reported_and_resolved, resolve_diverged_history, {
-    keeping_the_ensembles_data(false),
-    keeping_the_servers_data(true),
-});
+cases!(
+    diverged_history_is_reported_and_resolved,
+    resolve_diverged_history,
+    [keeping_the_ensembles_data(false), keeping_the_servers_data(true),]
+);
 
 /// Servers 2 and 3 start empty while server 1 has the old data.
 fn resolve_diverged_history(case: &str, is_server_right: bool) {

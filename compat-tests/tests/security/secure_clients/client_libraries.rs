@@ -310,10 +310,11 @@ fn c_shells_support_tls_and_sasl(_case: &str, subject: Subject) {
     }
 }
 
-cases!(c_shells_support_tls_and_sasl, c_shells_support_tls_and_sasl, {
-    java39(Subject::Java39),
-    oxkeeper(Subject::Oxkeeper),
-});
+cases!(
+    c_shells_support_tls_and_sasl,
+    c_shells_support_tls_and_sasl,
+    [java39(Subject::Java39), oxkeeper(Subject::Oxkeeper),]
+);
 
 #[test]
 fn kazoo_and_c_clients_authenticate_with_kerberos() {
