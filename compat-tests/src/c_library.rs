@@ -49,7 +49,7 @@ pub fn install_prefix() -> PathBuf {
         std::env::var_os("OXKEEPER_CAPI").map_or_else(|| target().join("capi"), PathBuf::from);
     assert!(
         path.join("lib").exists(),
-        "{}: run `cargo xtask install-capi --prefix target/capi --debug`",
+        "{}: run `cargo xtask install-capi --prefix target/capi`",
         path.display()
     );
     path
@@ -192,7 +192,7 @@ pub fn compile_with_thread_sanitizer(source: &str) -> Program {
 pub fn run_with_race_detector(program: &Path) -> Command {
     let mut command = Command::new("setarch");
     command.args([std::env::consts::ARCH, "-R"]).arg(program);
-    command.env("LD_LIBRARY_PATH", install_prefix().join("lib/races"));
+    command.env("LD_LIBRARY_PATH", target().join("capi-debug/lib/races"));
     command
 }
 

@@ -56,21 +56,17 @@ pub(crate) fn fetch_rust() -> Result<(), String> {
     execute(fetch.args(["fetch", "--quiet", "--locked"]).current_dir(sources().join("rust")))
 }
 
-/// Systems that store their state in ZooKeeper: name, test file, and the beginning of the test's
-/// name.
-const REAL: [(&str, &str, &str); 3] = [
-    ("hbase", "hbase", "regions_"),
-    ("hbase-kerberos", "hbase", "secured::"),
-    ("kafka", "kafka", "brokers_"),
-];
+/// Applications that store their state in ZooKeeper, each with a filter for its tests.
+const APPLICATIONS: [(&str, &str); 3] =
+    [("hbase", "hbase::regions_"), ("hbase-kerberos", "hbase::secured::"), ("kafka", "kafka::")];
 
 /// Runs a real system on our servers while some of them end.
 ///
 /// # Errors
 /// If something is missing, or the test fails.
 pub fn real(arguments: &[String]) -> Result<(), String> {
-    let named = |(name, ..): &&(&str, &str, &str)| arguments.len() == 1 && arguments[0] == *name;
-    let Some((name, file, test)) = REAL.iter().find(named) else {
+    let named = |(name, ..): &&(&str, &str)| arguments.len() == 1 && arguments[0] == *name;
+    let Some((name, filter)) = APPLICATIONS.iter().find(named) else {
         return crate::real::run(arguments.first().map_or("", String::as_str));
     };
     prerequisites::install(&[&JAVA, &KDC, &KILL, &TLS_TOOLS])?;
@@ -79,20 +75,8 @@ pub fn real(arguments: &[String]) -> Result<(), String> {
         prerequisites::fetch_old_release("3.5.10")?;
     }
     oxkeeper()?;
-    let mut run = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    let words = [
-        "test",
-        "-p",
-        "oxkeeper-compat-tests",
-        "--test",
-        file,
-        "--",
-        "--ignored",
-        "--nocapture",
-        "--test-threads=1",
-        test,
-    ];
-    execute(run.args(words).current_dir(workspace()))
+    let arguments = ["clients", filter, "--ignored", "--nocapture", "--test-threads=1"];
+    crate::test::libtest::run(&workspace(), &arguments.map(String::from))
 }
 
 /// Copies the jars listed in `clients/<source>/pom.xml` to the directory `name`, once.

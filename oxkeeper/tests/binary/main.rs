@@ -2,6 +2,6 @@
 
 mod certs;
 mod manual;
-mod membership;
+mod membership_changes;
 mod network_backup;
 mod smoke;

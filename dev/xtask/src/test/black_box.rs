@@ -20,6 +20,8 @@ const TIMEOUT_MINUTES: u64 = 20;
 enum Property {
     /// Its tests run one at a time, because each starts an ensemble or needs much CPU time.
     Sequential,
+    /// Its tests mostly wait, so this many run at once.
+    Threads(usize),
     /// It tolerates a busy machine and builds nothing that another module uses, so it runs beside
     /// the other modules.
     Background,
@@ -37,16 +39,16 @@ enum Property {
 }
 
 use Property::{
-    Alone, Background, CLibrary, DebugCLibrary, DebugServer, LoadGenerator, Sequential,
+    Alone, Background, CLibrary, DebugCLibrary, DebugServer, LoadGenerator, Sequential, Threads,
 };
 
 /// Each module with its prerequisites. All ensemble tests have [`JAVA`], because
 /// `OXKEEPER_ENSEMBLE_SUBJECT` can run them on ZooKeeper.
 static MODULES: &[(&str, &[&Prerequisite], &[Property])] = &[
-    ("availability::chaos", &[&JAVA, &NETWORK, &PORCUPINE], &[Sequential, Alone]),
+    ("availability::chaos", &[&JAVA, &NETWORK, &PORCUPINE], &[Threads(2), Alone]),
     ("availability::failover", &[&JAVA_CLIENTS, &KAZOO, &C_CLIENT], &[CLibrary, Alone]),
     ("availability::failure_detection", &[&JAVA, &NETWORK, &PORCUPINE], &[Alone]),
-    ("availability::fault_matrix", &[&COMPILERS, &JAVA_CLIENTS, &NETWORK], &[Alone]),
+    ("availability::fault_matrix", &[&COMPILERS, &JAVA_CLIENTS, &NETWORK], &[Threads(4), Alone]),
     ("availability::healthy_leader", &[&JAVA, &NETWORK], &[Sequential, Alone]),
     ("availability::leader_kills", &[&JAVA, &PORCUPINE], &[Alone]),
     ("availability::locks", &[&JAVA_CLIENTS, &KAZOO, &NETWORK], &[Sequential, Alone]),
@@ -79,7 +81,7 @@ static MODULES: &[(&str, &[&Prerequisite], &[Property])] = &[
     ("ensemble::elections", &[&JAVA], &[]),
     ("ensemble::local_sessions", &[&JAVA], &[Sequential]),
     ("ensemble::mixed", &[&JAVA, &PORCUPINE], &[Sequential]),
-    ("ensemble::quorum_options", &[&JAVA, &COMPILERS, &PORCUPINE], &[Sequential, Alone]),
+    ("ensemble::quorum_options", &[&JAVA, &COMPILERS, &PORCUPINE], &[Threads(2), Alone]),
     ("ensemble::read_only", &[&JAVA, &KAZOO, &C_CLIENT], &[Sequential, DebugServer]),
     ("ensemble::reconfig", &[&JAVA, &C_CLIENT, &PORCUPINE], &[Sequential, DebugServer, CLibrary]),
     ("ensemble::roles", &[&JAVA], &[Sequential, DebugServer]),
@@ -90,7 +92,7 @@ static MODULES: &[(&str, &[&Prerequisite], &[Property])] = &[
     ("monitoring::console", &[&JAVA, &BROWSER], &[Background]),
     ("monitoring::dashboard", &[], &[LoadGenerator]),
     ("monitoring::four_letter_commands", &[&JAVA], &[Background]),
-    ("monitoring::health", &[&JAVA, &NETWORK, &STRACE, &TLS_TOOLS], &[]),
+    ("monitoring::health", &[&JAVA, &NETWORK, &STRACE, &TLS_TOOLS], &[Threads(10)]),
     ("monitoring::metrics", &[&JAVA, &PROMETHEUS, &STRACE], &[DebugServer]),
     ("monitoring::reactors", &[&JAVA], &[Alone]),
     ("protocol::batches", &[], &[]),
@@ -109,7 +111,7 @@ static MODULES: &[(&str, &[&Prerequisite], &[Property])] = &[
     ("security::file_formats", &[&JAVA, &KDC, &TLS_TOOLS], &[Background]),
     ("security::generated_certificates", &[&JAVA], &[Background]),
     ("security::kerberos_servers", &[&KDC], &[Background]),
-    ("security::kerberos_tokens", &[&JAVA, &KDC], &[Background]),
+    ("security::kerberos_tokens", &[&JAVA, &KDC], &[Threads(4), Background]),
     (
         "security::secure_clients",
         &[&JAVA_CLIENTS, &KAZOO, &GO, &SECURE_C_CLIENT, &KDC, &TLS_TOOLS],
@@ -121,7 +123,7 @@ static MODULES: &[(&str, &[&Prerequisite], &[Property])] = &[
     ("storage::corruption", &[], &[]),
     ("storage::crash_recovery", &[&JAVA], &[]),
     ("storage::data_directories", &[&JAVA], &[Background]),
-    ("storage::drills", &[], &[Background]),
+    ("storage::drills", &[], &[Threads(4), Background]),
     ("storage::fsync", &[&STRACE], &[]),
     ("storage::full_disk", &[], &[]),
     ("storage::large_logs", &[&JAVA], &[]),
@@ -150,11 +152,15 @@ pub fn ci_steps() -> Vec<Step> {
         step.runs_alone = has(module, Alone);
         if has(module, DebugCLibrary) {
             let debug = step.clone().env("OXKEEPER_CAPI", target().join("capi-debug"));
-            steps.push(debug.named(&format!("{module}, debug")).after(&[DEBUG_C_LIBRARY]));
+            steps.push(debug.named(&format!("{module}, debug")));
         }
         steps.push(step);
     }
-    steps.push(ignored("helm", "deployment::containers", "helm").skip_without(&HELM));
+    steps.push(
+        ignored("helm", "deployment::containers", "helm")
+            .args(&["--skip=_soak"])
+            .skip_without(&HELM),
+    );
     steps.sort_by_key(|step| step.runs_alone);
     steps.into_iter().map(|step| step.timeout_minutes(TIMEOUT_MINUTES)).collect()
 }
@@ -175,19 +181,21 @@ pub fn module_of(path: &str) -> Option<&'static str> {
 /// If the path is in no module.
 pub fn step(path: &str) -> Step {
     let row = MODULES.iter().find(|(module, ..)| Some(*module) == module_of(path));
-    let (module, needs, _) = row.unwrap_or_else(|| panic!("{path} is in no black-box module"));
+    let (_, needs, properties) = row.unwrap_or_else(|| panic!("{path} is in no black-box module"));
     let mut search_path = target().join("debug:").into_os_string();
     search_path.push(std::env::var_os("PATH").unwrap_or_default());
     let mut step = Step::tests(path, path).env("PATH", search_path);
     step = step.needs(needs).needs(&[&KILL]).after(&[RELEASE_BUILD]);
-    if has(module, LoadGenerator) {
-        step = step.after(&[DEBUG_BUILD]);
-    }
-    if has(module, CLibrary) {
-        step = step.after(&[C_LIBRARY]);
-    }
-    if has(module, Sequential) {
-        step = step.args(&["--test-threads=1"]);
+    for property in *properties {
+        step = match property {
+            LoadGenerator => step.after(&[DEBUG_BUILD]),
+            CLibrary => step.after(&[C_LIBRARY]),
+            // The build for ThreadSanitizer is installed with the debug library.
+            DebugCLibrary => step.after(&[DEBUG_C_LIBRARY]),
+            Sequential => step.args(&["--test-threads=1"]),
+            Threads(count) => step.args(&[format!("--test-threads={count}")]),
+            Alone | Background | DebugServer => step,
+        };
     }
     step
 }

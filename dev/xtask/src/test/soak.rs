@@ -42,7 +42,7 @@ const SEPARATE_STEPS: &[(&str, &str, &str)] = &[
     ("xfs", "protocol::resource_exhaustion", "xfs"),
     ("source packages", PACKAGES, "source::packages"),
     ("cargo install", PACKAGES, "source::cargo_install"),
-    ("static program", PACKAGES, "the_static_program"),
+    ("static binary", PACKAGES, "static_binary"),
     ("arm64 packages", PACKAGES, "arm64::"),
     ("package migration", PACKAGES, "migration::"),
     ("old_glibc", "security::kerberos_servers", "old_glibc"),
@@ -51,7 +51,21 @@ const SEPARATE_STEPS: &[(&str, &str, &str)] = &[
 const ARM64_BUILD: &str = "arm64 build";
 
 /// Filters for the tests that do not run under qemu.
-const NOT_EMULATED: &[&str] = &[];
+const NOT_EMULATED: &[&str] = &[
+    // They start an arm64 binary, which needs binfmt_misc. A container cannot register qemu there.
+    "certs::",
+    "manual::generated::",
+    "membership_changes::",
+    "network_backup::",
+    "smoke::",
+    // They repeat one scenario with thousands of seeds or corrupt bytes, for over an hour.
+    "corruption::",
+    "power_loss::",
+    "standalone::",
+    // They need `madvise`, which qemu does not pass to the kernel.
+    "collapsing_an_unmapped_range_fails",
+    "prefaulted_pages_are_resident",
+];
 
 /// Runs `cargo xtask soak [--only STEP...]`.
 ///
@@ -97,7 +111,7 @@ fn steps(root: &Path, seed: u32) -> Vec<Step> {
         Step::xtask("macOS", &["macos"]),
         // A directory of its own, so that no other test gets this program.
         Step::new(
-            "program with fallbacks",
+            "binary with fallbacks",
             &["cargo", "test", "-p", "oxkeeper", "--test=binary", "smoke::"],
         )
         .args(&["--features", "portable", "--config", crate::dependencies::UNOPTIMISED])
@@ -149,7 +163,7 @@ fn separate_step(name: &str, module: &str, filter: &str) -> Step {
         "helm" => long(step).skip_without(&HELM),
         "kubernetes_accepts" => long(step).skip_without(&MICROMAMBA),
         "xfs" => long(step).skip_without(&XFS),
-        "static program" => with_debug_server(without_builds(step)).needs(&[&MUSL]),
+        "static binary" => with_debug_server(without_builds(step)).needs(&[&MUSL]),
         "arm64 packages" => with_debug_server(step).needs(&[&ARM64]),
         "package migration" => with_debug_server(without_builds(step)),
         "old_glibc" => without_builds(step).needs(&[&PACKAGING]).skip_without(&MICROMAMBA),
@@ -182,11 +196,9 @@ fn under_qemu(root: &Path) -> [Step; 3] {
             .env("CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER", Arch::ARM64.tool("gcc"))
             .needs(&[&ARM64]),
         // Not those with reloads, in which the server starts a program.
-        emulated("arm64 conversations", "protocol::scripts")
-            .args(&["--exact", "oxkeeper_is_like_java_39"]),
+        emulated("arm64 conversations", "protocol::scripts").args(&["oxkeeper_matches_java39"]),
         emulated("arm64 ensembles", "ensemble::mixed")
-            .args(&["--exact", "mixtures_lose_no_write"])
-            .env("OXKEEPER_CASES", "oxkeeper oxkeeper led by oxkeeper")
+            .args(&["kills_under_load_lose_no_write::all_oxkeeper"])
             .env("OXKEEPER_NATIVE", target().join("debug/oxkeeper"))
             .after(&[checks::DEBUG_BUILD]),
     ]

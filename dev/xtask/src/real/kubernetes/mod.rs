@@ -4,16 +4,16 @@
 //! in `compat-tests/tests/kubernetes`, which runs inside them.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use oxkeeper_testkit::TemporaryDirectory;
-use serde_json::Value;
 
 use crate::build;
 use crate::clients::target;
 use crate::prerequisites::{self, KUBERNETES};
-use crate::process::{cargo, execute, text};
+use crate::process::{execute, text};
 use crate::stage::{self, StagingDir};
+use crate::test::libtest::TestBinary;
 use sandbox::Sandbox;
 use sysctls::Sysctls;
 
@@ -84,8 +84,11 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     inputs.directory("log", 0o777)?;
 
     let jobs = format!("--test-threads={}", options.jobs.map_or(3, usize::from));
-    let mut command = vec!["./scenarios", "--ignored", "--nocapture", &jobs];
-    command.extend(options.scenarios.iter().map(String::as_str));
+    let mut command = vec!["./scenarios", "--ignored", "--nocapture", "--exact", &jobs];
+    let is_selected = |name: &&String| {
+        options.scenarios.is_empty() || options.scenarios.iter().any(|part| name.contains(part))
+    };
+    command.extend(known.iter().filter(is_selected).map(String::as_str));
     let sysctls = Sysctls::read()?;
     let outcome = sandbox.run(&inputs.0, &command);
     let unchanged = sysctls.check_unchanged();
@@ -125,20 +128,11 @@ impl Options {
 
 /// Compiles the scenarios, and returns their binary.
 fn build_tests(root: &Path) -> Result<PathBuf, String> {
-    let mut build = cargo(root);
-    build.args(["test", "--no-run", "-p", "oxkeeper-compat-tests", "--test", "kubernetes"]);
-    build.arg("--message-format=json-render-diagnostics").stderr(Stdio::inherit());
-    let messages = build.output().map_err(|error| format!("cargo: {error}"))?.stdout;
-    serde_json::Deserializer::from_slice(&messages)
-        .into_iter::<Value>()
-        .map_while(Result::ok)
-        .filter(|message| message["target"]["name"] == "kubernetes")
-        .find_map(|message| message["executable"].as_str().map(PathBuf::from))
-        .ok_or_else(|| "cannot compile the scenarios".to_owned())
+    Ok(TestBinary::build(root, "deployment")?.executable)
 }
 
 fn scenarios(tests: &Path) -> Result<Vec<String>, String> {
-    let list = text(Command::new(tests).args(["--list", "--ignored"]))?;
+    let list = text(Command::new(tests).args(["--list", "--ignored", "kubernetes::"]))?;
     Ok(list.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
 }
 
