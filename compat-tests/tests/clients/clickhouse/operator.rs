@@ -136,6 +136,7 @@ fn import_warns_about_keeper_znodes_and_can_skip_them() {
     assert_eq!(warnings("SERVER import keeper.json /keeper"), 2);
     client.expect(get(FEATURE_FLAGS_PATH), "'d' v0");
     assert_eq!(warnings("SERVER/keeper import -f keeper.json /"), 2);
+    assert!(!server.log().contains("no longer offered"), "the import was disconnected");
 }
 
 #[test]

@@ -141,6 +141,17 @@ impl<'a> Plan<'a> {
         let path = target(self.root, &node);
         self.sequences.note(&path, node.next_sequence);
         let (session, wire) = (self.context.session, wire_text(&path));
+        // A getData of the missing /keeper/feature_flags would enable ClickHouse's extensions, and
+        // the server would close this connection when the import creates that znode. A chroot may
+        // hide the start of the path.
+        if path.ends_with("/feature_flags") {
+            self.await_all()?;
+            let acl = session.send(&Operation::GetAcl { path: &wire }, &path)?.wait();
+            if acl.map_err(session.at(&path)).is_err_and(|error| error.is(ErrorCode::NO_NODE)) {
+                self.known.insert(path.clone());
+                return self.note_missing(&path, &node);
+            }
+        }
         let data = session.send(&Operation::GetData { path: &wire, watch: None }, &path)?;
         let acl = session.send(&Operation::GetAcl { path: &wire }, &path)?;
         let bytes = node.data.as_ref().map_or(0, Vec::len);
