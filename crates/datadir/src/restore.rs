@@ -82,11 +82,16 @@ impl Restored {
     }
 }
 
+/// How many older snapshots are tried after a digest mismatch. Each one costs a replay.
+const MAX_FALLBACK_SNAPSHOTS: usize = 2;
+
 /// The result of an attempt to restore a state from one snapshot.
 enum Attempt {
     Done(Box<Restored>),
     /// The snapshot cannot be used for this reason, but an older one may do.
     TryOlder(String),
+    /// The replay reached this zxid with a wrong digest.
+    DigestMismatch(Zxid, String),
 }
 
 /// A log or snapshot, with the zxid in its name.
@@ -161,11 +166,19 @@ pub fn build_with_progress(
         notes.extend(earlier.iter().filter(may_have_it).map(|earlier| earlier.advice(calendar)));
         Failure::unexpected(with_notes(reason, &notes))
     };
-    for file in
-        snapshots.iter().rev().filter(|file| wanted.is_none_or(|wanted| file.zxid <= wanted))
-    {
-        let attempt = restore_from(&disk, from, file, &logs, wanted, ignore_digests, progress);
-        match attempt.map_err(|failure| fail(&failure.message, Vec::new()))? {
+    let mut candidates =
+        snapshots.iter().rev().filter(|file| wanted.is_none_or(|wanted| file.zxid <= wanted));
+    while let Some(file) = candidates.next() {
+        let mut attempt = restore_from(&disk, from, file, &logs, wanted, ignore_digests, progress)
+            .map_err(|failure| fail(&failure.message, Vec::new()))?;
+        if let Attempt::DigestMismatch(zxid, _) = attempt
+            && let Some(restored) =
+                restore_from_older(&disk, from, &mut candidates, &logs, zxid, progress)
+        {
+            notes.push(format!("Skipping snapshot {}: it leads to a digest mismatch", file.name));
+            attempt = Attempt::Done(restored);
+        }
+        match attempt {
             Attempt::Done(mut restored) => {
                 notes.append(&mut restored.notes);
                 let may_be_meant = |earlier: &&EarlierHistory| match point {
@@ -183,6 +196,7 @@ pub fn build_with_progress(
                 return Ok(*restored);
             }
             Attempt::TryOlder(reason) => notes.push(reason),
+            Attempt::DigestMismatch(_, reason) => return Err(fail(&reason, Vec::new())),
         }
     }
     let first = snapshots[0].zxid;
@@ -220,6 +234,30 @@ fn check_source(
         "{mismatch} {advice}; --to-zxid {} restores the newest snapshot without logs",
         newest.zxid
     )))
+}
+
+/// Returns the state at `zxid` if an older snapshot leads to it and the logs' digests confirm it.
+///
+/// A replay cannot repair every fuzzy snapshot. If a session closes after Java has written a parent
+/// but before its ephemeral child, and the transaction lists no paths, nothing shows that the
+/// parent's `pzxid` is outdated (ZOOKEEPER-3145).
+fn restore_from_older<'a>(
+    disk: &DiskRef,
+    from: &Directories,
+    snapshots: impl Iterator<Item = &'a Log>,
+    logs: &[Log],
+    zxid: Zxid,
+    progress: OnProgress<'_>,
+) -> Option<Box<Restored>> {
+    for file in snapshots.take(MAX_FALLBACK_SNAPSHOTS) {
+        let attempt = restore_from(disk, from, file, logs, Some(zxid), false, progress);
+        if let Ok(Attempt::Done(restored)) = attempt
+            && restored.digests_matched > 0
+        {
+            return Some(restored);
+        }
+    }
+    None
 }
 
 /// Restores a state from one snapshot and the logs after it.
@@ -291,10 +329,8 @@ fn restore_from(
         if !ignore_digests {
             let remedy = "Restore to an earlier zxid, or use --ignore-digests if ZooKeeper wrote \
                           these files and you trust the data";
-            return Err(Failure::unexpected(with_notes(
-                &format!("{reason}. {remedy}"),
-                &restored.notes,
-            )));
+            let message = with_notes(&format!("{reason}. {remedy}"), &restored.notes);
+            return Ok(Attempt::DigestMismatch(restored.zxid, message));
         }
         restored.notes.push(reason);
     }

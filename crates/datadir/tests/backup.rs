@@ -616,3 +616,28 @@ fn logs_that_a_running_server_loses_stay_in_the_backup() {
         assert!(!backup.join("earlier-1").exists(), "{case}");
     }
 }
+
+/// The other server's snapshot differs only in its Stats, as a fuzzy one of ZooKeeper can.
+#[test]
+fn restore_falls_back_to_an_older_snapshot_after_a_digest_mismatch() {
+    let scratch = tempfile::tempdir().unwrap();
+    let [data, other] =
+        ["data", "other"].map(|name| Directories::single(scratch.path().join(name)));
+    let mut server = Server::start(&data, 0);
+    server.create(8);
+    let mut other_server = Server::start(&other, 0);
+    other_server.clock_error_ms = 1;
+    other_server.create(5);
+    other_server.snapshot();
+    let backup = scratch.path().join("backup");
+    back_up(&data, &backup);
+    fs::copy(other.snapshots().join("snapshot.5"), backup.join("version-2/snapshot.5")).unwrap();
+
+    let restored = build(&backup, Point::End).unwrap();
+    assert_eq!(restored.tree.digest(), server.tree.digest());
+    assert_eq!(restored.notes, ["Skipping snapshot snapshot.5: it leads to a digest mismatch"]);
+
+    fs::remove_file(backup.join("version-2/snapshot.0")).unwrap();
+    let Err(failure) = build(&backup, Point::End) else { panic!("a wrong tree was restored") };
+    assert!(failure.message.starts_with("Digest mismatch"), "{}", failure.message);
+}
