@@ -192,7 +192,13 @@ pub fn compile_with_thread_sanitizer(source: &str) -> Program {
 pub fn run_with_race_detector(program: &Path) -> Command {
     let mut command = Command::new("setarch");
     command.args([std::env::consts::ARCH, "-R"]).arg(program);
-    command.env("LD_LIBRARY_PATH", target().join("capi-debug/lib/races"));
+    // Without it, the loader would silently use the system's library.
+    let directory = target().join("capi-debug/lib/races");
+    assert!(
+        directory.exists(),
+        "run `cargo xtask install-capi --prefix target/capi-debug --debug`"
+    );
+    command.env("LD_LIBRARY_PATH", directory);
     command
 }
 
