@@ -122,7 +122,7 @@ pub enum Mutant {
     /// written there.
     StrayedClientWrites,
     /// Only what comes in on a link is a heartbeat, although data and work delay it there.
-    BeatsQueue,
+    HeartbeatsQueue,
     /// A leader grants a fresh lease although no quorum has confirmed it lately.
     GrantWithoutQuorum,
     /// A leader ends a session while a member that it no longer hears may still answer the client.
@@ -142,7 +142,7 @@ pub enum Mutant {
     /// Watches are lost in a reload.
     WatchesNotCarried,
     /// A reloaded member counts its lease from its new start.
-    LeaseBegunAnew,
+    LeaseRestarted,
     /// A connection that has resumed a session sends the leader its own xids, which the connection
     /// before it may use, too.
     XidsShared,
@@ -223,7 +223,7 @@ impl Mutant {
         (Self::LeftAlone, "one-link-elects-nobody"),
         (Self::SilenceTolerated, "silence-is-noticed"),
         (Self::HandedOverEarly, "handed-over-complete"),
-        (Self::BeatsQueue, "life-does-not-queue"),
+        (Self::HeartbeatsQueue, "life-does-not-queue"),
         (Self::GrantWithoutQuorum, "told-before-expiry, under a leader that is cut off"),
         (Self::LeaseNotAwaited, "told-before-expiry, on the leader"),
         (Self::ServedWithoutLease, "told-before-expiry, the close"),
@@ -233,7 +233,7 @@ impl Mutant {
         (Self::HandedOnAgain, "handed-on-once"),
         (Self::ReloadedInFlight, "stopped-quiet"),
         (Self::WatchesNotCarried, "resumed-exactly"),
-        (Self::LeaseBegunAnew, "told-before-expiry, over a reload"),
+        (Self::LeaseRestarted, "told-before-expiry, over a reload"),
         (Self::SilenceDisconnects, "silence-keeps-clients"),
         (Self::KeptTooLongToFailOver, "silence-keeps-clients, the failover"),
         (Self::ResignsOnSilence, "silence-is-noticed, no election possible"),

@@ -28,7 +28,7 @@ use oxkeeper_proto::{Reader, Record, SessionId, Zxid, java_string};
 use oxkeeper_replica::apply::{Commit, apply};
 use oxkeeper_replica::clickhouse::KeeperExtensions;
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output};
-use oxkeeper_replica::front::{Flow, Front, FrontOptions, ConnectionOutputs};
+use oxkeeper_replica::front::{ConnectionOutputs, Flow, Front, FrontOptions};
 use oxkeeper_replica::inbox::FrontShared;
 use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::{Now, read_multi};

@@ -184,9 +184,13 @@ pub fn certificate(bytes: &[u8]) {
             "no ACL could have the id {subject:?}"
         );
         static ANY: LazyLock<Pattern> = LazyLock::new(|| Pattern::new(".*").expect("a pattern"));
-        for kind in (0..=8).filter_map(NameKind::of_number) {
-            let choice =
-                SanIdentity { kind, match_pattern: ANY.clone(), extract_pattern: ANY.clone(), group: 0 };
+        for kind in (0..=8).filter_map(NameKind::from_number) {
+            let choice = SanIdentity {
+                kind,
+                match_pattern: ANY.clone(),
+                extract_pattern: ANY.clone(),
+                group: 0,
+            };
             assert_ne!(choice.of(&certificate).as_deref(), Ok(""));
         }
         let _ = (certificate.matches_host("localhost"), certificate.matches_host("127.0.0.1"));
@@ -250,7 +254,10 @@ pub fn quorum_login(bytes: &[u8]) {
     assert_eq!(accept(1 + usize::from(control >> 1)), whole);
     let digest = DigestInitiator::new(Service::Servers, "bob", "guess", Some("bob"), [7; 30]);
     let (mut client, mut unsent) = (QuorumInitiator::new(Box::new(digest)), Vec::new());
-    assert!(!matches!(client.receive(&mut bytes.to_vec(), &mut unsent), Ok(Progress::Authenticated(_))));
+    assert!(!matches!(
+        client.receive(&mut bytes.to_vec(), &mut unsent),
+        Ok(Progress::Authenticated(_))
+    ));
 }
 
 /// A client's first token for Kerberos, as the system's library gets it. The keytab opens the

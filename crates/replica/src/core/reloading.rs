@@ -159,7 +159,7 @@ impl Core {
             .ok()??;
         match state.serving {
             Serving::Member(mut serving_state) => {
-                if mutant!(LeaseBegunAnew) {
+                if mutant!(LeaseRestarted) {
                     serving_state.base_ms = serving_state.base_ms.max(now.mono_ms);
                 }
                 self.zab.restore_serving_state(serving_state);

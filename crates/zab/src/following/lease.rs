@@ -79,7 +79,7 @@ impl Following {
                 observer_master.forward_to_observer(shared, heartbeat.to, packet)
             }
             (Some(heartbeat), _) => {
-                drop(shared.leases.lock().handle_heartbeat(now_ms, heartbeat, false))
+                shared.leases.lock().handle_heartbeat(now_ms, heartbeat, false);
             }
             (None, _) => {}
         }
@@ -106,7 +106,7 @@ impl Following {
             if self.uses_observer_master() && self.is_leased() { 0 } else { self.heard_ms };
         // `life-does-not-queue`: a heartbeat counts, too, since large writes can block the link.
         let heartbeat_ms =
-            if mutant!(BeatsQueue) { 0 } else { shared.leases.lock().heard_ms(self.leader) };
+            if mutant!(HeartbeatsQueue) { 0 } else { shared.leases.lock().heard_ms(self.leader) };
         on_link_ms.max(heartbeat_ms)
     }
 }

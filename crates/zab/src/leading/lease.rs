@@ -98,8 +98,11 @@ impl Leading {
         !self.is_quorum(shared, |learner| {
             // `life-does-not-queue`: a heartbeat counts, too, since large writes can block the
             // link.
-            let heartbeat_ms =
-                if mutant!(BeatsQueue) { 0 } else { shared.leases.lock().heard_ms(learner.sid) };
+            let heartbeat_ms = if mutant!(HeartbeatsQueue) {
+                0
+            } else {
+                shared.leases.lock().heard_ms(learner.sid)
+            };
             let heard_ms = learner.heard_ms().max(heartbeat_ms).max(since_ms);
             learner.gets_broadcasts()
                 && (learner.stage < Stage::Serving

@@ -60,7 +60,7 @@ fn cluster_for(mutant: Mutant, seed: u64) -> Cluster {
     let kills_snapshot_senders = matches!(mutant, Mutant::SnapKeptInMemory);
     let reloads = matches!(
         mutant,
-        Mutant::ReloadedInFlight | Mutant::WatchesNotCarried | Mutant::LeaseBegunAnew
+        Mutant::ReloadedInFlight | Mutant::WatchesNotCarried | Mutant::LeaseRestarted
     );
     Cluster::from_scenario(Scenario {
         faults: fault_profile(mutant),
