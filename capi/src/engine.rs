@@ -1,5 +1,5 @@
 //! The interface between the C functions and the client state machine. It is implemented by threads
-//! (`capi/mt`) and by the application's event loop (`single.rs`).
+//! (`capi/mt`) and by the application's event loop (`single_threaded.rs`).
 
 use oxkeeper_client::{HostPort, Operation, SubmitError, WatcherId, WatchesToRemove};
 use std::ffi::c_int;

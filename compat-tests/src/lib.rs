@@ -7,8 +7,8 @@
 //! check single replies use `client`.
 //!
 //! Ensembles mix ZooKeeper and Oxkeeper: `ensemble` starts, stops and replaces members,
-//! `recorded_load` runs a load and records every reply, `consistency` checks the recorded history with
-//! `porcupine`, and `network` cuts links between members.
+//! `recorded_load` runs a load and records every reply, `consistency` checks the recorded history
+//! with `porcupine`, and `network` cuts links between members.
 
 #![forbid(unsafe_code)]
 

@@ -1,6 +1,6 @@
 //! Runs a load on an ensemble and records every request and reply in a `History`. Its clients
-//! write, read and move between members with their sessions, as real clients do. `consistency` checks
-//! the history; `ensemble` controls the members.
+//! write, read and move between members with their sessions, as real clients do. `consistency`
+//! checks the history; `ensemble` controls the members.
 //!
 //! The clients share a few registers: znodes whose data is set, each value once, and whose
 //! sequential children form a queue. A client has one request in flight, so each request is known

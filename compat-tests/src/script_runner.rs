@@ -197,7 +197,8 @@ impl ScriptRunner {
         }
     }
 
-    /// As [`ScriptRunner::disconnect_and_save_session`], and waits until the server has closed its side.
+    /// As [`ScriptRunner::disconnect_and_save_session`], and waits until the server has closed its
+    /// side.
     pub fn half_close_and_save_session(&mut self, name: &str, saved_as: &str) {
         if let Some(open) = self.connections.get_mut(name) {
             self.saved_sessions.insert(saved_as.to_owned(), (open.session, open.password.clone()));

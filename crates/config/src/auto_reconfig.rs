@@ -1,6 +1,6 @@
 //! Decides whether the recorded membership is still valid under `oxkeeper.autoReconfig`. zoo.cfg
-//! lists the wanted servers, and the record in the data directory ([`MembershipRecord`]) lists the actual
-//! voters.
+//! lists the wanted servers, and the record in the data directory ([`MembershipRecord`]) lists the
+//! actual voters.
 //!
 //! A server without the option, for example after a chart rollback, does not update the record. A
 //! leader that does not reconfigure would then reject its stale version. So the server saves its

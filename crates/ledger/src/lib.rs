@@ -1,7 +1,7 @@
 //! Connects the files of a server with its tree. [`Ledger`] owns a member's files and executes
 //! the core's disk steps, [`sync_learner`] sends a learner what it lacks,
-//! [`SnapshotReceiver`] takes a leader's snapshot, and [`restore_proposed_config`] reads the ensemble's
-//! configuration from the history.
+//! [`SnapshotReceiver`] takes a leader's snapshot, and [`restore_proposed_config`] reads the
+//! ensemble's configuration from the history.
 //!
 //! `store` does not know the tree, and `tree` knows no files. Nothing here has threads or sockets,
 //! so that the server and the simulator run the same code.

@@ -134,7 +134,8 @@ macro_rules! operations {
 
 #[rustfmt::skip]
 operations! {
-        // variant           constant                 code  name                   `cons`    path  since    effect
+        // variant           constant                 code  name                   `cons`    path
+        // since    effect
     Read(ReadKind): "Answered from the committed tree, in the order of the connection's requests." {
         Exists               EXISTS                      3  "exists"               "EXIS"    path  "3.0.0"  "Asks for a Stat.";
         GetData              GET_DATA                    4  "getData"              "GETD"    path  "3.0.0"  "Asks for data.";

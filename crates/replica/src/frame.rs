@@ -55,8 +55,8 @@ pub fn end(out: &mut Vec<u8>, start: usize) {
     end_with_shared_parts(out, start, 0);
 }
 
-/// Ends a reply of which `shared_part_bytes` are left out. One that is too long for a frame becomes a
-/// MarshallingError without a body, and false is returned.
+/// Ends a reply of which `shared_part_bytes` are left out. One that is too long for a frame becomes
+/// a MarshallingError without a body, and false is returned.
 #[inline]
 pub fn end_with_shared_parts(out: &mut Vec<u8>, start: usize, shared_part_bytes: usize) -> bool {
     let Ok(length) = i32::try_from(out.len() - start - 4 + shared_part_bytes) else {

@@ -2,8 +2,9 @@
 //!
 //! The crate performs no I/O: randomness, file contents and the Kerberos library are passed in. A
 //! section of a [`JaasFile`] selects the mechanism, which is an [`Acceptor`] on the server side and
-//! an [`Initiator`] on the connecting side. On the client port, [`ClientAuthenticator`] maps the result to
-//! ACL identities. Between servers, [`QuorumAcceptor`] and [`QuorumInitiator`] frame the tokens.
+//! an [`Initiator`] on the connecting side. On the client port, [`ClientAuthenticator`] maps the
+//! result to ACL identities. Between servers, [`QuorumAcceptor`] and [`QuorumInitiator`] frame the
+//! tokens.
 
 #![forbid(unsafe_code)]
 

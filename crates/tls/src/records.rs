@@ -498,7 +498,7 @@ mod tests {
         server.open(&mut records).unwrap_err();
         let (mut server, mut client) = pair("TLSv1.2");
         let mut records = Vec::new();
-        // A client hello: negotiating anew is not allowed.
+        // A client hello: renegotiation is not allowed.
         client.seal_record(ContentType::Handshake, &[1, 0, 0, 0], &mut records).unwrap();
         server.open(&mut records).unwrap_err();
         let (mut server, mut client) = pair("TLSv1.3");

@@ -604,8 +604,8 @@ impl Tree {
         self.write_config(config, version, time_ms, &mut NoopSink);
     }
 
-    /// Works like [`Tree::set_config_node`], but notifies watchers, and does nothing if the node shows
-    /// this configuration or a later one.
+    /// Works like [`Tree::set_config_node`], but notifies watchers, and does nothing if the node
+    /// shows this configuration or a later one.
     pub fn set_config_node_if_newer(
         &mut self,
         config: &str,

@@ -1,5 +1,6 @@
 //! Allocates memory in large blocks while a snapshot is loaded. Blocks need fewer system calls than
-//! single pages, can be backed by huge pages, and can be faulted in by another thread ([`PrefaultRange`]).
+//! single pages, can be backed by huge pages, and can be faulted in by another thread
+//! ([`PrefaultRange`]).
 
 use bytes::BytesMut;
 use std::ops::Range;

@@ -25,8 +25,8 @@ impl Tree {
     }
 
     /// Visits ephemeral nodes in the order of their owners, until `budget` is used up
-    /// ([`path_visit_cost`]). Returns where the walk continues; `None` at its end. The tree may change
-    /// between two calls: a node that stays is visited once.
+    /// ([`path_visit_cost`]). Returns where the walk continues; `None` at its end. The tree may
+    /// change between two calls: a node that stays is visited once.
     pub fn visit_all_ephemerals(
         &self,
         from: EphemeralCursor,

@@ -12,9 +12,9 @@
 //! - After T the session may expire.
 //!
 //! Even on a healthy server the base is up to two round trips and two heartbeats old, which can
-//! exceed a third of a short timeout. The first deadline is therefore at least [`MIN_RESPONSE_WINDOW_MS`],
-//! and the other two shift by the same amount. That minimum is a constant, so that servers need not
-//! negotiate it.
+//! exceed a third of a short timeout. The first deadline is therefore at least
+//! [`MIN_RESPONSE_WINDOW_MS`], and the other two shift by the same amount. That minimum is a
+//! constant, so that servers need not negotiate it.
 
 mod grants;
 pub(crate) mod message;

@@ -1,5 +1,5 @@
-//! Installs the real clients of `compat-tests/tests/clients/third_party.rs`. Each comes from its own
-//! package manager and is stored below the target directory.
+//! Installs the real clients of `compat-tests/tests/clients/third_party.rs`. Each comes from its
+//! own package manager and is stored below the target directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};

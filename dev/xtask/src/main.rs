@@ -48,7 +48,7 @@ const COMMANDS: &[(&str, &str, Command)] = &[
     ),
     (
         "script",
-        "NAME: compares the conversations whose names contain this text on Java and on Oxkeeper",
+        "NAME: compares the protocol scripts whose names contain this text on Java and on Oxkeeper",
         test::script,
     ),
     (

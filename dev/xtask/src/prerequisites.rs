@@ -176,7 +176,7 @@ pub static HELM: Prerequisite = Prerequisite {
     fetch: fetch_helm,
     optional: Some(Optional {
         is_available: has_helm,
-        skip_reason: "helm is missing, so the tests of the chart are ignored",
+        skip_reason: "helm is missing, so the tests of the chart are skipped",
     }),
     ..Prerequisite::packages("helm", &[])
 };
@@ -191,7 +191,7 @@ pub static XFS: Prerequisite = Prerequisite {
         is_available: || {
             std::fs::read_to_string("/proc/filesystems").is_ok_and(|it| it.contains("xfs"))
         },
-        skip_reason: "the kernel has not loaded XFS, so the test of a full XFS is ignored",
+        skip_reason: "the kernel has not loaded XFS, so the test of a full XFS is skipped",
     }),
     ..Prerequisite::packages("xfs", &["xfsprogs"])
 };
@@ -199,7 +199,7 @@ pub static XFS: Prerequisite = Prerequisite {
 pub static MICROMAMBA: Prerequisite = Prerequisite {
     optional: Some(Optional {
         is_available: || is_in_path("micromamba"),
-        skip_reason: "micromamba is missing, so the tests with Kubernetes and glibc 2.17 are ignored",
+        skip_reason: "micromamba is missing, so the tests with Kubernetes and glibc 2.17 are skipped",
     }),
     ..Prerequisite::packages("micromamba", &[])
 };

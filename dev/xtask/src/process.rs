@@ -4,7 +4,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// Starts this program anew without what `cargo run` has told it of its package. The build of
+/// Re-executes `xtask` without the package variables that `cargo run` has set. The build of
 /// `aws-lc-sys` depends on these variables: cargo would build it, and all that needs it, whenever a
 /// command of xtask follows one of the developer's.
 ///

@@ -251,7 +251,7 @@ fn lower_id_is_dialled_back_at_its_configured_or_announced_address() {
         run_until(&mut [&mut node], |_| caller.is_closed());
         back.0.write_all(&framed("hi")).unwrap();
         run_until(&mut [&mut node], |nodes| nodes[0].has(sid, "hi"));
-        // It calls again: what there was is given up, and made anew.
+        // It connects again, which replaces the old connection.
         let _caller = FakePeer::connect(&node, &initial_message(sid, port));
         let mut again = FakePeer::accept(&mut node, &listener);
         again.read(&mut node, initial_message(3, own).len());

@@ -226,7 +226,7 @@ fn debug_output_hides_private_keys() {
     assert!(shown.contains("PrivateKey(..)") && shown.contains("CN=client"), "{shown}");
 }
 
-/// Puts the right checksum under a damaged JKS store, so that what is behind it is read, too.
+/// Puts the right checksum under a corrupt JKS store, so that what is behind it is read, too.
 fn signed_again(store: &mut [u8]) {
     if let Some((signed, checksum)) = store.split_last_chunk_mut::<20>() {
         let password: Vec<u8> = PASSWORD.encode_utf16().flat_map(u16::to_be_bytes).collect();

@@ -172,8 +172,8 @@ impl Core {
         self.checks_acls_eagerly = on;
     }
 
-    /// Replaces [`SliceLimits::DEFAULT`]. With small slices, the short writes of a test exercise the
-    /// code for heavy ones.
+    /// Replaces [`SliceLimits::DEFAULT`]. With small slices, the short writes of a test exercise
+    /// the code for heavy ones.
     pub fn set_slice_limits(&mut self, slices: SliceLimits) {
         self.slices = slices;
     }

@@ -33,7 +33,8 @@ pub enum Pressure {
     Over,
     /// More than twice the budget. Long replies are paced, and lagging connections are closed.
     FarOver,
-    /// More than three times the budget. The connections that retain most are closed without waiting.
+    /// More than three times the budget. The connections that retain most are closed without
+    /// waiting.
     Ceiling,
 }
 

@@ -1,9 +1,10 @@
 //! Tracks when a throttled client was last known to be alive.
 //!
 //! Each delayed request keeps its session alive when it runs, since its reply keeps the client
-//! connected (`told-before-expiry`). That can last for hours, also for a frozen client. Silence does
-//! not tell the two apart: the C client sends no pings while it waits for replies. Nor do bytes from
-//! a full socket: the kernel of a frozen client keeps sending its buffer as the server makes room.
+//! connected (`told-before-expiry`). That can last for hours, also for a frozen client. Silence
+//! does not tell the two apart: the C client sends no pings while it waits for replies. Nor do
+//! bytes from a full socket: the kernel of a frozen client keeps sending its buffer as the server
+//! makes room.
 
 /// A queue that has had room for this long has taken all that the sockets had buffered.
 const CATCH_UP_MS: u64 = 500;
@@ -65,8 +66,8 @@ impl Liveness {
 mod tests {
     use super::*;
 
-    /// Returns when a client with a timeout of 6 s is disconnected. It delivers `bytes` every 100 ms
-    /// for as long as its queue is full.
+    /// Returns when a client with a timeout of 6 s is disconnected. It delivers `bytes` every 100
+    /// ms for as long as its queue is full.
     fn closed_ms(full_until_ms: u64, bytes: usize) -> Option<u64> {
         let mut liveness = Liveness::default();
         (0..60_000).step_by(100).find(|&now_ms| {

@@ -550,7 +550,8 @@ impl FlowControl {
         &self,
         slot: u32,
     ) -> (impl Iterator<Item = &QueuedRead>, impl Iterator<Item = &[u8]>) {
-        // No `..`, so that the compiler flags a new field. The next process derives the ignored ones.
+        // No `..`, so that the compiler flags a new field. The next process derives the ignored
+        // ones.
         let ConnectionFlow {
             pipeline,
             delayed,

@@ -209,8 +209,9 @@ impl Front {
         }
     }
 
-    /// Returns the steps that may wait for files. The caller takes them, runs them on another thread,
-    /// and passes them to [`Front::finish_sasl_step`]. Their connections are paused meanwhile.
+    /// Returns the steps that may wait for files. The caller takes them, runs them on another
+    /// thread, and passes them to [`Front::finish_sasl_step`]. Their connections are paused
+    /// meanwhile.
     #[inline]
     pub fn sasl_steps(&mut self) -> &mut Vec<SaslStep> {
         &mut self.sasl_exchanges.blocking

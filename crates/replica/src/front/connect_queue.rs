@@ -52,8 +52,8 @@ impl Front {
     }
 
     /// When [`Front::drain`] is to be called although the inbox is empty: clients wait for the
-    /// throttle, a rate limit or memory, watches are left to remove, or the lease or a review is due.
-    /// Milliseconds of the monotonic clock.
+    /// throttle, a rate limit or memory, watches are left to remove, or the lease or a review is
+    /// due. Milliseconds of the monotonic clock.
     #[inline]
     pub fn next_timer_ms(&self) -> Option<u64> {
         if self.connections.is_removing_watches() {

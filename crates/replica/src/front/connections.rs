@@ -136,7 +136,8 @@ impl Connections {
         }
     }
 
-    /// Frees closed slots, and removes their watches for one slice. The inbox has just been drained.
+    /// Frees closed slots, and removes their watches for one slice. The inbox has just been
+    /// drained.
     pub fn recycle(&mut self, shared: &FrontShared, time_slice: &mut TimeSlice) {
         // First, since the next inbox may still have events for the slots below.
         self.free.append(&mut self.awaiting_drain);

@@ -101,8 +101,8 @@ impl LeaseView {
     /// Returns whether a client that the outage has disconnected is best off waiting here.
     ///
     /// The time for a failover is over, so it has probably found no server with a quorum. Curator
-    /// gives up one timeout after the disconnect, and a refused client sleeps for up to two seconds,
-    /// in which it would miss the end of the outage.
+    /// gives up one timeout after the disconnect, and a refused client sleeps for up to two
+    /// seconds, in which it would miss the end of the outage.
     fn is_last_resort(&self, now: Now, timeout_ms: i32) -> bool {
         let timeout_ms = timeout_ms.unsigned_abs().into();
         let ages_ms = lease::expiry_ms(timeout_ms)..lease::close_after_ms(timeout_ms) + timeout_ms;
@@ -144,8 +144,8 @@ impl Front {
         self.lease.due_ms != u64::MAX && now_ms() >= self.lease.due_ms
     }
 
-    /// Returns whether the output of a connection must not be sent. [`ConnectionOutputs::out`] is called when
-    /// it may be again. If the connection is closed before, the output is dropped.
+    /// Returns whether the output of a connection must not be sent. [`ConnectionOutputs::out`] is
+    /// called when it may be again. If the connection is closed before, the output is dropped.
     #[inline]
     pub fn is_held(&self, slot: u32) -> bool {
         self.lease.was_stale && self.flow.send_wait_reason(slot).is_some()

@@ -109,8 +109,8 @@ pub trait ConnectionOutputs {
     /// Resumes reading from the connection.
     fn resume(&mut self, slot: u32);
 
-    /// Takes the shared parts that belong at these positions of [`ConnectionOutputs::out`]. Unless the
-    /// implementation can send them as they are, they are copied there.
+    /// Takes the shared parts that belong at these positions of [`ConnectionOutputs::out`]. Unless
+    /// the implementation can send them as they are, they are copied there.
     fn splice(&mut self, slot: u32, shared_parts: &mut Vec<SharedPart>) {
         frame::inline_shared_parts(self.out(slot), shared_parts);
     }

@@ -31,7 +31,8 @@ impl Front {
 
     /// Reviews the waiting connections, when
     /// [`FlowControl::next_review_ms`](crate::flow::FlowControl::next_review_ms) has come. The
-    /// caller then executes each [`Front::poll_action`], with a [`Front::sync_budget`] after a close.
+    /// caller then executes each [`Front::poll_action`], with a [`Front::sync_budget`] after a
+    /// close.
     pub fn review(&mut self, now: Now, outputs: &mut impl ConnectionOutputs) {
         let timeout_ms = |slot: u32| self.connections[slot as usize].client(slot).timeout_ms;
         self.flow.review(now.mono_ms, timeout_ms, |slot| outputs.retained(slot));

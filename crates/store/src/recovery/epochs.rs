@@ -421,8 +421,8 @@ impl EpochFiles {
 
         // An election waits for this function, so the record is not written again if that can be
         // avoided. After a crash, a higher `currentEpoch` proves that the catch-up was complete
-        // (see `read_record`), and the next `remember` updates the record. Only a new member whose
-        // epoch has not grown lacks that proof, and would count as new again.
+        // (see `read_record`), and the next `record_committed` updates the record. Only a new
+        // member whose epoch has not grown lacks that proof, and would count as new again.
         if before.is_new && epoch <= before.current {
             self.change_record(|record| (record.current, record.is_new) = (epoch, false))?;
         }

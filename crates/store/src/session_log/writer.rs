@@ -238,7 +238,8 @@ pub fn mirror(disk: &DiskRef, from: &Path, to: &Path) -> io::Result<()> {
         let count = read_full(&*file, &mut first, 0)?;
         Ok(lines(&first[..count]).next().map(|(_, title)| (title.to_vec(), file)))
     };
-    // As in `SessionLogIndex::add_directory`, the newer one is opened first so that a rename hides none.
+    // As in `SessionLogIndex::add_directory`, the newer one is opened first so that a rename hides
+    // none.
     let newer = open(from.join(SESSIONS), OpenMode::Read)?;
     let older = open(from.join(OLD_SESSION_LOG), OpenMode::Read)?;
     for (title, source) in older.into_iter().chain(newer) {

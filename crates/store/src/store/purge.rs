@@ -48,7 +48,8 @@ impl Store {
         Ok(self.oldest_retained(&found, retain).err())
     }
 
-    /// Notes the outcome of verifying a snapshot that [`Store::next_unverified_snapshot`] has returned.
+    /// Notes the outcome of verifying a snapshot that [`Store::next_unverified_snapshot`] has
+    /// returned.
     pub fn record_verification(&mut self, unread: UnverifiedSnapshot, outcome: io::Result<()>) {
         if let Err(error) = &outcome {
             log::warn!("invalid snapshot {}: {error}", unread.path.display());

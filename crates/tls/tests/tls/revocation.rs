@@ -126,7 +126,7 @@ fn new_crl_stops_session_resumption_even_if_the_key_store_is_broken() {
         assert!(kind().unwrap_err().contains("has been revoked"));
         let list = server.lifetimes().pop().unwrap();
         assert_eq!((list.part, list.ends), (CredentialKind::RevocationList, 4_102_444_800));
-        // The list stays in force without its file.
+        // The CRL stays active without its file.
         std::fs::remove_file(files.path("lists")).unwrap();
         assert!(matches!(server.reload(), Reload::Failed(_)));
         assert!(kind().is_err() && server.problems().len() == 2);

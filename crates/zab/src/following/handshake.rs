@@ -13,8 +13,8 @@ use oxkeeper_proto::{Standing, Zxid, mutant};
 /// Attempts to connect, which take at least as long as Java's five.
 const CONNECT_ATTEMPTS: u32 = 9;
 /// The pause before the second attempt, milliseconds; it is doubled up to
-/// [`PeerOptions::connect_retry_delay_ms`]. Both sides decide an election at the same moment, so the leader
-/// may begin to listen a moment later.
+/// [`PeerOptions::connect_retry_delay_ms`]. Both sides decide an election at the same moment, so
+/// the leader may begin to listen a moment later.
 ///
 /// [`PeerOptions::connect_retry_delay_ms`]: crate::PeerOptions::dial_pause_ms
 const FIRST_PAUSE_MS: u64 = 10;

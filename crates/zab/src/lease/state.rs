@@ -3,8 +3,8 @@
 //!
 //! [`crate::Peer`] shares its lock and its connections with client requests, which can block either
 //! for seconds. That must not make the server look dead. This state machine therefore has its own
-//! lock, and the election thread drives it through [`Leases::hear`] and [`Leases::tick`]. The peer
-//! sets the role and reads the results.
+//! lock, and the election thread drives it through [`Leases::handle_heartbeat`] and
+//! [`Leases::tick`]. The peer sets the role and reads the results.
 //!
 //! A renewal takes place ten times a second:
 //!

@@ -26,8 +26,9 @@ impl Peer {
         matches!(&self.state, State::Leading(leading) if leading.is_transferring_leadership())
     }
 
-    /// Returns whether [`crate::Input::TransferLeadership`] can succeed while this server keeps running.
-    /// ZooKeeper voters, and Oxkeeper voters without leadership transfer, may prevent that.
+    /// Returns whether [`crate::Input::TransferLeadership`] can succeed while this server keeps
+    /// running. ZooKeeper voters, and Oxkeeper voters without leadership transfer, may prevent
+    /// that.
     pub fn can_transfer_leadership(&self, to: Option<Sid>) -> bool {
         match &self.state {
             State::Leading(leading) => {

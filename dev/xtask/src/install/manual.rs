@@ -56,7 +56,8 @@ mod tests {
             Self(files.into_iter().map(|path| (path.clone(), Page::read(&path))).collect())
         }
 
-        /// Returns whether a link on the page `from` leads to a file, and to a heading if it names one.
+        /// Returns whether a link on the page `from` leads to a file, and to a heading if it names
+        /// one.
         fn resolves(&self, from: &str, link: &str) -> bool {
             let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
             let mut place: Vec<&str> = from.split('/').collect();

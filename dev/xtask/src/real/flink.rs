@@ -1,5 +1,5 @@
 //! Flink 1.20, whose dispatcher, resource manager and job master are elected through ZooKeeper. A
-//! leader that loses its connection gives up its role, and the job starts anew from a checkpoint.
+//! leader that loses its connection gives up its role, and the job restarts from a checkpoint.
 //! The job is `compat-tests/clients/flink/src/Job.java`.
 
 use std::path::Path;

@@ -1,6 +1,6 @@
 //! The steps of CI, and the order that keeps two cores busy.
 //!
-//! | | main lane | waiting lane | computing lane |
+//! | | main lane | I/O-bound lane | CPU-bound lane |
 //! |---|---|---|---|
 //! | first | debug builds, unit tests | prerequisites | release build |
 //! | then | black box | its background modules | lint, simulator, fuzzer and so on, when idle |

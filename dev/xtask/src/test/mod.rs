@@ -73,7 +73,7 @@ pub fn clients(root: &Path) -> Result<(), String> {
     runner::run(root, checks::only(&["third_party".to_owned()])?)
 }
 
-/// Runs the conversations of `compat-tests/src/scripts` whose names contain this text.
+/// Runs the scripts in `compat-tests/src/scripts` whose names contain this text.
 ///
 /// # Errors
 /// If the servers differ, or no name matches.

@@ -196,7 +196,7 @@ fn under_qemu(root: &Path) -> [Step; 3] {
             .env("CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER", Arch::ARM64.tool("gcc"))
             .needs(&[&ARM64]),
         // Not those with reloads, in which the server starts a program.
-        emulated("arm64 conversations", "protocol::scripts").args(&["oxkeeper_matches_java39"]),
+        emulated("arm64 scripts", "protocol::scripts").args(&["oxkeeper_matches_java39"]),
         emulated("arm64 ensembles", "ensemble::mixed")
             .args(&["kills_under_load_lose_no_write::all_oxkeeper"])
             .env("OXKEEPER_NATIVE", target().join("debug/oxkeeper"))
@@ -233,7 +233,7 @@ mod tests {
     fn a_step_that_runs_alone_brings_only_the_builds_that_it_needs() {
         for (name, builds) in [
             ("source packages", &[][..]),
-            ("arm64 conversations", &[ARM64_BUILD]),
+            ("arm64 scripts", &[ARM64_BUILD]),
             ("arm64 ensembles", &[checks::DEBUG_BUILD, ARM64_BUILD]),
         ] {
             let chosen = checks::select(steps(&workspace(), 1), &[name.to_owned()]);

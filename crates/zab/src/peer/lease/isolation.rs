@@ -40,7 +40,8 @@ impl Peer {
     }
 
     /// Returns for how long this process has run without a reason to keep its clients.
-    /// It is measured by [`crate::Input::Tick`], which is due at [`Self::next_isolation_check_ms`] for that.
+    /// It is measured by [`crate::Input::Tick`], which is due at [`Self::next_isolation_check_ms`]
+    /// for that.
     pub fn isolated_for_ms(&self, now_ms: u64) -> u64 {
         let Isolation { leader_expected_ms, silent_ms, .. } = self.isolation;
         self.shared.pause_tracker.silence_ms(leader_expected_ms.max(silent_ms), now_ms)

@@ -1,7 +1,7 @@
 //! `cargo xtask real kubernetes`: tests the Helm chart and the images on a one-node cluster.
 //!
 //! This module collects the inputs and provides the namespaces. The cluster and the scenarios are
-//! in `compat-tests/tests/kubernetes`, which runs inside them.
+//! in `compat-tests/tests/deployment/kubernetes`, which runs inside them.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
