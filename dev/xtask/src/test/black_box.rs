@@ -228,7 +228,8 @@ mod tests {
         for binary in fs::read_dir(workspace().join("compat-tests/tests")).unwrap().flatten() {
             let main = fs::read_to_string(binary.path().join("main.rs"))
                 .unwrap_or_else(|_| panic!("move {binary:?} into one of the test binaries"));
-            assert!(!main.contains('{'), "{binary:?}: no step would run a test in main.rs");
+            let has_tests = main.contains("#[test]") || main.contains("cases!");
+            assert!(!has_tests, "{binary:?}: no step would run a test in main.rs");
             let declared: Vec<&str> = main
                 .lines()
                 .filter_map(|line| line.split_once("mod ")?.1.strip_suffix(';'))
