@@ -90,8 +90,6 @@ enum Attempt {
     Done(Box<Restored>),
     /// The snapshot cannot be used for this reason, but an older one may do.
     TryOlder(String),
-    /// The replay reached this zxid with a wrong digest.
-    DigestMismatch(Zxid, String),
 }
 
 /// A log or snapshot, with the zxid in its name.
@@ -166,19 +164,12 @@ pub fn build_with_progress(
         notes.extend(earlier.iter().filter(may_have_it).map(|earlier| earlier.advice(calendar)));
         Failure::unexpected(with_notes(reason, &notes))
     };
-    let mut candidates =
-        snapshots.iter().rev().filter(|file| wanted.is_none_or(|wanted| file.zxid <= wanted));
-    while let Some(file) = candidates.next() {
-        let mut attempt = restore_from(&disk, from, file, &logs, wanted, ignore_digests, progress)
-            .map_err(|failure| fail(&failure.message, Vec::new()))?;
-        if let Attempt::DigestMismatch(zxid, _) = attempt
-            && let Some(restored) =
-                restore_from_older(&disk, from, &mut candidates, &logs, zxid, progress)
-        {
-            notes.push(format!("Skipping snapshot {}: it leads to a digest mismatch", file.name));
-            attempt = Attempt::Done(restored);
-        }
-        match attempt {
+    for file in
+        snapshots.iter().rev().filter(|file| wanted.is_none_or(|wanted| file.zxid <= wanted))
+    {
+        let attempt =
+            restore_from(&disk, from, (file, &snapshots), &logs, wanted, ignore_digests, progress);
+        match attempt.map_err(|failure| fail(&failure.message, Vec::new()))? {
             Attempt::Done(mut restored) => {
                 notes.append(&mut restored.notes);
                 let may_be_meant = |earlier: &&EarlierHistory| match point {
@@ -196,7 +187,6 @@ pub fn build_with_progress(
                 return Ok(*restored);
             }
             Attempt::TryOlder(reason) => notes.push(reason),
-            Attempt::DigestMismatch(_, reason) => return Err(fail(&reason, Vec::new())),
         }
     }
     let first = snapshots[0].zxid;
@@ -236,35 +226,12 @@ fn check_source(
     )))
 }
 
-/// Returns the state at `zxid` if an older snapshot leads to it and the logs' digests confirm it.
-///
-/// A replay cannot repair every fuzzy snapshot. If a session closes after Java has written a parent
-/// but before its ephemeral child, and the transaction lists no paths, nothing shows that the
-/// parent's `pzxid` is outdated (ZOOKEEPER-3145).
-fn restore_from_older<'a>(
-    disk: &DiskRef,
-    from: &Directories,
-    snapshots: impl Iterator<Item = &'a Log>,
-    logs: &[Log],
-    zxid: Zxid,
-    progress: OnProgress<'_>,
-) -> Option<Box<Restored>> {
-    for file in snapshots.take(MAX_FALLBACK_SNAPSHOTS) {
-        let attempt = restore_from(disk, from, file, logs, Some(zxid), false, progress);
-        if let Ok(Attempt::Done(restored)) = attempt
-            && restored.digests_matched > 0
-        {
-            return Some(restored);
-        }
-    }
-    None
-}
-
-/// Restores a state from one snapshot and the logs after it.
+/// Restores a state from one snapshot and the logs after it. After a digest mismatch, it uses an
+/// older one of `fallbacks` if the logs' digests confirm the result.
 fn restore_from(
     disk: &DiskRef,
     from: &Directories,
-    file: &Log,
+    (file, fallbacks): (&Log, &[Log]),
     logs: &[Log],
     wanted: Option<Zxid>,
     ignore_digests: bool,
@@ -322,6 +289,28 @@ fn restore_from(
             format!("zxid {wanted} not found: the closest earlier zxid is {}", restored.zxid);
         return Err(Failure::unexpected(with_notes(&reason, &restored.notes)));
     }
+    // A replay cannot repair every fuzzy snapshot. If a session closes after ZooKeeper has written
+    // a parent but before its ephemeral child, and the transaction lists no paths, the parent's
+    // `pzxid` stays outdated.
+    let older: Vec<&Log> = fallbacks.iter().rev().filter(|older| older.zxid < file.zxid).collect();
+    if mismatch.is_some() && !older.is_empty() {
+        let reached = restored.zxid;
+        // Two trees may not fit into memory.
+        drop(restored);
+        for older in older.into_iter().take(MAX_FALLBACK_SNAPSHOTS) {
+            if let Ok(Attempt::Done(mut restored)) =
+                restore_from(disk, from, (older, &[]), logs, wanted, false, progress)
+                && restored.zxid == reached
+                && restored.digests_matched > 0
+            {
+                let note =
+                    format!("Skipping snapshot {}: it leads to a digest mismatch", file.name);
+                restored.notes.push(note);
+                return Ok(Attempt::Done(restored));
+            }
+        }
+        return restore_from(disk, from, (file, &[]), logs, wanted, ignore_digests, progress);
+    }
     if let Some((zxid, announced, actual)) = mismatch {
         let reason = format!(
             "Digest mismatch at zxid {zxid}: expected {announced:#x}, computed {actual:#x}"
@@ -329,8 +318,10 @@ fn restore_from(
         if !ignore_digests {
             let remedy = "Restore to an earlier zxid, or use --ignore-digests if ZooKeeper wrote \
                           these files and you trust the data";
-            let message = with_notes(&format!("{reason}. {remedy}"), &restored.notes);
-            return Ok(Attempt::DigestMismatch(restored.zxid, message));
+            return Err(Failure::unexpected(with_notes(
+                &format!("{reason}. {remedy}"),
+                &restored.notes,
+            )));
         }
         restored.notes.push(reason);
     }

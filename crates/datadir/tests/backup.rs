@@ -636,8 +636,13 @@ fn restore_falls_back_to_an_older_snapshot_after_a_digest_mismatch() {
     let restored = build(&backup, Point::End).unwrap();
     assert_eq!(restored.tree.digest(), server.tree.digest());
     assert_eq!(restored.notes, ["Skipping snapshot snapshot.5: it leads to a digest mismatch"]);
+    let ignoring_digests = || {
+        restore::build(&Directories::single(&backup), Point::End, true, &NumericCalendar).unwrap()
+    };
+    assert_eq!(ignoring_digests().tree.digest(), server.tree.digest());
 
-    fs::remove_file(backup.join("version-2/snapshot.0")).unwrap();
+    fs::write(backup.join("version-2/snapshot.0"), "corrupt").unwrap();
+    assert_eq!(ignoring_digests().snapshot, "snapshot.5");
     let Err(failure) = build(&backup, Point::End) else { panic!("a wrong tree was restored") };
     assert!(failure.message.starts_with("Digest mismatch"), "{}", failure.message);
 }

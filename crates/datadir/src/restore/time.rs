@@ -1,9 +1,7 @@
 //! Finds the zxid for `restore --to-time`. If the files lack the state of that time, the restore is
 //! refused with the nearest states that they have.
 
-use super::{
-    Attempt, EarlierHistory, Log, MAX_FALLBACK_SNAPSHOTS, replay, restore_from, with_notes,
-};
+use super::{Attempt, EarlierHistory, Log, replay, restore_from, with_notes};
 use crate::snapshot::latest_change;
 use crate::{Calendar, Failure, OnProgress};
 use oxkeeper_history::{Budget, Cause, Gap, History, Source, TxnPosition};
@@ -155,19 +153,17 @@ impl<'a> Timeline<'a> {
         {
             return Ok(());
         }
-        let mut fallbacks = 0;
         for file in self.snapshots.iter().rev().filter(|file| file.zxid <= last.zxid) {
-            let attempt =
-                restore_from(self.disk, self.from, file, logs, Some(last.zxid), false, progress)?;
-            let mut state = match attempt {
-                Attempt::Done(state) => state,
-                Attempt::TryOlder(_) => continue,
-                Attempt::DigestMismatch(..) if fallbacks < MAX_FALLBACK_SNAPSHOTS => {
-                    fallbacks += 1;
-                    continue;
-                }
-                Attempt::DigestMismatch(_, reason) => return Err(Failure::unexpected(reason)),
-            };
+            let attempt = restore_from(
+                self.disk,
+                self.from,
+                (file, self.snapshots),
+                logs,
+                Some(last.zxid),
+                false,
+                progress,
+            )?;
+            let Attempt::Done(mut state) = attempt else { continue };
             let mut mismatch = None;
             let range = (Some(next.zxid), last.zxid);
             replay(self.disk, self.from, logs, range, &mut state, &mut mismatch, progress)?;
