@@ -12,6 +12,9 @@ use crate::prerequisites::{
 
 pub const PACKAGE: &str = "oxkeeper-compat-tests";
 
+/// Ends the name of a step that repeats a module on the debug C library.
+pub const DEBUG_SUFFIX: &str = ", debug";
+
 /// The longest modules take a few minutes.
 const TIMEOUT_MINUTES: u64 = 20;
 
@@ -152,7 +155,7 @@ pub fn ci_steps() -> Vec<Step> {
         step.runs_alone = has(module, Alone);
         if has(module, DebugCLibrary) {
             let debug = step.clone().env("OXKEEPER_CAPI", target().join("capi-debug"));
-            steps.push(debug.named(&format!("{module}, debug")));
+            steps.push(debug.named(&format!("{module}{DEBUG_SUFFIX}")));
         }
         steps.push(step);
     }

@@ -48,7 +48,8 @@ pub fn only(names: &[String]) -> Result<Vec<Step>, String> {
 /// Keeps the steps with these names. `BINARY` and `MODULE` each select the step `BINARY::MODULE`.
 pub fn select(mut steps: Vec<Step>, names: &[String]) -> Result<Vec<Step>, String> {
     let is_named = |step: &Step, name: &String| {
-        step.name == *name || step.name.split("::").any(|segment| segment == name)
+        let path = step.name.trim_end_matches(black_box::DEBUG_SUFFIX);
+        step.name == *name || path == name || path.split("::").any(|segment| segment == name)
     };
     if let Some(name) = names.iter().find(|name| !steps.iter().any(|step| is_named(step, name))) {
         let known: Vec<&str> = steps.iter().map(|step| step.name.as_str()).collect();
@@ -165,6 +166,10 @@ mod tests {
         assert_eq!(
             names_of(&chosen(&["reconfig", C_LIBRARY]).unwrap()),
             [DEBUG_BUILD, C_LIBRARY, "ensemble::reconfig"]
+        );
+        assert!(
+            names_of(&chosen(&["c_api"]).unwrap())
+                .ends_with(&["clients::c_api, debug", "clients::c_api"])
         );
         assert!(chosen(&["kil"]).err().expect("no step has this name").contains("\"kil\""));
     }

@@ -36,8 +36,8 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
         }
         return Ok(());
     }
-    let options = arguments.iter().filter(|argument| argument.starts_with("--"));
-    let status = tests.command().args(options).arg("--exact").args(names).status();
+    // With `--exact`, the filters among the arguments select nothing more.
+    let status = tests.command().args(&arguments).arg("--exact").args(names).status();
     match status {
         Ok(status) if status.success() => Ok(()),
         Ok(_) => Err(format!("tests of {path} failed")),

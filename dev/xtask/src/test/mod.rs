@@ -54,15 +54,23 @@ pub fn case(root: &Path, arguments: &[String]) -> Result<(), String> {
     let [path, options @ ..] = arguments else {
         return Err("usage: cargo xtask case BINARY::MODULE[::TEST] [--list]".to_owned());
     };
-    if black_box::module_of(path).is_none() {
+    let Some(module) = black_box::module_of(path) else {
         let modules: Vec<&str> = black_box::modules().collect();
         return Err(format!("unknown module in {path:?}; the modules are: {}", modules.join(", ")));
-    }
+    };
     if options.iter().any(|option| option == "--list") {
         return libtest::run(root, arguments);
     }
-    let step = black_box::with_debug_server(black_box::step(path));
-    runner::run(root, checks::in_one_lane(vec![step.args(&["--include-ignored"]).args(options)]))
+    let mut step = black_box::with_debug_server(black_box::step(path));
+    step = step.needs(&soak::prerequisites(module));
+    // libtest rejects repeated and conflicting options.
+    if options.iter().any(|option| option.starts_with("--test-threads")) {
+        step.command.retain(|argument| !argument.to_string_lossy().starts_with("--test-threads"));
+    }
+    if !options.iter().any(|option| option == "--ignored" || option == "--include-ignored") {
+        step = step.args(&["--include-ignored"]);
+    }
+    runner::run(root, checks::in_one_lane(vec![step.args(options)]))
 }
 
 /// Compares the real clients on Java's server and on ours.

@@ -12,7 +12,7 @@ use crate::arch::Arch;
 use crate::clients::target;
 use crate::prerequisites::{
     ARM64, COMPILERS, HBASE, HELM, KAFKA, KDC, MICROMAMBA, MUSL, OLD_JAVA, OLD_RELEASES, PACKAGING,
-    XFS,
+    Prerequisite, XFS,
 };
 
 const TIMEOUT_MINUTES: u64 = 12 * 60;
@@ -105,7 +105,8 @@ fn steps(root: &Path, seed: u32) -> Vec<Step> {
     let mut steps = vec![
         Step::new("simulator, one server", &["cargo", "test", "--release", "-p", "oxkeeper-sim"])
             .args(&["--test", "sim", "standalone::", "--", "--include-ignored", "--nocapture"])
-            .env("OXKEEPER_SEEDS", "20000"),
+            .env("OXKEEPER_SEEDS", "20000")
+            .expecting_tests(),
         Step::new("simulator, ensembles", &["cargo", "run", "--release", "-p", "oxkeeper-sim"])
             .args(&["--", "--from", &seed, "--seeds", "100000"]),
         Step::xtask("macOS", &["macos"]),
@@ -116,7 +117,8 @@ fn steps(root: &Path, seed: u32) -> Vec<Step> {
         )
         .args(&["--features", "portable", "--config", crate::dependencies::UNOPTIMISED])
         .args(&["--target-dir"])
-        .args(&[crate::clients::target().join("portable")]),
+        .args(&[crate::clients::target().join("portable")])
+        .expecting_tests(),
         Step::tests("mutants", "sim::mutants")
             .args(&["--include-ignored", "--nocapture"])
             .env("OXKEEPER_SOAK", "1"),
@@ -125,7 +127,7 @@ fn steps(root: &Path, seed: u32) -> Vec<Step> {
     for release in OLD_RELEASES {
         let filter = format!("v{}", release.replace('.', "_"));
         let step = black_box::step(OLD_VERSIONS).named(&format!("ZooKeeper {release}"));
-        steps.push(step.args(&["--include-ignored", &filter]).needs(&[&OLD_JAVA, &KDC]));
+        steps.push(step.args(&["--include-ignored", &filter]).needs(&prerequisites(OLD_VERSIONS)));
     }
     steps.extend(black_box::modules().filter_map(module_step));
     steps.extend(
@@ -148,12 +150,18 @@ fn module_step(module: &str) -> Option<Step> {
     for (.., filter) in SEPARATE_STEPS.iter().filter(|(_, owner, _)| *owner == module) {
         step = step.args(&[format!("--skip={filter}")]);
     }
+    let has_other_steps = matches!(module, OLD_VERSIONS | "deployment::kubernetes");
+    (!has_other_steps).then(|| step.needs(&prerequisites(module)))
+}
+
+/// Returns what a module's ignored tests need beyond the prerequisites of CI.
+pub(super) fn prerequisites(module: &str) -> Vec<&'static Prerequisite> {
     match module {
-        OLD_VERSIONS | "deployment::kubernetes" => None,
-        "clients::hbase" => Some(step.needs(&[&HBASE])),
-        "clients::kafka" => Some(step.needs(&[&KAFKA])),
-        "deployment::migration_guide" => Some(step.needs(&[&OLD_JAVA])),
-        _ => Some(step),
+        "clients::hbase" => vec![&HBASE],
+        "clients::kafka" => vec![&KAFKA],
+        "deployment::migration_guide" => vec![&OLD_JAVA],
+        OLD_VERSIONS => vec![&OLD_JAVA, &KDC],
+        _ => Vec::new(),
     }
 }
 
