@@ -189,7 +189,7 @@ pub fn compile_with_thread_sanitizer(source: &str) -> Program {
 
 /// The command that runs such a program; it exits with 66 after a race. Address randomisation is
 /// off, since ThreadSanitizer's shadow memory needs fixed addresses.
-pub fn run_with_race_detector(program: &Path) -> Command {
+pub fn tsan_command(program: &Path) -> Command {
     let mut command = Command::new("setarch");
     command.args([std::env::consts::ARCH, "-R"]).arg(program);
     // Without it, the loader would silently use the system's library.
@@ -203,8 +203,8 @@ pub fn run_with_race_detector(program: &Path) -> Command {
 }
 
 /// The same for a program compiled with `-fsanitize=thread`, on the library as users get it.
-pub fn run_with_race_detector_as_installed(program: &Path) -> Command {
-    let mut command = run_with_race_detector(program);
+pub fn tsan_command_with_installed_library(program: &Path) -> Command {
+    let mut command = tsan_command(program);
     command.env("LD_LIBRARY_PATH", install_prefix().join("lib"));
     command
 }

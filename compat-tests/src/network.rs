@@ -215,7 +215,7 @@ impl Network {
     }
 
     /// As [`Network::stall_connections`], for those that the member `from` has opened.
-    pub fn stall_connections_from(&mut self, from: usize, index: usize, port: u16) -> usize {
+    pub fn stall_connections_between(&mut self, from: usize, index: usize, port: u16) -> usize {
         self.stall(&self.host(from).to_string(), index, port)
     }
 

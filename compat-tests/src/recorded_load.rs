@@ -42,6 +42,18 @@ pub struct LoadOptions {
     pub pause: Duration,
 }
 
+impl LoadOptions {
+    /// A load that leaves CPU time to starting JVMs. The soak uses the full load instead.
+    pub fn light() -> Self {
+        let full = Self::default();
+        if oxkeeper_testkit::is_soak() {
+            full
+        } else {
+            Self { pause: Duration::from_millis(10), ..full }
+        }
+    }
+}
+
 impl Default for LoadOptions {
     fn default() -> LoadOptions {
         LoadOptions {

@@ -135,7 +135,7 @@ impl Testbed {
             Fault::ElectionPort => each.for_each(|index| network.block_port(index, ELECTION_PORT)),
             Fault::ForgottenElectionLink => each.for_each(|index| {
                 // The server with the higher number opens the connection.
-                let stalled = network.stall_connections_from(index, BYSTANDER, ELECTION_PORT);
+                let stalled = network.stall_connections_between(index, BYSTANDER, ELECTION_PORT);
                 assert!(stalled > 0, "the followers have no election connection");
             }),
             Fault::Pause => each.for_each(|index| ensemble.pause(index)),

@@ -222,7 +222,7 @@ fn stats(client: &mut ScriptRunner) {
         }
         client.call("b", &request::read(op::CHILDREN2, "/stats", false));
     }
-    client.note("versions at their limits: see scripts/edges.rs");
+    client.note("versions at their limits: see scripts/counter_overflow.rs");
     for version in 1..4 {
         client.call("a", &request::set_data("/stats", Some(b"x"), version));
         client.call("a", &request::set_acl("/stats", &open(), version));

@@ -14,6 +14,7 @@ use oxkeeper_compat_tests::connection::ReceiveError;
 use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan, server_under_test};
 use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::subject::{Subject, four_letter};
+use oxkeeper_compat_tests::tools::raise_open_file_limit;
 use oxkeeper_compat_tests::wire::{Request, op, request};
 use oxkeeper_testkit::Wait;
 
@@ -162,7 +163,7 @@ fn large_write(name: &str, member: usize, shape: fn(&mut Network)) {
 
 fn close_or_expire_sessions(name: &str, sessions: usize, by_expiry: bool) {
     let (_network, ensemble) = start(name, |_| {});
-    crate::raise_open_file_limit();
+    raise_open_file_limit(sessions + 1000);
     let timeout_ms = if by_expiry { EXPIRING_TIMEOUT_MS } else { LONG_TIMEOUT_MS };
     let send_to_all = |owners: &mut [Client], request: Request| {
         for owner in owners {

@@ -18,6 +18,7 @@ use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, read_tree, server_under_te
 use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::subject::Subject::Java39;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
+use oxkeeper_compat_tests::tools::raise_open_file_limit;
 use oxkeeper_compat_tests::wire::{Reader, Request, op, reply_header, request};
 use oxkeeper_net::mio::net::TcpStream;
 use oxkeeper_net::mio::{Events, Interest, Poll, Token};
@@ -272,7 +273,7 @@ fn path(index: usize) -> String {
 #[test]
 fn sessions_and_watches_survive_a_leader_kill() {
     let count = if is_soak() { 10_000 } else { 2_000 };
-    crate::raise_open_file_limit();
+    raise_open_file_limit(if is_soak() { 13_000 } else { 4000 });
     let plan = Plan::new(&[server_under_test(); 3], &[]).line("maxClientCnxns", "0");
     let mut ensemble = Ensemble::new("sessions", &plan);
     ensemble.start_with_leader(2);

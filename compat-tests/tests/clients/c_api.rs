@@ -9,7 +9,7 @@ use std::time::Duration;
 use oxkeeper_compat_tests::c_library::{
     Implementation, Threading, archive, command_with_library, compile,
     compile_with_thread_sanitizer, cyrus_flags, install_prefix, output, output_within,
-    run_with_race_detector, under_valgrind,
+    tsan_command, under_valgrind,
 };
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, workspace};
@@ -630,7 +630,7 @@ fn thread_sanitizer_finds_no_race(_case: &str, source: &str, arguments: &[&str])
     let server = Server::start(Subject::Oxkeeper, &options);
     let program = compile_with_thread_sanitizer(source);
     for round in 0..rounds {
-        let mut command = run_with_race_detector(&program.path);
+        let mut command = tsan_command(&program.path);
         let (code, text) =
             output_within(command.arg(server.address().to_string()).args(arguments), TIMEOUT);
         assert!(

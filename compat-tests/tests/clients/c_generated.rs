@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use oxkeeper_compat_tests::c_library::{
     Implementation, Threading, command_with_library, compile, output_within,
-    run_with_race_detector_as_installed, under_valgrind,
+    tsan_command_with_installed_library, under_valgrind,
 };
 
 /// Programs in one process. The original leaks a socket after each exception.
@@ -52,7 +52,7 @@ fn compare(threading: Threading, reentry: &str) {
         runs.extend(
             race_detector_program
                 .iter()
-                .map(|it| (run_with_race_detector_as_installed(&it.path), SANITIZED_PER_BATCH)),
+                .map(|it| (tsan_command_with_installed_library(&it.path), SANITIZED_PER_BATCH)),
         );
         for (command, count) in runs {
             let actual = traces(command, first_seed, count);

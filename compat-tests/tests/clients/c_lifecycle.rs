@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use oxkeeper_compat_tests::c_library::{
     Implementation, Threading, compile, compile_static, output, output_within,
-    run_with_race_detector_as_installed, under_valgrind,
+    tsan_command_with_installed_library, under_valgrind,
 };
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
 
@@ -28,7 +28,7 @@ fn handle_lifecycle_is_clean_under_valgrind() {
 fn handle_lifecycle_is_clean_under_thread_sanitizer() {
     let program =
         compile("lifecycle.cc", Threading::Multi, Implementation::Oxkeeper, &["-fsanitize=thread"]);
-    run(run_with_race_detector_as_installed(&program.path));
+    run(tsan_command_with_installed_library(&program.path));
 }
 
 /// Exceptions need the unwinding support of Rust, of which the program then has two copies.

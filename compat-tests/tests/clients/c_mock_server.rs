@@ -13,8 +13,9 @@ use std::time::Duration;
 
 use oxkeeper_compat_tests::c_library::{
     Implementation, Threading, command_with_library, compile, compile_with_thread_sanitizer,
-    output, output_within, run_with_race_detector, under_valgrind,
+    output, output_within, tsan_command, under_valgrind,
 };
+use oxkeeper_compat_tests::cases;
 use oxkeeper_testkit::{Rng, is_soak};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -135,7 +136,7 @@ const OXKEEPER_ONLY: &[Implementation] = &[Implementation::Oxkeeper];
 fn assert_output(
     name: &str,
     implementations: &[Implementation],
-    handler: fn(usize, &mut MockConnection),
+    handler: impl Fn(usize, &mut MockConnection) + Copy + Send + Sync + 'static,
     (timeout_ms, flags): (u32, u32),
     actions: &[&str],
     expected: &[&str],
@@ -182,7 +183,7 @@ fn run_modes(
         if threading == Threading::Multi {
             run_modes.push((
                 "with ThreadSanitizer",
-                run_with_race_detector(&sanitized_program(Sanitizer::Thread, threading)),
+                tsan_command(&sanitized_program(Sanitizer::Thread, threading)),
             ));
         }
     }
@@ -346,102 +347,96 @@ fn out_of_order_reply_closes_the_connection() {
     );
 }
 
-#[test]
-fn invalid_frames_close_the_connection() {
-    const FRAMES: [&[u8]; 5] = [
-        &[0xff, 0xff, 0xff, 0xff, 0, 0],
-        &[0x80, 0, 0, 0],
-        &[0x7f, 0xff, 0xff, 0xff, 1, 2, 3],
-        &[0, 0, 0, 0],
-        &[0, 0, 0, 7, 1, 2, 3, 4, 5, 6, 7],
-    ];
-    static NEXT: AtomicUsize = AtomicUsize::new(0);
-    for _ in FRAMES {
-        assert_output(
-            "not a frame",
-            OXKEEPER_ONLY,
-            |number, peer| {
-                let bytes = FRAMES[NEXT.load(Ordering::Relaxed)];
-                if peer.accept_handshake(5, Some(false)).is_none() {
-                    return;
+cases!(
+    invalid_frames_close_the_connection,
+    send_invalid_frame,
+    [
+        negative_length(&[0xff, 0xff, 0xff, 0xff, 0, 0]),
+        minimum_length(&[0x80, 0, 0, 0]),
+        maximum_length(&[0x7f, 0xff, 0xff, 0xff, 1, 2, 3]),
+        empty(&[0, 0, 0, 0]),
+        truncated_header(&[0, 0, 0, 7, 1, 2, 3, 4, 5, 6, 7]),
+    ]
+);
+
+fn send_invalid_frame(case: &str, bytes: &'static [u8]) {
+    assert_output(
+        case,
+        OXKEEPER_ONLY,
+        move |number, peer| {
+            if peer.accept_handshake(5, Some(false)).is_none() {
+                return;
+            }
+            let mut waiting = 0;
+            peer.serve(|peer, xid, _| {
+                waiting += 1;
+                if number > 0 {
+                    peer.reply(xid, 0, &valid_data_reply());
+                } else if waiting == 2 {
+                    peer.write_raw(bytes);
                 }
-                let mut waiting = 0;
-                peer.serve(|peer, xid, _| {
-                    waiting += 1;
-                    if number > 0 {
-                        peer.reply(xid, 0, &valid_data_reply());
-                    } else if waiting == 2 {
-                        peer.write_raw(bytes);
-                    }
-                });
-            },
-            (2_000, 0),
-            &["event", "get:2", "all", "event", "event", "get", "all"],
-            &["session 3", "session 1", "rc -4 x 2", "session 3", "rc 0 x 1"],
-        );
-        NEXT.fetch_add(1, Ordering::Relaxed);
-    }
+            });
+        },
+        (2_000, 0),
+        &["event", "get:2", "all", "event", "event", "get", "all"],
+        &["session 3", "session 1", "rc -4 x 2", "session 3", "rc 0 x 1"],
+    );
 }
 
-#[test]
-fn invalid_replies_fail_one_request_each() {
-    for (what, bodies) in [
-        (
+cases!(
+    invalid_replies_fail_one_request_each,
+    send_invalid_replies,
+    [
+        get(
             "get",
-            &[
-                &[][..],
-                &[0, 0],
-                &[0x7f, 0xff, 0xff, 0xff, 1],
-                &[0x80, 0, 0, 0],
-                &[0, 0, 0, 1, b'x', 0],
-            ][..],
+            &[&[], &[0, 0], &[0x7f, 0xff, 0xff, 0xff, 1], &[0x80, 0, 0, 0], &[0, 0, 0, 1, b'x', 0],],
         ),
-        ("exists", &[&[][..], &[0; 67]]),
-        (
+        exists("exists", &[&[], &[0; 67]]),
+        children(
             "children",
             &[
-                &[][..],
+                &[],
                 &[0x7f, 0xff, 0xff, 0xff],
                 &[0, 0, 0, 2, 0, 0, 0, 1, b'a'],
                 &[0x80, 0, 0, 1],
                 &[0, 0, 0, 1, 0x7f, 0, 0, 0],
             ],
         ),
-        (
+        children2(
             "children2",
-            &[&[][..], &[0x7f, 0xff, 0xff, 0xff], &[0, 0, 0, 0], &[0, 0, 0, 1, 0, 0, 0, 9]],
+            &[&[], &[0x7f, 0xff, 0xff, 0xff], &[0, 0, 0, 0], &[0, 0, 0, 1, 0, 0, 0, 9]],
         ),
-        ("acl", &[&[][..], &[0x7f, 0xff, 0xff, 0xff], &[0, 0, 0, 1, 0, 0, 0, 1], &[0, 0, 0, 0]]),
-        ("create", &[&[][..], &[0, 0, 0, 9, b'/'], &[0x7f, 0xff, 0xff, 0xff]]),
-        (
+        acl("acl", &[&[], &[0x7f, 0xff, 0xff, 0xff], &[0, 0, 0, 1, 0, 0, 0, 1], &[0, 0, 0, 0]]),
+        create("create", &[&[], &[0, 0, 0, 9, b'/'], &[0x7f, 0xff, 0xff, 0xff]]),
+        multi(
             "multi",
             &[
-                &[][..],
+                &[],
                 &[0, 0, 0, 1],
                 &[0, 0, 0, 99, 0, 0, 0, 0, 0],
                 &[0xff, 0xff, 0xff, 0xff, 1, 0, 0, 0, 0],
                 &[0, 0, 0, 2, 0, 0, 0, 0, 0],
             ],
         ),
-    ] {
-        static BODIES: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
-        *BODIES.lock().expect("ours") = bodies.iter().map(|body| body.to_vec()).collect();
-        let count = bodies.len();
-        assert_output(
-            what,
-            OXKEEPER_ONLY,
-            |_, peer| {
-                peer.accept_handshake(5, Some(false));
-                let mut bodies = BODIES.lock().expect("ours").clone().into_iter();
-                peer.serve(|peer, xid, _| {
-                    peer.reply(xid, 0, &bodies.next().unwrap_or_else(valid_data_reply))
-                });
-            },
-            (10_000, 0),
-            &["event", &format!("{what}:{count}"), "all", "get", "all", "state"],
-            &["session 3", &format!("rc -5 x {count}"), "rc 0 x 1", "state 3"],
-        );
-    }
+    ]
+);
+
+fn send_invalid_replies(case: &str, operation: &str, bodies: &'static [&[u8]]) {
+    let count = bodies.len();
+    assert_output(
+        case,
+        OXKEEPER_ONLY,
+        move |_, peer| {
+            peer.accept_handshake(5, Some(false));
+            let mut bodies = bodies.iter().map(|body| body.to_vec());
+            peer.serve(|peer, xid, _| {
+                peer.reply(xid, 0, &bodies.next().unwrap_or_else(valid_data_reply))
+            });
+        },
+        (10_000, 0),
+        &["event", &format!("{operation}:{count}"), "all", "get", "all", "state"],
+        &["session 3", &format!("rc -5 x {count}"), "rc 0 x 1", "state 3"],
+    );
 }
 
 #[test]
@@ -681,59 +676,57 @@ fn reconnect_tries_every_server_with_backoff() {
     }
 }
 
-#[test]
-fn clients_spread_evenly_when_servers_come_and_go() {
+cases!(
+    clients_spread_evenly_when_servers_come_and_go,
+    change_server_list,
+    [
+        one_added((1, 9), (1, 10)),
+        doubled((1, 9), (1, 18)),
+        halved((1, 10), (1, 5)),
+        all_replaced((1, 5), (6, 10)),
+        half_replaced((1, 6), (4, 9)),
+    ]
+);
+
+fn change_server_list(_case: &str, before: (usize, usize), after: (usize, usize)) {
     let program = compile("balance.c", Threading::Single, Implementation::Oxkeeper, &[]);
     let list = |from: usize, to: usize| {
         (from..=to).map(|last| format!("127.0.0.{last}:1")).collect::<Vec<_>>().join(",")
     };
     const CLIENTS: usize = 10_000;
-    for (before, after) in [
-        ((1, 9), (1, 10)),
-        ((1, 9), (1, 18)),
-        ((1, 10), (1, 5)),
-        ((1, 5), (6, 10)),
-        ((1, 6), (4, 9)),
-    ] {
-        let spread = |implementation: Implementation| {
-            let mut command =
-                command_with_library(&program.path, Threading::Single, implementation);
-            command.args([
-                CLIENTS.to_string(),
-                "1".to_owned(),
-                list(before.0, before.1),
-                list(after.0, after.1),
-            ]);
-            let (code, text) = output_within(&mut command, 5 * TIMEOUT);
-            assert_eq!(code, 0, "{implementation:?}: {text}");
-            text
-        };
-        let servers = after.1 - after.0 + 1;
-        let expected = CLIENTS as f64 / servers as f64;
-        // Allows six standard deviations.
-        let slack = 6.0 * expected.sqrt();
-        // The original is slow with many handles, so only the soak runs it, on two cases.
-        let implementations = if is_soak() && before == (1, 9) { BOTH } else { OXKEEPER_ONLY };
-        for implementation in implementations {
-            let text = spread(*implementation);
-            let counts: Vec<(usize, f64)> = text
-                .lines()
-                .filter_map(|line| line.split_once(' '))
-                .map(|(server, count)| {
-                    (server.parse().expect("a number"), count.parse().expect("a number"))
-                })
-                .collect();
-            assert_eq!(
-                counts.len(),
-                servers,
-                "{implementation:?} {before:?} -> {after:?}:\n{text}"
+    let spread = |implementation: Implementation| {
+        let mut command = command_with_library(&program.path, Threading::Single, implementation);
+        command.args([
+            CLIENTS.to_string(),
+            "1".to_owned(),
+            list(before.0, before.1),
+            list(after.0, after.1),
+        ]);
+        let (code, text) = output_within(&mut command, 5 * TIMEOUT);
+        assert_eq!(code, 0, "{implementation:?}: {text}");
+        text
+    };
+    let servers = after.1 - after.0 + 1;
+    let expected = CLIENTS as f64 / servers as f64;
+    // Allows six standard deviations.
+    let slack = 6.0 * expected.sqrt();
+    // The original is slow with many handles, so only the soak runs it, on two cases.
+    let implementations = if is_soak() && before == (1, 9) { BOTH } else { OXKEEPER_ONLY };
+    for implementation in implementations {
+        let text = spread(*implementation);
+        let counts: Vec<(usize, f64)> = text
+            .lines()
+            .filter_map(|line| line.split_once(' '))
+            .map(|(server, count)| {
+                (server.parse().expect("a number"), count.parse().expect("a number"))
+            })
+            .collect();
+        assert_eq!(counts.len(), servers, "{implementation:?} {before:?} -> {after:?}:\n{text}");
+        for (server, count) in counts {
+            assert!(
+                (after.0..=after.1).contains(&server) && (count - expected).abs() < slack,
+                "{implementation:?} {before:?} -> {after:?}: {server} has {count}"
             );
-            for (server, count) in counts {
-                assert!(
-                    (after.0..=after.1).contains(&server) && (count - expected).abs() < slack,
-                    "{implementation:?} {before:?} -> {after:?}: {server} has {count}"
-                );
-            }
         }
     }
 }
@@ -779,7 +772,7 @@ fn corrupt_replies_cause_no_crash_or_lost_completion() {
                 });
             });
             let mut command = if sanitizer == Sanitizer::Thread {
-                run_with_race_detector(&program)
+                tsan_command(&program)
             } else {
                 command_with_library(&program, threading, Implementation::Oxkeeper)
             };

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::c_library::{
     Implementation, Threading, command_with_library, compile, compile_with_thread_sanitizer,
-    run_with_race_detector,
+    tsan_command,
 };
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
 use oxkeeper_testkit::{ChildGuard, rng};
@@ -33,7 +33,7 @@ fn c_clients_survive_server_kills() {
 #[test]
 fn server_kills_cause_no_data_races_in_the_c_library() {
     let program = compile_with_thread_sanitizer("fire.c");
-    run_during_kills(run_with_race_detector(&program.path), number("OXKEEPER_FIRE_SECONDS", 5));
+    run_during_kills(tsan_command(&program.path), number("OXKEEPER_FIRE_SECONDS", 5));
 }
 
 fn run_during_kills(mut command: Command, seconds: u64) {

@@ -19,7 +19,6 @@ use oxkeeper_testkit::{ChildGuard, Wait};
 
 /// A start that must fail.
 struct StartupFailure {
-    name: &'static str,
     options: fn() -> Options,
     /// Changes the directory or the text of zoo.cfg.
     prepare: fn(&Server),
@@ -27,82 +26,81 @@ struct StartupFailure {
     oxkeeper_exit_code: Option<(i32, &'static str)>,
 }
 
-const fn configured(name: &'static str, options: fn() -> Options) -> StartupFailure {
-    StartupFailure { name, options, prepare: |_| {}, oxkeeper_exit_code: None }
+const fn configured(options: fn() -> Options) -> StartupFailure {
+    StartupFailure { options, prepare: |_| {}, oxkeeper_exit_code: None }
 }
 
-const FAILURES: &[StartupFailure] = &[
-    configured("tickTime is no number", || Options::default().line("tickTime", "abc")),
-    configured("clientPort is no number", || Options::default().line("clientPort", "abc")),
-    configured("clientPort out of range", || Options::default().line("clientPort", "70000")),
-    configured("minSessionTimeout above maxSessionTimeout", || {
-        Options::default().line("minSessionTimeout", "9000").line("maxSessionTimeout", "4000")
-    }),
-    configured("a boolean that is none", || Options::default().line("reconfigEnabled", "maybe")),
-    configured("an address that is none", || {
-        Options::default().line("clientPortAddress", "no.such.host.invalid")
-    }),
-    configured("snapRetainCount is no number", || {
-        Options::default().line("autopurge.snapRetainCount", "x")
-    }),
-    configured("standaloneEnabled is no boolean", || {
-        Options::default().line("standaloneEnabled", "x")
-    }),
-    StartupFailure {
-        name: "no zoo.cfg",
-        options: Options::default,
-        prepare: |server| fs::remove_file(server.configuration()).expect("removable"),
-        oxkeeper_exit_code: None,
-    },
-    StartupFailure {
-        name: "zoo.cfg without dataDir",
-        options: Options::default,
-        prepare: |server| {
-            fs::write(server.configuration(), "clientPort=1\ntickTime=500\n").expect("writable")
-        },
-        oxkeeper_exit_code: None,
-    },
-    StartupFailure {
-        name: "zoo.cfg is a directory",
-        options: Options::default,
-        prepare: |server| {
-            fs::remove_file(server.configuration()).expect("removable");
-            fs::create_dir(server.configuration()).expect("writable");
-        },
-        oxkeeper_exit_code: None,
-    },
-    StartupFailure {
-        name: "the data directory is a file",
-        options: Options::default,
-        prepare: |server| fs::write(server.data_directory(), "x").expect("writable"),
-        oxkeeper_exit_code: None,
-    },
-    StartupFailure {
-        name: "version-2 is a file",
-        options: Options::default,
-        prepare: |server| {
-            fs::create_dir(server.data_directory()).expect("writable");
-            fs::write(server.data_directory().join("version-2"), "x").expect("writable");
-        },
-        oxkeeper_exit_code: Some((3, "3 stands for an unusable data directory")),
-    },
-    StartupFailure {
-        name: "no directory, and none to be made",
-        options: || Options::default().property("zookeeper.datadir.autocreate", "false"),
-        prepare: |_| {},
-        oxkeeper_exit_code: None,
-    },
-    StartupFailure {
-        name: "a snapshot that is none, and nothing else",
-        options: Options::default,
-        prepare: |server| {
-            let directory = server.data_directory().join("version-2");
-            fs::create_dir_all(&directory).expect("writable");
-            fs::write(directory.join("snapshot.0"), "nonsense").expect("writable");
-        },
-        oxkeeper_exit_code: None,
-    },
-];
+cases!(
+    startup_failures_have_the_exit_codes_of_java_39,
+    compare_exit_codes,
+    [
+        invalid_tick_time(configured(|| Options::default().line("tickTime", "abc"))),
+        invalid_client_port(configured(|| Options::default().line("clientPort", "abc"))),
+        client_port_out_of_range(configured(|| Options::default().line("clientPort", "70000"))),
+        min_session_timeout_above_max(configured(|| {
+            Options::default().line("minSessionTimeout", "9000").line("maxSessionTimeout", "4000")
+        })),
+        invalid_reconfig_enabled(
+            configured(|| Options::default().line("reconfigEnabled", "maybe"))
+        ),
+        unknown_client_address(configured(|| {
+            Options::default().line("clientPortAddress", "no.such.host.invalid")
+        })),
+        invalid_snap_retain_count(configured(|| {
+            Options::default().line("autopurge.snapRetainCount", "x")
+        })),
+        invalid_standalone_enabled(configured(|| {
+            Options::default().line("standaloneEnabled", "x")
+        })),
+        missing_config(StartupFailure {
+            options: Options::default,
+            prepare: |server| fs::remove_file(server.configuration()).expect("removable"),
+            oxkeeper_exit_code: None,
+        }),
+        config_without_data_dir(StartupFailure {
+            options: Options::default,
+            prepare: |server| {
+                fs::write(server.configuration(), "clientPort=1\ntickTime=500\n").expect("writable")
+            },
+            oxkeeper_exit_code: None,
+        }),
+        config_is_a_directory(StartupFailure {
+            options: Options::default,
+            prepare: |server| {
+                fs::remove_file(server.configuration()).expect("removable");
+                fs::create_dir(server.configuration()).expect("writable");
+            },
+            oxkeeper_exit_code: None,
+        }),
+        data_dir_is_a_file(StartupFailure {
+            options: Options::default,
+            prepare: |server| fs::write(server.data_directory(), "x").expect("writable"),
+            oxkeeper_exit_code: None,
+        }),
+        version_2_is_a_file(StartupFailure {
+            options: Options::default,
+            prepare: |server| {
+                fs::create_dir(server.data_directory()).expect("writable");
+                fs::write(server.data_directory().join("version-2"), "x").expect("writable");
+            },
+            oxkeeper_exit_code: Some((3, "3 stands for an unusable data directory")),
+        }),
+        missing_data_dir_without_autocreate(StartupFailure {
+            options: || Options::default().property("zookeeper.datadir.autocreate", "false"),
+            prepare: |_| {},
+            oxkeeper_exit_code: None,
+        }),
+        only_a_corrupt_snapshot(StartupFailure {
+            options: Options::default,
+            prepare: |server| {
+                let directory = server.data_directory().join("version-2");
+                fs::create_dir_all(&directory).expect("writable");
+                fs::write(directory.join("snapshot.0"), "nonsense").expect("writable");
+            },
+            oxkeeper_exit_code: None,
+        }),
+    ]
+);
 
 fn fail(subject: Subject, failure: &StartupFailure) -> (Option<i32>, String) {
     let directory = TemporaryDirectory::new();
@@ -113,37 +111,15 @@ fn fail(subject: Subject, failure: &StartupFailure) -> (Option<i32>, String) {
     (status.and_then(|status| status.code()), server.log_tail())
 }
 
-fn compare_failures(subject: Subject) {
-    let mut report = String::new();
-    for failure in FAILURES {
-        let (java_code, _) = fail(Subject::Java39, failure);
-        let (exit_code, log) = fail(subject, failure);
-        let expected = match failure.oxkeeper_exit_code {
-            Some((code, _)) if subject == Subject::Oxkeeper => Some(code),
-            _ => java_code,
-        };
-        if exit_code != expected {
-            report += &format!(
-                "== {}: exit code {exit_code:?}, wanted {expected:?} (Java {java_code:?})\n{log}\n",
-                failure.name
-            );
-        }
-        if subject == Subject::Oxkeeper && exit_code.is_some() && log.trim().is_empty() {
-            report += &format!("== {}: ended without a message\n", failure.name);
-        }
+fn compare_exit_codes(_case: &str, failure: StartupFailure) {
+    let (java_code, _) = fail(Subject::Java39, &failure);
+    if oxkeeper_testkit::is_soak() {
+        assert_eq!(fail(Subject::Java39, &failure).0, java_code, "Java's exit code varies");
     }
-    assert!(report.is_empty(), "\n{report}");
-}
-
-#[test]
-#[ignore = "soak: Java against itself"]
-fn java_39_startup_exit_codes_are_reproducible() {
-    compare_failures(Subject::Java39);
-}
-
-#[test]
-fn startup_failures_have_the_exit_codes_of_java_39() {
-    compare_failures(Subject::Oxkeeper);
+    let (exit_code, log) = fail(Subject::Oxkeeper, &failure);
+    let expected = failure.oxkeeper_exit_code.map(|(code, _)| code).or(java_code);
+    assert_eq!(exit_code, expected, "Java exits with {java_code:?}\n{log}");
+    assert!(exit_code.is_none() || !log.trim().is_empty(), "exited without a message");
 }
 
 #[test]

@@ -14,8 +14,6 @@ mod reconfig;
 mod roles;
 mod wildcard_addresses;
 
-use std::time::Duration;
-
 use oxkeeper_compat_tests::ensemble::Ensemble;
 use oxkeeper_compat_tests::recorded_load::{LoadOptions, RecordedLoad};
 use oxkeeper_compat_tests::subject::Subject;
@@ -23,9 +21,7 @@ use oxkeeper_compat_tests::subject::Subject;
 /// Starts a load on all members. With ZooKeeper members it is lighter, because it then mostly runs
 /// while JVMs start.
 fn start_load(ensemble: &Ensemble) -> RecordedLoad {
-    let mut shape = LoadOptions::default();
-    if ensemble.members.iter().any(|member| member.server.subject != Subject::Oxkeeper) {
-        shape.pause = Duration::from_millis(10);
-    }
-    RecordedLoad::begin(&ensemble.addresses(), &shape)
+    let has_java = ensemble.members.iter().any(|member| member.server.subject != Subject::Oxkeeper);
+    let options = if has_java { LoadOptions::light() } else { LoadOptions::default() };
+    RecordedLoad::begin(&ensemble.addresses(), &options)
 }

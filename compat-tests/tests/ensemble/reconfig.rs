@@ -75,11 +75,7 @@ impl Scenario {
 
     /// Starts a load on the voters. It is light, because it mostly runs while JVMs start.
     fn start_load(&self) -> RecordedLoad {
-        let shape = LoadOptions {
-            timeout: Duration::from_secs(4),
-            pause: Duration::from_millis(15),
-            ..LoadOptions::default()
-        };
+        let shape = LoadOptions { timeout: Duration::from_secs(4), ..LoadOptions::light() };
         RecordedLoad::begin(&self.addresses[..JOINER], &shape)
     }
 

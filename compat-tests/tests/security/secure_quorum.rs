@@ -2,7 +2,6 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
 
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::Client;
@@ -23,11 +22,6 @@ use oxkeeper_compat_tests::writer::{
 };
 use oxkeeper_testkit::TIMEOUT;
 
-/// A load that leaves the CPU to the JVMs, which these tests restart many times.
-fn light_load() -> LoadOptions {
-    LoadOptions { pause: Duration::from_millis(15), ..LoadOptions::default() }
-}
-
 /// Each kind of synchronisation under each leader, and an observer behind an observer master.
 fn synchronise(name: &str, security: QuorumSecurity, voters: [Subject; 3], observer: Subject) {
     let mut plan = Plan::new(&voters, &[observer]).line("snapshotSizeFactor", "1000000");
@@ -46,7 +40,7 @@ fn synchronise(name: &str, security: QuorumSecurity, voters: [Subject; 3], obser
         has_master,
         "a follower feeds the observer: {master:?}"
     );
-    let load = RecordedLoad::begin(&ensemble.addresses(), &light_load());
+    let load = RecordedLoad::begin(&ensemble.addresses(), &LoadOptions::light());
     load.wait_for(300, "all members serve");
 
     // A follower with an empty log would get a SNAP.
@@ -274,7 +268,7 @@ fn toggle_security(name: &str, security: QuorumSecurity, voters: [Subject; 3]) {
         }
     }
     ensemble.start_with_leader(2);
-    let load = RecordedLoad::begin(&ensemble.addresses(), &light_load());
+    let load = RecordedLoad::begin(&ensemble.addresses(), &LoadOptions::light());
     load.wait_for(100, "all members serve");
     for step in steps(security) {
         println!("  {step:?}");

@@ -61,7 +61,7 @@ fn a_standalone_server_grows_into_an_ensemble_with_its_data() {
 /// The empty members have started an ensemble without the one with data. The remedy in its log
 /// loses nothing.
 #[test]
-fn a_server_keeps_its_data_when_the_others_start_without_it() {
+fn server_keeps_its_data_when_empty_members_form_a_quorum() {
     let mut ensemble = three_members("began without it", server_under_test());
     let mut standalone = ensemble.standalone(0, server_under_test());
     standalone.spawn();

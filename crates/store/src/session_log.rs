@@ -14,7 +14,7 @@
 //! characters are escaped as in URLs.
 //!
 //! [`names::SESSIONS`]: crate::names::SESSIONS
-//! [`names::OLD_SESSION_LOG`]: crate::names::OLDER_SESSIONS
+//! [`names::OLD_SESSION_LOG`]: crate::names::OLD_SESSION_LOG
 
 mod index;
 mod writer;

@@ -222,7 +222,7 @@ impl Link {
     }
 
     /// Adds a finished synchronisation to the history of packets.
-    pub fn count_synchronisation(&self, kind: PacketKind) {
+    pub fn add_sync_to_packet_history(&self, kind: PacketKind) {
         if let Some(history) = &mut self.lock().history {
             history.add_sent(kind);
         }

@@ -187,7 +187,7 @@ impl Synchronisation {
                     SyncPlan::Trunc { to } => (PacketKind::TRUNC, to),
                     SyncPlan::Snap => (PacketKind::SNAP, job.through),
                 };
-                link.count_synchronisation(kind);
+                link.add_sync_to_packet_history(kind);
                 // As in Java, TRUNC counts as DIFF.
                 let counter = if matches!(plan, SyncPlan::Snap) {
                     Counter::SnapCount

@@ -332,7 +332,7 @@ struct Shard {
     counters: [AtomicU64; Counter::ALL.len()],
     summaries: [SummaryCell; Summary::ALL.len()],
     stages: [SummaryCell; Stage::ALL.len()],
-    sets: [Mutex<keyed::Backlog>; SummarySet::ALL.len()],
+    sets: [Mutex<keyed::PendingSamples>; SummarySet::ALL.len()],
 }
 
 impl Shard {

@@ -402,7 +402,7 @@ fn without_its_directory_a_server_writes_only_a_rescue_snapshot() {
 }
 
 #[test]
-fn after_a_repair_only_a_new_log_is_required_in_the_log_directory() {
+fn lost_log_directory_is_reported_only_if_written_since_repair() {
     for has_new_log in [false, true] {
         let mut server = RunningStore::start();
         fs::remove_file(server.path(OPEN)).unwrap();

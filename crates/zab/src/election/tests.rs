@@ -712,7 +712,7 @@ fn a_leader_with_a_quorum_of_its_own_configuration_is_joined() {
 }
 
 #[test]
-fn one_notification_of_each_server_is_remembered_before_the_start() {
+fn one_notification_per_server_is_queued_until_election_starts() {
     let mut election = Election::new(Sid(1), false, ElectionOptions::default(), &three());
     for round in 0..100 {
         election.notification(500, Sid(3), notification(Leading, 3, 0, round, 4));

@@ -1,7 +1,7 @@
 //! Distributions by key, such as the bytes read from each top-level znode.
 //!
 //! Clients choose the keys, and a distribution takes up to 4.8 KB. So the server has one table of
-//! them, with one bound. A thread collects its values in a small [`Backlog`], which is moved to the
+//! them, with one bound. A thread collects its values in a small [`PendingSamples`], which is moved to the
 //! table when it is full, and before the metrics are read or reset. A backlog is locked before the
 //! table.
 
@@ -17,20 +17,20 @@ pub(super) type Cells = HashMap<Arc<str>, Arc<SummaryCell>>;
 
 /// Values of one thread and one set that are not in the table yet.
 #[derive(Default)]
-pub(super) struct Backlog {
+pub(super) struct PendingSamples {
     text: String,
     runs: Vec<Run>,
 }
 
 /// Equal values in a row.
 struct Run {
-    /// Position in [`Backlog::text`]. Consecutive runs of a key share it.
+    /// Position in [`PendingSamples::text`]. Consecutive runs of a key share it.
     key: Range<usize>,
     value: i64,
     times: u64,
 }
 
-impl Backlog {
+impl PendingSamples {
     #[inline]
     pub fn push(&mut self, key: &str, value: i64, times: u64) {
         let is_same = |run: &&mut Run| self.text.as_bytes()[run.key.start..] == *key.as_bytes();
