@@ -36,7 +36,7 @@ impl ProcessGroup {
     }
 
     /// The processor time of the command and of the processes that it has waited for. It is known
-    /// only before [`terminate`](Self::end).
+    /// only before [`terminate`](Self::terminate).
     pub fn cpu_time(&self) -> Option<Duration> {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.leader.id())).ok()?;
         // The fields `utime`, `stime`, `cutime` and `cstime` count hundredths of a second.
