@@ -153,6 +153,8 @@ func main() {
 	shortLived(one)
 	one.Close()
 	two.Close()
+	// Close returns before the connection goroutine has changed the state.
+	until(events, zk.StateDisconnected)
 	say("closed, state %v", one.State())
 }
 
