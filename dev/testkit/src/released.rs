@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The release that the upgrade tests start from.
-pub const PREVIOUS_VERSION: &str = "0.3.0";
+pub const PREVIOUS_VERSION: &str = "0.4.0";
 /// The commit of that version. A clone may have no tags.
-pub const PREVIOUS_SOURCE: &str = "01a7cde2bfa75e57e22c70bc7b2c441742080eaa";
+pub const PREVIOUS_SOURCE: &str = "73189d2b0313516ee0aff5d51075cd18f4248f88";
 
 /// Returns `OXKEEPER_PREVIOUS_BIN`, or else builds the previous release.
 pub fn previous(workspace: &Path, target: &Path) -> PathBuf {
